@@ -58,6 +58,7 @@ const (
 	copyLeast, copyMost = 500 * time.Microsecond, 5 * time.Millisecond // between the two copies of a segment
 	nackLeast, nackMost = time.Millisecond, 8 * time.Millisecond       // how long a gap may be a mere change of order
 	ackLeast, ackMost   = 2 * time.Millisecond, 25 * time.Millisecond  // how long an acknowledgement may wait for company
+	ackRested           = 10 * time.Millisecond                        // at least, on a link that rests
 	twiceFrom           = 2 * time.Millisecond                         // round trip from which a repair comes late enough to matter
 	lossMemory          = 30 * time.Second                             // how long a link that lost something counts as lossy
 	probeLeast          = 10 * time.Millisecond                        // before the last segment is sent again unasked

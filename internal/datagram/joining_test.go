@@ -70,3 +70,49 @@ func TestOtherLosses(t *testing.T) {
 		t.Error("joining is held to be the reason")
 	}
 }
+
+// TestRefusalsAreNoLosses: a receiver that has no room for a moment, even if that is over before it has said so, does
+// not make the sender believe that the way loses anything.
+func TestRefusalsAreNoLosses(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, wan.Profile{Link: wan.Link{Delay: time.Millisecond}}, 1)
+	r.settle()
+	sender, receiver := r.ends[0].links[wire.Bounded-1], r.ends[1].links[wire.Bounded-1]
+	count := 0
+	r.mangle = func(to int, p packet) [][]byte {
+		if to == 1 && p.class == wire.Bounded {
+			count++
+			if r.ends[1].full = count <= 30; count == 31 {
+				receiver.Relieve(r.now)
+			}
+		}
+		return [][]byte{p.body}
+	}
+	r.send(0, wire.Bounded, 1000, 60_000)
+	r.until(r.now.Add(time.Second))
+	speak(r, 10)
+	if c := sender.Counters(); c.Lost != 0 || c.Repaired < 30 || !sender.shared.Joins(r.now) {
+		t.Errorf("%+v; joined %t", c, sender.shared.Joins(r.now))
+	}
+}
+
+// TestRoomIsLearned: a sender whose segments have all arrived does not wait for word that there is room, which is said
+// once and may get lost.
+func TestRoomIsLearned(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, wan.Profile{Link: wan.Link{Delay: time.Millisecond}}, 1)
+	r.settle()
+	r.ends[1].full = true
+	r.send(0, wire.Bounded, 1, 100)
+	r.until(r.now.Add(10 * time.Millisecond))
+	r.ends[1].full = false // there is some, and its owner waits for more before it says so
+	r.until(r.now.Add(time.Second))
+	receiver := r.ends[1].links[wire.Bounded-1]
+	receiver.Relieve(r.now)
+	receiver.Next(r.now, nil, false) // gets lost
+	r.send(0, wire.Bounded, 2, 100)
+	r.until(r.now.Add(time.Second))
+	if got := len(r.once(1, wire.Bounded)); got != 2 {
+		t.Errorf("%d of 2 messages arrive", got)
+	}
+}

@@ -17,6 +17,10 @@ type Options struct {
 	Shared *Shared       // what the classes of one peer have in common
 	Life   time.Duration // how long a message is worth repairing; Life(Class) if zero
 	Fixed  bool          // no larger datagrams are tried: they may be cut up on their way, so nobody can tell which pass
+
+	// Rests saves processor time on a link that nobody compares with others: while nothing is under way the peer is
+	// probed rarely, and acknowledgements wait longer for company.
+	Rests bool
 }
 
 // Link is one end of one class of traffic between two replicas. It is not safe for concurrent use.
@@ -28,6 +32,7 @@ type Link struct {
 	rtt      rtt
 	shared   *Shared
 	prf      cipher.Block
+	block    [aes.BlockSize]byte // for prf: a variable would be allocated for every segment
 	life     time.Duration
 	double   bool          // segments may be sent twice
 	arrived  clock.Instant // see Arrived
@@ -65,7 +70,7 @@ func New(now clock.Instant, o Options) *Link {
 	}
 	l.in.ackAt = clock.Never
 	l.width = width{body: bodyLeast, at: clock.Never, fixed: o.Fixed}
-	l.live = live{interval: probeIdle, pause: probeUrgent, at: now}
+	l.live = live{interval: probeIdle, rests: o.Rests, pause: probeUrgent, at: now}
 	if o.Class == wire.Timely {
 		l.live.interval = probeBusy
 	}
@@ -74,7 +79,8 @@ func New(now clock.Instant, o Options) *Link {
 
 // secret is a pseudo-random function of a number that only this end can compute.
 func (l *Link) secret(n uint64) uint64 {
-	var b [aes.BlockSize]byte
+	b := &l.block
+	*b = [aes.BlockSize]byte{}
 	binary.LittleEndian.PutUint64(b[:], n)
 	l.prf.Encrypt(b[:], b[:])
 	return binary.LittleEndian.Uint64(b[:])
@@ -95,7 +101,7 @@ func (l *Link) News() bool { return l.live.news }
 
 // Doubt makes the link probe the peer at once: there is a reason to believe that it is gone.
 func (l *Link) Doubt(now clock.Instant) {
-	l.live.at, l.live.sign = min(l.live.at, now), min(l.live.sign, now.Add(-l.live.interval))
+	l.live.expect(now)
 }
 
 // Distrust makes the link go down, until several probes in a row have been answered.

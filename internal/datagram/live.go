@@ -11,6 +11,7 @@ const (
 	probeUrgent = 50 * time.Millisecond  // between probes of a link that is in doubt
 	probeBusy   = 200 * time.Millisecond // between probes of an idle TIMELY link
 	probeIdle   = time.Second            // and of another
+	probeRest   = 5 * time.Second        // and of one that rests
 	probeRare   = 2 * time.Second        // between probes of a link that does not answer
 	deadAfter   = time.Second            // of silence, and eight round trips, and deadProbes probes without an answer
 	deadProbes  = 5
@@ -21,6 +22,8 @@ const (
 // live is what is known of whether datagrams get through, both ways.
 type live struct {
 	interval time.Duration // between probes while all is well
+	rests    bool          // see Options
+	wary     bool          // an answer is expected: the probe at at is not put off
 	up       bool
 	ever     bool // it has been up
 	answers  int  // in a row, while not up
@@ -36,9 +39,24 @@ type live struct {
 }
 
 // heard notes a sign of life: the peer has received something that was sent a moment ago.
-func (v *live) heard(now clock.Instant) {
-	v.sign, v.missed = now, 0
+func (l *Link) heard(now clock.Instant) {
+	v := &l.live
+	v.sign, v.missed, v.wary = now, 0, false
+	if v.up {
+		v.at = now.Add(l.silence())
+	}
 }
+
+// silence is how long after a sign of life the next probe is due.
+func (l *Link) silence() time.Duration {
+	if l.live.rests && l.out.flying == 0 {
+		return probeRest
+	}
+	return l.live.interval
+}
+
+// expect makes probing begin at a time, unless there is a sign of life before.
+func (v *live) expect(at clock.Instant) { v.at, v.wary = min(v.at, at), true }
 
 // fail makes the link go down.
 func (v *live) fail() {
@@ -52,8 +70,8 @@ func (l *Link) due(now clock.Instant) bool {
 	if now < v.at {
 		return false
 	}
-	if v.up && v.missed == 0 && now.Sub(v.sign) < v.interval {
-		v.at = v.sign.Add(v.interval)
+	if v.up && v.missed == 0 && !v.wary && now.Sub(v.sign) < l.silence() {
+		v.at = v.sign.Add(l.silence())
 		return false
 	}
 	return true
@@ -62,6 +80,9 @@ func (l *Link) due(now clock.Instant) bool {
 // ask is the next probe's nonce.
 func (l *Link) ask(now clock.Instant) uint64 {
 	v := &l.live
+	if v.missed == 0 {
+		v.sign = max(v.sign, now.Add(-v.interval)) // the peer was not silent while nobody asked
+	}
 	if v.up && v.missed >= deadProbes && now.Sub(v.sign) >= max(deadAfter, 8*l.rtt.smooth) {
 		l.down()
 	}
@@ -100,7 +121,7 @@ func (l *Link) answered(now clock.Instant, nonce uint64) {
 		l.rtt.sample(now.Sub(*at))
 		l.arrived = max(l.arrived, *at)
 		*at = clock.Never
-		v.heard(now)
+		l.heard(now)
 		if v.up {
 			return
 		}

@@ -15,6 +15,7 @@ type receiver struct {
 	highest  uint64 // of those that were seen, whether there was room or not
 	receipt  uint64 // XOR of the secrets of all that arrived
 	busy     bool   // something was refused because there was no room
+	untold   bool   // and no acknowledgement has said so yet
 	since    int    // segments since the last acknowledgement
 	latest   clock.Instant
 	ackAt    clock.Instant // when the next acknowledgement is due
@@ -56,6 +57,7 @@ func (l *Link) take(now clock.Instant, d *body, room bool, deliver func([]byte))
 	r.highest = max(r.highest, n)
 	r.latest = now
 	if !room || !l.fits(now, d.chunks) {
+		r.untold = r.untold || !room && !r.busy
 		r.busy = r.busy || !room
 		r.soon(now)
 		return false
@@ -68,6 +70,8 @@ func (l *Link) take(now clock.Instant, d *body, room bool, deliver func([]byte))
 		r.soon(now)
 	case gap || r.highest > r.upTo:
 		r.ackAt = min(r.ackAt, now.Add(clamp(l.rtt.smooth/8, nackLeast, nackMost)))
+	case l.live.rests:
+		r.ackAt = min(r.ackAt, now.Add(clamp(l.rtt.smooth/4, ackRested, ackMost)))
 	default:
 		r.ackAt = min(r.ackAt, now.Add(clamp(l.rtt.smooth/4, ackLeast, ackMost)))
 	}
@@ -192,7 +196,9 @@ func (r *receiver) reportSize() int {
 func (l *Link) report(now clock.Instant) *ack {
 	r := &l.in
 	a := &l.acking
-	*a = ack{busy: r.busy, upTo: r.upTo, missing: a.missing[:0], receipt: r.receipt}
+	// Only while something is missing: then acknowledgements are repeated, so the peer will learn that there is room.
+	busy := (r.busy || r.untold) && r.highest > r.upTo
+	*a = ack{busy: busy, upTo: r.upTo, missing: a.missing[:0], receipt: r.receipt}
 	if r.latest != 0 {
 		a.delay = uint32(min(now.Sub(r.latest), time.Minute) / time.Microsecond)
 	}
@@ -222,5 +228,9 @@ func (l *Link) report(now clock.Instant) *ack {
 	if r.highest > r.upTo { // until the gaps are closed, say so again
 		r.ackAt = now.Add(max(l.rtt.smooth, 10*time.Millisecond))
 	}
+	if busy && !r.busy { // the peer had to learn that these were not lost; the next one says that there is room
+		r.ackAt = now
+	}
+	r.untold = false
 	return a
 }

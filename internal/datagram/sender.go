@@ -53,6 +53,7 @@ type sender struct {
 	limit   int           // segments that may be under way
 	busy    bool          // the peer has no room
 	since   clock.Instant // since when
+	freed   clock.Instant // when it said last that it has room again
 	stood   time.Duration // how long it had none, before that
 	probeAt clock.Instant // when the last segment is sent again unasked
 	backoff int
@@ -101,6 +102,7 @@ func (s *sender) told(now clock.Instant, busy bool) {
 		s.since = now
 	case !busy && s.busy:
 		s.stood += now.Sub(s.since)
+		s.freed = now
 	}
 	s.busy = busy
 }
@@ -323,6 +325,10 @@ func (l *Link) left(now clock.Instant, g *segment) {
 	}
 	g.sent, g.apart = now, !l.shared.Joins(now)
 	l.armProbe(now)
+	if v := &l.live; v.rests && v.up && v.missed == 0 {
+		// The rest is over; but an acknowledgement that is in time makes a probe needless.
+		v.expect(max(v.sign.Add(probeBusy), min(l.out.probeAt, now.Add(probeBusy))))
+	}
 }
 
 // hear takes an acknowledgement. What it claims is checked before anything of it is believed.
@@ -379,7 +385,7 @@ func (l *Link) hear(now clock.Instant, a *ack) error {
 	l.adapt()
 	if progress {
 		s.backoff, s.moved = 0, now
-		l.live.heard(now)
+		l.heard(now)
 		l.armProbe(now)
 	}
 	return nil
@@ -421,7 +427,7 @@ func (l *Link) miss(now clock.Instant, n uint64) {
 	}
 	g.lost = true
 	s.round.lost++
-	if !s.busy {
+	if !s.busy && g.first >= s.freed { // else it was refused, for all that is known
 		l.shared.joining.judge(now, g.apart, true)
 		l.shared.lost(now)
 		l.counters.Lost++

@@ -4,8 +4,13 @@ import (
 	"github.com/primebft/prime/internal/datagram"
 )
 
-// arrivalBytes is how much of one peer and class may wait for the handler before nothing more is taken from it.
-const arrivalBytes = 256 << 10
+// arrivalBytes is how much of one peer and class may wait for the handler before nothing more is taken from it. It is
+// what the peer may have under way: a burst is read faster than the handler gets its turn, and what is refused comes
+// again only at the rate of repairs.
+const arrivalBytes = datagram.Window * datagram.BodySize
+
+// arrivalCost is what a frame is charged beside its bytes: its place in the list.
+const arrivalCost = 64
 
 // arrivals are frames that came in datagrams and wait for the handler. They are guarded by the peer's mu.
 type arrivals struct {
@@ -40,7 +45,7 @@ func (l *lane) arrive(frame []byte) {
 		return
 	}
 	a.frames = append(a.frames, a.keep(frame))
-	a.bytes += len(frame)
+	a.bytes += len(frame) + arrivalCost
 	select {
 	case a.wake <- struct{}{}:
 	default:
@@ -59,7 +64,7 @@ func (l *lane) deliverLoop() {
 		for _, frame := range batch {
 			l.deliver(frame, nil)
 			p.mu.Lock()
-			l.arrivals.bytes -= len(frame)
+			l.arrivals.bytes -= len(frame) + arrivalCost
 			if l.arrivals.bytes < arrivalBytes/2 {
 				l.relieve()
 			}

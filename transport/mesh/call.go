@@ -70,7 +70,7 @@ func (l *lane) called() {
 
 // vigilLoop looks whether this process has stood still.
 func (m *Mesh) vigilLoop() {
-	tick := time.NewTicker(m.o.Stale / 8)
+	tick := time.NewTicker(m.o.Stale / 2)
 	defer tick.Stop()
 	for {
 		select {
@@ -94,7 +94,7 @@ func (p *peer) outdate() {
 // stoodStill reports whether this process has not looked for so long that it must have stood still: it was stopped, or its machine
 // was. Peers went on sending, and what came of it is old: it would cost more than it helps, before anything new is seen.
 func (m *Mesh) stoodStill() bool {
-	return m.o.Stale > 0 && m.still() > 2*m.o.Stale
+	return m.o.Stale > 0 && m.still() > 2*m.o.Stale+m.o.Stale/4 // on average it looked that long before
 }
 
 // still is how long ago this process looked.

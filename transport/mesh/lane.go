@@ -76,6 +76,7 @@ type lane struct {
 	// Of datagrams, guarded by peer.mu as well:
 	sessions  []*session    // the newest first
 	armed     clock.Instant // until when the pump sleeps
+	timer     *time.Timer   // wakes it then
 	starved   bool          // frames wait that the session in use could not take
 	arrivals  arrivals
 	retired   datagram.Counters // of sessions that have ended
@@ -90,7 +91,7 @@ type lane struct {
 func newLane(p *peer, c transport.Class) *lane {
 	return &lane{peer: p, class: c, wake: make(chan struct{}, 1), demand: make(chan struct{}), changed: make(chan struct{}),
 		drain: make(chan struct{}, 1), hurry: make(chan struct{}, 1), renewal: make(chan struct{}, 1),
-		arrivals: arrivals{wake: make(chan struct{}, 1)}}
+		arrivals: arrivals{wake: make(chan struct{}, 1)}, timer: time.NewTimer(time.Hour)}
 }
 
 // current is the live link, or nil.

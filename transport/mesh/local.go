@@ -37,6 +37,9 @@ func (m *Mesh) source(conn net.Conn) []byte {
 
 // write gives a datagram to the system. If that cannot let it leave from a certain address, it chooses one.
 func (m *Mesh) write(c transport.Class, o outgoing) {
+	if writeDirectly(m.sockets.raw[c-1], o.packet, o.from, o.to) {
+		return
+	}
 	conn := m.sockets.class[c-1]
 	if o.from != nil {
 		if _, _, err := conn.WriteMsgUDPAddrPort(o.packet, o.from, o.to); err == nil {

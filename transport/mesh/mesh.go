@@ -55,6 +55,7 @@ type Mesh struct {
 	looked    atomic.Int64 // when this process last saw that it runs; see passed
 
 	path     transport.Path                  // nil: the network
+	watchful bool                            // idle links are probed often; see Watch
 	pumped   bool                            // lanes have pumps
 	sockets  sockets                         // none if datagrams are off or cannot be used
 	put      func(transport.Class, outgoing) // gives a datagram to the system
@@ -163,6 +164,10 @@ func (m *Mesh) paced() bool {
 
 // Through makes everything leave over a path. It is called before Start.
 func (m *Mesh) Through(p transport.Path) { m.path = p }
+
+// Watch makes the mesh probe idle links several times a second, not every few seconds: for whoever has another way to
+// the peers, and chooses by Peers before there is something to send. It is called before Start.
+func (m *Mesh) Watch() { m.watchful = true }
 
 // Datagrams reports whether datagrams are used where they get through.
 func (m *Mesh) Datagrams() bool { return m.o.Network.Datagrams == config.DatagramsAuto }

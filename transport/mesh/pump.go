@@ -2,16 +2,17 @@ package mesh
 
 import (
 	"net/netip"
-	"time"
+	"slices"
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/datagram"
 	"github.com/primebft/prime/transport"
+	"github.com/primebft/prime/transport/internal/seal"
 )
 
 // Sizes of what a pump does at once.
 const (
-	pumpBatch = 16   // datagrams that are made before they are sent and others get their turn
+	pumpBatch = 44   // datagrams that are made before they are sent and others get their turn: what fits one call
 	pieceSize = 1400 // bytes of a stream on a link with a rate, between which more urgent packets slip in
 	udpHeader = 28   // bytes that IP and UDP add to a datagram
 )
@@ -27,13 +28,11 @@ type piece struct {
 // to decide; without datagrams, rates and paths the writer takes frames by itself.
 type pump struct {
 	lane   *lane
-	timer  *time.Timer
 	out    [pumpBatch]outgoing
 	n      int
 	frames []departing // to go by TLS over a path
 	body   []byte
-	memory [pumpBatch][]byte
-	joined []byte // datagrams that leave together
+	sealed []byte // the datagrams of out, one after the other
 }
 
 // outgoing is a datagram that is sealed and addressed.
@@ -52,20 +51,20 @@ type departing struct {
 }
 
 func (l *lane) pumpLoop() {
-	w := &pump{lane: l, timer: time.NewTimer(time.Hour), body: make([]byte, 0, datagram.BodySize)}
-	defer w.timer.Stop()
+	w := &pump{lane: l, body: make([]byte, 0, datagram.BodySize)}
+	defer l.timer.Stop()
 	for l.peer.mesh.ctx.Err() == nil {
-		until := w.fill()
-		if w.n == 0 && len(w.frames) == 0 {
-			w.sleep(until)
-			continue
-		}
+		more := w.fill()
 		w.send()
+		if !more {
+			w.sleep()
+		}
 	}
 }
 
-// fill makes datagrams until there is nothing to send or enough; if there is none, it says until when.
-func (w *pump) fill() (until clock.Instant) {
+// fill makes datagrams until there is nothing to send or enough, and reports whether there may be more. If not, the
+// lane waits from now on: whoever has something for it wakes the pump.
+func (w *pump) fill() (more bool) {
 	l, p := w.lane, w.lane.peer
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,13 +72,66 @@ func (w *pump) fill() (until clock.Instant) {
 	now := p.mesh.clock.Now()
 	l.tidy(now)
 	p.tellApart()
-	for until = now; w.n < pumpBatch && len(w.frames) == 0 && until <= now; now = p.mesh.clock.Now() {
-		until = w.step(now)
+	for w.n < pumpBatch && len(w.frames) == 0 {
+		until := w.step(now)
+		if until > now && w.n > 0 && l.news() {
+			return true // a link has gone down in this very call
+		}
+		if until > now {
+			l.waiting = true
+			l.arm(now, until)
+			return false
+		}
+		now = p.mesh.clock.Now()
 	}
-	if w.n == 0 && len(w.frames) == 0 {
-		l.waiting, l.armed = true, until
+	return true
+}
+
+// news reports whether there is something for tidy to take note of. The caller holds mu.
+func (l *lane) news() bool {
+	for s := range l.all {
+		if s.link.News() {
+			return true
+		}
 	}
-	return until
+	return false
+}
+
+// arm sets when the pump wakes by itself. The caller holds mu.
+func (l *lane) arm(now, until clock.Instant) {
+	l.armed = until
+	if until == clock.Never {
+		l.timer.Stop()
+		return
+	}
+	l.timer.Reset(until.Sub(now))
+}
+
+// reconsider is for a pump that sleeps, when a datagram has come for one of its sessions. Mostly all that has changed
+// is when an acknowledgement or a probe is due: then its timer is moved, and it sleeps on. The caller holds mu.
+func (l *lane) reconsider(now clock.Instant, heard *session) {
+	until := heard.link.Deadline(now)
+	paced := l.peer.queue.Paced() // then it may also wait for its turn, of which sessions know nothing
+	switch {
+	case heard.link.News(), l.starved && heard.link.Hungry(), paced && until < l.armed:
+		until = now
+	case paced:
+		return
+	}
+	for s := range l.all {
+		if now < s.muted {
+			until = min(until, s.muted)
+		} else {
+			until = min(until, s.link.Deadline(now), s.until)
+		}
+	}
+	switch {
+	case until <= now:
+		l.waiting = false
+		l.rouse()
+	case until != l.armed && l.armed > now: // one that is overdue is waking
+		l.arm(now, until)
+	}
 }
 
 // step sends one packet or piece, or says when to look again. The caller holds mu.
@@ -208,17 +260,31 @@ func (w *pump) emit(now clock.Instant, s *session, loaded bool) bool {
 	if len(w.body) == 0 {
 		return false
 	}
-	memory := w.memory[w.n][:0]
-	if memory == nil || p.mesh.path != nil { // a path keeps packets
-		memory = make([]byte, 0, datagram.Payload)
-		w.memory[w.n] = memory
-	}
-	packet := s.sealer.Seal(now, memory, w.body)
+	packet := s.sealer.Seal(now, w.room(len(w.body)+seal.Overhead), w.body)
 	p.queue.Spend(now, l.class, len(packet)+udpHeader)
 	l.sentBytes.Add(uint64(len(packet)))
 	w.out[w.n] = outgoing{packet, s.to, s.yields, s.from, p.shared.Joins(now)}
 	w.n++
 	return true
+}
+
+// room is memory for the next datagram, just behind the one before. It grows with what the lane sends at once.
+func (w *pump) room(size int) []byte {
+	if w.lane.peer.mesh.path != nil { // a path keeps packets
+		return make([]byte, 0, size)
+	}
+	used := len(w.sealed)
+	if used+size > cap(w.sealed) {
+		w.sealed = slices.Grow(w.sealed, max(size, used))
+		at := 0
+		for i := range w.n {
+			o := &w.out[i]
+			o.packet = w.sealed[at : at+len(o.packet)]
+			at += len(o.packet)
+		}
+	}
+	w.sealed = w.sealed[:used+size]
+	return w.sealed[used:used]
 }
 
 // send lets what was made leave.
@@ -241,7 +307,7 @@ func (w *pump) send() {
 			Stream: true, Leave: leave})
 	}
 	clear(w.frames)
-	w.n, w.frames = 0, w.frames[:0]
+	w.n, w.frames, w.sealed = 0, w.frames[:0], w.sealed[:0]
 }
 
 // carry puts a datagram on the path to the network.
@@ -251,17 +317,11 @@ func (m *Mesh) carry(l *lane, o outgoing) {
 }
 
 // sleep waits until there may be something to send.
-func (w *pump) sleep(until clock.Instant) {
-	m := w.lane.peer.mesh
-	wait := time.Hour
-	if until != clock.Never {
-		wait = max(0, until.Sub(m.clock.Now()))
-	}
-	w.timer.Reset(wait)
+func (w *pump) sleep() {
 	select {
 	case <-w.lane.wake:
-	case <-w.timer.C:
-	case <-m.ctx.Done():
+	case <-w.lane.timer.C:
+	case <-w.lane.peer.mesh.ctx.Done():
 	}
 }
 

@@ -12,6 +12,9 @@ import (
 // runBytes is how much memory datagrams are read into: the system puts no more together.
 const runBytes = 64 << 10
 
+// controlBytes is room for what the system says of them.
+const controlBytes = 64
+
 // sameWay is how many of the datagrams can leave in one call: they go from one place to one other, and all but the last
 // have the same length.
 func sameWay(out []outgoing) int {
@@ -40,15 +43,19 @@ func (w *pump) leave(out []outgoing) {
 	}
 }
 
-// join gives datagrams that go the same way to the system in one call; false if it has taken none.
+// join gives datagrams that go the same way to the system in one call; false if it has taken none. They
+// follow each other in the pump's memory.
 func (w *pump) join(run []outgoing) bool {
 	m := w.lane.peer.mesh
-	w.joined = w.joined[:0]
+	size := 0
 	for i := range run {
-		w.joined = append(w.joined, run[i].packet...)
+		size += len(run[i].packet)
 	}
-	control := appendLength(run[0].from, len(run[0].packet))
-	_, _, err := m.sockets.class[w.lane.class-1].WriteMsgUDPAddrPort(w.joined, control, run[0].to)
+	joined, control := run[0].packet[:size], appendLength(run[0].from, len(run[0].packet))
+	if writeDirectly(m.sockets.raw[w.lane.class-1], joined, control, run[0].to) {
+		return true
+	}
+	_, _, err := m.sockets.class[w.lane.class-1].WriteMsgUDPAddrPort(joined, control, run[0].to)
 	if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EINVAL) {
 		m.apart.Store(true) // this way has a device that cannot do it
 	}

@@ -95,6 +95,7 @@ func (s *session) prepare(now clock.Instant, exported []byte) {
 	p := s.lane.peer
 	s.sealer, s.opener = seal.New(now, exported, seal.Lane{Class: s.lane.class, Yields: s.yields}, p.mesh.o.Self, p.ID)
 	o := datagram.Options{Class: s.lane.class, Shared: p.shared, Fixed: !p.mesh.sockets.whole}
+	o.Rests = p.mesh.o.Supply == nil && !p.mesh.watchful // a supply chooses between links by what is known of them
 	// By default what package datagram says. Whoever bears a silent peer for longer has a slower network, or machine.
 	o.Life = time.Duration(float64(datagram.Life(o.Class)) * float64(p.mesh.o.WriteTimeout) / float64(defaultWriteTimeout))
 	_, _ = rand.Read(o.Secret[:]) // never fails
@@ -184,6 +185,7 @@ func (l *lane) tidy(now clock.Instant) {
 				l.peer.mesh.log.Say(slog.LevelWarn, l.peer.ID, "no answer to datagrams: frames go over TLS",
 					slog.String("class", l.class.String()), slog.String("address", s.to.String()))
 				l.resend(now, s)
+				l.peer.doubt(now)
 			}
 			continue
 		}
@@ -195,6 +197,18 @@ func (l *lane) tidy(now clock.Instant) {
 		s := l.sessions[i]
 		if now >= s.until || !s.link.Up() && s.conn != l.link && l.sessions[0].link.Up() {
 			l.end(now, i)
+		}
+	}
+}
+
+// doubt makes all sessions with a peer that seem to work find out whether they do: one has not. The caller holds mu.
+func (p *peer) doubt(now clock.Instant) {
+	for _, l := range p.lanes {
+		for s := range l.all {
+			if s.works(now) {
+				s.link.Doubt(now)
+				l.rouse()
+			}
 		}
 	}
 }
@@ -223,10 +237,8 @@ func (s *session) receive(packet, body []byte) error {
 		p.mesh.warn(p.ID, "refused a datagram that only a faulty replica sends: datagrams of it are not used for a while",
 			slog.String("class", l.class.String()), slog.String("cause", err.Error()))
 	}
-	// The pump sleeps until armed; something may be due earlier now, or there may be room for what could not be sent.
-	if l.waiting && (s.link.News() || s.link.Deadline(now) < l.armed || l.starved && s.link.Hungry()) {
-		l.waiting = false
-		l.rouse()
+	if l.waiting {
+		l.reconsider(now, s)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/primebft/prime/internal/datagram"
@@ -42,10 +43,11 @@ func (d *discards) load() Discards {
 // sockets are where datagrams come in and go out: one for each class where the system can tell them apart on one port, so that
 // neither queues nor marks are shared; otherwise one for all.
 type sockets struct {
-	class [wire.Classes]*net.UDPConn // nil for classes that do not use datagrams
-	all   []*net.UDPConn             // each once
-	whole bool                       // the system cuts none up, so that it can be found out how large they may be
-	joins bool                       // the system takes and gives several datagrams in one call
+	class [wire.Classes]*net.UDPConn    // nil for classes that do not use datagrams
+	raw   [wire.Classes]syscall.RawConn // the same, for writeDirectly
+	all   []*net.UDPConn                // each once
+	whole bool                          // the system cuts none up, so that it can be found out how large they may be
+	joins bool                          // the system takes and gives several datagrams in one call
 }
 
 // sessions are those of all peers, by what packets say of theirs.
@@ -92,7 +94,11 @@ func (m *Mesh) openSockets() error {
 		return err
 	}
 	for _, c := range datagramClasses {
-		if raw, err := s.class[c-1].SyscallConn(); err == nil && m.o.Network.DSCP && len(s.all) > 1 {
+		raw, err := s.class[c-1].SyscallConn()
+		if err != nil {
+			continue
+		}
+		if s.raw[c-1] = raw; m.o.Network.DSCP && len(s.all) > 1 {
 			_ = raw.Control(func(fd uintptr) { markPackets(int(fd), trafficClass(c)) })
 		}
 	}
@@ -115,8 +121,9 @@ func (s *sockets) closeAll() {
 // receiveLoop reads datagrams of a socket until it is closed. What is not a peer's is thrown away without an answer and without
 // taking memory, the cheap tests first.
 func (m *Mesh) receiveLoop(conn *net.UDPConn) {
-	packets, control := make([]byte, runBytes), make([]byte, 64)
 	body := make([]byte, 0, datagram.Payload)
+	readDirectly(conn, func(packet []byte, from netip.AddrPort) { m.receive(packet, from, body) })
+	packets, control := make([]byte, runBytes), make([]byte, controlBytes)
 	for {
 		n, words, _, from, err := conn.ReadMsgUDPAddrPort(packets, control)
 		if err != nil {

@@ -72,11 +72,11 @@ func inVirtualTime(t *testing.T, bits int64, delay time.Duration, test func(*tes
 				})
 			}
 			for _, c := range datagramClasses {
-				l, now := p.lane(c), m.clock.Now()
-				s := &session{lane: l, until: clock.Never}
+				s, now := &session{lane: p.lane(c), until: clock.Never}, m.clock.Now()
 				s.sealer, s.opener = seal.New(now, exported, seal.Lane{Class: c}, i+1, 2-i)
-				s.link = datagram.New(now, datagram.Options{Class: c, Secret: [16]byte{byte(i), byte(c)}, Shared: p.shared})
-				l.sessions = []*session{s}
+				s.link = datagram.New(now,
+					datagram.Options{Class: c, Secret: [16]byte{byte(i), byte(c)}, Shared: p.shared, Rests: true})
+				s.lane.sessions = []*session{s}
 			}
 		}
 		for i, m := range v.meshes {
@@ -213,6 +213,23 @@ func TestDatagramsComeBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestOneLaneWarnsAll: when a frame finds a way dead, lanes that rest find out too, before their own time has come.
+func TestOneLaneWarnsAll(t *testing.T) {
+	inVirtualTime(t, 0, time.Millisecond, func(t *testing.T, v *virtual) {
+		v.blocked.Store(true)
+		v.meshes[0].Send(2, numbered(transport.Timely, 1, 100))
+		after(2500 * time.Millisecond)
+		p := v.meshes[0].peers[2]
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for _, c := range datagramClasses {
+			if p.lane(c).active(p.mesh.clock.Now()) != nil {
+				t.Errorf("%s still goes in datagrams", c)
+			}
+		}
+	})
 }
 
 // numbered is a frame of a size that begins with a number.

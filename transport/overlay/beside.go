@@ -50,6 +50,9 @@ var _ transport.Transport = (*Beside)(nil)
 // NewBeside returns a transport that owns both others.
 func NewBeside(direct, over transport.Transport) *Beside {
 	b := &Beside{direct: direct, over: over, done: make(chan struct{})}
+	if links, ok := direct.(interface{ Watch() }); ok {
+		links.Watch() // see mesh.Mesh
+	}
 	for i := range b.ways {
 		b.ways[i].good = trustAt
 	}
