@@ -61,7 +61,7 @@ type FloorReport struct {
 	LoneMS         float64 `json:"lone_latency_ms"`
 	LatencyRatio   float64 `json:"latency_ratio"` // lone update to six rounds, medians
 	TLSPerS        float64 `json:"floor_tls_throughput_per_s"`
-	TLSRatio       float64 `json:"floor_tls_ratio"` // floor to plain TLS copying of the same bytes
+	TLSRatio       float64 `json:"floor_tls_ratio"` // floor to the same bytes, copied over plain TLS and hashed
 }
 
 // KillReport is a replica that was killed on request.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -90,9 +91,10 @@ func (c *copier) connect() bool {
 	}
 	for _, conn := range c.all {
 		c.reading.Go(func() {
-			buf := make([]byte, 64<<10)
+			buf, digest := make([]byte, 64<<10), sha256.New()
 			for {
 				count, err := conn.Read(buf)
+				digest.Write(buf[:count]) // as decoding does: it can take longer than everything else
 				if c.counting.Load() {
 					c.bytes.Add(int64(count))
 				}

@@ -153,7 +153,7 @@ func (f *Floor) Broadcast(ctx context.Context, batch, payload int, d time.Durati
 	return f.updates(ctx, order{Kind: broadcastLeg, Batch: batch, Payload: payload}, d)
 }
 
-// Copy is how many such updates could be handed over if nothing was done but plain TLS copying of their bytes.
+// Copy is how many such updates could be handed over if their bytes were only copied over plain TLS and hashed.
 func (f *Floor) Copy(ctx context.Context, batch, payload int, d time.Duration) (updates float64, in stall.Span, err error) {
 	return f.updates(ctx, order{Kind: copyLeg, Batch: batch, Payload: payload}, d)
 }

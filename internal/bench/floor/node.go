@@ -3,8 +3,8 @@
 //
 //   - Broadcast: each sends batches of updates to all others over the replicas' transport, in the replicas' encoding; whoever
 //     gets one decodes it, which hashes it, verifies its clients' signatures if they sign, and hands it over.
-//   - Copy: each sends the same bytes to all others over plain TLS connections and does nothing else. It shows that the
-//     broadcast is no floor made of straw.
+//   - Copy: each sends the same bytes to all others over plain TLS connections; whoever gets them hashes them and
+//     does nothing else. It shows that the broadcast is no floor made of straw.
 //   - Rounds: each sends a signed message to all, waits for such messages from a quorum, verifies each by itself, and begins the
 //     next round. Six rounds are what a lone update needs at least.
 package floor

@@ -229,7 +229,8 @@ func Print(w io.Writer, r *bench.Report) {
 		row("used", "%.0f µs CPU and %.0f bytes sent per update, by all replicas together", r.CPUUsPerUpdate, r.BytesSentPerUpdate)
 	}
 	if f := r.FloorReport; f != nil {
-		row("floor", "%s updates/s broadcast and hashed, nothing ordered: ordering reaches %.0f %% of it (plain TLS copying: %s)",
+		row("floor", "%s updates/s broadcast and hashed, nothing ordered: ordering reaches %.0f %% of it "+
+			"(copied over plain TLS and hashed: %s)",
 			figures.Thousands(f.ThroughputPerS), 100*f.Ratio, figures.Thousands(f.TLSPerS))
 		row("", "six signed rounds %.2f ms, a lone update %.2f ms: %.2f times", f.RoundMS, f.LoneMS, f.LatencyRatio)
 	}
