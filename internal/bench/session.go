@@ -162,7 +162,8 @@ type Status struct {
 		Executed uint64 `json:"executed"`
 	} `json:"lanes"`
 	Storage struct {
-		Start *Start `json:"start"` // how it went through its log when it started; nil if it had none
+		LogBytes int64  `json:"log_bytes"`
+		Start    *Start `json:"start"` // how it went through its log when it started; nil if it had none
 	} `json:"storage"`
 	CatchUp struct {
 		Ordinals uint64 `json:"ordinals"` // executed from what others told

@@ -28,6 +28,7 @@ type Command struct {
 	commandline.Profiling
 	transferFlags
 	attackFlag
+	idleFlags
 	Dir     string `help:"Folder of a cluster that runs on this machine; by default one is made for the measurement."`
 	Floor   bool   `help:"Compare with what this machine does with the same updates when nobody orders them, in alternation."`
 	Rounds  int    `default:"2" help:"With --floor, --attack or --transfer: how many times to alternate."`
@@ -45,6 +46,7 @@ or have lost an acknowledged update. With --auth client the load comes from clie
 Example:
   prime bench --outstanding 1000 --floor --json
   prime bench --dir demo --rate 500 --duration 1m
+  prime bench --idle --duration 10m
   prime bench --transfer 1GiB --kill-half
   prime bench --wan us-wide --replicas 7 --payload 512 --attack "leader delay patient+reconciliation; r2 reconciliation"`
 }
@@ -64,6 +66,9 @@ const loadGC = 400
 func (c *Command) Run(on *commandline.Invocation) error {
 	if c.Rounds < 1 || c.Rounds > 1000 {
 		return commandline.UsageError(fmt.Errorf("--rounds %d: from 1 to 1000 are possible", c.Rounds))
+	}
+	if c.Idle {
+		return c.idle(on)
 	}
 	if c.Transfer != 0 {
 		return c.transfer(on)
