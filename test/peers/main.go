@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path"
 	"regexp"
 	"slices"
 	"syscall"
@@ -25,6 +26,7 @@ type flags struct {
 	List     bool          `help:"Show the names of all parts and end."`
 	Rounds   int           `default:"3" help:"How many times each part is measured, in alternation; tables have medians. 0: only show what is in --add."`
 	Duration time.Duration `default:"5s" help:"How long each measurement takes, after a warm-up of 2s."`
+	Quiet    time.Duration `default:"1m" help:"How long clusters are left alone in the part named quiet."`
 	Payload  int           `default:"300" help:"Bytes of an update."`
 	Add      string        `placeholder:"FILE" help:"Keep all results in FILE, and show them together with those that are in it already."`
 	Plot     string        `placeholder:"FILE" help:"Draw throughput in FILE, an SVG or PNG."`
@@ -33,7 +35,7 @@ type flags struct {
 }
 
 const about = `Measures the same updates on Prime, hashicorp/raft and CometBFT, and prints tables in Markdown. All parts
-together take about a quarter of an hour.`
+together take about twenty minutes.`
 
 // attempts is how often a measurement is tried: machines that stand still make leaders of raft give up.
 const attempts = 3
@@ -110,6 +112,8 @@ func (f *flags) chosen() ([]part, error) {
 		return nil, errors.New("--rounds 0: nothing is measured, so --add has to name results")
 	case f.Duration < 100*time.Millisecond || f.Duration > time.Hour:
 		return nil, fmt.Errorf("--duration %s: from 100ms to 1h are possible", f.Duration)
+	case f.Quiet < 100*time.Millisecond || f.Quiet > time.Hour:
+		return nil, fmt.Errorf("--quiet %s: from 100ms to 1h are possible", f.Quiet)
 	case f.Payload < 32 || f.Payload > 1<<16:
 		return nil, fmt.Errorf("--payload %d: from 32 to 65536 bytes are possible", f.Payload)
 	case f.Plot != "" && format != nil:
@@ -120,7 +124,7 @@ func (f *flags) chosen() ([]part, error) {
 
 // measure adds to the results, one engine after the other, so that all see the same hours of the machine.
 func (f *flags) measure(ctx context.Context, chosen []part, results *results) (err error) {
-	b := bench{prime: f.Prime, payload: f.Payload, duration: f.Duration}
+	b := bench{prime: f.Prime, payload: f.Payload, duration: f.Duration, quiet: f.Quiet}
 	if b.self, err = os.Executable(); err != nil {
 		return err
 	}
@@ -141,6 +145,10 @@ func (f *flags) measure(ctx context.Context, chosen []part, results *results) (e
 				return err
 			}
 			for _, r := range runs {
+				if r.QuietS > 0 {
+					fmt.Fprintf(os.Stderr, "  %s %.1f ms", path.Base(r.Part), r.Latency.P50)
+					continue
+				}
 				fmt.Fprintf(os.Stderr, "  %s/s, p50 %.1f ms", thousands(r.PerS), r.Latency.P50)
 			}
 			fmt.Fprintln(os.Stderr)

@@ -27,10 +27,11 @@ type run struct {
 	Latency  latency.Summary `json:"latency_ms"`
 	CPU      float64         `json:"cpu_us_per_update"` // of all replicas
 	Stalled  float64         `json:"stalled_share"`     // of the measurement
+	QuietS   float64         `json:"quiet_s,omitempty"` // without updates, before the only one of this run
 }
 
 // outstandings are how many updates are under way for each replica; behindSlowLeader are those with a slow leader.
-var outstandings = []int{10, 100, 1000}
+var outstandings = []int{1, 10, 100, 1000}
 
 const behindSlowLeader = 25
 
@@ -52,7 +53,7 @@ func parts() (all []part) {
 		all = append(all, part{name: fmt.Sprint("leader/cometbft/", timeout), engine: "cometbft",
 			outstanding: behindSlowLeader, propose: timeout, slowLeader: true})
 	}
-	return all
+	return append(all, part{name: quietPart})
 }
 
 func partName(durable bool, outstanding int, engine string) string {
@@ -69,12 +70,16 @@ type bench struct {
 	prime    string // the prime command
 	payload  int
 	duration time.Duration
+	quiet    time.Duration // see afterQuiet
 	detector *stall.Detector
 }
 
-// measure makes one measurement of a part: two runs if its leader delays in one of them.
+// measure makes one measurement of a part: two runs if its leader delays in one of them; of the quiet one, a run for
+// each engine.
 func (b *bench) measure(ctx context.Context, p part) ([]run, error) {
 	switch {
+	case p.name == quietPart:
+		return b.afterQuiet(ctx)
 	case !p.slowLeader:
 		r, err := b.once(ctx, p, nil)
 		return []run{r}, err

@@ -81,6 +81,27 @@ func TestSlowLeaders(t *testing.T) {
 	}
 }
 
+// TestQuiet: every engine answers after a time without updates, and has its column.
+func TestQuiet(t *testing.T) {
+	b := bench{self: os.Args[0], payload: 300, quiet: 100 * time.Millisecond}
+	runs, err := b.patiently(t.Context(), part{name: quietPart})
+	if err != nil || len(runs) != len(engines()) {
+		t.Fatalf("%+v, %v", runs, err)
+	}
+	want := "| 0.1 s without updates |"
+	for i, e := range engines() {
+		if r := runs[i]; r.Part != "quiet/"+e.name || r.Latency.P50 <= 0 {
+			t.Errorf("%s: %+v", e.name, r)
+		}
+		want += fmt.Sprintf(" %.1f |", runs[i].Latency.P50)
+	}
+	var text strings.Builder
+	(&results{Runs: runs}).print(&text)
+	if !strings.Contains(text.String(), want) {
+		t.Errorf("no %q in\n%s", want, text.String())
+	}
+}
+
 // TestLate: a proposer that loses its turn delays less, and one that keeps it goes on.
 func TestLate(t *testing.T) {
 	l := newLate(time.Second, []byte("self"))
@@ -107,7 +128,7 @@ func TestResults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := r.add([]run{{Part: "durable/100/raft", PerS: perS}}); err != nil {
+		if err := r.add([]run{{Part: "durable/100/raft", PerS: perS}, {Part: "memory/1/prime", PerS: 7}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -117,7 +138,7 @@ func TestResults(t *testing.T) {
 	}
 	var text strings.Builder
 	r.print(&text)
-	for _, want := range []string{"| 100 | | | | 2,000 |", "| raft | v1."} {
+	for _, want := range []string{"| 100 | | | | 2,000 |", "| 1 | 7 |", "| raft | v1."} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("no %q in\n%s", want, text.String())
 		}
@@ -132,13 +153,14 @@ func TestResults(t *testing.T) {
 
 // TestFlags: what cannot be measured is refused before anything starts.
 func TestFlags(t *testing.T) {
-	good := flags{Rounds: 1, Duration: time.Second, Payload: 300}
+	good := flags{Rounds: 1, Duration: time.Second, Quiet: time.Second, Payload: 300}
 	for want, change := range map[string]func(*flags){
 		"--only":     func(f *flags) { f.Only = "etcd" },
 		"--only:":    func(f *flags) { f.Only = "(" },
 		"--rounds":   func(f *flags) { f.Rounds = -1 },
 		"--add":      func(f *flags) { f.Rounds = 0 },
 		"--duration": func(f *flags) { f.Duration = 0 },
+		"--quiet":    func(f *flags) { f.Quiet = 0 },
 		"--payload":  func(f *flags) { f.Payload = 1 },
 		"--plot":     func(f *flags) { f.Plot = "peers.pdf" },
 	} {

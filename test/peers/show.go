@@ -17,6 +17,7 @@ func (r *results) print(w io.Writer) {
 	for _, durable := range []bool{true, false} {
 		r.printStorage(w, durable)
 	}
+	r.printQuiet(w)
 	r.printLeaders(w)
 	fmt.Fprintln(w, "| engine | version | signs | stores, if durable | how long a leader may delay others |")
 	fmt.Fprintln(w, "|---|---|---|---|---|")
