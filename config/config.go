@@ -88,6 +88,8 @@ type Limits struct {
 	CheckpointOrdinals int
 	CheckpointBytes    int
 	Recon              bool // replicas send each other parts of requests that some lack; otherwise these are asked for, whole
+	// NamedBytes is how many bytes of requests a proposal may bring, from rules 4 on; 0 is 384 KiB/(n-1), at most 128 KiB.
+	NamedBytes int
 }
 
 // Node is the configuration of one replica; nothing in it has to agree with other replicas'.

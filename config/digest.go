@@ -71,6 +71,10 @@ func (c Cluster) Digest() [32]byte {
 		str("reset")
 		str(string(c.Reset))
 	}
+	if c.Limits.NamedBytes != 0 {
+		str("named_bytes")
+		u64(c.Limits.NamedBytes)
+	}
 	b = appendKeys(b, "identities", replicas, func(r Replica) []byte { return r.Identity })
 	b = appendKeys(b, "device_keys", replicas, func(r Replica) []byte { return r.DeviceKey })
 	return sha256.Sum256(b)

@@ -6,7 +6,7 @@ import "strconv"
 // and not of the program.
 const (
 	ReleaseRules = 1 // of release 1, whose clusters do not say which they have
-	NewestRules  = 3 // of this version, for new clusters
+	NewestRules  = 5 // of this version, for new clusters
 )
 
 // newRules is which rules a new cluster has: the newest, if whoever makes it has not chosen.
@@ -46,3 +46,21 @@ func (v rulesNumber) literal() string { return strconv.Itoa(max(*v.p, ReleaseRul
 
 // implied reports that the setting has to be left out: release 1, which may take part, does not know it.
 func (v rulesNumber) implied() bool { return *v.p <= ReleaseRules }
+
+// offerRules are the first under which proposals bring requests.
+const offerRules = 4
+
+// namedBytes is the setting of Limits.NamedBytes.
+type namedBytes struct{ size }
+
+// implied reports that the setting has to be left out: earlier programs, which may take part, do not know it.
+func (v namedBytes) implied() bool { return *v.p == 0 }
+
+// checkNamed refuses a limit that the cluster's rules do not know.
+func (c Cluster) checkNamed() []*Problem {
+	if c.Limits.NamedBytes == 0 || newRules(c) >= offerRules {
+		return nil
+	}
+	return []*Problem{fault("limits.named_bytes", "leave it out, or write rules = "+strconv.Itoa(NewestRules),
+		"under rules %d proposals bring no requests", c.Rules)}
+}

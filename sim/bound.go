@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/group"
 )
@@ -20,6 +21,12 @@ type terms struct {
 
 	request, ack, summary, matrix time.Duration // aggregation of each kind: Δ_req, Δ_ack, Δ_sum, Δ_mat
 	parts                         time.Duration // Δ_par: before parts of a request are sent, and cutting and joining them
+
+	// Where requests are offered. All are 0 under earlier rules.
+	offer  time.Duration // what a request loses before it goes the way of six: Δ_off + Δ_ack + 5 L_bounded
+	asking time.Duration // what a proposal with offers takes longer to be accepted everywhere: 4 L_bounded
+	room   time.Duration // of that, under a correct leader: 2 L_bounded
+	backed time.Duration // until the proposals of reports are everywhere: 4 L_bounded, from rules 5 on
 
 	pace   time.Duration // Δ_pro + Δ_win: a correct leader spaces its proposals, and waits for an ordinal to be executed
 	role   time.Duration // K_Lat · acceptable + Δ_pp: what a leader may take without losing its place
@@ -51,6 +58,13 @@ func (p *plan) terms(signing, working, disks time.Duration) terms {
 		t.parts = 0
 	}
 	t.pace = p.pace(2*t.bounded + t.ordered())
+	if p.rules >= core.OfferRules {
+		t.offer = p.stretch(p.replicas[0].timing.OfferWait()) + t.ack + 5*t.bounded
+		t.asking, t.room = 4*t.bounded, 2*t.bounded
+	}
+	if p.rules >= core.EarlyRules {
+		t.backed = 4 * t.bounded
+	}
 	if !p.judged {
 		return t
 	}
@@ -81,13 +95,15 @@ const copies = 10 * time.Microsecond
 
 // settled is from the introduction of an update until every correct replica knows that it is eligible: request,
 // acknowledgement and summary.
-func (t *terms) settled() time.Duration { return t.request + t.ack + t.summary + 3*t.bounded }
+func (t *terms) settled() time.Duration { return t.request + t.offer + t.ack + t.summary + 3*t.bounded }
 
 // agreement is from the proposal's arrival at one correct replica until all have executed it: flooding, PREPARE and
 // COMMIT. What else the ordinal orders may be so new that requests and acknowledgements are still on their way; they
 // are there by then too. And requests that an origin hides come in parts, from replicas that have accepted the
 // proposal.
-func (t *terms) agreement() time.Duration { return 2*t.bounded + max(t.bounded, t.ack, t.parts) }
+func (t *terms) agreement() time.Duration {
+	return t.asking + 2*t.bounded + max(t.bounded, t.ack, t.parts)
+}
 
 // ordered is what an ordinal of a correct leader takes beside PREPARE and COMMIT: its proposal, or requests and
 // acknowledgements that arrive later, or what parts take longer than PREPARE.
@@ -102,7 +118,7 @@ func (t *terms) bound() time.Duration {
 // fair is how long it may take under a correct leader, which hears the summaries itself and proposes to all:
 // 5 L_bounded + max(L_timely, Δ_ack) + Δ_req + Δ_ack + Δ_sum + Δ_pro + Δ_win.
 func (t *terms) fair() time.Duration {
-	return t.settled() + t.pace + 2*t.bounded + t.ordered()
+	return t.settled() + t.pace + t.room + 2*t.bounded + t.ordered()
 }
 
 // again is how long it waits at most because somebody is proven faulty, whose rows the leader was shown: it is shown
@@ -119,7 +135,7 @@ func (t *terms) change() time.Duration {
 // the next: the proof of the votes; REPORT, ECHO, READY, and READY again where a liar reports; the report itself, and
 // what it says that was executed, fetched where they are lacking; list, shares; the leader's repetition; flooding,
 // REPLAY-PREPARE, REPLAY-COMMIT.
-func (t *terms) install() time.Duration { return 16*t.bounded + t.repeat + t.notice }
+func (t *terms) install() time.Duration { return 16*t.bounded + t.backed + t.repeat + t.notice }
 
 // terms is those of the plan with the longest that a message of a correct replica has waited for its signature since
 // the storm.
@@ -141,7 +157,7 @@ func (w *world) disks() time.Duration {
 			before--
 			continue
 		}
-		waits := n.host.Patience(n.local(w.now))
+		waits := n.host.Patience()
 		if n.disk != nil {
 			waits = max(waits, n.disk.waited)
 		}

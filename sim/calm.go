@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
 )
 
@@ -232,6 +233,9 @@ func (w *world) silence() {
 		if status := w.pacing(n).Status; status > 0 {
 			most += int(w.now.Sub(w.calm.since)/status) + 2
 		}
+		if w.plan.rules >= core.OfferRules {
+			most += int(w.now.Sub(w.calm.since)/core.ClockEvery) + 2
+		}
 		for _, other := range w.nodes { // a PING, a PONG and a measurement for each peer, and what they amount to
 			if ping := other.plan.timing.Suspect.Ping; ping > 0 {
 				most += 4 * (int(w.now.Sub(w.calm.since)/ping) + 2)
@@ -272,6 +276,9 @@ func (w *world) behind(n *node) string {
 	s := n.status()
 	if s.Proposed > s.Executed {
 		return fmt.Sprintf("%s has a proposal for ordinal %d and executed %d", n.id, s.Proposed, s.Executed)
+	}
+	if r, ok := n.core().(*core.Replica); ok && r.Abstains() != 0 {
+		return fmt.Sprintf("%s abstains up to ordinal %d", n.id, r.Abstains())
 	}
 	for i, lane := range s.Lanes {
 		if origin := w.nodes[i]; origin.live() && lane.Executed != w.history.introduced[i] {

@@ -96,7 +96,7 @@ func (h *history) ready(who group.ID, ordinal uint64) bool {
 	before, _ := h.lineAt(ordinal - 1)
 	for i, to := range h.ordinals[ordinal-1].line {
 		for seq := before[i].Seq + 1; seq <= to.Seq; seq++ {
-			if !h.holdsCertificate(who, requestKey{group.FromIndex(i), seq}) {
+			if key := (requestKey{group.FromIndex(i), seq}); h.requestAt(key).named == nil && !h.holdsCertificate(who, key) {
 				return false
 			}
 		}
@@ -111,7 +111,7 @@ func (h *history) learns(who group.ID, key requestKey) bool {
 		return false
 	}
 	for _, v := range slot.variants {
-		if v.ackers.Len() >= h.group.Quorum() {
+		if v == slot.named || slot.named == nil && v.ackers.Len() >= h.group.Quorum() {
 			v.learned = v.learned.With(who)
 			return v.holders.Has(who)
 		}

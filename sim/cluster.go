@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"time"
 
@@ -128,6 +129,7 @@ func (w *world) build() error {
 		w.nodes = append(w.nodes, n)
 	}
 	w.ledger = newLedger(p.group, epoch, incarnations)
+	w.ledger.inFlight, w.ledger.floodBytes = uint64(p.limits.InFlight), cmp.Or(p.pacing.Flood, core.FloodBytes)
 	w.promises = newPromises(w.ledger, w.fail)
 	w.views = w.promises.views
 	w.checkpoints = newCheckpoints(w.options.Seed, p.group.N())
@@ -152,7 +154,7 @@ func (p *plan) config(id group.ID, incarnations []uint32) core.Config {
 	r := &p.replicas[id.Index()]
 	cfg := core.Config{
 		Self: id, Group: p.group, Epoch: epoch, Incarnations: incarnations, Limits: p.limits, Timing: r.timing,
-		Wall: calendar + int64(r.skew) - int64(r.start), Check: p.check,
+		Wall: calendar + int64(r.skew) - int64(r.start), Check: p.check, Rules: p.rules, Pacing: p.pacing,
 	}
 	cfg.Seed[0] = byte(id)
 	return cfg
@@ -246,6 +248,7 @@ func (w *world) carryOut(n *node) {
 			continue
 		}
 		w.transmit(n, s, n.batch[signed], departs)
+		w.ambush(n, s.Msg.Kind(), departs)
 		signed++
 	}
 }

@@ -76,6 +76,7 @@ type fall struct {
 	at, back clock.Instant
 	full     bool // because its disk is full
 	power    bool // the machine loses power, not only the process its life
+	orderly  bool // the process is asked to end, and writes its log to the end
 }
 
 // drawDisks makes every correct replica durable, and lets some, or all at once, fall and start again in the storm.
@@ -181,7 +182,9 @@ func (w *world) tumble(n *node, f *fall) {
 		d.fault.Room = d.rng.IntN(2000)
 		return // the next commits find that out
 	}
-	if d.writing != nil && d.rng.IntN(4) > 0 { // in the middle of the commit
+	if f.orderly {
+		w.stop(n)
+	} else if d.writing != nil && d.rng.IntN(4) > 0 { // in the middle of the commit
 		d.fault.PowerFailsAt = d.fault.Operations + 1 + d.rng.IntN(3)
 		_ = d.commit()
 	}
@@ -196,7 +199,7 @@ func (w *world) fallen(n *node) {
 	d := n.disk
 	n.crashed = w.now
 	n.ends = append(n.ends, w.now)
-	d.waited = max(d.waited, n.host.Patience(n.local(w.now)))
+	d.waited = max(d.waited, n.host.Patience())
 	d.unseen = slices.DeleteFunc(append(d.owed, d.fresh...), func(o owed) bool { return !o.kept })
 	d.writing, d.owed, d.fresh, d.records = nil, nil, nil, nil
 	d.writer = record.Writer{} // what it knew of the log may never have come there

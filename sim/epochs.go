@@ -109,7 +109,7 @@ func drawEpochs(seed uint64) *epochsPlan {
 		hiccupMax: choose(rng, 20*time.Millisecond, 200*time.Millisecond), fifo: rng.IntN(2) == 0}
 	p.net.timelyMax = p.net.latencyMax
 	c := &p.first
-	*c = config.Cluster{Name: "dynasty", Epoch: 1, Rules: choose(rng, 1, 2, 3), F: fk[0], K: fk[1],
+	*c = config.Cluster{Name: "dynasty", Epoch: 1, Rules: choose(rng, 1, 2, 3, 4, 5, 5), F: fk[0], K: fk[1],
 		Auth: config.AuthReplica, Verification: config.VerificationRule, Proof: config.ProofList, AnyClient: true}
 	copy(c.ID[:], "a cluster that changes")
 	c.Limits = config.Limits{UpdateBytes: 2048, RequestBytes: 8 << 10, RequestUpdates: 16, InFlight: 16, Sessions: 1024,

@@ -145,12 +145,13 @@ func (e Experiment) Run() (Measurement, error) {
 func (e *Experiment) coreConfig(id group.ID, sizes group.Group, incarnations []uint32) core.Config {
 	l, t, s := e.Limits, e.Node.Timing, e.Node.Suspect
 	cfg := core.Config{
-		Self: id, Group: sizes, Epoch: epoch, Incarnations: incarnations, Wall: calendar,
+		Self: id, Group: sizes, Epoch: epoch, Incarnations: incarnations, Wall: calendar, Rules: config.NewestRules,
 		Limits: core.Limits{
 			UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
 			EagerBytes: e.Node.Queues.RequestBytes, InFlight: l.InFlight,
 			PendingBytes: e.Node.Queues.SubmitBytes, Sessions: l.Sessions, SessionWindow: l.SessionWindow,
 			OrdinalWindow: l.OrdinalWindow, History: l.History, HistoryBytes: e.Node.Queues.HistoryBytes, Recon: l.Recon,
+			NamedBytes: l.NamedBytes,
 		},
 		Timing: core.Timing{
 			Request: t.Request, Ack: t.Ack, Summary: t.Summary, Matrix: t.Matrix, Propose: t.Propose, Retransmit: t.Retransmit,

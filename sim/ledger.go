@@ -17,6 +17,8 @@ type ledger struct {
 	proposalKeys []proposalKey
 	byDigest     map[wire.Digest]*proposalVariant // of proposals of leaders
 	topView      uint64                           // the highest with a proposal
+	inFlight     uint64                           // numbers of a lane that an ordinal may have with a named one
+	floodBytes   int                              // of the offers of a proposal that is flooded
 	changes
 	vouching
 }
@@ -30,7 +32,8 @@ type requestKey struct {
 // requestSlot has every request that somebody mentioned under one id.
 type requestSlot struct {
 	variants []*requestVariant
-	promised []wire.Digest // by replica: the first digest that it acknowledged, if it is correct
+	promised []wire.Digest   // by replica: the first digest that it acknowledged, if it is correct
+	named    *requestVariant // that was ordered by name; nil: none was
 }
 
 // requestVariant is one of the requests that compete for an id; more than one only if the origin equivocates or somebody
@@ -44,7 +47,7 @@ type requestVariant struct {
 	certified []group.Set           // who told the hearer that there is a certificate
 	parts     []group.Set           // who sent the hearer a part
 	parted    []group.Set           // by replica: to whom it sent its part
-	learned   group.Set             // correct replicas that executed it from what others told
+	learned   group.Set             // correct replicas that executed it from what others told, or by name
 }
 
 // proposalKey names a place that a leader can propose for.
@@ -62,6 +65,7 @@ type proposalVariant struct {
 	digest     wire.Digest
 	msg        *wire.PrePrepare // nil: nobody has sent it
 	eligible   wire.Vector      // what it makes eligible, its base included
+	named      []*wire.Envelope // its offers that count after its base
 	holders    group.Set        // correct replicas that received it
 	flooded    []group.Set      // by replica: to whom it passed it on
 	preparers  group.Set        // whoever signed a PREPARE
@@ -158,7 +162,8 @@ func (l *ledger) said(env *wire.Envelope) {
 			return // nobody's proposal
 		}
 		if v := l.proposal(proposalKey{m.View, m.Ordinal}, env.Digest); v.msg == nil {
-			v.msg, v.eligible = m, l.eligible(m)
+			v.msg = m
+			v.eligible, v.named = l.extend(m.Base, m)
 			l.byDigest[env.Digest], l.topView = v, max(l.topView, m.View)
 		}
 	case *wire.Prepare:
@@ -201,6 +206,9 @@ func (l *ledger) heard(hearer group.ID, env *wire.Envelope) {
 		if env.Sender == l.group.Leader(m.View) {
 			v := l.proposal(proposalKey{m.View, m.Ordinal}, env.Digest)
 			v.holders = v.holders.With(hearer)
+		}
+		for _, offer := range m.Offers {
+			l.heard(hearer, offer)
 		}
 	case *wire.Prepare:
 		if m.Incarnations == l.membership {
@@ -262,16 +270,37 @@ func (l *ledger) certified(hearer group.ID, v *requestVariant) bool {
 	return v.learned.Has(hearer) || v.acks[i].Len() >= l.group.Quorum() || v.certified[i].Len() >= l.group.OneCorrect()
 }
 
-// eligible is what a proposal makes eligible: what its rows do, but never less than the base (docs/protocol.md,
-// "Execution").
-func (l *ledger) eligible(m *wire.PrePrepare) wire.Vector {
-	out := l.ofRows(m)
+// extend is what a proposal makes eligible: what its rows do, but never less than was before, and then the offers that
+// count (docs/protocol.md, "Execution").
+func (l *ledger) extend(before wire.Vector, m *wire.PrePrepare) (out wire.Vector, named []*wire.Envelope) {
+	out = l.ofRows(m)
 	for c := range out {
-		if out[c].Less(m.Base[c]) {
-			out[c] = m.Base[c]
+		if out[c].Less(before[c]) {
+			out[c] = before[c]
 		}
 	}
-	return out
+	for _, e := range m.Offers {
+		c, offer := e.Sender.Index(), e.Msg.(*wire.PreorderRequest)
+		if offer.Seq == out[c].Seq+1 && offer.Seq <= before[c].Seq+l.inFlight && offer.NotBefore <= l.timeOf(m) {
+			out[c], named = wire.Position{Incarnation: l.incarnations[c], Seq: offer.Seq}, append(named, e)
+		}
+	}
+	return out, named
+}
+
+// timeOf is the time that a proposal gives: the (f+1)-th highest clock of its rows, or of its CLOCKs, so at most that of
+// some correct replica.
+func (l *ledger) timeOf(m *wire.PrePrepare) int64 {
+	var rows, clocks []int64
+	for _, row := range m.Rows {
+		if row != nil {
+			rows = append(rows, row.Msg.(*wire.Summary).Time)
+		}
+	}
+	for _, e := range m.Clocks {
+		clocks = append(clocks, e.Msg.(*wire.Clock).Time)
+	}
+	return max(highest(rows, l.group.OneCorrect()), highest(clocks, l.group.OneCorrect()))
 }
 
 // ofRows is what the rows of a proposal make eligible: for each origin the Q-th highest entry of its column. There is one
@@ -299,7 +328,7 @@ func (l *ledger) ofRows(m *wire.PrePrepare) wire.Vector {
 }
 
 // highest is the q-th highest of values, found by counting: value v is it if at least q are v or more.
-func highest(values []uint64, q int) (best uint64) {
+func highest[T int64 | uint64](values []T, q int) (best T) {
 	for _, v := range values {
 		reached := 0
 		for _, w := range values {

@@ -194,6 +194,8 @@ func (p *promises) prePrepare(env *wire.Envelope, m *wire.PrePrepare) {
 		p.fail("%s proposes for ordinal %d on a base that no proposal before it made eligible", env.Sender, m.Ordinal)
 	} else if v.eligible.Covers(m.Base) && m.Base.Covers(v.eligible) {
 		p.fail("%s proposes ordinal %d, which orders nothing", env.Sender, m.Ordinal)
+	} else if len(v.named) < len(m.Offers) {
+		p.fail("%s proposes ordinal %d with an offer that does not count", env.Sender, m.Ordinal)
 	}
 }
 
@@ -246,7 +248,9 @@ func (p *promises) prepare(env *wire.Envelope, m *wire.Prepare) {
 		p.fail("%s prepares a proposal for ordinal %d that it does not have", by, m.Ordinal)
 	case !p.follows(by, v.msg):
 		p.fail("%s prepares ordinal %d, whose base does not follow from ordinal %d", by, m.Ordinal, m.Ordinal-1)
-	case everybody.Minus(v.flooded[by.Index()]) != 0:
+	case len(v.named) < len(v.msg.Offers):
+		p.fail("%s prepares ordinal %d, which has an offer that does not count", by, m.Ordinal)
+	case v.msg.NamedBytes() <= p.floodBytes && everybody.Minus(v.flooded[by.Index()]) != 0:
 		p.fail("%s prepares ordinal %d without having passed the proposal on to %s", by, m.Ordinal,
 			everybody.Minus(v.flooded[by.Index()]))
 	}
@@ -304,7 +308,7 @@ func (p *promises) unique() {
 	for _, key := range p.requestKeys {
 		certified := 0
 		for _, v := range p.requests[key].variants {
-			if v.ackers.Len() >= p.group.Quorum() {
+			if v.ackers.Len() >= p.group.Quorum() && v != p.requests[key].named {
 				certified++
 			}
 		}

@@ -35,7 +35,8 @@ type history struct {
 type decided struct {
 	proposal wire.Digest // zero: no-op
 	delivery effect.Delivery
-	line     wire.Vector // what it and everything before it make eligible
+	line     wire.Vector       // what it and everything before it make eligible
+	named    []*requestVariant // the requests that its proposal brought
 	chain    [32]byte
 	records  []app.Record
 	results  [][]byte // of the first application that reached it
@@ -116,6 +117,9 @@ func (h *history) deliver(who group.ID, d *effect.Delivery, latest int64) *decid
 		h.fail("ordinal %d: %s executes proposal %s, another replica executed %s", d.Ordinal, who, digest, o.proposal)
 		return nil
 	}
+	for _, v := range o.named {
+		v.learned = v.learned.With(who)
+	}
 	h.compare(who, d, &o.delivery)
 	if d.State != nil {
 		h.state(who, d.State)
@@ -126,17 +130,21 @@ func (h *history) deliver(who group.ID, d *effect.Delivery, latest int64) *decid
 // decide computes the next ordinal of the history from the proposal that was ordered, nil for a no-op. latest is the highest
 // correct clock.
 func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, latest int64) bool {
-	var rows wire.Rows
+	var offers []*wire.Envelope
 	var eligible wire.Vector
-	next := decided{}
+	next, ok := decided{}, false
 	if v != nil {
-		rows, eligible, next.proposal = v.msg.Rows, h.ofRows(v.msg), v.digest
+		eligible, offers = h.extend(h.executed, v.msg)
+		next.proposal = v.digest
+	}
+	if next.named, ok = h.name(offers); !ok {
+		return false
 	}
 	if normal && !h.views.rebound(d.Ordinal) && !(v.msg.Base.Covers(h.executed) && h.executed.Covers(v.msg.Base)) {
 		h.fail("ordinal %d is ordered with a base that the ordinal before it did not make eligible", d.Ordinal)
 		return false
 	}
-	if want := h.orderedTime(rows); d.Time != want {
+	if want := h.orderedTime(v); d.Time != want {
 		h.fail("ordinal %d has ordered time %d, its rows give %d", d.Ordinal, d.Time, want)
 		return false
 	}
@@ -156,7 +164,9 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 				return false
 			}
 			for j := range m.Updates {
-				h.execute(&want, key.origin, &m.Updates[j])
+				if u := &m.Updates[j]; !m.Offered() || u.Seq <= uint64(d.Time/1000)+ahead {
+					h.execute(&want, key.origin, u)
+				}
 			}
 		}
 	}
@@ -173,35 +183,39 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 	return true
 }
 
-// orderedTime is the time that a matrix gives to the next ordinal: the (f+1)-th highest clock of its rows, so at most that of
-// some correct replica, and never less than the time before.
-func (h *history) orderedTime(rows wire.Rows) int64 {
-	var before int64
+// orderedTime is the time that a proposal gives to the next ordinal, never less than the time before.
+func (h *history) orderedTime(v *proposalVariant) (time int64) {
 	if n := len(h.ordinals); n > 0 {
-		before = h.ordinals[n-1].delivery.Time
+		time = h.ordinals[n-1].delivery.Time
 	}
-	for _, row := range rows {
-		if row == nil {
-			continue
-		}
-		at, asHigh := row.Msg.(*wire.Summary).Time, 0
-		for _, other := range rows {
-			if other != nil && other.Msg.(*wire.Summary).Time >= at {
-				asHigh++
-			}
-		}
-		if asHigh >= h.group.OneCorrect() {
-			before = max(before, at)
-		}
+	if v != nil {
+		time = max(time, h.timeOf(v.msg))
 	}
-	return before
+	return time
 }
 
-// certifiedRequest is the request that a quorum acknowledged under an id.
+// name notes that offers are ordered, and returns them; false if one is not its origin's.
+func (h *history) name(offers []*wire.Envelope) (named []*requestVariant, ok bool) {
+	for _, e := range offers {
+		key := requestKey{e.Sender, e.Msg.(*wire.PreorderRequest).Seq}
+		v := h.request(key, e.Digest)
+		if v.msg == nil {
+			h.fail("request %d of %s is ordered by name, and its origin has never made it", key.seq, key.origin)
+			return nil, false
+		}
+		h.requestAt(key).named, named = v, append(named, v)
+	}
+	return named, true
+}
+
+// certifiedRequest is the request that was named under an id, or else that a quorum acknowledged.
 func (h *history) certifiedRequest(key requestKey) *wire.PreorderRequest {
 	slot := h.requests[key]
 	if slot == nil {
 		return nil
+	}
+	if slot.named != nil {
+		return slot.named.msg
 	}
 	for _, v := range slot.variants {
 		if v.ackers.Len() >= h.group.Quorum() {

@@ -64,6 +64,9 @@ type Options struct {
 // Run runs the world of a seed to its end, or to its first violation.
 func Run(o Options) Report {
 	p := draw(o.Seed)
+	if p.rules = cmp.Or(o.rules(), rules.Newest); p.rules >= core.OfferRules {
+		drawOffers(rand.New(rand.NewPCG(o.Seed, 20)), p)
+	}
 	p.force(o.Attacks, o.Seed)
 	return run(&o, p, nil)
 }
@@ -78,6 +81,9 @@ func run(o *Options, p *plan, machine func(core.Config) (core.Machine, error)) R
 	}
 	if o.Disks {
 		drawDisks(rand.New(rand.NewPCG(o.Seed, 3)), p)
+		if p.rules >= core.EarlyRules {
+			drawAmbushes(rand.New(rand.NewPCG(o.Seed, 21)), p)
+		}
 	}
 	p.work.fill(o.Payload, p.limits.UpdateBytes)
 	w, err := newWorld(o, p, machine)

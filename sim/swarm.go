@@ -21,6 +21,9 @@ type plan struct {
 	work     workPlan
 	serve    servePlan
 	absence  absence
+	rules    int         // by number; 0 until the world is made
+	pacing   core.Pacing // of offers
+	ambushes []ambush
 	// What the harness itself does in this world, to test more than the protocol core.
 	roundTrip bool       // every message is decoded from the bytes that would travel
 	immutable bool       // every message is encoded again when it arrives: nobody may have changed it

@@ -139,7 +139,8 @@ func (t *trial) server(id group.ID, incarnations []uint32) (*server, error) {
 	cfg := t.plan.coreConfig(id, t.group, incarnations)
 	l := t.plan.Limits
 	limits := wire.Limits{N: t.group.N(), UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
-		SignedUpdates: t.plan.ClientAuth, Enough: t.group.OneCorrect()}
+		SignedUpdates: t.plan.ClientAuth, Enough: t.group.OneCorrect(),
+		NamedBytes: core.NamedBytes(cfg.Rules, t.group.N(), cfg.Limits)}
 	if s.worker, err = heavy.New(id, t.group, limits, s.verifier.Verify); err != nil {
 		return nil, err
 	}

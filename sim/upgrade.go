@@ -69,10 +69,11 @@ func (w *world) draws(n *node) *rand.Rand {
 func (w *world) pacing(n *node) core.Pacing {
 	rng := w.draws(n)
 	if rng == nil {
-		return core.Pacing{}
+		return w.plan.pacing
 	}
 	return core.Pacing{Coalescing: span(rng, 1, 2*time.Millisecond), Eager: 16 + rng.IntN(16), Slice: 1 + rng.IntN(40),
-		Status: span(rng, 100*time.Millisecond, 500*time.Millisecond), Urgent: 1 + rng.IntN(4)}
+		Status: span(rng, 100*time.Millisecond, 500*time.Millisecond), Urgent: 1 + rng.IntN(4),
+		Flood: w.plan.pacing.Flood, Named: w.plan.pacing.Named}
 }
 
 // timing is a node's timers, from its plan.

@@ -113,11 +113,7 @@ func (c *views) through(at wire.Vector, v *replayVariant, from uint64) (wire.Vec
 		if p == nil {
 			return nil, false
 		}
-		for i, to := range c.ofRows(p.msg) {
-			if at[i].Less(to) {
-				at[i] = to
-			}
-		}
+		at, _ = c.extend(at, p.msg)
 	}
 	return at, true
 }

@@ -67,7 +67,7 @@ func newWorld(o *Options, p *plan, machine func(core.Config) (core.Machine, erro
 	if w.rules, err = rulesOf(o.rules()); err != nil {
 		return nil, err
 	}
-	w.wire = p.wire(w.rules)
+	p.rules, w.wire = w.rules.Number, p.wire(w.rules)
 	net := &p.net
 	if o.WAN != nil {
 		net = p.net.instant()
@@ -90,7 +90,7 @@ func (p *plan) wire(by *rules.Rules) wire.Limits {
 		RequestUpdates: p.limits.RequestUpdates, AckParts: preorder.MaxAckParts, Wants: preorder.MaxWants, SignedUpdates: p.auth,
 		Window: core.ViewWindow(p.limits), Recalls: core.MaxRecalls, Enough: p.group.OneCorrect(), Threshold: p.threshold,
 		Lane: core.LaneWindow(p.limits), Links: catchup.MaxLinks, SegmentBytes: catchup.SegmentBytes,
-		Plain: rules.Plain(by.Number),
+		Plain: rules.Plain(by.Number), NamedBytes: core.NamedBytes(by.Number, p.group.N(), p.limits),
 	}
 }
 

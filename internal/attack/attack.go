@@ -44,6 +44,7 @@ type Behaviour struct {
 	Hides  bool   // its requests, or one of two under one number, do not reach all: what is ordered with them waits until they are fetched
 	Noisy  bool   // never stops, or introduces requests of its own: an idle system need not fall silent
 	Apart  bool   // not drawn among the others: worlds in which it means something draw it by itself
+	Rules  int    // the first under which it means something; 0: under all
 	Wrap   func(h *Host, inner core.Machine) core.Machine
 }
 
@@ -58,6 +59,8 @@ func Behaviours() []Behaviour {
 		lieInParts(), floodParts(), needy(), frameParts(),
 		wrongCheckpoints(), twoCheckpoints(), noCheckpoints(), floodCheckpoints(), forgedProofs(),
 		wrongOutline(), wrongSegment(), silentHelper(), slowHelper(), floodSegments(),
+		ignoreOffers(), twoOffers(), namesAnother(), namesInGaps(), forgedNames(), staleNames(), stuffing(), falseClocks(),
+		falseAbstention(), hoardsProposals(), secondProposal(),
 	}
 }
 

@@ -38,7 +38,7 @@ func splitRequest(h *Host, s effect.Send, put func(effect.Send), two bool) {
 
 // otherRequest differs from m and is as valid: where clients sign their updates, it can only order them otherwise.
 func otherRequest(m *wire.PreorderRequest) *wire.PreorderRequest {
-	other := &wire.PreorderRequest{Seq: m.Seq, Updates: append([]wire.Update(nil), m.Updates...)}
+	other := &wire.PreorderRequest{Seq: m.Seq, Updates: append([]wire.Update(nil), m.Updates...), NotBefore: m.NotBefore}
 	last := len(other.Updates) - 1
 	if last < 0 {
 		other.Updates = []wire.Update{{}} // a transfer point: nobody has to sign it

@@ -54,13 +54,11 @@ func rebased(h *Host, line wire.Vector, s effect.Send) effect.Send {
 		return s
 	}
 	m.Base = append(wire.Vector(nil), line...)
-	eligible := make(wire.Vector, len(line))
-	order.Eligible(h.Group, m.Rows, eligible)
-	for i := range line {
-		if line[i].Less(eligible[i]) {
-			line[i] = eligible[i]
-		}
+	x := order.Extend(h.Group, h.Limits.InFlight, line, m)
+	if m.Offers = x.Named; len(m.Offers) == 0 {
+		m.Clocks = nil
 	}
+	copy(line, x.Eligible)
 	return s
 }
 

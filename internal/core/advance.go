@@ -18,6 +18,7 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 		r.proceed(now, out)
 	}
 	r.introduceTransfer(now)
+	r.followLeader(now, out)
 	r.beat(now, out)
 	r.preorder.Advance(now, out)
 	r.judge(now, out)
@@ -46,9 +47,10 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 // proceed executes what can be, and lets go on what waits for that.
 func (r *Replica) proceed(now clock.Instant, out *effect.Output) {
 	if !out.Past {
-		r.preorder.Expect(now, r.order.Accepted())
+		r.preorder.Expect(now, r.order.Expected())
 	}
 	if r.execute(now, out) {
+		r.suspect.Busy(now)
 		r.change.Executed(r.executed(), out)
 		r.advanceOrder(now, out)
 	}
@@ -56,7 +58,7 @@ func (r *Replica) proceed(now clock.Instant, out *effect.Output) {
 
 // advanceOrder lets ordering go on, and the leader's time start and stop with it.
 func (r *Replica) advanceOrder(now clock.Instant, out *effect.Output) {
-	shown := r.order.Advance(now, r.preorder.Rows(), r.preorder.Version(), out)
+	shown := r.order.Advance(now, r.preorder.Rows(), r.preorder.Version(), r.preorder, out)
 	if out.Past {
 		return
 	}

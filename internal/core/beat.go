@@ -15,6 +15,23 @@ func (r *Replica) beat(now clock.Instant, out *effect.Output) {
 		r.beatAt = r.nextBeat(now)
 		r.preorder.Beat(now, out)
 	}
+	if now >= r.fillAt && r.fills() {
+		r.preorder.Beat(now, out)
+	}
+}
+
+// fills reports whether the replica needs beats to get past the ordinals from which it abstains. Otherwise a cluster that
+// is idle would count on its vote, and miss it at the next update. It waits until fillAt for what others have ordered
+// meanwhile, and for the end of a view that its leader has given up.
+func (r *Replica) fills() bool {
+	return r.order.Abstains() != 0 && !r.order.Resigned() && r.known() <= r.executed()
+}
+
+func (r *Replica) fillDeadline() clock.Instant {
+	if r.fillAt <= r.now || r.order.Abstains() == 0 {
+		return clock.Never
+	}
+	return r.fillAt
 }
 
 // nextBeat is when the next beat is due if nothing is executed until then; Never if checkpoints are not due by time.

@@ -76,7 +76,12 @@ func (r *Replica) catchUp(now clock.Instant, out *effect.Output) {
 // that it needs no help: it gets what it lacks anyway; but not if the others could not agree on what it lacks.
 func (r *Replica) sendStatus(now clock.Instant, out *effect.Output) {
 	r.statusAt = now.Add(cmp.Or(r.cfg.Pacing.Status, statusEvery))
-	r.tellStatus(r.cfg.Group.Others(r.cfg.Self), out)
+	others := r.cfg.Group.Others(r.cfg.Self)
+	r.tellStatus(others, out)
+	if ordinal := r.order.Abstains(); ordinal != 0 {
+		m := &wire.Abstain{View: r.order.View(), Ordinal: ordinal}
+		out.Sends = append(out.Sends, effect.Send{To: others, Class: wire.Bounded, Msg: m})
+	}
 }
 
 // tellStatus tells some where this replica is.

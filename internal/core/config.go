@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/primebft/prime/internal/clock"
@@ -23,6 +24,29 @@ type Config struct {
 	Seed         [32]byte // of the jitter
 	Check        bool     // verify costly invariants too
 	Pacing       Pacing   // zero: the usual one
+	Rules        int      // of the cluster, by number; those below OfferRules are all alike here
+}
+
+// The rules from which on a core does more.
+const (
+	OfferRules = 4 // proposals name offers (docs/adr/0047-offered-requests.md), and idle replicas are quiet
+	EarlyRules = 5 // proposals and PREPAREs do not wait for the disk (docs/adr/0048-early-votes.md)
+)
+
+// NamedBytes is how many bytes of offers a proposal may bring in a group of n; 0 if the rules know none. Unless the
+// limits say otherwise, all its copies take a link of 1 Gbit/s for about 3 ms.
+func NamedBytes(rules, n int, l Limits) int {
+	if rules < OfferRules {
+		return 0
+	}
+	return cmp.Or(l.NamedBytes, 384<<10/max(3, n-1))
+}
+
+func (c *Config) namedBytes() int { return NamedBytes(c.Rules, c.Group.N(), c.Limits) }
+
+// ownNamedBytes is how much of that this replica uses. One that keeps its requests small has slow links.
+func (c *Config) ownNamedBytes() int {
+	return min(c.namedBytes(), cmp.Or(c.Pacing.Named, c.Limits.EagerBytes/2))
 }
 
 // Pacing is how a replica spreads its work over time. It may change with every version of the program, and at every
@@ -33,6 +57,8 @@ type Pacing struct {
 	Slice      int           // ordinals that one step executes at most
 	Status     time.Duration // how often a replica says where it is
 	Urgent     int           // see urgentWaits
+	Flood      int           // see FloodBytes
+	Named      int           // bytes of offers that a leader has under way; see Config.ownNamedBytes
 }
 
 // Limits bounds everything that a peer or a client can grow. Logs have it: the names in the tags never change.
@@ -56,6 +82,8 @@ type Limits struct {
 	Recon              bool          `json:"Recon"` // holders send those who lack a request their parts of it (5.3); otherwise it is fetched whole
 	// SessionGrace stands for session.Grace unless it is 0.
 	SessionGrace time.Duration `json:"SessionGrace,omitempty"`
+	// NamedBytes is those of the offers in one proposal; 0: see the function of that name.
+	NamedBytes int `json:"NamedBytes,omitempty"`
 }
 
 // SessionLimits are those of the table of clients' sessions in a group of n.

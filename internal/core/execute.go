@@ -57,6 +57,7 @@ type ordinal struct {
 	time     int64
 	eligible wire.Vector
 	requests []*wire.Envelope // those between the execution vector and eligible: origins ascending, then sequence numbers (5.2)
+	named    []*wire.Envelope // those of them that the proposal brought
 	learned  bool             // from what others told: it is not ordered here, and its requests have no proofs
 	bytes    int              // what is kept of it beside the requests, about
 }
@@ -71,7 +72,11 @@ func (r *Replica) next(now clock.Instant, out *effect.Output) *ordinal {
 	if !ok {
 		return r.learned(out)
 	}
-	if missing, ready := r.preorder.Ready(eligible); !ready {
+	x := order.Extension{ByRows: eligible}
+	if proposal != nil && len(proposal.Msg.(*wire.PrePrepare).Offers) > 0 {
+		x = r.order.Extend(r.vector, proposal.Msg.(*wire.PrePrepare))
+	}
+	if missing, ready := r.preorder.Ready(x.ByRows); !ready {
 		if o := r.learned(out); o != nil {
 			return o
 		}
@@ -82,14 +87,19 @@ func (r *Replica) next(now clock.Instant, out *effect.Output) *ordinal {
 		}
 		return nil
 	}
-	o := &ordinal{time: r.time, eligible: eligible}
+	o := &ordinal{time: r.time, eligible: eligible, named: x.Named}
 	if proposal != nil { // otherwise a view change bound it to nothing
-		o.time = order.Time(r.cfg.Group, proposal.Msg.(*wire.PrePrepare).Rows, r.time)
+		o.time = order.TimeOf(r.cfg.Group, proposal.Msg.(*wire.PrePrepare), r.time)
 		o.bytes = len(proposal.Raw) + 512*r.cfg.Group.Quorum()
 	}
 	for i := range eligible {
-		for seq := r.vector[i].Seq + 1; seq <= eligible[i].Seq; seq++ {
+		for seq := r.vector[i].Seq + 1; seq <= x.ByRows[i].Seq; seq++ {
 			o.requests = append(o.requests, r.preorder.Request(group.FromIndex(i), seq))
+		}
+		for _, e := range x.Named {
+			if e.Sender.Index() == i {
+				o.requests = append(o.requests, e)
+			}
 		}
 	}
 	return o
@@ -126,6 +136,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 		r.order.Learn(o.eligible)
 		r.catchup.Took()
 	} else {
+		r.preorder.Named(o.named, out)
 		r.order.MarkExecuted()
 	}
 	r.preorder.Executed(r.now, o.eligible, own)
@@ -184,9 +195,15 @@ func (r *Replica) checkpoint(d *effect.Delivery) *effect.State {
 // An update that only its origin has no room for is refused by the origin alone. Others may still introduce it, and a
 // client that heard a refusal from all would believe that it will never be executed.
 func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.Output) {
-	updates := request.Msg.(*wire.PreorderRequest).Updates
-	for k := range updates {
-		u := &updates[k]
+	m := request.Msg.(*wire.PreorderRequest)
+	for k := range m.Updates {
+		u := &m.Updates[k]
+		if m.Offered() && r.needsFreshTime(u, r.time) {
+			if request.Sender == r.cfg.Self { // its clock is wrong, too
+				out.Refused = append(out.Refused, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Expired})
+			}
+			continue
+		}
 		if u.TransferPoint() {
 			if r.transfers.execute(r.now, request.Sender, r.cfg.Self, r.time) {
 				d.Updates, d.Origins = append(d.Updates, *u), append(d.Origins, request.Sender)

@@ -36,6 +36,8 @@ type Input struct {
 type Resumed struct {
 	Wall   int64  // calendar time at Instant 0 from now on, Unix nanoseconds: the time away is part of it
 	Timing Timing // from now on
+	// Unclean says that proposals and PREPAREs may have left which the replica has not been reminded of.
+	Unclean bool
 }
 
 // Checkpointed is a checkpoint that this replica has made.

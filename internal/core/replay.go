@@ -44,6 +44,9 @@ func (r *Replica) Replay(now clock.Instant, in Input, f *Facts, out *effect.Outp
 	case in.Resumed != nil:
 		r.cfg.Timing, r.cfg.Wall = in.Resumed.Timing, in.Resumed.Wall
 		r.preorder.Calendar(in.Resumed.Wall)
+		if in.Resumed.Unclean {
+			r.order.Abstain()
+		}
 	default:
 		r.handle(r.now, in, out)
 	}

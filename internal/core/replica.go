@@ -56,6 +56,8 @@ type Replica struct {
 	heldBytes    int // bytes of the executed ordinals that are kept
 	catchup      *catchup.State
 
+	clockAt    clock.Instant // when the leader is sent the next CLOCK
+	fillAt     clock.Instant // from when on the replica has ordinals ordered from which it abstains
 	repeatAt   clock.Instant
 	statusAt   clock.Instant // when to say at the latest where this replica is
 	behindAt   clock.Instant // when to ask for help, if nothing has been executed until then; Never if not behind
@@ -109,8 +111,6 @@ func New(cfg Config) (*Replica, error) {
 	view := group.FirstView(cfg.Epoch)
 	r := &Replica{
 		cfg:      cfg,
-		preorder: preorder.New(preorderConfig(&cfg)),
-		order:    order.New(view, orderConfig(&cfg)),
 		recon:    newRecon(&cfg),
 		sessions: session.New(cfg.Limits.SessionLimits(n)),
 		random:   rand.NewChaCha8(cfg.Seed),
@@ -118,7 +118,6 @@ func New(cfg Config) (*Replica, error) {
 		suspect:  suspect.New(suspectConfig(&cfg)),
 		election: election.New(view, cfg.Self, cfg.Group),
 		reports:  rbcast.New(cfg.Self, cfg.Group),
-		change:   viewchange.New(view, changeConfig(&cfg)),
 		catchup:  catchup.New(catchupConfig(&cfg)),
 		checkpoints: checkpoint.New(checkpoint.Config{
 			Self: cfg.Self, Group: cfg.Group, Interval: cfg.Timing.Retransmit,
@@ -131,6 +130,8 @@ func New(cfg Config) (*Replica, error) {
 		helpAt: make([]clock.Instant, n),
 		met:    make([]bool, n), rounds: make([]int, n), asked: make([]uint64, n), helped: make([]uint64, n),
 	}
+	r.preorder, r.order = preorder.New(r.preorderConfig()), order.New(view, r.orderConfig())
+	r.change = viewchange.New(view, r.changeConfig())
 	r.repeatAt, r.beatAt = r.jittered(0), r.nextBeat(0)
 	r.statusAt = min(r.repeatAt, clock.Instant(cmp.Or(cfg.Pacing.Status, statusEvery)))
 	r.suspect.Start(0, view, true)
@@ -140,27 +141,41 @@ func New(cfg Config) (*Replica, error) {
 
 func (c *Config) membership() wire.Digest { return wire.HashIncarnations(c.Epoch, c.Incarnations) }
 
-func preorderConfig(c *Config) preorder.Config {
+func (r *Replica) preorderConfig() preorder.Config {
+	c := &r.cfg
 	l, t := &c.Limits, &c.Timing
 	return preorder.Config{
 		Self: c.Self, Group: c.Group, Incarnations: c.Incarnations, Membership: c.membership(), UpdateBytes: l.UpdateBytes,
 		RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates, EagerBytes: l.EagerBytes, InFlight: l.InFlight,
 		Ahead: LaneWindow(*l), PendingBytes: l.PendingBytes, Parts: l.Recon,
 		Request: t.Request, Ack: t.Ack, Summary: t.Summary, Propose: t.Propose, Fetch: t.Fetch, Wall: c.Wall,
-		Coalescing: c.Pacing.Coalescing, Eager: c.Pacing.Eager,
+		Coalescing: c.Pacing.Coalescing, Eager: c.Pacing.Eager, OfferBytes: c.ownNamedBytes() / 2,
+		Unfit: r.needsFreshTime,
 	}
 }
 
-func orderConfig(c *Config) order.Config {
+func (r *Replica) orderConfig() order.Config {
+	c := &r.cfg
 	return order.Config{
 		Self: c.Self, Group: c.Group, Membership: c.membership(), OrdinalWindow: c.Limits.OrdinalWindow,
 		Ahead: ViewWindow(c.Limits), Matrix: c.Timing.Matrix, Propose: c.Timing.Propose, Patience: c.Timing.Patience(),
+		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
+		FloodBytes: cmp.Or(c.Pacing.Flood, FloodBytes), Early: c.Rules >= EarlyRules,
+		Carried: func() *wire.Carried { return r.change.Carried() },
 	}
 }
 
-func changeConfig(c *Config) viewchange.Config {
-	return viewchange.Config{Self: c.Self, Group: c.Group, Epoch: c.Epoch, Membership: c.membership(),
+// FloodBytes is how many bytes of offers a proposal may have that is passed on unasked.
+const FloodBytes = 2 << 10
+
+func (r *Replica) changeConfig() viewchange.Config {
+	c := &r.cfg
+	change := viewchange.Config{Self: c.Self, Group: c.Group, Epoch: c.Epoch, Membership: c.membership(),
 		Window: uint64(ViewWindow(c.Limits))}
+	if c.Rules >= EarlyRules {
+		change.Backs = func(ordinal uint64, proposal wire.Digest) bool { return r.order.Backs(ordinal, proposal) }
+	}
+	return change
 }
 
 func catchupConfig(c *Config) catchup.Config {
@@ -172,7 +187,7 @@ func suspectConfig(cfg *Config) suspect.Config {
 	s := &cfg.Timing.Suspect
 	return suspect.Config{
 		Self: cfg.Self, Group: cfg.Group, KLat: s.KLat, Delta: s.Delta, Floor: s.Floor, Ping: s.Ping, Check: s.Check,
-		Window: s.Window, MaxStall: s.MaxStall, Pace: s.Pace, Overdue: s.Overdue,
+		Window: s.Window, MaxStall: s.MaxStall, Pace: s.Pace, Overdue: s.Overdue, Rests: cfg.Rules >= OfferRules,
 	}
 }
 
@@ -229,7 +244,7 @@ func (r *Replica) deadline() clock.Instant {
 		return r.now
 	}
 	first := clock.Min(r.preorder.Deadline(), r.order.Deadline(), r.catchup.Deadline(), r.repeatAt, r.statusAt, r.behindAt, r.recallAt,
-		r.checkpoints.Deadline(), r.transfers.deadline(), r.beatAt)
+		r.checkpoints.Deadline(), r.transfers.deadline(), r.beatAt, r.clockDeadline(), r.fillDeadline())
 	if r.recon != nil {
 		first = min(first, r.recon.Deadline())
 	}

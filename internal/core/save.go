@@ -118,10 +118,10 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*Replica, erro
 
 // loadParts makes the states of all sub-protocols.
 func (r *Replica) loadParts(now clock.Instant, from *section.Sections) (err error) {
-	if r.preorder, err = preorder.Load(preorderConfig(&r.cfg), now, from); err != nil {
+	if r.preorder, err = preorder.Load(r.preorderConfig(), now, from); err != nil {
 		return err
 	}
-	if r.order, err = order.Load(orderConfig(&r.cfg), now, from); err != nil {
+	if r.order, err = order.Load(r.orderConfig(), now, from); err != nil {
 		return err
 	}
 	if r.election, err = election.Load(r.cfg.Self, r.cfg.Group, from); err != nil {
@@ -130,7 +130,7 @@ func (r *Replica) loadParts(now clock.Instant, from *section.Sections) (err erro
 	if r.reports, err = rbcast.Load(r.cfg.Self, r.cfg.Group, from); err != nil {
 		return err
 	}
-	if r.change, err = viewchange.Load(changeConfig(&r.cfg), r.executed(), from); err != nil {
+	if r.change, err = viewchange.Load(r.changeConfig(), r.executed(), from); err != nil {
 		return err
 	}
 	r.suspect, err = suspect.Load(suspectConfig(&r.cfg), now, r.order.View(), r.order.Installed(), from)

@@ -51,7 +51,8 @@ func (r *Replica) handle(now clock.Instant, in Input, out *effect.Output) {
 func passing(k wire.Kind) bool {
 	switch k {
 	case wire.KindFetch, wire.KindStatus, wire.KindPing, wire.KindPong, wire.KindRoundTrip, wire.KindBound,
-		wire.KindTurnaround, wire.KindRecall, wire.KindOutlineAsk, wire.KindOutline, wire.KindSegmentAsk, wire.KindSegment:
+		wire.KindTurnaround, wire.KindRecall, wire.KindOutlineAsk, wire.KindOutline, wire.KindSegmentAsk, wire.KindSegment,
+		wire.KindClock, wire.KindAbstain:
 		return true
 	}
 	return false
@@ -80,7 +81,10 @@ func (r *Replica) resume(now clock.Instant, m *Resumed, out *effect.Output) {
 	r.checkpoints.Resume(t.Retransmit)
 	r.suspect.Resume(now, suspectConfig(&r.cfg))
 	r.catchup.Resume(t.Fetch)
-	r.repeatAt = now
+	r.repeatAt, r.fillAt = now, now.Add(t.Retransmit)
+	if m.Unclean {
+		r.order.Abstain()
+	}
 	r.reconsider(now, out)
 }
 
@@ -100,6 +104,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.PreorderAck:
 		r.preorder.OnAck(now, env, out)
 	case *wire.Summary:
+		out.Known = r.cfg.Rules >= OfferRules && r.preorder.HasRow(env)
 		r.preorder.OnSummary(env, out)
 	case *wire.Fetch:
 		r.preorder.OnFetch(now, env, out)
@@ -108,12 +113,11 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.SummaryMatrix:
 		r.onMatrix(env, m, out)
 	case *wire.PrePrepare:
-		if r.order.OnPrePrepare(now, env, out) {
-			if own := m.Rows[r.cfg.Self.Index()]; own != nil {
-				r.preorder.Proposed(own.Msg.(*wire.Summary))
-			}
-			r.adopt(m.Rows, out)
-		}
+		r.onProposal(now, env, m, out)
+	case *wire.Clock:
+		r.order.OnClock(env)
+	case *wire.Abstain:
+		r.order.OnAbstain(m)
 	case *wire.Prepare:
 		r.order.OnPrepare(now, env, out)
 	case *wire.Commit:
@@ -121,6 +125,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.Certificate:
 		if r.order.OnCertificate(now, env, out) {
 			r.adopt(m.PrePrepare.Msg.(*wire.PrePrepare).Rows, out)
+			r.change.Backed(out)
 		}
 
 	// Reconciliation (5.3).
@@ -211,6 +216,18 @@ func (r *Replica) permits(env *wire.Envelope, out *effect.Output) bool {
 		return false
 	}
 	return true
+}
+
+// onProposal handles a PRE-PREPARE: of this view, or of an earlier one that the change of views needs.
+func (r *Replica) onProposal(now clock.Instant, env *wire.Envelope, m *wire.PrePrepare, out *effect.Output) {
+	needed := m.View < r.order.View() && slices.Contains(r.change.Missing(), env.Digest)
+	if needed && r.order.Keep(now, env, out) || r.order.OnPrePrepare(now, env, out) {
+		if own := m.Rows[r.cfg.Self.Index()]; own != nil {
+			r.preorder.Proposed(own.Msg.(*wire.Summary))
+		}
+		r.adopt(m.Rows, out)
+		r.change.Backed(out)
+	}
 }
 
 // onMatrix: the leader adopts every row that is newer than its own (5.4).

@@ -32,14 +32,25 @@ func (r *Replica) judge(now clock.Instant, out *effect.Output) {
 	if !r.monitors() {
 		return
 	}
+	if !r.preorder.Settled() || r.order.AcceptedTo() > r.executed() {
+		r.suspect.Busy(now)
+	}
+	r.suspect.ShortOfVotes(now, r.order.ShortOfVotes())
 	r.suspect.Advance(now, out)
-	if r.election.Voted() || r.order.Leader() == r.cfg.Self && !r.blacklist.Has(r.cfg.Self) {
+	if r.election.Voted() {
 		return
 	}
-	if r.suspect.Suspicious() || r.blacklist.Has(r.order.Leader()) {
+	leader := r.order.Leader()
+	if leader != r.cfg.Self && r.suspect.Suspicious() || r.blacklist.Has(leader) || r.viewIsDead() {
 		r.election.Vote(out)
 		out.Emit(trace.Event{Kind: trace.Suspected, View: r.order.View(), Peer: r.order.Leader()})
 	}
+}
+
+// viewIsDead reports whether nothing may be ordered in the view because of replicas that have ended without order: its
+// leader has given it up, or too few can vote.
+func (r *Replica) viewIsDead() bool {
+	return r.cfg.Rules >= EarlyRules && (r.order.Resigned() || r.election.Resigns() || r.suspect.Deadlocked())
 }
 
 // elect moves to the view that a proof is of, if there is one.
@@ -53,6 +64,7 @@ func (r *Replica) elect(now clock.Instant, proof *wire.NewLeaderProof, out *effe
 // Only then are the messages of the view that came early looked at.
 func (r *Replica) preinstall(now clock.Instant, view uint64, proof *wire.NewLeaderProof, out *effect.Output) {
 	r.order.Preinstall(view)
+	r.clockAt = now
 	r.election.Preinstall(view, proof, out)
 	r.suspect.Start(now, view, false)
 	r.change.Start(view, r.executed())
@@ -79,6 +91,7 @@ func (r *Replica) report() *wire.Report {
 func (r *Replica) install(now clock.Instant, w *wire.Window, out *effect.Output) {
 	view := w.Resolution.View
 	if view != r.order.View() {
+		r.clockAt = now
 		r.election.Preinstall(view, nil, out)
 		r.suspect.Start(now, view, true)
 		r.change.Start(view, r.executed())
@@ -212,7 +225,7 @@ func (r *Replica) recall(now clock.Instant, out *effect.Output) {
 	}
 	missing := r.order.Missing()
 	if r.change.Active() {
-		missing = append(missing, r.reports.Missing()...)
+		missing = append(append(missing, r.reports.Missing()...), r.change.Missing()...)
 	}
 	switch {
 	case len(missing) == 0:
@@ -224,9 +237,12 @@ func (r *Replica) recall(now clock.Instant, out *effect.Output) {
 		r.recalled = slices.DeleteFunc(r.recalled, func(d wire.Digest) bool { return !slices.Contains(missing, d) })
 		missing = slices.DeleteFunc(missing, func(d wire.Digest) bool { return slices.Contains(r.recalled, d) })
 	}
-	if missing = missing[:min(len(missing), MaxRecalls)]; len(missing) > 0 {
-		r.recalled = append(r.recalled, missing...)
-		m := &wire.Recall{Digests: missing}
+	if r.cfg.Rules < EarlyRules { // otherwise a liar's report could put what nobody has before the rest
+		missing = missing[:min(len(missing), MaxRecalls)]
+	}
+	r.recalled = append(r.recalled, missing...)
+	for some := range slices.Chunk(missing, MaxRecalls) {
+		m := &wire.Recall{Digests: some}
 		out.Sends = append(out.Sends, effect.Send{To: r.cfg.Group.Others(r.cfg.Self), Class: wire.Bounded, Msg: m})
 	}
 }
@@ -238,6 +254,10 @@ func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall
 		r.recallCredit[i], r.recallRefill[i] = recallBytes, now.Add(r.cfg.Timing.Fetch)
 	}
 	for _, digest := range m.Digests[:min(len(m.Digests), MaxRecalls)] {
+		if p := r.order.PassOn(digest, env.Sender); p != nil && env.Sender != r.cfg.Self { // in the place of flooding
+			out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Signed: p})
+			continue
+		}
 		if r.recallCredit[i] <= 0 {
 			out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "recalls faster than is answered"})
 			return
@@ -295,3 +315,15 @@ func (r *Replica) Votes() Votes {
 	}
 	return v
 }
+
+// InstalledView is the view of this replica; 0 while that is not installed.
+func (r *Replica) InstalledView() uint64 {
+	if !r.order.Installed() {
+		return 0
+	}
+	return r.order.View()
+}
+
+// Abstains is up to which ordinal this replica prepares nothing, because it may have forgotten PREPAREs; 0 if it votes
+// for all that are to come.
+func (r *Replica) Abstains() uint64 { return r.order.Abstains() }

@@ -48,10 +48,12 @@ func (h *Host) remember(in core.Input, b before, by group.ID, own *effect.Draft)
 	j.count(bytes, by)
 }
 
-// promised reports whether a step has led to a message that waits for the disk.
+// promised reports whether a step has led to a message that waits for a commit with that step. Where idle replicas are
+// quiet, a PONG waits for none of its own.
 func (h *Host) promised(b before) bool {
+	quiet := h.cfg.Rules.Number >= core.OfferRules
 	return slices.ContainsFunc(h.out.Sends[b.sends:], func(s effect.Send) bool {
-		return s.Msg != nil && record.Binding(s.Msg.Kind())
+		return s.Msg != nil && record.Binding(s.Msg.Kind()) && !(quiet && s.Msg.Kind() == wire.KindPong)
 	})
 }
 

@@ -68,6 +68,7 @@ type Output struct {
 
 // New returns a host whose core has seen nothing.
 func New(cfg Config) (*Host, error) {
+	cfg.Core.Rules = cfg.Rules.Number
 	c, err := cfg.Rules.New(cfg.Core)
 	if err != nil {
 		return nil, err
@@ -230,6 +231,7 @@ func (h *Host) Flush(now clock.Instant) *Output {
 	if h.journal != nil {
 		h.relieve()
 		h.journal.flush(h.now, &h.out)
+		h.reserve(h.out.Write)
 	}
 	h.flushed = true
 	return &h.out

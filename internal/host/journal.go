@@ -72,6 +72,7 @@ type journal struct {
 	images   images
 	shares   shares
 	warned   bool
+	early    early
 }
 
 // promise is a message that may leave when the inputs up to mark are durable.
@@ -96,6 +97,7 @@ type Write struct {
 	refers bool // images may name what the log has before them
 	header wire.Header
 	facts  bool          // the log has them
+	at     reservation   // where the core is after these inputs
 	said   []effect.Send // memory of what the steps said
 	// Drop is the number of a record: what is before it is of no use once this is written.
 	Drop uint64
@@ -145,6 +147,7 @@ func (j *journal) wants(sends []effect.Send) {
 		if j.rules.Facts && s.Draft == nil {
 			s.Draft = &effect.Draft{Number: j.said}
 			j.said++
+			j.encode(s)
 		}
 		j.awaited.Add(s.Msg, s)
 	}
@@ -208,11 +211,11 @@ func (j *journal) flush(now clock.Instant, out *Output) {
 	for i := range out.Sends {
 		s := &out.Sends[i]
 		switch {
-		case s.Msg == nil || !record.Binding(s.Msg.Kind()):
+		case s.Msg == nil || !record.Binding(s.Msg.Kind()) || j.early.lets(s.Msg):
 			free = append(free, *s)
 		case s.Msg.Kind() == wire.KindPong:
 			j.wanted = j.given
-			j.pongs = append(j.pongs, pong{j.given, now.Add(j.waits.longest(now)), *s})
+			j.pongs = append(j.pongs, pong{j.given, now.Add(j.waits.longest()), *s})
 		default:
 			j.wanted = j.given
 			j.promises = append(j.promises, promise{j.given, now, *s})
@@ -288,7 +291,10 @@ func (j *journal) newWrite() *Write {
 // is nothing.
 func (h *Host) Rest() *Write {
 	j := h.journal
-	if j == nil || j.writing != nil || j.failed != nil || len(j.inputs) == 0 {
+	if j == nil || j.writing != nil || j.failed != nil {
+		return nil
+	}
+	if j.stop(h.now); len(j.inputs) == 0 {
 		return nil
 	}
 	j.writing = j.newWrite()
@@ -307,6 +313,7 @@ func (h *Host) Written(now clock.Instant, extent storage.Extent, err error) {
 		return
 	}
 	j.durable, j.extent, j.length = w.mark, extent, extent.Bytes
+	j.early.reserved = w.at
 	j.next = h.now.Add(min(gap, 2*h.now.Sub(j.begun)))
 	if w.Drop > 0 {
 		j.images.dropped = w.Drop

@@ -23,21 +23,14 @@ type waits struct {
 
 // note notes a wait that has ended.
 func (w *waits) note(now clock.Instant, d time.Duration) {
-	w.turn(now)
+	if now >= w.until {
+		w.last, w.before, w.until = 0, w.last, now.Add(remembered)
+	}
 	w.last = max(w.last, d)
 }
 
-func (w *waits) turn(now clock.Instant) {
-	for ; now >= w.until; w.until = max(w.until, now-clock.Instant(remembered)).Add(remembered) {
-		w.last, w.before = 0, w.last
-	}
-}
-
-// longest is the longest wait of late.
-func (w *waits) longest(now clock.Instant) time.Duration {
-	w.turn(now)
-	return max(w.last, w.before)
-}
+// longest is the longest wait of late. An idle replica promises nothing, and goes by what it knew last.
+func (w *waits) longest() time.Duration { return max(w.last, w.before) }
 
 // stood says that the replica itself stood still for d just now: it is called later than it asked to be. That was no
 // wait for the disk. If it counted, a machine that froze once would answer PINGs that late for ten seconds and more,
@@ -52,11 +45,11 @@ func (j *journal) stood(d time.Duration) {
 }
 
 // Patience is how long a PONG waits now, at least.
-func (h *Host) Patience(now clock.Instant) time.Duration {
+func (h *Host) Patience() time.Duration {
 	if h.journal == nil {
 		return 0
 	}
-	return h.journal.waits.longest(now)
+	return h.journal.waits.longest()
 }
 
 // pong is an answer that may leave at an instant, if the inputs up to mark are durable.

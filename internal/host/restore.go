@@ -48,7 +48,11 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 		}
 	}
 	var out effect.Output
+	j.early.unclean = past.Start.Ordinal > 0
 	err = replay.Run(past.Log, func(e record.Entry) error {
+		if j.early.unclean = !e.Stopped; e.Stopped {
+			return nil
+		}
 		out.Reset()
 		if err := h.relive(replay, &e, &out); err != nil {
 			return err
@@ -151,5 +155,6 @@ func (h *Host) again(e *record.Entry, out *effect.Output) {
 // Resume lets the replica go on after an absence. wall is the calendar time at Instant 0 of its clock from now on.
 func (h *Host) Resume(now clock.Instant, wall int64, timing core.Timing) {
 	h.wall, h.timing = wall, timing
-	h.Step(now, core.Input{Resumed: &core.Resumed{Wall: wall, Timing: timing}})
+	unclean := h.journal.reserves() && h.journal.early.unclean
+	h.Step(now, core.Input{Resumed: &core.Resumed{Wall: wall, Timing: timing, Unclean: unclean}})
 }

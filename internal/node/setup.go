@@ -88,6 +88,7 @@ func newCoreConfig(cfg config.Config, g group.Group, incarnations []uint32, wall
 			PendingBytes: submitLimit(cfg), Sessions: l.Sessions, SessionWindow: l.SessionWindow,
 			OrdinalWindow: l.OrdinalWindow, History: l.History, HistoryBytes: cfg.Node.Queues.HistoryBytes, Recon: l.Recon,
 			CheckpointOrdinals: l.CheckpointOrdinals, CheckpointBytes: l.CheckpointBytes, CheckpointTime: checkpointTime(l),
+			NamedBytes: l.NamedBytes,
 		},
 		Timing: core.Timing{
 			Request: t.Request, Ack: t.Ack, Summary: t.Summary, Matrix: t.Matrix, Propose: t.Propose, Retransmit: t.Retransmit,
@@ -139,6 +140,7 @@ func wireLimits(c config.Cluster, g group.Group) wire.Limits {
 		Window: core.ViewWindow(core.Limits{OrdinalWindow: c.Limits.OrdinalWindow}), Recalls: core.MaxRecalls,
 		Enough: g.OneCorrect(), Lane: core.LaneWindow(core.Limits{InFlight: c.Limits.InFlight}),
 		Links: catchup.MaxLinks, SegmentBytes: catchup.SegmentBytes,
+		NamedBytes: core.NamedBytes(c.Rules, g.N(), core.Limits{NamedBytes: c.Limits.NamedBytes}),
 	}
 }
 

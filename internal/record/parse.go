@@ -102,8 +102,10 @@ func (s *Steps) input(kind byte, r *reader, e *Entry) error {
 		in.Restored = state
 	case stepTransfer:
 		in.Transfer = true
-	case stepResumed:
-		in.Resumed = &core.Resumed{Wall: int64(r.varint())}
+	case stepResumed, stepRevived:
+		in.Resumed = &core.Resumed{Wall: int64(r.varint()), Unclean: kind == stepRevived}
+	case stepStopped:
+		e.Stopped = true
 	default:
 		return errBad
 	}
@@ -152,6 +154,11 @@ func (s *Steps) fact(kind byte, r *reader, e *Entry) error {
 		i := preorder.Introduced{Seq: r.varint(), Updates: r.int(), Transfer: r.varint() == 1}
 		f.Introduced, e.IntroducedAt = append(f.Introduced, i), append(e.IntroducedAt, s.said)
 		s.said++
+	case factOffered:
+		if len(f.Introduced) == 0 {
+			return errBad
+		}
+		f.Introduced[len(f.Introduced)-1].NotBefore = int64(r.varint())
 	case factTold:
 		return s.ordinal(r, f)
 	case factConvicted:

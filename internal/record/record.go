@@ -81,7 +81,7 @@ func Binding(k wire.Kind) bool {
 	case wire.KindCheckpointProof, wire.KindFetch, wire.KindStatus, wire.KindCertificate, wire.KindEvidence, wire.KindPing,
 		wire.KindRoundTrip, wire.KindSummaryMatrix, wire.KindStateProof, wire.KindNewLeaderProof, wire.KindWindow,
 		wire.KindRecall, wire.KindOutlineAsk, wire.KindOutline, wire.KindSegmentAsk,
-		wire.KindSegment:
+		wire.KindSegment, wire.KindClock, wire.KindAbstain:
 		return false
 	}
 	return true
@@ -237,11 +237,12 @@ func appendUpdate(b []byte, u *wire.Update) []byte {
 
 // Entry is one input as it was recorded.
 type Entry struct {
-	Now   clock.Instant
-	Input core.Input
-	Own   bool        // the message is of the replica itself
-	In    uint64      // record of the log that it is in; set by whoever reads the log
-	job   wire.Digest // name of the job that is done; zero if the input is none
+	Now     clock.Instant
+	Input   core.Input
+	Own     bool        // the message is of the replica itself
+	Stopped bool        // it is no input: the replica ended in order
+	In      uint64      // record of the log that it is in; set by whoever reads the log
+	job     wire.Digest // name of the job that is done; zero if the input is none
 
 	// Facts is what the step led to; nil where the core has to decide again.
 	Facts *core.Facts

@@ -14,15 +14,17 @@ import (
 // as an unsigned varint. Then comes the input, and then the facts of the step: one record has all of them, so that they
 // are durable together. Numbers are unsigned varints, and bytes have their length before them.
 const (
-	stepNothing      = 1 // the input need not be remembered
-	stepMessage      = 2 // signed
-	stepOwn          = 3 // a message of the replica's own came back: how many it had said since, and the proof
-	stepOwnWhole     = 4 // likewise, but with the whole message
-	stepSubmit       = 5 // updates of own clients that were taken: how many, and these
-	stepCheckpointed = 6 // a checkpoint was made: its ordinal and digest
-	stepRestored     = 7 // a state that the core went on with, in its canonical encoding
-	stepTransfer     = 8 // the application asked for a transfer point
-	stepResumed      = 9 // the replica was away: the calendar time at Instant 0 from then on, Unix nanoseconds
+	stepNothing      = 1  // the input need not be remembered
+	stepMessage      = 2  // signed
+	stepOwn          = 3  // a message of the replica's own came back: how many it had said since, and the proof
+	stepOwnWhole     = 4  // likewise, but with the whole message
+	stepSubmit       = 5  // updates of own clients that were taken: how many, and these
+	stepCheckpointed = 6  // a checkpoint was made: its ordinal and digest
+	stepRestored     = 7  // a state that the core went on with, in its canonical encoding
+	stepTransfer     = 8  // the application asked for a transfer point
+	stepResumed      = 9  // the replica was away: the calendar time at Instant 0 from then on, Unix nanoseconds
+	stepRevived      = 10 // likewise, and messages may have left that the log does not have
+	stepStopped      = 11 // the replica ended in order: the log has all that has left
 )
 
 // The kinds of facts.
@@ -35,6 +37,7 @@ const (
 	factMet        = 37 // replicas of which something came for the first time
 	// The content of a request of an ordinal that the next step was told. It may be in a record before that step.
 	factContent = 38
+	factOffered = 39 // the request of the fact before is an offer: its time
 )
 
 // Step is a step of a core whose log has facts.
@@ -42,6 +45,8 @@ type Step struct {
 	Now   clock.Instant
 	Input core.Input
 	Known bool // the message of Input need not be remembered
+	// Stopped says that this is no step, but the orderly end of a life.
+	Stopped bool
 	// Own is set if the message is the replica's own, and Behind is how many it had said since that, and that one.
 	Own    *effect.Draft
 	Behind uint64
@@ -133,8 +138,14 @@ func (w *Writer) input(s *Step) {
 	case in.Transfer:
 		w.begin(s.Now, stepTransfer)
 	case in.Resumed != nil:
-		w.begin(s.Now, stepResumed)
+		kind := byte(stepResumed)
+		if in.Resumed.Unclean {
+			kind = stepRevived
+		}
+		w.begin(s.Now, kind)
 		w.number(uint64(in.Resumed.Wall))
+	case s.Stopped:
+		w.begin(s.Now, stepStopped)
 	default:
 		w.begin(s.Now, stepNothing)
 	}
@@ -151,6 +162,15 @@ func (w *Writer) say(h wire.Header, s *effect.Send) {
 		w.number(m.Seq)
 		w.number(uint64(updates))
 		w.number(transfer)
+		if m.Offered() {
+			w.buf = append(w.buf, factOffered)
+			w.number(uint64(m.NotBefore))
+		}
+		return
+	}
+	if content := s.Draft.Content; content != nil { // somebody may be signing it now
+		w.buf = append(w.buf, factSaid)
+		w.data(content)
 		return
 	}
 	e := wire.NewEnvelope(h, s.Msg)

@@ -54,6 +54,7 @@ func config(c core.Config) frozen.Config {
 		Seed         [32]byte
 		Check        bool
 		Pacing       core.Pacing // it has its own
+		Rules        int         // it knows only its own
 	}
 	f := fields(c)
 	return frozen.Config{Self: f.Self, Group: f.Group, Epoch: f.Epoch, Incarnations: f.Incarnations,
@@ -79,6 +80,7 @@ func limits(l core.Limits) frozen.Limits {
 		CheckpointTime     time.Duration
 		Recon              bool
 		SessionGrace       time.Duration `json:",omitempty"`
+		NamedBytes         int           // its proposals name nothing
 	}
 	f := fields(l)
 	return frozen.Limits{UpdateBytes: f.UpdateBytes, RequestBytes: f.RequestBytes, RequestUpdates: f.RequestUpdates,
@@ -136,8 +138,9 @@ func input(in core.Input) frozen.Input {
 		Checkpointed: (*frozen.Checkpointed)(f.Checkpointed), Restored: f.Restored}
 	if f.Resumed != nil {
 		type fields = struct {
-			Wall   int64
-			Timing core.Timing
+			Wall    int64
+			Timing  core.Timing
+			Unclean bool // nothing leaves it early
 		}
 		r := fields(*f.Resumed)
 		same.Resumed = &frozen.Resumed{Wall: r.Wall, Timing: timing(r.Timing)}

@@ -89,7 +89,8 @@ func (r *Rules) Reading(behaviour uint32) *Rules {
 const Newest = config.NewestRules
 
 // all are the rules, by number from 1.
-var all = [Newest]*Rules{release1Rules(), sinceRelease2(currentRules(2)), currentRules(3)}
+var all = [Newest]*Rules{release1Rules(), sinceRelease2(currentRules(2)), currentRules(3), currentRules(4),
+	currentRules(5)}
 
 // Of is the rules of a number; 0 is 1, because the clusters of release 1 do not say which rules they have.
 func Of(number int) (*Rules, error) {
@@ -107,11 +108,19 @@ func Of(number int) (*Rules, error) {
 func Plain(number int) bool { return number > config.ReleaseRules }
 
 // currentRules are those of today's core. Rules 3 differ from 2 in what a change makes of clients' sessions: see Carry.
+// For later ones see core.OfferRules.
 func currentRules(number int) *Rules {
 	return &Rules{
 		Number: number, Behaviour: Facts, Facts: true,
-		New:  func(cfg core.Config) (Core, error) { return made(core.New(cfg)) },
-		Take: takeSections, Read: readSections, Same: sameSections,
+		New: func(cfg core.Config) (Core, error) {
+			cfg.Rules = number
+			return made(core.New(cfg))
+		},
+		Read: func(b []byte, limits wire.Limits, cfg core.Config) (*Kept, error) {
+			cfg.Rules = number
+			return readSections(b, limits, cfg)
+		},
+		Take: takeSections, Same: sameSections,
 		Reads: func(b []byte) error {
 			if !image.HasSections(b) {
 				return errors.New("it is none of what a replica remembers")

@@ -140,38 +140,36 @@ func (i *inspection) parts(e *wire.Envelope, at, limit int) (int, Reason) {
 	if m, ok := e.Msg.(*wire.Segment); ok {
 		return i.segment(m, at, limit), 0
 	}
-	introducer, first, second := updatesIn(e)
-	for until := at + partsAtOnce; at < len(first)+len(second); at++ {
-		if i.cost >= limit || at >= until {
-			return at, 0
+	var memory [8]*wire.Envelope
+	first, until := 0, at+partsAtOnce // first is the place of a request's first update among all
+	for _, request := range requestsIn(memory[:0], e) {
+		updates := request.Msg.(*wire.PreorderRequest).Updates
+		for ; at < first+len(updates); at++ {
+			if i.cost >= limit || at >= until {
+				return at, 0
+			}
+			if why := i.introduced(request.Sender, &updates[at-first]); why != 0 {
+				return at, why
+			}
 		}
-		rest, n := first, at
-		if at >= len(first) {
-			rest, n = second, at-len(first)
-		}
-		if why := i.introduced(introducer, &rest[n]); why != 0 {
-			return at, why
-		}
+		first += len(updates)
 	}
 	return whole, 0
 }
 
-// updatesIn is all updates in e, in two parts, and the replica that introduced them.
-func updatesIn(e *wire.Envelope) (introducer group.ID, first, second []wire.Update) {
+// requestsIn appends the PO-REQUESTs that e is or has.
+func requestsIn(list []*wire.Envelope, e *wire.Envelope) []*wire.Envelope {
 	switch m := e.Msg.(type) {
 	case *wire.PreorderRequest:
-		return e.Sender, m.Updates, nil
+		return append(list, e)
+	case *wire.PrePrepare:
+		return append(list, m.Offers...)
+	case *wire.Certificate:
+		return requestsIn(list, m.PrePrepare)
 	case *wire.Evidence:
-		introducer = m.Second.Sender // of both, unless first is a RECON
-		if r, ok := m.First.Msg.(*wire.PreorderRequest); ok {
-			first = r.Updates
-		}
-		if r, ok := m.Second.Msg.(*wire.PreorderRequest); ok {
-			second = r.Updates
-		}
-		return introducer, first, second
+		return requestsIn(requestsIn(list, m.First), m.Second)
 	}
-	return 0, nil, nil
+	return list
 }
 
 // envelope checks header and proof.
@@ -319,10 +317,17 @@ func (i *inspection) rows(rows wire.Rows) Reason {
 	return 0
 }
 
-// prePrepare checks that its sender leads the view, and the rows.
+// prePrepare checks that its sender leads the view, and what others have signed in it.
 func (i *inspection) prePrepare(sender group.ID, m *wire.PrePrepare) Reason {
 	if i.v.keyring.m.Group.Leader(m.View) != sender {
 		return WrongLeader
+	}
+	for _, list := range [...][]*wire.Envelope{m.Clocks, m.Offers} {
+		for _, e := range list {
+			if i.envelope(e) != 0 {
+				return BadMember
+			}
+		}
 	}
 	return i.rows(m.Rows)
 }

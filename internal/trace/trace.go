@@ -38,11 +38,13 @@ const (
 	Jumped                       // Ordinal: this replica goes on after it, with the state of a checkpoint
 	CatchingUp                   // Ordinal: f+1 replicas say the same of what was executed up to it
 	CaughtUp                     // Ordinal: everything up to it has been executed, from what others told
+	Released                     // Origin, Seq, Peer: an offer that only that leader had is sent to everybody
 )
 
 var names = [...]string{"", "request-sent", "preordered", "proposed", "prepared", "ordered", "executed", "waiting",
 	"fetched", "healed", "blacklisted", "dropped", "collected", "out-of-history",
-	"suspected", "preinstalled", "installed", "stalled", "part-sent", "reconciled", "stable", "diverged", "lacking", "jumped", "catching-up", "caught-up"}
+	"suspected", "preinstalled", "installed", "stalled", "part-sent", "reconciled", "stable", "diverged", "lacking", "jumped",
+	"catching-up", "caught-up", "released"}
 
 // String is the event's name.
 func (k Kind) String() string {

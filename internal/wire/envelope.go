@@ -40,7 +40,7 @@ func NewEnvelope(h Header, m Message) *Envelope {
 	if r, ok := m.(*PreorderRequest); ok {
 		m = r.within(content)
 	}
-	return &Envelope{Header: h, Msg: m, Content: content, Digest: contentDigest(content), draft: b}
+	return &Envelope{Header: h, Msg: m, Content: content, Digest: digestOf(m, content), draft: b}
 }
 
 // Finish sets the proof and Raw. p.Path must have the length that follows from p.Count; the empty Proof is none. From
@@ -128,7 +128,7 @@ func (l *Limits) decode(raw []byte, allowed kinds) (*Envelope, error) {
 	if err := r.Done(); err != nil {
 		return nil, err
 	}
-	e.Digest = contentDigest(e.Content)
+	e.Digest = digestOf(e.Msg, e.Content)
 	return e, nil
 }
 
@@ -169,12 +169,19 @@ func (l *Limits) body(e *Envelope, r *Reader) {
 		e.Msg = l.segmentAsk(r)
 	case KindSegment:
 		e.Msg = l.segment(r, e.Epoch)
+	case KindClock:
+		r.Check(l.NamedBytes > 0, "kind")
+		e.Msg = &Clock{Time: int64(r.U64())}
+	case KindAbstain:
+		r.Check(l.NamedBytes > 0, "kind")
+		e.Msg = &Abstain{View: view(r), Ordinal: r.U64()}
 	default:
 		l.viewBody(e, r)
 	}
 }
 
-// kinds is a set of kinds. What may be inside what is a finite table, so nesting is bounded: EVIDENCE, PRE-PREPARE, PO-SUMMARY.
+// kinds is a set of kinds. What may be inside what is a finite table, so nesting is bounded: EVIDENCE, PRE-PREPARE,
+// and what a proposal brings.
 type kinds uint64
 
 func kindSet(ks ...Kind) (s kinds) {

@@ -3,7 +3,8 @@ package wire
 var kindNames = [...]string{"", "PO-REQUEST", "PO-ACK", "PO-SUMMARY", "SUMMARY-MATRIX", "PRE-PREPARE", "PREPARE", "COMMIT",
 	"FETCH", "STATUS", "CERTIFICATE", "EVIDENCE", "RTT-PING", "RTT-PONG", "RTT-MEASURE", "TAT-UB", "TAT-MEASURE", "NEW-LEADER",
 	"NEW-LEADER-PROOF", "REPORT", "RB-ECHO", "RB-READY", "VC-LIST", "VC-PARTIAL-SIG", "VC-PROOF", "REPLAY", "REPLAY-PREPARE",
-	"REPLAY-COMMIT", "WINDOW", "RECALL", "RECON", "CHECKPOINT", "CHECKPOINT-PROOF", "OUTLINE-ASK", "OUTLINE", "SEGMENT-ASK", "SEGMENT"}
+	"REPLAY-COMMIT", "WINDOW", "RECALL", "RECON", "CHECKPOINT", "CHECKPOINT-PROOF",
+	"OUTLINE-ASK", "OUTLINE", "SEGMENT-ASK", "SEGMENT", "CLOCK", "ABSTAIN"}
 
 // Alone reports whether messages of this kind are signed alone and never in a batch, because others carry their
 // proofs.
@@ -13,7 +14,7 @@ func (k Kind) Alone() bool { return k == KindSummary || k == KindStateShare }
 // wrap hold what others have said, and the simple ones do not.
 var (
 	simple = kindSet(KindPreorderAck, KindFetch, KindStatus, KindPing, KindPong, KindRoundTrip, KindBound, KindTurnaround,
-		KindEcho, KindReady, KindStateList, KindRecall, KindOutlineAsk, KindOutline, KindSegmentAsk)
+		KindEcho, KindReady, KindStateList, KindRecall, KindOutlineAsk, KindOutline, KindSegmentAsk, KindAbstain)
 	wrapping = kindSet(KindSummaryMatrix, KindCertificate, KindEvidence, KindNewLeaderProof, KindStateProof, KindWindow,
 		KindCheckpointProof, KindSegment)
 )

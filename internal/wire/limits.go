@@ -16,6 +16,7 @@ type Limits struct {
 	Lane           int  // requests of one origin that one ordinal can execute
 	Links          int  // links of an OUTLINE
 	SegmentBytes   int  // contents of one SEGMENT, and what describes its ordinals; of a single one may be more
+	NamedBytes     int  // offers of one PRE-PREPARE together, as they are signed; 0: the rules know no offers
 	Threshold      bool // what challenges a new leader is a threshold signature; otherwise a list of signatures
 	Plain          bool // private messages may have no proof
 	SignedUpdates  bool // every update carries its client's signature; otherwise none does
@@ -26,7 +27,7 @@ var (
 		KindCommit, KindFetch, KindStatus, KindCertificate, KindEvidence, KindPing, KindPong, KindRoundTrip, KindBound,
 		KindTurnaround, KindNewLeader, KindNewLeaderProof, KindReport, KindEcho, KindReady, KindStateList, KindStateShare,
 		KindStateProof, KindReplay, KindReplayPrepare, KindReplayCommit, KindWindow, KindRecall, KindPart, KindCheckpoint,
-		KindCheckpointProof, KindOutlineAsk, KindOutline, KindSegmentAsk, KindSegment)
+		KindCheckpointProof, KindOutlineAsk, KindOutline, KindSegmentAsk, KindSegment, KindClock, KindAbstain)
 	convicting = kindSet(KindPreorderRequest, KindSummary, KindPrePrepare, KindReplay, KindPart, KindCheckpoint)
 	proposal   = kindSet(KindPrePrepare)
 	commit     = kindSet(KindCommit)
@@ -49,7 +50,11 @@ func (l Limits) MaxFrame(k Kind) int {
 		if l.SignedUpdates {
 			each += len(Signature{})
 		}
-		return batchSize + requestSize + l.RequestUpdates*each + min(l.RequestBytes, l.RequestUpdates*l.UpdateBytes)
+		head := requestSize
+		if l.NamedBytes > 0 {
+			head += clockSize
+		}
+		return batchSize + head + l.RequestUpdates*each + min(l.RequestBytes, l.RequestUpdates*l.UpdateBytes)
 	case KindPreorderAck:
 		return batchSize + digestSize + 4 + l.AckParts*maxAckPart
 	case KindSummary:
@@ -57,7 +62,7 @@ func (l Limits) MaxFrame(k Kind) int {
 	case KindSummaryMatrix:
 		return batchSize + 8 + rows
 	case KindPrePrepare:
-		return batchSize + 8 + 8 + digestSize + vector + rows
+		return batchSize + 8 + 8 + digestSize + vector + rows + l.maxNames()
 	case KindPrepare, KindCommit:
 		return batchSize + voteSize
 	case KindFetch:
@@ -104,7 +109,9 @@ func (l Limits) maxView(k Kind) int {
 		share, proof = resolutionSize+thresholdSize, resolutionSize+thresholdSize
 	}
 	switch k {
-	case KindPing, KindBound, KindStateList:
+	case KindClock:
+		return batchSize + clockSize
+	case KindPing, KindBound, KindStateList, KindAbstain:
 		return batchSize + 16
 	case KindTurnaround:
 		return batchSize + 24

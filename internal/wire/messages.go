@@ -5,6 +5,9 @@ package wire
 type PreorderRequest struct {
 	Seq     uint64
 	Updates []Update // at least one
+	// NotBefore makes the request an offer, unless it is 0: a proposal may name it whose time is not before this, Unix
+	// nanoseconds.
+	NotBefore int64
 }
 
 // PreorderAck is PO-ACK, many at once: the sender holds the request of each part and promises never to acknowledge another
@@ -49,6 +52,8 @@ type PrePrepare struct {
 	Incarnations Digest
 	Base         Vector
 	Rows         Rows
+	Offers       []*Envelope // the PO-REQUESTs that it names, whole
+	Clocks       []*Envelope // CLOCKs of distinct signers, ascending; only with offers
 }
 
 // Vote is what PREPARE and COMMIT say: the sender's part in ordering the PRE-PREPARE with this digest.

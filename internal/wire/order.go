@@ -90,13 +90,15 @@ func (l *Limits) summaryMatrix(r *Reader, epoch uint32) *SummaryMatrix {
 	return m
 }
 
-func (m *PrePrepare) size() int { return 8 + 8 + digestSize + m.Base.size() + m.Rows.size() }
+func (m *PrePrepare) size() int {
+	return 8 + 8 + digestSize + m.Base.size() + m.Rows.size() + m.namesSize()
+}
 
 func (m *PrePrepare) appendBody(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, m.View)
 	b = binary.LittleEndian.AppendUint64(b, m.Ordinal)
 	b = append(b, m.Incarnations[:]...)
-	return appendRows(appendVector(b, m.Base), m.Rows)
+	return m.appendNames(appendRows(appendVector(b, m.Base), m.Rows))
 }
 
 func (l *Limits) prePrepare(r *Reader, epoch uint32) *PrePrepare {
@@ -105,6 +107,9 @@ func (l *Limits) prePrepare(r *Reader, epoch uint32) *PrePrepare {
 	r.Check(m.Ordinal >= 1, "ordinal 0")
 	m.Base = l.vector(r, nil)
 	m.Rows = l.rows(r, epoch)
+	if l.NamedBytes > 0 && r.Len() > 0 {
+		l.names(r, m, epoch)
+	}
 	return m
 }
 

@@ -106,7 +106,7 @@ func (m *PreorderRequest) signed() bool {
 }
 
 func (m *PreorderRequest) size() int {
-	n := requestSize + len(m.Updates)*updateSize
+	n := m.headSize() + len(m.Updates)*updateSize
 	if m.signed() {
 		n += len(m.Updates) * len(Signature{})
 	}
@@ -119,7 +119,7 @@ func (m *PreorderRequest) size() int {
 func (m *PreorderRequest) appendBody(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, m.Seq)
 	signed := m.signed()
-	b = appendBool(b, signed)
+	b = m.appendForm(b, signed)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(m.Updates)))
 	for i := range m.Updates {
 		u := &m.Updates[i]
@@ -137,7 +137,7 @@ func (m *PreorderRequest) appendBody(b []byte) []byte {
 func (l *Limits) preorderRequest(r *Reader) *PreorderRequest {
 	m := &PreorderRequest{Seq: r.U64()}
 	r.Check(m.Seq >= 1, "sequence number 0")
-	each, signed := updateSize, r.Bool()
+	each, signed := updateSize, l.form(r, m)
 	if signed {
 		each += len(Signature{})
 	}
@@ -184,7 +184,8 @@ func (m *PreorderRequest) within(content []byte) *PreorderRequest {
 	if m.signed() {
 		after = len(Signature{})
 	}
-	own, at := &PreorderRequest{Seq: m.Seq, Updates: slices.Clone(m.Updates)}, headerSize+requestSize
+	own := &PreorderRequest{Seq: m.Seq, Updates: slices.Clone(m.Updates), NotBefore: m.NotBefore}
+	at := headerSize + m.headSize()
 	for i := range own.Updates {
 		from := at + updateSize
 		at = from + len(own.Updates[i].Payload)

@@ -25,7 +25,7 @@ func (l *Limits) said(content []byte) (*Envelope, error) {
 	if err := r.Done(); err != nil {
 		return nil, err
 	}
-	e.Digest, e.Proof = contentDigest(e.Content), Proof{}
+	e.Digest, e.Proof = digestOf(e.Msg, e.Content), Proof{}
 	return e, nil
 }
 

@@ -9,6 +9,7 @@ import (
 // Package sign has the domains of the batch tree.
 const (
 	domainContent      = "prime-content-v1\x00"
+	domainNames        = "prime-names-v1\x00"
 	domainIncarnations = "prime-incarnations-v1\x00"
 	domainUpdate       = "prime-update-v1\x00"
 	domainResolution   = "prime-resolution-v1\x00"

@@ -96,10 +96,12 @@ const (
 	KindOutline         Kind = 34 // links that the execution of ordinals left behind
 	KindSegmentAsk      Kind = 35 // asks what ordinals are
 	KindSegment         Kind = 36 // what ordinals are, with the contents of their requests
+	KindClock           Kind = 37 // CLOCK: the sender's calendar, for the time of proposals that name requests
+	KindAbstain         Kind = 38 // ABSTAIN: the sender prepares nothing up to an ordinal of a view
 )
 
 // LastKind is the highest kind that there is.
-const LastKind = KindSegment
+const LastKind = KindAbstain
 
 // PreorderID names a preorder request: the origin's Seq-th request of its Incarnation. The pair (Incarnation, Seq) is
 // compared lexicographically.

@@ -76,6 +76,8 @@ type Draft struct {
 	Number uint64 // how many the replica had said before, counted from anywhere
 	// Envelope is the message as it is to be signed, so that nobody has to encode it again. Nil: nobody has.
 	Envelope *wire.Envelope
+	// Content is that of Envelope, for the log, where the message may be signed while the log is written.
+	Content []byte
 }
 
 // Delivery is one executed ordinal. Updates are those that take effect, in order; none means a no-op. Origins has the

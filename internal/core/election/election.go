@@ -107,3 +107,9 @@ func (s *State) tell(to group.Set, out *effect.Output) {
 		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Msg: s.proof})
 	}
 }
+
+// Resigns reports whether the leader has voted against itself.
+func (s *State) Resigns() bool {
+	v := s.votes[s.group.Leader(s.view).Index()]
+	return v != nil && v.Msg.(*wire.NewLeader).View == s.view+1
+}

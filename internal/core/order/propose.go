@@ -55,7 +55,7 @@ func (s *State) OnPrePrepare(now clock.Instant, env *wire.Envelope, out *effect.
 			return true
 		}
 		if !at.ordered && at.awaited == env.Digest && at.find(env.Digest) == nil {
-			at.keep(env)
+			s.retain(at, env)
 			return true
 		}
 		for _, p := range [...]*wire.Envelope{at.round.proposal, at.proposal} {
@@ -71,7 +71,7 @@ func (s *State) OnPrePrepare(now clock.Instant, env *wire.Envelope, out *effect.
 		}
 	}
 	if env.Sender == s.cfg.Self && m.View < s.view {
-		return s.late(now, env, out)
+		return s.Keep(now, env, out)
 	}
 	at := s.admit(now, env, m.View, m.Ordinal, out)
 	if at == nil {
@@ -80,7 +80,7 @@ func (s *State) OnPrePrepare(now clock.Instant, env *wire.Envelope, out *effect.
 	r := &at.round
 	r.propound(env, s.cfg.Group.N())
 	s.high = max(s.high, m.Ordinal)
-	if !s.leads() {
+	if !s.leads() && s.floods(m) {
 		to := s.cfg.Group.Others(s.cfg.Self).Without(env.Sender)
 		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: env})
 	}
@@ -88,22 +88,37 @@ func (s *State) OnPrePrepare(now clock.Instant, env *wire.Envelope, out *effect.
 	return true
 }
 
-// late keeps a proposal of this replica that comes back signed after its view has ended, as Preinstall keeps earlier
-// ones. A replica that fell and started again signs anew what may have left. Whoever accepted it may lose its disk,
-// and then nobody else has what a view change binds.
-func (s *State) late(now clock.Instant, env *wire.Envelope, out *effect.Output) bool {
+// Keep keeps a proposal of an earlier view that a view change may bind, and reports whether it is new. That is one that
+// a report has a certificate of, or one of this replica that comes back signed after its view has ended. A replica that
+// fell and started again signs anew what may have left. Whoever accepted it may lose its disk, and then nobody else has
+// what a view change binds.
+func (s *State) Keep(now clock.Instant, env *wire.Envelope, out *effect.Output) bool {
 	at := s.reach(now, env, env.Msg.(*wire.PrePrepare).Ordinal, out)
 	if at == nil || at.ordered || at.find(env.Digest) != nil {
 		return false
 	}
-	at.keep(env)
+	s.retain(at, env)
 	return true
 }
 
-// keep keeps a proposal of an earlier view, in case a view change binds the ordinal to it.
-func (at *slot) keep(env *wire.Envelope) {
+// retain keeps a proposal of an earlier view, in case a view change binds the ordinal to it.
+func (s *State) retain(at *slot, env *wire.Envelope) {
 	at.known = append(at.known, env)
-	at.known = at.known[max(0, len(at.known)-maxKnown):]
+	if !s.cfg.Early {
+		at.known = at.known[max(0, len(at.known)-maxKnown):]
+		return
+	}
+	// Each report may need two others. Those of this replica's own stay, however many liars have hoarded.
+	if len(at.known) > maxKnown+2*s.cfg.Group.N() {
+		oldest := slices.IndexFunc(at.known, func(p *wire.Envelope) bool { return !s.reports(at, p) })
+		at.known = slices.Delete(at.known, oldest, oldest+1)
+	}
+}
+
+// reports reports whether the next REPORT of this replica needs a proposal.
+func (s *State) reports(at *slot, p *wire.Envelope) bool {
+	c := s.cfg.Carried()
+	return at.best != nil && at.best.Vote.Proposal == p.Digest || c != nil && slices.Contains(c.Bindings, p.Digest)
 }
 
 // propound makes env the proposal and counts the votes for it that were there before.
@@ -130,17 +145,25 @@ func (s *State) accept(out *effect.Output) {
 		if at == nil {
 			return
 		}
-		fresh := make(wire.Vector, len(s.chain))
+		x := Extension{ByRows: s.chain, Eligible: s.chain}
 		switch p := at.round.proposal; {
 		case at.ordered && at.proposal != nil:
-			Eligible(s.cfg.Group, at.proposal.Msg.(*wire.PrePrepare).Rows, fresh)
+			x = s.Extend(s.chain, at.proposal.Msg.(*wire.PrePrepare))
 		case at.ordered && at.binding == (wire.Digest{}):
-		case !at.ordered && p != nil && s.live() && s.accepted+1 >= s.start && slices.Equal(p.Msg.(*wire.PrePrepare).Base, s.chain):
-			Eligible(s.cfg.Group, p.Msg.(*wire.PrePrepare).Rows, fresh)
+		case !at.ordered && p != nil && s.live() && s.accepted+1 >= s.start && s.fits(&at.round):
+			m := p.Msg.(*wire.PrePrepare)
+			if x = s.Extend(s.chain, m); len(x.Named) < len(m.Offers) {
+				return
+			}
 		default:
 			return
 		}
-		at.eligible = raise(s.chain, fresh)
+		for i, to := range x.ByRows {
+			if s.chain[i].Less(to) {
+				s.byRows[i] = to
+			}
+		}
+		at.eligible = x.Eligible
 		s.chain = at.eligible
 		s.shown = raise(s.shown, s.chain)
 		s.accepted++
@@ -151,12 +174,19 @@ func (s *State) accept(out *effect.Output) {
 	}
 }
 
+// fits reports whether a proposal follows from the accepted ones, and there is room for its offers. One that a correct
+// replica has committed to needs none: a quorum may go on faster than this replica orders.
+func (s *State) fits(r *round) bool {
+	m := r.proposal.Msg.(*wire.PrePrepare)
+	return slices.Equal(m.Base, s.chain) && (r.commits >= s.cfg.Group.OneCorrect() || s.hasRoom(m))
+}
+
 func (s *State) prepare(r *round, out *effect.Output) {
-	if r.announced || s.leads() || out.Past {
+	m := r.proposal.Msg.(*wire.PrePrepare)
+	if r.announced || s.leads() || m.Ordinal <= s.abstains || out.Past {
 		return
 	}
 	r.announced = true
-	m := r.proposal.Msg.(*wire.PrePrepare)
 	vote := wire.Vote{View: m.View, Ordinal: m.Ordinal, Proposal: r.proposal.Digest, Incarnations: s.cfg.Membership}
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: &wire.Prepare{Vote: vote}})
 }

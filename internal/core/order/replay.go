@@ -11,7 +11,7 @@ import (
 // ProposalSent says that this replica proposed for an ordinal.
 func (s *State) ProposalSent(m *wire.PrePrepare) bool {
 	if m.View == s.view && m.Ordinal >= s.next {
-		s.next, s.proposed = m.Ordinal+1, raise(m.Base, s.Eligibility(m.Rows))
+		s.next, s.proposed = m.Ordinal+1, s.Extend(m.Base, m).Eligible
 	}
 	return m.View <= s.view && s.cfg.Group.Leader(m.View) == s.cfg.Self
 }

@@ -9,13 +9,19 @@ import (
 	"github.com/primebft/prime/internal/wire"
 )
 
-// version of the section of ordering.
-const version = 1
+// version of the section of ordering. Version 2 begins with the ordinal up to which the replica abstains, and only a
+// replica that abstains writes it.
+const version = 2
 
 // Save writes what has to be remembered: of executed ordinals what proves them to others; of later ones the proposals,
 // the votes of all and our own, and the certificates of earlier views; and what this replica has proposed.
 func (s *State) Save(w *section.Writer) {
-	w.Begin(section.Order, version)
+	if s.abstains == 0 {
+		w.Begin(section.Order, 1)
+	} else {
+		w.Begin(section.Order, version)
+		w.Uint(s.abstains)
+	}
 	defer w.End()
 	w.Flags(s.installed)
 	for _, v := range [...]uint64{s.view, s.start, s.certified, s.executed, s.landed, s.accepted, s.known, s.high, s.next,
@@ -77,6 +83,9 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*State, error)
 		return nil, err
 	}
 	s, base := New(0, cfg), uint64(0)
+	if r.Version >= 2 {
+		s.abstains = r.Place()
+	}
 	r.Flags(&s.installed)
 	for _, v := range [...]*uint64{&s.view, &s.start, &s.certified, &s.executed, &s.landed, &s.accepted, &s.known, &s.high,
 		&s.next, &base} {
@@ -89,7 +98,7 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*State, error)
 		s.windows = append(s.windows, window)
 	}
 	s.slots.Advance(base)
-	s.planned, s.shown = s.accepted, slices.Clone(s.chain)
+	s.planned, s.shown, s.byRows = s.accepted, slices.Clone(s.chain), slices.Clone(s.chain)
 	r.Check(base <= s.executed && s.executed <= s.accepted)
 	s.loadSlots(now, base, r)
 	for o := base + 1; o <= s.accepted && !r.Bad(); o++ {

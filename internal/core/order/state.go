@@ -22,7 +22,13 @@ type Config struct {
 	Ahead         int         // ordinals that are taken ahead of execution
 	Matrix        time.Duration
 	Propose       time.Duration
-	Patience      time.Duration // of a leader whose last proposal is not ordered yet
+	Patience      time.Duration        // of a leader whose last proposal is not ordered yet
+	InFlight      int                  // numbers of a lane that an ordinal may have with one that it names
+	NamedBytes    int                  // of the offers in one proposal; 0: the rules know none
+	OwnNamedBytes int                  // of those in this replica's own proposals that are not ordered; at most NamedBytes
+	FloodBytes    int                  // of the offers in a proposal that is passed on unasked
+	Early         bool                 // the rules let proposals and PREPAREs leave before they are durable
+	Carried       func() *wire.Carried // the outcome of a view change that this replica carries; nil: none
 }
 
 // State is the state of ordering at one replica.
@@ -42,6 +48,10 @@ type State struct {
 	chain    wire.Vector // what proposal accepted makes eligible
 	known    uint64      // highest ordinal that some correct replica is ready to order
 	high     uint64      // highest ordinal with a proposal
+	byRows   wire.Vector // what the rows of accepted proposals make eligible
+
+	abstains   uint64 // this replica may have forgotten what it said in the view up to this ordinal; 0: nothing
+	abstention uint64 // the highest ordinal of the view up to which another replica says that it abstains
 
 	eligible wire.Vector // of the newest rows
 	version  uint64      // of the rows that eligible was computed from
@@ -53,6 +63,7 @@ type State struct {
 	propose  clock.Answered // when the last proposal is ordered
 	shown    wire.Vector    // what the leader has been shown to be eligible, by our matrices or evidently
 	showAt   clock.Instant  // when the leader is shown more, if it has not proposed it; Never: nothing is to show
+	naming   naming
 }
 
 // slot is one ordinal. Once it is ordered, by a commit certificate or because an installed view bound it, it stays so.
@@ -69,6 +80,7 @@ type slot struct {
 	commits  []*wire.Envelope // Q COMMITs for it, if a commit certificate ordered it
 	learned  bool             // nothing here proves it: others told what it was, or it was executed long ago
 	eligible wire.Vector      // E of this ordinal, once accepted
+	passed   group.Set        // who was sent the proposal because it asked
 }
 
 // maxKnown is how many proposals of earlier views are kept for an ordinal, in case a view change binds it to one. It
@@ -83,6 +95,7 @@ type round struct {
 	prepares  int              // PREPAREs for proposal
 	commits   int              // COMMITs for proposal
 	voters    group.Set        // who sent a COMMIT, for any proposal
+	asked     group.Set        // voters who were asked for the proposal that they voted for
 	prepared  bool             // the prepare certificate is complete
 	committed bool             // COMMIT sent
 	announced bool             // PREPARE sent
@@ -97,6 +110,7 @@ func New(view uint64, cfg Config) *State {
 		chain: make(wire.Vector, n), eligible: make(wire.Vector, n), demand: make(wire.Vector, n),
 		proposed: make(wire.Vector, n), shown: make(wire.Vector, n),
 		propose: cfg.proposals(), showAt: clock.Never,
+		byRows: make(wire.Vector, n), naming: naming{clocks: make([]*wire.Envelope, n)},
 	}
 }
 
@@ -237,8 +251,16 @@ func (s *State) Due() wire.Vector {
 // Accepted is what the accepted proposals make eligible. The caller must not change it.
 func (s *State) Accepted() wire.Vector { return s.chain }
 
+// Expected is what of that has to be preordered here: proposals bring the rest. The caller must not change it.
+func (s *State) Expected() wire.Vector {
+	if s.cfg.NamedBytes == 0 {
+		return s.chain
+	}
+	return s.byRows
+}
+
 // Fresh is the next accepted proposal that it has not given out before: its rows, and what was eligible before and
-// after it. It gives each out once, and again after it was taken back. False if there is none.
+// after them. It gives each out once, and again after it was taken back. False if there is none.
 func (s *State) Fresh() (rows wire.Rows, before, after wire.Vector, ok bool) {
 	s.planned = max(s.planned, s.executed)
 	for s.planned < s.accepted {
@@ -253,7 +275,11 @@ func (s *State) Fresh() (rows wire.Rows, before, after wire.Vector, ok bool) {
 			proposal = at.proposal
 		}
 		if proposal != nil {
-			return proposal.Msg.(*wire.PrePrepare).Rows, before, at.eligible, true
+			m := proposal.Msg.(*wire.PrePrepare)
+			if after = at.eligible; len(m.Offers) > 0 {
+				after = s.Extend(before, m).ByRows
+			}
+			return m.Rows, before, after, true
 		}
 	}
 	return nil, nil, nil, false
@@ -314,7 +340,8 @@ func (s *State) Deadline() clock.Instant {
 
 // Advance accepts proposals in order and sends what is due. rows is the newest summary of each replica, version changes
 // with it. It returns what the leader was shown to be eligible, if it was sent a matrix.
-func (s *State) Advance(now clock.Instant, rows wire.Rows, version uint64, out *effect.Output) (shown wire.Vector) {
+func (s *State) Advance(now clock.Instant, rows wire.Rows, version uint64, offers Offers,
+	out *effect.Output) (shown wire.Vector) {
 	if version != s.version {
 		s.version = version
 		s.compute(rows)
@@ -327,6 +354,7 @@ func (s *State) Advance(now clock.Instant, rows wire.Rows, version uint64, out *
 	if s.isOrdered(s.next - 1) {
 		s.propose.Answer(0)
 	}
+	s.choose(rows, offers)
 	if s.propose.Due(now) && s.toPropose() {
 		s.sendProposal(now, rows, out)
 	}
@@ -371,8 +399,12 @@ func (s *State) leads() bool { return s.Leader() == s.cfg.Self }
 // toPropose: with nothing new to order no ordinal is created, and not too many are under way at once. A leader that
 // learns from a certificate that the others are in a later view proposes no more.
 func (s *State) toPropose() bool {
-	return s.leads() && s.live() && s.accepted+1 >= s.start && s.next <= s.executed+uint64(s.cfg.OrdinalWindow) &&
-		!s.base().Covers(s.eligible)
+	return s.mayPropose() && (len(s.naming.offers) > 0 || !s.base().Covers(s.eligible))
+}
+
+func (s *State) mayPropose() bool {
+	return s.leads() && s.live() && s.abstains == 0 && s.accepted+1 >= s.start &&
+		s.next <= s.executed+uint64(s.cfg.OrdinalWindow)
 }
 
 // live reports whether ordering goes on in our view: it is installed, and no later one is known to be.
@@ -390,7 +422,8 @@ func (s *State) sendProposal(now clock.Instant, rows wire.Rows, out *effect.Outp
 	m := &wire.PrePrepare{
 		View: s.view, Ordinal: s.next, Incarnations: s.cfg.Membership, Base: s.base(), Rows: append(wire.Rows(nil), rows...),
 	}
-	s.proposed = raise(m.Base, s.eligible)
+	s.name(m)
+	s.proposed = s.Extend(m.Base, m).Eligible
 	s.next++
 	s.propose.Done(now)
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Timely, Msg: m})

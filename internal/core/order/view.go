@@ -14,6 +14,7 @@ import (
 // prepare certificates are kept for the report, those of the highest view (A9).
 func (s *State) Preinstall(view uint64) {
 	s.view, s.installed = view, false
+	s.abstains, s.abstention, s.naming.underway, s.naming.offers = 0, 0, nil, nil
 	for o := s.executed + 1; o <= s.farthest(); o++ {
 		at := s.slots.At(o)
 		if at == nil {
@@ -24,9 +25,9 @@ func (s *State) Preinstall(view uint64) {
 			at.best = s.prepareCertificate(r)
 		}
 		if p := r.proposal; p != nil && (r.accepted || r.prepared || p.Sender == s.cfg.Self) {
-			at.keep(r.proposal)
+			s.retain(at, r.proposal)
 		}
-		at.round, at.awaited = round{}, wire.Digest{}
+		at.round, at.awaited, at.passed = round{}, wire.Digest{}, 0
 	}
 	s.retreat(s.executed + 1)
 }
@@ -207,7 +208,7 @@ func (s *State) Missing() (digests []wire.Digest) {
 
 // Holds is a proposal that is here, by digest, for a replica that lacks it.
 func (s *State) Holds(digest wire.Digest) *wire.Envelope {
-	for o := s.slots.Base() + 1; o <= s.high; o++ {
+	for o := max(s.high, s.farthest()); o > s.slots.Base(); o-- {
 		at := s.slots.At(o)
 		if at == nil {
 			continue

@@ -56,6 +56,7 @@ func (s *State) vote(now clock.Instant, env *wire.Envelope, m *wire.Vote, place 
 	r := &at.round
 	r.votes[place] = env
 	if r.proposal == nil || r.proposal.Digest != m.Proposal {
+		s.ask(at, env, out)
 		return at
 	}
 	if place < s.cfg.Group.N() {
@@ -130,6 +131,7 @@ func (s *State) Repeat(before clock.Instant, rows wire.Rows, out *effect.Output)
 			}
 		}
 	}
+	s.askAgain(before, out)
 	if !s.leads() && s.installed && !s.chain.Covers(s.eligible) {
 		s.sendMatrix(rows, out)
 	}

@@ -10,7 +10,7 @@ import (
 // mayAck is the next number of a lane to acknowledge, 0 if there is none. Acks are contiguous.
 func (s *State) mayAck(i int) uint64 {
 	l := &s.lanes[i]
-	if l.acked >= l.held {
+	if l.acked >= min(l.held, l.wanted) {
 		return 0
 	}
 	if s.blacklist.Has(group.FromIndex(i)) && !l.slots.At(l.acked+1).bound {
@@ -33,7 +33,9 @@ func (s *State) sendAcks(now clock.Instant, out *effect.Output) {
 	var parts []wire.AckPart
 	for i := range s.lanes {
 		for seq := s.mayAck(i); seq != 0; seq = s.mayAck(i) {
-			parts = append(parts, s.part(i, seq))
+			if l := &s.lanes[i]; !l.bygone(seq) {
+				parts = append(parts, s.part(i, seq))
+			}
 			s.lanes[i].acked = seq
 		}
 	}
@@ -83,6 +85,7 @@ func (s *State) OnAck(now clock.Instant, env *wire.Envelope, out *effect.Output)
 // tally counts one acknowledgement and binds the slot if that completes a certificate.
 func (s *State) tally(now clock.Instant, i int, p *wire.AckPart, from group.ID, out *effect.Output) {
 	at := s.touch(&s.lanes[i], p.ID.Seq, now)
+	s.lanes[i].want(p.ID.Seq)
 	t := at.tallyOf(p, from)
 	if t == nil {
 		drop(out, from, "acknowledges too many digests")

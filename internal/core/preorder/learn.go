@@ -11,27 +11,45 @@ import (
 // executed them has acknowledged them.
 func (s *State) Learn(requests []*wire.Envelope, out *effect.Output) {
 	for _, e := range requests {
-		i, seq := e.Sender.Index(), e.Msg.(*wire.PreorderRequest).Seq
-		l := &s.lanes[i]
-		at := l.slots.Make(seq)
-		if at == nil {
-			continue
-		}
-		l.top = max(l.top, seq)
-		if at.request != nil && at.request.Digest != e.Digest {
-			out.Emit(trace.Event{Kind: trace.Healed, Origin: e.Sender, Seq: seq})
-			at.request = nil
-		}
-		if at.request == nil {
-			at.request = e
-		}
-		at.bound, at.digest = true, e.Digest
-		s.rise(i, out)
-		l.acked = max(l.acked, seq)
-		if e.Sender == s.cfg.Self {
-			s.sent = max(s.sent, seq)
+		if l, seq, at := s.settleOn(e, out); at != nil {
+			l.acked = max(l.acked, seq)
 		}
 	}
+}
+
+// Named takes the offers that the ordinal names which is being executed. Each is the content of its number, whatever was
+// acknowledged or bound here.
+func (s *State) Named(offers []*wire.Envelope, out *effect.Output) {
+	for _, e := range offers {
+		if l, seq, at := s.settleOn(e, out); at != nil {
+			l.named, at.named = seq, true
+		}
+	}
+}
+
+// settleOn makes a request that was ordered the content of its number. The slot is nil if it is gone.
+func (s *State) settleOn(e *wire.Envelope, out *effect.Output) (l *originLog, seq uint64, at *slot) {
+	l, seq = &s.lanes[e.Sender.Index()], e.Msg.(*wire.PreorderRequest).Seq
+	if at = l.slots.Make(seq); at == nil {
+		return l, seq, nil
+	}
+	l.top = max(l.top, seq)
+	if at.request != nil && at.request.Digest != e.Digest {
+		if at.proven() && e.Raw != nil {
+			out.Evidence = append(out.Evidence, wire.Evidence{First: at.request, Second: e})
+		}
+		out.Emit(trace.Event{Kind: trace.Healed, Origin: e.Sender, Seq: seq})
+		at.request = nil
+	}
+	if at.request == nil {
+		at.request = e
+	}
+	at.bound, at.digest = true, e.Digest
+	s.rise(e.Sender.Index(), out)
+	if e.Sender == s.cfg.Self {
+		s.sent = max(s.sent, seq)
+	}
+	return l, seq, at
 }
 
 // proven reports whether the request that is here can be passed on: it has its origin's proof.

@@ -59,7 +59,7 @@ func (s *State) Behind() (set group.Set) {
 			if row != nil {
 				said = row.Msg.(*wire.Summary).Vector[i].Seq
 			}
-			if said+far < s.lanes[i].preordered {
+			if max(said, s.lanes[i].named)+far < s.lanes[i].preordered { // what is named is not summarised at once
 				lanes++
 			}
 		}

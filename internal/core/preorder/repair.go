@@ -17,6 +17,7 @@ import (
 // everything every 2 s).
 func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Output) {
 	self := s.cfg.Self.Index()
+	s.releaseOld(now.Add(-interval/2), out)
 	var moving group.Set
 	for j := range s.peers {
 		if p := &s.peers[j]; p.acked > 0 && now < p.acked.Add(interval/2) {
@@ -25,7 +26,7 @@ func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Ou
 	}
 	for seq := s.lanes[self].executed + 1; seq <= s.sent; seq++ {
 		at := s.lanes[self].slots.At(seq)
-		if at == nil || !at.proven() {
+		if at == nil || !at.proven() || s.offers.withholds(seq) {
 			continue
 		}
 		to := s.cfg.Group.Others(s.cfg.Self).Minus(at.voted).Minus(s.covering(self, seq)).Minus(moving)
@@ -43,7 +44,7 @@ func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Ou
 		}
 	}
 	s.emitAcks(s.cfg.Group.All(), parts, out)
-	if own := s.rows[self]; own != nil {
+	if own := s.rows[self]; own != nil && (s.cfg.OfferBytes == 0 || !s.Settled()) {
 		out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.Others(s.cfg.Self), Class: wire.Bounded, Signed: own})
 	}
 }

@@ -6,9 +6,10 @@ import "github.com/primebft/prime/internal/wire"
 
 // Introduced is what a log has of an own request: its updates are the first of those that waited.
 type Introduced struct {
-	Seq      uint64
-	Updates  int  // of own clients
-	Transfer bool // a transfer point comes before them
+	Seq       uint64
+	Updates   int   // of own clients
+	Transfer  bool  // a transfer point comes before them
+	NotBefore int64 // see wire.PreorderRequest
 }
 
 // RequestSent says that this replica introduced a request, and returns that.
@@ -16,7 +17,7 @@ func (s *State) RequestSent(i Introduced) (*wire.PreorderRequest, bool) {
 	if i.Seq != s.sent+1 || i.Updates > len(s.pending) {
 		return nil, false
 	}
-	m := &wire.PreorderRequest{Seq: i.Seq}
+	m := &wire.PreorderRequest{Seq: i.Seq, NotBefore: i.NotBefore}
 	if i.Transfer {
 		m.Updates = append(m.Updates, wire.Update{})
 	}

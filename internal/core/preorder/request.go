@@ -99,7 +99,7 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 func (s *State) send(now clock.Instant, m *wire.PreorderRequest, out *effect.Output) {
 	s.sent, s.coalescing.since = m.Seq, 0
 	s.request.Done(now)
-	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: m})
+	out.Sends = append(out.Sends, effect.Send{To: s.offer(now, m), Class: wire.Bounded, Msg: m})
 	out.Emit(trace.Event{Kind: trace.RequestSent, Origin: s.cfg.Self, Seq: m.Seq})
 }
 
@@ -135,6 +135,9 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 		return
 	}
 	at := s.touch(l, m.Seq, now)
+	if !m.Offered() {
+		l.want(m.Seq)
+	}
 	switch {
 	case at.request == nil:
 		if at.bound && at.digest != env.Digest {

@@ -91,7 +91,9 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*State, error)
 		s.rise(i, &out)
 		r.Check(s.lanes[i].executed <= s.lanes[i].preordered)
 		s.lanes[i].acked = min(s.lanes[i].acked, s.lanes[i].held)
+		s.lanes[i].want(s.lanes[i].top) // who waited for what is forgotten
 	}
+	s.lanes[cfg.Self.Index()].want(s.sent)
 	self := s.lanes[cfg.Self.Index()].executed
 	r.Check(s.sent >= self && s.sent-self <= uint64(max(leastGap, 4*cfg.Ahead)))
 	s.fetchAt = now

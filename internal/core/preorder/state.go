@@ -40,6 +40,9 @@ type Config struct {
 	Wall           int64         // Unix nanoseconds at Instant 0
 	Coalescing     time.Duration // 0: coalescingWait
 	Eager          int           // 0: Eager
+	OfferBytes     int           // of own offers that no accepted proposal has yet; 0: the rules know no offers
+	// Unfit reports whether an update must not be in an offer with a time.
+	Unfit func(u *wire.Update, notBefore int64) bool
 }
 
 // State is the state of preordering at one replica.
@@ -55,10 +58,12 @@ type State struct {
 	pendingBytes int
 	sent         uint64 // own requests introduced
 	coalescing   coalescing
+	offers       offers
 
-	summarized wire.Vector // vector of the last summary we sent
-	number     uint64      // its number
-	lastTime   int64       // its time
+	summarized wire.Vector   // vector of the last summary we sent
+	number     uint64        // its number
+	lastTime   int64         // its time
+	restateAt  clock.Instant // when a summary may be sent that adds only what was executed by name
 
 	request, ack clock.Pacer
 	summary      clock.Answered // by a proposal with it
@@ -73,6 +78,8 @@ type originLog struct {
 	held, acked, preordered, executed uint64
 	top                               uint64   // highest number that anything is known of
 	needed                            uint64   // an ordered matrix makes everything up to here eligible
+	wanted                            uint64   // somebody waits for acknowledgements up to here; see offer.go
+	named                             uint64   // the last number that was executed by name, in this life
 	streams                           []stream // of parts, by sender; nil: none came
 }
 
@@ -91,6 +98,7 @@ type slot struct {
 	askAt   clock.Instant  // when the next may be asked, if it is missing
 	resend  backoff        // of the request, if it is ours
 	reack   backoff        // of our ack
+	named   bool           // it was executed by name
 	bound   bool           // a certificate for digest exists
 	digest  wire.Digest    // of the bound request
 	tallies []tally        // one per digest; nearly always one
@@ -324,19 +332,17 @@ func (s *State) Deadline() clock.Instant {
 	if s.toAck() {
 		first = min(first, s.ack.Next())
 	}
-	if s.toSummarize() {
-		first = min(first, s.summary.Next())
-	}
-	return first
+	return min(first, s.summarizeAt(), s.releaseAt())
 }
 
 // Advance sends what is due: requests, acks, a summary, fetches.
 func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	s.introduce(now, out)
+	s.release(now, out)
 	if s.ack.Due(now) && s.toAck() {
 		s.sendAcks(now, out)
 	}
-	if s.summary.Due(now) && s.toSummarize() {
+	if now >= s.summarizeAt() {
 		s.sendSummary(now, out)
 	}
 	if now >= s.fetchAt {

@@ -1,18 +1,30 @@
 package preorder
 
 import (
+	"time"
+
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/wire"
 )
 
-func (s *State) toSummarize() bool {
+// restateEvery is how often a summary is sent that adds only what was executed by name. Nobody waits for one. It keeps
+// ordered time close to the clocks, and tells the others how much this replica has said.
+const restateEvery = 100 * time.Millisecond
+
+// summarizeAt is when the next summary is sent; Never if it would add nothing.
+func (s *State) summarizeAt() clock.Instant {
+	at := clock.Never
 	for i := range s.lanes {
-		if s.lanes[i].preordered > s.summarized[i].Seq {
-			return true
+		switch l := &s.lanes[i]; {
+		case l.preordered <= s.summarized[i].Seq:
+		case l.preordered > l.named:
+			return s.summary.Next()
+		default:
+			at = max(s.summary.Next(), s.restateAt)
 		}
 	}
-	return false
+	return at
 }
 
 // sendSummary tells all up to where this replica has preordered. Its own copy comes back and becomes its row.
@@ -22,6 +34,7 @@ func (s *State) sendSummary(now clock.Instant, out *effect.Output) {
 	s.number++
 	s.lastTime = max(s.lastTime, s.cfg.Wall+int64(now))
 	s.summary.Done(now)
+	s.restateAt = now.Add(restateEvery)
 	m := &wire.Summary{Number: s.number, Time: s.lastTime, Vector: vector}
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: m})
 }
@@ -71,4 +84,10 @@ func Inconsistent(a, b *wire.Summary) bool {
 	default:
 		return true
 	}
+}
+
+// HasRow reports whether a summary is the row of its sender already.
+func (s *State) HasRow(env *wire.Envelope) bool {
+	row := s.rows[env.Sender.Index()]
+	return row != nil && row.Digest == env.Digest
 }

@@ -129,10 +129,10 @@ func (t *Table) look(s place, seq uint64) (around neighbours, why effect.Why) {
 // later if the reason is Crowded: then only its origin has no room for it. now is the ordered time of its ordinal, Unix
 // nanoseconds.
 func (t *Table) Execute(origin group.ID, client wire.ClientID, seq uint64, now int64) effect.Why {
-	clock := uint64(max(0, now) / 1000)
-	if seq > clock+uint64(Ahead/time.Microsecond) {
+	if TooFarAhead(seq, now) {
 		return effect.Expired
 	}
+	clock := uint64(max(0, now) / 1000)
 	s := t.find(client)
 	around, why := t.look(s, seq)
 	switch {
@@ -147,6 +147,11 @@ func (t *Table) Execute(origin group.ID, client wire.ClientID, seq uint64, now i
 		return t.begin(origin, client, s, seq, clock)
 	}
 	return 0
+}
+
+// TooFarAhead reports whether a number is more than Ahead beyond an ordered time, Unix nanoseconds.
+func TooFarAhead(seq uint64, now int64) bool {
+	return seq > uint64(max(0, now)/1000)+uint64(Ahead/time.Microsecond)
 }
 
 // extend adds the number after a run to it. If it closes the gap to the next run, the two become one, unless they count

@@ -23,6 +23,7 @@ type Config struct {
 	MaxStall time.Duration // own standstill that may be taken out of the measurements in a Window
 	Pace     time.Duration // longest pause that a correct leader usually makes between proposals
 	Overdue  time.Duration // how long a leader may owe something for longer than usual in a Window; 0: for ever
+	Rests    bool          // a replica that has nothing to order asks seldom, and reports only what matters; see idle.go
 }
 
 // unknown is a duration that nobody has measured yet.
@@ -48,6 +49,10 @@ type State struct {
 	windowAt clock.Instant // when the current window ends
 	stalled  time.Duration // taken out in the current window
 	total    time.Duration // taken out in all
+
+	short  shortage
+	idleAt clock.Instant // from when on the replica is idle, unless something happens until then
+	idle   bool
 
 	ordering ordering
 	usual    time.Duration // what a leader may usually take
@@ -104,7 +109,7 @@ func (s *State) Start(now clock.Instant, view uint64, normal bool) {
 		windowAt: now.Add(s.cfg.Window), reported: make([]time.Duration, n), numbers: make([]uint64, n), number: s.number,
 		answers: s.answers, trips: slices.Repeat([]time.Duration{unknown}, n), fruitless: fruitless,
 		bounds: slices.Repeat([]time.Duration{unknown}, n), sentBound: unknown, pingAt: now, checkAt: now.Add(s.cfg.Check),
-		pinged: s.pinged, answered: s.pinged, usual: unknown, owed: now,
+		pinged: s.pinged, answered: s.pinged, usual: unknown, owed: now, idleAt: now.Add(idleAfter),
 	}
 	s.trips[s.cfg.Self.Index()] = 0
 	if s.answers == nil {
@@ -126,7 +131,8 @@ func (s *State) Resume(now clock.Instant, cfg Config) {
 		s.replayed = now
 	}
 	s.pinged = max(s.pinged, uint64(now)) // more than it can have sent before, of which it remembers none
-	s.ordering.ordinal, s.owed = 0, now
+	s.ordering.ordinal, s.owed, s.short = 0, now, shortage{}
+	s.Busy(now)
 	s.answered, s.unanswered, s.pings = s.pinged, clock.Never, [len(s.pings)]ping{}
 	s.pingAt, s.checkAt = now, now.Add(s.cfg.Check)
 }
@@ -210,7 +216,11 @@ const mostFruitless = 6
 // up takes before it, depends on the network. So this is long, and doubles with each view that is given up for it.
 func (s *State) patience() time.Duration { return s.cfg.Window << s.fruitless }
 
-func (s *State) measure(d time.Duration) { s.longest = max(s.longest, d) }
+func (s *State) measure(d time.Duration) {
+	if !s.ignores(d) {
+		s.longest = max(s.longest, d)
+	}
+}
 
 // Stalled says that this replica itself stood still for d just now. It returns how much of that is taken out.
 func (s *State) Stalled(d time.Duration) time.Duration {
@@ -228,6 +238,7 @@ func (s *State) Stalled(d time.Duration) time.Duration {
 	}
 	s.proof, s.replayed, s.unanswered = s.proof.Add(d), s.replayed.Add(d), s.unanswered.Add(d)
 	s.ordering.since, s.owed = s.ordering.since.Add(d), s.owed.Add(d)
+	s.short.since = s.short.since.Add(d)
 	return d
 }
 
@@ -254,6 +265,34 @@ func (s *State) Suspicious() bool {
 	return leader > limit
 }
 
+// shortage is an accepted ordinal that is not ordered, and from which somebody abstains.
+type shortage struct {
+	ordinal uint64 // 0: there is none
+	since   clock.Instant
+	waited  time.Duration // beyond its share of a Window
+}
+
+// shortageShare is which part of a Window such an ordinal may take before that counts. A liar can always say that it
+// abstains, and the disks and queues of a quorum must not cost a correct leader its place then.
+const shortageShare = 10
+
+// ShortOfVotes says which ordinal that is now. Its time counts as the leader's: only another view lets all vote again.
+func (s *State) ShortOfVotes(now clock.Instant, ordinal uint64) {
+	if ordinal != s.short.ordinal {
+		s.short = shortage{ordinal: ordinal, since: now}
+	}
+}
+
+// Deadlocked reports whether such an ordinal has waited for longer than a leader may take. The leader has to find that
+// too, for the quorum may need its vote.
+func (s *State) Deadlocked() bool {
+	if s.short.waited <= 0 {
+		return false
+	}
+	_, _, limit := s.Turnaround()
+	return s.short.waited > limit
+}
+
 // scale multiplies by thousandths, without overflow: no value of a peer is believed to be small.
 func scale(d time.Duration, thousandths int) time.Duration {
 	if d > unknown/time.Duration(max(1, thousandths))-1 {
@@ -274,11 +313,17 @@ func (s *State) rank(values []time.Duration, highest bool) time.Duration {
 }
 
 // Deadline is when Advance has something to do although nothing arrived.
-func (s *State) Deadline() clock.Instant { return min(s.pingAt, s.checkAt) }
+func (s *State) Deadline() clock.Instant {
+	if s.idle && s.unanswered == clock.Never {
+		return s.pingAt
+	}
+	return min(s.pingAt, s.checkAt)
+}
 
 // Advance sends what is due.
 func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	s.turn(now)
+	s.rest(now)
 	if now >= s.checkAt {
 		s.checkAt = now.Add(s.cfg.Check)
 		s.measureWaiting(now)
@@ -286,6 +331,9 @@ func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	}
 	if now >= s.pingAt {
 		s.sendPing(now, out)
+	}
+	if s.ignores(s.sent) && s.turnaround() <= s.sent {
+		return
 	}
 	if tat := s.turnaround(); s.worthReporting(tat) || now >= s.sentAt.Add(s.cfg.Ping) {
 		s.number++
@@ -318,6 +366,10 @@ func (s *State) worthReporting(tat time.Duration) bool {
 
 // measureWaiting counts what the leader has not done yet, so that a silent one is noticed.
 func (s *State) measureWaiting(now clock.Instant) {
+	if s.short.ordinal != 0 {
+		s.short.waited = now.Sub(s.short.since) - s.cfg.Window/shortageShare
+		s.measure(s.short.waited)
+	}
 	if s.leader() == s.cfg.Self {
 		return
 	}

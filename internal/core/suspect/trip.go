@@ -11,7 +11,9 @@ import (
 
 // sendPing starts the measurement of the round trips to all others.
 func (s *State) sendPing(now clock.Instant, out *effect.Output) {
-	s.pingAt = now.Add(s.cfg.Ping)
+	if s.pingAt = now.Add(s.cfg.Ping); s.idle {
+		s.pingAt = max(s.pingAt, now.Add(IdlePing))
+	}
 	s.pinged++
 	s.pings[s.pinged%uint64(len(s.pings))] = ping{seq: s.pinged, at: now}
 	if s.normal && s.leader() != s.cfg.Self {

@@ -1,6 +1,8 @@
 package viewchange
 
 import (
+	"slices"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
@@ -13,6 +15,9 @@ type Config struct {
 	Epoch      uint32
 	Membership wire.Digest // wire.HashIncarnations of the current incarnations
 	Window     uint64      // most ordinals that a view change can bind
+	// Backs reports whether a proposal for an ordinal is here, or needed no more. It is nil where every
+	// certificate proves that correct replicas have its proposal on their disks.
+	Backs func(ordinal uint64, proposal wire.Digest) bool
 }
 
 // State is the state of the view change at one replica. All but carried is of one view.
@@ -124,10 +129,51 @@ func (s *State) Incomplete() (count int) {
 	return count
 }
 
+// unbacked appends the proposals that a report has certificates of, and that are not here. PREPAREs that left early may
+// be all that is left of one, and then no view could begin that binds it.
+func (s *State) unbacked(list []wire.Digest, r *wire.Report) []wire.Digest {
+	if s.cfg.Backs == nil {
+		return list
+	}
+	need := func(ordinal uint64, proposal wire.Digest) {
+		if !s.cfg.Backs(ordinal, proposal) && !slices.Contains(list, proposal) {
+			list = append(list, proposal)
+		}
+	}
+	for k := range r.Prepared {
+		need(r.Prepared[k].Vote.Ordinal, r.Prepared[k].Vote.Proposal)
+	}
+	if c := r.Carried; c != nil {
+		for k, proposal := range c.Bindings {
+			if proposal != (wire.Digest{}) {
+				need(c.Resolution.Base+1+uint64(k), proposal)
+			}
+		}
+	}
+	return list
+}
+
+// Missing is the proposals without which states are not complete.
+func (s *State) Missing() (digests []wire.Digest) {
+	for i, r := range s.reports {
+		if s.active && r != nil && !s.complete.Has(group.FromIndex(i)) {
+			digests = s.unbacked(digests, r)
+		}
+	}
+	return digests
+}
+
+// Backed says that a proposal has come, or an ordinal is ordered: states may become complete.
+func (s *State) Backed(out *effect.Output) {
+	if s.active && s.cfg.Backs != nil {
+		s.collect(out)
+	}
+}
+
 // collect does what has become possible with the states that are here.
 func (s *State) collect(out *effect.Output) {
 	for i, r := range s.reports {
-		if r != nil && s.executed >= r.Executed {
+		if r != nil && s.executed >= r.Executed && len(s.unbacked(nil, r)) == 0 {
 			s.complete = s.complete.With(group.FromIndex(i))
 		}
 	}

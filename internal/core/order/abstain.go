@@ -1,0 +1,50 @@
+package order
+
+import "github.com/primebft/prime/internal/wire"
+
+// What a replica does that may have forgotten proposals and PREPAREs (docs/adr/0048-early-votes.md).
+
+// Reserved is for how many ordinals beyond what its log says is executed a replica lets them leave early. It belongs to
+// the rules, and may never fall: a start has to abstain from all that an earlier program has let leave.
+const Reserved = 4
+
+// Abstain says that this replica has ended without order. Nothing has left early in a view that is not installed.
+func (s *State) Abstain() {
+	if s.installed {
+		s.abstains = max(s.abstains, s.executed+Reserved)
+	}
+}
+
+// Abstains is up to which ordinal this replica prepares nothing; 0 if all of these are executed.
+func (s *State) Abstains() uint64 {
+	if s.abstains <= s.executed {
+		return 0
+	}
+	return s.abstains
+}
+
+// Resigned reports whether this replica leads a view in which it proposes nothing more.
+func (s *State) Resigned() bool { return s.leads() && s.abstains != 0 }
+
+// OnAbstain notes what another replica says of itself.
+func (s *State) OnAbstain(m *wire.Abstain) {
+	if m.View == s.view {
+		s.abstention = max(s.abstention, m.Ordinal)
+	}
+}
+
+// ShortOfVotes is the first ordinal that is not ordered, if its proposal is accepted and somebody abstains from it; else
+// 0.
+func (s *State) ShortOfVotes() uint64 {
+	last := min(s.accepted, max(s.abstains, s.abstention))
+	if last <= s.executed || s.Ordered() >= last {
+		return 0
+	}
+	return s.Ordered() + 1
+}
+
+// Backs reports whether a proposal for an ordinal is here, or needed no more.
+func (s *State) Backs(ordinal uint64, proposal wire.Digest) bool {
+	at := s.slots.At(ordinal)
+	return s.isOrdered(ordinal) || at != nil && at.find(proposal) != nil
+}

@@ -1,0 +1,202 @@
+package preorder
+
+import (
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/trace"
+	"github.com/primebft/prime/internal/wire"
+)
+
+// An origin offers a small request to the leader, who may name it in a proposal (docs/adr/0047-offered-requests.md).
+// Meanwhile the origin withholds it from the others, and no replica acknowledges it. If the leader does not name it in
+// time the origin releases it: it sends it to all and acknowledges it, and then all do.
+
+// TimeLag is how much earlier than its origin's clock an offer may be ordered. A leader's CLOCKs are up to a second
+// old; the rest is for ways, and for clocks that differ.
+const TimeLag = 2 * time.Second
+
+// lightBytes is how much an origin offers that sends its requests to everybody at once. Both ways run side by side then,
+// which is worth it only for little.
+const lightBytes = 2 << 10
+
+// An origin that has waited in vain withholds nothing for a pause, which doubles each time between these two. Each offer
+// that is named in time takes a sixteenth off.
+const (
+	leastPause = 16 * time.Millisecond
+	mostPause  = 10 * time.Second
+)
+
+// Leader is what an origin knows of the replica that it offers to.
+type Leader struct {
+	ID       group.ID      // 0: no view is installed
+	Accepted uint64        // up to where accepted proposals make the origin's lane eligible
+	Usual    time.Duration // how long it is waited for, from when an offer is the next of its lane
+	Longest  time.Duration // and from when the offer has left
+}
+
+// offers is what an origin knows of its own requests that are not executed. None of it is remembered: after a start
+// Repeat sends them to everybody.
+type offers struct {
+	leader   Leader
+	open     []openRequest // those that no accepted proposal makes eligible, oldest first
+	withheld []withheld    // oldest first
+	release  uint64        // what is withheld up to here is to be released
+	moved    clock.Instant // when leader.Accepted last rose
+	pause    time.Duration
+	pauseEnd clock.Instant
+}
+
+type openRequest struct {
+	seq   uint64
+	bytes int
+}
+
+// withheld is an offer that only a leader was sent.
+type withheld struct {
+	seq uint64
+	to  group.ID
+}
+
+func (o *offers) withholds(seq uint64) bool { return len(o.withheld) > 0 && seq >= o.withheld[0].seq }
+
+// want notes that somebody waits for the acknowledgement of a number, and so of all before it.
+func (l *originLog) want(seq uint64) { l.wanted = max(l.wanted, seq) }
+
+// bygone reports whether a number was executed by name so long ago that it needs no acknowledgement although a later
+// one does: who lacks it has ordinals to catch up on.
+func (l *originLog) bygone(seq uint64) bool {
+	return seq+Eager < min(l.executed, l.wanted) && l.slots.At(seq).named
+}
+
+// Follow says who leads, and how far it has taken the lane of this replica.
+func (s *State) Follow(now clock.Instant, leader Leader) {
+	o := &s.offers
+	if leader.ID != o.leader.ID {
+		o.release = s.sent
+	}
+	if leader.Accepted > o.leader.Accepted {
+		if o.withholds(leader.Accepted) {
+			o.pause -= o.pause / 16
+		}
+		o.moved = now
+	}
+	o.leader = leader
+	executed := s.lanes[s.cfg.Self.Index()].executed
+	o.open = slices.DeleteFunc(o.open, func(r openRequest) bool { return r.seq <= leader.Accepted })
+	o.withheld = slices.DeleteFunc(o.withheld, func(w withheld) bool { return w.seq <= executed })
+}
+
+// offer makes the next own request an offer if it is to be one, and returns whom it is sent to.
+func (s *State) offer(now clock.Instant, m *wire.PreorderRequest) group.Set {
+	if s.cfg.OfferBytes == 0 {
+		return s.cfg.Group.All()
+	}
+	o := &s.offers
+	o.open = append(o.open, openRequest{m.Seq, m.MostBytes()})
+	bytes := 0
+	for _, r := range o.open {
+		bytes += r.bytes
+	}
+	waits := o.leader.ID != 0 && now >= o.pauseEnd
+	if bytes <= s.cfg.OfferBytes && (waits || bytes <= lightBytes) {
+		m.NotBefore = s.offerTime(now, m.Updates)
+	}
+	if waits && m.Offered() {
+		o.withheld = append(o.withheld, withheld{m.Seq, o.leader.ID})
+		return group.SetOf(s.cfg.Self).With(o.leader.ID)
+	}
+	o.release = m.Seq // acknowledgements have no gaps
+	s.lanes[s.cfg.Self.Index()].want(m.Seq)
+	return s.cfg.Group.All()
+}
+
+// offerTime is the time of an offer with these updates; 0 if they must not be in one.
+func (s *State) offerTime(now clock.Instant, updates []wire.Update) int64 {
+	notBefore := (s.cfg.Wall + int64(now) - int64(TimeLag)) | 1
+	for i := range updates {
+		if s.cfg.Unfit(&updates[i], notBefore) {
+			return 0
+		}
+	}
+	return notBefore
+}
+
+// left is the slot of an own request that has been signed and sent; nil if it still waits for that.
+func (s *State) left(seq uint64) *slot {
+	if at := s.lanes[s.cfg.Self.Index()].slots.At(seq); at != nil && at.proven() {
+		return at
+	}
+	return nil
+}
+
+// releaseAt is when the leader has taken too long for an offer; Never if it owes none.
+func (s *State) releaseAt() clock.Instant {
+	o := &s.offers
+	for _, w := range o.withheld {
+		if at := s.left(w.seq); at != nil && w.seq > max(o.leader.Accepted, o.release) {
+			return min(at.seen.Add(o.leader.Longest), max(at.seen, o.moved).Add(o.leader.Usual))
+		}
+	}
+	return clock.Never
+}
+
+// release sends the offers to everybody that are not to be withheld any more.
+func (s *State) release(now clock.Instant, out *effect.Output) {
+	o := &s.offers
+	if now >= s.releaseAt() {
+		o.release = s.sent
+		o.pause = min(max(2*o.pause, leastPause), mostPause)
+		o.pauseEnd = now.Add(o.pause)
+	}
+	s.sendReleased(out)
+}
+
+// releaseOld releases all offers if one has left before an instant: what has named it is not ordered.
+func (s *State) releaseOld(before clock.Instant, out *effect.Output) {
+	if o := &s.offers; len(o.withheld) > 0 {
+		if at := s.left(o.withheld[0].seq); at != nil && at.seen <= before {
+			o.release = s.sent
+			s.sendReleased(out)
+		}
+	}
+}
+
+func (s *State) sendReleased(out *effect.Output) {
+	o := &s.offers
+	for len(o.withheld) > 0 && o.withheld[0].seq <= o.release {
+		w := o.withheld[0]
+		at := s.left(w.seq)
+		if at == nil {
+			return
+		}
+		if to := s.cfg.Group.Others(s.cfg.Self).Without(w.to); to != 0 {
+			out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: at.request})
+		}
+		out.Emit(trace.Event{Kind: trace.Released, Origin: s.cfg.Self, Seq: w.seq, Peer: w.to})
+		s.lanes[s.cfg.Self.Index()].want(w.seq)
+		o.withheld = slices.Delete(o.withheld, 0, 1)
+	}
+}
+
+// Offer is the offer of a number that a leader may name; nil if none is here, or its origin is proven faulty.
+func (s *State) Offer(origin group.ID, seq uint64) *wire.Envelope {
+	at := s.lanes[origin.Index()].slots.At(seq)
+	if at == nil || !at.proven() || s.blacklist.Has(origin) || !at.request.Msg.(*wire.PreorderRequest).Offered() {
+		return nil
+	}
+	return at.request
+}
+
+// Settled reports whether everything is executed that this replica has introduced or preordered.
+func (s *State) Settled() bool {
+	for i := range s.lanes {
+		if l := &s.lanes[i]; l.preordered > l.executed {
+			return false
+		}
+	}
+	return len(s.pending) == 0 && s.sent == s.lanes[s.cfg.Self.Index()].executed
+}
