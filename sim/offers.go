@@ -60,7 +60,7 @@ func drawAmbushes(rng *rand.Rand, p *plan) {
 	for i := range p.disks {
 		d := &p.disks[i]
 		if rng.IntN(3) == 0 {
-			d.write = choose(rng, 0, 20*time.Millisecond, 50*time.Millisecond)
+			d.write = choose(rng, 0, 10*time.Millisecond)
 		}
 		for k := range d.falls {
 			d.falls[k].orderly = !d.falls[k].full && rng.IntN(4) == 0

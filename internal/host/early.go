@@ -15,6 +15,8 @@ import (
 // early is what may leave before it is durable.
 type early struct {
 	reserved reservation // by the last commit of this life
+	renewed  bool        // since promises were last looked at
+	alone    bool        // the group has no other replica
 	unclean  bool        // the life before this one did not end in order
 	stopped  bool        // the log is told that this one has
 }
@@ -37,10 +39,10 @@ func (e *early) lets(m wire.Message) bool {
 	return view == e.reserved.view && ordinal <= e.reserved.executed+order.Reserved
 }
 
-// reserves reports whether anything may leave early with this log, in any life. Where leaders are not judged, no view
-// can be ended.
+// reserves reports whether anything may leave early with this log, in any life. Where leaders are not judged, or
+// there is no other, no view can be ended.
 func (j *journal) reserves() bool {
-	return j != nil && j.rules.Number >= core.EarlyRules && j.began.Timing.Suspect.Ping > 0
+	return j != nil && j.rules.Number >= core.EarlyRules && j.began.Timing.Suspect.Ping > 0 && !j.early.alone
 }
 
 // reserve lets a commit that begins now reserve what follows on the core as it is; w may be nil.

@@ -128,6 +128,7 @@ func newJournal(cfg *Config) *journal {
 		said:  record.FirstSaid,
 		began: record.Began{Behaviour: cfg.Rules.Behaviour, Wall: c.Wall, Seed: c.Seed, Limits: c.Limits, Timing: c.Timing},
 	}
+	j.early.alone = c.Group.N() == 1
 	if j.keeps() && j.log.MaxBytes > 0 {
 		j.shares.most = share(j.log.MaxBytes, c.Group.F())
 	}
@@ -234,17 +235,24 @@ func (j *journal) flush(now clock.Instant, out *Output) {
 
 // release appends promises that may leave now.
 func (j *journal) release(now clock.Instant, sends []effect.Send) []effect.Send {
-	done := 0
-	for done < len(j.promises) && j.promises[done].mark <= j.durable {
-		j.waits.note(now, now.Sub(j.promises[done].made))
-		sends = append(sends, j.promises[done].send)
-		done++
+	if !j.early.renewed && (len(j.promises) == 0 || j.promises[0].mark > j.durable) {
+		return sends
 	}
-	if done > 0 {
-		left := copy(j.promises, j.promises[done:])
-		clear(j.promises[left:])
-		j.promises = j.promises[:left]
+	j.early.renewed = false
+	left := j.promises[:0]
+	for i := range j.promises {
+		switch p := &j.promises[i]; {
+		case p.mark <= j.durable:
+			j.waits.note(now, now.Sub(p.made))
+			sends = append(sends, p.send)
+		case j.early.lets(p.send.Msg):
+			sends = append(sends, p.send)
+		default:
+			left = append(left, *p)
+		}
 	}
+	clear(j.promises[len(left):])
+	j.promises = left
 	return sends
 }
 
@@ -313,7 +321,7 @@ func (h *Host) Written(now clock.Instant, extent storage.Extent, err error) {
 		return
 	}
 	j.durable, j.extent, j.length = w.mark, extent, extent.Bytes
-	j.early.reserved = w.at
+	j.early.reserved, j.early.renewed = w.at, true
 	j.next = h.now.Add(min(gap, 2*h.now.Sub(j.begun)))
 	if w.Drop > 0 {
 		j.images.dropped = w.Drop
