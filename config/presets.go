@@ -129,6 +129,10 @@ func Local() Node {
 	return n
 }
 
+// WANNamedBytes is Limits.NamedBytes for the links of PresetWAN. Correct leaders with that preset keep to it anyway; in
+// cluster.toml it also keeps a lying one from filling the links of those who pass its proposals on.
+const WANNamedBytes = 8 * kib
+
 // DefaultLimits are the limits that a new cluster gets.
 func DefaultLimits() Limits {
 	return Limits{

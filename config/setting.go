@@ -85,7 +85,7 @@ var clusterSettings = []setting[Cluster]{
 		func(c *Cluster) value { return toggle{&c.Limits.Recon} }},
 	{"limits", "named_bytes", false, "Bytes of requests that a proposal may bring, from rules 4 on; 0: 384KiB/(n-1), at\n" +
 		"most 128KiB. Links should carry n-1 times as much within a few milliseconds.",
-		func(c *Cluster) value { return namedBytes{size{&c.Limits.NamedBytes, 0, mib}} }},
+		func(c *Cluster) value { return namedBytes{size{&c.Limits.NamedBytes, 0, 256 * kib}} }},
 }
 
 // replicaSettings are the settings of one [[replica]] of cluster.toml.

@@ -50,6 +50,9 @@ func (p *plan) terms(signing, working, disks time.Duration) terms {
 		t.summary, t.matrix = max(t.summary, r.timing.Summary, clock.Patience), max(t.matrix, r.timing.Matrix)
 		t.parts = max(t.parts, r.timing.Recon)
 	}
+	if p.rules >= core.OfferRules {
+		t.request = max(t.request, core.MostGather)
+	}
 	for _, d := range []*time.Duration{&t.request, &t.ack, &t.summary, &t.matrix} {
 		*d = p.stretch(*d)
 	}

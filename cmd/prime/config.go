@@ -151,6 +151,9 @@ func (c *configImportCmd) Run(g *globals) error {
 		}
 	}
 	preset := config.Preset(c.Preset)
+	if preset == config.PresetWAN {
+		cluster.Limits.NamedBytes = config.WANNamedBytes
+	}
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}

@@ -115,6 +115,9 @@ func (c *initCmd) Run(g *globals) error {
 		return err
 	}
 	cluster := config.Cluster{Name: c.Name, F: c.F, K: c.K, Limits: config.DefaultLimits(), Replicas: replicas}
+	if preset == config.PresetWAN {
+		cluster.Limits.NamedBytes = config.WANNamedBytes
+	}
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}

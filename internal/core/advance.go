@@ -46,6 +46,7 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 
 // proceed executes what can be, and lets go on what waits for that.
 func (r *Replica) proceed(now clock.Instant, out *effect.Output) {
+	r.change.Backed(out)
 	if !out.Past {
 		r.preorder.Expect(now, r.order.Expected())
 	}

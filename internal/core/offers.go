@@ -15,6 +15,9 @@ import (
 // offer after a quiet time.
 const ClockEvery = preorder.TimeLag / 2
 
+// MostGather is how long at most an origin waits for updates that come together, and a leader for such offers.
+const MostGather = clock.Patience
+
 // OfferWait is how long an origin waits at most for the leader to name an offer. Where leaders are not judged there is
 // no floor, and it waits as long as for any answer.
 func (t *Timing) OfferWait() time.Duration {
@@ -35,6 +38,10 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 	if r.order.Installed() {
 		leader.ID = r.order.Leader()
 	}
+	// Clients that send their next update on a result need about as long for that as the group for two rounds of votes:
+	// they wait for the same processors and disks.
+	leader.Gather = min(2*r.suspect.Ordinal(), MostGather)
+	r.order.Gather(leader.Gather)
 	r.preorder.Follow(now, leader)
 	if now >= r.clockDeadline() {
 		r.clockAt = now.Add(ClockEvery)
@@ -52,8 +59,12 @@ func (r *Replica) clockDeadline() clock.Instant {
 }
 
 // needsFreshTime reports whether an update would do harm at an ordered time that is too early: it would be refused for
-// good, or end the epoch by a change that has expired. A lying origin can put any time into an offer. So such an update
-// counts for nothing in one, and correct origins offer none.
+// good, or might end the epoch by a change that has expired. A lying origin can put any time into an offer. So such an
+// update counts for nothing in one, and correct replicas neither offer nor name it.
 func (r *Replica) needsFreshTime(u *wire.Update, ordered int64) bool {
-	return session.TooFarAhead(u.Seq, ordered) || r.decides != nil && r.decides(u.Payload, min(ordered, r.time))
+	return session.TooFarAhead(u.Seq, ordered) || r.meant != nil && r.meant(u.Payload)
 }
+
+// Meant says which updates are meant to end the epoch, whether they do or not. The answer depends on nothing but the
+// update, and is the same at all replicas.
+func (r *Replica) Meant(meant func(payload []byte) bool) { r.meant = meant }

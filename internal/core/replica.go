@@ -86,6 +86,7 @@ type Replica struct {
 	past *past // of the step of an earlier life that the replica is being reminded of; nil while it lives
 
 	decides func(payload []byte, ordered int64) bool `image:"-"` // see EndBy; nil: nothing ends the epoch
+	meant   func(payload []byte) bool                `image:"-"` // see Meant
 }
 
 // past is what is left of the facts of a step.
@@ -161,7 +162,7 @@ func (r *Replica) orderConfig() order.Config {
 		Ahead: ViewWindow(c.Limits), Matrix: c.Timing.Matrix, Propose: c.Timing.Propose, Patience: c.Timing.Patience(),
 		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
 		FloodBytes: cmp.Or(c.Pacing.Flood, FloodBytes), Early: c.Rules >= EarlyRules,
-		Carried: func() *wire.Carried { return r.change.Carried() },
+		Needed: func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
 	}
 }
 

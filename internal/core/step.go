@@ -125,7 +125,6 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.Certificate:
 		if r.order.OnCertificate(now, env, out) {
 			r.adopt(m.PrePrepare.Msg.(*wire.PrePrepare).Rows, out)
-			r.change.Backed(out)
 		}
 
 	// Reconciliation (5.3).
@@ -226,7 +225,6 @@ func (r *Replica) onProposal(now clock.Instant, env *wire.Envelope, m *wire.PreP
 			r.preorder.Proposed(own.Msg.(*wire.Summary))
 		}
 		r.adopt(m.Rows, out)
-		r.change.Backed(out)
 	}
 }
 

@@ -29,28 +29,29 @@ const recallBytes = 1 << 20
 
 // judge measures the leader and votes against one that is too slow, or proven faulty.
 func (r *Replica) judge(now clock.Instant, out *effect.Output) {
-	if !r.monitors() {
-		return
-	}
-	if !r.preorder.Settled() || r.order.AcceptedTo() > r.executed() {
-		r.suspect.Busy(now)
-	}
 	r.suspect.ShortOfVotes(now, r.order.ShortOfVotes())
-	r.suspect.Advance(now, out)
-	if r.election.Voted() {
-		return
+	if r.monitors() {
+		if !r.preorder.Settled() || r.order.AcceptedTo() > r.executed() {
+			r.suspect.Busy(now)
+		}
+		r.suspect.Advance(now, out)
 	}
-	leader := r.order.Leader()
-	if leader != r.cfg.Self && r.suspect.Suspicious() || r.blacklist.Has(leader) || r.viewIsDead() {
+	if !r.election.Voted() && (r.leaderIsBad() || r.viewIsDead(now)) {
 		r.election.Vote(out)
 		out.Emit(trace.Event{Kind: trace.Suspected, View: r.order.View(), Peer: r.order.Leader()})
 	}
 }
 
+// leaderIsBad reports whether the leader is too slow, or proven faulty. Nobody finds itself too slow.
+func (r *Replica) leaderIsBad() bool {
+	leader := r.order.Leader()
+	return r.monitors() && (leader != r.cfg.Self && r.suspect.Suspicious() || r.blacklist.Has(leader))
+}
+
 // viewIsDead reports whether nothing may be ordered in the view because of replicas that have ended without order: its
-// leader has given it up, or too few can vote.
-func (r *Replica) viewIsDead() bool {
-	return r.cfg.Rules >= EarlyRules && (r.order.Resigned() || r.election.Resigns() || r.suspect.Deadlocked())
+// leader has given it up, or too few can vote. Such a view is ended also where leaders are no longer judged.
+func (r *Replica) viewIsDead(now clock.Instant) bool {
+	return r.cfg.Rules >= EarlyRules && (r.order.Resigned() || r.election.Resigns() || r.suspect.Deadlocked(now))
 }
 
 // elect moves to the view that a proof is of, if there is one.
@@ -256,6 +257,7 @@ func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall
 	for _, digest := range m.Digests[:min(len(m.Digests), MaxRecalls)] {
 		if p := r.order.PassOn(digest, env.Sender); p != nil && env.Sender != r.cfg.Self { // in the place of flooding
 			out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Signed: p})
+			r.suspect.PassedOn()
 			continue
 		}
 		if r.recallCredit[i] <= 0 {

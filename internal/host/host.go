@@ -86,6 +86,9 @@ func New(cfg Config) (*Host, error) {
 // use makes a core this host's.
 func (h *Host) use(c rules.Core) {
 	h.core, h.machine = c, c
+	if r, ok := c.(*core.Replica); ok && h.cfg.Next != nil {
+		r.Meant(h.cfg.Next.Meant)
+	}
 	if e, ok := c.(interface {
 		EndBy(func([]byte, int64) bool)
 	}); ok && h.cfg.Next != nil {

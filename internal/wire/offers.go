@@ -8,6 +8,10 @@ import (
 // MaxOffers is how many requests one PRE-PREPARE names at most.
 const MaxOffers = 64
 
+// MostChecks is how many clients' signatures a correct leader has in proposals that are not ordered. The others verify
+// them for the first time then, while they time the leader.
+const MostChecks = 64
+
 const clockSize = 8
 
 // Clock is CLOCK: what its sender's calendar says, Unix nanoseconds. It promises nothing.
@@ -35,6 +39,14 @@ const (
 
 // Offered reports whether a proposal may name the request.
 func (m *PreorderRequest) Offered() bool { return m.NotBefore != 0 }
+
+// Checks is how many clients' signatures the request has.
+func (m *PreorderRequest) Checks() int {
+	if m.signed() {
+		return len(m.Updates)
+	}
+	return 0
+}
 
 // headSize is the size of what comes before the updates.
 func (m *PreorderRequest) headSize() int {

@@ -28,7 +28,7 @@ func (s *State) Resigned() bool { return s.leads() && s.abstains != 0 }
 
 // OnAbstain notes what another replica says of itself.
 func (s *State) OnAbstain(m *wire.Abstain) {
-	if m.View == s.view {
+	if s.cfg.Early && m.View == s.view {
 		s.abstention = max(s.abstention, m.Ordinal)
 	}
 }

@@ -3,6 +3,7 @@ package order
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
@@ -22,12 +23,23 @@ type Offers interface {
 type naming struct {
 	clocks   []*wire.Envelope // the latest CLOCK of each replica
 	offers   []*wire.Envelope // what the next proposal names
-	underway []namedBytes     // own proposals with offers that are not ordered, oldest first
+	underway []namingProposal // own proposals with offers that are not ordered, oldest first
+	company  company
+	gather   time.Duration // how long that is waited for
 }
 
-type namedBytes struct {
+// company is which origins are about to make their next offers. Many clients send their next update as soon as they have
+// the result of the last, and an ordinal costs a group the same whether it names one offer or all.
+type company struct {
+	origins group.Set     // those that the last ordinal named
+	until   clock.Instant // how long they are waited for
+	missing bool          // the next proposal would lack one of them
+}
+
+type namingProposal struct {
 	ordinal uint64
-	bytes   int
+	load    load
+	origins group.Set
 }
 
 // OnClock keeps the latest CLOCK of a replica.
@@ -38,30 +50,72 @@ func (s *State) OnClock(env *wire.Envelope) {
 }
 
 // choose finds what the next proposal would name. Lanes take turns, so that no origin fills it.
-func (s *State) choose(rows wire.Rows, offers Offers) {
+func (s *State) choose(now clock.Instant, rows wire.Rows, offers Offers) {
 	g, c := s.cfg.Group, &s.naming
 	if c.offers = c.offers[:0]; s.cfg.NamedBytes == 0 || !s.mayPropose() {
 		return
 	}
-	c.underway = slices.DeleteFunc(c.underway, func(p namedBytes) bool { return s.isOrdered(p.ordinal) })
-	room := s.cfg.OwnNamedBytes
-	for _, p := range c.underway {
-		room -= p.bytes
+	for len(c.underway) > 0 && s.isOrdered(c.underway[0].ordinal) {
+		c.company = company{origins: c.underway[0].origins, until: now.Add(c.gather)}
+		c.underway = slices.Delete(c.underway, 0, 1)
 	}
-	base, time := s.base(), clockOf(g, c.clocks, clockOf(g, rows, math.MinInt64))
+	var all load
+	for _, p := range c.underway {
+		all = all.with(p.load)
+	}
+	base, latest := s.base(), clockOf(g, c.clocks, clockOf(g, rows, math.MinInt64))
 	for turn, open := uint64(1), g.All(); open != 0; turn++ {
 		for k := range base {
 			i := (k + int(s.next%uint64(len(base)))) % len(base)
 			origin, seq := group.FromIndex(i), max(base[i].Seq, s.eligible[i].Seq)+turn
+			if !open.Has(origin) {
+				continue
+			}
 			e := offers.Offer(origin, seq)
-			if !open.Has(origin) || e == nil || len(e.Raw) > room || len(c.offers) == wire.MaxOffers ||
-				seq-base[i].Seq > uint64(s.cfg.InFlight) || time < e.Msg.(*wire.PreorderRequest).NotBefore {
+			if e == nil || !s.bears(all.with(loadOf(e))) || len(c.offers) == wire.MaxOffers ||
+				seq-base[i].Seq > uint64(s.cfg.InFlight) || latest < e.Msg.(*wire.PreorderRequest).NotBefore {
 				open = open.Without(origin)
 				continue
 			}
-			c.offers, room = append(c.offers, e), room-len(e.Raw)
+			c.offers, all = append(c.offers, e), all.with(loadOf(e))
 		}
 	}
+	c.company.missing = len(c.offers) > 0 && c.company.origins.Minus(originsOf(c.offers)) != 0
+}
+
+// load is what offers cost those who get them with a proposal.
+type load struct{ bytes, checks int }
+
+func (l load) with(more load) load { return load{l.bytes + more.bytes, l.checks + more.checks} }
+
+func loadOf(offers ...*wire.Envelope) (l load) {
+	for _, e := range offers {
+		l = l.with(load{len(e.Raw), e.Msg.(*wire.PreorderRequest).Checks()})
+	}
+	return l
+}
+
+// bears reports whether a leader may have so much under way without seeming slow.
+func (s *State) bears(l load) bool {
+	return l.bytes <= s.cfg.OwnNamedBytes && l.checks <= wire.MostChecks
+}
+
+func originsOf(offers []*wire.Envelope) (origins group.Set) {
+	for _, e := range offers {
+		origins = origins.With(e.Sender)
+	}
+	return origins
+}
+
+// Gather says how long a leader waits for the offers of origins that it has just served.
+func (s *State) Gather(wait time.Duration) { s.naming.gather = wait }
+
+// proposeAt is when the next proposal may be made. What rows make eligible waits for nobody: the leader is judged by it.
+func (s *State) proposeAt() clock.Instant {
+	if c := &s.naming.company; c.missing && s.base().Covers(s.eligible) {
+		return max(s.propose.Next(), c.until)
+	}
+	return s.propose.Next()
 }
 
 // name puts what was chosen into a proposal, and f+1 CLOCKs if these give a later time than its rows.
@@ -71,13 +125,13 @@ func (s *State) name(m *wire.PrePrepare) {
 		return
 	}
 	m.Offers, c.offers = c.offers, nil
-	c.underway = append(c.underway, namedBytes{m.Ordinal, m.NamedBytes()})
-	time := clockOf(g, c.clocks, math.MinInt64)
-	if time <= Time(g, m.Rows, math.MinInt64) {
+	c.underway = append(c.underway, namingProposal{m.Ordinal, loadOf(m.Offers...), originsOf(m.Offers)})
+	latest := clockOf(g, c.clocks, math.MinInt64)
+	if latest <= Time(g, m.Rows, math.MinInt64) {
 		return
 	}
 	for _, e := range c.clocks {
-		if e != nil && timeIn(e) >= time && len(m.Clocks) < g.OneCorrect() {
+		if e != nil && timeIn(e) >= latest && len(m.Clocks) < g.OneCorrect() {
 			m.Clocks = append(m.Clocks, e)
 		}
 	}

@@ -108,17 +108,15 @@ func (s *State) retain(at *slot, env *wire.Envelope) {
 		at.known = at.known[max(0, len(at.known)-maxKnown):]
 		return
 	}
-	// Each report may need two others. Those of this replica's own stay, however many liars have hoarded.
+	// Each report may need two others. Those stay, and those of the next, however many liars have hoarded.
 	if len(at.known) > maxKnown+2*s.cfg.Group.N() {
-		oldest := slices.IndexFunc(at.known, func(p *wire.Envelope) bool { return !s.reports(at, p) })
-		at.known = slices.Delete(at.known, oldest, oldest+1)
+		oldest := slices.IndexFunc(at.known, func(p *wire.Envelope) bool {
+			return (at.best == nil || at.best.Vote.Proposal != p.Digest) && !s.cfg.Needed(p.Digest)
+		})
+		if oldest >= 0 {
+			at.known = slices.Delete(at.known, oldest, oldest+1)
+		}
 	}
-}
-
-// reports reports whether the next REPORT of this replica needs a proposal.
-func (s *State) reports(at *slot, p *wire.Envelope) bool {
-	c := s.cfg.Carried()
-	return at.best != nil && at.best.Vote.Proposal == p.Digest || c != nil && slices.Contains(c.Bindings, p.Digest)
 }
 
 // propound makes env the proposal and counts the votes for it that were there before.

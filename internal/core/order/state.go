@@ -22,13 +22,14 @@ type Config struct {
 	Ahead         int         // ordinals that are taken ahead of execution
 	Matrix        time.Duration
 	Propose       time.Duration
-	Patience      time.Duration        // of a leader whose last proposal is not ordered yet
-	InFlight      int                  // numbers of a lane that an ordinal may have with one that it names
-	NamedBytes    int                  // of the offers in one proposal; 0: the rules know none
-	OwnNamedBytes int                  // of those in this replica's own proposals that are not ordered; at most NamedBytes
-	FloodBytes    int                  // of the offers in a proposal that is passed on unasked
-	Early         bool                 // the rules let proposals and PREPAREs leave before they are durable
-	Carried       func() *wire.Carried // the outcome of a view change that this replica carries; nil: none
+	Patience      time.Duration // of a leader whose last proposal is not ordered yet
+	InFlight      int           // numbers of a lane that an ordinal may have with one that it names
+	NamedBytes    int           // of the offers in one proposal; 0: the rules know none
+	OwnNamedBytes int           // of those in this replica's own proposals that are not ordered; at most NamedBytes
+	FloodBytes    int           // of the offers in a proposal that is passed on unasked
+	Early         bool          // the rules let proposals and PREPAREs leave before they are durable
+	// Needed reports whether a change of views, this one or the next, counts on a proposal being here.
+	Needed func(wire.Digest) bool
 }
 
 // State is the state of ordering at one replica.
@@ -333,7 +334,7 @@ func (s *State) Collected() uint64 { return max(s.slots.Base(), s.landed) }
 func (s *State) Deadline() clock.Instant {
 	first := clock.Never
 	if s.toPropose() {
-		first = min(first, s.propose.Next())
+		first = min(first, s.proposeAt())
 	}
 	return min(first, s.showAt)
 }
@@ -354,8 +355,8 @@ func (s *State) Advance(now clock.Instant, rows wire.Rows, version uint64, offer
 	if s.isOrdered(s.next - 1) {
 		s.propose.Answer(0)
 	}
-	s.choose(rows, offers)
-	if s.propose.Due(now) && s.toPropose() {
+	s.choose(now, rows, offers)
+	if now >= s.proposeAt() && s.toPropose() {
 		s.sendProposal(now, rows, out)
 	}
 	switch {

@@ -152,6 +152,9 @@ func (s *State) Help(from group.ID, executed uint64, out *effect.Output) {
 	bytes, last := 0, executed+uint64(s.cfg.Ahead)
 	for o := executed + 1; bytes < helpBytes && o <= last; o++ {
 		at := s.slots.At(o)
+		if s.cfg.Early && o <= s.high && (at == nil || !at.ordered) {
+			continue // a report may be complete only where a later ordinal is ordered
+		}
 		if at == nil || !at.ordered || at.learned {
 			return
 		}

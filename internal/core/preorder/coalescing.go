@@ -59,5 +59,6 @@ func (s *State) introduceAt() clock.Instant {
 	if s.request.Interval == 0 { // nothing is held up
 		return s.request.Next()
 	}
-	return max(s.request.Next(), s.coalescing.until(len(s.pending), cmp.Or(s.cfg.Coalescing, coalescingWait)))
+	wait := max(cmp.Or(s.cfg.Coalescing, coalescingWait), s.offers.leader.Gather)
+	return max(s.request.Next(), s.coalescing.until(len(s.pending), wait))
 }

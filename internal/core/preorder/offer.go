@@ -36,6 +36,7 @@ type Leader struct {
 	Accepted uint64        // up to where accepted proposals make the origin's lane eligible
 	Usual    time.Duration // how long it is waited for, from when an offer is the next of its lane
 	Longest  time.Duration // and from when the offer has left
+	Gather   time.Duration // how long updates wait for others that come with them, if that is longer than usual
 }
 
 // offers is what an origin knows of its own requests that are not executed. None of it is remembered: after a start
@@ -51,8 +52,9 @@ type offers struct {
 }
 
 type openRequest struct {
-	seq   uint64
-	bytes int
+	seq    uint64
+	bytes  int
+	checks int
 }
 
 // withheld is an offer that only a leader was sent.
@@ -96,13 +98,13 @@ func (s *State) offer(now clock.Instant, m *wire.PreorderRequest) group.Set {
 		return s.cfg.Group.All()
 	}
 	o := &s.offers
-	o.open = append(o.open, openRequest{m.Seq, m.MostBytes()})
-	bytes := 0
+	o.open = append(o.open, openRequest{m.Seq, m.MostBytes(), m.Checks()})
+	bytes, checks := 0, 0
 	for _, r := range o.open {
-		bytes += r.bytes
+		bytes, checks = bytes+r.bytes, checks+r.checks
 	}
 	waits := o.leader.ID != 0 && now >= o.pauseEnd
-	if bytes <= s.cfg.OfferBytes && (waits || bytes <= lightBytes) {
+	if bytes <= s.cfg.OfferBytes && checks <= wire.MostChecks/4 && (waits || bytes <= lightBytes) {
 		m.NotBefore = s.offerTime(now, m.Updates)
 	}
 	if waits && m.Offered() {
@@ -117,12 +119,20 @@ func (s *State) offer(now clock.Instant, m *wire.PreorderRequest) group.Set {
 // offerTime is the time of an offer with these updates; 0 if they must not be in one.
 func (s *State) offerTime(now clock.Instant, updates []wire.Update) int64 {
 	notBefore := (s.cfg.Wall + int64(now) - int64(TimeLag)) | 1
-	for i := range updates {
-		if s.cfg.Unfit(&updates[i], notBefore) {
-			return 0
-		}
+	if !s.fit(updates, notBefore) {
+		return 0
 	}
 	return notBefore
+}
+
+// fit reports whether updates may be in an offer with a time.
+func (s *State) fit(updates []wire.Update, notBefore int64) bool {
+	for i := range updates {
+		if s.cfg.Unfit(&updates[i], notBefore) {
+			return false
+		}
+	}
+	return true
 }
 
 // left is the slot of an own request that has been signed and sent; nil if it still waits for that.
@@ -182,10 +192,13 @@ func (s *State) sendReleased(out *effect.Output) {
 	}
 }
 
-// Offer is the offer of a number that a leader may name; nil if none is here, or its origin is proven faulty.
+// Offer is the offer of a number that a leader may name; nil if none is here, or no correct origin would have made it.
 func (s *State) Offer(origin group.ID, seq uint64) *wire.Envelope {
 	at := s.lanes[origin.Index()].slots.At(seq)
-	if at == nil || !at.proven() || s.blacklist.Has(origin) || !at.request.Msg.(*wire.PreorderRequest).Offered() {
+	if at == nil || !at.proven() || s.blacklist.Has(origin) {
+		return nil
+	}
+	if m := at.request.Msg.(*wire.PreorderRequest); !m.Offered() || !s.fit(m.Updates, m.NotBefore) {
 		return nil
 	}
 	return at.request

@@ -53,6 +53,7 @@ type State struct {
 	short  shortage
 	idleAt clock.Instant // from when on the replica is idle, unless something happens until then
 	idle   bool
+	wanted bool // a replica that is not idle may lack this one's TAT-UB: it may have started again
 
 	ordering ordering
 	usual    time.Duration // what a leader may usually take
@@ -265,34 +266,6 @@ func (s *State) Suspicious() bool {
 	return leader > limit
 }
 
-// shortage is an accepted ordinal that is not ordered, and from which somebody abstains.
-type shortage struct {
-	ordinal uint64 // 0: there is none
-	since   clock.Instant
-	waited  time.Duration // beyond its share of a Window
-}
-
-// shortageShare is which part of a Window such an ordinal may take before that counts. A liar can always say that it
-// abstains, and the disks and queues of a quorum must not cost a correct leader its place then.
-const shortageShare = 10
-
-// ShortOfVotes says which ordinal that is now. Its time counts as the leader's: only another view lets all vote again.
-func (s *State) ShortOfVotes(now clock.Instant, ordinal uint64) {
-	if ordinal != s.short.ordinal {
-		s.short = shortage{ordinal: ordinal, since: now}
-	}
-}
-
-// Deadlocked reports whether such an ordinal has waited for longer than a leader may take. The leader has to find that
-// too, for the quorum may need its vote.
-func (s *State) Deadlocked() bool {
-	if s.short.waited <= 0 {
-		return false
-	}
-	_, _, limit := s.Turnaround()
-	return s.short.waited > limit
-}
-
 // scale multiplies by thousandths, without overflow: no value of a peer is believed to be small.
 func scale(d time.Duration, thousandths int) time.Duration {
 	if d > unknown/time.Duration(max(1, thousandths))-1 {
@@ -332,16 +305,18 @@ func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	if now >= s.pingAt {
 		s.sendPing(now, out)
 	}
-	if s.ignores(s.sent) && s.turnaround() <= s.sent {
-		return
-	}
-	if tat := s.turnaround(); s.worthReporting(tat) || now >= s.sentAt.Add(s.cfg.Ping) {
+	tat := s.turnaround()
+	quiet := s.ignores(s.sent) && tat <= s.sent
+	if !quiet && (s.worthReporting(tat) || now >= s.sentAt.Add(s.cfg.Ping)) {
 		s.number++
 		s.sent, s.sentAt = tat, now
 		s.broadcast(out, wire.Bounded, &wire.Turnaround{View: s.view, Number: s.number, Nanos: uint64(tat)})
 	}
+	if quiet && !s.wanted {
+		return
+	}
 	if alpha := s.rank(s.trips, true); alpha != unknown && (s.sentBound == unknown || now >= s.boundAt.Add(s.cfg.Ping)) {
-		s.sentBound, s.boundAt = alpha, now
+		s.sentBound, s.boundAt, s.wanted = alpha, now, false
 		s.broadcast(out, wire.Bounded, &wire.Bound{View: s.view, Nanos: uint64(alpha)})
 	}
 }
@@ -367,8 +342,7 @@ func (s *State) worthReporting(tat time.Duration) bool {
 // measureWaiting counts what the leader has not done yet, so that a silent one is noticed.
 func (s *State) measureWaiting(now clock.Instant) {
 	if s.short.ordinal != 0 {
-		s.short.waited = now.Sub(s.short.since) - s.cfg.Window/shortageShare
-		s.measure(s.short.waited)
+		s.measure(s.shortFor(now))
 	}
 	if s.leader() == s.cfg.Self {
 		return

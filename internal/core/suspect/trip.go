@@ -92,6 +92,7 @@ func (s *State) OnTurnaround(env *wire.Envelope) {
 	i := env.Sender.Index()
 	if m := env.Msg.(*wire.Turnaround); m.View == s.view && m.Number > s.numbers[i] {
 		s.reported[i], s.numbers[i] = duration(m.Nanos), m.Number
+		s.wanted = true
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 type ordering struct {
 	ordinal         uint64        // the one that is timed; 0: none
 	since           clock.Instant // when its proposal was accepted
+	spoilt          bool          // see PassedOn
 	mean, deviation time.Duration // mean is 0 if none has been timed yet
 }
 
@@ -33,11 +34,13 @@ func (o *ordering) note(took time.Duration) {
 func (s *State) Ordering(now clock.Instant, accepted, ordered uint64) {
 	o := &s.ordering
 	if o.ordinal != 0 && ordered >= o.ordinal {
-		o.note(now.Sub(o.since))
+		if !o.spoilt {
+			o.note(now.Sub(o.since))
+		}
 		o.ordinal = 0
 	}
 	if o.ordinal == 0 && accepted > ordered {
-		o.ordinal, o.since = accepted, now
+		o.ordinal, o.since, o.spoilt = accepted, now, false
 	}
 }
 
@@ -64,3 +67,10 @@ func (s *State) owe(now clock.Instant) {
 // turnaround is what this replica reports of the leader: the longest turnaround in this window or the one before. All
 // that it was overdue for beyond what it may be in a window makes that window's longer.
 func (s *State) turnaround() time.Duration { return max(s.previous, s.longest+s.excess) }
+
+// Ordinal is how long it takes of late until an accepted proposal is ordered; 0 if none has been timed yet.
+func (s *State) Ordinal() time.Duration { return s.ordering.mean }
+
+// PassedOn says that another replica lacked a proposal. The ordinal in hand is not timed: a leader that withholds
+// proposals would lengthen what it may usually take.
+func (s *State) PassedOn() { s.ordering.spoilt = true }

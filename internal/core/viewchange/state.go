@@ -163,17 +163,33 @@ func (s *State) Missing() (digests []wire.Digest) {
 	return digests
 }
 
-// Backed says that a proposal has come, or an ordinal is ordered: states may become complete.
+// Needs reports whether what this replica carries, or a report of the change, binds a proposal or has its certificate.
+func (s *State) Needs(proposal wire.Digest) bool {
+	binds := func(c *wire.Carried) bool { return c != nil && slices.Contains(c.Bindings, proposal) }
+	certifies := func(p wire.Prepared) bool { return p.Vote.Proposal == proposal }
+	return binds(s.carried) || s.active && slices.ContainsFunc(s.reports, func(r *wire.Report) bool {
+		return r != nil && (binds(r.Carried) || slices.ContainsFunc(r.Prepared, certifies))
+	})
+}
+
+// Backed looks whether states have become complete because a proposal has come, or an ordinal is ordered.
 func (s *State) Backed(out *effect.Output) {
-	if s.active && s.cfg.Backs != nil {
-		s.collect(out)
+	for i, r := range s.reports {
+		if s.active && s.cfg.Backs != nil && !s.complete.Has(group.FromIndex(i)) && s.whole(r) {
+			s.collect(out)
+		}
 	}
+}
+
+// whole reports whether everything is here that a report, which may be nil, says that its sender has.
+func (s *State) whole(r *wire.Report) bool {
+	return r != nil && s.executed >= r.Executed && len(s.unbacked(nil, r)) == 0
 }
 
 // collect does what has become possible with the states that are here.
 func (s *State) collect(out *effect.Output) {
 	for i, r := range s.reports {
-		if r != nil && s.executed >= r.Executed && len(s.unbacked(nil, r)) == 0 {
+		if s.whole(r) {
 			s.complete = s.complete.With(group.FromIndex(i))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/sim"
 )
 
@@ -23,6 +24,7 @@ func main() {
 	life := flag.Bool("life", false, "lives of years instead of worlds of seconds; with -epochs, clusters that last")
 	epochs := flag.Bool("epochs", false, "clusters that change instead of worlds")
 	resets := flag.Bool("resets", false, "the same, with replicas that remember nothing")
+	rules := flag.Int("rules", 0, "of the worlds; 0: each runs under the newest, and under the last without offers")
 	flag.Parse()
 	if *epochs || *resets || *life {
 		others(*epochs, *resets, *life, *from, *to, *timeout, *trace, *all)
@@ -36,7 +38,8 @@ func main() {
 	var where [4]uint64
 	var closest sim.Report
 	for seed := *from; seed <= *to; seed++ {
-		r := world(sim.Options{Seed: seed, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade}, *attack, *trace)
+		o := sim.Options{Seed: seed, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules}
+		r := world(o, *attack, *trace)
 		worlds, views, bound, updates = worlds+1, views+r.Views-1, bound+uint64(r.Rebound), updates+uint64(r.Updates)
 		restarts += uint64(r.Restarts)
 		if r.Views > 1 {
@@ -100,7 +103,15 @@ func world(o sim.Options, attacks string, trace bool) sim.Report {
 	if trace {
 		o.Trace = os.Stdout
 	}
-	return sim.Run(o)
+	r := sim.Run(o)
+	if r.Violation == nil && o.Rules == 0 && o.Upgrade != sim.UpgradeRelease2 { // there all updates go the way of six
+		o.Rules = core.OfferRules - 1
+		if earlier := sim.Run(o); earlier.Violation != nil {
+			earlier.World += fmt.Sprintf(", rules %d", o.Rules)
+			return earlier
+		}
+	}
+	return r
 }
 
 // others runs other things than worlds.
