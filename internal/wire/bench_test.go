@@ -12,7 +12,7 @@ func benchmarks() (Limits, []sample) {
 		full[i] = 200
 	}
 	return l, []sample{
-		{"PrePrepare7", s.seal(1, 1, &PrePrepare{1, 2, s.digest(), s.vector(), s.rows(0)})},
+		{"PrePrepare7", s.seal(1, 1, &PrePrepare{1, 2, s.digest(), s.vector(), s.rows(0), nil, nil})},
 		{"Request32x200", s.seal(1, 8, s.request(full...))},
 		{"Commit", s.seal(1, 8, &Commit{s.vote()})},
 	}

@@ -30,13 +30,28 @@ func checkDecoded(t *testing.T, l Limits, raw []byte) bool {
 	if again.Digest != e.Digest || !bytes.Equal(again.Content, e.Content) || !bytes.Equal(e.Raw, raw) {
 		t.Fatal("content, digest or raw bytes differ")
 	}
-	if Digest(sha256.Sum256(slices.Concat([]byte("prime-content-v1\x00"), e.Content))) != e.Digest {
+	if documentedDigest(e) != e.Digest {
 		t.Fatal("digest is not that of the content")
 	}
 	if len(raw) > l.MaxFrame(e.Kind) {
 		t.Fatalf("%v of %d bytes, MaxFrame says %d", e.Kind, len(raw), l.MaxFrame(e.Kind))
 	}
 	return true
+}
+
+// documentedDigest is the digest of a message as docs/wire.md has it.
+func documentedDigest(e *Envelope) Digest {
+	m, ok := e.Msg.(*PrePrepare)
+	if !ok || len(m.Offers) == 0 {
+		return sha256.Sum256(slices.Concat([]byte("prime-content-v1\x00"), e.Content))
+	}
+	head, offers := e.Content, []byte(nil)
+	for _, o := range m.Offers {
+		digest := documentedDigest(o)
+		head, offers = head[:len(head)-4-len(o.Raw)], slices.Concat(offers, digest[:], o.Raw[4+len(o.Content):])
+	}
+	length := binary.LittleEndian.AppendUint32(nil, uint32(len(head)))
+	return sha256.Sum256(slices.Concat([]byte("prime-names-v1\x00"), length, head, offers))
 }
 
 // mutate changes raw in one to three places, keeping the length of the content right more often than not.
@@ -70,10 +85,14 @@ func mutate(r *rand.Rand, raw, other []byte) []byte {
 
 func TestMutatedInputsAreCanonical(t *testing.T) {
 	t.Parallel()
+	mutateAll(t, limitsFor(4), samples(4, false))
+	mutateAll(t, offering(4), offerSamples(4, false))
+}
+
+func mutateAll(t *testing.T, l Limits, all []sample) {
+	t.Helper()
 	r := rand.New(rand.NewPCG(1, 2))
-	l := limitsFor(4)
 	l.AckParts, l.Wants, l.UpdateBytes, l.RequestBytes = 50, 50, 1000, 5000
-	all := samples(4, false)
 	accepted, refused := 0, 0
 	for range 20_000 {
 		from, other := all[r.IntN(len(all))].env.Raw, all[r.IntN(len(all))].env.Raw
@@ -123,15 +142,21 @@ func FuzzDecode(f *testing.F) {
 	for _, n := range []uint8{4, 6} {
 		for _, signed := range []bool{false, true} {
 			for _, s := range samples(int(n), signed) {
-				f.Add(s.env.Raw, n, signed, false)
+				f.Add(s.env.Raw, n, signed, false, false)
+			}
+			for _, s := range offerSamples(int(n), signed) {
+				f.Add(s.env.Raw, n, signed, false, true)
 			}
 		}
 		for _, s := range thresholdSamples(int(n)) {
-			f.Add(s.env.Raw, n, false, true)
+			f.Add(s.env.Raw, n, false, true, false)
 		}
 	}
-	f.Fuzz(func(t *testing.T, raw []byte, n uint8, signed, threshold bool) {
+	f.Fuzz(func(t *testing.T, raw []byte, n uint8, signed, threshold, offers bool) {
 		l := limitsFor(int(n))
+		if offers {
+			l = offering(int(n))
+		}
 		l.SignedUpdates, l.Threshold = signed, threshold
 		checkDecoded(t, l, raw)
 	})

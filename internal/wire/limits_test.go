@@ -20,13 +20,14 @@ func TestMaxFrameIsReached(t *testing.T) {
 			s := &sampler{n: n, signed: signed, largest: true}
 			request := s.request(300, 300, 300, 100, 0, 0, 0, 0)
 			largest := s.seal(1, 64, request)
-			proposal := s.seal(1, 64, &PrePrepare{1, 1, s.digest(), s.vector(), s.rows(0)})
+			proposal := s.seal(1, 64, &PrePrepare{1, 1, s.digest(), s.vector(), s.rows(0), nil, nil})
 			proof := &Certificate{PrePrepare: proposal}
 			vote := Vote{1, 1, proposal.Digest, proposal.Msg.(*PrePrepare).Incarnations}
 			for i := range n {
 				proof.Commits = append(proof.Commits, s.seal(group.FromIndex(i), 64, &Commit{vote}))
 			}
-			if other := s.seal(1, 64, &PrePrepare{1, 2, s.digest(), s.vector(), s.rows(0)}); len(other.Raw) > len(largest.Raw) {
+			other := s.seal(1, 64, &PrePrepare{1, 2, s.digest(), s.vector(), s.rows(0), nil, nil})
+			if len(other.Raw) > len(largest.Raw) {
 				largest = other
 			}
 			another := NewEnvelope(Header{Sender: 1, Epoch: 9}, largest.Msg)
@@ -129,7 +130,7 @@ func bombs(n int) [][]byte {
 		full = le32(full, uint32(maxRow(n)))
 	}
 	s := &sampler{n: n}
-	e := s.seal(1, 1, &PrePrepare{1, 1, s.digest(), s.vector(), make(Rows, n)})
+	e := s.seal(1, 1, &PrePrepare{1, 1, s.digest(), s.vector(), make(Rows, n), nil, nil})
 	return append(append(viewBombs(n), catchUpBombs(n)...), [][]byte{
 		frame(le32(append(append(content(KindPreorderRequest), one...), 0), many)),
 		frame(zeros(le32(append(append(content(KindPreorderRequest), one...), 0), 1<<32-1), 100)),

@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -10,10 +11,13 @@ func TestRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{4, 6, 7, 64} {
 		for _, signed := range []bool{false, true} {
-			l := limitsFor(n)
-			l.SignedUpdates = signed
-			seen := kinds(0)
-			for _, s := range samples(n, signed) {
+			seen, earlier := kinds(0), samples(n, signed)
+			for i, s := range slices.Concat(earlier, earlier, offerSamples(n, signed)) {
+				l := offering(n)
+				if i < len(earlier) {
+					l = limitsFor(n)
+				}
+				l.SignedUpdates = signed
 				e, err := l.Decode(s.env.Raw)
 				if err != nil {
 					t.Fatalf("n=%d %s: %v", n, s.name, err)
