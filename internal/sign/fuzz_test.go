@@ -2,6 +2,7 @@ package sign
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/primebft/prime/internal/group"
@@ -39,6 +40,8 @@ func (c *cluster) samples() (all []*wire.Envelope) {
 		&wire.StateShare{Resolution: c.resolution(3)}, &wire.Recall{Digests: []wire.Digest{p.Digest}},
 		c.checkpoint(9, 1, 2, 4),
 	)...)
+	naming := c.naming(c.offer(2, 1), c.offer(3, 1))
+	all = append(all, c.one(1, naming), naming.Offers[0], naming.Clocks[0], c.one(2, &wire.Abstain{View: 1, Ordinal: 4}))
 	return append(all, certificate.Commits...)
 }
 
@@ -95,9 +98,11 @@ func FuzzVerify(f *testing.F) {
 	})
 }
 
-// partsOf is what a message of election or view change embeds.
+// partsOf is what a message of election or view change embeds, and a proposal beside its rows.
 func partsOf(m wire.Message) (list []*wire.Envelope) {
 	switch m := m.(type) {
+	case *wire.PrePrepare:
+		return slices.Concat(m.Clocks, m.Offers)
 	case *wire.NewLeaderProof:
 		return m.Votes
 	case *wire.StateProof:
