@@ -105,7 +105,11 @@ func tables[T any](t *testing.T, v *T, settings []setting[T], others []string) {
 	t.Helper()
 	reached := map[uintptr]string{}
 	for _, s := range settings {
-		if p := reflect.ValueOf(s.at(v)).Field(0); p.Kind() == reflect.Pointer {
+		p := reflect.ValueOf(s.at(v)).Field(0)
+		if p.Kind() == reflect.Struct { // a kind of value that embeds another
+			p = p.Field(0)
+		}
+		if p.Kind() == reflect.Pointer {
 			if twice := reached[p.Pointer()]; twice != "" {
 				t.Errorf("%s and %s are one field", s.path(), twice)
 			}
@@ -189,6 +193,8 @@ func alter(v value) bool {
 	case integer:
 		*f.p++
 	case size:
+		*f.p++
+	case namedBytes:
 		*f.p++
 	case rulesNumber:
 		*f.p--
