@@ -337,8 +337,12 @@ func TestRoomToShorten(t *testing.T) {
 // that.
 func TestLastRoom(t *testing.T) {
 	t.Parallel()
-	const limit = 4 << 20
-	a := &alone{Host: newHostOf(t, group.MustNew(0, 0), rules.Newest, limit), t: t, log: memory.New(0), now: ms}
+	lastRoom(t, core.OfferRules-1, 4<<20)
+	lastRoom(t, rules.Newest, 8<<20) // an image has each named request twice: in its lane and in its proposal
+}
+
+func lastRoom(t *testing.T, number int, limit int64) {
+	a := &alone{Host: newHostOf(t, group.MustNew(0, 0), number, limit), t: t, log: memory.New(0), now: ms}
 	onDisk, seq := uint64(0), uint64(0)
 	a.journal.log.Usable = func(ordinal uint64) bool { return ordinal == onDisk }
 	fail := func() {

@@ -32,8 +32,8 @@ func TestPatience(t *testing.T) {
 		carry(t, log, w)
 		h.Written(3001*ms, log.Extent(), nil)
 		h.Flush(3001 * ms)
-		if got := clock.Instant(h.Patience(3001 * ms)); got < c.least || got > c.most {
-			t.Errorf("%s for three seconds: a PONG waits %v", c.what, h.Patience(3001*ms))
+		if got := clock.Instant(h.Patience()); got < c.least || got > c.most {
+			t.Errorf("%s for three seconds: a PONG waits %v", c.what, h.Patience())
 		}
 	}
 }

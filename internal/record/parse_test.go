@@ -37,6 +37,11 @@ func sampleSteps() []Step {
 		{Now: 10, Input: core.Input{Transfer: true}},
 		{Now: 11, Input: core.Input{Checkpointed: &core.Checkpointed{Ordinal: 4, Digest: wire.Digest{4}}}},
 		{Now: 12, Input: core.Input{Resumed: &core.Resumed{Wall: 13}}},
+		{Now: 13, Stopped: true},
+		{Now: 14, Input: core.Input{Resumed: &core.Resumed{Wall: 15, Unclean: true}}},
+		{Now: 15, Input: core.Input{Submit: []wire.Update{update, update}}, Said: []effect.Send{
+			says(2, &wire.PreorderRequest{Seq: 2, Updates: []wire.Update{update}}),
+			says(3, &wire.PreorderRequest{Seq: 3, Updates: []wire.Update{update}, NotBefore: -17})}},
 	}
 }
 
@@ -77,6 +82,45 @@ func TestSteps(t *testing.T) {
 	if !reflect.DeepEqual(got[1].Facts.Introduced, want) || got[2].Facts.Told[0].Number != 4 ||
 		len(got[0].Facts.Said) != 1 || got[6].Input.Resumed.Wall != 13 || got[6].Now != clock.Instant(12) {
 		t.Errorf("facts are %+v", got)
+	}
+	for i, e := range got {
+		if e.Stopped != steps[i].Stopped || !reflect.DeepEqual(e.Input.Resumed, steps[i].Input.Resumed) {
+			t.Errorf("step %d: stopped %v, resumed %+v", i, e.Stopped, e.Input.Resumed)
+		}
+	}
+	want = []preorder.Introduced{{Seq: 2, Updates: 1}, {Seq: 3, Updates: 1, NotBefore: -17}}
+	if !reflect.DeepEqual(got[9].Facts.Introduced, want) {
+		t.Errorf("a request and an offer are read as %+v", got[9].Facts.Introduced)
+	}
+}
+
+// TestTimeOfNoOffer: the time of an offer belongs to the request before it. Alone it is refused.
+func TestTimeOfNoOffer(t *testing.T) {
+	t.Parallel()
+	for _, said := range [][]effect.Send{nil, sampleSteps()[1].Said} {
+		var w Writer
+		w.Step(header, &Step{Now: 1, Input: core.Input{Transfer: true}, Said: said})
+		err := NewSteps(stepLimits).Parse(append(w.Take()[0].Data, factOffered, 5), func(Entry) error { return nil })
+		if (err == nil) != (said != nil) {
+			t.Errorf("after %d requests: %v", len(said), err)
+		}
+	}
+}
+
+// TestEarlyMessageIsLoggedAsEncoded: the writer leaves alone the envelope of a message that may be signed meanwhile,
+// and writes the same bytes as for any other.
+func TestEarlyMessageIsLoggedAsEncoded(t *testing.T) {
+	t.Parallel()
+	m := &wire.Prepare{Vote: wire.Vote{View: 1, Ordinal: 2}}
+	written := func(d *effect.Draft) string {
+		var w Writer
+		w.Step(header, &Step{Now: 1, Known: true, Said: []effect.Send{{To: g.All(), Msg: m, Draft: d}}})
+		return string(w.Take()[0].Data)
+	}
+	e := wire.NewEnvelope(header, m)
+	early := &effect.Draft{Envelope: e, Content: e.Content}
+	if got, want := written(early), written(&effect.Draft{}); got != want || early.Envelope != e {
+		t.Errorf("%x, want %x; the envelope is kept: %v", got, want, early.Envelope == e)
 	}
 }
 

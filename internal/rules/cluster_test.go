@@ -87,7 +87,8 @@ func newClusterUnder(t *testing.T, r *rules.Rules, seed uint64, change func(*cor
 		AckParts:       preorder.MaxAckParts, Wants: preorder.MaxWants,
 		Window:  core.ViewWindow(core.Limits{OrdinalWindow: l.OrdinalWindow}),
 		Recalls: core.MaxRecalls, Enough: c.group.OneCorrect(), Lane: core.LaneWindow(core.Limits{InFlight: l.InFlight}),
-		Links: catchup.MaxLinks, SegmentBytes: catchup.SegmentBytes}
+		Links: catchup.MaxLinks, SegmentBytes: catchup.SegmentBytes,
+		NamedBytes: core.NamedBytes(r.Number, c.group.N(), core.Limits{})}
 	for id := range c.group.All().All() {
 		cfg := core.Config{Self: id, Group: c.group, Epoch: 1, Incarnations: slices.Repeat([]uint32{1}, c.group.N()),
 			Wall: int64(1000 * time.Hour), Seed: [32]byte{byte(id), byte(seed)},

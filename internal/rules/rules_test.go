@@ -16,7 +16,7 @@ import (
 // the remedy.
 func TestOf(t *testing.T) {
 	t.Parallel()
-	for number, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3} {
+	for number, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 4: 4, 5: 5} {
 		if r, err := Of(number); err != nil || r.Number != want {
 			t.Errorf("rules %d: %+v, %v", number, r, err)
 		}
