@@ -43,6 +43,7 @@ type script struct {
 	group     group.Group
 	now       clock.Instant
 	machines  []*core.Replica
+	configs   []core.Config
 	attackers []core.Machine // of replicas that attack, around their machines; nil: nobody does
 	workers   []*heavy.Worker
 	queue     []packet // sent, by due time: all messages take the same time
@@ -82,6 +83,7 @@ var kinds = map[string]wire.Kind{
 	"CHECKPOINT": wire.KindCheckpoint, "CHECKPOINT-PROOF": wire.KindCheckpointProof,
 	"WINDOW": wire.KindWindow, "RECALL": wire.KindRecall, "RECON": wire.KindPart, "OUTLINE-ASK": wire.KindOutlineAsk,
 	"OUTLINE": wire.KindOutline, "SEGMENT-ASK": wire.KindSegmentAsk, "SEGMENT": wire.KindSegment,
+	"CLOCK": wire.KindClock, "ABSTAIN": wire.KindAbstain,
 }
 
 func (s *script) run(t *testing.T, d *datadriven.TestData) {
@@ -157,10 +159,15 @@ func parseSet(t *testing.T, names []string) (set group.Set) {
 
 // start makes a group: f, k, whether leaders are judged, whether proofs are threshold signatures, and the limits
 // inflight, window, history and checkpoint (ordinals), beat (ordered time after which a checkpoint is due); quiet names
-// events that are not shown; with recon requests are sent in parts to those who lack them.
+// events that are not shown; with recon requests are sent in parts to those who lack them. From rules=4 on, named
+// is the bytes of offers that a proposal may bring, and flood those that one has at most which is passed on unasked.
 func (s *script) start(t *testing.T, d *datadriven.TestData) {
 	f, k, inflight, window, history, every := 1, 0, 8, 8, 16, 0
 	for key, at := range map[string]*int{"f": &f, "k": &k, "inflight": &inflight, "window": &window, "history": &history, "checkpoint": &every} {
+		d.MaybeScanArgs(t, key, at)
+	}
+	rules, named, flood := 0, 0, 0
+	for key, at := range map[string]*int{"rules": &rules, "named": &named, "flood": &flood} {
 		d.MaybeScanArgs(t, key, at)
 	}
 	var judged core.Suspect
@@ -177,19 +184,21 @@ func (s *script) start(t *testing.T, d *datadriven.TestData) {
 	*s = script{group: group.MustNew(f, k), shared: d.HasArg("threshold"), muted: map[trace.Kind]bool{}}
 	incarnations := slices.Repeat([]uint32{1}, s.group.N())
 	for id := range s.group.All().All() {
-		r, err := core.New(core.Config{
+		cfg := core.Config{
+			Rules: rules, Pacing: core.Pacing{Named: 1 << 20, Flood: flood},
 			Self: id, Group: s.group, Epoch: 1, Incarnations: incarnations, Wall: int64(1000 * time.Hour), Check: true,
 			Limits: core.Limits{UpdateBytes: 100, RequestBytes: 1000, RequestUpdates: 10, InFlight: inflight,
 				PendingBytes: 10000, Sessions: 16, SessionWindow: 64, OrdinalWindow: window, History: history, HistoryBytes: historyBytes, Recon: d.HasArg("recon"),
-				CheckpointOrdinals: every, CheckpointTime: idle},
+				CheckpointOrdinals: every, CheckpointTime: idle, NamedBytes: named},
 			Timing: core.Timing{Request: time.Millisecond, Ack: time.Millisecond, Summary: time.Millisecond,
 				Matrix: time.Millisecond, Propose: time.Millisecond, Retransmit: repeat,
 				Fetch: 20 * time.Millisecond, Suspect: judged},
-		})
+		}
+		r, err := core.New(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.machines = append(s.machines, r)
+		s.machines, s.configs = append(s.machines, r), append(s.configs, cfg)
 		s.workers = append(s.workers, newWorker(t, id, s.group))
 	}
 	for _, a := range d.CmdArgs {

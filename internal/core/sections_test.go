@@ -96,6 +96,9 @@ func FuzzLoad(f *testing.F) {
 	r.Step(1, core.Input{Submit: []wire.Update{{Client: wire.ClientID{1}, Seq: 1, Payload: []byte("waits")}}}, &out)
 	b, messages := save(r)
 	f.Add(b)
+	r.Step(2, core.Input{Resumed: &core.Resumed{Timing: plainConfig().Timing, Unclean: true}}, &out)
+	b, _ = save(r)
+	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		from, err := section.Parse(b, messages, 4)
 		if err != nil {
