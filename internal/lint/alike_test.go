@@ -18,14 +18,15 @@ import (
 // alike is what all replicas of a cluster must compute alike, in every version of the program: by package, the names of
 // functions, methods and constants. Names that a package has twice have the type of their receiver before them.
 var alike = map[string][]string{
-	"internal/core/order": {"Eligible", "quorumEntry", "Time", "raise", "accept", "maxKnown"},
+	"internal/core/order": {"Eligible", "quorumEntry", "Time", "raise", "accept", "maxKnown", "TimeOf", "timeIn",
+		"clockOf", ".Extend", "State.Extend", "Reserved"},
 	"internal/core/session": {"Execute", "look", "extend", "begin", "forget", "Used", "AppendState", "Parse", "parse",
 		"apart", "Carry", "carry", "Remember", "shrink", "Near", "Far", "Most", "grace", "Ahead", "Grace", "old",
-		"CarryRecent", "carried", "RememberRecent", "remembered", "age", "Left", "mostForgotten"},
+		"CarryRecent", "carried", "RememberRecent", "remembered", "age", "Left", "mostForgotten", "TooFarAhead"},
 	"internal/core/viewchange": {"selection", "valid"},
 	"internal/core/effect":     {"Append", "Link", "stateVersion", "firstVersion"},
 	"internal/core": {"deliver", "take", "checkpoint", "overdue", "transfers.execute", "TransferPause", "Culprit",
-		"follows", "fits", "ahead", "ViewWindow", "LaneWindow", "maxAhead"},
+		"follows", "fits", "ahead", "ViewWindow", "LaneWindow", "maxAhead", "next", "needsFreshTime", "NamedBytes"},
 	"internal/parts": {"New", "Cut", "Join", "Root", "shards"},
 }
 
@@ -78,7 +79,8 @@ func TestComputedAlike(t *testing.T) {
 	}
 }
 
-// declares is what a declaration declares, by name; a method with the type of its receiver before it, too.
+// declares is what a declaration declares, by name; a method with the type of its receiver before it, too, and a
+// function with a dot.
 func declares(d ast.Decl) map[string]ast.Node {
 	all := map[string]ast.Node{}
 	switch d := d.(type) {
@@ -90,6 +92,8 @@ func declares(d ast.Decl) map[string]ast.Node {
 				of = star.X
 			}
 			all[lastName(of)+"."+d.Name.Name] = d
+		} else {
+			all["."+d.Name.Name] = d
 		}
 	case *ast.GenDecl:
 		for _, spec := range d.Specs {
