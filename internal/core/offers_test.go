@@ -117,10 +117,16 @@ func TestNameBeatsWhatIsBound(t *testing.T) {
 	t.Parallel()
 	c := newClaim(t, "group f=1 rules=4", "drop")
 	c.preorder(4, "x")
-	c.commit(c.tell(1, c.naming(1, c.offer(4, 1, update("y")))), 1, 2, 4)
+	named := c.offer(4, 1, update("y"))
+	c.commit(c.tell(1, c.naming(1, named)), 1, 2, 4)
 	c.expect(c.log.String(), "r3: preordered origin=r4 seq=1", "r3: deliver 1: y(r4)\n", "r3: blacklisted peer=r4")
 	if len(c.prepares()) != 1 {
 		t.Error("r3 does not vote for the name, because of what it has acknowledged")
+	}
+	id := wire.PreorderID{Origin: 4, Position: wire.Position{Incarnation: 1, Seq: 1}}
+	c.tell(2, &wire.Fetch{Wants: []wire.Want{{ID: id}}})
+	if !slices.ContainsFunc(c.said, func(s said) bool { return s.by == 3 && s.env.Digest == named.Digest }) {
+		t.Error("who asks for the number does not get the offer")
 	}
 }
 

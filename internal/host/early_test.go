@@ -211,8 +211,9 @@ func TestReservationIsOfOneViewAndLife(t *testing.T) {
 	l.propose(3, 3)
 	l.expect("after a commit in it", wire.KindPrepare, 3)
 
-	l.sync().end().propose(3, 4)
-	l.expect("after the end", wire.KindPrepare)
+	l.sync().Rest()
+	l.propose(3, 4)
+	l.expect("while the end is written", wire.KindPrepare)
 }
 
 // TestWhoAbstains: a replica abstains unless its log ends with the mark of an orderly end. A life that has not resumed
