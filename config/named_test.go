@@ -30,7 +30,7 @@ func TestNamedBytes(t *testing.T) {
 	for _, x := range []struct {
 		rules, bytes int
 		valid        bool
-	}{{1, 1, false}, {3, 1, false}, {3, 0, true}, {4, 1, true}, {5, 1 << 20, true}, {5, 1<<20 + 1, false}} {
+	}{{1, 1, false}, {3, 1, false}, {3, 0, true}, {4, 1, true}, {5, 1 << 18, true}, {5, 1<<18 + 1, false}} {
 		c.Rules, c.Limits.NamedBytes = x.rules, x.bytes
 		err := c.Validate()
 		if (err == nil) != x.valid || err != nil && !strings.Contains(err.Error(), "named_bytes") {

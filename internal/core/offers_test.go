@@ -156,13 +156,13 @@ func TestNewClientAfterIdleMinutes(t *testing.T) {
 }
 
 // TestUpdatesThatNeedFreshTime: a lying origin can have its offer ordered at an old time. So a decision that ends the
-// epoch, and an update too far ahead, count for nothing there, and correct origins offer neither.
+// epoch, and an update too far ahead, count for nothing there, and correct replicas neither offer nor name them.
 func TestUpdatesThatNeedFreshTime(t *testing.T) {
 	t.Parallel()
 	start := func(line string) *claim {
 		c := newClaim(t, "group f=1 rules=4"+quietly, line)
 		for _, r := range c.machines {
-			r.EndBy(func(payload []byte, _ int64) bool { return string(payload) == "end" })
+			r.Meant(func(payload []byte) bool { return string(payload) == "end" })
 		}
 		return c
 	}
@@ -170,6 +170,14 @@ func TestUpdatesThatNeedFreshTime(t *testing.T) {
 	far := update(fmt.Sprintf("f%d", (c.wall()+int64(11*time.Minute))/1000))
 	c.commit(c.tell(1, c.naming(1, c.offer(4, 1, update("end"), far, update("a")))), 1, 2, 4)
 	c.expect(c.log.String(), "r3: deliver 1: a(r4)\n", "not", "refused")
+
+	for text, want := range map[string]int{"a": 1, "end": 0} {
+		c := start("advance 10ms")
+		c.inject(4, group.SetOf(1), &wire.PreorderRequest{Seq: 1, Updates: []wire.Update{update(text)}, NotBefore: 1})
+		if c.do("advance 2ms"); len(c.says(1, wire.KindPrePrepare)) != want {
+			t.Errorf("for an offer of %s the leader makes %d proposals", text, len(c.says(1, wire.KindPrePrepare)))
+		}
+	}
 
 	// This one is too far ahead of the time of an offer, and not of the clocks.
 	near := fmt.Sprintf("f%d", (c.wall()+int64(10*time.Minute-time.Second))/1000)

@@ -104,15 +104,15 @@ func TestExtend(t *testing.T) {
 }
 
 // TestOwnProposalsAreNotEvicted: however many proposals the reports of others make a replica keep, it keeps those of
-// its own certificate and of what it carries. Nobody else may have them.
+// its own certificate and what a change of views counts on. Nobody else may have them.
 func TestOwnProposalsAreNotEvicted(t *testing.T) {
 	t.Parallel()
 	proposal := func(view uint64) *wire.Envelope {
 		return signed(four.Leader(view), &wire.PrePrepare{View: view, Ordinal: 1, Base: vector(), Rows: rowsAt(nil)})
 	}
-	own, carried := proposal(1), proposal(2)
+	own, needed := proposal(1), proposal(2)
 	s := New(1, Config{Self: 3, Group: four, OrdinalWindow: 4, Ahead: 8, Early: true,
-		Carried: func() *wire.Carried { return &wire.Carried{Bindings: wire.Bindings{carried.Digest}} }})
+		Needed: func(d wire.Digest) bool { return d == needed.Digest }})
 	var out effect.Output
 	s.OnPrePrepare(0, own, &out)
 	for _, id := range []group.ID{2, 4} {
@@ -133,25 +133,32 @@ func TestOwnProposalsAreNotEvicted(t *testing.T) {
 	}
 }
 
-// endless has an offer for every number of r2 and r3.
-type endless struct{}
+// endless has an offer for every number of r2 and r3, with so many clients' signatures.
+type endless struct{ checks int }
 
-func (endless) Offer(origin group.ID, seq uint64) *wire.Envelope {
+func (e endless) Offer(origin group.ID, seq uint64) *wire.Envelope {
 	if origin != 2 && origin != 3 {
 		return nil
 	}
-	return offer(origin, seq, 1)
+	u := wire.Update{Client: wire.ClientID{1}, Sig: wire.Signature{1}}
+	updates := slices.Repeat([]wire.Update{u}, e.checks)
+	return signed(origin, &wire.PreorderRequest{Seq: seq, NotBefore: 1, Updates: updates})
 }
 
-// TestLeaderKeepsToItsRoom: lanes take turns in a proposal, and a leader names no more until that is ordered.
+// TestLeaderKeepsToItsRoom: lanes take turns in a proposal, and a leader whose room for bytes or for clients'
+// signatures is taken names no more until that is ordered.
 func TestLeaderKeepsToItsRoom(t *testing.T) {
 	t.Parallel()
-	room := 4*len(offer(2, 1, 1).Raw) + 1
+	t.Run("bytes", func(t *testing.T) { namesFour(t, 4*len(offer(2, 1, 1).Raw)+1, endless{}) })
+	t.Run("signatures", func(t *testing.T) { namesFour(t, 1<<20, endless{wire.MostChecks / 4}) })
+}
+
+func namesFour(t *testing.T, room int, offers Offers) {
 	s := New(1, Config{Self: 1, Group: four, OrdinalWindow: 4, Ahead: 8, InFlight: 8, NamedBytes: 2 * room,
 		OwnNamedBytes: room})
 	advance := func() (p *wire.Envelope) {
 		var out effect.Output
-		s.Advance(1<<40, rowsAt(vector(), 5, 5, 5), 1, endless{}, &out)
+		s.Advance(1<<40, rowsAt(vector(), 5, 5, 5), 1, offers, &out)
 		for _, send := range out.Sends {
 			if m, ok := send.Msg.(*wire.PrePrepare); ok {
 				p = signed(1, m)
