@@ -51,7 +51,7 @@ func (p *plan) terms(signing, working, disks time.Duration) terms {
 		t.parts = max(t.parts, r.timing.Recon)
 	}
 	if p.rules >= core.OfferRules {
-		t.request = max(t.request, core.MostGather)
+		t.request, t.parts = max(t.request, core.MostGather), max(t.parts, core.MostGather)
 	}
 	for _, d := range []*time.Duration{&t.request, &t.ack, &t.summary, &t.matrix} {
 		*d = p.stretch(*d)

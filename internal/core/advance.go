@@ -23,6 +23,9 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 	r.preorder.Advance(now, out)
 	r.judge(now, out)
 	r.recall(now, out)
+	if r.rests && !r.suspect.Idle() {
+		r.rests, r.repeatAt = false, min(r.repeatAt, r.jittered(now))
+	}
 	if now >= r.repeatAt {
 		r.repeatAt = r.jittered(now)
 		before := now - clock.Instant(r.cfg.Timing.Retransmit/2)
@@ -31,6 +34,7 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 		r.repeatView(now, out)
 		r.checkpoints.Repeat(out)
 		r.sendStatus(now, out)
+		r.rest(now)
 	}
 	if now >= r.statusAt {
 		r.sendStatus(now, out)
@@ -41,6 +45,17 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 	r.catchUp(now, out)
 	if r.cfg.Check {
 		r.check()
+	}
+}
+
+// rest lets an idle replica wake once for its next CLOCK, its STATUS and what it repeats.
+func (r *Replica) rest(now clock.Instant) {
+	if r.rests = r.suspect.Idle(); r.rests {
+		r.statusAt = now.Add(ClockEvery)
+		if r.clockAt > now.Add(ClockEvery/2) {
+			r.statusAt = r.clockAt
+		}
+		r.repeatAt = max(r.repeatAt, r.statusAt)
 	}
 }
 

@@ -42,6 +42,9 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 	// they wait for the same processors and disks.
 	leader.Gather = min(2*r.suspect.Ordinal(), MostGather)
 	r.order.Gather(leader.Gather)
+	if t := &r.cfg.Timing; r.recon != nil { // where votes take long, so do acknowledgements: parts would be in vain
+		r.recon.Resume(max(t.Recon, min(r.suspect.Ordinal(), MostGather, t.Fetch*3/4)))
+	}
 	r.preorder.Follow(now, leader)
 	if now >= r.clockDeadline() {
 		r.clockAt = now.Add(ClockEvery)

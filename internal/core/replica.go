@@ -58,6 +58,7 @@ type Replica struct {
 
 	clockAt    clock.Instant // when the leader is sent the next CLOCK
 	fillAt     clock.Instant // from when on the replica has ordinals ordered from which it abstains
+	rests      bool          // repeatAt is later than usual, because the replica is idle
 	repeatAt   clock.Instant
 	statusAt   clock.Instant // when to say at the latest where this replica is
 	behindAt   clock.Instant // when to ask for help, if nothing has been executed until then; Never if not behind

@@ -30,6 +30,10 @@ const (
 	mostPause  = 10 * time.Second
 )
 
+// loadedPause is for how long an origin withholds nothing after it had more under way than it may offer. Under such
+// load the next large request would release an offer at once, and both ways would carry it.
+const loadedPause = 500 * time.Millisecond
+
 // Leader is what an origin knows of the replica that it offers to.
 type Leader struct {
 	ID       group.ID      // 0: no view is installed
@@ -102,6 +106,9 @@ func (s *State) offer(now clock.Instant, m *wire.PreorderRequest) group.Set {
 	bytes, checks := 0, 0
 	for _, r := range o.open {
 		bytes, checks = bytes+r.bytes, checks+r.checks
+	}
+	if len(o.open) > 1 && bytes > s.cfg.OfferBytes {
+		o.pauseEnd = max(o.pauseEnd, now.Add(loadedPause))
 	}
 	waits := o.leader.ID != 0 && now >= o.pauseEnd
 	if bytes <= s.cfg.OfferBytes && checks <= wire.MostChecks/4 && (waits || bytes <= lightBytes) {
