@@ -83,8 +83,8 @@ var clusterSettings = []setting[Cluster]{
 		func(c *Cluster) value { return size{&c.Limits.CheckpointBytes, 0, 1 << 40} }},
 	{"limits", "recon", false, "Replicas send parts of a request to those who lack it, before they ask; false: they ask for all of it.",
 		func(c *Cluster) value { return toggle{&c.Limits.Recon} }},
-	{"limits", "named_bytes", false, "Bytes of requests that a proposal may bring, from rules 4 on; 0: 384KiB/(n-1), at\n" +
-		"most 128KiB. Links should carry n-1 times as much within a few milliseconds.",
+	{"limits", "named_bytes", false, "Bytes of requests that a proposal may bring, from rules 4 on; 0: 384KiB/(n-1),\n" +
+		"at most 128KiB. Links should carry n-1 times as much within a few milliseconds.",
 		func(c *Cluster) value { return namedBytes{size{&c.Limits.NamedBytes, 0, 256 * kib}} }},
 }
 

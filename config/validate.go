@@ -87,7 +87,9 @@ func (c Config) checkRoom() []*Problem {
 	message := 2 * (limits.RequestBytes + header*limits.RequestUpdates) // evidence carries two requests
 	n := len(c.Cluster.Replicas)
 	message = max(message, (max(2*limits.OrdinalWindow, limits.OrdinalWindow+16)+2)*(n+1)*384) // a report carries as many certificates of n signers each
-	if c.Cluster.Rules >= offerRules {                                                         // evidence carries two proposals
+
+	// Evidence may carry two proposals.
+	if c.Cluster.Rules >= offerRules {
 		message = max(message, 2*(cmp.Or(limits.NamedBytes, 128*kib)+2*(n+1)*384))
 	}
 	var problems []*Problem

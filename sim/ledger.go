@@ -288,8 +288,8 @@ func (l *ledger) extend(before wire.Vector, m *wire.PrePrepare) (out wire.Vector
 	return out, named
 }
 
-// timeOf is the time that a proposal gives: the (f+1)-th highest clock of its rows, or of its CLOCKs, so at most that of
-// some correct replica.
+// timeOf is the time that a proposal gives: the (f+1)-th highest clock of its rows, or of its CLOCKs, so at most that
+// of some correct replica.
 func (l *ledger) timeOf(m *wire.PrePrepare) int64 {
 	var rows, clocks []int64
 	for _, row := range m.Rows {

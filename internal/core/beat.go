@@ -20,9 +20,9 @@ func (r *Replica) beat(now clock.Instant, out *effect.Output) {
 	}
 }
 
-// fills reports whether the replica needs beats to get past the ordinals from which it abstains. Otherwise a cluster that
-// is idle would count on its vote, and miss it at the next update. It waits until fillAt for what others have ordered
-// meanwhile, and for the end of a view that its leader has given up.
+// fills reports whether the replica needs beats to get past the ordinals from which it abstains. Otherwise a cluster
+// that is idle would count on its vote, and miss it at the next update. It waits until fillAt for what others have
+// ordered meanwhile, and for the end of a view that its leader has given up.
 func (r *Replica) fills() bool {
 	return r.order.Abstains() != 0 && !r.order.Resigned() && r.known() <= r.executed()
 }

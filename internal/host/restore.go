@@ -156,5 +156,8 @@ func (h *Host) again(e *record.Entry, out *effect.Output) {
 func (h *Host) Resume(now clock.Instant, wall int64, timing core.Timing) {
 	h.wall, h.timing = wall, timing
 	unclean := h.journal.reserves() && h.journal.early.unclean
+	if unclean {
+		h.journal.early.unclean = false // the core also resumes when the calendar is set
+	}
 	h.Step(now, core.Input{Resumed: &core.Resumed{Wall: wall, Timing: timing, Unclean: unclean}})
 }

@@ -166,3 +166,9 @@ func MaxFrame(c config.Cluster) func(transport.Class) int {
 		return all
 	}
 }
+
+// MaxTimelyWithoutOffers is the largest TIMELY frame that brings no requests.
+func MaxTimelyWithoutOffers(c config.Cluster) int {
+	c.Rules = min(c.Rules, core.OfferRules-1)
+	return MaxFrame(c)(transport.Timely)
+}

@@ -29,8 +29,11 @@ type placed struct {
 	written int64
 }
 
-// large reports whether a message is one that images name.
+// large reports whether a message is one that images name: a request, or a proposal that brings some.
 func large(e *wire.Envelope) bool {
+	if m, ok := e.Msg.(*wire.PrePrepare); ok {
+		return m.NamedBytes() >= leastNamed
+	}
 	return e.Kind == wire.KindPreorderRequest && len(e.Raw) >= leastNamed
 }
 
@@ -43,13 +46,22 @@ func (w *Writer) Begin(next uint64, remember bool) {
 	}
 }
 
-// place notes where the message is whose last byte has just been written.
+// place notes where the message is whose last byte has just been written, and where the requests are that it brings.
 func (w *Writer) place(env *wire.Envelope) {
+	begin := len(w.buf) - len(env.Raw)
+	w.placeAt(env, begin)
+	for at, offer := range env.OffersAt {
+		w.placeAt(offer, begin+at)
+	}
+}
+
+// placeAt notes that a message begins at a byte of the record in hand.
+func (w *Writer) placeAt(env *wire.Envelope, begin int) {
 	p := &w.places
 	if p.known == nil || !large(env) {
 		return
 	}
-	at := image.Place{Record: p.next + uint64(len(w.ready)), At: len(w.buf) - len(env.Raw), Length: len(env.Raw)}
+	at := image.Place{Record: p.next + uint64(len(w.ready)), At: begin, Length: len(env.Raw)}
 	p.known[weak.Make(env)] = placed{at, p.written}
 	if len(p.known) > max(p.enough, leastKnown) {
 		p.forget(0)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/gateway"
 	"github.com/primebft/prime/internal/lastrun"
 	"github.com/primebft/prime/internal/membership"
@@ -154,16 +153,14 @@ const timelySlack = 4
 
 // timelyContract is what one source may send in class TIMELY over one link: a PRE-PREPARE in each Propose interval, a
 // SUMMARY-MATRIX in each Matrix interval, an RTT-PING and an RTT-PONG in each Ping interval, and in a view change a
-// VC-PROOF or REPLAY in each Retransmit interval, all of the largest size, with slack. Only a PRE-PREPARE has offers, and
-// a leader has one budget of them under way. Without intervals there is no limit.
+// VC-PROOF or REPLAY in each Retransmit interval, all of the largest size, with slack. Only a PRE-PREPARE has offers,
+// and a leader has one budget of them under way. Without intervals there is no limit.
 func timelyContract(cfg config.Config) mesh.Contract {
 	t := cfg.Node.Timing
 	if t.Propose <= 0 || t.Matrix <= 0 {
 		return mesh.Contract{}
 	}
-	plain := cfg.Cluster
-	plain.Rules = min(plain.Rules, core.OfferRules-1)
-	frame := float64(node.MaxFrame(plain)(transport.Timely))
+	frame := float64(node.MaxTimelyWithoutOffers(cfg.Cluster))
 	offers := float64(node.MaxFrame(cfg.Cluster)(transport.Timely)) - frame
 	perSecond := frame*(1/t.Propose.Seconds()+1/t.Matrix.Seconds()+1/t.Retransmit.Seconds()) + offers/t.Propose.Seconds()
 	if ping := cfg.Node.Suspect.Ping; ping > 0 {

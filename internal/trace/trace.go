@@ -43,8 +43,8 @@ const (
 
 var names = [...]string{"", "request-sent", "preordered", "proposed", "prepared", "ordered", "executed", "waiting",
 	"fetched", "healed", "blacklisted", "dropped", "collected", "out-of-history",
-	"suspected", "preinstalled", "installed", "stalled", "part-sent", "reconciled", "stable", "diverged", "lacking", "jumped",
-	"catching-up", "caught-up", "released"}
+	"suspected", "preinstalled", "installed", "stalled", "part-sent",
+	"reconciled", "stable", "diverged", "lacking", "jumped", "catching-up", "caught-up", "released"}
 
 // String is the event's name.
 func (k Kind) String() string {

@@ -3,6 +3,7 @@ package wire
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 )
 
 // MaxOffers is how many requests one PRE-PREPARE names at most.
@@ -88,6 +89,21 @@ func (m *PrePrepare) NamedBytes() (bytes int) {
 		bytes += len(e.Raw)
 	}
 	return bytes
+}
+
+// OffersAt gives the offers of a signed message, each with the place in Raw where it begins. Only proposals have any.
+func (e *Envelope) OffersAt(yield func(at int, offer *Envelope) bool) {
+	m, ok := e.Msg.(*PrePrepare)
+	if !ok {
+		return
+	}
+	end := lengthSize + len(e.Content)
+	for _, offer := range slices.Backward(m.Offers) {
+		if !yield(end-len(offer.Raw), offer) {
+			return
+		}
+		end -= embedSize(offer)
+	}
 }
 
 // namesSize is the size of what follows the rows. A proposal without offers has nothing there, as under earlier rules.

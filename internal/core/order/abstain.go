@@ -33,8 +33,8 @@ func (s *State) OnAbstain(m *wire.Abstain) {
 	}
 }
 
-// ShortOfVotes is the first ordinal that is not ordered, if its proposal is accepted and somebody abstains from it; else
-// 0.
+// ShortOfVotes is the first ordinal that is not ordered, if its proposal is accepted and somebody abstains from it;
+// else 0.
 func (s *State) ShortOfVotes() uint64 {
 	last := min(s.accepted, max(s.abstains, s.abstention))
 	if last <= s.executed || s.Ordered() >= last {

@@ -2,7 +2,6 @@ package order
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/primebft/prime/internal/group"
@@ -54,6 +53,9 @@ func Time(g group.Group, rows wire.Rows, previous int64) int64 {
 	return clockOf(g, rows, previous)
 }
 
+// noTime is before every time.
+const noTime = -1 << 63
+
 // TimeOf is the ordered time that a proposal gives: that of its rows or, computed alike, of its CLOCKs, whichever is
 // later.
 func TimeOf(g group.Group, m *wire.PrePrepare, previous int64) int64 {
@@ -103,7 +105,7 @@ func Extend(g group.Group, most int, before wire.Vector, m *wire.PrePrepare) Ext
 		return x
 	}
 	x.Eligible, x.Named = slices.Clone(x.ByRows), make([]*wire.Envelope, 0, len(m.Offers))
-	time := TimeOf(g, m, math.MinInt64)
+	time := TimeOf(g, m, noTime)
 	for _, e := range m.Offers {
 		i, request := e.Sender.Index(), e.Msg.(*wire.PreorderRequest)
 		if request.Seq == x.Eligible[i].Seq+1 && time >= request.NotBefore && request.Seq-before[i].Seq <= uint64(most) {

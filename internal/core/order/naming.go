@@ -1,7 +1,6 @@
 package order
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -28,8 +27,8 @@ type naming struct {
 	gather   time.Duration // how long that is waited for
 }
 
-// company is which origins are about to make their next offers. Many clients send their next update as soon as they have
-// the result of the last, and an ordinal costs a group the same whether it names one offer or all.
+// company is which origins are about to make their next offers. Many clients send their next update as soon as they
+// have the result of the last, and an ordinal costs a group the same whether it names one offer or all.
 type company struct {
 	origins group.Set     // those that the last ordinal named
 	until   clock.Instant // how long they are waited for
@@ -42,12 +41,8 @@ type namingProposal struct {
 	origins group.Set
 }
 
-// OnClock keeps the latest CLOCK of a replica.
-func (s *State) OnClock(env *wire.Envelope) {
-	if old := &s.naming.clocks[env.Sender.Index()]; *old == nil || timeIn(*old) < timeIn(env) {
-		*old = env
-	}
-}
+// OnClock keeps the CLOCK of a replica that came last, not the highest: a calendar that was wrong may be right again.
+func (s *State) OnClock(env *wire.Envelope) { s.naming.clocks[env.Sender.Index()] = env }
 
 // choose finds what the next proposal would name. Lanes take turns, so that no origin fills it.
 func (s *State) choose(now clock.Instant, rows wire.Rows, offers Offers) {
@@ -63,7 +58,7 @@ func (s *State) choose(now clock.Instant, rows wire.Rows, offers Offers) {
 	for _, p := range c.underway {
 		all = all.with(p.load)
 	}
-	base, latest := s.base(), clockOf(g, c.clocks, clockOf(g, rows, math.MinInt64))
+	base, latest := s.base(), clockOf(g, c.clocks, clockOf(g, rows, noTime))
 	for turn, open := uint64(1), g.All(); open != 0; turn++ {
 		for k := range base {
 			i := (k + int(s.next%uint64(len(base)))) % len(base)
@@ -110,7 +105,8 @@ func originsOf(offers []*wire.Envelope) (origins group.Set) {
 // Gather says how long a leader waits for the offers of origins that it has just served.
 func (s *State) Gather(wait time.Duration) { s.naming.gather = wait }
 
-// proposeAt is when the next proposal may be made. What rows make eligible waits for nobody: the leader is judged by it.
+// proposeAt is when the next proposal may be made. What rows make eligible waits for nobody: the leader is judged by
+// it.
 func (s *State) proposeAt() clock.Instant {
 	if c := &s.naming.company; c.missing && s.base().Covers(s.eligible) {
 		return max(s.propose.Next(), c.until)
@@ -126,8 +122,8 @@ func (s *State) name(m *wire.PrePrepare) {
 	}
 	m.Offers, c.offers = c.offers, nil
 	c.underway = append(c.underway, namingProposal{m.Ordinal, loadOf(m.Offers...), originsOf(m.Offers)})
-	latest := clockOf(g, c.clocks, math.MinInt64)
-	if latest <= Time(g, m.Rows, math.MinInt64) {
+	latest := clockOf(g, c.clocks, noTime)
+	if latest <= Time(g, m.Rows, noTime) {
 		return
 	}
 	for _, e := range c.clocks {
@@ -149,7 +145,8 @@ func (s *State) hasRoom(m *wire.PrePrepare) bool {
 	return bytes <= 2*s.cfg.NamedBytes
 }
 
-// floods reports whether a proposal is passed on to everybody unasked. Of a large one that would be most of all traffic.
+// floods reports whether a proposal is passed on to everybody unasked. Of a large one that would be most of all
+// traffic.
 func (s *State) floods(m *wire.PrePrepare) bool { return m.NamedBytes() <= s.cfg.FloodBytes }
 
 // ask asks a voter for the proposal that it has voted for, which is not the one that is here. Of f+k+1 voters one

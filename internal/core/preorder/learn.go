@@ -17,8 +17,8 @@ func (s *State) Learn(requests []*wire.Envelope, out *effect.Output) {
 	}
 }
 
-// Named takes the offers that the ordinal names which is being executed. Each is the content of its number, whatever was
-// acknowledged or bound here.
+// Named takes the offers that the ordinal names which is being executed. Each is the content of its number, whatever
+// was acknowledged or bound here.
 func (s *State) Named(offers []*wire.Envelope, out *effect.Output) {
 	for _, e := range offers {
 		if l, seq, at := s.settleOn(e, out); at != nil {

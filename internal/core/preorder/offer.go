@@ -19,12 +19,12 @@ import (
 // old; the rest is for ways, and for clocks that differ.
 const TimeLag = 2 * time.Second
 
-// lightBytes is how much an origin offers that sends its requests to everybody at once. Both ways run side by side then,
-// which is worth it only for little.
+// lightBytes is how much an origin offers that sends its requests to everybody at once. Both ways run side by side
+// then, which is worth it only for little.
 const lightBytes = 2 << 10
 
-// An origin that has waited in vain withholds nothing for a pause, which doubles each time between these two. Each offer
-// that is named in time takes a sixteenth off.
+// An origin that has waited in vain withholds nothing for a pause, which doubles each time between these two. Each
+// offer that is named in time takes a sixteenth off.
 const (
 	leastPause = 16 * time.Millisecond
 	mostPause  = 10 * time.Second

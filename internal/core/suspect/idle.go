@@ -34,7 +34,8 @@ func (s *State) rest(now clock.Instant) {
 	s.idle = s.cfg.Rests && now >= s.idleAt
 }
 
-// ignores reports whether a turnaround is of no interest: the replica is idle, and it could not cost the leader its place.
+// ignores reports whether a turnaround is of no interest: the replica is idle, and it could not cost the leader its
+// place.
 func (s *State) ignores(d time.Duration) bool {
 	if !s.idle {
 		return false

@@ -26,7 +26,7 @@ func (s *State) ShortOfVotes(now clock.Instant, ordinal uint64) {
 // Deadlocked reports whether such an ordinal has waited for longer than a leader may take. The leader has to find that
 // too, for the quorum may need its vote.
 func (s *State) Deadlocked(now clock.Instant) bool {
-	if s.short.ordinal == 0 || s.shortFor(now) <= 0 {
+	if s.short.ordinal == 0 || s.cfg.Window == 0 || s.shortFor(now) <= 0 {
 		return false
 	}
 	_, _, limit := s.Turnaround()

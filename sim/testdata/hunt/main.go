@@ -30,16 +30,14 @@ func main() {
 		others(*epochs, *resets, *life, *from, *to, *timeout, *trace, *all)
 		return
 	}
-	var found bool
 	var worlds, changed, views, bound, updates, restarts uint64
 	var held, heldWorlds, changes, nested, peaceful, stalled, starved int
-	var most float64
-	var ratios [4]float64
-	var where [4]uint64
+	found, most := false, 0.0
+	ratios, where := [4]float64{}, [4]uint64{}
 	var closest sim.Report
 	for seed := *from; seed <= *to; seed++ {
-		o := sim.Options{Seed: seed, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules}
-		r := world(o, *attack, *trace)
+		r := world(sim.Options{Seed: seed, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules},
+			*attack, *trace)
 		worlds, views, bound, updates = worlds+1, views+r.Views-1, bound+uint64(r.Rebound), updates+uint64(r.Updates)
 		restarts += uint64(r.Restarts)
 		if r.Views > 1 {
