@@ -2,9 +2,11 @@ package sim
 
 import (
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -95,7 +97,9 @@ func (l *life) submit() {
 		c.begun[at]++ // nobody knows what became of its last number: this one may begin a run
 	}
 	if r.seq++; r.seq == 1 {
-		r.seq = l.calendar() // its numbers begin at its clock and rise by one, as those of real clients
+		// Its numbers begin at its clock and rise by one, as those of real clients. That clock is late by as much as
+		// ordered time may be: the grace of real sessions covers that, the short one of a life does not.
+		r.seq = l.calendar() - uint64(preorder.TimeLag/time.Microsecond)
 	}
 	r.done, r.at, r.begun = false, at, c.begun[at]
 	updates := []wire.Update{l.update(client, r.seq)}
