@@ -2,10 +2,13 @@ package sim
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -55,14 +58,41 @@ func TestPaperPlateau(t *testing.T) {
 	}
 }
 
-// TestPaperLightLoad: a lone update takes six one-way delays and hardly more, and under the delay attack it stays within the paper's
-// bound, but takes noticeably longer: the attack is real.
+// TestLoneUpdateTakesFourWays: between sites that are 50 ms apart, an update of a replica that does not lead takes four
+// ways and hardly more; so does the first one after a quiet minute.
+func TestLoneUpdateTakesFourWays(t *testing.T) {
+	notUnderRace(t)
+	t.Parallel()
+	for _, n := range []int{4, 7} {
+		for _, quiet := range []time.Duration{0, time.Minute} {
+			e := under(0, n, 1)
+			e.Clients, e.WarmUp = 0, max(quiet, time.Second)
+			x, err := newTrial(&e, group.MustNew(n/3, 0))
+			if err != nil {
+				t.Fatal(err)
+			}
+			x.clients = []patron{{id: clientID(0), home: 2}}
+			x.queue.push(event{at: clock.Instant(quiet + time.Second/2), kind: submit, node: 2})
+			m, err := x.measure()
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Logf("n=%d, quiet for %v: %+v", n, quiet, m.LatencyMS)
+			if slowest := milliseconds(slices.Max(x.tally.latencies)); m.LatencyMS.P50 < 200 || slowest > 225 {
+				t.Errorf("n=%d, quiet for %v: median %.0f ms, at most %.0f ms", n, quiet, m.LatencyMS.P50, slowest)
+			}
+		}
+	}
+}
+
+// TestPaperLightLoad: a lone update of the leader takes three one-way delays and hardly more, and under the delay
+// attack it stays within the paper's bound, but takes noticeably longer: the attack is real.
 func TestPaperLightLoad(t *testing.T) {
 	notUnderRace(t)
 	t.Parallel()
 	for _, n := range []int{4, 7} {
 		free := measured(t, under(0, n, 1))
-		if free.LatencyMS.P99 > 330 || free.LatencyMS.P50 < 300 {
+		if free.LatencyMS.P99 > 180 || free.LatencyMS.P50 < 150 {
 			t.Errorf("n=%d: median %.0f ms, 99 %% %.0f ms", n, free.LatencyMS.P50, free.LatencyMS.P99)
 		}
 		for _, kLat := range []float64{1, 2} {

@@ -66,12 +66,14 @@ func (t *trial) analysis(hidden, requests float64) float64 {
 }
 
 // boundMS is the bound of docs/protocol.md on the latency of an update, without queues: the paper's six ways and the turnaround that a
-// leader may have (TDSC 2011, section 6), and what replicas aggregate.
+// leader may have (TDSC 2011, section 6), what offers add, and what replicas aggregate.
 func (t *trial) boundMS() float64 {
 	way, timing, s := t.plan.WAN.Slowest(len(t.servers)), &t.plan.Node.Timing, &t.plan.Node.Suspect
 	turnaround := time.Duration(s.KLat*float64(max(s.Floor, 2*way))) + s.Delta
 	request := preorder.Gathers(timing.Request)
-	return milliseconds(6*way + turnaround + request + timing.Ack + timing.Summary + timing.Matrix + s.Check)
+	offer := s.Floor + timing.Ack + 9*way
+	return milliseconds(6*way + turnaround + offer + max(request, core.MostGather) +
+		timing.Ack + timing.Summary + timing.Matrix + s.Check)
 }
 
 func summarize(list []time.Duration) (l Latency) {

@@ -52,7 +52,7 @@ func allocated(t *testing.T, x *trial, all []heard) (times, bytes float64) {
 	limits := wire.Limits{
 		N: x.group.N(), UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
 		AckParts: preorder.MaxAckParts, Wants: preorder.MaxWants, Window: l.OrdinalWindow, Enough: x.group.OneCorrect(),
-		Plain: true,
+		Plain: true, NamedBytes: core.NamedBytes(core.OfferRules, x.group.N(), core.Limits{}), Recalls: core.MaxRecalls,
 	}
 	var out effect.Output
 	var before, after runtime.MemStats

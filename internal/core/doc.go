@@ -3,7 +3,8 @@
 //
 // A reader should start with step.go, which is the protocol's table of contents, and then follow one update: Submit
 // (preorder/request.go), PO-ACK (preorder/ack.go), PO-SUMMARY (preorder/summary.go), PRE-PREPARE (order/propose.go), PREPARE
-// and COMMIT (order/vote.go), execution (execute.go).
+// and COMMIT (order/vote.go), execution (execute.go). A small request is offered to the leader instead
+// (preorder/offer.go), whose proposal brings it (order/naming.go).
 //
 // The sub-protocols are packages, so that none can write another's state:
 //   - preorder: lanes, certificates, summaries (TDSC 2011 section 5.1)

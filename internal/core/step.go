@@ -84,6 +84,9 @@ func (r *Replica) resume(now clock.Instant, m *Resumed, out *effect.Output) {
 	r.repeatAt, r.fillAt = now, now.Add(t.Retransmit)
 	if m.Unclean {
 		r.order.Abstain()
+		if last := r.order.Abstains(); last != 0 {
+			out.Emit(trace.Event{Kind: trace.Abstains, View: r.order.View(), Ordinal: last})
+		}
 	}
 	r.reconsider(now, out)
 }

@@ -162,6 +162,9 @@ func (o *outlet) event(now clock.Instant, e *trace.Event) {
 		o.sayLost(e)
 	case trace.Installed:
 		o.installed.Add(1)
+	case trace.Abstains:
+		o.log.Info("this replica did not end in order, and may have forgotten its last votes; it votes again after an "+
+			"ordinal, or in the next view, by itself", "view", e.View, "ordinal", e.Ordinal)
 	}
 	o.views.note(e)
 	if o.observe != nil {

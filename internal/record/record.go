@@ -2,7 +2,7 @@
 //
 // A replica lets nothing leave, no message and no record for its application, before what it follows from is durable.
 // So after a restart it is a replica that only was slow: it knows everything that it ever said, and contradicts none of
-// it.
+// it. Package host makes the one exception, for proposals and PREPAREs.
 //
 // Logs have steps (steps.go): each is an input and the facts that came of it, so that any later program can go on with
 // them. Left out are steps from which a start has nothing to learn. The logs of earlier releases have inputs alone: a

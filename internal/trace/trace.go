@@ -39,12 +39,13 @@ const (
 	CatchingUp                   // Ordinal: f+1 replicas say the same of what was executed up to it
 	CaughtUp                     // Ordinal: everything up to it has been executed, from what others told
 	Released                     // Origin, Seq, Peer: an offer that only that leader had is sent to everybody
+	Abstains                     // View, Ordinal: this replica ended without order, and prepares nothing there up to it
 )
 
 var names = [...]string{"", "request-sent", "preordered", "proposed", "prepared", "ordered", "executed", "waiting",
 	"fetched", "healed", "blacklisted", "dropped", "collected", "out-of-history",
 	"suspected", "preinstalled", "installed", "stalled", "part-sent",
-	"reconciled", "stable", "diverged", "lacking", "jumped", "catching-up", "caught-up", "released"}
+	"reconciled", "stable", "diverged", "lacking", "jumped", "catching-up", "caught-up", "released", "abstains"}
 
 // String is the event's name.
 func (k Kind) String() string {

@@ -14,6 +14,9 @@
 // however stale, takes back or repeats what an earlier one ordered. A proposal carries E_(q-1) as Base, and is not prepared
 // if that is not so.
 //
+// From rules 4 on a proposal may also name offers, which count after its rows (Extend in eligible.go; naming.go). From
+// rules 5 on a replica may have forgotten PREPAREs, and abstains (abstain.go).
+//
 // Limits: ordinals up to executed + Ahead; one PREPARE and one COMMIT of each replica for an ordinal; certificates
 // to a peer are bounded in bytes for each of its Status messages.
 //

@@ -19,6 +19,9 @@
 // to all. A replica that holds the losing one is healed: it learns the bound digest from acks, asks for the request, and
 // replaces its own. The paper leaves such a replica to reconciliation; see docs/divergence.md.
 //
+// From rules 4 on a small request is first offered to the leader (offer.go). If a proposal names it, that is the
+// content of its number from its execution on, whatever was bound.
+//
 // Limits: a lane accepts numbers up to executed + Ahead; a sender counts in at most two tallies of a slot; answers to
 // one peer are bounded in bytes for each Fetch interval.
 //
