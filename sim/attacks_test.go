@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/attack"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -24,6 +25,8 @@ type bite struct {
 	parts   bool     // what replicas lack comes to them in parts
 	absent  group.ID // who is away for two seconds before the world is quiet; 0: nobody
 	states  bool     // replicas make checkpoints
+	asks    bool     // no proposal with offers is flooded
+	durable bool     // correct replicas are, and r2 loses its power in the storm
 	refused bool     // receivers refuse some of its messages before the core sees them
 	check   func(trace string) string
 }
@@ -84,6 +87,18 @@ var bites = map[string]bite{
 	"flood-checkpoints": {states: true, has: []string{`reports dropped .*peer=ME reason="older than the checkpoints that are kept"`}},
 	"forged-proofs":     {states: true, refused: true, has: []string{"hears CHECKPOINT-PROOF of ME", "reports stable ordinal="}},
 	"frame-parts":       {parts: true, refused: true, lacks: []string{"reports blacklisted"}},
+
+	"ignore-offers":    {at: 1, has: []string{"reports released .*peer=ME"}},
+	"two-offers":       {has: []string{"reports healed origin=ME"}, lacks: []string{"reports preinstalled"}},
+	"names-another":    {at: 1, has: []string{"reports blacklisted peer=ME"}},
+	"names-in-gaps":    {at: 1, has: []string{"reports suspected view=1 peer=ME"}},
+	"forged-names":     {at: 1, refused: true},
+	"stale-names":      {at: 1, has: []string{"says PRE-PREPARE of ME .*rows - - - - - -", "reports suspected view=1 peer=ME"}},
+	"stuffing":         {at: 1, asks: true, has: []string{"reports preordered origin=ME seq=100"}},
+	"false-clocks":     {has: []string{"r1 hears CLOCK of ME"}},
+	"false-abstention": {has: []string{"hears ABSTAIN of ME"}, lacks: []string{"hears PREPARE of ME", "reports preinstalled"}},
+	"hoard-proposals":  {at: 1, has: []string{"hears PRE-PREPARE of ME"}, lacks: []string{"hears COMMIT of ME"}},
+	"second-proposal":  {at: 1, durable: true, has: []string{"ME hears ABSTAIN of r2", "reports blacklisted peer=ME"}},
 }
 
 // TestAttacksBite runs each behaviour in worlds of its own until one shows that it does what it says, and expects that all these
@@ -119,8 +134,9 @@ func TestAttacksBite(t *testing.T) {
 				if want.dead != 0 {
 					p.replicas[want.dead.Index()].crash = p.stormEnd / 2
 				}
+				machine := want.prepare(p)
 				var trace bytes.Buffer
-				r := run(&Options{Seed: seed, Trace: &trace}, p, newReplica)
+				r := run(&Options{Seed: seed, Trace: &trace}, p, machine)
 				if r.Violation != nil {
 					t.Fatalf("seed %d: %s", seed, r.Violation.What)
 				}
@@ -134,6 +150,19 @@ func TestAttacksBite(t *testing.T) {
 			t.Errorf("%s: %s", b.Does, why)
 		})
 	}
+}
+
+// prepare gives a plan what offers and early votes need for the attack, and returns what its replicas are made by.
+func (b *bite) prepare(p *plan) func(core.Config) (core.Machine, error) {
+	if b.asks {
+		p.pacing.Flood = 1
+	}
+	if !b.durable {
+		return newReplica
+	}
+	p.disks = make([]diskPlan, p.group.N())
+	p.disks[1].falls = []fall{{at: p.stormEnd / 2, back: p.stormEnd/2 + 1000, power: true}}
+	return nil
 }
 
 // differs wants a message of a kind of the attacker to say something else than those of others to the same receiver.

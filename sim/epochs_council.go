@@ -237,7 +237,7 @@ func (y *dynasty) draft(r *reign) (*reign, error) {
 	c := r.cluster
 	c.Epoch, c.Survivors = c.Epoch+1, [32]byte{}
 	if y.rng.IntN(3) == 0 {
-		c.Rules = max(c.Rules, 2+y.rng.IntN(config.NewestRules-1))
+		c.Rules = max(c.Rules, 2+int(c.Epoch)%(config.NewestRules-1))
 	}
 	if y.rng.IntN(2) == 0 {
 		drawWindows(y.rng, &c.Limits)

@@ -141,7 +141,9 @@ func TestExperimentOnSlowProcessors(t *testing.T) {
 // TestExperimentCountsBytes: what an update costs is what is really encoded: six copies of its request, and more.
 func TestExperimentCountsBytes(t *testing.T) {
 	t.Parallel()
-	m := measured(t, under(0, 4, 1))
+	e := under(0, 4, 1)
+	e.Limits.NamedBytes = 1 // no proposal brings it
+	m := measured(t, e)
 	one := wire.NewEnvelope(wire.Header{Sender: 1}, &wire.PreorderRequest{Seq: 1, Updates: []wire.Update{{Payload: make([]byte, 512)}}})
 	one.Finish(wire.Proof{Count: 1})
 	if got, want := m.BytesByKind["PO-REQUEST"], float64(3*(len(one.Raw)+28)); got != want {

@@ -8,7 +8,7 @@ import (
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 
-// TestWideAreaLinks: in a quiet world of 50 ms links a lone update takes six ways and the aggregations on top, with every
+// TestWideAreaLinks: in a quiet world of 50 ms links a lone update takes four ways and the aggregations on top, with every
 // message's bytes going through 10 Mbit/s.
 func TestWideAreaLinks(t *testing.T) {
 	notUnderRace(t)
@@ -22,8 +22,8 @@ func TestWideAreaLinks(t *testing.T) {
 		if r.Violation != nil || !r.Converged {
 			t.Fatalf("f=%d: %+v, converged %v", f, r.Violation, r.Converged)
 		}
-		if r.Slowest < 300*time.Millisecond || r.Slowest > 400*time.Millisecond {
-			t.Errorf("f=%d: a lone update takes up to %v; six ways of 50 ms and aggregation take 300 to 400 ms", f, r.Slowest)
+		if r.Slowest < 200*time.Millisecond || r.Slowest > 300*time.Millisecond {
+			t.Errorf("f=%d: a lone update takes up to %v; four ways of 50 ms and aggregation take 200 to 300 ms", f, r.Slowest)
 		}
 		t.Logf("f=%d: a lone update takes up to %v", f, r.Slowest)
 	}

@@ -19,10 +19,20 @@ func hide() Behaviour {
 			return &editor{host: h, Machine: inner, rewrite: func(h *Host, s effect.Send, put func(effect.Send)) {
 				own := s.Signed != nil && s.Signed.Sender == h.Self && s.Signed.Kind == wire.KindPreorderRequest
 				if _, request := s.Msg.(*wire.PreorderRequest); request || own {
+					s = h.unoffered(s)
 					s.To = s.To.Minus(victims)
 				}
 				put(s)
 			}}
 		},
 	}
+}
+
+// unoffered makes of a new offer a request for everybody. A proposal would bring an offer to those whom it is hidden
+// from.
+func (h *Host) unoffered(s effect.Send) effect.Send {
+	if m, ok := s.Msg.(*wire.PreorderRequest); ok && m.Offered() {
+		s.Msg, s.To = &wire.PreorderRequest{Seq: m.Seq, Updates: m.Updates}, h.Group.All()
+	}
+	return s
 }

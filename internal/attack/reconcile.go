@@ -41,6 +41,7 @@ func reconciliation() Behaviour {
 					if s.Signed != nil && s.Signed.Sender != h.Self {
 						return // asked for by somebody who lacks it
 					}
+					s = h.unoffered(s)
 					s.To = s.To.Minus(victims)
 				}
 				put(s)

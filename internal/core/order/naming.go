@@ -33,6 +33,30 @@ type company struct {
 	origins group.Set     // those that the last ordinal named
 	until   clock.Instant // how long they are waited for
 	missing bool          // the next proposal would lack one of them
+	vain    int           // rises with each wait in vain, and falls with each other
+	skip    int           // ordinals after which nobody is waited for, because of that
+}
+
+// mostVain is after how many ordinals a leader tries again at the latest, whose clients do not come together.
+const mostVain = 64
+
+// expect begins to wait for the origins of an ordinal, unless that has been in vain of late.
+func (c *company) expect(origins group.Set, until clock.Instant) {
+	if c.origins, c.until = origins, until; c.skip > 0 {
+		c.origins = 0
+		c.skip--
+	}
+}
+
+// ends ends the wait, with a proposal.
+func (c *company) ends() {
+	switch {
+	case c.missing:
+		c.skip, c.vain = c.vain, min(2*c.vain+1, mostVain)
+	case c.origins != 0:
+		c.vain /= 2
+	}
+	c.origins, c.missing = 0, false
 }
 
 type namingProposal struct {
@@ -51,7 +75,7 @@ func (s *State) choose(now clock.Instant, rows wire.Rows, offers Offers) {
 		return
 	}
 	for len(c.underway) > 0 && s.isOrdered(c.underway[0].ordinal) {
-		c.company = company{origins: c.underway[0].origins, until: now.Add(c.gather)}
+		c.company.expect(c.underway[0].origins, now.Add(c.gather))
 		c.underway = slices.Delete(c.underway, 0, 1)
 	}
 	var all load
@@ -121,6 +145,7 @@ func (s *State) name(m *wire.PrePrepare) {
 		return
 	}
 	m.Offers, c.offers = c.offers, nil
+	c.company.ends()
 	c.underway = append(c.underway, namingProposal{m.Ordinal, loadOf(m.Offers...), originsOf(m.Offers)})
 	latest := clockOf(g, c.clocks, noTime)
 	if latest <= Time(g, m.Rows, noTime) {

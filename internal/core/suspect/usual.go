@@ -16,13 +16,14 @@ import (
 type ordering struct {
 	ordinal         uint64        // the one that is timed; 0: none
 	since           clock.Instant // when its proposal was accepted
+	last            time.Duration // of the one that was timed last
 	spoilt          bool          // see PassedOn
 	mean, deviation time.Duration // mean is 0 if none has been timed yet
 }
 
 // note takes one more ordinal into account.
 func (o *ordering) note(took time.Duration) {
-	if o.mean == 0 {
+	if o.last = took; o.mean == 0 {
 		o.mean, o.deviation = max(1, took), took/2
 		return
 	}
@@ -68,8 +69,9 @@ func (s *State) owe(now clock.Instant) {
 // that it was overdue for beyond what it may be in a window makes that window's longer.
 func (s *State) turnaround() time.Duration { return max(s.previous, s.longest+s.excess) }
 
-// Ordinal is how long it takes of late until an accepted proposal is ordered; 0 if none has been timed yet.
-func (s *State) Ordinal() time.Duration { return s.ordering.mean }
+// Ordinal is how long it takes of late until an accepted proposal is ordered; 0 if none has been timed yet. One that
+// took very long does not count for those after it.
+func (s *State) Ordinal() time.Duration { return min(s.ordering.mean, 2*s.ordering.last) }
 
 // PassedOn says that another replica lacked a proposal. The ordinal in hand is not timed: a leader that withholds
 // proposals would lengthen what it may usually take.
