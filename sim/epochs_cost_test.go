@@ -28,7 +28,8 @@ type order struct {
 }
 
 func (l *load) submit() {
-	l.y.after(10*time.Millisecond, l.submit)
+	// A period that divides the replicas' own would meet their commits always, or never, by chance of phase.
+	l.y.after(10300*time.Microsecond, l.submit)
 	sites := l.y.newest.sites
 	l.last++
 	u := wire.Update{Client: clientID(int(l.last % 20)), Seq: uint64(calendar)/1000 + l.last/20,

@@ -8,8 +8,8 @@ import (
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 
-// TestWideAreaLinks: in a quiet world of 50 ms links a lone update takes four ways and the aggregations on top, with every
-// message's bytes going through 10 Mbit/s.
+// TestWideAreaLinks: in a quiet world of 50 ms links a lone update takes four ways and the aggregations on top, with
+// every message's bytes going through 10 Mbit/s.
 func TestWideAreaLinks(t *testing.T) {
 	notUnderRace(t)
 	t.Parallel()
@@ -17,6 +17,9 @@ func TestWideAreaLinks(t *testing.T) {
 		profile, _ := wan.Preset("us-wide")
 		p := quietPlan(f, 0)
 		p.stormEnd = clock.Instant(5 * time.Second)
+		for i := range p.replicas {
+			p.replicas[i].skew = 0 // an origin whose calendar is seconds ahead goes six ways
+		}
 		p.emulate(&profile)
 		r := run(&Options{Seed: 1, WAN: &profile}, p, newReplica)
 		if r.Violation != nil || !r.Converged {
