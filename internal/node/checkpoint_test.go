@@ -79,12 +79,12 @@ func (l *locked) content() string {
 // they execute something after a stable checkpoint.
 func (c *cluster) forget(t *testing.T) {
 	t.Helper()
-	for range 40 {
+	for c.nodes[0].Status().Executed < 100 && !t.Failed() {
 		c.runAll(10, 1, 2, 3)
 	}
 	await(t, func() string {
 		for _, n := range c.nodes[:3] {
-			if s := n.Status(); s.Checkpoints.Stable < 32 {
+			if s := n.Status(); s.Checkpoints.Stable < 64 {
 				return fmt.Sprintf("%+v, executed %d", s.Checkpoints, s.Executed)
 			}
 		}
@@ -231,7 +231,7 @@ func TestNoWayInCluster(t *testing.T) {
 	for id := range 3 {
 		c.open(id+1, echo, Options{Check: true})
 	}
-	for range 40 {
+	for c.nodes[0].Status().Executed < 120 && !t.Failed() {
 		c.runAll(10, 1, 2, 3)
 	}
 	away := c.open(4, echo, Options{Check: true})

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -20,7 +21,10 @@ func (h *hider) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	h.Machine.Step(now, in, out)
 	for i := range out.Sends[from:] {
 		s := &out.Sends[from+i]
-		_, fresh := s.Msg.(*wire.PreorderRequest)
+		m, fresh := s.Msg.(*wire.PreorderRequest)
+		if fresh && m.Offered() { // the leader would bring an offer to r4
+			s.Msg, s.To = &wire.PreorderRequest{Seq: m.Seq, Updates: m.Updates}, group.SetOf(1, 2, 3, 4)
+		}
 		if fresh || s.Signed != nil && s.Signed.Kind == wire.KindPreorderRequest {
 			s.To = s.To.Without(4)
 		}
