@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/snapshot"
 	"github.com/primebft/prime/internal/wire"
 	"github.com/primebft/prime/storage/file"
+	"github.com/primebft/prime/transport"
 )
 
 // forgetful is a cluster that keeps little history and makes checkpoints often.
@@ -79,6 +80,11 @@ func (l *locked) content() string {
 // they execute something after a stable checkpoint.
 func (c *cluster) forget(t *testing.T) {
 	t.Helper()
+	sink := c.net.Endpoint(4) // or what is sent to r4 would wait for it, and tell it everything
+	if err := sink.Start(func(int, transport.Class, []byte) {}); err != nil {
+		t.Fatal(err)
+	}
+	defer sink.Close()
 	for c.nodes[0].Status().Executed < 100 && !t.Failed() {
 		c.runAll(10, 1, 2, 3)
 	}
@@ -231,9 +237,7 @@ func TestNoWayInCluster(t *testing.T) {
 	for id := range 3 {
 		c.open(id+1, echo, Options{Check: true})
 	}
-	for c.nodes[0].Status().Executed < 120 && !t.Failed() {
-		c.runAll(10, 1, 2, 3)
-	}
+	c.forget(t)
 	away := c.open(4, echo, Options{Check: true})
 	c.runAll(20, 1, 2, 3)
 	await(t, func() string {
