@@ -13,7 +13,7 @@ func TestPatientLeader(t *testing.T) {
 	t.Parallel()
 	for _, clients := range []int{10, 100, 400} {
 		e := LANExperiment(4, clients)
-		e.Measure = time.Second
+		e.Measure = 2 * time.Second // the median of one second differs from that of any longer time
 		free := measured(t, e)
 		e.Attack = true
 		slow := measured(t, e)
