@@ -1,8 +1,9 @@
 package sim
 
 import (
+	"fmt"
+	"go/token"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -15,91 +16,79 @@ import (
 // docs/claims.md lists has a test that fails on the defective rule.
 func TestDefectiveRules(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds the tests of a package for each bug")
+		t.Skip("builds the tests of packages")
 	}
 	t.Parallel()
-	var files []string
-	for _, pattern := range []string{"testdata/mutants/*.txt", "testdata/rules/*.txt"} {
-		found, err := filepath.Glob(pattern)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, found...)
+	bugs := slices.DeleteFunc(readMutants(t, "mutants", "rules"), func(m mutant) bool { return len(m.fails) == 0 })
+	if len(bugs) < 20 {
+		t.Errorf("%d bugs name tests: there should be twenty at least", len(bugs))
 	}
-	slots, named := make(chan struct{}, runtime.GOMAXPROCS(0)), 0
-	for _, file := range files {
-		name, m := bugName(file), readMutant(t, file)
-		if len(m.fails) == 0 {
-			if strings.Contains(file, "rules") {
-				t.Errorf("%s names no test", file)
-			}
-			continue
-		}
-		if named++; !planted(name, 9) {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
+	bugs = slices.DeleteFunc(bugs, func(m mutant) bool { return !planted(m.name, 9) })
+	builds, slots := newBuilds(t, bugs), make(chan struct{}, runtime.GOMAXPROCS(0))
+	for _, m := range bugs {
+		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			expectFailures(t, m)
+			for _, f := range m.fails {
+				pkg, name, ok := strings.Cut(f, " ")
+				if !ok {
+					t.Fatalf("%q: want a package and a test", f)
+				}
+				expectFailure(t, builds, m, pkg, name)
+			}
 		})
-	}
-	if named < 20 {
-		t.Errorf("%d bugs name tests: there should be twenty at least", named)
 	}
 }
 
 // TestBugsCanBePlanted checks, without building anything, that every bug still finds the lines that it changes.
 func TestBugsCanBePlanted(t *testing.T) {
 	t.Parallel()
-	for _, pattern := range []string{"testdata/mutants/*.txt", "testdata/rules/*.txt"} {
-		files, err := filepath.Glob(pattern)
-		if err != nil || len(files) < 30 {
-			t.Fatalf("%d bugs match %s, error %v", len(files), pattern, err)
+	names := map[string]bool{}
+	for _, folder := range []string{"mutants", "rules"} {
+		bugs := readMutants(t, folder)
+		if len(bugs) < 30 {
+			t.Fatalf("%d bugs are in %s", len(bugs), folder)
 		}
-		for _, file := range files {
-			t.Run(bugName(file), func(t *testing.T) {
-				plant(t, readMutant(t, file), t.TempDir(), root(t))
+		for _, m := range bugs {
+			t.Run(m.name, func(t *testing.T) {
+				if plant(t, m); folder == "rules" && len(m.fails) == 0 {
+					t.Error("it names no test")
+				}
+				if names[m.name] || !token.IsIdentifier("bug_"+m.name) {
+					t.Error("its name is taken, or has more than letters, digits and underscores")
+				}
+				names[m.name] = true
 			})
 		}
 	}
 }
 
-// expectFailures builds the tests that a bug names with the bug in the sources, and runs them.
-func expectFailures(t *testing.T, m mutant) {
+// expectFailure runs a test with a bug. Where bugs are woven in, it has to pass without one: else it might fail because
+// of the weaving.
+func expectFailure(t *testing.T, builds *builds, m mutant, pkg, name string) {
 	t.Helper()
-	dir, root := t.TempDir(), root(t)
-	overlay := plant(t, m, dir, root)
-	var packages []string
-	tests := map[string][]string{}
-	for _, f := range m.fails {
-		pkg, name, ok := strings.Cut(f, " ")
-		if !ok {
-			t.Fatalf("%q: want a package and a test", f)
-		}
-		if !slices.Contains(packages, pkg) {
-			packages = append(packages, pkg)
-		}
-		tests[pkg] = append(tests[pkg], name)
+	binary := builds.program(t, m, pkg)
+	run := func(m mutant) (string, error) {
+		cmd := m.command(t.Context(), binary, "-test.run", exactly(name), "-test.timeout", "2m")
+		cmd.Dir = withTestdata(t, filepath.Join(builds.root, filepath.FromSlash(pkg)))
+		out, err := cmd.CombinedOutput()
+		return string(out), err
 	}
-	for _, pkg := range packages {
-		work := withTestdata(t, filepath.Join(root, filepath.FromSlash(pkg)))
-		binary := filepath.Join(dir, strings.ReplaceAll(pkg, "/", "_"))
-		build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay, "-o", binary, "./"+pkg)
-		build.Dir = root
-		build.Env = append(build.Environ(), "CGO_ENABLED=0") // as others build it, so that they share what was compiled
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("the bug does not compile: %v\n%s", err, out)
+	if out, err := run(m); err == nil || !strings.Contains(out, "--- FAIL: "+name) && !strings.Contains(out, "panic: ") {
+		t.Errorf("%s: %s %s does not fail on the defective rule: %v\n%s", m.why, pkg, name, err, out)
+	}
+	if !builds.woven[m.name] {
+		return
+	}
+	err := builds.once(pkg+" "+name, func() error {
+		if out, err := run(mutant{}); err != nil {
+			return fmt.Errorf("%s %s fails without a bug: %w\n%s", pkg, name, err, out)
 		}
-		for _, name := range tests[pkg] {
-			run := exec.Command(binary, "-test.run", exactly(name), "-test.timeout", "2m")
-			run.Dir = work
-			out, err := run.CombinedOutput()
-			if text := string(out); err == nil || !strings.Contains(text, "--- FAIL: "+name) && !strings.Contains(text, "panic: ") {
-				t.Errorf("%s: %s %s does not fail on the defective rule: %v\n%s", m.why, pkg, name, err, text)
-			}
-		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
 	}
 }
 

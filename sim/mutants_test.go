@@ -2,13 +2,13 @@ package sim
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"hash/fnv"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,32 +17,36 @@ import (
 // mutantSeeds is within how many worlds every planted bug has to be found.
 const mutantSeeds = "500"
 
-// TestPlantedBugs builds the simulator once for each bug in testdata/mutants, with the bug in it and the sources as they are
-// (go build -overlay), and expects it to find a violation. So the checkers are tested, and the core needs no hooks for that.
+// TestPlantedBugs runs the simulator with each bug in testdata/mutants, and expects it to find a violation. So the
+// checkers are tested.
 func TestPlantedBugs(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds a binary for each bug")
+		t.Skip("builds programs")
 	}
 	t.Parallel()
-	files, err := filepath.Glob("testdata/mutants/*.txt")
-	if err != nil || len(files) < 12 {
-		t.Fatalf("%d planted bugs, error %v: there should be a dozen at least", len(files), err)
+	bugs := readMutants(t, "mutants")
+	if len(bugs) < 12 {
+		t.Fatalf("%d planted bugs: there should be a dozen at least", len(bugs))
 	}
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	for _, file := range files {
-		name := bugName(file)
-		if !planted(name, 4) {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
+	bugs = slices.DeleteFunc(bugs, func(m mutant) bool { return !planted(m.name, 4) })
+	builds, slots := newBuilds(t, bugs), make(chan struct{}, runtime.GOMAXPROCS(0))
+	run := func(m mutant, check func(t *testing.T, found string)) {
+		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			m := readMutant(t, file)
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			start := time.Now()
-			found := hunt(t, buildMutant(t, m), m.flags)
-			t.Logf("%s\nfound after %v: %s", m.why, time.Since(start).Round(time.Millisecond), found)
-			if found == "" {
+			check(t, hunt(t, builds.program(t, m, huntPackage), m))
+		})
+	}
+	// A hunt that is itself broken would find every bug.
+	run(mutant{name: "none", flags: []string{"-to", "20"}}, func(t *testing.T, found string) {
+		if found != "" {
+			t.Errorf("found without a bug: %s", found)
+		}
+	})
+	for _, m := range bugs {
+		run(m, func(t *testing.T, found string) {
+			if t.Logf("%s\nfound: %s", m.why, found); found == "" {
 				t.Errorf("not found in %s worlds: %s", mutantSeeds, m.why)
 			}
 		})
@@ -53,7 +57,7 @@ func TestPlantedBugs(t *testing.T) {
 func bugName(file string) string { return strings.TrimSuffix(filepath.Base(file), ".txt") }
 
 // planted reports whether a test plants a bug: every one if PRIME_EVERY_BUG is set, and otherwise those of one share,
-// for there are so many that building them takes half an hour.
+// for there are so many that finding them all takes long.
 func planted(name string, share uint32) bool {
 	return os.Getenv("PRIME_EVERY_BUG") != "" || shareOf(name) == share
 }
@@ -87,21 +91,9 @@ func TestSharesOfBugs(t *testing.T) {
 	}
 }
 
-// TestHuntFindsNothingWithoutABug guards against a hunt that finds a violation because it is itself broken.
-func TestHuntFindsNothingWithoutABug(t *testing.T) {
-	notUnderRace(t)
-	if testing.Short() {
-		t.Skip("builds a binary")
-	}
-	t.Parallel()
-	binary := buildMutant(t, mutant{})
-	if out, err := exec.Command(binary, "-to", "20").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-}
-
 // mutant is a planted bug.
 type mutant struct {
+	name  string
 	why   string
 	flags []string // of the hunt
 	fails []string // tests that have to fail because of it: the package, a space, the test's name; see TestDefectiveRules
@@ -115,12 +107,9 @@ type edit struct{ file, old, new string }
 // edit "file: …", a line "--- old", the old text, a line "--- new" and the new text.
 func readMutant(t *testing.T, name string) (m mutant) {
 	t.Helper()
-	text, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	m.name = bugName(name)
 	var into *string
-	for _, line := range strings.SplitAfter(string(text), "\n") {
+	for _, line := range strings.SplitAfter(readText(t, name), "\n") {
 		switch trimmed := strings.TrimSpace(line); {
 		case strings.HasPrefix(line, "why: "):
 			m.why = strings.TrimPrefix(trimmed, "why: ")
@@ -151,64 +140,42 @@ func readMutant(t *testing.T, name string) (m mutant) {
 	return m
 }
 
-// buildMutant builds the hunt with a bug and returns the binary.
-func buildMutant(t *testing.T, m mutant) string {
+// readMutants reads the bugs of folders of testdata.
+func readMutants(t *testing.T, folders ...string) (bugs []mutant) {
 	t.Helper()
-	dir, root := t.TempDir(), root(t)
-	binary := filepath.Join(dir, "hunt")
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-overlay", plant(t, m, dir, root), "-o", binary,
-		"./sim/testdata/hunt")
-	build.Dir = root
-	build.Env = append(build.Environ(), "CGO_ENABLED=0") // as others build it, so that they share what was compiled
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("the bug does not compile: %v\n%s", err, out)
-	}
-	return binary
-}
-
-// root is the folder of the module.
-func root(t *testing.T) string {
-	t.Helper()
-	root, err := filepath.Abs("..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return root
-}
-
-// plant writes the files that a bug changes, and the overlay that puts them in the place of the sources, into dir. It returns
-// the overlay.
-func plant(t *testing.T, m mutant, dir, root string) string {
-	t.Helper()
-	overlay := struct{ Replace map[string]string }{map[string]string{}}
-	for _, e := range m.edits {
-		path := filepath.Join(root, filepath.FromSlash(e.file))
-		source, changed := path, filepath.Join(dir, strings.ReplaceAll(e.file, "/", "_"))
-		if before, ok := overlay.Replace[path]; ok {
-			source = before // a second edit of one file
-		}
-		text, err := os.ReadFile(source)
+	for _, folder := range folders {
+		files, err := filepath.Glob(filepath.Join("testdata", folder, "*.txt"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		planted, count := replaceLines(string(text), e.old, e.new)
-		if count != 1 {
-			t.Fatalf("%s has the old text %d times; the bug has to be planted anew:\n%s", e.file, count, e.old)
+		for _, file := range files {
+			bugs = append(bugs, readMutant(t, file))
 		}
-		if err := os.WriteFile(changed, []byte(planted), 0o600); err != nil {
-			t.Fatal(err)
+	}
+	return bugs
+}
+
+// command runs a program that was built for a bug, with that bug.
+func (m mutant) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = append(os.Environ(), bugVariable+"="+m.name)
+	return cmd
+}
+
+// plant returns the texts of the files that a bug changes, by path.
+func plant(t *testing.T, m mutant) map[string]string {
+	t.Helper()
+	texts := map[string]string{}
+	for _, e := range m.edits {
+		path, count := filepath.Join(root(t), filepath.FromSlash(e.file)), 0
+		if texts[path] == "" {
+			texts[path] = readText(t, path)
 		}
-		overlay.Replace[path] = changed
+		if texts[path], count = replaceLines(texts[path], e.old, e.new); count != 1 {
+			t.Fatalf("%s has the old text %d times; %s has to be planted anew:\n%s", e.file, count, m.name, e.old)
+		}
 	}
-	list, err := json.Marshal(overlay)
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(file, list, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
+	return texts
 }
 
 // replaceLines replaces the lines of before by those of after wherever text has them, whatever their indentation, and says
@@ -234,12 +201,12 @@ func replaceLines(text, before, after string) (string, int) {
 }
 
 // hunt runs the binary and returns the violation that it found, empty if none.
-func hunt(t *testing.T, binary string, flags []string) string {
+func hunt(t *testing.T, binary string, m mutant) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, append([]string{"-to", mutantSeeds}, flags...)...)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
+	cmd := m.command(ctx, binary, append([]string{"-to", mutantSeeds}, m.flags...)...)
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1")
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	switch {
