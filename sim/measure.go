@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/wire"
@@ -72,8 +73,8 @@ func (t *trial) boundMS() float64 {
 	turnaround := time.Duration(s.KLat*float64(max(s.Floor, 2*way))) + s.Delta
 	request := preorder.Gathers(timing.Request)
 	offer := s.Floor + timing.Ack + 9*way
-	return milliseconds(6*way + turnaround + offer + max(request, core.MostGather) +
-		timing.Ack + timing.Summary + timing.Matrix + s.Check)
+	return milliseconds(5*way + max(way, timing.Ack, timing.Recon, core.MostGather) + turnaround + offer +
+		max(request, core.MostGather) + timing.Ack + max(timing.Summary, clock.Patience) + timing.Matrix + s.Check)
 }
 
 func summarize(list []time.Duration) (l Latency) {

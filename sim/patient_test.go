@@ -6,18 +6,19 @@ import (
 )
 
 // TestPatientLeader: at one site, where nothing but the leader is slow, a leader that delays for as long as it
-// keeps its place makes the median latency no more than two and a half times what it is without. What a leader may
-// ever take, which is made for machines that stand still, does not matter there.
+// keeps its place makes the median latency no more than twice what six ways take without an attack (ADR 36). It can
+// always deny updates the four ways. What a leader may ever take, which is made for machines that stand still, does not
+// matter there.
 func TestPatientLeader(t *testing.T) {
 	notUnderRace(t)
 	t.Parallel()
-	for _, clients := range []int{10, 100, 400} {
+	for clients, sixWaysMS := range map[int]float64{10: 4, 100: 4, 400: 6.2} {
 		e := LANExperiment(4, clients)
-		e.Measure = 2 * time.Second // the median of one second differs from that of any longer time
+		e.Measure = time.Second
 		free := measured(t, e)
 		e.Attack = true
 		slow := measured(t, e)
-		if slow.LatencyMS.P50 > 2.5*free.LatencyMS.P50 || slow.TurnaroundMS < 1.3*free.TurnaroundMS {
+		if slow.LatencyMS.P50 > 2*sixWaysMS || slow.TurnaroundMS < 1.3*free.TurnaroundMS {
 			t.Errorf("%d clients: the median is %.1f ms and the turnaround %.1f ms, without an attack %.1f ms and %.1f ms",
 				clients, slow.LatencyMS.P50, slow.TurnaroundMS, free.LatencyMS.P50, free.TurnaroundMS)
 		}

@@ -43,7 +43,7 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 	leader.Gather = min(2*r.suspect.Ordinal(), MostGather)
 	r.order.Gather(leader.Gather)
 	if t := &r.cfg.Timing; r.recon != nil { // where votes take long, so do acknowledgements: parts would be in vain
-		r.recon.Resume(max(t.Recon, min(r.suspect.Ordinal(), MostGather, t.Fetch*3/4)))
+		r.recon.SetWait(max(t.Recon, min(r.suspect.Ordinal(), MostGather, t.Fetch*3/4)))
 	}
 	r.preorder.Follow(now, leader)
 	if now >= r.clockDeadline() {

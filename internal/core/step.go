@@ -76,7 +76,7 @@ func (r *Replica) resume(now clock.Instant, m *Resumed, out *effect.Output) {
 	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, t.Propose, t.Fetch)
 	r.order.Resume(t.Matrix, t.Propose, t.Patience())
 	if r.recon != nil {
-		r.recon.Resume(t.Recon)
+		r.recon.SetWait(t.Recon)
 	}
 	r.checkpoints.Resume(t.Retransmit)
 	r.suspect.Resume(now, suspectConfig(&r.cfg))

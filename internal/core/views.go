@@ -257,7 +257,7 @@ func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall
 	for _, digest := range m.Digests[:min(len(m.Digests), MaxRecalls)] {
 		if p := r.order.PassOn(digest, env.Sender); p != nil && env.Sender != r.cfg.Self { // in the place of flooding
 			out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Signed: p})
-			r.suspect.PassedOn()
+			r.suspect.PassedOn(env.Sender)
 			continue
 		}
 		if r.recallCredit[i] <= 0 {

@@ -23,7 +23,7 @@ func Gathers(interval time.Duration) time.Duration {
 // the result of the last. So when an ordinal has executed several, as many come within moments. One request with all of
 // them costs a group as much as one with the first alone.
 type coalescing struct {
-	usual int           // how many were executed last
+	usual int           // how many were executed last, less those that have filled requests since
 	at    clock.Instant // when that was
 	since clock.Instant // since when those that are pending could be introduced; 0: none can
 }
@@ -45,6 +45,9 @@ func (c *coalescing) gather(now clock.Instant) {
 		c.since = max(now, 1)
 	}
 }
+
+// filled notes that updates have left in a full request. Those that did not fit it do not wait for them again.
+func (c *coalescing) filled(updates int) { c.usual = max(0, c.usual-updates) }
 
 // until is until when so many updates wait for others.
 func (c *coalescing) until(pending int, wait time.Duration) clock.Instant {

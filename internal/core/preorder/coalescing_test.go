@@ -11,19 +11,20 @@ import (
 	"github.com/primebft/prime/internal/wire"
 )
 
+// event is so many updates that are executed, or submitted, at an instant. Then the replica has sent requests with
+// so many updates each, and does the next thing by itself at due; 0: nothing is due.
+type event struct {
+	at                  clock.Instant
+	executed, submitted int
+	sent                []int
+	due                 clock.Instant
+}
+
 // TestCoalescing: after a result, the first update of own clients waits for as many as had one, for coalescingWait at
 // most.
 func TestCoalescing(t *testing.T) {
 	t.Parallel()
 	const us = clock.Instant(time.Microsecond)
-	// event is so many updates that are executed, or submitted, at an instant. Then the replica has sent requests with
-	// so many updates each, and does the next thing by itself at due; 0: nothing is due.
-	type event struct {
-		at                  clock.Instant
-		executed, submitted int
-		sent                []int
-		due                 clock.Instant
-	}
 	for name, c := range map[string]struct {
 		interval time.Duration
 		events   []event
@@ -51,6 +52,11 @@ func TestCoalescing(t *testing.T) {
 			{at: 10_100 * us, submitted: 1, due: 12_000 * us},
 			{at: 11_900 * us, executed: 5, due: 12_100 * us},
 			{at: 12_100 * us, sent: []int{1}},
+		}},
+		"more than fit a request": {500 * time.Microsecond, []event{
+			{at: 10_000 * us, executed: 130},
+			{at: 10_100 * us, submitted: 130, sent: []int{100}, due: 10_600 * us},
+			{at: 10_600 * us, sent: []int{30}},
 		}},
 		"nothing is held up": {0, []event{
 			{at: 10_000 * us, executed: 3},

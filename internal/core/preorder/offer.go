@@ -63,9 +63,13 @@ type openRequest struct {
 
 // withheld is an offer that only a leader was sent.
 type withheld struct {
-	seq uint64
-	to  group.ID
+	seq  uint64
+	to   group.ID
+	made clock.Instant
 }
+
+// since is from when an offer is waited for. Its slot may be older: a liar can acknowledge a number in advance.
+func (w withheld) since(at *slot) clock.Instant { return max(w.made, at.seen) }
 
 func (o *offers) withholds(seq uint64) bool { return len(o.withheld) > 0 && seq >= o.withheld[0].seq }
 
@@ -115,7 +119,7 @@ func (s *State) offer(now clock.Instant, m *wire.PreorderRequest) group.Set {
 		m.NotBefore = s.offerTime(now, m.Updates)
 	}
 	if waits && m.Offered() {
-		o.withheld = append(o.withheld, withheld{m.Seq, o.leader.ID})
+		o.withheld = append(o.withheld, withheld{m.Seq, o.leader.ID, now})
 		return group.SetOf(s.cfg.Self).With(o.leader.ID)
 	}
 	o.release = m.Seq // acknowledgements have no gaps
@@ -155,7 +159,7 @@ func (s *State) releaseAt() clock.Instant {
 	o := &s.offers
 	for _, w := range o.withheld {
 		if at := s.left(w.seq); at != nil && w.seq > max(o.leader.Accepted, o.release) {
-			return min(at.seen.Add(o.leader.Longest), max(at.seen, o.moved).Add(o.leader.Usual))
+			return min(w.since(at).Add(o.leader.Longest), max(w.since(at), o.moved).Add(o.leader.Usual))
 		}
 	}
 	return clock.Never
@@ -175,7 +179,7 @@ func (s *State) release(now clock.Instant, out *effect.Output) {
 // releaseOld releases all offers if one has left before an instant: what has named it is not ordered.
 func (s *State) releaseOld(before clock.Instant, out *effect.Output) {
 	if o := &s.offers; len(o.withheld) > 0 {
-		if at := s.left(o.withheld[0].seq); at != nil && at.seen <= before {
+		if at := s.left(o.withheld[0].seq); at != nil && o.withheld[0].since(at) <= before {
 			o.release = s.sent
 			s.sendReleased(out)
 		}

@@ -84,6 +84,9 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 		if !full && (crowded || now < s.introduceAt()) {
 			return
 		}
+		if full {
+			s.coalescing.filled(count)
+		}
 		m := &wire.PreorderRequest{Seq: s.sent + 1, Updates: append([]wire.Update(nil), s.pending[:count]...)}
 		left := copy(s.pending, s.pending[count:])
 		clear(s.pending[left:])

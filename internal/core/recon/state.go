@@ -37,7 +37,7 @@ type Requests interface {
 type State struct {
 	cfg       Config
 	lanes     []originParts
-	queue     []planned // in order of due
+	queue     []planned // as planned: a part waits for those before it
 	batches   []batch   // of requests that are being cut
 	batched   uint64    // the last batch
 	pinned    []int     // bytes of the RECONs whose parts are kept, one for each part, by sender
@@ -90,8 +90,8 @@ type planned struct {
 	request *wire.Envelope
 }
 
-// Resume goes on with another wait, after this replica was away.
-func (s *State) Resume(wait time.Duration) { s.cfg.Wait = wait }
+// SetWait changes how long acknowledgements are waited for before parts are sent.
+func (s *State) SetWait(wait time.Duration) { s.cfg.Wait = wait }
 
 // New returns the state of a replica that has seen nothing.
 func New(cfg Config) *State {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/group"
 )
 
 // The longest turnaround may be long, for machines stand still now and then. So a second limit holds for what a leader
@@ -17,7 +18,7 @@ type ordering struct {
 	ordinal         uint64        // the one that is timed; 0: none
 	since           clock.Instant // when its proposal was accepted
 	last            time.Duration // of the one that was timed last
-	spoilt          bool          // see PassedOn
+	lacking         group.Set     // who has asked for a proposal since then
 	mean, deviation time.Duration // mean is 0 if none has been timed yet
 }
 
@@ -35,13 +36,15 @@ func (o *ordering) note(took time.Duration) {
 func (s *State) Ordering(now clock.Instant, accepted, ordered uint64) {
 	o := &s.ordering
 	if o.ordinal != 0 && ordered >= o.ordinal {
-		if !o.spoilt {
-			o.note(now.Sub(o.since))
+		took := now.Sub(o.since)
+		if o.lacking.Len() >= s.cfg.Group.OneCorrect() {
+			took /= 2
 		}
+		o.note(took)
 		o.ordinal = 0
 	}
 	if o.ordinal == 0 && accepted > ordered {
-		o.ordinal, o.since, o.spoilt = accepted, now, false
+		o.ordinal, o.since, o.lacking = accepted, now, 0
 	}
 }
 
@@ -73,6 +76,7 @@ func (s *State) turnaround() time.Duration { return max(s.previous, s.longest+s.
 // took very long does not count for those after it.
 func (s *State) Ordinal() time.Duration { return min(s.ordering.mean, 2*s.ordering.last) }
 
-// PassedOn says that another replica lacked a proposal. The ordinal in hand is not timed: a leader that withholds
-// proposals would lengthen what it may usually take.
-func (s *State) PassedOn() { s.ordering.spoilt = true }
+// PassedOn says that another replica has asked for a proposal. If f+1 do, the ordinal in hand counts for half its time:
+// a leader that withholds proposals would lengthen what it may usually take. Liars alone change nothing by asking, and
+// every ordinal counts for something.
+func (s *State) PassedOn(to group.ID) { s.ordering.lacking = s.ordering.lacking.With(to) }
