@@ -56,6 +56,9 @@ type Cluster struct {
 	// at one ordinal.
 	ApplicationVersion int
 	Reset              ResetPolicy // whether the cluster may begin anew when it has forgotten everything
+
+	AnyReader bool       // any key may read; otherwise only those listed. A reader sees every update
+	Readers   [][32]byte // Ed25519 public keys that may read; replicas' own keys always may
 }
 
 // Replica is one member of the cluster.

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,28 +28,9 @@ func (d Difference) String() string {
 // addresses. Keys are whole, because who signs a change compares them with those that they were told.
 func (c Cluster) Differences(next Cluster) []Difference {
 	found := differences(&c, &next, clusterSettings, "")
-	if c.AnyClient != next.AnyClient {
-		found = append(found, Difference{"clients", whoMay(c), whoMay(next)})
-	}
-	for _, key := range c.Clients {
-		if !slices.Contains(next.Clients, key) {
-			found = append(found, Difference{Setting: "clients", From: hex.EncodeToString(key[:])})
-		}
-	}
-	for _, key := range next.Clients {
-		if !slices.Contains(c.Clients, key) {
-			found = append(found, Difference{Setting: "clients", To: hex.EncodeToString(key[:])})
-		}
-	}
+	found = append(found, c.clients().differences(next.clients())...)
+	found = append(found, c.readers().differences(next.readers())...)
 	return append(found, c.memberDifferences(next)...)
-}
-
-// whoMay says whether there is a list of clients.
-func whoMay(c Cluster) string {
-	if c.AnyClient {
-		return "any"
-	}
-	return "those listed"
 }
 
 // differences compares settings one by one.

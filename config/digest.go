@@ -1,16 +1,15 @@
 package config
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
 )
 
 // Digest is a hash over what replicas must agree on: name, id, epoch, rules, survivors, sizes, authentication, the
-// verification rule, clients, limits, the form of proofs, and the replicas' ids, keys and key shares. It does not cover
-// addresses, nor anything of Node, so these can be changed one replica at a time. Replicas exchange it when they
-// connect; the order of clients and replicas makes no difference.
+// verification rule, clients, readers, limits, the form of proofs, and the replicas' ids, keys and key shares. It does
+// not cover addresses, nor anything of Node, so these can be changed one replica at a time. Replicas exchange it when
+// they connect; the order of clients and replicas makes no difference.
 func (c Cluster) Digest() [32]byte {
 	b := []byte("prime: cluster configuration, version 1\x00")
 	u64 := func(n int) { b = binary.LittleEndian.AppendUint64(b, uint64(n)) }
@@ -22,17 +21,7 @@ func (c Cluster) Digest() [32]byte {
 	u64(c.K)
 	str(string(c.Auth))
 	str(c.Verification)
-	if c.AnyClient {
-		b = append(b, 1)
-	} else {
-		b = append(b, 0)
-	}
-	clients := slices.Clone(c.Clients)
-	slices.SortFunc(clients, func(x, y [32]byte) int { return bytes.Compare(x[:], y[:]) })
-	u64(len(clients))
-	for _, key := range clients {
-		b = append(b, key[:]...)
-	}
+	b = c.clients().appendTo(b)
 	for _, limit := range []int{c.Limits.UpdateBytes, c.Limits.RequestBytes, c.Limits.RequestUpdates, c.Limits.InFlight,
 		c.Limits.Sessions, c.Limits.SessionWindow, c.Limits.OrdinalWindow, c.Limits.History, c.Limits.CheckpointOrdinals, c.Limits.CheckpointBytes} {
 		u64(limit)
@@ -74,6 +63,10 @@ func (c Cluster) Digest() [32]byte {
 	if c.Limits.NamedBytes != 0 {
 		str("named_bytes")
 		u64(c.Limits.NamedBytes)
+	}
+	if c.HasReaders() {
+		str("readers")
+		b = c.readers().appendTo(b)
 	}
 	b = appendKeys(b, "identities", replicas, func(r Replica) []byte { return r.Identity })
 	b = appendKeys(b, "device_keys", replicas, func(r Replica) []byte { return r.DeviceKey })

@@ -18,22 +18,25 @@ type Edits struct {
 	Settings      []string   // "limits.sessions=20000", as cluster.toml names them; clients=any; r2.peers=host:port
 	AddClients    [][32]byte // public keys
 	RemoveClients [][32]byte
-	Add           []Replica // from the public files that prime keygen wrote
-	Replace       []Replica // likewise: each takes the place of the replica that has its id
-	Remove        []int     // ids
+	Add           []Replica  // from the public files that prime keygen wrote
+	Replace       []Replica  // likewise: each takes the place of the replica that has its id
+	Remove        []int      // ids
+	AddReaders    [][32]byte // public keys
+	RemoveReaders [][32]byte
 }
 
 // Edit is the configuration c with the edits. What cannot be is an error, a *Problem for each fault. The replicas' ids
 // stay 1 to n: the last ones take the numbers of those that were removed. The epoch stays as it is: a change raises it.
 func (c Cluster) Edit(e Edits) (Cluster, error) {
 	before := c
-	c.Clients, c.Replicas = slices.Clone(c.Clients), slices.Clone(c.Replicas)
+	c.Clients, c.Readers, c.Replicas = slices.Clone(c.Clients), slices.Clone(c.Readers), slices.Clone(c.Replicas)
 	c.Survivors = [32]byte{} // the next epoch begins in another way
 	var problems []*Problem
 	for _, text := range e.Settings {
 		problems = append(problems, c.change(text)...)
 	}
-	problems = append(problems, c.editClients(e)...)
+	problems = append(problems, c.clients().edit(e.AddClients, e.RemoveClients)...)
+	problems = append(problems, c.readers().edit(e.AddReaders, e.RemoveReaders)...)
 	problems = append(problems, c.editReplicas(e)...)
 	if len(problems) > 0 {
 		return Cluster{}, join(problems)
@@ -71,13 +74,15 @@ func (c *Cluster) change(text string) []*Problem {
 		return []*Problem{fault("", "write it as name=value, for example limits.sessions=20000",
 			"%q is not a setting", short(text))}
 	}
-	if name == "clients" {
-		return c.changeClients(written)
+	for _, r := range []right{c.clients(), c.readers()} {
+		if name == r.name {
+			return r.set(written)
+		}
 	}
 	if c.move(name, written) {
 		return nil
 	}
-	known := []string{"clients"}
+	known := []string{"clients", "readers"}
 	for _, s := range clusterSettings {
 		known = append(known, s.path())
 		if s.path() != name {
@@ -126,40 +131,6 @@ func set(v value, written string) *Problem {
 		return nil
 	}
 	return v.set(written)
-}
-
-// changeClients sets who may be a client as a whole.
-func (c *Cluster) changeClients(written string) []*Problem {
-	if written != "any" && written != "none" {
-		return []*Problem{fault("clients", "write any or none, and add and remove clients by their keys",
-			"%q is neither", short(written))}
-	}
-	c.AnyClient, c.Clients = written == "any", nil
-	return nil
-}
-
-// editClients admits clients and removes them.
-func (c *Cluster) editClients(e Edits) []*Problem {
-	if c.AnyClient && len(e.AddClients)+len(e.RemoveClients) > 0 {
-		return []*Problem{fault("clients", "set clients=none, too, and add all those that may",
-			"any client may submit, whether it is listed or not")}
-	}
-	var problems []*Problem
-	for _, key := range e.RemoveClients {
-		i := slices.Index(c.Clients, key)
-		if i < 0 {
-			problems = append(problems, fault("clients", "see prime config show for those that are",
-				"%x is not one of them", key))
-			continue
-		}
-		c.Clients = slices.Delete(c.Clients, i, i+1)
-	}
-	for _, key := range e.AddClients {
-		if !slices.Contains(c.Clients, key) {
-			c.Clients = append(c.Clients, key)
-		}
-	}
-	return problems
 }
 
 // editReplicas removes, replaces and adds replicas, and closes the gaps between their ids.

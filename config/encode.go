@@ -2,7 +2,6 @@ package config
 
 import (
 	"bytes"
-	"encoding/hex"
 	"fmt"
 	"strings"
 )
@@ -26,18 +25,9 @@ func (c Cluster) Encode() []byte {
 		writeSetting(&b, &c, settings[0], false)
 		settings = settings[1:]
 	}
-	b.WriteString("\n# Public keys of clients, or \"any\". The replicas' own keys may always submit.\n")
-	switch {
-	case c.AnyClient:
-		b.WriteString("clients = \"any\"\n")
-	case len(c.Clients) == 0:
-		b.WriteString("clients = []\n")
-	default:
-		b.WriteString("clients = [\n")
-		for _, key := range c.Clients {
-			fmt.Fprintf(&b, "  %s,\n", quote(hex.EncodeToString(key[:])))
-		}
-		b.WriteString("]\n")
+	c.clients().write(&b)
+	if c.HasReaders() { // earlier programs, which may take part, do not know the setting
+		c.readers().write(&b)
 	}
 	table := ""
 	for _, s := range settings {

@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/primebft/prime/internal/durable"
 	"github.com/primebft/prime/internal/group"
@@ -184,8 +183,11 @@ func (c Cluster) difference(other Cluster) string {
 			return s.path()
 		}
 	}
-	if c.AnyClient != other.AnyClient || !slices.Equal(c.Clients, other.Clients) {
+	if !c.clients().equal(other.clients()) {
 		return "clients"
+	}
+	if !c.readers().equal(other.readers()) {
+		return "readers"
 	}
 	for i, r := range c.Replicas {
 		if i >= len(other.Replicas) || r.ID != other.Replicas[i].ID || !r.PublicKey.Equal(other.Replicas[i].PublicKey) ||

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -135,8 +134,9 @@ func ParseCluster(file string, data []byte) (Cluster, error) {
 		return Cluster{}, err
 	}
 	c := Cluster{Rules: ReleaseRules, Limits: DefaultLimits(), Proof: ProofList}
-	fill(d, &c, clusterSettings, d.tree, "", "clients", "replica")
-	d.clients(&c)
+	fill(d, &c, clusterSettings, d.tree, "", "clients", "readers", "replica")
+	d.right(c.clients())
+	d.right(c.readers())
 	for i, tree := range d.tables("replica") {
 		var r Replica
 		fill(d, &r, replicaSettings, tree, element("replica", i+1))
@@ -174,31 +174,6 @@ func (d *document) check(err error) {
 			d.place(p)
 			d.problems = append(d.problems, p)
 		}
-	}
-}
-
-// clients reads who may be a client: "any", or a list of public keys.
-func (d *document) clients(c *Cluster) {
-	const want = `write "any", or a list of public keys, each 64 hexadecimal digits`
-	raw, present := d.tree["clients"]
-	if !present {
-		return
-	}
-	list, isList := raw.([]any)
-	switch {
-	case raw == "any":
-		c.AnyClient = true
-	case !isList:
-		d.blame(fault("", want, "it is neither \"any\" nor a list"), "clients")
-	}
-	for i, item := range list {
-		s, _ := item.(string)
-		key, err := hex.DecodeString(s)
-		if err != nil || len(key) != 32 {
-			d.blame(fault("", want, "%q is not a public key", short(s)), element("clients", i+1))
-			continue
-		}
-		c.Clients = append(c.Clients, [32]byte(key))
 	}
 }
 

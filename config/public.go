@@ -12,11 +12,14 @@ type PublicKey struct {
 	Key   []byte
 }
 
-// PublicKeys are the keys of a configuration that somebody signs with: clients, session keys and permanent ones.
+// PublicKeys are the keys of a configuration that somebody signs with: clients, readers, session keys and permanent ones.
 func (c Cluster) PublicKeys() []PublicKey {
 	all := make([]PublicKey, 0, len(c.Clients)+2*len(c.Replicas))
 	for i := range c.Clients {
 		all = append(all, PublicKey{element("clients", i+1), c.Clients[i][:]})
+	}
+	for i := range c.Readers {
+		all = append(all, PublicKey{element("readers", i+1), c.Readers[i][:]})
 	}
 	for i := range c.Replicas {
 		r, at := &c.Replicas[i], element("replica", i+1)

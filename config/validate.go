@@ -231,27 +231,11 @@ func (c Cluster) Validate() error {
 		problems = append(problems, fault("limits.checkpoint_ordinals", "write a number of ordinals, or checkpoint_bytes = 0",
 			"checkpoints by bytes alone can be too many ordinals apart to be kept in memory"))
 	}
-	problems = append(problems, c.checkClients()...)
+	problems = append(problems, c.clients().check()...)
+	problems = append(problems, c.checkReaders()...)
 	problems = append(problems, c.checkShares()...)
 	problems = append(problems, c.checkReset()...)
 	return join(append(problems, c.checkReplicas()...))
-}
-
-// checkClients finds contradictions and repetitions among the clients.
-func (c Cluster) checkClients() []*Problem {
-	var problems []*Problem
-	if c.AnyClient && len(c.Clients) > 0 {
-		problems = append(problems, fault("clients", "choose one", "\"any\" and a list exclude each other"))
-	}
-	seen := map[[32]byte]int{}
-	for i, key := range c.Clients {
-		if first, again := seen[key]; again {
-			problems = append(problems, fault(element("clients", i+1), "remove it", "it is the same key as %s", element("clients", first)))
-			continue
-		}
-		seen[key] = i + 1
-	}
-	return problems
 }
 
 // checkReplicas finds what is wrong with the list of replicas: its length, ids, keys and addresses.

@@ -48,6 +48,8 @@ type changeMakeCmd struct {
 	Settings       []string      `arg:"" optional:"" name:"setting=value" help:"Settings as in cluster.toml, for example limits.sessions=20000; also clients=any and clients=none."`
 	AddClient      []string      `sep:"none" placeholder:"KEY|FILE" help:"Admit a client by its public key, or those of a file with a key a line."`
 	RemoveClient   []string      `sep:"none" placeholder:"KEY|FILE" help:"Admit them no longer."`
+	AddReader      []string      `sep:"none" placeholder:"KEY|FILE" help:"Let a key read: it sees every update."`
+	RemoveReader   []string      `sep:"none" placeholder:"KEY|FILE" help:"Let it read no longer."`
 	AddReplica     []string      `sep:"none" placeholder:"FILE" help:"Add the replica that prime keygen wrote this public file for."`
 	ReplaceReplica []string      `sep:"none" placeholder:"FILE" help:"Put the replica of this public file into the place of the one with its id."`
 	RemoveReplica  []string      `placeholder:"rN" help:"Remove a replica. The last one takes its number."`
@@ -175,12 +177,14 @@ func (c *changeMakeCmd) until() time.Time {
 // edits reads what the command line wants to be different.
 func (c *changeMakeCmd) edits() (e config.Edits, err error) {
 	e.Settings = c.Settings
-	var errs [5]error
+	var errs [7]error
 	e.AddClients, errs[0] = publicKeys("--add-client", c.AddClient)
 	e.RemoveClients, errs[1] = publicKeys("--remove-client", c.RemoveClient)
 	e.Add, errs[2] = config.ReadMembers(c.AddReplica)
 	e.Replace, errs[3] = config.ReadMembers(c.ReplaceReplica)
 	e.Remove, errs[4] = replicaIDs("--remove-replica", c.RemoveReplica)
+	e.AddReaders, errs[5] = publicKeys("--add-reader", c.AddReader)
+	e.RemoveReaders, errs[6] = publicKeys("--remove-reader", c.RemoveReader)
 	return e, errors.Join(errs[:]...)
 }
 

@@ -15,7 +15,8 @@ import (
 
 // resetMake lets a cluster begin anew whose replicas remember nothing, after too many of them have stopped.
 func (c *changeMakeCmd) resetMake(p *plan, key ed25519.PrivateKey) error {
-	more := slices.Concat(c.Settings, c.AddClient, c.RemoveClient, c.AddReplica, c.ReplaceReplica,
+	more := slices.Concat(c.Settings, c.AddClient, c.RemoveClient, c.AddReader, c.RemoveReader,
+		c.AddReplica, c.ReplaceReplica,
 		c.RemoveReplica, c.AddOperator, c.RemoveOperator, c.Absent, words(c.From), words(c.Out))
 	if len(more) > 0 || c.Quorum != 0 {
 		return usageError(errors.New("--survivors: the replicas of this cluster remember nothing, so that it " +

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ type clusterFlags struct {
 	Reset   string `enum:"forbidden,operator,automatic" default:"forbidden" help:"Whether ephemeral replicas that have all stopped begin anew, without any state."`
 	Proof   string `enum:"list,bls" default:"list" help:"What challenges a new leader: a list of signatures, or one threshold signature (bls) for which every replica has a key share."`
 	Clients string `placeholder:"FILE|any|none" help:"Who may be a client: a file with one public key a line, any, or none but the replicas. By default any with the preset local, else none."`
+	Readers string `placeholder:"FILE|any|none" default:"none" help:"Who may read, and so see every update, likewise."`
 }
 
 // apply puts the flags into a cluster.
@@ -29,22 +31,25 @@ func (f clusterFlags) apply(c *config.Cluster, preset config.Preset) error {
 			return usageError(errors.New("--reset: add --storage ephemeral: it is for replicas that remember nothing"))
 		}
 	}
-	switch f.Clients {
-	case "":
-		c.AnyClient = preset == config.PresetLocal
-	case "any":
-		c.AnyClient = true
-	case "none":
-	default:
-		var err error
-		c.Clients, err = config.ReadClients(f.Clients)
-		if err == nil && len(c.Clients) == 0 {
-			err = usageError(fmt.Errorf("--clients: %s lists no key: write the public key of each client into it, or say "+
-				"none", f.Clients))
-		}
-		return err
+	if f.Clients == "" && preset == config.PresetLocal {
+		f.Clients = "any"
 	}
-	return nil
+	var errs [2]error
+	c.AnyClient, c.Clients, errs[0] = whoMay("client", f.Clients)
+	c.AnyReader, c.Readers, errs[1] = whoMay("reader", f.Readers)
+	return cmp.Or(errs[0], errs[1])
+}
+
+// whoMay reads the flag that says who is a client, or a reader.
+func whoMay(role, flag string) (anyKey bool, keys [][32]byte, err error) {
+	if flag == "any" || flag == "none" || flag == "" {
+		return flag == "any", nil, nil
+	}
+	if keys, err = config.ReadClients(flag); err == nil && len(keys) == 0 {
+		err = usageError(fmt.Errorf("--%ss: %s lists no key: write the public key of each %[1]s into it, or say none",
+			role, flag))
+	}
+	return false, keys, err
 }
 
 // whoMaySubmit says to people who may be a client of a new cluster.
@@ -174,7 +179,9 @@ type clusterView struct {
 	Clients  []string      `json:"clients"` // those listed
 	Replicas []replicaView `json:"replicas"`
 
-	OperatorKey string `json:"operator_key,omitempty"` // file that prime init made
+	AnyReader   bool     `json:"any_reader,omitempty"`
+	Readers     []string `json:"readers,omitempty"`
+	OperatorKey string   `json:"operator_key,omitempty"` // file that prime init made
 }
 
 type replicaView struct {
@@ -192,6 +199,10 @@ func describe(dir string, c config.Cluster) clusterView {
 		F: c.F, K: c.K, Auth: string(c.Auth), Proof: string(c.Proof), Any: c.AnyClient, Clients: []string{}, Replicas: []replicaView{}}
 	for _, key := range c.Clients {
 		v.Clients = append(v.Clients, hex.EncodeToString(key[:]))
+	}
+	v.AnyReader = c.AnyReader
+	for _, key := range c.Readers {
+		v.Readers = append(v.Readers, hex.EncodeToString(key[:]))
 	}
 	for _, r := range c.Replicas {
 		v.Replicas = append(v.Replicas, viewOf(r))

@@ -329,3 +329,13 @@ func (r *Replica) InstalledView() uint64 {
 // Abstains is up to which ordinal this replica prepares nothing, because it may have forgotten PREPAREs; 0 if it votes
 // for all that are to come.
 func (r *Replica) Abstains() uint64 { return r.order.Abstains() }
+
+// Mark covers every ordinal that this replica has helped to order (docs/adr/0049-followers.md). It follows from what
+// the replica has to remember for changes of views, and falls only by ordinals that a later view does not have.
+func (r *Replica) Mark() uint64 {
+	mark := r.order.Mark()
+	if carried := r.change.Carried(); carried != nil && !r.order.Installed() {
+		mark = max(mark, carried.Resolution.Start-1)
+	}
+	return mark
+}

@@ -6,6 +6,7 @@ package group
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 )
 
@@ -82,6 +83,17 @@ func (g Group) OneCorrect() int { return int(g.f) + 1 }
 
 // Rank is W = f+k+1 = n-Q+1: the rank in the order statistics of suspect-leader.
 func (g Group) Rank() int { return int(g.f) + int(g.k) + 1 }
+
+// Barrier is the ordinal that a read has to wait for, given the marks of distinct replicas of one epoch: of m the
+// (m-2f-k)-th highest. At most 2f+k of all marks are below what a correct replica has executed. False with fewer than
+// Q. It sorts marks.
+func (g Group) Barrier(marks []uint64) (ordinal uint64, ok bool) {
+	if len(marks) < g.Quorum() {
+		return 0, false
+	}
+	slices.Sort(marks)
+	return marks[g.Quorum()-1], true
+}
 
 // Leader is the replica that leads a view: view 1 is led by r1, view 2 by r2, and so on round the group.
 func (g Group) Leader(view uint64) ID {

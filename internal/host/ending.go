@@ -57,6 +57,16 @@ type ending struct {
 // Ending is how the epoch ends, as far as that is decided.
 func (h *Host) Ending() Ending { return h.end.Ending }
 
+// Mark is what this replica answers to a barrier; false if it gives no answer. Under rules without offers an
+// ordinal can stay prepared for ever. And once the end of the epoch is known, the next one may have ordered more.
+func (h *Host) Mark() (mark uint64, ok bool) {
+	c, ok := h.core.(*core.Replica)
+	if !ok || h.cfg.Core.Rules < core.OfferRules || h.end.Cut != 0 {
+		return 0, false
+	}
+	return c.Mark(), true
+}
+
 // finish looks for the end of the epoch in what was executed, from a delivery on, and takes out what has no place in
 // the stream.
 func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {

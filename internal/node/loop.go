@@ -48,6 +48,7 @@ type loop struct {
 	journal *journal // nil: nothing is remembered
 	writing bool     // the journal has something to write
 	live    bool     // what was remembered has been restored
+	marks   bool     // … and the core has the state with which its epoch began
 	// past is what was remembered before this start; nil if nothing was.
 	past     *past
 	vouch    vouching                        // nil: it is known that the replica remembers everything
@@ -87,6 +88,7 @@ type loop struct {
 	doubtful  atomic.Bool                    // it may have forgotten what it signed, and asks the others
 	// startedAt is what the core had executed when it came to take own clients' updates: the greatest ordinal until then.
 	startedAt atomic.Uint64
+	mark      atomic.Uint64             // one more than the replica's mark; 0: it gives none
 	pending   atomic.Int64              // bytes of own clients' updates inside the core
 	steps     histogram                 // how long steps took
 	inputs    [inputKinds]atomic.Uint64 // steps by kind of input
@@ -136,6 +138,7 @@ func (l *loop) run(stop <-chan struct{}) {
 	l.timer = time.NewTimer(time.Hour)
 	defer l.timer.Stop()
 	defer l.lastWrite()
+	defer l.mark.Store(0)
 	if !l.restored(stop) || l.past == nil && !l.vouched(stop) {
 		return
 	}
@@ -149,6 +152,7 @@ func (l *loop) run(stop <-chan struct{}) {
 	}
 	executed, _, _ := l.host.Core().Progress()
 	l.startedAt.Store(executed)
+	l.marks = true
 	l.flush()
 	for {
 		for l.round() {
@@ -299,6 +303,7 @@ func (l *loop) did(kind int) {
 // flush lets what follows from the last inputs happen.
 func (l *loop) flush() {
 	out := l.host.Flush(l.now)
+	l.publishMark()
 	l.ends(out)
 	if out.Write != nil {
 		l.writing = true

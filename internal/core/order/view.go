@@ -222,3 +222,14 @@ func (s *State) Holds(digest wire.Digest) *wire.Envelope {
 	}
 	return nil
 }
+
+// Mark is the highest ordinal that is executed, ordered or certified here, or below the start of the installed view.
+func (s *State) Mark() uint64 {
+	least := max(s.executed, s.start-1)
+	for o := s.high; o > least; o-- {
+		if at := s.slots.At(o); at != nil && (at.ordered || at.round.prepared || at.best != nil) {
+			return o
+		}
+	}
+	return least
+}

@@ -1,0 +1,178 @@
+package config
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"slices"
+)
+
+// right is who may do something: any key, or those of a list. The replicas' own keys always may.
+type right struct {
+	name   string // in cluster.toml
+	may    string // what, for people
+	anyKey *bool
+	keys   *[][32]byte
+}
+
+func (c *Cluster) clients() right { return right{"clients", "submit", &c.AnyClient, &c.Clients} }
+func (c *Cluster) readers() right { return right{"readers", "read", &c.AnyReader, &c.Readers} }
+
+// HasReaders reports whether anybody but the replicas may read.
+func (c Cluster) HasReaders() bool { return c.AnyReader || len(c.Readers) > 0 }
+
+// AdmitsReader reports whether a key may read: follow the stream, fetch checkpoints, take barriers and ask queries.
+func (c Cluster) AdmitsReader(key [32]byte) bool {
+	return c.AnyReader || slices.Contains(c.Readers, key) ||
+		slices.ContainsFunc(c.Replicas, func(r Replica) bool { return bytes.Equal(r.PublicKey, key[:]) })
+}
+
+// checkReaders refuses readers that could wait for ever: for a proposal that nobody asks for, or for a state.
+func (c Cluster) checkReaders() []*Problem {
+	switch {
+	case !c.HasReaders():
+	case newRules(c) < offerRules:
+		return []*Problem{fault("readers", fmt.Sprintf("leave them out, or write rules = %d", NewestRules),
+			"under rules %d nobody can read", c.Rules)}
+	case c.Limits.CheckpointOrdinals == 0:
+		return []*Problem{fault("readers", "leave them out, or give limits.checkpoint_ordinals a number",
+			"a follower begins with a checkpoint, and this cluster makes none")}
+	}
+	return c.readers().check()
+}
+
+// right reads who has one: "any", or a list of public keys.
+func (d *document) right(r right) {
+	const want = `write "any", or a list of public keys, each 64 hexadecimal digits`
+	raw, present := d.tree[r.name]
+	if !present {
+		return
+	}
+	list, isList := raw.([]any)
+	switch {
+	case raw == "any":
+		*r.anyKey = true
+	case !isList:
+		d.blame(fault("", want, "it is neither \"any\" nor a list"), r.name)
+	}
+	for i, item := range list {
+		s, _ := item.(string)
+		key, err := hex.DecodeString(s)
+		if err != nil || len(key) != 32 {
+			d.blame(fault("", want, "%q is not a public key", short(s)), element(r.name, i+1))
+			continue
+		}
+		*r.keys = append(*r.keys, [32]byte(key))
+	}
+}
+
+func (r right) write(b *bytes.Buffer) {
+	fmt.Fprintf(b, "\n# Public keys of %s, or \"any\". The replicas' own keys may always %s.\n", r.name, r.may)
+	switch {
+	case *r.anyKey:
+		fmt.Fprintf(b, "%s = \"any\"\n", r.name)
+	case len(*r.keys) == 0:
+		fmt.Fprintf(b, "%s = []\n", r.name)
+	default:
+		fmt.Fprintf(b, "%s = [\n", r.name)
+		for _, key := range *r.keys {
+			fmt.Fprintf(b, "  %s,\n", quote(hex.EncodeToString(key[:])))
+		}
+		b.WriteString("]\n")
+	}
+}
+
+// check finds contradictions and repetitions.
+func (r right) check() (problems []*Problem) {
+	if *r.anyKey && len(*r.keys) > 0 {
+		problems = append(problems, fault(r.name, "choose one", "\"any\" and a list exclude each other"))
+	}
+	seen := map[[32]byte]int{}
+	for i, key := range *r.keys {
+		if first, again := seen[key]; again {
+			problems = append(problems, fault(element(r.name, i+1), "remove it", "it is the same key as %s",
+				element(r.name, first)))
+			continue
+		}
+		seen[key] = i + 1
+	}
+	return problems
+}
+
+// set gives the right to any key, or to none.
+func (r right) set(written string) []*Problem {
+	if written != "any" && written != "none" {
+		return []*Problem{fault(r.name, "write any or none, and add and remove "+r.name+" by their keys",
+			"%q is neither", short(written))}
+	}
+	*r.anyKey, *r.keys = written == "any", nil
+	return nil
+}
+
+// edit gives the right to keys, and takes it from others.
+func (r right) edit(add, remove [][32]byte) (problems []*Problem) {
+	if *r.anyKey && len(add)+len(remove) > 0 {
+		return []*Problem{fault(r.name, "set "+r.name+"=none, too, and add all those that may",
+			"any client may %s, whether it is listed or not", r.may)}
+	}
+	for _, key := range remove {
+		i := slices.Index(*r.keys, key)
+		if i < 0 {
+			problems = append(problems, fault(r.name, "see prime config show for those that are",
+				"%x is not one of them", key))
+			continue
+		}
+		*r.keys = slices.Delete(*r.keys, i, i+1)
+	}
+	for _, key := range add {
+		if !slices.Contains(*r.keys, key) {
+			*r.keys = append(*r.keys, key)
+		}
+	}
+	return problems
+}
+
+func (r right) equal(other right) bool {
+	return *r.anyKey == *other.anyKey && slices.Equal(*r.keys, *other.keys)
+}
+
+// differences is who loses the right, and who gets it.
+func (r right) differences(next right) (found []Difference) {
+	if *r.anyKey != *next.anyKey {
+		found = append(found, Difference{r.name, r.whoMay(), next.whoMay()})
+	}
+	for _, key := range *r.keys {
+		if !slices.Contains(*next.keys, key) {
+			found = append(found, Difference{Setting: r.name, From: hex.EncodeToString(key[:])})
+		}
+	}
+	for _, key := range *next.keys {
+		if !slices.Contains(*r.keys, key) {
+			found = append(found, Difference{Setting: r.name, To: hex.EncodeToString(key[:])})
+		}
+	}
+	return found
+}
+
+// whoMay says whether there is a list.
+func (r right) whoMay() string {
+	if *r.anyKey {
+		return "any"
+	}
+	return "those listed"
+}
+
+// appendTo appends what a configuration's digest has of the right. The order of keys makes no difference.
+func (r right) appendTo(b []byte) []byte {
+	if b = append(b, 0); *r.anyKey {
+		b[len(b)-1] = 1
+	}
+	keys := slices.Clone(*r.keys)
+	slices.SortFunc(keys, func(x, y [32]byte) int { return bytes.Compare(x[:], y[:]) })
+	b = binary.LittleEndian.AppendUint64(b, uint64(len(keys)))
+	for _, key := range keys {
+		b = append(b, key[:]...)
+	}
+	return b
+}
