@@ -419,13 +419,26 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	if p == nil || from.gone {
 		return
 	}
-	if !p.count(from.id, digest, c.enough()) {
+	cfg := c.config()
+	if cfg.ahead(r) {
+		p.early = true
+		return
+	}
+	v := p.count(from.id, digest)
+	if v != nil && cfg.Receipts {
+		v.keep(from.id, &r.Proof)
+	}
+	if v == nil || v.count < c.enough() {
 		if silent := len(c.links) - p.voted.Len(); p.most()+silent < c.enough() { // whatever they will say
 			c.disbelieve(p)
 		}
 		return
 	}
-	c.end(p, Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq, Value: bytes.Clone(r.Result)}, nil)
+	result := Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq, Value: bytes.Clone(r.Result)}
+	if cfg.Receipts {
+		result.Signed = &Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: v.signatures, Configuration: cfg.source}
+	}
+	c.end(p, result, nil)
 }
 
 // disbelieve ends an update for which correct replicas gave different results, and tells the replicas that did. The caller holds c.mu.

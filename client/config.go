@@ -23,6 +23,7 @@ type Config struct {
 
 	SignedUpdates bool // the cluster wants updates signed by their client (auth = "client")
 	SignedReplies bool // count signatures; otherwise authenticated connections
+	Receipts      bool // count signatures and keep them, in Result.Signed
 
 	UpdateBytes int           // largest payload (1 MiB)
 	Window      int           // sequence numbers that a session remembers (1024)
@@ -40,6 +41,8 @@ type Config struct {
 	OnChange func(config.Cluster)
 
 	Log *slog.Logger // connections that come and go; nil: none
+
+	source *config.Cluster // what the rest was taken from; nil if it was written by hand
 }
 
 // Replica is where a replica takes clients, and the key that it must have.
@@ -61,8 +64,9 @@ func FromCluster(c config.Cluster, key ed25519.PrivateKey) Config {
 func (c *Config) enter(next config.Cluster) {
 	signs := next.Auth == config.AuthClient
 	if signs != c.SignedUpdates {
-		c.SignedReplies = signs
+		c.SignedReplies = signs || c.Receipts
 	}
+	c.source = &next
 	c.Cluster, c.Epoch, c.F, c.SignedUpdates = next.ID, next.Epoch, next.F, signs
 	c.UpdateBytes, c.Window = next.Limits.UpdateBytes, next.Limits.SessionWindow
 	c.Replicas = nil
@@ -105,6 +109,7 @@ func (c *Config) fill() error {
 	span(&c.KeepAlive, 5*time.Second)
 	span(&c.BackoffMin, 50*time.Millisecond)
 	span(&c.BackoffMax, 2*time.Second)
+	c.SignedReplies = c.SignedReplies || c.Receipts
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}

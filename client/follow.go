@@ -142,7 +142,7 @@ func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 			if at.anew(); at.frame != nil {
 				again[at], at.frame = at.frame[len(at.frame)-at.size:], nil
 			}
-		case !same:
+		case !same || at.early:
 			at.anew()
 			c.ask(at)
 		}

@@ -15,6 +15,8 @@ type Result struct {
 	Index   uint32 // … and inside the ordinal, from 1
 	Seq     uint64 // the client's number for it
 	Value   []byte // what the application returned
+
+	Signed *Signed // the signatures of these replicas; nil without Config.Receipts
 }
 
 // Pending is an update on its way.
@@ -34,6 +36,7 @@ type Pending struct {
 	unsure   group.Set // replicas that have not refused what they were sent last, and may have taken it
 	held     group.Set // replicas that were sent it again while unsure: even if they refuse that, they may have the first
 	before   bool      // … or somebody in an earlier epoch may have
+	early    bool      // a reply was not counted, because the client had not come to its epoch
 	voted    group.Set // replicas whose reply was counted
 	votes    []vote
 	refusals [8]group.Set // by reason
@@ -50,8 +53,9 @@ type Pending struct {
 
 // vote is one result and who says so. Only its digest is kept: liars cannot make the client hold large results.
 type vote struct {
-	digest [sha256.Size]byte
-	count  int
+	digest     [sha256.Size]byte
+	count      int
+	signatures []Signature // with Config.Receipts
 }
 
 // Seq is the update's number. It names the update in this client's session for ever.
@@ -66,26 +70,27 @@ func (p *Pending) Result() (Result, error) {
 	return p.result, p.err
 }
 
-// count adds a replica's reply, the first of each, and reports whether it makes f+1.
-func (p *Pending) count(from group.ID, digest [sha256.Size]byte, enough int) bool {
+// count adds a replica's reply, the first of each, and returns the vote for its result; nil if it was not the first.
+func (p *Pending) count(from group.ID, digest [sha256.Size]byte) *vote {
 	if p.voted.Has(from) {
-		return false
+		return nil
 	}
 	p.voted = p.voted.With(from)
 	for i := range p.votes {
 		if v := &p.votes[i]; v.digest == digest {
 			v.count++
-			return v.count >= enough
+			return v
 		}
 	}
-	p.votes = append(p.votes, vote{digest, 1})
-	return enough <= 1
+	p.votes = append(p.votes, vote{digest: digest, count: 1})
+	return &p.votes[len(p.votes)-1]
 }
 
 // anew forgets what replicas said and were asked, whose numbers others may have now.
 func (p *Pending) anew() {
 	p.before = p.before || p.unsure.Union(p.held) != 0
 	p.asked, p.last, p.unsure, p.held, p.voted, p.votes = 0, 0, 0, 0, 0, nil
+	p.early = false
 	clear(p.refusals[:])
 	p.urgent = true // who has the result says it to whoever asks
 }

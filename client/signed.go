@@ -1,0 +1,44 @@
+package client
+
+import (
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/clientwire"
+	"github.com/primebft/prime/internal/group"
+)
+
+// Signed is what shows others that f+1 replicas have said a Result. Package receipt makes a file of both.
+type Signed struct {
+	Cluster    [32]byte    // the cluster's id
+	Client     [32]byte    // whose update it was
+	Signatures []Signature // of f+1 replicas
+
+	// Configuration has the keys that signed: it is the client's when the result came, and of the result's epoch or a
+	// later one. Results share it, so it must not be changed. It is nil if the client's Config is not from FromCluster
+	// or Load, and the client has followed no change since.
+	Configuration *config.Cluster
+}
+
+// Signature is one replica's, under a batch of replies, with the way from one reply to what was signed
+// (docs/client-protocol.md, "Signed replies").
+type Signature struct {
+	Replica   int        // 1..n
+	Count     uint16     // replies in the batch
+	Index     uint16     // of this one, from 0
+	Path      [][32]byte // sibling digests, from the leaf up
+	Signature [64]byte   // Ed25519
+}
+
+// ahead reports whether a reply has to wait until the client has followed the cluster into its epoch. Keys count for
+// no later epoch than their own: a replica that was removed or renewed could otherwise spoil the receipt by signing.
+func (c *Config) ahead(r *clientwire.Reply) bool {
+	return c.Receipts && c.Epoch != 0 && r.Epoch > c.Epoch
+}
+
+// keep adds the signature of a replica that is counted for this result.
+func (v *vote) keep(from group.ID, p *clientwire.Proof) {
+	s := Signature{Replica: int(from), Count: p.Count, Index: p.Index, Signature: p.Sig}
+	for _, sibling := range p.Path {
+		s.Path = append(s.Path, sibling)
+	}
+	v.signatures = append(v.signatures, s)
+}
