@@ -1,0 +1,144 @@
+package receipt
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/reconfig"
+)
+
+// mostFetched is how many bytes of changes Fetch returns, so that a receipt with them can be read.
+const mostFetched = MaxSize / 2
+
+// Fetch asks the replicas of a configuration for the changes that have led to it, and returns those that f+1 of them
+// tell, the oldest first. They are the same for all receipts of that epoch. The first epoch has none, and nobody is
+// asked.
+//
+// It returns when it has all, when all replicas have answered or failed, or when ctx ends. If some are lacking, the
+// later ones come with an error that says so: replicas drop the oldest, and do not know those from before they joined.
+func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
+	if c.Epoch <= 1 {
+		return nil, nil
+	}
+	g, err := c.Group()
+	if err != nil {
+		return nil, err
+	}
+	_, own, err := ed25519.GenerateKey(nil) // anybody may ask
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	answers := make(chan []*reconfig.Document)
+	for _, r := range c.Replicas {
+		go func() { answers <- ask(ctx, r, own) }()
+	}
+	t := told{enough: g.OneCorrect(), epochs: map[uint32][]*telling{}}
+	for range c.Replicas {
+		if t.hear(<-answers); t.settled(c.Epoch) {
+			cancel()
+		}
+	}
+	cancel()
+	changes, lacking := t.upTo(c.Epoch)
+	if lacking > 1 {
+		err = fmt.Errorf("the changes up to epoch %d are lacking: fewer than %d replicas tell them, or they are too many",
+			lacking, t.enough)
+	}
+	return changes, err
+}
+
+// ask is the changes that a replica tells; none if it does not answer.
+func ask(ctx context.Context, r config.Replica, own ed25519.PrivateKey) []*reconfig.Document {
+	conn, err := operator.Dial(ctx, r.ClientAddress, r.PublicKey, own)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	chain, _ := conn.Chain(ctx, 0) // others may tell them
+	return chain
+}
+
+// told is what replicas have said of the changes.
+type told struct {
+	enough  int
+	replica group.ID // the last one that was heard, in the order of answers
+	epochs  map[uint32][]*telling
+}
+
+// telling is one text of a change. Texts of the same change differ in their signatures.
+type telling struct {
+	d            *reconfig.Document
+	change, text [32]byte // digests
+	size         int
+	by           group.Set
+}
+
+// hear adds the answer of one more replica.
+func (t *told) hear(chain []*reconfig.Document) {
+	t.replica++
+	for _, d := range chain {
+		text, epoch := d.Encode(), d.Change.Epoch
+		sum := sha256.Sum256(text)
+		i := slices.IndexFunc(t.epochs[epoch], func(x *telling) bool { return x.text == sum })
+		if i < 0 {
+			i = len(t.epochs[epoch])
+			t.epochs[epoch] = append(t.epochs[epoch], &telling{d: d, change: d.Digest(), text: sum, size: len(text)})
+		}
+		x := t.epochs[epoch][i]
+		x.by = x.by.With(t.replica)
+	}
+}
+
+// of is the change that began an epoch: the one text that enough replicas tell, or else all texts of the change that
+// they do. A liar can leave signatures out, and one of these texts is a correct replica's.
+func (t *told) of(epoch uint32) (texts []*telling) {
+	all := t.epochs[epoch]
+	for _, x := range all {
+		if x.by.Len() >= t.enough {
+			return []*telling{x}
+		}
+		var by group.Set
+		for _, other := range all {
+			if other.change == x.change {
+				by = by.Union(other.by)
+			}
+		}
+		if by.Len() >= t.enough {
+			texts = append(texts, x)
+		}
+	}
+	return texts
+}
+
+// settled reports whether all changes up to an epoch are known.
+func (t *told) settled(epoch uint32) bool {
+	for epoch > 1 && len(t.of(epoch)) > 0 {
+		epoch--
+	}
+	return epoch <= 1
+}
+
+// upTo is the changes that lead to an epoch without a gap, and the epoch with which they begin.
+func (t *told) upTo(epoch uint32) (changes []Change, from uint32) {
+	for size := 0; epoch > 1; epoch-- {
+		texts := t.of(epoch)
+		for _, x := range texts {
+			size += x.size
+		}
+		if len(texts) == 0 || size > mostFetched {
+			break
+		}
+		for _, x := range texts {
+			changes = append(changes, Change{x.d})
+		}
+	}
+	slices.Reverse(changes)
+	return changes, epoch
+}
