@@ -38,6 +38,7 @@ type cli struct {
 	Run        runCmd        `cmd:"" help:"Run one replica."`
 	Overlay    overlayCmd    `cmd:"" help:"Run one node of an overlay network between sites."`
 	Submit     submitCmd     `cmd:"" help:"Submit updates to a running replica and wait for their results."`
+	Verify     verifyCmd     `cmd:"" help:"Check a receipt of an update, without the cluster."`
 	Watch      watchCmd      `cmd:"" help:"Print the ordered stream of a running replica."`
 	Status     statusCmd     `cmd:"" help:"Show where a running replica is."`
 	Top        topCmd        `cmd:"" help:"Show how all replicas of a cluster are, live."`

@@ -25,11 +25,13 @@ const outstanding = 512
 
 // submitCmd is prime submit.
 type submitCmd struct {
-	Dir     string        `required:"" help:"The folder of the running replica, for example demo/r1."`
+	Dir     string        `required:"" help:"The folder of the running replica, for example demo/r1; with --receipt also a cluster's, or a copy of cluster.toml."`
 	Text    string        `arg:"" help:"The update; - for one update per line of standard input; after -- if it begins with a dash."`
 	JSON    bool          `name:"json" help:"Print one JSON object per update; the application's result is in base64."`
 	Timeout time.Duration `default:"30s" help:"How long to wait for each result."`
 	Number  *updateNumber `placeholder:"N@rI" help:"Submit the update under this number again, at the same replica, so that it is executed once; 0 for a new one."`
+	Receipt string        `placeholder:"FILE" help:"Write what f+1 replicas sign of the result into this new file, for prime verify."`
+	Key     string        `placeholder:"FILE" help:"With --receipt: the private key of the client that submits; not needed where any client may."`
 }
 
 // Help is shown below the flags.
@@ -44,8 +46,12 @@ gets exit code 3 for an unknown outcome, and with --json an object with "outcome
 A number counts at the replica that gave it, and nowhere else: under 7@r1, r2 refuses the update. When r1 is lost for
 good, look for the update in the stream (prime watch --from) before you submit it anew.
 
+With --receipt one update is submitted by the client of --key, at the replicas' ports for clients. Its number counts
+with that key, at all replicas.
+
 Example:
   prime submit --dir demo/r1 "open breaker 7"
+  prime submit --dir demo --key client.key --receipt breaker-7.json "open breaker 7"
   seq 1000 | prime submit --dir demo/r1 --json -
   n=0
   while out=$(prime submit --dir demo/r1 --json --number $n "open breaker 7"); [ $? = 3 ]; do
@@ -77,6 +83,12 @@ type submitted struct {
 func (c *submitCmd) Run(g *globals) error {
 	if c.Timeout <= 0 {
 		return usageError(errors.New("--timeout: give a time above 0, such as 30s"))
+	}
+	if c.Receipt != "" {
+		return c.runForReceipt(g)
+	}
+	if c.Key != "" {
+		return usageError(errors.New("--key: it goes with --receipt; without that the replica submits with its own"))
 	}
 	if c.repeated() != 0 && c.Text == "-" {
 		return usageError(errors.New("--number: it is the number of one update: give that instead of -"))

@@ -97,8 +97,8 @@ func (c *submitCmd) unreached(g *globals, err error) error {
 const mostShown = 200
 
 // again is the command that submits an update again under its number.
-func (c *submitCmd) again(number updateNumber, payload []byte) string {
-	words := []string{"prime", "submit", "--dir", shell.Name(c.Dir), "--number", number.String()}
+func (c *submitCmd) again(number updateNumber, payload []byte, flags ...string) string {
+	words := append([]string{"prime", "submit", "--dir", shell.Name(c.Dir), "--number", number.String()}, flags...)
 	if len(payload) > mostShown {
 		return shell.Command(words...) + " and the update"
 	}

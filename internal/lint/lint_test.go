@@ -91,6 +91,9 @@ var mayImport = map[string][]string{
 
 	"internal/identity/tpm": {},
 
+	"receipt": {"client", "config", "internal/clientwire", "internal/group", "internal/operator", "internal/reconfig",
+		"internal/saved"},
+
 	"internal/operator": {"config", "internal/address", "internal/reconfig", "internal/clientwire", "internal/clock",
 		"internal/membership"},
 	"internal/membership": {"config", "internal/clock", "internal/group", "internal/host", "internal/reconfig"},

@@ -1,0 +1,197 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/ed25519"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/receipt"
+)
+
+// A replica's socket has the word of that replica alone, and no other one takes its key as a client's. So an update
+// that is to have a receipt is submitted as any client's, at the ports of all replicas.
+
+const (
+	// fetchTime is how long replicas have to tell the changes of the cluster for a receipt.
+	fetchTime = 10 * time.Second
+	// askNextTime is when another replica is asked. Those that connect after the update is executed say nothing unasked.
+	askNextTime = 300 * time.Millisecond
+)
+
+// runForReceipt submits one update as a client from outside, and writes its receipt.
+func (c *submitCmd) runForReceipt(g *globals) error {
+	cfg, err := c.outsider()
+	if err != nil {
+		return err
+	}
+	result, err := c.submitOutside(g.ctx, cfg)
+	if err != nil {
+		return c.failedOutside(g, result.Seq, err)
+	}
+	if err := c.writeReceipt(g, result); err != nil {
+		return c.failedOutside(g, result.Seq, &unreceipted{err, c.againOutside(result.Seq)})
+	}
+	out := bufio.NewWriter(g.out)
+	return errors.Join(c.print(out, local.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
+		Client: result.Signed.Client, Seq: result.Seq, Result: result.Value}), out.Flush())
+}
+
+// outsider checks the command line before anything is submitted, and is the client that it names.
+func (c *submitCmd) outsider() (none client.Config, err error) {
+	switch {
+	case c.Text == "-":
+		return none, usageError(errors.New("--receipt: it is that of one update: give that instead of -"))
+	case c.Number != nil && c.Key == "":
+		return none, usageError(errors.New("--number: with --receipt it is a number of a client: give its --key"))
+	case c.repeated() != 0 && c.Number.replica != 0:
+		return none, usageError(fmt.Errorf("--number: r%d gave it to an update of its own, which can get no receipt: "+
+			"nothing was submitted", c.Number.replica))
+	}
+	cluster, err := config.LoadCluster(changeFlags{Dir: c.Dir}.clusterFile())
+	if err != nil {
+		return none, err
+	}
+	var key ed25519.PrivateKey
+	switch {
+	case c.Key != "":
+		key, err = config.ReadKey(c.Key)
+	case cluster.AnyClient:
+		_, key, err = ed25519.GenerateKey(nil)
+	default:
+		err = usageError(errors.New("--receipt: replicas sign results only for clients that the cluster admits: give the " +
+			"private key of one with --key; openssl genpkey -algorithm ed25519 makes one, and prime change --add-client " +
+			"admits it"))
+	}
+	if err != nil {
+		return none, err
+	}
+	for _, r := range cluster.Replicas {
+		if public := key.Public().(ed25519.PublicKey); r.PublicKey.Equal(public) || string(r.Permanent()) == string(public) {
+			return none, usageError(fmt.Errorf("--key: it is that of r%d, and no other replica takes it as a client's: "+
+				"give the key of a client", r.ID))
+		}
+	}
+	cfg := client.FromCluster(cluster, key)
+	cfg.Receipts, cfg.Retry = true, askNextTime
+	return cfg, c.checkReceiptFile()
+}
+
+// checkReceiptFile demands that the receipt's file can be made.
+func (c *submitCmd) checkReceiptFile() error {
+	switch err := durable.WriteNew(c.Receipt, nil, 0o644); {
+	case errors.Is(err, fs.ErrExist):
+		return usageError(fmt.Errorf("--receipt: %s exists already, and nothing was submitted: choose another name",
+			c.Receipt))
+	case err != nil:
+		return usageError(fmt.Errorf("--receipt: %s cannot be written, and nothing was submitted: %s", c.Receipt,
+			durable.Reason(err)))
+	}
+	return os.Remove(c.Receipt)
+}
+
+// submitOutside submits the update. With an error, the result has the update's number, if that has one.
+func (c *submitCmd) submitOutside(ctx context.Context, cfg client.Config) (client.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	cl, err := client.Dial(ctx, cfg)
+	if errors.Is(err, client.ErrNotAdmitted) { // once, and not in the words of each replica
+		err = fmt.Errorf("the cluster does not admit the client %x: an operator does that with prime change --add-client",
+			cfg.Key.Public())
+	}
+	if err != nil {
+		return client.Result{Seq: c.repeated()}, err
+	}
+	defer cl.Close()
+	var p *client.Pending
+	if c.repeated() != 0 {
+		p, err = cl.Resume(ctx, c.repeated(), []byte(c.Text), client.Urgent())
+	} else {
+		p, err = cl.SubmitAsync(ctx, []byte(c.Text), client.Urgent())
+	}
+	if err != nil {
+		return client.Result{Seq: c.repeated()}, err
+	}
+	result, err := p.Result()
+	result.Seq = p.Seq()
+	return result, err
+}
+
+// writeReceipt writes the file, with as many changes of the cluster as replicas tell.
+func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
+	r, err := receipt.New(result)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(g.ctx, min(c.Timeout, fetchTime))
+	defer cancel()
+	if r.Changes, err = receipt.Fetch(ctx, *r.Configuration); err != nil {
+		fmt.Fprintf(g.err, "prime: %s: %v; whoever trusts an earlier epoch needs prime verify --changes\n", c.Receipt, err)
+	}
+	if err := durable.WriteNew(c.Receipt, r.Encode(), 0o644); err != nil {
+		return err
+	}
+	return durable.SyncFolder(filepath.Dir(c.Receipt))
+}
+
+// unreceipted says that an update was executed, and why it has no receipt.
+type unreceipted struct {
+	why   error
+	again string // the command that asks for it again; may be empty
+}
+
+// Error says how to ask again.
+func (e *unreceipted) Error() string {
+	text := fmt.Sprintf("the update was executed, but has no receipt: %v", e.why)
+	if e.again != "" {
+		text += "; this asks again, and executes nothing twice: " + e.again
+	}
+	return text
+}
+
+// againOutside is the command that submits the update again under its number; empty if nobody has its client's key.
+func (c *submitCmd) againOutside(seq uint64) string {
+	if c.Key == "" {
+		return ""
+	}
+	return c.again(updateNumber{seq: seq}, []byte(c.Text), "--key", shell.Name(c.Key), "--receipt", shell.Name(c.Receipt))
+}
+
+// failedOutside says what became of an update without a receipt, as of any other without a result.
+func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
+	outcome, end := "refused", errReported
+	switch {
+	case errors.As(err, new(*unreceipted)):
+		outcome = "executed"
+	case errors.Is(err, client.ErrResultLost), errors.Is(err, client.ErrResultsDiffer):
+		outcome, err = "executed", &unreceipted{why: err}
+	case c.repeated() != 0 && errors.Is(err, client.ErrSessionExpired):
+		outcome = "expired"
+	case c.repeated() != 0 || errors.Is(err, client.ErrOutcomeUnknown):
+		why := err.Error()
+		if errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, context.DeadlineExceeded) {
+			why = fmt.Sprintf("no result within %s", c.Timeout)
+		}
+		outcome, err = "unknown", &unknownError{why: why, again: c.againOutside(seq)}
+		if c.Number != nil {
+			end = errUnknown
+		}
+	}
+	fmt.Fprintln(g.err, "prime:", err)
+	if !c.JSON || c.Number == nil {
+		return end
+	}
+	u := undecided{Outcome: outcome, Seq: seq, Number: updateNumber{seq: seq}.String(), Error: err.Error()}
+	return errors.Join(json.NewEncoder(g.out).Encode(u), end)
+}

@@ -1,0 +1,190 @@
+package main
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/receipt"
+)
+
+// verifyCmd is prime verify.
+type verifyCmd struct {
+	File    string   `arg:"" help:"The receipt, as prime submit --receipt wrote it."`
+	Dir     string   `help:"What you trust: a replica's folder, or a cluster's, or your own copy of cluster.toml, of any epoch."`
+	Changes []string `sep:"none" placeholder:"PATH" help:"More changes of the cluster, which you need not trust: a later receipt, or a replica's folder."`
+	JSON    bool     `name:"json" help:"Print the result as JSON; the application's result is in base64."`
+}
+
+// Help is shown below the flags.
+func (*verifyCmd) Help() string {
+	return `Checks, without the cluster, that f+1 replicas have signed a receipt: that an update of a client was executed
+at a place of the order, with a result. It does not show what the update was, or when.
+
+The keys have to follow from what you trust: the cluster.toml of --dir, and the operators.toml and the folder
+epochs beside it, if they are there. Never take these from whoever shows you the receipt.
+
+Exits 0 if the receipt holds; 1 if it does not, or the cluster has given the update up; 2 if a file is not there.
+
+Example:
+  prime verify --dir demo/r1 breaker-7.json
+  prime verify --dir trusted/cluster.toml --changes newer.json --json breaker-7.json`
+}
+
+// verified is a verdict as scripts see it.
+type verified struct {
+	Holds  bool   `json:"holds"`
+	Reason string `json:"reason,omitempty"` // why not: format, cluster, signatures, chain or undone
+	Error  string `json:"error,omitempty"`
+	Signed *sworn `json:"signed,omitempty"` // only if the signatures prove it
+}
+
+// sworn is what replicas have signed, and on what that rests.
+type sworn struct {
+	Cluster string `json:"cluster"` // hex
+	submitted
+	Signers   []int         `json:"signers"`
+	KeysEpoch uint32        `json:"keys_epoch"`
+	F         int           `json:"f"`
+	Basis     receipt.Basis `json:"basis"`
+	Undone    uint32        `json:"undone,omitempty"` // the epoch that began without the update
+	Unless    string        `json:"unless"`
+	NotShown  string        `json:"not_shown"`
+}
+
+const notShown = "what the update was, when it was executed, or that it still has an effect"
+
+// whyNot names for scripts why a receipt does not hold.
+var whyNot = map[error]string{receipt.ErrFormat: "format", receipt.ErrCluster: "cluster",
+	receipt.ErrSignatures: "signatures", receipt.ErrChain: "chain", receipt.ErrUndone: "undone"}
+
+// Run checks the receipt.
+func (c *verifyCmd) Run(g *globals) error {
+	if c.Dir == "" {
+		return usageError(errors.New("--dir: a receipt cannot vouch for its own keys: give a cluster.toml that you trust, " +
+			"or a replica's folder, such as demo/r1"))
+	}
+	trust, err := receipt.LoadTrust(c.Dir)
+	if err != nil {
+		return usageError(err)
+	}
+	more, err := c.moreChanges()
+	if err != nil {
+		return usageError(fmt.Errorf("--changes: %w", err))
+	}
+	var verdict receipt.Verdict
+	r, err := readReceipt(c.File)
+	if err == nil {
+		r.Changes = append(r.Changes, more...)
+		verdict, err = r.Verify(trust)
+	}
+	v := verified{Holds: err == nil}
+	for known, reason := range whyNot {
+		if errors.Is(err, known) {
+			v.Reason, v.Error = reason, err.Error()
+		}
+	}
+	if err != nil && v.Reason == "" {
+		return usageError(err)
+	}
+	if verdict.Signers != nil {
+		v.Signed = newSworn(r, verdict)
+	}
+	return c.print(g, &v, trust.Cluster.Name)
+}
+
+// readReceipt reads a receipt's file.
+func readReceipt(file string) (r *receipt.Receipt, err error) {
+	f, err := os.Open(file)
+	if err == nil {
+		defer f.Close()
+		r, err = receipt.Read(f)
+	}
+	if err != nil && !errors.Is(err, receipt.ErrFormat) {
+		err = fmt.Errorf("%s: %s: give the file that prime submit --receipt wrote", file, durable.Reason(err))
+	}
+	return r, err
+}
+
+// moreChanges are those of --changes.
+func (c *verifyCmd) moreChanges() (all []receipt.Change, err error) {
+	for _, path := range c.Changes {
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			some, err := receipt.ReadChanges(path)
+			if err != nil {
+				return nil, err
+			}
+			if len(some) == 0 {
+				return nil, fmt.Errorf("%s has none: give a folder that has a replica's folder epochs in it", path)
+			}
+			all = append(all, some...)
+			continue
+		}
+		other, err := readReceipt(path)
+		if errors.Is(err, receipt.ErrFormat) {
+			err = fmt.Errorf("%s: %w", path, err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, other.Changes...)
+	}
+	return all, nil
+}
+
+func newSworn(r *receipt.Receipt, v receipt.Verdict) *sworn {
+	s := &sworn{Cluster: hex.EncodeToString(r.Cluster[:]), Signers: v.Signers, KeysEpoch: v.Epoch, F: v.F, Basis: v.Basis,
+		Undone: v.Undone, NotShown: notShown,
+		submitted: submitted{r.Epoch, r.Ordinal, r.Index, hex.EncodeToString(r.Client[:]), r.Seq,
+			append([]byte{}, r.Result...)},
+		Unless: fmt.Sprintf("more than %d of the replicas' keys of epoch %d have been in wrong hands, then or since",
+			v.F, v.Epoch),
+	}
+	if v.Basis != receipt.Trusted {
+		s.Unless += ", or keys that signed the changes"
+	}
+	return s
+}
+
+// basisText says to people why keys are believed.
+var basisText = map[receipt.Basis]string{
+	receipt.Trusted:  "which you trust",
+	receipt.Forward:  "to which signed changes lead from the one that you trust; that they were decided is not shown",
+	receipt.Backward: "from which signed changes lead to the one that you trust",
+}
+
+// print says the verdict, and ends the command by it.
+func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
+	if c.JSON {
+		if err := g.printJSON(v); err != nil || v.Holds {
+			return err
+		}
+		return errReported
+	}
+	if s := v.Signed; s != nil {
+		signers := make([]string, len(s.Signers))
+		for i, id := range s.Signers {
+			signers[i] = fmt.Sprint("r", id)
+		}
+		result := fmt.Sprintf("%q", s.Result)
+		if len(s.Result) > mostShown {
+			result = fmt.Sprintf("%d bytes with SHA-256 %x; --json has them", len(s.Result), sha256.Sum256(s.Result))
+		}
+		fmt.Fprintf(g.out, "cluster %s has executed update %d of client %s\n  place      %d.%d in epoch %d\n"+
+			"  result     %s\n  signed by  %s with the keys of epoch %d, %s\n  unless     %s\n  not shown  %s\n",
+			cluster, s.Seq, s.Client, s.Ordinal, s.Index, s.Epoch, result, strings.Join(signers, ", "), s.KeysEpoch,
+			basisText[s.Basis], s.Unless, s.NotShown)
+	}
+	switch {
+	case v.Holds:
+		return nil
+	case v.Reason == whyNot[receipt.ErrChain]:
+		return fmt.Errorf("%s does not hold: %s; --changes adds those of a later receipt or a replica's folder", c.File,
+			v.Error)
+	}
+	return fmt.Errorf("%s does not hold: %s", c.File, v.Error)
+}

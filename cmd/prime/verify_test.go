@@ -1,0 +1,112 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/reply"
+)
+
+// serveForReceipts is a cluster whose folder has the key of a client.
+func serveForReceipts(t *testing.T) *changeable {
+	t.Helper()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	if err := errors.Join(config.WriteKey(c.path("client.key"), gatewaytest.Key("alice"), "a client"),
+		config.WriteKey(c.path("r1.key"), c.seats[0].key, "replica r1")); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func (c *changeable) submitWithReceipt(file string, args ...string) result {
+	return command(append([]string{"submit", "--dir", c.dir, "--key", c.path("client.key"), "--receipt", c.path(file)},
+		args...)...)
+}
+
+// TestReceipt is the way of a receipt: written, asked for again, checked, and altered.
+func TestReceipt(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	r := c.submitWithReceipt("first.json", "--json", "x")
+	if r.code != exitDone || r.err != "" {
+		t.Fatalf("%+v", r)
+	}
+	said := decode[submitted](t, r.out)
+	r = c.submitWithReceipt("again.json", "--number", updateNumber{seq: said.Seq}.String(), "x")
+	if r.code != exitDone || r.out != "1.1\n" || c.ports.Executed() != 1 {
+		t.Errorf("%+v", r)
+	}
+	v := decode[verified](t, must(t, "verify", "--dir", c.dir, "--json", c.path("again.json")))
+	if s := v.Signed; !v.Holds || s.Seq != said.Seq || s.Client != said.Client || string(s.Result) != "ok:x" ||
+		len(s.Signers) != 2 || s.Basis != "trusted" {
+		t.Errorf("%+v", s)
+	}
+	out := must(t, "verify", "--dir", c.path(config.ClusterFile), "--changes", c.path("again.json"), c.path("first.json"))
+	if !strings.Contains(out, `"ok:x"`) || !strings.Contains(out, notShown) {
+		t.Error(out)
+	}
+	text, err := os.ReadFile(c.path("first.json"))
+	text = bytes.Replace(text, []byte(`"ordinal": 1`), []byte(`"ordinal": 2`), 1)
+	if err = errors.Join(err, os.WriteFile(c.path("altered.json"), text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for file, reason := range map[string]string{"altered.json": "signatures", config.ClusterFile: "format"} {
+		r = command("verify", "--dir", c.dir, c.path(file))
+		if r.code != exitFailed || r.out != "" || !strings.Contains(r.err, "does not hold") {
+			t.Errorf("%s: %+v", file, r)
+		}
+		r = command("verify", "--dir", c.dir, "--json", c.path(file))
+		if v := decode[verified](t, r.out); r.code != exitFailed || v.Holds || v.Reason != reason || v.Signed != nil {
+			t.Errorf("%s: %+v", file, r)
+		}
+	}
+}
+
+// TestReceiptUsage: what cannot lead to a receipt is refused before anything is submitted.
+func TestReceiptUsage(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	file := c.path("receipt.json")
+	for says, r := range map[string]result{
+		"exists already":    c.submitWithReceipt("client.key", "x"),
+		"cannot be written": c.submitWithReceipt("none/receipt.json", "x"),
+		"one update":        c.submitWithReceipt("receipt.json", "-"),
+		"r1 gave it":        c.submitWithReceipt("receipt.json", "--number", "7@r1", "x"),
+		"--add-client":      command("submit", "--dir", c.dir, "--receipt", file, "x"),
+		"give its --key":    command("submit", "--dir", c.dir, "--receipt", file, "--number", "0", "x"),
+		"that of r1":        command("submit", "--dir", c.dir, "--receipt", file, "--key", c.path("r1.key"), "x"),
+		"goes with":         command("submit", "--dir", c.dir, "--key", c.path("client.key"), "x"),
+		"its own keys":      command("verify", file),
+		"no such file":      command("verify", "--dir", c.dir, file),
+		"has none":          command("verify", "--dir", c.dir, "--changes", c.dir, file),
+	} {
+		if r.code != exitUsage || r.out != "" || !strings.Contains(r.err, says) {
+			t.Errorf("%s: %+v", says, r)
+		}
+	}
+	if _, err := os.Stat(file); err == nil || c.ports.Executed() != 0 {
+		t.Errorf("%v, %d executed", err, c.ports.Executed())
+	}
+}
+
+// TestNoReceipt: an update whose results differ has none, and a script hears that it was executed.
+func TestNoReceipt(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	for i, replica := range c.ports.Replicas {
+		replica.OnReply = func(r *reply.Reply) bool { r.Result = []byte{byte(i)}; return true }
+	}
+	r := c.submitWithReceipt("receipt.json", "--json", "--number", "0", "x")
+	if u := decode[undecided](t, r.out); r.code != exitFailed || u.Outcome != "executed" || u.Seq == 0 {
+		t.Errorf("%+v", r)
+	}
+	if _, err := os.Stat(c.path("receipt.json")); err == nil {
+		t.Error("there is a file")
+	}
+}
