@@ -12,7 +12,7 @@ MODIFIED := $(if $(shell git status --porcelain 2>/dev/null | head -1),true)
 LDFLAGS := -X github.com/primebft/prime/internal/build.revision=$(REVISION) \
 	-X github.com/primebft/prime/internal/build.modified=$(MODIFIED)
 
-.PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years fuzz sim cross lint nightly
+.PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: bench-table peers hosts
 
 # One static binary, the same bytes from the same source wherever it is built.
@@ -38,8 +38,8 @@ packages: dist
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
 # it, and their tests would take ten times as long. `make race` runs it on everything.
 PLAIN := ./sim/... ./test/... ./cmd/prime/... ./config ./internal/chart ./internal/core/... ./internal/datagram \
-	./internal/fair ./internal/host ./internal/lint ./internal/model ./internal/relay ./internal/release1/... \
-	./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual
+	./internal/fair ./internal/follower ./internal/host ./internal/lint ./internal/model ./internal/relay \
+	./internal/release1/... ./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual
 
 # Vet, format, the rules of the house, and every test, under the race detector where it can find something.
 test:
@@ -74,6 +74,11 @@ upgrades:
 # for all, and replicas that lose a state of 1 GiB. `make test` does both with fewer replicas and a smaller state.
 rejuvenation:
 	PRIME_EVERY_RENEWAL=1 $(GO) test -count=1 -v -timeout 60m ./test/e2e -run 'TestWholeCycle|TestMemoryIsLost'
+
+# Reads at followers of real replicas: histories for so long, their speed, a state of 1 GiB, ten million missed updates.
+READS ?= 10m
+reads:
+	PRIME_READS=$(READS) $(GO) test -count=1 -v -timeout 0 ./test/reads
 
 # Six real replicas, one of which lies, live through what YEARS bring: events that SEED draws, for so long. `make test`
 # takes three events. The folder of a cluster in which something was wrong stays.

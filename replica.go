@@ -119,6 +119,11 @@ func (r *Replica) Watch(ctx context.Context, from uint64) iter.Seq2[app.Record, 
 	}
 }
 
+// Barrier returns when this replica's application has everything that any client was told before the call: then reading
+// its state is linearizable, as far as this replica is trusted. It asks the other replicas, one round trip for all who
+// wait, and orders nothing. It needs rules 4 or later. Errors: ErrClosed, or that of ctx, which alone bounds the wait.
+func (r *Replica) Barrier(ctx context.Context) error { return r.running.Barrier(ctx) }
+
 // DigestAt is the digest of the stream of records up to an ordinal (see app.Chain); false if it is no longer held.
 func (r *Replica) DigestAt(ordinal uint64) ([32]byte, bool) {
 	return r.running.DigestAt(ordinal)

@@ -96,7 +96,7 @@ func TestOnlyPrivateKeysAreCalledKey(t *testing.T) {
 func TestEveryFieldIsASetting(t *testing.T) {
 	t.Parallel()
 	tables(t, &Node{}, nodeSettings, nil)
-	tables(t, &Cluster{}, clusterSettings, []string{"AnyClient", "Clients", "Replicas", "ID"})
+	tables(t, &Cluster{}, clusterSettings, []string{"AnyClient", "Clients", "AnyReader", "Readers", "Replicas", "ID"})
 	tables(t, &Replica{}, publicSettings, []string{"PublicKey", "ShareKey", "Identity"})
 	tables(t, &Replica{}, replicaSettings, []string{"PublicKey", "DealingKey"}) // ID and PublicKey: hex32 has no pointer to compare
 }

@@ -54,6 +54,8 @@ func clusterTable() string {
 	}
 	b.WriteString("| `clients` | `\"any\"` on one machine, else `[]` | Public keys of clients, or " +
 		"`\"any\"`; the replicas' own keys may always submit. |\n" +
+		"| `readers` | `[]` | Public keys that may read, or `\"any\"`; the replicas' own keys always may. A reader sees " +
+		"every update. Needs rules 4 or later. |\n" +
 		"| `[[replica]]` | | Each replica, by ascending id: `id`, `peers` and `clients` (the addresses at which others " +
 		"reach it), `public_key`; with `proof = \"bls\"` also `share_key`, the public half of its key share. |\n")
 	return b.String()

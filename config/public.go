@@ -12,7 +12,8 @@ type PublicKey struct {
 	Key   []byte
 }
 
-// PublicKeys are the keys of a configuration that somebody signs with: clients, readers, session keys and permanent ones.
+// PublicKeys are the keys of a configuration that somebody signs with: clients, readers, session keys and
+// permanent ones.
 func (c Cluster) PublicKeys() []PublicKey {
 	all := make([]PublicKey, 0, len(c.Clients)+2*len(c.Replicas))
 	for i := range c.Clients {

@@ -32,7 +32,7 @@ func (c Cluster) AdmitsReader(key [32]byte) bool {
 func (c Cluster) checkReaders() []*Problem {
 	switch {
 	case !c.HasReaders():
-	case newRules(c) < offerRules:
+	case newRules(c) < ReaderRules:
 		return []*Problem{fault("readers", fmt.Sprintf("leave them out, or write rules = %d", NewestRules),
 			"under rules %d nobody can read", c.Rules)}
 	case c.Limits.CheckpointOrdinals == 0:

@@ -7,6 +7,7 @@ import "strconv"
 const (
 	ReleaseRules = 1 // of release 1, whose clusters do not say which they have
 	NewestRules  = 5 // of this version, for new clusters
+	ReaderRules  = 4 // the first under which there are readers, and barriers
 )
 
 // newRules is which rules a new cluster has: the newest, if whoever makes it has not chosen.

@@ -67,6 +67,9 @@ type EpochsReport struct {
 	Took      time.Duration // that one of these needed which came closest to its bound
 	Bound     time.Duration // of that one
 	Refused   int           // messages of one epoch that came to a replica in another
+	Reads     int           // at followers, each judged
+	Jumps     int           // of followers to checkpoints
+	Anew      int           // times that followers began anew, because the cluster had given something up
 	Slowest   time.Duration // from the end of the storm, or a decision after it, until every member was in the last epoch
 }
 
@@ -142,6 +145,7 @@ type dynasty struct {
 	council council
 	clients askers
 	court   court
+	readers *readers // nil: there are none
 	turns   turns
 	wiped   uint64 // disks so far
 	spy     spy
@@ -161,6 +165,7 @@ func Epochs(o EpochsOptions) EpochsReport {
 	p.drawCleaning(&o)
 	y := newDynasty(&o, p)
 	if y.report.Violation == nil {
+		y.drawReaders()
 		y.run()
 	}
 	return y.result()
@@ -268,6 +273,9 @@ func (y *dynasty) run() {
 		}
 		y.now = e.at
 		e.do()
+	}
+	if y.readers != nil {
+		y.readers.lastReads()
 	}
 }
 

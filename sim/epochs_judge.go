@@ -165,6 +165,9 @@ const settles = 30 * time.Second
 
 // look sees whether every member is where it should be, and ends the dynasty when all is well.
 func (y *dynasty) look() {
+	if y.over { // followers read for the last time
+		return
+	}
 	c := &y.court
 	took := y.now.Sub(c.moved)
 	if took > settles {

@@ -238,6 +238,7 @@ func (t *term) write(w *host.Write) {
 // deliver lets the application of a machine have an ordinal.
 func (t *term) deliver(e *effect.Delivery) {
 	s, y := t.site, t.world
+	was := s.app
 	switch {
 	case e.Jump != nil:
 		c := s.state(e.Ordinal)
@@ -245,7 +246,6 @@ func (t *term) deliver(e *effect.Delivery) {
 			y.fail("%s goes on after ordinal %d, whose state is not on its disk", t, e.Ordinal)
 			return
 		}
-		was := s.app
 		s.app = lifeState{ordinal: e.Ordinal, chain: c.chain}
 		if !s.liar() {
 			y.court.jumped(t, &was)
@@ -264,6 +264,9 @@ func (t *term) deliver(e *effect.Delivery) {
 		if !s.liar() {
 			y.court.executes(t, e)
 		}
+	}
+	if !e.Quiet && y.report.Violation == nil {
+		y.readers.executed(t, e, &was)
 	}
 	if e.State != nil {
 		t.make(e.State)

@@ -312,9 +312,11 @@ func (w *world) noted(n *node, e *trace.Event) {
 		w.convicted(e.Peer)
 	case trace.Preinstalled:
 		w.entered(n, e.View, false)
+		w.marksHold()
 	case trace.Installed:
 		w.entered(n, e.View, true)
 		w.views.installed(n.id, e.View, e.Ordinal)
+		w.marksHold()
 	}
 }
 
@@ -345,6 +347,7 @@ func (w *world) deliver(n *node, d *effect.Delivery) {
 	}
 	o := w.history.deliver(n.id, d, latest(w.plan, w.now))
 	if o != nil {
+		w.marksHold()
 		w.executing(n, d)
 		w.ownExecuted(n, o.line[n.id.Index()].Seq)
 	}

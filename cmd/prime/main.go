@@ -40,6 +40,7 @@ type cli struct {
 	Submit     submitCmd     `cmd:"" help:"Submit updates to a running replica and wait for their results."`
 	Verify     verifyCmd     `cmd:"" help:"Check a receipt of an update, without the cluster."`
 	Watch      watchCmd      `cmd:"" help:"Print the ordered stream of a running replica."`
+	Follow     followCmd     `cmd:"" help:"Follow a cluster from outside, and believe no single replica."`
 	Status     statusCmd     `cmd:"" help:"Show where a running replica is."`
 	Top        topCmd        `cmd:"" help:"Show how all replicas of a cluster are, live."`
 	Report     reportCmd     `cmd:"" help:"Pack what whoever helps you with a cluster needs to know, without keys and updates."`

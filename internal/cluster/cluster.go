@@ -45,6 +45,8 @@ type Options struct {
 	// Prepare is called with the cluster and its folder before the first replica starts; nil: there is
 	// nothing to do.
 	Prepare func(c config.Cluster, dir string) error
+	// AnyReader lets any key read.
+	AnyReader bool
 }
 
 // Cluster is the replicas of one cluster on this machine.
@@ -95,7 +97,7 @@ func (o *Options) start(ctx context.Context, dir string) (*Cluster, error) {
 	}
 	plan := config.Cluster{
 		Name: config.DefaultName, F: o.Group.F(), K: o.Group.K(), Auth: o.Auth, Proof: o.Proof, AnyClient: true, Limits: o.Limits,
-		Replicas: members,
+		Replicas: members, AnyReader: o.AnyReader,
 	}
 	var secrets [][]byte
 	if o.Shares != nil {

@@ -30,21 +30,22 @@ const behindFactor = 4
 
 // backlog is how far the application is.
 type backlog struct {
-	state  State
-	back   State  // Waiting: what it is again if the state takes too long to come
-	taken  uint64 // last ordinal that it has dealt with, or whose effect the state has that it waits for
-	given  uint64 // last ordinal that it was given
-	out    int    // bytes of what it was given and has not dealt with
-	open   uint64 // records of that
-	own    uint64 // last ordinal with an update that this replica introduced
-	bytes  int    // entries after taken that it will be given
-	until  uint64 // last ordinal that it is given, or was, before those that it misses; 0 while it follows
-	missed uint64 // records that it was not given
-	again  bool   // it has started again without a state, which next gives it, or that of a checkpoint
-	early  bool   // records of earlier epochs come before those that are held
-	next   *jump  // it has to follow this before it is given anything; nil: nothing
-	quiet  *Due   // a checkpoint to be made as soon as it has dealt with everything; nil: none
-	sketch *Due   // a state to be written ahead as soon as it has dealt with what it was given; nil: none
+	state   State
+	back    State  // Waiting: what it is again if the state takes too long to come
+	taken   uint64 // last ordinal that it has dealt with, or whose effect the state has that it waits for
+	given   uint64 // last ordinal that it was given
+	out     int    // bytes of what it was given and has not dealt with
+	open    uint64 // records of that
+	own     uint64 // last ordinal with an update that this replica introduced
+	bytes   int    // entries after taken that it will be given
+	until   uint64 // last ordinal that it is given, or was, before those that it misses; 0 while it follows
+	missed  uint64 // records that it was not given
+	again   bool   // it has started again without a state, which next gives it, or that of a checkpoint
+	jumping bool   // it has been given a jump, and has not followed it yet
+	early   bool   // records of earlier epochs come before those that are held
+	next    *jump  // it has to follow this before it is given anything; nil: nothing
+	quiet   *Due   // a checkpoint to be made as soon as it has dealt with everything; nil: none
+	sketch  *Due   // a state to be written ahead as soon as it has dealt with what it was given; nil: none
 }
 
 // follows reports whether it will be given what comes now.
@@ -136,10 +137,14 @@ func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
 	*t = turn{batch: t.batch[:0], dropped: t.dropped[:0], memory: t.memory}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.backlog.jumping {
+		r.backlog.jumping = false
+		r.wakeAll()
+	}
 	for {
 		b := &r.backlog
 		if b.next != nil {
-			t.jump, b.next, b.again = b.next, nil, false
+			t.jump, b.next, b.again, b.jumping = b.next, nil, false, true
 			return true
 		}
 		if b.again {

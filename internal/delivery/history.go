@@ -133,7 +133,7 @@ func (d *Deliverer) read(p *plain, to *jump) error {
 		}
 		batch, err := r.Batch(p.has, batchRecords, batchBytes)
 		if len(batch) > 0 {
-			if err := d.act(r.Version(), batch[0].Ordinal); err != nil {
+			if err := d.versions.act(d.o.App, r.Version(), batch[0].Ordinal); err != nil {
 				return err
 			}
 			results, err := deliver(p.app, batch)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core/effect"
+	machine "github.com/primebft/prime/internal/follower"
 )
 
 var (
@@ -66,6 +67,8 @@ type Records struct {
 	changed chan struct{}
 	closed  bool
 	backlog backlog
+
+	followed followed
 }
 
 // entry is one ordinal. Entries and the records in them never change once appended.
@@ -73,9 +76,9 @@ type entry struct {
 	records []app.Record
 	dropped []effect.Refusal
 	bytes   int
-	own     bool     // has an update that this replica introduced
-	sum     [32]byte // digest of the stream up to here
-	due     *Due     // a checkpoint is to be made after it
+	own     bool           // has an update that this replica introduced
+	digest  machine.Digest // of the stream up to here
+	due     *Due           // a checkpoint is to be made after it
 }
 
 // base is where the records that are held begin, if no ordinal before them was delivered.
@@ -113,10 +116,10 @@ func (r *Records) append(d *effect.Delivery) {
 	for i := range e.records {
 		r.chain.Add(e.records[i])
 	}
-	e.sum = r.chain.Sum
+	e.digest = machine.Digest{Sum: r.chain.Sum, Bytes: machine.Size(e.records)}
 	r.delivered += uint64(len(e.records))
 	if d.State != nil {
-		e.due = &Due{State: d.State, Delivered: r.delivered, Digest: e.sum, Records: uint32(len(e.records))}
+		e.due = &Due{State: d.State, Delivered: r.delivered, Digest: e.digest.Sum, Records: uint32(len(e.records))}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -191,7 +194,8 @@ func settle(records []app.Record, request int) int {
 
 // evict drops the oldest entries that neither the budget nor the application keeps. The newest always stays.
 func (r *Records) evict() {
-	for len(r.entries)-r.head > 1 && r.bytes > r.keep && !r.backlog.needs(r.oldest()) {
+	for len(r.entries)-r.head > 1 && r.bytes > r.keep && !r.backlog.needs(r.oldest()) &&
+		!r.followed.needs(r.oldest(), r.bytes) {
 		r.bytes -= r.entries[r.head].bytes
 		r.entries[r.head] = entry{}
 		r.head++
@@ -230,23 +234,31 @@ func (r *Records) Next(ctx context.Context, from uint64) ([]app.Record, error) {
 	if from == 0 {
 		from = r.last + 1
 	}
+	if err := r.await(ctx, from); err != nil {
+		return nil, err
+	}
+	span := r.span(from, r.last)
+	if len(span) == 1 {
+		return span[0].records, nil
+	}
+	var batch []app.Record
+	for i := range span {
+		batch = append(batch, span[i].records...)
+	}
+	return batch, nil
+}
+
+// await waits until an ordinal is held. The caller holds the lock.
+func (r *Records) await(ctx context.Context, from uint64) error {
 	for {
 		if oldest := r.oldest(); from < oldest {
-			return nil, &RecordsGone{From: from, Oldest: oldest}
+			return &RecordsGone{From: from, Oldest: oldest}
 		}
 		if from <= r.last {
-			span := r.span(from, r.last)
-			if len(span) == 1 {
-				return span[0].records, nil
-			}
-			var batch []app.Record
-			for i := range span {
-				batch = append(batch, span[i].records...)
-			}
-			return batch, nil
+			return nil
 		}
 		if r.closed {
-			return nil, ErrClosed
+			return ErrClosed
 		}
 		change := r.change()
 		r.mu.Unlock()
@@ -256,7 +268,7 @@ func (r *Records) Next(ctx context.Context, from uint64) ([]app.Record, error) {
 		}
 		r.mu.Lock()
 		if ctx.Err() != nil {
-			return nil, ctx.Err()
+			return ctx.Err()
 		}
 	}
 }
@@ -303,7 +315,7 @@ func (r *Records) Position() Position {
 	defer r.mu.Unlock()
 	p := Position{Ordinal: r.last, Count: r.count, Digest: r.base.sum}
 	if n := len(r.entries); n > r.head {
-		p.Digest = r.entries[n-1].sum
+		p.Digest = r.entries[n-1].digest.Sum
 	}
 	return p
 }
@@ -325,5 +337,5 @@ func (r *Records) DigestAt(ordinal uint64) ([32]byte, bool) {
 	if ordinal < r.oldest() || ordinal > r.last {
 		return [32]byte{}, false
 	}
-	return r.entries[r.head+int(ordinal-r.oldest())].sum, true
+	return r.entries[r.head+int(ordinal-r.oldest())].digest.Sum, true
 }

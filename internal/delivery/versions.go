@@ -31,12 +31,11 @@ func CheckVersion(a app.Application, version int, asked bool) error {
 }
 
 // act has the application execute what follows, from an ordinal on, as a version of itself.
-func (d *Deliverer) act(version int, from uint64) error {
-	v := &d.versions
+func (v *versions) act(application app.Application, version int, from uint64) error {
 	if v.told && v.as == version {
 		return nil
 	}
-	if a, ok := d.o.App.(app.Versioned); ok {
+	if a, ok := application.(app.Versioned); ok {
 		if err := a.Version(version, from); err != nil {
 			return fmt.Errorf("the application cannot be version %d of itself from ordinal %d on: %w", version, from, err)
 		}
@@ -51,7 +50,7 @@ func (d *Deliverer) deliver(batch []app.Record) ([][]byte, error) {
 	if batch[0].Epoch < d.o.Running {
 		version = d.versions.before
 	}
-	if err := d.act(version, batch[0].Ordinal); err != nil {
+	if err := d.versions.act(d.o.App, version, batch[0].Ordinal); err != nil {
 		return nil, err
 	}
 	return d.calls.deliver(batch)

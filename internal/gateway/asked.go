@@ -26,6 +26,13 @@ type Asked struct {
 	serving sync.WaitGroup // connections that Take has been given
 }
 
+// Stranger is what a connection is that Asked has answered.
+type Stranger struct {
+	*tls.Conn
+	// Known takes it out of those that give way to other strangers. Whoever calls that has to close it before Asked.Close.
+	Known func()
+}
+
 // NewAsked makes one that lets those who ask wait until Begin.
 func NewAsked(log *slog.Logger) *Asked {
 	return &Asked{log: quiet.New(log), conns: strangers.List{Limit: mostAsking}, begun: make(chan struct{})}
@@ -50,7 +57,7 @@ func (a *Asked) Take(conn *tls.Conn) {
 
 // serve has the questions on a connection answered. If there are too many, the oldest of the address that has most is
 // closed.
-func (a *Asked) serve(raw, conn net.Conn) {
+func (a *Asked) serve(raw net.Conn, conn *tls.Conn) {
 	defer raw.Close()
 	h, evicted := a.conns.Add(raw)
 	defer a.conns.Remove(h)
@@ -60,7 +67,7 @@ func (a *Asked) serve(raw, conn net.Conn) {
 	}
 	select {
 	case <-a.begun:
-		a.answer(conn)
+		a.answer(&Stranger{conn, func() { a.conns.Remove(h) }})
 	case <-h.Gone:
 	}
 }

@@ -54,6 +54,8 @@ type checkpoints struct {
 	// regain gets a checkpoint that a start needs from others; nil: it cannot be had.
 	regain func(ordinal uint64) (*snapshot.Checkpoint, error)
 	origin func() *reconfig.Document // see Node.origin
+	// follow has the records after a stable checkpoint kept for followers.
+	follow func(ordinal uint64)
 
 	fetching atomic.Uint64 // ordinal of the newest checkpoint that the core asked for, until it is past it; only the loop changes it
 	news     chan struct{} // has a token when there may be something new for an application that awaits a state
@@ -113,7 +115,9 @@ func (n *Node) openCheckpoints(g group.Group, store *snapshot.Store) {
 		news:  make(chan struct{}, 1),
 		jumps: map[uint64]*delivery.Checkpoint{}, held: map[uint64]int{},
 		trust: n.trust, newest: n.trust.Right(), origin: n.origin,
+		follow: func(ordinal uint64) { n.records.KeepFrom(ordinal, n.keptForReaders()) },
 	}
+	c.follow(c.newest.Ordinal)
 	c.agent = transfer.NewAgent(transfer.AgentOptions{
 		Fetch: transfer.Options{Self: n.self, N: g.N(), F: g.F(), Strategy: strategy, Variant: n.cfg.Node.Transfer.Variant,
 			Session: uint64(n.started.UnixNano()), Store: store},
@@ -350,6 +354,7 @@ func (c *checkpoints) known(t transfer.Target) {
 	defer c.mu.Unlock()
 	c.stats.Stable = max(c.stats.Stable, t.Ordinal)
 	if t.Ordinal > c.newest.Ordinal {
+		c.follow(c.newest.Ordinal) // the one before: a follower may be fetching it
 		c.newest = t
 	}
 }

@@ -30,17 +30,27 @@ func appendHead(b []byte, d *delivery.Due, snapshot bool) []byte {
 
 // parseHead reads what appendHead wrote, of a group of n. Any bytes give a head or an error.
 func parseHead(b []byte, n int) (d *delivery.Due, snapshot bool, err error) {
-	const fixed = 2 + 8 + 4 + 32
-	if len(b) < fixed || b[0] != headVersion || b[1] > 1 {
-		return nil, false, errHead
+	if d, snapshot, err = parseStreamHead(b); err != nil {
+		return nil, false, err
 	}
-	d = &delivery.Due{Delivered: binary.LittleEndian.Uint64(b[2:]), Records: binary.LittleEndian.Uint32(b[10:])}
-	copy(d.Digest[:], b[14:])
-	if d.State, err = effect.ParseState(b[fixed:], n); err != nil {
+	if d.State, err = effect.ParseState(b[streamHead:], n); err != nil {
 		return nil, false, errors.Join(errHead, err)
 	}
 	if d.Records < 1 || d.Delivered < d.State.Ordinal {
 		return nil, false, errHead
 	}
+	return d, snapshot, nil
+}
+
+// streamHead is how many bytes of a head come before the core's state.
+const streamHead = 2 + 8 + 4 + 32
+
+// parseStreamHead reads these.
+func parseStreamHead(b []byte) (d *delivery.Due, snapshot bool, err error) {
+	if len(b) < streamHead || b[0] != headVersion || b[1] > 1 {
+		return nil, false, errHead
+	}
+	d = &delivery.Due{Delivered: binary.LittleEndian.Uint64(b[2:]), Records: binary.LittleEndian.Uint32(b[10:])}
+	copy(d.Digest[:], b[14:])
 	return d, b[1] == 1, nil
 }

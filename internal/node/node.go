@@ -143,6 +143,7 @@ type Node struct {
 	clocks                clocks
 	idle                  idle
 	ahead                 ahead
+	named                 named
 
 	stop     chan struct{} // closed when everything has to end
 	loopDone chan struct{}

@@ -107,6 +107,7 @@ type answer struct {
 	Sealed    *Sealed         `json:"sealed,omitempty"`    // seal
 	Challenge *Digest         `json:"challenge,omitempty"` // challenge
 	Reset     *notice         `json:"reset,omitempty"`     // reset
+	Admission *Admission      `json:"admission,omitempty"` // read
 
 	then func() // is called when the answer has left; nil: nothing is
 }

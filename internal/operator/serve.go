@@ -33,6 +33,7 @@ type conversation struct {
 	placed bool       // has a place of large
 	// challenge is what a replica has to sign that wants to be renewed; nil: none was asked for.
 	challenge *[32]byte
+	reader    func(*bufio.Reader) // takes the connection over after this answer; nil: nobody does
 }
 
 // Serve answers the questions on a connection, whose TLS handshake is done, until the other side ends it or breaks a
@@ -46,6 +47,10 @@ func Serve(conn net.Conn, m Member) error {
 		if err = pace.Wait(context.Background()); err == nil {
 			c.answer()
 			err = <-c.next
+		}
+		if c.reader != nil {
+			c.reader(c.in)
+			return nil
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -161,6 +166,8 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		if chain := c.member.Chain(q.After); len(chain) > 0 {
 			err = c.show(chain[0], a)
 		}
+	case askRead:
+		err = c.admit(q, a)
 	case askFind:
 		if q.Digest == nil {
 			return a, errors.New("the question lacks the digest of a change")

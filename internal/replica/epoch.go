@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/marker"
 	"github.com/primebft/prime/internal/membership"
 	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/reader"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
@@ -27,7 +28,9 @@ type epochRuntime struct {
 	node      *node.Node
 	gateway   *gateway.Gateway // nil if it serves no clients
 	asked     *gateway.Asked   // what other replicas ask at the port for replicas
-	trials    trials           // of changes that may begin the next epoch
+	readers   *reader.Server
+	barriers  barriers
+	trials    trials // of changes that may begin the next epoch
 	lifecycle *lifecycle
 	resets    bool // it has to start again, because its cluster begins anew
 	// stateLost is closed when it is known that the replica has forgotten what it signed in this epoch.
@@ -82,6 +85,7 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *marker.Fol
 	if err != nil {
 		return nil, err
 	}
+	t.readers = reader.NewServer(cfg.Cluster, t.node)
 	if afresh || way == membership.TriesLog {
 		o.withdrawLoss(cfg, !afresh)
 	}
@@ -191,6 +195,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 
 // end ends what serves clients and answers other replicas.
 func (t *epochRuntime) end() error {
+	t.endReading()
 	t.asked.Close()
 	if t.gateway == nil {
 		return nil
@@ -200,6 +205,7 @@ func (t *epochRuntime) end() error {
 
 // move ends what serves clients in this epoch, because the next one begins. Other replicas are answered until end.
 func (t *epochRuntime) move() {
+	t.endReading()
 	if t.gateway != nil {
 		_ = t.gateway.Move()
 	}

@@ -40,6 +40,9 @@ type epochsSum struct {
 	Together   int         `json:"together"`   // … while another one needed a new key, too
 	Strained   int         `json:"strained"`   // … while f replicas lied, and k were away
 	Held       int         `json:"held"`       // updates that were held to the bound after storms and renewals
+	Reads      int         `json:"reads"`      // at followers, each judged
+	Jumps      int         `json:"jumps"`      // of followers to checkpoints
+	Anew       int         `json:"anew"`       // times that followers began anew
 	ClosestMS  float64     `json:"closest_ms"` // that the one took which came closest to it
 	BoundMS    float64     `json:"bound_ms"`   // the bound of that one
 	SlowestMS  float64     `json:"slowest_ms"` // from the end of a storm until every member was where it should be
@@ -55,7 +58,7 @@ func (s *epochsSum) add(r *sim.EpochsReport, o sim.EpochsOptions) {
 	s.Lost, s.Restored = s.Lost+r.Lost, s.Restored+r.Restored
 	s.Renewed, s.Cleaned = s.Renewed+r.Renewed, s.Cleaned+r.Cleaned
 	s.Leaders, s.Together, s.Strained = s.Leaders+r.Leaders, s.Together+r.Together, s.Strained+r.Strained
-	s.Held += r.Held
+	s.Held, s.Reads, s.Jumps, s.Anew = s.Held+r.Held, s.Reads+r.Reads, s.Jumps+r.Jumps, s.Anew+r.Anew
 	if took, bound := figures.Milliseconds(r.Took), figures.Milliseconds(r.Bound); took*s.BoundMS >= s.ClosestMS*bound &&
 		bound > 0 {
 		s.ClosestMS, s.BoundMS = took, bound
@@ -105,6 +108,8 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 			fmt.Fprintf(on.Out, "%d updates after storms and renewals held to the bound; the closest took %.1f of "+
 				"%.1f ms\n", s.Held, s.ClosestMS, s.BoundMS)
 		}
+		fmt.Fprintf(on.Out, "%d reads at followers, which went on after %d checkpoints and began anew %d times\n",
+			sum.Reads, sum.Jumps, sum.Anew)
 		fmt.Fprintf(on.Out, "%d starts; %d changes followed, %d states transferred; all members were there after %.0f ms\n",
 			sum.Starts, sum.Followed, sum.States, sum.SlowestMS)
 	}

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/prime/internal/apps"
+	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/appsocket"
+)
+
+// followCmd is prime follow.
+type followCmd struct {
+	Cluster string               `required:"" placeholder:"FILE" help:"The cluster's cluster.toml."`
+	Key     string               `required:"" placeholder:"FILE" help:"The private key of one of its readers."`
+	App     string               `enum:"none,echo,digest,store,socket" default:"none" help:"As app.kind of the replicas."`
+	State   commandline.ByteSize `placeholder:"SIZE" help:"With --app store: as app.store_bytes of the replicas."`
+	Dir     string               `help:"For checkpoints, and for app.sock; by default the folder for temporary files."`
+	Once    bool                 `help:"End with everything that any client was told before, and print where that is."`
+	Timeout time.Duration        `help:"How long to wait for that; for ever if not given."`
+	JSON    bool                 `name:"json" help:"Print JSON: records as prime watch does."`
+}
+
+// Help is shown below the flags.
+func (*followCmd) Help() string {
+	return `Follows a cluster from outside, and believes only what f+1 replicas vouch for. Without --app it prints the
+stream as prime watch does, from the newest checkpoint on. With one it runs that application, which gets the state of
+the checkpoint first; one in a process of its own attaches to DIR/app.sock. It prints a line "ready" on standard error
+when it has caught up, follows changes of the cluster, and begins anew if the cluster does (docs/followers.md).
+
+Example:
+  prime init --dir demo --readers any
+  prime follow --cluster demo/r1/cluster.toml --key reader.key
+  prime follow --cluster demo/r1/cluster.toml --key reader.key --app echo --once --json`
+}
+
+// followed is where a follower is, as scripts see it.
+type followed struct {
+	Epoch   uint32 `json:"epoch"`
+	Ordinal uint64 `json:"ordinal"`
+	Digest  string `json:"digest"` // of the stream, hex
+}
+
+// Run follows.
+func (c *followCmd) Run(g *globals) error {
+	switch {
+	case c.App == "socket" && c.Dir == "":
+		return usageError(errors.New("--dir: give the folder in which the application finds app.sock"))
+	case c.Timeout < 0:
+		return usageError(errors.New("--timeout: give a time above 0, such as 30s"))
+	}
+	cfg, err := follow.Load(c.Cluster, c.Key)
+	if err != nil {
+		return err
+	}
+	defer notifyBrokenPipe()()
+	cfg.Dir, cfg.Log, cfg.Stateless = c.Dir, g.log, c.App == "none"
+	for {
+		cfg.Cluster, err = c.follow(g, cfg)
+		switch {
+		case g.ctx.Err() != nil && !c.Once, errors.Is(err, syscall.EPIPE), errors.Is(err, io.ErrClosedPipe):
+			return nil
+		case !errors.Is(err, follow.ErrGivenUp):
+			return err
+		}
+		g.log.Warn("the follower begins anew: what it had is void", "why", err)
+		if err := pause(g.ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// follow runs one follower, and returns the last configuration that it knew.
+func (c *followCmd) follow(g *globals, cfg follow.Config) (config.Cluster, error) {
+	life, end := context.WithCancelCause(g.ctx)
+	defer end(nil)
+	a, err := c.application(g, cfg.Cluster, end)
+	if err != nil {
+		return cfg.Cluster, err
+	}
+	f, err := follow.Start(cfg, a)
+	if err != nil {
+		return cfg.Cluster, err
+	}
+	if err = c.catchUp(life, g, f); err == nil && !c.Once {
+		fmt.Fprintln(g.err, "ready")
+		select {
+		case <-f.Done():
+			err = f.Err()
+		case <-life.Done():
+		}
+	}
+	if life.Err() != nil {
+		err = context.Cause(life)
+	}
+	err = errors.Join(err, f.Close())
+	s := f.Status()
+	at := followed{s.Cluster.Epoch, s.Applied, hex.EncodeToString(s.Digest[:])}
+	switch {
+	case err != nil || c.App == "none":
+	case c.JSON:
+		err = g.printJSON(at)
+	default:
+		_, err = fmt.Fprintf(g.out, "epoch %d, ordinal %d, digest %s\n", at.Epoch, at.Ordinal, at.Digest)
+	}
+	return s.Cluster, err
+}
+
+// followNote is the time between two lines that say how far a follower is that catches up.
+const followNote = 5 * time.Second
+
+// catchUp waits until the follower has everything that any client was told before, and says meanwhile how far it is.
+func (c *followCmd) catchUp(ctx context.Context, g *globals, f *follow.Follower) error {
+	if c.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+	}
+	done, note := make(chan error, 1), time.NewTicker(followNote)
+	defer note.Stop()
+	go func() { done <- f.Barrier(ctx) }()
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-note.C:
+		}
+		s := f.Status()
+		about := []any{"ordinal", s.Applied}
+		if s.Blocks > 0 {
+			about = append(about, "checkpoint", fmt.Sprintf("%d %%", 100*s.Fetched/s.Blocks))
+		}
+		for _, r := range s.Replicas {
+			if !r.Connected {
+				about = append(about, fmt.Sprintf("r%d", r.ID), r.Why)
+			}
+		}
+		g.log.Info("the follower catches up", about...)
+	}
+}
+
+// application is what the follower runs. fail is told if its output has ended.
+func (c *followCmd) application(g *globals, cluster config.Cluster, fail func(error)) (app.Application, error) {
+	switch c.App {
+	case "none":
+		return &printer{out: bufio.NewWriterSize(g.out, 64<<10), watch: watchCmd{JSON: c.JSON}, fail: fail}, nil
+	case "socket": // the process is told of another epoch when it has to forget what it has
+		s := appsocket.New(appsocket.Info{Cluster: cluster.ID, Epoch: cluster.Epoch}, g.log)
+		return s, s.Listen(c.Dir, "")
+	}
+	node := config.Local()
+	node.App.Kind, node.App.StoreBytes = c.App, cmp.Or(int(c.State), node.App.StoreBytes)
+	a, _ := apps.New(config.Config{Node: node}, g.log)
+	return a, nil
+}
+
+// printer is an application that prints the stream.
+type printer struct {
+	out   *bufio.Writer
+	watch watchCmd
+	line  []byte
+	fail  func(error)
+}
+
+// Deliver implements app.Application.
+func (p *printer) Deliver(batch []app.Record) [][]byte {
+	for i := range batch {
+		p.line = p.watch.format(p.line[:0], &batch[i])
+		_, _ = p.out.Write(p.line) // Flush says it
+	}
+	if err := p.out.Flush(); err != nil {
+		p.fail(err)
+	}
+	return make([][]byte, len(batch))
+}

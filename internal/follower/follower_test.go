@@ -1,0 +1,134 @@
+package follower
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/group"
+)
+
+// connected is a follower of four replicas.
+func connected(wants Wants) *State {
+	s := New(group.MustNew(1, 0), wants)
+	for id := range s.group.All().All() {
+		s.Connected(id, true)
+	}
+	return s
+}
+
+// asked is the questions of a topic that are sent at an instant, by replica.
+func asked(s *State, now time.Duration, topic Topic) map[group.ID]Question {
+	questions, _ := s.Advance(clock.Instant(now))
+	all := map[group.ID]Question{}
+	for _, q := range questions {
+		if q.Topic == topic {
+			all[q.To] = q
+		}
+	}
+	return all
+}
+
+func marks(s *State, number uint64, by map[group.ID]uint64) {
+	for id, mark := range by {
+		s.Hear(0, id, &Answer{Topic: Marks, Number: number, Mark: mark})
+	}
+}
+
+// TestClaimsCostNothing: a liar's mark holds a read up only until the correct replicas have answered, and a mark that
+// falls lets it go on.
+func TestClaimsCostNothing(t *testing.T) {
+	t.Parallel()
+	s := connected(OnlyMarks)
+	ticket := s.Join()
+	first := asked(s, 0, Marks)[1].Number
+	marks(s, first, map[group.ID]uint64{1: 1 << 60, 2: 7, 3: 8})
+	if s.Passed(8) >= ticket {
+		t.Error("a read goes on below the highest of a quorum of marks")
+	}
+	marks(s, first, map[group.ID]uint64{4: 7})
+	if s.Passed(7) >= ticket {
+		t.Error("a read goes on below the second highest of all marks")
+	}
+	marks(s, asked(s, askAgain, Marks)[3].Number, map[group.ID]uint64{3: 7})
+	if s.Passed(7) < ticket {
+		t.Error("a read waits for a mark that has fallen")
+	}
+}
+
+// TestReadsShareQuestions: however many reads wait for replicas that do not answer, little is asked and kept.
+func TestReadsShareQuestions(t *testing.T) {
+	t.Parallel()
+	s, questions := connected(OnlyMarks), 0
+	for now := time.Duration(0); now < 10*time.Second; now += time.Millisecond {
+		s.Join()
+		questions += len(asked(s, now, Marks)) / 4
+	}
+	if most := int(10*time.Second/askAgain) + mostUnanswered; questions > most || len(s.barriers.rounds) > mostRounds {
+		t.Errorf("%d questions and %d rounds, want at most %d and %d", questions, len(s.barriers.rounds), most, mostRounds)
+	}
+	last := s.Join()
+	marks(s, asked(s, time.Minute, Marks)[1].Number, map[group.ID]uint64{1: 0, 2: 0, 3: 0})
+	if s.Passed(0) != last {
+		t.Error("one quorum of answers does not let all reads go on")
+	}
+}
+
+// TestSlowApplication: a follower whose application takes nothing stops asking, and goes on when that does.
+func TestSlowApplication(t *testing.T) {
+	t.Parallel()
+	s, payload := connected(FromBeginning), make([]byte, 8<<10)
+	var chain app.Chain
+	var records []app.Record
+	var digests []Digest
+	for o := range uint64(3 * mostCertified) {
+		r := app.Record{Ordinal: o + 1, Index: 1, Total: 1, Payload: payload}
+		chain.Add(r)
+		records, digests = append(records, r), append(digests, Digest{chain.Sum, Size([]app.Record{r})})
+	}
+	serve := func() (any bool) {
+		questions, _ := s.Advance(0)
+		for _, q := range questions {
+			if from := int(q.Ordinal - 1); from < len(records) {
+				s.Hear(0, q.To, &Answer{Topic: q.Topic, Number: q.Number, Records: q.Batch(records[from:]),
+					Digests: digests[from:min(len(digests), from+MostDigests)]})
+				any = true
+			}
+		}
+		return any
+	}
+	for serve() {
+	}
+	if held, certified := s.stream.bytes, len(s.stream.certified); held < mostHeld || held > mostHeld+2*BatchBytes ||
+		certified > mostCertified+2*MostDigests {
+		t.Errorf("%d bytes of records and %d digests are held", held, certified)
+	}
+	for s.Take() != nil || serve() {
+	}
+	if p := s.Progress(); p.Taken != uint64(len(records)) || p.Sum != chain.Sum {
+		t.Errorf("%+v", p)
+	}
+}
+
+// FuzzMessages: any bytes are refused, or are the one encoding of a question or an answer.
+func FuzzMessages(f *testing.F) {
+	f.Add((&Question{Topic: Records, Number: 1, Ordinal: 2, Index: 3}).Append(nil))
+	for topic := Marks; topic <= Checkpoints; topic++ {
+		a := Answer{Topic: topic, Number: 1, Mark: 2, Digests: []Digest{{Bytes: 3}}, Checkpoint: Checkpoint{Snapshot: true},
+			Records: []app.Record{{Epoch: 1, Ordinal: 2, Index: 3, Total: 4, Origin: 5, Seq: 6, Time: 7, Payload: []byte("x")}}}
+		if _, err := ParseAnswer(a.Append(nil)); err != nil {
+			f.Errorf("topic %d: %v", topic, err)
+		}
+		f.Add(a.Append(nil))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if q, err := ParseQuestion(b); err == nil && !bytes.Equal(q.Append(nil), b) {
+			t.Errorf("%x is read as %+v", b, q)
+		}
+		if a, err := ParseAnswer(b); err == nil && !bytes.Equal(a.Append(nil), b) {
+			t.Errorf("%x is read as %+v", b, a)
+		}
+	})
+}

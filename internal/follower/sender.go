@@ -1,0 +1,136 @@
+package follower
+
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/group"
+)
+
+// mostHeld is how many bytes of records wait for the application before no more are asked for.
+const mostHeld = 16 << 20
+
+// A sender may owe a certified ordinal for a time that doubles whenever one is replaced for that, between these two.
+// Whenever one is in time, a sixty-fourth is taken off.
+const (
+	leastPatience = 20 * time.Millisecond
+	mostPatience  = 10 * time.Second
+)
+
+// sender is the replica that is asked for records.
+type sender struct {
+	id     group.ID // 0: there was none yet
+	number uint64   // of the open question; 0: there is none
+	spent  bool     // the next one takes over
+	askAt  clock.Instant
+	liars  group.Set
+
+	patience time.Duration
+	owes     uint64        // what was certified when its time began; 0: nothing
+	since    clock.Instant // when that was
+	sent     uint64        // bytes since then
+}
+
+// dropUnverified drops the records that nobody has vouched for, so that the next sender is blamed only for its own.
+func (t *stream) dropUnverified() {
+	clear(t.held[t.verified:])
+	t.held, t.partial, t.chain.Sum, t.bytes = t.held[:t.verified], ordinal{}, t.sum, 0
+	for i := range t.held {
+		t.chain.Sum, t.bytes = t.held[i].digest.Sum, t.bytes+t.held[i].digest.Bytes
+	}
+	t.sender.number, t.sender.owes = 0, 0
+}
+
+// lied gives up a sender for the rest of the epoch.
+func (t *stream) lied() {
+	t.sender.liars, t.sender.spent = t.sender.liars.With(t.sender.id), true
+	t.dropUnverified()
+}
+
+// askRecords asks the sender for the next records, or the next sender.
+func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
+	t, from := &s.stream, &s.stream.sender
+	if from.owes != 0 && now >= from.since.Add(from.patience) {
+		from.spent, from.patience = true, min(2*from.patience, mostPatience)
+	}
+	if (from.spent || from.id == 0 || !s.connected.Has(from.id)) && !s.nextSender() {
+		return clock.Never
+	}
+	if t.bytes >= mostHeld && t.verified > 0 {
+		from.owes = 0
+		return clock.Never
+	}
+	if now < from.askAt {
+		return from.askAt
+	}
+	// One answer beyond what is certified is all that a liar can make the follower hold.
+	if from.number == 0 && t.verified == len(t.held) && (len(t.partial.records) == 0 || t.verified < len(t.certified)) {
+		from.number = s.ask(group.SetOf(from.id), Question{Topic: Records, Ordinal: t.taken + uint64(len(t.held)) + 1,
+			Index: uint32(len(t.partial.records)) + 1})
+	}
+	if t.verified >= len(t.certified) {
+		return clock.Never
+	}
+	if from.owes == 0 {
+		from.owes, from.since, from.sent = t.top(), now, 0
+	}
+	return from.since.Add(from.patience)
+}
+
+// nextSender lets the next replica send that is connected and has not lied; false if there is none.
+func (s *State) nextSender() bool {
+	t, n := &s.stream, s.group.N()
+	t.dropUnverified()
+	for k := range n {
+		id := group.FromIndex((int(t.sender.id) + k) % n)
+		if s.connected.Has(id) && !t.sender.liars.Has(id) {
+			t.sender.id, t.sender.spent = id, false
+			return true
+		}
+	}
+	return false
+}
+
+func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
+	from := &t.sender
+	if id != from.id || from.number == 0 || a.Number != from.number {
+		return
+	}
+	if from.number = 0; len(a.Records) == 0 {
+		if t.forgetful.Has(id) { // all may have had their turn
+			from.askAt = now.Add(leastPatience)
+		}
+		t.forgetful, from.spent = t.forgetful.With(id), true
+		return
+	}
+	p := &t.partial
+	for i := range a.Records {
+		r := &a.Records[i]
+		t.chain.Add(*r)
+		size := Size(a.Records[i : i+1])
+		p.records, p.digest.Bytes, from.sent = append(p.records, *r), p.digest.Bytes+size, from.sent+size
+		if r.Index == r.Total {
+			p.digest.Sum = t.chain.Sum
+			t.held, t.bytes, *p = append(t.held, *p), t.bytes+p.digest.Bytes, ordinal{}
+		}
+	}
+	t.verify()
+}
+
+// verify compares the records that are here with what is certified.
+func (t *stream) verify() {
+	for ; t.verified < min(len(t.held), len(t.certified)); t.verified++ {
+		if t.held[t.verified].digest != t.certified[t.verified] {
+			t.lied()
+			return
+		}
+		t.forgetful = 0
+	}
+	if next := len(t.held); next < len(t.certified) && t.partial.digest.Bytes >= t.certified[next].Bytes {
+		t.lied() // its ordinal has no end
+		return
+	}
+	if from := &t.sender; from.owes != 0 && (t.taken+uint64(t.verified) >= from.owes || from.sent >= BatchBytes/2) {
+		from.owes, from.patience = 0, max(leastPatience, from.patience-from.patience/64)
+	}
+}

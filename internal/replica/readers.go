@@ -1,0 +1,107 @@
+package replica
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/clientwire"
+	"github.com/primebft/prime/internal/follower"
+	"github.com/primebft/prime/internal/gateway"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/reader"
+)
+
+// Admit implements operator.Readers.
+func (m member) Admit(conn net.Conn, config [32]byte) (operator.Admission, func(*bufio.Reader)) {
+	stranger := conn.(*gateway.Stranger)
+	key, err := clientwire.PeerKey(stranger.ConnectionState())
+	if err != nil {
+		return operator.Admission{Epoch: m.cfg.Cluster.Epoch, Refused: err.Error()}, nil
+	}
+	a, serve := m.readers.Admit(conn, func() { stranger.NetConn().Close() }, key, config)
+	if serve != nil {
+		stranger.Known()
+	}
+	return a, serve
+}
+
+// barriers is the replica as a reader of its own cluster, in one epoch. It connects when the first barrier is taken.
+type barriers struct {
+	mu       sync.Mutex
+	session  *reader.Session
+	closed   bool
+	watching sync.WaitGroup
+}
+
+// session is that of the replica's barriers; reader.ErrClosed once it leaves the epoch.
+func (t *epochRuntime) session(r *Replica) (s *reader.Session, err error) {
+	b := &t.barriers
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
+		return nil, reader.ErrClosed
+	}
+	if b.session != nil {
+		return b.session, nil
+	}
+	s, err = reader.Open(reader.Options{Cluster: t.cfg.Cluster, Key: t.cfg.Key, Wants: follower.OnlyMarks,
+		Log:    r.opening.Log,
+		Member: &reader.Member{ID: group.ID(t.cfg.Node.ID), Mark: t.node.Mark, Asker: asker(t.cfg)},
+		Applied: func() uint64 {
+			ordinal, _ := t.node.Applied()
+			return ordinal
+		}})
+	if err != nil {
+		return nil, err
+	}
+	b.session = s
+	b.watching.Go(func() {
+		for s.Err() == nil {
+			_, change := t.node.Applied()
+			s.Step()
+			select {
+			case <-change:
+			case <-s.Done():
+			}
+		}
+	})
+	return s, nil
+}
+
+// endReading ends what readers are told in this epoch, and the replica's own barriers.
+func (t *epochRuntime) endReading() {
+	t.readers.Close()
+	b := &t.barriers
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed = true; b.session != nil {
+		b.session.Close()
+	}
+	b.watching.Wait()
+}
+
+// Barrier is prime.Replica.Barrier.
+func (r *Replica) Barrier(ctx context.Context) error {
+	for {
+		s, err := r.epoch.Load().session(r)
+		if err == nil {
+			err = s.Barrier(ctx)
+		}
+		if !errors.Is(err, reader.ErrClosed) {
+			return err
+		}
+		select { // for the next epoch
+		case <-time.After(readyPoll):
+		case <-r.ended:
+			return errors.Join(node.ErrClosed, r.Err())
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package e2e
+
+import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// readerKey writes a new private key as openssl does, and returns the file and the public key.
+func readerKey(t *testing.T) (file string, public ed25519.PublicKey) {
+	t.Helper()
+	public, key, _ := ed25519.GenerateKey(nil)
+	der, _ := x509.MarshalPKCS8PrivateKey(key)
+	file = filepath.Join(t.TempDir(), "reader.key")
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file, public
+}
+
+// TestFollow: a key reads once operators let it. prime follow prints the stream, and runs an application.
+func TestFollow(t *testing.T) {
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	c.start(1, 2, 3, 4)
+	key, public := readerKey(t)
+	first := filepath.Join(t.TempDir(), "cluster.toml")
+	if text, err := os.ReadFile(filepath.Join(c.folder(1), "cluster.toml")); os.WriteFile(first, text, 0o600) != nil {
+		t.Fatal(err)
+	}
+	follow := []string{"follow", "--cluster", first, "--key", key}
+	refuse(t, 1, follow, "may not read", fmt.Sprintf("prime change --add-reader %x", public))
+	if r := prime(t, nil, "change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
+		"--add-reader", fmt.Sprintf("%x", public)); r.code != 0 {
+		t.Fatalf("%+v", r)
+	}
+	stream := spawn(t, "prime", follow...)
+	stream.line("ready")
+	must(t, "submit", "--dir", c.folder(2), "open breaker 7")
+	stream.until("the update", func(text string) bool { return strings.Contains(text, " open breaker 7\n") })
+	if stream.signal(syscall.SIGINT); stream.exit() != 0 {
+		t.Errorf("after SIGINT: %s", stream.said())
+	}
+	place := c.agree(1, 1, 2, 3, 4)
+	r := prime(t, nil, append(follow, "--app", "echo", "--once", "--json")...)
+	var at struct {
+		Ordinal uint64
+		Digest  string
+	}
+	if err := json.Unmarshal([]byte(r.out), &at); err != nil || r.code != 0 || at.Ordinal < place.Ordinal ||
+		at.Ordinal == place.Ordinal && at.Digest != place.Digest {
+		t.Errorf("%+v; the replicas are at %d, with the digest %s", r, place.Ordinal, place.Digest)
+	}
+}
