@@ -18,6 +18,12 @@ import (
 // crashes if crash is not 0.
 func directed(t *testing.T, seed uint64, crash time.Duration) *world {
 	t.Helper()
+	return directedUnder(t, 0, seed, crash)
+}
+
+// directedUnder is directed with other rules than the newest.
+func directedUnder(t *testing.T, rules int, seed uint64, crash time.Duration) *world {
+	t.Helper()
 	p := quietPlan(1, 1)
 	p.stormEnd = clock.Instant(time.Second)
 	for i := range p.work.submissions {
@@ -32,7 +38,7 @@ func directed(t *testing.T, seed uint64, crash time.Duration) *world {
 		p.replicas[0].crash = clock.Instant(crash)
 	}
 	o := chain()
-	o.Seed = seed
+	o.Seed, o.Rules = seed, rules
 	w, err := newWorld(&o, p, newReplica)
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +69,7 @@ func (w *world) goesWell(t *testing.T, restarts int) Report {
 // the same ordinal, whatever it has learnt since.
 func TestFallsBeforeItSigns(t *testing.T) {
 	t.Parallel()
-	w := directed(t, 1, 0)
+	w := directedUnder(t, core.OfferRules-1, 1, 0) // under the newest, a leader that falls gives up its view
 	leader := w.nodes[0]
 	var heard, proposed []uint64 // how many summaries of each replica it has, now and when it decided on its last proposal
 	commits := 0
@@ -116,7 +122,7 @@ func TestFallsBetweenViews(t *testing.T) {
 	})
 	// r3 hears of the change to view 2 late, and has messages of that view by then.
 	t.Run("early", func(t *testing.T) {
-		w := directed(t, 4, crash) // replicas have twins
+		w := directedUnder(t, core.OfferRules-1, 4, crash) // replicas have twins
 		for _, kind := range []wire.Kind{wire.KindNewLeader, wire.KindNewLeaderProof} {
 			w.plan.net.targets = append(w.plan.net.targets, target{kind: kind, to: group.SetOf(3), chance: 1, until: changed})
 		}

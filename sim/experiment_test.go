@@ -206,6 +206,7 @@ func TestRareProposals(t *testing.T) {
 	e.Node.Timing.Propose, e.Cores = 10*time.Millisecond, 4
 	e.Node.Suspect.Delta += e.Node.Timing.Propose
 	e.WarmUp, e.Measure = 200*time.Millisecond, 200*time.Millisecond
+	e.Limits.NamedBytes = 1 // no request is offered, so all need summaries
 	if m := measured(t, e); m.LatencyMS.P50 > 11 {
 		t.Errorf("the median latency is %.1f ms, with a proposal every 10", m.LatencyMS.P50)
 	}

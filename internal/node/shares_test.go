@@ -123,7 +123,7 @@ func TestRepeatedUpdates(t *testing.T) {
 		}
 		return ""
 	})
-	c.runAll(1, 2)
+	c.runAll(1, 1) // its own request leaves only when all before it is in the log
 	c.settle(1, 1, 2, 3, 4)
 	if grown := n.journal.size() - before; grown > 150*60_000/10 {
 		t.Errorf("the log has grown by %d bytes", grown)
