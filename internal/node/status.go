@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/build"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/transfer"
 	"github.com/primebft/prime/internal/troubles"
@@ -37,6 +38,8 @@ type Status struct {
 	UptimeS      float64 `json:"uptime_s"`
 	// Troubles are what the replica lacks of the machine around it, while it goes on without.
 	Troubles []troubles.Trouble `json:"troubles"`
+	// Restored is the backup with which the cluster began; nil if there was none, or the replica has joined later.
+	Restored *reconfig.Restored `json:"restored,omitempty"`
 
 	Application Application       `json:"application"`
 	Peers       []transport.Peer  `json:"peers"`
@@ -157,6 +160,7 @@ func (n *Node) Status() Status {
 		Storage: n.storage(), Queues: n.queues(), Counters: n.counters(), Installed: c.Installed, ViewChanges: n.outlet.installed.Load(),
 		Judgement: judgement(c.Judgement), Repair: repaired(&c, p.Count),
 	}
+	s.Restored = n.changes.Restored()
 	s.CatchUp, s.Ages = caughtUp(&c), n.ages.status(n)
 	s.Updates = n.updates.status(&n.cfg, &s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.status()

@@ -92,6 +92,7 @@ type question struct {
 	Digest   *Digest         `json:"digest,omitempty"`   // find: of the change
 	Proof    []byte          `json:"proof,omitempty"`    // renew
 	Reset    *notice         `json:"reset,omitempty"`    // reset
+	Ordinal  uint64          `json:"ordinal,omitempty"`  // attest: of the checkpoint
 }
 
 type answer struct {
@@ -105,6 +106,7 @@ type answer struct {
 	Ordinal   uint64          `json:"ordinal,omitempty"`   // decide
 	Change    json.RawMessage `json:"change,omitempty"`    // chain: the first after that epoch; find; if there is one
 	Sealed    *Sealed         `json:"sealed,omitempty"`    // seal
+	Attested  *Attested       `json:"attested,omitempty"`  // attest
 	Challenge *Digest         `json:"challenge,omitempty"` // challenge
 	Reset     *notice         `json:"reset,omitempty"`     // reset
 	Admission *Admission      `json:"admission,omitempty"` // read

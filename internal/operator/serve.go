@@ -181,7 +181,7 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		if !known {
 			known, err = c.reset(q, a)
 		}
-		if !known {
+		if !known && !q.attest(c.member, a) {
 			a.Unknown = true
 			err = fmt.Errorf("this replica's program does not know the question %.80q: upgrade it", q.Ask)
 		}

@@ -26,9 +26,9 @@ const (
 	maxRest = 64 << 10
 )
 
-// version is the latest form of documents that this program reads. Only renewals, resets and
-// those that survivors begin need it.
-const version = 2
+// version is the latest form of documents that this program reads. Only those that name a backup need it. Renewals,
+// resets and what survivors begin have form 2, all others form 1.
+const version = 3
 
 const domainChange = "prime-change-v1\x00"
 
@@ -112,9 +112,12 @@ func (c *Change) check() error {
 // Encode writes the document as JSON, indented.
 func (d *Document) Encode() []byte {
 	c := &d.Change
-	form := version
-	if c.Survivors == nil && c.Renewal == nil && c.Reset == nil {
-		form = 1
+	form := 1
+	switch {
+	case d.Restored() != nil:
+		form = version
+	case c.Survivors != nil || c.Renewal != nil || c.Reset != nil:
+		form = 2
 	}
 	return encode(documentText{
 		Version: form, Next: d.next, Signatures: encode(d.signatures.Text()),

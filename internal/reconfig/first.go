@@ -25,6 +25,9 @@ func FirstEpoch(cfg config.Config, c *Chain) uint32 {
 			return min(running, first)
 		}
 	}
+	if cfg.Cluster.Survivors != [32]byte{} { // it began with a state, also if the folder does not say by which change
+		return 1
+	}
 	return running
 }
 

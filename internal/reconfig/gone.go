@@ -30,6 +30,8 @@ type gone struct {
 	Before uint32 `json:"before"`          // those that began earlier epochs than this one are gone; 0: none are
 	First  uint32 `json:"first"`           // the epoch before the first change
 	Reset  uint32 `json:"reset,omitempty"` // the last epoch of them that a reset began; 0: none did
+
+	Restored *Restored `json:"restored,omitempty"` // the backup that the first of them named; nil: it named none
 }
 
 func begunFile(d *Document) string { return strconv.FormatUint(uint64(d.Change.Epoch), 10) + ".json" }
@@ -66,7 +68,7 @@ func (c *Chain) shorten() {
 	g := c.gone
 	g.Before = c.begun[len(old)].Change.Epoch
 	if c.gone.Before == 0 {
-		g.First = old[0].Change.Epoch - 1
+		g.First, g.Restored = old[0].Change.Epoch-1, old[0].Restored()
 	}
 	for _, d := range old {
 		if d.Change.Reset != nil {

@@ -19,6 +19,7 @@ type Survivors struct {
 	// given up.
 	Newest uint64
 	Form   Form
+	Backup *Backup // that has the checkpoint, which is of another cluster; nil: a survivor has it
 }
 
 // Form is what the form of a checkpoint depends on: values of the cluster.toml under which it was made. Those who join
@@ -36,19 +37,29 @@ func FormOf(c config.Cluster) Form {
 	return Form{max(c.Rules, 1), c.F, c.K, c.Limits.Sessions, c.Limits.SessionWindow}
 }
 
+// append appends what is signed of it.
+func (f Form) append(b []byte) []byte {
+	for _, n := range [...]int{f.Rules, f.F, f.K, f.Sessions, f.SessionWindow} {
+		b = binary.LittleEndian.AppendUint64(b, uint64(n))
+	}
+	return b
+}
+
 // survivorsText is Survivors as documents have them.
 type survivorsText struct {
 	Ordinal uint64 `json:"ordinal"`
 	Digest  string `json:"digest"`
 	Newest  uint64 `json:"newest"`
 	Form    Form   `json:"form"`
+
+	Backup *backupText `json:"backup,omitempty"`
 }
 
 func (s *Survivors) text() *survivorsText {
 	if s == nil {
 		return nil
 	}
-	return &survivorsText{s.Ordinal, hex.EncodeToString(s.Digest[:]), s.Newest, s.Form}
+	return &survivorsText{s.Ordinal, hex.EncodeToString(s.Digest[:]), s.Newest, s.Form, s.Backup.text()}
 }
 
 func (t *survivorsText) read() (*Survivors, error) {
@@ -59,7 +70,11 @@ func (t *survivorsText) read() (*Survivors, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Survivors{t.Ordinal, [32]byte(digest), t.Newest, t.Form}, nil
+	backup, err := t.Backup.read()
+	if err != nil {
+		return nil, err
+	}
+	return &Survivors{t.Ordinal, [32]byte(digest), t.Newest, t.Form, backup}, nil
 }
 
 // check finds what can be wrong whatever the cluster.
@@ -77,7 +92,7 @@ func (s *Survivors) check(c *Change) error {
 	if len(c.Absent) > 0 {
 		return fault("absent", "leave it out", "nobody votes for a change that survivors begin")
 	}
-	return nil
+	return s.Backup.check(c)
 }
 
 // statement appends what operators sign of it.
@@ -89,15 +104,15 @@ func (s *Survivors) statement(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, s.Ordinal)
 	b = append(b, s.Digest[:]...)
 	b = binary.LittleEndian.AppendUint64(b, s.Newest)
-	for _, n := range [...]int{s.Form.Rules, s.Form.F, s.Form.K, s.Form.Sessions, s.Form.SessionWindow} {
-		b = binary.LittleEndian.AppendUint64(b, uint64(n))
-	}
-	return b
+	return s.Backup.statement(s.Form.append(b))
 }
 
 // checkSurvivors demands that the change goes on from the running epoch.
 func (d *Document) checkSurvivors(running config.Cluster, operators Operators) error {
 	s := d.Change.Survivors
+	if s.Backup != nil {
+		return fault("survivors.backup", "give it to prime restore", "a backup begins a new cluster, and ends no epoch")
+	}
 	if is := FormOf(running); s.Form != is {
 		return fault("survivors.form", "make the change again from the running "+config.ClusterFile,
 			"it is %+v, and that of the running epoch is %+v", s.Form, is)

@@ -30,7 +30,8 @@ type epochRuntime struct {
 	asked     *gateway.Asked   // what other replicas ask at the port for replicas
 	readers   *reader.Server
 	barriers  barriers
-	trials    trials // of changes that may begin the next epoch
+	trials    trials       // of changes that may begin the next epoch
+	attested  attestations // checkpoints that it has signed for backups
 	lifecycle *lifecycle
 	resets    bool // it has to start again, because its cluster begins anew
 	// stateLost is closed when it is known that the replica has forgotten what it signed in this epoch.

@@ -1,0 +1,19 @@
+package snapshot
+
+// Close ends the use of the store's files, which stay as they are. Nothing may be written or fetched any more.
+func (s *Store) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.kept {
+		c.close()
+	}
+	for _, p := range s.partial {
+		if p.file != nil {
+			_ = p.file.Close() // what it has is checked before it is believed
+		}
+	}
+	if s.spare != nil {
+		_ = s.spare.file.Close() // likewise
+	}
+	s.kept, s.partial, s.spare = nil, nil, nil
+}
