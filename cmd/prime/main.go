@@ -45,6 +45,8 @@ type cli struct {
 	Top        topCmd        `cmd:"" help:"Show how all replicas of a cluster are, live."`
 	Report     reportCmd     `cmd:"" help:"Pack what whoever helps you with a cluster needs to know, without keys and updates."`
 	Recover    recoverCmd    `cmd:"" help:"Let a replica that is not to be trusted come back with a new key."`
+	Backup     backupCmd     `cmd:"" help:"Write the state of a running cluster to a file, or check such a file."`
+	Restore    restoreCmd    `cmd:"" help:"Let a new cluster begin with a backup."`
 	Rejuvenate rejuvenateCmd `cmd:"" help:"Clean the replicas of a running cluster in turn, so that no attacker has time."`
 
 	// These try clusters out.

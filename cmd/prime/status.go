@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
+	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/transport"
 )
 
@@ -74,15 +75,44 @@ func (c *statusCmd) cluster(g *globals) error {
 	if err != nil {
 		return err
 	}
+	restored := restoredIn(c.Dir, o)
 	if c.JSON {
-		err = g.printJSON(o)
+		err = g.printJSON(struct {
+			*overview
+			Restored *reconfig.Restored `json:"restored,omitempty"`
+		}{o, restored})
 	} else {
-		_, err = fmt.Fprintln(g.out, strings.Join(o.lines(), "\n"))
+		lines := o.lines()
+		if restored != nil {
+			lines = slices.Insert(lines, 1, "restored "+restoredText(restored))
+		}
+		_, err = fmt.Fprintln(g.out, strings.Join(lines, "\n"))
 	}
 	if err == nil && o.Answering < o.members {
 		return fmt.Errorf("%w: a replica does not answer", errReported)
 	}
 	return err
+}
+
+// restoredIn is the backup with which the cluster of a folder began, as the folder says, or a replica in it; nil if
+// nobody does.
+func restoredIn(dir string, o *overview) *reconfig.Restored {
+	if changes, err := reconfig.OpenChain(dir); err == nil && changes.Restored() != nil {
+		return changes.Restored()
+	}
+	for _, r := range o.Replicas {
+		var s prime.Status
+		if json.Unmarshal(r.Status, &s) == nil && s.Restored != nil {
+			return s.Restored
+		}
+	}
+	return nil
+}
+
+// restoredText says from when the state is with which a cluster began.
+func restoredText(r *reconfig.Restored) string {
+	return fmt.Sprintf("from a backup as of %s: ordinal %d, epoch %d of cluster %.16s", momentText(r.Time), r.Ordinal,
+		r.Epoch, printable(r.Cluster))
 }
 
 // changing says that a view is not installed.
@@ -177,7 +207,7 @@ func differText(s *prime.Status) string {
 		"the same everywhere? The replica's log names who says it", who, s.Application.DifferAt)
 }
 
-// printApplication shows how far the application is, and what is wrong with it.
+// printApplication shows how far the application is, what is wrong with it, and with which backup it began.
 func printApplication(row func(name, format string, args ...any), s *prime.Status) {
 	row("application", "at ordinal %d, %s behind", s.Application.Ordinal, bytesText(s.Application.BacklogBytes))
 	if s.Application.MissedFrom > 0 {
@@ -185,6 +215,9 @@ func printApplication(row func(name, format string, args ...any), s *prime.Statu
 	}
 	if s.Application.DifferAt > 0 {
 		row("", "%s", differText(s))
+	}
+	if s.Restored != nil {
+		row("restored", "%s", restoredText(s.Restored))
 	}
 }
 

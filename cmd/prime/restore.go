@@ -1,0 +1,248 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/backup"
+	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/shell"
+)
+
+// restoreCmd is prime restore.
+type restoreCmd struct {
+	Dir         string `required:"" help:"The folder of a new cluster that has never run, or of one of its replicas."`
+	OperatorKey string `placeholder:"FILE" help:"Your private key as an operator of the new cluster."`
+	Signed      string `placeholder:"FILE" help:"The operators' word, for other operators and machines: your signature is added to it; without a key it is read."`
+	OwnSettings bool   `help:"Keep the new cluster's clients, readers and limits, instead of taking those of the backup."`
+	trustFlag
+	askFlags
+	File string `arg:"" optional:"" help:"The file that prime backup wrote. A replica without it gets the state from one that has it."`
+}
+
+// Help is shown below the flags.
+func (*restoreCmd) Help() string {
+	return `Lets a new cluster begin with a backup. Make it as any other, with as many replicas as you like, and do not
+start it. It gets the state, the clients, the readers and the limits of the backup, and goes on in the next epoch, with
+the next ordinal. Its id and its keys are new, so the cluster of the backup and this one never take each other for the
+same. Clients need its cluster.toml, as it is after this command.
+
+Example, on one machine:
+  prime init --dir again
+  prime restore --dir again --operator-key again/operator.key monday.backup
+On several, after prime keygen and prime join: each operator, then one replica or more, then the others:
+  prime restore --dir plant-8 --operator-key anna.key --signed restore.json monday.backup
+  prime restore --dir /var/lib/prime/r1 --signed restore.json monday.backup
+  prime restore --dir /var/lib/prime/r2 --signed restore.json`
+}
+
+// restoreView is the result of prime restore as scripts see it.
+type restoreView struct {
+	Outcome     string              `json:"outcome"` // signed: more operators have to; or restored
+	Epoch       uint32              `json:"epoch"`   // in which the cluster begins
+	Digest      string              `json:"digest"`  // of that epoch's configuration
+	Restored    *reconfig.Restored  `json:"restored"`
+	Differences []config.Difference `json:"differences"` // from the cluster as it was made
+	Replicas    []int               `json:"replicas"`    // whose folders are ready
+	Left        []string            `json:"left"`        // what is left to do
+}
+
+// Run restores.
+func (c *restoreCmd) Run(g *globals) error {
+	switch {
+	case c.OperatorKey == "" && c.Signed == "":
+		return usageError(errors.New("--operator-key: give your private key as an operator of the new cluster, or with " +
+			"--signed what operators have signed"))
+	case c.File == "" && (c.OperatorKey != "" || c.Trust != ""):
+		return usageError(errors.New("give the file that prime backup wrote"))
+	case c.OwnSettings && c.OperatorKey == "":
+		return usageError(errors.New("--own-settings: it is for the operators: what they have signed says the settings"))
+	}
+	folders, err := c.folders()
+	if err != nil {
+		return err
+	}
+	var from *backup.File
+	if c.File != "" {
+		if from, err = c.open(g.ctx, c.File); err != nil {
+			return err
+		}
+		defer from.Close()
+	}
+	var d *reconfig.Document
+	if c.OperatorKey != "" {
+		d, err = c.sign(g, folders, from)
+	} else {
+		d, err = c.read(folders, from)
+	}
+	if err != nil {
+		return err
+	}
+	v := restoreView{Outcome: "restored", Epoch: d.Change.Epoch, Digest: fmt.Sprintf("%x", d.Change.Next.Digest()),
+		Restored: d.Restored(), Differences: restoreDifferences(folders[0].Cluster, d), Replicas: []int{}}
+	if d.CheckSigned(folders[0].Operators) != nil {
+		v.Outcome, v.Left = "signed", []string{fmt.Sprintf("%d of %d operators have signed: the next one gives the same "+
+			"command, with %s and another key", len(d.Signers()), folders[0].Operators.Quorum, c.Signed)}
+		return c.result(g, &v)
+	}
+	for _, f := range folders {
+		if err := f.Restore(g.ctx, d, from); err != nil {
+			return err
+		}
+		if f.Replica != 0 {
+			v.Replicas = append(v.Replicas, f.Replica)
+		}
+	}
+	v.Left = c.left(d, folders, from != nil)
+	return c.result(g, &v)
+}
+
+// folders are the one that was named, and those of replicas in it.
+func (c *restoreCmd) folders() (all []*backup.Folder, err error) {
+	for _, dir := range slices.Compact(append([]string{c.Dir}, memberFolders(c.Dir)...)) {
+		f, err := backup.ReadFolder(dir)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, f)
+	}
+	return all, nil
+}
+
+// fitsAll says why a folder cannot begin by a change, before anything is written to one.
+func fitsAll(folders []*backup.Folder, d *reconfig.Document) error {
+	for _, f := range folders {
+		if err := f.Fits(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// elsewhere are the replicas of a cluster whose folders are not among these.
+func elsewhere(cluster config.Cluster, folders []*backup.Folder) (ids []int) {
+	for _, r := range cluster.Replicas {
+		if !slices.ContainsFunc(folders, func(f *backup.Folder) bool { return f.Replica == r.ID }) {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
+}
+
+// sign makes the change that names the backup, asks the operator, and signs it.
+func (c *restoreCmd) sign(g *globals, folders []*backup.Folder, from *backup.File) (*reconfig.Document, error) {
+	made := folders[0]
+	key, err := c.prepare(g, c.OperatorKey)
+	if err != nil {
+		return nil, err
+	}
+	if err := maySign(&made.Operators, key); err != nil {
+		return nil, err
+	}
+	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings)
+	if err != nil {
+		return nil, err
+	}
+	if err := fitsAll(folders, d); err != nil {
+		return nil, err
+	}
+	if c.Signed == "" && (made.Operators.Quorum > 1 || len(elsewhere(made.Cluster, folders)) > 0) {
+		return nil, usageError(errors.New("--signed: other operators or machines need your signature: give a file for it"))
+	}
+	if d, err = c.signedSoFar(d); err != nil {
+		return nil, err
+	}
+	if err := viewOfBackup(c.File, from).print(g.err, c.verdict()); err != nil {
+		return nil, err
+	}
+	for _, difference := range restoreDifferences(made.Cluster, d) {
+		fmt.Fprintln(g.err, difference)
+	}
+	fmt.Fprintln(g.err, "what that cluster has ordered since is not in the backup; if it still runs, the two go on apart")
+	if err := c.confirm(g, "sign that the new cluster begins with this?"); err != nil {
+		return nil, err
+	}
+	if d.Sign(key); c.Signed != "" {
+		err = durable.Replace(c.Signed, d.Encode())
+	}
+	return d, err
+}
+
+// signedSoFar is a change with the signatures that other operators have given it.
+func (c *restoreCmd) signedSoFar(d *reconfig.Document) (*reconfig.Document, error) {
+	if _, err := os.Lstat(c.Signed); errors.Is(err, fs.ErrNotExist) { // as it is without the flag
+		return d, nil
+	}
+	signed, err := readChange(c.Signed)
+	if err == nil && signed.Digest() != d.Digest() {
+		err = usageError(fmt.Errorf("--signed: %s is for another backup, cluster or settings, and was not touched: give "+
+			"what the operator before you gave, or choose another name", c.Signed))
+	}
+	return signed, err
+}
+
+// read reads the change that operators have signed.
+func (c *restoreCmd) read(folders []*backup.Folder, from *backup.File) (*reconfig.Document, error) {
+	d, err := readChange(c.Signed)
+	if err != nil {
+		return nil, err
+	}
+	if err = fitsAll(folders, d); err == nil {
+		err = d.CheckSigned(folders[0].Operators)
+	}
+	for _, p := range config.Problems(err) {
+		if p.File == "" {
+			p.File = c.Signed
+		}
+	}
+	if err == nil && from != nil && !from.Names(d) {
+		err = usageError(fmt.Errorf("%s is another backup than the one that operators have signed for, which is %s",
+			c.File, restoredText(d.Restored())))
+	}
+	return d, err
+}
+
+// restoreDifferences is what a change makes different in a new cluster, but for the checkpoint that it names.
+func restoreDifferences(made config.Cluster, d *reconfig.Document) []config.Difference {
+	made.Survivors = d.Change.Next.Survivors
+	return append([]config.Difference{}, made.Differences(d.Change.Next)...)
+}
+
+// left is what people have to do next.
+func (c *restoreCmd) left(d *reconfig.Document, folders []*backup.Folder, planted bool) (left []string) {
+	here := slices.IndexFunc(folders, func(f *backup.Folder) bool { return f.Replica != 0 })
+	if len(elsewhere(d.Change.Next, folders)) > 0 && (c.OperatorKey != "" || here != 0) {
+		left = append(left, fmt.Sprintf("bring %s to the other replicas' machines, and the backup to one at least; there: %s",
+			c.Signed, shell.Command("prime", "restore", "--dir", "FOLDER", "--signed", shell.Name(c.Signed), "BACKUP")))
+	}
+	if here >= 0 && !planted {
+		left = append(left, "the state comes from a replica that was given the backup itself")
+	}
+	if here >= 0 {
+		left = append(left, "with the application of the backup in node.toml, start each replica: "+
+			runCommand(folders[here].Dir))
+	}
+	return append(left, "clients and readers need "+filepath.Join(c.Dir, config.ClusterFile)+", as it is now")
+}
+
+// result ends the command.
+func (c *restoreCmd) result(g *globals, v *restoreView) error {
+	if c.JSON {
+		return g.printJSON(v)
+	}
+	if v.Outcome == "signed" {
+		fmt.Fprintln(g.out, "signed; nothing is restored yet")
+	} else {
+		fmt.Fprintf(g.out, "%s begins epoch %d %s\n", c.Dir, v.Epoch, restoredText(v.Restored))
+	}
+	for _, line := range v.Left {
+		fmt.Fprintln(g.out, line)
+	}
+	return nil
+}
