@@ -70,6 +70,9 @@ func (rs *readers) executed(t *term, e *effect.Delivery, was *lifeState) {
 		rs.streams[t.site.app.chain] = s
 	}
 	if in := t.reign.cluster.Epoch; in > rs.toldIn.cluster.Epoch || t.reign == rs.toldIn && s.ordinal > rs.told.ordinal {
+		if t.reign != rs.toldIn {
+			rs.ended(rs.toldIn, t.reign)
+		}
 		rs.told, rs.toldIn = s, t.reign
 		if r := rs.all[rs.rng.IntN(len(rs.all))]; !rs.finished && len(r.reads) < 100 { // when others are farthest behind
 			r.read()
@@ -77,6 +80,32 @@ func (rs *readers) executed(t *term, e *effect.Delivery, was *lifeState) {
 		}
 	}
 	rs.parked[t] = slices.DeleteFunc(rs.parked[t], func(answer func() bool) bool { return answer() })
+}
+
+// ended checks that no barrier can get a quorum of marks in an epoch, now that a later one executes. A replica that is
+// down, or was lost, gives none.
+func (rs *readers) ended(in, later *reign) {
+	marks := 0
+	for _, s := range in.sites {
+		if s.lied(in) {
+			marks++
+		} else if t := s.term; t != nil && t.reign == in {
+			if _, ok := t.mark(); ok {
+				marks++
+			}
+		}
+	}
+	if marks >= in.group.Quorum() {
+		rs.y.fail("%d replicas give marks of epoch %d, and epoch %d executes", marks, in.cluster.Epoch, later.cluster.Epoch)
+	}
+}
+
+// mark is what a correct replica answers to a barrier.
+func (t *term) mark() (mark uint64, ok bool) {
+	if t.waits || t.silent || t.doubts || t.forgot {
+		return 0, false
+	}
+	return t.host.Mark()
 }
 
 // apply gives the follower's application a batch.
@@ -183,8 +212,7 @@ func (l *readerLink) ask(q follower.Question) {
 // tells is the answer of a correct replica; false if it has none now.
 func (l *readerLink) tells(q *follower.Question, a *follower.Answer) bool {
 	t, rs := l.term, l.reader.rs
-	mark, marks := t.host.Mark()
-	marks = marks && !t.waits && !t.silent && !t.doubts && !t.forgot
+	mark, marks := t.mark()
 	stable := rs.streams[[32]byte{}]
 	if c := t.newest(); c != nil {
 		stable = rs.streams[t.site.state(c.ordinal).chain]

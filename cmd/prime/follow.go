@@ -154,8 +154,8 @@ func (c *followCmd) application(g *globals, cluster config.Cluster, fail func(er
 	switch c.App {
 	case "none":
 		return &printer{out: bufio.NewWriterSize(g.out, 64<<10), watch: watchCmd{JSON: c.JSON}, fail: fail}, nil
-	case "socket": // the process is told of another epoch when it has to forget what it has
-		s := appsocket.New(appsocket.Info{Cluster: cluster.ID, Epoch: cluster.Epoch}, g.log)
+	case "socket": // no state of the process's own is believed, so it does not matter of which epoch that is
+		s := appsocket.New(appsocket.Info{Cluster: cluster.ID, Epoch: 1, Follower: true}, g.log)
 		return s, s.Listen(c.Dir, "")
 	}
 	node := config.Local()

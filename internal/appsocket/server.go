@@ -29,6 +29,8 @@ type Info struct {
 	Cluster [32]byte
 	Epoch   uint32 // in which the stream began
 	Replays bool   // a replica that starts again delivers everything again, from the first record on
+	// Follower says that the server is a follower's, whose first call is Replace. A process may attach before that.
+	Follower bool
 }
 
 // Server is the application as its replica sees it. It is made before the replica and listens once the replica has locked its
@@ -325,7 +327,7 @@ func (s *Server) resume(o *owner, a *Attach) error {
 		end++
 	}
 	found := after == s.last || end > 0 && PositionOf(&rest[end-1]) == after
-	if !found && s.info.Replays && end == len(rest) {
+	if !found && (s.info.Replays || s.info.Follower && s.earlier == nil) && end == len(rest) {
 		s.has, s.skip, s.lost = after, after, false
 		s.log.Info("the application has more records than this replica has delivered since its start: it gets those after them",
 			"application", after.String(), "replica", s.last.String())

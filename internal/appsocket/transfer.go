@@ -103,6 +103,12 @@ func (o *owner) follow() (*jump, error) {
 		}
 		s.jumped()
 		return nil, nil
+	case j.at == Position{} && s.has == j.at:
+		s.jumped()
+		return nil, nil
+	case j.at == Position{}:
+		return nil, &Refused{Code: Ahead, Text: fmt.Sprintf("the application has records up to %s that nobody here can "+
+			"vouch for, and the cluster has no checkpoint to put in their place: start it without a state", s.has)}
 	case s.way == app.OwnWay:
 		s.jumped()
 		s.lose(o)

@@ -11,7 +11,7 @@ import (
 // Driver calls an application as a replica does, for a follower. One goroutine uses it.
 type Driver struct {
 	app      app.Application
-	calls    application // nil: the application has no way to a state
+	process  follower // the same, if it is a process of its own
 	versions versions
 }
 
@@ -19,44 +19,56 @@ type Driver struct {
 // own and has started again without a state.
 func NewDriver(a app.Application, restart func()) *Driver {
 	d := &Driver{app: a}
-	if _, process := a.(follower); process || app.WayOf(a) == app.EnginesWay {
-		d.calls = newApplication(a, 0, 0, func() {}, restart, false)
+	if d.process, _ = a.(follower); d.process != nil {
+		d.process.Attend(func() {}, restart)
 	}
 	return d
 }
 
 // Restores reports whether the application can go on from a checkpoint.
-func (d *Driver) Restores() bool { return d.calls != nil }
+func (d *Driver) Restores() bool { return d.process != nil || app.WayOf(d.app) == app.EnginesWay }
 
-// Restore gives the application the state as of a record. open is nil at the beginning of the stream.
+// errOwnWay says that an application waits for a transfer point.
+var errOwnWay = errors.New("the application takes over state at transfer points, and a follower has none")
+
+// Restore gives the application the state as of a record; open is nil at the beginning of the stream. What a process
+// has from before counts for nothing: the cluster may have given it up since.
 func (d *Driver) Restore(at app.Position, open func() (io.ReadCloser, error)) error {
 	d.versions.told = false
 	return Guarded(func() error {
-		if err := d.calls.jump(at, open); err != nil || !d.calls.lost() {
-			return err
+		switch {
+		case d.process != nil:
+			if err := d.process.Replace(at, open); err != nil || !d.process.Lost() {
+				return err
+			}
+			return errOwnWay
+		case open == nil:
+			return nil
 		}
-		return errors.New("the application takes over state in its own way, at transfer points, and a follower has none")
+		return (&restorable{d.app.(app.Snapshotter)}).jump(at, open)
 	})
 }
 
 // Deliver gives the application a batch, as a version of itself. dealt is false if it has started again meanwhile.
 func (d *Driver) Deliver(batch []app.Record, version int) (dealt bool, err error) {
-	err = Guarded(func() (err error) {
-		if err = d.versions.act(d.app, version, batch[0].Ordinal); err != nil {
+	ordinal := batch[0].Ordinal
+	err = Guarded(func() error {
+		if err := CheckVersion(d.app, version, false); err != nil {
 			return err
 		}
-		if d.calls == nil {
-			_, err = deliver(d.app, batch)
-		} else {
-			_, err = d.calls.deliver(batch)
+		if err := d.versions.act(d.app, version, ordinal); err != nil {
+			return err
 		}
+		_, err := deliver(d.app, batch)
 		return err
 	})
-	if errors.Is(err, errRestarted) {
+	switch {
+	case d.process != nil && d.process.Lost():
+		err = errOwnWay
+	case d.process != nil && err != nil && d.process.Bare():
 		return false, nil
+	case err == nil:
+		return true, nil
 	}
-	if err != nil {
-		return false, fmt.Errorf("at ordinal %d: %w", batch[0].Ordinal, err)
-	}
-	return true, nil
+	return false, fmt.Errorf("at ordinal %d: %w", ordinal, err)
 }

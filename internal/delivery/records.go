@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"unsafe"
 
@@ -229,6 +230,15 @@ func (r *Records) change() <-chan struct{} {
 // first ordinal that is executed after the call. The next call continues at the last record's ordinal plus one. The
 // records are shared: nobody may change them. Errors: ErrRecordsGone, ErrClosed, or the context's.
 func (r *Records) Next(ctx context.Context, from uint64) ([]app.Record, error) {
+	ordinals, err := r.next(ctx, from)
+	if len(ordinals) == 1 {
+		return ordinals[0], nil
+	}
+	return slices.Concat(ordinals...), err // without the lock, which the recorder needs
+}
+
+// next is the records of Next, by ordinal.
+func (r *Records) next(ctx context.Context, from uint64) ([][]app.Record, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if from == 0 {
@@ -238,14 +248,11 @@ func (r *Records) Next(ctx context.Context, from uint64) ([]app.Record, error) {
 		return nil, err
 	}
 	span := r.span(from, r.last)
-	if len(span) == 1 {
-		return span[0].records, nil
-	}
-	var batch []app.Record
+	ordinals := make([][]app.Record, len(span))
 	for i := range span {
-		batch = append(batch, span[i].records...)
+		ordinals[i] = span[i].records
 	}
-	return batch, nil
+	return ordinals, nil
 }
 
 // await waits until an ordinal is held. The caller holds the lock.

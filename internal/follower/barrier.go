@@ -11,7 +11,8 @@ import (
 const (
 	// mostUnanswered is how many questions for marks may lack a quorum of answers before reads gather for the next.
 	mostUnanswered = 2
-	// mostRounds is how many are kept apart. Reads of older ones wait for later ones, which is always right.
+	// mostRounds is how many are kept apart. Then the reads of the newest wait for the next, which is always right. The
+	// oldest stay, or none would ever be reached by an application that is behind.
 	mostRounds = 64
 	// askAgain is when a question is repeated while reads wait: marks may have fallen, and replicas come back.
 	askAgain = 100 * time.Millisecond
@@ -99,7 +100,7 @@ func (s *State) askMarks(now clock.Instant) (due clock.Instant) {
 	}
 	number := s.ask(s.group.All(), Question{Topic: Marks})
 	if b.joined > b.asked {
-		b.rounds = slices.Delete(b.rounds, 0, max(0, len(b.rounds)+1-mostRounds))
+		b.rounds = b.rounds[:min(len(b.rounds), mostRounds-1)]
 		b.rounds = append(b.rounds, round{ticket: b.joined, number: number, marks: make([]uint64, s.group.N())})
 		b.asked = b.joined
 	}

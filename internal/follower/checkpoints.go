@@ -39,10 +39,14 @@ func (c *checkpoints) hear(g group.Group, from group.ID, named Checkpoint) {
 	}
 }
 
-// lacksState reports whether records cannot take the follower any further. If f+k+1 replicas have not forgotten what
-// comes next, f+1 correct ones that are there have it.
+// lacksState reports whether records cannot take the follower any further. Unless f+k+1 replicas have forgotten what
+// comes next, f+1 correct ones that are there have it. A follower that can take no state waits until a quorum has.
 func (s *State) lacksState() bool {
-	return s.wants != OnlyMarks && !s.stream.begun || s.stream.forgetful.Len() >= s.group.Rank()
+	enough := s.group.Rank()
+	if s.wants == FromBeginning {
+		enough = s.group.Quorum()
+	}
+	return s.wants != OnlyMarks && !s.stream.begun || s.stream.forgetful.Len() >= enough
 }
 
 func (s *State) askCheckpoints(now clock.Instant) (due clock.Instant) {

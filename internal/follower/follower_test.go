@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/reconfig"
 )
 
 // connected is a follower of four replicas.
@@ -109,6 +110,89 @@ func TestSlowApplication(t *testing.T) {
 	}
 	if p := s.Progress(); p.Taken != uint64(len(records)) || p.Sum != chain.Sum {
 		t.Errorf("%+v", p)
+	}
+}
+
+// TestReadsOfALateApplication: a read and an ordinal come each millisecond, and the application is always 100 behind.
+func TestReadsOfALateApplication(t *testing.T) {
+	t.Parallel()
+	s := connected(OnlyMarks)
+	first := s.Join()
+	for ms := uint64(0); ms < 10_000; ms++ {
+		s.Join()
+		for id, q := range asked(s, time.Duration(ms)*time.Millisecond, Marks) {
+			s.Hear(0, id, &Answer{Topic: Marks, Number: q.Number, Mark: 1000 + ms})
+		}
+		if s.Passed(900+ms) >= first {
+			return
+		}
+	}
+	t.Error("the first read waits for ordinal 1000; the application is at 10899, and no read has passed")
+}
+
+// TestTrickleOfALiar: the follower has digests of 4,000 ordinals that correct replicas have forgotten since, and r1
+// gives one record a turn. The follower wants a checkpoint for the 50 ms that it takes to fetch one.
+func TestTrickleOfALiar(t *testing.T) {
+	t.Parallel()
+	s := connected(FromCheckpoint)
+	s.Jump(Checkpoint{})
+	var chain app.Chain
+	var records []app.Record
+	var digests []Digest
+	for o := range uint64(4000) {
+		r := app.Record{Ordinal: o + 1, Index: 1, Total: 1}
+		chain.Add(r)
+		records, digests = append(records, r), append(digests, Digest{chain.Sum, Size([]app.Record{r})})
+	}
+	lacking, longest, gave := 0, 0, false
+	for ms := 0; ms < 60_000; ms++ {
+		now := clock.Instant(time.Duration(ms) * time.Millisecond)
+		questions, _ := s.Advance(now)
+		for _, q := range questions {
+			a, from := Answer{Topic: q.Topic, Number: q.Number}, int(q.Ordinal)-1
+			switch {
+			case q.Topic == Checkpoints:
+				a.Checkpoint = Checkpoint{Ordinal: 4000, Sum: chain.Sum, Snapshot: true}
+			case q.Topic == Digests && from < len(digests):
+				a.Digests = digests[from:min(len(digests), from+MostDigests)]
+			case q.Topic == Digests, q.To == group.ID(1) && (gave || ms < 20):
+				continue
+			case q.To == 1:
+				a.Records, gave = records[from:from+1], true
+			default:
+				gave = false
+			}
+			s.Hear(now, q.To, &a)
+		}
+		s.Take()
+		if _, lacks := s.Lacks(); !lacks {
+			lacking = 0
+		} else if lacking++; lacking >= 50 {
+			return
+		}
+		longest = max(longest, lacking)
+	}
+	t.Errorf("after a minute at ordinal %d; a checkpoint was wanted for %d ms on end", s.Progress().Taken, longest)
+}
+
+// TestWhatIsGivenUp: a follower goes on in the next epoch if that has all that the follower has.
+func TestWhatIsGivenUp(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		has    uint64
+		change reconfig.Change
+		goesOn bool
+	}{
+		{9, reconfig.Change{}, true},
+		{9, reconfig.Change{Survivors: &reconfig.Survivors{Ordinal: 9}}, true},
+		{9, reconfig.Change{Survivors: &reconfig.Survivors{Ordinal: 8}}, false},
+		{1, reconfig.Change{Reset: &reconfig.Reset{}}, false},
+		{0, reconfig.Change{Reset: &reconfig.Reset{}}, true},
+	} {
+		s := connected(FromCheckpoint)
+		if s.Jump(Checkpoint{Ordinal: c.has}); s.Enter(&c.change, s.group) != c.goesOn {
+			t.Errorf("%+v", c)
+		}
 	}
 }
 

@@ -103,6 +103,7 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 		t.forgetful, from.spent = t.forgetful.With(id), true
 		return
 	}
+	t.forgetful = t.forgetful.Without(id)
 	p := &t.partial
 	for i := range a.Records {
 		r := &a.Records[i]
@@ -124,7 +125,9 @@ func (t *stream) verify() {
 			t.lied()
 			return
 		}
-		t.forgetful = 0
+		if t.verified+1 == len(t.certified) { // not before: a liar could give a record now and then
+			t.forgetful = 0
+		}
 	}
 	if next := len(t.held); next < len(t.certified) && t.partial.digest.Bytes >= t.certified[next].Bytes {
 		t.lied() // its ordinal has no end

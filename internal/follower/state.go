@@ -50,9 +50,16 @@ func (s *State) begin(g group.Group) {
 }
 
 // Enter goes on in the epoch that a change begins, connected to nobody. False says that the cluster has given up
-// something that the follower has, or may have: then this State is of no use any more.
+// something that the follower has: then this State is of no use any more.
 func (s *State) Enter(change *reconfig.Change, g group.Group) bool {
-	if change.Reset != nil || change.Survivors != nil && change.Survivors.Ordinal < s.stream.taken {
+	kept := s.stream.taken
+	switch {
+	case change.Reset != nil:
+		kept = 0
+	case change.Survivors != nil:
+		kept = change.Survivors.Ordinal
+	}
+	if kept < s.stream.taken {
 		return false
 	}
 	s.begin(g)

@@ -32,6 +32,12 @@ func (s *Session) newAgent(e *epoch) *transfer.Agent {
 			signal(s.news)
 		},
 		Failed: func(t transfer.Target, err error) {
+			if errors.Is(err, snapshot.ErrBusy) { // the agent of the epoch before is about to let go of it
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				e.wanted = nil
+				return
+			}
 			s.end(fmt.Errorf("the checkpoint of ordinal %d cannot be fetched: %w", t.Ordinal, err))
 		},
 	})
@@ -58,7 +64,11 @@ func (s *Session) fetch() (here *snapshot.Checkpoint, named follower.Checkpoint,
 		if e.wanted = append(e.wanted, c); len(e.wanted) > mostWanted {
 			e.wanted = slices.Delete(e.wanted, 1, 2)
 		}
-		return nil, c, func() { e.agent.Fetch(transfer.Target{Ordinal: c.Ordinal, Digest: c.Digest}) }
+		return nil, c, func() {
+			if e.agent.Fetch(transfer.Target{Ordinal: c.Ordinal, Digest: c.Digest}); e.life.Err() != nil {
+				e.agent.Passed(math.MaxUint64) // the epoch has ended meanwhile
+			}
+		}
 	case !lacks && len(e.wanted) > 0: // records have come after all
 		e.wanted = nil
 		return nil, c, func() { e.agent.Passed(math.MaxUint64) }

@@ -32,7 +32,6 @@ type Follower struct {
 	dir       string // of the store; empty: there is none
 	applied   atomic.Uint64
 	restarted atomic.Bool // the application has started again without a state
-	bare      bool        // … and has not been told where to go on
 	ended     chan struct{}
 	closing   sync.Once
 
@@ -43,9 +42,6 @@ type Follower struct {
 
 // Follow starts a follower, and returns at once.
 func Follow(o FollowerOptions) (*Follower, error) {
-	if err := delivery.CheckVersion(o.App, o.Cluster.ApplicationVersion, false); err != nil {
-		return nil, err
-	}
 	f := &Follower{o: o, ended: make(chan struct{})}
 	news := make(chan struct{}, 1)
 	f.driver = delivery.NewDriver(o.App, func() {
@@ -162,13 +158,14 @@ func (f *Follower) next() (work func() error) {
 	if f.restarted.Load() {
 		f.applied.Store(0)
 		f.restarted.Store(false)
-		f.bare = true
 		s.state.Rewind()
 	}
 	if batch := s.state.Take(); batch != nil {
 		version, known := s.versions[batch[0].Epoch]
 		sum := s.state.Progress().Sum
-		if !known && s.o.Cluster.ApplicationVersion != 0 && !f.o.Stateless {
+		if f.o.Stateless {
+			version = 0
+		} else if !known && s.o.Cluster.ApplicationVersion != 0 {
 			return fail("nobody here knows as which version the application acted in epoch %d: start with the "+
 				"cluster.toml of that epoch, or give the application snapshots", batch[0].Epoch)
 		}
@@ -176,6 +173,7 @@ func (f *Follower) next() (work func() error) {
 	}
 	var here *snapshot.Checkpoint
 	c, lacks := s.state.Lacks()
+	unknown := delivery.CheckVersion(f.o.App, s.epoch.cluster.ApplicationVersion, false)
 	switch {
 	case lacks && (c.Ordinal == 0 || f.o.Stateless):
 	case s.o.Store == nil && lacks:
@@ -183,6 +181,8 @@ func (f *Follower) next() (work func() error) {
 			delivery.ErrRecordsGone, f.Applied()+1)
 	case s.o.Store == nil:
 		return nil
+	case lacks && unknown != nil:
+		return fail("the follower cannot go on in epoch %d: %w", s.epoch.cluster.Epoch, unknown)
 	case lacks && !c.Snapshot:
 		return fail("the replicas' application writes no snapshots, and this one wants to restore one: run the same")
 	default:
@@ -218,10 +218,10 @@ func (f *Follower) jump(c follower.Checkpoint, here *snapshot.Checkpoint) (err e
 		if err == nil { // its blocks need not come again with the next one
 			err = f.Session.o.Store.Keep(c.Ordinal)
 		}
-	case f.bare:
+	case c.Ordinal == 0:
 		err = f.driver.Restore(at, nil)
 	}
-	if f.bare = false; err != nil || c.Ordinal == 0 {
+	if err != nil || c.Ordinal == 0 {
 		return err
 	}
 	f.Session.o.Log.Info("the follower goes on after a checkpoint", "ordinal", c.Ordinal)

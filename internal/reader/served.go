@@ -94,6 +94,9 @@ func (c *served) replace(o *open, q follower.Question) {
 	o.next <- a
 }
 
+// recordCost is how many bytes a record counts for that was looked up, whether it is sent or not.
+const recordCost = 128
+
 // answer answers the questions of one topic.
 func (c *served) answer(next <-chan asked) {
 	records := c.server.replica.Records()
@@ -109,6 +112,7 @@ func (c *served) answer(next <-chan asked) {
 			a.Digests, err = records.Digests(q.ctx, q.Ordinal)
 		} else {
 			a.Records, err = records.Next(q.ctx, q.Ordinal)
+			_ = c.server.bytes.WaitN(c.life, min(len(a.Records)*recordCost, follower.BatchBytes))
 			a.Records = q.Batch(a.Records)
 		}
 		if err == nil || errors.Is(err, delivery.ErrRecordsGone) {

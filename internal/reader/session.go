@@ -230,7 +230,7 @@ func (s *Session) failed(l *link, admission operator.Admission, err error) {
 	s.state.Connected(l.id, false)
 	s.step()
 	if admission.Epoch > e.cluster.Epoch {
-		signal(s.later)
+		s.heardOfLater(l.id)
 	}
 	denied := 0
 	for _, other := range e.links {
