@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/appsocket"
 )
 
 // TestPythonApplication: the example in Python answers, writes snapshots, and comes back from one when it is killed.
@@ -75,4 +76,18 @@ func TestPythonApplication(t *testing.T) {
 		}
 	}
 	pay(8, "18")
+	askPython(t, s)
+}
+
+// askPython wants the balance from a query, and from an update with the same payload.
+func askPython(t *testing.T, s *appsocket.Server) {
+	t.Helper()
+	read := batch(9, 9)
+	read[0].Payload = []byte(`{"of": "alice"}`)
+	if got, ok, _ := s.Ask(read[0].Payload); !ok || string(got) != "18" || string(s.Deliver(read)[0]) != "18" {
+		t.Errorf("a query: %q, %v", got, ok)
+	}
+	if _, ok, asked := s.Ask([]byte(`{"to": "alice", "amount": 1}`)); ok || !asked {
+		t.Errorf("a query that writes: %v, %v", ok, asked)
+	}
 }

@@ -7,7 +7,7 @@
 // The replica delivers a record again if the connection broke before the record was acknowledged. Serve recognises such records
 // as long as it runs, and does not give them to the application twice. A program that keeps its state on disk keeps the
 // position of the last record with it and passes it as Options.After when it starts again. One that keeps nothing is an
-// app.Snapshotter, and passes no position.
+// app.Snapshotter, and passes no position. An app.Querier is asked the queries of clients.
 package remote
 
 import (
@@ -121,6 +121,8 @@ type session struct {
 	anywhere bool               // the next record may be any: see Options.AnyPosition
 	last     appsocket.Position // last record that the application has dealt with
 	old      bool               // the replica's program knows nothing of versions of applications
+	mute     bool               // … or of queries: the next Attach says nothing of them
+	panicked bool               // at a query, and that was logged
 	blank    bool               // it has part of a snapshot, or failed to get its state, and so has no state at all
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with
@@ -147,15 +149,7 @@ func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
 	defer stop()
 	w := &wire{sock: sock, frames: localframe.NewReader(bufio.NewReaderSize(sock, 64<<10), appsocket.MaxFrame)}
 	defer w.enough()
-	// What was dealt with and not acknowledged is asked for again, because its results have to be sent again.
-	a := appsocket.Attach{Version: appsocket.Version, Cluster: s.options.Cluster, Epoch: s.options.Epoch, After: s.last,
-		Resume: s.attached || !s.options.AnyPosition, Again: s.attached, Way: app.WayOf(s.app)}
-	if s.blank {
-		a.After = Position{}
-	}
-	if v, ok := s.app.(app.Versioned); ok && !s.old {
-		a.Newest = uint32(v.NewestVersion())
-	}
+	a := s.attach()
 	if err := w.write(a.Append(nil)); err != nil {
 		return err
 	}
@@ -168,15 +162,15 @@ func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
 			return &lostError{err}
 		case err == nil && kind == appsocket.KindRefused:
 			err := refused(body)
-			if !welcomed && a.Newest > 0 && errors.Is(err, ErrRefused) { // release 1 does not know such an Attach
-				s.old = true
+			if !welcomed && (a.Queries || a.Newest > 0) && errors.Is(err, ErrRefused) {
+				s.mute, s.old = true, s.old || !a.Queries // earlier releases do not know so long an Attach
 				return &lostError{err}
 			}
 			return err
 		case failed != nil:
 			return failed
 		case kind == appsocket.KindWelcome && !welcomed:
-			welcomed = true
+			welcomed, s.mute = true, false // the replica may be a newer one next time
 			err = s.welcome(w, body)
 		case kind == appsocket.KindRecords && welcomed:
 			err = s.deliver(w, body)
@@ -189,6 +183,22 @@ func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
 			return err
 		}
 	}
+}
+
+// attach is how the application introduces itself.
+func (s *session) attach() appsocket.Attach {
+	// What was dealt with and not acknowledged is asked for again, because its results have to be sent again.
+	a := appsocket.Attach{Version: appsocket.Version, Cluster: s.options.Cluster, Epoch: s.options.Epoch, After: s.last,
+		Resume: s.attached || !s.options.AnyPosition, Again: s.attached, Way: app.WayOf(s.app)}
+	if s.blank {
+		a.After = Position{}
+	}
+	_, answers := s.app.(app.Querier)
+	a.Queries = answers && !s.mute
+	if v, ok := s.app.(app.Versioned); ok && (!s.old || a.Queries) {
+		a.Newest = uint32(v.NewestVersion())
+	}
+	return a
 }
 
 func refused(body []byte) error {

@@ -41,6 +41,8 @@ func (s *session) event(w *wire, kind byte, body []byte) error {
 		return nil
 	case appsocket.KindRole:
 		return s.act(body)
+	case appsocket.KindQuery:
+		return s.answer(w, body)
 	}
 	switch a := s.app.(type) {
 	case app.Snapshotter:

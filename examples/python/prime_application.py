@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """An application of a Prime replica in a process of its own: accounts in memory. Python's standard library only.
 
-An update is a line of JSON, {"to": "alice", "amount": 5}; its result is the new balance. Set kind = "socket" in [app]
-of the replica's node.toml, start the replica, and attach this program to it:
+An update is a line of JSON, {"to": "alice", "amount": 5}; its result is the new balance. {"of": "alice"} only
+reads the balance, and so may be a query, too (prime_client.py --query). Set kind = "socket" in [app] of the replica's
+node.toml, start the replica, and attach this program to it:
 
     ./prime_application.py demo/r1/app.sock
     prime submit --dir demo/r1 --json '{"to": "alice", "amount": 5}'
@@ -20,12 +21,15 @@ import sys
 VERSION = 2
 ATTACH, RESULTS, DATA, RESTORED = range(1, 5)
 WELCOME, RECORDS, REFUSED, SNAPSHOT, MORE, ENOUGH, RESTORE, RESTORE_DATA = range(65, 73)
+ANSWER, QUERY = 7, 77
 POSITION = struct.Struct("<QI")         # ordinal, index
 RECORD = struct.Struct("<IQIIB32sQqI")  # epoch, position, total, origin, client, number, time, length of the payload
 PIECE = 1 << 20                         # bytes of a snapshot that are sent at once
 LONGEST = 500                           # bytes of an update: Python fails at numbers and nesting that are far larger
 NEW = b"\1" + POSITION.pack(0, 0)       # the application has no record yet
 ENGINES_WAY = b"\1"                     # the replicas keep and transfer its state
+NO_VERSIONS = bytes(4)                  # of itself
+QUERIES = b"\1"                         # it answers them
 
 
 class Accounts:
@@ -34,7 +38,18 @@ class Accounts:
     def __init__(self):
         self.balances = {}
 
+    def query(self, payload):
+        """Returns the answer, or None if the payload is no query. It changes nothing."""
+        try:
+            name = str(json.loads(payload if len(payload) <= LONGEST else b"")["of"])
+        except (ValueError, KeyError, TypeError):
+            return None
+        return str(self.balances.get(name, 0)).encode()
+
     def apply(self, payload):
+        answer = self.query(payload)
+        if answer is not None:
+            return answer  # a query that was ordered has the same result
         try:
             update = json.loads(payload if len(payload) <= LONGEST else b"")
             to, amount = str(update["to"]), int(update["amount"])
@@ -93,11 +108,15 @@ def serve(path):
     accounts, snapshot, at, parts = Accounts(), b"", b"", []
     replica = Replica(path)
     any_cluster = bytes(32 + 4)
-    replica.send(ATTACH, b"prime-app" + struct.pack("<H", VERSION) + any_cluster + NEW + ENGINES_WAY)
+    greeting = b"prime-app" + struct.pack("<H", VERSION)
+    replica.send(ATTACH, greeting + any_cluster + NEW + ENGINES_WAY + NO_VERSIONS + QUERIES)
     while True:
         kind, body = replica.receive()
         if kind == RECORDS:
             replica.send(RESULTS, deliver(accounts, body))
+        elif kind == QUERY:
+            answer = accounts.query(body)
+            replica.send(ANSWER, b"\1" if answer is None else b"\0" + answer)
         elif kind == SNAPSHOT:
             snapshot = accounts.snapshot()
         elif kind == MORE:

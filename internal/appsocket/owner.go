@@ -36,6 +36,8 @@ type owner struct {
 	told     bool      // of the server's point
 	restores bool      // it restores a snapshot
 	snapshot *snapshot // that it writes
+	queries  bool      // it answers them
+	question *question // that it is to answer; nil: none
 }
 
 func newOwner(s *Server, sock *net.UnixConn) *owner {
@@ -160,7 +162,8 @@ func (o *owner) next(buf []byte) ([]byte, *jump, error) {
 		buf = AppendRecords(buf, records) // a copy: the batch is the replica's again once it is acknowledged
 		o.sent = s.count + uint64(len(records))
 	}
-	return buf, nil, nil
+	buf, err := o.ask(buf)
+	return buf, nil, err
 }
 
 // receive takes what the process says until it leaves or breaks a rule.
@@ -214,6 +217,8 @@ func (o *owner) handle(kind byte, body []byte, results [][]byte) ([][]byte, erro
 			return results, errors.New("a request for a transfer point has a body")
 		}
 		return results, o.asks()
+	case KindAnswer:
+		return results, o.answered(body)
 	}
 	return results, fmt.Errorf("frame of kind %d, which no application sends", kind)
 }

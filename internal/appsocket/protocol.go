@@ -38,6 +38,7 @@ const (
 	KindRestored = 4 // Verdict on a snapshot that it was given
 	KindTaken    = 5 // Verdict on a transfer point
 	KindTransfer = 6 // asks for a transfer point; empty
+	KindAnswer   = 7 // Answer to a query
 
 	KindWelcome       = 65
 	KindRecords       = 66
@@ -51,6 +52,7 @@ const (
 	KindTransferPoint = 74 // Point
 	KindReset         = 75 // Reset
 	KindRole          = 76 // Role
+	KindQuery         = 77 // its payload
 )
 
 // Limits of the conversation.
@@ -79,6 +81,7 @@ type Attach struct {
 	After   Position
 	Way     app.Way // how it comes to state that it lacks
 	Newest  uint32  // version of itself that it knows; 0: it has no versions
+	Queries bool    // it answers them
 }
 
 // Welcome accepts an application.
@@ -143,8 +146,11 @@ func (a *Attach) Append(b []byte) []byte {
 	}
 	b = append(b, resume)
 	b = append(appendPosition(b, a.After), byte(a.Way))
-	if a.Newest > 0 { // replicas of release 1 do not know it
+	if a.Newest > 0 || a.Queries { // replicas of release 1 do not know it
 		b = binary.LittleEndian.AppendUint32(b, a.Newest)
+	}
+	if a.Queries { // nor do those of release 2 know this
+		b = append(b, 1)
 	}
 	return localframe.End(b, start)
 }
@@ -170,6 +176,9 @@ func ParseAttach(body []byte) (Attach, error) {
 	}
 	if c.Len() > 0 {
 		a.Newest = c.U32()
+	}
+	if a.Queries = c.Len() > 0; a.Queries && c.U8() != 1 {
+		return Attach{}, errors.New("the byte that says that the application answers queries must be 1, or left out")
 	}
 	return a, c.Done()
 }

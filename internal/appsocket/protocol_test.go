@@ -171,6 +171,9 @@ func again(kind byte, body []byte) (frame []byte, err error) {
 	case KindReset:
 		r, err := ParseReset(body)
 		return r.Append(nil), err
+	case KindAnswer:
+		a, err := ParseAnswer(body)
+		return a.Append(nil), err
 	}
 	return nil, nil
 }
@@ -191,6 +194,8 @@ func FuzzFrames(f *testing.F) {
 	f.Add(byte(KindGap), Gap{}.Append(nil)[5:])
 	f.Add(byte(KindTransferPoint), Point{}.Append(nil)[5:])
 	f.Add(byte(KindReset), Reset{}.Append(nil)[5:])
+	f.Add(byte(KindAttach), (&Attach{Version: Version, Queries: true}).Append(nil)[5:])
+	f.Add(byte(KindAnswer), Answer{Result: []byte{1}}.Append(nil)[5:])
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
 		got, err := again(kind, body)
 		if err != nil || got == nil {

@@ -280,7 +280,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 		s.has, s.lost = s.last, false
 	}
 	s.way, s.newest, o.newest = a.Way, int(a.Newest), int(a.Newest)
-	o.start, o.sent = s.has, s.count
+	o.start, o.sent, o.queries = s.has, s.count, a.Queries
 	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: s.has}
 	if err := o.write(w.Append(nil)); err != nil {
 		return err

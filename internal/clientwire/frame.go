@@ -29,7 +29,7 @@ const OperatorALPN = "prime-operator"
 // Kind is the type of a frame. The numbers are part of the format and are never reused.
 type Kind uint8
 
-// The kinds of frames: from a client Hello, Submit and Ping; the others from a replica.
+// The kinds of frames: from a client Hello, Submit, Ping and Query; the others from a replica.
 const (
 	KindHello   Kind = 1
 	KindWelcome Kind = 2
@@ -39,6 +39,8 @@ const (
 	KindRefused Kind = 6
 	KindPing    Kind = 7
 	KindPong    Kind = 8
+	KindQuery   Kind = 9
+	KindAnswer  Kind = 10
 )
 
 // Sizes of frames, in bytes.
@@ -95,13 +97,14 @@ const (
 	Closing      = Why(5)                 // this replica is stopping
 	BadSignature = Why(6)                 // the client's signature is missing, unwanted or wrong
 	ResultLost   = Why(7)                 // executed, but its result is larger than MaxResult
-	lastWhy      = ResultLost
+	NotClient    = Why(8)                 // the key may only read; said only where QueryALPN was chosen
+	lastWhy      = NotClient
 )
 
 // String is the reason for people.
 func (w Why) String() string {
 	names := [...]string{"", "duplicate", "session expired", "overloaded", "oversized", "closing", "bad signature",
-		"result too large"}
+		"result too large", "the key is no client"}
 	if w == 0 || int(w) >= len(names) {
 		return "unknown reason"
 	}

@@ -52,6 +52,11 @@ func samples() []sample {
 		{"refused", AppendRefused(nil, Refused{Seq: 0x0102030405060708, Why: Overloaded})},
 		{"ping", AppendPing(nil, KindPing, 7)},
 		{"pong", AppendPing(nil, KindPong, 7)},
+		{"query", AppendQuery(nil, &Query{Number: 7, AtLeast: 0x1122334455667788, Payload: []byte("get")})},
+		{"answer", AppendAnswer(nil, &Answer{Number: 7, Epoch: 3, Marked: true, Mark: 0x0102, AsOf: 0x0103,
+			Status: Answered, Result: []byte("done")})},
+		{"answer, mark alone", AppendAnswer(nil, &Answer{Number: 7, Epoch: 3, Marked: true, Mark: 0x0102, Status: NotYet})},
+		{"answer, no mark", AppendAnswer(nil, &Answer{Number: 7, Epoch: 3, Status: NotReader})},
 	}
 }
 
@@ -93,6 +98,12 @@ func again(frame []byte) ([]byte, error) {
 	case KindPing, KindPong:
 		n, err := ParsePing(body)
 		return AppendPing(nil, kind, n), err
+	case KindQuery:
+		q, err := ParseQuery(body)
+		return AppendQuery(nil, &q), err
+	case KindAnswer:
+		a, err := ParseAnswer(body)
+		return AppendAnswer(nil, &a), err
 	default:
 		return nil, wire.Malformed("unknown kind")
 	}
@@ -135,15 +146,16 @@ func TestRoundTripAndEveryCut(t *testing.T) {
 		if b, err := again(s.frame); err != nil || !bytes.Equal(b, s.frame) {
 			t.Errorf("%s: %v\n%x", s.name, err, b)
 		}
+		open := strings.HasPrefix(s.name, "submit") || s.name == "query" || s.name == "answer" // it ends with "the rest"
 		for n := range s.frame {
 			cut := finish(bytes.Clone(s.frame[:max(n, HeaderSize)]), 0) // with a length that fits
 			if b, err := again(cut); err == nil && !bytes.Equal(b, cut) {
 				t.Errorf("%s cut to %d: accepted and not canonical", s.name, n)
-			} else if err == nil && !strings.HasPrefix(s.name, "submit") && s.name != "reply, signed" && len(cut) < len(s.frame) {
+			} else if err == nil && !open && s.name != "reply, signed" && len(cut) < len(s.frame) {
 				t.Errorf("%s cut to %d was accepted", s.name, n)
 			}
 		}
-		if longer := finish(append(bytes.Clone(s.frame), 0), 0); !strings.HasPrefix(s.name, "submit") {
+		if longer := finish(append(bytes.Clone(s.frame), 0), 0); !open {
 			if _, err := again(longer); err == nil {
 				t.Errorf("%s with a byte more was accepted", s.name)
 			}
@@ -178,7 +190,15 @@ func TestOutOfRange(t *testing.T) {
 		"reply, index = count": change(all["reply, signed"], 71, 3),
 		"reply, count 257":     change(all["reply, signed"], 69, 1, 1),
 		"refused, why 0":       change(all["refused"], 13, 0),
-		"refused, why 8":       change(all["refused"], 13, 8),
+		"refused, why 9":       change(all["refused"], 13, 9),
+		"answer, flags":        change(all["answer"], 17, 3),
+		"answer, unsaid mark":  change(all["answer"], 17, 0),
+		"answer, status 0":     change(all["answer, no mark"], 34, 0),
+		"answer, status 9":     change(all["answer, no mark"], 34, 9),
+		"answer, of no state":  change(all["answer, mark alone"], 26, 1),
+		"answer, no query":     change(all["answer"], 34, byte(NoQuery)),
+		"answer, huge result":  AppendAnswer(nil, &Answer{Status: Answered, Result: make([]byte, MaxResult+1)}),
+		"query, huge payload":  AppendQuery(nil, &Query{Payload: make([]byte, MaxPayload+1)}),
 	} {
 		if _, err := again(frame); err == nil {
 			t.Errorf("%s was accepted", name)

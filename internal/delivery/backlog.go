@@ -107,7 +107,11 @@ type turn struct {
 	dropped []effect.Refusal // updates that take no effect in the same ordinals
 	due     *Due             // a checkpoint of the state after them is to be made
 	memory  []byte           // of the batch's payloads
+	asked   <-chan struct{}  // a token when queries wait: then a turn may have nothing at all
 }
+
+// empty reports whether there is nothing in it.
+func (t *turn) empty() bool { return t.jump == nil && len(t.batch) == 0 && t.due == nil }
 
 // mostKept is how much memory for payloads is kept for the next turn.
 const mostKept = 4 * batchBytes
@@ -134,7 +138,7 @@ func (t *turn) detach() {
 // more.
 func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
 	clear(t.batch)
-	*t = turn{batch: t.batch[:0], dropped: t.dropped[:0], memory: t.memory}
+	*t = turn{batch: t.batch[:0], dropped: t.dropped[:0], memory: t.memory, asked: t.asked}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.backlog.jumping {
@@ -175,6 +179,9 @@ func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
 		r.mu.Unlock()
 		select {
 		case <-change:
+		case <-t.asked:
+			r.mu.Lock()
+			return true
 		case <-stop:
 			r.mu.Lock()
 			return false

@@ -59,6 +59,8 @@ type Deliverer struct {
 	interrupted atomic.Bool
 	worked      bool // it has executed something since it went on from a checkpoint
 	versions    versions
+	queries     *queries      // that wait for the application
+	panicked    bool          // … which did so at one of them
 	ended       chan struct{} // closed when the application will never be called again
 }
 
@@ -76,7 +78,7 @@ func New(o Options) *Deliverer {
 		o.Records.backlog.early = o.Later
 		o.Records.mu.Unlock()
 	}
-	return &Deliverer{o: o, calls: calls, ended: make(chan struct{})}
+	return &Deliverer{o: o, calls: calls, queries: newQueries(), ended: make(chan struct{})}
 }
 
 // Succeed returns the deliverer that goes on with the same application, which notices nothing, in the next epoch. The
@@ -86,7 +88,7 @@ func (d *Deliverer) Succeed(o Options) *Deliverer {
 	if p, ok := d.calls.(*plain); ok {
 		p.succeed(&o)
 	}
-	next := &Deliverer{o: o, calls: d.calls, worked: d.worked, ended: make(chan struct{})}
+	next := &Deliverer{o: o, calls: d.calls, worked: d.worked, queries: newQueries(), ended: make(chan struct{})}
 	next.versions = d.versions
 	next.versions.before = d.o.Version
 	next.failure.Store(d.failure.Load())
@@ -115,13 +117,18 @@ func (d *Deliverer) Name() string {
 	return fmt.Sprintf("%T", d.o.App)
 }
 
-// Deliver gives the application its records until there will be no more or stop.
+// Deliver gives the application its records, and queries in between, until there will be no more or stop.
 func (d *Deliverer) Deliver(stop <-chan struct{}) {
 	defer close(d.ended)
-	var t turn
+	defer d.queries.close()
+	t := turn{asked: d.queries.wake}
 	var replies []reply.Reply
 	for {
 		if ended(stop) {
+			return
+		}
+		if err := d.answer(); err != nil {
+			d.fail(err, d.o.Records.app().taken)
 			return
 		}
 		if !d.o.Records.nextForApp(stop, &t) {
@@ -129,6 +136,9 @@ func (d *Deliverer) Deliver(stop <-chan struct{}) {
 			if !d.comeBack(stop) {
 				return
 			}
+			continue
+		}
+		if t.empty() {
 			continue
 		}
 		var results [][]byte

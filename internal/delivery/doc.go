@@ -8,5 +8,8 @@
 // application, which may be slow, wait for another process, fail, or miss records. How the application stands to the stream is one of the
 // States; backlog.go has all that changes it.
 //
+// Queries wait until the application has come to their ordinal (queries.go), and Deliver has them answered between
+// batches (querier.go).
+//
 // A jump is the one word for a stream that goes on after a checkpoint, or for an application that does: what was before is not delivered.
 package delivery

@@ -24,7 +24,8 @@ func (c *clients) init(most, each int) {
 }
 
 // add notes a session. Perhaps another has to give way: the client's oldest if it has as many as it may, or if all places
-// are taken the oldest of the client that has most, provided that it keeps more than the newcomer has. Otherwise the
+// are taken the oldest of the client that has most, provided that it keeps more than the newcomer has. Failing that,
+// one that may only read gives way to one that may write: where anybody may read, keys cost nothing. Otherwise the
 // newcomer is rejected.
 func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	c.mu.Lock()
@@ -36,7 +37,10 @@ func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	case len(own) >= c.each:
 		gone = own[0]
 	case c.count >= c.most:
-		if gone = c.crowd(len(own) + 1); gone == nil {
+		if gone = c.crowd(len(own) + 1); gone == nil && s.writes {
+			gone = c.reader()
+		}
+		if gone == nil {
 			return nil, &clientwire.Reject{Code: clientwire.TooMany, Version: clientwire.Version,
 				Text: fmt.Sprintf("all %d client connections of this replica are taken: close some, or raise client_conns", c.most)}
 		}
@@ -57,6 +61,16 @@ func (c *clients) crowd(least int) (oldest *session) {
 		}
 	}
 	return oldest
+}
+
+// reader is a session of a key that may only read; nil if there is none.
+func (c *clients) reader() *session {
+	for _, all := range c.byOwner {
+		if !all[0].writes {
+			return all[0]
+		}
+	}
+	return nil
 }
 
 func (c *clients) drop(s *session) {

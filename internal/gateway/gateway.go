@@ -45,6 +45,9 @@ type Backend interface {
 	// Numbers calls then, from another goroutine that it must not block, with the number above which updates of a client
 	// are taken. It may take a second, and need not happen if the replica ends.
 	Numbers(client wire.ClientID, then func(number uint64))
+	// Query has a query answered and never blocks. It calls then once, within about a second, from any goroutine, which
+	// then must not block. The answer lacks number and epoch, and its result is only valid during the call.
+	Query(client wire.ClientID, q clientwire.Query, then func(clientwire.Answer))
 }
 
 // Config is what a gateway is made with. A zero number means the default in brackets.
@@ -56,6 +59,7 @@ type Config struct {
 	Key     crypto.Signer // the replica's Ed25519 key: TLS, and the signatures of replies
 
 	Admit         func(wire.ClientID) bool  // who may be a client; nil: anybody
+	AdmitReader   func(wire.ClientID) bool  // who may query; nil: nobody
 	SignedUpdates bool                      // updates carry their client's signature
 	Votes         func(payload []byte) bool // whether an update has to have signatures of replicas in it; nil: none has
 	Verify        func(u *wire.Update) bool // whether all are valid; nil: the client's, by the standard library's rule
@@ -180,6 +184,7 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 		}
 		return nil, nil // no other configuration
 	}
+	g.tls.NextProtos = []string{clientwire.QueryALPN, clientwire.ALPN} // the first that the client offers
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
 	if cfg.Operator != nil {
 		g.asked.Begin(cfg.Operator)

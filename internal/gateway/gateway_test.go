@@ -50,8 +50,8 @@ type peer struct {
 	key  ed25519.PrivateKey
 }
 
-// knock makes a TLS connection without a Hello.
-func knock(t testing.TB, r *gatewaytest.Replica, name string) *peer {
+// knock makes a TLS connection without a Hello. It offers these protocols before that of all clients.
+func knock(t testing.TB, r *gatewaytest.Replica, name string, protocols ...string) *peer {
 	t.Helper()
 	key := gatewaytest.Key(name)
 	cert, err := clientwire.Certificate(key)
@@ -62,7 +62,9 @@ func knock(t testing.TB, r *gatewaytest.Replica, name string) *peer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn := tls.Client(raw, clientwire.ClientTLS(cert, r.Key.Public().(ed25519.PublicKey)))
+	cfg := clientwire.ClientTLS(cert, r.Key.Public().(ed25519.PublicKey))
+	cfg.NextProtos = append(protocols, cfg.NextProtos...)
+	conn := tls.Client(raw, cfg)
 	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 	t.Cleanup(func() { raw.Close() })
 	return &peer{t: t, conn: conn, in: bufio.NewReader(conn), id: wire.ClientID(key.Public().(ed25519.PublicKey)), key: key}

@@ -41,6 +41,10 @@ type session struct {
 	out    outbox
 	idle   time.Time   // when the read deadline was last moved
 	asked  atomic.Bool // how to number updates, and has not been answered
+
+	queries bool // the client knows them
+	writes  bool // its key may submit updates; otherwise it has no lane
+	reads   bool // its key may query
 }
 
 // greet makes a session of a connection, or says why not, if it can to the client too.
@@ -81,7 +85,9 @@ func (g *Gateway) greet(raw net.Conn, h *strangers.Conn) (*session, error) {
 		_ = raw.SetDeadline(deadline)
 		return nil, s.reject(j)
 	}
-	if gone != nil {
+	if gone != nil && !gone.writes && gone.client != s.client {
+		gone.end(clientwire.TooMany, "all connections are taken, and one that only reads gives way", g.cfg.Flush)
+	} else if gone != nil {
 		gone.end(clientwire.Superseded, "the client opened more connections than it may", g.cfg.Flush)
 	}
 	return s, nil
@@ -126,7 +132,7 @@ func (g *Gateway) judge(s *session) *clientwire.Reject {
 	case h.Epoch > g.cfg.Epoch:
 		return bad(clientwire.Stopping, "this replica is behind: it has configuration %d of the cluster, and the client "+
 			"configuration %d; try again, or another replica", g.cfg.Epoch, h.Epoch)
-	case g.cfg.Admit != nil && !g.cfg.Admit(s.client):
+	case !s.admit():
 		return bad(clientwire.NotAdmitted, "key %s is not a client of this cluster: an operator admits it with "+
 			"prime change --add-client", s.client)
 	}
@@ -166,16 +172,14 @@ func (s *session) reject(j *clientwire.Reject) error {
 // run serves the session until either side ends it.
 func (s *session) run() {
 	defer s.out.settle()
-	s.lane = s.g.fair.join(s.client)
-	cancel := s.g.replies.Follow(s.client, s.deliver)
+	leave := s.join()
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
 		s.out.write()
 	}()
 	err := s.read()
-	cancel()
-	s.g.fair.leave(s.lane)
+	leave()
 	var bad wire.Malformed
 	if errors.As(err, &bad) || errors.Is(err, errKind) {
 		s.g.stats.malformed.Add(1)
@@ -187,6 +191,19 @@ func (s *session) run() {
 	<-written
 	if s.out.drained() {
 		_, _ = io.Copy(io.Discard, s.raw) // until the client goes, or the deadline of its goodbye
+	}
+}
+
+// join gives a client that may write its lane and its replies, until leave is called.
+func (s *session) join() (leave func()) {
+	if !s.writes {
+		return func() {}
+	}
+	s.lane = s.g.fair.join(s.client)
+	cancel := s.g.replies.Follow(s.client, s.deliver)
+	return func() {
+		cancel()
+		s.g.fair.leave(s.lane)
 	}
 }
 
@@ -219,6 +236,8 @@ func (s *session) read() error {
 			err = s.submit(size)
 		case kind == clientwire.KindPing && size == 8:
 			err = s.pong()
+		case kind == clientwire.KindQuery && s.queries:
+			err = s.query(size)
 		default:
 			err = errKind
 		}
@@ -284,6 +303,8 @@ func (s *session) submit(size int) error {
 	}
 	why := clientwire.Why(0)
 	switch {
+	case !s.writes:
+		why = clientwire.NotClient
 	case size-n > s.g.cfg.UpdateBytes:
 		why = clientwire.Oversized
 	case sub.Signed != s.g.cfg.SignedUpdates:

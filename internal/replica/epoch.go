@@ -183,6 +183,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 	return gateway.Config{
 		Cluster: t.cfg.Cluster.ID, Epoch: t.cfg.Cluster.Epoch, Replica: self, Group: t.group, Key: t.cfg.Key,
 		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) },
+		AdmitReader:   func(c wire.ClientID) bool { return t.cfg.Cluster.AdmitsReader(c) },
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
 		Votes:         ballot.Claims,
 		Verify: func(u *wire.Update) bool {

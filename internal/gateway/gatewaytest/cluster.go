@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/clientwire"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/gateway"
 	"github.com/primebft/prime/internal/group"
@@ -46,6 +47,8 @@ type Replica struct {
 	Number atomic.Uint64
 	// OnNumbers is asked instead of Number, if it is set.
 	OnNumbers func(client wire.ClientID, then func(uint64))
+	// OnQuery is given what the replica would answer to a query, and says that, something else or nothing, now or later.
+	OnQuery func(q clientwire.Query, a clientwire.Answer, say func(clientwire.Answer))
 
 	cluster *Cluster
 	config  gateway.Config
@@ -119,6 +122,22 @@ func (r *Replica) Numbers(client wire.ClientID, then func(uint64)) {
 		return
 	}
 	then(r.Number.Load())
+}
+
+// Query implements gateway.Backend: the answer is the result of an update, as of the last ordinal.
+func (r *Replica) Query(_ wire.ClientID, q clientwire.Query, then func(clientwire.Answer)) {
+	r.cluster.mu.Lock()
+	last := r.cluster.ordinal
+	r.cluster.mu.Unlock()
+	a := clientwire.Answer{Marked: true, Mark: last, Status: clientwire.NotYet}
+	if q.AtLeast <= last {
+		a.Status, a.AsOf, a.Result = clientwire.Answered, last, append([]byte("ok:"), q.Payload...)
+	}
+	if r.OnQuery != nil {
+		r.OnQuery(q, a, then)
+		return
+	}
+	then(a)
 }
 
 // Submit implements gateway.Backend: the update is executed at once, everywhere.

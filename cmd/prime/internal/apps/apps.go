@@ -47,6 +47,9 @@ func (echo) Deliver(batch []app.Record) [][]byte {
 	return app.Func(func(r app.Record) []byte { return r.Payload }).Deliver(batch)
 }
 
+// Query implements app.Querier. The other applications have no reads: each of their updates changes the state.
+func (echo) Query(payload []byte) ([]byte, bool) { return payload, true }
+
 // Snapshot implements app.Snapshotter.
 func (echo) Snapshot() (app.Snapshot, error) { return app.Bytes(nil), nil }
 

@@ -88,6 +88,9 @@ func TestApplications(t *testing.T) {
 	if results := a.Deliver(batch); len(results) != 2 || string(results[1]) != "x" {
 		t.Errorf("echo: %q", results)
 	}
+	if result, ok := a.(app.Querier).Query([]byte("x")); !ok || string(result) != "x" {
+		t.Errorf("echo, a query: %q", result)
+	}
 	a, _ = kind("digest")
 	results := a.Deliver(batch)
 	var chain app.Chain

@@ -1,0 +1,116 @@
+package delivery
+
+import (
+	"errors"
+	"time"
+
+	"github.com/primebft/prime/app"
+)
+
+// What queries get between two batches: one at least, and then the records have their turn.
+const (
+	turnQueries = 256
+	turnTime    = time.Millisecond
+)
+
+// askable is a process of its own, which answers queries or not as it says when it attaches.
+type askable interface {
+	// Mute reports whether a process is attached that answers no queries. Any goroutine may call it.
+	Mute() bool
+	// Ask is app.Querier's Query. asked is false if no process has the state after the last Deliver, and answers.
+	Ask(payload []byte) (result []byte, ok, asked bool)
+}
+
+// Query has the application answer a query once it has come to its ordinal, which is not before the epoch that runs. It
+// does not wait, and any goroutine may call it.
+func (d *Deliverer) Query(q Query) {
+	switch standing := d.Standing(); {
+	case d.mute():
+		q.Then(Answer{Outcome: NoQuerier})
+	case !standing.Answers(): // the client needs this replica's mark all the more
+		q.Then(Answer{Outcome: NotYet})
+	default:
+		d.queries.add(q)
+	}
+}
+
+// mute reports whether the application is known to answer no queries.
+func (d *Deliverer) mute() bool {
+	if a, ok := d.o.App.(askable); ok {
+		return a.Mute()
+	}
+	_, answers := d.o.App.(app.Querier)
+	return !answers
+}
+
+// settled is the ordinal as of which the application's state is; false if it does not follow the stream, or has to go
+// on from another state. Only the goroutine that calls the application may ask, between two turns.
+func (r *Records) settled() (ordinal uint64, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b := &r.backlog
+	return b.taken, b.state == Following && b.next == nil && !b.again && !b.early
+}
+
+// answer gives queries their turn. An error is that of an application that has failed.
+func (d *Deliverer) answer() error {
+	if !d.queries.any() {
+		return nil
+	}
+	asOf, ok := d.o.Records.settled()
+	if !ok || d.calls.lost() {
+		return nil
+	}
+	began := time.Now()
+	for range turnQueries {
+		q := d.queries.next(asOf)
+		if q == nil {
+			return nil
+		}
+		if err := Guarded(func() error { return d.prepare(asOf) }); err != nil {
+			q.Then(Answer{Outcome: NotYet})
+			return err
+		}
+		q.Then(d.ask(q.Payload, asOf))
+		if time.Since(began) >= turnTime {
+			break
+		}
+	}
+	d.queries.signal()
+	return nil
+}
+
+// prepare tells the application what it would be told before the next record: the answer to a query has to be the
+// result of an update that came next.
+func (d *Deliverer) prepare(asOf uint64) error {
+	if t, ok := d.calls.(*transferring); ok {
+		t.begin()
+	}
+	return d.versions.act(d.o.App, d.o.Version, asOf+1)
+}
+
+// ask is one call of the application's Query.
+func (d *Deliverer) ask(payload []byte, asOf uint64) Answer {
+	var result []byte
+	ok, asked := false, true
+	err := Guarded(func() error {
+		if a, is := d.o.App.(askable); is {
+			result, ok, asked = a.Ask(payload)
+		} else {
+			result, ok = d.o.App.(app.Querier).Query(payload)
+		}
+		return nil
+	})
+	if defect := (*Defect)(nil); errors.As(err, &defect) && !d.panicked {
+		d.panicked = true
+		d.o.Log.Error("the application panicked at a query, which counts as none; this is said once in an epoch",
+			"error", defect.What, "stack", string(defect.Stack))
+	}
+	switch {
+	case !asked:
+		return Answer{Outcome: NotYet}
+	case !ok:
+		return Answer{Outcome: NoQuery, AsOf: asOf}
+	}
+	return Answer{Outcome: Answered, AsOf: asOf, Result: result}
+}

@@ -1,0 +1,176 @@
+package delivery
+
+import (
+	"slices"
+	"sort"
+	"sync"
+	"time"
+)
+
+// Limits of queries that wait.
+const (
+	queryPatience = time.Second // for the application to come to a query's ordinal, and to the query
+	queryCost     = 1 << 10     // bytes that a query is charged besides its payload
+	keyQueryBytes = 2 << 20     // of the queries of one key
+	allQueryBytes = 64 << 20    // of all
+)
+
+// Outcome is what became of a query.
+type Outcome int
+
+// The outcomes. The first two are what the application said.
+const (
+	Answered  Outcome = iota
+	NoQuery           // the payload is none
+	NotYet            // the application has not come to the query in time, or cannot be asked now
+	Crowded           // the query gave way to others
+	NoQuerier         // the application answers no queries
+)
+
+// Answer is the outcome of a query.
+type Answer struct {
+	Outcome Outcome
+	AsOf    uint64 // Answered, NoQuery: the last ordinal that the application had dealt with
+	Result  []byte // Answered; only valid during the call that it is given to
+}
+
+// Query is a read that waits for the application.
+type Query struct {
+	Key     [32]byte // whose it is: keys take turns, and share the room
+	From    uint64   // the application has to have dealt with this ordinal
+	Payload []byte
+	Then    func(Answer) // is called once, by any goroutine, and must not wait
+}
+
+func (q *Query) cost() int { return len(q.Payload) + queryCost }
+
+// queries are those that wait. Whoever takes one out calls its Then, without the lock.
+type queries struct {
+	patience time.Duration
+	wake     chan struct{} // a token when there may be one to answer
+
+	mu     sync.Mutex
+	lines  map[[32]byte]*line
+	turns  []*line // the same; the first is next
+	bytes  int
+	closed bool
+}
+
+// line is the queries of one key, by the ordinal that they wait for, and then by age. None is empty.
+type line struct {
+	waiting []*waiting
+	bytes   int
+}
+
+type waiting struct {
+	Query
+	timer *time.Timer
+}
+
+func newQueries() *queries {
+	return &queries{patience: queryPatience, wake: make(chan struct{}, 1), lines: map[[32]byte]*line{}}
+}
+
+// add lets a query wait. Where there is no room, the last in the line of its key gives way, or in the longest line. So
+// nobody pushes out those who have less, and what a liar has made a client ask for, an ordinal that never comes, goes
+// first.
+func (qs *queries) add(q Query) {
+	qs.mu.Lock()
+	if qs.closed {
+		qs.mu.Unlock()
+		q.Then(Answer{Outcome: NotYet})
+		return
+	}
+	l := qs.lines[q.Key]
+	if l == nil {
+		l = &line{}
+		qs.lines[q.Key], qs.turns = l, append(qs.turns, l)
+	}
+	w := &waiting{Query: q}
+	w.timer = time.AfterFunc(qs.patience, func() { qs.expire(w) })
+	at := sort.Search(len(l.waiting), func(i int) bool { return l.waiting[i].From > q.From })
+	l.waiting = slices.Insert(l.waiting, at, w)
+	l.bytes, qs.bytes = l.bytes+q.cost(), qs.bytes+q.cost()
+	var gone []*waiting
+	for l.bytes > keyQueryBytes {
+		gone = append(gone, qs.take(l, len(l.waiting)-1))
+	}
+	for qs.bytes > allQueryBytes {
+		longest := slices.MaxFunc(qs.turns, func(a, b *line) int { return a.bytes - b.bytes })
+		gone = append(gone, qs.take(longest, len(longest.waiting)-1))
+	}
+	qs.mu.Unlock()
+	qs.signal()
+	for _, w := range gone {
+		w.Then(Answer{Outcome: Crowded})
+	}
+}
+
+func (qs *queries) signal() {
+	select {
+	case qs.wake <- struct{}{}:
+	default:
+	}
+}
+
+// take takes a query out of its line. The caller holds the lock.
+func (qs *queries) take(l *line, at int) *waiting {
+	w := l.waiting[at]
+	w.timer.Stop()
+	l.waiting = slices.Delete(l.waiting, at, at+1)
+	l.bytes, qs.bytes = l.bytes-w.cost(), qs.bytes-w.cost()
+	if len(l.waiting) == 0 {
+		delete(qs.lines, w.Key)
+		qs.turns = slices.DeleteFunc(qs.turns, func(other *line) bool { return other == l })
+	}
+	return w
+}
+
+// expire ends a query that has waited too long, unless somebody has taken it.
+func (qs *queries) expire(w *waiting) {
+	qs.mu.Lock()
+	at := -1
+	if l := qs.lines[w.Key]; l != nil {
+		if at = slices.Index(l.waiting, w); at >= 0 {
+			qs.take(l, at)
+		}
+	}
+	qs.mu.Unlock()
+	if at >= 0 {
+		w.Then(Answer{Outcome: NotYet})
+	}
+}
+
+// next takes a query that can be answered as of an ordinal, of the key whose turn it is; nil if there is none.
+func (qs *queries) next(asOf uint64) *waiting {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	at := slices.IndexFunc(qs.turns, func(l *line) bool { return l.waiting[0].From <= asOf })
+	if at < 0 {
+		return nil
+	}
+	l := qs.turns[at]
+	qs.turns = append(slices.Delete(qs.turns, at, at+1), l)
+	return qs.take(l, 0)
+}
+
+// any reports whether a query waits.
+func (qs *queries) any() bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return qs.bytes > 0
+}
+
+// close ends all queries, and those that come later.
+func (qs *queries) close() {
+	qs.mu.Lock()
+	lines := qs.turns
+	qs.closed, qs.lines, qs.turns, qs.bytes = true, nil, nil, 0
+	qs.mu.Unlock()
+	for _, l := range lines {
+		for _, w := range l.waiting {
+			w.timer.Stop()
+			w.Then(Answer{Outcome: NotYet})
+		}
+	}
+}
