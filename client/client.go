@@ -5,6 +5,8 @@
 // safe; the client does so by itself when a replica does not answer. One Client may be used by any number of goroutines, but
 // one key by one Client at a time: two would give different updates the same number.
 //
+// A client whose key is one of the cluster's readers can also read without ordering anything: see Client.Query.
+//
 // Numbers start at the machine's clock, in microseconds since 1970, and rise by one for each update. A client that restarts
 // goes on above all numbers that it used. If its clock was set back since, or is wrong, replicas refuse an update with
 // ErrSessionExpired and say which numbers they take, so that it is accepted when it is submitted again.
@@ -49,6 +51,8 @@ type Client struct {
 	room        chan struct{} // if somebody waits: closed when the queue changed
 	change      chan struct{} // if Dial waits: a token when a link's state changed
 	due         chan struct{} // a token when the queue has become non-empty
+
+	readings readings
 
 	stop    context.CancelFunc
 	running sync.WaitGroup

@@ -27,8 +27,8 @@ var (
 	// authenticates updates. Or the update looks like a decision to change the cluster, and replicas have not voted
 	// for it.
 	ErrBadSignature = errors.New("client: signature refused")
-	// ErrNotAdmitted means that the cluster's operators do not admit this client, or have removed it. Updates that were
-	// under way then have it with an OutcomeUnknownError.
+	// ErrNotAdmitted means that the cluster's operators do not admit this client, or have removed it, or only let it
+	// read. Updates that were under way then have it with an OutcomeUnknownError.
 	ErrNotAdmitted = errors.New("client: the cluster does not admit this client: let an operator add its public key")
 	// ErrClosed means that the client is closed.
 	ErrClosed = errors.New("client: closed")

@@ -118,6 +118,7 @@ func (c *Client) enterEpoch(next config.Cluster) error {
 	}
 	c.mu.Unlock()
 	signal(c.change)
+	c.readings.stir()
 	cfg.Log.Info("the cluster has changed, and the client follows", "epoch", next.Epoch)
 	for p, payload := range again {
 		if err := c.hand(p, payload); err != nil {

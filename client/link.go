@@ -51,6 +51,7 @@ type link struct {
 	rejected bool
 	denied   bool
 	epoch    uint32 // that it runs, as it said last
+	offer    offer
 }
 
 // newLink is a link and how long it lives.
@@ -140,6 +141,7 @@ func (l *link) failed(err error) {
 	}
 	signal(l.c.change)
 	signal(l.c.news)
+	l.c.readings.stir()
 }
 
 // connect makes a connection up to and including Welcome.
@@ -157,7 +159,9 @@ func (l *link) connect(life context.Context) (conn *tls.Conn, in *bufio.Reader, 
 	}()
 	stop := context.AfterFunc(ctx, func() { address.GiveUp(ctx, raw) })
 	defer stop()
-	conn = tls.Client(raw, clientwire.ClientTLS(l.c.tls, l.replica.PublicKey))
+	pinned := clientwire.ClientTLS(l.c.tls, l.replica.PublicKey)
+	pinned.NextProtos = []string{clientwire.QueryALPN, clientwire.ALPN}
+	conn = tls.Client(raw, pinned)
 	if err = conn.Handshake(); err != nil { // ctx closes the connection
 		return nil, nil, fmt.Errorf("TLS handshake: %w", cmp.Or(ctx.Err(), err))
 	}
@@ -174,11 +178,11 @@ func (l *link) connect(life context.Context) (conn *tls.Conn, in *bufio.Reader, 
 	if !stop() {
 		return nil, nil, ctx.Err()
 	}
-	return conn, in, l.welcomed(kind, body)
+	return conn, in, l.welcomed(conn.ConnectionState().NegotiatedProtocol, kind, body)
 }
 
 // welcomed checks that the replica is the one that is meant, and works as the client thinks.
-func (l *link) welcomed(kind clientwire.Kind, body []byte) error {
+func (l *link) welcomed(protocol string, kind clientwire.Kind, body []byte) error {
 	if kind == clientwire.KindReject {
 		return rejected(body)
 	}
@@ -194,7 +198,7 @@ func (l *link) welcomed(kind clientwire.Kind, body []byte) error {
 		return fmt.Errorf("the replica speaks version %d for cluster %x", w.Version, w.Cluster[:8])
 	}
 	l.mu.Lock()
-	l.epoch = w.Epoch
+	l.epoch, l.offer = w.Epoch, l.offer.next(protocol, &w)
 	l.mu.Unlock()
 	signal(l.c.news)
 	if cfg.Epoch != 0 && w.Epoch < cfg.Epoch {
@@ -267,6 +271,7 @@ func (l *link) serve(life context.Context, conn *tls.Conn, in *bufio.Reader) err
 	l.up, l.why, l.rejected, l.denied, l.buf = true, "", false, false, l.buf[:0]
 	l.mu.Unlock()
 	l.c.linkUp()
+	l.c.readings.stir()
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		if l.write(ctx, conn) != nil {
@@ -338,6 +343,8 @@ func (l *link) read(conn *tls.Conn, in *bufio.Reader) error {
 		switch kind {
 		case clientwire.KindReply:
 			err = l.reply(body)
+		case clientwire.KindAnswer:
+			err = l.c.readings.answer(l, body)
 		case clientwire.KindRefused:
 			var f clientwire.Refused
 			if f, err = clientwire.ParseRefused(body); err == nil {

@@ -39,10 +39,10 @@ type Pending struct {
 	early    bool      // a reply was not counted, because the client had not come to its epoch
 	voted    group.Set // replicas whose reply was counted
 	votes    []vote
-	refusals [8]group.Set // by reason
-	retry    time.Time    // when to ask another replica
-	expires  time.Time    // zero: the context says
-	prev     *Pending     // by number
+	refusals [clientwire.NotClient + 1]group.Set // by reason
+	retry    time.Time                           // when to ask another replica
+	expires  time.Time                           // zero: the context says
+	prev     *Pending                            // by number
 	next     *Pending
 
 	// Written before done is closed.
@@ -122,6 +122,11 @@ func (p *Pending) refuse(from group.ID, why clientwire.Why, enough int) error {
 		return ErrBadSignature
 	case clientwire.ResultLost:
 		return ErrResultLost
+	case clientwire.NotClient:
+		if p.again || p.before || p.held.Union(p.unsure.Minus(p.refusals[why])) != 0 { // it was one, for all we know
+			return &OutcomeUnknownError{p.seq, ErrNotAdmitted}
+		}
+		return ErrNotAdmitted
 	default:
 		return nil
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Submit one update to a Prime cluster and print its result. Python's standard library only.
+"""Submit an update to a Prime cluster, or ask a query, and print the result. Python's standard library only.
 
 This client counts connections: it is connected to f+1 or more replicas over TLS, has checked that each has the key that the
 cluster's configuration gives it, and believes a result when f+1 of them say the same. It is for clusters with
@@ -7,6 +7,7 @@ auth = "replica". docs/client-protocol.md describes everything that is said here
 
     openssl req -x509 -newkey ed25519 -nodes -keyout client.key -out client.crt -days 3650 -subj /CN=client
     ./prime_client.py --cert client.crt --key client.key --config cluster.toml "hello"
+    ./prime_client.py --cert client.crt --key client.key --config cluster.toml --query '{"of": "alice"}'
 
 Without a cluster.toml, or with a Python older than 3.11, which cannot read it:
 
@@ -23,16 +24,25 @@ import sys
 import time
 
 VERSION = 1
-HELLO, WELCOME, REJECT, SUBMIT, REPLY, REFUSED, PING, PONG = range(1, 9)
+HELLO, WELCOME, REJECT, SUBMIT, REPLY, REFUSED, PING, PONG, QUERY, ANSWER = range(1, 11)
 AUTH_REPLICA = 1
 MAX_FRAME = 5 + 60 + (1 << 20) + 4 + 8 * 32 + 64  # the largest reply
 WHY = {1: "duplicate", 2: "session expired", 3: "overloaded", 4: "oversized", 5: "closing", 6: "bad signature",
-       7: "result too large"}
-DUPLICATE, EXPIRED, OVERLOADED, OVERSIZED, CLOSING, BAD_SIGNATURE, RESULT_LOST = range(1, 8)
+       7: "result too large", 8: "the key is no client of the cluster"}
+DUPLICATE, EXPIRED, OVERLOADED, OVERSIZED, CLOSING, BAD_SIGNATURE, RESULT_LOST, NOT_CLIENT = range(1, 9)
+ANSWERED, NO_QUERY, ANSWER_TOO_BIG, NOT_YET, BUSY, NO_QUERIER, NOT_READER, QUERY_TOO_BIG = range(1, 9)
+STATUS = {NO_QUERY: "the application says that this is no query", ANSWER_TOO_BIG: "the answer is too large",
+          NO_QUERIER: "the replicas or their application answer no queries", NOT_READER: "the key may not read",
+          QUERY_TOO_BIG: "the query is too large"}
+ANSWER_HEAD = struct.Struct("<QIBQQB")  # number, epoch, flags, mark, as of, status
 
 
 class Failed(Exception):
     """The update has no result that can be believed; the text says why."""
+
+
+class NotClient(Failed):
+    """The key may only read."""
 
 
 def der(data, at=0):
@@ -88,7 +98,7 @@ class Replica:
         if kind == REJECT:
             code, version, size = struct.unpack_from("<BHH", body)
             raise Failed("r%d: rejected (%d, it speaks version %d): %s" % (ident, code, version, body[5:5 + size].decode()))
-        version, theirs, _, number, f, _, auth, _, self.largest = struct.unpack("<H32sIBBBBII", body)
+        version, theirs, self.epoch, number, f, self.k, auth, _, self.largest = struct.unpack("<H32sIBBBBII", body)
         if (kind, version, theirs, number, auth) != (WELCOME, VERSION, cluster, ident, AUTH_REPLICA):
             raise Failed("r%d: not the replica that was expected, or not a cluster with auth = \"replica\"" % ident)
         self.f = f
@@ -132,10 +142,58 @@ class Replica:
                 return
             yield found
 
-    def submit(self, seq, payload):
+    def send(self, kind, body):
         self.conn.setblocking(True)
-        self.conn.sendall(frame(SUBMIT, struct.pack("<QB", seq, 0) + payload))
+        self.conn.sendall(frame(kind, body))
         self.conn.setblocking(False)
+
+    def submit(self, seq, payload):
+        self.send(SUBMIT, struct.pack("<QB", seq, 0) + payload)
+
+
+class Tally:
+    """What the replicas of one epoch have answered to one query, in all rounds."""
+
+    def __init__(self, f, k, epoch):
+        self.f, self.k, self.epoch = f, k, epoch
+        self.marks, self.answers, self.last = {}, {}, {}  # by replica
+
+    def add(self, ident, body):
+        _, epoch, marked, mark, as_of, status = ANSWER_HEAD.unpack_from(body)
+        if epoch != self.epoch:
+            return
+        self.last[ident] = status
+        if marked:
+            self.marks[ident] = min(mark, self.marks.get(ident, mark))
+        if status in (ANSWERED, NO_QUERY, ANSWER_TOO_BIG):
+            self.answers[ident] = as_of, (status, body[ANSWER_HEAD.size:])
+
+    def barrier(self):
+        """Of m marks the (m-2f-k)-th highest, which is the (2f+k+1)-th lowest; None without so many."""
+        marks = sorted(self.marks.values())
+        return marks[2 * self.f + self.k] if len(marks) > 2 * self.f + self.k else None
+
+    def fresh(self):
+        """The (status, result) of each replica that has answered as of the barrier at least."""
+        barrier = self.barrier()
+        return [said for as_of, said in self.answers.values() if barrier is not None and as_of >= barrier]
+
+    def believed(self):
+        """The result that f+1 of them have, or None."""
+        fresh = self.fresh()
+        for status, result in fresh:
+            if fresh.count((status, result)) > self.f:
+                if status != ANSWERED:
+                    raise Failed(STATUS[status])
+                return result
+        for status in (NO_QUERIER, NOT_READER, QUERY_TOO_BIG):
+            if list(self.last.values()).count(status) > self.f + self.k:
+                raise Failed(STATUS[status])
+        return None
+
+    def orderable(self):
+        """Whether a correct replica takes the payload for a query, so that it changes nothing as an update."""
+        return sum(status == ANSWERED for status, _ in self.fresh()) > self.f
 
 
 class Client:
@@ -146,10 +204,12 @@ class Client:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE  # no authority vouches for replicas: their keys are compared instead
+        context.set_alpn_protocols(["prime-query", "prime-client"])  # replicas that know queries choose the first
         context.load_cert_chain(cert, key)
         with open(cert) as text:
             self.ident = ed25519_key(ssl.PEM_cert_to_DER_cert(text.read()))
         self.f, self.seq = f, time.time_ns() // 1000
+        self.n, self.queries = len(replicas), 0
         if len({key for _, _, key in replicas}) != len(replicas) or len({i for i, _, _ in replicas}) != len(replicas):
             raise Failed("one replica is named twice")
         self.replicas, faults = [], []
@@ -206,6 +266,62 @@ class Client:
                 return answer
         raise Failed("outcome unknown: update %d may have been executed; submitting it again with its number is safe" % seq)
 
+    def query(self, payload, timeout=30.0, retry=2.0):
+        """Returns (epoch, ordinal, result) of a linearizable read, as of that ordinal or a later one."""
+        k, odd = divmod(self.n - 1 - 3 * self.f, 2)
+        if odd or k < 0 or sum((r.f, r.k) != (self.f, k) for r in self.replicas) > self.f:
+            raise Failed("queries need all replicas of the cluster, and its f")
+        if len(self.replicas) <= 2 * self.f + k:
+            raise Failed("connected to %d replicas, queries need %d" % (len(self.replicas), 2 * self.f + k + 1))
+        tally = Tally(self.f, k, sorted(r.epoch for r in self.replicas)[-1 - self.f])
+        self.queries += 1
+        end, unequal, may_order, pause = time.monotonic() + timeout, 0, True, 0.0
+        while time.monotonic() < end:
+            result = self.round(tally, payload, min(end, time.monotonic() + retry))
+            if result is not None:
+                return tally.epoch, tally.barrier(), result
+            unequal += tally.orderable()
+            if may_order and unequal >= 3:  # others change what is read
+                try:
+                    epoch, ordinal, _, result = self.submit(payload, end - time.monotonic(), retry)
+                    return epoch, ordinal, result
+                except NotClient:
+                    may_order = False
+            time.sleep(pause)
+            pause = min(0.05, 2 * pause + 0.001)
+        raise Failed("no answer to the query that can be believed: %d replicas gave a mark" % len(tally.marks))
+
+    def round(self, tally, payload, end):
+        """Asks all replicas once, as of the barrier. Returns the result, or None if they have to be asked again."""
+        at_least, marks, began, heard = tally.barrier() or 0, len(tally.marks), time.monotonic(), set()
+        for replica in list(self.replicas):
+            if replica.conn.selected_alpn_protocol() != "prime-query" or (replica.f, replica.k) != (tally.f, tally.k):
+                tally.last[replica.ident] = NO_QUERIER
+                heard.add(replica.ident)
+                continue
+            try:
+                replica.send(QUERY, struct.pack("<QQ", self.queries, at_least) + payload)
+            except OSError:
+                self.drop(replica)
+        while True:
+            result, now = tally.believed(), time.monotonic()
+            if result is not None or now >= end or all(r.ident in heard for r in self.replicas):
+                return result
+            if len(tally.marks) > marks and (tally.barrier() or 0) < at_least:
+                return None  # what was asked for was a lie, and may never come
+            if len(heard) > 2 * tally.f + tally.k:  # the others get as long again
+                end = min(end, now + max(0.001, now - began))
+            for replica in self.readable(end - now):
+                try:
+                    for kind, body in replica.frames():
+                        if kind == ANSWER and struct.unpack_from("<Q", body)[0] == self.queries:
+                            tally.add(replica.ident, body)
+                            heard.add(replica.ident)
+                        elif kind == REJECT:
+                            raise Failed("rejected")
+                except (OSError, ValueError, struct.error, Failed):
+                    self.drop(replica)
+
     def readable(self, seconds):
         ready = [r for r in self.replicas if r.conn.pending()]
         if ready:
@@ -232,6 +348,8 @@ class Client:
         for why in (EXPIRED, OVERSIZED, BAD_SIGNATURE, RESULT_LOST):
             if len(refusals.get(why, ())) >= self.f + 1:
                 raise Failed(WHY[why])
+        if len(refusals.get(NOT_CLIENT, ())) >= self.f + 1:
+            raise NotClient(WHY[NOT_CLIENT])
         busy = refusals.get(OVERLOADED, set()) | refusals.get(CLOSING, set())
         if {r.ident for r in self.replicas} <= busy:
             raise Failed("every replica is overloaded")
@@ -271,6 +389,7 @@ def main():
     parser.add_argument("--replica", action="append", type=replica_argument, help="ID=HOST:PORT=PUBLIC KEY IN HEX")
     parser.add_argument("--timeout", type=float, default=30.0, help="seconds")
     parser.add_argument("--retry", type=float, default=2.0, help="seconds without an answer until another replica is asked")
+    parser.add_argument("--query", action="store_true", help="read without ordering anything; the key must be a reader")
     parser.add_argument("update", nargs="+")
     args = parser.parse_args()
     if not args.config and (args.cluster is None or args.f is None or not args.replica):
@@ -284,6 +403,10 @@ def main():
     try:
         client = Client(cluster, f, replicas, args.cert, args.key)
         for text in args.update:
+            if args.query:
+                epoch, ordinal, result = client.query(text.encode(), args.timeout, args.retry)
+                print("%d %s" % (ordinal, result.decode(errors="replace")), flush=True)
+                continue
             epoch, ordinal, index, result = client.submit(text.encode(), args.timeout, args.retry)
             print("%d.%d %s" % (ordinal, index, result.decode(errors="replace")), flush=True)
         client.close()

@@ -1,0 +1,195 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/clientwire"
+	"github.com/primebft/prime/internal/group"
+)
+
+// Why a query has no answer. Compare with errors.Is.
+var (
+	// ErrNoQuery means that the application does not take the payload for a query. Nothing was executed.
+	ErrNoQuery = errors.New("client: the application says that this is no query: submit it as an update")
+	// ErrQueriesUnsupported means that too few replicas answer queries: their programs are older than queries, or their
+	// application is no app.Querier, or Config.Replicas does not have all of them. The error says which.
+	ErrQueriesUnsupported = errors.New("client: the cluster answers no queries")
+	// ErrNotReader means that the cluster's operators do not let this key read.
+	ErrNotReader = errors.New("client: the key may not read: let an operator add it to the cluster's readers")
+	// ErrAnswerTooLarge means that the application's answer has more than 1 MiB.
+	ErrAnswerTooLarge = errors.New("client: the answer to the query is too large to be sent")
+)
+
+// Why a reading ends that Query goes on after.
+var (
+	errChanged = errors.New("the cluster has changed")
+	errUnequal = errors.New("the answers do not become equal")
+)
+
+// Answer is what f+1 replicas agree that their application says to a query.
+type Answer struct {
+	Epoch   uint32 // configuration of the group that answered
+	Ordinal uint64 // the answer is of the state after this ordinal, or after a later one
+	Ordered bool   // the query was submitted as an update, and is in that ordinal
+	Value   []byte // what the application returned
+}
+
+// Query reads without ordering anything, from an application that is an app.Querier. The read is linearizable: it sees
+// every update and everything read that any client was told of before the call. It takes one round trip, or two, to a
+// quorum of 2f+k+1 replicas, and the key has to be one of the cluster's readers. Answers count by connection, whatever
+// Config.SignedReplies says.
+//
+// While others change what is read, the replicas' answers may not become equal. Then the query is submitted as an
+// update, and may fail as one. A key that may only read goes on asking instead.
+//
+// Without a deadline of the context, Config.Timeout bounds the call. Errors: ErrNoQuery, ErrQueriesUnsupported,
+// ErrNotReader, ErrOversized, ErrAnswerTooLarge, ErrClosed, or the context's with what each replica said last. It is
+// always safe to ask again.
+func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
+	if most := c.config().UpdateBytes; len(payload) > most {
+		return Answer{}, fmt.Errorf("%w: a query of %d bytes; the cluster takes %d", ErrOversized, len(payload), most)
+	}
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.config().Timeout)
+		defer cancel()
+	}
+	for mayOrder := true; ; {
+		a, err := c.read(ctx, payload, mayOrder)
+		if errors.Is(err, errChanged) {
+			continue
+		}
+		if !errors.Is(err, errUnequal) {
+			return a, err
+		}
+		switch r, err := c.Submit(ctx, payload); {
+		case err == nil:
+			return Answer{Epoch: r.Epoch, Ordinal: r.Ordinal, Ordered: true, Value: r.Value}, nil
+		case errors.Is(err, ErrNotAdmitted):
+			mayOrder = false
+		case !errors.Is(err, ErrOverloaded) && !errors.Is(err, ErrSessionExpired): // these pass
+			return Answer{}, err
+		}
+	}
+}
+
+// read asks the replicas of one epoch until their answers can be believed.
+func (c *Client) read(ctx context.Context, payload []byte, mayOrder bool) (Answer, error) {
+	c.mu.Lock()
+	cfg, links := c.config(), c.links
+	c.mu.Unlock()
+	r, err := newReading(cfg, links, payload, mayOrder)
+	if err != nil {
+		return Answer{}, err
+	}
+	c.readings.add(r)
+	defer c.readings.remove(r)
+	timer := time.NewTimer(cfg.Retry)
+	defer timer.Stop()
+	for {
+		switch {
+		case c.life.Err() != nil:
+			return Answer{}, ErrClosed
+		case ctx.Err() != nil:
+			return Answer{}, fmt.Errorf("client: no answer to the query that can be believed: %w%s", ctx.Err(), r.why())
+		case c.config() != cfg || running(cfg, links) != r.epoch:
+			return Answer{}, errChanged
+		}
+		a, due, err := r.look(time.Now())
+		if due.IsZero() {
+			return a, err
+		}
+		timer.Reset(time.Until(due))
+		select {
+		case <-r.wake:
+		case <-timer.C:
+		case <-ctx.Done():
+		case <-c.life.Done():
+		}
+	}
+}
+
+// running is the epoch whose answers count: the client's. For one that has none it is the latest that f+1 replicas have
+// said to have come to.
+func running(cfg *Config, links []*link) uint32 {
+	if cfg.Epoch != 0 {
+		return cfg.Epoch
+	}
+	epochs := make([]uint32, len(links))
+	for i, l := range links {
+		l.mu.Lock()
+		epochs[i] = l.epoch
+		l.mu.Unlock()
+	}
+	slices.Sort(epochs)
+	return epochs[len(epochs)-1-cfg.F]
+}
+
+// wholeGroup is the group that the client's replicas make if they are all. Replicas that say otherwise are not asked:
+// the marks of a part of a group prove nothing.
+func wholeGroup(cfg *Config) (group.Group, error) {
+	for k := 0; ; k++ {
+		g, err := group.New(cfg.F, k)
+		if err != nil || g.N() > len(cfg.Replicas) {
+			break
+		}
+		if g.N() == len(cfg.Replicas) && !slices.ContainsFunc(cfg.Replicas, func(r Replica) bool { return r.ID > g.N() }) {
+			return g, nil
+		}
+	}
+	return group.Group{}, fmt.Errorf("%w: the client has %d replicas with f = %d, and needs all of them",
+		ErrQueriesUnsupported, len(cfg.Replicas), cfg.F)
+}
+
+// readings are the queries under way, by number.
+type readings struct {
+	mu   sync.Mutex
+	last uint64
+	open map[uint64]*reading
+}
+
+// add gives a reading a number that no other has had: an answer with it is to a Query that left after now.
+func (rs *readings) add(r *reading) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.open == nil {
+		rs.open = map[uint64]*reading{}
+	}
+	rs.last++
+	r.query.Number, rs.open[rs.last] = rs.last, r
+}
+
+func (rs *readings) remove(r *reading) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	delete(rs.open, r.query.Number)
+}
+
+// stir has all look at the links again.
+func (rs *readings) stir() {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for _, r := range rs.open {
+		signal(r.wake)
+	}
+}
+
+// answer counts the body of an Answer.
+func (rs *readings) answer(from *link, body []byte) error {
+	a, err := clientwire.ParseAnswer(body)
+	if err != nil {
+		return err
+	}
+	rs.mu.Lock()
+	r := rs.open[a.Number]
+	rs.mu.Unlock()
+	if r != nil {
+		r.hear(from, &a)
+	}
+	return nil
+}

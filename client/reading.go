@@ -1,0 +1,222 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/clientwire"
+	"github.com/primebft/prime/internal/group"
+)
+
+const (
+	mostUnequal = 3                // rounds with answers that are new enough and not equal; then the query is ordered
+	leastWait   = time.Millisecond // for the replicas beyond a quorum, and the first pause between rounds
+)
+
+// reading is one query in one epoch. It is asked of all replicas, in rounds that have the same number. The tally
+// decides what is believed; all that is here is when to ask again.
+type reading struct {
+	cfg      *Config
+	links    []*link
+	group    group.Group
+	epoch    uint32
+	mayOrder bool
+	wake     chan struct{} // a token when there is something new
+
+	mu      sync.Mutex
+	query   clientwire.Query // of this round
+	tally   *clientwire.Tally
+	on      []uint64  // by link: the connection on which it was asked in this round; 0: none
+	heard   group.Set // replicas that have answered this round
+	marked  group.Set // … and those that had given a mark when it began
+	began   time.Time // zero before the first
+	due     time.Time // when the next one begins
+	rounds  int
+	unequal int
+}
+
+func newReading(cfg *Config, links []*link, payload []byte, mayOrder bool) (*reading, error) {
+	g, err := wholeGroup(cfg)
+	if err != nil {
+		return nil, err
+	}
+	epoch := running(cfg, links)
+	return &reading{
+		cfg: cfg, links: links, group: g, epoch: epoch, mayOrder: mayOrder, wake: make(chan struct{}, 1),
+		query: clientwire.Query{Payload: payload}, tally: clientwire.NewTally(g, epoch), on: make([]uint64, len(links)),
+	}, nil
+}
+
+// hear counts a replica's answer.
+func (r *reading) hear(from *link, a *clientwire.Answer) {
+	at := slices.Index(r.links, from)
+	if at < 0 { // another replica may have had its number
+		return
+	}
+	r.mu.Lock()
+	before := r.tally.Marked()
+	r.tally.Add(from.id, a)
+	switch {
+	case !a.Status.OfState() || a.AsOf >= r.query.AtLeast:
+		r.heard = r.heard.With(from.id)
+	case r.tally.Marked() != before: // it has only been asked for its mark; any other is late for an earlier round
+		r.on[at] = 0
+	}
+	r.mu.Unlock()
+	signal(r.wake)
+}
+
+// look does what is to be done now, and says when to look again at the latest. A zero time says that it is over.
+func (r *reading) look(now time.Time) (a Answer, due time.Time, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if b, ok := r.tally.Believed(); ok {
+		switch b.Status {
+		case clientwire.NoQuery:
+			return a, due, ErrNoQuery
+		case clientwire.AnswerTooBig:
+			return a, due, ErrAnswerTooLarge
+		}
+		return Answer{Epoch: r.epoch, Ordinal: b.AsOf, Value: b.Result}, due, nil
+	}
+	switch barrier, ok := r.tally.Barrier(); {
+	case r.began.IsZero():
+		r.begin(now, 0)
+	case ok && barrier < r.query.AtLeast && r.tally.Marked() != r.marked: // what was asked for may never come
+		r.begin(now, barrier)
+	case !now.Before(r.due):
+		if r.tally.Orderable() {
+			r.unequal++
+		}
+		if r.mayOrder && r.unequal >= mostUnequal {
+			return a, due, errUnequal
+		}
+		r.rounds++
+		r.begin(now, barrier)
+	}
+	owed := r.ask()
+	if why, ok := r.tally.Refused(); ok {
+		return a, due, fmt.Errorf("%w%s", refusal(why), r.said())
+	}
+	r.pace(now, owed)
+	return a, r.due, nil
+}
+
+func refusal(why clientwire.Status) error {
+	switch why {
+	case clientwire.NotReader:
+		return ErrNotReader
+	case clientwire.QueryTooBig:
+		return ErrOversized
+	}
+	return ErrQueriesUnsupported
+}
+
+// begin begins a round.
+func (r *reading) begin(now time.Time, atLeast uint64) {
+	r.query.AtLeast, r.heard, r.marked = atLeast, 0, r.tally.Marked()
+	r.began, r.due = now, now.Add(r.cfg.Retry)
+	clear(r.on)
+}
+
+// pace brings the next round forward. Once a quorum has answered, the others get as long again, because their marks may
+// make it needless; they may be silent for ever, too. After the first rounds there are pauses, which grow.
+func (r *reading) pace(now time.Time, owed bool) {
+	wait := time.Duration(0)
+	switch {
+	case owed && r.heard.Len() >= r.group.Quorum():
+		wait = max(leastWait, now.Sub(r.began))
+	case owed || r.heard == 0:
+		return
+	}
+	if late := r.rounds + 1 - mostUnequal; late >= 0 {
+		wait = max(wait, min(leastWait<<min(late, 16), r.cfg.BackoffMin))
+	}
+	if due := now.Add(wait); due.Before(r.due) {
+		r.due = due
+	}
+}
+
+// ask sends this round's query on every connection that has not had it, and reports whether any owes an answer.
+func (r *reading) ask() (owed bool) {
+	for i, l := range r.links {
+		l.mu.Lock()
+		why, _ := r.unfit(l)
+		if why != 0 {
+			r.tally.Add(l.id, &clientwire.Answer{Epoch: r.epoch, Status: why})
+		} else if l.up && l.offer.queries && l.offer.group == r.group {
+			if r.on[i] != l.offer.connection && len(l.buf) <= r.cfg.BufferBytes {
+				q := r.query
+				if !r.tally.Marked().Has(l.id) {
+					q.AtLeast = 0 // its mark may be the one that undoes a lie, and must not wait for that
+				}
+				l.buf, r.on[i] = clientwire.AppendQuery(l.buf, &q), l.offer.connection
+				signal(l.wake)
+			}
+			owed = owed || !r.heard.Has(l.id)
+		}
+		l.mu.Unlock()
+	}
+	return owed
+}
+
+// unfit is the answer that a replica has given before it is asked, and that for people; 0 if there is none. The caller
+// holds l.mu.
+func (r *reading) unfit(l *link) (clientwire.Status, string) {
+	switch {
+	case l.denied:
+		return clientwire.NotReader, l.why
+	case !l.up || l.epoch != r.epoch:
+		return 0, l.why
+	case !l.offer.queries:
+		return clientwire.NoQuerier, "its program does not know queries: upgrade it"
+	case l.offer.group != r.group:
+		return clientwire.NoQuerier, fmt.Sprintf("its group is %s, and the client needs all replicas", l.offer.group)
+	}
+	return 0, ""
+}
+
+// why is what each replica has said last, for people.
+func (r *reading) why() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	text := r.said()
+	if marks := r.tally.Marked().Len(); marks < r.group.Quorum() {
+		return fmt.Sprintf("; %d replicas of epoch %d gave a mark, %d are needed%s", marks, r.epoch, r.group.Quorum(), text)
+	}
+	if r.unequal > 0 {
+		return "; the answers did not become equal" + text
+	}
+	return text
+}
+
+// said is why's part about the replicas. The caller holds r.mu.
+func (r *reading) said() string {
+	var text strings.Builder
+	for _, l := range r.links {
+		l.mu.Lock()
+		_, why := r.unfit(l)
+		l.mu.Unlock()
+		if why == "" {
+			why = r.tally.Last(l.id).String()
+		}
+		fmt.Fprintf(&text, "; %s: %s", l.id, why)
+	}
+	return text.String()
+}
+
+// offer is what a link's newest connection is good for.
+type offer struct {
+	connection uint64      // counts them, from 1
+	queries    bool        // the replica knows them
+	group      group.Group // as it says; zero if that is none
+}
+
+// next is the offer of the next connection, on which this protocol was chosen and this Welcome came.
+func (o offer) next(protocol string, w *clientwire.Welcome) offer {
+	g, _ := group.New(int(w.Sizes[0]), int(w.Sizes[1]))
+	return offer{o.connection + 1, protocol == clientwire.QueryALPN, g}
+}
