@@ -19,8 +19,14 @@ func (c Cluster) PublicKeys() []PublicKey {
 	for i := range c.Clients {
 		all = append(all, PublicKey{element("clients", i+1), c.Clients[i][:]})
 	}
+	clients := make(map[[32]byte]bool, len(c.Clients))
+	for _, key := range c.Clients {
+		clients[key] = true
+	}
 	for i := range c.Readers {
-		all = append(all, PublicKey{element("readers", i+1), c.Readers[i][:]})
+		if !clients[c.Readers[i]] { // one program may have both rights
+			all = append(all, PublicKey{element("readers", i+1), c.Readers[i][:]})
+		}
 	}
 	for i := range c.Replicas {
 		r, at := &c.Replicas[i], element("replica", i+1)

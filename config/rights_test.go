@@ -39,6 +39,9 @@ func TestReaders(t *testing.T) {
 	if back, err := next.Edit(Edits{Settings: []string{"readers=none"}}); err != nil || back.Digest() != was.Digest() {
 		t.Errorf("without its readers the cluster is another one: %v", err)
 	}
+	if _, err := next.Edit(Edits{Settings: []string{"clients=none"}, AddClients: next.Readers}); err != nil {
+		t.Errorf("a reader cannot be a client, too: %v", err)
+	}
 	next.Rules = ReaderRules - 1
 	if err := next.Validate(); err == nil || !strings.Contains(err.Error(), "under rules 3 nobody can read") {
 		t.Errorf("readers under rules 3: %v", err)
