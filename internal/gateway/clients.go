@@ -23,10 +23,10 @@ func (c *clients) init(most, each int) {
 	c.most, c.each, c.byOwner = most, each, map[wire.ClientID][]*session{}
 }
 
-// add notes a session. Perhaps another has to give way: the client's oldest if it has as many as it may, or if all places
-// are taken the oldest of the client that has most, provided that it keeps more than the newcomer has. Failing that,
-// one that may only read gives way to one that may write: where anybody may read, keys cost nothing. Otherwise the
-// newcomer is rejected.
+// add notes a session. Perhaps another has to give way: the client's oldest if it has as many as it may. If all places
+// are taken, one that may only read gives way to one that may write, and never the other way round: where anybody may
+// read, keys cost nothing. Among equals it is the oldest of the client that has most, provided that it keeps more than
+// the newcomer has. Otherwise the newcomer is rejected.
 func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -37,8 +37,11 @@ func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	case len(own) >= c.each:
 		gone = own[0]
 	case c.count >= c.most:
-		if gone = c.crowd(len(own) + 1); gone == nil && s.writes {
+		if s.writes {
 			gone = c.reader()
+		}
+		if gone == nil {
+			gone = c.crowd(len(own)+1, s.writes)
 		}
 		if gone == nil {
 			return nil, &clientwire.Reject{Code: clientwire.TooMany, Version: clientwire.Version,
@@ -53,10 +56,11 @@ func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	return gone, nil
 }
 
-// crowd is the oldest session of the client that has most, if it has more than least.
-func (c *clients) crowd(least int) (oldest *session) {
+// crowd is the oldest session of the client that has most, if it has more than least: of those that may write, or of
+// those that may not.
+func (c *clients) crowd(least int, writes bool) (oldest *session) {
 	for _, all := range c.byOwner {
-		if len(all) > least {
+		if len(all) > least && all[0].writes == writes {
 			oldest, least = all[0], len(all)
 		}
 	}

@@ -135,6 +135,25 @@ func TestReadersGiveWay(t *testing.T) {
 	}
 }
 
+// TestReadersDisplaceNoWriter: a client keeps its second connection, against a reader and while a reader has a place.
+func TestReadersDisplaceNoWriter(t *testing.T) {
+	t.Parallel()
+	c := withReaders(t, 3)
+	first := querier(t, c, "alice")
+	querier(t, c, "alice")
+	rita := querier(t, c, "rita")
+	if j := hello(t, c, "ruth").reject(); j.Code != clientwire.TooMany {
+		t.Errorf("a second reader: %+v", j)
+	}
+	querier(t, c, "walter")
+	if a := first.query(1, 0, "q").answer(); a.Status != clientwire.Answered {
+		t.Errorf("the client's first connection: %v", a.Status)
+	}
+	if j := rita.reject(); j.Code != clientwire.TooMany {
+		t.Errorf("the reader: %+v", j)
+	}
+}
+
 // TestLargeAnswers: answers that a client does not read in time are left out, and it keeps its connection.
 func TestLargeAnswers(t *testing.T) {
 	t.Parallel()
