@@ -12,7 +12,7 @@ type Versioned interface {
 	// and does not start in a cluster that has a newer one. Any goroutine may call it.
 	NewestVersion() int
 	// Version says which version the records from an ordinal on are for. It is called by the goroutine that calls Deliver:
-	// before the first record after a start, after each Restore, and before the first record of another version. An error
-	// fails the application.
+	// before the first record after a start, after each Restore, and before the first record of another version, or
+	// before a query of a Querier that comes ahead of that record. An error fails the application.
 	Version(version int, from uint64) error
 }

@@ -23,6 +23,9 @@ var (
 	ErrNotReader = errors.New("client: the key may not read: let an operator add it to the cluster's readers")
 	// ErrAnswerTooLarge means that the application's answer has more than 1 MiB.
 	ErrAnswerTooLarge = errors.New("client: the answer to the query is too large to be sent")
+	// ErrAnswersDiffer comes with the context's error if replicas answered, and no f+1 of them alike: others change what
+	// is read all the time, and the key may not order its query, or the application is not deterministic.
+	ErrAnswersDiffer = errors.New("client: the answers to the query did not become equal")
 )
 
 // Why a reading ends that Query goes on after.
@@ -45,7 +48,8 @@ type Answer struct {
 // Config.SignedReplies says.
 //
 // While others change what is read, the replicas' answers may not become equal. Then the query is submitted as an
-// update, and may fail as one. A key that may only read goes on asking instead.
+// update, and may fail as one. A key that may only read goes on asking instead, and has ErrAnswersDiffer when its time
+// is over.
 //
 // Without a deadline of the context, Config.Timeout bounds the call. Errors: ErrNoQuery, ErrQueriesUnsupported,
 // ErrNotReader, ErrOversized, ErrAnswerTooLarge, ErrClosed, or the context's with what each replica said last. It is
@@ -96,7 +100,7 @@ func (c *Client) read(ctx context.Context, payload []byte, mayOrder bool) (Answe
 		case c.life.Err() != nil:
 			return Answer{}, ErrClosed
 		case ctx.Err() != nil:
-			return Answer{}, fmt.Errorf("client: no answer to the query that can be believed: %w%s", ctx.Err(), r.why())
+			return Answer{}, r.givenUp(ctx.Err())
 		case c.config() != cfg || running(cfg, links) != r.epoch:
 			return Answer{}, errChanged
 		}

@@ -163,6 +163,23 @@ func TestQueryIsOrdered(t *testing.T) {
 	}
 }
 
+// TestReaderGivesUp: a key that may only read is told by name that the answers did not become equal in its time.
+func TestReaderGivesUp(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cluster := readable(t, four(), false, func(i int, q query, a *answer) {
+		a.Marked, a.Mark, a.AsOf = true, 1, 1
+		if unequal(i, q, a); q.Number == 2 && q.AtLeast == 1 { // a round has ended since it tried an update
+			cancel()
+		}
+	})
+	_, err := dial(t, configOf(cluster, "rita")).Query(ctx, []byte("q"))
+	if !errors.Is(err, client.ErrAnswersDiffer) || !errors.Is(err, context.Canceled) || cluster.Executed() != 0 {
+		t.Error(err, cluster.Executed())
+	}
+}
+
 // TestQueryFails: what correct replicas refuse has its error, and is never submitted as an update.
 func TestQueryFails(t *testing.T) {
 	t.Parallel()

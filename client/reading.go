@@ -179,21 +179,21 @@ func (r *reading) unfit(l *link) (clientwire.Status, string) {
 	return 0, ""
 }
 
-// why is what each replica has said last, for people.
-func (r *reading) why() string {
+// givenUp is the error of a reading whose context has ended, with what each replica has said last.
+func (r *reading) givenUp(cause error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	text := r.said()
 	if marks := r.tally.Marked().Len(); marks < r.group.Quorum() {
-		return fmt.Sprintf("; %d replicas of epoch %d gave a mark, %d are needed%s", marks, r.epoch, r.group.Quorum(), text)
+		text = fmt.Sprintf("; %d replicas of epoch %d gave a mark, %d are needed%s", marks, r.epoch, r.group.Quorum(), text)
 	}
 	if r.unequal > 0 {
-		return "; the answers did not become equal" + text
+		return fmt.Errorf("%w: %w%s", ErrAnswersDiffer, cause, text)
 	}
-	return text
+	return fmt.Errorf("client: no answer to the query that can be believed: %w%s", cause, text)
 }
 
-// said is why's part about the replicas. The caller holds r.mu.
+// said is an error's part about the replicas. The caller holds r.mu.
 func (r *reading) said() string {
 	var text strings.Builder
 	for _, l := range r.links {
