@@ -35,9 +35,9 @@ same. Clients need its cluster.toml, as it is after this command.
 
 Example, on one machine:
   prime init --dir again
-  prime restore --dir again --operator-key again/operator.key monday.backup
+  prime restore --dir again --operator-key again/operator.key --trust plant-7 monday.backup
 On several, after prime keygen and prime join: each operator, then one replica or more, then the others:
-  prime restore --dir plant-8 --operator-key anna.key --signed restore.json monday.backup
+  prime restore --dir plant-8 --operator-key anna.key --signed restore.json --trust plant-7 monday.backup
   prime restore --dir /var/lib/prime/r1 --signed restore.json monday.backup
   prime restore --dir /var/lib/prime/r2 --signed restore.json`
 }

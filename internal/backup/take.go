@@ -100,42 +100,68 @@ func (o *Options) possible(ctx context.Context) error {
 
 // fetch gets a checkpoint, and the signatures of f+1 replicas under it. o.Cluster is that of their epoch then.
 func (o *Options) fetch(ctx context.Context, store *snapshot.Store) (*snapshot.Checkpoint, *description, error) {
+	var c *snapshot.Checkpoint
+	var d *description
+	err := o.repeat(ctx, func(least uint64) (ordinal uint64, proven bool, err error) {
+		if c != nil {
+			if err := store.Keep(c.Manifest().Ordinal); err != nil { // what the next one has of it need not come again
+				return 0, false, err
+			}
+		}
+		if c, d, err = o.fetchOnce(ctx, store, least); err != nil {
+			return 0, false, err
+		}
+		return c.Manifest().Ordinal, d != nil, nil
+	})
+	return c, d, err
+}
+
+// repeat has checkpoints fetched until one is proven. What has passed a barrier says how new the others have to be:
+// another barrier would wait for another checkpoint, perhaps for an hour, whenever signatures come late.
+func (o *Options) repeat(ctx context.Context, once func(least uint64) (ordinal uint64, proven bool, err error)) error {
+	least := uint64(0)
 	for try := 1; ; try++ {
-		early := &early{o: *o}
-		c, running, err := reader.Checkpoint(ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key, Store: store,
-			Fresh: o.Fresh, Log: o.Log, Progress: func(p transfer.Progress) {
-				early.ask(ctx, p.Ordinal)
-				if o.Progress != nil {
-					o.Progress(p)
-				}
-			}})
-		said := early.answers()
-		if err != nil {
-			return nil, nil, err
+		ordinal, proven, err := once(least)
+		if err != nil || proven {
+			return err
 		}
-		o.Cluster = running
-		ordinal := c.Manifest().Ordinal
-		d := prove(running, c, said)
-		if d == nil {
-			d = prove(running, c, append(said, o.attest(ctx, ordinal)...))
-		}
-		if d != nil {
-			return c, d, nil
+		if o.Fresh && least == 0 {
+			least = ordinal
 		}
 		if try == mostTries {
-			return nil, nil, fmt.Errorf("too few replicas sign their checkpoints, the last of ordinal %d: see prime "+
-				"status whether they run", ordinal)
+			return fmt.Errorf("too few replicas sign their checkpoints, the last of ordinal %d: see prime status "+
+				"whether they run", ordinal)
 		}
 		o.Log.Debug("too few replicas have signed a checkpoint, and the next one is fetched", "ordinal", ordinal)
-		if err := store.Keep(ordinal); err != nil { // what it has in common with the next one need not come again
-			return nil, nil, err
-		}
 		select {
 		case <-time.After(again):
 		case <-ctx.Done():
-			return nil, nil, context.Cause(ctx)
+			return context.Cause(ctx)
 		}
 	}
+}
+
+// fetchOnce is one try of fetch. There is no description if too few replicas have signed.
+func (o *Options) fetchOnce(ctx context.Context, store *snapshot.Store,
+	least uint64) (*snapshot.Checkpoint, *description, error) {
+	early := &early{o: *o}
+	c, running, err := reader.Checkpoint(ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key, Store: store,
+		Fresh: o.Fresh && least == 0, Least: least, Log: o.Log, Progress: func(p transfer.Progress) {
+			early.ask(ctx, p.Ordinal)
+			if o.Progress != nil {
+				o.Progress(p)
+			}
+		}})
+	said := early.answers()
+	if err != nil {
+		return nil, nil, err
+	}
+	o.Cluster = running
+	d := prove(running, c, said)
+	if d == nil {
+		d = prove(running, c, append(said, o.attest(ctx, c.Manifest().Ordinal)...))
+	}
+	return c, d, nil
 }
 
 // answer is what a replica has said of a checkpoint.

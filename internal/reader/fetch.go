@@ -83,6 +83,7 @@ type CheckpointOptions struct {
 	Store   *snapshot.Store
 	// Fresh waits for one that has everything that any client was told before the call.
 	Fresh    bool
+	Least    uint64                  // it waits for one of this ordinal, or a later one
 	Progress func(transfer.Progress) // is told now and then while blocks come; may be nil
 	Log      *slog.Logger            // nil: none
 }
@@ -97,6 +98,7 @@ const progressEvery = 200 * time.Millisecond
 // epoch in which they do.
 func Checkpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkpoint, config.Cluster, error) {
 	var newest atomic.Uint64 // stands for the application: the barrier passes when a checkpoint reaches it
+	newest.Store(o.Least)
 	s, err := Open(Options{Cluster: o.Cluster, Key: o.Key, Wants: follower.OnlyCheckpoint, Applied: newest.Load,
 		Store: o.Store, Log: o.Log})
 	if err != nil {
