@@ -10,7 +10,9 @@ import (
 
 const (
 	// mostUnanswered is how many questions for marks may lack a quorum of answers before reads gather for the next.
-	mostUnanswered = 2
+	mostUnanswered = 6
+	// leastGap is for how long reads gather while a question lacks that quorum; a quarter of a round trip if that is more.
+	leastGap = 250 * time.Microsecond
 	// mostRounds is how many are kept apart. Then the reads of the newest wait for the next, which is always right. The
 	// oldest stay, or none would ever be reached by an application that is behind.
 	mostRounds = 64
@@ -23,17 +25,20 @@ type Ticket uint64
 
 // barriers are the reads that wait.
 type barriers struct {
-	asked  Ticket  // reads up to this one have a question that left after they came
-	joined Ticket  // the last read
-	passed Ticket  // reads up to this one may go on
-	rounds []round // the oldest first
-	askAt  clock.Instant
+	asked  Ticket        // reads up to this one have a question that left after they came
+	joined Ticket        // the last read
+	passed Ticket        // reads up to this one may go on
+	rounds []round       // the oldest first
+	askAt  clock.Instant // again
+	nextAt clock.Instant // for more reads, while a question is unanswered
+	trip   time.Duration // from the last question until a quorum had answered
 }
 
 // round is the reads up to a ticket, and the marks that replicas have given since these came.
 type round struct {
 	ticket Ticket
 	number uint64 // of the first question that left after them
+	left   clock.Instant
 	heard  group.Set
 	marks  []uint64 // the lowest of each replica that was heard, by its index
 }
@@ -49,9 +54,12 @@ func (s *State) Join() Ticket {
 }
 
 // hear counts a mark for all reads that came before its question left.
-func (b *barriers) hear(from group.ID, a *Answer) {
+func (b *barriers) hear(now clock.Instant, g group.Group, from group.ID, a *Answer) {
 	for k := range b.rounds {
 		r := &b.rounds[k]
+		if a.Number == r.number && !r.heard.Has(from) && r.heard.Len() == g.Quorum()-1 {
+			b.trip = now.Sub(r.left)
+		}
 		if mark := &r.marks[from.Index()]; a.Number >= r.number && (!r.heard.Has(from) || a.Mark < *mark) {
 			*mark, r.heard = a.Mark, r.heard.With(from)
 		}
@@ -95,15 +103,20 @@ func (s *State) askMarks(now clock.Instant) (due clock.Instant) {
 			unanswered++
 		}
 	}
-	if now < b.askAt && (b.joined == b.asked || unanswered >= mostUnanswered) {
-		return b.askAt
+	if due = b.askAt; b.joined > b.asked && unanswered == 0 {
+		due = now
+	} else if b.joined > b.asked && unanswered < mostUnanswered {
+		due = min(due, b.nextAt)
+	}
+	if now < due {
+		return due
 	}
 	number := s.ask(s.group.All(), Question{Topic: Marks})
 	if b.joined > b.asked {
 		b.rounds = b.rounds[:min(len(b.rounds), mostRounds-1)]
-		b.rounds = append(b.rounds, round{ticket: b.joined, number: number, marks: make([]uint64, s.group.N())})
+		b.rounds = append(b.rounds, round{ticket: b.joined, number: number, left: now, marks: make([]uint64, s.group.N())})
 		b.asked = b.joined
 	}
-	b.askAt = now.Add(askAgain)
+	b.askAt, b.nextAt = now.Add(askAgain), now.Add(max(leastGap, b.trip/4))
 	return b.askAt
 }

@@ -77,6 +77,26 @@ func TestReadsShareQuestions(t *testing.T) {
 	}
 }
 
+// TestReadsWaitLittleForAQuestion: reads that keep coming take a round trip and a quarter, however long that is.
+func TestReadsWaitLittleForAQuestion(t *testing.T) {
+	t.Parallel()
+	const trip = 100
+	s, came, left := connected(OnlyMarks), map[Ticket]int{}, map[int]uint64{}
+	for ms := range 20 * trip {
+		now := time.Duration(ms) * time.Millisecond
+		for id := group.ID(1); id <= 3 && left[ms-trip] != 0; id++ {
+			s.Hear(clock.Instant(now), id, &Answer{Topic: Marks, Number: left[ms-trip]})
+		}
+		if first, waits := came[s.Passed(0)+1]; waits && first > 10*trip && ms-first > trip*5/4 {
+			t.Fatalf("a read waits for %d ms, and a round trip takes %d", ms-first, trip)
+		}
+		if ticket := s.Join(); came[ticket] == 0 {
+			came[ticket] = ms
+		}
+		left[ms] = asked(s, now, Marks)[1].Number
+	}
+}
+
 // TestSlowApplication: a follower whose application takes nothing stops asking, and goes on when that does.
 func TestSlowApplication(t *testing.T) {
 	t.Parallel()

@@ -79,7 +79,7 @@ func (s *State) Connected(id group.ID, is bool) {
 func (s *State) Hear(now clock.Instant, from group.ID, a *Answer) {
 	switch a.Topic {
 	case Marks:
-		s.barriers.hear(from, a)
+		s.barriers.hear(now, s.group, from, a)
 	case Digests:
 		s.stream.hearDigests(now, from, a)
 	case Records:

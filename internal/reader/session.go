@@ -125,11 +125,14 @@ func (s *Session) Err() error { return context.Cause(s.life) }
 func (s *Session) Barrier(ctx context.Context) error {
 	s.mu.Lock()
 	ticket := s.state.Join()
-	if n := len(s.waiting); n == 0 || s.waiting[n-1].ticket != ticket {
-		s.waiting = append(s.waiting, waiting{ticket, make(chan struct{})})
+	var passed chan struct{}
+	if n := len(s.waiting); n > 0 && s.waiting[n-1].ticket == ticket { // the machine knows of these reads
+		passed = s.waiting[n-1].passed
+	} else {
+		passed = make(chan struct{})
+		s.waiting = append(s.waiting, waiting{ticket, passed})
+		s.step()
 	}
-	passed := s.waiting[len(s.waiting)-1].passed
-	s.step()
 	s.mu.Unlock()
 	select {
 	case <-passed:
