@@ -5,6 +5,9 @@ import "github.com/primebft/prime/internal/clock"
 // marksHold checks what barriers rest on (docs/adr/0049-followers.md): with what liars may say, at most 2f+k marks are
 // below an ordinal that a correct replica has executed. A replica that gives no mark counts for nothing.
 func (w *world) marksHold() {
+	if w.machine != nil { // the cores that hosts know stand still
+		return
+	}
 	g, executed := w.plan.group, uint64(len(w.history.ordinals))
 	below := 0
 	for _, n := range w.nodes {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -120,6 +121,8 @@ func TestMountedClusterFile(t *testing.T) {
 
 // troubled is a replica on a small disk of its own, as a user who is not root, whose log goes into a pipe.
 type troubled struct {
+	reading sync.WaitGroup // of its log
+
 	*cluster
 	id   int
 	disk string
@@ -209,7 +212,7 @@ func (r *troubled) listen() {
 	if err := r.log.SetReadDeadline(time.Time{}); err != nil {
 		r.t.Fatal(err)
 	}
-	go func() {
+	r.reading.Go(func() {
 		for b := make([]byte, 4096); ; {
 			n, err := r.log.Read(b)
 			if err != nil {
@@ -217,7 +220,7 @@ func (r *troubled) listen() {
 			}
 			_, _ = r.run[r.id].Write(b[:n])
 		}
-	}()
+	})
 }
 
 // load submits updates at the other replicas, so much that logs need new parts, and requires all to be acknowledged.
@@ -249,6 +252,7 @@ func TestOneTroubleAfterAnother(t *testing.T) {
 	if err := r.log.SetReadDeadline(time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
+	r.reading.Wait() // a last read would make room again
 	fill(t, r.in)
 	r.kill(3)
 	r.start(3)
