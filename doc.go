@@ -41,5 +41,11 @@
 // The program that opens a replica is trusted by it, as its application is. Clients that trust no single replica use package
 // client, which accepts a result when f+1 replicas say the same.
 //
+// # Reads
+//
+// A read need not be ordered. After Replica.Barrier the application has everything that any client was told before, so
+// reading its own data is linearizable. Package follow gives the same to a program outside the cluster, and Query of
+// package client to one that runs no application. Package receipt shows others what the cluster has executed.
+//
 // A program that is written against this package goes on to work with later releases; the CHANGELOG says what else is promised.
 package prime

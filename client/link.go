@@ -44,14 +44,14 @@ type link struct {
 	stop     context.CancelFunc
 	gone     bool // the replica is no member any more, and what it says does not count; under Client.mu
 
-	mu       sync.Mutex
-	up       bool
-	buf      []byte // frames to be written
-	why      string
-	rejected bool
-	denied   bool
-	epoch    uint32 // that it runs, as it said last
-	offer    offer
+	mu         sync.Mutex
+	up         bool
+	buf        []byte // frames to be written
+	why        string
+	rejected   bool
+	denied     bool
+	epoch      uint32 // that it runs, as it said last
+	connection connection
 }
 
 // newLink is a link and how long it lives.
@@ -198,7 +198,7 @@ func (l *link) welcomed(protocol string, kind clientwire.Kind, body []byte) erro
 		return fmt.Errorf("the replica speaks version %d for cluster %x", w.Version, w.Cluster[:8])
 	}
 	l.mu.Lock()
-	l.epoch, l.offer = w.Epoch, l.offer.next(protocol, &w)
+	l.epoch, l.connection = w.Epoch, l.connection.next(protocol, &w)
 	l.mu.Unlock()
 	signal(l.c.news)
 	if cfg.Epoch != 0 && w.Epoch < cfg.Epoch {

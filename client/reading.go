@@ -147,13 +147,13 @@ func (r *reading) ask() (owed bool) {
 		why, _ := r.unfit(l)
 		if why != 0 {
 			r.tally.Add(l.id, &clientwire.Answer{Epoch: r.epoch, Status: why})
-		} else if l.up && l.offer.queries && l.offer.group == r.group {
-			if r.on[i] != l.offer.connection && len(l.buf) <= r.cfg.BufferBytes {
+		} else if l.up && l.connection.queries && l.connection.group == r.group {
+			if r.on[i] != l.connection.number && len(l.buf) <= r.cfg.BufferBytes {
 				q := r.query
 				if !r.tally.Marked().Has(l.id) {
 					q.AtLeast = 0 // its mark may be the one that undoes a lie, and must not wait for that
 				}
-				l.buf, r.on[i] = clientwire.AppendQuery(l.buf, &q), l.offer.connection
+				l.buf, r.on[i] = clientwire.AppendQuery(l.buf, &q), l.connection.number
 				signal(l.wake)
 			}
 			owed = owed || !r.heard.Has(l.id)
@@ -171,10 +171,10 @@ func (r *reading) unfit(l *link) (clientwire.Status, string) {
 		return clientwire.NotReader, l.why
 	case !l.up || l.epoch != r.epoch:
 		return 0, l.why
-	case !l.offer.queries:
+	case !l.connection.queries:
 		return clientwire.NoQuerier, "its program does not know queries: upgrade it"
-	case l.offer.group != r.group:
-		return clientwire.NoQuerier, fmt.Sprintf("its group is %s, and the client needs all replicas", l.offer.group)
+	case l.connection.group != r.group:
+		return clientwire.NoQuerier, fmt.Sprintf("its group is %s, and the client needs all replicas", l.connection.group)
 	}
 	return 0, ""
 }
@@ -208,15 +208,15 @@ func (r *reading) said() string {
 	return text.String()
 }
 
-// offer is what a link's newest connection is good for.
-type offer struct {
-	connection uint64      // counts them, from 1
-	queries    bool        // the replica knows them
-	group      group.Group // as it says; zero if that is none
+// connection is what a link's newest one is good for.
+type connection struct {
+	number  uint64      // from 1
+	queries bool        // the replica knows them
+	group   group.Group // as it says; zero if that is none
 }
 
-// next is the offer of the next connection, on which this protocol was chosen and this Welcome came.
-func (o offer) next(protocol string, w *clientwire.Welcome) offer {
+// next is the connection after this one, on which this protocol was chosen and this Welcome came.
+func (c connection) next(protocol string, w *clientwire.Welcome) connection {
 	g, _ := group.New(int(w.Sizes[0]), int(w.Sizes[1]))
-	return offer{o.connection + 1, protocol == clientwire.QueryALPN, g}
+	return connection{c.number + 1, protocol == clientwire.QueryALPN, g}
 }

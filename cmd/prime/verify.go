@@ -37,14 +37,14 @@ Example:
 
 // verified is a verdict as scripts see it.
 type verified struct {
-	Holds  bool   `json:"holds"`
-	Reason string `json:"reason,omitempty"` // why not: format, cluster, signatures, chain or undone
-	Error  string `json:"error,omitempty"`
-	Signed *sworn `json:"signed,omitempty"` // only if the signatures prove it
+	Holds  bool        `json:"holds"`
+	Reason string      `json:"reason,omitempty"` // why not: format, cluster, signatures, chain or undone
+	Error  string      `json:"error,omitempty"`
+	Signed *signedView `json:"signed,omitempty"` // only if the signatures prove it
 }
 
-// sworn is what replicas have signed, and on what that rests.
-type sworn struct {
+// signedView is what replicas have signed, and on what that rests.
+type signedView struct {
 	Cluster string `json:"cluster"` // hex
 	submitted
 	Signers   []int         `json:"signers"`
@@ -92,7 +92,7 @@ func (c *verifyCmd) Run(g *globals) error {
 		return usageError(err)
 	}
 	if verdict.Signers != nil {
-		v.Signed = newSworn(r, verdict)
+		v.Signed = newSignedView(r, verdict)
 	}
 	return c.print(g, &v, trust.Cluster.Name)
 }
@@ -136,9 +136,9 @@ func (c *verifyCmd) moreChanges() (all []receipt.Change, err error) {
 	return all, nil
 }
 
-func newSworn(r *receipt.Receipt, v receipt.Verdict) *sworn {
-	s := &sworn{Cluster: hex.EncodeToString(r.Cluster[:]), Signers: v.Signers, KeysEpoch: v.Epoch, F: v.F, Basis: v.Basis,
-		Undone: v.Undone, NotShown: notShown,
+func newSignedView(r *receipt.Receipt, v receipt.Verdict) *signedView {
+	s := &signedView{Cluster: hex.EncodeToString(r.Cluster[:]), Signers: v.Signers, KeysEpoch: v.Epoch, F: v.F,
+		Basis: v.Basis, Undone: v.Undone, NotShown: notShown,
 		submitted: submitted{r.Epoch, r.Ordinal, r.Index, hex.EncodeToString(r.Client[:]), r.Seq,
 			append([]byte{}, r.Result...)},
 		Unless: fmt.Sprintf("more than %d of the replicas' keys of epoch %d have been in wrong hands, then or since",

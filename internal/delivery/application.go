@@ -31,8 +31,8 @@ type application interface {
 	attend(request, restart func())
 }
 
-// follower is an application that does all of that itself: a process of its own, which may live on while its replica does not.
-type follower interface {
+// process is an application that does all of that itself. It runs on its own, and may outlive its replica.
+type process interface {
 	app.Application
 	// Snapshot is app.Snapshotter's, if its way is the engine's.
 	Snapshot() (app.Snapshot, error)
@@ -57,14 +57,14 @@ func isUnknown(result []byte) bool { return len(result) == 1 && &result[0] == &u
 
 // Outlives reports whether an application that starts anew has a way to the state of the one before.
 func Outlives(a app.Application) bool {
-	_, ok := a.(follower)
+	_, ok := a.(process)
 	return ok || app.WayOf(a) != app.NoWay
 }
 
 // newApplication is a as the deliverer sees it. request asks for a transfer point; it does not wait. wrong says that
 // the state of a process of its own is.
 func newApplication(a app.Application, self group.ID, epoch uint32, request, restart func(), wrong bool) application {
-	if f, ok := a.(follower); ok {
+	if f, ok := a.(process); ok {
 		f.Attend(request, restart)
 		return &following{app: f, wrong: wrong}
 	}
@@ -136,7 +136,7 @@ var errRestarted = errors.New("the application has started again without a state
 
 // following is a process of its own.
 type following struct {
-	app   follower
+	app   process
 	wrong bool // its state is
 }
 

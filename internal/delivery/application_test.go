@@ -16,7 +16,7 @@ import (
 )
 
 // The application socket is such an application.
-var _ follower = (*appsocket.Server)(nil)
+var _ process = (*appsocket.Server)(nil)
 
 // hub carries the state of applications that transfer it themselves, and checks that who sends one at a position sends what the others
 // send there.

@@ -66,7 +66,7 @@ type Deliverer struct {
 
 // New returns the deliverer of a replica. Record and Deliver have to be run, each on a goroutine of its own.
 func New(o Options) *Deliverer {
-	if _, ok := o.App.(follower); ok && o.Wrong {
+	if _, ok := o.App.(process); ok && o.Wrong {
 		o.Records.mu.Lock()
 		o.Records.distrust()
 		o.Records.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 // Driver calls an application as a replica does, for a follower. One goroutine uses it.
 type Driver struct {
 	app      app.Application
-	process  follower // the same, if it is a process of its own
+	process  process // the same, if it is a process of its own
 	versions versions
 }
 
@@ -19,7 +19,7 @@ type Driver struct {
 // own and has started again without a state.
 func NewDriver(a app.Application, restart func()) *Driver {
 	d := &Driver{app: a}
-	if d.process, _ = a.(follower); d.process != nil {
+	if d.process, _ = a.(process); d.process != nil {
 		d.process.Attend(func() {}, restart)
 	}
 	return d

@@ -10,7 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core/effect"
-	machine "github.com/primebft/prime/internal/follower"
+	"github.com/primebft/prime/internal/follower"
 )
 
 var (
@@ -77,9 +77,9 @@ type entry struct {
 	records []app.Record
 	dropped []effect.Refusal
 	bytes   int
-	own     bool           // has an update that this replica introduced
-	digest  machine.Digest // of the stream up to here
-	due     *Due           // a checkpoint is to be made after it
+	own     bool            // has an update that this replica introduced
+	digest  follower.Digest // of the stream up to here
+	due     *Due            // a checkpoint is to be made after it
 }
 
 // base is where the records that are held begin, if no ordinal before them was delivered.
@@ -117,7 +117,7 @@ func (r *Records) append(d *effect.Delivery) {
 	for i := range e.records {
 		r.chain.Add(e.records[i])
 	}
-	e.digest = machine.Digest{Sum: r.chain.Sum, Bytes: machine.Size(e.records)}
+	e.digest = follower.Digest{Sum: r.chain.Sum, Bytes: follower.Size(e.records)}
 	r.delivered += uint64(len(e.records))
 	if d.State != nil {
 		e.due = &Due{State: d.State, Delivered: r.delivered, Digest: e.digest.Sum, Records: uint32(len(e.records))}

@@ -16,7 +16,7 @@ type versions struct {
 // CheckVersion says, as an error, that an application does not know a version of itself. A process of its own says what
 // it knows when it attaches; asked says that this matters already.
 func CheckVersion(a app.Application, version int, asked bool) error {
-	if _, ok := a.(follower); ok && !asked {
+	if _, ok := a.(process); ok && !asked {
 		return nil
 	}
 	newest := 0

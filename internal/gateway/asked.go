@@ -26,7 +26,7 @@ type Asked struct {
 	serving sync.WaitGroup // connections that Take has been given
 }
 
-// Stranger is what a connection is that Asked has answered.
+// Stranger is a connection that Asked hands to its answer. Nothing is known yet of who has opened it.
 type Stranger struct {
 	*tls.Conn
 	// Known takes it out of those that give way to other strangers. Whoever calls that has to close it before Asked.Close.

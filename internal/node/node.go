@@ -143,7 +143,7 @@ type Node struct {
 	clocks                clocks
 	idle                  idle
 	ahead                 ahead
-	named                 named
+	toldCheckpoint        toldCheckpoint
 
 	stop     chan struct{} // closed when everything has to end
 	loopDone chan struct{}

@@ -7,8 +7,8 @@ import (
 	"github.com/primebft/prime/internal/snapshot"
 )
 
-// named is the checkpoint that readers were told of last. Its head is read once.
-type named = atomic.Pointer[follower.Checkpoint]
+// toldCheckpoint is the checkpoint that readers were told of last. The node keeps it to read its head only once.
+type toldCheckpoint = atomic.Pointer[follower.Checkpoint]
 
 // Checkpoint is the newest stable one that is here, as readers are told; the zero one if there is none. False: the
 // replica does not know now.
@@ -19,7 +19,7 @@ func (n *Node) Checkpoint() (follower.Checkpoint, bool) {
 	n.checkpoints.mu.Lock()
 	newest := n.checkpoints.newest
 	n.checkpoints.mu.Unlock()
-	last := n.named.Load()
+	last := n.toldCheckpoint.Load()
 	if newest.Ordinal == 0 {
 		return follower.Checkpoint{}, true
 	}
@@ -40,7 +40,7 @@ func (n *Node) Checkpoint() (follower.Checkpoint, bool) {
 	}
 	c := follower.Checkpoint{Ordinal: newest.Ordinal, Digest: newest.Digest, Sum: due.Digest, Records: due.Records,
 		Snapshot: snapshot}
-	n.named.Store(&c)
+	n.toldCheckpoint.Store(&c)
 	return c, true
 }
 

@@ -21,7 +21,6 @@ type Attester interface {
 type Attested struct {
 	// Snapshots says that the replica's checkpoints have the state of its application. Otherwise it signs none.
 	Snapshots bool          `json:"snapshots"`
-	Digest    Digest        `json:"digest,omitzero"`
 	Form      reconfig.Form `json:"form,omitzero"`
 	// Signature is under a reconfig.Attestation; nil if the replica has no such checkpoint that is stable.
 	Signature []byte `json:"signature,omitempty"`

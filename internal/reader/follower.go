@@ -148,7 +148,8 @@ func (f *Follower) run() error {
 	return nil
 }
 
-// next is what the application is to be given now; nil: nothing.
+// next is what the application is to be given now; nil: nothing. It decides under the session's lock. The work runs
+// without that lock, and so does what fetch leaves to be done: both may take long.
 func (f *Follower) next() (work func() error) {
 	s, then := f.Session, func() {}
 	defer func() { then() }()
@@ -173,7 +174,7 @@ func (f *Follower) next() (work func() error) {
 	}
 	var here *snapshot.Checkpoint
 	c, lacks := s.state.Lacks()
-	unknown := delivery.CheckVersion(f.o.App, s.epoch.cluster.ApplicationVersion, false)
+	badVersion := delivery.CheckVersion(f.o.App, s.epoch.cluster.ApplicationVersion, false)
 	switch {
 	case lacks && (c.Ordinal == 0 || f.o.Stateless):
 	case s.o.Store == nil && lacks:
@@ -181,8 +182,8 @@ func (f *Follower) next() (work func() error) {
 			delivery.ErrRecordsGone, f.Applied()+1)
 	case s.o.Store == nil:
 		return nil
-	case lacks && unknown != nil:
-		return fail("the follower cannot go on in epoch %d: %w", s.epoch.cluster.Epoch, unknown)
+	case lacks && badVersion != nil:
+		return fail("the follower cannot go on in epoch %d: %w", s.epoch.cluster.Epoch, badVersion)
 	case lacks && !c.Snapshot:
 		return fail("the replicas' application writes no snapshots, and this one wants to restore one: run the same")
 	default:
@@ -196,6 +197,7 @@ func (f *Follower) next() (work func() error) {
 	return func() error { return f.jump(c, here) }
 }
 
+// fail is work that ends the follower.
 func fail(format string, args ...any) func() error {
 	return func() error { return fmt.Errorf(format, args...) }
 }

@@ -144,6 +144,3 @@ func (d *Document) CheckRestores(made config.Cluster, operators Operators) error
 	}
 	return nil
 }
-
-// CheckSigned demands the signatures of enough of the operators, and no others.
-func (d *Document) CheckSigned(operators Operators) error { return d.checkSignatures(operators) }

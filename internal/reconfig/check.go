@@ -31,7 +31,7 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	case c.Reset != nil:
 		return d.checkReset(running, operators)
 	}
-	if err := d.checkSignatures(operators); err != nil {
+	if err := d.CheckSigned(operators); err != nil {
 		return err
 	}
 	g, err := running.Group()
@@ -57,8 +57,8 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	return within("next", checkRoom(c.Next, "make it larger, or the cluster can never be changed again"))
 }
 
-// checkSignatures demands the signatures of enough operators, and no others.
-func (d *Document) checkSignatures(operators Operators) error {
+// CheckSigned demands the signatures of enough operators, and no others.
+func (d *Document) CheckSigned(operators Operators) error {
 	return d.signatures.Check("signatures", d.statement(), operators)
 }
 

@@ -155,7 +155,7 @@ func ParseSigned(text []byte, operators Operators) (*Document, error) { return p
 func parse(text []byte, operators *Operators) (*Document, error) {
 	d, err := parseOutside(text)
 	if err == nil && operators != nil {
-		err = d.checkSignatures(*operators)
+		err = d.CheckSigned(*operators)
 	}
 	if err == nil {
 		err = d.parseNext()

@@ -47,8 +47,8 @@ func (c *Chain) keepFormer(d *Document) {
 	}
 }
 
-// Linked demands that changes follow each other without gaps and lead to a configuration. Each names what was before
-// it, so whoever trusts that configuration can trust what they say of the others.
+// Linked demands that changes follow each other without gaps and lead to a configuration. It does not show that they
+// happened: anybody can make up a past that ends with that configuration.
 func Linked(chain []*Document, to config.Cluster) error {
 	for i, d := range chain {
 		if i > 0 {

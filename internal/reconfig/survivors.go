@@ -153,7 +153,7 @@ func (d *Document) CheckBegins(executed uint64, now time.Time) error {
 // Began reports whether it is the change by which survivors have begun an epoch, whose operators are given. These are
 // the same as before.
 func (d *Document) Began(epoch config.Cluster, operators Operators) bool {
-	return d.Change.Survivors != nil && d.Change.Next.Digest() == epoch.Digest() && d.checkSignatures(operators) == nil
+	return d.Change.Survivors != nil && d.Change.Next.Digest() == epoch.Digest() && d.CheckSigned(operators) == nil
 }
 
 // exclude is the error that says that one change has begun an epoch, so that another cannot. It names both.

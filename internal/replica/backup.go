@@ -47,7 +47,7 @@ func (m member) Attest(ordinal uint64) operator.Attested {
 	return m.attested.of(ordinal, func() operator.Attested {
 		said := operator.Attested{Snapshots: m.node.Snapshots()}
 		if a, ok := m.node.Attestation(ordinal); ok && said.Snapshots {
-			said.Digest, said.Form, said.Signature = a.Digest, a.Form, a.Sign(m.cfg.Key, m.cfg.Cluster)
+			said.Form, said.Signature = a.Form, a.Sign(m.cfg.Key, m.cfg.Cluster)
 		}
 		return said
 	})

@@ -3,19 +3,21 @@ package delivery
 import (
 	"context"
 
-	machine "github.com/primebft/prime/internal/follower"
+	"github.com/primebft/prime/internal/follower"
 )
+
+// What readers need of the stream and of the application (docs/adr/0049-followers.md).
 
 // Digests returns those of the ordinals from the given one on, at most as many as one answer has, and waits until there
 // is one. Errors are those of Next.
-func (r *Records) Digests(ctx context.Context, from uint64) ([]machine.Digest, error) {
+func (r *Records) Digests(ctx context.Context, from uint64) ([]follower.Digest, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.await(ctx, from); err != nil {
 		return nil, err
 	}
 	held := r.entries[r.head+int(from-r.oldest()):]
-	digests := make([]machine.Digest, min(len(held), machine.MostDigests))
+	digests := make([]follower.Digest, min(len(held), follower.MostDigests))
 	for i := range digests {
 		digests[i] = held[i].digest
 	}
