@@ -45,7 +45,7 @@ type Cluster struct {
 	Verification string     // VerificationRule
 	Proof        Proof      // what challenges a new leader; empty is ProofList
 	AnyClient    bool       // any key may be a client; otherwise only those listed
-	Clients      [][32]byte // Ed25519 public keys admitted as clients; replicas' own keys always are
+	Clients      [][32]byte // Ed25519 public keys admitted as clients; for replicas' own see NoReplicaUpdates
 	Limits       Limits
 	Replicas     []Replica // by ascending ID, 1..n
 	// Survivors is the digest of the checkpoint with which survivors of the epoch before have begun this one; all zero if
@@ -59,6 +59,9 @@ type Cluster struct {
 
 	AnyReader bool       // any key may read; otherwise only those listed. A reader sees every update
 	Readers   [][32]byte // Ed25519 public keys that may read; replicas' own keys always may
+
+	// NoReplicaUpdates is replicas_submit = false: the application gets no update under a replica's own key.
+	NoReplicaUpdates bool
 }
 
 // Replica is one member of the cluster.

@@ -202,6 +202,8 @@ func alter(v value) bool {
 		*f.p++
 	case epoch:
 		*f.p++
+	case replicasSubmit:
+		*f.not = !*f.not
 	case toggle:
 		*f.p = !*f.p
 	case hex32:

@@ -68,6 +68,9 @@ func (c Cluster) Digest() [32]byte {
 		str("readers")
 		b = c.readers().appendTo(b)
 	}
+	if c.NoReplicaUpdates {
+		str("replicas_submit")
+	}
 	b = appendKeys(b, "identities", replicas, func(r Replica) []byte { return r.Identity })
 	b = appendKeys(b, "device_keys", replicas, func(r Replica) []byte { return r.DeviceKey })
 	return sha256.Sum256(b)

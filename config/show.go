@@ -28,6 +28,8 @@ func show[T any](v *T, settings []setting[T]) map[string]any {
 			all[s.path()] = *f.p
 		case toggle:
 			all[s.path()] = *f.p
+		case replicasSubmit:
+			all[s.path()] = !*f.not
 		case text:
 			all[s.path()] = *f.p
 		default: // sizes, durations, keys: text in quotes

@@ -233,6 +233,7 @@ func (c Cluster) Validate() error {
 	}
 	problems = append(problems, c.clients().check()...)
 	problems = append(problems, c.checkReaders()...)
+	problems = append(problems, c.checkSubmit()...)
 	problems = append(problems, c.checkShares()...)
 	problems = append(problems, c.checkReset()...)
 	return join(append(problems, c.checkReplicas()...))

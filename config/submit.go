@@ -1,0 +1,31 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// replicasSubmit is the setting replicas_submit, the opposite of Cluster.NoReplicaUpdates.
+type replicasSubmit struct{ not *bool }
+
+func (v replicasSubmit) set(raw any) *Problem {
+	may := !*v.not
+	p := toggle{&may}.set(raw)
+	*v.not = !may
+	return p
+}
+
+func (v replicasSubmit) check() *Problem { return nil }
+func (v replicasSubmit) literal() string { return strconv.FormatBool(!*v.not) }
+
+// implied reports that the setting has to be left out: earlier programs, which may take part, do not know it.
+func (v replicasSubmit) implied() bool { return !*v.not }
+
+// checkSubmit refuses a promise that the cluster could not keep.
+func (c Cluster) checkSubmit() []*Problem {
+	if !c.NoReplicaUpdates || newRules(c) >= ReaderRules {
+		return nil
+	}
+	return []*Problem{fault("replicas_submit", fmt.Sprintf("leave it out, or write rules = %d", NewestRules),
+		"under rules %d replicas can always submit", c.Rules)}
+}
