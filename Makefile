@@ -37,7 +37,7 @@ packages: dist
 
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
 # it, and their tests would take ten times as long. `make race` runs it on everything.
-PLAIN := ./sim/... ./test/... ./cmd/prime/... ./config ./internal/chart ./internal/core/... ./internal/datagram \
+PLAIN := ./sim/... ./test/... ./cmd/... ./config ./internal/chart ./internal/core/... ./internal/datagram \
 	./internal/fair ./internal/follower ./internal/host ./internal/lint ./internal/model ./internal/relay \
 	./internal/release1/... ./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual
 

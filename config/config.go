@@ -123,6 +123,9 @@ type Admin struct {
 	Listen string // host:port to listen on, or AdminOff; see Config.ListenAdmin if empty
 }
 
+// AppEtcd is the App.Kind of replicas that the program prime-etcd runs, with the store of etcd as their application.
+const AppEtcd = "etcd"
+
 // App says where the application runs.
 type App struct {
 	Kind       string // "echo", "digest" or "store", which are built in; or "socket": a process that owns the application socket

@@ -124,8 +124,8 @@ var nodeSettings = []setting[Node]{
 		func(n *Node) value { return text{&n.ListenClients, checkListen} }},
 
 	{"app", "kind", false, "The application: \"echo\" returns each payload, \"digest\" its hash, \"store\" writes it into a large array,\n" +
-		"\"socket\" is a process of yours.",
-		func(n *Node) value { return text{&n.App.Kind, oneOf("echo", "digest", "store", "socket")} }},
+		"\"socket\" is a process of yours, \"etcd\" is the store of prime-etcd.",
+		func(n *Node) value { return text{&n.App.Kind, oneOf("echo", "digest", "store", "socket", AppEtcd)} }},
 	{"app", "socket", false, "Path of the Unix socket for that process; \"\" is app.sock in the replica's folder.",
 		func(n *Node) value { return text{&n.App.Socket, nil} }},
 

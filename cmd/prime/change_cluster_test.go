@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/newcluster"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/gateway"
 	"github.com/primebft/prime/internal/gateway/gatewaytest"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/appsocket"

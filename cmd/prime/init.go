@@ -7,10 +7,9 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/primebft/prime/cmd/prime/internal/newcluster"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/shell"
 )
 
 // clusterFlags is what a new cluster is made with, however it is made.
@@ -161,9 +160,6 @@ func create(g *globals, dir string, cluster config.Cluster, node config.Node, as
 	fmt.Fprintln(g.out, "start each replica with:", runCommand(made.Replicas[0].Dir))
 	return nil
 }
-
-// runCommand is the command that starts the replica of a folder.
-func runCommand(dir string) string { return shell.Command("prime", "run", "--dir", shell.Name(dir)) }
 
 // clusterView is a cluster as scripts see it.
 type clusterView struct {

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/primebft/prime/cmd/prime/internal/newcluster"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/reconfig"
 )

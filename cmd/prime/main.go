@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/bench"
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/demo"
 	"github.com/primebft/prime/cmd/prime/internal/lab"
 	"github.com/primebft/prime/cmd/prime/internal/load"
@@ -97,7 +97,11 @@ func run(args []string, in io.Reader, out, err io.Writer) int {
 // runContext is run with an end from outside.
 func runContext(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
 	on := commandline.New(ctx, in, out, errOut)
-	return on.Run(new(cli), args, &globals{ctx: ctx, in: in, out: out, err: errOut, log: on.Log})
+	return on.Run(new(cli), args, globalsOf(on))
+}
+
+func globalsOf(on *commandline.Invocation) *globals {
+	return &globals{ctx: on.Context, in: on.In, out: on.Out, err: on.Err, log: on.Log}
 }
 
 // errReported is wrapped by errors that the command has already told in its own way.

@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"github.com/primebft/prime/cmd/prime/internal/newcluster"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/shell"

@@ -7,8 +7,9 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/inject"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/inject"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/lab"
 	"github.com/primebft/prime/internal/topology"
@@ -54,7 +55,9 @@ func (c *overlayCmd) Run(g *globals, on *commandline.Invocation) error {
 	if c.Paths < 0 || c.Paths > daemon.MaxPaths {
 		return usageError(fmt.Errorf("--paths is %d: it must be 0..%d", c.Paths, daemon.MaxPaths))
 	}
-	return unattended(on, func(g *globals, _ func() []prime.Trouble) error { return c.serve(g) })
+	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
+		return c.serve(globalsOf(on))
+	})
 }
 
 // serve runs the node.

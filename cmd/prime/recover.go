@@ -59,7 +59,7 @@ func (c *recoverCmd) Run(g *globals) error {
 		}{cfg.Node.ID, c.Why})
 	}
 	fmt.Fprintf(g.out, "r%d gets a new key and the others' state at its next start: %s\n", cfg.Node.ID,
-		shell.Command("prime", "run", "--dir", shell.Name(c.Dir)))
+		runCommand(c.Dir))
 	if cfg.Cluster.Proof == config.ProofBLS {
 		fmt.Fprintf(g.out, "its key share stays the same, so whoever has read it can still use it: where replicas are "+
 			"cleaned, change the cluster to lists with %s\n", shell.Command("prime", "change", "proof=list"))

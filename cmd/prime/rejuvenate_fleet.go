@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/rejuvenate"

@@ -1,38 +1,21 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"sync"
+	"log/slog"
+	"os"
+	"path/filepath"
 
-	"github.com/primebft/prime"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/inject"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/hugepages"
-	"github.com/primebft/prime/threshold/bls"
+	"github.com/primebft/prime/internal/shell"
 )
 
-// heapAtFullLoad is about what the heap of a busy replica grows to with the limits as delivered.
-const heapAtFullLoad = 1 << 30
-
 // runCmd is prime run.
-type runCmd struct {
-	Dir string `required:"" help:"The replica's folder, for example demo/r1."`
-	settingsFlag
-	adminFlag
-	commandline.Profiling
-	inject.WANFlag
-	Puppet bool `hidden:"" help:"Obey prime lab on standard input, and note things on standard output."`
-
-	known func() []prime.Trouble // what the process lacks
-	runs  bool                   // the replica has been opened in this process
-	// crashes: what the process prints when it crashes is the replica's.
-	crashes bool
-}
+type runCmd struct{ running.Flags }
 
 // Help is shown below the flags.
 func (*runCmd) Help() string {
@@ -49,140 +32,36 @@ Example:
 
 // Run serves.
 func (c *runCmd) Run(on *commandline.Invocation) error {
-	c.crashes = ownProcess(on)
-	return unattended(on, func(g *globals, known func() []prime.Trouble) error {
-		c.known = known
-		err := c.settingsFlag.link(c.Dir)
-		if err != nil {
-			return err
-		}
-		cfg, err := config.Load(c.Dir)
-		if err == nil {
-			err = c.settingsFlag.lost(cfg)
-		}
-		if err != nil {
-			noteRefusal(c.Dir, err)
-			return err
-		}
-		return c.run(g, cfg)
-	})
+	return running.Replica(on, c.Flags, running.Program{Check: hasApplication, Open: openApplication})
 }
 
-// run runs the replica again and again, as long as it can.
-func (c *runCmd) run(g *globals, cfg config.Config) error {
-	if err := enoughMemory(); err != nil {
-		return err
+// hasApplication refuses a replica whose application is in another program.
+func hasApplication(cfg config.Config) error {
+	if cfg.Node.App.Kind != config.AppEtcd {
+		return nil
 	}
-	hugepages.Advise(heapAtFullLoad)
-	var faults *inject.Replica
-	if c.Puppet {
-		faults = inject.NewReplica(g.out, len(cfg.Cluster.Replicas))
-		defer faults.Notes.Close()
-	}
-	stop, err := c.StartProfile()
-	if err != nil {
-		return err
-	}
-	defer stop()
-	for {
-		err := c.replica(g, cfg, faults)
-		switch {
-		case errors.Is(err, prime.ErrReset):
-			g.log.Info("this replica starts again, as its cluster begins anew")
-		case c.lasts(err):
-			return err
-		default:
-			g.log.Warn("this replica starts again as soon as the machine around it allows", "why", err)
-			c.awaitMachine(g)
-		}
-		if g.ctx.Err() != nil {
-			return nil
-		}
-		if cfg, err = config.Load(c.Dir); err != nil {
-			return err
-		}
-	}
+	return &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind",
+		What:   fmt.Sprintf("%q is not in this program", config.AppEtcd),
+		Remedy: "start the replica with " + runCommand(cfg.Dir)}
 }
 
-// replica runs the replica until it ends. prime.ErrReset: it has to start again.
-func (c *runCmd) replica(g *globals, cfg config.Config, faults *inject.Replica) error {
-	options, err := c.Options(cfg, faults)
-	if err != nil {
-		return err
+// openApplication makes the application that node.toml names.
+func openApplication(cfg config.Config, log *slog.Logger) (running.Application, error) {
+	application, socket := apps.New(cfg, log)
+	if socket == nil {
+		return running.Application{Application: application}, nil
 	}
-	if cfg.Node.App.Kind == "socket" { // found now, this leaves the folder unused
-		if err := appsocket.Check(cfg.Dir, cfg.Node.App.Socket); err != nil {
-			return err
-		}
-	}
-	operators, err := c.adminFlag.listen(&cfg)
-	if err != nil {
-		return err
-	}
-	defer operators.close()
-	application, socket := apps.New(cfg, g.log)
-	if c.WAN != "" {
-		g.log.Warn("the links to other replicas are emulated", "profile", c.WAN)
-	}
-	options = append(options, prime.WithLogger(g.log), prime.WithThreshold(bls.Scheme{}), prime.WithControlSocket(),
-		prime.WithTroubles(c.known))
-	r, err := prime.Open(cfg, application, options...)
-	if err != nil {
-		return err
-	}
-	c.runs = true
-	if c.crashes {
-		keepCrashes(cfg.Dir, g.log)
-	}
-	operators.serve(r, g.log)
-	if socket != nil {
-		if err := socket.Listen(cfg.Dir, cfg.Node.App.Socket); err != nil {
-			return errors.Join(err, r.CloseNow())
-		}
-	}
-	if faults != nil {
-		ctx, stop := context.WithCancel(g.ctx)
-		g.ctx = ctx
-		go func() {
-			defer stop() // whoever pulls the strings has let go
-			faults.Obey(g.in)
-		}()
-	}
-	return c.serve(g, cfg, r)
+	listen := func() error { return socket.Listen(cfg.Dir, cfg.Node.App.Socket) }
+	// Found now, a fault leaves the folder unused.
+	return running.Application{Application: application, Opened: listen}, appsocket.Check(cfg.Dir, cfg.Node.App.Socket)
 }
 
-// serve waits for the end and brings it about. The control socket stays open so that updates still get their results.
-func (c *runCmd) serve(g *globals, cfg config.Config, r *prime.Replica) error {
-	ready := make(chan struct{})
-	systemd := &supervisor{log: g.log}
-	systemd.tell("READY=1") // a machine's boot must not wait for the other machines: STATUS says how far this one is
-	go func() {
-		defer close(ready)
-		if r.Ready(g.ctx) == nil {
-			fmt.Fprintln(g.err, "ready")
+// runCommand is the command that starts the replica of a folder.
+func runCommand(dir string) string {
+	if text, err := os.ReadFile(filepath.Join(dir, config.NodeFile)); err == nil {
+		if node, err := config.ParseNode(config.NodeFile, text); err == nil && node.App.Kind == config.AppEtcd {
+			return shell.Command("prime-etcd", "replica", "--dir", shell.Name(dir))
 		}
-	}()
-	life, end := context.WithCancel(context.Background())
-	var informed sync.WaitGroup
-	informed.Go(func() {
-		systemd.keepInformed(life, func() string {
-			status := r.Status()
-			return oneLine(&status)
-		})
-	})
-	defer informed.Wait()
-	defer end()
-	select {
-	case <-r.Done():
-	case <-g.ctx.Done():
-		g.log.Info("stopping", "drain", cfg.Node.Timing.Drain)
 	}
-	if !errors.Is(r.Err(), prime.ErrReset) && c.lasts(r.Err()) {
-		systemd.tell("STOPPING=1")
-	}
-	if err := r.Close(); err != nil && r.Err() == nil {
-		g.log.Warn("stopped with work left undone", "what", err)
-	}
-	<-ready
-	return r.Err()
+	return shell.Command("prime", "run", "--dir", shell.Name(dir))
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/transport"
@@ -123,14 +124,6 @@ func changing(s *prime.Status) string {
 	return " and being changed"
 }
 
-// excludedText says that the replica is of no use to its clients.
-func excludedText(s *prime.Status) string {
-	if s.Excluded == "" {
-		return ""
-	}
-	return "; EXCLUDED by the others: " + s.Excluded + "; submit to another replica"
-}
-
 // leaderText is what the replica thinks of the leader.
 func leaderText(s *prime.Status) string {
 	j := s.Judgement
@@ -226,7 +219,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	row := func(name, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
 	row("replica", "r%d, %s, up %s%s", s.Replica, s.State,
-		time.Duration(s.UptimeS*float64(time.Second)).Round(time.Second), excludedText(s))
+		time.Duration(s.UptimeS*float64(time.Second)).Round(time.Second), running.ExcludedText(s))
 	for _, t := range s.Troubles {
 		row("LACKS", "%s, since %s", t.Text, t.Since.Local().Format(time.DateTime))
 	}

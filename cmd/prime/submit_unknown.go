@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/local"
 	"github.com/primebft/prime/internal/shell"
 )

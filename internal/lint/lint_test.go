@@ -141,8 +141,8 @@ var imagesRoom = append([]string{"internal/core", "internal/core/", "internal/im
 var trying = []string{"cmd/prime/internal/bench", "cmd/prime/internal/demo", "cmd/prime/internal/lab",
 	"cmd/prime/internal/planning", "cmd/prime/internal/simulate", "cmd/prime/internal/variant"}
 
-// attacking are the rooms of prime that may import the attacks.
-var attacking = []string{"cmd/prime/internal/bench", "cmd/prime/internal/inject", "cmd/prime/internal/lab"}
+// attacking are the rooms of the programs that may import the attacks.
+var attacking = []string{"cmd/prime/internal/bench", "cmd/internal/inject", "cmd/prime/internal/lab"}
 
 // TestImports: the arrows of the house.
 func TestImports(t *testing.T) {
@@ -172,7 +172,7 @@ func TestImports(t *testing.T) {
 				t.Errorf("%s imports %s: what operators run, and what tries clusters out, do without each other", s.path, p)
 			case p == "internal/replica" && s.dir != ".":
 				t.Errorf("%s imports what runs a replica: package prime opens one", s.path)
-			case p == "admin" && s.dir != "cmd/prime" && !strings.HasPrefix(s.dir, "examples/"):
+			case p == "admin" && s.dir != "cmd/internal/running" && !strings.HasPrefix(s.dir, "examples/"):
 				t.Errorf("%s imports package admin: only programs that want metrics may contain them", s.path)
 			case p == "internal/chart" && !strings.HasPrefix(s.dir, "cmd/prime") && s.dir != "test/peers":
 				t.Errorf("%s imports the charts: a program that embeds the library must not contain them", s.path)

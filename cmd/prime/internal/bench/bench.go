@@ -10,8 +10,8 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/inject"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/bench"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/internal/bench"

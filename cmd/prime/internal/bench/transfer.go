@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/bench/bulk"
 	"github.com/primebft/prime/internal/bench/stall"
 )

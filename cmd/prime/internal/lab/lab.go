@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/attack"

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/inject"
+	"github.com/primebft/prime/cmd/internal/inject"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime/internal/load"
-	"github.com/primebft/prime/cmd/prime/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/cluster"
 	"github.com/primebft/prime/internal/lab"

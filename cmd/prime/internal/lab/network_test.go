@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab"
 )
 

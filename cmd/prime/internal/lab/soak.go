@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/lab"
 )
 

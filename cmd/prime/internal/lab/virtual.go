@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/lab"
 	"github.com/primebft/prime/sim"

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/inject"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
-	"github.com/primebft/prime/cmd/prime/internal/inject"
-	"github.com/primebft/prime/cmd/prime/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/bench"
 	"github.com/primebft/prime/internal/bench/stall"

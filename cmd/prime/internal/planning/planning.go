@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/chart"
 	"github.com/primebft/prime/internal/group"

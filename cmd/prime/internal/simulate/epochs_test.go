@@ -3,8 +3,8 @@ package simulate
 import (
 	"testing"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/commandline/commandtest"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
 )
 
 // TestSimEpochs: clusters change, and scripts read what became of them.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/chart"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/sim"

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/commandline/commandtest"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
 	"github.com/primebft/prime/sim"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline/commandtest"
+	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
 )
 
 // TestScale: each group has its figures, as a table, as JSON and as a picture, and a larger one makes more of an

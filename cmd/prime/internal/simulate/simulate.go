@@ -18,9 +18,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/inject"
 	"github.com/primebft/prime/internal/rules"
 	"github.com/primebft/prime/sim"
 	"github.com/primebft/prime/threshold/bls"

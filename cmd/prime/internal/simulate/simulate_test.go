@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/commandline/commandtest"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
 )
 
 // prime has the command that is tested.

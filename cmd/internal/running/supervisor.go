@@ -1,4 +1,4 @@
-package main
+package running
 
 import (
 	"context"
@@ -16,22 +16,36 @@ import (
 // statusEvery is how often systemd is told how the replica is, if it does not want to hear more often that it lives.
 const statusEvery = 5 * time.Second
 
-// supervisor is systemd, if that started this program and wants to be told (Type=notify).
-type supervisor struct {
+// Supervisor is systemd, if that started this program and wants to be told (Type=notify).
+type Supervisor struct {
 	log  *slog.Logger
 	once sync.Once // one failure is enough to know
 }
 
-// tell sends a state; it does nothing if nobody wants to know.
-func (s *supervisor) tell(state string) {
+// NewSupervisor is one that logs if it cannot be reached.
+func NewSupervisor(log *slog.Logger) *Supervisor { return &Supervisor{log: log} }
+
+// Tell sends a state; it does nothing if nobody wants to know.
+func (s *Supervisor) Tell(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		s.once.Do(func() { s.log.Warn("systemd cannot be told how this replica is", "error", err) })
 	}
 }
 
+// Inform tells how the process is, again and again, until the result is called.
+func (s *Supervisor) Inform(status func() string) (stop func()) {
+	life, end := context.WithCancel(context.Background())
+	var informed sync.WaitGroup
+	informed.Go(func() { s.keepInformed(life, status) })
+	return func() {
+		end()
+		informed.Wait()
+	}
+}
+
 // keepInformed tells how the replica is until ctx ends. A replica that hangs does not answer for its status: then
 // nothing is said, and the watchdog starts it again.
-func (s *supervisor) keepInformed(ctx context.Context, status func() string) {
+func (s *Supervisor) keepInformed(ctx context.Context, status func() string) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return
 	}
@@ -46,7 +60,7 @@ func (s *supervisor) keepInformed(ctx context.Context, status func() string) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
-		s.tell("STATUS=" + status() + alive)
+		s.Tell("STATUS=" + status() + alive)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -58,5 +72,13 @@ func (s *supervisor) keepInformed(ctx context.Context, status func() string) {
 // oneLine is the status as systemctl status shows it.
 func oneLine(s *prime.Status) string {
 	return fmt.Sprintf("r%d, %s%s; view %d, ordinal %d, connected to %d of %d replicas", s.Replica, s.State,
-		excludedText(s), s.View, s.Ordinal, s.Connected, len(s.Peers)+1)
+		ExcludedText(s), s.View, s.Ordinal, s.Connected, len(s.Peers)+1)
+}
+
+// ExcludedText says that the replica is of no use to its clients; it is empty if it is.
+func ExcludedText(s *prime.Status) string {
+	if s.Excluded == "" {
+		return ""
+	}
+	return "; EXCLUDED by the others: " + s.Excluded + "; submit to another replica"
 }

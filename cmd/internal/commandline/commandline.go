@@ -1,5 +1,5 @@
-// Package commandline is between the command line of prime and its commands: it parses the line, gives the command what
-// it needs of the process, and turns its error into messages and an exit code.
+// Package commandline is between the command line of a program and its commands: it parses the line, gives the command
+// what it needs of the process, and turns its error into messages and an exit code.
 package commandline
 
 import (
@@ -23,8 +23,12 @@ const (
 	ExitUsage  = 2 // wrong usage or configuration
 )
 
+// Program is what help and messages say of the program.
+type Program struct{ Name, Description string }
+
 // Invocation is one run of a command, with what the command needs of the process around it.
 type Invocation struct {
+	Program Program
 	Context context.Context
 	In      io.Reader
 	Out     io.Writer // results: what scripts read
@@ -34,9 +38,10 @@ type Invocation struct {
 	level slog.LevelVar // of Log
 }
 
-// New is an invocation that logs to errors.
+// New is an invocation of prime that logs to errors.
 func New(ctx context.Context, in io.Reader, out, errors io.Writer) *Invocation {
 	on := &Invocation{Context: ctx, In: in, Out: out, Err: errors}
+	on.Program = Program{"prime", "Byzantine replication with bounded delay, even while under attack."}
 	on.Log = slog.New(slog.NewTextHandler(errors, &slog.HandlerOptions{Level: &on.level}))
 	return on
 }
@@ -45,15 +50,15 @@ func New(ctx context.Context, in io.Reader, out, errors io.Writer) *Invocation {
 // methods take the invocation, or what else is given here.
 func (on *Invocation) Run(commands any, args []string, others ...any) int {
 	parser, err := kong.New(commands,
-		kong.Name("prime"),
-		kong.Description("Byzantine replication with bounded delay, even while under attack."),
+		kong.Name(on.Program.Name),
+		kong.Description(on.Program.Description),
 		kong.NoDefaultHelp(),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 120}),
 		kong.Writers(on.Out, on.Err),
 		kong.Bind(on),
 		kong.Exit(func(int) {})) // exit codes are decided below
 	if err != nil {
-		fmt.Fprintln(on.Err, "prime: command line:", err)
+		fmt.Fprintln(on.Err, on.Program.Name+": command line:", err)
 		return ExitFailed
 	}
 	if len(args) == 0 || args[0] == "help" { // people try it
@@ -64,7 +69,8 @@ func (on *Invocation) Run(commands any, args []string, others ...any) int {
 		return ExitDone
 	}
 	if err != nil {
-		fmt.Fprintf(on.Err, "prime: %v\nprime: see prime --help, or prime COMMAND --help for an example\n", err)
+		fmt.Fprintf(on.Err, "%s: %v\n%[1]s: see %[1]s --help, or %[1]s COMMAND --help for an example\n",
+			on.Program.Name, err)
 		return ExitUsage
 	}
 	return on.report(command.Run(others...))
@@ -77,13 +83,13 @@ func (on *Invocation) report(err error) int {
 	}
 	problems := config.Problems(err)
 	for _, p := range problems {
-		fmt.Fprintln(on.Err, "prime:", p)
+		fmt.Fprintln(on.Err, on.Program.Name+":", p)
 	}
 	if len(problems) > 0 {
 		return ExitUsage
 	}
 	if !errors.Is(err, ErrReported) {
-		fmt.Fprintln(on.Err, "prime:", err)
+		fmt.Fprintln(on.Err, on.Program.Name+":", err)
 	}
 	if code, ok := errors.AsType[interface {
 		error

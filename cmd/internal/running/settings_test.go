@@ -1,23 +1,41 @@
-package main
+package running
 
 import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/marker"
 )
+
+// create makes the folder of a cluster of durable replicas.
+func create(t *testing.T, dir string, f int) {
+	t.Helper()
+	replicas, err := config.Layout(group.MustNew(f, 0), config.BasePort, nil, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := config.Local()
+	node.Storage.Mode = config.StorageDurable
+	plan := config.Cluster{Name: config.DefaultName, F: f, Auth: config.AuthReplica, Limits: config.DefaultLimits(),
+		Replicas: replicas}
+	if _, err := config.Create(dir, plan, node); err != nil {
+		t.Fatal(err)
+	}
+}
 
 // TestSettingsElsewhere: a replica's folder gets what it lacks from another one, keeps what it has, and follows when
 // the other one has moved.
 func TestSettingsElsewhere(t *testing.T) {
 	t.Parallel()
 	top := t.TempDir()
-	must(t, "init", "--dir", filepath.Join(top, "c"), "--f", "0")
+	create(t, filepath.Join(top, "c"), 0)
 	from, dir := filepath.Join(top, "c", "r1"), filepath.Join(top, "data", "r1")
 	for range 2 {
 		if err := (settingsFlag{from}).link(dir); err != nil {
@@ -56,9 +74,10 @@ func TestSettingsElsewhere(t *testing.T) {
 func TestMissingDisk(t *testing.T) {
 	t.Parallel()
 	top := t.TempDir()
-	for f, alone := range map[string]bool{"0": true, "1": false} {
-		must(t, "init", "--dir", filepath.Join(top, f), "--f", f)
-		settings, dir := settingsFlag{filepath.Join(top, f, "r1")}, filepath.Join(top, "data", f)
+	for f, alone := range map[int]bool{0: true, 1: false} {
+		name := strconv.Itoa(f)
+		create(t, filepath.Join(top, name), f)
+		settings, dir := settingsFlag{filepath.Join(top, name, "r1")}, filepath.Join(top, "data", name)
 		if err := settings.link(dir); err != nil {
 			t.Fatal(err)
 		}
@@ -67,20 +86,20 @@ func TestMissingDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := settings.lost(cfg); alone != (err != nil) {
-			t.Errorf("f = %s: %v", f, err)
+			t.Errorf("f = %d: %v", f, err)
 		}
 		cfg.Cluster.Rules = config.ReleaseRules
 		if err := settings.lost(cfg); err == nil || !strings.Contains(err.Error(), "touch") {
-			t.Errorf("f = %s, in a cluster of release 1: %v", f, err)
+			t.Errorf("f = %d, in a cluster of release 1: %v", f, err)
 		}
 		if err := config.MarkNew(dir); err != nil || settings.lost(cfg) != nil {
-			t.Errorf("f = %s: somebody says that it has never run: %v, %v", f, err, settings.lost(cfg))
+			t.Errorf("f = %d: somebody says that it has never run: %v, %v", f, err, settings.lost(cfg))
 		}
 		if err := errors.Join(cfg.Begun(), os.WriteFile(filepath.Join(dir, marker.MarkerFile), nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		if err := settings.lost(cfg); err != nil {
-			t.Errorf("f = %s: it has run here: %v", f, err)
+			t.Errorf("f = %d: it has run here: %v", f, err)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package running
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/build"
 	"github.com/primebft/prime/internal/lastrun"
@@ -21,9 +21,10 @@ import (
 	"github.com/primebft/prime/internal/troubles"
 )
 
-// unattended runs what serves for years, and must not depend on whoever reads its standard error: that may hang or end.
+// Unattended runs what serves for years, and must not depend on whoever reads its standard error: that may hang or end.
 // known is what the process lacks.
-func unattended(on *commandline.Invocation, serve func(g *globals, known func() []prime.Trouble) error) error {
+func Unattended(on *commandline.Invocation,
+	serve func(on *commandline.Invocation, known func() []prime.Trouble) error) error {
 	to := on.Err
 	if ownProcess(on) {
 		endBySignal()
@@ -34,7 +35,7 @@ func unattended(on *commandline.Invocation, serve func(g *globals, known func() 
 	return on.ErrorsTo(queue, func(on *commandline.Invocation) error {
 		lacks := troubles.New(on.Log)
 		queue.Tell(lacks)
-		return serve(&globals{ctx: on.Context, in: on.In, out: on.Out, err: on.Err, log: on.Log}, lacks.All)
+		return serve(on, lacks.All)
 	})
 }
 

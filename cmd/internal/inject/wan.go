@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/transport"

@@ -1,20 +1,19 @@
-package main
+package running
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
+	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/internal/node"
 	"github.com/primebft/prime/storage/file"
 )
 
 // A replica whose log cannot be written stops rather than forget what it signs. If that is because of something that
-// passes, such as a full disk, prime run waits for the end of it, and starts the replica again.
+// passes, such as a full disk, the process waits for the end of it, and starts the replica again.
 
 // passing are the faults of the machine that end without anybody touching the replica.
 var passing = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EACCES, syscall.EPERM, syscall.EMFILE,
@@ -22,7 +21,7 @@ var passing = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EAC
 
 // lasts reports whether the replica has ended for good: it was told to, or starting it again would not help. Whoever
 // starts a replica that cannot run wants to hear that at once.
-func (c *runCmd) lasts(err error) bool {
+func (c *runner) lasts(err error) bool {
 	if err == nil || !c.runs || c.Puppet {
 		return true
 	}
@@ -43,21 +42,14 @@ const (
 )
 
 // awaitMachine waits until the replica's folder takes files again, or the process is told to stop.
-func (c *runCmd) awaitMachine(g *globals) {
-	systemd := &supervisor{log: g.log}
-	life, end := context.WithCancel(context.Background())
-	var informed sync.WaitGroup
-	defer informed.Wait()
-	defer end()
-	informed.Go(func() {
-		systemd.keepInformed(life, func() string { return "waits until " + c.Dir + " takes files again" })
-	})
+func (c *runner) awaitMachine(on *commandline.Invocation) {
+	defer NewSupervisor(on.Log).Inform(func() string { return "waits until " + c.Dir + " takes files again" })()
 	again := time.NewTicker(probeEvery)
 	defer again.Stop()
 	for {
 		select {
 		case <-again.C:
-		case <-g.ctx.Done():
+		case <-on.Context.Done():
 			return
 		}
 		if probe(c.Dir) == nil {

@@ -1,4 +1,4 @@
-package main
+package running
 
 import (
 	"errors"
@@ -21,7 +21,7 @@ func TestNoCore(t *testing.T) {
 	if os.Getenv(own) == "" {
 		t.Parallel()
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestNoCore$")
-		cmd.Env = append(os.Environ(), own+"=1", asPrime+"=", "GOTRACEBACK=")
+		cmd.Env = append(os.Environ(), own+"=1", "GOTRACEBACK=")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}

@@ -5,6 +5,7 @@ import "io"
 // ErrorsTo does a part of a command with another standard error, and reports the part's own error there, too.
 func (on *Invocation) ErrorsTo(errors io.Writer, part func(*Invocation) error) error {
 	other := New(on.Context, on.In, on.Out, errors)
+	other.Program = on.Program
 	other.level.Set(on.level.Level())
 	if code := other.report(part(other)); code != ExitDone {
 		return reported(code)

@@ -1,9 +1,8 @@
-package main
+package running
 
 import (
-	"bytes"
 	"context"
-	"log/slog"
+	"io"
 	"net"
 	"path/filepath"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/internal/commandline"
 )
 
 // TestSupervisor: systemd hears that the replica is ready, lives and stops, in that order.
@@ -28,7 +28,7 @@ func TestSupervisor(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", socket.LocalAddr().String())
 	t.Setenv("WATCHDOG_USEC", "300000")
 	t.Setenv("WATCHDOG_PID", "")
-	must(t, "init", "--dir", filepath.Join(dir, "c"), "--f", "0")
+	create(t, filepath.Join(dir, "c"), 0)
 	cfg, err := prime.LoadConfig(filepath.Join(dir, "c", "r1"))
 	if err != nil {
 		t.Fatal(err)
@@ -42,8 +42,7 @@ func TestSupervisor(t *testing.T) {
 	defer stop()
 	ended := make(chan error, 1)
 	go func() {
-		g := &globals{ctx: ctx, err: new(bytes.Buffer), log: slog.New(slog.DiscardHandler)}
-		ended <- (&runCmd{}).serve(g, cfg, r)
+		ended <- new(runner).serve(commandline.New(ctx, nil, io.Discard, io.Discard), cfg, r)
 	}()
 	hear := func(want string) {
 		t.Helper()
@@ -65,4 +64,13 @@ func TestSupervisor(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
+}
+
+func anyPort(t *testing.T) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
 }

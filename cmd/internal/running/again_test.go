@@ -1,4 +1,4 @@
-package main
+package running
 
 import (
 	"errors"
@@ -29,7 +29,7 @@ func TestWhatPasses(t *testing.T) {
 		"it found itself wrong":   {true, prime.ErrCrashed, true},
 		"a folder that is locked": {true, prime.ErrFolderInUse, true},
 	} {
-		if lasts := (&runCmd{runs: c.runs}).lasts(c.err); lasts != c.lasts {
+		if lasts := (&runner{runs: c.runs}).lasts(c.err); lasts != c.lasts {
 			t.Errorf("%s: ended for good: %v", name, lasts)
 		}
 	}

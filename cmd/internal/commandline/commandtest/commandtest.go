@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/cmd/prime/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/commandline"
 )
 
 // Program is a program with some of the commands of prime: fields of a struct as package kong reads it.

@@ -1,4 +1,4 @@
-package main
+package running
 
 import (
 	"io/fs"

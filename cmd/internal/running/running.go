@@ -1,0 +1,207 @@
+// Package running runs a replica as a process that serves for years, with the application that its program gives: it
+// is prime run, and prime-etcd replica.
+package running
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/inject"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/hugepages"
+	"github.com/primebft/prime/threshold/bls"
+)
+
+// heapAtFullLoad is about what the heap of a busy replica grows to with the limits as delivered.
+const heapAtFullLoad = 1 << 30
+
+// Flags are those of a command that runs a replica.
+type Flags struct {
+	Dir string `required:"" help:"The replica's folder, for example demo/r1."`
+	settingsFlag
+	adminFlag
+	commandline.Profiling
+	inject.WANFlag
+	Puppet bool `hidden:"" help:"Obey prime lab on standard input, and note things on standard output."`
+}
+
+// Program is what differs between the programs that run replicas.
+type Program struct {
+	// Check refuses a folder that is not for this program.
+	Check func(config.Config) error
+	// Open makes the application, for each start of the replica.
+	Open func(config.Config, *slog.Logger) (Application, error)
+}
+
+// Application is what runs on top of a replica.
+type Application struct {
+	app.Application
+	Opened func() error // is called once the replica has its folder; it may be nil
+	Close  func() error // is called when the replica has ended, or has not opened; it may be nil
+}
+
+// close leaves the replica's own error alone, which says whether it starts again.
+func (a Application) close(log *slog.Logger) {
+	if a.Close == nil {
+		return
+	}
+	if err := a.Close(); err != nil {
+		log.Warn("the application did not close well", "error", err)
+	}
+}
+
+// runner runs the replica of this process.
+type runner struct {
+	Flags
+	program Program
+	known   func() []prime.Trouble // what the process lacks
+	runs    bool                   // the replica has been opened in this process
+	// crashes: what the process prints when it crashes is the replica's.
+	crashes bool
+}
+
+// Replica runs a replica until it is told to stop, or cannot go on.
+func Replica(on *commandline.Invocation, f Flags, p Program) error {
+	c := &runner{Flags: f, program: p, crashes: ownProcess(on)}
+	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
+		c.known = known
+		if err := c.settingsFlag.link(c.Dir); err != nil {
+			return err
+		}
+		cfg, err := c.load()
+		if err == nil {
+			err = c.settingsFlag.lost(cfg)
+		}
+		if err != nil {
+			noteRefusal(c.Dir, err)
+			return err
+		}
+		return c.run(on, cfg)
+	})
+}
+
+// load reads the replica's folder.
+func (c *runner) load() (config.Config, error) {
+	cfg, err := config.Load(c.Dir)
+	if err == nil {
+		err = c.program.Check(cfg)
+	}
+	return cfg, err
+}
+
+// run runs the replica again and again, as long as it can.
+func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
+	if err := enoughMemory(); err != nil {
+		return err
+	}
+	hugepages.Advise(heapAtFullLoad)
+	var faults *inject.Replica
+	if c.Puppet {
+		faults = inject.NewReplica(on.Out, len(cfg.Cluster.Replicas))
+		defer faults.Notes.Close()
+	}
+	stop, err := c.StartProfile()
+	if err != nil {
+		return err
+	}
+	defer stop()
+	for {
+		err := c.replica(on, cfg, faults)
+		switch {
+		case errors.Is(err, prime.ErrReset):
+			on.Log.Info("this replica starts again, as its cluster begins anew")
+		case c.lasts(err):
+			return err
+		default:
+			on.Log.Warn("this replica starts again as soon as the machine around it allows", "why", err)
+			c.awaitMachine(on)
+		}
+		if on.Context.Err() != nil {
+			return nil
+		}
+		if cfg, err = c.load(); err != nil {
+			return err
+		}
+	}
+}
+
+// replica runs the replica until it ends. prime.ErrReset: it has to start again.
+func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults *inject.Replica) error {
+	options, err := c.Options(cfg, faults)
+	if err != nil {
+		return err
+	}
+	operators, err := c.adminFlag.listen(&cfg)
+	if err != nil {
+		return err
+	}
+	defer operators.close()
+	application, err := c.program.Open(cfg, on.Log)
+	if err != nil {
+		return err
+	}
+	defer application.close(on.Log)
+	if c.WAN != "" {
+		on.Log.Warn("the links to other replicas are emulated", "profile", c.WAN)
+	}
+	options = append(options, prime.WithLogger(on.Log), prime.WithThreshold(bls.Scheme{}), prime.WithControlSocket(),
+		prime.WithTroubles(c.known))
+	r, err := prime.Open(cfg, application.Application, options...)
+	if err != nil {
+		return err
+	}
+	c.runs = true
+	if c.crashes {
+		keepCrashes(cfg.Dir, on.Log)
+	}
+	operators.serve(r, on.Log)
+	if application.Opened != nil {
+		if err := application.Opened(); err != nil {
+			return errors.Join(err, r.CloseNow())
+		}
+	}
+	if faults != nil {
+		ctx, stop := context.WithCancel(on.Context)
+		on.Context = ctx
+		go func() {
+			defer stop() // whoever pulls the strings has let go
+			faults.Obey(on.In)
+		}()
+	}
+	return c.serve(on, cfg, r)
+}
+
+// serve waits for the end and brings it about. The control socket stays open so that updates still get their results.
+func (c *runner) serve(on *commandline.Invocation, cfg config.Config, r *prime.Replica) error {
+	ready := make(chan struct{})
+	systemd := NewSupervisor(on.Log)
+	systemd.Tell("READY=1") // a machine's boot must not wait for the other machines: STATUS says how far this one is
+	go func() {
+		defer close(ready)
+		if r.Ready(on.Context) == nil {
+			fmt.Fprintln(on.Err, "ready")
+		}
+	}()
+	defer systemd.Inform(func() string {
+		status := r.Status()
+		return oneLine(&status)
+	})()
+	select {
+	case <-r.Done():
+	case <-on.Context.Done():
+		on.Log.Info("stopping", "drain", cfg.Node.Timing.Drain)
+	}
+	if !errors.Is(r.Err(), prime.ErrReset) && c.lasts(r.Err()) {
+		systemd.Tell("STOPPING=1")
+	}
+	if err := r.Close(); err != nil && r.Err() == nil {
+		on.Log.Warn("stopped with work left undone", "what", err)
+	}
+	<-ready
+	return r.Err()
+}
