@@ -87,6 +87,14 @@ func TestRegressions(t *testing.T) {
 	worlds := 0
 	for line := range strings.Lines(string(text)) {
 		line, disks := strings.CutPrefix(strings.TrimSpace(line), "disks ")
+		rules := 0
+		if rest, ok := strings.CutPrefix(line, "rules "); ok {
+			number, rest, _ := strings.Cut(rest, " ")
+			if rules, err = strconv.Atoi(number); err != nil {
+				t.Fatalf("%q does not name rules", line)
+			}
+			line = rest
+		}
 		number, why, _ := strings.Cut(line, " ")
 		if number == "" || number == "#" {
 			continue
@@ -96,7 +104,7 @@ func TestRegressions(t *testing.T) {
 			t.Fatalf("%q does not begin with a seed", line)
 		}
 		worlds++
-		if r := Run(Options{Seed: seed, Disks: disks}); r.Violation != nil {
+		if r := Run(Options{Seed: seed, Disks: disks, Rules: rules}); r.Violation != nil {
 			t.Errorf("seed %d, which once failed because %s: %s", seed, why, r.Violation.What)
 		}
 	}

@@ -345,6 +345,40 @@ func TestLackIsSeen(t *testing.T) {
 	}
 }
 
+// TestLackDespiteOldWords: f+1 have forgotten the next ordinal. Those who said that they have it are asked once: if
+// they have crashed since, or lie, a state is needed after that round. If only f have forgotten it, after three.
+func TestLackDespiteOldWords(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name  string
+		gone  group.ID // r1 up to this one have forgotten it; the others said that they have not
+		heard bool     // and go on saying so
+		want  time.Duration
+	}{
+		{"crashed", 2, false, fetches * fetch},
+		{"lying", 2, true, fetches * fetch},
+		{"only f have forgotten", 1, true, (1 + 2 + 4) * fetches * fetch},
+	} {
+		s := New(Config{Self: 6, Group: group.MustNew(1, 1), Fetch: fetch, Threshold: 5})
+		var now clock.Instant
+		for ; now < clock.Instant(10*time.Second); now = now.Add(fetch) {
+			for id := group.ID(1); id <= 4; id++ {
+				if id <= c.gone {
+					s.OnStatus(id, &wire.Status{Executed: 100, Oldest: 50})
+				} else if c.heard || now == 0 {
+					s.OnStatus(id, &wire.Status{Executed: 100, Oldest: 1})
+				}
+			}
+			if s.Advance(now, 0, false, new(effect.Output)); s.Lacks() {
+				break
+			}
+		}
+		if time.Duration(now) != c.want {
+			t.Errorf("%s: a state is needed after %v, want %v", c.name, time.Duration(now), c.want)
+		}
+	}
+}
+
 // That others could not agree once is forgotten when this replica gets on in another way, on part of the way or on all of it: a small
 // lag later needs no state.
 func TestLackIsForgotten(t *testing.T) {

@@ -171,10 +171,13 @@ func (s *State) ranked(value func(*peer) uint64) uint64 {
 	return all[len(all)-s.cfg.Group.OneCorrect()]
 }
 
-// Lacks reports whether what this replica needs next cannot be had as ordinals: f+1 replicas have forgotten it and too few are left
-// who could vouch for it, or several times no f+1 vouched for the same although so many were there; or although a checkpoint is known,
-// and nobody helps in another way for long: who executed it may have crashed, but for one that went on from it and is all that is heard. The
-// state of a checkpoint is needed then.
+// Lacks reports whether what this replica needs next cannot be had as ordinals: f+1 replicas have forgotten it and too
+// few are left who could vouch for it, or several times no f+1 vouched for the same although so many were there; or
+// although a checkpoint is known, and nobody helps in another way for long: who executed it may have crashed, but for
+// one that went on from it and is all that is heard. The state of a checkpoint is needed then.
+//
+// Those who said that they still have it are believed until they were asked in vain: they may have crashed since, or
+// lie, and what they said last would stand for ever.
 func (s *State) Lacks() bool {
 	if s.Target() <= s.executed {
 		return false
@@ -190,7 +193,8 @@ func (s *State) Lacks() bool {
 		}
 	}
 	one := s.cfg.Group.OneCorrect()
-	return gone >= one && able < one || s.failed >= failures || s.proven > s.executed && s.lonely == hopeless
+	tooFew := able < one || s.failed > 0
+	return gone >= one && tooFew || s.failed >= failures || s.proven > s.executed && s.lonely == hopeless
 }
 
 // Jumped says that this replica goes on after an ordinal with the state of a checkpoint.
