@@ -310,3 +310,42 @@ func TestHistoryIsBounded(t *testing.T) {
 		t.Errorf("%d ordinals are kept", st.Executed-st.Collected)
 	}
 }
+
+// A replica that installs a view long before it has what earlier ones ordered does not hold that time against the
+// leader. Once it has, the leader owes it everything that is eligible, also what came meanwhile.
+func TestCatchUpIsNotTheLeadersTime(t *testing.T) {
+	t.Parallel()
+	for _, owes := range []bool{false, true} {
+		c := apart(t, "r4", "f=1 judged window=4 history=500", "load r3 count=20 every=5ms", "advance 20ms",
+			"vote view=2 from=(r1,r2,r3)", "advance 100ms", "allow", "drop type=(OUTLINE,CERTIFICATE) to=r4",
+			"drop type=(PRE-PREPARE,NEW-LEADER)", "advance 600ms")
+		reported := func() (longest time.Duration) {
+			for _, s := range c.said {
+				if m, ok := s.env.Msg.(*wire.Turnaround); ok && s.by == 4 && m.View == 2 {
+					longest = max(longest, time.Duration(m.Nanos))
+				}
+			}
+			return longest
+		}
+		if owes {
+			c.do("submit r3 z")
+		}
+		c.do("advance 300ms")
+		if st := c.machines[3].Status(); st.View != 2 || !st.Installed || st.Executed != 0 {
+			t.Fatalf("r4 is in view %d, installed %v, and has executed %d", st.View, st.Installed, st.Executed)
+		}
+		trip := 2 * time.Duration(latency)
+		if got := reported(); got != trip {
+			t.Errorf("while r4 is behind it reports %v, want %v, the round trip of its pings", got, trip)
+		}
+		c.do("allow")
+		c.do("drop type=(PRE-PREPARE,NEW-LEADER)")
+		c.back(4, 20, 3*time.Second)
+		c.do("advance 100ms")
+		if got := reported(); !owes && got != trip {
+			t.Errorf("r4 has caught up and reports %v, want %v", got, trip)
+		} else if owes && (got < 80*time.Millisecond || got > 100*time.Millisecond) {
+			t.Errorf("r4 has been owed a proposal for 100 ms, and reports %v", got)
+		}
+	}
+}

@@ -433,7 +433,14 @@ func (s *State) sendProposal(now clock.Instant, rows wire.Rows, out *effect.Outp
 
 // toShow: a matrix goes to the leader when it shows more to be eligible than the leader is known to know. It waits for
 // the Matrix interval, in which a leader that got the same summaries proposes by itself: then none is needed.
-func (s *State) toShow() bool { return !s.leads() && s.installed && !s.shown.Covers(s.demand) }
+func (s *State) toShow() bool {
+	return !s.leads() && s.installed && s.knowsStart() && !s.shown.Covers(s.demand)
+}
+
+// knowsStart reports whether all ordinals before those of this view are accepted. Until then it is not known what the
+// leader owes, and none of its proposals can be accepted: a challenge would measure how long this replica needs to
+// catch up, and that would count against the leader for two windows. No leader can prolong this: the start is agreed.
+func (s *State) knowsStart() bool { return s.accepted+1 >= s.start }
 
 func (s *State) sendMatrix(rows wire.Rows, out *effect.Output) {
 	m := &wire.SummaryMatrix{View: s.view, Rows: append(wire.Rows(nil), rows...)}
