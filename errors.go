@@ -18,6 +18,9 @@ var (
 	// ErrFalseDecision says that an update looks like a decision to change the cluster, without the votes that this
 	// takes. It has not been accepted: operators change a cluster with prime change.
 	ErrFalseDecision = node.ErrFalseDecision
+	// ErrReplicaUpdates says that the cluster has replicas_submit = false. The update has not been accepted: submit it
+	// with a client's key.
+	ErrReplicaUpdates = node.ErrReplicaUpdates
 	// ErrApplication says that this replica's application has failed or is too far behind to answer. The update has not been
 	// accepted; submit it to another replica.
 	ErrApplication = node.ErrApplication

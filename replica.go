@@ -48,8 +48,8 @@ func Open(cfg Config, a app.Application, options ...Option) (*Replica, error) {
 }
 
 // Submit hands in an update as this replica's own client and waits for its result. Errors: ErrOverloaded, ErrOversized,
-// ErrApplication, ErrExcluded, ErrClosed and that of ctx if it has not been accepted; ErrOutcomeUnknown if ctx ended
-// after it was; ErrSessionExpired. ctx alone bounds the wait.
+// ErrReplicaUpdates, ErrApplication, ErrExcluded, ErrClosed and that of ctx if it has not been accepted;
+// ErrOutcomeUnknown if ctx ended after it was; ErrSessionExpired. ctx alone bounds the wait.
 func (r *Replica) Submit(ctx context.Context, payload []byte) (Result, error) {
 	return outcome(r.running.Own().Do(ctx, ownclient.Request{Payload: payload}))
 }

@@ -92,8 +92,11 @@ func (c *Config) after(next config.Cluster) (Config, error) {
 
 // admits reports whether a cluster takes updates of this client.
 func (c *Client) admits(cluster config.Cluster) bool {
-	return cluster.AnyClient || slices.Contains(cluster.Clients, [32]byte(c.id)) ||
-		slices.ContainsFunc(cluster.Replicas, func(r config.Replica) bool { return string(r.PublicKey) == string(c.id[:]) })
+	own := func(r config.Replica) bool { return string(r.PublicKey) == string(c.id[:]) }
+	if slices.ContainsFunc(cluster.Replicas, own) {
+		return !cluster.NoReplicaUpdates
+	}
+	return cluster.AnyClient || slices.Contains(cluster.Clients, [32]byte(c.id))
 }
 
 // enterEpoch goes on in another epoch: with its replicas, and with the updates that have no result.

@@ -53,7 +53,7 @@ func clusterTable() string {
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.path(), value, flat(s.doc))
 	}
 	b.WriteString("| `clients` | `\"any\"` on one machine, else `[]` | Public keys of clients, or " +
-		"`\"any\"`; the replicas' own keys may always submit. |\n" +
+		"`\"any\"`; for the replicas' own keys see `replicas_submit`. |\n" +
 		"| `readers` | `[]` | Public keys that may read, or `\"any\"`; the replicas' own keys always may. A reader sees " +
 		"every update. Needs rules 4 or later. |\n" +
 		"| `[[replica]]` | | Each replica, by ascending id: `id`, `peers` and `clients` (the addresses at which others " +

@@ -8,16 +8,21 @@ import (
 	"slices"
 )
 
-// right is who may do something: any key, or those of a list. The replicas' own keys always may.
+// right is who may do something: any key, or those of a list.
 type right struct {
 	name   string // in cluster.toml
 	may    string // what, for people
 	anyKey *bool
 	keys   *[][32]byte
+
+	replicas bool // the replicas' own keys have it, too
 }
 
-func (c *Cluster) clients() right { return right{"clients", "submit", &c.AnyClient, &c.Clients} }
-func (c *Cluster) readers() right { return right{"readers", "read", &c.AnyReader, &c.Readers} }
+func (c *Cluster) clients() right {
+	return right{"clients", "submit", &c.AnyClient, &c.Clients, !c.NoReplicaUpdates}
+}
+
+func (c *Cluster) readers() right { return right{"readers", "read", &c.AnyReader, &c.Readers, true} }
 
 // HasReaders reports whether anybody but the replicas may read.
 func (c Cluster) HasReaders() bool { return c.AnyReader || len(c.Readers) > 0 }
@@ -68,7 +73,11 @@ func (d *document) right(r right) {
 }
 
 func (r right) write(b *bytes.Buffer) {
-	fmt.Fprintf(b, "\n# Public keys of %s, or \"any\". The replicas' own keys may always %s.\n", r.name, r.may)
+	fmt.Fprintf(b, "\n# Public keys of %s, or \"any\".", r.name)
+	if r.replicas {
+		fmt.Fprintf(b, " The replicas' own keys may always %s.", r.may)
+	}
+	b.WriteString("\n")
 	switch {
 	case *r.anyKey:
 		fmt.Fprintf(b, "%s = \"any\"\n", r.name)

@@ -49,8 +49,8 @@ var clusterSettings = []setting[Cluster]{
 		"every replica verifies.", func(c *Cluster) value {
 		return text{(*string)(&c.Auth), oneOf(string(AuthReplica), string(AuthClient))}
 	}},
-	{"", "replicas_submit", false, "Whether replicas may submit updates under their own keys. With false and\n" +
-		"auth = \"client\", a compromised replica cannot make up any update. Needs rules 4 or later.",
+	{"", "replicas_submit", false, "Whether replicas may submit updates under their own keys. With false,\n" +
+		"auth = \"client\" and a list of clients, no replica can make up an update. Needs rules 4 or later.",
 		func(c *Cluster) value { return replicasSubmit{&c.NoReplicaUpdates} }},
 	{"", "verification", true, "The rule by which every replica decides whether a signature is valid. This version has one.",
 		func(c *Cluster) value { return text{&c.Verification, oneOf(VerificationRule)} }},

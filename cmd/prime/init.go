@@ -20,11 +20,14 @@ type clusterFlags struct {
 	Proof   string `enum:"list,bls" default:"list" help:"What challenges a new leader: a list of signatures, or one threshold signature (bls) for which every replica has a key share."`
 	Clients string `placeholder:"FILE|any|none" help:"Who may be a client: a file with one public key a line, any, or none but the replicas. By default any with the preset local, else none."`
 	Readers string `placeholder:"FILE|any|none" default:"none" help:"Who may read, and so see every update, likewise."`
+
+	NoReplicasSubmit bool `help:"Take no updates under the replicas' own keys: replicas_submit = false."`
 }
 
 // apply puts the flags into a cluster.
 func (f clusterFlags) apply(c *config.Cluster, preset config.Preset) error {
 	c.Auth, c.Proof = config.Auth(f.Auth), config.Proof(f.Proof)
+	c.NoReplicaUpdates = f.NoReplicasSubmit
 	if f.Reset != "forbidden" {
 		if c.Reset = config.ResetPolicy(f.Reset); f.Storage != string(config.StorageEphemeral) {
 			return usageError(errors.New("--reset: add --storage ephemeral: it is for replicas that remember nothing"))
@@ -56,6 +59,11 @@ func whoMaySubmit(c config.Cluster) string {
 	switch {
 	case c.AnyClient:
 		return "any client may submit: clients = \"any\""
+	case c.NoReplicaUpdates && len(c.Clients) > 0:
+		return fmt.Sprintf("clients that may submit: %d; the replicas may not", len(c.Clients))
+	case c.NoReplicaUpdates:
+		return "nobody may submit, not even the replicas: list clients' public keys in a file for --clients, or " +
+			"admit them later with prime change --add-client"
 	case len(c.Clients) > 0:
 		return fmt.Sprintf("clients that may submit, besides the replicas: %d", len(c.Clients))
 	}
@@ -175,6 +183,8 @@ type clusterView struct {
 	Clients  []string      `json:"clients"` // those listed
 	Replicas []replicaView `json:"replicas"`
 
+	NoReplicasSubmit bool `json:"no_replicas_submit,omitempty"`
+
 	AnyReader   bool     `json:"any_reader,omitempty"`
 	Readers     []string `json:"readers,omitempty"`
 	OperatorKey string   `json:"operator_key,omitempty"` // file that prime init made
@@ -196,7 +206,7 @@ func describe(dir string, c config.Cluster) clusterView {
 	for _, key := range c.Clients {
 		v.Clients = append(v.Clients, hex.EncodeToString(key[:]))
 	}
-	v.AnyReader = c.AnyReader
+	v.AnyReader, v.NoReplicasSubmit = c.AnyReader, c.NoReplicaUpdates
 	for _, key := range c.Readers {
 		v.Readers = append(v.Readers, hex.EncodeToString(key[:]))
 	}

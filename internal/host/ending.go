@@ -71,6 +71,9 @@ func (h *Host) Mark() (mark uint64, ok bool) {
 // the stream.
 func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 	if h.cfg.Next == nil {
+		for i := from; i < len(all); i++ {
+			h.silence(&all[i], false)
+		}
 		return all
 	}
 	for i := from; i < len(all); i++ {
@@ -92,9 +95,7 @@ func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 			}
 		}
 		ends := h.end.Decided != 0 && d.Ordinal >= h.end.Decided
-		if ends || h.cfg.Core.Epoch > 1 {
-			h.silence(d, ends)
-		}
+		h.silence(d, ends)
 		if ends && d.State != nil {
 			h.end.state = d.State
 			if h.end.Cut == 0 {
@@ -117,12 +118,17 @@ func (h *Host) ends() {
 
 // silence takes decisions and fillers out of an ordinal, also those that come too late, or in a later epoch.
 // Replicas of release 1, which know neither, are only in a cluster's first epoch: there nothing is taken out before the
-// epoch ends.
+// epoch ends. What is under a silent key is always taken out.
 func (h *Host) silence(d *effect.Delivery, ends bool) {
+	byPayload := h.cfg.Next != nil && (ends || h.cfg.Core.Epoch > 1)
+	if !byPayload && h.cfg.Silent == nil {
+		return
+	}
 	kept := 0
 	for k := range d.Updates {
 		u := &d.Updates[k]
-		if fills := string(u.Payload) == Filler; fills || h.cfg.Next.Meant(u.Payload) {
+		fills := string(u.Payload) == Filler
+		if h.cfg.Silent[u.Client] || byPayload && (fills || h.cfg.Next.Meant(u.Payload)) {
 			d.Dropped = append(d.Dropped, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Silent})
 			h.out.Fill = h.out.Fill || ends && fills && d.Origins[k] == h.cfg.Core.Self && h.end.Cut == 0
 			continue

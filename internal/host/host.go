@@ -21,6 +21,8 @@ type Config struct {
 	Next   Succession  // nil: the epoch does not end
 	Ending Ending      // what is remembered of how it ends
 	Began  uint64      // ordinal after which it began; 0: with nothing, or nobody here knows
+
+	Silent map[wire.ClientID]bool // see SilentKeys
 }
 
 // Host is one replica. Make one with New.

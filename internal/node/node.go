@@ -131,6 +131,8 @@ type Node struct {
 	onFill   atomic.Pointer[func()]
 	onEnding atomic.Pointer[func()] // is told when more is known of how the epoch ends; nil: nobody is
 
+	silentKeys map[wire.ClientID]bool // see host.SilentKeys
+
 	silent bool
 	mode   config.StorageMode   // as it is configured: a silent replica keeps no log in either
 	life   atomic.Pointer[life] // what it does about its epoch; nil: nobody has said
@@ -281,7 +283,8 @@ func (n *Node) assembleRest(a app.Application, c core.Config, real *clock.Real, 
 	if err != nil {
 		return err
 	}
-	h := host.Config{Rules: n.rules, Core: c, Header: n.keyring.Header(n.self)}
+	n.silentKeys = host.SilentKeys(n.cfg.Cluster)
+	h := host.Config{Rules: n.rules, Core: c, Header: n.keyring.Header(n.self), Silent: n.silentKeys}
 	if h.Next, err = n.newSuccession(); err != nil {
 		return errors.Join(err, n.journal.close())
 	}

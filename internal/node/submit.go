@@ -7,13 +7,22 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/wire"
 )
 
+// ErrReplicaUpdates says that the cluster takes no updates under the keys of replicas.
+var ErrReplicaUpdates = errors.New("replicas may not submit")
+
 // Submit queues an update of one of this replica's clients to be introduced. The caller has checked that its client is
 // admitted and, in a cluster where clients sign, its signature. The outcome goes to Replies. Errors: an Overloaded,
-// ErrOversized, ErrFalseDecision, ErrApplication, ErrExcluded, ErrClosed; the update has then not been accepted.
+// ErrReplicaUpdates, ErrOversized, ErrFalseDecision, ErrApplication, ErrExcluded, ErrClosed; the update has then not
+// been accepted.
 func (n *Node) Submit(u wire.Update) error {
+	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.ballot.Meant(u.Payload) {
+		return fmt.Errorf("%w: this cluster has replicas_submit = false; submit with the key of a client, which "+
+			"prime change --add-client admits", ErrReplicaUpdates)
+	}
 	if limit := n.cfg.Cluster.Limits.UpdateBytes; len(u.Payload) > limit {
 		return fmt.Errorf("%w: it has %d bytes and the cluster's update_bytes is %d", ErrOversized, len(u.Payload), limit)
 	}
@@ -46,6 +55,9 @@ func (n *Node) Submit(u wire.Update) error {
 	n.overloaded.Add(1)
 	return n.NotIntroduced()
 }
+
+// Silences reports whether a key is a replica's in a cluster whose replicas may not submit.
+func (n *Node) Silences(client wire.ClientID) bool { return n.silentKeys[client] }
 
 // RequestTransfer has a transfer point of this replica ordered: its application waits for one. It does not wait itself.
 // See app.Transferrer.

@@ -182,7 +182,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 	conns, handshakes := admitted(descriptorLimit(), &t.cfg)
 	return gateway.Config{
 		Cluster: t.cfg.Cluster.ID, Epoch: t.cfg.Cluster.Epoch, Replica: self, Group: t.group, Key: t.cfg.Key,
-		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) },
+		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) && !t.node.Silences(c) },
 		AdmitReader:   func(c wire.ClientID) bool { return t.cfg.Cluster.AdmitsReader(c) },
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
 		Votes:         ballot.Claims,
