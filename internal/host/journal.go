@@ -96,7 +96,7 @@ type Write struct {
 	mark   uint64
 	refers bool // images may name what the log has before them
 	header wire.Header
-	facts  bool          // the log has them
+	rules  *rules.Rules  // of the log
 	at     reservation   // where the core is after these inputs
 	said   []effect.Send // memory of what the steps said
 	// Drop is the number of a record: what is before it is of no use once this is written.
@@ -106,13 +106,14 @@ type Write struct {
 // Records is what is to be committed, as records that follow next-1 others; none if there is only something to drop. It
 // takes time, and may be called beside everything else. w is the same each time.
 func (w *Write) Records(writer *record.Writer, next uint64) []storage.Record {
+	writer.Behaviour = w.rules.Behaviour
 	writer.Begin(next, w.refers)
 	for i := range w.inputs {
 		g := &w.inputs[i]
 		switch {
 		case g.image != nil:
 			writer.Image(g.image)
-		case w.facts:
+		case w.rules.Facts:
 			writer.Step(w.header, &g.step)
 		default:
 			writer.Input(g.step.Now, g.step.Input, g.step.Known, g.own)
@@ -292,7 +293,7 @@ func (j *journal) write(now clock.Instant, out *Output) *Write {
 // newWrite is a commit of everything that was given.
 func (j *journal) newWrite() *Write {
 	return &Write{inputs: j.inputs, said: j.saying, mark: j.given, refers: j.refers(), header: j.header,
-		facts: j.rules.Facts}
+		rules: j.rules}
 }
 
 // Rest is a last commit of everything that was given, for a replica that ends while no other is under way; nil if there

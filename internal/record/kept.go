@@ -2,7 +2,6 @@ package record
 
 import (
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -75,7 +74,7 @@ func (i *Image) Parts(most int) []storage.Record {
 	if i.Needs < i.From {
 		begins.Needs = i.Needs
 	}
-	text, _ := json.Marshal(begins) // of numbers: cannot fail
+	text := begins.text()
 	var parts []storage.Record
 	var last []byte // of parts, which is being filled
 	fill := func(piece []byte) bool {

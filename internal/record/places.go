@@ -4,6 +4,7 @@ import (
 	"weak"
 
 	"github.com/primebft/prime/internal/image"
+	"github.com/primebft/prime/internal/release1"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -85,7 +86,7 @@ func (w *Writer) Image(i *Image) {
 	i.From = p.next + uint64(w.Cut())
 	i.Needs = i.From
 	i.taken.Refer(func(e *wire.Envelope) (image.Place, bool) {
-		if !large(e) {
+		if !large(e) || i.Began.Behaviour == release1.Behaviour { // which knows no names
 			return image.Place{}, false
 		}
 		at, ok := p.known[weak.Make(e)]

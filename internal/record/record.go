@@ -65,8 +65,7 @@ type Began struct {
 
 // Record is b as the first record of a log.
 func (b Began) Record() storage.Record {
-	text, _ := json.Marshal(b) // of numbers: cannot fail
-	return storage.Record{Kind: kindBegan, Data: text}
+	return storage.Record{Kind: kindBegan, Data: opening{Began: b}.text()}
 }
 
 // errBad says that a record, whose checksum is right, is not one of ours.
@@ -89,6 +88,9 @@ func Binding(k wire.Kind) bool {
 
 // Writer collects inputs until somebody takes them to commit them. The zero Writer is empty.
 type Writer struct {
+	// Behaviour is that of the log, see Began. Without it inputs are written as release 1 reads them.
+	Behaviour uint32
+
 	ready []storage.Record
 	buf   []byte        // of the record in hand
 	last  clock.Instant // of the last input in it
@@ -108,8 +110,7 @@ func (w *Writer) Input(now clock.Instant, in core.Input, known, own bool) {
 	case in.Resumed != nil:
 		w.cut()
 		b := binary.LittleEndian.AppendUint64(nil, uint64(now))
-		text, _ := json.Marshal(in.Resumed) // of numbers: cannot fail
-		w.ready = append(w.ready, storage.Record{Kind: kindResumed, Data: append(b, text...)})
+		w.ready = append(w.ready, storage.Record{Kind: kindResumed, Data: append(b, w.resumedText(in.Resumed)...)})
 	case in.Message != nil && own:
 		w.message(now, inputOwn, in.Message)
 	case in.Message != nil && !known:
