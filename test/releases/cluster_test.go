@@ -105,9 +105,14 @@ func (c *replicas) start(r *release, ids ...int) {
 			return
 		}
 	}
-	last := ids[len(ids)-1]
-	c.watchers = append(c.watchers, spawn(c.t, today.program(c.t, "prime"), "watch", "--dir", c.folder(last), "--json",
-		"--from", fmt.Sprint(max(1, c.status(last).Oldest))))
+	c.watch(ids[len(ids)-1])
+}
+
+// watch has a replica's stream printed, from the oldest ordinal that it holds.
+func (c *replicas) watch(id int) {
+	c.t.Helper()
+	c.watchers = append(c.watchers, spawn(c.t, today.program(c.t, "prime"), "watch", "--dir", c.folder(id), "--json",
+		"--from", fmt.Sprint(max(1, c.status(id).Oldest))))
 }
 
 // ready waits until a replica is ready. That has to be with what is in its folder, and not with the state of others.
