@@ -59,6 +59,12 @@ func (r *resident) open(tb testing.TB) {
 		r.bare = &bare{ledger: r.ledger}
 		a = r.bare
 	}
+	r.openWith(tb, cfg, a, options...)
+}
+
+// openWith starts the replica with any application.
+func (r *resident) openWith(tb testing.TB, cfg prime.Config, a app.Application, options ...prime.Option) {
+	tb.Helper()
 	running, err := prime.Open(cfg, a, options...)
 	// Where it listened before, another test may have a connection for a moment.
 	again, ctx := time.NewTicker(10*time.Millisecond), within(tb)

@@ -20,6 +20,7 @@ type Builder struct {
 	block    []byte // what does not fill a block yet
 	ended    bool   // the head has
 	written  uint64 // bytes of the stream
+	skipped  uint64 // of these, in blocks whose leaves were known
 	err      error  // what went wrong first
 }
 
@@ -85,18 +86,40 @@ func (b *Builder) Finish() (Manifest, []wire.Digest, error) {
 	return b.manifest, b.leaves, nil
 }
 
+// Next is the number of the block that the application's next byte would begin; false if it would begin none.
+func (b *Builder) Next() (block int, ok bool) {
+	return len(b.leaves), b.ended && len(b.block) == 0 && b.err == nil
+}
+
+// Skip appends, where Next says that one begins, a whole block by its leaf alone. out is not given it.
+func (b *Builder) Skip(leaf wire.Digest) error {
+	if b.add(leaf, int(b.manifest.BlockSize)) {
+		b.skipped += uint64(b.manifest.BlockSize)
+	}
+	return b.err
+}
+
+// Hashed is how many bytes have been hashed.
+func (b *Builder) Hashed() uint64 { return b.written - b.skipped }
+
 func (b *Builder) flush() {
 	b.put(b.block)
 	b.block = b.block[:0]
 }
 
 func (b *Builder) put(block []byte) {
+	if leaf := Leaf(block); b.add(leaf, len(block)) {
+		b.err = b.out(block, leaf)
+	}
+}
+
+// add counts a block; false if there are too many.
+func (b *Builder) add(leaf wire.Digest, size int) bool {
 	if len(b.leaves) == MaxBlocks {
 		b.err = fmt.Errorf("%w: %d blocks are the most", ErrTooLarge, MaxBlocks)
-		return
+		return false
 	}
-	leaf := Leaf(block)
 	b.leaves = append(b.leaves, leaf)
-	b.written += uint64(len(block))
-	b.err = b.out(block, leaf)
+	b.written += uint64(size)
+	return true
 }

@@ -86,6 +86,33 @@ func (o *open) Write(b []byte) (int, error) {
 	return o.to.Write(b)
 }
 
+// PageWriter is a writer that takes pages; see app.Page.
+type PageWriter interface {
+	WritePage(known *[32]byte, load func() ([]byte, error)) (digest *[32]byte, err error)
+}
+
+// WritePage implements PageWriter. load is the application's and may never return, so it runs without the lock.
+func (o *open) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]byte, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.to == nil {
+		return nil, errEnding
+	}
+	pages, ok := o.to.(PageWriter)
+	if !ok {
+		return nil, nil
+	}
+	return pages.WritePage(known, func() (page []byte, err error) {
+		o.mu.Unlock()
+		defer func() {
+			if o.mu.Lock(); o.to == nil {
+				page, err = nil, errEnding
+			}
+		}()
+		return load()
+	})
+}
+
 func (o *open) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

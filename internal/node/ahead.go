@@ -1,7 +1,6 @@
 package node
 
 import (
-	"io"
 	"math"
 	"sync"
 	"time"
@@ -179,25 +178,15 @@ func (c *checkpoints) lay(d *delivery.Due, s app.Snapshot) (differed int64, err 
 	}
 	defer w.Abort()
 	w.Gentle = true
-	if err := fill(w, &hasty{w, c}, d, s); err != nil {
+	if err := fill(w, c.wants, d, s); err != nil {
 		return 0, err
 	}
 	return w.Lay()
 }
 
-// hasty writes until a checkpoint is wanted.
-type hasty struct {
-	io.Writer
-	c *checkpoints
-}
-
-// Write implements io.Writer.
-func (h *hasty) Write(b []byte) (int, error) {
-	h.c.mu.Lock()
-	given := h.c.wanted != 0
-	h.c.mu.Unlock()
-	if given {
-		return 0, errAbandoned
-	}
-	return h.Writer.Write(b)
+// wants reports whether a checkpoint is wanted.
+func (c *checkpoints) wants() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.wanted != 0
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -247,24 +246,35 @@ func (c *checkpoints) abandon(ordinal uint64) {
 // errAbandoned says that a checkpoint is needed no more.
 var errAbandoned = errors.New("it was given up for another")
 
-// patient writes a checkpoint until the application has come to a later one that is wanted. An application that cannot
+// overtaken reports whether the application has come to a later checkpoint that is wanted. An application that cannot
 // have two snapshots at once, as a process of its own, comes to none before it has ended this one: if that were given
 // up as soon as the later one is due, neither would be made.
-type patient struct {
-	io.Writer
-	c       *checkpoints
-	ordinal uint64
+func (c *checkpoints) overtaken(ordinal uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.begun && c.wanted > ordinal
+}
+
+// yielding is what an application writes its snapshot to, until that is given up.
+type yielding struct {
+	w     *snapshot.Writer
+	given func() bool
 }
 
 // Write implements io.Writer.
-func (p *patient) Write(b []byte) (int, error) {
-	p.c.mu.Lock()
-	given := p.c.begun && p.c.wanted > p.ordinal
-	p.c.mu.Unlock()
-	if given {
+func (y *yielding) Write(b []byte) (int, error) {
+	if y.given() {
 		return 0, errAbandoned
 	}
-	return p.Writer.Write(b)
+	return y.w.Write(b)
+}
+
+// WritePage implements delivery.PageWriter.
+func (y *yielding) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]byte, error) {
+	if y.given() {
+		return nil, errAbandoned
+	}
+	return y.w.WritePage(known, load)
 }
 
 // passed notices, once a second, a checkpoint that the application will never come to, because it was not given the
@@ -300,22 +310,48 @@ func (c *checkpoints) write(d *delivery.Due, s app.Snapshot) (m blocks.Manifest,
 	if all := c.store.List(); len(all) > 0 && all[len(all)-1].Ordinal > d.State.Ordinal {
 		return m, errOlder
 	}
+	c.release()
 	w, err := c.store.Begin(d.State.Ordinal, c.pins()...)
 	if err != nil {
 		return m, err
 	}
-	if err = fill(w, &patient{w, c, d.State.Ordinal}, d, s); err != nil {
+	if err = fill(w, func() bool { return c.overtaken(d.State.Ordinal) }, d, s); err != nil {
 		w.Abort()
 		return m, err
 	}
+	hashed, written := w.Cost()
+	c.log.Debug("checkpoint written", "ordinal", d.State.Ordinal, "hashed", hashed, "written", written)
 	if m, err = w.Commit(); err == nil && d.Worked {
 		c.note(c.trust.Made(transfer.Target{Ordinal: m.Ordinal, Digest: m.Digest()}))
 	}
 	return m, err
 }
 
-// fill writes what a checkpoint has; the application writes its part to to.
-func fill(w *snapshot.Writer, to io.Writer, d *delivery.Due, s app.Snapshot) error {
+// release lets go of old checkpoints that a start needed when the last one became stable, and needs no more: the next
+// one is written over the newest of them. After a start, there may be no other file for that.
+func (c *checkpoints) release() {
+	c.mu.Lock()
+	stable := c.newest
+	c.mu.Unlock()
+	if c.store.Find(stable.Digest) == nil {
+		return
+	}
+	pins := c.pins()
+	if inUse := c.agent.InUse(); len(inUse) > 0 { // no transfer is cut short for this
+		pins = append(pins, slices.Min(inUse))
+	}
+	c.keep(stable.Ordinal, pins)
+}
+
+// keep has the store remove what is older than a stable checkpoint, and not pinned.
+func (c *checkpoints) keep(stable uint64, pins []uint64) {
+	if err := c.store.Keep(stable, pins...); err != nil {
+		c.log.Warn("an old checkpoint cannot be removed", "why", err)
+	}
+}
+
+// fill writes what a checkpoint has, until it is given up.
+func fill(w *snapshot.Writer, given func() bool, d *delivery.Due, s app.Snapshot) error {
 	return delivery.Guarded(func() error {
 		if _, err := w.Write(appendHead(nil, d, s != nil)); err != nil {
 			return err
@@ -323,7 +359,7 @@ func fill(w *snapshot.Writer, to io.Writer, d *delivery.Due, s app.Snapshot) err
 		if err := w.EndHead(); err != nil || s == nil {
 			return err
 		}
-		_, err := s.WriteTo(to)
+		_, err := s.WriteTo(&yielding{w, given})
 		return err
 	})
 }
@@ -335,9 +371,7 @@ func (c *checkpoints) stable(s effect.Stable) {
 	wake(c.news)
 	c.tasks.put(1, func() {
 		c.note(c.trust.Stable(t))
-		if err := c.store.Keep(s.Ordinal, c.pins()...); err != nil {
-			c.log.Warn("an old checkpoint cannot be removed", "why", err)
-		}
+		c.keep(s.Ordinal, c.pins())
 	})
 }
 

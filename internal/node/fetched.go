@@ -103,7 +103,7 @@ func (c *checkpoints) read(from *snapshot.Checkpoint) (*delivery.Checkpoint, err
 
 // restoring is a snapshot that the application reads; it stays in the store meanwhile.
 type restoring struct {
-	io.Reader
+	*snapshot.Stream
 	done func()
 }
 

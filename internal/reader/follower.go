@@ -216,7 +216,7 @@ func (f *Follower) jump(c follower.Checkpoint, here *snapshot.Checkpoint) (err e
 	at := app.Position{Ordinal: c.Ordinal, Index: c.Records}
 	switch {
 	case here != nil:
-		err = f.driver.Restore(at, func() (io.ReadCloser, error) { return io.NopCloser(here.Application()), nil })
+		err = f.driver.Restore(at, func() (io.ReadCloser, error) { return here.Application(), nil })
 		if err == nil { // its blocks need not come again with the next one
 			err = f.Session.o.Store.Keep(c.Ordinal)
 		}

@@ -118,12 +118,12 @@ func (c *Checkpoint) Head() ([]byte, error) {
 }
 
 // Application is a stream of the application's bytes, checked as they are read.
-func (c *Checkpoint) Application() io.Reader {
-	return &stream{checkpoint: c, next: c.manifest.HeadBlocks()}
+func (c *Checkpoint) Application() *Stream {
+	return &Stream{checkpoint: c, next: c.manifest.HeadBlocks()}
 }
 
-// stream reads blocks in turn.
-type stream struct {
+// Stream reads blocks in turn.
+type Stream struct {
 	checkpoint *Checkpoint
 	next       int
 	block      []byte // memory for a block
@@ -131,7 +131,7 @@ type stream struct {
 }
 
 // Read implements io.Reader.
-func (s *stream) Read(p []byte) (int, error) {
+func (s *Stream) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
@@ -150,6 +150,9 @@ func (s *stream) Read(p []byte) (int, error) {
 	s.left = s.left[n:]
 	return n, nil
 }
+
+// Close implements io.Closer: a stream holds nothing. It is there because io.NopCloser would hide the pages.
+func (s *Stream) Close() error { return nil }
 
 // close ends the use of the file.
 func (c *Checkpoint) close() {

@@ -12,8 +12,8 @@ func (s *Store) Close() {
 			_ = p.file.Close() // what it has is checked before it is believed
 		}
 	}
-	if s.spare != nil {
-		_ = s.spare.file.Close() // likewise
+	for _, p := range s.spares {
+		_ = p.file.Close() // likewise
 	}
-	s.kept, s.partial, s.spare = nil, nil, nil
+	s.kept, s.partial, s.spares = nil, nil, nil
 }

@@ -140,7 +140,7 @@ func (s *Store) begin(p *partial) error {
 		return err
 	}
 	f, err := Create(s.disk, p.path, fileSize(&p.manifest))
-	if errors.Is(explain(err), ErrFull) && s.dropSpare() {
+	if errors.Is(explain(err), ErrFull) && s.dropSpares() {
 		f, err = Create(s.disk, p.path, fileSize(&p.manifest))
 	}
 	if err != nil {

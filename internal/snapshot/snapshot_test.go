@@ -372,7 +372,7 @@ func powerLoss(t *testing.T, o Options, failsAt int, seed uint64) (done bool) {
 			}
 		}
 		names, _ := d.List("checkpoints")
-		if spares := len(names) - len(s.List()); spares > int(o.LeastSpare) {
+		if spares := len(names) - len(s.List()); spares > mostSpares*int(o.LeastSpare) {
 			t.Fatalf("power fails at %d: %q are left", failsAt, names)
 		}
 		head, app := state(9)
@@ -453,10 +453,10 @@ func openOn(t *testing.T, d file.Disk, o Options) *Store {
 	return s
 }
 
-// counting is a disk that counts what is written.
+// counting is a disk that counts what is written and read.
 type counting struct {
 	file.Disk
-	written int
+	written, read int
 }
 
 // Create implements file.Disk.
@@ -481,4 +481,10 @@ type countedFile struct {
 func (f countedFile) WriteAt(b []byte, offset int64) (int, error) {
 	f.disk.written += len(b)
 	return f.LargeFile.WriteAt(b, offset)
+}
+
+// ReadAt implements io.ReaderAt.
+func (f countedFile) ReadAt(b []byte, offset int64) (int, error) {
+	f.disk.read += len(b)
+	return f.LargeFile.ReadAt(b, offset)
 }

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -15,8 +16,13 @@ import (
 // kept as a spare, and the next checkpoint is written over it: only what differs has to get to the disk. Hashing a
 // state takes a fraction of the time that writing it does, and all updates wait for the last checkpoint of an epoch.
 
-// spareName is what the file of a spare is called. Versions that do not know it remove it when they open the folder.
-const spareName = "spare" + endWriting
+// mostSpares is how many spares are kept. Checkpoints do not go one by one: a start may need one for longer, or the next
+// begins before it is stable, and two go together later. With a single spare, each such time would cost a whole file.
+const mostSpares = 2
+
+// spareNames is what the files of spares are called. Versions that do not know them remove them when they open the
+// folder.
+var spareNames = [mostSpares]string{"spare" + endWriting, "spare2" + endWriting}
 
 // leastSpare is how many bytes a checkpoint has at least whose file becomes a spare: a small one is written anew as
 // quickly.
@@ -28,6 +34,8 @@ type spare struct {
 	file   file.LargeFile
 	length int64         // bytes of the file, at most
 	leaves []wire.Digest // of the blocks that it has
+
+	ordinal uint64 // of the state in it
 }
 
 // retire takes a checkpoint out that nobody needs any more. The caller holds mu.
@@ -37,27 +45,75 @@ func (s *Store) retire(c *Checkpoint) error {
 		return s.forget(c)
 	}
 	s.leave(c)
-	f, path := c.release(), filepath.Join(s.o.Dir, spareName)
+	f := c.release()
 	if f == nil {
 		return s.remove(c.path)
 	}
-	p := &spare{c.path, f, fileSize(&m), c.leaves}
-	s.dropSpare()
+	p := &spare{c.path, f, fileSize(&m), c.leaves, m.Ordinal}
+	if !s.addSpare(p) {
+		return nil
+	}
+	path := s.freeSparePath()
 	if err := s.disk.Rename(p.path, path); err != nil {
+		s.spares = slices.DeleteFunc(s.spares, func(other *spare) bool { return other == p })
 		s.waste(p)
 		return nil
 	}
-	p.path, s.spare = path, p
+	p.path = path
 	return nil
 }
 
-// dropSpare removes the spare, and reports whether there was one. The caller holds mu.
-func (s *Store) dropSpare() bool {
-	p := s.spare
-	if s.spare = nil; p != nil {
+// addSpare takes a spare up and removes the oldest if there are too many; false if that is this one. The caller holds
+// mu.
+func (s *Store) addSpare(p *spare) bool {
+	s.spares = append(s.spares, p)
+	slices.SortStableFunc(s.spares, func(a, b *spare) int { return cmp.Compare(a.ordinal, b.ordinal) })
+	if len(s.spares) <= mostSpares {
+		return true
+	}
+	oldest := s.spares[0]
+	s.spares = slices.Delete(s.spares, 0, 1)
+	s.waste(oldest)
+	return oldest != p
+}
+
+// freeSparePath is a name that no spare has, while one of them has none yet. The caller holds mu.
+func (s *Store) freeSparePath() (path string) {
+	for _, name := range spareNames {
+		if path = filepath.Join(s.o.Dir, name); s.spareAt(path) < 0 {
+			break
+		}
+	}
+	return path
+}
+
+func (s *Store) spareAt(path string) int {
+	return slices.IndexFunc(s.spares, func(p *spare) bool { return p.path == path })
+}
+
+// takeSpare takes out the spare that a checkpoint is best written over, nil if there is none: the newest, or what an
+// earlier try has left under its name. The caller holds mu.
+func (s *Store) takeSpare(path string) *spare {
+	if len(s.spares) == 0 {
+		return nil
+	}
+	i := s.spareAt(path)
+	if i < 0 {
+		i = len(s.spares) - 1
+	}
+	p := s.spares[i]
+	s.spares = slices.Delete(s.spares, i, i+1)
+	return p
+}
+
+// dropSpares removes the spares, and reports whether there was one. The caller holds mu.
+func (s *Store) dropSpares() bool {
+	all := s.spares
+	s.spares = nil
+	for _, p := range all {
 		s.waste(p)
 	}
-	return p != nil
+	return len(all) > 0
 }
 
 // waste removes a file that is of no use.
@@ -68,7 +124,7 @@ func (s *Store) waste(p *spare) {
 	}
 }
 
-// findSpare takes up the spare of an earlier life. All checkpoints have been found by then, for their names are digits:
+// findSpare takes up a spare of an earlier life. All checkpoints have been found by then, for their names are digits:
 // a loss of power may have left a file both names, and what is kept must not be written over.
 func (s *Store) findSpare(path string) error {
 	f, err := large(s.disk.Open(path))
@@ -77,11 +133,12 @@ func (s *Store) findSpare(path string) error {
 	}
 	m, leaves, err := load(f, append([][32]byte{s.o.Owner}, s.o.Once...)...)
 	kept := slices.ContainsFunc(s.kept, func(c *Checkpoint) bool { return c.manifest.Ordinal == m.Ordinal })
+	kept = kept || slices.ContainsFunc(s.spares, func(p *spare) bool { return p.ordinal == m.Ordinal })
 	if err != nil || kept || int(m.BlockSize) != s.o.BlockSize {
 		_ = f.Close() // nothing was written to it
 		return s.remove(path)
 	}
-	s.spare = &spare{path, f, fileSize(&m), leaves}
+	s.addSpare(&spare{path, f, fileSize(&m), leaves, m.Ordinal})
 	return nil
 }
 
@@ -140,11 +197,11 @@ func (w *Writer) write(b []byte, at int64) error {
 // keep makes a spare of what was written, if that is worth it and the disk has not failed. Its name stays one that is
 // removed when the folder is opened: it is no checkpoint. The caller holds the store's mu.
 func (w *Writer) keep() bool {
-	if w.failed || w.at-pageSize < w.store.o.LeastSpare {
+	length := max(w.length, w.at) // it may have been given up at the beginning of a large spare
+	if w.failed || length-pageSize < w.store.o.LeastSpare {
 		return false
 	}
-	w.store.dropSpare()
-	w.store.spare = &spare{w.path, w.file, max(w.length, w.at), w.leaves}
+	w.store.addSpare(&spare{w.path, w.file, length, w.leaves, w.ordinal})
 	return true
 }
 

@@ -60,7 +60,7 @@ type Store struct {
 	stable  uint64        // the ordinal that Keep was given last
 	kept    []*Checkpoint // by ascending ordinal, one for each
 	partial []*partial    // the newest last
-	spare   *spare        // nil: there is none
+	spares  []*spare      // by ascending ordinal
 	writing bool
 }
 
@@ -136,7 +136,7 @@ func (s *Store) settle() error {
 // find takes up a file of the folder, or removes it.
 func (s *Store) find(name string, names []string) error {
 	path := filepath.Join(s.o.Dir, name)
-	if name == spareName {
+	if slices.Contains(spareNames[:], name) {
 		return s.findSpare(path)
 	}
 	switch filepath.Ext(name) {

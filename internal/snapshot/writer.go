@@ -29,6 +29,8 @@ type Writer struct {
 	begun   int64 // up to where it is being written to the disk
 	ended   bool
 	failed  bool // the disk has
+	noted   bool // that a page has changed
+	ordinal uint64
 
 	// Of the file, which may have been a spare.
 	length int64         // bytes, at most
@@ -53,8 +55,8 @@ func (s *Store) Begin(ordinal uint64, pinned ...uint64) (*Writer, error) {
 		return nil, err
 	}
 	w := &Writer{store: s, path: filepath.Join(s.o.Dir, fmt.Sprintf("%020d", ordinal)+endWriting), at: pageSize}
-	old := s.spare
-	if s.spare = nil; !w.reuse(old) {
+	w.ordinal = ordinal
+	if !w.reuse(s.takeSpare(w.path)) {
 		f, err := Create(s.disk, w.path, 0)
 		if err != nil {
 			return nil, explain(fmt.Errorf("snapshot: %w", err))
@@ -112,6 +114,9 @@ func (w *Writer) Abort() {
 	}
 	w.store.mu.Lock()
 	kept := w.keep()
+	if w.failed { // they may have the room that it lacked
+		w.store.dropSpares()
+	}
 	w.store.mu.Unlock()
 	if !kept {
 		w.store.waste(&spare{path: w.path, file: w.file})
