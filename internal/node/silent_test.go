@@ -65,16 +65,16 @@ func (c *cluster) signed(key ed25519.PrivateKey, seq uint64, payload []byte) wir
 	return u
 }
 
-// force has r1 introduce updates together, without any check, and returns why r2 says that each had no effect.
+// force has r1 introduce updates together, without any check, and returns why each had no effect.
 func (c *cluster) force(updates ...wire.Update) (why []effect.Why) {
 	outcomes := make([]chan reply.Reply, len(updates))
 	for i, u := range updates {
 		outcomes[i] = make(chan reply.Reply, 1)
-		c.nodes[1].Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcomes[i] <- r })
+		c.nodes[0].Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcomes[i] <- r })
 	}
 	c.nodes[0].loop.submits.put(0, updates...)
 	for _, outcome := range outcomes {
-		await(c.tb, func() string { return strings.Repeat("r2 has not executed it", 1-len(outcome)) })
+		await(c.tb, func() string { return strings.Repeat("r1 has not executed it", 1-len(outcome)) })
 		why = append(why, (<-outcome).Refused)
 	}
 	return why

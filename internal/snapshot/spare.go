@@ -16,8 +16,8 @@ import (
 // kept as a spare, and the next checkpoint is written over it: only what differs has to get to the disk. Hashing a
 // state takes a fraction of the time that writing it does, and all updates wait for the last checkpoint of an epoch.
 
-// mostSpares is how many spares are kept. Checkpoints do not go one by one: a start may need one for longer, or the next
-// begins before it is stable, and two go together later. With a single spare, each such time would cost a whole file.
+// mostSpares is how many spares are kept. Checkpoints do not go one by one: a start may need one for longer, or the
+// next begins before it is stable, and two go together later. With a single spare, that would cost a whole file.
 const mostSpares = 2
 
 // spareNames is what the files of spares are called. Versions that do not know them remove them when they open the
