@@ -1,0 +1,277 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/primebft/prime/config"
+)
+
+// Limits of requests. They are part of the state machine: all replicas must have the same.
+const (
+	// RequestBytes is the largest request, as with etcd.
+	RequestBytes = 1536 << 10
+	// TxnOps is the most compares, or operations of one branch, as with etcd. A nested transaction has what is left.
+	TxnOps = 128
+
+	txnTotal  = 4096 // compares and operations in all branches together
+	txnRanges = 256  // of those, compares and deletions that have a range: each may walk the whole index
+)
+
+var (
+	errNoRequest = status.Error(codes.InvalidArgument, "prime-etcd: not a request that is ordered")
+	errPassword  = status.Error(codes.InvalidArgument, "prime-etcd: passwords are ordered only as hashes")
+	errAlarm     = status.Error(codes.InvalidArgument, "prime-etcd: no such alarm or action")
+)
+
+// CheckCluster says whether a cluster's settings keep a compromised replica from writing.
+func CheckCluster(c config.Cluster) error {
+	var faults []error
+	need := func(holds bool, field, what, remedy string) {
+		if !holds {
+			faults = append(faults, fmt.Errorf("cluster.toml: %s: %s: %s", field, what, remedy))
+		}
+	}
+	need(c.Auth == config.AuthClient, "auth", "any replica could invent requests", `make it "client"`)
+	need(c.NoReplicaUpdates, "replicas_submit", "any replica could write under its own key", "make it false")
+	need(!c.AnyClient, "clients", "anybody could write, as root", "list the keys of the fronts")
+	need(c.HasReaders(), "readers", "no front could read", "list the keys of the fronts")
+	need(c.Reset == config.ResetForbidden, "reset", "a replica could repeat old requests after one", "forbid it")
+	return errors.Join(faults...)
+}
+
+// Check says what is wrong with a request, whatever the state is. Fronts call it to spare the cluster; the state
+// machine calls it again, since etcd's packages trust whoever calls them.
+func Check(r *pb.InternalRaftRequest) error {
+	if proto.Size(r) > RequestBytes {
+		return rpctypes.ErrGRPCRequestTooLarge
+	}
+	if operations(r) != 1 {
+		return errNoRequest
+	}
+	switch {
+	case r.Range != nil:
+		return checkRange(r.Range)
+	case r.Put != nil:
+		return checkPut(r.Put)
+	case r.DeleteRange != nil:
+		return checkKey(r.DeleteRange.Key)
+	case r.Txn != nil:
+		return checkTxn(r.Txn)
+	case r.Alarm != nil:
+		if !known(r.Alarm.Action) || !known(r.Alarm.Alarm) {
+			return errAlarm
+		}
+	case r.AuthUserAdd.GetPassword() != "", r.AuthUserChangePassword.GetPassword() != "":
+		return errPassword
+	case r.LeaseCheckpoint != nil, r.Authenticate != nil, r.ClusterVersionSet != nil, r.ClusterMemberAttrSet != nil,
+		r.DowngradeInfoSet != nil, r.DowngradeVersionTest != nil:
+		return errNoRequest
+	}
+	return nil
+}
+
+// operations counts those that a request has.
+func operations(r *pb.InternalRaftRequest) (n int) {
+	r.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
+		if field.Message() != nil && field.Name() != "header" {
+			n++
+		}
+		return true
+	})
+	return n
+}
+
+func known(e protoreflect.Enum) bool { return e.Descriptor().Values().ByNumber(e.Number()) != nil }
+
+func checkKey(key []byte) error {
+	if len(key) == 0 {
+		return rpctypes.ErrGRPCEmptyKey
+	}
+	return nil
+}
+
+func checkRange(r *pb.RangeRequest) error {
+	if len(r.GetKey()) > 0 && !(known(r.SortOrder) && known(r.SortTarget)) {
+		return rpctypes.ErrGRPCInvalidSortOption
+	}
+	return checkKey(r.GetKey())
+}
+
+func checkPut(r *pb.PutRequest) error {
+	switch {
+	case len(r.GetKey()) == 0:
+		return rpctypes.ErrGRPCEmptyKey
+	case r.IgnoreValue && len(r.Value) > 0:
+		return rpctypes.ErrGRPCValueProvided
+	case r.IgnoreLease && r.Lease != 0:
+		return rpctypes.ErrGRPCLeaseProvided
+	}
+	return nil
+}
+
+func checkTxn(r *pb.TxnRequest) error {
+	var t tally
+	if err := t.txn(r, TxnOps); err != nil {
+		return err
+	}
+	if t.total > txnTotal || t.ranges > txnRanges {
+		return rpctypes.ErrGRPCTooManyOps
+	}
+	_, err := txnWrites(r)
+	return err
+}
+
+// tally counts what a transaction has, while it checks each part.
+type tally struct{ total, ranges int }
+
+func (t *tally) txn(r *pb.TxnRequest, room int) error {
+	if room -= max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure())); room < 0 {
+		return rpctypes.ErrGRPCTooManyOps
+	}
+	for _, c := range r.GetCompare() {
+		if err := t.key(c.GetKey(), c.GetRangeEnd()); err != nil {
+			return err
+		}
+	}
+	for _, op := range slices.Concat(r.GetSuccess(), r.GetFailure()) {
+		var err error
+		switch op := op.GetRequest().(type) {
+		case *pb.RequestOp_RequestRange:
+			t.total, err = t.total+1, checkRange(op.RequestRange)
+		case *pb.RequestOp_RequestPut:
+			t.total, err = t.total+1, checkPut(op.RequestPut)
+		case *pb.RequestOp_RequestDeleteRange:
+			err = t.key(op.RequestDeleteRange.GetKey(), op.RequestDeleteRange.GetRangeEnd())
+		case *pb.RequestOp_RequestTxn:
+			t.total++
+			err = t.txn(op.RequestTxn, room)
+		default:
+			err = rpctypes.ErrGRPCKeyNotFound
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *tally) key(key, end []byte) error {
+	if t.total++; len(end) > 0 {
+		t.ranges++
+	}
+	return checkKey(key)
+}
+
+// write is a put or a deletion, somewhere in one operation of a branch.
+type write struct {
+	key, end []byte
+	op       int
+}
+
+// covers reports whether a deletion reaches a key that is not before its own.
+func (w write) covers(key []byte) bool {
+	if len(w.end) == 0 {
+		return bytes.Equal(key, w.key)
+	}
+	return openEnded(w.end) || bytes.Compare(key, w.end) < 0
+}
+
+func openEnded(end []byte) bool { return len(end) == 1 && end[0] == 0 }
+
+type writes struct{ puts, deletions []write }
+
+// txnWrites is what either branch may write. No key may be put and also be put or deleted by another operation of the
+// same branch. etcd overlooks that for a range to the end of all keys, and between nested transactions; a compaction
+// then loses the key from the backend and leaves it in the index, so a restored store would differ.
+func txnWrites(r *pb.TxnRequest) (both writes, err error) {
+	for _, branch := range [][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
+		var all writes
+		for i, op := range branch {
+			var w writes
+			if put := op.GetRequestPut(); put != nil {
+				w.puts = []write{{key: put.Key}}
+			} else if d := op.GetRequestDeleteRange(); d != nil {
+				w.deletions = []write{{key: d.Key, end: d.RangeEnd}}
+			} else if nested := op.GetRequestTxn(); nested != nil {
+				if w, err = txnWrites(nested); err != nil {
+					return both, err
+				}
+			}
+			all.add(w, i)
+		}
+		if all.overlap() {
+			return both, rpctypes.ErrGRPCDuplicateKey
+		}
+		both.add(all, 0)
+	}
+	return both, nil
+}
+
+func (w *writes) add(more writes, op int) {
+	for _, p := range more.puts {
+		w.puts = append(w.puts, write{p.key, nil, op})
+	}
+	for _, d := range more.deletions {
+		w.deletions = append(w.deletions, write{d.key, d.end, op})
+	}
+}
+
+func (w *writes) overlap() bool {
+	puts := w.puts
+	slices.SortFunc(puts, func(a, b write) int { return bytes.Compare(a.key, b.key) })
+	other := make([]int, len(puts)) // the next put of another operation
+	for i := len(puts) - 1; i >= 0; i-- {
+		switch {
+		case i == len(puts)-1:
+			other[i] = len(puts)
+		case puts[i+1].op == puts[i].op:
+			other[i] = other[i+1]
+		case bytes.Equal(puts[i+1].key, puts[i].key):
+			return true
+		default:
+			other[i] = i + 1
+		}
+	}
+	return slices.ContainsFunc(w.deletions, func(d write) bool {
+		i := sort.Search(len(puts), func(i int) bool { return bytes.Compare(puts[i].key, d.key) >= 0 })
+		if i < len(puts) && puts[i].op == d.op {
+			i = other[i]
+		}
+		return i < len(puts) && d.covers(puts[i].key)
+	})
+}
+
+// eachTxn visits a transaction and all that are nested in it.
+func eachTxn(r *pb.TxnRequest, visit func(*pb.TxnRequest)) {
+	if r == nil {
+		return
+	}
+	visit(r)
+	for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
+		for _, op := range branch {
+			eachTxn(op.GetRequestTxn(), visit)
+		}
+	}
+}
+
+// eachOp visits all operations of a transaction, in whatever branch.
+func eachOp(r *pb.TxnRequest, visit func(*pb.RequestOp)) {
+	eachTxn(r, func(t *pb.TxnRequest) {
+		for _, branch := range [][]*pb.RequestOp{t.Success, t.Failure} {
+			for _, op := range branch {
+				visit(op)
+			}
+		}
+	})
+}

@@ -1,0 +1,219 @@
+package store
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/server/v3/lease/leasepb"
+	"go.etcd.io/etcd/server/v3/storage/backend"
+	"go.etcd.io/etcd/server/v3/storage/schema"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+)
+
+// storageVersion is what an exported file says of itself. etcd 3.6 and 3.7 both take it.
+const storageVersion = "3.6.0"
+
+// Export writes the store as etcd's own database, into a file that is empty or not there. A snapshot of etcd is that
+// file and its SHA-256.
+func (s *Store) Export(path string) (err error) {
+	s.mu.Lock()
+	v := s.View()
+	frozen := segments.NewBackend(v.backend.Contents(), s.files)
+	m, err := v.metadata()
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	defer asError(&err, path+" cannot be written")
+	settings := backend.DefaultBackendConfig(quiet)
+	settings.Path, settings.UnsafeNoFsync, settings.MmapSize = path, true, uint64(2*frozen.Size())
+	settings.BatchInterval = 100 * 365 * 24 * time.Hour // a commit that fails panics, so only this goroutine may commit
+	to := backend.New(settings)
+	defer func() { err = errors.Join(err, to.Close()) }()
+	tx := to.BatchTx()
+	tx.LockOutsideApply()
+	defer tx.Unlock()
+	for _, bucket := range schema.AllBuckets {
+		tx.UnsafeCreateBucket(bucket)
+		pending := 0
+		_ = frozen.ReadTx().UnsafeForEach(bucket, func(key, value []byte) error { // the visitor has no error
+			tx.UnsafeSeqPut(bucket, key, value)
+			if pending += 100 + len(value); pending > 16<<20 {
+				pending = 0
+				tx.Unlock()
+				to.ForceCommit()
+				tx.LockOutsideApply()
+			}
+			return nil
+		})
+	}
+	for _, g := range m.leases {
+		schema.MustUnsafePutLease(tx, &leasepb.Lease{ID: g.id, TTL: g.ttl})
+	}
+	tx.UnsafePut(schema.Meta, schema.MetaStorageVersionName, []byte(storageVersion))
+	return nil
+}
+
+// asError, deferred, makes an error of a panic: etcd and bbolt panic at faults of disks and files.
+func asError(err *error, what string) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("%s: %v", what, p)
+	}
+}
+
+// Imported is what an import has brought.
+type Imported struct {
+	Revision int64 `json:"revision"`
+	Keys     int64 `json:"keys"` // that exist at that revision
+	Leases   int64 `json:"leases"`
+	Users    int64 `json:"users"`
+}
+
+// ReadSnapshot makes the requests that import what etcdctl snapshot save wrote. It gives each to execute, in turn and
+// with the number of revisions that have been read and that there are. Loads have about size bytes.
+func ReadSnapshot(path string, id uint64, size int, execute func(r Request, done, total int64) error) (
+	result Imported, err error) {
+	if err := checkSum(path); err != nil {
+		return result, err
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer asError(&err, path+" is no database of etcd")
+	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if err != nil {
+		return result, fmt.Errorf("%s is no database of etcd: %w", path, err)
+	}
+	defer db.Close()
+	err = db.View(func(tx *bbolt.Tx) error {
+		i := importer{id: int64(id), size: size, execute: execute, live: map[string]struct{}{}}
+		result, err = i.run(tx)
+		return err
+	})
+	return result, err
+}
+
+// checkSum checks the SHA-256 with which a snapshot ends.
+func checkSum(path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() || info.Size()%512 != sha256.Size {
+		return fmt.Errorf("%s does not end with a checksum, so it is cut short or no snapshot: make one with etcdctl "+
+			"snapshot save", path)
+	}
+	h := sha256.New()
+	if _, err := io.CopyN(h, file, info.Size()-sha256.Size); err != nil {
+		return err
+	}
+	if sum, err := io.ReadAll(file); err != nil || !bytes.Equal(sum, h.Sum(nil)) {
+		return errors.Join(err, fmt.Errorf("%s does not match its checksum: copy or save it again", path))
+	}
+	return nil
+}
+
+type importer struct {
+	id          int64
+	size        int
+	execute     func(r Request, done, total int64) error
+	done, total int64
+	live        map[string]struct{}
+}
+
+func (i *importer) request(kind byte) codec.Writer {
+	w := codec.Writer{kind}
+	w.Int(i.id)
+	return w
+}
+
+func (i *importer) send(w codec.Writer) error { return i.execute(Request(w), i.done, i.total) }
+
+func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
+	revisions := tx.Bucket(schema.Key.Name())
+	if revisions == nil {
+		return result, errors.New("the file is a database, but none of etcd 3")
+	}
+	m, err := fileMetadata(tx)
+	if err != nil {
+		return result, err
+	}
+	i.total = int64(revisions.Stats().KeyN)
+	if err := i.send(i.request(beginKind)); err != nil {
+		return result, err
+	}
+	last, err := i.loads(revisions)
+	if err != nil {
+		return result, err
+	}
+	end := i.request(endKind)
+	if m.encode(&end); len(end) > wholeBytes {
+		return result, fmt.Errorf("its %d leases, with users and roles, take more than 8 MiB", len(m.leases))
+	}
+	return Imported{max(last, m.compacted, 1), int64(len(i.live)), int64(len(m.leases)), int64(len(m.users))}, i.send(end)
+}
+
+// loads sends all revisions, and returns the last.
+func (i *importer) loads(revisions *bbolt.Bucket) (last int64, err error) {
+	load := i.request(loadKind)
+	err = revisions.ForEach(func(key, value []byte) error {
+		e, err := segments.ParseEntry(key, value)
+		if err != nil {
+			return fmt.Errorf("revision %x: %w", key, err)
+		}
+		if len(load)+e.Size()+32 > i.size {
+			if err := i.send(load); err != nil {
+				return err
+			}
+			load = i.request(loadKind)
+		}
+		if i.done++; len(e.Key) == 0 { // etcdutl has raised the revision by it, and compacted there
+			return nil
+		}
+		if i.live[string(e.Key)] = struct{}{}; e.Tombstone {
+			delete(i.live, string(e.Key))
+		}
+		e.Encode(&load)
+		last = e.Main
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return last, i.send(load)
+}
+
+// fileMetadata reads it from a database of etcd, by etcd's own schema.
+func fileMetadata(tx *bbolt.Tx) (metadata, error) {
+	b := segments.NewBackend(segments.Contents{Revisions: &segments.State{}}, nil)
+	for _, bucket := range []backend.Bucket{schema.Meta, schema.Auth, schema.AuthUsers, schema.AuthRoles} {
+		if found := tx.Bucket(bucket.Name()); found != nil {
+			_ = found.ForEach(func(key, value []byte) error { // the visitor has no error
+				b.BatchTx().UnsafePut(bucket, key, value)
+				return nil
+			})
+		}
+	}
+	m, err := readMetadata(b)
+	if leases := tx.Bucket(schema.Lease.Name()); leases != nil && err == nil {
+		err = leases.ForEach(func(_, value []byte) error {
+			var l leasepb.Lease
+			err := decoding.Unmarshal(value, &l)
+			m.leases = append(m.leases, grant{id: l.ID, ttl: l.TTL})
+			return err
+		})
+	}
+	return m, err
+}

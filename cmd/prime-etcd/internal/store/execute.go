@@ -1,0 +1,288 @@
+package store
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/auth"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"go.etcd.io/etcd/server/v3/etcdserver/apply"
+	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
+	"go.etcd.io/etcd/server/v3/lease"
+	"go.etcd.io/etcd/server/v3/storage/backend"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+	"go.etcd.io/etcd/server/v3/storage/schema"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
+)
+
+// Limits that depend on the state.
+const (
+	compareBytes = 64 << 20 // what the compares of one transaction read
+	authBytes    = 1 << 20  // all users and roles; etcd goes through them at each change
+	mostAlarms   = 64
+	leastQuota   = 1 << 10
+	putOverhead  = 256 // what a put is taken to need besides key and value, as with etcd
+)
+
+var (
+	errCompares = status.Error(codes.InvalidArgument,
+		"prime-etcd: the compares of a transaction may read 64 MiB: compare fewer keys")
+	errAuthFull = status.Error(codes.ResourceExhausted,
+		"prime-etcd: users and roles may take 1 MiB together: delete some")
+	errAlarms = status.Error(codes.ResourceExhausted, "prime-etcd: 64 alarms may be active: disarm some")
+	errQuota  = status.Error(codes.InvalidArgument, "prime-etcd: a quota has 1 KiB at least")
+)
+
+// call is the circumstances of a request.
+type call struct {
+	front  [32]byte
+	start  int64 // of leases that it grants or renews
+	wanted bool  // somebody waits for the response here; it must make no difference to the state
+}
+
+// execute executes any bytes.
+func (s *Store) execute(c call, request Request) Outcome {
+	if len(request) == 0 {
+		return Outcome{Err: errNoRequest}
+	}
+	kind, r := request[0], codec.NewReader(request[1:])
+	switch {
+	case kind == partKind:
+		return s.part(c, r)
+	case kind == beginKind, kind == loadKind, kind == endKind:
+		return Outcome{Err: s.importStep(kind, r)}
+	case s.imported != nil && kind != quotaKind:
+		return Outcome{Err: errImporting}
+	case kind == etcdKind:
+		return s.etcd(c, request[1:])
+	}
+	v := s.View()
+	who, n := v.user(string(r.Bytes())), r.Int()
+	switch {
+	case r.End() != nil:
+	case kind == renewKind:
+		return v.renew(c, who, n)
+	case kind == quotaKind:
+		err := v.Auth.IsAdminPermitted(who)
+		if err == nil && n < leastQuota {
+			err = errQuota
+		}
+		if err == nil {
+			s.quota.Store(n)
+		}
+		return Outcome{Err: err}
+	}
+	return Outcome{Err: errNoRequest}
+}
+
+// user is who a front says that somebody is, with the rights that he has now.
+func (v *View) user(name string) *auth.AuthInfo {
+	if name == "" {
+		return &auth.AuthInfo{}
+	}
+	return &auth.AuthInfo{Username: name, Revision: v.Auth.Revision()}
+}
+
+// renew needs the right to write each key of the lease.
+func (v *View) renew(c call, who *auth.AuthInfo, id int64) Outcome {
+	if err := v.Auth.IsAdminPermitted(who); errors.Is(err, auth.ErrUserEmpty) {
+		return Outcome{Err: err}
+	} else if err != nil {
+		found, _ := v.Lease(id, true)
+		for _, key := range found.Keys {
+			if err := v.Auth.IsPutPermitted(who, []byte(key)); err != nil {
+				return Outcome{Err: err}
+			}
+		}
+	}
+	v.leases.start = c.start
+	ttl, err := v.leases.Renew(lease.LeaseID(id))
+	return Outcome{&pb.LeaseKeepAliveResponse{ID: id, TTL: ttl}, err}
+}
+
+// decoding takes no field that this build does not know, and is deep enough for any transaction that Check passes.
+var decoding = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 2*TxnOps + 8}
+
+// etcd executes one of etcd's requests.
+func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
+	r := &pb.InternalRaftRequest{}
+	if len(encoded) > RequestBytes || decoding.Unmarshal(encoded, r) != nil || r.Range != nil {
+		return Outcome{Err: errNoRequest}
+	}
+	if err := Check(r); err != nil {
+		return Outcome{Err: err}
+	}
+	if s.guarded(func() { outcome = s.View().apply(c, r) }) {
+		return outcome
+	}
+	if c.wanted { // it may have been what only this front does
+		if c.wanted = false; s.guarded(func() { outcome = s.View().apply(c, r) }) {
+			return Outcome{Err: errResponse}
+		}
+	}
+	return Outcome{Err: errPanic}
+}
+
+// apply gives a request to etcd, unless a limit of ours is in the way.
+func (v *View) apply(c call, r *pb.InternalRaftRequest) Outcome {
+	who := v.user(r.Header.GetUsername())
+	r.Header = &pb.RequestHeader{Username: who.Username, AuthRevision: who.Revision}
+	if err := v.admit(who, r); err != nil {
+		return Outcome{Err: err}
+	}
+	if !c.wanted { // the rights for them have been checked, and they may be the whole store
+		withoutDeleted(r)
+	}
+	v.leases.start, v.kv.returned = c.start, 0
+	skipRanges := !c.wanted && r.Txn != nil
+	result := v.applier.Apply(&apply.InternalRaftRequestWrapper{InternalRaftRequest: r, SkipRangeExecution: skipRanges},
+		membership.ApplyBoth)
+	if result.Physc != nil {
+		<-result.Physc
+	}
+	switch {
+	case result.Err != nil:
+		return Outcome{Err: result.Err}
+	case v.kv.cutShort():
+		return Outcome{Err: errResponse}
+	}
+	return Outcome{Response: result.Resp}
+}
+
+// withoutDeleted lets a request return none of the values that it deletes.
+func withoutDeleted(r *pb.InternalRaftRequest) {
+	if r.DeleteRange != nil {
+		r.DeleteRange.PrevKv = false
+	}
+	eachOp(r.Txn, func(op *pb.RequestOp) {
+		if d := op.GetRequestDeleteRange(); d != nil {
+			d.PrevKv = false
+		}
+	})
+}
+
+// admit checks what etcd's applier leaves to its server, and the limits that depend on the state.
+func (v *View) admit(who *auth.AuthInfo, r *pb.InternalRaftRequest) error {
+	txn := r.Txn
+	switch {
+	case r.Put != nil:
+		txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r.Put}}}}
+	case r.DeleteRange != nil:
+		op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: r.DeleteRange}}
+		txn = &pb.TxnRequest{Success: []*pb.RequestOp{op}}
+	case r.LeaseGrant != nil:
+		return v.makeRoom(leaseBytes)
+	case r.Compaction != nil:
+		return v.Auth.IsAdminPermitted(who)
+	case r.Alarm != nil && r.Alarm.Action != pb.AlarmRequest_GET:
+		if r.Alarm.Action == pb.AlarmRequest_ACTIVATE && v.backend.Count(schema.Alarm) >= mostAlarms {
+			return errAlarms
+		}
+		return v.Auth.IsAdminPermitted(who)
+	case r.AuthUserAdd != nil, r.AuthRoleAdd != nil, r.AuthUserGrantRole != nil, r.AuthRoleGrantPermission != nil,
+		r.AuthUserChangePassword != nil:
+		if err := v.Auth.IsAdminPermitted(who); err != nil {
+			return err
+		}
+		if authSize(v.backend)+proto.Size(r) > authBytes {
+			return errAuthFull
+		}
+	}
+	if txn == nil {
+		return nil
+	}
+	if err := apply.CheckTxnAuth(v.Auth, who, v.leases, txn); err != nil {
+		return err
+	}
+	if err := v.CheckCompares(txn); err != nil {
+		return err
+	}
+	return v.makeRoom(v.cost(txn))
+}
+
+func authSize(b backend.Backend) (n int) {
+	for _, bucket := range []backend.Bucket{schema.AuthUsers, schema.AuthRoles} {
+		_ = b.ReadTx().UnsafeForEach(bucket, func(_, value []byte) error { // the visitor has no error
+			n += 64 + len(value)
+			return nil
+		})
+	}
+	return n
+}
+
+// CheckCompares refuses a transaction whose compares would read too much.
+func (v *View) CheckCompares(txn *pb.TxnRequest) error {
+	var compares []*pb.Compare
+	ranges := false
+	eachTxn(txn, func(t *pb.TxnRequest) {
+		for _, c := range t.Compare {
+			compares, ranges = append(compares, c), ranges || len(c.RangeEnd) > 0
+		}
+	})
+	if !ranges && len(compares) < compareBytes/RequestBytes {
+		return nil
+	}
+	const atOnce = 32
+	read := 0
+	for _, c := range compares {
+		key, end := c.Key, c.RangeEnd
+		if openEnded(end) {
+			end = []byte{}
+		} else if len(end) == 0 {
+			end = nil
+		}
+		for {
+			found, err := v.kv.Range(context.Background(), key, end, mvcc.RangeOptions{Limit: atOnce})
+			if err != nil {
+				return err
+			}
+			if read += bytesOf(found); read > compareBytes {
+				return errCompares
+			}
+			if len(found.KVs) < atOnce {
+				break
+			}
+			key = append(found.KVs[atOnce-1].Key, 0)
+		}
+	}
+	return nil
+}
+
+// cost is the most that a transaction's puts add.
+func (v *View) cost(txn *pb.TxnRequest) (most int64) {
+	for _, branch := range [][]*pb.RequestOp{txn.GetSuccess(), txn.GetFailure()} {
+		var sum int64
+		for _, op := range branch {
+			if nested := op.GetRequestTxn(); nested != nil {
+				sum += v.cost(nested)
+			}
+			put := op.GetRequestPut()
+			if put == nil {
+				continue
+			}
+			if sum += int64(putOverhead + len(put.Key) + len(put.Value)); put.IgnoreValue {
+				if kept, err := v.kv.Range(context.Background(), put.Key, nil, mvcc.RangeOptions{}); err == nil {
+					sum += int64(bytesOf(kept))
+				}
+			}
+		}
+		most = max(most, sum)
+	}
+	return most
+}
+
+// makeRoom raises the alarm if so many bytes do not fit the quota. Until it is disarmed, etcd only reads and deletes.
+func (v *View) makeRoom(bytes int64) error {
+	if stored, quota := v.Size(); bytes == 0 || stored+bytes <= quota {
+		return nil
+	}
+	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
+	v.applier.Apply(&apply.InternalRaftRequestWrapper{InternalRaftRequest: &pb.InternalRaftRequest{Alarm: alarm}},
+		membership.ApplyBoth)
+	return etcderrors.ErrNoSpace
+}

@@ -1,0 +1,121 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"unicode/utf8"
+
+	"go.etcd.io/etcd/server/v3/lease"
+	"go.etcd.io/etcd/server/v3/storage/schema"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+)
+
+var (
+	errImporting = status.Error(codes.Unavailable, "prime-etcd: nothing was written: an import is under way")
+	errNotEmpty  = errors.New("the store has been written to: import into a new cluster")
+	errNoImport  = errors.New("the import was given up, for another one or after a minute of silence: begin again")
+)
+
+// imported is what an import has brought so far. etcd's store sees none of it before the end.
+type imported struct {
+	id, last  int64
+	revisions *segments.State
+}
+
+// importStep executes the beginning, a load or the end of an import. A step that fails ends it.
+func (s *Store) importStep(kind byte, r *codec.Reader) (err error) {
+	id, v := r.Int(), s.View()
+	if kind == beginKind {
+		if _, leases := v.leases.first(); v.kv.Rev() > 1 || leases > 0 || v.backend.Count(schema.AuthUsers) > 0 ||
+			v.backend.Count(schema.AuthRoles) > 0 {
+			return errNotEmpty
+		}
+		s.giveUpImport()
+		s.imported = &imported{id, s.now, &segments.State{}}
+		return nil
+	}
+	if s.imported == nil || s.imported.id != id {
+		return errNoImport
+	}
+	if s.imported.last = s.now; kind == loadKind {
+		err = s.load(r)
+	} else {
+		err = s.endImport(r)
+	}
+	if err != nil {
+		s.giveUpImport()
+	}
+	return err
+}
+
+func (s *Store) giveUpImport() {
+	s.imported = nil
+	s.files.Sweep(&segments.State{})
+}
+
+func (s *Store) load(r *codec.Reader) (err error) {
+	revisions := s.imported.revisions
+	for r.More() {
+		e := segments.DecodeEntry(r)
+		if e.Main < 2 || e.Size() > 2*RequestBytes {
+			return fmt.Errorf("revision %d of key %.100q is none of etcd's, or has more than 3 MiB", e.Main, e.Key)
+		}
+		if revisions, err = revisions.Append(e.Owned()); err != nil {
+			return err
+		}
+	}
+	if quota := s.quota.Load(); revisions.Size() > quota {
+		return fmt.Errorf("it has more than the quota of %d MiB: raise that with prime-etcd quota", quota>>20)
+	}
+	s.imported.revisions = revisions.Seal(s.files)
+	return r.End()
+}
+
+func (s *Store) endImport(r *codec.Reader) error {
+	m, revisions := decodeMetadata(r), s.imported.revisions
+	if err := r.End(); err != nil {
+		return err
+	}
+	if err := m.check(); err != nil {
+		return err
+	}
+	granted := map[int64]bool{0: true}
+	for i := range m.leases {
+		g := &m.leases[i]
+		if granted[g.id] || g.ttl > lease.MaxLeaseTTL {
+			return fmt.Errorf("lease %x is none of etcd's", g.id)
+		}
+		g.ttl = max(g.ttl, leastTTL)
+		granted[g.id], g.deadline = true, s.now+g.ttl*second
+	}
+	if err := revisions.Check(granted); err != nil {
+		return err
+	}
+	m.alarms, s.imported = nil, nil // they were about other machines
+	s.install(revisions, &m)
+	return nil
+}
+
+// check refuses what etcd's packages would panic at, or take long for.
+func (m *metadata) check() error {
+	var users codec.Writer
+	(&metadata{users: m.users, roles: m.roles}).encode(&users)
+	if len(users)+64*(len(m.users)+len(m.roles)) > authBytes {
+		return errAuthFull
+	}
+	if m.compacted < neverCompacted || m.compacted > math.MaxInt64/2 || m.authRevision > math.MaxInt64 {
+		return errors.New("its revisions are none of etcd's")
+	}
+	for _, user := range m.users {
+		if slices.ContainsFunc(user.Roles, func(role string) bool { return !utf8.ValidString(role) }) {
+			return fmt.Errorf("a role of user %q is not UTF-8", user.Name)
+		}
+	}
+	return nil
+}

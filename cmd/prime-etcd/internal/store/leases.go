@@ -1,0 +1,255 @@
+package store
+
+import (
+	"cmp"
+	"container/heap"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/lease"
+)
+
+// Times of the state machine are milliseconds: the longest lease that etcd takes would overflow nanoseconds.
+const (
+	second = 1000
+	// leastTTL, in seconds, is etcd's with its default timing.
+	leastTTL = 2
+	// outage is the longest step of ordered time that counts against leases. Fronts carry time forward every second
+	// while there are any, so after a longer one nobody could have renewed.
+	outage = 5 * second
+	// leaseBytes is what a lease takes of the quota.
+	leaseBytes = 256
+)
+
+// Lease is one at one moment.
+type Lease struct {
+	ID, TTL  int64 // the time that it was granted for, in seconds
+	Deadline time.Time
+	Keys     []string // in their order
+}
+
+// grant is what a snapshot has of a lease. Its keys know it.
+type grant struct{ id, ttl, deadline int64 }
+
+type held struct {
+	grant
+	keys  map[string]struct{}
+	shown *lease.Lease // with the keys, for etcd's check of rights; nil after one has gone
+	index int          // in the queue
+}
+
+// queue is a heap of leases in the order in which they expire.
+type queue []*held
+
+func (q queue) Len() int { return len(q) }
+func (q queue) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(q[i].deadline, q[j].deadline), cmp.Compare(q[i].id, q[j].id)) < 0
+}
+func (q queue) Swap(i, j int) {
+	q[i], q[j] = q[j], q[i]
+	q[i].index, q[j].index = i, j
+}
+func (q *queue) Push(x any) {
+	x.(*held).index = len(*q)
+	*q = append(*q, x.(*held))
+}
+func (q *queue) Pop() any {
+	last := (*q)[len(*q)-1]
+	*q = slices.Delete(*q, len(*q)-1, len(*q))
+	return last
+}
+
+// lessor is etcd's lease.Lessor in ordered time. The state machine changes it; fronts read it meanwhile.
+type lessor struct {
+	lease.Lessor // nil: neither mvcc nor apply calls the rest
+
+	deleter    lease.RangeDeleter
+	needsKeys  func() bool // Lookup has to show them
+	start      int64       // when leases begin that are granted or renewed now
+	withoutAny *lease.Lease
+
+	mu    sync.Mutex
+	byID  map[int64]*held
+	byKey map[string]*held
+	queue queue
+}
+
+func newLessor(grants []grant) *lessor {
+	l := &lessor{byID: map[int64]*held{}, byKey: map[string]*held{}, withoutAny: lease.NewLease(0, 0)}
+	for _, g := range grants {
+		l.add(g)
+	}
+	return l
+}
+
+// add takes a lease up. The caller holds mu, as for drop.
+func (l *lessor) add(g grant) {
+	h := &held{grant: g, keys: map[string]struct{}{}}
+	l.byID[g.id] = h
+	heap.Push(&l.queue, h)
+}
+
+func (l *lessor) drop(id int64) {
+	if h := l.byID[id]; h != nil {
+		delete(l.byID, id)
+		heap.Remove(&l.queue, h.index)
+	}
+}
+
+// grants is all leases, in the order of their ids.
+func (l *lessor) grants() []grant {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := make([]grant, len(l.queue))
+	for i, h := range l.queue {
+		all[i] = h.grant
+	}
+	slices.SortFunc(all, func(a, b grant) int { return cmp.Compare(a.id, b.id) })
+	return all
+}
+
+// first is the lease that expires next, and how many there are.
+func (l *lessor) first() (g grant, count int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.queue) > 0 {
+		g = l.queue[0].grant
+	}
+	return g, len(l.queue)
+}
+
+func (l *lessor) lease(id int64, keys bool) (Lease, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.byID[id]
+	if h == nil {
+		return Lease{}, false
+	}
+	found := Lease{ID: id, TTL: h.ttl, Deadline: time.UnixMilli(h.deadline)}
+	if keys {
+		found.Keys = slices.Sorted(maps.Keys(h.keys))
+	}
+	return found, true
+}
+
+// excuse gives leases back the time of an outage. Those that it has outlasted get their whole time again. Longer ones
+// do not, or one restart an hour would keep those of an hour for ever.
+func (l *lessor) excuse(from, to int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, h := range l.queue {
+		whole := to + h.ttl*second
+		if to-from < h.ttl*second {
+			whole = min(whole, h.deadline+to-from)
+		}
+		h.deadline = max(h.deadline, whole)
+	}
+	heap.Init(&l.queue)
+}
+
+func (l *lessor) SetRangeDeleter(d lease.RangeDeleter) { l.deleter = d }
+
+func (l *lessor) Grant(id lease.LeaseID, ttl int64) (*lease.Lease, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case id == lease.NoLease:
+		return nil, lease.ErrLeaseNotFound
+	case ttl > lease.MaxLeaseTTL:
+		return nil, lease.ErrLeaseTTLTooLarge
+	case l.byID[int64(id)] != nil:
+		return nil, lease.ErrLeaseExists
+	}
+	ttl = max(ttl, leastTTL)
+	l.add(grant{int64(id), ttl, l.start + ttl*second})
+	return lease.NewLease(id, ttl), nil
+}
+
+func (l *lessor) Renew(id lease.LeaseID) (ttl int64, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.byID[int64(id)]
+	if h == nil {
+		return 0, lease.ErrLeaseNotFound
+	}
+	h.deadline = max(h.deadline, l.start+h.ttl*second)
+	heap.Fix(&l.queue, h.index)
+	return h.ttl, nil
+}
+
+// Revoke deletes the keys in their order, in one revision.
+func (l *lessor) Revoke(id lease.LeaseID) error {
+	found, ok := l.lease(int64(id), true)
+	if !ok {
+		return lease.ErrLeaseNotFound
+	}
+	deletion := l.deleter()
+	for _, key := range found.Keys {
+		deletion.DeleteRange([]byte(key), nil)
+	}
+	l.mu.Lock()
+	l.drop(found.ID)
+	l.mu.Unlock()
+	deletion.End()
+	return nil
+}
+
+func (l *lessor) Lookup(id lease.LeaseID) *lease.Lease {
+	needsKeys := l.needsKeys()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.byID[int64(id)]
+	switch {
+	case h == nil:
+		return nil
+	case !needsKeys:
+		return l.withoutAny
+	case h.shown == nil:
+		h.shown = lease.NewLease(id, h.ttl)
+		for key := range h.keys {
+			h.shown.SetLeaseItem(lease.LeaseItem{Key: key})
+		}
+	}
+	return h.shown
+}
+
+func (l *lessor) Attach(id lease.LeaseID, items []lease.LeaseItem) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.byID[int64(id)]
+	if h == nil {
+		return lease.ErrLeaseNotFound
+	}
+	for _, item := range items {
+		if h.keys[item.Key], l.byKey[item.Key] = struct{}{}, h; h.shown != nil {
+			h.shown.SetLeaseItem(item)
+		}
+	}
+	return nil
+}
+
+func (l *lessor) Detach(id lease.LeaseID, items []lease.LeaseItem) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.byID[int64(id)]
+	if h == nil {
+		return lease.ErrLeaseNotFound
+	}
+	for _, item := range items {
+		delete(h.keys, item.Key)
+		delete(l.byKey, item.Key)
+	}
+	h.shown = nil
+	return nil
+}
+
+func (l *lessor) GetLease(item lease.LeaseItem) lease.LeaseID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h := l.byKey[item.Key]; h != nil {
+		return lease.LeaseID(h.id)
+	}
+	return lease.NoLease
+}

@@ -1,0 +1,92 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+)
+
+// snapshot is the state at one moment.
+type snapshot struct {
+	revisions *segments.State // during an import, what has come of it: the store itself has none then
+	besides   codec.Writer
+	files     *segments.Files
+}
+
+func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
+	return s.revisions.Write(w, s.besides, s.files)
+}
+func (s *snapshot) Release() {}
+
+// metadata is that of the view. Nobody may write meanwhile.
+func (v *View) metadata() (metadata, error) {
+	m, err := readMetadata(v.backend)
+	m.leases = v.leases.grants()
+	return m, err
+}
+
+// Snapshot implements app.Snapshotter. It copies no revision.
+func (s *Store) Snapshot() (app.Snapshot, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	taken := &snapshot{revisions: s.View().backend.Revisions(), files: s.files}
+	m, err := s.View().metadata()
+	if err != nil {
+		return nil, err
+	}
+	w := &taken.besides
+	m.encode(w)
+	w.Int(s.now)
+	w.Int(s.quota.Load())
+	w.Count(len(s.parts))
+	for _, p := range s.parts {
+		w.Bytes(p.front[:])
+		w.Int(p.id)
+		w.Int(p.length)
+		w.Int(p.last)
+		w.Bytes(p.bytes)
+	}
+	if w.Bool(s.imported != nil); s.imported != nil {
+		w.Int(s.imported.id)
+		w.Int(s.imported.last)
+		taken.revisions = s.imported.revisions
+	}
+	return taken, nil
+}
+
+// Restore implements app.Snapshotter.
+func (s *Store) Restore(from io.Reader) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	revisions, besides, err := s.View().backend.Revisions().Read(from, s.files)
+	if err != nil {
+		return fmt.Errorf("snapshot of the store: %w", err)
+	}
+	r := codec.NewReader(besides)
+	m, now, quota := decodeMetadata(r), r.Int(), r.Int()
+	var parts []*partial
+	for range r.Count() {
+		p := &partial{}
+		copy(p.front[:], r.Bytes())
+		p.id, p.length, p.last, p.bytes = r.Int(), r.Int(), r.Int(), bytes.Clone(r.Bytes())
+		parts = append(parts, p)
+	}
+	var under *imported
+	if r.Bool() {
+		under = &imported{id: r.Int(), last: r.Int(), revisions: revisions}
+	}
+	if err := r.End(); err != nil {
+		return fmt.Errorf("snapshot of the store: %w", err)
+	}
+	s.files.Sweep(revisions)
+	if s.now, s.parts, s.imported = now, parts, under; under != nil {
+		revisions = &segments.State{}
+	}
+	s.quota.Store(quota)
+	s.install(revisions, &m)
+	return nil
+}

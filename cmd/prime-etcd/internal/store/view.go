@@ -1,0 +1,189 @@
+package store
+
+import (
+	"context"
+	"math"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/client/pkg/v3/types"
+	"go.etcd.io/etcd/pkg/v3/traceutil"
+	"go.etcd.io/etcd/server/v3/auth"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3alarm"
+	"go.etcd.io/etcd/server/v3/etcdserver/apply"
+	"go.etcd.io/etcd/server/v3/lease"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+	"go.etcd.io/etcd/server/v3/storage/schema"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+)
+
+// quiet is the log of etcd's packages. They would end the process by it, and note whatever clients get wrong.
+var quiet = zap.NewNop().WithOptions(zap.WithFatalHook(zapcore.WriteThenPanic))
+
+// View is etcd's store, for fronts to read while the state machine writes. Any goroutine may use it.
+type View struct {
+	KV   mvcc.WatchableKV // nil at replicas; nobody but the state machine may write
+	Auth auth.AuthStore   // likewise
+	// Replaced is closed when the store goes on with another view: after a checkpoint, an import or a panic. This one
+	// can still be read, and its watchers get no more.
+	Replaced <-chan struct{}
+
+	replaced chan struct{}
+	backend  *segments.Backend
+	kv       *guardedKV
+	leases   *lessor
+	alarms   *v3alarm.AlarmStore
+	applier  apply.UberApplier
+	quota    *atomic.Int64
+}
+
+// compactionBatch is how many entries a compaction looks at at once. It takes no rest between them: requests wait.
+const compactionBatch = 1 << 16
+
+// newView builds etcd's index and caches.
+func (s *Store) newView(b *segments.Backend, grants []grant) *View {
+	v := &View{replaced: make(chan struct{}), backend: b, leases: newLessor(grants), quota: &s.quota}
+	v.Replaced = v.replaced
+	settings := mvcc.StoreConfig{CompactionBatchLimit: compactionBatch, CompactionSleepInterval: time.Nanosecond}
+	b.Index(func() {
+		if s.o.Waiting == nil {
+			v.kv = &guardedKV{KV: mvcc.NewStore(quiet, b, v.leases, settings)}
+		} else {
+			v.KV = mvcc.New(quiet, b, v.leases, settings)
+			v.kv = &guardedKV{KV: v.KV}
+		}
+	})
+	// mvcc remembers the hashes of the ten newest compactions, which here have seen no values. These keep them out.
+	for i := range int64(10) {
+		v.kv.HashStorage().Store(mvcc.KeyValueHash{Revision: math.MaxInt64 - i})
+	}
+	tokens, _ := auth.NewTokenProvider(quiet, "", nil, 0) // none: fronts make tokens
+	v.Auth = auth.NewAuthStore(quiet, schema.NewAuthBackend(quiet, b), tokens, 0)
+	v.leases.needsKeys = v.Auth.IsAuthEnabled
+	v.alarms, _ = v3alarm.NewAlarmStore(quiet, schema.NewAlarmBackend(quiet, b)) // it reads what it has written
+	v.applier = apply.NewUberApplier(apply.ApplierOptions{
+		Logger: quiet, KV: v.kv, AlarmStore: v.alarms, AuthStore: v.Auth, Lessor: v.leases, Backend: b,
+		Cluster: membership.NewCluster(quiet), RaftStatus: noRaft{}, WarningApplyDuration: math.MaxInt64,
+		QuotaBackendBytesCfg: -1, // its quota writes first and refuses then
+	})
+	return v
+}
+
+// noRaft leaves the headers of responses for fronts to fill.
+type noRaft struct{}
+
+func (noRaft) MemberID() types.ID     { return 0 }
+func (noRaft) Leader() types.ID       { return 0 }
+func (noRaft) CommittedIndex() uint64 { return 0 }
+func (noRaft) AppliedIndex() uint64   { return 0 }
+func (noRaft) Term() uint64           { return 0 }
+
+// Lessor is the leases as etcd's checks want them. Nobody but the state machine may change them.
+func (v *View) Lessor() lease.Lessor { return v.leases }
+
+// Lease is a lease, with its keys if they are wanted.
+func (v *View) Lease(id int64, keys bool) (Lease, bool) { return v.leases.lease(id, keys) }
+
+// Leases is the ids of all, in their order.
+func (v *View) Leases() (ids []int64) {
+	for _, g := range v.leases.grants() {
+		ids = append(ids, g.id)
+	}
+	return ids
+}
+
+// NextDeadline is when the next lease ends; false if there is none.
+func (v *View) NextDeadline() (time.Time, bool) {
+	g, count := v.leases.first()
+	return time.UnixMilli(g.deadline), count > 0
+}
+
+// Alarms is those that are active.
+func (v *View) Alarms() []*pb.AlarmMember { return v.alarms.Get(pb.AlarmType_NONE) }
+
+// Size is the bytes that revisions and leases take, and that they may take.
+func (v *View) Size() (stored, quota int64) {
+	_, leases := v.leases.first()
+	return v.backend.Size() + int64(leases)*leaseBytes, v.quota.Load()
+}
+
+// HashKV is etcd's hash of the revisions up to one, and the current revision.
+func (v *View) HashKV(revision int64) (mvcc.KeyValueHash, int64, error) {
+	if revision > v.kv.Rev() {
+		return mvcc.KeyValueHash{}, v.kv.Rev(), mvcc.ErrFutureRev
+	}
+	return v.kv.HashStorage().HashByRev(revision)
+}
+
+// Hash is a hash of all that is stored but for leases, and the current revision.
+func (v *View) Hash() (uint32, int64, error) { return v.kv.HashStorage().Hash() }
+
+// responseBytes is how much the ranges of a transaction that writes may return. The last of them may go beyond it.
+const responseBytes = 256 << 20
+
+// guardedKV is the store as requests write to it.
+type guardedKV struct {
+	mvcc.KV
+	returned int // bytes that the ranges of this request have
+}
+
+func (g *guardedKV) Write(trace *traceutil.Trace) mvcc.TxnWrite {
+	return &guardedTxn{TxnWrite: g.KV.Write(trace), kv: g}
+}
+
+// guardedTxn does not end if a call has not returned. etcd ends some transactions while it panics, and watchers would
+// see changes that are then taken back.
+type guardedTxn struct {
+	mvcc.TxnWrite
+	kv     *guardedKV
+	inside bool
+}
+
+func (t *guardedTxn) Put(key, value []byte, id lease.LeaseID) (revision int64) {
+	t.inside = true
+	revision = t.TxnWrite.Put(key, value, id)
+	t.inside = false
+	return revision
+}
+
+func (t *guardedTxn) DeleteRange(key, end []byte) (n, revision int64) {
+	t.inside = true
+	n, revision = t.TxnWrite.DeleteRange(key, end)
+	t.inside = false
+	return n, revision
+}
+
+// Range counts what only goes into the response: etcd asks for the total of those ranges, and of no others.
+func (t *guardedTxn) Range(ctx context.Context, key, end []byte, o mvcc.RangeOptions) (*mvcc.RangeResult, error) {
+	if o.WithTotalCount && t.kv.returned > responseBytes {
+		t.kv.returned = math.MaxInt
+		return &mvcc.RangeResult{}, nil
+	}
+	result, err := t.TxnWrite.Range(ctx, key, end, o)
+	if err == nil && o.WithTotalCount {
+		t.kv.returned += bytesOf(result)
+	}
+	return result, err
+}
+
+// cutShort reports whether a range of this request was left out.
+func (g *guardedKV) cutShort() bool { return g.returned == math.MaxInt }
+
+func (t *guardedTxn) End() {
+	if !t.inside {
+		t.TxnWrite.End()
+	}
+}
+
+// bytesOf is about the memory that a result takes.
+func bytesOf(r *mvcc.RangeResult) (n int) {
+	for _, kv := range r.KVs {
+		n += 128 + len(kv.Key) + len(kv.Value)
+	}
+	return n
+}

@@ -1,0 +1,270 @@
+package verified
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+)
+
+const (
+	// updatesAtOnce is how many updates are under way. Requests gather meanwhile, and share a signature.
+	updatesAtOnce = 2
+	// queueBytes is the most that waits for that, each request with queueOverhead.
+	queueBytes    = 64 << 20
+	queueOverhead = 1 << 10
+	// retry is when an update goes to another replica, too.
+	retry = 500 * time.Millisecond
+	// patience is how long an update is followed up, and how long the copy may be behind its result.
+	patience = 30 * time.Second
+	lag      = time.Second
+)
+
+var errNotAdmitted = status.Error(codes.PermissionDenied,
+	"prime-etcd: this front's key may not write: let an operator add it to the cluster's clients")
+
+// call is a request that somebody waits for.
+type call struct {
+	store.Item
+	urgent  bool
+	outcome chan store.Outcome // takes the first
+	gone    atomic.Bool        // nobody waits any more
+}
+
+func (c *call) tell(o store.Outcome) {
+	select {
+	case c.outcome <- o:
+	default:
+	}
+}
+
+// sender gathers requests into updates. An outcome comes only from the front's own copy, by the request's random
+// number; what replicas answer says only that the next update may go.
+type sender struct {
+	s      *Store
+	key    [32]byte
+	news   chan struct{} // has a token when the queue has grown
+	dialed chan struct{} // closed when client is set
+	client *client.Client
+	most   atomic.Int64 // the cluster's limits.update_bytes
+	origin origin
+
+	mu     sync.Mutex
+	calls  map[uint64]*call
+	queue  []*call
+	queued int // bytes
+}
+
+func newSender(s *Store) *sender {
+	d := &sender{s: s, key: [32]byte(s.cfg.Key.Public().(ed25519.PublicKey)), news: make(chan struct{}, 1),
+		dialed: make(chan struct{}), calls: map[uint64]*call{}}
+	d.most.Store(int64(s.cfg.Cluster.Limits.UpdateBytes))
+	return d
+}
+
+// room is the largest request that fits into an update.
+func (d *sender) room() int { return int(d.most.Load()) - store.UpdateOverhead - store.ItemOverhead }
+
+// waiting is store.Options.Waiting.
+func (d *sender) waiting(front [32]byte, id uint64) func(store.Outcome) {
+	if front != d.key {
+		return nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if c := d.calls[id]; c != nil {
+		return c.tell
+	}
+	return nil
+}
+
+// submit has a request ordered that fits into an update.
+func (d *sender) submit(ctx context.Context, request store.Request, urgent bool) (proto.Message, error) {
+	c := &call{Item: store.Item{ID: rand.Uint64(), Request: request}, urgent: urgent,
+		outcome: make(chan store.Outcome, 1)}
+	if !d.enqueue(c) {
+		return nil, etcderrors.ErrTooManyRequests
+	}
+	defer func() {
+		c.gone.Store(true)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		delete(d.calls, c.ID)
+	}()
+	select {
+	case o := <-c.outcome:
+		return o.Response, o.Err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-d.s.Done():
+		return nil, etcderrors.ErrStopped
+	}
+}
+
+func (d *sender) enqueue(c *call) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.queued+len(c.Request) > queueBytes {
+		return false
+	}
+	d.calls[c.ID], d.queue, d.queued = c, append(d.queue, c), d.queued+len(c.Request)+queueOverhead
+	d.signal()
+	return true
+}
+
+func (d *sender) signal() {
+	select {
+	case d.news <- struct{}{}:
+	default:
+	}
+}
+
+// take is the requests of the next update.
+func (d *sender) take() (calls []*call) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	room := d.room()
+	for len(d.queue) > 0 {
+		c := d.queue[0]
+		if len(calls) > 0 && len(c.Request) > room {
+			d.signal()
+			break
+		}
+		d.queue[0] = nil
+		d.queue, d.queued = d.queue[1:], d.queued-len(c.Request)-queueOverhead
+		if !c.gone.Load() {
+			calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
+		}
+	}
+	return calls
+}
+
+// run sends updates until the copy ends.
+func (d *sender) run() {
+	if !d.dial() {
+		return
+	}
+	defer d.client.Close()
+	places := make(chan struct{}, updatesAtOnce)
+	for {
+		select {
+		case places <- struct{}{}:
+		case <-d.s.Done():
+			return
+		}
+		select {
+		case <-d.news:
+		case <-d.s.Done():
+			return
+		}
+		calls := d.take()
+		d.s.running.Go(func() {
+			err := d.send(calls)
+			<-places
+			d.conclude(calls, err)
+		})
+	}
+}
+
+// dial connects, by the newest configuration that the follower knows; false if the copy ends first.
+func (d *sender) dial() bool {
+	for {
+		cluster := d.s.Status().Cluster
+		cfg := client.FromCluster(cluster, d.s.cfg.Key)
+		cfg.SignedReplies, cfg.Retry, cfg.Timeout, cfg.Log = false, retry, patience, d.s.cfg.Log
+		ctx, cancel := context.WithTimeout(d.s.life, 5*time.Second)
+		c, err := client.Dial(ctx, cfg)
+		if err == nil {
+			cancel()
+			d.client = c
+			close(d.dialed)
+			return true
+		}
+		<-ctx.Done()
+		if cancel(); d.s.life.Err() != nil {
+			return false
+		}
+	}
+}
+
+// send submits an update, and returns when f+1 replicas have executed it.
+func (d *sender) send(calls []*call) error {
+	if len(calls) == 0 {
+		return nil
+	}
+	items, begun := make([]store.Item, len(calls)), time.Now()
+	urgent := d.origin.distrusted(begun)
+	for i, c := range calls {
+		items[i], urgent = c.Item, urgent || c.urgent
+	}
+	var options []client.Option
+	if urgent {
+		options = append(options, client.Urgent())
+	}
+	_, err := d.client.Submit(d.s.life, store.EncodeUpdate(begun, items), options...)
+	if err == nil {
+		d.origin.took(urgent, begun, time.Now())
+	}
+	return err
+}
+
+// conclude tells those that have no outcome from the copy that they will get none. No update is ever submitted under
+// a second number: it might be executed twice.
+func (d *sender) conclude(calls []*call, err error) {
+	outcome := store.Outcome{Err: etcderrors.ErrTimeout}
+	switch {
+	case errors.Is(err, client.ErrOutcomeUnknown):
+	case errors.Is(err, client.ErrOverloaded):
+		outcome.Err = etcderrors.ErrTooManyRequests
+	case errors.Is(err, client.ErrNotAdmitted):
+		outcome.Err = errNotAdmitted
+	case errors.Is(err, client.ErrOversized): // operators have just lowered the limit
+		outcome.Err = etcderrors.ErrRequestTooLarge
+	case err == nil, errors.Is(err, client.ErrResultLost):
+		time.AfterFunc(lag, func() { d.lost(calls) })
+		return
+	}
+	for _, c := range calls {
+		c.tell(outcome)
+	}
+}
+
+// lost ends calls that were executed and still wait: the copy has gone on after a checkpoint, or another process with
+// this key has had their update's number.
+func (d *sender) lost(calls []*call) {
+	var waiting []*call
+	for _, c := range calls {
+		if !c.gone.Load() {
+			waiting = append(waiting, c)
+		}
+	}
+	if len(waiting) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(d.s.life, patience)
+	defer cancel()
+	_ = d.s.Barrier(ctx) // with it or without, there is nothing more to wait for
+	for _, c := range waiting {
+		c.tell(store.Outcome{Err: etcderrors.ErrTimeout})
+	}
+}
+
+// tick has an empty update ordered by a correct replica, and with it a fresh time. The next one follows if it fails.
+func (d *sender) tick(ctx context.Context) {
+	select {
+	case <-d.dialed:
+		_, _ = d.client.Submit(ctx, store.EncodeUpdate(time.Now(), nil), client.Urgent())
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,219 @@
+// Package verified is a front's copy of the store: a follower that believes no single replica, and the way of the
+// front's requests into the order.
+package verified
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
+)
+
+// Store is a running copy. Its methods may be called by many goroutines at once.
+type Store struct {
+	cfg      follow.Config
+	dir      string
+	store    *store.Store
+	follower *follow.Follower
+	sender   *sender
+	large    chan struct{} // a token for each request that is under way in parts
+
+	life    context.Context
+	end     context.CancelCauseFunc
+	running sync.WaitGroup
+	closing sync.Once
+}
+
+// Start starts a copy and returns at once. It keeps files in a folder that it makes in cfg.Dir.
+func Start(cfg follow.Config) (*Store, error) {
+	if err := store.CheckCluster(cfg.Cluster); err != nil {
+		return nil, err
+	}
+	if len(cfg.Key) != ed25519.PrivateKeySize {
+		return nil, errors.New("no key: a front is an Ed25519 key")
+	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	dir, err := os.MkdirTemp(cfg.Dir, "prime-etcd-")
+	if err != nil {
+		return nil, err
+	}
+	s := &Store{cfg: cfg, dir: dir, large: make(chan struct{}, store.PartsAtOnce/2)}
+	s.life, s.end = context.WithCancelCause(context.Background())
+	s.sender = newSender(s)
+	if s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Waiting: s.sender.waiting}); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	cfg.Dir, cfg.OnChange = dir, s.changed
+	if s.follower, err = follow.Start(cfg, s.store); err != nil {
+		return nil, errors.Join(err, s.store.Close(), os.RemoveAll(dir))
+	}
+	s.running.Go(s.sender.run)
+	s.running.Go(s.keepTime)
+	s.running.Go(func() {
+		select {
+		case <-s.follower.Done():
+			s.end(s.follower.Err())
+		case <-s.life.Done():
+		}
+	})
+	return s, nil
+}
+
+// changed ends the copy if operators have let replicas write: its clients could no longer believe it.
+func (s *Store) changed(c config.Cluster) {
+	s.sender.most.Store(int64(c.Limits.UpdateBytes))
+	if s.cfg.OnChange != nil {
+		s.cfg.OnChange(c)
+	}
+	if err := store.CheckCluster(c); err != nil {
+		s.end(fmt.Errorf("epoch %d: %w", c.Epoch, err))
+	}
+}
+
+// View is the store as it is now. Take it anew for each request, after the barrier.
+func (s *Store) View() *store.View { return s.store.View() }
+
+// Barrier returns when the copy has everything that any client was told before the call.
+func (s *Store) Barrier(ctx context.Context) error { return s.follower.Barrier(ctx) }
+
+// Status is where the follower is.
+func (s *Store) Status() follow.Status { return s.follower.Status() }
+
+// Key is the front's.
+func (s *Store) Key() ed25519.PrivateKey { return s.cfg.Key }
+
+// Dir is a folder for temporary files, which Close removes.
+func (s *Store) Dir() string { return s.dir }
+
+// Export writes the copy as a database of etcd.
+func (s *Store) Export(path string) error { return s.store.Export(path) }
+
+// Done is closed when the copy has ended; Err says why. Close it all the same.
+func (s *Store) Done() <-chan struct{} { return s.life.Done() }
+
+// Err is nil while the copy runs. Then it is mostly one of package follow's.
+func (s *Store) Err() error { return context.Cause(s.life) }
+
+// Close ends the copy and removes its files. The outcome of requests under way is unknown.
+func (s *Store) Close() (err error) {
+	s.closing.Do(func() {
+		s.end(follow.ErrClosed)
+		s.running.Wait()
+		err = errors.Join(s.follower.Close(), s.store.Close(), os.RemoveAll(s.dir))
+	})
+	return err
+}
+
+// Do has a request ordered, and returns what the copy made of it. Errors are etcd's, or that of ctx. With that one and
+// with etcd's ErrTimeout the outcome is unknown.
+func (s *Store) Do(ctx context.Context, r *pb.InternalRaftRequest) (proto.Message, error) {
+	request, err := store.Etcd(r)
+	if err != nil {
+		return nil, err
+	}
+	return s.execute(ctx, request, r.LeaseGrant != nil)
+}
+
+// Renew gives a lease its time again, and returns how many seconds of it are left.
+func (s *Store) Renew(ctx context.Context, user string, id int64) (ttl int64, err error) {
+	begun := time.Now()
+	response, err := s.execute(ctx, store.Renew(user, id), true)
+	if err != nil {
+		return 0, err
+	}
+	return max(1, response.(*pb.LeaseKeepAliveResponse).TTL-int64(time.Since(begun)/time.Second)), nil
+}
+
+// SetQuota changes how many bytes the store may have.
+func (s *Store) SetQuota(ctx context.Context, user string, bytes int64) error {
+	_, err := s.execute(ctx, store.SetQuota(user, bytes), false)
+	return err
+}
+
+// Import brings what etcdctl snapshot save wrote into a store that is empty. progress may be nil.
+func (s *Store) Import(ctx context.Context, path string, progress func(done, total int64)) (store.Imported, error) {
+	return store.ReadSnapshot(path, rand.Uint64(), s.sender.room(), func(r store.Request, done, total int64) error {
+		_, err := s.execute(ctx, r, false)
+		if err == nil && progress != nil {
+			progress(done, total)
+		}
+		return err
+	})
+}
+
+// execute has a request of any size ordered. One that is urgent goes to f+1 replicas, so that no liar can hold it up.
+func (s *Store) execute(ctx context.Context, request store.Request, urgent bool) (response proto.Message, err error) {
+	parts := []store.Request{request}
+	if room := s.sender.room(); len(request) > room {
+		select {
+		case s.large <- struct{}{}:
+			defer func() { <-s.large }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		if parts, err = request.Parts(rand.Uint64(), room); err != nil {
+			return nil, err
+		}
+	}
+	for _, part := range parts {
+		response, err = s.sender.submit(ctx, part, urgent)
+		if errors.Is(err, store.ErrClock) { // a liar may have held it, or time, back
+			s.sender.tick(ctx)
+			response, err = s.sender.submit(ctx, part, true)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return response, nil
+}
+
+const (
+	// beat is the time between two updates that carry ordered time forward, while there are leases.
+	beat = time.Second
+	// overdue is that time while a lease should have ended: ordered time is a little behind the clocks.
+	overdue = 150 * time.Millisecond
+)
+
+// keepTime carries ordered time forward while there are leases. Replicas cannot: they do not write.
+func (s *Store) keepTime() {
+	timer := time.NewTimer(beat)
+	defer timer.Stop()
+	hurried := 0
+	for {
+		select {
+		case <-timer.C:
+		case <-s.life.Done():
+			return
+		}
+		deadline, some := s.View().NextDeadline()
+		wait := beat
+		if some {
+			s.running.Go(func() {
+				ctx, cancel := context.WithTimeout(s.life, 5*beat)
+				defer cancel()
+				s.sender.tick(ctx)
+			})
+			wait = min(beat, max(time.Until(deadline), 0)+overdue)
+		}
+		if hurried++; wait == beat {
+			hurried = 0
+		} else if hurried > 20 { // this clock is ahead, or the cluster stands still
+			wait = beat
+		}
+		timer.Reset(wait)
+	}
+}

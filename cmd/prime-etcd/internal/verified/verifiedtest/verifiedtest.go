@@ -1,0 +1,75 @@
+// Package verifiedtest runs a cluster and its fronts' copies in the process of a test.
+package verifiedtest
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"net"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
+)
+
+const replicas = 4
+
+// Start starts four replicas on loopback and a copy for each front, and returns when these have caught up. All end with
+// the test.
+func Start(t testing.TB, fronts int) []*verified.Store {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := config.Cluster{Name: "test", F: 1, Auth: config.AuthClient, NoReplicaUpdates: true,
+		Limits: config.DefaultLimits()}
+	var keys []ed25519.PrivateKey
+	for range fronts {
+		public, key, err := ed25519.GenerateKey(nil)
+		must(err)
+		keys, c.Clients = append(keys, key), append(c.Clients, [32]byte(public))
+	}
+	c.Readers = c.Clients
+	var listeners [replicas][2]net.Listener
+	for i := range listeners {
+		for j := range listeners[i] {
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			must(err)
+			listeners[i][j] = l
+		}
+		c.Replicas = append(c.Replicas, config.Replica{ID: i + 1, PeerAddress: listeners[i][0].Addr().String(),
+			ClientAddress: listeners[i][1].Addr().String()})
+	}
+	dir, node := filepath.Join(t.TempDir(), "cluster"), prime.LocalConfig()
+	node.Storage.Mode = config.StorageEphemeral
+	c, err := config.Create(dir, c, node)
+	must(err)
+	for i, l := range listeners {
+		cfg, err := prime.LoadConfig(filepath.Join(dir, fmt.Sprintf("r%d", i+1)))
+		must(err)
+		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, "store")})
+		must(err)
+		r, err := prime.Open(cfg, s, prime.WithListeners(l[0], l[1]), prime.WithoutControlSocket())
+		must(err)
+		t.Cleanup(func() { _, _ = r.CloseNow(), s.Close() }) // work that is left does not matter
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var copies []*verified.Store
+	for _, key := range keys {
+		s, err := verified.Start(follow.Config{Cluster: c, Key: key, Dir: dir})
+		must(err)
+		t.Cleanup(func() { must(s.Close()) })
+		must(s.Barrier(ctx))
+		copies = append(copies, s)
+	}
+	return copies
+}
