@@ -1,0 +1,100 @@
+package oneport
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync"
+
+	"google.golang.org/grpc/credentials"
+)
+
+// counted is a connection that takes one of the Switch's places until it is closed.
+type counted struct {
+	net.Conn
+	s *Switch
+}
+
+func (c *counted) Close() error {
+	c.s.mu.Lock()
+	delete(c.s.open, c)
+	c.s.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// conn is a connection whose first bytes are read a second time.
+type conn struct {
+	net.Conn
+	first []byte
+	state *tls.ConnectionState
+}
+
+func (c *conn) Read(p []byte) (int, error) {
+	if len(c.first) == 0 {
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.first)
+	c.first = c.first[n:]
+	return n, nil
+}
+
+// State is the outcome of the TLS handshake of a connection that came from a Switch; nil if there was none.
+func State(c net.Conn) *tls.ConnectionState {
+	if c, ok := c.(*conn); ok {
+		return c.state
+	}
+	return nil
+}
+
+// queue is a listener of connections that were accepted elsewhere.
+type queue struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newQueue() *queue { return &queue{conns: make(chan net.Conn), closed: make(chan struct{})} }
+
+func (q *queue) Accept() (net.Conn, error) {
+	select {
+	case c := <-q.conns:
+		return c, nil
+	case <-q.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (q *queue) Close() error {
+	q.once.Do(func() { close(q.closed) })
+	return nil
+}
+
+func (q *queue) Addr() net.Addr { return &net.TCPAddr{} }
+
+// Credentials tell a gRPC server of the handshake that the Switch has made, as credentials.TLSInfo.
+type Credentials struct{}
+
+// ServerHandshake reads and writes nothing.
+func (Credentials) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	state := State(c)
+	if state == nil {
+		return c, nil, nil
+	}
+	level := credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}
+	return c, credentials.TLSInfo{State: *state, CommonAuthInfo: level}, nil
+}
+
+// ClientHandshake fails.
+func (Credentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return nil, nil, errors.New("these credentials are a server's")
+}
+
+// Info names no protocol: that depends on the connection.
+func (Credentials) Info() credentials.ProtocolInfo { return credentials.ProtocolInfo{} }
+
+// Clone returns c, which has no state.
+func (c Credentials) Clone() credentials.TransportCredentials { return c }
+
+// OverrideServerName does nothing.
+func (Credentials) OverrideServerName(string) error { return nil }

@@ -1,0 +1,119 @@
+// Package watch is etcd's Watch service on a store that can be replaced. A follower replaces its store when it goes on
+// from a checkpoint; the watches then go on in the new one, each at the first revision that it has not reported.
+package watch
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+)
+
+// noWatch is the id in responses that concern no watch, or all of the stream.
+const noWatch = -1
+
+// Options are what a Server is made with.
+type Options struct {
+	// Store returns the current store, and a channel that is closed when it is not current any more.
+	Store func() (mvcc.WatchableKV, <-chan struct{})
+	// Barrier waits until the store has all that any client was told. Its error ends the stream.
+	Barrier func(context.Context) error
+	// Permit says why the caller may not read a range. Its error's text is the reason of the watch's cancellation.
+	Permit func(ctx context.Context, key, end []byte) error
+	Header func(revision int64) *pb.ResponseHeader
+
+	Progress      time.Duration // between notifications to a watch that asked for them and had no event
+	FragmentBytes int           // at which a response is divided, for a watch that allows it
+	// OfStream and InAll limit watches. A watch counts once more for each KiB of its keys.
+	OfStream, InAll int
+}
+
+// Server serves watches.
+type Server struct {
+	pb.UnimplementedWatchServer
+	o      Options
+	weight atomic.Int64 // of all watches
+}
+
+// New makes a Server.
+func New(o Options) *Server { return &Server{o: o} }
+
+// request is what a client asks, with the answer if that is no.
+type request struct {
+	*pb.WatchRequest
+	refusal error
+}
+
+// Watch serves one stream. One goroutine owns its watches and sends. While that waits for a slow client, the store
+// sets these watches aside, and later reads what they have missed from its history.
+func (s *Server) Watch(client pb.Watch_WatchServer) error {
+	ctx, end := context.WithCancelCause(client.Context())
+	defer end(nil)
+	requests := make(chan request)
+	go func() {
+		if err := s.receive(ctx, client, requests); !errors.Is(err, io.EOF) { // who has said all may still listen
+			end(err)
+		}
+	}()
+	st := newStream(s, client)
+	defer st.close()
+	// Clients that started together are not all notified together.
+	notify := time.NewTicker(s.o.Progress + rand.N(s.o.Progress/10+1))
+	defer notify.Stop()
+	for {
+		var err error
+		select {
+		case r := <-st.changes.Chan():
+			err = st.forward(r)
+		case r := <-requests:
+			err = st.handle(r)
+		case <-notify.C:
+			st.notifyQuiet()
+		case <-st.replaced:
+			st.move()
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
+		if errors.Is(err, context.Canceled) {
+			return rpctypes.ErrGRPCWatchCanceled
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// receive does what a request may have to wait for, so that the stream's other watches go on meanwhile.
+func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, requests chan<- request) error {
+	for {
+		asked, err := client.Recv()
+		if err != nil {
+			return err
+		}
+		r := request{WatchRequest: asked}
+		if create := asked.GetCreateRequest(); create != nil {
+			// The client may have heard of later revisions from another front. "Now" is after these.
+			if create.StartRevision == 0 {
+				if err := s.o.Barrier(ctx); err != nil {
+					return err
+				}
+			}
+			if len(create.Key) == 0 {
+				create.Key = []byte{0}
+			}
+			if r.refusal = rpctypes.ErrCompacted; create.StartRevision >= 0 {
+				r.refusal = s.o.Permit(ctx, create.Key, create.RangeEnd)
+			}
+		}
+		select {
+		case requests <- r:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

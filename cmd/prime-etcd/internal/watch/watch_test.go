@@ -1,0 +1,266 @@
+package watch
+
+import (
+	"context"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/pkg/v3/traceutil"
+	"go.etcd.io/etcd/server/v3/lease"
+	"go.etcd.io/etcd/server/v3/storage/backend"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+)
+
+// world is a Server on etcd's own store.
+type world struct {
+	*Server
+	t        *testing.T
+	mu       sync.Mutex
+	kv       mvcc.WatchableKV
+	replaced chan struct{}
+}
+
+func newWorld(t *testing.T) *world {
+	t.Parallel()
+	w := &world{t: t, replaced: make(chan struct{})}
+	w.kv = w.storeWith()
+	w.Server = New(Options{
+		Store: func() (mvcc.WatchableKV, <-chan struct{}) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return w.kv, w.replaced
+		},
+		Barrier:  func(context.Context) error { return nil },
+		Permit:   func(context.Context, []byte, []byte) error { return nil },
+		Header:   func(revision int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: revision} },
+		Progress: time.Hour, FragmentBytes: 250, OfStream: 3, InAll: 4,
+	})
+	return w
+}
+
+// storeWith makes a store in which the key k has had some values.
+func (w *world) storeWith(values ...string) mvcc.WatchableKV {
+	c := backend.DefaultBackendConfig(zap.NewNop())
+	c.Path, c.UnsafeNoFsync, c.MmapSize = filepath.Join(w.t.TempDir(), "db"), true, 16<<20
+	b := backend.New(c)
+	kv := mvcc.New(zap.NewNop(), b, &lease.FakeLessor{}, mvcc.StoreConfig{})
+	w.t.Cleanup(func() { kv.Close(); b.Close() })
+	for _, v := range values {
+		kv.Put([]byte("k"), []byte(v), 0)
+	}
+	return kv
+}
+
+func (w *world) replace(kv mvcc.WatchableKV) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	close(w.replaced)
+	w.kv, w.replaced = kv, make(chan struct{})
+}
+
+func (w *world) put(value string) { w.kv.Put([]byte("k"), []byte(value), 0) }
+
+// client is a stream without any buffer.
+type client struct {
+	grpc.ServerStream
+	t         *testing.T
+	ctx       context.Context
+	requests  chan *pb.WatchRequest
+	responses chan *pb.WatchResponse
+	close     func()
+}
+
+func (w *world) connect() *client {
+	ctx, cancel := context.WithCancel(w.t.Context())
+	c := &client{t: w.t, ctx: ctx, requests: make(chan *pb.WatchRequest), responses: make(chan *pb.WatchResponse)}
+	var served sync.WaitGroup
+	served.Go(func() { w.Watch(c) })
+	c.close = func() { cancel(); served.Wait() }
+	w.t.Cleanup(c.close)
+	return c
+}
+
+func (c *client) Context() context.Context { return c.ctx }
+
+func (c *client) Recv() (*pb.WatchRequest, error) {
+	select {
+	case r := <-c.requests:
+		return r, nil
+	case <-c.ctx.Done():
+		return nil, c.ctx.Err()
+	}
+}
+
+func (c *client) Send(r *pb.WatchResponse) error {
+	select {
+	case c.responses <- r:
+		return nil
+	case <-c.ctx.Done():
+		return c.ctx.Err()
+	}
+}
+
+func (c *client) next() *pb.WatchResponse {
+	c.t.Helper()
+	select {
+	case r := <-c.responses:
+		return r
+	case <-time.After(time.Minute):
+		c.t.Fatal("no response")
+		return nil
+	}
+}
+
+func (c *client) create(r *pb.WatchCreateRequest) *pb.WatchResponse {
+	if r.Key == nil {
+		r.Key = []byte("k")
+	}
+	c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}
+	return c.next()
+}
+
+func (c *client) progress() *pb.WatchResponse {
+	ask := &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}
+	c.requests <- &pb.WatchRequest{RequestUnion: ask}
+	return c.next()
+}
+
+// changes reads n events, each as "previous>value".
+func (c *client) changes(n int) string {
+	var all []string
+	for len(all) < n {
+		for _, e := range c.next().Events {
+			all = append(all, string(e.PrevKv.GetValue())+">"+string(e.Kv.Value))
+		}
+	}
+	return strings.Join(all, " ")
+}
+
+func TestWatchesGoOnInANewStore(t *testing.T) {
+	w := newWorld(t)
+	c := w.connect()
+	c.create(&pb.WatchCreateRequest{PrevKv: true})
+	w.put("a")
+	if got := c.changes(1); got != ">a" {
+		t.Fatal(got)
+	}
+	w.put("b") // is on its way or not
+	w.replace(w.storeWith("a", "b", "c"))
+	if got := c.changes(2); got != "a>b b>c" {
+		t.Fatal(got)
+	}
+	w.replace(w.storeWith("a", "b", "c"))
+	if r := c.progress(); r.WatchId != noWatch || r.Header.Revision != 4 {
+		t.Fatal(r)
+	}
+	gone := w.storeWith("a", "b", "c", "d", "e")
+	if _, err := gone.Compact(traceutil.Get(t.Context()), 6); err != nil {
+		t.Fatal(err)
+	}
+	w.replace(gone)
+	if r := c.next(); !r.Canceled || r.CompactRevision != 6 {
+		t.Fatal(r)
+	}
+}
+
+func TestWatchFromNowBeginsAfterABarrier(t *testing.T) {
+	w := newWorld(t)
+	w.o.Barrier = func(context.Context) error { w.put("told elsewhere"); return nil }
+	c := w.connect()
+	if r := c.create(&pb.WatchCreateRequest{}); r.Header.Revision != 2 {
+		t.Fatal(r)
+	}
+	if r := c.progress(); r.Header.Revision != 2 || len(r.Events) > 0 {
+		t.Fatal(r)
+	}
+	w.put("new")
+	if got := c.changes(1); got != ">new" {
+		t.Fatal(got)
+	}
+}
+
+func TestSlowWatcherHoldsNobodyUp(t *testing.T) {
+	w := newWorld(t)
+	slow, quick := w.connect(), w.connect()
+	slow.create(&pb.WatchCreateRequest{})
+	quick.create(&pb.WatchCreateRequest{PrevKv: true})
+	var want []string
+	for i := range 3 * mvcc.ChanBufLen() {
+		w.put(strconv.Itoa(i))
+		quick.changes(1)
+		want = append(want, ">"+strconv.Itoa(i)) // without the previous values that the other has asked for
+	}
+	if got := slow.changes(len(want)); got != strings.Join(want, " ") {
+		t.Fatal(got)
+	}
+}
+
+func TestFragments(t *testing.T) {
+	w := newWorld(t)
+	for range 5 {
+		w.put(strings.Repeat("v", 80))
+	}
+	c := w.connect()
+	c.create(&pb.WatchCreateRequest{StartRevision: 1, Fragment: true})
+	for i, events := range []int{2, 2, 1} {
+		if r := c.next(); len(r.Events) != events || r.Fragment != (i < 2) {
+			t.Fatalf("%d: %v", i, r)
+		}
+	}
+}
+
+func TestWatchIDsAndRefusals(t *testing.T) {
+	c := newWorld(t).connect()
+	for _, step := range []struct {
+		r      *pb.WatchCreateRequest
+		id     int64
+		reason string
+	}{
+		{&pb.WatchCreateRequest{WatchId: 1}, 1, ""},
+		{&pb.WatchCreateRequest{WatchId: 1}, noWatch, mvcc.ErrWatcherDuplicateID.Error()},
+		{&pb.WatchCreateRequest{RangeEnd: []byte("a")}, noWatch, mvcc.ErrEmptyWatcherRange.Error()},
+		{&pb.WatchCreateRequest{StartRevision: -1}, noWatch, "etcdserver: mvcc: required revision has been compacted"},
+		{&pb.WatchCreateRequest{}, 0, ""},
+		{&pb.WatchCreateRequest{}, 2, ""},
+	} {
+		r := c.create(step.r)
+		if !r.Created || r.WatchId != step.id || r.CancelReason != step.reason || r.Canceled != (step.reason != "") {
+			t.Errorf("%v: %v", step.r, r)
+		}
+	}
+}
+
+func TestWatchesAreLimited(t *testing.T) {
+	w := newWorld(t)
+	one, other := w.connect(), w.connect()
+	expect := func(c *client, keyBytes int, reason string) {
+		t.Helper()
+		r := c.create(&pb.WatchCreateRequest{Key: make([]byte, keyBytes)})
+		if r.Canceled != (reason != "") || !strings.Contains(r.CancelReason, reason) {
+			t.Fatal(r)
+		}
+	}
+	expect(one, 1024, "")
+	expect(one, 1, "")
+	expect(one, 1, "a stream has at most 3")
+	expect(other, 1, "")
+	expect(other, 1, "a front has at most 4")
+	cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 1}}
+	one.requests <- &pb.WatchRequest{RequestUnion: cancel}
+	if r := one.next(); !r.Canceled || r.WatchId != 1 {
+		t.Fatal(r)
+	}
+	expect(other, 1, "")
+	one.close()
+	other.close()
+	if left := w.weight.Load(); left != 0 {
+		t.Errorf("%d are still counted", left)
+	}
+}
