@@ -39,6 +39,18 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// CloseWrite lets net/http end a refusal before it drops the unread request, which resets the connection.
+func (c *conn) CloseWrite() error {
+	inner := c.Conn
+	if plain, ok := inner.(*counted); ok {
+		inner = plain.Conn
+	}
+	if half, ok := inner.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
 // State is the outcome of the TLS handshake of a connection that came from a Switch; nil if there was none.
 func State(c net.Conn) *tls.ConnectionState {
 	if c, ok := c.(*conn); ok {

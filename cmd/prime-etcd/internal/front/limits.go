@@ -1,0 +1,78 @@
+package front
+
+import (
+	"context"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+)
+
+const (
+	// messageBytes is the largest gRPC message that is read. As in etcd it is above the largest request, so that one
+	// that is a little too large is told so in etcd's words.
+	messageBytes = store.RequestBytes + 512<<10
+	// bodyBytes is the largest body of an HTTP request: a message in base64, and room for names.
+	bodyBytes = 2 * messageBytes
+	// headerBytes is the most that the headers of a request may have.
+	headerBytes = 64 << 10
+)
+
+// limits are what clients can take of a front. docs/etcd-api.md says what happens at each.
+type limits struct {
+	connections              int
+	calls, callsOfConnection int // a stream is a call
+	watches, watchesOfStream int
+	renewalsOfStream         int // that are submitted and not answered
+	hashing, waitingToHash   int // passwords
+	snapshots                int
+
+	greeting time.Duration // for a handshake, for headers, and for a body
+	request  time.Duration // for a barrier or a write
+	quorum   time.Duration // for a barrier, before the front says that it has no leader
+	probe    time.Duration // between barriers that ask only that
+}
+
+func usualLimits() limits {
+	return limits{
+		connections: 16384,
+		calls:       65536, callsOfConnection: 8192,
+		watches: 262144, watchesOfStream: 65536,
+		renewalsOfStream: 256,
+		// Hashing leaves processors to the follower.
+		hashing: max(1, runtime.GOMAXPROCS(0)/2), waitingToHash: 1024,
+		snapshots: 2,
+		greeting:  20 * time.Second,
+		request:   7 * time.Second, // etcd's, with its usual election timeout
+		quorum:    4 * time.Second,
+		probe:     time.Second,
+	}
+}
+
+// turns lets some do a thing at once, and some more wait for that.
+type turns struct {
+	taken chan struct{}
+	here  atomic.Int64
+	room  int64
+}
+
+func newTurns(atOnce, waiting int) *turns {
+	return &turns{taken: make(chan struct{}, atOnce), room: int64(atOnce + waiting)}
+}
+
+func (t *turns) do(ctx context.Context, f func() error) error {
+	defer t.here.Add(-1)
+	if t.here.Add(1) > t.room {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	select {
+	case t.taken <- struct{}{}:
+		defer func() { <-t.taken }()
+		return f()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

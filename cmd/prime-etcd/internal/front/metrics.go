@@ -1,0 +1,146 @@
+package front
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
+	"go.etcd.io/etcd/api/v3/version"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// scrapes is how many requests for the metrics are served at once.
+const scrapes = 8
+
+// borrowed begin the names of those metrics in the process's registry that mean something at a front. etcd's packages
+// also register some of disks and peers, which would stay zero.
+var borrowed = []string{"go_", "process_", "etcd_mvcc_", "etcd_debugging_mvcc_", "etcd_debugging_auth_"}
+
+type metrics struct {
+	registry *prometheus.Registry
+	methods  map[string]*methodMetrics // by full name; "" is for all that the front does not have
+	refused  prometheus.Counter
+}
+
+// methodMetrics are those of one gRPC method, found beforehand: finding one by its labels costs more than counting.
+type methodMetrics struct {
+	started, succeeded prometheus.Counter
+	handled            *prometheus.CounterVec // by code
+	seconds            prometheus.Observer    // nil for a stream
+}
+
+func newMetrics(s *Server) *metrics {
+	m := &metrics{registry: prometheus.NewRegistry(), methods: map[string]*methodMetrics{}}
+	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
+	started := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_started_total",
+		Help: "Calls that have begun."}, labels)
+	handled := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_handled_total",
+		Help: "Calls that have ended, by outcome."}, append(labels, "grpc_code"))
+	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "prime_etcd_connections_refused_total",
+		Help: "Connections that were closed because there were too many."})
+	m.registry.MustRegister(started, handled, m.refused, standingCollector{s})
+	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "grpc_server_handling_seconds",
+		Help: "How long unary calls took.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, labels)
+	m.registry.MustRegister(seconds)
+	add := func(name, kind, service, method string) {
+		of := prometheus.Labels{"grpc_type": kind, "grpc_service": service, "grpc_method": method}
+		one := &methodMetrics{started: started.With(of), handled: handled.MustCurryWith(of)}
+		one.succeeded = one.handled.WithLabelValues(codes.OK.String())
+		if kind == "unary" {
+			one.seconds = seconds.With(of)
+		}
+		m.methods[name] = one
+	}
+	add("", "bidi_stream", "unknown", "unknown")
+	for service, info := range s.grpc.GetServiceInfo() {
+		for _, method := range info.Methods {
+			add("/"+service+"/"+method.Name, kindOf(method), service, method.Name)
+		}
+	}
+	return m
+}
+
+func kindOf(m grpc.MethodInfo) string {
+	switch {
+	case m.IsClientStream:
+		return "bidi_stream"
+	case m.IsServerStream:
+		return "server_stream"
+	}
+	return "unary"
+}
+
+func (m *metrics) begin(method string) *methodMetrics {
+	one := m.methods[method]
+	if one == nil {
+		one = m.methods[""]
+	}
+	one.started.Inc()
+	return one
+}
+
+func (m *methodMetrics) end(err error, began time.Time) {
+	if err == nil {
+		m.succeeded.Inc()
+	} else {
+		m.handled.WithLabelValues(status.Code(err).String()).Inc()
+	}
+	if m.seconds != nil {
+		m.seconds.Observe(time.Since(began).Seconds())
+	}
+}
+
+func (m *metrics) handler() http.Handler {
+	ofProcess := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+		all, err := prometheus.DefaultGatherer.Gather()
+		return slices.DeleteFunc(all, func(f *dto.MetricFamily) bool {
+			return !slices.ContainsFunc(borrowed, func(b string) bool { return strings.HasPrefix(f.GetName(), b) })
+		}), err
+	})
+	return promhttp.HandlerFor(prometheus.Gatherers{m.registry, ofProcess},
+		promhttp.HandlerOpts{MaxRequestsInFlight: scrapes})
+}
+
+// standingCollector reads the follower's status when it is scraped, and not otherwise.
+type standingCollector struct{ s *Server }
+
+// Describe announces nothing, which makes the collector one whose metrics may vary.
+func (standingCollector) Describe(chan<- *prometheus.Desc) {}
+
+func (c standingCollector) Collect(to chan<- prometheus.Metric) {
+	s, now := c.s, c.s.standing.now()
+	labelled := func(name, help string, value int64, labels prometheus.Labels) {
+		to <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue,
+			float64(value))
+	}
+	gauge := func(name, help string, value int64) { labelled(name, help, value, nil) }
+	stored, quota := s.store.View().Size()
+	leader := int64(0)
+	if s.standing.hasLeader() {
+		leader = 1
+	}
+	gauge("etcd_server_has_leader", "1 if the front reaches a quorum of replicas.", leader)
+	gauge("etcd_server_quota_backend_bytes", "What may be stored.", quota)
+	labelled("etcd_server_version", "The version of etcd whose API this is.", 1,
+		prometheus.Labels{"server_version": version.Version})
+	gauge("prime_etcd_stored_bytes", "What counts against the quota.", stored)
+	gauge("prime_etcd_epoch", "The number of the cluster's configuration.", int64(now.Cluster.Epoch))
+	gauge("prime_etcd_applied_ordinal", "The last ordinal that the front's store has.", int64(now.Applied))
+	gauge("prime_etcd_known_ordinal", "An ordinal that f+1 replicas have vouched for.", int64(now.Known))
+	gauge("prime_etcd_replicas", "Replicas of the cluster.", int64(len(now.Cluster.Replicas)))
+	gauge("prime_etcd_replicas_connected", "Replicas that the front is connected to.", int64(now.connected))
+	gauge("prime_etcd_liars", "Replicas that have sent wrong records in this epoch.", int64(len(now.Liars)))
+	for _, id := range now.Liars {
+		labelled("prime_etcd_liar", "1 for a replica that has sent wrong records in this epoch.", 1,
+			prometheus.Labels{"replica": strconv.Itoa(id)})
+	}
+	gauge("prime_etcd_connections", "Connections of clients.", int64(s.port.Open()))
+	gauge("prime_etcd_calls", "Calls and streams that are being served.", s.calls.Load())
+}

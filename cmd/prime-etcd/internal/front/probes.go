@@ -1,0 +1,127 @@
+package front
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+)
+
+// Probes serves /health, /livez, /readyz and /metrics alone, for a port that asks for no certificate.
+func (s *Server) Probes() http.Handler {
+	mux := http.NewServeMux()
+	s.handleProbes(mux)
+	return mux
+}
+
+// probe is one of the checks of /livez or /readyz, by etcd's name for it.
+type probe struct {
+	name string
+	run  func(context.Context) error
+}
+
+func (s *Server) handleProbes(mux *http.ServeMux) {
+	mux.Handle("/metrics", s.metrics.handler())
+	mux.Handle("/health", onlyGet(s.serveHealth))
+	reads := probe{"serializable_read", s.readOwnCopy}
+	for path, probes := range map[string][]probe{
+		"/livez": {reads},
+		"/readyz": {{"data_corruption", s.noCorruption}, reads, {"linearizable_read", s.barrier},
+			{"non_learner", func(context.Context) error { return nil }}},
+	} {
+		mux.Handle(path, serveProbes(probes...))
+		for _, p := range probes {
+			mux.Handle(path+"/"+p.name, serveProbes(p))
+		}
+	}
+}
+
+func onlyGet(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			w.Header().Set("Allow", http.MethodGet)
+			http.Error(w, http.StatusText(http.StatusMethodNotAllowed), http.StatusMethodNotAllowed)
+			return
+		}
+		serve(w, r)
+	}
+}
+
+func (s *Server) readOwnCopy(ctx context.Context) error {
+	if err := s.store.Err(); err != nil {
+		return err
+	}
+	_, err := s.store.View().KV.Range(ctx, []byte{0}, nil, mvcc.RangeOptions{CountOnly: true})
+	return err
+}
+
+func (s *Server) noCorruption(context.Context) error {
+	for _, a := range s.store.View().Alarms() {
+		if a.Alarm == pb.AlarmType_CORRUPT {
+			return errors.New("alarm activated: CORRUPT")
+		}
+	}
+	return nil
+}
+
+func serveProbes(probes ...probe) http.Handler {
+	return onlyGet(func(w http.ResponseWriter, r *http.Request) {
+		var report strings.Builder
+		failed := false
+		for _, p := range probes {
+			if slices.Contains(r.URL.Query()["exclude"], p.name) {
+				continue
+			}
+			if err := p.run(r.Context()); err != nil {
+				failed = true
+				fmt.Fprintf(&report, "[-]%s failed: %v\n", p.name, err)
+			} else {
+				fmt.Fprintf(&report, "[+]%s ok\n", p.name)
+			}
+		}
+		if failed {
+			http.Error(w, report.String(), http.StatusServiceUnavailable)
+			return
+		}
+		if !r.URL.Query().Has("verbose") {
+			report.Reset()
+		}
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		fmt.Fprintf(w, "%sok\n", &report)
+	})
+}
+
+func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
+	reason := s.illness(r.Context(), r.URL.Query()["exclude"], r.URL.Query().Get("serializable") != "true")
+	body, _ := json.Marshal(map[string]string{"health": fmt.Sprint(reason == ""), "reason": reason})
+	if reason != "" {
+		http.Error(w, string(body), http.StatusServiceUnavailable)
+		return
+	}
+	w.Write(body)
+}
+
+// illness is why the front is not healthy, as monitors know it from etcd; empty if it is.
+func (s *Server) illness(ctx context.Context, excused []string, fresh bool) string {
+	for _, a := range s.store.View().Alarms() {
+		if !slices.Contains(excused, a.Alarm.String()) {
+			return "ALARM " + a.Alarm.String()
+		}
+	}
+	read := s.readOwnCopy
+	if fresh {
+		if read = s.barrier; !s.standing.hasLeader() {
+			return "RAFT NO LEADER"
+		}
+	}
+	if err := read(ctx); err != nil {
+		return "RANGE ERROR:" + err.Error()
+	}
+	return ""
+}

@@ -1,0 +1,160 @@
+package front
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/server/v3/auth"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+)
+
+type beganKey struct{}
+
+// lasting marks a call that may outlive its token. A client cannot change the token of an open stream, so expiry is
+// judged as of the call's beginning. A new password ends the token all the same.
+func lasting(ctx context.Context) context.Context {
+	if ctx.Value(beganKey{}) != nil {
+		return ctx
+	}
+	return context.WithValue(ctx, beganKey{}, time.Now())
+}
+
+func tokenOf(ctx context.Context) string {
+	text := cmp.Or(sent(ctx, rpctypes.TokenFieldNameGRPC), sent(ctx, rpctypes.TokenFieldNameSwagger))
+	return strings.TrimPrefix(text, "Bearer ")
+}
+
+// certified is the user that the caller's certificate names. The gateway's connection has none.
+func (s *Server) certified(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok {
+		if secure, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			return s.commonName(&secure.State)
+		}
+	}
+	return ""
+}
+
+func (s *Server) commonName(state *tls.ConnectionState) string {
+	if !s.o.ClientCertAuth || state == nil || len(state.VerifiedChains) == 0 {
+		return ""
+	}
+	return state.VerifiedChains[0][0].Subject.CommonName
+}
+
+// user says who calls, as far as a view can tell; nobody is "".
+func (s *Server) user(ctx context.Context, v *store.View) (string, error) {
+	text := tokenOf(ctx)
+	if text == "" || !v.Auth.IsAuthEnabled() {
+		return s.certified(ctx), nil
+	}
+	now, ok := ctx.Value(beganKey{}).(time.Time)
+	if !ok {
+		now = time.Now()
+	}
+	c, ok := s.tokens.Check(text)
+	if !ok || now.After(c.Expires) || c.Stamp != stamp(v, c.User) {
+		return "", auth.ErrInvalidAuthToken
+	}
+	return c.User, nil
+}
+
+// writer says in whose name a request is submitted. The state machine knows no tokens, so that of a password which
+// was just changed at another front must be found out here.
+func (s *Server) writer(ctx context.Context) (string, error) {
+	if tokenOf(ctx) == "" {
+		return s.certified(ctx), nil
+	}
+	if err := s.barrier(ctx); err != nil {
+		return "", err
+	}
+	return s.user(ctx, s.store.View())
+}
+
+// rule says why a user may not do something. It is asked only while auth is enabled.
+type rule func(*store.View, *auth.AuthInfo) error
+
+func anyUser(_ *store.View, who *auth.AuthInfo) error {
+	if who.Username == "" {
+		return auth.ErrUserEmpty
+	}
+	return nil
+}
+
+func rootOnly(v *store.View, who *auth.AuthInfo) error { return v.Auth.IsAdminPermitted(who) }
+
+func mayRead(key, end []byte) rule {
+	return func(v *store.View, who *auth.AuthInfo) error { return v.Auth.IsRangePermitted(who, key, end) }
+}
+
+func (s *Server) check(ctx context.Context, v *store.View, may rule) error {
+	if !v.Auth.IsAuthEnabled() {
+		return nil
+	}
+	var who auth.AuthInfo
+	revision := v.Auth.Revision()
+	name, err := s.user(ctx, v)
+	if err != nil {
+		return err
+	}
+	if name != "" { // etcd knows nobody by the revision 0
+		who = auth.AuthInfo{Username: name, Revision: revision}
+	}
+	return may(v, &who)
+}
+
+// Whether a read waits for a barrier.
+const (
+	linearizable = true
+	serializable = false
+)
+
+// read calls get, which may be nil, with a view in which the caller has the right. If rights or the view change
+// meanwhile, it does so again.
+func (s *Server) read(ctx context.Context, fresh bool, may rule, get func(*store.View) error) error {
+	if fresh {
+		if err := s.barrier(ctx); err != nil {
+			return err
+		}
+	}
+	for ctx.Err() == nil {
+		v := s.store.View()
+		enabled, revision := v.Auth.IsAuthEnabled(), v.Auth.Revision()
+		err := s.check(ctx, v, may)
+		if !fresh && errors.Is(err, auth.ErrInvalidAuthToken) && s.isFromLater(ctx, revision) {
+			return s.read(ctx, linearizable, may, get)
+		}
+		if err == nil && get != nil {
+			err = get(v)
+		}
+		if v == s.store.View() && enabled == v.Auth.IsAuthEnabled() && revision == v.Auth.Revision() {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// isFromLater reports whether the caller's token comes from a front that knew of later users than this one does.
+func (s *Server) isFromLater(ctx context.Context, revision uint64) bool {
+	c, ok := s.tokens.Check(tokenOf(ctx))
+	return ok && c.Revision > revision
+}
+
+func (s *Server) permitWatch(ctx context.Context, key, end []byte) error {
+	return outward(s.read(ctx, serializable, mayRead(key, end), nil))
+}
+
+// stamp stands for a user's password in a token, and changes when that is set or the user is deleted. A view does not
+// show passwords, so it is the revision of all users and roles, as in etcd's signed tokens.
+func stamp(v *store.View, _ string) (s [32]byte) {
+	binary.BigEndian.PutUint64(s[:], v.Auth.Revision())
+	return s
+}
