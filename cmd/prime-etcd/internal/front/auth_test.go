@@ -92,7 +92,8 @@ func TestTokensAcrossFronts(t *testing.T) {
 	t.Parallel()
 	stores, ctx := verifiedtest.Start(t, 2), patient(t)
 	first, second := serve(t, Options{Store: stores[0]}), serve(t, Options{Store: stores[1]})
-	a, b := first.client(t), second.client(t)
+	// A stock client tries a token that does not count a hundred times.
+	a, b := first.client(t), second.dial(t, clientv3.Config{MaxUnaryRetries: 1})
 	enableAuth(ctx, a)
 	root := first.as(t, "root")
 	expect := func(text string, want error) {

@@ -16,9 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// scrapes is how many requests for the metrics are served at once.
-const scrapes = 8
-
 // borrowed begin the names of those metrics in the process's registry that mean something at a front. etcd's packages
 // also register some of disks and peers, which would stay zero.
 var borrowed = []string{"go_", "process_", "etcd_mvcc_", "etcd_debugging_mvcc_", "etcd_debugging_auth_"}
@@ -104,8 +101,7 @@ func (m *metrics) handler() http.Handler {
 			return !slices.ContainsFunc(borrowed, func(b string) bool { return strings.HasPrefix(f.GetName(), b) })
 		}), err
 	})
-	return promhttp.HandlerFor(prometheus.Gatherers{m.registry, ofProcess},
-		promhttp.HandlerOpts{MaxRequestsInFlight: scrapes})
+	return promhttp.HandlerFor(prometheus.Gatherers{m.registry, ofProcess}, promhttp.HandlerOpts{})
 }
 
 // standingCollector reads the follower's status when it is scraped, and not otherwise.
