@@ -1,0 +1,126 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/marker"
+)
+
+// What is in a front's folder, besides cluster.toml and the lock.
+const (
+	keyFile    = "front.key"
+	copyFolder = "copy" // of the store, while the front runs
+)
+
+// frontFlag names the folder of a front.
+type frontFlag struct {
+	Dir string `required:"" help:"The front's folder, for example demo/front1."`
+}
+
+// folder is that of a front, which this process has to itself: two with one key would take each other's numbers.
+type folder struct {
+	dir  string
+	cfg  follow.Config
+	lock *marker.Folder
+	log  *slog.Logger
+}
+
+// open reads and locks the folder.
+func (f frontFlag) open(log *slog.Logger) (*folder, error) {
+	clusterFile, key := filepath.Join(f.Dir, config.ClusterFile), filepath.Join(f.Dir, keyFile)
+	if _, err := os.Stat(key); errors.Is(err, fs.ErrNotExist) {
+		return nil, usage("--dir: %s has no %s: give the folder of a front, such as demo/front1, which %s init or "+
+			"%[3]s keygen has made", f.Dir, keyFile, name)
+	}
+	cfg, err := follow.Load(clusterFile, key)
+	if err == nil {
+		err = checkCluster(cfg.Cluster, clusterFile)
+	}
+	if err != nil {
+		return nil, err
+	}
+	lock, err := marker.Lock(f.Dir)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Dir, cfg.Log = filepath.Join(f.Dir, copyFolder), log
+	cfg.OnChange = func(c config.Cluster) {
+		if err := durable.Replace(clusterFile, c.Encode()); err != nil {
+			log.Warn("the cluster has changed, and the next start will not know it", "file", clusterFile, "error", err)
+		}
+	}
+	return &folder{dir: f.Dir, cfg: cfg, lock: lock, log: log}, nil
+}
+
+// close gives the folder back.
+func (f *folder) close() { _ = f.lock.Release() } // the end of the process would, too
+
+// follow runs use with a copy of the store, which begins empty.
+func (f *folder) follow(use func(*verified.Store) error) error {
+	// A process that was killed has left its copy, which nobody vouches for.
+	if err := errors.Join(os.RemoveAll(f.cfg.Dir), os.Mkdir(f.cfg.Dir, 0o700)); err != nil {
+		return err
+	}
+	s, err := verified.Start(f.cfg)
+	if err != nil {
+		return f.explain(err)
+	}
+	err = use(s)
+	f.cfg.Cluster = s.Status().Cluster
+	if closing := errors.Join(s.Close(), os.RemoveAll(f.cfg.Dir)); err == nil {
+		return closing
+	}
+	return f.explain(err)
+}
+
+// explain adds the remedy to the error of a front that the cluster does not know.
+func (f *folder) explain(err error) error {
+	if !errors.Is(err, follow.ErrNotReader) {
+		return err
+	}
+	return fmt.Errorf("the cluster does not admit the key in %s: an operator does that with %s", f.dir,
+		admitCommand(publicText(f.cfg.Key)))
+}
+
+// noteEvery is the time between two lines that say how far something is.
+const noteEvery = 5 * time.Second
+
+// catchUp waits until the copy has everything that any client was told before, and says meanwhile how far it is.
+func (f *folder) catchUp(ctx context.Context, s *verified.Store) error {
+	done, note := make(chan error, 1), time.NewTicker(noteEvery)
+	defer note.Stop()
+	go func() { done <- s.Barrier(ctx) }()
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-note.C:
+			f.log.Info("the front catches up", progress(s.Status())...)
+		}
+	}
+}
+
+// progress is how far a copy is, and what it waits for, as attributes of a line in the log.
+func progress(s follow.Status) []any {
+	about := []any{"ordinal", s.Applied}
+	if s.Blocks > 0 {
+		about = append(about, "checkpoint", fmt.Sprintf("%d %%", 100*s.Fetched/s.Blocks))
+	}
+	for _, r := range s.Replicas {
+		if !r.Connected {
+			about = append(about, fmt.Sprintf("r%d", r.ID), r.Why)
+		}
+	}
+	return about
+}

@@ -1,0 +1,105 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
+	"github.com/primebft/prime/internal/durable"
+)
+
+// rootFlags are those of commands that act on the store with a front's key.
+type rootFlags struct {
+	frontFlag
+	Timeout time.Duration `help:"How long to wait for the cluster, in all; for ever if not given."`
+	JSON    bool          `name:"json" help:"Print the result as JSON."`
+}
+
+// act does something with a copy of the store that has caught up.
+func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *verified.Store) error) error {
+	if f.Timeout < 0 {
+		return usage("--timeout: give a time above 0, such as 30s")
+	}
+	ctx := on.Context
+	if f.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, f.Timeout, fmt.Errorf("not done within %s: see with prime status "+
+			"whether the replicas run, and give the command again", f.Timeout))
+		defer cancel()
+	}
+	folder, err := f.open(on.Log)
+	if err != nil {
+		return err
+	}
+	defer folder.close()
+	return folder.follow(func(s *verified.Store) error {
+		err := folder.catchUp(ctx, s)
+		if err == nil {
+			err = do(ctx, s)
+		}
+		if err != nil && on.Context.Err() != nil {
+			return errors.New("interrupted, perhaps before it was done: give the command again")
+		} else if err != nil {
+			return commandline.Cause(ctx, err)
+		}
+		return nil
+	})
+}
+
+// importCmd is prime-etcd import.
+type importCmd struct {
+	Snapshot string `arg:"" help:"The file that etcdctl snapshot save wrote."`
+	rootFlags
+}
+
+// Help is shown below the flags.
+func (*importCmd) Help() string {
+	return `Takes keys with their revisions, leases, users and roles. The replicas have to run, their store has to be
+empty, and no front may run in this folder. An import that was interrupted begins anew with the same command.
+
+Example:
+  etcdctl --endpoints old:2379 snapshot save old.db
+  prime-etcd import old.db --dir demo/front1`
+}
+
+// imported is the result as scripts see it.
+type imported struct {
+	Revision int64 `json:"revision"`
+	Keys     int64 `json:"keys"`
+	Leases   int64 `json:"leases"`
+	Users    int64 `json:"users"`
+}
+
+// Run imports.
+func (c *importCmd) Run(on *commandline.Invocation) error {
+	if info, err := os.Stat(c.Snapshot); err != nil {
+		return usage("%s: %s: give the file that etcdctl snapshot save wrote", c.Snapshot, durable.Reason(err))
+	} else if info.IsDir() {
+		return usage("%s is a folder: give the file that etcdctl snapshot save wrote", c.Snapshot)
+	}
+	var result store.Imported
+	err := c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
+		noted := time.Now()
+		result, err = s.Import(ctx, c.Snapshot, func(done, total int64) {
+			if total > 0 && time.Since(noted) >= noteEvery {
+				noted = time.Now()
+				on.Log.Info("the import goes on", "done", fmt.Sprintf("%d %%", 100*done/total))
+			}
+		})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		return on.PrintJSON(imported{result.Revision, result.Keys, result.Leases, result.Users})
+	}
+	_, err = fmt.Fprintf(on.Out, "imported up to revision %d; keys: %d, leases: %d, users: %d\n", result.Revision,
+		result.Keys, result.Leases, result.Users)
+	return err
+}

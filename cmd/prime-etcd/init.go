@@ -1,0 +1,161 @@
+package main
+
+import (
+	"crypto/ed25519"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/newcluster"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/shell"
+)
+
+// mostFronts is how many fronts init makes at most; more come by keygen.
+const mostFronts = 100
+
+// updateBytes is the largest update, and so the part in which larger requests travel.
+const updateBytes = 1 << 20
+
+// initCmd is prime-etcd init.
+type initCmd struct {
+	Dir      string `required:"" help:"Folder to make; it must not exist."`
+	Name     string `default:"prime-etcd" help:"What to call the cluster."`
+	F        int    `default:"1" help:"How many replicas may be compromised."`
+	K        int    `default:"0" help:"How many more may be unavailable."`
+	Fronts   int    `default:"1" help:"How many fronts to make folders for: one for each machine with clients."`
+	BasePort int    `default:"7100" help:"Replica i listens on BASE+2(i-1) for replicas and on the next port for fronts."`
+	Hosts    string `placeholder:"FILE" help:"A line \"id host\" or \"id host:port\" for each replica. This machine if not given."`
+	Preset   string `enum:"local,lan,wan," default:"" help:"Kind of network: local, lan or wan. By default local without --hosts, else lan."`
+	JSON     bool   `name:"json" help:"Print the result as JSON."`
+}
+
+// Help is shown below the flags.
+func (*initCmd) Help() string {
+	return `Makes DIR/cluster.toml, a folder DIR/r1 … for each replica, and a folder DIR/front1 … for each front. Each has
+a private key: hand it to its machine over a channel that keeps secrets. Whoever has a front's folder may do anything
+with the store. DIR/operator.key signs changes of the cluster (prime change). Keep neither on a replica's machine.
+
+Example:
+  prime-etcd init --dir plant --hosts hosts.txt --fronts 3`
+}
+
+// made is a new cluster as scripts see it.
+type made struct {
+	Dir         string        `json:"dir"`
+	Name        string        `json:"name"`
+	ID          string        `json:"cluster_id"`
+	F           int           `json:"f"`
+	K           int           `json:"k"`
+	OperatorKey string        `json:"operator_key"`
+	Replicas    []madeReplica `json:"replicas"`
+	Fronts      []madeFront   `json:"fronts"`
+}
+
+type madeReplica struct {
+	ID      int    `json:"id"`
+	Dir     string `json:"dir"`
+	Peers   string `json:"peer_address"`
+	Clients string `json:"client_address"`
+}
+
+type madeFront struct {
+	Dir       string `json:"dir"`
+	PublicKey string `json:"public_key"`
+}
+
+// Run makes the cluster.
+func (c *initCmd) Run(on *commandline.Invocation) error {
+	m, err := c.create()
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		return on.PrintJSON(m)
+	}
+	_, err = fmt.Fprintf(on.Out, "made %s: cluster %s, %d replicas (f=%d, k=%d), fronts: %d\n"+
+		"whoever has %s can change the cluster, and whoever has a front's folder the store: keep them elsewhere than "+
+		"on the replicas' machines\nstart each replica with: %s\nand each front with: %s\n",
+		m.Dir, m.Name, len(m.Replicas), m.F, m.K, len(m.Fronts), m.OperatorKey,
+		shell.Command(name, "replica", "--dir", shell.Name(m.Replicas[0].Dir)), serveCommand(m.Fronts[0].Dir))
+	return err
+}
+
+// create makes all folders, or none.
+func (c *initCmd) create() (made, error) {
+	plan, node, err := c.plan()
+	if err != nil {
+		return made{}, err
+	}
+	keys := make([]ed25519.PrivateKey, c.Fronts)
+	for i := range keys {
+		keys[i] = newKey()
+		plan.Clients, plan.Readers = append(plan.Clients, public(keys[i])), append(plan.Readers, public(keys[i]))
+	}
+	cluster, err := config.Create(c.Dir, plan, node)
+	if err != nil {
+		return made{}, err
+	}
+	m := made{Dir: c.Dir, Name: cluster.Name, ID: hex.EncodeToString(cluster.ID[:]), F: cluster.F, K: cluster.K}
+	if m.OperatorKey, err = newcluster.FirstOperator(c.Dir, cluster); err != nil {
+		return made{}, err
+	}
+	for _, r := range cluster.Replicas {
+		m.Replicas = append(m.Replicas, madeReplica{r.ID, replicaFolder(c.Dir, r.ID), r.PeerAddress, r.ClientAddress})
+	}
+	for i, key := range keys {
+		front, err := makeFront(frontFolder(c.Dir, i+1), cluster, key)
+		if err != nil {
+			return made{}, errors.Join(err, os.RemoveAll(c.Dir))
+		}
+		m.Fronts = append(m.Fronts, front)
+	}
+	return m, nil
+}
+
+// plan is the settings of the cluster, without its keys, and those of its replicas.
+func (c *initCmd) plan() (plan config.Cluster, node config.Node, err error) {
+	sizes, err := group.New(c.F, c.K)
+	if err != nil {
+		return plan, node, commandline.UsageError(fmt.Errorf("--f, --k: %w", err))
+	}
+	if c.Fronts < 1 || c.Fronts > mostFronts {
+		return plan, node, usage("--fronts %d: write a number from 1 to %d", c.Fronts, mostFronts)
+	}
+	preset := config.PresetLocal
+	var hosts []config.Host
+	if c.Hosts != "" {
+		preset = config.PresetLAN
+		if hosts, err = config.ReadHosts(c.Hosts); err != nil {
+			return plan, node, err
+		}
+	}
+	if c.Preset != "" {
+		preset = config.Preset(c.Preset)
+	}
+	plan = config.Cluster{Name: c.Name, F: c.F, K: c.K, Auth: config.AuthClient, NoReplicaUpdates: true,
+		Limits: config.DefaultLimits()}
+	plan.Limits.UpdateBytes, plan.Limits.RequestBytes = updateBytes, updateBytes
+	if preset == config.PresetWAN {
+		plan.Limits.NamedBytes = config.WANNamedBytes
+	}
+	node, _ = preset.Node()
+	node.App.Kind, node.Storage.Mode = config.AppEtcd, config.StorageDurable
+	plan.Replicas, err = config.Layout(sizes, c.BasePort, hosts, c.Hosts)
+	return plan, node, err
+}
+
+func replicaFolder(dir string, id int) string { return filepath.Join(dir, fmt.Sprintf("r%d", id)) }
+
+func frontFolder(dir string, number int) string {
+	return filepath.Join(dir, fmt.Sprintf("front%d", number))
+}
+
+// usage is an error of the command line.
+func usage(format string, args ...any) error {
+	return commandline.UsageError(fmt.Errorf(format, args...))
+}

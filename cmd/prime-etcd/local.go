@@ -1,0 +1,148 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/marker"
+	"github.com/primebft/prime/internal/shell"
+)
+
+// localCmd is prime-etcd local.
+type localCmd struct {
+	Dir      string `required:"" help:"The cluster's folder; it is made if it is not there."`
+	Listen   string `default:"127.0.0.1:2379" placeholder:"HOST:PORT" help:"Where the front serves etcd's clients (127.0.0.1:2379)."`
+	BasePort int    `default:"7100" help:"The replicas of a new cluster take eight ports from here on."`
+}
+
+// Help is shown below the flags.
+func (*localCmd) Help() string {
+	return `Runs four replicas and a front, each as a process with its log in its folder, until SIGINT or SIGTERM. It prints
+a line "ready" on standard error when clients are served. The data stay in DIR for the next start. This is for trying:
+whoever has the machine has all replicas.
+
+Example:
+  prime-etcd local --dir demo &
+  etcdctl put greeting hello`
+}
+
+// Run serves.
+func (c *localCmd) Run(on *commandline.Invocation) error {
+	if err := checkAddress("--listen", c.Listen); err != nil {
+		return err
+	}
+	made, err := c.cluster(on)
+	if err != nil {
+		return err
+	}
+	lock, err := marker.Lock(c.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Release() }() // the end of the process would, too
+	processes, err := c.start(made)
+	defer func() {
+		// The front first, which would only complain of replicas that go.
+		last := max(len(processes)-1, 0)
+		(&cluster.Cluster{Replicas: processes[last:]}).Stop()
+		(&cluster.Cluster{Replicas: processes[:last]}).Stop()
+	}()
+	if err == nil {
+		err = c.attend(on, processes)
+	}
+	if on.Context.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// cluster reads the cluster's settings, after it has made it if that was needed.
+func (c *localCmd) cluster(on *commandline.Invocation) (config.Cluster, error) {
+	file := filepath.Join(c.Dir, config.ClusterFile)
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		if _, err := (&initCmd{Dir: c.Dir, Name: name, F: 1, Fronts: 1, BasePort: c.BasePort}).create(); err != nil {
+			return config.Cluster{}, err
+		}
+		fmt.Fprintln(on.Out, "made a new cluster in", c.Dir)
+	}
+	if _, err := os.Stat(frontFolder(c.Dir, 1)); err != nil {
+		return config.Cluster{}, usage("--dir: %s has no front1: give a folder that %s local or %[2]s init has made, "+
+			"or a new one", c.Dir, name)
+	}
+	return config.LoadCluster(file)
+}
+
+// start starts the replicas, and the front as the last. With an error it returns those that run.
+func (c *localCmd) start(made config.Cluster) (processes []*cluster.Replica, err error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	launch := func(dir, command string, flags ...string) error {
+		line := append([]string{program, command, "--dir", shell.Name(dir)}, flags...)
+		p, err := cluster.Launch(filepath.Base(dir), 0, dir, line, []string{"NOTIFY_SOCKET="}, nil)
+		if err != nil {
+			return fmt.Errorf("%s cannot be started: %w", p.Name(), err)
+		}
+		processes = append(processes, p)
+		return nil
+	}
+	for _, r := range made.Replicas {
+		if err := launch(replicaFolder(c.Dir, r.ID), "replica"); err != nil {
+			return processes, err
+		}
+	}
+	err = launch(frontFolder(c.Dir, 1), "serve", "--listen", c.Listen)
+	return processes, err
+}
+
+// attend waits for the end. A replica may end once all is ready: people kill one to see that nothing happens.
+func (c *localCmd) attend(on *commandline.Invocation, processes []*cluster.Replica) error {
+	life, end := context.WithCancel(on.Context)
+	defer end()
+	front := processes[len(processes)-1]
+	ended, ready := make(chan *cluster.Replica, len(processes)), make(chan struct{})
+	for _, p := range processes {
+		go p.Watch(life, func(string) { ended <- p })
+	}
+	go func(ready chan struct{}) {
+		if front.Ready(life) == nil {
+			close(ready)
+		}
+	}(ready)
+	for {
+		select {
+		case <-life.Done():
+			return nil
+		case <-ready:
+			ready = nil
+			c.announce(on, processes)
+		case p := <-ended:
+			if p == front || ready != nil {
+				return fmt.Errorf("%s has ended; the last that it said:\n%s", p.Name(), p.LastWords())
+			}
+			on.Log.Warn(p.Name()+" has ended; the others go on as long as they are a quorum",
+				"log", filepath.Join(p.Folder, cluster.LogFile))
+		}
+	}
+}
+
+// announce says what runs, and how to use it.
+func (c *localCmd) announce(on *commandline.Invocation, processes []*cluster.Replica) {
+	for _, p := range processes {
+		fmt.Fprintf(on.Out, "%s is process %d, and logs to %s\n", p.Name(), p.Pid(),
+			filepath.Join(p.Folder, cluster.LogFile))
+	}
+	if !isLoopback(c.Listen) {
+		on.Log.Warn(plainWarning, "at", c.Listen)
+	}
+	fmt.Fprintln(on.Out, "try:", shell.Command("etcdctl", "--endpoints", c.Listen, "put", "greeting", "hello"))
+	fmt.Fprintln(on.Err, "ready")
+}
