@@ -24,9 +24,9 @@ type localCmd struct {
 
 // Help is shown below the flags.
 func (*localCmd) Help() string {
-	return `Runs four replicas and a front, each as a process with its log in its folder, until SIGINT or SIGTERM. It prints
-a line "ready" on standard error when clients are served. The data stay in DIR for the next start. This is for trying:
-whoever has the machine has all replicas.
+	return `Runs four replicas and a front, each as a process with its log in its folder, until SIGINT or SIGTERM. It
+prints a line "ready" on standard error when clients are served. The data stay in DIR for the next start. This is for
+trying: whoever has the machine has all replicas.
 
 Example:
   prime-etcd local --dir demo &

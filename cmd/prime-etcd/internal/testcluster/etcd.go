@@ -27,8 +27,8 @@ type Members struct {
 // Stop kills all members, before the test's end does.
 func (m *Members) Stop() { killAll(m.Processes) }
 
-// StartEtcd starts members of etcd with their usual settings, and returns when they are healthy. With a snapshot,
-// etcdutl restores that for each before.
+// StartEtcd starts members of etcd with their usual settings but for cheap passwords, and returns when they are
+// healthy. With a snapshot, etcdutl restores that for each before.
 func StartEtcd(t testing.TB, members int, snapshot string) *Members {
 	t.Helper()
 	for tries := 1; ; tries++ {
@@ -71,7 +71,8 @@ func (m *Members) start(t testing.TB, members int, snapshot string) error {
 		if snapshot != "" {
 			Etcdutl.Must(t, append([]string{"snapshot", "restore", snapshot}, flags...)...)
 		}
-		flags = append(flags, "--listen-peer-urls", peerURL, "--listen-client-urls", url, "--advertise-client-urls", url)
+		flags = append(flags, "--listen-peer-urls", peerURL, "--listen-client-urls", url, "--advertise-client-urls", url,
+			"--log-level", "error", "--bcrypt-cost", "4")
 		p, err := cluster.Launch(name, 0, dir, append([]string{program}, flags...), nil, nil)
 		if err != nil {
 			return err
