@@ -14,11 +14,16 @@ LDFLAGS := -X github.com/primebft/prime/internal/build.revision=$(REVISION) \
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: bench-table peers hosts
+.PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes
 
 # One static binary, the same bytes from the same source wherever it is built.
 BUILD := CGO_ENABLED=0 GOFLAGS=-trimpath GOAMD64=v1 GOARM64=v8.0 $(GO) build -buildvcs=false -ldflags '$(LDFLAGS)'
 build:
 	$(BUILD) -o bin/prime ./cmd/prime
+
+# The store with etcd's API, likewise. It is a module of its own, because etcd's packages bring many.
+etcd:
+	cd cmd/prime-etcd && $(BUILD) -o ../../bin/prime-etcd .
 
 # What people install, into dist/: archives, packages and images, for Linux and macOS. The same revision gives the same
 # bytes everywhere, because packaging/go.mod names the toolchain.
@@ -47,11 +52,12 @@ test:
 		if [ -n "$$unformatted" ]; then echo "gofmt would change: $$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m $$($(GO) list ./... | grep -vxF "$$($(GO) list $(PLAIN))")
-	$(MAKE) tokens gates
+	$(MAKE) tokens gates etcd-test
 
 # Everything under the race detector.
 race:
 	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 90m ./...
+	cd cmd/prime-etcd && CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 90m ./...
 
 # The program for keys in tokens: a module of its own, because it needs cgo.
 tokens:
@@ -88,11 +94,47 @@ years:
 	@dir=$$(mktemp -d) && PRIME_YEARS=$(YEARS) PRIME_YEARS_SEED=$(SEED) PRIME_YEARS_DIR=$$dir \
 		$(GO) test -count=1 -v -timeout 0 -run TestYears ./test/years && rm -r $$dir
 
-# Every fuzz target for FUZZTIME each; `make nightly` gives them a minute.
+# The tests of prime-etcd in their short forms, without the race detector, which would compile etcd once more. The
+# go command does not see that the programs which tests start have changed, so it must not remember results.
+etcd-test:
+	cd cmd/prime-etcd && export CGO_ENABLED=0 && $(GO) vet ./... && $(GO) test -count=1 -vet=off -timeout 30m ./...
+
+ETCDLONG := CGO_ENABLED=0 $(GO) -C cmd/prime-etcd test -count=1 -vet=off -v -timeout 0 ./test/e2e -run
+
+# Histories and watches through three fronts for so long, while replicas and fronts are killed, cut off, and lie.
+HISTORIES ?= 10m
+etcd-histories:
+	PRIME_ETCD_HISTORIES=$(HISTORIES) $(ETCDLONG) TestHistories
+
+# Latency, throughput and the cost of doing nothing, beside three members of etcd; a round takes 12 seconds.
+ROUNDS ?= 9
+etcd-speed:
+	PRIME_ETCD_SPEED=$(ROUNDS) $(ETCDLONG) TestSpeed
+
+# Time and memory of starts, checkpoints, a new replica and a new front. It needs about 20 times STATE of disk.
+STATE ?= 1GiB
+etcd-large:
+	PRIME_ETCD_LARGE=$(STATE) $(ETCDLONG) TestLargeState
+
+# From etcd to prime-etcd and back, with so many changes in each.
+CHANGES ?= 10000
+etcd-move:
+	PRIME_ETCD_MOVE=$(CHANGES) $(ETCDLONG) TestMoveAndBack
+
+# Times SCRIPT, which is given etcd's endpoints and uses a control plane of Kubernetes on them: on etcd, on one front,
+# on three with a replica killed, and with a replica that lies. K8S is the folder of kube-apiserver. ATTACKS is empty
+# for all in turn, none, each for a whole run of each, or a list of names with commas.
+etcd-kubernetes:
+	@test -n "$(SCRIPT)" || { echo "name the script: make etcd-kubernetes SCRIPT=FILE K8S=DIR"; exit 2; }
+	PRIME_ETCD_SCRIPT=$(abspath $(SCRIPT)) PRIME_ETCD_ATTACKS=$(ATTACKS) K8S=$(abspath $(K8S)) \
+		$(ETCDLONG) TestControlPlanes
+
+# Every fuzz target for FUZZTIME each, but those in folders called FUZZSKIP; `make nightly` gives them a minute.
 fuzz:
 	@set -e; built=$$(mktemp -d); trap 'rm -rf "$$built"' EXIT; \
-	for dir in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
-		$(GO) test -vet=off -c -fuzz . -o "$$built/fuzz" $$dir; \
+	for dir in $$(grep -rl --include='*_test.go' $(FUZZSKIP:%=--exclude-dir=%) '^func Fuzz' . | \
+		xargs -n1 dirname | sort -u); do \
+		$(GO) -C $$dir test -vet=off -c -fuzz . -o "$$built/fuzz" .; \
 		for target in $$(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' $$dir/*_test.go); do \
 			echo "--- $$dir $$target $(FUZZTIME)"; \
 			(cd $$dir && "$$built/fuzz" -test.run '^$$' -test.fuzz "^$$target\$$" -test.fuzztime $(FUZZTIME) \
@@ -115,7 +157,7 @@ cross:
 lint:
 	$(GO) tool staticcheck ./...
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
-		cd test/peers && $$tool ./... && cd ../../packaging && $$tool ./...
+		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../packaging && $$tool ./...
 
 nightly: test race bugs upgrades cross
 	$(MAKE) fuzz FUZZTIME=60s
