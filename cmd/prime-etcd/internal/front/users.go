@@ -3,8 +3,8 @@ package front
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"strings"
 	"time"
@@ -152,9 +152,6 @@ func (s *Server) permitWatch(ctx context.Context, key, end []byte) error {
 	return outward(s.read(ctx, serializable, mayRead(key, end), nil))
 }
 
-// stamp stands for a user's password in a token, and changes when that is set or the user is deleted. A view does not
-// show passwords, so it is the revision of all users and roles, as in etcd's signed tokens.
-func stamp(v *store.View, _ string) (s [32]byte) {
-	binary.BigEndian.PutUint64(s[:], v.Auth.Revision())
-	return s
-}
+// stamp stands for a user's password in a token. Its hash has a salt, so the stamp changes whenever the password is
+// set, and when the user is deleted and added again.
+func stamp(v *store.View, user string) [32]byte { return sha256.Sum256(v.Password(user)) }

@@ -138,12 +138,18 @@ func (f *Files) sync(id name) {
 		file, _ = os.Open(f.path(id, false))
 	}
 	f.mu.Unlock()
-	if file == nil || errors.Join(file.Sync(), file.Close()) != nil {
+	if file == nil {
+		return
+	}
+	defer file.Close()
+	synced, err := file.Stat()
+	if err != nil || file.Sync() != nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if pending() && os.Rename(f.path(id, false), f.path(id, true)) == nil {
+	named, _ := os.Stat(f.path(id, false)) // a Restore may have written it anew meanwhile
+	if pending() && os.SameFile(synced, named) && os.Rename(f.path(id, false), f.path(id, true)) == nil {
 		f.synced[id] = true
 	}
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -24,13 +25,15 @@ const (
 	// TxnOps is the most compares, or operations of one branch, as with etcd. A nested transaction has what is left.
 	TxnOps = 128
 
-	txnTotal  = 4096 // compares and operations in all branches together
-	txnRanges = 256  // of those, compares and deletions that have a range: each may walk the whole index
+	txnTotal  = 4096       // compares and operations in all branches together
+	txnRanges = 3 * TxnOps // of those, with a range of keys: each may walk the whole index
+	nameBytes = 32 << 10   // of a user or a role: a longer one is no key for bbolt, so no snapshot could be saved
 )
 
 var (
 	errNoRequest = status.Error(codes.InvalidArgument, "prime-etcd: not a request that is ordered")
 	errPassword  = status.Error(codes.InvalidArgument, "prime-etcd: passwords are ordered only as hashes")
+	errName      = status.Error(codes.InvalidArgument, "prime-etcd: the name of a user or role may have 32 KiB")
 	errAlarm     = status.Error(codes.InvalidArgument, "prime-etcd: no such alarm or action")
 )
 
@@ -74,6 +77,8 @@ func Check(r *pb.InternalRaftRequest) error {
 		}
 	case r.AuthUserAdd.GetPassword() != "", r.AuthUserChangePassword.GetPassword() != "":
 		return errPassword
+	case len(r.AuthUserAdd.GetName()) > nameBytes, len(r.AuthRoleAdd.GetName()) > nameBytes:
+		return errName
 	case r.LeaseCheckpoint != nil, r.Authenticate != nil, r.ClusterVersionSet != nil, r.ClusterMemberAttrSet != nil,
 		r.DowngradeInfoSet != nil, r.DowngradeVersionTest != nil:
 		return errNoRequest
@@ -148,7 +153,7 @@ func (t *tally) txn(r *pb.TxnRequest, room int) error {
 		var err error
 		switch op := op.GetRequest().(type) {
 		case *pb.RequestOp_RequestRange:
-			t.total, err = t.total+1, checkRange(op.RequestRange)
+			err = cmp.Or(t.key(op.RequestRange.GetKey(), op.RequestRange.GetRangeEnd()), checkRange(op.RequestRange))
 		case *pb.RequestOp_RequestPut:
 			t.total, err = t.total+1, checkPut(op.RequestPut)
 		case *pb.RequestOp_RequestDeleteRange:

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/lease/leasepb"
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/schema"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
@@ -24,7 +26,7 @@ const storageVersion = "3.6.0"
 
 // Export writes the store as etcd's own database, into a file that is empty or not there. A snapshot of etcd is that
 // file and its SHA-256.
-func (s *Store) Export(path string) (err error) {
+func (s *Store) Export(path string) error {
 	s.mu.Lock()
 	v := s.View()
 	frozen := segments.NewBackend(v.backend.Contents(), s.files)
@@ -33,37 +35,65 @@ func (s *Store) Export(path string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer asError(&err, path+" cannot be written")
-	settings := backend.DefaultBackendConfig(quiet)
-	settings.Path, settings.UnsafeNoFsync, settings.MmapSize = path, true, uint64(2*frozen.Size())
-	settings.BatchInterval = 100 * 365 * 24 * time.Hour // a commit that fails panics, so only this goroutine may commit
-	to := backend.New(settings)
-	defer func() { err = errors.Join(err, to.Close()) }()
-	tx := to.BatchTx()
-	tx.LockOutsideApply()
-	defer tx.Unlock()
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true})
+	if err != nil {
+		return err
+	}
+	frozen.BatchTx().UnsafePut(schema.Meta, schema.MetaStorageVersionName, []byte(storageVersion))
 	for _, bucket := range schema.AllBuckets {
-		tx.UnsafeCreateBucket(bucket)
-		pending := 0
-		_ = frozen.ReadTx().UnsafeForEach(bucket, func(key, value []byte) error { // the visitor has no error
-			tx.UnsafeSeqPut(bucket, key, value)
-			if pending += 100 + len(value); pending > 16<<20 {
-				pending = 0
-				tx.Unlock()
-				to.ForceCommit()
-				tx.LockOutsideApply()
-			}
-			return nil
-		})
+		each := func(visit func(key, value []byte) error) error { return frozen.ReadTx().UnsafeForEach(bucket, visit) }
+		if bucket.ID() == schema.Lease.ID() {
+			each = m.eachLease
+		}
+		if err := fill(db, bucket.Name(), each); err != nil {
+			return errors.Join(fmt.Errorf("%s cannot be written: %w", path, err), db.Close())
+		}
 	}
+	return db.Close()
+}
+
+// eachLease visits the keys and values of etcd's bucket of leases.
+func (m *metadata) eachLease(visit func(key, value []byte) error) error {
 	for _, g := range m.leases {
-		schema.MustUnsafePutLease(tx, &leasepb.Lease{ID: g.id, TTL: g.ttl})
+		value, err := proto.Marshal(&leasepb.Lease{ID: g.id, TTL: g.ttl})
+		if err == nil {
+			err = visit(binary.BigEndian.AppendUint64(nil, uint64(g.id)), value)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	tx.UnsafePut(schema.Meta, schema.MetaStorageVersionName, []byte(storageVersion))
 	return nil
 }
 
-// asError, deferred, makes an error of a panic: etcd and bbolt panic at faults of disks and files.
+// fill makes a bucket, in transactions of some megabytes. etcd's own backend would panic at a full disk, in a goroutine
+// of its own.
+func fill(db *bbolt.DB, name []byte, each func(visit func(key, value []byte) error) error) error {
+	var pending [][2][]byte
+	size := 0
+	commit := func(tx *bbolt.Tx) error {
+		bucket, err := tx.CreateBucketIfNotExists(name)
+		for i := 0; i < len(pending) && err == nil; i++ {
+			bucket.FillPercent = 0.9 // keys come in their order
+			err = bucket.Put(pending[i][0], pending[i][1])
+		}
+		pending, size = nil, 0
+		return err
+	}
+	err := each(func(key, value []byte) error {
+		pending = append(pending, [2][]byte{key, value})
+		if size += 100 + len(value); size < 16<<20 {
+			return nil
+		}
+		return db.Update(commit)
+	})
+	if err != nil {
+		return err
+	}
+	return db.Update(commit)
+}
+
+// asError, deferred, makes an error of a panic: etcd and bbolt panic at damaged files.
 func asError(err *error, what string) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("%s: %v", what, p)

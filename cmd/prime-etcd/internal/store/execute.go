@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -122,7 +123,7 @@ func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
 	}
 	if c.wanted { // it may have been what only this front does
 		if c.wanted = false; s.guarded(func() { outcome = s.View().apply(c, r) }) {
-			return Outcome{Err: errResponse}
+			return Outcome{Err: cmp.Or(outcome.Err, errResponse)}
 		}
 	}
 	return Outcome{Err: errPanic}
@@ -136,7 +137,7 @@ func (v *View) apply(c call, r *pb.InternalRaftRequest) Outcome {
 		return Outcome{Err: err}
 	}
 	if !c.wanted { // the rights for them have been checked, and they may be the whole store
-		withoutDeleted(r)
+		withoutPrevious(r)
 	}
 	v.leases.start, v.kv.returned = c.start, 0
 	skipRanges := !c.wanted && r.Txn != nil
@@ -154,14 +155,19 @@ func (v *View) apply(c call, r *pb.InternalRaftRequest) Outcome {
 	return Outcome{Response: result.Resp}
 }
 
-// withoutDeleted lets a request return none of the values that it deletes.
-func withoutDeleted(r *pb.InternalRaftRequest) {
+// withoutPrevious lets a request return none of the values that it deletes or replaces.
+func withoutPrevious(r *pb.InternalRaftRequest) {
+	if r.Put != nil {
+		r.Put.PrevKv = false
+	}
 	if r.DeleteRange != nil {
 		r.DeleteRange.PrevKv = false
 	}
 	eachOp(r.Txn, func(op *pb.RequestOp) {
 		if d := op.GetRequestDeleteRange(); d != nil {
 			d.PrevKv = false
+		} else if put := op.GetRequestPut(); put != nil {
+			put.PrevKv = false
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -204,6 +205,23 @@ func TestExportAndImport(t *testing.T) {
 		if _, err := to.importFile(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
+	}
+}
+
+func TestExportToAFullDisk(t *testing.T) {
+	g := newGroup(t, 0)
+	g.fill(150, 1)
+	var was syscall.Rlimit
+	err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &was)
+	if err == nil {
+		err = syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 1 << 20, Max: was.Max})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = g.front.Export(filepath.Join(t.TempDir(), "db"))
+	if undone := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &was); err == nil || undone != nil {
+		t.Fatalf("export: %v; limit: %v", err, undone)
 	}
 }
 

@@ -16,8 +16,10 @@ const (
 	second = 1000
 	// leastTTL, in seconds, is etcd's with its default timing.
 	leastTTL = 2
-	// outage is the longest step of ordered time that counts against leases. Fronts carry time forward every second
-	// while there are any, so after a longer one nobody could have renewed.
+	// longestStep is how much of one step of ordered time counts against leases. Fronts carry time forward every second
+	// while there are any, so in the rest nobody could have renewed.
+	longestStep = 2 * second
+	// outage is a step after which the leases that it has outlasted get their whole time again.
 	outage = 5 * second
 	// leaseBytes is what a lease takes of the quota.
 	leaseBytes = 256
@@ -134,15 +136,15 @@ func (l *lessor) lease(id int64, keys bool) (Lease, bool) {
 	return found, true
 }
 
-// excuse gives leases back the time of an outage. Those that it has outlasted get their whole time again. Longer ones
-// do not, or one restart an hour would keep those of an hour for ever.
+// excuse gives leases back the time in which ordering stood still. Long ones do not get their whole time again, or one
+// restart an hour would keep those of an hour for ever.
 func (l *lessor) excuse(from, to int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range l.queue {
 		whole := to + h.ttl*second
-		if to-from < h.ttl*second {
-			whole = min(whole, h.deadline+to-from)
+		if to-from <= outage || to-from < h.ttl*second {
+			whole = min(whole, h.deadline+to-from-longestStep)
 		}
 		h.deadline = max(h.deadline, whole)
 	}

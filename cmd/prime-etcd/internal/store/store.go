@@ -138,7 +138,7 @@ func (s *Store) advance(to int64) {
 	if to <= s.now {
 		return
 	}
-	if to-s.now > outage {
+	if to-s.now > longestStep {
 		s.View().leases.excuse(s.now, to)
 	}
 	s.now = to
@@ -154,9 +154,8 @@ func (s *Store) advance(to int64) {
 		}
 		if !s.guarded(func() { _ = leases.Revoke(lease.LeaseID(g.id)) }) {
 			leases = s.View().leases
-			leases.mu.Lock()
-			leases.drop(g.id) // its keys stay, or time could never pass its deadline
-			leases.mu.Unlock()
+			leases.start = to
+			_, _ = leases.Renew(lease.LeaseID(g.id)) // it stays with its keys, or time could never pass its deadline
 		}
 	}
 }

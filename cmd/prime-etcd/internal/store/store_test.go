@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -78,10 +79,11 @@ func TestChecks(t *testing.T) {
 			txn(putOp("k"), txnOp(ops(putOp("k")), ops(putOp("k")))),
 			txn(txnOp(ops(putOp("b")), ops(deleteOp("a", "z"))), putOp("k")),
 		},
-		rpctypes.ErrGRPCTooManyOps: {txn(slices.Repeat(ops(deleteOp("a", "")), TxnOps+1)...), txn(wide, wide, wide),
+		rpctypes.ErrGRPCTooManyOps: {txn(slices.Repeat(ops(deleteOp("a", "")), TxnOps+1)...), txn(wide, wide, wide, wide),
 			txn(slices.Repeat(ops(many), 40)...)},
 		rpctypes.ErrGRPCEmptyKey: {put("", nil, 0), txn(txnOp(nil, ops(putOp(""))))},
 		errPassword:              {{AuthUserAdd: &pb.AuthUserAddRequest{Name: "a", Password: "salted anew everywhere"}}},
+		errName:                  {{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: strings.Repeat("r", nameBytes+1)}}},
 		errAlarm:                 {{Alarm: &pb.AlarmRequest{Action: 7}}},
 		errNoRequest: {{}, {Range: &pb.RangeRequest{Key: []byte("k")}}, put("k", make([]byte, RequestBytes), 0),
 			{LeaseCheckpoint: &pb.LeaseCheckpointRequest{}}, {Put: put("k", nil, 0).Put, Compaction: compact(1).Compaction}},
@@ -135,7 +137,8 @@ func TestLeasesRunInOrderedTime(t *testing.T) {
 	if _, err := watch.Watch(t.Context(), 0, []byte{0}, []byte{}, 0); err != nil {
 		t.Fatal(err)
 	}
-	g.pass(2999 * time.Millisecond)
+	g.pass(1500 * time.Millisecond)
+	g.pass(1499 * time.Millisecond)
 	g.has("abcde")
 	g.same()
 	g.pass(2 * time.Second)
@@ -145,12 +148,17 @@ func TestLeasesRunInOrderedTime(t *testing.T) {
 		}
 	}
 	g.must(grantLease(1, 5))
-	g.pass(4 * time.Second)
+	g.pass(1600 * time.Millisecond)
+	g.pass(4500 * time.Millisecond) // ordering stands still, while the renewal is on its way
+	if o := g.execute(Renew("", 1)); o.Err != nil {
+		t.Fatal(o.Err)
+	}
+	g.pass(2 * time.Second)
 	hour, _ := g.front.View().Lease(6, false)
 	g.pass(time.Minute) // an outage
 	short, _ := g.front.View().Lease(1, false)
 	long, _ := g.front.View().Lease(6, false)
-	if short.Deadline.Sub(g.now) != 5*time.Second || long.Deadline.Sub(hour.Deadline) != time.Minute {
+	if short.Deadline.Sub(g.now) != 5*time.Second || long.Deadline.Sub(hour.Deadline) != 58*time.Second {
 		t.Fatalf("after the outage: %v left of 5s, and %v more for the long one", short.Deadline.Sub(g.now),
 			long.Deadline.Sub(hour.Deadline))
 	}
@@ -205,8 +213,10 @@ func TestLimitsOfTheState(t *testing.T) {
 	g.has("kl")
 
 	role := func(n int) *pb.InternalRaftRequest {
-		return &pb.InternalRaftRequest{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: strings.Repeat("r", authBytes/2-n)}}
+		return &pb.InternalRaftRequest{AuthRoleGrantPermission: &pb.AuthRoleGrantPermissionRequest{Name: "r",
+			Perm: &authpb.Permission{Key: make([]byte, authBytes/2-n)}}}
 	}
+	g.must(&pb.InternalRaftRequest{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: "r"}})
 	g.must(role(0))
 	g.refuses(role(1), errAuthFull)
 
@@ -219,6 +229,45 @@ func TestLimitsOfTheState(t *testing.T) {
 	}
 	g.refuses(alarm(99), errAlarms)
 	g.same()
+}
+
+// Ranges that only count return nothing, and hold a front up all the same.
+func TestCountsAreLimited(t *testing.T) {
+	g := newGroup(t, 0)
+	for i := range 60 {
+		var all []*pb.RequestOp
+		for j := range 100 {
+			all = append(all, putOp(fmt.Sprint(i, "/", j)))
+		}
+		g.must(txn(all...))
+	}
+	count := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{
+		RequestRange: &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true}}}
+	counts := txnOp(slices.Repeat(ops(count), 120), nil)
+	g.refuses(txn(counts, counts, counts), errResponse)
+	g.refuses(txn(counts, counts, counts, counts), rpctypes.ErrGRPCTooManyOps)
+}
+
+func TestReplicasReadNoPreviousValues(t *testing.T) {
+	g := newGroup(t, 1)
+	var all []*pb.RequestOp
+	for i := range 10 {
+		g.must(put(fmt.Sprint(i), make([]byte, 1<<20), 0))
+		if i%2 == 0 {
+			all = append(all, putOp(fmt.Sprint(i)))
+			all[i].GetRequestPut().PrevKv = true
+		} else {
+			all = append(all, deleteOp(fmt.Sprint(i), ""))
+			all[i].GetRequestDeleteRange().PrevKv = true
+		}
+	}
+	r, _ := Etcd(txn(all...))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	g.replicas[0].execute(call{}, r)
+	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 6<<20 || g.replicas[0].View().kv.Rev() != 12 {
+		t.Fatalf("%d bytes were allocated", after.TotalAlloc-before.TotalAlloc)
+	}
 }
 
 func TestRights(t *testing.T) {

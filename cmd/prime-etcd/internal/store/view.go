@@ -103,6 +103,11 @@ func (v *View) NextDeadline() (time.Time, bool) {
 	return time.UnixMilli(g.deadline), count > 0
 }
 
+// Password is the hash of a user's; nil if there is none.
+func (v *View) Password(user string) []byte {
+	return schema.NewAuthBackend(quiet, v.backend).GetUser(user).GetPassword()
+}
+
 // Alarms is those that are active.
 func (v *View) Alarms() []*pb.AlarmMember { return v.alarms.Get(pb.AlarmType_NONE) }
 
@@ -166,7 +171,7 @@ func (t *guardedTxn) Range(ctx context.Context, key, end []byte, o mvcc.RangeOpt
 	}
 	result, err := t.TxnWrite.Range(ctx, key, end, o)
 	if err == nil && o.WithTotalCount {
-		t.kv.returned += bytesOf(result)
+		t.kv.returned += bytesOf(result) + keyOverhead*(result.Count-len(result.KVs)) // counting takes time, too
 	}
 	return result, err
 }
@@ -180,10 +185,12 @@ func (t *guardedTxn) End() {
 	}
 }
 
+const keyOverhead = 128
+
 // bytesOf is about the memory that a result takes.
 func bytesOf(r *mvcc.RangeResult) (n int) {
 	for _, kv := range r.KVs {
-		n += 128 + len(kv.Key) + len(kv.Value)
+		n += keyOverhead + len(kv.Key) + len(kv.Value)
 	}
 	return n
 }

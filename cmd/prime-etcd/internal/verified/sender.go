@@ -21,7 +21,7 @@ import (
 const (
 	// updatesAtOnce is how many updates are under way. Requests gather meanwhile, and share a signature.
 	updatesAtOnce = 2
-	// queueBytes is the most that waits for that, each request with queueOverhead.
+	// queueBytes is the most that waits for that in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
 	queueOverhead = 1 << 10
 	// retry is when an update goes to another replica, too.
@@ -62,8 +62,12 @@ type sender struct {
 
 	mu     sync.Mutex
 	calls  map[uint64]*call
-	queue  []*call
-	queued int // bytes
+	queues [2]queue // urgent calls go first, so that no bulk of writes lets leases expire
+}
+
+type queue struct {
+	calls []*call
+	bytes int
 }
 
 func newSender(s *Store) *sender {
@@ -115,10 +119,14 @@ func (d *sender) submit(ctx context.Context, request store.Request, urgent bool)
 func (d *sender) enqueue(c *call) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.queued+len(c.Request) > queueBytes {
+	q := &d.queues[1]
+	if c.urgent {
+		q = &d.queues[0]
+	}
+	if q.bytes+len(c.Request) > queueBytes {
 		return false
 	}
-	d.calls[c.ID], d.queue, d.queued = c, append(d.queue, c), d.queued+len(c.Request)+queueOverhead
+	d.calls[c.ID], q.calls, q.bytes = c, append(q.calls, c), q.bytes+len(c.Request)+queueOverhead
 	d.signal()
 	return true
 }
@@ -135,16 +143,18 @@ func (d *sender) take() (calls []*call) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	room := d.room()
-	for len(d.queue) > 0 {
-		c := d.queue[0]
-		if len(calls) > 0 && len(c.Request) > room {
-			d.signal()
-			break
-		}
-		d.queue[0] = nil
-		d.queue, d.queued = d.queue[1:], d.queued-len(c.Request)-queueOverhead
-		if !c.gone.Load() {
-			calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
+	for i := range d.queues {
+		for q := &d.queues[i]; len(q.calls) > 0; {
+			c := q.calls[0]
+			if len(calls) > 0 && len(c.Request) > room {
+				d.signal()
+				return calls
+			}
+			q.calls[0] = nil
+			q.calls, q.bytes = q.calls[1:], q.bytes-len(c.Request)-queueOverhead
+			if !c.gone.Load() {
+				calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
+			}
 		}
 	}
 	return calls
@@ -225,8 +235,7 @@ func (d *sender) conclude(calls []*call, err error) {
 	outcome := store.Outcome{Err: etcderrors.ErrTimeout}
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown):
-	case errors.Is(err, client.ErrOverloaded):
-		outcome.Err = etcderrors.ErrTooManyRequests
+	case errors.Is(err, client.ErrOverloaded): // a liar may say so too, and have it ordered all the same
 	case errors.Is(err, client.ErrNotAdmitted):
 		outcome.Err = errNotAdmitted
 	case errors.Is(err, client.ErrOversized): // operators have just lowered the limit
