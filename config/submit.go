@@ -1,7 +1,9 @@
 package config
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 )
 
@@ -23,7 +25,17 @@ func (v replicasSubmit) implied() bool { return !*v.not }
 
 // checkSubmit refuses a promise that the cluster could not keep.
 func (c Cluster) checkSubmit() []*Problem {
-	if !c.NoReplicaUpdates || newRules(c) >= ReaderRules {
+	if !c.NoReplicaUpdates {
+		return nil
+	}
+	for _, r := range c.Replicas { // it would be a client like any other once the replica has another key, or is gone
+		if slices.ContainsFunc(c.Clients, func(key [32]byte) bool {
+			return bytes.Equal(key[:], r.PublicKey) || bytes.Equal(key[:], r.Identity)
+		}) {
+			return []*Problem{fault("clients", "take it out", "a key of r%d is listed, but replicas_submit is false", r.ID)}
+		}
+	}
+	if newRules(c) >= ReaderRules {
 		return nil
 	}
 	return []*Problem{fault("replicas_submit", fmt.Sprintf("leave it out, or write rules = %d", NewestRules),

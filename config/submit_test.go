@@ -35,6 +35,11 @@ func TestReplicasSubmit(t *testing.T) {
 		back.Digest() != was.Digest() {
 		t.Errorf("with the right given back the cluster is another one: %v", err)
 	}
+	listed := next
+	listed.AnyClient, listed.Clients = false, [][32]byte{[32]byte(next.Replicas[1].PublicKey)}
+	if problems := listed.checkSubmit(); len(problems) != 1 || !strings.Contains(problems[0].Error(), "a key of r2") {
+		t.Errorf("a replica among the clients: %v", problems)
+	}
 	for setting, want := range map[string]string{"rules=3": "under rules 3", "replicas_submit=no": "true or false"} {
 		if _, err := next.Edit(Edits{Settings: []string{setting}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", setting, err)

@@ -336,11 +336,7 @@ func (c *checkpoints) release() {
 	if c.store.Find(stable.Digest) == nil {
 		return
 	}
-	pins := c.pins()
-	if inUse := c.agent.InUse(); len(inUse) > 0 { // no transfer is cut short for this
-		pins = append(pins, slices.Min(inUse))
-	}
-	c.keep(stable.Ordinal, pins)
+	c.keep(stable.Ordinal, c.pins())
 }
 
 // keep has the store remove what is older than a stable checkpoint, and not pinned.
@@ -394,7 +390,7 @@ func (c *checkpoints) known(t transfer.Target) {
 }
 
 // pins is the checkpoints that are needed although they are old: those that a restart needs, or the application just
-// now, and otherwise the newest that somebody fetches. The store keeps the newest few of them.
+// now, and as many of those that others fetch as the store keeps beside them.
 func (c *checkpoints) pins() []uint64 {
 	inUse := c.agent.InUse()
 	c.mu.Lock()
@@ -410,8 +406,11 @@ func (c *checkpoints) pins() []uint64 {
 		all = append(all, c.here.Due.State.Ordinal)
 	}
 	slices.Sort(all)
-	if all = slices.Compact(all); len(all) < 2 && len(inUse) > 0 {
-		all = append(all, slices.Max(inUse))
+	all = slices.Compact(all)
+	for _, ordinal := range slices.Backward(inUse) {
+		if len(all) < snapshot.MaxPinned && !slices.Contains(all, ordinal) {
+			all = append(all, ordinal)
+		}
 	}
 	return all
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/primebft/prime/internal/blocks"
 	"github.com/primebft/prime/internal/wire"
@@ -23,10 +24,12 @@ type Checkpoint struct {
 	leaves   []wire.Digest
 	paths    blocks.Paths
 
-	mu      sync.RWMutex   // of the file: held for reading while it is read
-	file    file.LargeFile // nil: removed
-	checked bits           // blocks that are known to be as they were written; guarded by checking
-	checks  sync.Mutex
+	mu         sync.RWMutex   // of the file: held for reading while it is read
+	file       file.LargeFile // nil: removed
+	checked    bits           // blocks that are known to be as they were written; guarded by checking
+	unreadable atomic.Bool    // a read has failed, so the file is not written over but removed
+
+	checks sync.Mutex
 }
 
 // bits is a set of blocks.
@@ -68,6 +71,7 @@ func (c *Checkpoint) AppendBlock(b []byte, i int) ([]byte, error) {
 	n := len(b)
 	b, err := c.read(b, i)
 	if err != nil {
+		c.unreadable.Store(true)
 		return b[:n], err
 	}
 	c.checks.Lock()

@@ -3,8 +3,10 @@ package snapshot
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 
 	"github.com/primebft/prime/internal/blocks"
+	"github.com/primebft/prime/internal/wire"
 )
 
 // A page of an application (app.Page) is a block of the usual size, and its digest is that block's leaf. So pages leave
@@ -24,7 +26,7 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 	if !ok || w.store.o.BlockSize != blocks.Size {
 		return nil, nil
 	}
-	if known != nil && i < len(w.leaves) && w.leaves[i] == *known {
+	if known != nil && i < len(w.leaves) && w.leaves[i] == *known && !w.scrubs(i) {
 		if err := w.builder.Skip(*known); err != nil {
 			return nil, err
 		}
@@ -40,6 +42,9 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 	if now, ok := w.builder.Next(); !ok || now != i || len(page) != blocks.Size {
 		return nil, errNoPage
 	}
+	if i < len(w.leaves) && w.scrubs(i) {
+		w.leaves[i] = wire.Digest{} // the file is compared with the page, whatever it was said to have
+	}
 	if _, err := w.Write(page); err != nil {
 		return nil, err
 	}
@@ -50,6 +55,15 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 			"its memory are damaged, or it has changed a page", i))
 	}
 	return &digest, nil
+}
+
+// scrubEvery is one in how many pages a checkpoint looks at although they have not changed. Nothing else reads them,
+// so damage would be handed from file to file until another replica asks for that block.
+const scrubEvery = 256
+
+// scrubs reports whether it is the turn of block i. Ordinals are scrambled, for they come in regular steps.
+func (w *Writer) scrubs(i int) bool {
+	return rand.NewPCG(w.ordinal, 0).Uint64()%scrubEvery == uint64(i)%scrubEvery
 }
 
 // Cost is how many bytes of blocks have been hashed, and how many written.

@@ -90,9 +90,15 @@ func (b *book) next(pinned ...uint64) *Checkpoint {
 	return b.store.Find(m.Digest())
 }
 
-// cost demands that the last checkpoint has cost so many pages at most, beside head, tail and leaves.
+// cost demands that the last checkpoint has cost so many pages at most, beside head, tail, leaves and the page
+// that it scrubs.
 func (b *book) cost(when string, pages int) {
 	b.t.Helper()
+	for i := range b.pages {
+		if (&Writer{ordinal: b.ordinal}).scrubs(i + 1) {
+			pages++
+		}
+	}
 	most := (pages+1)*blocks.Size + 4*pageSize
 	if b.loads > pages || b.hashed > most || b.disk.written > most || b.disk.read > most {
 		b.t.Errorf("%s: %d pages loaded; bytes: %d hashed, %d written, %d read", when, b.loads, b.hashed,

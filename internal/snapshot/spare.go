@@ -41,7 +41,7 @@ type spare struct {
 // retire takes a checkpoint out that nobody needs any more. The caller holds mu.
 func (s *Store) retire(c *Checkpoint) error {
 	m := c.manifest
-	if int64(m.TotalBytes) < s.o.LeastSpare || int(m.BlockSize) != s.o.BlockSize {
+	if int64(m.TotalBytes) < s.o.LeastSpare || int(m.BlockSize) != s.o.BlockSize || c.unreadable.Load() {
 		return s.forget(c)
 	}
 	s.leave(c)

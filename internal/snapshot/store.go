@@ -20,9 +20,9 @@ import (
 const (
 	// MaxUnstable is how many checkpoints may wait to be known as stable. For another one the oldest has to go.
 	MaxUnstable = 4
-	// maxPinned is how many more are kept because somebody is fetching them, or a start would need them: of those that
+	// MaxPinned is how many more are kept because somebody is fetching them, or a start would need them: of those that
 	// are older than the stable one, and of those that wait.
-	maxPinned = 6
+	MaxPinned = 6
 	// maxPartial is how many transfers that have not ended are kept, for what they have in common with others.
 	maxPartial = 2
 )
@@ -256,7 +256,7 @@ func (s *Store) Keep(stable uint64, pinned ...uint64) error {
 		if c.manifest.Ordinal >= base {
 			continue
 		}
-		if slices.Contains(pinned, c.manifest.Ordinal) && pins < maxPinned {
+		if slices.Contains(pinned, c.manifest.Ordinal) && pins < MaxPinned {
 			pins++
 			continue
 		}
@@ -291,7 +291,7 @@ func (s *Store) makeRoom(pinned []uint64) error {
 	for _, c := range slices.Backward(s.kept) {
 		switch {
 		case c.manifest.Ordinal <= s.stable:
-		case slices.Contains(pinned, c.manifest.Ordinal) && pins < maxPinned:
+		case slices.Contains(pinned, c.manifest.Ordinal) && pins < MaxPinned:
 			pins++
 		default:
 			waiting = append(waiting, c)
