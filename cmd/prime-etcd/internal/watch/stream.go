@@ -22,6 +22,7 @@ type watch struct {
 
 	previous, fragments, notified bool
 	busy                          bool // it has had events since the last round of notifications
+	compacted                     bool // it is over; as in etcd, it keeps its id until the client cancels it
 }
 
 func (w *watch) weight() int { return 1 + (len(w.key)+len(w.end))>>10 }
@@ -68,7 +69,9 @@ func (st *stream) move() {
 	st.changes = st.kv.NewWatchStream()
 	clear(st.byInner)
 	for _, w := range st.byID {
-		_ = st.attach(w) // its range was taken before
+		if !w.compacted {
+			_ = st.attach(w) // its range was taken before
+		}
 	}
 }
 
@@ -227,8 +230,8 @@ func (st *stream) forward(r mvcc.WatchResponse) error {
 	case w == nil:
 		return nil
 	case r.CompactRevision != 0:
-		answer.CompactRevision, answer.Canceled = r.CompactRevision, true
-		st.remove(w)
+		answer.CompactRevision, answer.Canceled, w.compacted = r.CompactRevision, true, true
+		st.detach(w)
 	case len(r.Events) == 0:
 		w.next = max(w.next, r.Revision+1)
 	default:

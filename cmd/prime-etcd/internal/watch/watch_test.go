@@ -165,7 +165,18 @@ func TestWatchesGoOnInANewStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.replace(gone)
-	if r := c.next(); !r.Canceled || r.CompactRevision != 6 {
+	over := c.next()
+	if !over.Canceled || over.CompactRevision != 6 {
+		t.Fatal(over)
+	}
+	// It keeps its id, and is not told twice.
+	w.replace(w.storeWith("a", "b", "c", "d", "e", "f"))
+	if r := c.create(&pb.WatchCreateRequest{Key: []byte("other")}); !r.Created || r.WatchId == over.WatchId {
+		t.Fatal(r)
+	}
+	c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
+		CancelRequest: &pb.WatchCancelRequest{WatchId: over.WatchId}}}
+	if r := c.next(); !r.Canceled || r.WatchId != over.WatchId || r.CompactRevision != 0 {
 		t.Fatal(r)
 	}
 }
