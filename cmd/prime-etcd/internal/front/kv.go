@@ -113,7 +113,8 @@ func (k kvService) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 	switch err := store.Check(&pb.InternalRaftRequest{Range: r}); {
 	case err != nil:
 		return err
-	case !txn.IsDefaultOrdering(r.SortTarget, r.SortOrder):
+	// A target without an order sorts, too. etcd overlooks that, and its parts then repeat some keys and lack others.
+	case r.SortTarget != pb.RangeRequest_KEY || r.SortOrder == pb.RangeRequest_DESCEND:
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	case txn.HasRevisionFilters(r):
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")

@@ -85,9 +85,11 @@ func TestRangeStreamAddsUpToRange(t *testing.T) {
 			t.Errorf("%v: %d keys of %d; want %d of %d", r, len(got.Kvs), got.Count, len(want.Kvs), want.Count)
 		}
 	}
-	_, err := must(kv.RangeStream(ctx, &pb.RangeRequest{Key: []byte("k"), MinModRevision: 1})).Recv()
-	if status.Code(err) != codes.Unimplemented {
-		t.Error(err)
+	for _, r := range []*pb.RangeRequest{{MinModRevision: 1}, {SortTarget: pb.RangeRequest_MOD}} {
+		r.Key = []byte("k")
+		if _, err := must(kv.RangeStream(ctx, r)).Recv(); status.Code(err) != codes.Unimplemented {
+			t.Errorf("%v: %v", r, err)
+		}
 	}
 }
 
@@ -110,8 +112,9 @@ func TestLeases(t *testing.T) {
 	if left.GrantedTTL != 600 || left.TTL < 400 || left.TTL > 600 || len(left.Keys) != 1 {
 		t.Errorf("%+v", left)
 	}
-	if all := must(c.Leases(ctx)).Leases; len(all) != 1 || all[0].ID != id {
-		t.Error(all)
+	must(pb.NewLeaseClient(c.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: -1, TTL: 6000}))
+	if all := must(c.Leases(ctx)).Leases; len(all) != 2 || all[0].ID != id {
+		t.Errorf("%v; want the one that ends first before the other", all)
 	}
 	stream := must(pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(ctx))
 	for i := range int64(20) { // more than are submitted at once, and most of them for no lease

@@ -1,8 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -89,9 +91,11 @@ func (v *View) Lessor() lease.Lessor { return v.leases }
 // Lease is a lease, with its keys if they are wanted.
 func (v *View) Lease(id int64, keys bool) (Lease, bool) { return v.leases.lease(id, keys) }
 
-// Leases is the ids of all, in their order.
+// Leases is the ids of all, in the order in which they end.
 func (v *View) Leases() (ids []int64) {
-	for _, g := range v.leases.grants() {
+	all := v.leases.grants()
+	slices.SortStableFunc(all, func(a, b grant) int { return cmp.Compare(a.deadline, b.deadline) })
+	for _, g := range all {
 		ids = append(ids, g.id)
 	}
 	return ids
