@@ -46,7 +46,7 @@ func (s *Server) admit(ctx context.Context) (needsLeader bool, err error) {
 func (s *Server) aroundCall(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler,
 ) (response any, err error) {
-	m, began := s.metrics.begin(info.FullMethod), time.Now()
+	m, began := s.metrics.begin(ctx, "unary", info.FullMethod), time.Now()
 	defer s.calls.Add(-1)
 	if _, err = s.admit(ctx); err == nil {
 		response, err = serve(ctx, request)
@@ -59,7 +59,7 @@ func (s *Server) aroundCall(
 func (s *Server) aroundStream(
 	service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler,
 ) error {
-	m, began := s.metrics.begin(info.FullMethod), time.Now()
+	m, began := s.metrics.begin(stream.Context(), "stream", info.FullMethod), time.Now()
 	defer s.calls.Add(-1)
 	ctx := lasting(stream.Context())
 	needsLeader, err := s.admit(ctx)

@@ -50,6 +50,8 @@ func TestProbesAndMetrics(t *testing.T) {
 	says(t, f.fetch(t, nil, "/readyz/data_corruption", ""), 200, "ok\n")
 	says(t, f.fetch(t, nil, "/metrics", ""), 200, "etcd_mvcc_put_total", "etcd_server_has_leader 1\n",
 		`grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1`,
+		`grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",`,
+		`etcd_server_client_requests_total{client_api_version="3.7",type="unary"}`,
 		"prime_etcd_applied_ordinal", "prime_etcd_replicas 4\n", "prime_etcd_replicas_connected", "prime_etcd_liars 0\n")
 	for path, code := range map[string]int{"/health": 200, "/metrics": 200, "/v3/kv/range": 404} {
 		w := httptest.NewRecorder()

@@ -1,7 +1,9 @@
 package front
 
 import (
+	"context"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/api/v3/version"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -24,6 +27,7 @@ type metrics struct {
 	registry *prometheus.Registry
 	methods  map[string]*methodMetrics // by full name; "" is for all that the front does not have
 	refused  prometheus.Counter
+	requests *prometheus.CounterVec // by type and the client's version
 }
 
 // methodMetrics are those of one gRPC method, found beforehand: finding one by its labels costs more than counting.
@@ -42,7 +46,9 @@ func newMetrics(s *Server) *metrics {
 		Help: "Calls that have ended, by outcome."}, append(labels, "grpc_code"))
 	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "prime_etcd_connections_refused_total",
 		Help: "Connections that were closed because there were too many."})
-	m.registry.MustRegister(started, handled, m.refused, standingCollector{s})
+	m.requests = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_client_requests_total",
+		Help: "Calls, by the version of the API that their client names."}, []string{"type", "client_api_version"})
+	m.registry.MustRegister(started, handled, m.refused, m.requests, standingCollector{s})
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "grpc_server_handling_seconds",
 		Help: "How long unary calls took.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, labels)
 	m.registry.MustRegister(seconds)
@@ -50,6 +56,9 @@ func newMetrics(s *Server) *metrics {
 		of := prometheus.Labels{"grpc_type": kind, "grpc_service": service, "grpc_method": method}
 		one := &methodMetrics{started: started.With(of), handled: handled.MustCurryWith(of)}
 		one.succeeded = one.handled.WithLabelValues(codes.OK.String())
+		for code := range codes.Unauthenticated + 1 { // an alert on a rate misses the step from no series to 1
+			one.handled.WithLabelValues(code.String())
+		}
 		if kind == "unary" {
 			one.seconds = seconds.With(of)
 		}
@@ -74,7 +83,15 @@ func kindOf(m grpc.MethodInfo) string {
 	return "unary"
 }
 
-func (m *metrics) begin(method string) *methodMetrics {
+// clientVersion is what a client may name. Each is a series, so they have to be few.
+var clientVersion = regexp.MustCompile(`^3\.[0-9]{1,2}$`)
+
+func (m *metrics) begin(ctx context.Context, kind, method string) *methodMetrics {
+	named := sent(ctx, rpctypes.MetadataClientAPIVersionKey)
+	if named != version.APIVersion && !clientVersion.MatchString(named) {
+		named = "unknown"
+	}
+	m.requests.WithLabelValues(kind, named).Inc()
 	one := m.methods[method]
 	if one == nil {
 		one = m.methods[""]
