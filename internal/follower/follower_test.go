@@ -2,6 +2,7 @@ package follower
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 	"time"
 
@@ -193,6 +194,49 @@ func TestTrickleOfALiar(t *testing.T) {
 		longest = max(longest, lacking)
 	}
 	t.Errorf("after a minute at ordinal %d; a checkpoint was wanted for %d ms on end", s.Progress().Taken, longest)
+}
+
+// TestSlowSenderAfterAPause: nobody sends for ten seconds, so patience is long. Then one replica takes three seconds
+// for each answer, whichever it is, while an ordinal is executed every 10 ms.
+func TestSlowSenderAfterAPause(t *testing.T) {
+	t.Parallel()
+	var chain app.Chain
+	var records []app.Record
+	var digests []Digest
+	for o := range uint64(3000) {
+		r := app.Record{Ordinal: o + 1, Index: 1, Total: 1}
+		chain.Add(r)
+		records, digests = append(records, r), append(digests, Digest{chain.Sum, Size([]app.Record{r})})
+	}
+	for liar := range group.ID(4) {
+		s := connected(FromBeginning)
+		var open []func(ms int) bool
+		for ms := 0; ms < 30_000; ms++ {
+			now := clock.Instant(time.Duration(ms) * time.Millisecond)
+			questions, _ := s.Advance(now)
+			for _, q := range questions {
+				asked := ms
+				open = append(open, func(ms int) bool {
+					a, from, to := Answer{Topic: q.Topic, Number: q.Number}, int(q.Ordinal)-1, ms/10
+					switch {
+					case q.Topic == Digests && from < to:
+						a.Digests = digests[from:min(to, from+MostDigests)]
+					case q.Topic != Records || from >= to || ms < 11_000 || q.To == liar+1 && ms < asked+3000:
+						return false
+					default:
+						a.Records = records[from:to]
+					}
+					s.Hear(clock.Instant(time.Duration(ms)*time.Millisecond), q.To, &a)
+					return true
+				})
+			}
+			open = slices.DeleteFunc(open, func(answer func(int) bool) bool { return answer(ms) })
+			s.Take()
+			if taken := int(s.Progress().Taken); ms > 20_000 && ms/10-taken > 5 {
+				t.Fatalf("with r%d slow, the follower has %d of %d ordinals", liar+1, taken, ms/10)
+			}
+		}
+	}
 }
 
 // TestWhatIsGivenUp: a follower goes on in the next epoch if that has all that the follower has.

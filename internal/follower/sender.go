@@ -17,6 +17,10 @@ const (
 	mostPatience  = 10 * time.Second
 )
 
+// slowAnswer is a time after which the next sender takes over although this one was in time. Patience shrinks slowly
+// after a pause of the network, and a liar could use all of it for minutes.
+const slowAnswer = 250 * time.Millisecond
+
 // sender is the replica that is asked for records.
 type sender struct {
 	id     group.ID // 0: there was none yet
@@ -104,6 +108,7 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 		return
 	}
 	t.forgetful = t.forgetful.Without(id)
+	slow := from.owes != 0 && now >= from.since.Add(slowAnswer)
 	p := &t.partial
 	for i := range a.Records {
 		r := &a.Records[i]
@@ -115,7 +120,9 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 			t.held, t.bytes, *p = append(t.held, *p), t.bytes+p.digest.Bytes, ordinal{}
 		}
 	}
-	t.verify()
+	if t.verify(); slow && from.owes == 0 {
+		from.spent = true
+	}
 }
 
 // verify compares the records that are here with what is certified.
