@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/tap"
 )
 
 // sent is the first value of one name in a call's metadata.
@@ -27,8 +28,26 @@ func (s *Server) storeHasEnded() bool {
 	}
 }
 
+type arrivalKey struct{}
+
+// arrives limits calls whose message has not come, in number and in time: gRPC reads it before any interceptor runs.
+func (s *Server) arrives(ctx context.Context, _ *tap.Info) (context.Context, error) {
+	if s.arriving.Add(1) > int64(s.limits.calls) {
+		s.arriving.Add(-1)
+		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	ctx, cancel := context.WithCancel(ctx) // gRPC ends the parent with the call
+	return context.WithValue(ctx, arrivalKey{}, time.AfterFunc(s.limits.greeting, func() {
+		s.arriving.Add(-1)
+		cancel()
+	})), nil
+}
+
 // admit counts a call as being served, also if it refuses it.
 func (s *Server) admit(ctx context.Context) (needsLeader bool, err error) {
+	if late, ok := ctx.Value(arrivalKey{}).(*time.Timer); ok && late.Stop() {
+		s.arriving.Add(-1)
+	}
 	needsLeader = sent(ctx, rpctypes.MetadataRequireLeaderKey) == rpctypes.MetadataHasLeader
 	switch {
 	case s.calls.Add(1) > int64(s.limits.calls):

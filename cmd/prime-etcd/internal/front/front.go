@@ -23,7 +23,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
-	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
@@ -65,6 +64,7 @@ type Server struct {
 	passwords *turns
 	snapshots *turns
 	calls     atomic.Int64 // that are being served
+	arriving  atomic.Int64 // calls whose message has not come
 	metrics   *metrics
 
 	port    *oneport.Switch
@@ -120,9 +120,9 @@ func newServer(o Options, l limits) (*Server, error) {
 		return slices.Contains(s.standing.recent().Cluster.Clients, signer)
 	})
 	s.watches = watch.New(watch.Options{
-		Store: func() (mvcc.WatchableKV, <-chan struct{}) {
+		Store: func() watch.Source {
 			v := s.store.View()
-			return v.KV, v.Replaced
+			return watch.Source{KV: v.KV, History: v.History, Replaced: v.Replaced}
 		},
 		Barrier: s.barrier, Permit: s.permitWatch, Header: s.header,
 		Progress: o.ProgressInterval, FragmentBytes: messageBytes, OfStream: l.watchesOfStream, InAll: l.watches,
@@ -146,6 +146,7 @@ func newServer(o Options, l limits) (*Server, error) {
 func (s *Server) newGRPC() *grpc.Server {
 	g := grpc.NewServer(
 		grpc.Creds(oneport.Credentials{}),
+		grpc.InTapHandle(s.arrives),
 		grpc.UnaryInterceptor(s.aroundCall),
 		grpc.StreamInterceptor(s.aroundStream),
 		grpc.UnknownServiceHandler(refuseUnknown),

@@ -95,9 +95,7 @@ func (k kvService) Txn(ctx context.Context, r *pb.TxnRequest) (answer *pb.TxnRes
 	fresh := !txn.IsTxnSerializable(r) || len(r.Success)+len(r.Failure) == 0
 	may := func(v *store.View, who *auth.AuthInfo) error { return apply.CheckTxnAuth(v.Auth, who, v.Lessor(), r) }
 	err = k.s.read(ctx, fresh, may, func(v *store.View) (err error) {
-		if err = v.CheckCompares(r); err == nil {
-			answer, _, err = txn.Txn(ctx, quiet, r, false, v.KV, v.Lessor(), false)
-		}
+		answer, err = v.ReadTxn(ctx, r)
 		return err
 	})
 	if err != nil {

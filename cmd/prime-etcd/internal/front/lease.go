@@ -170,6 +170,9 @@ func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRe
 	// The header is of before: a client must not see the lease alive at a revision at which it was revoked.
 	answer := &pb.LeaseKeepAliveResponse{Header: l.s.fill(nil), ID: id}
 	user, err := l.s.writer(ctx)
+	if err == nil && user == "" && l.s.store.View().Auth.IsAuthEnabled() { // strangers must not crowd renewals out
+		err = l.s.read(ctx, linearizable, anyUser, nil)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -74,6 +74,12 @@ func (s *State) entries(from mvcc.Revision, values bool) iter.Seq[Entry] {
 	}
 }
 
+// Since yields the entries from a revision on; each is valid until the next. It is for fronts, which have no files of
+// an earlier process: there it reads no value that the caller does not.
+func (s *State) Since(revision int64) iter.Seq[Entry] {
+	return s.entries(mvcc.Revision{Main: revision}, true)
+}
+
 func (s *segment) mustCheck() {
 	if err := s.check(); err != nil {
 		panic(err)

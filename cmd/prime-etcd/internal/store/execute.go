@@ -205,7 +205,7 @@ func (v *View) admit(who *auth.AuthInfo, r *pb.InternalRaftRequest) error {
 	if err := apply.CheckTxnAuth(v.Auth, who, v.leases, txn); err != nil {
 		return err
 	}
-	if err := v.CheckCompares(txn); err != nil {
+	if err := v.checkCompares(txn); err != nil {
 		return err
 	}
 	return v.makeRoom(v.cost(txn))
@@ -221,8 +221,8 @@ func authSize(b backend.Backend) (n int) {
 	return n
 }
 
-// CheckCompares refuses a transaction whose compares would read too much.
-func (v *View) CheckCompares(txn *pb.TxnRequest) error {
+// checkCompares refuses a transaction whose compares would read too much.
+func (v *View) checkCompares(txn *pb.TxnRequest) error {
 	var compares []*pb.Compare
 	ranges := false
 	eachTxn(txn, func(t *pb.TxnRequest) {

@@ -39,7 +39,7 @@ var (
 		"ordered, or the front's clock differs from the replicas'; try again, and check the clocks")
 	errPanic = status.Error(codes.Internal, "prime-etcd: nothing was written: the request made etcd's store panic; "+
 		"the front's log has the place")
-	errResponse = status.Error(codes.ResourceExhausted, "prime-etcd: the transaction was executed, but its response "+
+	errResponse = status.Error(codes.OutOfRange, "prime-etcd: the transaction was executed, but its response "+
 		"cannot be made: read less in it")
 )
 

@@ -211,6 +211,9 @@ func TestLimitsOfTheState(t *testing.T) {
 		t.Fatalf("300 MiB of response: %v", o.Err)
 	}
 	g.has("kl")
+	if _, err := g.front.View().ReadTxn(t.Context(), txn(reads, reads, reads).Txn); err != errResponse {
+		t.Fatalf("the same without a write: %v", err)
+	}
 
 	role := func(n int) *pb.InternalRaftRequest {
 		return &pb.InternalRaftRequest{AuthRoleGrantPermission: &pb.AuthRoleGrantPermissionRequest{Name: "r",

@@ -10,11 +10,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/types"
-	"go.etcd.io/etcd/pkg/v3/traceutil"
 	"go.etcd.io/etcd/server/v3/auth"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3alarm"
 	"go.etcd.io/etcd/server/v3/etcdserver/apply"
+	etcdtxn "go.etcd.io/etcd/server/v3/etcdserver/txn"
 	"go.etcd.io/etcd/server/v3/lease"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
@@ -107,6 +107,22 @@ func (v *View) NextDeadline() (time.Time, bool) {
 	return time.UnixMilli(g.deadline), count > 0
 }
 
+// History is the revisions that there are now.
+func (v *View) History() *segments.State { return v.backend.Revisions() }
+
+// ReadTxn executes a transaction that only reads, within the limits of one that is ordered.
+func (v *View) ReadTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if err := v.checkCompares(r); err != nil {
+		return nil, err
+	}
+	kv := &guardedKV{KV: v.kv.KV}
+	response, _, err := etcdtxn.Txn(ctx, quiet, r, false, kv, v.leases, false)
+	if err == nil && kv.cutShort() {
+		return nil, errResponse
+	}
+	return response, err
+}
+
 // Password is the hash of a user's; nil if there is none.
 func (v *View) Password(user string) []byte {
 	return schema.NewAuthBackend(quiet, v.backend).GetUser(user).GetPassword()
@@ -131,70 +147,3 @@ func (v *View) HashKV(revision int64) (mvcc.KeyValueHash, int64, error) {
 
 // Hash is a hash of all that is stored but for leases, and the current revision.
 func (v *View) Hash() (uint32, int64, error) { return v.kv.HashStorage().Hash() }
-
-// responseBytes is how much the ranges of a transaction that writes may return. The last of them may go beyond it.
-const responseBytes = 256 << 20
-
-// guardedKV is the store as requests write to it.
-type guardedKV struct {
-	mvcc.KV
-	returned int // bytes that the ranges of this request have
-}
-
-func (g *guardedKV) Write(trace *traceutil.Trace) mvcc.TxnWrite {
-	return &guardedTxn{TxnWrite: g.KV.Write(trace), kv: g}
-}
-
-// guardedTxn does not end if a call has not returned. etcd ends some transactions while it panics, and watchers would
-// see changes that are then taken back.
-type guardedTxn struct {
-	mvcc.TxnWrite
-	kv     *guardedKV
-	inside bool
-}
-
-func (t *guardedTxn) Put(key, value []byte, id lease.LeaseID) (revision int64) {
-	t.inside = true
-	revision = t.TxnWrite.Put(key, value, id)
-	t.inside = false
-	return revision
-}
-
-func (t *guardedTxn) DeleteRange(key, end []byte) (n, revision int64) {
-	t.inside = true
-	n, revision = t.TxnWrite.DeleteRange(key, end)
-	t.inside = false
-	return n, revision
-}
-
-// Range counts what only goes into the response: etcd asks for the total of those ranges, and of no others.
-func (t *guardedTxn) Range(ctx context.Context, key, end []byte, o mvcc.RangeOptions) (*mvcc.RangeResult, error) {
-	if o.WithTotalCount && t.kv.returned > responseBytes {
-		t.kv.returned = math.MaxInt
-		return &mvcc.RangeResult{}, nil
-	}
-	result, err := t.TxnWrite.Range(ctx, key, end, o)
-	if err == nil && o.WithTotalCount {
-		t.kv.returned += bytesOf(result) + keyOverhead*(result.Count-len(result.KVs)) // counting takes time, too
-	}
-	return result, err
-}
-
-// cutShort reports whether a range of this request was left out.
-func (g *guardedKV) cutShort() bool { return g.returned == math.MaxInt }
-
-func (t *guardedTxn) End() {
-	if !t.inside {
-		t.TxnWrite.End()
-	}
-}
-
-const keyOverhead = 128
-
-// bytesOf is about the memory that a result takes.
-func bytesOf(r *mvcc.RangeResult) (n int) {
-	for _, kv := range r.KVs {
-		n += keyOverhead + len(kv.Key) + len(kv.Value)
-	}
-	return n
-}

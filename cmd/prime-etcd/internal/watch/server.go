@@ -13,15 +13,26 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
 
 // noWatch is the id in responses that concern no watch, or all of the stream.
 const noWatch = -1
 
+// noteEvery is how often a stream finds out how far its quiet watches are.
+const noteEvery = 5 * time.Second
+
+// Source is a store.
+type Source struct {
+	KV       mvcc.WatchableKV
+	History  func() *segments.State // of that store, as it is now
+	Replaced <-chan struct{}        // closed when it is not current any more
+}
+
 // Options are what a Server is made with.
 type Options struct {
-	// Store returns the current store, and a channel that is closed when it is not current any more.
-	Store func() (mvcc.WatchableKV, <-chan struct{})
+	Store func() Source // the current one
 	// Barrier waits until the store has all that any client was told. Its error ends the stream.
 	Barrier func(context.Context) error
 	// Permit says why the caller may not read a range. Its error's text is the reason of the watch's cancellation.
@@ -51,7 +62,7 @@ type request struct {
 }
 
 // Watch serves one stream. One goroutine owns its watches and sends. While that waits for a slow client, the store
-// sets these watches aside, and later reads what they have missed from its history.
+// sets these watches aside, and they later read what they have missed from its history.
 func (s *Server) Watch(client pb.Watch_WatchServer) error {
 	ctx, end := context.WithCancelCause(client.Context())
 	defer end(nil)
@@ -66,17 +77,29 @@ func (s *Server) Watch(client pb.Watch_WatchServer) error {
 	// Clients that started together are not all notified together.
 	notify := time.NewTicker(s.o.Progress + rand.N(s.o.Progress/10+1))
 	defer notify.Stop()
+	note := time.NewTicker(noteEvery)
+	defer note.Stop()
+	always := make(chan struct{})
+	close(always)
 	for {
 		var err error
+		var behind <-chan struct{}
+		if len(st.behind) > 0 {
+			behind = always
+		}
 		select {
+		case <-behind:
+			err = st.catchUp()
+		case <-note.C:
+			err = st.noteProgress()
 		case r := <-st.changes.Chan():
-			err = st.forward(r)
+			err = st.take(r)
 		case r := <-requests:
 			err = st.handle(r)
 		case <-notify.C:
 			st.notifyQuiet()
-		case <-st.replaced:
-			st.move()
+		case <-st.Replaced:
+			err = st.move()
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}
@@ -97,11 +120,10 @@ func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, reque
 		}
 		r := request{WatchRequest: asked}
 		if create := asked.GetCreateRequest(); create != nil {
-			// The client may have heard of later revisions from another front. "Now" is after these.
-			if create.StartRevision == 0 {
-				if err := s.o.Barrier(ctx); err != nil {
-					return err
-				}
+			// The client may have heard of later revisions from another front. "Now" is after these. And rights
+			// are checked only here, so they must be those that hold.
+			if err := s.o.Barrier(ctx); err != nil {
+				return err
 			}
 			if len(create.Key) == 0 {
 				create.Key = []byte{0}

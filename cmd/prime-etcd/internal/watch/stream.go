@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -15,7 +16,8 @@ import (
 type watch struct {
 	id       int64        // the client's name for it
 	inner    mvcc.WatchID // the store's, which is never used twice: what a cancelled watch left in the channel is known
-	key, end []byte
+	key, end []byte       // as the store takes them
+	rangeEnd []byte       // as the client has said it
 	filters  []mvcc.FilterFunc
 	next     int64 // the first revision that it has not reported
 	start    int64 // as the client asked for it
@@ -32,9 +34,11 @@ type stream struct {
 	s      *Server
 	client pb.Watch_WatchServer
 
-	kv       mvcc.WatchableKV
-	replaced <-chan struct{}
-	changes  mvcc.WatchStream
+	Source
+	changes mvcc.WatchStream
+	behind  []*watch // that the store does not have: they catch up from history, in turn
+	noted   int64    // the revision at the last noteProgress
+	silent  bool     // progress is not passed on
 
 	byID    map[int64]*watch
 	byInner map[mvcc.WatchID]*watch
@@ -45,8 +49,8 @@ type stream struct {
 
 func newStream(s *Server, client pb.Watch_WatchServer) *stream {
 	st := &stream{s: s, client: client, byID: map[int64]*watch{}, byInner: map[mvcc.WatchID]*watch{}}
-	st.kv, st.replaced = s.o.Store()
-	st.changes = st.kv.NewWatchStream()
+	st.Source = s.o.Store()
+	st.changes = st.KV.NewWatchStream()
 	return st
 }
 
@@ -62,22 +66,38 @@ func (st *stream) leave() {
 	}
 }
 
-// move goes on in the current store.
-func (st *stream) move() {
+// move goes on in the current store. If that is another one, it may have other users: an import brings some.
+func (st *stream) move() error {
+	replaced := st.isReplaced()
 	st.leave()
-	st.kv, st.replaced = st.s.o.Store()
-	st.changes = st.kv.NewWatchStream()
+	st.Source = st.s.o.Store()
+	st.changes = st.KV.NewWatchStream()
 	clear(st.byInner)
+	st.behind = nil
 	for _, w := range st.byID {
-		if !w.compacted {
-			_ = st.attach(w) // its range was taken before
+		if w.inner = 0; w.compacted {
+			continue
+		}
+		var refusal error
+		if replaced {
+			refusal = st.s.o.Permit(st.client.Context(), w.key, w.rangeEnd)
+		}
+		if refusal == nil {
+			st.resume(w)
+			continue
+		}
+		st.remove(w)
+		if err := st.client.Send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true,
+			CancelReason: refusal.Error()}); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 func (st *stream) isReplaced() bool {
 	select {
-	case <-st.replaced:
+	case <-st.Replaced:
 		return true
 	default:
 		return false
@@ -88,8 +108,8 @@ func (st *stream) isReplaced() bool {
 func (st *stream) attach(w *watch) error {
 	// The store tells no progress to a watch that names a revision to come. So one that is up to date names none,
 	// unless a write gets in between.
-	if w.start < w.next && w.next == st.kv.Rev()+1 {
-		if err := st.attachAt(w, 0); err != nil || w.next == st.kv.Rev()+1 {
+	if w.start < w.next && w.next == st.KV.Rev()+1 {
+		if err := st.attachAt(w, 0); err != nil || w.next == st.KV.Rev()+1 {
 			return err
 		}
 		st.detach(w)
@@ -120,17 +140,16 @@ func (st *stream) remove(w *watch) {
 
 func (st *stream) handle(r request) error {
 	// What waits was true of the watches that there were. A progress report for all must not reach a new one.
-	for range len(st.changes.Chan()) {
-		if err := st.forward(<-st.changes.Chan()); err != nil {
-			return err
-		}
+	err := st.drain()
+	if err == nil && st.isReplaced() {
+		err = st.move()
 	}
-	if st.isReplaced() {
-		st.move()
+	if err != nil {
+		return err
 	}
 	switch {
 	case r.GetCreateRequest() != nil:
-		now := st.kv.Rev()
+		now := st.KV.Rev()
 		answer := &pb.WatchResponse{Header: st.s.o.Header(now), Created: true}
 		err := r.refusal
 		if err == nil {
@@ -143,10 +162,10 @@ func (st *stream) handle(r request) error {
 	case r.GetCancelRequest() != nil:
 		if w := st.byID[r.GetCancelRequest().WatchId]; w != nil {
 			st.remove(w)
-			return st.client.Send(&pb.WatchResponse{Header: st.s.o.Header(st.kv.Rev()), WatchId: w.id, Canceled: true})
+			return st.client.Send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true})
 		}
 	case r.GetProgressRequest() != nil:
-		st.changes.RequestProgressAll()
+		st.requestProgress()
 	}
 	return nil
 }
@@ -156,18 +175,17 @@ func (st *stream) create(r *pb.WatchCreateRequest, now int64) (id int64, err err
 	if w.id != 0 && st.byID[w.id] != nil {
 		return 0, mvcc.ErrWatcherDuplicateID
 	}
+	if len(w.end) > 0 && bytes.Compare(w.key, w.end) >= 0 {
+		return 0, mvcc.ErrEmptyWatcherRange
+	}
 	if st.weight+w.weight() > st.s.o.OfStream {
 		return 0, fmt.Errorf("prime-etcd: too many watches: a stream has at most %d", st.s.o.OfStream)
 	}
 	if st.s.weight.Add(int64(w.weight())) > int64(st.s.o.InAll) {
-		err = fmt.Errorf("prime-etcd: too many watches: a front has at most %d", st.s.o.InAll)
-	} else {
-		err = st.attach(w)
-	}
-	if err != nil {
 		st.s.weight.Add(-int64(w.weight()))
-		return 0, err
+		return 0, fmt.Errorf("prime-etcd: too many watches: a front has at most %d", st.s.o.InAll)
 	}
+	st.resume(w)
 	if w.id == 0 {
 		for st.byID[st.nextID] != nil {
 			st.nextID++
@@ -181,8 +199,8 @@ func (st *stream) create(r *pb.WatchCreateRequest, now int64) (id int64, err err
 }
 
 func newWatch(r *pb.WatchCreateRequest, now int64) *watch {
-	w := &watch{id: r.WatchId, key: r.Key, end: r.RangeEnd, start: r.StartRevision, next: r.StartRevision,
-		previous: r.PrevKv, fragments: r.Fragment, notified: r.ProgressNotify}
+	w := &watch{id: r.WatchId, key: r.Key, end: r.RangeEnd, rangeEnd: r.RangeEnd, start: r.StartRevision,
+		next: r.StartRevision, previous: r.PrevKv, fragments: r.Fragment, notified: r.ProgressNotify}
 	if w.start == 0 {
 		w.next = now + 1
 	}
@@ -213,7 +231,11 @@ func (st *stream) notifyQuiet() {
 // forward sends what the store has reported.
 func (st *stream) forward(r mvcc.WatchResponse) error {
 	mvcc.ReportEventReceived(len(r.Events))
-	w := st.byInner[r.WatchID]
+	return st.report(st.byInner[r.WatchID], r)
+}
+
+// report sends a response for a watch, which is nil if there is none any more or if the response is for all.
+func (st *stream) report(w *watch, r mvcc.WatchResponse) error {
 	if w != nil && w.previous && !st.isReplaced() {
 		r.Events = st.withPrevious(r.Events)
 	}
@@ -225,6 +247,9 @@ func (st *stream) forward(r mvcc.WatchResponse) error {
 	case r.WatchID == noWatch:
 		for _, w := range st.byID {
 			w.next = max(w.next, r.Revision+1)
+		}
+		if st.silent {
+			return nil
 		}
 		return st.client.Send(answer)
 	case w == nil:
@@ -250,7 +275,7 @@ func (st *stream) withPrevious(events []*mvccpb.Event) []*mvccpb.Event {
 		if e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision {
 			continue
 		}
-		before, err := st.kv.Range(context.Background(), e.Kv.Key, nil, mvcc.RangeOptions{Rev: e.Kv.ModRevision - 1})
+		before, err := st.KV.Range(context.Background(), e.Kv.Key, nil, mvcc.RangeOptions{Rev: e.Kv.ModRevision - 1})
 		if err == nil && len(before.KVs) > 0 { // otherwise it is compacted
 			events[i] = &mvccpb.Event{Type: e.Type, Kv: e.Kv, PrevKv: before.KVs[0]}
 		}

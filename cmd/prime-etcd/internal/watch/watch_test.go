@@ -2,7 +2,6 @@ package watch
 
 import (
 	"context"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -12,10 +11,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/pkg/v3/traceutil"
 	"go.etcd.io/etcd/server/v3/lease"
-	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
 
 // world is a Server on etcd's own store.
@@ -32,10 +32,10 @@ func newWorld(t *testing.T) *world {
 	w := &world{t: t, replaced: make(chan struct{})}
 	w.kv = w.storeWith()
 	w.Server = New(Options{
-		Store: func() (mvcc.WatchableKV, <-chan struct{}) {
+		Store: func() Source {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			return w.kv, w.replaced
+			return Source{w.kv, w.kv.(withHistory).history, w.replaced}
 		},
 		Barrier:  func(context.Context) error { return nil },
 		Permit:   func(context.Context, []byte, []byte) error { return nil },
@@ -47,15 +47,18 @@ func newWorld(t *testing.T) *world {
 
 // storeWith makes a store in which the key k has had some values.
 func (w *world) storeWith(values ...string) mvcc.WatchableKV {
-	c := backend.DefaultBackendConfig(zap.NewNop())
-	c.Path, c.UnsafeNoFsync, c.MmapSize = filepath.Join(w.t.TempDir(), "db"), true, 16<<20
-	b := backend.New(c)
+	b := segments.NewBackend(segments.Contents{Revisions: &segments.State{}}, nil)
 	kv := mvcc.New(zap.NewNop(), b, &lease.FakeLessor{}, mvcc.StoreConfig{})
-	w.t.Cleanup(func() { kv.Close(); b.Close() })
+	w.t.Cleanup(func() { kv.Close() })
 	for _, v := range values {
 		kv.Put([]byte("k"), []byte(v), 0)
 	}
-	return kv
+	return withHistory{kv, b.Revisions}
+}
+
+type withHistory struct {
+	mvcc.WatchableKV
+	history func() *segments.State
 }
 
 func (w *world) replace(kv mvcc.WatchableKV) {
@@ -273,5 +276,50 @@ func TestWatchesAreLimited(t *testing.T) {
 	other.close()
 	if left := w.weight.Load(); left != 0 {
 		t.Errorf("%d are still counted", left)
+	}
+}
+
+// unread is a store that must not be asked for a watch that is far behind.
+type unread struct {
+	mvcc.WatchStream
+	w *world
+}
+
+func (u unread) Watch(ctx context.Context, id mvcc.WatchID, key, end []byte, from int64, filters ...mvcc.FilterFunc) (
+	mvcc.WatchID, error) {
+	if now := u.w.kv.Rev(); from != 0 && now-from > near {
+		u.w.t.Errorf("at revision %d, mvcc is given a watch from %d", now, from)
+	}
+	return u.WatchStream.Watch(ctx, id, key, end, from, filters...)
+}
+
+type spied struct {
+	mvcc.WatchableKV
+	w *world
+}
+
+func (s spied) NewWatchStream() mvcc.WatchStream { return unread{s.WatchableKV.NewWatchStream(), s.w} }
+
+func TestOldWatchesReadHistoryThemselves(t *testing.T) {
+	w := newWorld(t)
+	plain := w.kv.(withHistory)
+	w.kv = withHistory{spied{plain.WatchableKV, w}, plain.history}
+	for i := range 2500 {
+		w.put(strconv.Itoa(i))
+		w.kv.Put([]byte("other"), nil, 0)
+	}
+	c := w.connect()
+	c.create(&pb.WatchCreateRequest{StartRevision: 1})
+	for i := 0; i <= 2500; {
+		events := c.next().Events
+		for _, e := range events {
+			if string(e.Kv.Value) != strconv.Itoa(i) || len(events) > stepRevisions {
+				t.Fatalf("%v among %d events, want %d", e, len(events), i)
+			}
+			i++
+		}
+		if i == 2500 {
+			w.put("2500")
+		}
 	}
 }
