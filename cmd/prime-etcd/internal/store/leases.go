@@ -16,9 +16,6 @@ const (
 	second = 1000
 	// leastTTL, in seconds, is etcd's with its default timing.
 	leastTTL = 2
-	// longestStep is how much of one step of ordered time counts against leases. Fronts carry time forward every second
-	// while there are any, so in the rest nobody could have renewed.
-	longestStep = 2 * second
 	// outage is a step after which the leases that it has outlasted get their whole time again.
 	outage = 5 * second
 	// leaseBytes is what a lease takes of the quota.
@@ -76,10 +73,12 @@ type lessor struct {
 	byID  map[int64]*held
 	byKey map[string]*held
 	queue queue
+	ttls  map[int64]int // how many have each
 }
 
 func newLessor(grants []grant) *lessor {
-	l := &lessor{byID: map[int64]*held{}, byKey: map[string]*held{}, withoutAny: lease.NewLease(0, 0)}
+	l := &lessor{byID: map[int64]*held{}, byKey: map[string]*held{}, ttls: map[int64]int{},
+		withoutAny: lease.NewLease(0, 0)}
 	for _, g := range grants {
 		l.add(g)
 	}
@@ -90,6 +89,7 @@ func newLessor(grants []grant) *lessor {
 func (l *lessor) add(g grant) {
 	h := &held{grant: g, keys: map[string]struct{}{}}
 	l.byID[g.id] = h
+	l.ttls[g.ttl]++
 	heap.Push(&l.queue, h)
 }
 
@@ -97,6 +97,9 @@ func (l *lessor) drop(id int64) {
 	if h := l.byID[id]; h != nil {
 		delete(l.byID, id)
 		heap.Remove(&l.queue, h.index)
+		if l.ttls[h.ttl]--; l.ttls[h.ttl] == 0 {
+			delete(l.ttls, h.ttl)
+		}
 	}
 }
 
@@ -136,15 +139,31 @@ func (l *lessor) lease(id int64, keys bool) (Lease, bool) {
 	return found, true
 }
 
-// excuse gives leases back the time in which ordering stood still. Long ones do not get their whole time again, or one
-// restart an hour would keep those of an hour for ever.
+// shortest is the least time that a lease was granted for, in milliseconds; 0 if there is none.
+func (l *lessor) shortest() (ms int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for ttl := range l.ttls {
+		if ms == 0 || ttl*second < ms {
+			ms = ttl * second
+		}
+	}
+	return ms
+}
+
+// excuse lets no step of ordered time take more than half of a lease's time. Fronts carry time forward more often, so
+// ordering has stood still in a longer one. Clients renew after a third, so no single stall ends their leases.
 func (l *lessor) excuse(from, to int64) {
+	step := to - from
+	if step <= leastTTL*second/2 || step <= l.shortest()/2 {
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range l.queue {
 		whole := to + h.ttl*second
-		if to-from <= outage || to-from < h.ttl*second {
-			whole = min(whole, h.deadline+to-from-longestStep)
+		if step <= max(outage, h.ttl*second) {
+			whole = min(whole, h.deadline+step-h.ttl*second/2)
 		}
 		h.deadline = max(h.deadline, whole)
 	}

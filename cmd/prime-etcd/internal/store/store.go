@@ -138,9 +138,7 @@ func (s *Store) advance(to int64) {
 	if to <= s.now {
 		return
 	}
-	if to-s.now > longestStep {
-		s.View().leases.excuse(s.now, to)
-	}
+	s.View().leases.excuse(s.now, to)
 	s.now = to
 	s.parts = slices.DeleteFunc(s.parts, func(p *partial) bool { return to-p.last > abandoned })
 	if s.imported != nil && to-s.imported.last > abandoned {

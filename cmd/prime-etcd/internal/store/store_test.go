@@ -141,7 +141,7 @@ func TestLeasesRunInOrderedTime(t *testing.T) {
 	g.pass(1499 * time.Millisecond)
 	g.has("abcde")
 	g.same()
-	g.pass(2 * time.Second)
+	g.pass(1500 * time.Millisecond)
 	for _, want := range "cba" { // by deadline, then by id
 		if got := (<-watch.Chan()).Events[0].Kv.Key; string(got) != string(want) {
 			t.Fatalf("%s has expired, want %c", got, want)
@@ -158,9 +158,13 @@ func TestLeasesRunInOrderedTime(t *testing.T) {
 	g.pass(time.Minute) // an outage
 	short, _ := g.front.View().Lease(1, false)
 	long, _ := g.front.View().Lease(6, false)
-	if short.Deadline.Sub(g.now) != 5*time.Second || long.Deadline.Sub(hour.Deadline) != 58*time.Second {
+	if short.Deadline.Sub(g.now) != 5*time.Second || long.Deadline != hour.Deadline {
 		t.Fatalf("after the outage: %v left of 5s, and %v more for the long one", short.Deadline.Sub(g.now),
 			long.Deadline.Sub(hour.Deadline))
+	}
+	g.pass(50 * time.Minute)
+	if long, _ = g.front.View().Lease(6, false); long.Deadline.Sub(hour.Deadline) != 20*time.Minute {
+		t.Fatalf("of 50 minutes, a lease of an hour gets back %v", long.Deadline.Sub(hour.Deadline))
 	}
 	g.has("de")
 	g.same()

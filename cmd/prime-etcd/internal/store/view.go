@@ -128,6 +128,11 @@ func (v *View) Password(user string) []byte {
 	return schema.NewAuthBackend(quiet, v.backend).GetUser(user).GetPassword()
 }
 
+// LongestStep is how far ordered time may go at once, so that all of it counts against every lease.
+func (v *View) LongestStep() time.Duration {
+	return time.Duration(v.leases.shortest()/2) * time.Millisecond
+}
+
 // Alarms is those that are active.
 func (v *View) Alarms() []*pb.AlarmMember { return v.alarms.Get(pb.AlarmType_NONE) }
 

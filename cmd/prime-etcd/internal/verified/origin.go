@@ -19,6 +19,19 @@ type origin struct {
 	mu             sync.Mutex
 	usual, urgent  time.Duration // moving averages of what updates take; 0: unknown
 	sampled, until time.Time
+	fresh          time.Time // when an update last went to f+1 replicas, and so brought a fresh ordered time
+}
+
+func (o *origin) freshen() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.fresh = time.Now()
+}
+
+func (o *origin) sinceFresh() time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return time.Since(o.fresh)
 }
 
 // distrusted reports whether an update has to go to f+1 replicas.

@@ -29,6 +29,8 @@ const (
 	// patience is how long an update is followed up, and how long the copy may be behind its result.
 	patience = 30 * time.Second
 	lag      = time.Second
+	// tickPatience is how long an empty update is followed up.
+	tickPatience = 5 * time.Second
 )
 
 var errNotAdmitted = status.Error(codes.PermissionDenied,
@@ -221,6 +223,7 @@ func (d *sender) send(calls []*call) error {
 	var options []client.Option
 	if urgent {
 		options = append(options, client.Urgent())
+		d.origin.freshen()
 	}
 	_, err := d.client.Submit(d.s.life, store.EncodeUpdate(begun, items), options...)
 	if err == nil {
@@ -271,6 +274,9 @@ func (d *sender) lost(calls []*call) {
 
 // tick has an empty update ordered by a correct replica, and with it a fresh time. The next one follows if it fails.
 func (d *sender) tick(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, tickPatience)
+	defer cancel()
+	d.origin.freshen()
 	select {
 	case <-d.dialed:
 		_, _ = d.client.Submit(ctx, store.EncodeUpdate(time.Now(), nil), client.Urgent())

@@ -182,37 +182,33 @@ func (s *Store) execute(ctx context.Context, request store.Request, urgent bool)
 }
 
 const (
-	// beat is the time between two updates that carry ordered time forward, while there are leases.
-	beat = time.Second
-	// overdue is that time while a lease should have ended: ordered time is a little behind the clocks.
+	// look is how often a front looks whether time has to be carried forward.
+	look = 500 * time.Millisecond
+	// overdue is how long after a lease's deadline it does that: ordered time is a little behind the clocks.
 	overdue = 150 * time.Millisecond
 )
 
-// keepTime carries ordered time forward while there are leases. Replicas cannot: they do not write.
+// keepTime carries ordered time forward while there are leases. Replicas cannot: they do not write. It does so as
+// seldom as the leases allow, because each update keeps idle replicas awake for a second.
 func (s *Store) keepTime() {
-	timer := time.NewTimer(beat)
+	timer := time.NewTimer(look)
 	defer timer.Stop()
-	hurried := 0
 	for {
 		select {
 		case <-timer.C:
 		case <-s.life.Done():
 			return
 		}
-		deadline, some := s.View().NextDeadline()
-		wait := beat
-		if some {
-			s.running.Go(func() {
-				ctx, cancel := context.WithTimeout(s.life, 5*beat)
-				defer cancel()
-				s.sender.tick(ctx)
-			})
-			wait = min(beat, max(time.Until(deadline), 0)+overdue)
-		}
-		if hurried++; wait == beat {
-			hurried = 0
-		} else if hurried > 20 { // this clock is ahead, or the cluster stands still
-			wait = beat
+		v, wait := s.View(), look
+		if deadline, some := v.NextDeadline(); some {
+			// The last fifth of a step is for the way, and for ordered time being behind.
+			due := v.LongestStep()*4/5 - s.sender.origin.sinceFresh()
+			ends := time.Until(deadline) + overdue
+			if min(due, ends) <= 0 {
+				s.running.Go(func() { s.sender.tick(s.life) })
+				due, ends = look, max(overdue, -ends/4) // ever more seldom: this clock may be ahead
+			}
+			wait = min(look, due, ends)
 		}
 		timer.Reset(wait)
 	}

@@ -25,6 +25,8 @@ const (
 	speedValue  = 256 // bytes
 	manyClients = 100
 	connections = 10 // which they share
+	// leaseSeconds is what etcd's locks and elections ask for.
+	leaseSeconds = 60
 )
 
 type operation func(ctx context.Context, kv clientv3.KV, key string) error
@@ -118,7 +120,7 @@ func leaderOf(t *testing.T, m *testcluster.Members) (leader string) {
 // each is only tried.
 func TestSpeed(t *testing.T) {
 	rounds, _ := strconv.Atoi(os.Getenv("PRIME_ETCD_SPEED"))
-	long, idle := time.Second, 30*time.Second
+	long, idle := time.Second, time.Minute
 	if rounds < 1 {
 		t.Parallel()
 		rounds, long, idle = 1, 0, 100*time.Millisecond
@@ -152,11 +154,12 @@ func TestSpeed(t *testing.T) {
 	t.Log(table + idleShares(t, idle))
 }
 
-// idleShares is the row of clusters that have one lease and nothing to do. They are new ones, which have no garbage.
+// idleShares is the row of clusters that have one lease that is kept alive. They are new ones, which have no garbage.
 func idleShares(t *testing.T, long time.Duration) string {
 	c, m := testcluster.Start(t, testcluster.Options{}), testcluster.StartEtcd(t, 3, "")
 	for _, endpoints := range [][]string{c.Endpoints(), m.Endpoints} {
-		must(testcluster.Client(t, endpoints...).Grant(testcluster.Within(t), 3600))
+		client := testcluster.Client(t, endpoints...)
+		must(client.KeepAlive(t.Context(), must(client.Grant(testcluster.Within(t), leaseSeconds)).ID))
 	}
 	used := func(processes []testcluster.Process) (sum time.Duration) {
 		for _, p := range processes {
