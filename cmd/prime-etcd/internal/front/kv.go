@@ -111,8 +111,7 @@ func (k kvService) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 	switch err := store.Check(&pb.InternalRaftRequest{Range: r}); {
 	case err != nil:
 		return err
-	// A target without an order sorts, too. etcd overlooks that, and its parts then repeat some keys and lack others.
-	case r.SortTarget != pb.RangeRequest_KEY || r.SortOrder == pb.RangeRequest_DESCEND:
+	case !txn.IsDefaultOrdering(r.SortTarget, r.SortOrder):
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	case txn.HasRevisionFilters(r):
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
@@ -121,6 +120,10 @@ func (k kvService) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 	p := &parts{next: proto.CloneOf(r), wanted: r.Limit, keys: 10}
 	if p.wanted <= 0 {
 		p.wanted = math.MaxInt64
+	}
+	// A target without an order sorts, too. etcd overlooks that, and its parts then repeat some keys and lack others.
+	if r.SortTarget != pb.RangeRequest_KEY {
+		p.keys = p.wanted
 	}
 	for fresh := !r.Serializable; ; fresh = serializable {
 		var part *pb.RangeResponse

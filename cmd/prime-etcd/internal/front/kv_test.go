@@ -73,9 +73,11 @@ func TestRangeStreamAddsUpToRange(t *testing.T) {
 	}
 	must(c.Txn(ctx).Then(puts...).Commit())
 	must(c.Delete(ctx, "k50"))
+	must(c.Put(ctx, "k03", "later"))
 	kv := pb.NewKVClient(c.ActiveConnection())
 	for _, r := range []*pb.RangeRequest{{}, {Limit: 1}, {Limit: 10}, {Limit: 11}, {Limit: 99}, {Limit: 500},
-		{Revision: 2}, {Revision: 1}, {CountOnly: true}, {KeysOnly: true, Limit: 60}, {Limit: -1, Revision: -1}} {
+		{Revision: 2}, {Revision: 1}, {CountOnly: true}, {KeysOnly: true, Limit: 60}, {Limit: -1, Revision: -1},
+		{SortTarget: pb.RangeRequest_MOD}, {SortTarget: pb.RangeRequest_MOD, Limit: 30}} {
 		r.Key, r.RangeEnd = []byte("k"), []byte("l")
 		stream, got := must(kv.RangeStream(ctx, r)), &pb.RangeResponse{}
 		for part, err := stream.Recv(); !errors.Is(err, io.EOF); part, err = stream.Recv() {
@@ -85,7 +87,7 @@ func TestRangeStreamAddsUpToRange(t *testing.T) {
 			t.Errorf("%v: %d keys of %d; want %d of %d", r, len(got.Kvs), got.Count, len(want.Kvs), want.Count)
 		}
 	}
-	for _, r := range []*pb.RangeRequest{{MinModRevision: 1}, {SortTarget: pb.RangeRequest_MOD}} {
+	for _, r := range []*pb.RangeRequest{{MinModRevision: 1}, {SortOrder: pb.RangeRequest_DESCEND}} {
 		r.Key = []byte("k")
 		if _, err := must(kv.RangeStream(ctx, r)).Recv(); status.Code(err) != codes.Unimplemented {
 			t.Errorf("%v: %v", r, err)
