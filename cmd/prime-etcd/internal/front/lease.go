@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/server/v3/auth"
 	"go.etcd.io/etcd/server/v3/lease"
 
@@ -182,7 +183,10 @@ func (l leaseService) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRe
 	case err == nil:
 		answer.TTL = ttl
 	case !errors.Is(err, lease.ErrLeaseNotFound):
-		return nil, whoseTimeout(ctx, limited, err)
+		if err = whoseTimeout(ctx, limited, err); err == rpctypes.ErrGRPCTimeout && !l.s.standing.hasLeader() {
+			err = rpctypes.ErrGRPCNoLeader // as from a member that has waited for one in vain
+		}
+		return nil, err
 	}
 	return answer, nil
 }

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
 	"github.com/primebft/prime/follow"
 )
 
@@ -124,4 +126,28 @@ func TestWithoutAQuorumThereIsNoLeader(t *testing.T) {
 			t.Errorf("with %d of 4 replicas: %v", connected, st.hasLeader())
 		}
 	}
+}
+
+// Connections that are closed need not be given the time of those that are silent.
+func TestFrontWithoutReplicasSaysSoAtOnce(t *testing.T) {
+	t.Parallel()
+	cfg := verifiedtest.Replicas(t, 1, func() net.Listener { return hangingUp{verifiedtest.Listen(t)} })[0]
+	s := must(verified.Start(cfg))
+	t.Cleanup(func() { s.Close() })
+	f, ctx := serve(t, Options{Store: s}, func(l *limits) { l.quorum, l.probe, l.request = time.Hour, 1, 1 }), patient(t)
+	stream, release := f.standing.whileLeader(ctx)
+	defer release()
+	<-stream.Done()
+	is(t, context.Cause(stream), rpctypes.ErrGRPCNoLeader)
+	is(t, errorOf(leaseService{s: f.Server}.renew(ctx, 1)), rpctypes.ErrGRPCNoLeader)
+}
+
+type hangingUp struct{ net.Listener }
+
+func (l hangingUp) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err == nil {
+		c.Close()
+	}
+	return c, err
 }

@@ -118,7 +118,11 @@ func (s *Server) probeQuorum() {
 		if st.passed.Swap(false) {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(s.life, s.limits.quorum)
+		patience := s.limits.quorum
+		if !st.now().quorum { // it is enough for connections that were lost to come back
+			patience = min(patience, s.limits.probe)
+		}
+		ctx, cancel := context.WithTimeout(s.life, patience)
 		err := s.store.Barrier(ctx)
 		cancel()
 		switch {
