@@ -52,6 +52,7 @@ func TestProbesAndMetrics(t *testing.T) {
 		`grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1`,
 		`grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",`,
 		`etcd_server_client_requests_total{client_api_version="3.7",type="unary"}`,
+		"etcd_server_health_success", "etcd_server_health_failures 0\n",
 		"prime_etcd_applied_ordinal", "prime_etcd_replicas 4\n", "prime_etcd_replicas_connected", "prime_etcd_liars 0\n")
 	for path, code := range map[string]int{"/health": 200, "/metrics": 200, "/v3/kv/range": 404} {
 		w := httptest.NewRecorder()

@@ -21,13 +21,16 @@ import (
 
 // borrowed begin the names of those metrics in the process's registry that mean something at a front. etcd's packages
 // also register some of disks and peers, which would stay zero.
-var borrowed = []string{"go_", "process_", "etcd_mvcc_", "etcd_debugging_mvcc_", "etcd_debugging_auth_"}
+var borrowed = []string{"go_", "process_", "etcd_mvcc_", "etcd_debugging_mvcc_", "etcd_debugging_auth_",
+	"etcd_server_range_duration_seconds"}
 
 type metrics struct {
 	registry *prometheus.Registry
 	methods  map[string]*methodMetrics // by full name; "" is for all that the front does not have
 	refused  prometheus.Counter
 	requests *prometheus.CounterVec // by type and the client's version
+
+	healthy, ill prometheus.Counter // answers of /health
 }
 
 // methodMetrics are those of one gRPC method, found beforehand: finding one by its labels costs more than counting.
@@ -48,7 +51,11 @@ func newMetrics(s *Server) *metrics {
 		Help: "Connections that were closed because there were too many."})
 	m.requests = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_client_requests_total",
 		Help: "Calls, by the version of the API that their client names."}, []string{"type", "client_api_version"})
-	m.registry.MustRegister(started, handled, m.refused, m.requests, standingCollector{s})
+	m.healthy = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success",
+		Help: "Requests for /health that have found the front healthy."})
+	m.ill = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures",
+		Help: "Requests for /health that have not."})
+	m.registry.MustRegister(started, handled, m.refused, m.requests, m.healthy, m.ill, standingCollector{s})
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "grpc_server_handling_seconds",
 		Help: "How long unary calls took.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, labels)
 	m.registry.MustRegister(seconds)

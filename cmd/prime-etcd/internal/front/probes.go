@@ -101,9 +101,11 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	reason := s.illness(r.Context(), r.URL.Query()["exclude"], r.URL.Query().Get("serializable") != "true")
 	body, _ := json.Marshal(map[string]string{"health": fmt.Sprint(reason == ""), "reason": reason})
 	if reason != "" {
+		s.metrics.ill.Inc()
 		http.Error(w, string(body), http.StatusServiceUnavailable)
 		return
 	}
+	s.metrics.healthy.Inc()
 	w.Write(body)
 }
 
