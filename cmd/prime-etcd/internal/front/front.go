@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
-	"crypto/sha256"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
@@ -30,6 +29,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/oneport"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/token"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/watch"
@@ -111,10 +111,8 @@ func newServer(o Options, l limits) (*Server, error) {
 	s := &Server{o: o, limits: l, store: o.Store, cluster: o.Store.Status().Cluster.ID,
 		passwords: newTurns(l.hashing, l.waitingToHash), snapshots: newTurns(l.snapshots, 0)}
 	s.life, s.end = context.WithCancel(context.Background())
-	own := sha256.Sum256(o.Store.Key().Public().(ed25519.PublicKey))
-	// Some clients keep ids in signed numbers. The next bit keeps a front's id apart from the replicas' 1 to n.
-	s.clusterID = binary.BigEndian.Uint64(s.cluster[:]) >> 1
-	s.memberID = binary.BigEndian.Uint64(own[:])>>1 | 1<<62
+	s.clusterID = binary.BigEndian.Uint64(s.cluster[:]) >> 1 // some clients keep it in a signed number
+	s.memberID = store.MemberID([32]byte(o.Store.Key().Public().(ed25519.PublicKey)))
 	s.standing.init(o.Store.Status)
 	s.tokens = token.NewChecker(s.cluster, func(signer [32]byte) bool {
 		return slices.Contains(s.standing.recent().Cluster.Clients, signer)

@@ -3,6 +3,8 @@ package store
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -133,7 +135,7 @@ func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
 func (v *View) apply(c call, r *pb.InternalRaftRequest) Outcome {
 	who := v.user(r.Header.GetUsername())
 	r.Header = &pb.RequestHeader{Username: who.Username, AuthRevision: who.Revision}
-	if err := v.admit(who, r); err != nil {
+	if err := v.admit(c, who, r); err != nil {
 		return Outcome{Err: err}
 	}
 	if !c.wanted { // the rights for them have been checked, and they may be the whole store
@@ -173,7 +175,7 @@ func withoutPrevious(r *pb.InternalRaftRequest) {
 }
 
 // admit checks what etcd's applier leaves to its server, and the limits that depend on the state.
-func (v *View) admit(who *auth.AuthInfo, r *pb.InternalRaftRequest) error {
+func (v *View) admit(c call, who *auth.AuthInfo, r *pb.InternalRaftRequest) error {
 	txn := r.Txn
 	switch {
 	case r.Put != nil:
@@ -182,7 +184,7 @@ func (v *View) admit(who *auth.AuthInfo, r *pb.InternalRaftRequest) error {
 		op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: r.DeleteRange}}
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{op}}
 	case r.LeaseGrant != nil:
-		return v.makeRoom(leaseBytes)
+		return v.makeRoom(c, leaseBytes)
 	case r.Compaction != nil:
 		return v.Auth.IsAdminPermitted(who)
 	case r.Alarm != nil && r.Alarm.Action != pb.AlarmRequest_GET:
@@ -208,7 +210,7 @@ func (v *View) admit(who *auth.AuthInfo, r *pb.InternalRaftRequest) error {
 	if err := v.checkCompares(txn); err != nil {
 		return err
 	}
-	return v.makeRoom(v.cost(txn))
+	return v.makeRoom(c, v.cost(txn))
 }
 
 func authSize(b backend.Backend) (n int) {
@@ -282,13 +284,22 @@ func (v *View) cost(txn *pb.TxnRequest) (most int64) {
 	return most
 }
 
+// MemberID is what etcd's clients know a front by. Some keep it in a signed number. The next bit keeps it apart from
+// the replicas' 1 to n.
+func MemberID(front [32]byte) uint64 {
+	sum := sha256.Sum256(front[:])
+	return binary.BigEndian.Uint64(sum[:])>>1 | 1<<62
+}
+
 // makeRoom raises the alarm if so many bytes do not fit the quota. Until it is disarmed, etcd only reads and deletes.
-func (v *View) makeRoom(bytes int64) error {
+func (v *View) makeRoom(c call, bytes int64) error {
 	if stored, quota := v.Size(); bytes == 0 || stored+bytes <= quota {
 		return nil
 	}
-	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
-	v.applier.Apply(&apply.InternalRaftRequestWrapper{InternalRaftRequest: &pb.InternalRaftRequest{Alarm: alarm}},
-		membership.ApplyBoth)
+	if len(v.alarms.Get(pb.AlarmType_NOSPACE)) == 0 {
+		alarm := &pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE,
+			MemberID: MemberID(c.front), Alarm: pb.AlarmType_NOSPACE}}
+		v.applier.Apply(&apply.InternalRaftRequestWrapper{InternalRaftRequest: alarm}, membership.ApplyBoth)
+	}
 	return etcderrors.ErrNoSpace
 }

@@ -198,7 +198,7 @@ func TestQuota(t *testing.T) {
 	g.must(txn(deleteOp("a", "")))
 	g.must(compact(g.revision()))
 	g.must(&pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE,
-		Alarm: g.front.View().Alarms()[0].Alarm}})
+		MemberID: MemberID(frontKey), Alarm: pb.AlarmType_NOSPACE}})
 	g.must(put("b", make([]byte, 6000), 0))
 	g.same()
 }
