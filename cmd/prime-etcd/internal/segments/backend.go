@@ -181,7 +181,7 @@ func (w writer) UnsafeDeleteBucket(bucket backend.Bucket) {
 }
 
 // UnsafeRange gives no values for a range of revisions. Only a compaction asks for one, and it would read every value
-// there is for a hash that nobody needs.
+// there is for a hash, while requests wait: see CompactionHash.
 func (w writer) UnsafeRange(bucket backend.Bucket, key, end []byte, limit int64) (keys, values [][]byte) {
 	if bucket.ID() == schema.Key.ID() && len(end) > 0 {
 		return w.revisions(key, end, limit, false)

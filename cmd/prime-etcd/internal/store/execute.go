@@ -120,6 +120,9 @@ func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
 	if err := Check(r); err != nil {
 		return Outcome{Err: err}
 	}
+	if v := s.View(); r.Compaction != nil && v.KV != nil {
+		defer v.beforeCompaction()()
+	}
 	if s.guarded(func() { outcome = s.View().apply(c, r) }) {
 		return outcome
 	}

@@ -351,3 +351,22 @@ func TestCheckCluster(t *testing.T) {
 		}
 	}
 }
+
+// As in etcd, a revision keeps its hash when it is compacted, for ten compactions.
+func TestHashOutlivesItsCompaction(t *testing.T) {
+	g := newGroup(t, 0)
+	var hashes []mvcc.KeyValueHash
+	for i := range rememberedHashes + 1 {
+		g.must(put("stays", nil, 0))
+		g.must(put(string(rune('a'+i%4)), []byte{byte(i)}, 0))
+		g.must(txn(deleteOp(string(rune('a'+i%3)), "")))
+		h, _, _ := g.front.View().HashKV(0)
+		hashes = append(hashes, h)
+		g.must(compact(h.Revision))
+	}
+	for i, want := range hashes {
+		if got, _, err := g.front.View().HashKV(want.Revision); (err != nil) != (i == 0) || err == nil && got != want {
+			t.Errorf("compaction %d: %v, %v; want %v", i, got, err, want)
+		}
+	}
+}

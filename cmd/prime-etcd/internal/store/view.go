@@ -42,6 +42,7 @@ type View struct {
 	alarms   *v3alarm.AlarmStore
 	applier  apply.UberApplier
 	quota    *atomic.Int64
+	hashes   hashes
 }
 
 // compactionBatch is how many entries a compaction looks at at once. It takes no rest between them: requests wait.
@@ -61,7 +62,7 @@ func (s *Store) newView(b *segments.Backend, grants []grant) *View {
 		}
 	})
 	// mvcc remembers the hashes of the ten newest compactions, which here have seen no values. These keep them out.
-	for i := range int64(10) {
+	for i := range int64(rememberedHashes) {
 		v.kv.HashStorage().Store(mvcc.KeyValueHash{Revision: math.MaxInt64 - i})
 	}
 	tokens, _ := auth.NewTokenProvider(quiet, "", nil, 0) // none: fronts make tokens
@@ -146,6 +147,9 @@ func (v *View) Size() (stored, quota int64) {
 func (v *View) HashKV(revision int64) (mvcc.KeyValueHash, int64, error) {
 	if revision > v.kv.Rev() {
 		return mvcc.KeyValueHash{}, v.kv.Rev(), mvcc.ErrFutureRev
+	}
+	if get := v.hashes.of(revision); get != nil {
+		return get(), v.kv.Rev(), nil
 	}
 	return v.kv.HashStorage().HashByRev(revision)
 }
