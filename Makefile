@@ -14,7 +14,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/build.revision=$(REVISION) \
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: bench-table peers hosts
-.PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes
+.PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 
 # One static binary, the same bytes from the same source wherever it is built.
 BUILD := CGO_ENABLED=0 GOFLAGS=-trimpath GOAMD64=v1 GOARM64=v8.0 $(GO) build -buildvcs=false -ldflags '$(LDFLAGS)'
@@ -120,6 +120,16 @@ etcd-large:
 CHANGES ?= 10000
 etcd-move:
 	PRIME_ETCD_MOVE=$(CHANGES) $(ETCDLONG) TestMoveAndBack
+
+# So many random operations have to get the same answers from a front as from etcd.
+OPERATIONS ?= 10000
+etcd-equal:
+	PRIME_ETCD_OPERATIONS=$(OPERATIONS) CGO_ENABLED=0 $(GO) -C cmd/prime-etcd test -count=1 -vet=off -v -timeout 0 \
+		./test/equal
+
+# The tests of etcd and of Kubernetes' storage, against fronts. It fetches their modules.
+etcd-suites:
+	CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath" $(GO) -C cmd/prime-etcd run ./test/suites
 
 # Times SCRIPT, which is given etcd's endpoints and uses a control plane of Kubernetes on them: on etcd, on one front,
 # on three with a replica killed, and with a replica that lies. K8S is the folder of kube-apiserver. ATTACKS is empty
