@@ -39,6 +39,8 @@ func (c *Client) nextLink(p *Pending) *link {
 	for i, l := range c.links {
 		if l.id == p.last {
 			from = i + 1
+		} else if p.last == 0 && int(l.id) == p.via {
+			from = i
 		}
 	}
 	silent := p.busy()

@@ -64,6 +64,9 @@ type Option func(*Pending)
 // Urgent submits to f+1 replicas at once, so that a correct one has it without waiting for a timeout.
 func Urgent() Option { return func(p *Pending) { p.urgent = true } }
 
+// Via asks this replica first, instead of the home replica, if it is connected.
+func Via(replica int) Option { return func(p *Pending) { p.via = replica } }
+
 // Noted is for a program that must not execute an update twice even if it is killed itself: note is called with the
 // update's number before anything is sent, and may write it down for Resume. If it fails, the update is not submitted.
 // A program that is killed while it writes must not find half a note later: write number and update to another file,

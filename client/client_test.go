@@ -192,6 +192,21 @@ func TestUrgent(t *testing.T) {
 	}
 }
 
+func TestVia(t *testing.T) {
+	t.Parallel()
+	cluster := gatewaytest.New(t, four(), nil)
+	for _, i := range []int{0, 1, 3} {
+		cluster.Replicas[i].OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow }
+	}
+	cfg := configOf(cluster, "alice")
+	cfg.Retry = time.Hour
+	c := dial(t, cfg)
+	all(t, c)
+	if _, err := c.Submit(context.Background(), []byte("x"), client.Via(3)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {

@@ -27,6 +27,7 @@ type Pending struct {
 	frame  []byte // nil until it is made
 	again  bool   // it had its number before
 	urgent bool
+	via    int                       // the replica that is asked first; 0: the home replica
 	note   func(number uint64) error // is told the number before anything is sent; may be nil
 	detach func() bool               // from the context
 

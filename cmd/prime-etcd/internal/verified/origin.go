@@ -6,59 +6,69 @@ import (
 )
 
 const (
-	// sampleEvery is how often an update goes to f+1 replicas only to see how long that takes.
-	sampleEvery = time.Second
-	// slower is how many times as long the usual replica may take; distrust is for how long all updates go to f+1 then.
-	slower   = 3
-	distrust = 10 * time.Second
+	// tryAfter is how many times as long as its last update took a replica is left alone, unless it is the chosen one.
+	// So none that is slow, silent or lying costs more than a hundredth of the time.
+	tryAfter = 100
+	// wins is how many times in a row another replica has to be quicker than the chosen one usually is.
+	wins = 5
+	// muchQuicker is how many times quicker it has to be for once to be enough.
+	muchQuicker = 4
 )
 
-// origin judges the replica that introduces the front's updates. A liar could hold each back for just less than the
-// client's retry. An update that goes to f+1 replicas reaches a correct one, so it shows what is possible.
+// origins chooses the replica that introduces updates: the quickest. That is as a rule the leader, which saves a way
+// and a signature, and never a liar that holds each update back for just less than the client's retry.
+type origins struct {
+	mu       sync.Mutex
+	replicas []origin
+	chosen   int           // its index
+	usual    time.Duration // a moving average of what updates take with it; 0: unknown
+}
+
 type origin struct {
-	mu             sync.Mutex
-	usual, urgent  time.Duration // moving averages of what updates take; 0: unknown
-	sampled, until time.Time
-	fresh          time.Time // when an update last went to f+1 replicas, and so brought a fresh ordered time
+	tryAt time.Time
+	won   int
 }
 
-func (o *origin) freshen() {
+// choose is the id of one of n replicas, for the next update.
+func (o *origins) choose(now time.Time, n int) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.fresh = time.Now()
-}
-
-func (o *origin) sinceFresh() time.Duration {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return time.Since(o.fresh)
-}
-
-// distrusted reports whether an update has to go to f+1 replicas.
-func (o *origin) distrusted(now time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if now.Sub(o.sampled) >= sampleEvery {
-		o.sampled = now
-		return true
+	if len(o.replicas) != n {
+		o.replicas, o.chosen, o.usual = make([]origin, n), 0, 0
 	}
-	return now.Before(o.until)
+	for i := range o.replicas {
+		if r := &o.replicas[i]; i != o.chosen && o.usual > 0 && !now.Before(r.tryAt) {
+			r.tryAt = now.Add(patience) // one try at a time
+			return i + 1
+		}
+	}
+	return o.chosen + 1
 }
 
-// took notes an update that was executed.
-func (o *origin) took(urgent bool, begun, now time.Time) {
+// took notes the end of an update.
+func (o *origins) took(id int, begun, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	took := now.Sub(begun)
+	if id > len(o.replicas) {
+		return
+	}
+	r, took := &o.replicas[id-1], now.Sub(begun)
+	if at := now.Add(tryAfter * took); id-1 != o.chosen || at.After(r.tryAt) { // no quick one makes up for a slow one
+		r.tryAt = at
+	}
 	switch {
-	case urgent && o.urgent == 0:
-		o.urgent = took
-	case urgent:
-		o.urgent += (min(took, 4*o.urgent) - o.urgent) / 2
+	case id-1 == o.chosen && o.usual == 0:
+		o.usual = took
+	case id-1 == o.chosen:
+		if took > muchQuicker*o.usual { // another one is tried at once, and takes over if it is only this one
+			o.replicas[id%len(o.replicas)].tryAt = now
+		}
+		o.usual += (took - o.usual) / 4
+	case took >= o.usual:
+		r.won = 0
+	case r.won+1 < wins && muchQuicker*took > o.usual:
+		r.won, r.tryAt = r.won+1, now
 	default:
-		o.usual += (took - o.usual) / 8
-	}
-	if o.urgent > 0 && o.usual > slower*o.urgent+2*time.Millisecond {
-		o.usual, o.until = 0, now.Add(distrust)
+		r.won, o.chosen, o.usual = 0, id-1, took
 	}
 }

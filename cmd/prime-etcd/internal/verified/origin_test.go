@@ -1,32 +1,47 @@
 package verified
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 )
 
-// mean is what one update after the other takes in a minute, if f+1 replicas take 2 ms and the usual one so long.
-func mean(usual time.Duration) (took time.Duration, urgent int) {
-	var o origin
-	begin, count := time.Unix(1e9, 0), 0
-	for now := begin; now.Sub(begin) < time.Minute; count++ {
-		is, end := o.distrusted(now), now.Add(usual)
-		if is {
-			end, urgent = now.Add(2*time.Millisecond), urgent+1
-		}
-		o.took(is, now, end)
+// mean is what one update after the other takes in two minutes. Each takes up to a third longer than its replica does.
+func mean(takes func(replica, update int) time.Duration) time.Duration {
+	var o origins
+	random, begin, count := rand.New(rand.NewPCG(1, 1)), time.Unix(1e9, 0), 0
+	for now := begin; now.Sub(begin) < 2*time.Minute; count++ {
+		via := o.choose(now, 4)
+		took := takes(via, count)
+		end := now.Add(took + time.Duration(random.Int64N(int64(took/3))))
+		o.took(via, now, end)
 		now = end
 	}
-	return time.Minute / time.Duration(count), urgent
+	return 2 * time.Minute / time.Duration(count)
 }
 
-func TestSlowOriginIsLeft(t *testing.T) {
-	if _, urgent := mean(3 * time.Millisecond); urgent > 61 {
-		t.Errorf("%d updates went to f+1 replicas, although the usual one is quick", urgent)
-	}
-	for _, delay := range []time.Duration{10 * time.Millisecond, 50 * time.Millisecond, retry} {
-		if took, _ := mean(delay); took > 3*time.Millisecond {
-			t.Errorf("an origin that takes %v makes updates take %v", delay, took)
+func TestQuickestOriginIsChosen(t *testing.T) {
+	const quick, others = 5 * time.Millisecond, 6 * time.Millisecond
+	for name, c := range map[string]struct {
+		one   func(update int) time.Duration
+		least time.Duration
+	}{
+		"the leader":     {func(int) time.Duration { return quick }, quick},
+		"a little slow":  {func(int) time.Duration { return 2 * others }, others},
+		"silent":         {func(int) time.Duration { return retry }, others},
+		"quick at first": {func(n int) time.Duration { return []time.Duration{quick, retry}[min(n/500, 1)] }, others},
+		"now and then":   {func(n int) time.Duration { return []time.Duration{retry, quick}[min(n%20, 1)] }, others},
+	} {
+		for id := 1; id <= 4; id++ {
+			took := mean(func(replica, update int) time.Duration {
+				if replica == id {
+					return c.one(update)
+				}
+				return others
+			})
+			if best := c.least * 7 / 6; took > best+best/20 {
+				t.Errorf("r%d is %s: updates take %v, and could take %v", id, name, took, best)
+			}
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/config"
 )
 
 const (
@@ -54,13 +55,15 @@ func (c *call) tell(o store.Outcome) {
 // sender gathers requests into updates. An outcome comes only from the front's own copy, by the request's random
 // number; what replicas answer says only that the next update may go.
 type sender struct {
-	s      *Store
-	key    [32]byte
-	news   chan struct{} // has a token when the queue has grown
-	dialed chan struct{} // closed when client is set
-	client *client.Client
-	most   atomic.Int64 // the cluster's limits.update_bytes
-	origin origin
+	s       *Store
+	key     [32]byte
+	news    chan struct{} // has a token when the queue has grown
+	dialed  chan struct{} // closed when client is set
+	client  *client.Client
+	most    atomic.Int64 // the cluster's limits.update_bytes
+	origins origins
+	fresh   atomic.Pointer[time.Time] // when an update last went to f+1 replicas, and so brought a fresh ordered time
+	members atomic.Int64              // the cluster's number of replicas
 
 	mu     sync.Mutex
 	calls  map[uint64]*call
@@ -75,8 +78,15 @@ type queue struct {
 func newSender(s *Store) *sender {
 	d := &sender{s: s, key: [32]byte(s.cfg.Key.Public().(ed25519.PublicKey)), news: make(chan struct{}, 1),
 		dialed: make(chan struct{}), calls: map[uint64]*call{}}
-	d.most.Store(int64(s.cfg.Cluster.Limits.UpdateBytes))
+	d.fresh.Store(&time.Time{})
+	d.follow(s.cfg.Cluster)
 	return d
+}
+
+// follow takes a configuration up.
+func (d *sender) follow(c config.Cluster) {
+	d.most.Store(int64(c.Limits.UpdateBytes))
+	d.members.Store(int64(len(c.Replicas)))
 }
 
 // room is the largest request that fits into an update.
@@ -215,20 +225,19 @@ func (d *sender) send(calls []*call) error {
 	if len(calls) == 0 {
 		return nil
 	}
-	items, begun := make([]store.Item, len(calls)), time.Now()
-	urgent := d.origin.distrusted(begun)
+	items, begun, urgent := make([]store.Item, len(calls)), time.Now(), false
 	for i, c := range calls {
 		items[i], urgent = c.Item, urgent || c.urgent
 	}
-	var options []client.Option
+	update := store.EncodeUpdate(begun, items)
 	if urgent {
-		options = append(options, client.Urgent())
-		d.origin.freshen()
+		d.fresh.Store(&begun)
+		_, err := d.client.Submit(d.s.life, update, client.Urgent())
+		return err
 	}
-	_, err := d.client.Submit(d.s.life, store.EncodeUpdate(begun, items), options...)
-	if err == nil {
-		d.origin.took(urgent, begun, time.Now())
-	}
+	via := d.origins.choose(begun, int(d.members.Load()))
+	_, err := d.client.Submit(d.s.life, update, client.Via(via))
+	d.origins.took(via, begun, time.Now())
 	return err
 }
 
@@ -276,7 +285,7 @@ func (d *sender) lost(calls []*call) {
 func (d *sender) tick(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, tickPatience)
 	defer cancel()
-	d.origin.freshen()
+	d.fresh.Store(new(time.Now()))
 	select {
 	case <-d.dialed:
 		_, _ = d.client.Submit(ctx, store.EncodeUpdate(time.Now(), nil), client.Urgent())

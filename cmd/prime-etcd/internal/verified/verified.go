@@ -74,7 +74,7 @@ func Start(cfg follow.Config) (*Store, error) {
 
 // changed ends the copy if operators have let replicas write: its clients could no longer believe it.
 func (s *Store) changed(c config.Cluster) {
-	s.sender.most.Store(int64(c.Limits.UpdateBytes))
+	s.sender.follow(c)
 	if s.cfg.OnChange != nil {
 		s.cfg.OnChange(c)
 	}
@@ -202,7 +202,7 @@ func (s *Store) keepTime() {
 		v, wait := s.View(), look
 		if deadline, some := v.NextDeadline(); some {
 			// The last fifth of a step is for the way, and for ordered time being behind.
-			due := v.LongestStep()*4/5 - s.sender.origin.sinceFresh()
+			due := v.LongestStep()*4/5 - time.Since(*s.sender.fresh.Load())
 			ends := time.Until(deadline) + overdue
 			if min(due, ends) <= 0 {
 				s.running.Go(func() { s.sender.tick(s.life) })
