@@ -16,8 +16,9 @@ type Verifier struct {
 	keyring   *Keyring
 	scheme    Scheme
 	quorum    int
-	code      *parts.Code // nil: the group has none
-	signers   []signer    // by group.ID.Index
+	code      *parts.Code                        // nil: the group has none
+	signers   []signer                           // by group.ID.Index
+	clients   map[wire.ClientID]func() publicKey // of a cluster with few, made when they first sign
 	updates   updates
 	proofs    known     // threshold signatures
 	inspector sync.Pool // of *inspection
@@ -32,6 +33,9 @@ type signer struct {
 	shares    known // of threshold signatures
 }
 
+// tabledClients is the longest list of clients whose keys get tables, as those of replicas do.
+const tabledClients = 16
+
 // NewVerifier returns a verifier that remembers about cache verified summaries, an equal part for each signer.
 func NewVerifier(k *Keyring, s Scheme, cache int) *Verifier {
 	n := k.m.Group.N()
@@ -42,6 +46,12 @@ func NewVerifier(k *Keyring, s Scheme, cache int) *Verifier {
 		w.key = newPublicKey(s, k.m.Replicas[i])
 		w.roots.done.L = &w.roots.mu
 		w.summaries.slots = make([]summarySlot, max(1, cache/n))
+	}
+	if len(k.clients) <= tabledClients {
+		v.clients = make(map[wire.ClientID]func() publicKey, len(k.clients))
+		for id := range k.clients {
+			v.clients[id] = sync.OnceValue(func() publicKey { return newPublicKey(s, k.clientKey(&id)) })
+		}
 	}
 	v.inspector.New = func() any { return v.newInspection() }
 	return v
@@ -291,11 +301,18 @@ func (i *inspection) update(introducer group.ID, u *wire.Update) Reason {
 		return 0
 	}
 	i.cost++
-	if !i.v.scheme.Verify(k.clientKey(&u.Client), i.statement, &u.Sig) {
+	if !i.v.clientKey(&u.Client).verify(i.statement, &u.Sig) {
 		return BadUpdate
 	}
 	i.v.updates.add(&key)
 	return 0
+}
+
+func (v *Verifier) clientKey(client *wire.ClientID) publicKey {
+	if tabled := v.clients[*client]; tabled != nil {
+		return tabled()
+	}
+	return plainKey{v.scheme, v.keyring.clientKey(client)}
 }
 
 // rows checks that row r is empty or a summary of replica r.
