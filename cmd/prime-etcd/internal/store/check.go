@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -59,9 +60,10 @@ func Check(r *pb.InternalRaftRequest) error {
 	if proto.Size(r) > RequestBytes {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}
-	if operations(r) != 1 {
-		return errNoRequest
-	}
+	return check(r)
+}
+
+func check(r *pb.InternalRaftRequest) error {
 	switch {
 	case r.Range != nil:
 		return checkRange(r.Range)
@@ -86,14 +88,21 @@ func Check(r *pb.InternalRaftRequest) error {
 	return nil
 }
 
-// operations counts those that a request has.
-func operations(r *pb.InternalRaftRequest) (n int) {
-	r.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-		if field.Message() != nil && field.Name() != "header" {
+var requestFields = (&pb.InternalRaftRequest{}).ProtoReflect().Descriptor().Fields()
+
+// operations counts those that an encoded request has. With several, etcd might execute another than was checked.
+func operations(encoded []byte) (n int) {
+	for len(encoded) > 0 {
+		number, kind, size := protowire.ConsumeField(encoded)
+		if size < 0 {
+			return 0
+		}
+		field := requestFields.ByNumber(number)
+		if field != nil && kind == protowire.BytesType && field.Message() != nil && field.Name() != "header" {
 			n++
 		}
-		return true
-	})
+		encoded = encoded[size:]
+	}
 	return n
 }
 

@@ -114,10 +114,10 @@ var decoding = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 2*Tx
 // etcd executes one of etcd's requests.
 func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
 	r := &pb.InternalRaftRequest{}
-	if len(encoded) > RequestBytes || decoding.Unmarshal(encoded, r) != nil || r.Range != nil {
+	if len(encoded) > RequestBytes || operations(encoded) != 1 || decoding.Unmarshal(encoded, r) != nil || r.Range != nil {
 		return Outcome{Err: errNoRequest}
 	}
-	if err := Check(r); err != nil {
+	if err := check(r); err != nil {
 		return Outcome{Err: err}
 	}
 	if v := s.View(); r.Compaction != nil && v.KV != nil {
