@@ -37,7 +37,7 @@ func (st *stream) catchUp() error {
 	if st.behind = st.behind[1:]; st.byID[w.id] != w {
 		return nil
 	}
-	read := st.KV.Read(mvcc.ConcurrentReadTxMode, traceutil.TODO()) // no compaction begins meanwhile
+	read := st.KV.Read(mvcc.ConcurrentReadTxMode, traceutil.Get(st.client.Context())) // no compaction begins meanwhile
 	first, now, history := read.FirstRev(), read.Rev(), st.History()
 	read.End()
 	if w.next < first {

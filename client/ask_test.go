@@ -1,0 +1,40 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/wire"
+)
+
+// TestUrgent: with an hour until a retry, only submission to f+1 at once gets past a replica that swallows.
+func TestUrgent(t *testing.T) {
+	t.Parallel()
+	cluster := gatewaytest.New(t, four(), nil)
+	cluster.Replicas[0].OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow }
+	cfg := configOf(cluster, "alice")
+	cfg.Retry = time.Hour
+	c := dial(t, cfg)
+	all(t, c)
+	if _, err := c.Submit(context.Background(), []byte("x"), client.Urgent()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestVia(t *testing.T) {
+	t.Parallel()
+	cluster := gatewaytest.New(t, four(), nil)
+	for _, i := range []int{0, 1, 3} {
+		cluster.Replicas[i].OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow }
+	}
+	cfg := configOf(cluster, "alice")
+	cfg.Retry = time.Hour
+	c := dial(t, cfg)
+	all(t, c)
+	if _, err := c.Submit(context.Background(), []byte("x"), client.Via(3)); err != nil {
+		t.Fatal(err)
+	}
+}
