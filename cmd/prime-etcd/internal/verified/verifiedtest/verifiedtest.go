@@ -80,6 +80,7 @@ func Replicas(t TB, fronts int, forClients func() net.Listener) []follow.Config 
 	}
 	dir, node := filepath.Join(t.TempDir(), "cluster"), prime.LocalConfig()
 	node.Storage.Mode = config.StorageEphemeral
+	node.Admin.Listen = config.AdminOff // its usual port may be one of those that were chosen
 	c, err := config.Create(dir, c, node)
 	must(t, err)
 	for i, l := range listeners {
