@@ -110,6 +110,8 @@ func (f *Front) Start(o Options, listeners ...net.Listener) error {
 		if err := s.Barrier(context.Background()); err != nil {
 			return err
 		}
+		// etcd is ready when it has written, and tests give their first write 100 ms. There is no such lease.
+		_, _ = s.Renew(context.Background(), "", 0)
 		for _, l := range listeners {
 			go func() { _ = server.Serve(telling{l}) }() // tests close listeners, too
 		}
