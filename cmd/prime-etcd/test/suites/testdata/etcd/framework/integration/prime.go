@@ -167,6 +167,15 @@ func (m *Member) WaitOK(t testutil.TB) {
 	if err := m.standIn().CatchUp(); err != nil {
 		t.Fatal(err)
 	}
+	until(m.standIn().HasLeader)
+}
+
+func until(done func() bool) {
+	again := time.NewTicker(20 * time.Millisecond)
+	defer again.Stop()
+	for !done() {
+		<-again.C
+	}
 }
 
 // WaitMembersForLeader names a member that has a majority: the same one for as long as it has.
@@ -192,9 +201,7 @@ func (c *Cluster) WaitMembersForLeader(t testing.TB, members []*Member) int {
 }
 
 func (c *Cluster) WaitMembersNoLeader(members []*Member) {
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
-	for slices.ContainsFunc(members, func(m *Member) bool { return m.standIn().HasLeader() }) {
-		<-again.C
+	for _, m := range members {
+		until(func() bool { return !m.standIn().HasLeader() })
 	}
 }
