@@ -1,32 +1,35 @@
 package verified
 
 import (
+	"cmp"
 	"sync"
 	"time"
 )
 
 const (
 	// tryAfter is how many times as long as its last update took a replica is left alone, unless it is the chosen one.
-	// So none that is slow, silent or lying costs more than a hundredth of the time.
+	// So none that is silent or far slower costs more than a hundredth of the time.
 	tryAfter = 100
-	// wins is how many times in a row another replica has to be quicker than the chosen one usually is.
-	wins = 5
-	// muchQuicker is how many times quicker it has to be for once to be enough.
-	muchQuicker = 4
+	// A replica that is tried takes turns with the chosen one, until it has been quicker so many times more than slower,
+	// or the other way round. Times vary by more than the leader saves.
+	wins, losses = 10, 3
+	// decisive is how many times quicker or slower it has to be for once to be enough.
+	decisive = 4
 )
 
 // origins chooses the replica that introduces updates: the quickest. That is as a rule the leader, which saves a way
 // and a signature, and never a liar that holds each update back for just less than the client's retry.
 type origins struct {
-	mu       sync.Mutex
-	replicas []origin
-	chosen   int           // its index
-	usual    time.Duration // a moving average of what updates take with it; 0: unknown
+	mu          sync.Mutex
+	replicas    []origin
+	chosen      int           // its index
+	usual, last time.Duration // what updates take with it: a moving average, and the newest; 0: unknown
+	turn        bool          // another one may be tried
 }
 
 type origin struct {
 	tryAt time.Time
-	won   int
+	lead  int // wins less losses
 }
 
 // choose is the id of one of n replicas, for the next update.
@@ -37,8 +40,8 @@ func (o *origins) choose(now time.Time, n int) int {
 		o.replicas, o.chosen, o.usual = make([]origin, n), 0, 0
 	}
 	for i := range o.replicas {
-		if r := &o.replicas[i]; i != o.chosen && o.usual > 0 && !now.Before(r.tryAt) {
-			r.tryAt = now.Add(patience) // one try at a time
+		if r := &o.replicas[i]; i != o.chosen && o.turn && !now.Before(r.tryAt) {
+			r.tryAt, o.turn = now.Add(patience), false // one try at a time
 			return i + 1
 		}
 	}
@@ -56,19 +59,22 @@ func (o *origins) took(id int, begun, now time.Time) {
 	if at := now.Add(tryAfter * took); id-1 != o.chosen || at.After(r.tryAt) { // no quick one makes up for a slow one
 		r.tryAt = at
 	}
-	switch {
-	case id-1 == o.chosen && o.usual == 0:
-		o.usual = took
-	case id-1 == o.chosen:
-		if took > muchQuicker*o.usual { // another one is tried at once, and takes over if it is only this one
+	if id-1 == o.chosen {
+		if o.usual = cmp.Or(o.usual, took); took > decisive*o.usual { // it may be only this one
 			o.replicas[id%len(o.replicas)].tryAt = now
 		}
-		o.usual += (took - o.usual) / 4
-	case took >= o.usual:
-		r.won = 0
-	case r.won+1 < wins && muchQuicker*took > o.usual:
-		r.won, r.tryAt = r.won+1, now
+		o.usual, o.last, o.turn = o.usual+(took-o.usual)/4, took, true
+		return
+	}
+	if r.lead--; took < o.last {
+		r.lead += 2
+	}
+	switch {
+	case r.lead >= wins, decisive*took < o.usual:
+		r.lead, o.chosen, o.usual, o.last = 0, id-1, took, took
+	case r.lead <= -losses, took > decisive*o.usual:
+		r.lead = 0
 	default:
-		r.won, o.chosen, o.usual = 0, id-1, took
+		r.tryAt = now
 	}
 }

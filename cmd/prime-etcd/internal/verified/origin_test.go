@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// mean is what one update after the other takes in two minutes. Each takes up to a third longer than its replica does.
+// mean is what one update after the other takes in two minutes. Each takes up to twice as long as its replica does.
 func mean(takes func(replica, update int) time.Duration) time.Duration {
 	var o origins
 	random, begin, count := rand.New(rand.NewPCG(1, 1)), time.Unix(1e9, 0), 0
 	for now := begin; now.Sub(begin) < 2*time.Minute; count++ {
 		via := o.choose(now, 4)
 		took := takes(via, count)
-		end := now.Add(took + time.Duration(random.Int64N(int64(took/3))))
+		end := now.Add(took + time.Duration(random.Int64N(int64(took))))
 		o.took(via, now, end)
 		now = end
 	}
@@ -39,7 +39,7 @@ func TestQuickestOriginIsChosen(t *testing.T) {
 				}
 				return others
 			})
-			if best := c.least * 7 / 6; took > best+best/20 {
+			if best := c.least * 3 / 2; took > best+best/15 {
 				t.Errorf("r%d is %s: updates take %v, and could take %v", id, name, took, best)
 			}
 		}
