@@ -38,3 +38,14 @@ func TestVia(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A quiet client gets a result from who is asked after the update was executed, and so never from the first it asks.
+func TestQuiet(t *testing.T) {
+	t.Parallel()
+	cfg := configOf(gatewaytest.New(t, four(), nil), "alice")
+	cfg.Quiet, cfg.Retry = true, 50*time.Millisecond
+	c, begun := dial(t, cfg), time.Now()
+	if _, err := c.Submit(context.Background(), []byte("x")); err != nil || time.Since(begun) < cfg.Retry {
+		t.Fatalf("after %v: %v", time.Since(begun), err)
+	}
+}

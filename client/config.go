@@ -24,6 +24,9 @@ type Config struct {
 	SignedUpdates bool // the cluster wants updates signed by their client (auth = "client")
 	SignedReplies bool // count signatures; otherwise authenticated connections
 	Receipts      bool // count signatures and keep them, in Result.Signed
+	// Quiet is for a program that follows the cluster, sees its updates there, and then cancels their contexts. Replicas
+	// send a result only when they are asked again, after Retry. Those of releases 1 and 2 refuse such a client.
+	Quiet bool
 
 	UpdateBytes int           // largest payload (1 MiB)
 	Window      int           // sequence numbers that a session remembers (1024)

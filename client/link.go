@@ -166,7 +166,8 @@ func (l *link) connect(life context.Context) (conn *tls.Conn, in *bufio.Reader, 
 		return nil, nil, fmt.Errorf("TLS handshake: %w", cmp.Or(ctx.Err(), err))
 	}
 	cfg := l.c.config() // its epoch is not said, to hear which one runs
-	hello := clientwire.Hello{Version: clientwire.Version, Cluster: cfg.Cluster, Signed: cfg.SignedReplies}
+	hello := clientwire.Hello{Version: clientwire.Version, Cluster: cfg.Cluster, Signed: cfg.SignedReplies,
+		Quiet: cfg.Quiet}
 	if _, err = conn.Write(clientwire.AppendHello(nil, hello)); err != nil {
 		return nil, nil, err
 	}

@@ -61,6 +61,7 @@ const (
 	maxProof     = 2 + 2 + MaxPath*32 + 64                         // of a signed reply
 	submitSigned = 1                                               // flag of Submit: a signature follows
 	helloSigned  = 1                                               // flag of Hello: replies are to be signed
+	helloQuiet   = 2                                               // flag of Hello: results only for who asks again
 	rejectSize   = 1 + 2 + 2                                       // of a Reject without its text
 )
 
@@ -134,6 +135,7 @@ type Hello struct {
 	Cluster [32]byte
 	Epoch   uint32 // configuration that the client knows; 0 if it does not care
 	Signed  bool   // replies are to be signed; otherwise the client counts connections
+	Quiet   bool   // a result is sent only in answer to a Submit of an update that has one
 }
 
 // Welcome answers a Hello.
@@ -217,7 +219,7 @@ func AppendHello(b []byte, h Hello) []byte {
 	b = binary.LittleEndian.AppendUint16(begin(b, KindHello), h.Version)
 	b = append(b, h.Cluster[:]...)
 	b = binary.LittleEndian.AppendUint32(b, h.Epoch)
-	return finish(append(b, bit(h.Signed)*helloSigned), from)
+	return finish(append(b, bit(h.Signed)*helloSigned|bit(h.Quiet)*helloQuiet), from)
 }
 
 // ParseHello reads the body of a Hello. The version comes first, so that it can be told from a body of another version,
@@ -231,8 +233,8 @@ func ParseHello(body []byte) (h Hello, err error) {
 	h.Cluster = r.Digest()
 	h.Epoch = r.U32()
 	flags := r.U8()
-	r.Check(flags&^helloSigned == 0, badFlags)
-	h.Signed = flags&helloSigned != 0
+	r.Check(flags&^(helloSigned|helloQuiet) == 0, badFlags)
+	h.Signed, h.Quiet = flags&helloSigned != 0, flags&helloQuiet != 0
 	return h, r.Done()
 }
 

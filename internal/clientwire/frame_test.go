@@ -176,7 +176,7 @@ func TestOutOfRange(t *testing.T) {
 	}
 	for name, frame := range map[string][]byte{
 		"kind 0":               change(all["ping"], 4, 0),
-		"hello, flags":         change(all["hello"], 43, 3),
+		"hello, flags":         change(all["hello"], 43, 5),
 		"welcome, replica 0":   change(all["welcome"], 43, 0),
 		"welcome, replica 65":  change(all["welcome"], 43, 65),
 		"welcome, auth":        change(all["welcome"], 46, 3),

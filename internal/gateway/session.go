@@ -37,6 +37,7 @@ type session struct {
 	client wire.ClientID
 	epoch  uint32 // of the cluster, as the client hears it
 	signed bool   // the client wants signed replies
+	quiet  bool   // and only those that it asks again for
 	lane   *lane
 	out    outbox
 	idle   time.Time   // when the read deadline was last moved
@@ -136,7 +137,7 @@ func (g *Gateway) judge(s *session) *clientwire.Reject {
 		return bad(clientwire.NotAdmitted, "key %s is not a client of this cluster: an operator admits it with "+
 			"prime change --add-client", s.client)
 	}
-	s.signed, s.epoch = h.Signed, g.cfg.Epoch
+	s.signed, s.quiet, s.epoch = h.Signed, h.Quiet, g.cfg.Epoch
 	if h.Epoch != 0 { // a client of release 1 takes no other for its cluster
 		s.epoch = h.Epoch
 	}
@@ -200,7 +201,7 @@ func (s *session) join() (leave func()) {
 		return func() {}
 	}
 	s.lane = s.g.fair.join(s.client)
-	cancel := s.g.replies.Follow(s.client, s.deliver)
+	cancel := s.g.replies.Follow(s.client, s.tell)
 	return func() {
 		cancel()
 		s.g.fair.leave(s.lane)
@@ -353,6 +354,13 @@ func (s *session) take(u wire.Update) {
 	if !s.lane.push(u, s) {
 		s.lane.release(len(u.Payload))
 		s.refuse(u.Seq, clientwire.Closing)
+	}
+}
+
+// tell is deliver for what has just become known.
+func (s *session) tell(r reply.Reply) {
+	if !s.quiet || r.Refused != 0 {
+		s.deliver(r)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // An update is a tag, the front's clock in milliseconds, and any number of items, each a random number and a request.
-// One without items carries time forward. The tag keeps it from looking like any of Prime's own updates.
+// The tag keeps it from looking like any of Prime's own updates.
 const tag = "etcd\x01"
 
 // UpdateOverhead and ItemOverhead are the most that an update and an item take besides requests.

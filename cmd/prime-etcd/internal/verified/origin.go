@@ -11,14 +11,14 @@ const (
 	// So none that is silent or far slower costs more than a hundredth of the time.
 	tryAfter = 100
 	// A replica that is tried takes turns with the chosen one, until it has been quicker so many times more than slower,
-	// or the other way round. Times vary by more than the leader saves.
+	// or the other way round. Times vary much.
 	wins, losses = 10, 3
 	// decisive is how many times quicker or slower it has to be for once to be enough.
 	decisive = 4
 )
 
-// origins chooses the replica that introduces updates: the quickest. That is as a rule the leader, which saves a way
-// and a signature, and never a liar that holds each update back for just less than the client's retry.
+// origins chooses the replica that introduces updates: the quickest. So it is never a liar that holds each update
+// back for just less than the client's retry.
 type origins struct {
 	mu          sync.Mutex
 	replicas    []origin

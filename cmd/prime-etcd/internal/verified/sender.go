@@ -53,7 +53,7 @@ func (c *call) tell(o store.Outcome) {
 }
 
 // sender gathers requests into updates. An outcome comes only from the front's own copy, by the request's random
-// number; what replicas answer says only that the next update may go.
+// number. Replicas are asked for no result unless an update is late there.
 type sender struct {
 	s       *Store
 	key     [32]byte
@@ -65,9 +65,10 @@ type sender struct {
 	fresh   atomic.Pointer[time.Time] // when an update last went to f+1 replicas, and so brought a fresh ordered time
 	members atomic.Int64              // the cluster's number of replicas
 
-	mu     sync.Mutex
-	calls  map[uint64]*call
-	queues [2]queue // urgent calls go first, so that no bulk of writes lets leases expire
+	mu      sync.Mutex
+	calls   map[uint64]*call
+	updates map[uint64]context.CancelCauseFunc // that are under way, by the number of their first request
+	queues  [2]queue                           // urgent calls go first, so that no bulk of writes lets leases expire
 }
 
 type queue struct {
@@ -77,7 +78,7 @@ type queue struct {
 
 func newSender(s *Store) *sender {
 	d := &sender{s: s, key: [32]byte(s.cfg.Key.Public().(ed25519.PublicKey)), news: make(chan struct{}, 1),
-		dialed: make(chan struct{}), calls: map[uint64]*call{}}
+		dialed: make(chan struct{}), calls: map[uint64]*call{}, updates: map[uint64]context.CancelCauseFunc{}}
 	d.fresh.Store(&time.Time{})
 	d.follow(s.cfg.Cluster)
 	return d
@@ -99,6 +100,9 @@ func (d *sender) waiting(front [32]byte, id uint64) func(store.Outcome) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if end := d.updates[id]; end != nil {
+		end(errSeen)
+	}
 	if c := d.calls[id]; c != nil {
 		return c.tell
 	}
@@ -204,7 +208,8 @@ func (d *sender) dial() bool {
 	for {
 		cluster := d.s.Status().Cluster
 		cfg := client.FromCluster(cluster, d.s.cfg.Key)
-		cfg.SignedReplies, cfg.Retry, cfg.Timeout, cfg.Log = false, retry, patience, d.s.cfg.Log
+		cfg.SignedReplies, cfg.Quiet = false, true
+		cfg.Retry, cfg.Timeout, cfg.Log = retry, patience, d.s.cfg.Log
 		ctx, cancel := context.WithTimeout(d.s.life, 5*time.Second)
 		c, err := client.Dial(ctx, cfg)
 		if err == nil {
@@ -220,7 +225,7 @@ func (d *sender) dial() bool {
 	}
 }
 
-// send submits an update, and returns when f+1 replicas have executed it.
+// send submits an update, and returns when it was executed.
 func (d *sender) send(calls []*call) error {
 	if len(calls) == 0 {
 		return nil
@@ -229,15 +234,33 @@ func (d *sender) send(calls []*call) error {
 	for i, c := range calls {
 		items[i], urgent = c.Item, urgent || c.urgent
 	}
-	update := store.EncodeUpdate(begun, items)
 	if urgent {
 		d.fresh.Store(&begun)
-		_, err := d.client.Submit(d.s.life, update, client.Urgent())
-		return err
+		return d.order(d.s.life, items, client.Urgent())
 	}
 	via := d.origins.choose(begun, int(d.members.Load()))
-	_, err := d.client.Submit(d.s.life, update, client.Via(via))
+	err := d.order(d.s.life, items, client.Via(via))
 	d.origins.took(via, begun, time.Now())
+	return err
+}
+
+// errSeen says that the copy has come to an update.
+var errSeen = errors.New("the update is in the front's copy")
+
+// order submits items until the copy has come to them, or f+1 replicas say what became of them.
+func (d *sender) order(ctx context.Context, items []store.Item, how client.Option) error {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	d.mu.Lock()
+	d.updates[items[0].ID] = end
+	d.mu.Unlock()
+	_, err := d.client.Submit(ctx, store.EncodeUpdate(time.Now(), items), how)
+	d.mu.Lock()
+	delete(d.updates, items[0].ID)
+	d.mu.Unlock()
+	if context.Cause(ctx) == errSeen {
+		return errSeen
+	}
 	return err
 }
 
@@ -246,6 +269,8 @@ func (d *sender) send(calls []*call) error {
 func (d *sender) conclude(calls []*call, err error) {
 	outcome := store.Outcome{Err: etcderrors.ErrTimeout}
 	switch {
+	case err == errSeen:
+		return
 	case errors.Is(err, client.ErrOutcomeUnknown):
 	case errors.Is(err, client.ErrOverloaded): // a liar may say so too, and have it ordered all the same
 	case errors.Is(err, client.ErrNotAdmitted):
@@ -281,14 +306,14 @@ func (d *sender) lost(calls []*call) {
 	}
 }
 
-// tick has an empty update ordered by a correct replica, and with it a fresh time. The next one follows if it fails.
+// tick has an empty request ordered by a correct replica, and with it a fresh time. The next one follows if it fails.
 func (d *sender) tick(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, tickPatience)
 	defer cancel()
 	d.fresh.Store(new(time.Now()))
 	select {
 	case <-d.dialed:
-		_, _ = d.client.Submit(ctx, store.EncodeUpdate(time.Now(), nil), client.Urgent())
+		_ = d.order(ctx, []store.Item{{ID: rand.Uint64()}}, client.Urgent())
 	case <-ctx.Done():
 	}
 }
