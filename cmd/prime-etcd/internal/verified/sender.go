@@ -182,23 +182,19 @@ func (d *sender) run() {
 		return
 	}
 	defer d.client.Close()
-	places := make(chan struct{}, updatesAtOnce)
-	for {
-		select {
-		case places <- struct{}{}:
-		case <-d.s.Done():
-			return
-		}
-		select {
-		case <-d.news:
-		case <-d.s.Done():
-			return
-		}
-		calls := d.take()
-		d.s.running.Go(func() {
-			err := d.send(calls)
-			<-places
-			d.conclude(calls, err)
+	var senders sync.WaitGroup
+	defer senders.Wait()
+	for range updatesAtOnce {
+		senders.Go(func() {
+			for {
+				select {
+				case <-d.news:
+					calls := d.take()
+					d.conclude(calls, d.send(calls))
+				case <-d.s.Done():
+					return
+				}
+			}
 		})
 	}
 }
@@ -269,7 +265,7 @@ func (d *sender) order(ctx context.Context, items []store.Item, how client.Optio
 func (d *sender) conclude(calls []*call, err error) {
 	outcome := store.Outcome{Err: etcderrors.ErrTimeout}
 	switch {
-	case err == errSeen:
+	case len(calls) == 0, err == errSeen:
 		return
 	case errors.Is(err, client.ErrOutcomeUnknown):
 	case errors.Is(err, client.ErrOverloaded): // a liar may say so too, and have it ordered all the same
