@@ -26,6 +26,7 @@ type sender struct {
 	id     group.ID // 0: there was none yet
 	number uint64   // of the open question; 0: there is none
 	spent  bool     // the next one takes over
+	last   uint64   // after this ordinal it does, because this one was slow; 0: it was not
 	askAt  clock.Instant
 	liars  group.Set
 
@@ -88,7 +89,7 @@ func (s *State) nextSender() bool {
 	for k := range n {
 		id := group.FromIndex((int(t.sender.id) + k) % n)
 		if s.connected.Has(id) && !t.sender.liars.Has(id) {
-			t.sender.id, t.sender.spent = id, false
+			t.sender.id, t.sender.spent, t.sender.last = id, false, 0
 			return true
 		}
 	}
@@ -108,7 +109,9 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 		return
 	}
 	t.forgetful = t.forgetful.Without(id)
-	slow := from.owes != 0 && now >= from.since.Add(slowAnswer)
+	if from.last == 0 && from.owes != 0 && now >= from.since.Add(slowAnswer) {
+		from.last = t.taken + uint64(t.verified) + 1 // not before that: every sender may need several slow answers for it
+	}
 	p := &t.partial
 	for i := range a.Records {
 		r := &a.Records[i]
@@ -120,7 +123,7 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 			t.held, t.bytes, *p = append(t.held, *p), t.bytes+p.digest.Bytes, ordinal{}
 		}
 	}
-	if t.verify(); slow && from.owes == 0 {
+	if t.verify(); from.last != 0 && t.taken+uint64(t.verified) >= from.last {
 		from.spent = true
 	}
 }
