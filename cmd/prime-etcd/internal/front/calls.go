@@ -37,16 +37,23 @@ func (s *Server) arrives(ctx context.Context, _ *tap.Info) (context.Context, err
 		return nil, rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	ctx, cancel := context.WithCancel(ctx) // gRPC ends the parent with the call
-	return context.WithValue(ctx, arrivalKey{}, time.AfterFunc(s.limits.greeting, func() {
+	late := time.AfterFunc(s.limits.greeting, cancel)
+	arrived := context.AfterFunc(ctx, func() {
+		late.Stop()
 		s.arriving.Add(-1)
-		cancel()
-	})), nil
+	})
+	return context.WithValue(ctx, arrivalKey{}, func() {
+		if arrived() {
+			late.Stop()
+			s.arriving.Add(-1)
+		}
+	}), nil
 }
 
 // admit counts a call as being served, also if it refuses it.
 func (s *Server) admit(ctx context.Context) (needsLeader bool, err error) {
-	if late, ok := ctx.Value(arrivalKey{}).(*time.Timer); ok && late.Stop() {
-		s.arriving.Add(-1)
+	if arrived, ok := ctx.Value(arrivalKey{}).(func()); ok {
+		arrived()
 	}
 	needsLeader = sent(ctx, rpctypes.MetadataRequireLeaderKey) == rpctypes.MetadataHasLeader
 	switch {

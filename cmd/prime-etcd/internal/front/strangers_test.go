@@ -1,6 +1,7 @@
 package front
 
 import (
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -48,6 +49,9 @@ func TestCallsWithoutTheirMessage(t *testing.T) {
 		if err := calls[i].RecvMsg(&pb.PutResponse{}); status.Code(err) != want {
 			t.Errorf("call %d: %v, want %v", i, err, want)
 		}
+	}
+	for f.arriving.Load() > 0 && ctx.Err() == nil { // their places are free a moment after they have ended
+		runtime.Gosched()
 	}
 	must(c.Get(ctx, "a"))
 }

@@ -29,7 +29,8 @@ type origins struct {
 
 type origin struct {
 	tryAt time.Time
-	lead  int // wins less losses
+	last  time.Duration // what the update took that tryAt comes from
+	lead  int           // wins less losses
 }
 
 // choose is the id of one of n replicas, for the next update.
@@ -56,12 +57,12 @@ func (o *origins) took(id int, begun, now time.Time) {
 		return
 	}
 	r, took := &o.replicas[id-1], now.Sub(begun)
-	if at := now.Add(tryAfter * took); id-1 != o.chosen || at.After(r.tryAt) { // no quick one makes up for a slow one
-		r.tryAt = at
+	if at := now.Add(min(tryAfter*took, time.Minute)); id-1 != o.chosen || at.After(r.tryAt) {
+		r.tryAt, r.last = at, took // of the chosen one, no quick update makes up for a slow one
 	}
 	if id-1 == o.chosen {
 		if o.usual = cmp.Or(o.usual, took); took > decisive*o.usual { // it may be only this one
-			o.replicas[id%len(o.replicas)].tryAt = now
+			o.tryQuicker(took, now)
 		}
 		o.usual, o.last, o.turn = o.usual+(took-o.usual)/4, took, true
 		return
@@ -76,5 +77,16 @@ func (o *origins) took(id int, begun, now time.Time) {
 		r.lead = 0
 	default:
 		r.tryAt = now
+	}
+}
+
+// tryQuicker lets a replica be tried at once that has been much quicker than a time. One that is left alone for being
+// slow stays so.
+func (o *origins) tryQuicker(than time.Duration, now time.Time) {
+	for i := range o.replicas {
+		if r := &o.replicas[i]; i != o.chosen && decisive*r.last < than {
+			r.tryAt = now
+			return
+		}
 	}
 }

@@ -45,3 +45,16 @@ func TestQuickestOriginIsChosen(t *testing.T) {
 		}
 	}
 }
+
+// One update in a hundred is slow whoever introduces it. That gives a silent replica no further turns.
+func TestOutliersRecallNoLiar(t *testing.T) {
+	took := mean(func(replica, update int) time.Duration {
+		if replica == 2 {
+			return retry
+		}
+		return []time.Duration{30 * time.Millisecond, 4 * time.Millisecond}[min(update%100, 1)]
+	})
+	if took > 7*time.Millisecond {
+		t.Errorf("updates take %v, and could take 6.4 ms", took)
+	}
+}

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// updatesAtOnce is how many updates are under way. Requests gather meanwhile, and share a signature.
+	// updatesAtOnce is how many updates of one queue are under way. Requests gather meanwhile, and share a signature.
 	updatesAtOnce = 2
 	// queueBytes is the most that waits for that in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
@@ -57,7 +57,6 @@ func (c *call) tell(o store.Outcome) {
 type sender struct {
 	s       *Store
 	key     [32]byte
-	news    chan struct{} // has a token when the queue has grown
 	dialed  chan struct{} // closed when client is set
 	client  *client.Client
 	most    atomic.Int64 // the cluster's limits.update_bytes
@@ -68,17 +67,19 @@ type sender struct {
 	mu      sync.Mutex
 	calls   map[uint64]*call
 	updates map[uint64]context.CancelCauseFunc // that are under way, by the number of their first request
-	queues  [2]queue                           // urgent calls go first, so that no bulk of writes lets leases expire
+	queues  [2]queue                           // urgent calls have their own, and their own updates: no other write may let leases expire
 }
 
 type queue struct {
 	calls []*call
 	bytes int
+	news  chan struct{} // has a token when it has grown
 }
 
 func newSender(s *Store) *sender {
-	d := &sender{s: s, key: [32]byte(s.cfg.Key.Public().(ed25519.PublicKey)), news: make(chan struct{}, 1),
+	d := &sender{s: s, key: [32]byte(s.cfg.Key.Public().(ed25519.PublicKey)),
 		dialed: make(chan struct{}), calls: map[uint64]*call{}, updates: map[uint64]context.CancelCauseFunc{}}
+	d.queues[0].news, d.queues[1].news = make(chan struct{}, 1), make(chan struct{}, 1)
 	d.fresh.Store(&time.Time{})
 	d.follow(s.cfg.Cluster)
 	return d
@@ -143,34 +144,31 @@ func (d *sender) enqueue(c *call) bool {
 		return false
 	}
 	d.calls[c.ID], q.calls, q.bytes = c, append(q.calls, c), q.bytes+len(c.Request)+queueOverhead
-	d.signal()
+	q.signal()
 	return true
 }
 
-func (d *sender) signal() {
+func (q *queue) signal() {
 	select {
-	case d.news <- struct{}{}:
+	case q.news <- struct{}{}:
 	default:
 	}
 }
 
 // take is the requests of the next update.
-func (d *sender) take() (calls []*call) {
+func (d *sender) take(q *queue) (calls []*call) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	room := d.room()
-	for i := range d.queues {
-		for q := &d.queues[i]; len(q.calls) > 0; {
-			c := q.calls[0]
-			if len(calls) > 0 && len(c.Request) > room {
-				d.signal()
-				return calls
-			}
-			q.calls[0] = nil
-			q.calls, q.bytes = q.calls[1:], q.bytes-len(c.Request)-queueOverhead
-			if !c.gone.Load() {
-				calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
-			}
+	for room := d.room(); len(q.calls) > 0; {
+		c := q.calls[0]
+		if len(calls) > 0 && len(c.Request) > room {
+			q.signal()
+			break
+		}
+		q.calls[0] = nil
+		q.calls, q.bytes = q.calls[1:], q.bytes-len(c.Request)-queueOverhead
+		if !c.gone.Load() {
+			calls, room = append(calls, c), room-len(c.Request)-store.ItemOverhead
 		}
 	}
 	return calls
@@ -184,12 +182,13 @@ func (d *sender) run() {
 	defer d.client.Close()
 	var senders sync.WaitGroup
 	defer senders.Wait()
-	for range updatesAtOnce {
+	for i := range 2 * updatesAtOnce {
+		q := &d.queues[i%2]
 		senders.Go(func() {
 			for {
 				select {
-				case <-d.news:
-					calls := d.take()
+				case <-q.news:
+					calls := d.take(q)
 					d.conclude(calls, d.send(calls))
 				case <-d.s.Done():
 					return
@@ -271,8 +270,6 @@ func (d *sender) conclude(calls []*call, err error) {
 	case errors.Is(err, client.ErrOverloaded): // a liar may say so too, and have it ordered all the same
 	case errors.Is(err, client.ErrNotAdmitted):
 		outcome.Err = errNotAdmitted
-	case errors.Is(err, client.ErrOversized): // operators have just lowered the limit
-		outcome.Err = etcderrors.ErrRequestTooLarge
 	case err == nil, errors.Is(err, client.ErrResultLost):
 		time.AfterFunc(lag, func() { d.lost(calls) })
 		return

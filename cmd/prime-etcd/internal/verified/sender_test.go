@@ -7,7 +7,7 @@ import (
 )
 
 func TestRenewalsPassABulkOfWrites(t *testing.T) {
-	d := &sender{news: make(chan struct{}, 1), calls: map[uint64]*call{}}
+	d := &sender{calls: map[uint64]*call{}}
 	d.most.Store(1 << 20)
 	bulk, count := make(store.Request, 600<<10), 0
 	for ; d.enqueue(&call{Item: store.Item{ID: uint64(count), Request: bulk}}); count++ {
@@ -19,7 +19,7 @@ func TestRenewalsPassABulkOfWrites(t *testing.T) {
 	if !d.enqueue(renewal) {
 		t.Fatal("the renewal is refused")
 	}
-	if next := d.take(); len(next) != 2 || next[0] != renewal || next[1].ID != 0 {
+	if next := d.take(&d.queues[0]); len(next) != 1 || next[0] != renewal {
 		t.Fatalf("the next update has %d requests, and begins with %d", len(next), next[0].ID)
 	}
 }

@@ -202,7 +202,7 @@ func (s *Store) keepTime() {
 		v, wait := s.View(), look
 		if deadline, some := v.NextDeadline(); some {
 			// The last fifth of a step is for the way, and for ordered time being behind.
-			due := v.LongestStep()*4/5 - time.Since(*s.sender.fresh.Load())
+			due := v.LongestStep()/5*4 - time.Since(*s.sender.fresh.Load())
 			ends := time.Until(deadline) + overdue
 			if min(due, ends) <= 0 {
 				s.running.Go(func() { s.sender.tick(s.life) })
