@@ -67,7 +67,7 @@ type sender struct {
 	mu      sync.Mutex
 	calls   map[uint64]*call
 	updates map[uint64]context.CancelCauseFunc // that are under way, by the number of their first request
-	queues  [2]queue                           // urgent calls have their own, and their own updates: no other write may let leases expire
+	queues  [2]queue                           // the first is for leases: no other write may let them expire
 }
 
 type queue struct {
