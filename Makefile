@@ -140,11 +140,12 @@ etcd-kubernetes:
 		$(ETCDLONG) TestControlPlanes
 
 # Every fuzz target for FUZZTIME each, but those in folders called FUZZSKIP; `make nightly` gives them a minute.
+# A number of inputs is too few for coverage to guide them, so for that nothing is compiled once more to measure it.
 fuzz:
 	@set -e; built=$$(mktemp -d); trap 'rm -rf "$$built"' EXIT; \
 	for dir in $$(grep -rl --include='*_test.go' $(FUZZSKIP:%=--exclude-dir=%) '^func Fuzz' . | \
 		xargs -n1 dirname | sort -u); do \
-		$(GO) -C $$dir test -vet=off -c -fuzz . -o "$$built/fuzz" .; \
+		$(GO) -C $$dir test -vet=off -c $(if $(filter %x,$(FUZZTIME)),,-fuzz .) -o "$$built/fuzz" .; \
 		for target in $$(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' $$dir/*_test.go); do \
 			echo "--- $$dir $$target $(FUZZTIME)"; \
 			(cd $$dir && "$$built/fuzz" -test.run '^$$' -test.fuzz "^$$target\$$" -test.fuzztime $(FUZZTIME) \
