@@ -171,7 +171,7 @@ func TestHelloIsJudged(t *testing.T) {
 		{"stranger", "mallory", clientwire.AppendHello(nil, good), clientwire.NotAdmitted, "prime change --add-client"},
 		{"not a Hello", "alice", clientwire.AppendPing(nil, clientwire.KindPing, 1), clientwire.BadFrame, "not a Hello"},
 		{"long", "alice", []byte{0, 0, 0, 1, 1}, clientwire.BadFrame, "frame length"},
-		{"flags", "alice", append(clientwire.AppendHello(nil, good)[:43], 2), clientwire.BadFrame, "flags"},
+		{"flags", "alice", append(clientwire.AppendHello(nil, good)[:43], 4), clientwire.BadFrame, "flags"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			p := knock(t, c.Replicas[0], x.client)

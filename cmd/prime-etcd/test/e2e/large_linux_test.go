@@ -144,9 +144,20 @@ func (l *large) empty(dir string) {
 	}
 }
 
-// again starts a replica, and waits until its store has come to an ordinal.
+// again starts a replica, and waits until its store has come to an ordinal, and then takes a write. The status names a
+// checkpoint's ordinal already while that is being restored.
 func (l *large) again(r testcluster.Process, ordinal uint64) {
 	l.check(r.Again(l.ctx))
+	l.reach(r, ordinal)
+	ordinal = must(l.Status(l.ctx, 1)).Ordinal
+	l.check(testcluster.Until(l.ctx, func() error {
+		_, err := l.client.Put(l.ctx, "small", "")
+		return err
+	}))
+	l.reach(r, ordinal+1)
+}
+
+func (l *large) reach(r testcluster.Process, ordinal uint64) {
 	l.check(testcluster.Until(l.ctx, func() error {
 		s, err := l.Status(l.ctx, r.ID)
 		if err == nil && s.Application.Ordinal < ordinal {
