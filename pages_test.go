@@ -120,8 +120,10 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkpoints(t, again.Replica, 4)
-	// One file each for the checkpoint that the log begins with, the stable one, and the next.
-	if loads := first.loads.Load() + second.loads.Load(); loads > 3*shelved || second.named.Load() != shelved {
+	// One file each for the checkpoint that the log begins with, the stable one, and the next. Each checkpoint may scrub
+	// one page besides.
+	loads := first.loads.Load() + second.loads.Load()
+	if loads > 3*shelved+20 || second.named.Load() != shelved {
 		t.Errorf("%d pages were loaded, and the start could skip %d", loads, second.named.Load())
 	}
 }
