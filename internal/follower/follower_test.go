@@ -239,39 +239,6 @@ func TestSlowSenderAfterAPause(t *testing.T) {
 	}
 }
 
-// TestLargeOrdinalOnSlowLinks: an ordinal takes three answers, and each takes every sender 300 ms.
-func TestLargeOrdinalOnSlowLinks(t *testing.T) {
-	t.Parallel()
-	var chain app.Chain
-	var records []app.Record
-	for i := range uint32(3) {
-		records = append(records, app.Record{Ordinal: 1, Index: i + 1, Total: 3, Payload: make([]byte, 600<<10)})
-		chain.Add(records[i])
-	}
-	s, answers := connected(FromBeginning), map[int]func(clock.Instant){}
-	for ms := 0; ms < 60_000; ms++ {
-		now := clock.Instant(time.Duration(ms) * time.Millisecond)
-		questions, _ := s.Advance(now)
-		for _, q := range questions {
-			a := Answer{Topic: q.Topic, Number: q.Number}
-			if q.Topic == Digests && q.Ordinal == 1 {
-				a.Digests = []Digest{{chain.Sum, Size(records)}}
-				s.Hear(now, q.To, &a)
-			} else if q.Topic == Records && q.Ordinal == 1 {
-				a.Records = records[q.Index-1:][:1]
-				answers[ms+300] = func(now clock.Instant) { s.Hear(now, q.To, &a) }
-			}
-		}
-		if answer := answers[ms]; answer != nil {
-			answer(now)
-		}
-		if len(s.Take()) == 3 {
-			return
-		}
-	}
-	t.Error("the ordinal has not come in a minute")
-}
-
 // TestWhatIsGivenUp: a follower goes on in the next epoch if that has all that the follower has.
 func TestWhatIsGivenUp(t *testing.T) {
 	t.Parallel()

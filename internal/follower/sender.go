@@ -18,7 +18,7 @@ const (
 )
 
 // slowAnswer is a time after which the next sender takes over although this one was in time. Patience shrinks slowly
-// after a pause of the network, and a liar could use all of it for minutes.
+// after a pause of the network, and a liar could use all of it for minutes; see wasSlow.
 const slowAnswer = 250 * time.Millisecond
 
 // sender is the replica that is asked for records.
@@ -29,6 +29,7 @@ type sender struct {
 	last   uint64   // after this ordinal it does, because this one was slow; 0: it was not
 	askAt  clock.Instant
 	liars  group.Set
+	slow   group.Set // the senders that were slow since one has brought an ordinal quickly
 
 	patience time.Duration
 	owes     uint64        // what was certified when its time began; 0: nothing
@@ -109,8 +110,9 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 		return
 	}
 	t.forgetful = t.forgetful.Without(id)
-	if from.last == 0 && from.owes != 0 && now >= from.since.Add(slowAnswer) {
-		from.last = t.taken + uint64(t.verified) + 1 // not before that: every sender may need several slow answers for it
+	had, slow := t.verified, from.owes != 0 && now >= from.since.Add(slowAnswer)
+	if slow && from.last == 0 {
+		t.wasSlow(now.Sub(from.since))
 	}
 	p := &t.partial
 	for i := range a.Records {
@@ -125,7 +127,23 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 	}
 	if t.verify(); from.last != 0 && t.taken+uint64(t.verified) >= from.last {
 		from.spent = true
+	} else if !slow && t.verified > had {
+		from.slow = 0
 	}
+}
+
+// wasSlow lets the next sender take over: at once, unless f+1 have been slow. Then the links are, and this one may end
+// its ordinal, for which every sender would need several slow answers.
+//
+// On such links a silent replica has a turn after every few answers, and doubles the patience each time. So a slow
+// answer takes it back towards twice its own time.
+func (t *stream) wasSlow(took time.Duration) {
+	from := &t.sender
+	from.patience = min(from.patience, max(from.patience/2, 2*took))
+	if from.slow = from.slow.With(from.id); from.slow.Len() < t.group.OneCorrect() {
+		from.spent = true
+	}
+	from.last = t.taken + uint64(t.verified) + 1
 }
 
 // verify compares the records that are here with what is certified.
