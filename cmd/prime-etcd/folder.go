@@ -8,8 +8,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"time"
 
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
@@ -45,7 +46,7 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	}
 	cfg, err := follow.Load(clusterFile, key)
 	if err == nil {
-		err = checkCluster(cfg.Cluster, clusterFile)
+		err = store.CheckCluster(cfg.Cluster, clusterFile)
 	}
 	if err != nil {
 		return nil, err
@@ -93,34 +94,7 @@ func (f *folder) explain(err error) error {
 		admitCommand(publicText(f.cfg.Key)))
 }
 
-// noteEvery is the time between two lines that say how far something is.
-const noteEvery = 5 * time.Second
-
 // catchUp waits until the copy has everything that any client was told before, and says meanwhile how far it is.
 func (f *folder) catchUp(ctx context.Context, s *verified.Store) error {
-	done, note := make(chan error, 1), time.NewTicker(noteEvery)
-	defer note.Stop()
-	go func() { done <- s.Barrier(ctx) }()
-	for {
-		select {
-		case err := <-done:
-			return err
-		case <-note.C:
-			f.log.Info("the front catches up", progress(s.Status())...)
-		}
-	}
-}
-
-// progress is how far a copy is, and what it waits for, as attributes of a line in the log.
-func progress(s follow.Status) []any {
-	about := []any{"ordinal", s.Applied}
-	if s.Blocks > 0 {
-		about = append(about, "checkpoint", fmt.Sprintf("%d %%", 100*s.Fetched/s.Blocks))
-	}
-	for _, r := range s.Replicas {
-		if !r.Connected {
-			about = append(about, fmt.Sprintf("r%d", r.ID), r.Why)
-		}
-	}
-	return about
+	return commandline.CatchUp(ctx, s, f.log, "the front catches up")
 }

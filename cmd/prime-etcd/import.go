@@ -86,7 +86,7 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 	err := c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
 		noted := time.Now()
 		result, err = s.Import(ctx, c.Snapshot, func(done, total int64) {
-			if total > 0 && time.Since(noted) >= noteEvery {
+			if total > 0 && time.Since(noted) >= commandline.NoteEvery {
 				noted = time.Now()
 				on.Log.Info("the import goes on", "done", fmt.Sprintf("%d %%", 100*done/total))
 			}

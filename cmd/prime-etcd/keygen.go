@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/durable"
 	"github.com/primebft/prime/internal/shell"
@@ -33,7 +34,7 @@ Example:
 func (c *keygenCmd) Run(on *commandline.Invocation) error {
 	cluster, err := config.LoadCluster(c.Cluster)
 	if err == nil {
-		err = checkCluster(cluster, c.Cluster)
+		err = store.CheckCluster(cluster, c.Cluster)
 	}
 	if err != nil {
 		return err

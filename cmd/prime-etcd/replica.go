@@ -1,11 +1,9 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"strings"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
@@ -40,25 +38,12 @@ func (c *replicaCmd) Run(on *commandline.Invocation) error {
 // checkReplica refuses the folder of another application, and a cluster in which others than fronts could write.
 func checkReplica(cfg config.Config) error {
 	if cfg.Node.App.Kind == config.AppEtcd {
-		return checkCluster(cfg.Cluster, filepath.Join(cfg.Dir, config.ClusterFile))
+		return store.CheckCluster(cfg.Cluster, filepath.Join(cfg.Dir, config.ClusterFile))
 	}
 	return &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind",
 		What: fmt.Sprintf("%q is not in this program", cfg.Node.App.Kind),
 		Remedy: fmt.Sprintf("write %q if the cluster was made by %s init, or else start the replica with %s",
 			config.AppEtcd, name, shell.Command("prime", "run", "--dir", shell.Name(cfg.Dir)))}
-}
-
-// checkCluster says in which file a cluster has settings that do not protect the store.
-func checkCluster(c config.Cluster, file string) error {
-	err := store.CheckCluster(c)
-	if err == nil {
-		return nil
-	}
-	var problems []error
-	for line := range strings.SplitSeq(err.Error(), "\n") {
-		problems = append(problems, &config.Problem{File: file, What: strings.TrimPrefix(line, config.ClusterFile+": ")})
-	}
-	return errors.Join(problems...)
 }
 
 // openStore opens the store under the folder's lock: a second process must not touch the files of one that runs.

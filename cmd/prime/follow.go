@@ -116,9 +116,6 @@ func (c *followCmd) follow(g *globals, cfg follow.Config) (config.Cluster, error
 	return s.Cluster, err
 }
 
-// followNote is the time between two lines that say how far a follower is that catches up.
-const followNote = 5 * time.Second
-
 // catchUp waits until the follower has everything that any client was told before, and says meanwhile how far it is.
 func (c *followCmd) catchUp(ctx context.Context, g *globals, f *follow.Follower) error {
 	if c.Timeout > 0 {
@@ -126,27 +123,7 @@ func (c *followCmd) catchUp(ctx context.Context, g *globals, f *follow.Follower)
 		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 	}
-	done, note := make(chan error, 1), time.NewTicker(followNote)
-	defer note.Stop()
-	go func() { done <- f.Barrier(ctx) }()
-	for {
-		select {
-		case err := <-done:
-			return err
-		case <-note.C:
-		}
-		s := f.Status()
-		about := []any{"ordinal", s.Applied}
-		if s.Blocks > 0 {
-			about = append(about, "checkpoint", fmt.Sprintf("%d %%", 100*s.Fetched/s.Blocks))
-		}
-		for _, r := range s.Replicas {
-			if !r.Connected {
-				about = append(about, fmt.Sprintf("r%d", r.ID), r.Why)
-			}
-		}
-		g.log.Info("the follower catches up", about...)
-	}
+	return commandline.CatchUp(ctx, f, g.log, "the follower catches up")
 }
 
 // application is what the follower runs. fail is told if its output has ended.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"sort"
 
@@ -38,12 +37,13 @@ var (
 	errAlarm     = status.Error(codes.InvalidArgument, "prime-etcd: no such alarm or action")
 )
 
-// CheckCluster says whether a cluster's settings keep a compromised replica from writing.
-func CheckCluster(c config.Cluster) error {
+// CheckCluster says whether a cluster's settings keep a compromised replica from writing. Its errors are
+// config.Problems of the file that they come from.
+func CheckCluster(c config.Cluster, file string) error {
 	var faults []error
 	need := func(holds bool, field, what, remedy string) {
 		if !holds {
-			faults = append(faults, fmt.Errorf("cluster.toml: %s: %s: %s", field, what, remedy))
+			faults = append(faults, &config.Problem{File: file, Field: field, What: what, Remedy: remedy})
 		}
 	}
 	need(c.Auth == config.AuthClient, "auth", "any replica could invent requests", `make it "client"`)

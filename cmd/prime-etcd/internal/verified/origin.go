@@ -40,13 +40,16 @@ func (o *origins) choose(now time.Time, n int) int {
 	if len(o.replicas) != n {
 		o.replicas, o.chosen, o.usual = make([]origin, n), 0, 0
 	}
-	for i := range o.replicas {
-		if r := &o.replicas[i]; i != o.chosen && o.turn && !now.Before(r.tryAt) {
-			r.tryAt, o.turn = now.Add(patience), false // one try at a time
-			return i + 1
+	next := o.chosen
+	for i, r := range o.replicas { // who is due for longest: a trial that stays undecided keeps no other from its own
+		if i != o.chosen && o.turn && !now.Before(r.tryAt) && (next == o.chosen || r.tryAt.Before(o.replicas[next].tryAt)) {
+			next = i
 		}
 	}
-	return o.chosen + 1
+	if next != o.chosen {
+		o.replicas[next].tryAt, o.turn = now.Add(patience), false // one try at a time
+	}
+	return next + 1
 }
 
 // took notes the end of an update.

@@ -58,3 +58,21 @@ func TestOutliersRecallNoLiar(t *testing.T) {
 		t.Errorf("updates take %v, and could take 6.4 ms", took)
 	}
 }
+
+// The chosen r1 takes a little more and a little less than r2, in turns, and both are slow.
+func TestUndecidedTrialStarvesNobody(t *testing.T) {
+	ofLiar := 0
+	took := mean(func(replica, _ int) time.Duration {
+		switch replica {
+		case 1:
+			ofLiar++
+			return []time.Duration{100 * time.Millisecond, 400 * time.Millisecond}[ofLiar%2]
+		case 2:
+			return 200 * time.Millisecond
+		}
+		return 4 * time.Millisecond
+	})
+	if took > 7*time.Millisecond {
+		t.Errorf("updates take %v, and could take 6 ms", took)
+	}
+}

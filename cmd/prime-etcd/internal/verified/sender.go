@@ -10,6 +10,7 @@ import (
 	"time"
 
 	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -37,10 +38,18 @@ const (
 var errNotAdmitted = status.Error(codes.PermissionDenied,
 	"prime-etcd: this front's key may not write: let an operator add it to the cluster's clients")
 
+// way is how a request comes into the order.
+type way struct {
+	lease  bool // in the queue of leases
+	urgent bool // through f+1 replicas, so that no liar can hold it up
+}
+
+var ordinary, forLeases = way{}, way{lease: true, urgent: true}
+
 // call is a request that somebody waits for.
 type call struct {
 	store.Item
-	urgent  bool
+	way
 	outcome chan store.Outcome // takes the first
 	gone    atomic.Bool        // nobody waits any more
 }
@@ -62,7 +71,8 @@ type sender struct {
 	most    atomic.Int64 // the cluster's limits.update_bytes
 	origins origins
 	fresh   atomic.Pointer[time.Time] // when an update last went to f+1 replicas, and so brought a fresh ordered time
-	members atomic.Int64              // the cluster's number of replicas
+	ticks   singleflight.Group
+	members atomic.Int64 // the cluster's number of replicas
 
 	mu      sync.Mutex
 	calls   map[uint64]*call
@@ -111,9 +121,8 @@ func (d *sender) waiting(front [32]byte, id uint64) func(store.Outcome) {
 }
 
 // submit has a request ordered that fits into an update.
-func (d *sender) submit(ctx context.Context, request store.Request, urgent bool) (proto.Message, error) {
-	c := &call{Item: store.Item{ID: rand.Uint64(), Request: request}, urgent: urgent,
-		outcome: make(chan store.Outcome, 1)}
+func (d *sender) submit(ctx context.Context, request store.Request, by way) (proto.Message, error) {
+	c := &call{Item: store.Item{ID: rand.Uint64(), Request: request}, way: by, outcome: make(chan store.Outcome, 1)}
 	if !d.enqueue(c) {
 		return nil, etcderrors.ErrTooManyRequests
 	}
@@ -137,7 +146,7 @@ func (d *sender) enqueue(c *call) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	q := &d.queues[1]
-	if c.urgent {
+	if c.lease {
 		q = &d.queues[0]
 	}
 	if q.bytes+len(c.Request) > queueBytes {
@@ -307,6 +316,14 @@ func (d *sender) tick(ctx context.Context) {
 	select {
 	case <-d.dialed:
 		_ = d.order(ctx, []store.Item{{ID: rand.Uint64()}}, client.Urgent())
+	case <-ctx.Done():
+	}
+}
+
+// freshen is tick for the calls of an update that was void for its time. They share one.
+func (d *sender) freshen(ctx context.Context) {
+	select {
+	case <-d.ticks.DoChan("", func() (any, error) { d.tick(d.s.life); return nil, nil }):
 	case <-ctx.Done():
 	}
 }

@@ -2,6 +2,7 @@ package verified
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 )
@@ -15,11 +16,32 @@ func TestRenewalsPassABulkOfWrites(t *testing.T) {
 			t.Fatal("the queue has no limit")
 		}
 	}
-	renewal := &call{Item: store.Item{ID: 1 << 40, Request: store.Renew("", 1)}, urgent: true}
+	renewal := &call{Item: store.Item{ID: 1 << 40, Request: store.Renew("", 1)}, way: forLeases}
 	if !d.enqueue(renewal) {
 		t.Fatal("the renewal is refused")
 	}
 	if next := d.take(&d.queues[0]); len(next) != 1 || next[0] != renewal {
 		t.Fatalf("the next update has %d requests, and begins with %d", len(next), next[0].ID)
 	}
+}
+
+// A liar has held time back, and so made an update void.
+func TestVoidWriteStaysOutOfTheLeaseQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{life: t.Context()}
+		d := &sender{s: s, calls: map[uint64]*call{}}
+		s.sender, d.queues[0].news, d.queues[1].news = d, make(chan struct{}, 1), make(chan struct{}, 1)
+		d.most.Store(1 << 20)
+		go s.execute(t.Context(), make(store.Request, 600<<10), ordinary)
+		<-d.queues[1].news
+		d.take(&d.queues[1])[0].tell(store.Outcome{Err: store.ErrClock})
+		select {
+		case <-d.queues[0].news:
+			t.Error("a write is in the queue of leases")
+		case <-d.queues[1].news:
+			if !d.take(&d.queues[1])[0].urgent {
+				t.Error("the liar may get it again")
+			}
+		}
+	})
 }

@@ -39,7 +39,7 @@ type Store struct {
 
 // Start starts a copy and returns at once. It keeps files in a folder that it makes in cfg.Dir.
 func Start(cfg follow.Config) (*Store, error) {
-	if err := store.CheckCluster(cfg.Cluster); err != nil {
+	if err := store.CheckCluster(cfg.Cluster, config.ClusterFile); err != nil {
 		return nil, err
 	}
 	if len(cfg.Key) != ed25519.PrivateKeySize {
@@ -78,7 +78,7 @@ func (s *Store) changed(c config.Cluster) {
 	if s.cfg.OnChange != nil {
 		s.cfg.OnChange(c)
 	}
-	if err := store.CheckCluster(c); err != nil {
+	if err := store.CheckCluster(c, config.ClusterFile); err != nil {
 		s.end(fmt.Errorf("epoch %d: %w", c.Epoch, err))
 	}
 }
@@ -124,13 +124,16 @@ func (s *Store) Do(ctx context.Context, r *pb.InternalRaftRequest) (proto.Messag
 	if err != nil {
 		return nil, err
 	}
-	return s.execute(ctx, request, r.LeaseGrant != nil)
+	if r.LeaseGrant != nil {
+		return s.execute(ctx, request, forLeases)
+	}
+	return s.execute(ctx, request, ordinary)
 }
 
 // Renew gives a lease its time again, and returns how many seconds of it are left.
 func (s *Store) Renew(ctx context.Context, user string, id int64) (ttl int64, err error) {
 	begun := time.Now()
-	response, err := s.execute(ctx, store.Renew(user, id), true)
+	response, err := s.execute(ctx, store.Renew(user, id), forLeases)
 	if err != nil {
 		return 0, err
 	}
@@ -139,14 +142,14 @@ func (s *Store) Renew(ctx context.Context, user string, id int64) (ttl int64, er
 
 // SetQuota changes how many bytes the store may have.
 func (s *Store) SetQuota(ctx context.Context, user string, bytes int64) error {
-	_, err := s.execute(ctx, store.SetQuota(user, bytes), false)
+	_, err := s.execute(ctx, store.SetQuota(user, bytes), ordinary)
 	return err
 }
 
 // Import brings what etcdctl snapshot save wrote into a store that is empty. progress may be nil.
 func (s *Store) Import(ctx context.Context, path string, progress func(done, total int64)) (store.Imported, error) {
 	return store.ReadSnapshot(path, rand.Uint64(), s.sender.room(), func(r store.Request, done, total int64) error {
-		_, err := s.execute(ctx, r, false)
+		_, err := s.execute(ctx, r, ordinary)
 		if err == nil && progress != nil {
 			progress(done, total)
 		}
@@ -154,8 +157,8 @@ func (s *Store) Import(ctx context.Context, path string, progress func(done, tot
 	})
 }
 
-// execute has a request of any size ordered. One that is urgent goes to f+1 replicas, so that no liar can hold it up.
-func (s *Store) execute(ctx context.Context, request store.Request, urgent bool) (response proto.Message, err error) {
+// execute has a request of any size ordered.
+func (s *Store) execute(ctx context.Context, request store.Request, by way) (response proto.Message, err error) {
 	parts := []store.Request{request}
 	if room := s.sender.room(); len(request) > room {
 		select {
@@ -169,10 +172,10 @@ func (s *Store) execute(ctx context.Context, request store.Request, urgent bool)
 		}
 	}
 	for _, part := range parts {
-		response, err = s.sender.submit(ctx, part, urgent)
+		response, err = s.sender.submit(ctx, part, by)
 		if errors.Is(err, store.ErrClock) { // a liar may have held it, or time, back
-			s.sender.tick(ctx)
-			response, err = s.sender.submit(ctx, part, true)
+			s.sender.freshen(ctx)
+			response, err = s.sender.submit(ctx, part, way{lease: by.lease, urgent: true})
 		}
 		if err != nil {
 			return nil, err
