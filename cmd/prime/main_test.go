@@ -2,13 +2,14 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
 )
 
 // result is what one command line did.
@@ -36,14 +37,7 @@ func must(t *testing.T, args ...string) string {
 
 func decode[T any](t *testing.T, text string) T {
 	t.Helper()
-	var v T
-	if err := json.Unmarshal([]byte(text), &v); err != nil {
-		t.Fatalf("%v in %s", err, text)
-	}
-	if strings.Contains(text, "null") {
-		t.Errorf("null in %s", text)
-	}
-	return v
+	return commandtest.Decode[T](t, text)
 }
 
 func TestUsageErrorsExit2(t *testing.T) {

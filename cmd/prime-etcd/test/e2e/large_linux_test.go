@@ -37,8 +37,10 @@ type large struct {
 // TestLargeState says what a state of the size PRIME_ETCD_LARGE costs in time and memory; without it, a small one.
 func TestLargeState(t *testing.T) {
 	size, o, ctx := commandline.ByteSize(4<<20), testcluster.Options{Unserved: true}, t.Context()
+	checkpoints := 4
 	if text := os.Getenv("PRIME_ETCD_LARGE"); text == "" {
 		t.Parallel()
+		checkpoints = 1
 		o.Limits = func(l *config.Limits) { l.CheckpointOrdinals = l.OrdinalWindow }
 	} else if err := size.UnmarshalText([]byte(text)); err != nil {
 		t.Fatal("PRIME_ETCD_LARGE:", err)
@@ -55,11 +57,14 @@ func TestLargeState(t *testing.T) {
 		defer l.checkpoint()
 		return timed(func() { l.write(l.keys, func(i int) int { return i }) })
 	})
-	l.measure("a checkpoint after 1 % has changed", r, func() time.Duration {
-		changed := rand.Perm(l.keys)
-		l.write(l.keys/100, func(i int) int { return changed[i] })
-		return l.checkpoint()
-	})
+	// A checkpoint is written over the file of an old one, and the first ones find none that has all this.
+	for i := range checkpoints {
+		l.measure(fmt.Sprintf("checkpoint %d after that, each after 1 %% has changed", i+1), r, func() time.Duration {
+			changed := rand.Perm(l.keys)
+			l.write(l.keys/100, func(i int) int { return changed[i] })
+			return l.checkpoint()
+		})
+	}
 	for _, name := range []string{"a replica's start", "a new replica"} {
 		before := must(l.Status(ctx, r.ID)).Application.Ordinal
 		if r.Stop(); name == "a new replica" {
