@@ -13,7 +13,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // counter is an application: it adds up the numbers that it is given.
@@ -94,7 +94,7 @@ func Example() {
 
 // makeCluster does what `prime init` does, on ports that are free, and returns the replicas' folders.
 func makeCluster(dir string) []string {
-	port, err := cluster.FreePorts(8)
+	port, err := ports.Reserve(8)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/topology"
 	"github.com/primebft/prime/transport/overlay"
@@ -89,7 +89,7 @@ func overlayFolders(t *testing.T, of string) string {
 // freePorts finds so many ports in a row on loopback that nobody listens on.
 func freePorts(t *testing.T, count int) int {
 	t.Helper()
-	port, err := cluster.FreePorts(count)
+	port, err := ports.Reserve(count)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,6 +20,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/ports"
 	"github.com/primebft/prime/internal/shell"
 )
 
@@ -87,7 +86,7 @@ func (o *Options) start(ctx context.Context, dir string) (*Cluster, error) {
 	if o.Node.Admin.Listen == "" {
 		o.Node.Admin.Listen = config.AdminOff // its usual port could be one that another cluster has chosen
 	}
-	base, err := FreePorts(2 * o.Group.N())
+	base, err := ports.Reserve(2 * o.Group.N())
 	if err != nil {
 		return nil, err
 	}
@@ -166,34 +165,6 @@ func (o *Options) vary(c *Cluster) error {
 }
 
 func folder(dir string, id int) string { return filepath.Join(dir, "r"+strconv.Itoa(id)) }
-
-// Ports are chosen below those that systems give to outgoing connections, which the replicas' own would otherwise take.
-const (
-	firstPort = 15000
-	lastPort  = 32000
-)
-
-// FreePorts finds count consecutive ports that nobody listens on now, and returns the first.
-func FreePorts(count int) (int, error) {
-	for range 1000 {
-		base := firstPort + rand.IntN(lastPort-firstPort-count)
-		if portsAreFree(base, count) {
-			return base, nil
-		}
-	}
-	return 0, fmt.Errorf("no %d consecutive ports from %d to %d are free on 127.0.0.1", count, firstPort, lastPort)
-}
-
-func portsAreFree(base, count int) bool {
-	for port := base; port < base+count; port++ {
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err != nil {
-			return false
-		}
-		_ = l.Close()
-	}
-	return true
-}
 
 // Attach finds the replicas of the cluster in dir that run on this machine; at least one must. Stop leaves them alone.
 func Attach(ctx context.Context, dir string) (*Cluster, error) {

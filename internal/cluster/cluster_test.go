@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -262,21 +260,5 @@ func TestLockHolder(t *testing.T) {
 	}
 	if got := lockHolder(dir); got != 0 {
 		t.Errorf("lockHolder without a file = %d", got)
-	}
-}
-
-func TestFreePorts(t *testing.T) {
-	t.Parallel()
-	base, err := FreePorts(4)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(base+3)))
-	if err != nil {
-		t.Skip("another program was faster")
-	}
-	defer l.Close()
-	if portsAreFree(base, 4) {
-		t.Errorf("ports from %d are free, though %d is taken", base, base+3)
 	}
 }

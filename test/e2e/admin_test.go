@@ -17,7 +17,7 @@ import (
 func TestOperators(t *testing.T) {
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	usual := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", c.base+2*(i-1)+1000) }
-	own := fmt.Sprintf("127.0.0.1:%d", ports(t, 1))
+	own := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1))
 	taken, err := net.Listen("tcp", usual(3))
 	if err != nil {
 		t.Skipf("another program has the port that r3 is to find taken: %v", err)

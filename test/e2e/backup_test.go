@@ -137,7 +137,7 @@ func TestBackupAndRestore(t *testing.T) {
 // separateMachines restores a backup where no key travels, two operators have to sign, and only r1 gets the file.
 func separateMachines(t *testing.T, file string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir(), base: ports(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*process, 5)}
 	desk := t.TempDir()
 	signed, join := filepath.Join(desk, "restore.json"), []string{"join", "--preset", "local", "--quorum", "2"}
 	keys := []string{filepath.Join(desk, "anna.key"), filepath.Join(desk, "bert.key")}

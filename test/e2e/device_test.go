@@ -104,7 +104,7 @@ func lostWithDevice(t *testing.T, device string) *cluster {
 // some.
 func joined(t *testing.T, devices map[int]string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir(), base: ports(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*process, 5)}
 	var public []string
 	for i := 1; i <= 4; i++ {
 		args := []string{"keygen", "--dir", c.folder(i), "--id", fmt.Sprint(i), "--base-port",

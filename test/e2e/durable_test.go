@@ -12,7 +12,7 @@ import (
 // durable makes the folder of a cluster of four replicas that keep logs.
 func durable(t *testing.T) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: ports(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*process, 5)}
 	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--storage", "durable")
 	return c
 }

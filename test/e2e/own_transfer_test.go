@@ -72,7 +72,7 @@ func (p speaker) gap() {
 // on it has been given every record once: it counts as the others do.
 func TestOwnTransfer(t *testing.T) {
 	s := &speakers{cluster: forgetful(t, "durable", "digest")}
-	base := ports(t, 4)
+	base := freePorts(t, 4)
 	for i := range 4 {
 		s.args = append(s.args, fmt.Sprintf("127.0.0.1:%d", base+i))
 	}

@@ -9,8 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/internal/ports"
 )
 
 // every says that all of the renewals are tested, which takes long: make rejuvenation.
@@ -213,28 +213,14 @@ func (p *process) exit() int {
 	}
 }
 
-// ports finds count free ports in a row, below those that systems give away by themselves.
-func ports(t *testing.T, count int) int {
+// freePorts returns the first of count free ports in a row.
+func freePorts(t *testing.T, count int) int {
 	t.Helper()
-	for range 1000 {
-		base := 12_000 + rand.IntN(18_000)
-		var taken []net.Listener
-		for i := range count {
-			l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base+i))
-			if err != nil {
-				break
-			}
-			taken = append(taken, l)
-		}
-		for _, l := range taken {
-			_ = l.Close()
-		}
-		if len(taken) == count {
-			return base
-		}
+	base, err := ports.Reserve(count)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no free ports")
-	return 0
+	return base
 }
 
 // cluster is a cluster folder and the replicas that run.
@@ -248,7 +234,7 @@ type cluster struct {
 // newCluster makes the folder of a cluster of four.
 func newCluster(t *testing.T, dir string, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: dir, base: ports(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: dir, base: freePorts(t, 8), run: make([]*process, 5)}
 	must(t, append([]string{"init", "--dir", dir, "--base-port", fmt.Sprint(c.base)}, flags...)...)
 	return c
 }

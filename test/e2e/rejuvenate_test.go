@@ -74,7 +74,7 @@ func (c *cluster) variants() {
 func newGroup(t *testing.T, f, k int) *cluster {
 	t.Helper()
 	n := 3*f + 2*k + 1
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: ports(t, 2*n), run: make([]*process, n+1)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 2*n), run: make([]*process, n+1)}
 	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--f", fmt.Sprint(f), "--k",
 		fmt.Sprint(k))
 	return c

@@ -18,7 +18,7 @@ func TestThresholdLeader(t *testing.T) {
 
 // TestCeremony is TestThresholdLeader in a cluster whose key shares nobody has ever had together: keygen, deal and join make them.
 func TestCeremony(t *testing.T) {
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: ports(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*process, 5)}
 	all := []int{1, 2, 3, 4}
 	var files []string
 	for _, i := range all {

@@ -32,7 +32,7 @@ func (c *cluster) set(file, name, value string) {
 // forgetful makes a cluster whose replicas keep the history of few ordinals and make checkpoints often.
 func forgetful(t *testing.T, mode, application string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: ports(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*process, 5)}
 	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--storage", mode)
 	c.set("cluster.toml", "ordinal_window", "16")
 	c.set("cluster.toml", "history", "16")

@@ -6,12 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"strconv"
 	"time"
+
+	"github.com/primebft/prime/internal/ports"
 )
 
 // cluster is the replicas of one engine, each in a process of its own.
@@ -173,25 +174,13 @@ func (c *cluster) close() {
 	_ = os.RemoveAll(c.dir)
 }
 
-// freeAddresses are on loopback, below the ports that systems give to outgoing connections.
+// freeAddresses are on loopback.
 func freeAddresses(count int) (list []string, err error) {
-	var open []net.Listener
-	defer func() {
-		for _, l := range open {
-			_ = l.Close()
-		}
-	}()
-	for range 1000 {
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(20000+rand.IntN(10000))))
-		if err != nil {
-			continue
-		}
-		open, list = append(open, l), append(list, l.Addr().String())
-		if len(list) == count {
-			return list, nil
-		}
+	base, err := ports.Reserve(count)
+	for i := range count {
+		list = append(list, net.JoinHostPort("127.0.0.1", strconv.Itoa(base+i)))
 	}
-	return nil, errors.New("no ports from 20000 to 29999 are free on 127.0.0.1")
+	return list, err
 }
 
 // warmUp is before each measurement.

@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // extract unpacks an archive of plain files.
@@ -61,7 +61,7 @@ var address = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 func move(t *testing.T, dir string) {
 	t.Helper()
 	const most = 2 * 6
-	base, err := cluster.FreePorts(most)
+	base, err := ports.Reserve(most)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // replicas are those of one cluster.
@@ -35,7 +35,7 @@ func newCluster(t *testing.T, by *release, flags ...string) *replicas {
 	t.Helper()
 	c := &replicas{t: t, dir: filepath.Join(t.TempDir(), "c"), running: map[int]*process{},
 		program: []string{"prime", "run", "--dir"}}
-	base, err := cluster.FreePorts(2 * 6)
+	base, err := ports.Reserve(2 * 6)
 	if err != nil {
 		t.Fatal(err)
 	}

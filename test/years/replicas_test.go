@@ -19,6 +19,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 	"github.com/primebft/prime/internal/reconfig"
 )
 
@@ -273,7 +274,7 @@ func (w *world) must(args ...string) string {
 // ports finds free ports in a row.
 func (w *world) ports(count int) int {
 	w.t.Helper()
-	first, err := cluster.FreePorts(count)
+	first, err := ports.Reserve(count)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -68,10 +68,7 @@ func (n *network) begin(t testing.TB, sites int) {
 	}
 	n.top = sorted(t, n.top)
 	for id, l := range links {
-		attach, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		attach := transporttest.Listen(t)
 		n.attach[id] = attach.Addr().String()
 		n.nodes[id] = n.start(t, id, l, attach)
 	}

@@ -1,10 +1,10 @@
 package transporttest
 
 import (
-	"math/rand/v2"
 	"net"
-	"strconv"
 	"testing"
+
+	"github.com/primebft/prime/internal/ports"
 )
 
 // Listen listens on a loopback port that stays free while a replica is down: systems give outgoing connections higher
@@ -12,15 +12,10 @@ import (
 // else.
 func Listen(tb testing.TB) net.Listener {
 	tb.Helper()
-	var l net.Listener
-	var err error
-	for range 1000 {
-		port := 12_000 + 2_000*rand.IntN(9) + rand.IntN(1_000)
-		if l, err = net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port))); err == nil {
-			tb.Cleanup(func() { _ = l.Close() })
-			return l
-		}
+	l, err := ports.Listen()
+	if err != nil {
+		tb.Fatal(err)
 	}
-	tb.Fatal(err)
-	return nil
+	tb.Cleanup(func() { _ = l.Close() })
+	return l
 }

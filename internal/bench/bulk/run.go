@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/bench/stall"
 	"github.com/primebft/prime/internal/cluster"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/ports"
 	"github.com/primebft/prime/internal/transfer"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -79,7 +80,7 @@ type bench struct {
 
 // Run measures.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	base, err := cluster.FreePorts(2 * o.Group.N())
+	base, err := ports.Reserve(2 * o.Group.N())
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/bench/stall"
 	"github.com/primebft/prime/internal/cluster"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // Floor is n running processes.
@@ -41,7 +42,7 @@ type member struct {
 // Start makes a cluster in folder dir and starts a process for each member. command is the program and its arguments, to which
 // the folder of a member is appended; it calls Serve with its standard input and output.
 func Start(ctx context.Context, dir string, g group.Group, auth config.Auth, limits config.Limits, command ...string) (*Floor, error) {
-	base, err := cluster.FreePorts(2 * g.N())
+	base, err := ports.Reserve(2 * g.N())
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/gateway"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/ports"
 	"github.com/primebft/prime/internal/reply"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -77,7 +78,11 @@ func New(t testing.TB, g group.Group, change func(id group.ID, cfg *gateway.Conf
 		if change != nil {
 			change(id, &r.config)
 		}
-		r.Address = "127.0.0.1:0"
+		port, err := ports.Reserve(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Address = fmt.Sprint("127.0.0.1:", port)
 		r.Start(t)
 		c.Replicas = append(c.Replicas, r)
 	}
@@ -92,11 +97,13 @@ func New(t testing.TB, g group.Group, change func(id group.ID, cfg *gateway.Conf
 // Start opens the replica's port, again if it was closed.
 func (r *Replica) Start(t testing.TB) {
 	t.Helper()
-	ln, err := net.Listen("tcp", r.Address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Address = ln.Addr().String()
+	var ln net.Listener
+	var err error
+	// A program that another test starts holds a copy of the closed socket until it runs.
+	Eventually(t, r.Address+" is free", func() bool {
+		ln, err = net.Listen("tcp", r.Address)
+		return err == nil
+	})
 	if r.Gateway, err = gateway.Start(ln, r.config, r); err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // Options say how a cluster differs from the one that prime-etcd init makes.
@@ -105,7 +106,7 @@ func showIfFailed(t testing.TB, p Process) {
 
 func (c *Cluster) start(t testing.TB, o Options) error {
 	n, fronts := 4+2*o.K, cmp.Or(o.Fronts, 1)
-	base, err := cluster.FreePorts(2*n + fronts)
+	base, err := ports.Reserve(2*n + fronts)
 	if err != nil {
 		return err
 	}

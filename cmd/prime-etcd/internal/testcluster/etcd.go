@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/backoff"
 
 	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // Members is a cluster of the real etcd.
@@ -52,7 +53,7 @@ func StartEtcd(t testing.TB, members int, snapshot string) *Members {
 
 func (m *Members) start(t testing.TB, members int, snapshot string) error {
 	program := Etcd.Path(t)
-	base, err := cluster.FreePorts(2 * members)
+	base, err := ports.Reserve(2 * members)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // refused runs prime-etcd, which has to end with that code and one line that has these words.
@@ -56,7 +57,7 @@ func TestBadInput(t *testing.T) {
 	t.Parallel()
 	top := t.TempDir()
 	in := func(names ...string) string { return filepath.Join(append([]string{top}, names...)...) }
-	port := must(cluster.FreePorts(9))
+	port := must(ports.Reserve(9))
 	testcluster.PrimeEtcd.Must(t, "init", "--dir", in("c"), "--fronts", "2", "--base-port", fmt.Sprint(port))
 	front, file := in("c", "front1"), in("c", config.ClusterFile)
 	rewrite(t, in("c", "r1", config.NodeFile), `kind = "etcd"`, `kind = "echo"`)
@@ -99,7 +100,7 @@ func TestBadInput(t *testing.T) {
 // TestLocal: the two commands of the README. What was put is there at the next start, and nothing runs in between.
 func TestLocal(t *testing.T) {
 	t.Parallel()
-	top, port := t.TempDir(), must(cluster.FreePorts(9))
+	top, port := t.TempDir(), must(ports.Reserve(9))
 	dir, address := filepath.Join(top, "demo"), fmt.Sprint("127.0.0.1:", port+8)
 	etcdctl := func(args ...string) string {
 		long := testcluster.Patience.String()
@@ -153,7 +154,7 @@ func TestWithPrime(t *testing.T) {
 			"--yes", how+"-client", made.PublicKey, how+"-reader", made.PublicKey)))
 	}
 	change("--add")
-	added := c.AddFront(made.Dir, must(cluster.FreePorts(1)))
+	added := c.AddFront(made.Dir, must(ports.Reserve(1)))
 	check(t, c.Serve(ctx, added))
 	if got := must(testcluster.Client(t, added.URL).Delete(ctx, "before")); got.Deleted != 1 {
 		t.Errorf("the new front deletes %d keys", got.Deleted)

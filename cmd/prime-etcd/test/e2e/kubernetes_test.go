@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // kubernetes is the folder with the programs of a control plane: K8S, or where they are found.
@@ -49,7 +50,7 @@ func TestKubernetesExample(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*testcluster.Patience)
 	defer cancel()
 	cmd := script(ctx, filepath.Join("..", "..", "..", "..", "examples", "kubernetes", "run"))
-	cmd.Env = append(cmd.Environ(), fmt.Sprint("PORT=", must(cluster.FreePorts(20))),
+	cmd.Env = append(cmd.Environ(), fmt.Sprint("PORT=", must(ports.Reserve(20))),
 		"PATH="+programs+":"+path+":"+os.Getenv("PATH"))
 	out, err := cmd.CombinedOutput()
 	if t.Logf("\n%s", out); err != nil {

@@ -17,7 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
 )
 
 // certify writes a certificate that is its own authority, and its key. It returns a client that has and trusts it.
@@ -41,7 +41,7 @@ func TestCertificates(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "front.crt"), filepath.Join(dir, "front.pem")
-	first, metrics := certify(t, cert, key), fmt.Sprint("127.0.0.1:", must(cluster.FreePorts(1)))
+	first, metrics := certify(t, cert, key), fmt.Sprint("127.0.0.1:", must(ports.Reserve(1)))
 	c := testcluster.Start(t, testcluster.Options{ServeFlags: []string{"--cert-file", cert, "--key-file", key,
 		"--trusted-ca-file", cert, "--client-cert-auth", "--listen-metrics", metrics}})
 	ctx := testcluster.Within(t)

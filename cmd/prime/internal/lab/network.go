@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/cluster"
 	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/ports"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/settings"
 	"github.com/primebft/prime/internal/topology"
@@ -207,7 +208,7 @@ func (n *network) sign(dir string, made config.Cluster) error {
 func (n *network) ports(made config.Cluster) (int, error) {
 	for {
 		count := portsApart + len(n.top.Nodes)
-		base, err := cluster.FreePorts(count)
+		base, err := ports.Reserve(count)
 		if err != nil {
 			return 0, err
 		}
