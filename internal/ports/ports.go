@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 )
@@ -26,14 +27,15 @@ const (
 // holder is a process. It holds a block by a UDP socket on its first port, which the system closes when it ends.
 type holder struct {
 	mu     sync.Mutex
-	claims []*net.UDPConn // by age; ports come from the last
-	used   int            // how many of these were given out
+	claims []*net.UDPConn
+	blocks []int // by age; ports come from the last
+	used   int   // how many of these were given out
 }
 
 var process holder
 
 // Reserve returns the first of count consecutive ports on which nobody listens now. No other process of Prime is given
-// them while this one runs.
+// them while this one runs, unless there are so many that all blocks are held.
 func Reserve(count int) (int, error) { return process.reserve(count) }
 
 // Listen listens on a port that stays reserved when the listener is closed.
@@ -57,10 +59,10 @@ func (h *holder) reserve(count int) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for range blocks * blockSize {
-		if (len(h.claims) == 0 || h.used+count >= blockSize) && !h.nextBlock() {
-			break
+		if len(h.blocks) == 0 || h.used+count >= blockSize {
+			h.blocks, h.used = h.withNextBlock(), 0
 		}
-		base := h.claims[len(h.claims)-1].LocalAddr().(*net.UDPAddr).Port + 1 + h.used
+		base := first(h.blocks[len(h.blocks)-1]) + 1 + h.used
 		h.used += count
 		if free(base, count) {
 			return base, nil
@@ -70,21 +72,19 @@ func (h *holder) reserve(count int) (int, error) {
 		"on this machine", count, lowest, first(blocks-1)+blockSize-1)
 }
 
-// nextBlock goes on with a new block, or else with the holder's oldest. It reports whether there is one.
-func (h *holder) nextBlock() bool {
-	h.used = 0
-	if len(h.claims) < mostBlocks {
-		for _, block := range rand.Perm(blocks) {
-			if claim, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: first(block)}); err == nil {
-				h.claims = append(h.claims, claim)
-				return true
-			}
+// withNextBlock is the holder's blocks with a new one at the end, or else its oldest. If all are held, it shares one.
+func (h *holder) withNextBlock() []int {
+	if len(h.blocks) == mostBlocks {
+		return append(h.blocks[1:], h.blocks[0])
+	}
+	others := slices.DeleteFunc(rand.Perm(blocks), func(block int) bool { return slices.Contains(h.blocks, block) })
+	for _, block := range others {
+		if claim, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: first(block)}); err == nil {
+			h.claims = append(h.claims, claim)
+			return append(h.blocks, block)
 		}
 	}
-	if len(h.claims) > 0 {
-		h.claims = append(h.claims[1:], h.claims[0])
-	}
-	return len(h.claims) > 0
+	return append(h.blocks, others[0])
 }
 
 func first(block int) int { return lowest + block/perRange*2000 + block%perRange*blockSize }
