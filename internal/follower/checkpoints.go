@@ -68,7 +68,7 @@ func (s *State) Lacks() (Checkpoint, bool) {
 
 // isBefore reports whether a checkpoint would take the follower forward.
 func (t *stream) isBefore(c *Checkpoint) bool {
-	return !t.begun || c.Ordinal > t.taken+uint64(t.verified)
+	return !t.begun || c.Ordinal > t.verifiedTo()
 }
 
 // Jump goes on after a checkpoint that Lacks has named in this epoch. False says that the stream has come as far

@@ -11,7 +11,7 @@ import (
 const mostHeld = 16 << 20
 
 // A sender may owe a certified ordinal for a time that doubles whenever one is replaced for that, between these two.
-// Whenever one is in time, a sixty-fourth is taken off.
+// It shrinks only when an ordinal has come, so that it grows until the largest does: by a sixty-fourth, or see wasSlow.
 const (
 	leastPatience = 20 * time.Millisecond
 	mostPatience  = 10 * time.Second
@@ -34,7 +34,9 @@ type sender struct {
 	patience time.Duration
 	owes     uint64        // what was certified when its time began; 0: nothing
 	since    clock.Instant // when that was
+	had      uint64        // the last ordinal that was verified then
 	sent     uint64        // bytes since then
+	longest  time.Duration // of its slow answers
 }
 
 // dropUnverified drops the records that nobody has vouched for, so that the next sender is blamed only for its own.
@@ -78,7 +80,7 @@ func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 		return clock.Never
 	}
 	if from.owes == 0 {
-		from.owes, from.since, from.sent = t.top(), now, 0
+		from.owes, from.since, from.had, from.sent = t.top(), now, t.verifiedTo(), 0
 	}
 	return from.since.Add(from.patience)
 }
@@ -90,7 +92,7 @@ func (s *State) nextSender() bool {
 	for k := range n {
 		id := group.FromIndex((int(t.sender.id) + k) % n)
 		if s.connected.Has(id) && !t.sender.liars.Has(id) {
-			t.sender.id, t.sender.spent, t.sender.last = id, false, 0
+			t.sender.id, t.sender.spent, t.sender.last, t.sender.longest = id, false, 0, 0
 			return true
 		}
 	}
@@ -111,7 +113,7 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 	}
 	t.forgetful = t.forgetful.Without(id)
 	had, slow := t.verified, from.owes != 0 && now >= from.since.Add(slowAnswer)
-	if slow && from.last == 0 {
+	if slow {
 		t.wasSlow(now.Sub(from.since))
 	}
 	p := &t.partial
@@ -125,25 +127,24 @@ func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
 			t.held, t.bytes, *p = append(t.held, *p), t.bytes+p.digest.Bytes, ordinal{}
 		}
 	}
-	if t.verify(); from.last != 0 && t.taken+uint64(t.verified) >= from.last {
-		from.spent = true
+	if t.verify(); from.last != 0 && t.verifiedTo() >= from.last {
+		from.spent, from.patience = true, min(from.patience, max(from.patience/2, 2*from.longest))
 	} else if !slow && t.verified > had {
 		from.slow = 0
 	}
 }
 
-// wasSlow lets the next sender take over: at once, unless f+1 have been slow. Then the links are, and this one may end
-// its ordinal, for which every sender would need several slow answers.
+// wasSlow lets the next sender take over: at once, unless all others have had a turn since this one was slow. Then the
+// links are, and it may end its ordinal, for which every sender would need several slow answers.
 //
 // On such links a silent replica has a turn after every few answers, and doubles the patience each time. So a slow
-// answer takes it back towards twice its own time.
+// sender that has brought an ordinal takes the patience back, towards twice its longest answer.
 func (t *stream) wasSlow(took time.Duration) {
 	from := &t.sender
-	from.patience = min(from.patience, max(from.patience/2, 2*took))
-	if from.slow = from.slow.With(from.id); from.slow.Len() < t.group.OneCorrect() {
-		from.spent = true
+	if from.longest = max(from.longest, took); from.last == 0 {
+		from.spent = from.spent || !from.slow.Has(from.id)
+		from.slow, from.last = from.slow.With(from.id), t.verifiedTo()+1
 	}
-	from.last = t.taken + uint64(t.verified) + 1
 }
 
 // verify compares the records that are here with what is certified.
@@ -161,7 +162,12 @@ func (t *stream) verify() {
 		t.lied() // its ordinal has no end
 		return
 	}
-	if from := &t.sender; from.owes != 0 && (t.taken+uint64(t.verified) >= from.owes || from.sent >= BatchBytes/2) {
-		from.owes, from.patience = 0, max(leastPatience, from.patience-from.patience/64)
+	if from := &t.sender; from.owes != 0 && (t.verifiedTo() >= from.owes || from.sent >= BatchBytes/2) {
+		if from.owes = 0; t.verifiedTo() > from.had {
+			from.patience = max(leastPatience, from.patience-from.patience/64)
+		}
 	}
 }
+
+// verifiedTo is the last ordinal whose records are here, or were taken, and are as certified.
+func (t *stream) verifiedTo() uint64 { return t.taken + uint64(t.verified) }

@@ -10,8 +10,8 @@ import (
 )
 
 // takenIn is how many of some certified ordinals a follower has after limit milliseconds. Each has so many records of
-// 600 KiB, and an answer has one. delays are what the answers of r1 to r4 take.
-func takenIn(s *State, limit, ordinals, each int, delays [4]int) uint64 {
+// 600 KiB, and an answer has one. delay is how many milliseconds one takes.
+func takenIn(s *State, limit, ordinals, each int, delay func(Question) int) uint64 {
 	var chain app.Chain
 	var records []app.Record
 	var digests []Digest
@@ -39,7 +39,7 @@ func takenIn(s *State, limit, ordinals, each int, delays [4]int) uint64 {
 				s.Hear(now, q.To, &a)
 			} else if q.Topic == Records && o < ordinals {
 				a.Records = records[o*each+int(q.Index)-1:][:1]
-				at := ms + delays[q.To.Index()]
+				at := ms + delay(q)
 				arrive[at] = append(arrive[at], sent{q.To, a})
 			}
 		}
@@ -51,29 +51,46 @@ func takenIn(s *State, limit, ordinals, each int, delays [4]int) uint64 {
 	return s.Progress().Taken
 }
 
+// by gives each replica a delay.
+func by(ms ...int) func(Question) int { return func(q Question) int { return ms[q.To.Index()] } }
+
 const silent = 1 << 30
 
 // TestLargeOrdinalOnSlowLinks: an ordinal takes three answers, and each takes every sender 300 ms.
 func TestLargeOrdinalOnSlowLinks(t *testing.T) {
 	t.Parallel()
-	if got := takenIn(connected(FromBeginning), 15_000, 20, 3, [4]int{300, 300, 300, 300}); got < 14 {
+	if got := takenIn(connected(FromBeginning), 15_000, 20, 3, by(300, 300, 300, 300)); got < 13 {
 		t.Errorf("%d ordinals in 15 s; the links allow 16", got)
 	}
 }
 
 func TestSilentSenderOnSlowLinks(t *testing.T) {
 	t.Parallel()
-	if got := takenIn(connected(FromBeginning), 60_000, 200, 1, [4]int{300, 300, 300, silent}); got < 100 {
+	if got := takenIn(connected(FromBeginning), 60_000, 200, 1, by(300, 300, 300, silent)); got < 100 {
 		t.Errorf("%d ordinals in a minute; the links allow 200", got)
 	}
 }
 
-// TestSlowLiarInALargeOrdinal: after a pause, r1 sends the parts of an ordinal just within the follower's patience.
+// TestSlowLiarInALargeOrdinal: after a pause, a liar sends the parts of an ordinal just within the follower's patience.
+// A correct replica may have been slow before it.
 func TestSlowLiarInALargeOrdinal(t *testing.T) {
 	t.Parallel()
-	s := connected(FromBeginning)
-	s.stream.sender.patience = mostPatience
-	if takenIn(s, 10_000, 1, 8, [4]int{8000, 5, 5, 5}) == 0 {
-		t.Error("r1 holds an ordinal up for longer than the patience")
+	for liar, delay := range []func(Question) int{by(8000, 5, 5, 5), by(300, 4000, 5, 5)} {
+		s := connected(FromBeginning)
+		s.stream.sender.patience = mostPatience
+		if takenIn(s, 10_000, 1, 8, delay) == 0 {
+			t.Errorf("r%d holds an ordinal up for longer than the patience", liar+1)
+		}
+	}
+}
+
+// TestPatienceGrowsUntilAnOrdinalComes: however many answers it takes, and however these differ.
+func TestPatienceGrowsUntilAnOrdinalComes(t *testing.T) {
+	t.Parallel()
+	if takenIn(connected(FromBeginning), 20_000, 1, 2, func(q Question) int { return 400*int(q.Index) - 100 }) == 0 {
+		t.Error("an ordinal whose second answer takes longer has not come in 20 s; it takes one")
+	}
+	if takenIn(connected(FromBeginning), 30_000, 1, 50, by(300, 300, 300, 300)) == 0 {
+		t.Error("an ordinal of 50 answers has not come in 30 s; it takes 15")
 	}
 }
