@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -33,25 +34,22 @@ func TestReaderHangs(t *testing.T) {
 	}
 	await(t, func() bool { return len(lacks.All()) == 1 && lacks.All()[0].Name == troubles.LogReader })
 	all := bufio.NewReader(r)
-	for got := 0; ; got++ {
-		text, err := all.ReadString('\n')
-		if err != nil {
+	got, missing := 0, 0 // there are several gaps if the queue was full before the pipe was
+	for text := ""; text != "back\n"; {
+		if text, err = all.ReadString('\n'); err != nil {
 			t.Fatal(err)
 		}
-		if got == 500 { // there is room again
-			if _, err := q.Write([]byte("back\n")); err != nil {
-				t.Fatal(err)
+		if _, count, ok := strings.Cut(text, "in time\" lines="); ok {
+			n, _ := strconv.Atoi(strings.TrimSpace(count))
+			missing += n
+		} else if text == line {
+			if got++; got == 500 { // there is room again
+				_, _ = q.Write([]byte("back\n"))
 			}
-		}
-		if text != line {
-			if !strings.Contains(text, "lines of log are missing") || got < 1000 || got >= lines {
-				t.Fatalf("after %d lines: %q", got, text)
-			}
-			break
 		}
 	}
-	if text, err := all.ReadString('\n'); text != "back\n" || err != nil {
-		t.Errorf("%q, %v", text, err)
+	if got < 1000 || missing == 0 || got+missing != lines {
+		t.Errorf("of %d lines %d are read, and %d said to be missing", lines, got, missing)
 	}
 	await(t, func() bool { return len(lacks.All()) == 0 })
 	if err := q.Close(); err != nil {
