@@ -13,7 +13,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/build.revision=$(REVISION) \
 	-X github.com/primebft/prime/internal/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
-.PHONY: bench-table peers hosts
+.PHONY: sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 
 # One static binary, the same bytes from the same source wherever it is built.
@@ -36,22 +36,33 @@ dist: build
 	done
 	cd packaging && CGO_ENABLED=0 GOFLAGS=-trimpath $(GO) run -buildvcs=false .
 
-# What people install is opened, installed, upgraded and removed, on a Debian that is booted for it.
+# What people install is opened, installed, upgraded and removed, on a Debian that is booted for it. With
+# SHORT=-short only one system's files are made a second time, to see that they have the same bytes.
 packages: dist
-	cd packaging && $(GO) vet . && PRIME_DIST=$(CURDIR)/dist $(GO) test -count=1 -v -timeout 30m .
+	cd packaging && $(GO) vet . && PRIME_DIST=$(CURDIR)/dist $(GO) test $(SHORT) -count=1 -v -timeout 30m .
 
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
 # it, and their tests would take ten times as long. `make race` runs it on everything.
 PLAIN := ./sim/... ./test/... ./cmd/... ./config ./internal/chart ./internal/core/... ./internal/datagram \
 	./internal/fair ./internal/follower ./internal/host ./internal/lint ./internal/model ./internal/relay \
-	./internal/release1/... ./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual
+	./internal/release1/... ./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual \
+	./internal/bench/bulk ./internal/reconfig
 
-# Vet, format, the rules of the house, and every test, under the race detector where it can find something.
+# Packages whose tests run whole clusters in one process. All run without the race detector, and these with it, too.
+CLUSTERS := . ./internal/node
+RACED := Cluster ClusterChanges Clients ClientAuth Killed OutcomeUnknown Window Watch CancelledSubmit ListenersClosed \
+	HungApplication Panic Queries ReplicaBarrier FollowersWithoutState Resume SubmitWhileReplicaStarts \
+	Egress Mailbox Order Stopped Drain Overload SlowApplication Crash StateTransfer OneSnapshotAtATime DeadLeader \
+	DiskFull FetchedCheckpointStays EndDuringSnapshot JobsHoldBack
+
+# Vet, format, the rules of the house, and every test, under the race detector where it can find most.
 test:
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); \
 		if [ -n "$$unformatted" ]; then echo "gofmt would change: $$unformatted"; exit 1; fi
 	$(GO) vet ./...
-	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m $$($(GO) list ./... | grep -vxF "$$($(GO) list $(PLAIN))")
+	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m \
+		$$($(GO) list ./... | grep -vxF "$$($(GO) list $(CLUSTERS) $(PLAIN))")
+	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m -run "^Test($$(echo $(RACED) | tr ' ' '|'))$$" $(CLUSTERS)
 	$(MAKE) tokens gates etcd-test
 
 # Everything under the race detector.
@@ -65,7 +76,11 @@ tokens:
 
 # The half of `make test` without the race detector: worlds in virtual time, real processes, and clusters that change.
 gates:
-	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m . $(PLAIN)
+	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
+
+# What attacks cost in virtual time, also in the largest experiments, which `make test` leaves out.
+sizes:
+	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m ./sim -run TestReconciliationAttack
 
 # Every planted bug, in every way that it has to be found; `make test` takes a fortieth of them.
 bugs:
@@ -170,7 +185,7 @@ lint:
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../packaging && $$tool ./...
 
-nightly: test race bugs upgrades cross
+nightly: test race sizes packages bugs upgrades cross
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m

@@ -153,13 +153,20 @@ func TestSameBytes(t *testing.T) {
 	for _, p := range programs {
 		systems = append(systems, p.Name())
 	}
+	if testing.Short() {
+		systems = []string{"linux-amd64"}
+	}
 	must(t, "make", "-C", other, "dist", "SYSTEMS="+strings.Join(systems, " "))
 	first, err := os.ReadFile(sums)
 	if err != nil {
 		t.Fatal(err)
 	}
 	second, err := os.ReadFile(filepath.Join(other, "dist", "SHA256SUMS"))
-	if err != nil || string(second) != string(first) {
+	want, got := slices.Collect(strings.Lines(string(first))), slices.Collect(strings.Lines(string(second)))
+	if testing.Short() {
+		want = slices.DeleteFunc(want, func(line string) bool { return !slices.Contains(got, line) })
+	}
+	if err != nil || len(got) == 0 || !slices.Equal(got, want) {
 		t.Errorf("the same revision gave\n%s\nand\n%s%v", first, second, err)
 	}
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,14 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/group"
 )
+
+// large leaves an experiment that takes long to `make sizes`.
+func large(t *testing.T, is bool) {
+	t.Helper()
+	if is && os.Getenv("PRIME_EVERY_SIZE") == "" {
+		t.Skip("make sizes runs it")
+	}
+}
 
 // besieged is the world of a seed in which f replicas do what is said and nothing else, and requests are sent in parts or not.
 func besieged(seed uint64, inParts bool, attacks ...string) *plan {
@@ -95,6 +104,7 @@ func TestReconciliationAttack(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("n=%d/%d/%v/%v", c.replicas, c.clients, c.faults, c.delay), func(t *testing.T) {
 			t.Parallel()
+			large(t, c.replicas > 4 && c.clients > 1200 && c.faults[0] != "flood-parts")
 			e := PaperExperiment(c.replicas, c.clients)
 			e.WarmUp, e.Measure = 4*time.Second, 6*time.Second
 			free := measured(t, e)
@@ -132,6 +142,7 @@ func TestReconciliationAttackAtOneSite(t *testing.T) {
 	for replicas, clients := range map[int][]int{4: {30_000}, 7: {18_000, 20_000, 22_000}} {
 		t.Run(fmt.Sprint(replicas), func(t *testing.T) {
 			t.Parallel()
+			large(t, replicas > 4)
 			var without, with float64
 			for _, n := range clients {
 				e := LANExperiment(replicas, n)
