@@ -46,7 +46,7 @@ packages: dist
 PLAIN := ./sim/... ./test/... ./cmd/... ./config ./internal/chart ./internal/core/... ./internal/datagram \
 	./internal/fair ./internal/follower ./internal/host ./internal/lint ./internal/model ./internal/relay \
 	./internal/release1/... ./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual \
-	./internal/bench/bulk ./internal/reconfig
+	./internal/bench/bulk ./internal/reconfig ./storage/file
 
 # Packages whose tests run whole clusters in one process. All run without the race detector, and these with it, too.
 CLUSTERS := . ./internal/node
@@ -80,7 +80,7 @@ gates:
 
 # What attacks cost in virtual time, also in the largest experiments, which `make test` leaves out.
 sizes:
-	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m ./sim -run TestReconciliationAttack
+	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m ./sim -run 'TestReconciliationAttack|TestHidingAtOneSite'
 
 # Every planted bug, in every way that it has to be found; `make test` takes a fortieth of them.
 bugs:

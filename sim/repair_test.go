@@ -174,14 +174,16 @@ func TestHidingAtOneSite(t *testing.T) {
 		t.Skip("four experiments of some seconds each")
 	}
 	for _, replicas := range []int{4, 7} {
-		e := LANExperiment(replicas, 2400)
-		e.Measure = time.Second
-		free := measured(t, e)
-		e.Attack, e.Faults = true, []string{"reconciliation"}
-		if m := measured(t, e); m.ThroughputPerS < 0.5*free.ThroughputPerS {
-			t.Errorf("n=%d: %.0f updates/s under both attacks, %.0f without", replicas, m.ThroughputPerS,
-				free.ThroughputPerS)
-		}
+		t.Run(fmt.Sprint(replicas), func(t *testing.T) {
+			large(t, replicas > 4)
+			e := LANExperiment(replicas, 2400)
+			e.Measure = time.Second
+			free := measured(t, e)
+			e.Attack, e.Faults = true, []string{"reconciliation"}
+			if m := measured(t, e); m.ThroughputPerS < 0.5*free.ThroughputPerS {
+				t.Errorf("%.0f updates/s under both attacks, %.0f without", m.ThroughputPerS, free.ThroughputPerS)
+			}
+		})
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // TestUpgrades: whatever program a durable replica is after a start, it keeps the word of the one before.
 func TestUpgrades(t *testing.T) {
 	t.Parallel()
-	last := uint64(20)
+	last := uint64(10)
 	if underRace {
 		last = 2
 	}

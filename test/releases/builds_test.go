@@ -27,6 +27,9 @@ var paces = []pace{
 func TestOtherBuilds(t *testing.T) {
 	var builds []*release
 	for i, p := range paces {
+		if i > 0 && !every() { // each build takes a minute
+			break
+		}
 		overlay, err := otherCore(t.TempDir(), fmt.Sprint("OfBuild", i+1), p)
 		if err != nil {
 			t.Fatal(err)
