@@ -6,7 +6,7 @@ import "strconv"
 // and not of the program.
 const (
 	ReleaseRules = 1 // of release 1, whose clusters do not say which they have
-	NewestRules  = 5 // of this version, for new clusters
+	NewestRules  = 6 // of this version, for new clusters
 	ReaderRules  = 4 // the first under which there are readers, and barriers
 )
 

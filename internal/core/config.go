@@ -31,6 +31,8 @@ type Config struct {
 const (
 	OfferRules = 4 // proposals name offers (docs/adr/0047-offered-requests.md), and idle replicas are quiet
 	EarlyRules = 5 // proposals and PREPAREs do not wait for the disk (docs/adr/0048-early-votes.md)
+	// ZeroTimeRules limit transfer points also while ordered time is 0.
+	ZeroTimeRules = 6
 )
 
 // NamedBytes is how many bytes of offers a proposal may bring in a group of n; 0 if the rules know none. Unless the
