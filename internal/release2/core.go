@@ -134,7 +134,7 @@ func input(in core.Input) frozen.Input {
 		Restored     *effect.State
 	}
 	f := fields(in)
-	same := frozen.Input{Message: f.Message, Submit: f.Submit, Done: f.Done, Transfer: f.Transfer,
+	same := frozen.Input{Message: wire.ClampStatus(f.Message), Submit: f.Submit, Done: f.Done, Transfer: f.Transfer,
 		Checkpointed: (*frozen.Checkpointed)(f.Checkpointed), Restored: f.Restored}
 	if f.Resumed != nil {
 		type fields = struct {

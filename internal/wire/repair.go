@@ -1,6 +1,10 @@
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+)
 
 const (
 	minWant = 1 + minPosition + digestSize
@@ -110,4 +114,25 @@ func (l *Limits) evidence(r *Reader) *Evidence {
 	r.Check(m.First.Kind == m.Second.Kind, "kinds differ")
 	r.Check(m.First.Digest != m.Second.Digest, "the same message twice")
 	return m
+}
+
+// ClampStatus returns e, or a copy of it if e is a STATUS with the largest sequence number in Preorders. The copy has
+// the next smaller number, which also means that the sender lacks nothing. The frozen cores need this: they add 1 to
+// the number, and crash when it overflows. The decoder cannot refuse the message, because stored logs may contain it.
+// The bytes and digest of the copy are those of e. e may be nil.
+func ClampStatus(e *Envelope) *Envelope {
+	if e == nil || e.Kind != KindStatus {
+		return e
+	}
+	status := *e.Msg.(*Status)
+	if !slices.ContainsFunc(status.Preorders, func(p Position) bool { return p.Seq == math.MaxUint64 }) {
+		return e
+	}
+	status.Preorders = slices.Clone(status.Preorders)
+	for i := range status.Preorders {
+		status.Preorders[i].Seq = min(status.Preorders[i].Seq, math.MaxUint64-1)
+	}
+	clamped := *e
+	clamped.Msg = &status
+	return &clamped
 }
