@@ -107,11 +107,7 @@ type turn struct {
 	dropped []effect.Refusal // updates that take no effect in the same ordinals
 	due     *Due             // a checkpoint of the state after them is to be made
 	memory  []byte           // of the batch's payloads
-	asked   <-chan struct{}  // a token when queries wait: then a turn may have nothing at all
 }
-
-// empty reports whether there is nothing in it.
-func (t *turn) empty() bool { return t.jump == nil && len(t.batch) == 0 && t.due == nil }
 
 // mostKept is how much memory for payloads is kept for the next turn.
 const mostKept = 4 * batchBytes
@@ -134,60 +130,47 @@ func (t *turn) detach() {
 	}
 }
 
-// nextForApp fills t, whose memory it reuses. It waits until there is anything; false says that there will never be
-// more.
-func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
+// poll fills t, whose memory it reuses, with the application's next turn. Idle: there is none yet, and change is closed
+// when there may be one. Finished: the application does not follow the stream, or the stream is closed.
+func (r *Records) poll(t *turn) (_ Step, change <-chan struct{}) {
 	clear(t.batch)
-	*t = turn{batch: t.batch[:0], dropped: t.dropped[:0], memory: t.memory, asked: t.asked}
+	*t = turn{batch: t.batch[:0], dropped: t.dropped[:0], memory: t.memory}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.backlog.jumping {
-		r.backlog.jumping = false
+	b := &r.backlog
+	if b.jumping {
+		b.jumping = false
 		r.wakeAll()
 	}
-	for {
-		b := &r.backlog
-		if b.next != nil {
-			t.jump, b.next, b.again, b.jumping = b.next, nil, false, true
-			return true
-		}
-		if b.again {
-			r.forget()
-		}
-		if b.sketch != nil && b.state == Following {
-			t.due, b.sketch = b.sketch, nil
-			return true
-		}
-		to := b.until
-		if b.follows() {
-			to = r.last
-		}
-		if from := b.taken + 1; from <= to && (b.state == Following || b.state == Behind) {
-			r.give(t, from, to)
-			return true
-		}
-		if due := b.quiet; due != nil && b.state == Following {
-			if b.quiet = nil; due.State.Ordinal == b.taken {
-				t.due = due
-				return true
-			}
-		}
-		if !b.follows() || r.closed {
-			return false
-		}
-		change := r.change()
-		r.mu.Unlock()
-		select {
-		case <-change:
-		case <-t.asked:
-			r.mu.Lock()
-			return true
-		case <-stop:
-			r.mu.Lock()
-			return false
-		}
-		r.mu.Lock()
+	if b.next != nil {
+		t.jump, b.next, b.again, b.jumping = b.next, nil, false, true
+		return Advanced, nil
 	}
+	if b.again {
+		r.forget()
+	}
+	if b.sketch != nil && b.state == Following {
+		t.due, b.sketch = b.sketch, nil
+		return Advanced, nil
+	}
+	to := b.until
+	if b.follows() {
+		to = r.last
+	}
+	if from := b.taken + 1; from <= to && (b.state == Following || b.state == Behind) {
+		r.give(t, from, to)
+		return Advanced, nil
+	}
+	if due := b.quiet; due != nil && b.state == Following {
+		if b.quiet = nil; due.State.Ordinal == b.taken {
+			t.due = due
+			return Advanced, nil
+		}
+	}
+	if !b.follows() || r.closed {
+		return Finished, nil
+	}
+	return Idle, r.change()
 }
 
 // Sketch has the application's state written ahead. core is what the replica itself knows, about.

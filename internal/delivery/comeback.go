@@ -103,65 +103,75 @@ func (r *Records) state() (s State, change <-chan struct{}) {
 	return r.backlog.state, r.change()
 }
 
-// comeBack lets an application go on that was too slow and has been given all that it was to be given; false if it cannot.
-func (d *Deliverer) comeBack(stop <-chan struct{}) bool {
-	if ended(stop) {
-		return false
+// comeBack is the step of an application that has no next turn because it was too slow or lacks its state, or because
+// the stream is closed.
+func (d *Deliverer) comeBack() Step {
+	d.sayBehind()
+	records := d.o.Records
+	if records.resume() {
+		return Advanced
 	}
-	if d.o.Records.resume() {
-		return true
-	}
-	if s, _ := d.o.Records.state(); s == Lacking {
+	switch b, way := records.app(), d.calls.way(); {
+	case b.next != nil: // the stream has installed a checkpoint since the poll
+		return Advanced
+	case b.state == Following || b.state == Failed:
+		return Finished
+	case b.state == Lacking:
 		d.o.Log.Warn("the application has no state, or f+1 other replicas have contradicted it; it gets that of the newest " +
 			"checkpoint, and this replica refuses its own clients until then")
-		return d.restore(stop)
+	case way == app.OwnWay:
+		records.rejoin() // fails only if the stream has installed a checkpoint meanwhile
+		return Advanced
+	case way == app.NoWay:
+		return Finished
 	}
-	switch d.calls.way() {
-	case app.OwnWay:
-		return d.o.Records.rejoin()
-	case app.EnginesWay:
-		return d.restore(stop)
-	}
-	return false
+	d.recovery = &recovery{news: d.o.Checkpoints.Await(true), retry: d.o.Clock.Now() + askAgain}
+	return Advanced
 }
 
 // askAgain is when a checkpoint that does not come is asked for again: the disk may have been full, or the replica itself may have
 // fetched another one.
 const askAgain = time.Second
 
-// restore waits for the newest stable checkpoint, and lets the application have its state next; false if there is nothing to wait for. If
-// the state takes so long to come that too much would have to be kept for the application meanwhile, it takes a newer one.
-func (d *Deliverer) restore(stop <-chan struct{}) bool {
-	again := time.NewTicker(askAgain)
-	defer again.Stop()
-	var asked transfer.Target
-	records, checkpoints := d.o.Records, d.o.Checkpoints
-	news := checkpoints.Await(true)
-	defer checkpoints.Await(false)
-	for {
-		state, change := records.state()
-		if state == Following {
-			return true // the replica itself lacked a state, which is the application's, too
-		}
-		newest, here := checkpoints.Awaited()
-		if newest.Ordinal == 0 && state == Lacking && records.expect(0) { // without a checkpoint it is given everything
-			return records.follow(&Checkpoint{Due: &Due{State: &effect.State{}}})
-		}
-		if here != nil && records.expect(here.Due.State.Ordinal) {
-			checkpoints.Lend(here)
-			return records.follow(here)
-		}
-		if newest != asked && (state == Waiting || records.expect(newest.Ordinal)) {
-			asked = newest
-			checkpoints.Fetch(newest)
-		}
-		select {
-		case <-change:
-		case <-news:
-		case <-again.C:
-			asked = transfer.Target{}
-		case <-stop:
-			return false
-		}
+// recovery is the wait of an application for the newest stable checkpoint.
+type recovery struct {
+	news  <-chan struct{} // see Checkpoints.Await
+	asked transfer.Target // the checkpoint that is being fetched
+	retry time.Duration   // when it is requested again
+}
+
+// recover is one step of a recovery. If the checkpoint takes so long to arrive that too many records would have to be
+// kept for the application meanwhile, it requests a newer one.
+func (d *Deliverer) recover() Step {
+	r, records, checkpoints := d.recovery, d.o.Records, d.o.Checkpoints
+	if now := d.o.Clock.Now(); now >= r.retry {
+		r.asked, r.retry = transfer.Target{}, now+askAgain
+	}
+	var state State
+	state, d.change = records.state()
+	newest, here := checkpoints.Awaited()
+	switch {
+	case state == Following: // the replica itself has installed a checkpoint, which has the application's state too
+	case newest.Ordinal == 0 && state == Lacking && records.expect(0): // no checkpoint yet: replay all records
+		records.follow(&Checkpoint{Due: &Due{State: &effect.State{}}})
+	case here != nil && records.expect(here.Due.State.Ordinal):
+		checkpoints.Lend(here)
+		records.follow(here)
+	case newest != r.asked && (state == Waiting || records.expect(newest.Ordinal)):
+		r.asked = newest
+		checkpoints.Fetch(newest)
+		return Advanced
+	default:
+		return Idle
+	}
+	d.endRecovery()
+	return Advanced
+}
+
+// endRecovery ends the wait for a checkpoint, if there is one.
+func (d *Deliverer) endRecovery() {
+	if d.recovery != nil {
+		d.recovery = nil
+		d.o.Checkpoints.Await(false)
 	}
 }

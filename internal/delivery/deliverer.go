@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core/effect"
@@ -24,6 +25,7 @@ type Options struct {
 	Replies     *reply.Store
 	Checkpoints Checkpoints
 	Log         *slog.Logger
+	Clock       Clock // nil: the monotonic clock of the machine
 
 	// Take takes all that the core has executed since the last call, whose slice it may use again, and Ready has a
 	// token when there may be something to take.
@@ -62,9 +64,30 @@ type Deliverer struct {
 	queries     *queries      // that wait for the application
 	panicked    bool          // … which did so at one of them
 	ended       chan struct{} // closed when the application will never be called again
+
+	// State of RecordStep.
+	executed []effect.Delivery // spare memory
+	// missing is a checkpoint that the stream must install and that is not here. A replica that replays its log has only
+	// the checkpoint that it installed last.
+	missing error
+
+	// State of DeliverStep.
+	turn     turn
+	replies  []reply.Reply   // spare memory
+	recovery *recovery       // nil unless the application waits for a checkpoint
+	change   <-chan struct{} // after an idle step: closed when Records has changed
+	stop     <-chan struct{} // of Deliver; nil if the caller runs the steps itself
 }
 
-// New returns the deliverer of a replica. Record and Deliver have to be run, each on a goroutine of its own.
+func newDeliverer(o Options, calls application) *Deliverer {
+	if o.Clock == nil {
+		o.Clock = systemClock{time.Now()}
+	}
+	return &Deliverer{o: o, calls: calls, queries: newQueries(o.Clock), ended: make(chan struct{})}
+}
+
+// New returns the deliverer of a replica. The caller runs Record and Deliver, each on a goroutine of its own, or
+// calls RecordStep and DeliverStep itself.
 func New(o Options) *Deliverer {
 	if _, ok := o.App.(process); ok && o.Wrong {
 		o.Records.mu.Lock()
@@ -78,7 +101,7 @@ func New(o Options) *Deliverer {
 		o.Records.backlog.early = o.Later
 		o.Records.mu.Unlock()
 	}
-	return &Deliverer{o: o, calls: calls, queries: newQueries(), ended: make(chan struct{})}
+	return newDeliverer(o, calls)
 }
 
 // Succeed returns the deliverer that goes on with the same application, which notices nothing, in the next epoch. The
@@ -88,8 +111,8 @@ func (d *Deliverer) Succeed(o Options) *Deliverer {
 	if p, ok := d.calls.(*plain); ok {
 		p.succeed(&o)
 	}
-	next := &Deliverer{o: o, calls: d.calls, worked: d.worked, queries: newQueries(), ended: make(chan struct{})}
-	next.versions = d.versions
+	next := newDeliverer(o, d.calls)
+	next.worked, next.versions = d.worked, d.versions
 	next.versions.before = d.o.Version
 	next.failure.Store(d.failure.Load())
 	return next
@@ -117,64 +140,6 @@ func (d *Deliverer) Name() string {
 	return fmt.Sprintf("%T", d.o.App)
 }
 
-// Deliver gives the application its records, and queries in between, until there will be no more or stop.
-func (d *Deliverer) Deliver(stop <-chan struct{}) {
-	defer close(d.ended)
-	defer d.queries.close()
-	t := turn{asked: d.queries.wake}
-	var replies []reply.Reply
-	for {
-		if ended(stop) {
-			return
-		}
-		if err := d.answer(); err != nil {
-			d.fail(err, d.o.Records.app().taken)
-			return
-		}
-		if !d.o.Records.nextForApp(stop, &t) {
-			d.sayBehind()
-			if !d.comeBack(stop) {
-				return
-			}
-			continue
-		}
-		if t.empty() {
-			continue
-		}
-		var results [][]byte
-		err := Guarded(func() (err error) {
-			if t.jump != nil {
-				return d.jump(t.jump)
-			}
-			if len(t.batch) > 0 {
-				t.detach()
-				results, err = d.deliver(t.batch)
-			}
-			return err
-		})
-		if errors.Is(err, errRestarted) {
-			continue
-		}
-		if err != nil {
-			if ended(stop) {
-				return // it was interrupted
-			}
-			d.fail(err, d.o.Records.app().taken)
-			return
-		}
-		if len(t.batch) > 0 {
-			d.worked = true
-			replies = d.reply(replies[:0], t.batch, results, t.dropped)
-			d.o.Records.ack(t.batch[len(t.batch)-1].Ordinal)
-		}
-		if err := d.checkpoint(t.due, stop); err != nil && !ended(stop) {
-			d.fail(err, d.o.Records.app().taken)
-			return
-		}
-		d.o.Progress()
-	}
-}
-
 // jump lets the application follow a jump.
 func (d *Deliverer) jump(to *jump) error {
 	d.versions.told = false
@@ -195,7 +160,7 @@ func (d *Deliverer) jump(to *jump) error {
 }
 
 // checkpoint has a checkpoint made of the state that the application has now, if one is due.
-func (d *Deliverer) checkpoint(due *Due, stop <-chan struct{}) error {
+func (d *Deliverer) checkpoint(due *Due) error {
 	if due == nil {
 		return nil
 	}
@@ -217,8 +182,8 @@ func (d *Deliverer) checkpoint(due *Due, stop <-chan struct{}) error {
 	case err != nil:
 		return fmt.Errorf("the application cannot make a snapshot: %w", err)
 	}
-	if taken != nil {
-		taken = &snapshot{Snapshot: taken, stop: stop}
+	if taken != nil && d.stop != nil {
+		taken = &snapshot{Snapshot: taken, stop: d.stop}
 	}
 	if due.Sketch {
 		d.o.Checkpoints.Sketch(due, taken)
@@ -230,8 +195,8 @@ func (d *Deliverer) checkpoint(due *Due, stop <-chan struct{}) error {
 
 // fail stops calling the application, for good: it has not seen what follows, so it can no longer answer correctly. A
 // defect ends the replica, so that whoever runs it notices.
-func (d *Deliverer) fail(err error, delivered uint64) {
-	why := err.Error()
+func (d *Deliverer) fail(err error) Step {
+	why, delivered := err.Error(), d.o.Records.app().taken
 	d.failure.Store(&why)
 	var defect *Defect
 	if errors.As(err, &defect) {
@@ -244,6 +209,7 @@ func (d *Deliverer) fail(err error, delivered uint64) {
 	}
 	d.o.Records.giveUp()
 	d.o.Progress()
+	return Finished
 }
 
 // sayBehind logs that the application has been given all that it will be for now, if that is because it was too slow.

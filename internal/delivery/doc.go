@@ -8,6 +8,8 @@
 // application, which may be slow, wait for another process, fail, or miss records. How the application stands to the stream is one of the
 // States; backlog.go has all that changes it.
 //
+// Both goroutines are loops around steps that do not wait (step.go); the simulator calls the steps itself.
+//
 // Queries wait until the application has come to their ordinal (queries.go), and Deliver has them answered between
 // batches (querier.go).
 //

@@ -52,32 +52,32 @@ func (r *Records) settled() (ordinal uint64, ok bool) {
 	return b.taken, b.state == Following && b.next == nil && !b.again && !b.early
 }
 
-// answer gives queries their turn. An error is that of an application that has failed.
-func (d *Deliverer) answer() error {
+// answer gives queries their turn, and reports whether it has answered any. An error is that of an application that has
+// failed.
+func (d *Deliverer) answer() (answered bool, err error) {
 	if !d.queries.any() {
-		return nil
+		return false, nil
 	}
 	asOf, ok := d.o.Records.settled()
 	if !ok || d.calls.lost() {
-		return nil
+		return false, nil
 	}
-	began := time.Now()
-	for range turnQueries {
+	began := d.o.Clock.Now()
+	for i := range turnQueries {
 		q := d.queries.next(asOf)
 		if q == nil {
-			return nil
+			return i > 0, nil
 		}
 		if err := Guarded(func() error { return d.prepare(asOf) }); err != nil {
 			q.Then(Answer{Outcome: NotYet})
-			return err
+			return true, err
 		}
 		q.Then(d.ask(q.Payload, asOf))
-		if time.Since(began) >= turnTime {
+		if d.o.Clock.Now()-began >= turnTime {
 			break
 		}
 	}
-	d.queries.signal()
-	return nil
+	return true, nil
 }
 
 // prepare tells the application what it would be told before the next record: the answer to a query has to be the

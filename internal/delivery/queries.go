@@ -46,6 +46,7 @@ func (q *Query) cost() int { return len(q.Payload) + queryCost }
 
 // queries are those that wait. Whoever takes one out calls its Then, without the lock.
 type queries struct {
+	clock    Clock
 	patience time.Duration
 	wake     chan struct{} // a token when there may be one to answer
 
@@ -64,11 +65,11 @@ type line struct {
 
 type waiting struct {
 	Query
-	timer *time.Timer
+	timer Timer
 }
 
-func newQueries() *queries {
-	return &queries{patience: queryPatience, wake: make(chan struct{}, 1), lines: map[[32]byte]*line{}}
+func newQueries(clock Clock) *queries {
+	return &queries{clock: clock, patience: queryPatience, wake: make(chan struct{}, 1), lines: map[[32]byte]*line{}}
 }
 
 // add lets a query wait. Where there is no room, the last in the line of its key gives way, or in the longest line. So
@@ -87,7 +88,7 @@ func (qs *queries) add(q Query) {
 		qs.lines[q.Key], qs.turns = l, append(qs.turns, l)
 	}
 	w := &waiting{Query: q}
-	w.timer = time.AfterFunc(qs.patience, func() { qs.expire(w) })
+	w.timer = qs.clock.AfterFunc(qs.patience, func() { qs.expire(w) })
 	at := sort.Search(len(l.waiting), func(i int) bool { return l.waiting[i].From > q.From })
 	l.waiting = slices.Insert(l.waiting, at, w)
 	l.bytes, qs.bytes = l.bytes+q.cost(), qs.bytes+q.cost()

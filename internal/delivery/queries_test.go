@@ -22,7 +22,7 @@ type room struct {
 }
 
 func newRoom(t *testing.T) *room {
-	r := &room{queries: newQueries()}
+	r := &room{queries: newQueries(&ManualClock{})}
 	r.patience = time.Hour
 	t.Cleanup(r.close)
 	return r
@@ -231,7 +231,7 @@ func TestQueriesOnlyOfWhoFollows(t *testing.T) {
 		d := querying(&gauge{asked: func() { t.Errorf("%s: it is asked", name) }})
 		put(d, 0, "last")
 		change(&d.o.Records.backlog)
-		if err := d.answer(); err != nil {
+		if _, err := d.answer(); err != nil {
 			t.Error(err)
 		}
 		if d.o.Records.backlog.state != Following { // nobody waits for it

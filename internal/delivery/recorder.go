@@ -11,41 +11,28 @@ func Weigh(d *effect.Delivery) int {
 	return size
 }
 
-// Record turns what the core executed into records until stop, then what is left: copying and hashing payloads is no part of a step of the
-// core. It never waits for the application, and not for the disk of a durable replica either: what was executed was committed by a quorum,
-// whose promises are on their disks, so that whatever this replica forgets of it, it will execute the same.
-func (d *Deliverer) Record(stop <-chan struct{}) {
-	var batch []effect.Delivery
-	// missing is a checkpoint that the stream would jump to and that is not here. A replica that goes through its log has it only of the
-	// last time that it jumped.
-	var missing error
-	for {
-		live := missing != nil && !d.o.Replaying() // before looking, so that nothing of the log is overlooked
-		last := ended(stop)
-		batch = d.o.Take(batch)
-		for i := range batch {
-			if e := &batch[i]; e.Jump != nil {
-				missing = d.jumpStream(e.Jump)
-			} else if missing == nil {
-				d.o.Records.append(e)
-			}
-		}
-		if len(batch) > 0 {
-			d.o.Progress()
-			continue
-		}
-		if live {
-			d.o.Broke(missing)
-			return
-		}
-		if last {
-			return
-		}
-		select {
-		case <-d.o.Ready:
-		case <-stop:
+// RecordStep turns the ordinals that the core has executed into records, so that copying and hashing payloads is no
+// part of a step of the core. It waits neither for the application nor for the disk of a durable replica: a quorum has
+// committed these ordinals durably, so a replica that loses them executes the same ones again.
+func (d *Deliverer) RecordStep() Step {
+	live := d.missing != nil && !d.o.Replaying() // before Take, so that no ordinal of the log is overlooked
+	d.executed = d.o.Take(d.executed)
+	for i := range d.executed {
+		if e := &d.executed[i]; e.Jump != nil {
+			d.missing = d.jumpStream(e.Jump)
+		} else if d.missing == nil {
+			d.o.Records.append(e)
 		}
 	}
+	switch {
+	case len(d.executed) > 0:
+		d.o.Progress()
+		return Advanced
+	case live:
+		d.o.Broke(d.missing)
+		return Finished
+	}
+	return Idle
 }
 
 // jumpStream lets the stream go on after a checkpoint that the core has jumped to.

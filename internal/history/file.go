@@ -24,7 +24,7 @@ type Options struct {
 // begun anew then, and nothing of it has to be durable. It is safe for concurrent use.
 type File struct {
 	o    Options
-	file file.LargeFile
+	file medium
 
 	mu      sync.Mutex
 	buffer  []byte

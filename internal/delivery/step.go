@@ -1,0 +1,130 @@
+package delivery
+
+import (
+	"errors"
+	"time"
+)
+
+// RecordStep and DeliverStep contain all the logic of a Deliverer. They start no goroutine, wait on no channel, and
+// read time only from Options.Clock, so a simulator can call both on one goroutine. Record and Deliver are the loops
+// that a replica runs around them.
+
+// Step is the outcome of RecordStep or DeliverStep.
+type Step int
+
+// The outcomes of a step.
+const (
+	Idle     Step = iota // there is nothing to do until an input changes or time passes
+	Advanced             // the step did some work; call it again
+	Finished             // there will never be more work; do not call it again
+)
+
+// Record runs RecordStep until stop is closed and all executed ordinals are recorded.
+func (d *Deliverer) Record(stop <-chan struct{}) {
+	for {
+		last := ended(stop) // read before the step, so that no ordinal is left behind
+		step := d.RecordStep()
+		if step == Finished || step == Idle && last {
+			return
+		}
+		if step == Idle {
+			select {
+			case <-d.o.Ready:
+			case <-stop:
+			}
+		}
+	}
+}
+
+// Deliver runs DeliverStep until that has finished or stop is closed.
+func (d *Deliverer) Deliver(stop <-chan struct{}) {
+	d.stop = stop
+	defer d.End()
+	for !ended(stop) {
+		switch d.DeliverStep() {
+		case Finished:
+			return
+		case Idle:
+			d.wait(stop)
+		}
+	}
+}
+
+// wait blocks until DeliverStep may have work again.
+func (d *Deliverer) wait(stop <-chan struct{}) {
+	var news <-chan struct{}
+	var retry <-chan time.Time
+	if r := d.recovery; r != nil {
+		news, retry = r.news, time.After(r.retry-d.o.Clock.Now())
+	}
+	select {
+	case <-d.change:
+	case <-d.queries.wake:
+	case <-news:
+	case <-retry:
+	case <-stop:
+	}
+}
+
+// End declares that the application will not be called again, and fails the queries that wait. Deliver calls it. A
+// caller of DeliverStep calls it once, after the last step and before Succeed.
+func (d *Deliverer) End() {
+	d.endRecovery()
+	d.queries.close()
+	close(d.ended)
+}
+
+// DeliverStep answers waiting queries and gives the application at most one batch, checkpoint to install, or request
+// for a snapshot. It blocks only inside the application and in Checkpoints.After.
+func (d *Deliverer) DeliverStep() Step {
+	if d.recovery != nil {
+		return d.recover()
+	}
+	answered, err := d.answer()
+	if err != nil {
+		return d.fail(err)
+	}
+	var step Step
+	switch step, d.change = d.o.Records.poll(&d.turn); {
+	case step == Advanced:
+		return d.take(&d.turn)
+	case step == Finished:
+		return d.comeBack()
+	case answered:
+		return Advanced
+	}
+	return Idle
+}
+
+// take gives the application one turn.
+func (d *Deliverer) take(t *turn) Step {
+	var results [][]byte
+	err := Guarded(func() (err error) {
+		if t.jump != nil {
+			return d.jump(t.jump)
+		}
+		if len(t.batch) > 0 {
+			t.detach()
+			results, err = d.deliver(t.batch)
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, errRestarted):
+		return Advanced
+	case err != nil && ended(d.stop): // the application was interrupted
+		return Finished
+	case err != nil:
+		return d.fail(err)
+	}
+	if len(t.batch) > 0 {
+		d.worked = true
+		d.replies = d.reply(d.replies[:0], t.batch, results, t.dropped)
+		d.o.Records.ack(t.batch[len(t.batch)-1].Ordinal)
+	}
+	if err := d.checkpoint(t.due); err != nil && !ended(d.stop) {
+		return d.fail(err)
+	}
+	d.o.Progress()
+	return Advanced
+}
