@@ -31,6 +31,7 @@ type release struct {
 var (
 	release1 = &release{name: "release 1", commit: "ea8039abfb5a71611a8b64083f647e94c9aa1b80"}
 	release2 = &release{name: "release 2", commit: "9becc7550992fcb0dd0cca132c87e72982e9cfc5"}
+	release3 = &release{name: "release 3", commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
 	today    = &release{name: "today"}
 )
 

@@ -63,8 +63,14 @@ func (c *replicas) folder(id int) string { return filepath.Join(c.dir, "r"+strco
 // set changes a setting everywhere.
 func (c *replicas) set(name, value string) {
 	c.t.Helper()
+	c.setIn(filepath.Join(c.dir, "r*"), name, value)
+}
+
+// setIn changes a setting in the data directories that match a pattern.
+func (c *replicas) setIn(dirs, name, value string) {
+	c.t.Helper()
 	line, found := regexp.MustCompile(`(?m)^#?`+name+` = .*$`), false
-	files, err := filepath.Glob(filepath.Join(c.dir, "r*", "*.toml"))
+	files, err := filepath.Glob(filepath.Join(dirs, "*.toml"))
 	if err != nil {
 		c.t.Fatal(err)
 	}

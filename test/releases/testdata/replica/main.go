@@ -2,6 +2,7 @@
 // whose application returns each update, and prints it as prime watch --json does.
 //
 //	replica DIR                  the application has no snapshots
+//	replica DIR own-transport    the same, with prime.WithTransport
 //	replica DIR PERIOD OFFSET    it has: each but the first OFFSET is being written until PERIOD-1 more are due
 package main
 
@@ -21,6 +22,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/transport"
+	"github.com/primebft/prime/transport/mesh"
 )
 
 func main() {
@@ -39,7 +42,7 @@ func main() {
 		s.next = sync.NewCond(&s.mu)
 		a = s
 	}
-	if err := serve(os.Args[1], a); err != nil {
+	if err := serve(os.Args[1], a, len(os.Args) == 3 && os.Args[2] == "own-transport"); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -68,14 +71,22 @@ func printed(r app.Record) []byte {
 }
 
 // serve runs the replica until SIGTERM.
-func serve(dir string, a app.Application) error {
+func serve(dir string, a app.Application, ownTransport bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	cfg, err := prime.LoadConfig(dir)
 	if err != nil {
 		return err
 	}
-	r, err := prime.Open(cfg, a, prime.WithLogger(slog.Default()))
+	options := []prime.Option{prime.WithLogger(slog.Default())}
+	if ownTransport {
+		links, err := newTransport(cfg)
+		if err != nil {
+			return err
+		}
+		options = append(options, prime.WithTransport(links))
+	}
+	r, err := prime.Open(cfg, a, options...)
 	if err != nil {
 		return err
 	}
@@ -92,6 +103,18 @@ func serve(dir string, a app.Application) error {
 		return err
 	}
 	return r.Close()
+}
+
+// newTransport is a transport that also connects to replicas that use the built-in one.
+func newTransport(cfg prime.Config) (transport.Transport, error) {
+	c := cfg.Cluster
+	o := mesh.Options{Self: cfg.Node.ID, ClusterID: c.ID, ConfigDigest: c.Digest(), Epoch: c.Epoch, Key: cfg.Key,
+		Network: cfg.Node.Network, MaxFrame: func(transport.Class) int { return 1 << 20 }}
+	o.Listen, _ = cfg.Listen()
+	for _, r := range c.Replicas {
+		o.Peers = append(o.Peers, mesh.Peer{ID: r.ID, Address: r.PeerAddress, PublicKey: r.PublicKey})
+	}
+	return mesh.New(o)
 }
 
 // slow is an application without a state whose snapshots take long.
