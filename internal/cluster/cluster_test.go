@@ -44,7 +44,8 @@ func standIn(how string) int {
 		fmt.Fprintln(os.Stderr, "prime: out of order")
 		return 2
 	case "silent":
-		select {}
+		<-time.After(time.Hour) // without cgo, the runtime reports an empty select as a deadlock
+		return 1
 	case "talks":
 		go func() {
 			lines := bufio.NewScanner(os.Stdin)
