@@ -1,4 +1,4 @@
-# The targets that people and CI use. `make test` is the README's test command.
+# `make help` lists the targets, each with the text after its ##. docs/testing.md describes the test tiers.
 GO ?= go
 # How much each fuzz target runs: a time, or, as in CI, where nothing may depend on speed, a number of inputs (10000x).
 FUZZTIME ?= 60s
@@ -13,23 +13,28 @@ LDFLAGS := -X github.com/primebft/prime/internal/build.revision=$(REVISION) \
 	-X github.com/primebft/prime/internal/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
-.PHONY: sizes bench-table peers hosts
+.PHONY: help vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
+
+.DEFAULT_GOAL := build
+
+help: ## Show this list
+	@awk -F ':.* ## ' '/^[a-z0-9-]+:.* ## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # One static binary, the same bytes from the same source wherever it is built.
 BUILD := CGO_ENABLED=0 GOFLAGS=-trimpath GOAMD64=v1 GOARM64=v8.0 $(GO) build -buildvcs=false -ldflags '$(LDFLAGS)'
-build:
+build: ## Build bin/prime (the default target)
 	$(BUILD) -o bin/prime ./cmd/prime
 
 # The store with etcd's API, likewise. It is a module of its own, because etcd's packages bring many.
-etcd:
+etcd: ## Build bin/prime-etcd
 	cd cmd/prime-etcd && $(BUILD) -o ../../bin/prime-etcd .
 
 # What people install, into dist/: archives, packages and images, for Linux and macOS. The same revision gives the same
 # bytes everywhere, because packaging/go.mod names the toolchain.
 SYSTEMS := linux-amd64 linux-arm64 darwin-amd64 darwin-arm64
 dist: export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' packaging/go.mod)
-dist: build
+dist: build ## Build release archives, packages and images into dist/
 	rm -rf dist
 	set -e; for system in $(SYSTEMS); do \
 		GOOS=$${system%-*} GOARCH=$${system#*-} $(BUILD) -o dist/programs/$$system/prime ./cmd/prime; \
@@ -38,7 +43,7 @@ dist: build
 
 # What people install is opened, installed, upgraded and removed, on a Debian that is booted for it. With
 # SHORT=-short only one system's files are made a second time, to see that they have the same bytes.
-packages: dist
+packages: dist ## Test installation, upgrade and removal of the packages in dist/
 	cd packaging && $(GO) vet . && PRIME_DIST=$(CURDIR)/dist $(GO) test $(SHORT) -count=1 -v -timeout 30m .
 
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
@@ -48,115 +53,126 @@ PLAIN := ./sim/... ./test/... ./cmd/... ./config ./internal/chart ./internal/cor
 	./internal/release1/... ./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual \
 	./internal/bench/bulk ./internal/reconfig ./storage/file
 
-# Packages whose tests run whole clusters in one process. All run without the race detector, and these with it, too.
+# Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
+# marked //make:test-race also run with it.
 CLUSTERS := . ./internal/node
-RACED := Cluster ClusterChanges Clients ClientAuth Killed OutcomeUnknown Window Watch CancelledSubmit ListenersClosed \
-	HungApplication Panic Queries ReplicaBarrier FollowersWithoutState Resume SubmitWhileReplicaStarts \
-	Egress Mailbox Order Stopped Drain Overload SlowApplication Crash StateTransfer OneSnapshotAtATime DeadLeader \
-	DiskFull FetchedCheckpointStays EndDuringSnapshot JobsHoldBack
 
-# Vet, format, the rules of the house, and every test, under the race detector where it can find most.
-test:
+# $(call marked,TARGET) expands to the arguments of `go test` that select the tests with the line //make:TARGET in
+# their doc comment.
+marked-files = $(or $(shell grep -rlx --include='*_test.go' '//make:$1' .),$(error no test is marked //make:$1))
+marked-names = sed -n '/^\/\/make:$1$$/,/^func /s/^func \(Test[A-Za-z0-9_]*\).*/\1/p' $(marked-files)
+marked = -run '^($(shell $(marked-names) | paste -sd'|' -))$$' $(sort $(dir $(marked-files)))
+
+# The quick tier: long tests skip themselves under -short. Many tests wait for timers, so four packages run at a time.
+# Results are not cached, because the go command does not notice changes in the binaries that tests build.
+QUICK := test -short -count=1 -vet=off -p 4
+test: export CGO_ENABLED := 0
+test: ## Run the quick tests of all packages, a short simulation, a real cluster and prime-etcd; needs only Go
+	$(GO) $(QUICK) ./...
+	$(GO) -C cmd/prime-etcd $(QUICK) ./...
+	$(GO) run ./cmd/prime sim --seeds 1-4
+
+test-all: vet test-race tokens gates etcd-test ## Run the long tests too, and the race detector; needs a C compiler
+
+vet: ## Check formatting and run go vet
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); \
 		if [ -n "$$unformatted" ]; then echo "gofmt would change: $$unformatted"; exit 1; fi
 	$(GO) vet ./...
+
+test-race: ## Run the part of test-all that uses the race detector
 	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m \
 		$$($(GO) list ./... | grep -vxF "$$($(GO) list $(CLUSTERS) $(PLAIN))")
-	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m -run "^Test($$(echo $(RACED) | tr ' ' '|'))$$" $(CLUSTERS)
-	$(MAKE) tokens gates etcd-test
+	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m $(call marked,test-race)
 
-# Everything under the race detector.
-race:
+race: ## Run all packages under the race detector
 	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 90m ./...
 	cd cmd/prime-etcd && CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 90m ./...
 
 # The program for keys in tokens: a module of its own, because it needs cgo.
-tokens:
+tokens: ## Test prime-pkcs11; needs a C compiler
 	cd cmd/prime-pkcs11 && CGO_ENABLED=1 $(GO) vet ./... && CGO_ENABLED=1 $(GO) test ./...
 
-# The half of `make test` without the race detector: worlds in virtual time, real processes, and clusters that change.
-gates:
+gates: ## Run the part of test-all without the race detector: simulations, real processes, reconfigurations
 	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
 
-# What attacks cost in virtual time, also in the largest experiments, which `make test` leaves out.
-sizes:
-	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m ./sim -run 'TestReconciliationAttack|TestHidingAtOneSite'
+sizes: ## Simulate the cost of attacks, including the largest experiments
+	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m $(call marked,sizes)
 
-# Every planted bug, in every way that it has to be found; `make test` takes a fortieth of them.
-bugs:
-	PRIME_EVERY_BUG=1 $(GO) test -timeout 90m ./sim -run 'TestPlantedBugs|TestDefectiveRules|TestBugsCanBePlanted'
+# Every planted bug, in every way that it has to be found; `make test-all` takes a fortieth of them.
+bugs: ## Check that the simulator or the tests find every planted bug
+	PRIME_EVERY_BUG=1 $(GO) test -count=1 -timeout 90m $(call marked,bugs)
 
-# Every kind of folder and cluster of earlier releases goes on with this version; `make test` takes a few of them. It
-# needs the project's whole history.
-upgrades:
+# Every kind of folder and cluster of earlier releases goes on with this version; `make test-all` takes a few of them.
+# It needs the project's whole history.
+upgrades: ## Test every upgrade from earlier releases; needs the full git history
 	PRIME_EVERY_UPGRADE=1 $(GO) test -count=1 -v -timeout 60m ./test/releases
 
 # Six replicas, one of them compromised, under load: a whole cycle of prime rejuvenate, with new keys and programs
-# for all, and replicas that lose a state of 1 GiB. `make test` does both with fewer replicas and a smaller state.
-rejuvenation:
-	PRIME_EVERY_RENEWAL=1 $(GO) test -count=1 -v -timeout 60m ./test/e2e -run 'TestWholeCycle|TestMemoryIsLost'
+# for all, and replicas that lose a state of 1 GiB. `make test-all` does both with fewer replicas and a smaller state.
+rejuvenation: ## Test a full rejuvenation cycle of six replicas under load
+	PRIME_EVERY_RENEWAL=1 $(GO) test -count=1 -v -timeout 60m $(call marked,rejuvenation)
 
 # Reads at followers of real replicas: histories for so long, their speed, a state of 1 GiB, ten million missed updates.
 READS ?= 10m
-reads:
+reads: ## Check and measure follower reads on real replicas (READS=10m)
 	PRIME_READS=$(READS) $(GO) test -count=1 -v -timeout 0 ./test/reads
 
-# Six real replicas, one of which lies, live through what YEARS bring: events that SEED draws, for so long. `make test`
-# takes three events. The folder of a cluster in which something was wrong stays.
+# Six real replicas, one of which lies, live through what YEARS bring: events that SEED draws, for so long.
+# `make test-all` takes three events. The folder of a cluster in which something was wrong stays.
 YEARS ?= 1h
 SEED ?= 1
-years:
+years: ## Run a soak test of six real replicas with random faults (YEARS=1h SEED=1)
 	@dir=$$(mktemp -d) && PRIME_YEARS=$(YEARS) PRIME_YEARS_SEED=$(SEED) PRIME_YEARS_DIR=$$dir \
 		$(GO) test -count=1 -v -timeout 0 -run TestYears ./test/years && rm -r $$dir
 
 # The tests of prime-etcd in their short forms, without the race detector, which would compile etcd once more. The
 # go command does not see that the programs which tests start have changed, so it must not remember results.
-etcd-test:
+etcd-test: ## Run the tests of prime-etcd, including the long ones
 	cd cmd/prime-etcd && export CGO_ENABLED=0 && $(GO) vet ./... && $(GO) test -count=1 -vet=off -timeout 30m ./...
 
 ETCDLONG := CGO_ENABLED=0 $(GO) -C cmd/prime-etcd test -count=1 -vet=off -v -timeout 0 ./test/e2e -run
 
 # Histories and watches through three fronts for so long, while replicas and fronts are killed, cut off, and lie.
 HISTORIES ?= 10m
-etcd-histories:
+etcd-histories: ## Check histories and watches of prime-etcd under faults (HISTORIES=10m)
 	PRIME_ETCD_HISTORIES=$(HISTORIES) $(ETCDLONG) TestHistories
 
 # Latency, throughput and the cost of doing nothing, beside three members of etcd; a round takes 12 seconds.
 ROUNDS ?= 9
-etcd-speed:
+etcd-speed: ## Compare latency and throughput of prime-etcd and etcd (ROUNDS=9)
 	PRIME_ETCD_SPEED=$(ROUNDS) $(ETCDLONG) TestSpeed
 
 # Time and memory of starts, checkpoints, a new replica and a new front. It needs about 20 times STATE of disk.
 STATE ?= 1GiB
-etcd-large:
+etcd-large: ## Measure time and memory of prime-etcd with a large state (STATE=1GiB)
 	PRIME_ETCD_LARGE=$(STATE) $(ETCDLONG) TestLargeState
 
 # From etcd to prime-etcd and back, with so many changes in each.
 CHANGES ?= 10000
-etcd-move:
+etcd-move: ## Test migration from etcd to prime-etcd and back (CHANGES=10000)
 	PRIME_ETCD_MOVE=$(CHANGES) $(ETCDLONG) TestMoveAndBack
 
 # So many random operations have to get the same answers from a front as from etcd.
 OPERATIONS ?= 10000
-etcd-equal:
+etcd-equal: ## Compare the responses of prime-etcd and etcd to random operations (OPERATIONS=10000)
 	PRIME_ETCD_OPERATIONS=$(OPERATIONS) CGO_ENABLED=0 $(GO) -C cmd/prime-etcd test -count=1 -vet=off -v -timeout 0 \
 		./test/equal
 
 # The tests of etcd and of Kubernetes' storage, against fronts. It fetches their modules.
-etcd-suites:
+etcd-suites: ## Run the test suites of etcd and of Kubernetes storage against prime-etcd
 	CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath" $(GO) -C cmd/prime-etcd run ./test/suites
 
 # Times SCRIPT, which is given etcd's endpoints and uses a control plane of Kubernetes on them: on etcd, on one front,
 # on three with a replica killed, and with a replica that lies. K8S is the folder of kube-apiserver. ATTACKS is empty
 # for all in turn, none, each for a whole run of each, or a list of names with commas.
-etcd-kubernetes:
+etcd-kubernetes: ## Time a Kubernetes workload on etcd and on prime-etcd (SCRIPT=FILE K8S=DIR)
 	@test -n "$(SCRIPT)" || { echo "name the script: make etcd-kubernetes SCRIPT=FILE K8S=DIR"; exit 2; }
 	PRIME_ETCD_SCRIPT=$(abspath $(SCRIPT)) PRIME_ETCD_ATTACKS=$(ATTACKS) K8S=$(abspath $(K8S)) \
 		$(ETCDLONG) TestControlPlanes
 
 # Every fuzz target for FUZZTIME each, but those in folders called FUZZSKIP; `make nightly` gives them a minute.
 # A number of inputs is too few for coverage to guide them, so for that nothing is compiled once more to measure it.
-fuzz:
+fuzz: ## Run every fuzz target (FUZZTIME=60s)
 	@set -e; built=$$(mktemp -d); trap 'rm -rf "$$built"' EXIT; \
 	for dir in $$(grep -rl --include='*_test.go' $(FUZZSKIP:%=--exclude-dir=%) '^func Fuzz' . | \
 		xargs -n1 dirname | sort -u); do \
@@ -169,39 +185,39 @@ fuzz:
 	done
 
 # Hostile worlds; and, in a quarter of the time, worlds whose replicas are durable, fall and start again.
-sim: build
+sim: build ## Run simulations with Byzantine faults (SIMSEEDS=1-2000 SIMTIME=300)
 	bin/prime sim --seeds $(SIMSEEDS) --for $(SIMTIME)s
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --disks
 
 # Everything must build for the systems that we promise, without cgo.
-cross:
+cross: ## Check that prime builds for every supported platform
 	set -e; for system in $(SYSTEMS); do \
 		CGO_ENABLED=0 GOOS=$${system%-*} GOARCH=$${system#*-} $(GO) build -o /dev/null ./cmd/prime; \
 	done
 
 # The usual linter, in the version that go.mod names, on all code and its tests: of all modules, so each has to build.
-lint:
+lint: vet ## Run vet, and staticcheck on all modules
 	$(GO) tool staticcheck ./...
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../packaging && $$tool ./...
 
-nightly: test race sizes packages bugs upgrades cross
+nightly: test test-all race sizes packages bugs upgrades cross ## Run both test tiers and the checks that take hours
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m
 	$(GO) run ./cmd/prime sim --epochs --life --seeds 1-50
 
 # The table of docs/performance.md, about a quarter of an hour on an idle machine.
-bench-table: build
+bench-table: build ## Measure the table in docs/performance.md
 	bin/prime bench --table
 
 # The same updates on Prime and on other engines, in a quarter of an hour; PEERS has flags of the comparison. It prints
 # the tables of docs/performance.md and draws bin/peers.svg.
-peers: build
+peers: build ## Compare performance with other replication engines
 	cd test/peers && CGO_ENABLED=0 $(GO) run -trimpath . --prime ../../bin/prime --plot ../../bin/peers.svg $(PEERS)
 
 # What CLIENTS clients at each replica notice of a hostile router between two sites, with and without an overlay
 # network, in five minutes. Every replica has a machine of its own: a network namespace.
 CLIENTS ?= 10
-hosts:
+hosts: ## Measure the effect of a hostile router, with and without an overlay network (CLIENTS=10)
 	PRIME_SIDE_BY_SIDE=$(CLIENTS) $(GO) test -count=1 -v -timeout 30m -run TestSideBySide ./test/hosts

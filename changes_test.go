@@ -106,6 +106,8 @@ func reach(tb testing.TB, r *prime.Replica, epoch uint32) {
 
 // TestClusterChanges: operators change a setting while updates come. None is lost or executed twice, and neither the
 // programs that submit nor the applications notice anything; a replica that starts again goes on in the new epoch.
+//
+//make:test-race
 func TestClusterChanges(t *testing.T) {
 	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {

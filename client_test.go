@@ -18,7 +18,12 @@ import (
 
 // TestClients: clients of their own, by TLS, get results that f+1 replicas agree on, in both ways to vouch for updates; a
 // replica that ends is no reason to lose one.
+//
+//make:test-race
 func TestClients(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, auth := range []config.Auth{config.AuthReplica, config.AuthClient} {
 		t.Run(string(auth), func(t *testing.T) {

@@ -16,6 +16,9 @@ import (
 // TestWrongClock: whatever a replica's clock showed before, or when it started, its updates are accepted, at the latest
 // when they are submitted again as the error says.
 func TestWrongClock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for rules := 1; rules <= config.NewestRules; rules++ {
 		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
@@ -55,6 +58,9 @@ func TestWrongClock(t *testing.T) {
 // TestClientAfterWrongClock: a client whose clock was fast when it ran before is served, at the latest when it submits
 // again as the error says.
 func TestClientAfterWrongClock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for rules := 1; rules <= config.NewestRules; rules++ {
 		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {

@@ -12,6 +12,9 @@ import (
 // TestFalseDecisionsAreRefused: what looks like the decision of a change and has not the votes for it is refused where
 // it is submitted, at a replica and at its port for clients, and everything else goes on.
 func TestFalseDecisionsAreRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, durableReplicas)
 	var all []*prime.Replica

@@ -15,6 +15,9 @@ import (
 // TestDoubtSurvivesRestarts: a replica is put back from an old copy of its folder, and started twice before anybody
 // answers it. It has signed something since the copy was made, and needs a new key whenever it learns that.
 func TestDoubtSurvivesRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
@@ -55,6 +58,9 @@ func TestDoubtSurvivesRestarts(t *testing.T) {
 // TestHalfOfTheMachinesMove: all replicas are stopped, one after the other, and two of four are moved. The others have
 // seen a little more than these, and could not renew them: two are no quorum. The cluster goes on.
 func TestHalfOfTheMachinesMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
@@ -96,6 +102,9 @@ func TestHalfOfTheMachinesMove(t *testing.T) {
 // TestCopyOfWhoWaitsForItsKey: the folder of a replica is copied while that waits for a new key, and put back after it
 // has signed with that key. It needs another one.
 func TestCopyOfWhoWaitsForItsKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
@@ -126,6 +135,9 @@ func TestCopyOfWhoWaitsForItsKey(t *testing.T) {
 // there again, with the log of the former epoch. The replica goes on with its new key, and with the log that it has had
 // since.
 func TestDiskComesBackTooLate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)

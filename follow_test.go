@@ -115,6 +115,8 @@ func TestFollower(t *testing.T) {
 
 // TestFollowersWithoutState: an application without snapshots is given everything, one that is stateless only what
 // follows a checkpoint, and a key that is no reader nothing.
+//
+//make:test-race
 func TestFollowersWithoutState(t *testing.T) {
 	t.Parallel()
 	p, cfg := planForReader(t, 0)
@@ -172,6 +174,8 @@ func (g gated) Deliver(batch []app.Record) [][]byte {
 }
 
 // TestReplicaBarrier: a replica's barrier waits until its application has what another replica has told a client.
+//
+//make:test-race
 func TestReplicaBarrier(t *testing.T) {
 	t.Parallel()
 	p := newPlan(t, 1, 0, nil)

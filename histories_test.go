@@ -166,6 +166,9 @@ func damage(tb testing.TB, path string) bool {
 // TestOperatorsInstalledLater: a replica that has not kept the records that its application needs says what to do
 // before it votes for a change.
 func TestOperatorsInstalledLater(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	r := p.open(t, 1, &bare{ledger: &ledger{}})

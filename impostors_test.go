@@ -80,6 +80,9 @@ func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) 
 // back, so all correct replicas refused it, and it expired. r2 is compromised and has kept it. In the next moment
 // without a quorum it shows it to r1 and r3, which stay where they are.
 func TestWithdrawnEmergency(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, durableReplicas)
 	o := p.newOperators(t)

@@ -14,6 +14,9 @@ import (
 // TestCheckpointsAreLost: a replica whose epoch began with a checkpoint that is gone comes back by itself, as one whose
 // log is.
 func TestCheckpointsAreLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
@@ -52,6 +55,9 @@ func closed(tb testing.TB, r *resident) prime.Config {
 // TestLogComesLate: two of four replicas are started while the disk of their logs is not there. The others cannot give
 // them new keys. Started again with their logs, they go on as if nothing had happened.
 func TestLogComesLate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)

@@ -19,9 +19,12 @@ import (
 	"github.com/primebft/prime/internal/reconfig"
 )
 
-// often leaves tests of clusters that change often to make gates, where the race detector takes no part.
+// often marks a long test with many reconfigurations: it is skipped under -short and under the race detector.
 func often(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	if underRace {
 		t.Skip("only without the race detector: make gates")
 	}

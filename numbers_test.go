@@ -10,6 +10,8 @@ import (
 
 // TestResume: an update is executed once, however often it is submitted under its number, and gives the result of the
 // first time.
+//
+//make:test-race
 func TestResume(t *testing.T) {
 	t.Parallel()
 	p := newPlan(t, 0, 0, nil)

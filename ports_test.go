@@ -13,6 +13,9 @@ import (
 // learns all the same that it has run before, and gets a new key and the others' state; the others find out when they
 // can end the epoch.
 func TestReplicasAskAtPortsForReplicas(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Run("nothing gets through to ports for clients", func(t *testing.T) {
 		t.Parallel()
 		// Nobody takes connections at the addresses in cluster.toml.

@@ -37,6 +37,8 @@ func (s *turnstile) Query(payload []byte) ([]byte, bool) {
 
 // TestQueries: while one replica lies and a client writes, no read misses what anybody was told before it. A key that
 // may only read does so and nothing else, and one that may only write does not read.
+//
+//make:test-race
 func TestQueries(t *testing.T) {
 	t.Parallel()
 	writer, reader, other := newCustomer(t, "writer"), newCustomer(t, "reader"), newCustomer(t, "other")

@@ -37,6 +37,9 @@ func (r *resident) identityOnly(tb testing.TB) {
 // the others' state, while updates come: with three correct others, and with four and a faulty one that says
 // nothing.
 func TestDiskIsLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Run("n=4", func(t *testing.T) {
 		t.Parallel()
 		diskIsLost(t, 0, "")

@@ -18,7 +18,12 @@ import (
 )
 
 // TestCluster: clusters of several sizes order updates of all replicas' own clients into one stream.
+//
+//make:test-race
 func TestCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, size := range []struct{ f, k int }{{0, 0}, {1, 0}, {1, 1}, {2, 0}} {
 		t.Run(fmt.Sprintf("f=%d k=%d", size.f, size.k), func(t *testing.T) {
 			t.Parallel()
@@ -53,6 +58,8 @@ func submitAll(t *testing.T, all []*prime.Replica, each int) {
 }
 
 // TestClientAuth: in a cluster where clients sign, a replica signs the updates of its own client.
+//
+//make:test-race
 func TestClientAuth(t *testing.T) {
 	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
@@ -76,6 +83,8 @@ func hasReason(list []prime.Drop, reason string) bool {
 }
 
 // TestKilled: the replicas that are left go on, and those that want its service are told that it has ended.
+//
+//make:test-race
 func TestKilled(t *testing.T) {
 	t.Parallel()
 	all := newPlan(t, 1, 0, nil).openAll(t)
@@ -92,6 +101,8 @@ func TestKilled(t *testing.T) {
 
 // TestOutcomeUnknown: an update that was accepted and whose result nobody can wait for any longer is neither a success nor a
 // failure.
+//
+//make:test-race
 func TestOutcomeUnknown(t *testing.T) {
 	t.Parallel()
 	r := newPlan(t, 1, 0, nil).open(t, 1, echo) // alone, it can accept, and not order
@@ -112,6 +123,8 @@ func TestOutcomeUnknown(t *testing.T) {
 }
 
 // TestWindow: a session has a bounded number of updates under way; more wait, and go on when there is room.
+//
+//make:test-race
 func TestWindow(t *testing.T) {
 	t.Parallel()
 	window := config.DefaultLimits().SessionWindow
@@ -140,6 +153,8 @@ func TestWindow(t *testing.T) {
 }
 
 // TestWatch: watchers see the whole stream, each at its own pace.
+//
+//make:test-race
 func TestWatch(t *testing.T) {
 	t.Parallel()
 	p := newPlan(t, 0, 0, nil)
@@ -264,6 +279,8 @@ func TestChangedCluster(t *testing.T) {
 }
 
 // TestCancelledSubmit: an update whose context has ended is not executed.
+//
+//make:test-race
 func TestCancelledSubmit(t *testing.T) {
 	t.Parallel()
 	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
@@ -279,6 +296,8 @@ func TestCancelledSubmit(t *testing.T) {
 }
 
 // TestListenersClosed: whatever becomes of a start, the sockets that it was given are closed.
+//
+//make:test-race
 func TestListenersClosed(t *testing.T) {
 	t.Parallel()
 	p := newPlan(t, 0, 0, nil)
@@ -327,6 +346,8 @@ func TestInMemory(t *testing.T) {
 }
 
 // TestHungApplication: an application that never returns cannot keep a replica from ending.
+//
+//make:test-race
 func TestHungApplication(t *testing.T) {
 	t.Parallel()
 	release, called, returned := make(chan struct{}), make(chan struct{}), make(chan struct{})
@@ -351,6 +372,8 @@ func TestHungApplication(t *testing.T) {
 }
 
 // TestPanic: a program whose application panics learns it: the replica ends, says why, and leaves nobody waiting.
+//
+//make:test-race
 func TestPanic(t *testing.T) {
 	t.Parallel()
 	r := newPlan(t, 0, 0, nil).open(t, 1, app.Func(func(app.Record) []byte { panic("no such account") }))

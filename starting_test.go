@@ -10,7 +10,12 @@ import (
 
 // TestSubmitWhileReplicaStarts: an update that comes before the application has gone on from a checkpoint, after a
 // start, waits for that and has its result. Nothing that the application is not given can have executed it.
+//
+//make:test-race
 func TestSubmitWhileReplicaStarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 0, 0, quick)
 	o := p.newOperators(t)

@@ -13,6 +13,9 @@ import (
 // TestThreshold: a program that embeds a replica of a cluster with threshold signatures has to name the scheme; then the cluster
 // replaces a leader that stops.
 func TestThreshold(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Proof = config.ProofBLS })
 	if _, err := prime.Open(p.config(t, 1), echo, prime.WithListeners(listen(t), listen(t))); err == nil ||

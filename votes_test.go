@@ -89,6 +89,9 @@ func TestNoVotesForKeysOfOthers(t *testing.T) {
 // TestWhatHasVotesIsThere: an operator has several changes voted for, and submits none. As long as the first can be
 // decided, all replicas have it.
 func TestWhatHasVotesIsThere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
@@ -125,6 +128,9 @@ func TestWhatHasVotesIsThere(t *testing.T) {
 
 // TestNoVoteForWhatCannotBeOpened: a replica that could not go on after a change says so before there is one.
 func TestNoVoteForWhatCannotBeOpened(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)

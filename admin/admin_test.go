@@ -114,6 +114,9 @@ func TestReplicaThatHangs(t *testing.T) {
 
 // TestPages: people get text, programs JSON, and nobody can do more than read.
 func TestPages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	s := inOrder()
 	s.Storage = node.Storage{LogBytes: 3 << 19, MaxBytes: 16 << 30}

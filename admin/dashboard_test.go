@@ -16,6 +16,9 @@ import (
 
 // TestDashboard: every panel asks for metrics that a replica has, in a language that Prometheus knows.
 func TestDashboard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	text, err := os.ReadFile(filepath.Join(monitoring, "dashboard.json"))
 	if err != nil {

@@ -72,6 +72,9 @@ func python(t *testing.T, c *gatewaytest.Cluster, change func(args []string) []s
 
 // TestPython: the example submits and believes what f+1 replicas say, past one that lies and swallows and one that is gone.
 func TestPython(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	cluster := gatewaytest.New(t, four(), nil)
 	cluster.Replicas[0].OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow }
@@ -85,6 +88,9 @@ func TestPython(t *testing.T) {
 
 // TestPythonResultsDiffer: the example says that correct replicas returned different results.
 func TestPythonResultsDiffer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	cluster := gatewaytest.New(t, four(), nil)
 	for i, r := range cluster.Replicas {
@@ -97,6 +103,9 @@ func TestPythonResultsDiffer(t *testing.T) {
 
 // TestPythonPinsKeys: a replica with another key than the configured one does not count.
 func TestPythonPinsKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	cluster := gatewaytest.New(t, four(), nil)
 	out, err := python(t, cluster, func(args []string) []string {

@@ -308,6 +308,9 @@ func TestQueryAtOldReplicas(t *testing.T) {
 
 // TestPythonQuery: the example counts as package client does.
 func TestPythonQuery(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	cluster := readable(t, four(), true, func(i int, q query, a *answer) {
 		switch string(q.Payload) {

@@ -30,6 +30,9 @@ func create(t *testing.T, f, k int) string {
 }
 
 func TestCreatedFolderLoads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, size := range [][2]int{{0, 0}, {0, 1}, {1, 0}, {1, 1}, {2, 0}, {21, 0}} {
 		dir := create(t, size[0], size[1])

@@ -57,6 +57,9 @@ func (c broken) check(t *testing.T) {
 // TestFaultsAreNamed breaks a good folder in one place and expects the fault to be named: file, field, what, remedy, and the
 // line on which the mended text is.
 func TestFaultsAreNamed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, c := range []broken{
 		{ClusterFile, "id = 2\n", "id = 9\n", "replica[2].id", "9 is not the id of any of 4 replicas; number the replicas 1 to 4"},
@@ -243,6 +246,9 @@ func TestUnreachableFolders(t *testing.T) {
 
 // TestHostileFilesAreRefusedInTime: sizes and shapes that a parser may choke on.
 func TestHostileFilesAreRefusedInTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for name, text := range map[string]string{
 		"too large": strings.Repeat("#", maxFile+1),

@@ -14,6 +14,8 @@ import (
 // TestDefectiveRules plants the bugs that name tests, those of testdata/mutants that the simulator finds too and those of
 // testdata/rules that only a test is sharp enough for, and expects each of these tests to fail. So every defect that
 // docs/claims.md lists has a test that fails on the defective rule.
+//
+//make:bugs
 func TestDefectiveRules(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds the tests of packages")
@@ -42,6 +44,8 @@ func TestDefectiveRules(t *testing.T) {
 }
 
 // TestBugsCanBePlanted checks, without building anything, that every bug still finds the lines that it changes.
+//
+//make:bugs
 func TestBugsCanBePlanted(t *testing.T) {
 	t.Parallel()
 	names := map[string]bool{}

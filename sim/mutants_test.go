@@ -19,6 +19,8 @@ const mutantSeeds = "500"
 
 // TestPlantedBugs runs the simulator with each bug in testdata/mutants, and expects it to find a violation. So the
 // checkers are tested.
+//
+//make:bugs
 func TestPlantedBugs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds programs")

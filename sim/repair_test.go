@@ -83,6 +83,8 @@ func TestReconciliationHoldsTheBound(t *testing.T) {
 // league with a leader that delays all it can; so do those who pretend to lack everything, and those who flood parts. At every load hiding
 // costs at most a seventh of what the leader's delay alone leaves, and with twice as many clients as fill the links it
 // costs as little.
+//
+//make:sizes
 func TestReconciliationAttack(t *testing.T) {
 	t.Parallel()
 	if testing.Short() || underRace {
@@ -133,6 +135,8 @@ func TestReconciliationAttack(t *testing.T) {
 // TestReconciliationAttackAtOneSite: where processors are the limit, both attacks together cost less than a fifth, and
 // where nobody hides anything hardly a part is sent. With fewer clients updates wait for the leader, and for parts,
 // which are sent after 5 ms: both attacks leave more than half.
+//
+//make:sizes
 func TestReconciliationAttackAtOneSite(t *testing.T) {
 	t.Parallel()
 	if testing.Short() || underRace {
@@ -168,6 +172,8 @@ func TestReconciliationAttackAtOneSite(t *testing.T) {
 }
 
 // TestHidingAtOneSite: see TestReconciliationAttackAtOneSite.
+//
+//make:sizes
 func TestHidingAtOneSite(t *testing.T) {
 	t.Parallel()
 	if testing.Short() || underRace {

@@ -16,10 +16,13 @@ var newReplica func(core.Config) (core.Machine, error)
 
 var seeds = flag.Int("seeds", 10, "worlds that TestSeeds runs")
 
-// notUnderRace leaves a test of many worlds to `make gates`: the race detector makes it ten times slower, and finds
-// nothing in what one goroutine does.
+// notUnderRace marks a long test with many simulation runs. It is skipped under -short, and under the race detector,
+// which makes it ten times slower and finds nothing in a single goroutine.
 func notUnderRace(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	if underRace {
 		t.Skip("make gates runs it, without the race detector")
 	}

@@ -14,6 +14,9 @@ import (
 
 // TestPythonApplication: the example in Python answers, writes snapshots, and comes back from one when it is killed.
 func TestPythonApplication(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	interpreter, err := exec.LookPath("python3")
 	if err != nil {

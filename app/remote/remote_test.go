@@ -380,6 +380,9 @@ func child(socket, path string) {
 // TestKilledApplication kills a real process again and again while it works; its successor goes on with the state on
 // disk, and no record is missed or counted twice.
 func TestKilledApplication(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	s, socket := start(t)
 	state := filepath.Join(t.TempDir(), "state.json")

@@ -25,6 +25,9 @@ func TestMain(m *testing.M) {
 
 // TestDemoSurvivesAKill: four processes, one of which is killed in the middle; the others go on, agree, and lose nothing.
 func TestDemoSurvivesAKill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	dir := filepath.Join(t.TempDir(), "demo")
 	r := command("demo", "--duration", "2s", "--outstanding", "5", "--clients", "4", "--kill", "r3@700ms", "--dir", dir, "--json")
 	if r.code != exitDone {
@@ -59,6 +62,9 @@ func TestDemoSurvivesAKill(t *testing.T) {
 
 // TestBenchClientsAndFloor: signed updates over the client port, with the floor beside, in a cluster of f=1, k=1.
 func TestBenchClientsAndFloor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Setenv("TMPDIR", t.TempDir())
 	r := command("bench", "--f", "1", "--k", "1", "--auth", "client", "--duration", "500ms", "--outstanding", "2", "--floor", "--rounds", "1", "--json")
 	if r.code != exitDone {
@@ -78,6 +84,9 @@ func TestBenchClientsAndFloor(t *testing.T) {
 
 // TestBenchAttack: replicas that do two things at once, against none, each in clusters of their own.
 func TestBenchAttack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Setenv("TMPDIR", t.TempDir())
 	r := command("bench", "--duration", "500ms", "--outstanding", "2", "--rounds", "1", "--storage", "ephemeral", "--json",
 		"--attack", "leader delay=0s+reconciliation")

@@ -10,6 +10,9 @@ import (
 
 // TestBenchIdle: a cluster is left alone and answers afterwards; nothing is left behind.
 func TestBenchIdle(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Setenv("TMPDIR", t.TempDir())
 	r := command("bench", "--idle", "--settle", "10ms", "--duration", "100ms", "--json")
 	if r.code != exitDone || !strings.Contains(r.err, "left alone") {

@@ -11,6 +11,9 @@ import (
 // TestLabTopology: replicas that speak over nodes of an overlay network go on while one of these swallows what
 // it should pass on, and another is killed and started again; the map has both, and who blames them.
 func TestLabTopology(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	file := filepath.Join(t.TempDir(), "net.svg")
 	r := labJSON(t, "--topology", filepath.Join("internal", "lab", "testdata", "two-sites.toml"), "--duration", "4s",
 		"--rate", "20", "--clients",

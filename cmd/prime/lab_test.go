@@ -38,6 +38,9 @@ func runLab(t *testing.T, script string, args ...string) *lab.Report {
 
 // TestLabAttack: a leader that delays for longer than it may is replaced, the others agree on who did it, and the run is drawn.
 func TestLabAttack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	plot := filepath.Join(t.TempDir(), "attack.svg")
 	r := runLab(t, "attack.txt", "--duration", "5s", "--plot", plot)
 	if r.View < 2 || len(r.Changes) == 0 || len(r.Leaders) < 2 || len(r.Suspected) < 3 {
@@ -62,6 +65,9 @@ func TestLabAttack(t *testing.T) {
 
 // TestLabPartition: links that fail and are mended leave replicas that agree, all of them.
 func TestLabPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	r := runLab(t, "partition.txt", "--duration", "5s")
 	if len(r.Events) != 5 || len(r.Delivered)+len(r.LeftBehind) != 4 {
 		t.Errorf("events %+v, delivered %v, left behind %v", r.Events, r.Delivered, r.LeftBehind)
@@ -78,6 +84,9 @@ func TestLabPartition(t *testing.T) {
 
 // TestLabSlowDisk: where disks are slow every update takes longer than a commit does, and all are executed.
 func TestLabSlowDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	r := runLab(t, "slow.txt", "--duration", "3s")
 	if len(r.Events) != 1 || r.Events[0].Problem != "" || r.Storage != "durable" {
 		t.Fatalf("events %+v of replicas that are %s", r.Events, r.Storage)
@@ -89,6 +98,9 @@ func TestLabSlowDisk(t *testing.T) {
 
 // TestLabKill: a frozen follower comes back, a killed leader is replaced, and comes back when it is started again.
 func TestLabKill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	r := runLab(t, "kill.txt", "--duration", "4s")
 	up := 4
 	if len(r.Events) > 2 && !slices.Equal(r.Events[2].Replicas, []int{1}) {
@@ -116,6 +128,9 @@ func TestLabKill(t *testing.T) {
 
 // TestLabRestartRefused: what cannot be started again is not, and the event says why.
 func TestLabRestartRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, c := range []struct {
 		storage, script, says string
 	}{
@@ -138,6 +153,9 @@ func TestLabRestartRefused(t *testing.T) {
 // TestLabJump: a replica whose peers no longer hold what it missed is back by the state of a checkpoint, however much that is, and the
 // report says so; how many ordinals it misses is up to the machine, so it may come back otherwise, which the report says as well.
 func TestLabJump(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	r := labJSON(t, "--event", "at 500ms kill r4; at 4s restart r4", "--duration", "5s", "--rate", "400", "--clients", "4",
 		"--history", "64", "--checkpoint", "64", "--app", "store", "--state", "1MiB")
 	e := r.Events[1]
@@ -175,6 +193,9 @@ func labJSON(t *testing.T, args ...string) *lab.Report {
 // TestLabKillAll: all replicas are killed at once under load from clients of the client port, twice, and started again: ordering
 // continues, in one stream, and every acknowledged update is in it, at every replica.
 func TestLabKillAll(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	r := labJSON(t, "--event", "at 500ms kill all; at 800ms restart all; at 2s kill all; at 2100ms restart all", "--duration", "4s",
 		"--rate", "100", "--clients", "4")
 	for _, e := range []lab.EventReport{r.Events[1], r.Events[3]} {
@@ -189,6 +210,9 @@ func TestLabKillAll(t *testing.T) {
 
 // TestLabSoak: rounds that a seed draws; after each all are back in order.
 func TestLabSoak(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	plot := filepath.Join(t.TempDir(), "soak.svg")
 	r := labJSON(t, "--soak", "10s", "--seed", "3", "--rate", "100", "--clients", "4", "--plot", plot)
 	s := r.Soak
@@ -202,6 +226,9 @@ func TestLabSoak(t *testing.T) {
 
 // TestLabTrials: figures of several runs in one object.
 func TestLabTrials(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Setenv("TMPDIR", t.TempDir())
 	r := command("lab", "--event", "at 500ms kill follower", "--duration", "1s", "--trials", "2", "--rate", "50", "--json")
 	if r.code != exitDone {

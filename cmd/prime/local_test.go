@@ -281,6 +281,9 @@ func TestStatusCommand(t *testing.T) {
 }
 
 func TestNoReplica(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	for _, args := range [][]string{{"submit", "--dir", dir, "x"}, {"watch", "--dir", dir}, {"status", "--dir", dir}} {

@@ -10,6 +10,9 @@ import (
 
 // TestManpages: every command has a page, and man finds nothing wrong with any.
 func TestManpages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	must(t, "manpages", "--out", dir, "--date", "1700000000")

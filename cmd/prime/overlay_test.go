@@ -120,6 +120,9 @@ func useOverlay(t *testing.T, replica, nodes string) {
 // TestOverlayCommand: a cluster whose replicas speak over an overlay of four nodes only executes updates, also after a
 // replica has got a new key, and after a node has ended; and nodes say how they are.
 func TestOverlayCommand(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	dir := filepath.Join(t.TempDir(), "c")
 	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))
 	nodes := overlayFolders(t, dir)
@@ -160,6 +163,9 @@ func TestOverlayCommand(t *testing.T) {
 // TestOverlayTakesTopology: a topology that somebody puts into the folder of one node comes to all of them while they
 // run, and to replicas.
 func TestOverlayTakesTopology(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "c")
 	must(t, "init", "--dir", dir, "--base-port", strconv.Itoa(freePorts(t, 8)))

@@ -18,6 +18,9 @@ import (
 // TestUnknownOutcome: who gets no result hears that the update may still be executed, and how to submit it again
 // without executing it twice.
 func TestUnknownOutcome(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := serveStandIn(t, &standIn{})
 	again := shell.Command("prime", "submit", "--dir", dir, "--number", "7@r3", "never")
@@ -128,6 +131,9 @@ func TestKilledReplica(t *testing.T) {
 
 // TestEmbedded: the commands reach a replica that runs inside a program, unless that does not want it.
 func TestEmbedded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "plant 7")
 	must(t, "init", "--dir", dir, "--f", "0")

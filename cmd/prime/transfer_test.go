@@ -9,6 +9,9 @@ import (
 
 // TestBenchTransfer: a small state goes to one replica while another lies; nothing is left behind.
 func TestBenchTransfer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Chdir(t.TempDir())
 	r := command("bench", "--transfer", "3MiB", "--strategy", "latency", "--liars", "none,wrong", "--rounds", "1", "--json")
 	if r.code != exitDone {

@@ -11,6 +11,9 @@ import (
 
 // TestDemoOverWideArea: replicas that are 20 ms from each other agree, and an update takes at least the rounds of the protocol.
 func TestDemoOverWideArea(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	profile := filepath.Join(t.TempDir(), "plant.toml")
 	text := "[link]\ndelay = \"20ms\"\n[uplink]\nrate_bits = 50_000_000\n"
 	if err := os.WriteFile(profile, []byte(text), 0o600); err != nil {
@@ -32,6 +35,9 @@ func TestDemoOverWideArea(t *testing.T) {
 
 // TestWrongWideArea: what cannot be emulated is refused by name, before anything is started.
 func TestWrongWideArea(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	wrong, few := filepath.Join(dir, "wrong.toml"), filepath.Join(dir, "few.toml")

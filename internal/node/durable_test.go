@@ -198,6 +198,8 @@ func (d *heldDisk) Read(path string, into []byte) ([]byte, error) {
 }
 
 // TestDiskFull: a replica whose disk is full says so and stops; the others go on, and it continues when there is room.
+//
+//make:test-race
 func TestDiskFull(t *testing.T) {
 	c := durableCluster(t)
 	disk := &lockedDisk{disk: fault.New(rand.New(rand.NewPCG(1, 1)))}

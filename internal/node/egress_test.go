@@ -27,6 +27,8 @@ func (w *wiretap) Send(to int, f transport.Frame) {
 
 // TestEgress: messages leave in batches of bounded number and size, urgent ones in the next batch and others in order;
 // signed copies come back; frames are charged to this replica.
+//
+//make:test-race
 func TestEgress(t *testing.T) {
 	t.Parallel()
 	net := &wiretap{frames: map[int][]transport.Frame{}}
@@ -106,6 +108,8 @@ func lengths(batches [][]*wire.Envelope) (all []int) {
 }
 
 // TestMailbox: offers are refused beyond the limit and after the end; memory is used again.
+//
+//make:test-race
 func TestMailbox(t *testing.T) {
 	t.Parallel()
 	m := newMailbox[int]()

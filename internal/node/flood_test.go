@@ -91,6 +91,8 @@ func (n *Node) within(t *testing.T, ingress, watch, replies int) {
 }
 
 // TestJobsHoldBack: with many jobs waiting nothing new is taken, until they are done.
+//
+//make:test-race
 func TestJobsHoldBack(t *testing.T) {
 	t.Parallel()
 	enough := make(chan struct{})

@@ -24,6 +24,8 @@ import (
 )
 
 // TestOrder: clusters of several sizes order everybody's updates into one stream.
+//
+//make:test-race
 func TestOrder(t *testing.T) {
 	t.Parallel()
 	for _, size := range []struct{ f, k int }{{1, 0}, {1, 1}, {2, 0}} {
@@ -50,6 +52,8 @@ func TestOrder(t *testing.T) {
 }
 
 // TestStopped: the others go on without a replica that has been closed.
+//
+//make:test-race
 func TestStopped(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, nil)
@@ -83,6 +87,8 @@ func TestLate(t *testing.T) {
 }
 
 // TestDrain: an end that drains leaves no accepted update without its result.
+//
+//make:test-race
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = patience })
@@ -132,6 +138,8 @@ func TestDrainInVain(t *testing.T) {
 }
 
 // TestOverload: a replica that cannot order accepts a bounded amount of updates, then refuses them.
+//
+//make:test-race
 func TestOverload(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, func(s *config.Cluster, n *config.Node) {
@@ -195,6 +203,8 @@ func TestExcluded(t *testing.T) {
 
 // TestSlowApplication: an application that takes nothing first costs its replica's own clients their service, then is given
 // up; the protocol goes on at this replica too, and the application gets a prefix of the stream without a gap.
+//
+//make:test-race
 func TestSlowApplication(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Queues.DeliverBytes, n.Queues.WatchBytes = 1<<20, 80<<10 })
@@ -308,6 +318,8 @@ type wrong struct{}
 func (wrong) Deliver(batch []app.Record) [][]byte { return make([][]byte, len(batch)-1) }
 
 // TestCrash: a replica that finds itself to be wrong stops alone, says once what happened, and the others go on.
+//
+//make:test-race
 func TestCrash(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, nil)

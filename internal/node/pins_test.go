@@ -12,6 +12,8 @@ import (
 )
 
 // A checkpoint that somebody fetches stays, whatever else is needed or asked for.
+//
+//make:test-race
 func TestFetchedCheckpointStays(t *testing.T) {
 	for name, run := range map[string]struct{ needed, fetched, stay []uint64 }{
 		"a start needs two":          {[]uint64{8, 9}, []uint64{1}, []uint64{1, 8}},

@@ -128,6 +128,8 @@ func (l *late) Release() {
 
 // TestOneSnapshotAtATime: an application that cannot begin a snapshot before it has ended the last, and needs longer
 // for one than it takes until the next checkpoint is due, goes on to make some.
+//
+//make:test-race
 func TestOneSnapshotAtATime(t *testing.T) {
 	t.Parallel()
 	c := forgetful(t, nil)

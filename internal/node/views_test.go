@@ -18,6 +18,8 @@ import (
 func leaderOf(c *cluster, view uint64) int { return int(c.group.Leader(view)) }
 
 // TestDeadLeader: replicas whose leader stops replace it, and say so.
+//
+//make:test-race
 func TestDeadLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, nil)

@@ -15,6 +15,9 @@ import (
 // TestOperators: whoever watches a cluster sees that a replica is ready, and that it is not when too many others are
 // gone.
 func TestOperators(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	usual := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", c.base+2*(i-1)+1000) }
 	own := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1))

@@ -97,6 +97,9 @@ func (c *cluster) backUpUnderLoad(dir, file string) (taken moment, updates uint6
 // TestBackupAndRestore: a cluster under load is backed up, and all its folders are deleted. A new one has everything up
 // to the backup, and says from when that is.
 func TestBackupAndRestore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	safe := t.TempDir() // a machine that is no replica
 	file := filepath.Join(safe, "monday.backup")
 	old := newCluster(t, filepath.Join(t.TempDir(), "old"), "--readers", "any")

@@ -11,6 +11,9 @@ import (
 // TestChangeIsKilled: all replicas and the command are killed at each step of a change. When they run again, all
 // replicas are in the same epoch, and the same command brings the change to its end.
 func TestChangeIsKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := forgetful(t, "durable", "digest")
 	sent := uint64(0)
 	submit := func() {
@@ -57,6 +60,9 @@ func TestChangeIsKilled(t *testing.T) {
 // TestApplicationProcessesStay: applications in processes of their own keep their state when the cluster changes, and
 // when their replica starts again in the next epoch.
 func TestApplicationProcessesStay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := forgetful(t, "durable", "socket")
 	application := func(i int) {
 		spawn(t, "app-socket", filepath.Join(c.folder(i), "app.sock"), filepath.Join(c.folder(i), "words.json"))

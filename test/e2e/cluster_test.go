@@ -175,6 +175,9 @@ func (c *cluster) stopAll() {
 
 // TestUpdatesUnderWayAtTheEnd: whoever submitted before a replica is stopped gets the result.
 func TestUpdatesUnderWayAtTheEnd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	in, write, err := os.Pipe()
@@ -205,6 +208,9 @@ func TestUpdatesUnderWayAtTheEnd(t *testing.T) {
 // TestSecondSignal: a stop waits for updates that were accepted, here in vain because there is no quorum; a second signal does
 // not.
 func TestSecondSignal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	for _, i := range []int{1, 3} {
@@ -237,6 +243,9 @@ func TestSecondSignal(t *testing.T) {
 
 // TestLongPath: a folder whose path is too long for a socket works like any other.
 func TestLongPath(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	deep := filepath.Join(t.TempDir(), strings.Repeat("d", 100))
 	if err := os.MkdirAll(deep, 0o700); err != nil {
 		t.Fatal(err)
@@ -253,6 +262,9 @@ func TestLongPath(t *testing.T) {
 
 // TestWatchIntoClosedPipe: a reader that has seen enough ends the watch without a word.
 func TestWatchIntoClosedPipe(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3)
 	must(t, "submit", "--dir", c.folder(1), "x")

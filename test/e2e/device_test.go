@@ -18,6 +18,9 @@ import (
 // TestKeyInTPM: a replica whose permanent key is in a TPM loses its disk, and comes back by prime run alone.
 // One whose permanent key is in a file moves it to the TPM; the file is worth nothing then.
 func TestKeyInTPM(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	device := tpmtest.Start(t)
 	c := lostWithDevice(t, device)
 	file, err := os.ReadFile(filepath.Join(c.folder(3), "replica.key"))
@@ -46,6 +49,9 @@ func TestKeyInTPM(t *testing.T) {
 
 // TestKeyInToken: the same for a token that speaks PKCS #11, through the program for such tokens.
 func TestKeyInToken(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	dir := t.TempDir()
 	uri := softToken(t, dir)
 	build := exec.Command("go", "build", "-o", dir, ".")

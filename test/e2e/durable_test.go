@@ -31,6 +31,9 @@ func (c *cluster) kill(ids ...int) {
 // TestKillAndRestartOne: under load each replica in turn, the leader too, is killed and started again; it continues, nobody
 // convicts it, nothing that was acknowledged is lost or done twice, and all streams are equal.
 func TestKillAndRestartOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := durable(t)
 	c.start(1, 2, 3, 4)
 	total := uint64(0)

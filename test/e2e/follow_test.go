@@ -27,6 +27,9 @@ func readerKey(t *testing.T) (file string, public ed25519.PublicKey) {
 
 // TestFollow: a key reads once operators let it. prime follow prints the stream, and runs an application.
 func TestFollow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	key, public := readerKey(t)

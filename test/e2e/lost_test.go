@@ -13,7 +13,12 @@ var memory = []string{"journal", "journal.end", "checkpoints", "started"}
 
 // TestMemoryIsLost: a replica whose log and checkpoints are gone, and one with an old copy of its folder, come back by
 // prime run alone, with the state of the application.
+//
+//make:rejuvenation
 func TestMemoryIsLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := newGroup(t, 1, 0)
 	c.set("node.toml", "kind", `"store"`)
@@ -23,6 +28,8 @@ func TestMemoryIsLost(t *testing.T) {
 }
 
 // TestMemoryIsLostBesideLiar is the same where one of the others is compromised, and with a large state.
+//
+//make:rejuvenation
 func TestMemoryIsLostBesideLiar(t *testing.T) {
 	if !every {
 		t.Skip("only with PRIME_EVERY_RENEWAL: six replicas with 1 GiB of state each")

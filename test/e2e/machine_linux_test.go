@@ -67,6 +67,9 @@ func (c *cluster) untilLacks(i int, name string, want bool) {
 // TestHungByItsWatchdog: a process that is ended because it hangs ends by a signal, and not with the exit code of a
 // configuration that was refused: that is never started again. Its folder says what happened.
 func TestHungByItsWatchdog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--f", "0")
 	c.start(1)
 	c.run[1].signal(syscall.SIGABRT)
@@ -84,6 +87,9 @@ func TestHungByItsWatchdog(t *testing.T) {
 // TestMountedClusterFile: cluster.toml is mounted into each folder as a file of its own, as containers get it. The
 // cluster changes all the same, and goes on after all have been started again.
 func TestMountedClusterFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	needRoot(t)
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	for i := 1; i <= 4; i++ {
@@ -242,6 +248,9 @@ func (r *troubled) load(name string, size, count int) {
 // folder, and has a full disk, one after the other, under load. The others lose nothing, and it comes back by itself
 // each time.
 func TestOneTroubleAfterAnother(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	r := newTroubled(t)
 	r.begin()
 	r.start(1, 2, 3)

@@ -71,6 +71,9 @@ func (p speaker) gap() {
 // over what the others hand it at a transfer point, although a helper is killed in the middle, and although it is killed itself; from then
 // on it has been given every record once: it counts as the others do.
 func TestOwnTransfer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	s := &speakers{cluster: forgetful(t, "durable", "digest")}
 	base := freePorts(t, 4)
 	for i := range 4 {

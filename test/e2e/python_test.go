@@ -18,6 +18,9 @@ import (
 // TestPythonClient: the example in Python's standard library submits to a cluster of real processes and reads its results back
 // from f+1 replicas, also after one is gone.
 func TestPythonClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	interpreter, err := exec.LookPath("python3")
 	if err != nil {

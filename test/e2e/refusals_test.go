@@ -27,6 +27,9 @@ func keyFile(t *testing.T, folder string) string {
 
 // TestStartsThatAreRefused: one clear line, the right code, and a folder that starts once the fault is gone.
 func TestStartsThatAreRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	run := []string{"run", "--dir", c.folder(1)}
 	refuse(t, 2, []string{"run", "--dir", filepath.Join(c.dir, "r9")}, "r9")
@@ -82,6 +85,9 @@ func TestStartsThatAreRefused(t *testing.T) {
 // TestApplicationSocket runs the example application as a process: it is killed and comes back, a second one is refused, and
 // the replica ends with and without it.
 func TestApplicationSocket(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	for i := 1; i <= 2; i++ {
 		toml := filepath.Join(c.folder(i), "node.toml")

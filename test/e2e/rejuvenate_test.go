@@ -40,11 +40,16 @@ mv "$PRIME_DIR.new" "$PRIME_DIR"
 // TestRejuvenation: prime rejuvenate cleans all replicas of a small cluster, one after the other, while clients
 // submit.
 func TestRejuvenation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	rejuvenate(t, newGroup(t, 0, 1), 1, 3)
 }
 
 // TestWholeCycle is the same with a compromised replica, and a new program for each.
+//
+//make:rejuvenation
 func TestWholeCycle(t *testing.T) {
 	if !every {
 		t.Skip("only with PRIME_EVERY_RENEWAL: it builds a program for each of six replicas")

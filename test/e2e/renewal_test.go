@@ -12,6 +12,9 @@ import (
 // TestRenewals: a replica whose log is gone, and one that its operator does not trust, come back by prime run
 // alone, with new keys, while updates come. Nothing that was acknowledged is lost or done twice.
 func TestRenewals(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := durable(t)
 	c.start(1, 2, 3, 4)
 	streams := []*stream{c.stream(1), c.stream(4)}

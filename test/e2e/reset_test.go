@@ -92,6 +92,9 @@ func (c *cluster) says(id int, what string) {
 // their clients go on. So it is when only a quorum, or one more than the cluster can do without, has
 // forgotten the epoch.
 func TestReset(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", "--reset", "automatic")
 	c.start(1, 2, 3, 4)
 	s := c.serve()
@@ -118,6 +121,9 @@ func TestReset(t *testing.T) {
 // TestForgottenCluster: without a policy replicas that remember nothing refuse to start again, and say what
 // can be done.
 func TestForgottenCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral")
 	c.start(1, 2, 3, 4)
 	must(t, "submit", "--dir", c.folder(1), "forgotten")

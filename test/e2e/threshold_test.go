@@ -11,6 +11,9 @@ import (
 // TestThresholdLeader: in a cluster whose proofs are threshold signatures, the leader is killed under load; the others prove with
 // their key shares how the next view begins, and go on in one stream.
 func TestThresholdLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls")
 	must(t, "config", "check", "--dir", c.dir)
 	c.losesLeader()
@@ -18,6 +21,9 @@ func TestThresholdLeader(t *testing.T) {
 
 // TestCeremony is TestThresholdLeader in a cluster whose key shares nobody has ever had together: keygen, deal and join make them.
 func TestCeremony(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*process, 5)}
 	all := []int{1, 2, 3, 4}
 	var files []string
@@ -55,6 +61,9 @@ func (c *cluster) losesLeader() {
 
 // TestWrongShare: a replica with another's key share does not start, and its folder is as it was.
 func TestWrongShare(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--proof", "bls")
 	share, other := filepath.Join(c.folder(1), "share.key"), filepath.Join(c.folder(2), "share.key")
 	old := filepath.Join(c.dir, "old.key")

@@ -78,6 +78,9 @@ func (c *cluster) back(id int, others ...int) {
 // TestAwayUntilHistoryIsGone: a replica is away until the others no longer hold what it missed. It comes back by itself: it takes over a
 // checkpoint, and `delivered` and `stream_digest` go on as at those who never were away. Killed and started again, it still has them.
 func TestAwayUntilHistoryIsGone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, application := range []string{"digest", "store"} {
 		t.Run(application, func(t *testing.T) {
 			c := forgetful(t, "durable", application)
@@ -104,6 +107,9 @@ func TestAwayUntilHistoryIsGone(t *testing.T) {
 
 // TestLateStart: an ephemeral replica whose first start comes when the others no longer hold the beginning takes part, too.
 func TestLateStart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := forgetful(t, "ephemeral", "digest")
 	c.start(1, 2, 3)
 	c.proceed(200, 1, 2, 3)
@@ -116,6 +122,9 @@ func TestLateStart(t *testing.T) {
 // TestSocketApplicationComesLate: the same where the applications are processes of their own: the late one is given the state of the
 // others, and goes on counting where they are.
 func TestSocketApplicationComesLate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := forgetful(t, "ephemeral", "socket")
 	c.start(1, 2, 3)
 	application := func(i int) {

@@ -13,6 +13,9 @@ import (
 
 // TestVariant: a variant is Prime with another layout. It knows its seed and tells it to its owner.
 func TestVariant(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const seed = 5000600070
 	out := filepath.Join(t.TempDir(), "variant")

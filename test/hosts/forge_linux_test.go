@@ -12,6 +12,9 @@ import (
 
 // TestRouter: an honest router changes nothing, and a hostile one forges what receivers take for genuine.
 func TestRouter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	n := connect(t)
 	ab := n.ab
 	text := bytes.Repeat([]byte("0123456789abcdef"), 60)

@@ -9,6 +9,9 @@ import (
 // TestDirectLinksAreCut: who owns the router between two sites cuts off a replica that has only direct links,
 // though it still hears a third site.
 func TestDirectLinksAreCut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	n := connect(t)
 	c := n.start(t, direct)
 	n.ab.become(t, conduct{link: wan.Link{Down: true}})
@@ -27,6 +30,9 @@ func TestDirectLinksAreCut(t *testing.T) {
 
 // TestOverlayGoesOn: the same router drops everything, or lets nothing pass as it was, and every replica goes on.
 func TestOverlayGoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	n := connect(t)
 	c := n.start(t, overlay)
 	n.ab.become(t, conduct{link: wan.Link{Down: true}})

@@ -2,6 +2,7 @@ package hosts
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -31,6 +32,9 @@ var lacking string
 // networks. When that process ends, or this one is killed, the kernel ends all that they started, and drops
 // their networks and files.
 func TestMain(m *testing.M) {
+	if flag.Parse(); testing.Short() {
+		os.Exit(m.Run()) // only long tests need the binary and the namespaces
+	}
 	if os.Getenv(within) != "" {
 		if err := settle(); err != nil {
 			lacking = err.Error()

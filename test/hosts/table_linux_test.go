@@ -40,6 +40,9 @@ const (
 
 // TestSideBySide prints what clients notice of a hostile router, from the moment at which it turns bad.
 func TestSideBySide(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	clients, err := strconv.Atoi(cmp.Or(os.Getenv("PRIME_SIDE_BY_SIDE"), "0"))
 	if err != nil {
 		t.Fatalf("PRIME_SIDE_BY_SIDE: write how many clients each replica has: %v", err)

@@ -136,6 +136,9 @@ func relink(c *cluster.Cluster, id int, how string) error {
 // and one of the others after the other is killed, cut off or paused. Each trouble has its turn, or as many as fit into
 // the time PRIME_READS.
 func TestHistories(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	long, _ := time.ParseDuration(os.Getenv("PRIME_READS"))
 	c := start(t, 1, 1, func(o *cluster.Options) {
 		o.RunArgs = func(int) []string { return []string{"--puppet"} }

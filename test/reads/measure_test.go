@@ -80,6 +80,9 @@ func perSecond(t *testing.T, workers int, do func(context.Context) error) float6
 // TestSpeed prints what reads take beside a bare round trip and beside updates, without and with a replica that always
 // claims too much. Each pair is measured in alternation.
 func TestSpeed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	measures(t)
 	c := start(t, 1, 0, nil)
 	liar, address := newLiar(t, c)
@@ -146,6 +149,9 @@ func flood(t *testing.T, c *cluster.Cluster, updates int) {
 
 // TestLargeState: a follower starts beside a state of 1 GiB, while a client writes.
 func TestLargeState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	measures(t)
 	c := start(t, 1, 0, func(o *cluster.Options) { o.Node.App.StoreBytes, o.Limits.CheckpointOrdinals = 1<<30, 2000 })
 	writer := newClient(t, c)
@@ -181,6 +187,9 @@ func TestLargeState(t *testing.T) {
 
 // TestLongAbsence: a follower stands still for ten million updates, and is back by itself.
 func TestLongAbsence(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	measures(t)
 	const updates = 10_000_000
 	c := start(t, 1, 0, func(o *cluster.Options) { o.Node.Storage.Mode = config.StorageEphemeral })

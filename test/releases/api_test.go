@@ -17,6 +17,9 @@ var accepted = map[string]string{
 
 // TestAPI: whatever compiles with the public packages of release 1 compiles with those of today.
 func TestAPI(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	release1.need(t)
 	today.need(t)
 	path, err := exec.Command("go", "tool", "-n", "apidiff").Output()
@@ -43,6 +46,9 @@ func TestAPI(t *testing.T) {
 
 // TestExamples: the examples of release 1 compile with today's packages, and print what they say.
 func TestExamples(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	release1.need(t)
 	today.need(t)
 	replace := map[string]string{} // today's files by those of release 1; "" is none

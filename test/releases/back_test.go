@@ -9,6 +9,9 @@ import (
 // TestGoingBack: under rules 1 both releases go on with folders in which today's program has written every kind of
 // record: a beginning, inputs, starts after a stop and after a crash, and images.
 func TestGoingBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, to := range []*release{release1, release2} {
 		t.Run(to.name, func(t *testing.T) {
 			if to == release2 && !every() {

@@ -25,6 +25,9 @@ var paces = []pace{
 // itself. All replicas are killed under load again and again, and start with another build each time. Nothing that was
 // acknowledged is lost or executed twice, and all replicas have one stream.
 func TestOtherBuilds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	var builds []*release
 	for i, p := range paces {
 		if i > 0 && !every() { // each build takes a minute

@@ -20,6 +20,9 @@ var (
 
 // TestFlags: prime has every command and flag of release 1, with the same default.
 func TestFlags(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	release1.need(t)
 	commands := [][]string{nil}
 	for _, m := range commandLine.FindAllStringSubmatch(release1.prime(t, "--help"), -1) {
@@ -48,6 +51,9 @@ func flags(help string) map[string]bool {
 
 // TestExitCodes: scripts see the same codes as from release 1.
 func TestExitCodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	release1.need(t)
 	for _, command := range []string{
 		"version", "nothing", "init", "init --dir DIR/new", "init --dir DIR/new --f 99", "config check --dir DIR",
@@ -75,6 +81,9 @@ func (r *release) code(t *testing.T, command string) int {
 // TestJSON: whatever release 1 prints as JSON has the same fields with values of the same kind, whichever release's
 // command asks whichever release's replica.
 func TestJSON(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, release1)
 	c.start(release1, c.all...)
 	was := c.fields(release1)

@@ -15,6 +15,9 @@ type stored struct {
 // TestFolders: today's program opens the folders that release 1 wrote until its replicas were killed all at once, or
 // stopped. Everything that was acknowledged is there in its place, and ordering goes on, also in the next epoch.
 func TestFolders(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, s := range []stored{
 		{name: "killed", always: true},
 		{name: "stopped", stopped: true},

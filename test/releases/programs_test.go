@@ -7,6 +7,9 @@ import (
 
 // TestClients: a client that was built with release 1 works with replicas of today, and where today's rules hold.
 func TestClients(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, today)
 	c.start(today, c.all...)
 	client := c.client(release1, 4, 100)
@@ -16,6 +19,9 @@ func TestClients(t *testing.T) {
 
 // TestSocketApplications: applications that were built with release 1 run at the sockets of replicas of today.
 func TestSocketApplications(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, today)
 	c.application("socket")
 	c.start(today, c.all...)
@@ -31,6 +37,9 @@ func TestSocketApplications(t *testing.T) {
 // TestEmbeddedReplicas: a replica in a program that was built with release 1 orders together with replicas of today,
 // and goes on in the same program built today.
 func TestEmbeddedReplicas(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, release1)
 	c.application("echo")
 	c.start(today, c.all[1:]...)

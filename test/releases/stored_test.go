@@ -19,6 +19,9 @@ import (
 // with its own, in the epoch that it was in. Everything that was acknowledged is there in its place, and was executed
 // once; ordering goes on, and operators can change the cluster. All that holds again when all replicas were killed.
 func TestStored(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	archives, err := filepath.Glob(filepath.Join("testdata", "stored", "*", "*.tar.gz"))
 	if err != nil || len(archives) < 7 {
 		t.Fatalf("only %d archives are there: %v", len(archives), err)

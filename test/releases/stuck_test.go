@@ -17,6 +17,9 @@ type stuck struct {
 // TestStuckLogs: where logs of release 1 were never shortened again, so that nothing more was ordered, today's program
 // goes on. Everything that was acknowledged is there, and the logs are shortened.
 func TestStuckLogs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	quick := map[int][]string{1: {"1", "0"}, 2: {"1", "0"}, 3: {"1", "0"}}
 	small := map[string]string{"max_bytes": `"16MiB"`, "ordinal_window": "16", "checkpoint_ordinals": "16"}
 	for _, s := range []stuck{

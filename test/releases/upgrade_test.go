@@ -10,6 +10,9 @@ import (
 // cluster, to today's rules if it has others. The same holds if half of them get it and go back to release 1; release 2
 // refuses a log that today's program has written to.
 func TestUpgrade(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, from := range []*release{release1, release2} {
 		for _, k := range []int{0, 1} {
 			for _, back := range []bool{false, true} {

@@ -6,6 +6,7 @@ package years
 
 import (
 	"encoding/binary"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -37,6 +38,9 @@ var program string
 func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
 
 func buildAndRun(m *testing.M) int {
+	if flag.Parse(); testing.Short() {
+		return m.Run() // only long tests need the binary
+	}
 	dir, err := os.MkdirTemp("", "prime-years-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -57,6 +61,9 @@ func buildAndRun(m *testing.M) int {
 
 // TestYears is the whole trial: events that a seed draws, for as long as PRIME_YEARS says.
 func TestYears(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	if duration == "" {
 		t.Skip("only with PRIME_YEARS, the time that it takes: make years")
 	}
@@ -81,6 +88,9 @@ func TestYears(t *testing.T) {
 // TestFewEvents is such a trial in short: a crash while operators change a setting, a lost disk, and a liar that is
 // cleaned.
 func TestFewEvents(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	w := newWorld(t, 1)
 	defer w.summary()
 	w.suffer(&crash, w.correct()[0], changeMeanwhile)

@@ -28,6 +28,9 @@ func TestMain(m *testing.M) {
 // TestTransfers: real processes, both strategies, f replicas of each kind; the process that fetches is killed in the middle and another
 // one goes on. Every process checks that what it has is what the others have; how long it takes is of no interest here.
 func TestTransfers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Setenv(asNode, "1")
 	self, err := os.Executable()
 	if err != nil {

@@ -27,6 +27,9 @@ func TestMain(m *testing.M) {
 
 // TestLegs: each kind of leg does some work, and legs can follow each other in any order.
 func TestLegs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Setenv(asNode, "1")
 	self, err := os.Executable()
 	if err != nil {

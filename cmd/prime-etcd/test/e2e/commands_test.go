@@ -135,6 +135,9 @@ func buildPrime(t *testing.T) func(args ...string) *exec.Cmd {
 // TestWithPrime: prime shows, changes and backs up such a cluster, and runs none of its replicas. A front is added as
 // the README says, and is taken away again.
 func TestWithPrime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	prime, c := buildPrime(t), testcluster.Start(t, testcluster.Options{})
 	ctx, first := testcluster.Within(t), c.Fronts[0]

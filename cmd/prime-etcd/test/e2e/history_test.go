@@ -140,6 +140,9 @@ func lie(turn int) string {
 // one of the others after the other is killed, cut off or paused, and fronts are killed and stopped. Each trouble has
 // its turn, or as many as fit into the time PRIME_ETCD_HISTORIES.
 func TestHistories(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	long, _ := time.ParseDuration(os.Getenv("PRIME_ETCD_HISTORIES"))
 	c := testcluster.Start(t, testcluster.Options{K: 1, Fronts: 3, Puppets: true,

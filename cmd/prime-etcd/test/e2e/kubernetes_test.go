@@ -42,6 +42,9 @@ func script(ctx context.Context, path string, args ...string) *exec.Cmd {
 
 // TestKubernetesExample runs examples/kubernetes, which fails unless Prime's answers are right and etcd's are not.
 func TestKubernetesExample(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	path, programs := kubernetes(t), t.TempDir()
 	for name, p := range map[string]testcluster.Program{"prime-etcd": testcluster.PrimeEtcd, "etcd": testcluster.Etcd} {

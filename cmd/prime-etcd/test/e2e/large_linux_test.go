@@ -36,6 +36,9 @@ type large struct {
 
 // TestLargeState says what a state of the size PRIME_ETCD_LARGE costs in time and memory; without it, a small one.
 func TestLargeState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	size, o, ctx := commandline.ByteSize(4<<20), testcluster.Options{Unserved: true}, t.Context()
 	checkpoints := 4
 	if text := os.Getenv("PRIME_ETCD_LARGE"); text == "" {

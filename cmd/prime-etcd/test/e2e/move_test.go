@@ -21,6 +21,9 @@ import (
 // TestMoveAndBack: what etcdctl has saved of a real etcd is imported, is changed, is saved again and is restored by
 // etcdutl. Each store answers as the one before it, at old revisions too. PRIME_ETCD_MOVE is the number of changes.
 func TestMoveAndBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	changes, _ := strconv.Atoi(os.Getenv("PRIME_ETCD_MOVE"))
 	changes = max(changes, 100)

@@ -119,6 +119,9 @@ func leaderOf(t *testing.T, m *testcluster.Members) (leader string) {
 // of etcd use all members, as they do unless told otherwise, or only the leader, which is faster. Without the variable
 // each is only tried.
 func TestSpeed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	rounds, _ := strconv.Atoi(os.Getenv("PRIME_ETCD_SPEED"))
 	long, idle := time.Second, time.Minute
 	if rounds < 1 {

@@ -38,6 +38,9 @@ func certify(t *testing.T, certFile, keyFile string) *tls.Config {
 // TestCertificates: a front asks for certificates, takes new files without a restart, and outlasts wrong ones. Its
 // port for metrics asks for none.
 func TestCertificates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "front.crt"), filepath.Join(dir, "front.pem")

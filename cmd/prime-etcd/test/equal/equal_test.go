@@ -36,6 +36,9 @@ func newPair(t *testing.T, seed int) *pair {
 }
 
 func TestAnswersAreEtcds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	seed, operations := setting("PRIME_ETCD_SEED", 1), setting("PRIME_ETCD_OPERATIONS", usual)
 	p := newPair(t, seed)
 	if err := p.run(operations); err != nil {
@@ -57,6 +60,9 @@ func TestAnswersAreEtcds(t *testing.T) {
 
 // One wrong answer of the front, of whatever kind, fails the run.
 func TestOneWrongAnswerIsFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for name, falsify := range map[string]func(proto.Message, *error) bool{
 		"a version in a nested transaction": func(m proto.Message, _ *error) bool {
 			r, _ := m.(*pb.TxnResponse)

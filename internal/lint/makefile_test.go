@@ -1,0 +1,60 @@
+package lint
+
+import (
+	"go/ast"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestMakeHelp checks that `make help` has a description for every target.
+func TestMakeHelp(t *testing.T) {
+	t.Parallel()
+	rule := regexp.MustCompile(`^([^\s#.:=][^:=]*):($|[^=])`)
+	description := regexp.MustCompile(`^[a-z0-9-]+:.* ## \S`) // as the help target reads it
+	described := map[string]bool{}
+	for line := range strings.Lines(string(files(t, "Makefile")["Makefile"])) {
+		if match := rule.FindStringSubmatch(line); match != nil {
+			for _, target := range strings.Fields(match[1]) {
+				described[target] = described[target] || description.MatchString(line)
+			}
+		}
+	}
+	if !described["help"] {
+		t.Fatalf("no help target among %v", described)
+	}
+	for target, ok := range described {
+		if !ok {
+			t.Errorf("make %s has no description: end the line of its rule with `## Description`", target)
+		}
+	}
+}
+
+// TestMakeMarks checks the //make:TARGET marks by which the Makefile selects tests. A misspelt or misplaced mark
+// would silently leave its test out of the target.
+func TestMakeMarks(t *testing.T) {
+	t.Parallel()
+	makefile := string(files(t, "Makefile")["Makefile"])
+	mark := regexp.MustCompile(`^// ?make:(.*)`)
+	for _, s := range tree(t) {
+		var testDocs []*ast.CommentGroup
+		for _, d := range s.file.Decls {
+			if f, ok := d.(*ast.FuncDecl); ok && s.test() && strings.HasPrefix(f.Name.Name, "Test") {
+				testDocs = append(testDocs, f.Doc)
+			}
+		}
+		for _, group := range s.file.Comments {
+			for _, c := range group.List {
+				match := mark.FindStringSubmatch(c.Text)
+				switch {
+				case match == nil:
+				case !slices.Contains(testDocs, group):
+					t.Errorf("%s:%d: %s is not in the doc comment of a test", s.path, s.line(c.Pos()), c.Text)
+				case c.Text != "//make:"+match[1] || !strings.Contains(makefile, "$(call marked,"+match[1]+")"):
+					t.Errorf("%s:%d: the Makefile selects no tests by %q", s.path, s.line(c.Pos()), c.Text)
+				}
+			}
+		}
+	}
+}
