@@ -70,7 +70,7 @@ func (h *Host) Mark() (mark uint64, ok bool) {
 // finish looks for the end of the epoch in what was executed, from a delivery on, and takes out what has no place in
 // the stream.
 func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
-	if h.cfg.Next == nil {
+	if h.legacy {
 		for i := from; i < len(all); i++ {
 			h.silence(&all[i], false)
 		}
@@ -120,7 +120,7 @@ func (h *Host) ends() {
 // Replicas of release 1, which know neither, are only in a cluster's first epoch: there nothing is taken out before the
 // epoch ends. What is under a silent key is always taken out.
 func (h *Host) silence(d *effect.Delivery, ends bool) {
-	byPayload := h.cfg.Next != nil && (ends || h.cfg.Core.Epoch > 1)
+	byPayload := !h.legacy && (ends || h.cfg.Core.Epoch > 1)
 	if !byPayload && h.cfg.Silent == nil {
 		return
 	}

@@ -35,7 +35,10 @@ func NewSuccession(ballot *reconfig.Ballot, running config.Cluster, known Change
 
 // Carry implements Succession.
 func (s *inheritance) Carry(state *effect.State, change [32]byte) (*effect.State, error) {
-	d := s.known.Find(change)
+	var d *reconfig.Document
+	if s.known != nil {
+		d = s.known.Find(change)
+	}
 	if d == nil {
 		return nil, errors.New("the change is not known here")
 	}

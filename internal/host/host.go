@@ -22,7 +22,7 @@ type Config struct {
 	Ending Ending      // what is remembered of how it ends
 	Began  uint64      // ordinal after which it began; 0: with nothing, or nobody here knows
 
-	Silent map[wire.ClientID]bool // see SilentKeys
+	Silent map[wire.ClientID]bool // see silentKeys
 }
 
 // Host is one replica. Make one with New.
@@ -39,6 +39,7 @@ type Host struct {
 	rest      rest
 	wall      int64 // calendar time at Instant 0 that the core counts with, Unix nanoseconds
 	timing    core.Timing
+	legacy    bool // the step that is being replayed follows the legacy execution rule; see Log.StandardFrom
 }
 
 // Output is what is to happen now. Sends may leave at once. A Delivery with a State is one whose checkpoint is to be
@@ -75,7 +76,7 @@ func New(cfg Config) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{cfg: cfg, wall: cfg.Core.Wall, timing: cfg.Core.Timing}
+	h := &Host{cfg: cfg, wall: cfg.Core.Wall, timing: cfg.Core.Timing, legacy: cfg.Next == nil}
 	h.use(c)
 	h.scheduler.long = cfg.Core.Limits.CheckpointTime / 2
 	h.end.Ending = cfg.Ending
@@ -88,13 +89,16 @@ func New(cfg Config) (*Host, error) {
 // use makes a core this host's.
 func (h *Host) use(c rules.Core) {
 	h.core, h.machine = c, c
-	if r, ok := c.(*core.Replica); ok && h.cfg.Next != nil {
-		r.Meant(h.cfg.Next.Meant)
+	if r, ok := c.(*core.Replica); ok {
+		r.Meant(func(payload []byte) bool { return !h.legacy && h.cfg.Next.Meant(payload) })
 	}
 	if e, ok := c.(interface {
 		EndBy(func([]byte, int64) bool)
-	}); ok && h.cfg.Next != nil {
+	}); ok {
 		e.EndBy(func(payload []byte, ordered int64) bool {
+			if h.legacy {
+				return false
+			}
 			_, ok := h.cfg.Next.Decides(payload, ordered)
 			return ok
 		})

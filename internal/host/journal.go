@@ -34,6 +34,11 @@ type Log struct {
 	// with an image of the core. Usable reports whether it can go on from the checkpoint of an ordinal.
 	Keeps  bool
 	Usable func(ordinal uint64) bool
+	// Start is where the replica starts in the log. Shared.OpenLog sets it.
+	Start record.Start
+	// StandardFrom is the number of the first record that follows the standard execution rule. An earlier release wrote
+	// the steps before it under the legacy rule, in which no update is a decision or a filler. It affects only replay.
+	StandardFrom uint64
 	// Seen, if it is set, sees each step that the log will have. It is for tests.
 	Seen func(*record.Step)
 }

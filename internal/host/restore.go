@@ -49,7 +49,9 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 	}
 	var out effect.Output
 	j.early.unclean = past.Start.Ordinal > 0
+	legacy := h.legacy
 	err = replay.Run(past.Log, func(e record.Entry) error {
+		h.legacy = legacy || e.In < j.log.StandardFrom
 		if j.early.unclean = !e.Stopped; e.Stopped {
 			return nil
 		}
@@ -61,7 +63,7 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 		h.again(&e, &out)
 		return each(&e, &out)
 	})
-	if err != nil {
+	if h.legacy = legacy; err != nil {
 		return 0, err
 	}
 	h.end.making = false

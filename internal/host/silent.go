@@ -10,9 +10,9 @@ import (
 // are ordered as ever, and all are taken out afterwards, whatever is in them: every way to the stream leads through
 // that one place, and no liar gains anything by what his payload looks like.
 
-// SilentKeys are the keys whose updates have no place in the stream of an epoch; nil if there are none. Keys that a
+// silentKeys are the keys whose updates have no place in the stream of an epoch; nil if there are none. Keys that a
 // replica had in earlier epochs are not among them: like any stranger's, they are admitted only if all are.
-func SilentKeys(c config.Cluster) map[wire.ClientID]bool {
+func silentKeys(c config.Cluster) map[wire.ClientID]bool {
 	if !c.NoReplicaUpdates {
 		return nil
 	}

@@ -14,11 +14,11 @@ func TestSilentKeys(t *testing.T) {
 	first, session, permanent := wire.ClientID{1}, wire.ClientID{2}, wire.ClientID{3}
 	c := config.Cluster{Clients: [][32]byte{{4}},
 		Replicas: []config.Replica{{PublicKey: first[:]}, {PublicKey: session[:], Identity: permanent[:]}}}
-	if got := SilentKeys(c); got != nil {
+	if got := silentKeys(c); got != nil {
 		t.Errorf("where replicas submit: %v", got)
 	}
 	c.NoReplicaUpdates = true
-	if got := SilentKeys(c); !maps.Equal(got, map[wire.ClientID]bool{first: true, session: true, permanent: true}) {
+	if got := silentKeys(c); !maps.Equal(got, map[wire.ClientID]bool{first: true, session: true, permanent: true}) {
 		t.Errorf("where they do not: %v", got)
 	}
 }

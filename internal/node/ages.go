@@ -69,7 +69,7 @@ func (a *ages) status(n *Node) Ages {
 		BehindOrdinals: core.ViewWindow(core.Limits{OrdinalWindow: n.cfg.Cluster.Limits.OrdinalWindow}),
 		Commits:        Commits{Times: a.commits.snapshot(), Nanos: a.commits.total.Load()}, Clocks: a.leads(),
 	}
-	if checkpointTime(n.cfg.Cluster.Limits) > 0 {
+	if n.shared.Limits().CheckpointTime > 0 {
 		s.Stable = float64(max(a.stable.Load(), n.started.UnixNano())) / float64(time.Second)
 	}
 	return s

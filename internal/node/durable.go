@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/storage"
@@ -48,7 +47,9 @@ func (n *Node) dropFormer() {
 		if _, err := os.Lstat(dir); err != nil {
 			continue
 		}
-		if err := errors.Join(removeLog(n.cfg.Dir, folder), os.RemoveAll(filepath.Join(n.cfg.Dir, mark))); err != nil {
+		err := errors.Join(removeLog(n.cfg.Dir, folder), os.RemoveAll(filepath.Join(n.cfg.Dir, mark)),
+			os.RemoveAll(filepath.Join(n.cfg.Dir, ruleFile(epoch))))
+		if err != nil {
 			n.log.Warn("the log of an earlier epoch cannot be removed, and only takes room", "folder", dir, "error", err)
 		}
 	}
@@ -59,20 +60,14 @@ var ErrStorage = errors.New("replica's log cannot be used")
 
 func (n *Node) durable() bool { return n.cfg.Node.Storage.Mode == config.StorageDurable }
 
-// openLog opens the log of a durable replica and returns what its core is made with, and what it has to be given again
-// if it has run before. usable says whether the application can go on from an ordinal, and checkpoints how many there
-// are.
-func (n *Node) openLog(c core.Config, signer *sign.Signer, o Options, usable func(uint64) bool,
-	checkpoints int) (core.Config, *past, error) {
-	if !n.durable() {
-		return c, nil, nil
-	}
-	limit := int64(n.cfg.Node.Storage.MaxBytes)
+// openLog opens the log of a durable replica and completes l.Log. It returns what has to be replayed; nil if the log is
+// new. checkpoints is the number of checkpoints on disk.
+func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints int) (*past, error) {
 	folder, mark := logOf(n.epoch)
 	dir := filepath.Join(n.cfg.Dir, folder)
 	if o.Disk == nil { // the machine's
 		if err := n.placeLog(folder); err != nil {
-			return c, nil, fmt.Errorf("%w: %w", ErrStorage, err)
+			return nil, fmt.Errorf("%w: %w", ErrStorage, err)
 		}
 	}
 	open := file.Open
@@ -80,34 +75,40 @@ func (n *Node) openLog(c core.Config, signer *sign.Signer, o Options, usable fun
 		open = file.Remains
 	}
 	log, err := open(dir, file.Options{
-		Owner: n.owner(), MaxBytes: limit, Disk: o.Disk, SegmentBytes: o.SegmentBytes, Prepare: background,
-		Mark: filepath.Join(n.cfg.Dir, mark), Spare: n.former.takeSpare(), Salt: salt(n.rules.Number),
+		Owner: n.owner(), MaxBytes: l.Log.MaxBytes, Disk: o.Disk, SegmentBytes: o.SegmentBytes, Prepare: background,
+		Mark: filepath.Join(n.cfg.Dir, mark), Spare: n.former.takeSpare(), Salt: salt(n.shared.Rules().Number),
 		Note: func(cut file.Cut) {
 			n.log.Warn("the end of the log had not been written completely when this replica stopped, and was cut off; "+
 				"nothing that followed from it had left", "file", cut.Path, "offset", cut.Offset, "bytes", cut.Bytes)
 		},
 	})
 	if err != nil {
-		return c, nil, fmt.Errorf("%w: %w", ErrStorage, err)
+		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	start, begun, err := begin(n.rules, log, c, n.folder.Begun(n.epoch), usable)
+	begun, err := n.shared.OpenLog(log, l, n.folder.Begun(n.epoch))
+	if errors.Is(err, ErrNoLog) {
+		err = fmt.Errorf("%w: it is not in folder %q, although a replica has run here: "+
+			"without it nobody knows what that has signed", err, LogFolder)
+	}
+	start := l.Log.Start
 	// A later epoch begins with the state of the one before. Who has none yet has been given nothing.
 	if e := log.Extent(); begun && start.Ordinal == 0 && checkpoints == 0 && n.epoch > n.first && e.Next-e.First > 1 {
 		err = fmt.Errorf("%w that can be used: the checkpoint with which it begins is not in folder %q", ErrNoLog,
 			CheckpointFolder)
 	}
-	if err != nil {
-		return c, nil, errors.Join(fmt.Errorf("%w: %w", ErrStorage, err), log.Close())
+	if err == nil {
+		l.Log.StandardFrom, err = n.recordRule(log.Extent().Next, o)
 	}
-	timing := c.Timing
-	c.Wall, c.Seed, c.Limits, c.Timing = start.Wall, start.Seed, start.Limits, start.Timing
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%w: %w", ErrStorage, err), log.Close())
+	}
 	n.journal = newJournal(timed{log, &n.ages.commits}, log.Spare)
 	if !begun {
-		return c, nil, nil
+		return nil, nil
 	}
 	n.log.Info("this replica has run before and continues", "log_bytes", log.Extent().Bytes, "from_ordinal", start.Ordinal)
-	return c, &past{timing: timing, part: o.Remains, say: n.log, Past: host.Past{
-		Log: log, Start: start, Limits: wireLimits(n.cfg.Cluster, n.keyring.Group()), Complete: signer.Complete,
+	return &past{timing: l.Timing, part: o.Remains, say: n.log, Past: host.Past{
+		Log: log, Start: start, Limits: n.shared.Wire(), Complete: signer.Complete,
 		Do: n.jobs.do,
 	}}, nil
 }

@@ -108,18 +108,8 @@ func (n *Node) Ending() host.Ending {
 // Over is closed when the epoch has ended and the replica may leave it.
 func (n *Node) Over() <-chan struct{} { return n.over }
 
-// newSuccession is that of a replica that remembers changes; nil if it does not. Then nothing ends its epoch here.
-func (n *Node) newSuccession() (host.Succession, error) {
-	var err error
-	if n.ballot, err = reconfig.NewBallot(n.cfg.Cluster); err != nil || n.changes == nil {
-		return nil, err
-	}
-	n.verifier.Examine(n.ballot.Examine)
-	return host.NewSuccession(n.ballot, n.cfg.Cluster, n.changes)
-}
-
 // Ballot knows which updates end the epoch.
-func (n *Node) Ballot() *reconfig.Ballot { return n.ballot }
+func (n *Node) Ballot() *reconfig.Ballot { return n.shared.Ballot() }
 
 // goOn lets a core that has seen nothing of its epoch begin where the one before ended, if this replica was there.
 // False says that it has to get the cluster's state from others first. Only the loop calls it.

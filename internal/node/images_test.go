@@ -75,7 +75,7 @@ func TestNoSnapshotsNoImages(t *testing.T) {
 		c.runAll(20, 1, 2, 3, 4)
 	}
 	c.nodes[0].CloseNow()
-	start, _, err := record.Find(c.nodes[0].rules, mustOpenLog(t, c.nodes[0]), func(uint64) bool { return true })
+	start, _, err := record.Find(c.nodes[0].shared.Rules(), mustOpenLog(t, c.nodes[0]), func(uint64) bool { return true })
 	if err != nil || start.Ordinal != 0 {
 		t.Errorf("an image was written that is of no use: %+v, %v", start.Began, err)
 	}

@@ -1,13 +1,8 @@
 package node
 
 import (
-	"errors"
-	"fmt"
-
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/internal/rules"
 	"github.com/primebft/prime/storage"
 )
 
@@ -60,27 +55,7 @@ func (j *journal) size() int64 {
 }
 
 // ErrNoLog says that a replica has run in a folder, and its log is gone.
-var ErrNoLog = errors.New("no log")
-
-// begin finds where a replica can begin in its log, and makes durable what its core is made with if the log is
-// new. used says that the log cannot be new; usable, of an ordinal, whether the application can go on from
-// there.
-func begin(under *rules.Rules, log storage.Log, cfg core.Config, used bool,
-	usable func(uint64) bool) (start record.Start, begun bool, err error) {
-	if start, begun, err = record.Find(under, log, usable); err != nil || begun {
-		return start, begun, err
-	}
-	if used {
-		return start, false, fmt.Errorf("%w: it is not in folder %q, although a replica has run here: "+
-			"without it nobody knows what that has signed", ErrNoLog, LogFolder)
-	}
-	start.Began = record.Began{Behaviour: under.Behaviour, Wall: cfg.Wall, Seed: cfg.Seed, Limits: cfg.Limits,
-		Timing: cfg.Timing}
-	if err := log.Commit([]storage.Record{start.Began.Record()}); err != nil {
-		return start, false, fmt.Errorf("the log cannot be begun: %w", err)
-	}
-	return start, false, nil
-}
+var ErrNoLog = host.ErrNoLog
 
 // close closes the log, after run.
 func (j *journal) close() error {

@@ -38,7 +38,6 @@ import (
 	"github.com/primebft/prime/internal/marker"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/reply"
-	"github.com/primebft/prime/internal/rules"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/trace"
 	"github.com/primebft/prime/internal/transfer"
@@ -84,6 +83,9 @@ type Options struct {
 	Silent bool  // the replica has forgotten what it signed in this epoch, and takes part in nothing
 	// Remains: its log is damaged, and it goes through what is left, so that survivors of its cluster can have the state.
 	Remains bool
+	// OwnTransport says that the program supplied the transport. It matters only for a log of an earlier release whose
+	// execution rule has not been recorded yet: see recordRule.
+	OwnTransport bool
 	// Troubles is where the node says what the machine around it lacks; nil: nowhere.
 	Troubles *troubles.List
 	Doubts   bool // it lost its log in an earlier epoch, and may have been in this one, too
@@ -93,7 +95,7 @@ type Options struct {
 type Node struct {
 	self    group.ID
 	epoch   uint32
-	rules   *rules.Rules
+	shared  *host.Shared
 	cfg     config.Config
 	log     *slog.Logger
 	started time.Time
@@ -121,7 +123,6 @@ type Node struct {
 	history     *history.File   // nil: the application has a way to its state, or the cluster does not change
 
 	changes  *reconfig.Chain
-	ballot   *reconfig.Ballot
 	newest   func(context.Context) (transfer.Target, bool)
 	first    uint32     // epoch of the cluster
 	last     host.Ended // of this epoch or the one before, as it was known at the start
@@ -131,7 +132,7 @@ type Node struct {
 	onFill   atomic.Pointer[func()]
 	onEnding atomic.Pointer[func()] // is told when more is known of how the epoch ends; nil: nobody is
 
-	silentKeys map[wire.ClientID]bool // see host.SilentKeys
+	submitLimit int // bytes of own clients' updates that may wait
 
 	silent bool
 	mode   config.StorageMode   // as it is configured: a silent replica keeps no log in either
@@ -190,16 +191,19 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	if a == nil {
 		return nil, errors.New("the application is nil: give an app.Application, for example an app.Func")
 	}
-	g, err := cfg.Cluster.Group()
-	if err != nil {
-		return nil, err
-	}
 	q := cfg.Node.Queues
 	mode := cfg.Node.Storage.Mode
 	if o.Silent && !o.Remains {
 		cfg = mute(cfg)
 	}
+	shared, err := host.NewShared(cfg.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	g, real := shared.Group(), clock.NewReal()
+	local := localOf(cfg, real.Wall(), o.Check)
 	n := &Node{
+		shared: shared, submitLimit: local.PendingBytes,
 		silent: o.Silent, mode: mode, self: group.ID(cfg.Node.ID), epoch: cfg.Cluster.Epoch, cfg: cfg, log: o.Log,
 		started: time.Now(), net: o.Transport, troubles: o.Troubles,
 		executed: newMailbox[effect.Delivery](), changes: o.Changes,
@@ -207,7 +211,6 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	}
 	n.first, n.newest = reconfig.FirstEpoch(cfg, o.Changes), o.Newest
 	n.inherit(o.Heir, q)
-	incarnations := firstIncarnations(g)
 	scheme, err := sign.ForRule(cfg.Cluster.Verification)
 	if err != nil {
 		return nil, err
@@ -216,7 +219,7 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.keyring, err = newKeyring(cfg.Cluster, g, incarnations, shares); err != nil {
+	if n.keyring, err = shared.Keyring(shares); err != nil {
 		return nil, err
 	}
 	signer, err := sign.NewSigner(n.keyring, scheme, n.self, cfg.Key)
@@ -224,20 +227,18 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 		return nil, err
 	}
 	signer.UseThreshold(shares)
-	n.verifier = sign.NewVerifier(n.keyring, scheme, cfg.Node.Crypto.Cache)
-	worker, err := heavy.New(n.self, g, wireLimits(cfg.Cluster, g), n.verifier.Verify)
+	n.verifier = shared.Verifier(n.keyring, scheme, cfg.Node.Crypto.Cache)
+	worker, err := heavy.New(n.self, g, shared.Wire(), n.verifier.Verify)
 	if err != nil {
 		return nil, err
 	}
 	n.jobs = newJobs(worker.Do)
-	real := clock.NewReal()
-	coreConfig := newCoreConfig(cfg, g, incarnations, real.Wall(), o.Check)
 	if n.folder = cmp.Or(n.folder, o.Folder); n.folder == nil {
 		if n.folder, err = Lock(cfg); err != nil {
 			return nil, err
 		}
 	}
-	if err := n.assembleRest(a, coreConfig, real, signer, o); err != nil {
+	if err := n.assembleRest(a, local, real, signer, o); err != nil {
 		return nil, errors.Join(err, n.history.Close(), n.folder.Release())
 	}
 	if o.Wrap != nil {
@@ -246,20 +247,17 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 			return nil, errors.Join(err, n.journal.close(), n.folder.Release())
 		}
 		own.UseThreshold(shares)
-		seat := n.seat(coreConfig, own)
+		seat := n.seat(local, own)
 		n.loop.wrap = func(m core.Machine) core.Machine { return o.Wrap(seat, m) }
 	}
-	n.pool = sign.NewPool(n.verifier, wireLimits(cfg.Cluster, g), g.N(), cfg.Node.Crypto.Workers, q.IngressBytes)
+	n.pool = sign.NewPool(n.verifier, shared.Wire(), g.N(), cfg.Node.Crypto.Workers, q.IngressBytes)
 	n.loop.inbox = listening{n.pool, &n.ages}
 	return n, nil
 }
 
 // assembleRest makes what needs the folder, which is locked.
-func (n *Node) assembleRest(a app.Application, c core.Config, real *clock.Real, signer *sign.Signer, o Options) error {
+func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, signer *sign.Signer, o Options) error {
 	var err error
-	if n.rules, err = rulesOf(n.cfg.Cluster); err != nil {
-		return err
-	}
 	if n.durable() {
 		if n.trust, err = delivery.OpenTrust(n.cfg.Dir, n.folder.Write); err != nil {
 			return err
@@ -279,24 +277,22 @@ func (n *Node) assembleRest(a app.Application, c core.Config, real *clock.Real, 
 		_, err := store.Get(ordinal)
 		return err == nil && delivery.Outlives(a)
 	}
-	c, past, err := n.openLog(c, signer, o, usable, len(store.List()))
-	if err != nil {
-		return err
+	var past *past
+	if n.durable() {
+		l.Log = &host.Log{MaxBytes: int64(n.cfg.Node.Storage.MaxBytes), Keeps: delivery.Outlives(a), Usable: usable}
+		if past, err = n.openLog(l, signer, o, len(store.List())); err != nil {
+			return err
+		}
 	}
-	n.silentKeys = host.SilentKeys(n.cfg.Cluster)
-	h := host.Config{Rules: n.rules, Core: c, Header: n.keyring.Header(n.self), Silent: n.silentKeys}
-	if h.Next, err = n.newSuccession(); err != nil {
-		return errors.Join(err, n.journal.close())
+	if n.changes != nil {
+		l.Changes = n.changes
 	}
-	h.Began = n.beganAfter()
-	if n.last.Epoch == n.epoch {
-		h.Ending = n.last.Ending
-		n.ending.Store(&h.Ending)
+	l.Began = n.beganAfter()
+	if ending := n.last.Ending; n.last.Epoch == n.epoch {
+		l.Ending = ending
+		n.ending.Store(&ending)
 	}
-	if n.journal != nil {
-		h.Log = &host.Log{MaxBytes: int64(n.cfg.Node.Storage.MaxBytes), Keeps: delivery.Outlives(a), Usable: usable}
-	}
-	replica, err := host.New(h)
+	replica, err := n.shared.NewHost(l)
 	if err != nil {
 		return errors.Join(err, n.journal.close())
 	}

@@ -34,7 +34,7 @@ func (o *Overloaded) Unwrap() error { return ErrOverloaded }
 // NotIntroduced is the error of an update for which there was no room among those that wait to be introduced.
 func (n *Node) NotIntroduced() error {
 	return &Overloaded{Setting: "queues.submit_bytes", Fixed: n.durable(),
-		What: fmt.Sprintf("%d bytes of updates wait to be introduced at most", submitLimit(n.cfg))}
+		What: fmt.Sprintf("%d bytes of updates wait to be introduced at most", n.submitLimit)}
 }
 
 // Crowded is the error of an update that was ordered without effect, because this replica has had too many new clients

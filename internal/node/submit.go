@@ -19,14 +19,14 @@ var ErrReplicaUpdates = errors.New("replicas may not submit")
 // ErrReplicaUpdates, ErrOversized, ErrFalseDecision, ErrApplication, ErrExcluded, ErrClosed; the update has then not
 // been accepted.
 func (n *Node) Submit(u wire.Update) error {
-	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.ballot.Meant(u.Payload) {
+	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) {
 		return fmt.Errorf("%w: this cluster has replicas_submit = false; submit with the key of a client, which "+
 			"prime change --add-client admits", ErrReplicaUpdates)
 	}
 	if limit := n.cfg.Cluster.Limits.UpdateBytes; len(u.Payload) > limit {
 		return fmt.Errorf("%w: it has %d bytes and the cluster's update_bytes is %d", ErrOversized, len(u.Payload), limit)
 	}
-	if n.ballot.False(u.Payload) {
+	if n.Ballot().False(u.Payload) {
 		return fmt.Errorf("%w: it says that it ends epoch %d, and not as many replicas as a change needs have signed it; "+
 			"change the cluster with prime change", ErrFalseDecision, n.epoch)
 	}
@@ -41,9 +41,9 @@ func (n *Node) Submit(u wire.Update) error {
 		n.overloaded.Add(1)
 		return n.behind(a.Bytes)
 	}
-	room := submitLimit(n.cfg) - int(n.loop.pending.Load())
+	room := n.submitLimit - int(n.loop.pending.Load())
 	n.updates.accept(u.Client, u.Seq)
-	added, open := n.loop.submits.offer(u, len(u.Payload)+updateOverhead, room)
+	added, open := n.loop.submits.offer(u, len(u.Payload)+host.UpdateOverhead, room)
 	switch {
 	case added:
 		n.submitted.Add(1)
@@ -57,7 +57,7 @@ func (n *Node) Submit(u wire.Update) error {
 }
 
 // Silences reports whether a key is a replica's in a cluster whose replicas may not submit.
-func (n *Node) Silences(client wire.ClientID) bool { return n.silentKeys[client] }
+func (n *Node) Silences(client wire.ClientID) bool { return n.shared.Silences(client) }
 
 // RequestTransfer has a transfer point of this replica ordered: its application waits for one. It does not wait itself.
 // See app.Transferrer.
@@ -89,6 +89,3 @@ func (n *Node) missed(upTo uint64) {
 
 // errMissed is why nobody here knows what became of an update.
 var errMissed = errors.New("the application goes on after records that it was not given")
-
-// updateOverhead is what an update is charged besides its payload, so that empty ones are bounded too.
-const updateOverhead = 256

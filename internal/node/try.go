@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/threshold"
 )
@@ -13,11 +14,7 @@ func Try(cfg config.Config, scheme threshold.Scheme) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	g, err := cfg.Cluster.Group()
-	if err != nil {
-		return err
-	}
-	does, err := rulesOf(cfg.Cluster)
+	shared, err := host.NewShared(cfg.Cluster)
 	if err != nil {
 		return err
 	}
@@ -25,18 +22,17 @@ func Try(cfg config.Config, scheme threshold.Scheme) error {
 	if err != nil {
 		return err
 	}
-	shares, err := openShares(cfg, g, scheme)
+	shares, err := openShares(cfg, shared.Group(), scheme)
 	if err != nil {
 		return err
 	}
-	incarnations := firstIncarnations(g)
-	keyring, err := newKeyring(cfg.Cluster, g, incarnations, shares)
+	keyring, err := shared.Keyring(shares)
 	if err != nil {
 		return err
 	}
 	if _, err := sign.NewSigner(keyring, rule, group.ID(cfg.Node.ID), cfg.Key); err != nil {
 		return err
 	}
-	_, err = does.New(newCoreConfig(cfg, g, incarnations, 0, false))
+	_, err = shared.NewCore(localOf(cfg, 0, false))
 	return err
 }

@@ -103,11 +103,11 @@ func TestMaxFrames(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, nil)
 	cfg := c.config(1)
-	g, err := cfg.Cluster.Group()
+	shared, err := host.NewShared(cfg.Cluster)
 	if err != nil {
 		t.Fatal(err)
 	}
-	limits, frame := wireLimits(cfg.Cluster, g), MaxFrame(cfg.Cluster)
+	limits, frame := shared.Wire(), MaxFrame(cfg.Cluster)
 	last := wire.Kind(0)
 	for k := wire.KindPreorderRequest; k <= wire.LastKind; k++ {
 		if k.String() == "unknown" {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -26,7 +27,8 @@ type WrapContext struct {
 	Twin func() core.Machine
 }
 
-func (n *Node) seat(c core.Config, s *sign.Signer) WrapContext {
+func (n *Node) seat(l host.Local, s *sign.Signer) WrapContext {
+	c := n.shared.CoreConfig(l)
 	sign, header := n.signing(s), n.keyring.Header(n.self)
 	return WrapContext{
 		Self: n.self, Group: c.Group, Incarnations: c.Incarnations, Limits: c.Limits, Retransmit: c.Timing.Retransmit,
@@ -36,7 +38,7 @@ func (n *Node) seat(c core.Config, s *sign.Signer) WrapContext {
 			return env
 		},
 		Twin: func() core.Machine {
-			twin, err := n.rules.New(c)
+			twin, err := n.shared.NewCore(l)
 			if err != nil {
 				return nil
 			}

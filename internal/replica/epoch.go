@@ -75,6 +75,7 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *marker.Fol
 		Silent: silent || resigned, Remains: silent && heir == nil && o.memory == membership.LogPart, Doubts: afresh,
 		Transport: net, Log: o.Log, Threshold: o.Threshold, Check: o.Check, Wrap: o.Machine, Folder: folder,
 		Disk: o.Disk, Changes: changes, Heir: heir, Troubles: o.lacks, Newest: t.lifecycle.newest, Vouch: o.confirmMemory(t),
+		OwnTransport: o.Transport != nil,
 	})
 	if err != nil {
 		asked.Close()
