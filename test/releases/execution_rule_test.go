@@ -1,0 +1,68 @@
+package releases
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/primebft/prime/internal/local"
+)
+
+// TestRelease3LogKeepsItsExecutionRule: with prime.WithTransport, release 3 executed an update that looks like a
+// reconfiguration certificate, which other durable replicas turn into a no-op. Every later start delivers that update
+// again, with and without the option.
+func TestRelease3LogKeepsItsExecutionRule(t *testing.T) {
+	c := newRelease3Cluster(t)
+	c.embed(true)
+	c.start(release3, c.all...)
+	acknowledged := []update{
+		c.submit(2, "before"),
+		c.submit(2, "prime-change-decision-v1"+string(make([]byte, 46))),
+		c.submit(2, "after"),
+	}
+	c.check(acknowledged)
+	for _, ownTransport := range []bool{true, false, true} {
+		c.stop(c.all...)
+		c.embed(ownTransport)
+		c.start(today, c.all...)
+		acknowledged = append(acknowledged, c.submit(2, "after a restart"))
+		c.check(acknowledged)
+		for _, id := range c.all {
+			c.checkDelivered(id, acknowledged)
+		}
+	}
+}
+
+// submit submits an update at a replica's control socket.
+func (c *replicas) submit(id int, payload string) update {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	conn, err := local.Dial(ctx, c.folder(id))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer conn.Close()
+	r, err := conn.Submit(ctx, []byte(payload))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return update{Ordinal: r.Ordinal, Index: r.Index, Payload: payload, Value: r.Result}
+}
+
+// checkDelivered checks that the application in an embedded replica's current process was given these updates.
+func (c *replicas) checkDelivered(id int, updates []update) {
+	c.t.Helper()
+	last := updates[len(updates)-1].Ordinal
+	lines := c.running[id].until("the last update", func(lines []string) bool {
+		return slices.ContainsFunc(parsed[watched](c.t, lines), func(w watched) bool { return w.Ordinal >= last })
+	})
+	delivered := parsed[watched](c.t, lines)
+	for _, u := range updates {
+		if !slices.ContainsFunc(delivered, func(w watched) bool {
+			return w.Ordinal == u.Ordinal && w.Index == u.Index && string(w.Payload) == u.Payload
+		}) {
+			c.t.Errorf("the application of r%d was not given %.30q at %d.%d", id, u.Payload, u.Ordinal, u.Index)
+		}
+	}
+}
