@@ -43,9 +43,10 @@ type ends struct {
 	refused []effect.Refusal
 }
 
-func newEnds(t *testing.T) *ends {
+// newEnds makes one under some rules. Under rules 1 a decision does not make a checkpoint due, so fillers are needed.
+func newEnds(t *testing.T, number int) *ends {
 	t.Helper()
-	a := &alone{Host: newHostEvery(t, group.MustNew(0, 0), rules.Newest, 0, 6), t: t, log: memory.New(0), now: ms}
+	a := &alone{Host: newHostEvery(t, group.MustNew(0, 0), number, 0, 6), t: t, log: memory.New(0), now: ms}
 	e := &ends{alone: a, next: &succession{}}
 	a.cfg.Next = e.next
 	a.see = e.look
@@ -80,7 +81,7 @@ func (e *ends) say(what string) {
 // stable.
 func TestEndOfEpoch(t *testing.T) {
 	t.Parallel()
-	e := newEnds(t)
+	e := newEnds(t, 1)
 	for _, what := range []string{Filler, "one", "decided", "two", Filler} {
 		e.say(what)
 	}
@@ -111,8 +112,7 @@ func TestEndOfEpoch(t *testing.T) {
 // can end.
 func TestDecisionMakesCheckpointDue(t *testing.T) {
 	t.Parallel()
-	e := newEnds(t)
-	e.use(e.core) // which asks what a decision is, now that there is an answer
+	e := newEnds(t, rules.Newest)
 	e.say("one")
 	if e.say("decided"); e.last == nil || e.Ending().Cut != e.Ending().Decided || e.last.Ordinal != e.Ending().Cut {
 		t.Fatalf("the epoch ends by %+v with the state %+v", e.Ending(), e.last)
@@ -126,7 +126,7 @@ func TestDecisionMakesCheckpointDue(t *testing.T) {
 // change was not known here at first.
 func TestLastCheckpointFails(t *testing.T) {
 	t.Parallel()
-	e := newEnds(t)
+	e := newEnds(t, 1)
 	e.next.unknown = true
 	e.say("decided")
 	for e.Ending().Cut == 0 && e.seq < 100 {

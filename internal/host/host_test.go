@@ -38,7 +38,7 @@ func newHostEvery(t *testing.T, g group.Group, number int, most int64, ordinals 
 		t.Fatal(err)
 	}
 	h, err := New(Config{
-		Rules: r, Header: wire.Header{Sender: 1, Epoch: 1, Incarnation: 1},
+		Rules: r, Header: wire.Header{Sender: 1, Epoch: 1, Incarnation: 1}, Next: &succession{},
 		Core: core.Config{
 			Self: 1, Group: g, Epoch: 1, Incarnations: slices.Repeat([]uint32{1}, g.N()), Wall: int64(time.Hour),
 			Limits: core.Limits{UpdateBytes: 1 << 16, RequestBytes: 1 << 18, RequestUpdates: 64, InFlight: 64,
