@@ -120,7 +120,7 @@ func (t *turn) detach() {
 		size += len(t.batch[i].Payload)
 	}
 	if cap(t.memory) < size || cap(t.memory) > mostKept {
-		t.memory = make([]byte, 0, max(size, batchBytes))
+		t.memory = make([]byte, 0, max(size, min(2*size, batchBytes)))
 	}
 	b := t.memory[:0]
 	for i := range t.batch {
