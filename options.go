@@ -27,7 +27,7 @@ func WithWrappedTransport(wrap func(transport.Transport) (transport.Transport, e
 	return func(o *options) { o.WrapLinks = wrap }
 }
 
-// WithLogger makes the replica log to l. The default logs nothing.
+// WithLogger makes the replica log to l. The default, and nil, logs nothing.
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.Log = l } }
 
 // WithListeners gives the replica sockets that already listen, for peers and for clients, instead of the configured
@@ -74,9 +74,14 @@ func WithMachine(wrap node.Wrap) Option { return func(o *options) { o.Machine = 
 func WithDisk(d file.Disk) Option { return func(o *options) { o.Disk = d } }
 
 func newOptions(list []Option) replica.Options {
-	o := options{Log: slog.New(slog.DiscardHandler), Version: build.Known().String()}
+	o := options{Version: build.Known().String()}
 	for _, set := range list {
-		set(&o)
+		if set != nil {
+			set(&o)
+		}
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
 	}
 	return replica.Options(o)
 }

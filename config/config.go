@@ -98,7 +98,8 @@ type Limits struct {
 	NamedBytes int
 }
 
-// Node is the configuration of one replica; nothing in it has to agree with other replicas'.
+// Node is the configuration of one replica; nothing in it has to agree with other replicas'. A replica replaces values
+// that could harm its cluster: see Safe.
 type Node struct {
 	Preset        Preset // whose values hold where node.toml is silent; empty is PresetLAN
 	ID            int    // which of the cluster's replicas this is
@@ -170,11 +171,11 @@ type Suspect struct {
 	KLat     float64       // acceptable variability of the latency of urgent messages: longest over shortest
 	Delta    time.Duration // longest pause that a correct leader makes between proposals; more than Timing.Propose + Check
 	Floor    time.Duration // least turnaround that a correct leader is taken to need
-	Ping     time.Duration // between two measurements of round trips; 0: leaders are not judged, and never replaced
+	Ping     time.Duration // between two measurements of round trips; 0 is replaced by the preset's value
 	Check    time.Duration // how often what the leader owes is looked at
 	Window   time.Duration // how long a turnaround counts at least; twice as long at most
 	MaxStall time.Duration // own standstill that may be taken out of the measurements in a Window
-	Overdue  time.Duration // how long a turnaround may be longer than usual in a Window; 0: that is not judged
+	Overdue  time.Duration // how long a turnaround may be longer than usual in a Window; 0 is replaced likewise
 }
 
 // Network is this replica's use of its links.

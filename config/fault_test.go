@@ -284,7 +284,7 @@ func TestLeadersAreJudgedFairly(t *testing.T) {
 	n := LAN()
 	n.ID, n.Suspect.Ping, n.Suspect.Delta = 1, 0, time.Millisecond
 	if err := n.Validate(); err != nil {
-		t.Errorf("leaders are not judged at all: %v", err)
+		t.Errorf("release 3 accepted ping 0 with any delta: %v", err)
 	}
 }
 

@@ -141,19 +141,24 @@ func exposed(dir string) error {
 }
 
 // Check names every fault in dir, a replica's folder or a cluster's with some of its replicas' folders; nil if there is none.
+// Unlike Load, it also reports values that a replica replaces when it starts (see Node.Safe).
 func Check(dir string) error {
 	if p := reachable(dir); p != nil {
 		return p
 	}
 	if _, err := os.Stat(filepath.Join(dir, NodeFile)); err == nil {
-		_, err := Load(dir)
-		return err
+		c, err := Load(dir)
+		if err != nil {
+			return err
+		}
+		return c.unsafeSettings()
 	}
 	cluster, err := LoadCluster(filepath.Join(dir, ClusterFile))
 	var errs []error
 	if err != nil {
 		errs = append(errs, err)
 	}
+	var builtIn *Config // the first replica with a built-in application; what one behind a socket computes is unknown
 	for id := 1; id <= group.MaxReplicas; id++ {
 		folder := filepath.Join(dir, fmt.Sprintf("r%d", id))
 		if info, statErr := os.Stat(folder); statErr != nil || !info.IsDir() {
@@ -163,6 +168,11 @@ func Check(dir string) error {
 		if loadErr != nil {
 			errs = append(errs, loadErr)
 			continue
+		}
+		errs = append(errs, c.unsafeSettings())
+		if c.Node.App.Kind != "socket" {
+			builtIn = cmp.Or(builtIn, &c)
+			errs = append(errs, c.sameApplication(*builtIn))
 		}
 		if c.Node.ID != id {
 			errs = append(errs, &Problem{File: filepath.Join(folder, NodeFile), Field: "id",

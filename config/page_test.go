@@ -35,7 +35,8 @@ func configurationPage(t *testing.T) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tables := strings.NewReplacer("{cluster.toml}\n", clusterTable(), "{node.toml}\n", nodeTable())
+	tables := strings.NewReplacer("{cluster.toml}\n", clusterTable(), "{node.toml}\n", nodeTable(),
+		"{safe ranges}\n", safeTable())
 	return []byte(tables.Replace(string(text)))
 }
 
@@ -76,6 +77,21 @@ func nodeTable() string {
 			fmt.Fprintf(&b, "%s |", value)
 		}
 		fmt.Fprintf(&b, " %s |\n", flat(s.doc))
+	}
+	return b.String()
+}
+
+// safeTable has the safe range of every setting of node.toml.
+func safeTable() string {
+	var b strings.Builder
+	b.WriteString("| setting | safe range | reason |\n|---|---|---|\n")
+	n := LAN()
+	for _, row := range safeRanges {
+		within := "any"
+		if row.within != nil {
+			within = row.within(&n).text
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", row.setting, within, row.reason)
 	}
 	return b.String()
 }

@@ -158,7 +158,7 @@ var nodeSettings = []setting[Node]{
 		func(n *Node) value { return span{&n.Suspect.Delta, time.Millisecond, time.Minute} }},
 	{"suspect", "floor", false, "Least turnaround that a correct leader is taken to need. The limit is k_lat times it, or times what is measured, and delta.",
 		func(n *Node) value { return span{&n.Suspect.Floor, time.Millisecond, time.Minute} }},
-	{"suspect", "ping", false, "Between two measurements of round trips; \"0s\": leaders are not judged, and never replaced.",
+	{"suspect", "ping", false, "Between two measurements of round trips.",
 		func(n *Node) value { return span{&n.Suspect.Ping, 0, time.Minute} }},
 	{"suspect", "check", false, "How often what the leader owes is looked at; also the shortest standstill of its own that a replica notices.",
 		func(n *Node) value { return span{&n.Suspect.Check, time.Millisecond, time.Second} }},
@@ -167,7 +167,7 @@ var nodeSettings = []setting[Node]{
 	{"suspect", "max_stall", false, "Own standstill that a replica may take out of its measurements in a window; at most window.",
 		func(n *Node) value { return span{&n.Suspect.MaxStall, 0, time.Hour} }},
 	{"suspect", "overdue", false,
-		"How long a leader may be slower in a window than the work of the others needs. \"0s\": for ever.",
+		"How long a leader may be slower in a window than the work of the others needs.",
 		func(n *Node) value { return span{&n.Suspect.Overdue, 0, time.Hour} }},
 
 	{"network", "rate_bits", false, "How fast each link is written, bits per second; 0: as fast as it goes.",

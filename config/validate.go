@@ -179,7 +179,7 @@ func (n Node) checkSuspect() []*Problem {
 	var problems []*Problem
 	s := n.Suspect
 	if s.Ping == 0 {
-		return nil // nobody is judged
+		return nil // earlier releases accepted this with any other values; Safe replaces them
 	}
 	least := func(field string, got time.Duration, ok bool, remedy, what string) {
 		if !ok {
@@ -189,7 +189,7 @@ func (n Node) checkSuspect() []*Problem {
 	least("delta", s.Delta, s.Delta > n.Timing.Propose+s.Check, "make it more than "+spanText(n.Timing.Propose+s.Check)+
 		", or shorten timing.propose or suspect.check", "not more than timing.propose and suspect.check together: correct "+
 		"leaders would be replaced")
-	least("ping", s.Ping, s.Ping >= s.Check, "make it at least suspect.check, or 0s so that leaders are not judged",
+	least("ping", s.Ping, s.Ping >= s.Check, "make it at least suspect.check",
 		"less than suspect.check, "+spanText(s.Check))
 	least("window", s.Window, s.Window >= s.Ping, "make it at least suspect.ping", "less than suspect.ping, "+spanText(s.Ping))
 	least("max_stall", s.MaxStall, s.MaxStall <= s.Window, "make it at most suspect.window",

@@ -25,6 +25,7 @@ type configCheckCmd struct {
 // Help is shown below the flags.
 func (*configCheckCmd) Help() string {
 	return `Exits 2 and names file, line, field and remedy of each fault, settings that do not exist included; 0 if there is none.
+A value outside its safe range is a fault too, although the replica starts with it: the report names the value in use.
 
 Example:
   prime config check --dir demo
@@ -82,11 +83,13 @@ func (c *configShowCmd) Run(g *globals) error {
 		Node     map[string]any `json:"node,omitempty"` // not for a cluster's folder
 	}{clusterView: describe(c.Dir, cluster), Settings: cluster.Settings()}
 	var node *config.Node
+	var replaced []*config.Problem
 	if _, err := os.Stat(filepath.Join(c.Dir, config.NodeFile)); !errors.Is(err, os.ErrNotExist) {
 		loaded, err := config.Load(c.Dir)
 		if err != nil {
 			return err
 		}
+		loaded.Node, replaced = loaded.Node.Safe()
 		node = &loaded.Node
 		view.Node = node.Settings()
 	}
@@ -96,6 +99,9 @@ func (c *configShowCmd) Run(g *globals) error {
 	fmt.Fprintf(g.out, "# digest %s\n%s", view.Digest, cluster.Encode())
 	if node != nil {
 		fmt.Fprintf(g.out, "\n# %s\n%s", config.NodeFile, node.EncodeAll())
+	}
+	for _, p := range replaced {
+		fmt.Fprintf(g.out, "# %v\n", p)
 	}
 	return nil
 }

@@ -49,6 +49,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err := cfg.Validate(); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
+	cfg.Node = o.safeSettings(cfg.Node)
 	// Whose the folder is comes before anything else: another process that runs this replica has its addresses, too.
 	folder, err := node.Lock(cfg)
 	if errors.Is(err, marker.ErrUsed) && o.renews(cfg) {

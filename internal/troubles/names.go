@@ -11,4 +11,5 @@ const (
 	Device      = "device"       // a device with the replica's key does not answer
 	Path        = "path"         // small packets get through to a peer, and large ones do not
 	Journal     = "journal"      // the log is not on the disk that it was given
+	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
 )
