@@ -95,7 +95,7 @@ func TestSafeValues(t *testing.T) {
 	}
 }
 
-// TestSafeSettingsAreValidAndFinal: a replica validates its settings again in every epoch, and several layers call Safe.
+// TestSafeSettingsAreValidAndFinal: a replica validates its settings in every epoch, and several layers call Safe.
 func TestSafeSettingsAreValidAndFinal(t *testing.T) {
 	t.Parallel()
 	extremes := Extremes()

@@ -32,9 +32,10 @@ type Local struct {
 	Began uint64
 }
 
-// LocalOf returns the local settings that a node.toml selects in a cluster. The caller adds the clock, the seed, the
-// log and the known changes.
+// LocalOf returns the local settings that a node.toml selects in a cluster, with safe values in place of those that
+// could harm the cluster. The caller adds the clock, the seed, the log and the known changes.
 func LocalOf(n config.Node, c config.Cluster) Local {
+	n, _ = n.Safe()
 	t, q := n.Timing, n.Queues
 	return Local{
 		Self: group.ID(n.ID),

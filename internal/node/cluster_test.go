@@ -15,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/reply"
@@ -36,6 +37,8 @@ type cluster struct {
 	nodes []*Node // nil until opened
 	seqs  []uint64
 	logs  []*logBuffer
+
+	timing func(*core.Timing) // see Options
 }
 
 func newCluster(tb testing.TB, f, k int, change func(*config.Cluster, *config.Node)) *cluster {
@@ -72,7 +75,7 @@ func (c *cluster) config(id int) config.Config {
 // open starts replica id, which is closed when the test ends.
 func (c *cluster) open(id int, a app.Application, o Options) *Node {
 	c.tb.Helper()
-	o.Transport = c.net.Endpoint(id)
+	o.Transport, o.timing = c.net.Endpoint(id), c.timing
 	o.Log = slog.New(slog.NewTextHandler(c.logs[id-1], nil))
 	n, err := Open(c.config(id), a, o)
 	if err != nil {

@@ -89,6 +89,8 @@ type Options struct {
 	// Troubles is where the node says what the machine around it lacks; nil: nowhere.
 	Troubles *troubles.List
 	Doubts   bool // it lost its log in an earlier epoch, and may have been in this one, too
+
+	timing func(*core.Timing) // lets a test set timers outside their safe ranges; may be nil
 }
 
 // Node is a running replica.
@@ -202,6 +204,9 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	}
 	g, real := shared.Group(), clock.NewReal()
 	local := localOf(cfg, real.Wall(), o.Check)
+	if o.timing != nil {
+		o.timing(&local.Timing)
+	}
 	n := &Node{
 		shared: shared, submitLimit: local.PendingBytes,
 		silent: o.Silent, mode: mode, self: group.ID(cfg.Node.ID), epoch: cfg.Cluster.Epoch, cfg: cfg, log: o.Log,

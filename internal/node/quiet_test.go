@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
 )
 
 // TestLongWithoutQuorum: while two of four replicas are away nothing is executed, and the others remember what they
@@ -14,10 +15,10 @@ import (
 func TestLongWithoutQuorum(t *testing.T) {
 	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {
 		n.Storage.Mode, n.Storage.MaxBytes = config.StorageDurable, 16<<20
-		n.Suspect.Ping, n.Suspect.Check = 2*time.Millisecond, time.Millisecond
 		cl.Limits.OrdinalWindow, cl.Limits.CheckpointOrdinals = 4, 8
 		cl.Rules = 3 // under later rules idle replicas remember nothing, and those that wait remember less
 	})
+	c.timing = func(t *core.Timing) { t.Suspect.Ping, t.Suspect.Check = 2*time.Millisecond, time.Millisecond }
 	open := func(id int) { c.open(id, new(locked), Options{SegmentBytes: 1 << 18}) }
 	for id := 1; id <= 3; id++ {
 		open(id)

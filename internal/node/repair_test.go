@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
@@ -35,7 +34,8 @@ func (h *hider) Step(now clock.Instant, in core.Input, out *effect.Output) {
 // take a minute.
 func TestHiddenRequestsComeInParts(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Timing.Fetch = time.Minute })
+	c := newCluster(t, 1, 0, nil)
+	c.timing = func(t *core.Timing) { t.Fetch = time.Minute }
 	c.open(2, echo, Options{Check: true, Wrap: func(_ WrapContext, m core.Machine) core.Machine { return &hider{m} }})
 	c.openAll()
 	c.runAll(300, 2, 3)
