@@ -71,11 +71,16 @@ func (r *Replica) follow(now clock.Instant, out *effect.Output) {
 		r.install(now, w, out)
 		r.proceed(now, out)
 	}
-	if w := r.change.Chosen(); w != nil {
-		r.order.Await(now, w)
-	}
+	r.awaitChosen(now)
 	if r.cfg.Check {
 		r.check()
+	}
+}
+
+// awaitChosen makes ordering accept the missing proposals of earlier views that the leader's REPLAY binds.
+func (r *Replica) awaitChosen(now clock.Instant) {
+	if w := r.change.Chosen(); w != nil {
+		r.order.Await(now, w)
 	}
 }
 

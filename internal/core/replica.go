@@ -124,7 +124,7 @@ func New(cfg Config) (*Replica, error) {
 		checkpoints: checkpoint.New(checkpoint.Config{
 			Self: cfg.Self, Group: cfg.Group, Interval: cfg.Timing.Retransmit,
 		}),
-		transfers:    transfers{last: make([]int64, n)},
+		transfers:    newTransfers(&cfg),
 		behindAt:     clock.Never,
 		recallAt:     clock.Never,
 		recallCredit: make([]int, n), recallRefill: make([]clock.Instant, n),

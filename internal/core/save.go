@@ -95,6 +95,7 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*Replica, erro
 			r.change.OnDelivered(report, &effect.Output{Past: true})
 		}
 	}
+	r.awaitChosen(now) // an image does not have this, and the first logged input may be an awaited proposal
 	for id := range r.blacklist.All() {
 		r.preorder.Blacklist(id)
 		r.order.Blacklist(id, r.preorder.Rows())

@@ -53,6 +53,7 @@ type script struct {
 	heard     func(at clock.Instant, to, from group.ID, env *wire.Envelope) // sees what arrives, for tests in Go; may be nil
 	sent      func(at clock.Instant, from group.ID, to group.Set, env *wire.Envelope)
 	stepped   func(id group.ID, out *effect.Output)
+	stepping  func(id group.ID, in core.Input) (after func(*effect.Output))
 	shared    bool // proofs are threshold signatures
 	loaded    int  // updates of load lines
 	states    checkpoints
@@ -276,7 +277,12 @@ func (s *script) propose(t *testing.T, d *datadriven.TestData) {
 
 func (s *script) step(id group.ID, in core.Input) {
 	var out effect.Output
+	after := func(*effect.Output) {}
+	if s.stepping != nil {
+		after = s.stepping(id, in)
+	}
 	s.machine(id).Step(s.now, in, &out)
+	after(&out)
 	for _, e := range out.Events {
 		if !s.muted[e.Kind] {
 			fmt.Fprintf(&s.log, "%s %s: %s\n", time.Duration(s.now), id, e)

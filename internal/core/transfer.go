@@ -19,10 +19,22 @@ const transferRetry = time.Second
 // state that the others have (docs/state-transfer.md). They bypass the sessions, for no client submits them.
 type transfers struct {
 	// last is when the last one of each origin was ordered, Unix nanoseconds; 0 if there was none. It is replicated state.
-	last     []int64
+	last []int64
+	// earliest is the lowest time that last records. From ZeroTimeRules on it is 1, so that a transfer point at ordered
+	// time 0 is not taken for none.
+	earliest int64
 	wanted   bool          // the own application waits for one
 	underway bool          // it has been introduced, or is about to be, and not been executed yet
 	at       clock.Instant // when to introduce it
+}
+
+// newTransfers returns the state of a replica that has executed no transfer point.
+func newTransfers(cfg *Config) transfers {
+	t := transfers{last: make([]int64, cfg.Group.N())}
+	if cfg.Rules >= ZeroTimeRules {
+		t.earliest = 1
+	}
+	return t
 }
 
 // want notes that the own application waits for a transfer point that is ordered after this. wall is the calendar at Instant 0.
@@ -52,7 +64,7 @@ func (t *transfers) execute(now clock.Instant, origin, self group.ID, ordered in
 	last := t.last[origin.Index()]
 	effective := last == 0 || ordered-last >= int64(TransferPause)
 	if effective {
-		t.last[origin.Index()] = ordered
+		t.last[origin.Index()] = max(ordered, t.earliest)
 	}
 	if origin == self {
 		t.underway = false
