@@ -130,9 +130,8 @@ func parse(text []byte) (*Receipt, error) {
 	case t.Format != format || t.Version < 1:
 		return nil, fmt.Errorf("it does not say \"format\": %q and a version", format)
 	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields() // people would take a "payload" in a file that holds for something that was signed
-	if err := d.Decode(&t); err != nil {
+	// Readers of a valid receipt would take an extra "payload" or a second "result" for signed.
+	if err := saved.JSON(text, &t); err != nil {
 		return nil, err
 	}
 	return t.read()

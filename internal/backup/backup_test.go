@@ -209,6 +209,7 @@ func TestTrust(t *testing.T) {
 	if err := signed(change("anna")).Trust(trusted, &anna); err != nil {
 		t.Errorf("a change that operators have signed: %v", err)
 	}
+	unreadable := bytes.Replace(change("anna"), []byte(`"next": "`), []byte(`"next": "[`), 1)
 	other := trusted
 	other.ID[1]++
 	for name, err := range map[string]error{
@@ -217,7 +218,7 @@ func TestTrust(t *testing.T) {
 		"f trusted keys":         signed().Trust(trusted, &anna),
 		"a stranger's change":    signed(change("eve")).Trust(trusted, &anna),
 		"operators are unknown":  signed(change("anna")).Trust(trusted, nil),
-		"a change that is none":  signed(json.RawMessage(`{}`)).Trust(trusted, &anna),
+		"a change that is none":  signed(unreadable).Trust(trusted, &anna),
 		"a change to other keys": genuine(t, cluster("x"), "x", "state", change("anna")).Trust(trusted, &anna),
 	} {
 		if !errors.Is(err, ErrUntrusted) {

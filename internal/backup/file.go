@@ -30,6 +30,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/node"
 	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/saved"
 	"github.com/primebft/prime/internal/snapshot"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -205,8 +206,13 @@ func readDescription(r io.ReaderAt, size int64) (d description, end int64, err e
 	if sha256.Sum256(b[:end-sha256.Size]) != [sha256.Size]byte(b[end-sha256.Size:]) {
 		return d, 0, fmt.Errorf("%w: its description is not as it was written", ErrDamaged)
 	}
-	if err := json.Unmarshal(b[prefixSize:end-sha256.Size], &d); err != nil {
+	if err := saved.JSON(b[prefixSize:end-sha256.Size], &d); err != nil {
 		return d, 0, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	for i, text := range d.Changes { // Trust parses them only if it needs them
+		if err := reconfig.CheckFormat(text); err != nil { // not wrapped: it is no fault of the reader's configuration
+			return d, 0, fmt.Errorf("%w: changes[%d]: %s", ErrDamaged, i+1, err.Error())
+		}
 	}
 	return d, end, nil
 }

@@ -26,7 +26,8 @@ var alike = map[string][]string{
 	"internal/core/viewchange": {"selection", "valid"},
 	"internal/core/effect":     {"Append", "Link", "stateVersion", "firstVersion"},
 	"internal/core": {"deliver", "take", "checkpoint", "overdue", "transfers.execute", "TransferPause", "Culprit",
-		"follows", "fits", "ahead", "ViewWindow", "LaneWindow", "maxAhead", "next", "needsFreshTime", "NamedBytes"},
+		"follows", "fits", "ahead", "ViewWindow", "LaneWindow", "maxAhead", "next", "needsFreshTime", "NamedBytes",
+		"newTransfers"},
 	"internal/parts": {"New", "Cut", "Join", "Root", "shards"},
 }
 

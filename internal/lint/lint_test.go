@@ -121,7 +121,7 @@ var mayImport = map[string][]string{
 	"follow": {"app", "client", "config", "internal/delivery", "internal/reader"},
 	"internal/backup": {"config", "internal/blocks", "internal/core/effect", "internal/durable", "internal/host",
 		"internal/marker", "internal/node", "internal/operator", "internal/reader", "internal/reconfig",
-		"internal/snapshot", "internal/transfer", "internal/wire"},
+		"internal/saved", "internal/snapshot", "internal/transfer", "internal/wire"},
 	"internal/lab": {"config", "internal/bench", "internal/bench/", "internal/group", "transport/emulate/wan"},
 	"internal/attack": {"internal/core", "internal/core/", "internal/sign", "internal/wire", "internal/group",
 		"internal/clock", "internal/trace"},

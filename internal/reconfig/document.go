@@ -27,7 +27,8 @@ const (
 )
 
 // version is the latest form of documents that this program reads. Only those that name a backup need it. Renewals,
-// resets and what survivors begin have form 2, all others form 1.
+// resets and what survivors begin have form 2, all others form 1. Unknown fields are refused, so a new field needs a
+// new version.
 const version = 3
 
 const domainChange = "prime-change-v1\x00"
@@ -62,12 +63,12 @@ type documentText struct {
 }
 
 type changeText struct {
-	Cluster   string    `json:"cluster"`
-	Epoch     uint32    `json:"epoch"`
-	Before    string    `json:"before"`
-	Until     time.Time `json:"until"`
-	Absent    []int     `json:"absent,omitempty"`
-	Operators Operators `json:"operators"`
+	Cluster   string        `json:"cluster"`
+	Epoch     uint32        `json:"epoch"`
+	Before    string        `json:"before"`
+	Until     time.Time     `json:"until"`
+	Absent    []int         `json:"absent,omitempty"`
+	Operators operatorsText `json:"operators"`
 
 	Survivors *survivorsText `json:"survivors,omitempty"`
 	Renewal   *renewalText   `json:"renewal,omitempty"`
@@ -123,7 +124,7 @@ func (d *Document) Encode() []byte {
 		Version: form, Next: d.next, Signatures: encode(d.signatures.Text()),
 		Change: encode(changeText{
 			Cluster: hex.EncodeToString(c.Cluster[:]), Epoch: c.Epoch, Before: hex.EncodeToString(c.Before[:]),
-			Until: c.Until.UTC(), Absent: c.Absent, Operators: c.Operators, Survivors: c.Survivors.text(),
+			Until: c.Until.UTC(), Absent: c.Absent, Operators: c.Operators.text(), Survivors: c.Survivors.text(),
 			Renewal: c.Renewal.text(), Reset: c.Reset.text(),
 		}),
 	})
@@ -151,6 +152,12 @@ func ParseDocument(text []byte) (*Document, error) { return parse(text, nil) }
 // that is large, only after it has found the signatures of these operators.
 func ParseSigned(text []byte, operators Operators) (*Document, error) { return parse(text, &operators) }
 
+// CheckFormat checks that text is a well-formed document, without parsing its next configuration.
+func CheckFormat(text []byte) error {
+	_, err := parseOutside(text)
+	return err
+}
+
 // parse reads a document; operators are nil if it need not be signed.
 func parse(text []byte, operators *Operators) (*Document, error) {
 	d, err := parseOutside(text)
@@ -172,7 +179,7 @@ func parseOutside(text []byte) (*Document, error) {
 		return nil, fault("", "give the file that prime change wrote", "it is larger than any change of a cluster")
 	}
 	var t documentText
-	err := json.Unmarshal(saved.Text(text), &t)
+	err := saved.JSON(saved.Text(text), &t)
 	switch {
 	case t.Version > version:
 		return nil, fault("version", "use a newer version of Prime", "it is %d, and this program knows changes up to %d",
@@ -201,11 +208,12 @@ func notADocument(err error) error {
 
 func (d *Document) parseChange(text []byte) error {
 	var t changeText
-	if err := json.Unmarshal(text, &t); err != nil {
-		if len(config.Problems(err)) > 0 {
-			return within("operators", err)
-		}
-		return notADocument(err)
+	if err := saved.JSON(text, &t); err != nil {
+		return notADocument(fmt.Errorf("change: %w", err))
+	}
+	operators, err := t.Operators.readOptional()
+	if err != nil {
+		return within("operators", err)
 	}
 	cluster, err := unhex("cluster", t.Cluster, 32)
 	if err != nil {
@@ -228,14 +236,14 @@ func (d *Document) parseChange(text []byte) error {
 		return err
 	}
 	d.Change = Change{Cluster: [32]byte(cluster), Epoch: t.Epoch, Before: [32]byte(before), Until: t.Until.UTC(),
-		Absent: t.Absent, Operators: t.Operators, Survivors: survivors, Renewal: renewal, Reset: reset}
+		Absent: t.Absent, Operators: operators, Survivors: survivors, Renewal: renewal, Reset: reset}
 	return d.Change.check()
 }
 
 func (d *Document) parseSignatures(text []byte) (err error) {
 	var all []SignatureText
-	if err := json.Unmarshal(text, &all); err != nil {
-		return notADocument(err)
+	if err := saved.JSON(text, &all); err != nil {
+		return notADocument(fmt.Errorf("signatures: %w", err))
 	}
 	d.signatures, err = ReadSignatures("signatures", all)
 	return err

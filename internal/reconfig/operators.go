@@ -142,28 +142,38 @@ func parseOperators(data []byte) (Operators, error) {
 	if unknown := meta.Undecoded(); len(unknown) > 0 {
 		return Operators{}, fault(short(unknown[0].String()), "remove it", "there is no such setting")
 	}
+	if key, earlier := saved.Respelled(meta.Keys()); key != "" {
+		return Operators{}, fault(key, "remove one of them", "it is another spelling of %s", earlier)
+	}
 	return t.read()
 }
 
-// MarshalJSON writes the keys as operators.toml has them.
-func (o Operators) MarshalJSON() ([]byte, error) {
+// text returns the operators as files and documents have them.
+func (o Operators) text() operatorsText {
 	t := operatorsText{Quorum: o.Quorum, Keys: make([]string, len(o.Keys))}
 	for i, key := range o.Keys {
 		t.Keys[i] = hex.EncodeToString(key)
 	}
-	return json.Marshal(t)
+	return t
 }
+
+// readOptional is read, but accepts no operators at all, as in a key rotation of a cluster that has none.
+func (t operatorsText) readOptional() (Operators, error) {
+	if t.Quorum == 0 && len(t.Keys) == 0 {
+		return Operators{}, nil
+	}
+	return t.read()
+}
+
+// MarshalJSON writes the keys as operators.toml has them.
+func (o Operators) MarshalJSON() ([]byte, error) { return json.Marshal(o.text()) }
 
 // UnmarshalJSON reads what MarshalJSON wrote, and refuses operators that are not valid, but for none at all.
 func (o *Operators) UnmarshalJSON(data []byte) error {
 	var t operatorsText
 	err := json.Unmarshal(data, &t)
-	if err == nil && t.Quorum == 0 && len(t.Keys) == 0 {
-		*o = Operators{} // as a renewal has them where there are none
-		return nil
-	}
 	if err == nil {
-		*o, err = t.read()
+		*o, err = t.readOptional()
 	}
 	return err
 }

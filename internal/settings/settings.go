@@ -69,6 +69,10 @@ func Decode(name, page string, data []byte, into any) (File, error) {
 	if err != nil {
 		return f, f.syntax(err, page+" shows how it is written")
 	}
+	if key, earlier := saved.Respelled(meta.Keys()); key != "" { // a signed file must have one meaning
+		return f, &config.Problem{File: name, Line: f.first()[key], Field: fmt.Sprintf("%.80s", key),
+			What: fmt.Sprintf("it is another spelling of %.80s", earlier), Remedy: "write each key in lower case, once"}
+	}
 	if unknown := meta.Undecoded(); len(unknown) > 0 {
 		f.blame(unknown[:min(len(unknown), maxUnknown)], paths(reflect.TypeOf(into).Elem(), ""), page)
 	}

@@ -1,0 +1,40 @@
+package backup
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/saved/savedtest"
+)
+
+// TestAmbiguousDescriptions: a field in another case, a duplicate or an unknown field makes a backup invalid, also
+// inside a change that verification does not need.
+func TestAmbiguousDescriptions(t *testing.T) {
+	t.Parallel()
+	dir, c, from := t.TempDir(), cluster("r"), checkpoint(t, "state")
+	change := must(reconfig.NewDocument(reconfig.Change{Cluster: c.ID, Epoch: c.Epoch, Next: c, Until: then,
+		Operators: anna}))
+	change.Sign(key("anna", 0))
+	d := prove(c, from, said(c, "r", from, 1, 2))
+	d.Changes = []json.RawMessage{change.Encode()}
+	whole := encoded(t, d, from)
+	text := must(json.Marshal(d))
+	blocks := whole[len(frame(text)):]
+	if _, err := checked(t, dir, append(frame(text), blocks...)); err != nil {
+		t.Fatal(err)
+	}
+	seen := map[string]bool{}
+	for field, altered := range savedtest.Ambiguous(text) {
+		seen[field] = true
+		_, err := checked(t, dir, append(frame(altered), blocks...))
+		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), field+`"`) {
+			t.Errorf("field %s: got error %v", field, err)
+		}
+	}
+	if !seen["MANIFEST"] || !seen["session_window"] || !seen["OPERATOR"] {
+		t.Errorf("only these fields were altered: %v", seen)
+	}
+}

@@ -1,0 +1,77 @@
+package saved_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/saved"
+)
+
+type (
+	header struct {
+		Version int `json:"version"`
+	}
+	entry struct {
+		Keys []string `json:"keys,omitempty"`
+		Next *entry   `json:"next"`
+	}
+	signedFile struct {
+		header
+		Result  []byte          `json:"result"`
+		Until   time.Time       `json:"until"`
+		Entries []entry         `json:"entries"`
+		Later   json.RawMessage `json:"later"`
+		Hidden  int             `json:"-"`
+	}
+)
+
+func TestJSON(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		`{}`: "",
+		` { "result" : "YQ==", "version":1, "until":"2026-01-02T03:04:05Z" }` + "\r\n": "",
+		`{"\u0072esult":"YQ==","entries":[{"keys":["a"],"next":null},{"next":{}}]}`:    "",
+		`{"entries":null,"later":{"Any":[1e999]}}`:                                     "",
+
+		`{"result":"","result":""}`:                `duplicate field "result"`,
+		`{"result":"","\u0072esult":""}`:           `duplicate field "result"`,
+		`{"entries":null,"entries":[]}`:            `duplicate field "entries"`,
+		`{"entries":[{},{"keys":[],"keys":[]}]}`:   `duplicate field "entries[2].keys"`,
+		`{"RESULT":""}`:                            `unknown field "RESULT": it must be spelled "result"`,
+		`{"Version":1}`:                            `unknown field "Version": it must be spelled "version"`,
+		`{"reſult":""}`:                            `unknown field "re\u017fult": it must be spelled "result"`,
+		`{"entries":[{"next":{"\u212aeys":[]}}]}`:  `unknown field "entries[1].next.\u212aeys": it must be spelled "keys"`,
+		`{"Hidden":1}`:                             `unknown field "Hidden"`,
+		`{"\u001b[2J":1}`:                          `unknown field "\x1b[2J"`,
+		`{"` + strings.Repeat("x", 1000) + `":1}`:  `unknown field "` + strings.Repeat("x", 40) + `"`,
+		`{"version":"1"}`:                          "version",
+		`{}{}`:                                     "after top-level value",
+		`{"later":` + strings.Repeat("[", 100_000): "exceeded max depth",
+	} {
+		err := saved.JSON([]byte(text), &signedFile{})
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%.80s: got error %v, want %q", text, err, want)
+		}
+	}
+}
+
+// TestJSONFillsTheVersion: a caller can tell a newer format from a damaged file.
+func TestJSONFillsTheVersion(t *testing.T) {
+	t.Parallel()
+	var f signedFile
+	if err := saved.JSON([]byte(`{"new":1,"version":2}`), &f); err == nil || f.Version != 2 {
+		t.Errorf("version %d, error %v", f.Version, err)
+	}
+}
+
+// TestJSONRefusesMaps: a type whose keys cannot be checked is an error, and is not decoded leniently.
+func TestJSONRefusesMaps(t *testing.T) {
+	t.Parallel()
+	for _, v := range []any{new(map[string]int), new(any)} {
+		if saved.JSON([]byte(`{"a":1,"a":2}`), v) == nil {
+			t.Errorf("a %T is decoded", v)
+		}
+	}
+}
