@@ -129,6 +129,33 @@ func TestLegacyRuleAppliesOnlyToReplay(t *testing.T) {
 	}
 }
 
+// TestLegacyLogWithAValidDecision: a replica that executed a valid reconfiguration certificate under the legacy rule
+// has left its cluster's stream. Replay delivers the updates before the certificate, and is then refused.
+func TestLegacyLogWithAValidDecision(t *testing.T) {
+	t.Parallel()
+	log := memory.New(0)
+	old := startSingle(t, log, 0)
+	old.legacy = true
+	old.execute("first", "decided", "lost")
+	shared, l := singleShared(t)
+	l.Log = &Log{Usable: func(uint64) bool { return false }, StandardFrom: log.Extent().Next}
+	if _, err := shared.OpenLog(log, l, true); err != nil {
+		t.Fatal(err)
+	}
+	h, err := shared.NewHost(l)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.cfg.Next = &succession{} // takes "decided" for a valid certificate
+	var s single
+	past := Past{Log: log, Start: l.Log.Start, Limits: shared.Wire(),
+		Complete: func(m wire.Message) wire.Message { return m }}
+	_, err = h.Restore(&past, func(_ *record.Entry, out *effect.Output) error { s.collect(out); return nil })
+	if !errors.Is(err, ErrMissedDecision) || !slices.Equal(s.stream, []string{"first"}) {
+		t.Errorf("replay delivers %q, and ends with %v", s.stream, err)
+	}
+}
+
 // TestEmptyLogOfAReplicaThatHasRun: such a log is refused, and stays empty.
 func TestEmptyLogOfAReplicaThatHasRun(t *testing.T) {
 	t.Parallel()

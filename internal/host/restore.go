@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/primebft/prime/internal/clock"
@@ -59,6 +60,9 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 		if err := h.relive(replay, &e, &out); err != nil {
 			return err
 		}
+		if err := h.missedDecision(out.Deliver); err != nil {
+			return err
+		}
 		out.Deliver = h.finish(out.Deliver, 0)
 		h.again(&e, &out)
 		return each(&e, &out)
@@ -80,6 +84,27 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 	j.said = replay.SaidSoFar()
 	j.wants(h.out.Sends)
 	return h.now, nil
+}
+
+// ErrMissedDecision says that an earlier release executed a valid reconfiguration certificate as an ordinary update.
+var ErrMissedDecision = errors.New("the log contains a reconfiguration that was executed as an ordinary update")
+
+// missedDecision returns an error if a step under the legacy rule executed a valid reconfiguration certificate. The
+// peers ended the epoch there, so the rest of this log is not part of their stream.
+func (h *Host) missedDecision(all []effect.Delivery) error {
+	if !h.legacy || h.cfg.Next == nil {
+		return nil
+	}
+	for i := range all {
+		for _, u := range all[i].Updates {
+			if _, ok := h.cfg.Next.Decides(u.Payload, all[i].Time); ok {
+				return fmt.Errorf("%w: an earlier release ran with WithTransport and missed the end of the epoch at ordinal "+
+					"%d; discard the application's state, run prime recover, and start the replica without WithTransport",
+					ErrMissedDecision, all[i].Ordinal)
+			}
+		}
+	}
+	return nil
 }
 
 // restoreImage goes on with the image that the log begins with.
