@@ -87,7 +87,7 @@ func (w *world) demands() bool {
 // lost reports whether live correct replicas executed the next ordinal of n, and none of them can prove it any more and
 // too few are left to vouch for it: then n needs the state of a checkpoint.
 func (w *world) lost(n *node) (lost bool) {
-	if w.plan.limits.CheckpointOrdinals > 0 {
+	if w.plan.limits.CheckpointOrdinals > 0 && !w.failedApps {
 		return false // it is given a state
 	}
 	next, tellers := n.at+1, 0

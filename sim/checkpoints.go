@@ -2,15 +2,10 @@ package sim
 
 import (
 	"bytes"
-	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
-	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
@@ -18,14 +13,6 @@ import (
 
 // stateKept is how many checkpoints a node keeps, unless it needs more.
 const stateKept = 4
-
-// stored is a checkpoint that a node has: what the core, the stream and the application are after an ordinal.
-type stored struct {
-	ordinal uint64
-	digest  wire.Digest
-	state   []byte // effect.State
-	app     []byte // snapshot of the application; nil: it makes none
-}
 
 // checkpoints is what a world knows of them.
 type checkpoints struct {
@@ -63,95 +50,29 @@ func drawCheckpoints(rng *rand.Rand, p *plan) {
 	}
 }
 
-// due takes hold of the state of which a checkpoint is due at a node, and makes the checkpoint a little later.
-func (w *world) due(n *node, d *effect.Delivery) {
-	c := stored{ordinal: d.Ordinal, state: d.State.Append(nil)}
-	sum := sha256.New()
-	sum.Write(c.state)
-	if n.correct() {
-		if s, ok := n.app.(app.Snapshotter); ok {
-			c.app = w.snapshot(n, s)
-			sum.Write(c.app)
+// completes compares a checkpoint with those of other replicas. In a world every checkpoint reaches the disk.
+func (n *node) completes(c *stored) bool {
+	w := n.world
+	switch known, ok := w.checkpoints.made[c.ordinal]; {
+	case !n.correct():
+		if ok { // otherwise it is the first, and votes for what it has
+			c.digest = known
 		}
-		chain := w.history.ordinals[d.Ordinal-1].chain
-		sum.Write(chain[:])
-		c.digest = wire.Digest(sum.Sum(nil))
+	case !ok:
+		w.checkpoints.made[c.ordinal] = c.digest
+	case known != c.digest:
+		w.fail("%s makes another checkpoint of ordinal %d than another correct replica", n.id, c.ordinal)
 	}
-	n.making = append(n.making, c)
-	at := w.now.Add(span(w.checkpoints.rng, 0, time.Millisecond))
-	if w.storm {
-		at = at.Add(span(w.checkpoints.rng, 0, choose(w.checkpoints.rng, 0, 20*time.Millisecond, 300*time.Millisecond)))
-	}
-	w.queue.push(event{at: at, kind: checkpointed, node: n.id, arg: int(d.Ordinal), life: len(n.ends)})
-}
-
-// snapshot is what an application writes.
-func (w *world) snapshot(n *node, s app.Snapshotter) []byte {
-	var b bytes.Buffer
-	shot, err := s.Snapshot()
-	if err == nil {
-		_, err = shot.WriteTo(&b)
-		shot.Release()
-	}
-	if err != nil {
-		w.fail("the application of %s makes no snapshot: %v", n.id, err)
-	}
-	return b.Bytes()
-}
-
-// checkpointed ends the making of a checkpoint: it is kept from now on, and the core may vote for it.
-func (w *world) checkpointed(n *node, e *event) {
-	for k, c := range n.making {
-		if c.ordinal != uint64(e.arg) || e.life != len(n.ends) {
-			continue
-		}
-		n.making = append(n.making[:k:k], n.making[k+1:]...)
-		switch known, ok := w.checkpoints.made[c.ordinal]; {
-		case !n.correct():
-			if c.digest = known; !ok { // it is the first: it votes for what it knows
-				c.digest = sha256.Sum256(c.state)
-			}
-		case !ok:
-			w.checkpoints.made[c.ordinal] = c.digest
-		case known != c.digest:
-			w.fail("%s makes another checkpoint of ordinal %d than another correct replica", n.id, c.ordinal)
-			return
-		}
-		w.store(n, c)
-		w.give(n, func(now clock.Instant) { n.host.CheckpointWritten(now, c.ordinal, c.digest) })
-		return
-	}
-}
-
-// abandon ends the making of a checkpoint that the host needs no more.
-func (n *node) abandon(ordinal uint64) {
-	n.making = slices.DeleteFunc(n.making, func(c stored) bool { return c.ordinal == ordinal })
-}
-
-// store keeps a checkpoint, and forgets old ones, but for the stable one and those that the host needs for another
-// start.
-func (w *world) store(n *node, c stored) {
-	n.stored = slices.DeleteFunc(n.stored, func(old stored) bool { return old.ordinal == c.ordinal })
-	n.stored = append(n.stored, c)
-	slices.SortFunc(n.stored, func(a, b stored) int { return cmp.Compare(a.ordinal, b.ordinal) })
-	needed := append(n.host.Needed(), w.checkpoints.stable[n.id.Index()])
-	extra := len(n.stored) - stateKept
-	n.stored = slices.DeleteFunc(n.stored, func(old stored) bool {
-		gone := extra > 0 && !slices.Contains(needed, old.ordinal)
-		if gone {
-			extra--
-		}
-		return gone
-	})
+	return true
 }
 
 // stabilised checks what a correct replica says of checkpoints: the stable one only rises, is what correct replicas
 // made, and has a quorum of signatures; and no correct replica diverges.
-func (w *world) stabilised(n *node) {
-	if d := n.out.Diverged; d != nil {
+func (w *world) stabilised(n *node, out *effect.Output) {
+	if d := out.Diverged; d != nil {
 		w.fail("%s finds that it has diverged at ordinal %d", n.id, d.Ordinal)
 	}
-	s := n.out.Stable
+	s := out.Stable
 	if s == nil {
 		return
 	}
@@ -168,7 +89,7 @@ func (w *world) proven(n *node, s *effect.Stable, least int) {
 	var signers group.Set
 	for _, v := range s.Proof.Votes {
 		m, ok := v.Msg.(*wire.Checkpoint)
-		if !ok || m.Ordinal != s.Ordinal || m.Digest != s.Digest || w.keys.verifier.Verify(v) != nil {
+		if !ok || m.Ordinal != s.Ordinal || m.Digest != s.Digest || w.setup.verifier.Verify(v) != nil {
 			w.fail("%s believes a checkpoint of ordinal %d by a vote of %s that is none", n.id, s.Ordinal, v.Sender)
 			return
 		}
@@ -182,70 +103,32 @@ func (w *world) proven(n *node, s *effect.Stable, least int) {
 	}
 }
 
-// lacking begins the transfer of the state that a node lacks, from whoever has it.
-func (w *world) lacking(n *node) {
-	if n.out.Lacks == nil {
-		return
+// source asks one peer. An attacker sends something else, whose digest is not that of the checkpoint, and nothing comes
+// of it.
+func (n *node) source(lacks *effect.Stable) (c *stored, retry bool) {
+	w := n.world
+	if lacks.Ordinal <= n.at {
+		return nil, false
 	}
-	if n.correct() {
-		w.proven(n, n.out.Lacks, w.plan.group.OneCorrect())
-	}
-	n.lacks = n.out.Lacks
-	if !n.fetching {
-		w.fetch(n)
-	}
-}
-
-func (w *world) fetch(n *node) {
-	n.fetching = true
-	at := w.now.Add(2 * w.plan.net.latencyMax).Add(span(w.checkpoints.rng, 0, choose(w.checkpoints.rng, time.Millisecond, 100*time.Millisecond)))
-	w.queue.push(event{at: at, kind: fetched, node: n.id, life: len(n.ends)})
-}
-
-// fetched ends an attempt of a transfer, from one source: an attacker sends something else, whose digest is not that of
-// the checkpoint, and nothing comes of it.
-func (w *world) fetched(n *node, e *event) {
-	if e.life != len(n.ends) || n.lacks == nil {
-		return
-	}
-	n.fetching = false
-	if n.lacks.Ordinal <= n.at {
-		n.lacks = nil
-		return
-	}
-	source := w.nodes[w.checkpoints.rng.IntN(len(w.nodes))]
-	for _, c := range source.stored {
-		if c.ordinal != n.lacks.Ordinal || c.digest != n.lacks.Digest || !source.live() {
-			continue
+	peer := w.nodes[w.checkpoints.rng.IntN(len(w.nodes))]
+	if c = peer.stored.match(lacks.Ordinal, lacks.Digest); c == nil || !peer.live() {
+		if !peer.correct() {
+			w.checkpoints.lies++
 		}
-		state, err := effect.ParseState(c.state, w.plan.group.N())
-		if err != nil {
-			w.fail("the state of ordinal %d cannot be read: %v", c.ordinal, err)
-			return
-		}
-		n.lacks = nil
-		w.checkpoints.transfers++
-		w.store(n, c)
-		w.note(w.now, fmt.Sprintf("is given the state of ordinal %d", c.ordinal), n.id, source.id, nil)
-		w.give(n, func(now clock.Instant) { n.host.Fetched(now, state, c.digest) })
-		return
+		return nil, true
 	}
-	if !source.correct() {
-		w.checkpoints.lies++
-	}
-	w.fetch(n)
+	w.checkpoints.transfers++
+	w.note(w.now, fmt.Sprintf("is given the state of ordinal %d", c.ordinal), n.id, peer.id, nil)
+	return c, false
 }
 
-// jump checks a jump, and moves what the checkers and the application know of the node.
+// jump checks a jump, and moves what the checkers know of the node.
 func (w *world) jump(n *node, d *effect.Delivery) {
 	if d.Ordinal <= n.at || d.Jump.Ordinal != d.Ordinal || len(d.Updates) > 0 {
 		w.fail("%s goes on after ordinal %d, it has executed %d", n.id, d.Ordinal, n.at)
 		return
 	}
 	n.at = d.Ordinal
-	if n.app != nil {
-		n.app = w.restoredApp(n, d.Ordinal)
-	}
 	if d.Ordinal <= w.history.at[n.id.Index()] {
 		return // in an earlier life
 	}
@@ -254,21 +137,6 @@ func (w *world) jump(n *node, d *effect.Delivery) {
 		w.ownExecuted(n, line[n.id.Index()].Seq)
 		w.passed(n, d.Ordinal)
 	}
-}
-
-// restoredApp is a new application with the snapshot of a checkpoint; nil if there is none.
-func (w *world) restoredApp(n *node, ordinal uint64) app.Application {
-	for _, c := range n.stored {
-		s, ok := w.options.App(int(n.id)).(app.Snapshotter)
-		if c.ordinal != ordinal || !ok {
-			continue
-		}
-		if err := s.Restore(bytes.NewReader(c.app)); err != nil {
-			w.fail("the application of %s does not take a snapshot: %v", n.id, err)
-		}
-		return s
-	}
-	return nil
 }
 
 // passed takes a replica out of those that have to execute what it was given the result of.
@@ -328,10 +196,4 @@ type checkpointKey struct {
 // newCheckpoints is for a world of n replicas.
 func newCheckpoints(seed uint64, n int) checkpoints {
 	return checkpoints{rng: rand.New(rand.NewPCG(seed, 6)), made: map[uint64]wire.Digest{}, stable: make([]uint64, n)}
-}
-
-// forgotten is what a node that falls forgets of checkpoints: those that it was making, and whose transfer was under
-// way.
-func (n *node) forgotten() {
-	n.making, n.lacks, n.fetching = nil, nil, false
 }

@@ -3,18 +3,16 @@ package sim
 import (
 	"cmp"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/attack"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
 	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/invariant"
-	"github.com/primebft/prime/internal/rules"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -25,44 +23,24 @@ const (
 	calendar = int64(1_760_000_000_000_000_000)
 )
 
-// node is one replica and the machine that it runs on.
+// node is one replica of a world: its machine, what the checkers know of it, and the scenario of its driver.
 type node struct {
-	id       group.ID
+	*driver  // of its current or last process
+	world    *world
 	plan     *replicaPlan
-	host     *host.Host
-	signer   *sign.Signer
-	worker   *heavy.Worker
-	app      app.Application // nil: none
 	crashed  clock.Instant   // Never while it lives
 	ends     []clock.Instant // of its earlier lives
 	at       uint64          // the last ordinal that it has executed, in this life
 	disk     *disk           // nil: it is ephemeral
-	signFree clock.Instant   // when its signer has time again
-	workFree clock.Instant   // when whoever does its jobs has
-	repair   Repair          // what it sends
-	armed    clock.Instant   // the earliest wake event that is scheduled; Never if none is
-	steps    int             // taken
-	idle     int             // ticks in a row that did not move its deadline
-	out      host.Output
-	batch    []*wire.Envelope
-	making   []stored                 // checkpoints that it is making
-	stored   []stored                 // those that it has
-	lacks    *effect.Stable           // the one that it needs; nil: none
-	fetching bool                     // a transfer is under way
+	stored   checkpointStore
+	signFree clock.Instant            // when its signer has time again
+	workFree clock.Instant            // when whoever does its jobs has
+	repair   Repair                   // what it sends
+	steps    int                      // taken
+	idle     int                      // ticks in a row that did not move its deadline
 	accepted map[updateKey]bool       // updates of clients that it took, and has not refused since
 	own      uint64                   // its own requests that it has executed
 	ownAt    map[uint64]clock.Instant // when, since the storm
-}
-
-// local is the instant that the node's own clock shows.
-func (n *node) local(now clock.Instant) clock.Instant { return n.plan.local(now) - n.away() }
-
-// away is how long its clock stood still because it was not there.
-func (n *node) away() clock.Instant {
-	if n.disk == nil {
-		return 0
-	}
-	return n.disk.shift
 }
 
 // correct reports whether the node follows the protocol.
@@ -82,49 +60,12 @@ func (n *node) status() core.Status {
 // build makes the nodes of a world.
 func (w *world) build() error {
 	p := w.plan
-	incarnations := make([]uint32, p.group.N())
-	for i := range incarnations {
-		incarnations[i] = 1 + uint32(i%3) // any numbers will do, but they must not be mixed up
-	}
-	shares, err := w.openShares(p.group)
-	if err != nil {
-		return err
-	}
-	if w.keys, err = newIdentities(sign.Membership{Group: p.group, Incarnations: incarnations, ClientAuth: p.auth,
-		Threshold: shares[0], Plain: rules.Plain(w.rules.Number)}, w.options.RealSignatures); err != nil {
-		return err
-	}
-	w.header = make([]wire.Header, p.group.N())
+	incarnations := w.setup.scale.Incarnations
 	for i := range p.replicas {
-		id := group.FromIndex(i)
-		w.header[i] = w.keys.keyring.Header(id)
-		n := &node{id: id, plan: &p.replicas[i], crashed: clock.Never, armed: clock.Never, accepted: map[updateKey]bool{},
+		n := &node{world: w, plan: &p.replicas[i], crashed: clock.Never, accepted: map[updateKey]bool{},
 			ownAt: map[uint64]clock.Instant{}}
-		if n.signer, err = w.keys.signer(id); err != nil {
+		if err := w.begins(n, group.FromIndex(i)); err != nil {
 			return err
-		}
-		n.signer.UseThreshold(shares[id])
-		if n.worker, err = heavy.New(id, p.group, w.wire, w.keys.verifier.Verify); err != nil {
-			return err
-		}
-		if p.durable(id) {
-			if err = w.newDisk(n, p.config(id, incarnations)); err != nil {
-				return err
-			}
-		}
-		if err = w.newHost(n, p.config(id, incarnations)); err != nil {
-			return err
-		}
-		if n.disk != nil {
-			if err = w.newTwin(n, p.config(id, incarnations)); err != nil {
-				return err
-			}
-			w.hesitate(n)
-			w.watch(n)
-		}
-		w.attach(n, incarnations)
-		if w.options.App != nil && n.correct() {
-			n.app = w.options.App(int(id))
 		}
 		w.nodes = append(w.nodes, n)
 	}
@@ -142,59 +83,121 @@ func (w *world) build() error {
 		w.promises.remembers = s.Window - s.Window*time.Duration(p.drift())/million - p.stretch(ping+ping/2)
 	}
 	w.history = newHistory(w.promises, epoch, newSessions(p.limits.SessionLimits(p.group.N())))
-	if w.rules.Number == 1 {
+	if p.rules == 1 {
 		w.history.table = &sessions1{most: uint64(p.limits.Sessions), window: uint64(p.limits.SessionWindow)}
 	}
 	w.history.honest = p.correct
 	return nil
 }
 
-// config is what a replica's core is made with.
-func (p *plan) config(id group.ID, incarnations []uint32) core.Config {
-	r := &p.replicas[id.Index()]
-	cfg := core.Config{
-		Self: id, Group: p.group, Epoch: epoch, Incarnations: incarnations, Limits: p.limits, Timing: r.timing,
-		Wall: calendar + int64(r.skew) - int64(r.start), Check: p.check, Rules: p.rules, Pacing: p.pacing,
+// configure derives the setup and the keys of a world from its plan.
+func (w *world) configure() (err error) {
+	p, realKeys := w.plan, w.options.RealSignatures
+	limits, scale := clusterLimits(p.limits)
+	for i := range p.replicas {
+		scale.Incarnations = append(scale.Incarnations, 1+uint32(i%3)) // any numbers, but they must not be mixed up
 	}
-	cfg.Seed[0] = byte(id)
-	return cfg
+	var c config.Cluster
+	c, w.keys = newCluster(p.group, p.rules, limits, realKeys)
+	if p.auth {
+		c.Auth = config.AuthClient
+	}
+	if p.threshold {
+		c.Proof = config.ProofBLS
+	}
+	if w.shares, err = w.openShares(p.group); err != nil {
+		return err
+	}
+	var scheme sign.Scheme = checksum{}
+	if realKeys {
+		scheme = sign.Ed25519{}
+	}
+	if w.setup, err = newSetup(c, scale, scheme, w.shares[0]); err != nil {
+		return err
+	}
+	w.setup.partBytes = partBytes
+	return nil
 }
 
-// attach wraps the behaviours that a node has round its machine.
-func (w *world) attach(n *node, incarnations []uint32) {
-	seat := &attack.Host{
-		Self: n.id, Group: w.plan.group, Incarnations: incarnations, Limits: w.plan.limits,
-		Pause: n.plan.timing.Retransmit/4 + time.Millisecond, Rand: rand.New(rand.NewPCG(w.options.Seed, 100+uint64(n.id))),
+// newDriver returns the driver for the next process of a node, with a new application.
+func (w *world) newDriver(n *node, id group.ID) (*driver, error) {
+	l := &w.plan.limits
+	settings := host.Local{Self: id, Timing: n.plan.timing, Pacing: w.pacing(n), Check: w.plan.check,
+		EagerBytes: l.EagerBytes, PendingBytes: l.PendingBytes, HistoryBytes: l.HistoryBytes}
+	settings.Seed[0] = byte(id)
+	r, err := newDriver(n, w.setupOf(n), w.keys[id.Index()], settings, &n.stored)
+	if err != nil {
+		return nil, err
 	}
-	seat.Sign = func(m wire.Message) *wire.Envelope {
-		env := wire.NewEnvelope(w.header[n.id.Index()], n.signer.Complete(m))
-		n.signer.Sign([]*wire.Envelope{env})
-		w.ledger.said(env)
-		return env
+	r.crystal, r.retain = n.plan.crystal, stateKept
+	r.signer.UseThreshold(w.shares[id])
+	var a app.Application = &hashApp{}
+	switch {
+	case !n.correct():
+		a = nullApp{}
+	case w.options.App != nil:
+		a = w.options.App(int(id))
 	}
-	for i := range w.plan.replicas {
-		if len(w.plan.replicas[i].attacks) > 0 {
-			seat.Allies = seat.Allies.With(group.FromIndex(i))
+	r.attach(newApplication(a, smallQueues))
+	return r, nil
+}
+
+// begins starts the first process of a node.
+func (w *world) begins(n *node, id group.ID) (err error) {
+	if w.plan.durable(id) {
+		n.disk = w.newDisk(id)
+	}
+	if n.driver, err = w.newDriver(n, id); err != nil {
+		return err
+	}
+	if n.disk != nil {
+		err = w.firstOpen(n)
+	} else {
+		err = n.start()
+	}
+	if err == nil {
+		err = w.substitute(n)
+	}
+	if err != nil {
+		return err
+	}
+	if n.disk != nil {
+		w.newTwin(n)
+		w.hesitate(n)
+		w.watch(n)
+	}
+	if !n.correct() {
+		w.corrupt(n)
+	}
+	return nil
+}
+
+// substitute replaces the core of a node by the machine of a test, if there is one.
+func (w *world) substitute(n *node) error {
+	if w.machine == nil {
+		return nil
+	}
+	other, err := w.machine(n.setup.shared.CoreConfig(n.settings))
+	if err == nil {
+		n.host.Wrap(func(core.Machine) core.Machine { return other })
+	}
+	return err
+}
+
+// corrupt gives a Byzantine node its attacks.
+func (w *world) corrupt(n *node) {
+	a := adversary{attacks: n.plan.attacks, pause: n.plan.timing.Retransmit/4 + time.Millisecond,
+		rng:    rand.New(rand.NewPCG(w.options.Seed, 100+uint64(n.id))),
+		ally:   func(id group.ID) *driver { return w.nodes[id.Index()].driver },
+		signed: func(env *wire.Envelope) { w.ledger.said(env) }}
+	for id := range w.plan.group.All().All() {
+		if !w.plan.correct(id) {
+			a.allies = a.allies.With(id)
 		}
-	}
-	seat.SignAs = func(ally group.ID, m wire.Message) *wire.Envelope {
-		env := wire.NewEnvelope(w.header[ally.Index()], w.nodes[ally.Index()].signer.Complete(m))
-		w.nodes[ally.Index()].signer.Sign([]*wire.Envelope{env})
-		w.ledger.said(env)
-		return env
-	}
-	seat.Twin = func() core.Machine {
-		twin, err := w.rules.New(w.plan.config(n.id, incarnations))
-		invariant.Assert(err == nil, "%s was possible once, and not again: %v", n.id, err)
-		return twin
 	}
 	correct := n.host.Machine()
-	for _, name := range n.plan.attacks {
-		if b, ok := attack.Named(name); ok {
-			n.host.Wrap(func(m core.Machine) core.Machine { return b.Wrap(seat, m) })
-		}
-	}
-	if len(n.plan.attacks) > 0 && w.plan.serve.latent {
+	n.corrupt(a)
+	if w.plan.serve.latent {
 		n.host.Wrap(func(m core.Machine) core.Machine {
 			return &latent{correct: correct, attacker: m, wakes: func() bool { return w.calm.stage > probing }}
 		})
@@ -222,45 +225,14 @@ func (l *latent) Step(now clock.Instant, in core.Input, out *effect.Output) {
 // Deadline implements core.Machine.
 func (l *latent) Deadline() clock.Instant { return l.machine().Deadline() }
 
-// carryOut does what a step asked for.
-func (w *world) carryOut(n *node) {
-	if n.correct() {
-		w.observe(n)
-	} else {
-		for i := range n.out.Deliver {
-			if d := &n.out.Deliver[i]; d.State != nil {
-				w.due(n, d)
-			}
-		}
-	}
-	w.lacking(n)
-	if w.calm.stage == resting {
-		w.calm.sends[n.id.Index()] += len(n.out.Sends)
-	}
-	w.work(n)
-	w.nap(n)
-	departs := w.sign(n)
-	signed := 0
-	for i := range n.out.Sends {
-		s := &n.out.Sends[i]
-		if s.Msg == nil {
-			w.transmit(n, s, s.Signed, w.now)
-			continue
-		}
-		w.transmit(n, s, n.batch[signed], departs)
-		w.ambush(n, s.Msg.Kind(), departs)
-		signed++
-	}
-}
-
 // observe lets the checkers see what a correct node did, apart from the messages that it signs.
-func (w *world) observe(n *node) {
-	for i := range n.out.Refused {
-		w.refused(n, &n.out.Refused[i])
+func (w *world) observe(n *node, out *effect.Output) {
+	for i := range out.Refused {
+		w.refused(n, &out.Refused[i])
 	}
-	w.reported(n, &n.out.Output)
-	for i := range n.out.Sends {
-		s := &n.out.Sends[i]
+	w.reported(n, out)
+	for i := range out.Sends {
+		s := &out.Sends[i]
 		if s.Signed != nil {
 			w.promises.flooded(n.id, s)
 		} else if m, ok := s.Msg.(*wire.Parts); ok {
@@ -269,10 +241,10 @@ func (w *world) observe(n *node) {
 			}
 		}
 	}
-	for i := range n.out.Deliver {
-		w.deliver(n, &n.out.Deliver[i])
+	for i := range out.Deliver {
+		w.deliver(n, &out.Deliver[i])
 	}
-	w.stabilised(n)
+	w.stabilised(n, out)
 }
 
 // reported lets the checkers see what a correct node says of itself and of others.
@@ -287,23 +259,19 @@ func (w *world) reported(n *node, out *effect.Output) {
 	}
 }
 
-// sign makes envelopes of everything new that a step sends: one batch, one signature. It returns when they are ready.
-func (w *world) sign(n *node) clock.Instant {
-	n.batch = n.batch[:0]
-	for i := range n.out.Sends {
-		if m := n.out.Sends[i].Msg; m != nil {
-			n.batch = append(n.batch, wire.NewEnvelope(w.header[n.id.Index()], n.signer.Complete(m)))
-		}
-	}
-	if len(n.batch) == 0 {
+// signed charges a node for one batch of new messages, shows them to the checkers, and returns when they are ready.
+func (w *world) signed(n *node, sends []effect.Send, signed []*wire.Envelope) clock.Instant {
+	if !slices.ContainsFunc(sends, func(s effect.Send) bool { return s.Msg != nil }) {
 		return w.now
 	}
-	n.signer.Sign(n.batch)
 	n.signFree = max(n.signFree, w.now).Add(n.plan.signCost)
 	if n.correct() && w.calm.stage != raging && w.now >= w.plan.aftermath() {
 		w.calm.signing = max(w.calm.signing, n.signFree.Sub(w.now))
 	}
-	for _, env := range n.batch {
+	for i, env := range signed {
+		if sends[i].Msg == nil {
+			continue
+		}
 		w.note(w.now, "says", n.id, 0, env)
 		switch {
 		case !n.correct():
@@ -364,9 +332,9 @@ func (w *world) transmit(n *node, s *effect.Send, env *wire.Envelope, departs cl
 // is a fault of a correct sender. What is signed anybody may repeat here: attackers have more ways in than real links
 // leave them.
 func (w *world) checked(n *node, env *wire.Envelope) *wire.Envelope {
-	got, err := w.wire.Decode(env.Raw)
+	got, err := w.setup.wire.Decode(env.Raw)
 	if err == nil {
-		err = w.keys.verifier.Verify(got)
+		err = w.setup.verifier.Verify(got)
 	}
 	if err == nil && (got.Proof.Count > 0 || sign.MayBring(n.id, got)) {
 		return got
@@ -376,16 +344,4 @@ func (w *world) checked(n *node, env *wire.Envelope) *wire.Envelope {
 	}
 	w.refusedFrames++
 	return nil
-}
-
-// arm schedules the wake-up that a node's machine wants.
-func (w *world) arm(n *node) {
-	due := n.host.Deadline()
-	if due == clock.Never {
-		return
-	}
-	if at := max(n.plan.world(due+n.away()), w.now); at < n.armed {
-		n.armed = at
-		w.queue.push(event{at: n.armed, kind: wake, node: n.id})
-	}
 }

@@ -8,7 +8,9 @@ import (
 	"net"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/parts"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
@@ -73,11 +75,12 @@ func Calibrate() (Costs, error) {
 // hearing returns a function that verifies a message of a replica, each time another one: what was verified is
 // remembered.
 func hearing() (func(), error) {
-	id, err := newIdentities(sign.Membership{Group: group.MustNew(0, 0), Incarnations: []uint32{1}}, true)
+	cluster, keys := newCluster(group.MustNew(0, 0), config.ReleaseRules, config.DefaultLimits(), true)
+	id, err := newSetup(cluster, host.Scale{}, sign.Ed25519{}, nil)
 	if err != nil {
 		return nil, err
 	}
-	signer, err := id.signer(1)
+	signer, err := sign.NewSigner(id.keyring, id.scheme, 1, keys[0])
 	if err != nil {
 		return nil, err
 	}

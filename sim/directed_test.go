@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -72,12 +73,12 @@ func TestFallsBeforeItSigns(t *testing.T) {
 	w := directedUnder(t, core.OfferRules-1, 1, 0) // under the newest, a leader that falls gives up its view
 	leader := w.nodes[0]
 	var heard, proposed []uint64 // how many summaries of each replica it has, now and when it decided on its last proposal
-	commits := 0
+	var commit *host.Write
 	w.falls(leader.id, downFor, func() bool {
 		d := leader.disk
-		begun := d.commits != commits && d.writing != nil // with everything before this input
+		begun := leader.writing != commit && leader.writing != nil // with everything before this input
 		holds := begun && slices.ContainsFunc(d.owed, proposes) && !slices.Equal(heard, proposed)
-		commits, heard = d.commits, leader.status().Heard
+		commit, heard = leader.writing, leader.status().Heard
 		if len(d.owed) > 0 && proposes(d.owed[len(d.owed)-1]) {
 			proposed = heard
 		}
@@ -129,7 +130,7 @@ func TestFallsBetweenViews(t *testing.T) {
 		w.falls(3, downFor, func() bool { return w.views.by[3].reported == 2 && w.now > changed-clock.Instant(downFor) })
 		w.falls(3, downFor, func() bool {
 			if n := w.nodes[2]; w.violation == nil && len(n.ends) > 0 {
-				if err := w.rules.Same(n.core().(*core.Replica), n.disk.twin.core); err != nil {
+				if err := w.setup.rules.Same(n.core().(*core.Replica), n.disk.twin.core); err != nil {
 					w.fail("r3 does not remember what is in its log: %v", err)
 				}
 			}

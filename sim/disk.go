@@ -8,31 +8,21 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/record"
 	"github.com/primebft/prime/internal/wire"
-	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
 )
 
-// disk is what a durable replica of a world remembers: the log of package storage/file on a disk that tears, forgets
-// and fills up, and its checkpoints. What is written, and when, is the host's business, as in a real replica.
+// disk is the disk of a durable replica of a world, which tears, forgets and fills up, and what the checkers know of
+// its contents.
 type disk struct {
-	fault  *fault.Disk
-	log    *file.Log
-	writer record.Writer
-	rng    *rand.Rand
-	start  record.Start // where this life began
-
-	writing *host.Write // under way; nil: nothing is
-	records []storage.Record
-	commits int // number of the commit under way, so that one of an earlier life is known
+	fault *fault.Disk
+	rng   *rand.Rand
 
 	steps        int                 // of the core, those of earlier lives that it remembers included
 	photographed map[uint64]int      // with which of them the host may have taken an image, by ordinal
@@ -42,10 +32,15 @@ type disk struct {
 	done         []uint64            // what each step said and executed that the checkers have seen, hashed
 	images       map[uint64]*photo   // when the host took an image, by the ordinal that the core had executed
 	again        map[wire.Digest]int // what was promised in earlier lives, and may be said again
-	shift        clock.Instant
-	began        record.Began
+	replay       replayCheck
 	waited       time.Duration // of a PONG, at least, when an earlier life ended: others remember that
 	twin         *twin         // nil: it has none
+}
+
+// replayCheck is how far the checkers have followed the replay of a log.
+type replayCheck struct {
+	step int
+	kept map[updateKey]bool // accepted updates that the log has
 }
 
 // photo is what a world knows of a node when an image of its core is taken.
@@ -115,64 +110,49 @@ func drawDisks(rng *rand.Rand, p *plan) {
 	}
 }
 
-// newDisk gives a node its disk, and a host that has it.
-func (w *world) newDisk(n *node, cfg core.Config) error {
-	n.disk = &disk{rng: rand.New(rand.NewPCG(w.options.Seed, 200+uint64(n.id))), images: map[uint64]*photo{},
-		photographed: map[uint64]int{},
-		again:        map[wire.Digest]int{}}
-	n.disk.fault = fault.New(n.disk.rng)
-	if torn := w.plan.disks[n.id.Index()].torn; torn != 0 {
-		n.disk.fault = fault.New(rand.New(rand.NewPCG(torn, 200+uint64(n.id))))
+// newDisk returns the disk of a durable replica, and schedules its crashes.
+func (w *world) newDisk(id group.ID) *disk {
+	d := &disk{rng: rand.New(rand.NewPCG(w.options.Seed, 200+uint64(id))), images: map[uint64]*photo{},
+		photographed: map[uint64]int{}, again: map[wire.Digest]int{}}
+	d.fault = fault.New(d.rng)
+	if torn := w.plan.disks[id.Index()].torn; torn != 0 {
+		d.fault = fault.New(rand.New(rand.NewPCG(torn, 200+uint64(id))))
 	}
-	n.disk.began = record.Began{Behaviour: w.rulesOf(n).Behaviour, Wall: cfg.Wall, Seed: cfg.Seed, Limits: cfg.Limits,
-		Timing: cfg.Timing}
-	for i, f := range w.plan.disks[n.id.Index()].falls {
-		w.queue.push(event{at: f.at, kind: tumble, node: n.id, arg: i})
-		w.queue.push(event{at: f.back, kind: rise, node: n.id, arg: i})
+	for i, f := range w.plan.disks[id.Index()].falls {
+		w.queue.push(event{at: f.at, kind: tumble, node: id, arg: i})
+		w.queue.push(event{at: f.back, kind: rise, node: id, arg: i})
 	}
-	w.fuse(n)
-	err := n.disk.open(w, n)
-	for err != nil && n.disk.fault.PowerFailsAt > 0 && errors.Is(err, fault.ErrPower) { // before it was anybody
-		n.disk.fault.Restart()
-		w.fuse(n)
-		w.restarts++
-		err = n.disk.open(w, n)
-	}
-	return err
+	return d
 }
 
-// open opens the log, and begins it if it is new.
-func (d *disk) open(w *world, n *node) (err error) {
-	o := file.Options{SegmentBytes: segmentBytes, Disk: d.fault, Mark: n.id.String() + ".end"}
+// firstOpen begins the log of a node, again and again if the power fails meanwhile.
+func (w *world) firstOpen(n *node) error {
+	for {
+		w.fuse(n)
+		err := w.open(n, n.driver)
+		if n.disk.fault.PowerFailsAt == 0 || !errors.Is(err, fault.ErrPower) {
+			return err
+		}
+		n.disk.fault.Restart()
+		w.restarts++
+	}
+}
+
+// open opens the log of a node for one of its processes.
+func (w *world) open(n *node, r *driver) error {
+	p := &w.plan.disks[n.id.Index()]
+	o := file.Options{SegmentBytes: segmentBytes, Disk: n.disk.fault, Mark: n.id.String() + ".end"}
 	o.Note = func(c file.Cut) {
 		w.note(w.now, fmt.Sprintf("loses the end of its log: %d bytes", c.Bytes), n.id, 0, nil)
 	}
-	if w.plan.disks[n.id.Index()].ready {
+	if p.ready {
 		o.Prepare, o.Salt = func(work func()) { work() }, uint32(n.id)
 	}
-	if d.log, err = file.Open(n.id.String(), o); err != nil {
-		return err
-	}
-	var begun bool
-	d.start, begun, err = record.Find(w.rules, d.log, n.has)
-	if err == nil && !begun {
-		err = d.log.Commit([]storage.Record{d.began.Record()})
-	}
+	_, err := r.open(n.id.String(), o, host.Log{MaxBytes: p.most, Seen: func(s *record.Step) {
+		n.disk.keep()
+		w.live(n, s)
+	}}, len(n.ends) > 0)
 	return err
-}
-
-// has reports whether the checkpoint of an ordinal is on the node's disk.
-func (n *node) has(ordinal uint64) bool {
-	return slices.ContainsFunc(n.stored, func(c stored) bool { return c.ordinal == ordinal })
-}
-
-// keeps reports whether a node's application comes to the state of the one before when the node starts again.
-func (w *world) keeps(n *node) bool {
-	if w.options.App == nil {
-		return true
-	}
-	_, ok := w.options.App(int(n.id)).(app.Snapshotter)
-	return ok
 }
 
 // tumble ends a replica in the middle of what it does.
@@ -183,10 +163,10 @@ func (w *world) tumble(n *node, f *fall) {
 		return // the next commits find that out
 	}
 	if f.orderly {
-		w.stop(n)
-	} else if d.writing != nil && d.rng.IntN(4) > 0 { // in the middle of the commit
+		n.shutDown()
+	} else if n.writing != nil && d.rng.IntN(4) > 0 { // in the middle of the commit
 		d.fault.PowerFailsAt = d.fault.Operations + 1 + d.rng.IntN(3)
-		_ = d.commit()
+		_ = n.commit()
 	}
 	w.fallen(n)
 	if f.power {
@@ -201,9 +181,8 @@ func (w *world) fallen(n *node) {
 	n.ends = append(n.ends, w.now)
 	d.waited = max(d.waited, n.host.Patience())
 	d.unseen = slices.DeleteFunc(append(d.owed, d.fresh...), func(o owed) bool { return !o.kept })
-	d.writing, d.owed, d.fresh, d.records = nil, nil, nil, nil
-	d.writer = record.Writer{} // what it knew of the log may never have come there
-	n.forgotten()
+	d.owed, d.fresh = nil, nil
+	n.end()
 	w.checkpoints.stable[n.id.Index()] = 0 // it may not remember; rise asks
 	w.note(w.now, "falls", n.id, 0, nil)
 }
@@ -221,7 +200,11 @@ func (w *world) rise(n *node, f *fall) {
 	d.fault.Restart()
 	w.fuse(n)
 	w.note(w.now, "starts again", n.id, 0, nil)
-	if err := d.open(w, n); err != nil {
+	r, err := w.newDriver(n, n.id)
+	if err == nil {
+		err = w.open(n, r)
+	}
+	if err != nil {
 		if w.powerless(n, err) {
 			return
 		}
@@ -229,11 +212,8 @@ func (w *world) rise(n *node, f *fall) {
 		return
 	}
 	w.ledger.forgotten(n.id)
-	n.crashed, n.armed, n.idle, n.at = clock.Never, clock.Never, 0, 0
+	n.driver, n.crashed, n.idle, n.at = r, clock.Never, 0, 0
 	w.restarts++
-	if w.options.App != nil {
-		n.app = w.options.App(int(n.id))
-	}
 	if err := w.replay(n); err != nil {
 		w.fail("%s cannot continue: %v", n.id, err)
 		return
@@ -243,105 +223,97 @@ func (w *world) rise(n *node, f *fall) {
 	*stable = max(*stable, n.status().Stable)
 }
 
-// replay gives a new host what the log has. What the checkers have seen of it must be the same again; what they have
-// not seen yet, because the replica fell between the end of a commit and what waited for it, they see now.
+// replay restores a node from its log. What the checkers have seen of it must be the same again; what they have not
+// seen yet, because the replica fell between the end of a commit and what waited for it, they see now.
 func (w *world) replay(n *node) error {
 	d := n.disk
-	cfg := w.plan.config(n.id, w.ledger.incarnations)
-	cfg.Wall, cfg.Seed, cfg.Limits, cfg.Timing = d.start.Wall, d.start.Seed, d.start.Limits, d.start.Timing
-	if err := w.newHost(n, cfg); err != nil {
+	if err := w.substitute(n); err != nil {
 		return err
 	}
-	kept := map[updateKey]bool{}
-	step := 0
+	d.replay = replayCheck{kept: map[updateKey]bool{}}
 	clear(d.again)
-	if err := w.newTwin(n, cfg); err != nil {
+	w.newTwin(n)
+	if err := n.replay(); err != nil {
 		return err
 	}
-	past := host.Past{Log: d.log, Start: d.start, Limits: w.wire, Complete: n.signer.Complete, Do: n.worker.Do}
-	last, err := n.host.Restore(&past, func(e *record.Entry, out *effect.Output) (err error) {
-		n.out.Output = *out
-		if e == nil {
-			w.promised(n, binding(out.Sends))
-			if step, err = w.fromImage(n, kept); err == nil {
-				err = w.twinOfImage(n, cfg)
-			}
-			return err
-		}
-		if t := d.twin; t != nil {
-			if err := t.replay(e); err != nil {
-				return err
-			}
-		}
-		for i := range e.Input.Submit {
-			kept[updateKey{e.Input.Submit[i].Client, e.Input.Submit[i].Seq}] = true
-		}
-		hash := said(w.header[n.id.Index()], out)
-		if step < len(d.done) && d.done[step] != hash {
-			return fmt.Errorf("step %d is not what it was", step+1)
-		}
-		w.relive(n, step >= len(d.done))
-		if step++; step > len(d.done) {
-			d.done = append(d.done, hash)
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
+	step := d.replay.step
 	if step < len(d.done) {
 		return fmt.Errorf("%d of the %d inputs whose consequences were seen are not remembered", len(d.done)-step, len(d.done))
 	}
-	maps.DeleteFunc(n.accepted, func(key updateKey, _ bool) bool { return !kept[key] })
+	maps.DeleteFunc(n.accepted, func(key updateKey, _ bool) bool { return !d.replay.kept[key] })
 	d.steps, d.unseen = step, nil
 	maps.DeleteFunc(d.images, func(_ uint64, k *photo) bool { return k.step > step }) // their steps never happened
-	w.resume(n, last)
+	w.hesitate(n)
+	w.watch(n)
+	n.step(n.resumption(w.timing(n)))
 	return nil
 }
 
-// fromImage lets the application of a node begin with the checkpoint that belongs to the image in its log. It returns
-// the step after which that was taken.
-func (w *world) fromImage(n *node, accepted map[updateKey]bool) (int, error) {
-	d := n.disk
-	k := d.images[d.start.Ordinal]
-	if k == nil {
-		return 0, fmt.Errorf("its log has an image of ordinal %d that nobody has seen it take", d.start.Ordinal)
+func (n *node) replayed(e *record.Entry, out *effect.Output) error {
+	w, d := n.world, n.disk
+	if e == nil {
+		w.promised(n, binding(out.Sends))
+		if err := w.fromImage(n); err != nil {
+			return err
+		}
+		return w.twinOfImage(n)
 	}
-	n.at = d.start.Ordinal
-	maps.Copy(accepted, k.accepted)
-	if n.app != nil {
-		if n.app = w.restoredApp(n, n.at); n.app == nil {
-			return 0, fmt.Errorf("the checkpoint of ordinal %d is gone", n.at)
+	if t := d.twin; t != nil {
+		if err := t.replay(e); err != nil {
+			return err
 		}
 	}
+	for i := range e.Input.Submit {
+		d.replay.kept[updateKey{e.Input.Submit[i].Client, e.Input.Submit[i].Seq}] = true
+	}
+	hash, step := said(n.header(), out), d.replay.step
+	if step < len(d.done) && d.done[step] != hash {
+		return fmt.Errorf("step %d is not what it was", step+1)
+	}
+	w.relive(n, out, step >= len(d.done))
+	if d.replay.step++; step == len(d.done) {
+		d.done = append(d.done, hash)
+	}
+	return nil
+}
+
+// fromImage moves the checkers to the step after which the image in a node's log was taken.
+func (w *world) fromImage(n *node) error {
+	d, ordinal := n.disk, n.settings.Log.Start.Ordinal
+	k := d.images[ordinal]
+	if k == nil {
+		return fmt.Errorf("its log has an image of ordinal %d that nobody has seen it take", ordinal)
+	}
+	n.at, d.replay.step = ordinal, k.step
+	maps.Copy(d.replay.kept, k.accepted)
 	// An image may be there whole although the commit that it was in did not end: what was asked for before it was
 	// taken is not executed again, and the checkers see it now.
 	for len(d.done) < k.step {
 		if len(d.unseen) == 0 {
-			return 0, fmt.Errorf("its image has seen %d inputs, more than it was given", k.step)
+			return fmt.Errorf("its image has seen %d inputs, more than it was given", k.step)
 		}
-		d.done, n.out.Output, d.unseen = append(d.done, d.unseen[0].hash), d.unseen[0].out, d.unseen[1:]
-		w.relive(n, true)
+		w.relive(n, &d.unseen[0].out, true)
+		d.done, d.unseen = append(d.done, d.unseen[0].hash), d.unseen[1:]
 	}
 	w.note(w.now, fmt.Sprintf("goes on after ordinal %d", n.at), n.id, 0, nil)
 	w.reborn++
-	return k.step, nil
+	return nil
 }
 
 // relive deals with a step of an earlier life. The checkers may have seen it. What it promised may be said again in
 // this life.
-func (w *world) relive(n *node, fresh bool) {
-	promises := binding(n.out.Sends)
+func (w *world) relive(n *node, out *effect.Output, fresh bool) {
+	promises := binding(out.Sends)
 	if fresh {
-		said := n.out.Output
-		n.out.Refused, n.out.Events, n.out.Evidence, n.out.Sends = nil, nil, nil, nil // of refusals nobody was told
-		w.observe(n)
+		said, done := *out, *out
+		done.Refused, done.Events, done.Evidence, done.Sends = nil, nil, nil, nil // of refusals nobody was told
+		w.observe(n, &done)
 		said.Sends = promises
 		w.commit(n, &said)
 		return
 	}
-	for i := range n.out.Deliver {
-		w.deliver(n, &n.out.Deliver[i])
+	for i := range out.Deliver {
+		w.deliver(n, &out.Deliver[i])
 	}
 	w.promised(n, promises)
 }
@@ -349,41 +321,16 @@ func (w *world) relive(n *node, fresh bool) {
 // promised notes promises of an earlier life that the checkers have seen.
 func (w *world) promised(n *node, sends []effect.Send) {
 	for i := range sends {
-		n.disk.again[wire.NewEnvelope(w.header[n.id.Index()], n.signer.Complete(sends[i].Msg)).Digest]++
+		n.disk.again[n.envelope(sends[i].Msg).Digest]++
 	}
 }
 
-// resume lets a replica go on: its clock stood still, its calendar did not.
-func (w *world) resume(n *node, last clock.Instant) {
-	d := n.disk
-	d.shift = 0
-	whole := n.local(w.now)
-	d.shift = whole - last - 1
-	w.hesitate(n)
-	w.watch(n)
-	w.give(n, func(now clock.Instant) {
-		n.host.Resume(now, calendar+int64(n.plan.skew)+int64(whole-n.plan.start)-int64(now), w.timing(n))
-	})
-}
-
-// ended reports whether the life of a replica in which a message was to depart had ended by then.
-func (n *node) ended(life int, departs clock.Instant) bool {
+// lostBefore reports whether the life of a replica in which a message was to depart had ended by then.
+func (n *node) lostBefore(life int, departs clock.Instant) bool {
 	if life < len(n.ends) {
 		return n.ends[life] < departs
 	}
 	return n.crashed < departs
-}
-
-// diskOf handles the events of disks.
-func (w *world) diskOf(n *node, e *event) {
-	switch e.kind {
-	case synced:
-		w.synced(n, e)
-	case tumble:
-		w.tumble(n, &w.plan.disks[n.id.Index()].falls[e.arg])
-	case rise:
-		w.rise(n, &w.plan.disks[n.id.Index()].falls[e.arg])
-	}
 }
 
 // durable reports whether a replica of this plan has a disk.

@@ -22,13 +22,19 @@ func drawDrift(rng *rand.Rand, p *plan) {
 	}
 }
 
+// crystal is the monotonic clock of a machine. The zero value shows the simulation's time.
+type crystal struct {
+	start clock.Instant // its value when the simulation starts: instants of two machines have nothing in common
+	drift int64         // by how much it runs fast, in millionths; negative if it runs slow
+}
+
 // local is what a replica's own clock shows at an instant of the world.
-func (r *replicaPlan) local(now clock.Instant) clock.Instant {
+func (r *crystal) local(now clock.Instant) clock.Instant {
 	return r.start + now + clock.Instant(int64(now)/million*r.drift+int64(now)%million*r.drift/million)
 }
 
 // world is the first instant of the world at which a replica's own clock shows at least due.
-func (r *replicaPlan) world(due clock.Instant) clock.Instant {
+func (r *crystal) world(due clock.Instant) clock.Instant {
 	switch {
 	case due == clock.Never:
 		return clock.Never

@@ -9,8 +9,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
 )
 
 // A dynasty is a cluster that its operators change several times: its settings, its rules, its members. That
@@ -77,7 +75,7 @@ type EpochsReport struct {
 type epochsPlan struct {
 	first    config.Cluster // without replicas
 	liars    int
-	timing   core.Timing
+	node     config.Node // of every replica
 	net      netPlan
 	changes  int           // that operators make
 	storm    clock.Instant // its end
@@ -97,9 +95,8 @@ type epochsPlan struct {
 func drawEpochs(seed uint64) *epochsPlan {
 	rng := rand.New(rand.NewPCG(seed, 21))
 	fk := choose(rng, [2]int{1, 0}, [2]int{1, 0}, [2]int{1, 0}, [2]int{1, 1}, [2]int{0, 1}, [2]int{0, 0})
-	preset := Experiment{Limits: config.DefaultLimits(), Node: config.LAN()}
 	p := &epochsPlan{
-		timing:  preset.coreConfig(1, group.MustNew(1, 0), nil).Timing,
+		node:    smallNode(),
 		changes: 2 + rng.IntN(3), commit: choose(rng, time.Millisecond, 5*time.Millisecond, 30*time.Millisecond),
 		snapshot: choose(rng, time.Millisecond, 20*time.Millisecond, 200*time.Millisecond),
 		look:     choose(rng, 200*time.Millisecond, 500*time.Millisecond),

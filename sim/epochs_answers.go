@@ -100,7 +100,7 @@ func (t *term) votes(d *reconfig.Document, by *site) (v reconfig.Vote, err error
 
 // decides submits what is a decision, and nothing else.
 func (t *term) decides(payload []byte) error {
-	change, ok := t.reign.ballot.Decides(payload, 0)
+	change, ok := t.reign.shared.Ballot().Decides(payload, 0)
 	if !ok {
 		return errors.New("it is no decision of this epoch")
 	}

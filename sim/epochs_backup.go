@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/host"
@@ -14,13 +15,13 @@ import (
 // backup is what a copy of a machine's folder has.
 type backup struct {
 	log     map[string][]byte
-	states  []*lifeState
+	states  checkpointStore
 	running *reign
 	begun   []*reign
 	wants   []*reign
 	ending  host.Ended
 	marked  uint32
-	newest  *lifeState
+	newest  *stored
 	keys    int
 }
 
@@ -44,7 +45,7 @@ func (y *dynasty) copies(rng *rand.Rand) {
 	case s.copy != nil && s.copy.running == s.running && rng.IntN(2) == 0:
 		y.putBack(s, span(rng, 0, 200*time.Millisecond))
 	case t != nil && !t.waits && s.running == y.newest:
-		s.copy = &backup{log: s.disk.Copy(journalOf(s.running)), states: append([]*lifeState(nil), s.states...),
+		s.copy = &backup{log: s.disk.Copy(journalOf(s.running)), states: slices.Clone(s.states),
 			running: s.running, begun: append([]*reign(nil), s.begun...), wants: append([]*reign(nil), s.wants...),
 			ending: s.ending, marked: s.marked, newest: s.newest, keys: len(s.keys)}
 	}
@@ -64,7 +65,7 @@ func (y *dynasty) putBack(s *site, long time.Duration) {
 	y.end(s)
 	y.wipe(s)
 	s.disk.Replace(journalOf(b.running), b.log)
-	s.states, s.running, s.begun, s.wants = append([]*lifeState(nil), b.states...), b.running, b.begun, b.wants
+	s.states, s.running, s.begun, s.wants = slices.Clone(b.states), b.running, b.begun, b.wants
 	s.ending, s.marked, s.newest, s.copied = b.ending, b.marked, b.newest, !y.options.Amnesia
 	y.after(long, func() { y.start(s) })
 }

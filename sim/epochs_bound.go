@@ -31,8 +31,9 @@ func allowance(g group.Group, t *core.Timing, latency, commit time.Duration) tim
 
 // allows is the bound in the last epoch.
 func (c *court) allows() time.Duration {
-	p := c.y.plan
-	return allowance(c.y.newest.group, &p.timing, p.net.latencyMax, p.commit)
+	p, r := c.y.plan, c.y.newest
+	timing := localSettings(1, p.node, r.cluster).Timing
+	return allowance(r.group, &timing, p.net.latencyMax, p.commit)
 }
 
 // works reports whether every correct member of the last epoch has shown that it works: it has executed an

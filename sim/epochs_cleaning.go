@@ -136,10 +136,11 @@ func (y *dynasty) intrude(s *site) {
 	away := func(other *site) bool {
 		return other.isIll() || !other.liar() && !other.gone && other.running != y.newest
 	}
-	if slices.ContainsFunc(y.sites, away) || s.liar() || s.term == nil || s.newest == nil || !s.has(s.newest.ordinal) {
+	if slices.ContainsFunc(y.sites, away) || s.liar() || s.term == nil || s.newest == nil ||
+		!s.states.has(s.newest.ordinal) {
 		return
 	}
-	from := s.state(s.newest.ordinal)
+	from := s.states.find(s.newest.ordinal)
 	y.end(s)
 	s.attacks = y.lies()
 	y.note("%s is compromised: %s", s, s.attacks)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/reconfig"
@@ -176,7 +175,7 @@ func (y *dynasty) forge() {
 	}
 	y.council.forged = max(y.council.forged+1, uint64(y.calendar())/1000)
 	u := wire.Update{Client: clientID(1000), Seq: y.council.forged, Payload: payload}
-	s.term.do(func(now clock.Instant) { s.term.host.Step(now, core.Input{Submit: []wire.Update{u}}) })
+	s.term.give(core.Input{Submit: []wire.Update{u}})
 }
 
 // began notes that the first correct replica has come to an epoch. Liars follow when they like.
@@ -221,7 +220,7 @@ func (y *dynasty) follow(s *site, r *reign) {
 		return
 	}
 	for _, other := range r.before.sites {
-		if c := other.state(r.before.ended.Cut); c != nil && !other.liar() {
+		if c := other.states.find(r.before.ended.Cut); c != nil && !other.liar() {
 			y.end(s)
 			s.running = r
 			if err := y.open(s, c, true); err != nil {
@@ -237,7 +236,7 @@ func (y *dynasty) draft(r *reign) (*reign, error) {
 	c := r.cluster
 	c.Epoch, c.Survivors = c.Epoch+1, [32]byte{}
 	if y.rng.IntN(3) == 0 {
-		c.Rules = max(c.Rules, 2+int(c.Epoch)%(config.NewestRules-1))
+		c.Rules = max(c.Rules, 2+int(c.Epoch)%4)
 	}
 	if y.rng.IntN(2) == 0 {
 		drawWindows(y.rng, &c.Limits)

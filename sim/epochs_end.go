@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/wire"
@@ -85,8 +84,8 @@ func (y *dynasty) enter(s *site, started bool) {
 // end ends the replica of a machine.
 func (y *dynasty) end(s *site) {
 	if t := s.term; t != nil {
-		t.ended, s.term = true, nil
-		t.writer.Take()
+		t.end()
+		s.term = nil
 	}
 }
 
@@ -112,7 +111,7 @@ func (s *site) own(y *dynasty, payload []byte) {
 func (s *site) submit(u wire.Update) {
 	if t := s.term; t != nil {
 		t.world.anew.submitted(&u)
-		t.do(func(now clock.Instant) { t.host.Step(now, core.Input{Submit: []wire.Update{u}}) })
+		t.give(core.Input{Submit: []wire.Update{u}})
 	}
 }
 
@@ -140,7 +139,7 @@ func (y *dynasty) start(s *site) {
 		s.disk.PowerOff()
 	}
 	s.disk.Restart()
-	s.app, s.under = lifeState{}, nil
+	s.app, s.under = hashApp{}, nil
 	if last := len(s.begun) - 1; last >= 0 && s.begun[last].cluster.Epoch > s.running.cluster.Epoch {
 		s.running = s.begun[last]
 	}

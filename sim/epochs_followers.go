@@ -19,7 +19,7 @@ type readers struct {
 	y        *dynasty
 	rng      *rand.Rand
 	all      []*reader
-	streams  map[[32]byte]*streamed // by lifeState.chain
+	streams  map[[32]byte]*streamed // by appState.chain
 	told     *streamed              // the last that a correct replica has executed; a client may know it
 	toldIn   *reign
 	base     map[*site]uint64 // the ordinal after which a machine's replica has records

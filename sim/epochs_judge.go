@@ -34,8 +34,8 @@ func (c *court) init(y *dynasty) { c.y, c.executed = y, map[updateKey]uint64{} }
 // seen looks at what a correct replica says of itself and of others.
 func (c *court) seen(t *term, out *host.Output) {
 	y := c.y
-	if out.ImageFailed != nil || out.Diverged != nil || out.Failed != nil {
-		y.fail("%s: no image: %v; diverged: %+v; no log: %v", t, out.ImageFailed, out.Diverged, out.Failed)
+	if out.Diverged != nil || out.Failed != nil {
+		y.fail("%s: diverged: %+v; no log: %v", t, out.Diverged, out.Failed)
 	}
 	for i := range out.Events {
 		if e := &out.Events[i]; e.Kind == trace.Installed {
@@ -141,7 +141,7 @@ func (c *court) takes(t *term, ordinal uint64, u *wire.Update) {
 }
 
 // jumped checks the state that a replica goes on with, and had something else before.
-func (c *court) jumped(t *term, was *lifeState) {
+func (c *court) jumped(t *term) {
 	if c.y.anew != nil {
 		c.y.anew.jumped(t)
 		return
@@ -149,8 +149,8 @@ func (c *court) jumped(t *term, was *lifeState) {
 	switch app := &t.site.app; {
 	case app.ordinal > uint64(len(c.ordinals)) || c.ordinals[app.ordinal-1].chain != app.chain:
 		c.y.fail("%s goes on with a state of ordinal %d that no correct replica had", t, app.ordinal)
-	case was.ordinal > app.ordinal:
-		c.y.fail("%s goes back from ordinal %d to %d", t, was.ordinal, app.ordinal)
+	case app.previous.ordinal > app.ordinal:
+		c.y.fail("%s goes back from ordinal %d to %d", t, app.previous.ordinal, app.ordinal)
 	}
 	for key, p := range c.held {
 		if p.by == t.site && c.executed[key] != 0 { // it is in the state

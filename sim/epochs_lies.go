@@ -100,7 +100,7 @@ func (y *dynasty) oldState(asks *term) vouched {
 	old := vouched{ordinal: 1}
 	for _, s := range asks.reign.sites {
 		c := s.newest
-		if s.liar() || s == asks.site || s.term == nil || s.term.reign != asks.reign || c == nil || !s.has(c.ordinal) {
+		if s.liar() || s == asks.site || s.term == nil || s.term.reign != asks.reign || c == nil || !s.states.has(c.ordinal) {
 			continue
 		}
 		if old.ordinal == 1 || c.ordinal < old.ordinal {
@@ -206,7 +206,7 @@ func (y *dynasty) brings(of *reign, payload []byte) {
 	if s == nil {
 		return
 	}
-	if change, ok := of.ballot.Decides(payload, 0); ok && of == y.newest {
+	if change, ok := of.shared.Ballot().Decides(payload, 0); ok && of == y.newest {
 		if next := y.reignWith(change); next != nil && next.payload == nil {
 			next.payload = payload
 		}

@@ -40,7 +40,7 @@ func (t *term) self() membership.Self {
 	if c := t.newest(); c != nil {
 		self.Newest = c.ordinal
 	}
-	self.HasLast = self.Ending.Cut != 0 && t.site.has(self.Ending.Cut)
+	self.HasLast = self.Ending.Cut != 0 && t.site.states.has(self.Ending.Cut)
 	switch {
 	case t.silent || t.forgot:
 		self.Forgetful = true
@@ -54,12 +54,12 @@ func (t *term) self() membership.Self {
 }
 
 // newest is the newest checkpoint of the epoch that a quorum has and this machine, too; nil: there is none.
-func (t *term) newest() *lifeState {
+func (t *term) newest() *stored {
 	c, before := t.site.newest, t.reign.before
 	if c == nil || before != nil && c.ordinal < before.ended.Cut {
 		return nil
 	}
-	if here := t.site.state(c.ordinal); here == nil || here.digest != c.digest {
+	if here := t.site.states.find(c.ordinal); here == nil || here.digest != c.digest {
 		return nil
 	}
 	return c
@@ -213,7 +213,7 @@ func (s *site) Keep(d *reconfig.Document) error {
 		return errFallen
 	}
 	if t := s.term; t != nil {
-		s.world.after(0, func() { t.do(t.host.Learned) })
+		s.world.after(0, func() { t.step(t.host.Learned) })
 	}
 	return nil
 }

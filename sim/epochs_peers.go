@@ -1,27 +1,23 @@
 package sim
 
 import (
-	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
 )
 
 // What replicas of a dynasty say to each other, and what they ask.
 
-// say signs messages and sends them.
-func (t *term) say(sends []effect.Send) {
+func (t *term) send(sends []effect.Send, signed []*wire.Envelope) {
 	y := t.world
-	for i, env := range envelopes(t.reign.keyring.Header(t.id), t.signer, sends) {
+	for i, env := range signed {
 		s := sends[i]
 		y.spy.hears(t, env)
 		for to := range s.To.All() {
 			if to == t.id {
-				y.after(0, func() { t.do(func(now clock.Instant) { t.host.Own(now, env, s.Msg) }) })
+				y.after(0, func() { t.step(func(now clock.Instant) { t.host.Own(now, env, s.Msg) }) })
 				continue
 			}
 			other := t.reign.sites[to.Index()]
@@ -45,21 +41,15 @@ func (y *dynasty) arrive(from *term, at *site, env *wire.Envelope) {
 		}
 		y.report.Refused++
 		// What nobody has signed comes over a link, and none joins two configurations.
-		if env.Proof.Count > 0 && passes(t.reign, env.Sender, env) {
+		if env.Proof.Count > 0 && t.reign.accepts(env.Sender, env) {
 			y.fail("%s accepts a message of %s", t, from)
 		}
 		return
 	}
-	if from.site.lied(from.reign) && !passes(t.reign, from.id, env) {
+	if from.site.lied(from.reign) && !t.reign.accepts(from.id, env) {
 		return
 	}
-	t.do(func(now clock.Instant) { t.host.Hear(now, env, from.id) })
-}
-
-// passes reports whether replicas of an epoch accept a message.
-func passes(r *reign, from group.ID, env *wire.Envelope) bool {
-	got, err := r.wire.Decode(env.Raw)
-	return err == nil && sign.MayBring(from, got) && r.verifier.Verify(got) == nil
+	t.step(func(now clock.Instant) { t.host.Hear(now, env, from.id) })
 }
 
 // reaches reports whether two machines can speak to each other now.
@@ -82,44 +72,31 @@ func (t *term) connected() (count int) {
 	return count
 }
 
-// settled notes a checkpoint that a quorum has. What is older is removed, but for what another start needs.
+// settled notes a checkpoint that a quorum has, if there is one.
 func (t *term) settled(stable *effect.Stable) {
-	s := t.site
-	if s.newest == nil || stable.Ordinal > s.newest.ordinal {
-		s.newest = &lifeState{ordinal: stable.Ordinal, digest: stable.Digest}
+	if s := t.site; stable != nil && (s.newest == nil || stable.Ordinal > s.newest.ordinal) {
+		s.newest = &stored{ordinal: stable.Ordinal, digest: stable.Digest}
 	}
-	needed := t.host.Needed()
-	s.states = slices.DeleteFunc(s.states, func(c *lifeState) bool {
-		return c.ordinal < stable.Ordinal && !slices.Contains(needed, c.ordinal)
-	})
 }
 
-// fetch gets the state of a checkpoint that a replica lacks from another one of its epoch that has it.
-func (t *term) fetch() {
-	y := t.world
-	if t.ended || t.lacks == nil {
-		return
+func (t *term) source(lacks *effect.Stable) (c *stored, retry bool) {
+	if lacks.Ordinal <= t.site.app.ordinal && t.host.Ending().Cut == 0 {
+		return nil, false
 	}
-	if t.lacks.Ordinal <= t.site.app.ordinal && t.host.Ending().Cut == 0 {
-		t.lacks = nil
-		return
+	if c = t.find(lacks.Ordinal, lacks.Digest); c != nil {
+		t.world.report.States++
 	}
-	if c := t.find(t.lacks.Ordinal, t.lacks.Digest); c != nil {
-		t.lacks = nil
-		t.take(c)
-		return
-	}
-	y.after(50*time.Millisecond, t.fetch)
+	return c, c == nil
 }
 
 // find is a checkpoint that another replica of the epoch has, and can be reached.
-func (t *term) find(ordinal uint64, digest wire.Digest) *lifeState {
+func (t *term) find(ordinal uint64, digest wire.Digest) *stored {
 	for _, other := range t.reign.sites {
 		there := other.term != nil && other.term.reign == t.reign && t.world.reaches(t.site, other)
 		if other == t.site || other.liar() || !there {
 			continue
 		}
-		if c := other.state(ordinal); c != nil && c.digest == digest {
+		if c := other.states.match(ordinal, digest); c != nil {
 			return c
 		}
 	}
@@ -127,11 +104,10 @@ func (t *term) find(ordinal uint64, digest wire.Digest) *lifeState {
 }
 
 // take puts a checkpoint of others on the disk, and goes on with it.
-func (t *term) take(c *lifeState) {
+func (t *term) take(c *stored) {
 	t.world.report.States++
-	t.site.keep(c)
 	if t.waits {
-		t.site.newest = c
+		t.site.newest, t.waits = c, false
 	}
-	t.fetched(c)
+	t.install(c)
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -56,16 +55,16 @@ func (o *oblivion) stream(r *reign) *stream {
 // open starts the replica of a machine, which signs nothing in an epoch that it has begun before.
 func (o *oblivion) open(s *site) error {
 	y, r := o.y, s.running
-	t, c, err := y.newTerm(s)
+	t, err := y.newTerm(s, true)
 	if err != nil {
 		return err
 	}
-	s.term, s.app, s.states, s.newest = t, lifeState{}, nil, nil
+	s.term, s.states, s.newest = t, nil, nil
 	if o.rolls[s], err = reconfig.NewRoll(r.cluster, y.council.operators()); err != nil {
 		return err
 	}
 	if s.liar() {
-		return y.corrupt(t, c, nil)
+		return y.corrupt(t, nil)
 	}
 	t.silent = s.marked >= r.cluster.Epoch && !y.options.Amnesia
 	t.waits = t.silent
@@ -80,8 +79,7 @@ func (o *oblivion) open(s *site) error {
 	if !t.silent && !y.writes(s, func() { s.marked = r.cluster.Epoch }) {
 		return nil
 	}
-	t.host, err = host.New(host.Config{Rules: r.rules, Core: c, Header: r.keyring.Header(t.id)})
-	if err != nil {
+	if err := t.start(); err != nil {
 		return err
 	}
 	if !t.silent {

@@ -9,57 +9,39 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/membership"
 	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
 	"github.com/primebft/prime/storage/fault"
 )
 
 // reign is one epoch, or one that operators wanted and the cluster did not decide.
 type reign struct {
-	cluster  config.Cluster
+	*setup
 	document *reconfig.Document // that begins it; nil: it is the first
 	before   *reign
-	group    group.Group
-	rules    *rules.Rules
-	limits   core.Limits
-	wire     wire.Limits
-	keyring  *sign.Keyring
-	verifier *sign.Verifier
 	sites    []*site // by group.ID.Index
 
 	votes   []reconfig.Vote // for it, of the epoch before
 	voters  group.Set       // who cast them, by site
 	backers group.Set       // … and are correct
 	change  [32]byte        // its document's digest
-	ballot  *reconfig.Ballot
-	payload []byte      // of its decision; nil: there is none
-	ended   host.Ending // how correct replicas say that it ends
-	next    *reign      // that they go on in
-	view    uint64      // the highest that a correct replica has installed
-	called  bool        // operators have had survivors begin it
+	payload []byte          // of its decision; nil: there is none
+	ended   host.Ending     // how correct replicas say that it ends
+	next    *reign          // that they go on in
+	view    uint64          // the highest that a correct replica has installed
+	called  bool            // operators have had survivors begin it
 }
 
 // newReign is the epoch of a configuration.
 func (y *dynasty) newReign(c config.Cluster, d *reconfig.Document) (*reign, error) {
-	r := &reign{cluster: c, document: d, view: uint64(c.Epoch)}
-	var err error
-	if r.group, err = c.Group(); err != nil {
+	common, err := newSetup(c, host.Scale{}, checksum{}, nil)
+	if err != nil {
 		return nil, err
 	}
-	if r.rules, err = rules.Of(c.Rules); err != nil {
-		return nil, err
-	}
-	l := c.Limits
-	r.limits = core.Limits{UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
-		InFlight: l.InFlight, PendingBytes: 64 << 10, Sessions: l.Sessions, SessionWindow: l.SessionWindow,
-		OrdinalWindow: l.OrdinalWindow, History: l.History, CheckpointOrdinals: l.CheckpointOrdinals, Recon: l.Recon}
-	r.wire = (&plan{group: r.group, limits: r.limits}).wire(r.rules)
+	r := &reign{setup: common, document: d, view: uint64(c.Epoch)}
 	for _, member := range c.Replicas {
 		s := y.owner(member.PublicKey)
 		if s == nil {
@@ -67,37 +49,13 @@ func (y *dynasty) newReign(c config.Cluster, d *reconfig.Document) (*reign, erro
 		}
 		r.sites = append(r.sites, s)
 	}
-	if r.keyring, err = sign.NewKeyring(r.membership()); err != nil {
-		return nil, err
-	}
-	r.verifier = sign.NewVerifier(r.keyring, checksum{}, 64*r.group.N())
-	if r.ballot, err = reconfig.NewBallot(c); err != nil {
-		return nil, err
-	}
 	if d != nil {
-		r.change = d.Digest()
+		if r.change = d.Digest(); d.Change.Survivors != nil {
+			r.forced = d
+		}
 	}
 	y.reigns = append(y.reigns, r)
 	return r, nil
-}
-
-// membership is who may sign in the epoch, and with which keys.
-func (r *reign) membership() sign.Membership {
-	c := &r.cluster
-	m := sign.Membership{Cluster: c.ID, Config: c.Digest(), Group: r.group, Epoch: c.Epoch, AnyClient: true,
-		Incarnations: r.incarnations(), Plain: rules.Plain(c.Rules)}
-	for _, member := range c.Replicas {
-		m.Replicas = append(m.Replicas, member.PublicKey)
-	}
-	return m
-}
-
-func (r *reign) incarnations() []uint32 {
-	all := make([]uint32, r.group.N())
-	for i := range all {
-		all[i] = 1
-	}
-	return all
 }
 
 // id is a site's in an epoch; 0 if it has no replica there.
@@ -129,20 +87,21 @@ type site struct {
 	off       time.Duration        // its clock is wrong by this
 	term      *term                // nil: it does not run
 	gone      bool                 // operators have removed it, and it knows
-	app       lifeState
-	numbers   uint64 // last one of its own updates
+	app       hashApp
+	process   *application // app behind the delivery logic, in the current process
+	numbers   uint64       // last one of its own updates
 	under     []wire.Update
 	// On its disk are logs, one for each epoch, checkpoints, and what the fields below say. Each of these is written
 	// whole or not at all.
 	disk     *fault.Disk
-	states   []*lifeState
+	states   checkpointStore
 	running  *reign              // whose configuration is in its folder
 	begun    []*reign            // that it knows to have followed each other
 	wants    []*reign            // that it has voted for
 	ending   host.Ended          //
 	renewals membership.Renewals // of which it knows
 	marked   uint32              // epoch in which it has begun a log
-	newest   *lifeState          // the newest checkpoint that a quorum has
+	newest   *stored             // the newest checkpoint that a quorum has
 }
 
 // build makes a machine.
@@ -219,24 +178,6 @@ func (s *site) after(epoch uint32) *reign {
 		}
 	}
 	return nil
-}
-
-// state is the checkpoint of an ordinal that is on the disk; nil if it is not there.
-func (s *site) state(ordinal uint64) *lifeState {
-	for _, c := range s.states {
-		if c.ordinal == ordinal {
-			return c
-		}
-	}
-	return nil
-}
-
-func (s *site) has(ordinal uint64) bool { return s.state(ordinal) != nil }
-
-// keep puts a checkpoint on the disk.
-func (s *site) keep(c *lifeState) {
-	s.states = slices.DeleteFunc(s.states, func(other *lifeState) bool { return other.ordinal == c.ordinal })
-	s.states = append(s.states, c)
 }
 
 // number is the next one of the machine's own updates.

@@ -62,7 +62,7 @@ func (p *spy) hears(t *term, env *wire.Envelope) {
 // haunt lets the spy say everything that it can in an epoch in which a machine has a new key.
 func (p *spy) haunt(y *dynasty, r *reign, s *site) {
 	for _, o := range p.heard {
-		if o.by.reign != r && passes(r, o.env.Sender, o.env) {
+		if o.by.reign != r && r.accepts(o.env.Sender, o.env) {
 			y.fail("what %s has said counts again in epoch %d", o.by, r.cluster.Epoch)
 		}
 	}
@@ -78,7 +78,12 @@ func (p *spy) haunt(y *dynasty, r *reign, s *site) {
 
 // speak signs with a key that a machine does not have any more.
 func (p *spy) speak(y *dynasty, r *reign, s *site, key ed25519.PrivateKey) {
-	id, m := r.id(s), r.membership()
+	c, id := &r.cluster, r.id(s)
+	m := sign.Membership{Cluster: c.ID, Config: c.Digest(), Group: r.group, Epoch: c.Epoch, Plain: r.wire.Plain,
+		Incarnations: slices.Repeat([]uint32{1}, r.group.N())}
+	for _, member := range c.Replicas {
+		m.Replicas = append(m.Replicas, member.PublicKey)
+	}
 	m.Replicas[id.Index()] = key.Public().(ed25519.PublicKey)
 	keyring, err := sign.NewKeyring(m)
 	if err != nil {
@@ -92,7 +97,7 @@ func (p *spy) speak(y *dynasty, r *reign, s *site, key ed25519.PrivateKey) {
 	}
 	env := wire.NewEnvelope(keyring.Header(id), signer.Complete(&wire.NewLeader{View: 2}))
 	signer.Sign([]*wire.Envelope{env})
-	if passes(r, id, env) {
+	if r.accepts(id, env) {
 		y.fail("%s of epoch %d is believed to have signed with a key that it had before", id, r.cluster.Epoch)
 	}
 	if reconfig.NewVote(key, r.cluster, int(id), r.document).Check(r.cluster, r.document) == nil {

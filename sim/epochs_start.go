@@ -2,16 +2,13 @@ package sim
 
 import (
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/membership"
 	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
 
@@ -47,7 +44,7 @@ func (s *site) isRenewed(r *reign) bool {
 
 // open starts the replica of a machine in the epoch that its folder says. from is the state of a liar; started: the
 // process begins, and not the next epoch alone.
-func (y *dynasty) open(s *site, from *lifeState, started bool) error {
+func (y *dynasty) open(s *site, from *stored, started bool) error {
 	if y.anew != nil {
 		return y.anew.open(s)
 	}
@@ -57,22 +54,22 @@ func (y *dynasty) open(s *site, from *lifeState, started bool) error {
 	if slices.Contains(s.begun, s.running) {
 		s.stranger = false // the change that began the epoch names them
 	}
-	t, c, err := y.newTerm(s)
+	t, err := y.newTerm(s, started)
 	if err != nil {
 		return err
 	}
 	s.term = t
 	if s.liar() {
-		return y.corrupt(t, c, from)
+		return y.corrupt(t, from)
 	}
 	if err := t.newMember(); err != nil {
 		return err
 	}
 	if !s.speaks(s.running) {
-		s.promises(promise{forgot: c.Epoch})
+		s.promises(promise{forgot: s.running.cluster.Epoch})
 	}
-	found := membership.Found{Epoch: c.Epoch, Promised: s.promise != nil, Started: started, Speaks: s.speaks(s.running),
-		Copied: started && s.copied}
+	found := membership.Found{Epoch: s.running.cluster.Epoch, Promised: s.promise != nil, Started: started,
+		Speaks: s.speaks(s.running), Copied: started && s.copied}
 	if p := s.promise; p != nil {
 		found.OnlyLog, found.Forgot = p.onlyLog, p.forgot
 	}
@@ -81,108 +78,69 @@ func (y *dynasty) open(s *site, from *lifeState, started bool) error {
 		p := *s.promise
 		s.promise, s.copied = nil, p.onlyLog || p.forgot != 0 // a later epoch may be older than the copy, too
 		s.promises(p)
-		return t.mute(c)
+		return t.mute()
 	case membership.NeedsKey:
-		return t.mute(c)
+		return t.mute()
 	case membership.AsksAfresh:
 		t.doubts = true
 	}
-	return t.remember(c)
+	return t.remember()
 }
 
 // mute starts a replica that takes part in nothing.
-func (t *term) mute(c core.Config) (err error) {
+func (t *term) mute() error {
 	t.waits, t.silent = true, true
-	t.host, err = host.New(host.Config{Rules: t.reign.rules, Core: c, Header: t.reign.keyring.Header(t.id)})
+	t.settings.Began, t.settings.Ending = 0, host.Ending{}
 	t.lives()
-	return err
+	return t.start()
 }
 
 // remember starts a replica with its log, if that is there.
-func (t *term) remember(c core.Config) (err error) {
+func (t *term) remember() error {
 	s, y, epoch := t.site, t.world, t.reign.cluster.Epoch
-	if t.log, err = file.Open(journalOf(t.reign), file.Options{SegmentBytes: 256 << 10, Disk: s.disk,
-		MaxBytes: 64 << 20, Salt: epoch}); err != nil {
-		return err
-	}
-	start, begun, err := record.Find(t.reign.rules, t.log, s.has)
-	switch {
-	case err != nil:
-		return err
-	case begun:
-		c.Wall, c.Seed, c.Limits, c.Timing = start.Wall, start.Seed, start.Limits, start.Timing
-	case s.marked >= epoch: // its log is not there
+	t.recollect()
+	o := file.Options{SegmentBytes: 256 << 10, Disk: s.disk, MaxBytes: 64 << 20, Salt: epoch}
+	replay, err := t.open(journalOf(t.reign), o, host.Log{MaxBytes: o.MaxBytes}, s.marked >= epoch)
+	if errors.Is(err, host.ErrNoLog) {
 		if _, notes, ok := membership.LogUntried.Unusable(true, false, true); ok && notes {
 			y.note("%s: %s does not find its log", s, t)
 			s.promises(promise{onlyLog: true, forgot: epoch})
 		}
-		return t.mute(c)
-	default:
-		b := record.Began{Behaviour: t.reign.rules.Behaviour, Wall: c.Wall, Seed: c.Seed, Limits: c.Limits, Timing: c.Timing}
-		if err := t.log.Commit([]storage.Record{b.Record()}); err != nil {
-			return err
-		}
+		return t.mute()
 	}
 	s.promise = nil // if there was one: the log is there again, or of an epoch that is over
-	if err := t.newHost(c); err != nil {
-		return err
+	if err == nil && replay {
+		err = t.replay()
 	}
-	t.last = clock.Never
-	if begun {
-		if t.last, err = t.recall(start); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	if t.doubts = t.doubts || s.copied || s.blank; t.doubts {
 		t.waits = true
 		t.lives()
 		return nil
 	}
-	t.relive(t.last)
+	t.relive()
 	return nil
 }
 
-// newHost makes the host of a correct replica that remembers.
-func (t *term) newHost(c core.Config) error {
-	s := t.site
-	h := host.Config{Rules: t.reign.rules, Core: c, Header: t.reign.keyring.Header(t.id),
-		Log: &host.Log{MaxBytes: 64 << 20, Keeps: true, Usable: s.has}}
-	var err error
-	if h.Next, err = host.NewSuccession(t.reign.ballot, t.reign.cluster, s); err != nil {
-		return err
-	}
-	h.Began = s.ending.Before(t.reign.cluster.Epoch)
-	if d := t.origin(); d != nil {
-		h.Began = d.Change.Survivors.Ordinal
+// recollect adds to a replica's settings what its machine knows of the beginning and the end of the epoch.
+func (t *term) recollect() {
+	s, l := t.site, &t.settings
+	l.Changes, l.Began = s, s.ending.Before(t.reign.cluster.Epoch)
+	if d := t.reign.forced; d != nil {
+		l.Began = d.Change.Survivors.Ordinal
 	}
 	if s.ending.Epoch == t.reign.cluster.Epoch {
-		h.Ending = s.ending.Ending
+		l.Ending = s.ending.Ending
 	}
-	t.host, err = host.New(h)
-	return err
 }
 
-// recall gives a replica again what it was given in earlier starts, and returns when the last of that was.
-func (t *term) recall(start record.Start) (last clock.Instant, err error) {
-	past := host.Past{Log: t.log, Start: start, Limits: t.reign.wire, Complete: t.signer.Complete, Do: t.worker.Do}
-	return t.host.Restore(&past, func(_ *record.Entry, out *effect.Output) error {
-		for i := range out.Deliver {
-			t.deliver(&out.Deliver[i])
-		}
-		if out.Stable != nil {
-			t.settled(out.Stable)
-		}
-		return nil
-	})
-}
-
-// relive lets a replica go on that remembers an earlier start, up to an instant; clock.Never: there was none.
-func (t *term) relive(last clock.Instant) {
+// relive lets a replica take part, after what it has replayed, if anything.
+func (t *term) relive() {
 	y, s := t.world, t.site
-	if last != clock.Never {
-		t.began = y.now - last - 1
-		t.host.Resume(t.local(), s.calendar(y)-int64(t.local()), y.plan.timing)
-		t.flush()
+	if t.last != clock.Never {
+		t.apply(t.resumption(t.settings.Timing))
 	}
 	if y.writes(s, func() { s.marked, s.blank, s.copied = t.reign.cluster.Epoch, false, false }) {
 		t.begin()
@@ -215,7 +173,7 @@ func (t *term) concludes(v host.Verdict) {
 	status := t.host.Core().Status()
 	t.since = &host.Certainty{Sure: v == host.Complete, View: status.View, Executed: status.Executed, Heard: status.Heard}
 	t.doubts, t.waits = false, false
-	t.relive(t.last)
+	t.relive()
 }
 
 // refill submits another filler until the last checkpoint is due: one may have been lost.

@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"slices"
 	"time"
 
@@ -37,21 +35,20 @@ func (s *streamed) at(ordinal uint64) *streamed {
 // then is the stream with one more ordinal.
 func (s *streamed) then(records []app.Record) *streamed {
 	next := &streamed{before: s, ordinal: s.ordinal + 1, records: records}
-	chain, b := app.Chain{Sum: s.digest.Sum}, binary.LittleEndian.AppendUint64(s.chain[:], next.ordinal)
+	chain := app.Chain{Sum: s.digest.Sum}
 	for i := range records {
 		r := &records[i]
 		r.Ordinal, r.Index, r.Total = next.ordinal, uint32(i+1), uint32(len(records))
-		if chain.Add(*r); r.Update() {
-			b = append(binary.LittleEndian.AppendUint64(append(b, r.Client[:]...), r.Seq), r.Payload...)
-		}
+		chain.Add(*r)
 	}
-	next.chain, next.digest = sha256.Sum256(b), follower.Digest{Sum: chain.Sum, Bytes: follower.Size(records)}
+	next.chain = appState{chain: s.chain}.then(records).chain
+	next.digest = follower.Digest{Sum: chain.Sum, Bytes: follower.Size(records)}
 	return next
 }
 
-// executed notes what a correct replica has delivered, whose application had that state before.
-func (rs *readers) executed(t *term, e *effect.Delivery, was *lifeState) {
-	if rs == nil || t.site.liar() {
+// executed notes what a correct replica has delivered.
+func (rs *readers) executed(t *term, e *effect.Delivery) {
+	if rs == nil {
 		return
 	}
 	if e.Jump != nil || e.Ordinal == 1 {
@@ -66,7 +63,7 @@ func (rs *readers) executed(t *term, e *effect.Delivery, was *lifeState) {
 		for i, u := range e.Updates {
 			records[i] = app.Record{Origin: 1, Client: u.Client, Seq: u.Seq, Payload: u.Payload}
 		}
-		s = rs.streams[was.chain].then(records)
+		s = rs.streams[t.site.app.previous.chain].then(records)
 		rs.streams[t.site.app.chain] = s
 	}
 	if in := t.reign.cluster.Epoch; in > rs.toldIn.cluster.Epoch || t.reign == rs.toldIn && s.ordinal > rs.told.ordinal {
@@ -215,7 +212,7 @@ func (l *readerLink) tells(q *follower.Question, a *follower.Answer) bool {
 	mark, marks := t.mark()
 	stable := rs.streams[[32]byte{}]
 	if c := t.newest(); c != nil {
-		stable = rs.streams[t.site.state(c.ordinal).chain]
+		stable = rs.streams[chainOf(t.site.states.find(c.ordinal))]
 	}
 	switch q.Topic {
 	case follower.Marks:

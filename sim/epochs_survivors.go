@@ -8,7 +8,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/reconfig"
@@ -123,7 +122,7 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 }
 
 // sealed is the newest checkpoint of survivors, and the last ordinal that one has executed; false: they are not ready.
-func (y *dynasty) sealed(left []*site) (from *lifeState, newest uint64, ready bool) {
+func (y *dynasty) sealed(left []*site) (from *stored, newest uint64, ready bool) {
 	for _, s := range left {
 		executed, _, _ := s.term.host.Core().Progress()
 		newest = max(newest, executed)
@@ -132,7 +131,7 @@ func (y *dynasty) sealed(left []*site) (from *lifeState, newest uint64, ready bo
 	for _, s := range left {
 		t := s.term
 		executed, _, _ := t.host.Core().Progress()
-		if c := s.state(executed); c != nil && executed > 0 && !t.host.IsOver() {
+		if c := s.states.find(executed); c != nil && executed > 0 && !t.host.IsOver() {
 			if from == nil || c.ordinal > from.ordinal {
 				from = c
 			}
@@ -140,7 +139,7 @@ func (y *dynasty) sealed(left []*site) (from *lifeState, newest uint64, ready bo
 		}
 		ready = false
 		what := host.SealBegun
-		t.do(func(now clock.Instant) { what = t.host.Seal(now) })
+		t.step(func(now clock.Instant) { what = t.host.Seal(now) })
 		switch what {
 		case host.SealOver:
 			t.member.Release()
@@ -157,7 +156,7 @@ func (y *dynasty) sealed(left []*site) (from *lifeState, newest uint64, ready bo
 }
 
 // emergency is the epoch that survivors begin, with new machines in the place of others.
-func (y *dynasty) emergency(r *reign, left []*site, from *lifeState, newest uint64) (*reign, error) {
+func (y *dynasty) emergency(r *reign, left []*site, from *stored, newest uint64) (*reign, error) {
 	c := r.cluster
 	c.Epoch++
 	c.Replicas = nil
@@ -230,27 +229,6 @@ func (t *term) survive(next *reign) error {
 	}
 	t.leave(next)
 	return nil
-}
-
-// origin is the change by which survivors have begun the replica's epoch; nil if the cluster has decided it.
-func (t *term) origin() *reconfig.Document {
-	if d := t.reign.document; d != nil && d.Change.Survivors != nil {
-		return d
-	}
-	return nil
-}
-
-// parse reads the state of a checkpoint, which may be of the epoch before.
-func (t *term) parse(c *lifeState) (*effect.State, error) {
-	d := t.origin()
-	if d == nil || d.Change.Survivors.Digest != [32]byte(c.digest) {
-		return effect.ParseState(c.state, t.reign.group.N())
-	}
-	state, err := effect.ParseState(c.state, 0)
-	if err != nil {
-		return nil, err
-	}
-	return host.CarrySurvivors(state, d)
 }
 
 // givesUp forgets what was executed after an ordinal: survivors go on without that.

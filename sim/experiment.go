@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 
@@ -141,26 +141,9 @@ func (e Experiment) Run() (Measurement, error) {
 	return t.measure()
 }
 
-// coreConfig is what the core of a replica is made with.
-func (e *Experiment) coreConfig(id group.ID, sizes group.Group, incarnations []uint32) core.Config {
-	l, t, s := e.Limits, e.Node.Timing, e.Node.Suspect
-	cfg := core.Config{
-		Self: id, Group: sizes, Epoch: epoch, Incarnations: incarnations, Wall: calendar, Rules: config.NewestRules,
-		Limits: core.Limits{
-			UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
-			EagerBytes: e.Node.Queues.RequestBytes, InFlight: l.InFlight,
-			PendingBytes: e.Node.Queues.SubmitBytes, Sessions: l.Sessions, SessionWindow: l.SessionWindow,
-			OrdinalWindow: l.OrdinalWindow, History: l.History, HistoryBytes: e.Node.Queues.HistoryBytes, Recon: l.Recon,
-			NamedBytes: l.NamedBytes,
-		},
-		Timing: core.Timing{
-			Request: t.Request, Ack: t.Ack, Summary: t.Summary, Matrix: t.Matrix, Propose: t.Propose, Retransmit: t.Retransmit,
-			Fetch: t.Fetch, Recon: t.Recon, Suspect: core.Suspect{
-				KLat: int(s.KLat * 1000), Delta: s.Delta, Floor: s.Floor, Ping: s.Ping, Check: s.Check, Window: s.Window,
-				MaxStall: s.MaxStall, Pace: t.Propose, Overdue: s.Overdue,
-			},
-		},
-	}
-	cfg.Seed[0], cfg.Seed[1] = byte(id), byte(e.Seed)
-	return cfg
+// local is the local settings of a replica.
+func (e *Experiment) local(id group.ID, c config.Cluster) host.Local {
+	l := localSettings(id, e.Node, c)
+	l.Wall, l.Seed[1] = calendar, byte(e.Seed)
+	return l
 }

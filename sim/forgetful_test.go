@@ -53,7 +53,7 @@ func TestForgetful(t *testing.T) {
 	for seed := uint64(1); seed <= 8; seed++ {
 		p := draw(seed)
 		p.limits.Recon = false // whoever has forgotten whom it sent parts sends them again
-		by, err := rulesOf(0)
+		by, err := rules.Of(rules.Newest)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -179,13 +179,13 @@ func drawQuiet(rng *rand.Rand, p *plan) {
 }
 
 // nap lets a replica stand still that has just sent a ping, if no other does: it hears the leader's answer late.
-func (w *world) nap(n *node) {
+func (w *world) nap(n *node, sends []effect.Send) {
 	r := n.plan
 	if len(r.naps) == 0 || w.calm.stage != raging || w.now < w.awake {
 		return
 	}
 	until := w.now.Add(r.naps[0])
-	if !slices.ContainsFunc(n.out.Sends, func(s effect.Send) bool { return s.Msg != nil && s.Msg.Kind() == wire.KindPing }) ||
+	if !slices.ContainsFunc(sends, func(s effect.Send) bool { return s.Msg != nil && s.Msg.Kind() == wire.KindPing }) ||
 		until > w.plan.stormEnd {
 		return
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"crypto/ed25519"
 	"fmt"
 	"io"
 	"math"
@@ -13,9 +14,8 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
 )
 
 // A world lasts for seconds and is judged by everything that anybody signs. A life lasts for as long as it takes to go
@@ -76,8 +76,11 @@ const Turns = 1000
 // lifePlan is what a seed fixes of a life.
 type lifePlan struct {
 	group    group.Group
-	limits   core.Limits
-	timing   core.Timing
+	cluster  config.Limits
+	scale    host.Scale
+	node     config.Node // of every replica
+	limits   core.Limits // that follow from these; newLife sets them
+	timing   core.Timing // likewise
 	net      netPlan
 	long     time.Duration
 	log      int64         // limit of each log, bytes
@@ -95,25 +98,20 @@ func drawLife(o *LifeOptions) *lifePlan {
 	p := &lifePlan{group: group.MustNew(fk[0], fk[1]), liars: map[group.ID][]string{}}
 	p.net = netPlan{latencyMin: 100 * time.Microsecond, latencyMax: time.Millisecond, timelyMax: time.Millisecond,
 		hiccupMax: time.Millisecond, fifo: true}
-	preset := Experiment{Limits: config.DefaultLimits(), Node: config.LAN()}
-	delivered := preset.coreConfig(1, p.group, nil)
-	p.timing = delivered.Timing
+	p.node = config.LAN()
 	p.commit = choose(rng, time.Millisecond, time.Millisecond, 5*time.Millisecond, 100*time.Millisecond)
 	if o.Delivered {
-		p.limits = delivered.Limits
-		p.limits.CheckpointOrdinals = preset.Limits.CheckpointOrdinals
-		p.limits.CheckpointBytes = preset.Limits.CheckpointBytes
-		p.limits.CheckpointTime = time.Hour
-		p.log = int64(preset.Node.Storage.MaxBytes)
+		p.cluster, p.scale = config.DefaultLimits(), host.Scale{CheckpointTime: time.Hour}
+		p.log = int64(p.node.Storage.MaxBytes)
 		p.pause, p.snapshot, p.trouble = 2*time.Second, time.Second, 10*time.Minute
 		p.long = cmp.Or(o.Long, 24*time.Hour)
 		return p
 	}
-	p.limits = core.Limits{UpdateBytes: 1024, RequestBytes: 8 << 10, RequestUpdates: 16, InFlight: 16,
-		PendingBytes: 64 << 10, Sessions: 32, SessionWindow: 64, OrdinalWindow: 4,
-		CheckpointOrdinals: choose(rng, 3, 5, 8), CheckpointTime: 10 * time.Second, SessionGrace: 50 * time.Millisecond,
-		Recon: true}
-	p.limits.History = 4 * p.limits.CheckpointOrdinals
+	p.cluster = config.Limits{UpdateBytes: 1024, RequestBytes: 8 << 10, RequestUpdates: 16, InFlight: 16, Sessions: 32,
+		SessionWindow: 64, OrdinalWindow: 4, CheckpointOrdinals: choose(rng, 3, 5, 8), Recon: true}
+	p.cluster.History = 4 * p.cluster.CheckpointOrdinals
+	p.scale = host.Scale{CheckpointTime: 10 * time.Second, SessionGrace: 50 * time.Millisecond}
+	p.node = smallNode()
 	p.log = 4 << 20
 	p.pause = choose(rng, 10*time.Millisecond, 20*time.Millisecond)
 	p.snapshot = choose(rng, time.Millisecond, 100*time.Millisecond, time.Second)
@@ -154,9 +152,8 @@ type life struct {
 	options *LifeOptions
 	plan    *lifePlan
 	rng     *rand.Rand
-	rules   *rules.Rules
-	keys    *identities
-	wire    wire.Limits
+	setup   *setup
+	keys    []ed25519.PrivateKey // by group.ID.Index
 	network *network
 	lives   []*dweller // by group.ID.Index
 	queue   eventQueue
@@ -171,31 +168,26 @@ type life struct {
 
 // newLife makes the life of a plan.
 func newLife(o *LifeOptions, p *lifePlan) (*life, error) {
-	l := &life{options: o, plan: p, rng: rand.New(rand.NewPCG(o.Seed, 12)), clients: newClients(p)}
-	var err error
-	if l.rules, err = rulesOf(o.Rules); err != nil {
+	cluster, keys := newCluster(p.group, cmp.Or(o.Rules, rules.Newest), p.cluster, false)
+	common, err := newSetup(cluster, p.scale, checksum{}, nil)
+	if err != nil {
 		return nil, err
 	}
-	incarnations := make([]uint32, p.group.N())
-	for i := range incarnations {
-		incarnations[i] = 1
-	}
-	if l.keys, err = newIdentities(sign.Membership{Group: p.group, Incarnations: incarnations,
-		Plain: rules.Plain(l.rules.Number)}, false); err != nil {
-		return nil, err
-	}
-	l.wire = (&plan{group: p.group, limits: p.limits}).wire(l.rules)
+	cfg := common.shared.CoreConfig(localSettings(1, p.node, cluster))
+	p.limits, p.timing = cfg.Limits, cfg.Timing
+	l := &life{options: o, plan: p, setup: common, keys: keys, rng: rand.New(rand.NewPCG(o.Seed, 12)),
+		clients: newClients(p)}
 	l.network = newNetwork(&p.net, p.group.N(), rand.New(rand.NewPCG(o.Seed, 13)))
 	l.judge.init(l)
 	for id := range p.group.All().All() {
-		d, err := l.settle(id, incarnations)
+		d, err := l.settle(id)
 		if err != nil {
 			return nil, err
 		}
 		l.lives = append(l.lives, d)
 	}
 	for _, d := range l.lives {
-		l.arm(d)
+		d.arm()
 	}
 	l.after(0, l.submit)
 	l.after(p.trouble, l.trouble)

@@ -109,7 +109,7 @@ func (l *life) submit() {
 		c.begun[at]++
 		updates = append(updates, l.update(steady+c.passers, l.calendar()))
 	}
-	l.bring(d, func(now clock.Instant) { d.host.Step(now, core.Input{Submit: updates}) })
+	d.bring(func(now clock.Instant) { d.host.Step(now, core.Input{Submit: updates}) })
 }
 
 // calendar is what the clocks of clients say, in the unit of their numbers.

@@ -105,7 +105,7 @@ func (j *judge) accept(d *dweller, u *wire.Update) {
 func (j *judge) waits(more time.Duration) (is bool) {
 	l := j.l
 	for _, d := range l.lives {
-		if !d.up || d.liar() || int(d.at)+l.plan.limits.History >= len(j.ordinals) {
+		if !d.up || d.liar() || int(d.state.ordinal)+l.plan.limits.History >= len(j.ordinals) {
 			d.lacking = 0
 			continue
 		}
@@ -133,12 +133,12 @@ func (j *judge) awaits(client wire.ClientID) bool {
 func (j *judge) executed(d *dweller, e *effect.Delivery) {
 	l := j.l
 	if e.Ordinal > uint64(len(j.ordinals)) {
-		j.ordinals = append(j.ordinals, d.chain)
+		j.ordinals = append(j.ordinals, d.state.chain)
 		for i := range e.Updates {
 			j.use(e.Updates[i].Client)
 			l.clients.executed(&e.Updates[i])
 		}
-	} else if j.ordinals[e.Ordinal-1] != d.chain {
+	} else if j.ordinals[e.Ordinal-1] != d.state.chain {
 		l.fail("%s has executed something else up to ordinal %d than another correct replica", d.id, e.Ordinal)
 		return
 	}
@@ -178,8 +178,8 @@ func (j *judge) use(c wire.ClientID) {
 
 // jumped notes that a replica goes on after a checkpoint: what it had accepted may be in what it leaves out.
 func (j *judge) jumped(d *dweller) {
-	if d.at > uint64(len(j.ordinals)) || j.ordinals[d.at-1] != d.chain {
-		j.l.fail("%s goes on with a state of ordinal %d that no correct replica had", d.id, d.at)
+	if d.state.ordinal > uint64(len(j.ordinals)) || j.ordinals[d.state.ordinal-1] != d.state.chain {
+		j.l.fail("%s goes on with a state of ordinal %d that no correct replica had", d.id, d.state.ordinal)
 	}
 	clear(d.pending)
 }

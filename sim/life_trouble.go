@@ -154,7 +154,7 @@ func (l *life) sleep(long time.Duration, all ...*dweller) {
 			continue
 		}
 		d.asleep, d.held = l.now.Add(long), 0
-		d.slept += clock.Instant(long)
+		d.offset += clock.Instant(long)
 		d.armed = clock.Never
 		for _, u := range d.pending {
 			u.allowed += long + momentOfGrace // nobody else gives these results
@@ -163,7 +163,7 @@ func (l *life) sleep(long time.Duration, all ...*dweller) {
 		l.after(long, func() {
 			if d.times == times {
 				l.judge.changed()
-				l.arm(d)
+				d.arm()
 			}
 		})
 	}

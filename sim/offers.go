@@ -96,19 +96,3 @@ func (w *world) ambush(n *node, kind wire.Kind, departs clock.Instant) {
 		}
 	}
 }
-
-// stop writes what a replica writes that is asked to end: the commit that is under way, and the rest.
-func (w *world) stop(n *node) {
-	d := n.disk
-	for range 2 {
-		if d.writing != nil {
-			if d.commit() != nil {
-				return
-			}
-			n.host.Written(n.local(w.now), d.log.Extent(), nil)
-		}
-		if d.writing = n.host.Rest(); d.writing != nil {
-			d.records = d.writing.Records(&d.writer, d.log.Extent().Next)
-		}
-	}
-}

@@ -33,7 +33,7 @@ func (w *world) reached(n *node, before bool) bool {
 		p := &points[i]
 		if p.when != nil && !before && p.when() || p.input == number && p.before == before {
 			p.input, p.when = 0, nil // once
-			if p.written && n.disk.writing != nil && n.disk.commit() != nil {
+			if p.written && n.writing != nil && n.commit() != nil {
 				w.fail("%s cannot write its log before it falls", n.id)
 			}
 			w.fallen(n)

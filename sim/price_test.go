@@ -61,7 +61,7 @@ func TestPricesFindWaste(t *testing.T) {
 	for want, waste := range map[string]func(*server){
 		"allocations": func(s *server) { s.machine = oneByOne{s.machine} },
 		"verifications": func(s *server) {
-			k := s.trial.keys
+			k := s.trial.setup
 			s.verifier = sign.NewVerifier(k.keyring, counting{k.scheme, s.trial.replicas, &s.keys}, 0)
 			s.judge = sign.NewJudge(s.verifier, s.trial.group.N())
 		},

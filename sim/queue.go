@@ -25,11 +25,12 @@ const (
 	finish                            // in an experiment: a processor of node has done job number arg
 	opened                            // in an experiment: a datagram, number arg, reaches node from from
 	complete                          // a job that the core of node handed out has been done
-	synced                            // commit number arg of node's disk ends
+	synced                            // a commit of node's disk ends
 	tumble                            // node ends, its fall number arg
 	rise                              // and starts again
-	checkpointed                      // node has made the checkpoint of ordinal arg
+	checkpointed                      // node has written a checkpoint
 	fetched                           // a transfer of a state to node has ended, one way or the other
+	requested                         // the application of node asks for a transfer point
 )
 
 // event is one thing that will happen. Two events at one instant happen in the order in which they were scheduled.
@@ -39,7 +40,7 @@ type event struct {
 	env     *wire.Envelope
 	said    wire.Message // what the core gave out, if env is from the node itself
 	done    *effect.Done
-	do      func() // what happens, in a life; worlds go by kind
+	do      func() // what happens; worlds also go by kind
 	departs clock.Instant
 	arg     int
 	life    int // of from, in which env departs

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/parts"
@@ -20,25 +20,22 @@ func drawRepair(rng *rand.Rand, p *plan) {
 	}
 }
 
-// work has the jobs of a step done, one after the other, each after what it costs: about what hashing and coding take
-// for each byte, and a signature's time for those that end with checking one.
-func (w *world) work(n *node) {
-	for i := range n.out.Jobs {
-		done := n.worker.Do(n.out.Jobs[i])
-		cost := n.plan.verifyCost
-		if done.Request != nil {
-			cost = time.Duration(len(done.Request.Raw)) * 2
-		} else {
-			for _, part := range done.Parts {
-				cost += time.Duration(len(part.Raw)) * 2
-			}
+// work returns when a job is done. Jobs run one after the other, each for what it costs: about what hashing and coding
+// take for each byte, and a signature's time for those that end with checking one.
+func (w *world) work(n *node, done *effect.Done) clock.Instant {
+	cost := n.plan.verifyCost
+	if done.Request != nil {
+		cost = time.Duration(len(done.Request.Raw)) * 2
+	} else {
+		for _, part := range done.Parts {
+			cost += time.Duration(len(part.Raw)) * 2
 		}
-		n.workFree = max(n.workFree, w.now).Add(cost)
-		if n.correct() && w.calm.stage != raging {
-			w.calm.working = max(w.calm.working, n.workFree.Sub(w.now))
-		}
-		w.queue.push(event{at: n.workFree, kind: complete, node: n.id, done: &done, life: len(n.ends)})
 	}
+	n.workFree = max(n.workFree, w.now).Add(cost)
+	if n.correct() && w.calm.stage != raging {
+		w.calm.working = max(w.calm.working, n.workFree.Sub(w.now))
+	}
+	return n.workFree
 }
 
 // Repair is what correct replicas sent to bring requests to those who lack them, on the wire, and what it was good for.
@@ -86,9 +83,9 @@ func (w *world) repaired() (sum Repair) {
 	return sum
 }
 
-// complete gives a node the result of a job. A request that came together is one that it holds from then on; it takes
+// joined checks the result of a job. A request that came together is one that it holds from then on; it takes
 // parts of f+1 replicas, and must be what its origin sent.
-func (w *world) complete(n *node, done *effect.Done) {
+func (w *world) joined(n *node, done *effect.Done) {
 	if request := done.Joined; request != nil && n.correct() {
 		v := w.ledger.request(requestKey{request.Sender, request.Msg.(*wire.PreorderRequest).Seq}, request.Digest)
 		if from := v.parts[n.id.Index()]; from.Len() < w.plan.group.OneCorrect() || v.msg == nil {
@@ -96,7 +93,6 @@ func (w *world) complete(n *node, done *effect.Done) {
 		}
 		w.ledger.heard(n.id, request)
 	}
-	w.step(n, core.Input{Done: done})
 }
 
 // partOf is the request that a part says it is of, nil if it cannot be one.

@@ -7,7 +7,6 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -37,23 +36,14 @@ func (r *recorder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 func allocated(t *testing.T, x *trial, all []heard) (times, bytes float64) {
 	t.Helper()
 	cores := make([]core.Machine, len(x.servers))
-	incarnations := make([]uint32, len(x.servers))
-	for i := range incarnations {
-		incarnations[i] = 1
-	}
 	for i := range cores {
-		replica, err := core.New(x.plan.coreConfig(group.FromIndex(i), x.group, incarnations))
+		replica, err := x.setup.shared.NewCore(x.plan.local(group.FromIndex(i), x.setup.cluster))
 		if err != nil {
 			t.Fatal(err)
 		}
 		cores[i] = replica
 	}
-	l := x.plan.Limits
-	limits := wire.Limits{
-		N: x.group.N(), UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
-		AckParts: preorder.MaxAckParts, Wants: preorder.MaxWants, Window: l.OrdinalWindow, Enough: x.group.OneCorrect(),
-		Plain: true, NamedBytes: core.NamedBytes(core.OfferRules, x.group.N(), core.Limits{}), Recalls: core.MaxRecalls,
-	}
+	limits := x.setup.wire
 	var out effect.Output
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/reply"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -39,8 +40,7 @@ type decided struct {
 	named    []*requestVariant // the requests that its proposal brought
 	chain    [32]byte
 	records  []app.Record
-	results  [][]byte // of the first application that reached it
-	answered bool     // results is set
+	results  [][]byte // by record, of the first replica that had one; nil if none had
 	state    []byte   // of the core, if a checkpoint was due; of the first replica that reached it
 }
 
@@ -304,21 +304,24 @@ func (h *history) records(d *effect.Delivery) []app.Record {
 	return all
 }
 
-// applied checks the results of an application against those of the others: equal records must give equal results.
-func (h *history) applied(who group.ID, o *decided, results [][]byte) {
-	if len(results) != len(o.records) {
-		h.fail("%s's application returns %d results for %d records", who, len(results), len(o.records))
-		return
+// applied checks the results of an application against those of the others: equal records must give equal results. A
+// replica need not know a result.
+func (h *history) applied(who group.ID, o *decided, replies *reply.Store) {
+	if o.results == nil {
+		o.results = make([][]byte, len(o.records))
 	}
-	if !o.answered {
-		o.results, o.answered = results, true
-		return
-	}
-	for i := range results {
-		if !o.records[i].NoOp() && !bytes.Equal(results[i], o.results[i]) {
-			h.fail("the applications of two replicas answer ordinal %d, index %d differently; %s is one", o.records[i].Ordinal,
-				i+1, who)
-			return
+	for i := range o.records {
+		r := &o.records[i]
+		switch got, ok := replies.Get(reply.Key{Client: r.Client, Seq: r.Seq}); {
+		case !ok || !r.Update():
+		case got.Ordinal != r.Ordinal || got.Index != r.Index:
+			h.fail("%s replies that the update at ordinal %d, index %d is at ordinal %d, index %d", who, r.Ordinal, r.Index,
+				got.Ordinal, got.Index)
+		case o.results[i] == nil:
+			o.results[i] = append([]byte{}, got.Result...)
+		case !bytes.Equal(got.Result, o.results[i]):
+			h.fail("the applications of two replicas answer ordinal %d, index %d differently; %s is one", r.Ordinal, r.Index,
+				who)
 		}
 	}
 }

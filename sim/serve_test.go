@@ -13,7 +13,8 @@ import (
 func TestClocksDrift(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		r := replicaPlan{start: clock.Instant(rapid.Int64Range(0, 1<<52).Draw(t, "start")), drift: rapid.Int64Range(-10_000, 10_000).Draw(t, "drift")}
+		r := crystal{start: clock.Instant(rapid.Int64Range(0, 1<<52).Draw(t, "start")),
+			drift: rapid.Int64Range(-10_000, 10_000).Draw(t, "drift")}
 		now := clock.Instant(rapid.Int64Range(0, int64(time.Hour)).Draw(t, "now"))
 		due := r.local(now)
 		if at := r.world(due); at > now || r.local(at) < due || at > 0 && r.local(at-1) >= due {

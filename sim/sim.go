@@ -71,9 +71,6 @@ func Run(o Options) Report {
 	return run(&o, p, nil)
 }
 
-// rulesOf is those that options name by a number; 0: the newest.
-func rulesOf(number int) (*rules.Rules, error) { return rules.Of(cmp.Or(number, rules.Newest)) }
-
 // run runs a planned world. Its replicas are correct ones where machine is nil, and otherwise what that makes.
 func run(o *Options, p *plan, machine func(core.Config) (core.Machine, error)) Report {
 	if o.WAN != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
@@ -14,37 +15,36 @@ import (
 	"github.com/primebft/prime/storage"
 )
 
-// A node is the host of a real replica (package host), which decides what leaves when, what is remembered and what is
-// made of it. The world gives it its inputs and its time, and does what it asks for.
+// A node is the scenario of its driver: the world decides how long everything takes, and its checkers see every step.
 
-// newHost gives a node its host: a new one, or one for another life of a durable replica.
-func (w *world) newHost(n *node, cfg core.Config) error {
-	cfg.Pacing = w.pacing(n)
-	c := host.Config{Rules: w.rulesOf(n), Core: cfg, Header: w.header[n.id.Index()]}
-	if n.disk != nil {
-		c.Log = &host.Log{MaxBytes: w.plan.disks[n.id.Index()].most, Keeps: w.keeps(n), Usable: n.has}
-		c.Log.Seen = func(s *record.Step) {
-			n.disk.keep()
-			w.live(n, s)
-		}
-	}
-	var err error
-	if n.host, err = host.New(c); err != nil {
-		return err
-	}
-	if w.machine != nil {
-		other, err := w.machine(cfg)
-		if err != nil {
-			return err
-		}
-		n.host.Wrap(func(core.Machine) core.Machine { return other })
-	}
-	return nil
+func (n *node) now() clock.Instant { return n.world.now }
+
+func (n *node) calendar() int64 {
+	return calendar + int64(n.plan.skew) + int64(n.plan.local(n.world.now)-n.plan.start)
 }
 
-// step gives a node one input and carries out what follows.
-func (w *world) step(n *node, in core.Input) {
-	w.give(n, func(now clock.Instant) { n.host.Step(now, in) })
+func (n *node) fail(format string, args ...any) { n.world.fail(format, args...) }
+
+func (n *node) schedule(t task, done func()) {
+	w := n.world
+	e := event{at: w.now, kind: t.kind, node: n.id, life: len(n.ends), done: t.done, do: done}
+	switch rng := w.checkpoints.rng; t.kind {
+	case wake:
+		e.at = t.at
+	case complete:
+		e.at = w.work(n, t.done)
+	case synced:
+		if w.storm {
+			e.at = e.at.Add(span(n.disk.rng, 0, w.plan.disks[n.id.Index()].write))
+		}
+	case checkpointed:
+		if e.at = e.at.Add(span(rng, 0, time.Millisecond)); w.storm {
+			e.at = e.at.Add(span(rng, 0, choose(rng, 0, 20*time.Millisecond, 300*time.Millisecond)))
+		}
+	case fetched:
+		e.at = e.at.Add(2*w.plan.net.latencyMax + span(rng, 0, choose(rng, time.Millisecond, 100*time.Millisecond)))
+	}
+	w.queue.push(e)
 }
 
 // hear gives a node a message that a peer brings, or its own signed copy of what it wanted to say.
@@ -52,7 +52,7 @@ func (w *world) hear(n *node, e *event) {
 	if n.correct() {
 		w.ledger.heard(n.id, e.env)
 	}
-	w.give(n, func(now clock.Instant) {
+	n.step(func(now clock.Instant) {
 		if e.from == n.id {
 			n.host.Own(now, e.env, e.said)
 		} else {
@@ -61,41 +61,73 @@ func (w *world) hear(n *node, e *event) {
 	})
 }
 
-// give lets a node do something, and carries out what follows.
-func (w *world) give(n *node, what func(clock.Instant)) {
+func (n *node) step(input func(clock.Instant)) {
+	w := n.world
 	if w.reached(n, true) {
 		return
 	}
-	w.stepping = n.id
-	what(n.local(w.now))
-	w.stepping = 0
 	w.events++
-	w.flush(n)
-	if n.crashed != clock.Never && n.disk != nil {
+	w.stepping = n.id
+	n.apply(input)
+	w.stepping = 0
+	if n.ended {
 		return
 	}
 	if n.steps++; n.steps%w.scrutiny == 0 && n.live() {
 		w.grown(n)
 	}
 	if !w.reached(n, false) {
-		w.arm(n)
+		n.arm()
 	}
 }
 
-// flush carries out what a node asks for now.
-func (w *world) flush(n *node) {
-	n.out = *n.host.Flush(n.local(w.now))
-	if n.out.ImageFailed != nil {
-		w.fail("no image of %s can be taken: %v", n.id, n.out.ImageFailed)
+func (n *node) observe(out *host.Output) bool {
+	w := n.world
+	if n.disk != nil {
+		w.remember(n, out)
+	}
+	if out.Abandoned != 0 {
+		n.abandon(out.Abandoned)
+	}
+	if n.correct() {
+		w.observe(n, &out.Output)
+		if out.Lacks != nil {
+			w.proven(n, out.Lacks, w.plan.group.OneCorrect())
+		}
+	}
+	return w.violation == nil
+}
+
+func (n *node) send(sends []effect.Send, signed []*wire.Envelope) {
+	w := n.world
+	if w.calm.stage == resting {
+		w.calm.sends[n.id.Index()] += len(sends)
+	}
+	w.nap(n, sends)
+	departs := w.signed(n, sends, signed)
+	for i := range sends {
+		if s := &sends[i]; s.Msg == nil {
+			w.transmit(n, s, signed[i], w.now)
+		} else {
+			w.transmit(n, s, signed[i], departs)
+			w.ambush(n, s.Msg.Kind(), departs)
+		}
+	}
+}
+
+// delivered compares the stream and the results of a correct replica with the history.
+func (n *node) delivered(d *effect.Delivery) {
+	w, at := n.world, n.app.records.Position()
+	if !n.correct() || w.violation != nil || at.Ordinal != d.Ordinal { // a replay may skip ordinals before a checkpoint
 		return
 	}
-	if n.disk != nil {
-		w.remember(n)
+	w.failedApps = w.failedApps || n.app.failed
+	o := &w.history.ordinals[d.Ordinal-1]
+	if at.Digest != o.chain {
+		w.fail("the stream of %s up to ordinal %d is not that of the history", n.id, d.Ordinal)
+	} else if d.Jump == nil && !d.Quiet {
+		w.history.applied(n.id, o, n.app.replies)
 	}
-	if n.out.Abandoned != 0 {
-		n.abandon(n.out.Abandoned)
-	}
-	w.carryOut(n)
 }
 
 // owed is what a step of a durable replica said and executed. The checkers hold it to that once it is durable.
@@ -136,7 +168,7 @@ func (n *node) core() core.Machine {
 
 // watch lets the world see every step of a durable replica.
 func (w *world) watch(n *node) {
-	d, facts := n.disk, w.rulesOf(n).Facts
+	d, facts := n.disk, n.setup.rules.Facts
 	n.host.Wrap(func(m core.Machine) core.Machine {
 		return eye{m, func(out *effect.Output) {
 			for _, e := range out.Deliver {
@@ -144,7 +176,7 @@ func (w *world) watch(n *node) {
 					d.photographed[e.Ordinal] = d.steps + 1
 				}
 			}
-			o := owed{at: w.now, hash: said(w.header[n.id.Index()], out)}
+			o := owed{at: w.now, hash: said(n.header(), out)}
 			o.out.Events, o.out.Evidence, o.out.Sends = slices.Clone(out.Events), slices.Clone(out.Evidence), binding(out.Sends)
 			if d.fresh = append(d.fresh, o); !facts {
 				d.keep()
@@ -169,9 +201,8 @@ func binding(sends []effect.Send) (promises []effect.Send) {
 	return promises
 }
 
-// remember keeps from the checkers what is not durable yet, gives them what has become so, and begins a commit if the
-// host wants one.
-func (w *world) remember(n *node) {
+// remember keeps from the checkers what is not durable yet, and gives them what has become so.
+func (w *world) remember(n *node, out *host.Output) {
 	d := n.disk
 	given, durable := n.host.Marks()
 	for _, o := range d.fresh {
@@ -179,7 +210,7 @@ func (w *world) remember(n *node) {
 		d.owed = append(d.owed, o)
 	}
 	d.fresh = d.fresh[:0]
-	n.out.Events, n.out.Evidence = nil, nil
+	out.Events, out.Evidence = nil, nil
 	for len(d.owed) > 0 && d.owed[0].mark <= durable {
 		o := &d.owed[0]
 		if o.kept {
@@ -196,12 +227,6 @@ func (w *world) remember(n *node) {
 			d.images[ordinal] = &photo{step: d.photographed[ordinal], accepted: maps.Clone(n.accepted)}
 		}
 	}
-	if image := n.out.Encode; image != nil {
-		n.host.Encoded(image, image.Parts(partBytes))
-	}
-	if n.out.Write != nil {
-		w.write(n, n.out.Write)
-	}
 }
 
 // commit holds a durable replica to what a step said, now that it cannot forget that. What it promised leaves later, or
@@ -209,63 +234,27 @@ func (w *world) remember(n *node) {
 func (w *world) commit(n *node, out *effect.Output) {
 	w.reported(n, out)
 	for i := range out.Sends {
-		env := wire.NewEnvelope(w.header[n.id.Index()], n.signer.Complete(out.Sends[i].Msg))
+		env := n.envelope(out.Sends[i].Msg)
 		w.vouch(n, env)
 		n.disk.again[env.Digest]++
 	}
 }
 
-// write begins a commit.
-func (w *world) write(n *node, what *host.Write) {
-	d := n.disk
-	d.writing, d.records = what, what.Records(&d.writer, d.log.Extent().Next)
-	d.commits++
-	at := w.now
-	if w.storm {
-		at = at.Add(span(d.rng, 0, w.plan.disks[n.id.Index()].write))
-	}
-	w.queue.push(event{at: at, kind: synced, node: n.id, arg: d.commits})
-}
-
-// synced ends a commit: what waited for it happens now.
-func (w *world) synced(n *node, e *event) {
-	d := n.disk
-	if e.arg != d.commits || d.writing == nil {
-		return // of an earlier life
-	}
-	err := d.commit()
-	switch {
+func (n *node) committed(what *host.Write, err error, input func(clock.Instant)) {
+	switch w := n.world; {
 	case errors.Is(err, storage.ErrFull):
 		w.fallen(n) // rather than forget what it signs
-		return
 	case err != nil && w.powerless(n, err):
-		return
 	case err != nil:
 		w.fail("%s cannot write its log: %v", n.id, err)
-		return
-	}
-	drops := d.writing.Drop > 0
-	d.writing, d.records = nil, nil
-	n.host.Written(n.local(w.now), d.log.Extent(), nil)
-	if drops {
-		w.note(w.now, "drops the beginning of its log", n.id, 0, nil)
-		w.drops++
-	}
-	w.flush(n)
-	w.arm(n)
-}
-
-// commit carries out what the host wants to have written, and dropped.
-func (d *disk) commit() error {
-	if len(d.records) > 0 {
-		if err := d.log.Commit(d.records); err != nil {
-			return err
+	default:
+		if what.Drop > 0 {
+			w.note(w.now, "drops the beginning of its log", n.id, 0, nil)
+			w.drops++
 		}
+		n.apply(input)
+		n.arm()
 	}
-	if d.writing.Drop > 0 {
-		return d.log.Drop(d.writing.Drop)
-	}
-	return nil
 }
 
 // said hashes what a step said to the replica itself too, in any order, and executed. A log has nothing else of it.

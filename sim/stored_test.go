@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/record"
 	"github.com/primebft/prime/internal/rules"
 	"github.com/primebft/prime/internal/wire"
@@ -46,11 +47,13 @@ func TestStoredLog(t *testing.T) {
 	cfg := core.Config{Self: s.Replica, Group: g, Epoch: epoch, Incarnations: []uint32{1, 2, 3, 1}, Wall: s.Began.Wall,
 		Seed: s.Began.Seed, Limits: s.Began.Limits, Timing: s.Began.Timing}
 	header := wire.Header{Sender: s.Replica, Epoch: epoch, Incarnation: cfg.Incarnations[s.Replica.Index()]}
-	by, err := rulesOf(0)
+	stored, _ := clusterLimits(s.Began.Limits)
+	cluster, _ := newCluster(g, rules.Newest, stored, false)
+	shared, err := host.NewShared(cluster)
 	if err != nil {
 		t.Fatal(err)
 	}
-	limits := (&plan{group: g, limits: s.Began.Limits}).wire(by)
+	by, limits := shared.Rules(), shared.Wire()
 	kept, err := by.Read(s.Remembered, limits, cfg)
 	if err != nil {
 		t.Fatalf("what an earlier version remembered cannot be read: %v", err)
@@ -128,7 +131,7 @@ func writeStored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, n := storedLog{Replica: who, Began: w.nodes[who.Index()].disk.began}, w.nodes[who.Index()]
+	s, n := storedLog{Replica: who, Began: w.nodes[who.Index()].settings.Log.Start.Began}, w.nodes[who.Index()]
 	n.disk.twin.seen = func(r storage.Record) { s.Records = append(s.Records, r) }
 	for e, ok := w.queue.pop(); ok && e.at < lastFall && w.violation == nil; e, ok = w.queue.pop() {
 		w.now = e.at
@@ -137,7 +140,7 @@ func writeStored(t *testing.T) {
 	if w.violation != nil {
 		t.Fatal(w.violation.What)
 	}
-	image, err := w.rules.Take(&rules.Kept{Core: n.core().(*core.Replica)}, w.header[who.Index()])
+	image, err := w.setup.rules.Take(&rules.Kept{Core: n.core().(*core.Replica)}, n.header())
 	if err != nil {
 		t.Fatal(err)
 	}

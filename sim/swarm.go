@@ -37,11 +37,10 @@ type plan struct {
 
 // replicaPlan is what one replica is like.
 type replicaPlan struct {
-	attacks    []string // names of the behaviours that it stacks; none: it is correct
-	timing     core.Timing
-	skew       time.Duration // of its calendar clock
-	start      clock.Instant // its own clock's value when the world starts: instants of two replicas have nothing in common
-	drift      int64         // by how much its own clock runs fast, in millionths; negative if it runs slow
+	attacks []string // names of the behaviours that it stacks; none: it is correct
+	timing  core.Timing
+	skew    time.Duration // of its calendar clock
+	crystal
 	signCost   time.Duration // one signature; they are made one after the other
 	verifyCost time.Duration
 	crash      clock.Instant // Never: it does not
@@ -173,7 +172,7 @@ func drawReplica(rng *rand.Rand, wide bool) replicaPlan {
 			Propose: span(rng, 0, most), Retransmit: retransmit, Fetch: span(rng, time.Millisecond, retransmit),
 		},
 		skew:       span(rng, 0, choose(rng, time.Microsecond, time.Millisecond, 10*time.Second)),
-		start:      clock.Instant(span(rng, 0, choose(rng, time.Nanosecond, time.Second, 1000*time.Hour))),
+		crystal:    crystal{start: clock.Instant(span(rng, 0, choose(rng, time.Nanosecond, time.Second, 1000*time.Hour)))},
 		signCost:   span(rng, 0, choose(rng, time.Microsecond, 20*time.Microsecond, 100*time.Microsecond)),
 		verifyCost: span(rng, 0, 50*time.Microsecond),
 		crash:      clock.Never,

@@ -1,18 +1,21 @@
 package sim
 
 import (
+	"crypto/ed25519"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/heavy"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
 	"github.com/primebft/prime/transport/emulate/wan"
@@ -22,7 +25,8 @@ import (
 type trial struct {
 	plan     *Experiment
 	group    group.Group
-	keys     *identities
+	setup    *setup
+	keys     []ed25519.PrivateKey   // by group.ID.Index
 	replicas map[wire.ClientID]bool // by public key
 	servers  []*server              // by group.ID.Index
 	packing  *packing               // nil: messages travel by themselves
@@ -90,16 +94,21 @@ func (e Experiment) trial() (*trial, error) {
 
 func newTrial(e *Experiment, sizes group.Group) (*trial, error) {
 	n := sizes.N()
-	incarnations := slices.Repeat([]uint32{1}, n)
-	keys, err := newIdentities(sign.Membership{Group: sizes, Incarnations: incarnations, ClientAuth: e.ClientAuth,
-		Plain: true}, false)
+	limits := e.Limits
+	limits.CheckpointOrdinals, limits.CheckpointBytes = 0, 0 // a bare core makes no checkpoints
+	cluster, keys := newCluster(sizes, config.NewestRules, limits, false)
+	if e.ClientAuth {
+		cluster.Auth = config.AuthClient
+	}
+	common, err := newSetup(cluster, host.Scale{}, checksum{}, nil)
 	if err != nil {
 		return nil, err
 	}
-	t := &trial{plan: e, group: sizes, keys: keys, begin: clock.Instant(e.WarmUp), armed: slices.Repeat([]clock.Instant{clock.Never}, n)}
+	t := &trial{plan: e, group: sizes, setup: common, keys: keys, begin: clock.Instant(e.WarmUp),
+		armed: slices.Repeat([]clock.Instant{clock.Never}, n)}
 	t.replicas = make(map[wire.ClientID]bool, n)
 	for i := range n {
-		t.replicas[wire.ClientID(keys.keyring.PublicKey(group.FromIndex(i)))] = true
+		t.replicas[wire.ClientID(common.keyring.PublicKey(group.FromIndex(i)))] = true
 	}
 	t.tally = tallies{bytes: map[wire.Kind]uint64{}, offered: make([]uint64, n), repair: make([]uint64, n), queued: make([]int, n), lost: make([]uint64, n)}
 	for i := range n {
@@ -108,7 +117,7 @@ func newTrial(e *Experiment, sizes group.Group) (*trial, error) {
 		if err != nil {
 			return nil, err
 		}
-		s, err := t.server(id, incarnations)
+		s, err := t.server(id)
 		if err != nil {
 			return nil, err
 		}
@@ -127,48 +136,44 @@ func newTrial(e *Experiment, sizes group.Group) (*trial, error) {
 }
 
 // server makes one replica.
-func (t *trial) server(id group.ID, incarnations []uint32) (*server, error) {
-	s := &server{trial: t, id: id, header: t.keys.keyring.Header(id), armed: clock.Never, cores: max(1, t.plan.Cores)}
-	scheme := counting{t.keys.scheme, t.replicas, &s.keys}
-	s.verifier = sign.NewVerifier(t.keys.keyring, scheme, t.plan.Node.Crypto.Cache)
+func (t *trial) server(id group.ID) (*server, error) {
+	s := &server{trial: t, id: id, header: t.setup.keyring.Header(id), armed: clock.Never, cores: max(1, t.plan.Cores)}
+	scheme := counting{t.setup.scheme, t.replicas, &s.keys}
+	s.verifier = t.setup.shared.Verifier(t.setup.keyring, scheme, t.plan.Node.Crypto.Cache)
 	s.judge = sign.NewJudge(s.verifier, t.group.N())
 	var err error
-	if s.signer, err = sign.NewSigner(t.keys.keyring, scheme, id, t.keys.keys[id.Index()]); err != nil {
+	if s.signer, err = sign.NewSigner(t.setup.keyring, scheme, id, t.keys[id.Index()]); err != nil {
 		return nil, err
 	}
-	cfg := t.plan.coreConfig(id, t.group, incarnations)
-	l := t.plan.Limits
-	limits := wire.Limits{N: t.group.N(), UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates,
-		SignedUpdates: t.plan.ClientAuth, Enough: t.group.OneCorrect(),
-		NamedBytes: core.NamedBytes(cfg.Rules, t.group.N(), cfg.Limits)}
-	if s.worker, err = heavy.New(id, t.group, limits, s.verifier.Verify); err != nil {
+	if s.worker, err = heavy.New(id, t.group, t.setup.wire, s.verifier.Verify); err != nil {
 		return nil, err
 	}
-	replica, err := core.New(cfg)
+	local := t.plan.local(id, t.setup.cluster)
+	replica, err := t.setup.shared.NewCore(local)
 	if err != nil {
 		return nil, err
 	}
 	s.machine, s.status, s.progress = replica, replica.Status, replica.Progress
-	s.corrupt(cfg, incarnations)
+	s.corrupt(t.setup.shared.CoreConfig(local))
 	return s, nil
 }
 
 // corrupt makes a replica do what the experiment wants of it.
-func (s *server) corrupt(cfg core.Config, incarnations []uint32) {
+func (s *server) corrupt(cfg core.Config) {
 	t := s.trial
-	host := &attack.Host{
-		Self: s.id, Group: t.group, Incarnations: incarnations, Limits: cfg.Limits, Pause: 10 * time.Millisecond,
+	seat := &attack.Host{
+		Self: s.id, Group: t.group, Incarnations: cfg.Incarnations, Limits: cfg.Limits, Pause: 10 * time.Millisecond,
 		Rand: rand.New(rand.NewPCG(t.plan.Seed, uint64(s.id))), Sign: s.seal,
 	}
 	if t.plan.Attack && s.id == t.group.Leader(1) {
-		s.machine = attack.Patient(host, s.machine)
+		s.machine = attack.Patient(seat, s.machine)
 	}
 	for view := range t.group.F() {
-		host.Allies = host.Allies.With(t.group.Leader(uint64(view) + 1))
+		seat.Allies = seat.Allies.With(t.group.Leader(uint64(view) + 1))
 	}
 	for _, name := range t.plan.Faults {
-		if b, ok := attack.Named(name); ok && host.Allies.Has(s.id) {
-			s.machine = b.Wrap(host, s.machine)
+		if b, ok := attack.Named(name); ok && seat.Allies.Has(s.id) {
+			s.machine = b.Wrap(seat, s.machine)
 			if b.Hides {
 				t.hiders = t.hiders.With(s.id)
 			}
@@ -265,7 +270,7 @@ func (t *trial) request(number int) {
 	binary.LittleEndian.PutUint64(u.Payload[:min(8, len(u.Payload)):8], c.seq)
 	if t.plan.ClientAuth {
 		key := append(append(make([]byte, 0, 64), u.Client[:]...), u.Client[:]...)
-		sign.SignUpdate(t.keys.scheme, key, t.keys.cluster, &u)
+		sign.SignUpdate(t.setup.scheme, key, t.setup.cluster.ID, &u)
 	}
 	s := t.servers[c.home.Index()]
 	s.fresh = append(s.fresh, u)

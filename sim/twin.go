@@ -26,29 +26,25 @@ const compareEvery = 64
 
 // hasTwins reports whether the replicas of a world have twins, which take their time.
 func (w *world) hasTwins() bool {
-	return w.rules.Facts && w.options.Seed%4 == 0 && w.options.Upgrade != UpgradeRelease2
+	return w.setup.rules.Facts && w.options.Seed%4 == 0 && w.options.Upgrade != UpgradeRelease2
 }
 
 // newTwin gives a node that begins a twin that has seen nothing.
-func (w *world) newTwin(n *node, cfg core.Config) error {
-	if !w.hasTwins() || !w.rulesOf(n).Facts {
-		return nil
+func (w *world) newTwin(n *node) {
+	if w.hasTwins() {
+		n.disk.twin = &twin{core: n.newCore().(*core.Replica), steps: record.NewSteps(w.setup.wire)}
 	}
-	c, err := core.New(cfg)
-	if err == nil {
-		n.disk.twin = &twin{core: c, steps: record.NewSteps(w.wire)}
-	}
-	return err
 }
 
 // twinOfImage lets the twin of a node begin with the image that its log begins with.
-func (w *world) twinOfImage(n *node, cfg core.Config) error {
+func (w *world) twinOfImage(n *node) error {
 	if n.disk.twin == nil {
 		return nil
 	}
-	kept, err := n.disk.start.Core(w.wire, cfg)
+	kept, err := n.settings.Log.Start.Core(w.setup.wire, w.setup.shared.CoreConfig(n.settings))
 	if err == nil {
 		n.disk.twin.core = kept.Core.(*core.Replica)
+		n.disk.twin.core.Meant(w.setup.shared.Ballot().Meant)
 	}
 	return err
 }
@@ -59,7 +55,7 @@ func (w *world) live(n *node, s *record.Step) {
 	if t == nil {
 		return
 	}
-	t.writer.Step(w.header[n.id.Index()], s)
+	t.writer.Step(n.header(), s)
 	for _, r := range t.writer.Take() {
 		if t.seen != nil {
 			t.seen(r)
@@ -71,7 +67,7 @@ func (w *world) live(n *node, s *record.Step) {
 		}
 	}
 	if t.given++; (t.given%compareEvery == 0 || w.options.compareAlways) && w.violation == nil {
-		if err := w.rules.Same(n.core().(*core.Replica), t.core); err != nil {
+		if err := w.setup.rules.Same(n.core().(*core.Replica), t.core); err != nil {
 			w.fail("the log of %s gives a replica that does not remember the same: %v", n.id, err)
 		}
 	}

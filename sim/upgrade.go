@@ -10,7 +10,6 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/rules"
 )
 
 // A durable replica may be another program after each start. What it finds in its log is what the one before has
@@ -49,12 +48,13 @@ func (o *Options) rules() int {
 // lives is how often a node has started again.
 func (n *node) lives() int { return len(n.ends) }
 
-// rulesOf are those that a node's program has in this life.
-func (w *world) rulesOf(n *node) *rules.Rules {
-	if w.options.Upgrade == UpgradeRelease2 && n.disk != nil && n.lives() == 0 && w.rules.Former != nil {
-		return w.rules.Former
+// setupOf is the setup of a node's next process, whose program may be that of an earlier release.
+func (w *world) setupOf(n *node) *setup {
+	former := w.setup.rules.Former
+	if w.options.Upgrade == UpgradeRelease2 && n.disk != nil && n.lives() == 0 && former != nil {
+		return w.setup.runBy(former)
 	}
-	return w.rules
+	return w.setup
 }
 
 // draws is the source of what is drawn for one life of a node, nil if its program is as it always was.

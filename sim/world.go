@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+	"crypto/ed25519"
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
@@ -8,23 +10,22 @@ import (
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/rules"
 	"github.com/primebft/prime/internal/trace"
 	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/threshold"
 )
 
 // world is one simulated world: replicas, network, clients and checkers, and the only clock there is.
 type world struct {
 	options     *Options
 	plan        *plan
-	keys        *identities
-	wire        wire.Limits
-	header      []wire.Header
-	nodes       []*node // by group.ID.Index
+	setup       *setup
+	keys        []ed25519.PrivateKey // by group.ID.Index
+	shares      []threshold.Group    // see openShares
+	nodes       []*node              // by group.ID.Index
 	network     *network
 	links       *links // nil: the network has latencies of its own
 	ledger      *ledger
@@ -33,7 +34,6 @@ type world struct {
 	history     *history
 	calm        calm
 	checkpoints checkpoints
-	rules       *rules.Rules
 	machine     func(core.Config) (core.Machine, error) // in the place of the core, for tests; nil: the core is
 
 	now           clock.Instant
@@ -53,6 +53,7 @@ type world struct {
 	scrutiny      int           // after so many steps what a replica holds is measured
 	gauge         *gauge        // of what replicas hold
 	shown         clock.Instant // when the step was that is durable now, and so shown to the checkers; Never: none is
+	failedApps    bool          // an application could not follow a checkpoint, so its replica makes no more of them
 	nested        bool          // a view began before the one before it was installed anywhere
 	hash          uint64
 	violation     *Violation
@@ -63,11 +64,11 @@ func newWorld(o *Options, p *plan, machine func(core.Config) (core.Machine, erro
 	w := &world{
 		shown: clock.Never, options: o, plan: p, machine: machine, storm: true, hash: o.Seed, scrutiny: p.scrutiny(),
 	}
-	var err error
-	if w.rules, err = rulesOf(o.rules()); err != nil {
+	p.rules = cmp.Or(o.rules(), rules.Newest)
+	err := w.configure()
+	if err != nil {
 		return nil, err
 	}
-	p.rules, w.wire = w.rules.Number, p.wire(w.rules)
 	net := &p.net
 	if o.WAN != nil {
 		net = p.net.instant()
@@ -83,17 +84,6 @@ func newWorld(o *Options, p *plan, machine func(core.Config) (core.Machine, erro
 	return w, nil
 }
 
-// wire is what messages replicas of this plan accept.
-func (p *plan) wire(by *rules.Rules) wire.Limits {
-	return wire.Limits{
-		N: p.group.N(), UpdateBytes: p.limits.UpdateBytes, RequestBytes: p.limits.RequestBytes,
-		RequestUpdates: p.limits.RequestUpdates, AckParts: preorder.MaxAckParts, Wants: preorder.MaxWants, SignedUpdates: p.auth,
-		Window: core.ViewWindow(p.limits), Recalls: core.MaxRecalls, Enough: p.group.OneCorrect(), Threshold: p.threshold,
-		Lane: core.LaneWindow(p.limits), Links: catchup.MaxLinks, SegmentBytes: catchup.SegmentBytes,
-		Plain: rules.Plain(by.Number), NamedBytes: core.NamedBytes(by.Number, p.group.N(), p.limits),
-	}
-}
-
 // schedule puts what the plan fixes into the queue.
 func (w *world) schedule() {
 	for i := range w.plan.replicas {
@@ -107,7 +97,7 @@ func (w *world) schedule() {
 		w.queue.push(event{at: s.at, kind: submit, node: s.to, arg: i})
 	}
 	for _, n := range w.nodes {
-		w.arm(n)
+		n.arm()
 	}
 	w.queue.push(event{at: 0, kind: inspect})
 	w.queue.push(event{at: w.plan.stormEnd, kind: quieten})
@@ -181,11 +171,9 @@ func (w *world) handle(e *event) {
 	case arrive:
 		w.arrive(n, e)
 	case wake:
-		w.wake(n, e)
-	case complete:
-		if e.life == len(n.ends) {
-			w.complete(n, e.done)
-		}
+		w.wake(n)
+	case complete, synced, checkpointed, fetched, requested:
+		w.finished(n, e)
 	case submit:
 		w.submit(n, w.plan.work.submissions[e.arg].updates)
 	case crash:
@@ -198,12 +186,10 @@ func (w *world) handle(e *event) {
 		w.calmDown()
 	case inspect:
 		w.inspect()
-	case checkpointed:
-		w.checkpointed(n, e)
-	case fetched:
-		w.fetched(n, e)
-	case synced, tumble, rise:
-		w.diskOf(n, e)
+	case tumble:
+		w.tumble(n, &w.plan.disks[n.id.Index()].falls[e.arg])
+	case rise:
+		w.rise(n, &w.plan.disks[n.id.Index()].falls[e.arg])
 	case probe:
 		w.offer(e.arg)
 	case strike:
@@ -211,6 +197,20 @@ func (w *world) handle(e *event) {
 	case freeze:
 		w.freeze(&w.plan.serve.freeze[e.arg])
 	}
+}
+
+// finished ends a task of a node's driver, unless an earlier process began it.
+func (w *world) finished(n *node, e *event) {
+	if e.life != len(n.ends) {
+		return
+	}
+	switch e.kind {
+	case complete:
+		w.joined(n, e.done)
+	case requested:
+		w.history.asked = w.history.asked.With(n.id)
+	}
+	e.do()
 }
 
 // paused is until when a pause that covers now lasts; now if there is none.
@@ -225,7 +225,7 @@ func (r *replicaPlan) paused(now clock.Instant) clock.Instant {
 }
 
 func (w *world) arrive(n *node, e *event) {
-	if w.nodes[e.from.Index()].ended(e.life, e.departs) {
+	if w.nodes[e.from.Index()].lostBefore(e.life, e.departs) {
 		return // its sender did not live to send it
 	}
 	if e.from == n.id && e.life != len(n.ends) {
@@ -250,17 +250,13 @@ func (n *node) progress() uint64 {
 // mostIdle is how many ticks in a row may leave a machine's deadline where it is.
 const mostIdle = 100
 
-func (w *world) wake(n *node, e *event) {
-	if e.at >= n.armed { // later than armed if a pause came in between
-		n.armed = clock.Never
-	}
-	if due := n.host.Deadline(); due > n.local(w.now) {
-		w.arm(n)
+// wake passes a timer to a node's current process, and checks that timers have an effect.
+func (w *world) wake(n *node) {
+	before := n.progress()
+	if !n.wake() {
 		return
 	}
-	before := n.progress()
-	w.give(n, n.host.Wake)
-	if n.idle++; n.host.Deadline() > n.local(w.now) || n.progress() > before || !n.correct() {
+	if n.idle++; n.host.Deadline() > n.local() || n.progress() > before || !n.correct() {
 		n.idle = 0
 	}
 	if n.idle > mostIdle {
@@ -272,7 +268,7 @@ func (w *world) wake(n *node, e *event) {
 func (w *world) submit(n *node, updates []wire.Update) {
 	if len(updates) == 0 { // no client, but the application
 		w.history.asked = w.history.asked.With(n.id)
-		w.step(n, core.Input{Transfer: true})
+		n.give(core.Input{Transfer: true})
 		return
 	}
 	for i := range updates {
@@ -282,7 +278,7 @@ func (w *world) submit(n *node, updates []wire.Update) {
 		}
 	}
 	w.note(w.now, fmt.Sprintf("takes %d updates", len(updates)), n.id, 0, nil)
-	w.step(n, core.Input{Submit: updates})
+	n.give(core.Input{Submit: updates})
 }
 
 // refused notes that a correct replica refuses an update.
@@ -320,15 +316,12 @@ func (w *world) noted(n *node, e *trace.Event) {
 	}
 }
 
-// deliver checks what a correct replica executes, and lets its application have it.
+// deliver checks what a correct replica executes.
 func (w *world) deliver(n *node, d *effect.Delivery) {
 	w.hash = scramble(w.hash ^ d.Ordinal ^ uint64(len(d.Updates))<<32)
 	if d.Jump != nil {
 		w.jump(n, d)
 		return
-	}
-	if d.State != nil {
-		defer w.due(n, d)
 	}
 	if d.Quiet {
 		return // nothing was executed
@@ -338,11 +331,7 @@ func (w *world) deliver(n *node, d *effect.Delivery) {
 		return
 	}
 	if n.at = d.Ordinal; d.Ordinal <= w.history.at[n.id.Index()] { // in an earlier life, which may have forgotten why
-		o := &w.history.ordinals[d.Ordinal-1]
-		w.history.compare(n.id, d, &o.delivery)
-		if n.app != nil {
-			w.history.applied(n.id, o, n.app.Deliver(o.records))
-		}
+		w.history.compare(n.id, d, &w.history.ordinals[d.Ordinal-1].delivery)
 		return
 	}
 	o := w.history.deliver(n.id, d, latest(w.plan, w.now))
@@ -350,9 +339,6 @@ func (w *world) deliver(n *node, d *effect.Delivery) {
 		w.marksHold()
 		w.executing(n, d)
 		w.ownExecuted(n, o.line[n.id.Index()].Seq)
-	}
-	if o != nil && n.app != nil {
-		w.history.applied(n.id, o, n.app.Deliver(o.records))
 	}
 }
 
