@@ -96,7 +96,7 @@ func (o *overview) notes() (lines []string) {
 			add("it is no member of the cluster any more")
 		}
 		for _, t := range s.Troubles {
-			add("LACKS %s, since %s", t.Text, t.Since.Local().Format(time.DateTime))
+			add("%s %s, since %s", troubleLabel(t), t.Text, t.Since.Local().Format(time.DateTime))
 		}
 		for _, note := range s.notes {
 			add("%s", note)

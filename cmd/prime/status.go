@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/troubles"
 	"github.com/primebft/prime/transport"
 )
 
@@ -114,6 +115,14 @@ func restoredIn(dir string, o *overview) *reconfig.Restored {
 func restoredText(r *reconfig.Restored) string {
 	return fmt.Sprintf("from a backup as of %s: ordinal %d, epoch %d of cluster %.16s", momentText(r.Time), r.Ordinal,
 		r.Epoch, printable(r.Cluster))
+}
+
+// troubleLabel is the word before a health warning.
+func troubleLabel(t prime.Trouble) string {
+	if t.Name == troubles.PeerAddresses || t.Name == troubles.PeerOperators {
+		return "DIFFERS"
+	}
+	return "LACKS"
 }
 
 // changing says that a view is not installed.
@@ -221,7 +230,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	row("replica", "r%d, %s, up %s%s", s.Replica, s.State,
 		time.Duration(s.UptimeS*float64(time.Second)).Round(time.Second), running.ExcludedText(s))
 	for _, t := range s.Troubles {
-		row("LACKS", "%s, since %s", t.Text, t.Since.Local().Format(time.DateTime))
+		row(troubleLabel(t), "%s, since %s", t.Text, t.Since.Local().Format(time.DateTime))
 	}
 	row("view", "%d, led by r%d%s, %d view changes", s.View, s.Leader, changing(s), s.ViewChanges)
 	row("leader", "%s", leaderText(s))

@@ -43,6 +43,8 @@ type Report struct {
 	Doing  string `json:"doing,omitempty"`
 	Leader int    `json:"leader,omitempty"`
 	Faulty []int  `json:"faulty,omitempty"`
+	// Addresses identifies the addresses in its cluster.toml. Release 3 does not send it.
+	Addresses []AddressHashes `json:"addresses,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

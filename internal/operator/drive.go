@@ -16,6 +16,8 @@ type Driver struct {
 	Self     func() membership.Self
 	// Obey does what the Member has decided, and is true if the Member is needed no more. It must not wait.
 	Obey func(*membership.Output) (done bool)
+	// Observe, if set, is shown each report that a peer returns, before the Member is.
+	Observe func(membership.Peer, *membership.Report)
 
 	mu     sync.Mutex
 	member *membership.Member
@@ -87,6 +89,9 @@ func (d *Driver) step(ctx context.Context, asking *sync.WaitGroup) (wake time.Du
 		request := out.Ask[i]
 		asking.Go(func() {
 			a := d.Requests.Ask(ctx, &request)
+			if d.Observe != nil && a.Err == nil && a.Report != nil {
+				d.Observe(request.To, a.Report)
+			}
 			d.With(func(now clock.Instant, m *membership.Member) { m.Answered(now, request.Question, a) })
 		})
 	}

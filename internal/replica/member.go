@@ -37,7 +37,7 @@ func (m member) State() operator.State {
 	s := operator.State{
 		Replica: m.cfg.Node.ID, Epoch: m.cfg.Cluster.Epoch, Config: m.cfg.Cluster.Digest(),
 		Version: m.replica.opening.Version, Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed,
-		Leader: status.Leader, Faulty: status.Blacklist,
+		Leader: status.Leader, Faulty: status.Blacklist, Addresses: membership.HashAddresses(&m.cfg.Cluster),
 	}
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
 	s.Ends(m.node.Ending())

@@ -52,6 +52,7 @@ func (r *Replica) runEpoch(t *epochRuntime) *reconfig.Document {
 	t.lifecycle.Self, t.lifecycle.node = t.self, t.node
 	t.lifecycle.Obey = func(out *membership.Output) bool { return r.obey(ctx, t, out, follow) }
 	t.node.OnEnding(t.lifecycle.Wake)
+	looking.Go(r.comparePeers(ctx, t))
 	looking.Go(func() {
 		if t.lifecycle.Run(ctx); t.resets {
 			r.restart(t)

@@ -1,0 +1,222 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/membership"
+	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/transport"
+)
+
+// Replicas with different addresses or operators in their files order updates normally, but refuse each other's key
+// rotations. So each replica compares its files with its peers' reports, and warns. Nothing else depends on the result.
+
+const (
+	// compareEvery is how often a peer is asked that had no difference. One that had is asked every lookEvery.
+	compareEvery = time.Minute
+	// compareGap is the least time between two comparisons with a peer. It bounds the log lines that a peer can cause.
+	compareGap = 2 * time.Second
+	// compareSoon is the first delay after the start of an epoch, or after a peer has not answered. It doubles.
+	compareSoon = 100 * time.Millisecond
+	// maxEntries is how many differing addresses a warning names for one peer.
+	maxEntries = 3
+)
+
+const (
+	addressesRemedy = "Key rotation can fail while addresses differ, so a replica that loses its disk may not rejoin: " +
+		"write the same addresses into " + config.ClusterFile + " of all replicas, and restart those that you edit"
+	operatorsRemedy = "Reconfiguration and key rotation can fail while operators differ: give all replicas the same " +
+		reconfig.OperatorsFile
+)
+
+// comparison holds the differences between a replica and its peers in one epoch. It is safe for concurrent use.
+type comparison struct {
+	opening *opening
+	cfg     *config.Config
+	digest  membership.Digest
+	hashes  []membership.AddressHashes
+
+	mu    sync.Mutex
+	peers []comparedPeer // in the order of cfg.Cluster.Replicas
+}
+
+// comparedPeer is the result of the last comparison with one peer. Its texts contain nothing that the peer has sent.
+type comparedPeer struct {
+	addresses, operators string // how they differ; empty: they do not, or it is unknown
+	unconfirmed          string // a difference of operators in the last report
+
+	comparedAt, askAt time.Time
+	retry             time.Duration
+}
+
+func newComparison(o *opening, cfg *config.Config) *comparison {
+	o.lacks.End(troubles.PeerAddresses) // a new epoch replaces both files
+	o.lacks.End(troubles.PeerOperators)
+	return &comparison{opening: o, cfg: cfg, digest: cfg.Cluster.Digest(), hashes: membership.HashAddresses(&cfg.Cluster),
+		peers: make([]comparedPeer, len(cfg.Cluster.Replicas))}
+}
+
+// comparePeers returns the function that compares the replica with its peers until ctx ends. The reports that the
+// lifecycle fetches count too, so a new cluster shows its differences when it becomes ready. Call it before the
+// lifecycle runs.
+func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
+	c := newComparison(r.opening, &t.cfg)
+	if !r.opening.answers(t.cfg) {
+		return func() {}
+	}
+	t.lifecycle.Observe = func(p membership.Peer, report *membership.Report) { c.observe(time.Now(), p, report) }
+	return func() {
+		for wait := compareSoon; ; wait = min(2*wait, lookEvery) {
+			select {
+			case <-time.After(wait):
+				c.ask(ctx, c.due(time.Now(), t.node.Peers()))
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// due returns the connected peers to ask now.
+func (c *comparison) due(now time.Time, links []transport.Peer) (peers []membership.Peer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, r := range c.cfg.Cluster.Replicas {
+		p := &c.peers[i]
+		switch {
+		case !slices.ContainsFunc(links, func(l transport.Peer) bool { return l.ID == r.ID && l.Connected }):
+			p.askAt, p.retry = time.Time{}, 0 // it may restart with other files
+		case !now.Before(p.askAt):
+			p.retry = min(max(2*p.retry, compareSoon), compareEvery)
+			p.askAt = now.Add(p.retry)
+			peers = append(peers, membership.Peer{ID: r.ID, Key: string(r.PublicKey), Links: r.PeerAddress,
+				Clients: r.ClientAddress})
+		}
+	}
+	return peers
+}
+
+// ask fetches the reports of peers. It keeps no connection open.
+func (c *comparison) ask(ctx context.Context, peers []membership.Peer) {
+	requests := operator.Requests{Own: c.cfg.Key, Asker: asker(*c.cfg)}
+	defer requests.Close()
+	var asking sync.WaitGroup
+	for _, p := range peers {
+		asking.Go(func() {
+			q := membership.Question{Topic: membership.AskReport, To: p}
+			if a := requests.Ask(ctx, &membership.Request{Question: q, Patience: lookEvery}); a.Err == nil {
+				c.observe(time.Now(), p, a.Report)
+			}
+		})
+	}
+	asking.Wait()
+}
+
+// observe compares a report with the replica's files, if it is from an authenticated peer in the same epoch.
+func (c *comparison) observe(now time.Time, from membership.Peer, report *membership.Report) {
+	i := slices.IndexFunc(c.cfg.Cluster.Replicas, func(r config.Replica) bool { return string(r.PublicKey) == from.Key })
+	if i < 0 || report.Config != c.digest {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := &c.peers[i]
+	if now.Sub(p.comparedAt) < compareGap {
+		return
+	}
+	was, operators := *p, c.otherOperators(report.Operators)
+	*p = comparedPeer{addresses: c.otherAddresses(report.Addresses), unconfirmed: operators, comparedAt: now,
+		askAt: now.Add(compareEvery)}
+	if was.unconfirmed != "" { // one report is not enough: a peer rewrites operators.toml while its epoch begins
+		p.operators = operators
+	}
+	if p.addresses != "" || operators != "" {
+		p.askAt = now.Add(compareGap)
+	}
+	if p.addresses != was.addresses {
+		c.warn(troubles.PeerAddresses, addressesRemedy, func(p *comparedPeer) string { return p.addresses })
+	}
+	if p.operators != was.operators {
+		c.warn(troubles.PeerOperators, operatorsRemedy, func(p *comparedPeer) string { return p.operators })
+	}
+}
+
+// otherAddresses describes where a peer's addresses differ. Release 3 reports none.
+func (c *comparison) otherAddresses(theirs []membership.AddressHashes) string {
+	if len(theirs) != len(c.hashes) {
+		return ""
+	}
+	var entries []string
+	for i, r := range c.cfg.Cluster.Replicas {
+		if theirs[i].Peers != c.hashes[i].Peers {
+			entries = append(entries, fmt.Sprintf("peers of r%d (here %q)", r.ID, r.PeerAddress))
+		}
+		if theirs[i].Clients != c.hashes[i].Clients {
+			entries = append(entries, fmt.Sprintf("clients of r%d (here %q)", r.ID, r.ClientAddress))
+		}
+	}
+	if len(entries) == 0 {
+		return ""
+	}
+	if more := len(entries) - maxEntries; more > 0 {
+		entries = append(entries[:maxEntries], fmt.Sprintf("and %d more", more))
+	}
+	return "other addresses for " + strings.Join(entries, ", ")
+}
+
+// otherOperators describes how a peer's operators differ; nil stands for a missing or unreadable file.
+func (c *comparison) otherOperators(theirs *reconfig.Operators) string {
+	own, err := reconfig.ReadOperators(c.cfg.Dir)
+	switch {
+	case theirs == nil && err != nil:
+		return ""
+	case theirs == nil:
+		return "no readable " + reconfig.OperatorsFile
+	case err != nil:
+		return "operators, and this replica has no readable " + reconfig.OperatorsFile
+	case theirs.Quorum != own.Quorum:
+		return fmt.Sprintf("another quorum of operators (here %d)", own.Quorum)
+	case !bytes.Equal(theirs.Encode(), own.Encode()):
+		return "other operator keys, or the same in another order"
+	}
+	return ""
+}
+
+// warn updates one health warning, in which peers with the same difference are named together. The caller holds mu.
+func (c *comparison) warn(name, remedy string, difference func(*comparedPeer) string) {
+	var texts []string
+	peers := map[string][]string{}
+	for i, r := range c.cfg.Cluster.Replicas {
+		if text := difference(&c.peers[i]); text != "" {
+			if peers[text] == nil {
+				texts = append(texts, text)
+			}
+			peers[text] = append(peers[text], fmt.Sprint("r", r.ID))
+		}
+	}
+	if len(texts) == 0 {
+		c.opening.lacks.End(name)
+		return
+	}
+	for i, text := range texts {
+		verb := " has "
+		if len(peers[text]) > 1 {
+			verb = " have "
+		}
+		texts[i] = strings.Join(peers[text], ", ") + verb + text
+	}
+	text := strings.Join(texts, "; ") + ". " + remedy
+	if slices.ContainsFunc(c.opening.lacks.All(), func(t troubles.Trouble) bool { return t.Name == name }) {
+		c.opening.Log.Warn("trouble changes", "trouble", name, "what", text) // Begin logs only the first text
+	}
+	c.opening.lacks.Begin(name, text)
+}

@@ -1,0 +1,61 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestDifferencesBetweenPeers: an address that r1 spells differently, and operators that r3 lacks, show in the status
+// and in the log of a cluster that orders normally. The warnings end when the files are corrected.
+func TestDifferencesBetweenPeers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	write := func(path string, text []byte) {
+		if err := os.WriteFile(path, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	shows := func(id int, text string, want bool, flags ...string) {
+		t.Helper()
+		for end := time.Now().Add(patience); ; {
+			status := must(t, append([]string{"status", "--dir", c.folder(id)}, flags...)...)
+			if regexp.MustCompile(text).MatchString(status) == want {
+				return
+			}
+			if time.Now().After(end) {
+				t.Fatalf("r%d: %q in the status is not %v:\n%s", id, text, want, status)
+			}
+		}
+	}
+	file, operators := filepath.Join(c.folder(1), "cluster.toml"), filepath.Join(c.folder(3), "operators.toml")
+	original, err := os.ReadFile(file)
+	if err == nil {
+		err = os.Rename(operators, operators+".old")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(file, regexp.MustCompile(`(?s)^(.*\npeers = ")127.0.0.1`).ReplaceAll(original, []byte("${1}localhost")))
+	c.start(1, 2, 3, 4)
+
+	shows(1, `DIFFERS +r2, r3, r4 have other addresses for peers of r4 \(here "localhost:`, true)
+	shows(2, `DIFFERS +r1 has other addresses for peers of r4 \(here "127.0.0.1:`, true)
+	shows(2, `"peer-addresses"`, true, "--json")
+	shows(2, `DIFFERS +r3 has no readable operators.toml`, true)
+	c.run[2].until("the warning", func(log string) bool { return strings.Contains(log, "r1 has other addresses") })
+
+	if err := os.Rename(operators+".old", operators); err != nil {
+		t.Fatal(err)
+	}
+	c.end(1)
+	write(file, original)
+	c.start(1)
+	shows(2, "DIFFERS", false)
+}
