@@ -57,6 +57,16 @@ var (
 	// ErrGivenUp says that the cluster goes on from an earlier state than this replica has. Opened again, with an
 	// application that starts anew, the replica takes over the others' state.
 	ErrGivenUp = replica.ErrGivenUp
+	// ErrEpochEnded says that a replica that was opened with WithTransport has stopped, or does not start,
+	// because its cluster was reconfigured or a key was rotated. Open it again with the configuration that is in its
+	// directory, and a transport for that.
+	ErrEpochEnded = replica.ErrEpochEnded
+	// ErrStateLoss says that a replica may have lost state that it had voted with, and can neither rule that out nor get
+	// a new key. It does not start, or stops before it signs anything.
+	ErrStateLoss = node.ErrStateLoss
+	// ErrNoBarrier says that Barrier cannot reach the client ports of a quorum, which it needs with WithTransport or
+	// without direct links.
+	ErrNoBarrier = replica.ErrNoBarrier
 	// ErrReset says that the cluster begins anew, without any state, and that this replica has ended for that
 	// reason. Open it again, with an application that has not been given anything: it goes on in the next epoch.
 	ErrReset = replica.ErrReset

@@ -19,6 +19,11 @@ type options replica.Options
 
 // WithTransport connects the replica with its peers by t instead of TLS links; the replica starts and closes it. Tests use
 // transport/memory.
+//
+// The transport carries only the ordering protocol of one epoch. The replica therefore refuses to vote for a
+// reconfiguration or key rotation, and stops with ErrEpochEnded if the other replicas decide one. Barriers, resets and
+// the check for lost state use the replicas' client ports. With WithoutClients as well, Open refuses with ErrStateLoss
+// a data directory that is a copy, or is neither new nor has a log.
 func WithTransport(t transport.Transport) Option { return func(o *options) { o.Transport = t } }
 
 // WithWrappedTransport makes the replica use what wrap returns in place of its transport, for example one that emulates other
@@ -44,7 +49,8 @@ func WithListeners(peers, clients net.Listener) Option {
 }
 
 // WithoutClients opens no port for clients: only the program itself submits. Other replicas ask this one at its port
-// for replicas what they need to know when the cluster changes, or when one has lost its disk.
+// for replicas what they need to know when the cluster changes, or when one has lost its disk. With WithTransport, or
+// on an overlay network without direct links, there is no such port: see WithTransport.
 func WithoutClients() Option { return func(o *options) { o.NoClients = true } }
 
 // WithControlSocket makes Open fail if the replica cannot serve control.sock in its folder, by which prime status,

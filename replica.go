@@ -121,7 +121,7 @@ func (r *Replica) Watch(ctx context.Context, from uint64) iter.Seq2[app.Record, 
 
 // Barrier returns when this replica's application has everything that any client was told before the call: then reading
 // its state is linearizable, as far as this replica is trusted. It asks the other replicas, one round trip for all who
-// wait, and orders nothing. It needs rules 4 or later. Errors: ErrClosed, or that of ctx, which alone bounds the wait.
+// wait, and orders nothing. It needs rules 4 or later. Errors: ErrClosed, ErrNoBarrier, or that of ctx.
 func (r *Replica) Barrier(ctx context.Context) error { return r.running.Barrier(ctx) }
 
 // DigestAt is the digest of the stream of records up to an ordinal (see app.Chain); false if it is no longer held.
@@ -150,7 +150,8 @@ func (r *Replica) CloseNow() error { return r.running.CloseNow() }
 // Done is closed when the replica has ended, by Close or because it crashed; Err says which.
 func (r *Replica) Done() <-chan struct{} { return r.running.Done() }
 
-// Err is nil, or ErrCrashed with what happened, or ErrRemoved.
+// Err is nil, or why the replica has ended by itself: ErrCrashed, ErrStorage, ErrRemoved, ErrGivenUp, ErrReset,
+// ErrEpochEnded or ErrStateLoss.
 func (r *Replica) Err() error { return r.running.Err() }
 
 // RenewalFile, in a replica's folder, says that the replica has forgotten what it signed, or that its key may

@@ -46,8 +46,8 @@ func (p *plain) jump(at app.Position, _ func() (io.ReadCloser, error)) error {
 }
 
 // errNoHistory says why a replica has no records for the checkpoint with which an epoch ends.
-var errNoHistory = fmt.Errorf("%w: this replica has not kept all records, because no operators were installed when it "+
-	"started", app.ErrNoSnapshot)
+var errNoHistory = fmt.Errorf("%w: this replica has not kept all records, because it is ephemeral or no operators "+
+	"were installed when it started", app.ErrNoSnapshot)
 
 // snapshot is all records, for the checkpoint with which an epoch ends, and nothing for others.
 func (p *plain) snapshot(due *Due) (app.Snapshot, error) {

@@ -31,10 +31,10 @@ func TestUnitInManual(t *testing.T) {
 func TestTroublesInManual(t *testing.T) {
 	t.Parallel()
 	list := names(`(?m)^\t[A-Z]\w+ += "([a-z-]+)"`, string(files(t, "names.go")["internal/troubles/names.go"]))
-	page := string(files(t, ".md")["docs/when-something-is-wrong.md"])
+	page := string(files(t, ".md")["docs/health-warnings.md"])
 	for _, name := range list {
 		if !strings.Contains(page, "\n| `"+name+"` |") {
-			t.Errorf("docs/when-something-is-wrong.md does not say what to do about the trouble %s", name)
+			t.Errorf("docs/health-warnings.md does not say what to do about the trouble %s", name)
 		}
 	}
 	if len(list) < 8 {

@@ -212,7 +212,10 @@ func (m *Member) isReplaced(d *reconfig.Document) bool {
 func (m *Member) leaves() {
 	m.out.State = Leaving
 	m.out.Why = "its epoch is over, and it waits until the others can do without it there"
-	d := m.cfg.Changes.Find(m.self.Ending.Change)
+	var d *reconfig.Document
+	if m.cfg.Changes != nil {
+		d = m.cfg.Changes.Find(m.self.Ending.Change)
+	}
 	if d == nil {
 		m.out.Why = "its epoch is over, and no other replica has shown it the change that begins the next one"
 		return

@@ -49,7 +49,7 @@ type Config struct {
 	IsMember func(*config.Cluster) bool
 	// Operators are who may sign changes, as the replica's folder says: the error is fs.ErrNotExist if it does not.
 	Operators func() (reconfig.Operators, error)
-	Changes   Changes        // nil: the replica remembers nothing, and cannot follow the cluster into another epoch
+	Changes   Changes        // nil: the replica learns no change, and never leaves its epoch
 	Roll      *reconfig.Roll // nil: the cluster cannot begin anew
 	Whole     bool           // its application needs all records, so that it begins with the first state of the epoch
 	// LookAround is how often the replica looks whether it lacks others, or the end of its epoch. 0: every three

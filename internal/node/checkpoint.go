@@ -57,6 +57,7 @@ type checkpoints struct {
 	follow func(ordinal uint64)
 
 	fetching atomic.Uint64 // ordinal of the newest checkpoint that the core asked for, until it is past it; only the loop changes it
+	full     atomic.Bool   // the last checkpoint that was made or fetched did not fit
 	news     chan struct{} // has a token when there may be something new for an application that awaits a state
 
 	mu     sync.Mutex
@@ -94,7 +95,7 @@ func (n *Node) openStore() (*snapshot.Store, error) {
 		Note: func(what string) { n.log.Warn("checkpoints: " + what) },
 	}
 	if !n.durable() {
-		o.Disk = snapshot.NewMemory(ephemeralRoom)
+		o.Disk = n.memory
 	}
 	store, err := snapshot.Open(o)
 	if err != nil {
@@ -192,6 +193,7 @@ func (c *checkpoints) Miss(d *delivery.Due) {
 func (c *checkpoints) make(d *delivery.Due, s app.Snapshot) {
 	begun, ordinal := time.Now(), d.State.Ordinal
 	m, err := c.write(d, s)
+	c.noteRoom(err)
 	if s != nil {
 		s.Release()
 	}

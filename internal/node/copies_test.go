@@ -65,7 +65,7 @@ func TestPutBack(t *testing.T) {
 	if err != nil || !strings.Contains(string(b), `"born"`) {
 		t.Skip("this file system does not say when a file was made", err)
 	}
-	n := c.open(2, echo, Options{Check: true})
+	n := c.open(2, echo, Options{Check: true, Accepted: true})
 	if !strings.Contains(c.logs[1].String(), "this folder is a copy") {
 		t.Errorf("it logged %s", c.logs[1])
 	}

@@ -41,7 +41,7 @@ func readEnding(dir string) (e host.Ended, err error) {
 // keepEnding makes durable how the epoch ends. Whatever follows from that may be in the log next.
 func (n *Node) keepEnding(e host.Ending) {
 	text, err := json.Marshal(host.Ended{Epoch: n.epoch, Ending: e})
-	if err == nil {
+	if err == nil && n.durable() { // an ephemeral replica passes it on in its Heir
 		err = n.folder.Write(EndingFile, append(text, '\n'))
 	}
 	if err != nil {

@@ -106,7 +106,7 @@ func TestConvictedKnows(t *testing.T) {
 	c.excludes(2, why)
 	c.nodes[1].CloseNow()
 	c.putBack(2, saved)
-	c.reopen(2)
+	c.open(2, echo, Options{Check: true, Accepted: true})
 	c.excludes(2, why)
 	<-accused
 	c.runAll(20, 1, 3, 4)
@@ -129,6 +129,6 @@ func TestForgetfulKnows(t *testing.T) {
 	c.runAll(5, 2)
 	c.nodes[1].CloseNow()
 	c.putBack(2, saved)
-	c.reopen(2)
+	c.open(2, echo, Options{Check: true, Accepted: true})
 	c.excludes(2, "put back from a backup")
 }

@@ -52,6 +52,7 @@ func (c *checkpoints) Lend(l *delivery.Checkpoint) {
 
 // fetched gives the core the state of a checkpoint that was fetched, or the application, or both: whoever lacks it.
 func (c *checkpoints) fetched(t transfer.Target, from *snapshot.Checkpoint) {
+	c.noteRoom(nil)
 	l, err := c.read(from)
 	if err == nil && l.Due.State.Ordinal != t.Ordinal {
 		err = errHead
@@ -81,6 +82,7 @@ func (c *checkpoints) fetched(t transfer.Target, from *snapshot.Checkpoint) {
 // failed says why a checkpoint could not be fetched. The core says again that it is lacking, when there is a newer one
 // or after a while.
 func (c *checkpoints) failed(t transfer.Target, err error) {
+	c.noteRoom(err)
 	c.log.Error("the state of a checkpoint could not be fetched; it is tried again", "ordinal", t.Ordinal, "why", err)
 }
 

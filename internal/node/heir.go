@@ -5,8 +5,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/delivery"
+	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/marker"
 	"github.com/primebft/prime/internal/reply"
+	"github.com/primebft/prime/internal/snapshot"
 )
 
 // Heir is what goes on in the next epoch while the process does: the folder stays locked, and neither the application
@@ -19,13 +21,20 @@ type Heir struct {
 	journal *journal // of the epoch that is over; nobody writes to it any more
 	updates *updates
 	doubt   bool // the replica may have forgotten what it signed, also in later epochs
+
+	// An ephemeral replica has these nowhere else.
+	memory *snapshot.Memory // its checkpoints
+	last   host.Ended       // how the epoch has ended
 }
 
 // Leave ends the replica's part in its epoch, which is over, and returns what goes on in the next one.
 func (n *Node) Leave() (*Heir, error) {
 	n.leaving.Store(true)
 	err := n.end(nil)
-	return &Heir{n.folder, n.records, n.replies, n.deliver, n.journal, n.updates, n.Uncertain() && !n.silent}, err
+	return &Heir{
+		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
+		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
+	}, err
 }
 
 // Close ends what was to go on, because nothing does.
@@ -41,13 +50,13 @@ var errBusy = errors.New("the application has not returned from Deliver; its gor
 // inherit takes what goes on from the epoch before, or makes it.
 func (n *Node) inherit(h *Heir, q config.Queues) {
 	if h == nil {
-		n.updates = newUpdates()
+		n.updates, n.memory = newUpdates(), snapshot.NewMemory(ephemeralRoom)
 		n.replies = reply.New(q.ReplyBytes)
 		n.records = delivery.NewRecords(n.cfg.Node.ID, n.epoch, q.WatchBytes, q.DeliverBytes)
 		return
 	}
 	n.folder, n.replies, n.records, n.former = h.folder, h.replies, h.records, h.journal
-	n.updates = h.updates
+	n.updates, n.memory, n.last = h.updates, h.memory, h.last
 	n.records.Enter(n.cfg.Node.ID, n.epoch)
 }
 

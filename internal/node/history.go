@@ -41,16 +41,38 @@ func (n *Node) openHistory(a app.Application, o Options) error {
 	return nil
 }
 
-// Outlives says, as an error, what keeps the application from going on in the next epoch after another start.
+// Outlives says, as an error, what keeps the replica from writing the checkpoint with which the next epoch begins.
 func (n *Node) Outlives(a app.Application) error {
-	if delivery.Outlives(a) {
-		return nil
+	if err := n.CheckpointRoom(); err != nil || delivery.Outlives(a) {
+		return err
+	}
+	if !n.durable() {
+		return fmt.Errorf("r%d cannot write the last checkpoint of an epoch: it is ephemeral, so it keeps no records, and "+
+			"its application has no snapshots; implement app.Snapshotter, or change the cluster with --absent r%d, and the "+
+			"replica follows", n.self, n.self)
 	}
 	if n.history == nil {
 		return fmt.Errorf("r%d has to be started again once before it can change with its cluster: its application has no "+
 			"snapshots and so needs all records, which a replica keeps if operators are installed when it starts", n.self)
 	}
 	return nil
+}
+
+// CheckpointRoom returns an error if the checkpoints of an ephemeral replica do not fit in its memory. Two have to fit:
+// a stable one and the next.
+func (n *Node) CheckpointRoom() error {
+	if stats, _ := n.checkpoints.status(); n.durable() || !n.checkpoints.full.Load() && stats.Bytes <= ephemeralRoom/2 {
+		return nil
+	}
+	return fmt.Errorf("r%d cannot keep checkpoints: it is ephemeral, and they do not fit in its %d MiB of memory, so it "+
+		"can neither catch up from one nor enter the next epoch; make it durable", n.self, ephemeralRoom>>20)
+}
+
+// noteRoom records whether a checkpoint that was made or fetched had room.
+func (c *checkpoints) noteRoom(err error) {
+	if err == nil || errors.Is(err, snapshot.ErrFull) {
+		c.full.Store(err != nil)
+	}
 }
 
 // Began is the checkpoint with which the epoch began, if it has the application's records; zero if there is none here.

@@ -17,7 +17,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math"
 	"runtime/debug"
@@ -39,6 +38,7 @@ import (
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/reply"
 	"github.com/primebft/prime/internal/sign"
+	"github.com/primebft/prime/internal/snapshot"
 	"github.com/primebft/prime/internal/trace"
 	"github.com/primebft/prime/internal/transfer"
 	"github.com/primebft/prime/internal/troubles"
@@ -79,7 +79,7 @@ type Options struct {
 	// Newest asks the other replicas for the newest checkpoint that they have, if this one has no state to begin with.
 	Newest func(context.Context) (transfer.Target, bool)
 	Heir   *Heir // what goes on from the epoch before, in this process; nil: nothing
-	Vouch  Vouch // is asked if the folder cannot show that the replica remembers everything; nil: it is believed
+	Vouch  Vouch // is asked if the folder cannot show that the replica remembers everything; nil: Open refuses then
 	Silent bool  // the replica has forgotten what it signed in this epoch, and takes part in nothing
 	// Remains: its log is damaged, and it goes through what is left, so that survivors of its cluster can have the state.
 	Remains bool
@@ -89,6 +89,7 @@ type Options struct {
 	// Troubles is where the node says what the machine around it lacks; nil: nowhere.
 	Troubles *troubles.List
 	Doubts   bool // it lost its log in an earlier epoch, and may have been in this one, too
+	Accepted bool // the caller accepts a directory that is a copy, or neither new nor used, without Vouch
 
 	timing func(*core.Timing) // lets a test set timers outside their safe ranges; may be nil
 }
@@ -124,6 +125,7 @@ type Node struct {
 	trust       *delivery.Trust // nil: the replica is ephemeral
 	history     *history.File   // nil: the application has a way to its state, or the cluster does not change
 
+	memory   *snapshot.Memory // has the checkpoints of an ephemeral replica
 	changes  *reconfig.Chain
 	newest   func(context.Context) (transfer.Target, bool)
 	first    uint32     // epoch of the cluster
@@ -262,7 +264,10 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 
 // assembleRest makes what needs the folder, which is locked.
 func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, signer *sign.Signer, o Options) error {
-	var err error
+	err := n.checkVouch(o)
+	if err != nil {
+		return err
+	}
 	if n.durable() {
 		if n.trust, err = delivery.OpenTrust(n.cfg.Dir, n.folder.Write); err != nil {
 			return err
@@ -316,7 +321,7 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 			return all
 		}, Ready: n.executed.ready, Progress: n.loop.nudge, Missed: n.missed,
 		Request: n.RequestTransfer, Asks: n.asks, Replaying: n.loop.restoring.Load, Broke: n.broke, Crash: n.defective,
-		Wrong: n.trust.Wrong(from), History: n.history, Later: n.history != nil && n.epoch > n.first,
+		Wrong: n.trust.Wrong(from), History: n.history, Later: n.epoch > n.first && (!n.silent || o.Remains),
 	}
 	if o.Heir != nil {
 		n.deliver = o.Heir.deliver.Succeed(deliver)
@@ -420,36 +425,6 @@ func (n *Node) begin() error {
 	go n.deliver.Deliver(n.stop)
 	go n.runLoop()
 	return nil
-}
-
-// mark marks the folder, unless a replica that remembers everything has done so before.
-func (n *Node) mark() error {
-	if n.silent {
-		return nil // nothing is signed
-	}
-	if n.folder.Copied() {
-		n.log.Warn("this folder is a copy of the one in which this replica ran last. If it has run since the copy was "+
-			"made, it needs a new key: the others know, and it asks them where the cluster has rules 2. Never let both run",
-			"folder", n.cfg.Dir)
-	}
-	// It stays a copy, or the folder of a replica that remembers nothing, for every start until the others have answered.
-	if n.loop.vouch != nil && (n.folder.Copied() || n.blank()) {
-		n.unmarked = true
-		return nil
-	}
-	return n.settle()
-}
-
-// settle marks the folder as the one in which the replica runs from now on.
-func (n *Node) settle() error {
-	if n.folder.Used() {
-		return n.folder.Settle(n.epoch)
-	}
-	id := n.cfg.Cluster.ID
-	return n.folder.Mark(marker.Info{
-		Cluster: fmt.Sprintf("%x", id[:]), Replica: int(n.self), Incarnation: n.keyring.Header(n.self).Incarnation, Started: n.started,
-		Durable: n.durable(), Epoch: n.epoch,
-	})
 }
 
 // abandon undoes a start that failed before anything was signed.

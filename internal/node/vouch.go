@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/host"
+	"github.com/primebft/prime/internal/marker"
 	"github.com/primebft/prime/internal/membership"
 )
 
@@ -22,11 +23,29 @@ type Vouch func(ctx context.Context, n *Node, m host.Memory) (sure bool)
 // vouching is a Vouch of one node.
 type vouching func(ctx context.Context, m host.Memory) (sure bool)
 
+// ErrStateLoss says that a replica may have lost state that it had voted with, and cannot rule that out.
+var ErrStateLoss = errors.New("replica may have lost state")
+
+// checkVouch refuses to start a replica whose directory leaves doubt if there is no Vouch to settle it.
+func (n *Node) checkVouch(o Options) error {
+	doubtful := !o.Accepted && (n.blank() || n.folder.Copied())
+	if o.Heir != nil {
+		doubtful = o.Heir.doubt
+	}
+	if o.Vouch != nil || n.silent || !doubtful && !o.Doubts {
+		return nil
+	}
+	return fmt.Errorf("%w: %s does not show what r%d has signed, and the replica cannot ask its peers; open it with its "+
+		"own links, or replace it", ErrStateLoss, n.cfg.Dir, n.self)
+}
+
 // remember gives the loop what the replica remembers, and whom it asks whether that is everything.
 func (n *Node) remember(p *past, o Options) {
 	n.loop.past = p
 	// A folder that has been used, and is no copy, shows itself that this epoch has nothing of the replica yet.
 	fresh := n.cfg.New() || n.folder.Used() && !n.folder.Copied()
+	// With a transport of the program a marked directory is not checked again, so a new one is marked only afterwards.
+	unproven := n.blank() || o.OwnTransport && !n.folder.Used()
 	switch {
 	case n.silent:
 		n.loop.vouch = func(ctx context.Context, _ host.Memory) bool {
@@ -34,9 +53,10 @@ func (n *Node) remember(p *past, o Options) {
 			return false
 		}
 	case o.Vouch != nil && (o.Doubts || o.Heir == nil && n.doubt(p) || o.Heir != nil && o.Heir.doubt):
+		n.unmarked = unproven || n.folder.Copied()
 		n.loop.vouch = func(ctx context.Context, m host.Memory) bool {
 			m.Self, m.Group, m.New = n.self, n.keyring.Group(), fresh
-			if n.blank() {
+			if unproven {
 				m.Said = 0 // an earlier start has begun a log, and asked in vain
 			}
 			return o.Vouch(ctx, n, m)
@@ -109,6 +129,35 @@ func (l *loop) vouched(stop <-chan struct{}) bool {
 			return false
 		}
 	}
+}
+
+// mark marks the folder, unless a replica that remembers everything has done so before.
+func (n *Node) mark() error {
+	if n.silent {
+		return nil // nothing is signed
+	}
+	if n.folder.Copied() {
+		n.log.Warn("this folder is a copy of the one in which this replica ran last. If it has run since the copy was "+
+			"made, it needs a new key: the others know, and it asks them where the cluster has rules 2. Never let both run",
+			"folder", n.cfg.Dir)
+	}
+	// It stays a copy, or the folder of a replica that remembers nothing, for every start until the others have answered.
+	if n.unmarked {
+		return nil
+	}
+	return n.settle()
+}
+
+// settle marks the folder as the one in which the replica runs from now on.
+func (n *Node) settle() error {
+	if n.folder.Used() {
+		return n.folder.Settle(n.epoch)
+	}
+	id := n.cfg.Cluster.ID
+	return n.folder.Mark(marker.Info{
+		Cluster: fmt.Sprintf("%x", id[:]), Replica: int(n.self), Incarnation: n.keyring.Header(n.self).Incarnation, Started: n.started,
+		Durable: n.durable(), Epoch: n.epoch,
+	})
 }
 
 // begun notes that the replica remembers everything, before it signs anything: from now on its folder is neither new

@@ -2,9 +2,16 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/host"
+	"github.com/primebft/prime/internal/snapshot"
+	"github.com/primebft/prime/internal/transfer"
+	"github.com/primebft/prime/transport/memory"
 )
 
 // TestCopyOfKeysStaysOne: the folder of a replica is made anew from a copy of its keys. Nobody answers its first start.
@@ -54,5 +61,40 @@ func TestDoubtBeforeItAsks(t *testing.T) {
 	}
 	if n.loop.since.Store(&host.Certainty{}); n.Uncertain() {
 		t.Error("it doubts itself after the others have answered")
+	}
+}
+
+// TestNoVouchIsNoTrust: a replica whose directory has only its keys does not start without a way to ask its peers.
+func TestNoVouchIsNoTrust(t *testing.T) {
+	c := durableCluster(t)
+	cfg := c.config(1)
+	if err := cfg.Begun(); err != nil {
+		t.Fatal(err)
+	}
+	n, err := Open(cfg, echo, Options{Transport: memory.NewNetwork(4).Endpoint(1)})
+	if err == nil {
+		n.CloseNow()
+	}
+	if !errors.Is(err, ErrStateLoss) {
+		t.Fatalf("got %v, want ErrStateLoss", err)
+	}
+}
+
+// TestCheckpointRoom: an ephemeral replica whose checkpoint did not fit refuses to vote for a change, until one fits.
+func TestCheckpointRoom(t *testing.T) {
+	c := durableCluster(t)
+	cfg := c.config(1)
+	cfg.Node.Storage.Mode = config.StorageEphemeral
+	n, err := Open(cfg, echo, Options{Transport: memory.NewNetwork(4).Endpoint(1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.CloseNow()
+	n.checkpoints.failed(transfer.Target{Ordinal: 1}, fmt.Errorf("fetch: %w", snapshot.ErrFull))
+	if err := n.Outlives(echo); err == nil || !strings.Contains(err.Error(), "do not fit") {
+		t.Errorf("got %v, want a refusal for lack of memory", err)
+	}
+	if n.checkpoints.noteRoom(nil); n.CheckpointRoom() != nil {
+		t.Errorf("after a checkpoint that fits: %v", n.CheckpointRoom())
 	}
 }

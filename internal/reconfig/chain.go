@@ -100,6 +100,17 @@ func OpenChain(dir string) (*Chain, error) {
 	return c, nil
 }
 
+// SetChainAside renames the directory with the changes in dir, a replica's directory, and returns an empty chain.
+func SetChainAside(dir string) (*Chain, error) {
+	path := filepath.Join(dir, chainFolder)
+	aside := path + ".before-reset"
+	if err := errors.Join(os.RemoveAll(aside), os.Rename(path, aside), durable.SyncFolder(dir)); err != nil {
+		return nil, fmt.Errorf("cannot set aside the changes from before reset was enabled: %w; the data directory must "+
+			"be writable", err)
+	}
+	return OpenChain(dir)
+}
+
 // read reads one change.
 func (c *Chain) read(name string) (*Document, error) {
 	path := filepath.Join(c.dir, name)

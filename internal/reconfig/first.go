@@ -17,6 +17,9 @@ func FirstEpoch(cfg config.Config, c *Chain) uint32 {
 			return anew
 		}
 	}
+	if cfg.Cluster.Reset != config.ResetForbidden { // enabled by hand: nothing from before it counts
+		return running
+	}
 	if _, err := os.Lstat(filepath.Join(cfg.Dir, config.JoinedFile)); err == nil {
 		return 1
 	}

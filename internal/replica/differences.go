@@ -70,7 +70,7 @@ func newComparison(o *opening, cfg *config.Config) *comparison {
 // lifecycle runs.
 func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 	c := newComparison(r.opening, &t.cfg)
-	if !r.opening.answers(t.cfg) {
+	if !r.opening.answers(t.cfg) || r.opening.Transport != nil {
 		return func() {}
 	}
 	t.lifecycle.Observe = func(p membership.Peer, report *membership.Report) { c.observe(time.Now(), p, report) }
@@ -107,7 +107,7 @@ func (c *comparison) due(now time.Time, links []transport.Peer) (peers []members
 
 // ask fetches the reports of peers. It keeps no connection open.
 func (c *comparison) ask(ctx context.Context, peers []membership.Peer) {
-	requests := operator.Requests{Own: c.cfg.Key, Asker: asker(*c.cfg)}
+	requests := operator.Requests{Own: c.cfg.Key, Asker: c.opening.asker(*c.cfg)}
 	defer requests.Close()
 	var asking sync.WaitGroup
 	for _, p := range peers {

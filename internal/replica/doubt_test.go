@@ -23,7 +23,11 @@ func TestDoubtLastsUntilItIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		l, err := newOpening(Options{Log: slog.New(slog.DiscardHandler)}).newLifecycle(cfg, nil, nil, nil)
+		changes, err := openChain(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := newOpening(Options{Log: slog.New(slog.DiscardHandler)}).newLifecycle(cfg, nil, changes, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -33,7 +33,7 @@ type epochRuntime struct {
 	trials    trials       // of changes that may begin the next epoch
 	attested  attestations // checkpoints that it has signed for backups
 	lifecycle *lifecycle
-	resets    bool // it has to start again, because its cluster begins anew
+	fatal     error // with which the lifecycle has decided to end the replica
 	// stateLost is closed when it is known that the replica has forgotten what it signed in this epoch.
 	stateLost chan struct{}
 }
@@ -41,7 +41,7 @@ type epochRuntime struct {
 // begin starts the replica's node in an epoch. heir is what goes on from the epoch before; nil: the process
 // has begun.
 func (o *opening) begin(cfg config.Config, a app.Application, folder *marker.Folder, changes *reconfig.Chain,
-	anew *reset, heir *node.Heir) (*epochRuntime, error) {
+	roll *reconfig.Roll, heir *node.Heir) (*epochRuntime, error) {
 	if heir == nil { // it is from a file that people write
 		if err := cfg.CheckStarted(); err != nil {
 			return nil, fmt.Errorf("%w: %w", node.ErrStorage, err)
@@ -61,7 +61,7 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *marker.Fol
 		return nil, err
 	}
 	t := &epochRuntime{cfg: cfg, group: g, asked: asked, stateLost: make(chan struct{})}
-	t.lifecycle, err = o.newLifecycle(cfg, a, changes, anew)
+	t.lifecycle, err = o.newLifecycle(cfg, a, changes, roll)
 	if err != nil {
 		return nil, errors.Join(err, net.Close())
 	}
@@ -70,11 +70,12 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *marker.Fol
 		return nil, errors.Join(err, net.Close())
 	}
 	silent, afresh := way == membership.NeedsKey, way == membership.AsksAfresh
-	resigned := o.resets(cfg) && folder.Begun(cfg.Cluster.Epoch)
+	resigned := resets(cfg) && folder.Begun(cfg.Cluster.Epoch)
 	t.node, err = node.Open(cfg, a, node.Options{
 		Silent: silent || resigned, Remains: silent && heir == nil && o.memory == membership.LogPart, Doubts: afresh,
 		Transport: net, Log: o.Log, Threshold: o.Threshold, Check: o.Check, Wrap: o.Machine, Folder: folder,
-		Disk: o.Disk, Changes: changes, Heir: heir, Troubles: o.lacks, Newest: t.lifecycle.newest, Vouch: o.confirmMemory(t),
+		Disk: o.Disk, Changes: changes, Heir: heir, Troubles: o.lacks, Newest: t.lifecycle.newest,
+		Vouch: o.confirmMemory(t, afresh || heir != nil), Accepted: o.check == acceptDirectory,
 		OwnTransport: o.Transport != nil,
 	})
 	if err != nil {
@@ -116,7 +117,11 @@ func (o *opening) remembers(t *epochRuntime, folder *marker.Folder, heir *node.H
 	if why != nil {
 		found.OnlyLog, found.Forgot = why.Log, why.Epoch
 	}
-	switch way = found.Way(); way {
+	way = found.Way()
+	if o.Transport != nil && (way == membership.NeedsKey || way == membership.NeedsOther) {
+		return way, errNoRotation(t.cfg, why.Why)
+	}
+	switch way {
 	case membership.NeedsOther:
 		if err := rekeyAgain(t.cfg, folder, *why); err != nil {
 			return way, err
@@ -147,12 +152,13 @@ func folderOf(folder *marker.Folder, heir *node.Heir) func(string, []byte) error
 	return folder.Write
 }
 
-// confirmMemory is how the replica learns whether it has forgotten what it signed; nil: its cluster could not help.
-func (o *opening) confirmMemory(t *epochRuntime) node.Vouch {
-	if !o.asks(t.cfg) {
-		return nil
+// confirmMemory is how the replica asks whether it has forgotten what it signed; nil if it does not ask, and then the
+// node refuses a doubtful directory. later says that any doubt comes from an earlier epoch.
+func (o *opening) confirmMemory(t *epochRuntime, later bool) node.Vouch {
+	if o.check == askPeers || later && hasWitnesses(t.cfg) {
+		return t.lifecycle.confirmMemory
 	}
-	return t.lifecycle.confirmMemory
+	return nil
 }
 
 // scheme is what clients sign their updates with; nil: they do not.

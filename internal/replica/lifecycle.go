@@ -52,8 +52,8 @@ type lifecycle struct {
 }
 
 // newLifecycle is that of a replica in an epoch that it begins, or is started in.
-func (o *opening) newLifecycle(cfg config.Config, a app.Application, changes *reconfig.Chain, anew *reset) (*lifecycle,
-	error) {
+func (o *opening) newLifecycle(cfg config.Config, a app.Application, changes *reconfig.Chain,
+	roll *reconfig.Roll) (*lifecycle, error) {
 	m := membership.Config{Cluster: cfg.Cluster, Former: former(cfg), Self: cfg.Node.ID,
 		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(a),
 		IsMember: func(c *config.Cluster) bool {
@@ -62,16 +62,11 @@ func (o *opening) newLifecycle(cfg config.Config, a app.Application, changes *re
 			return next.FindSelf()
 		},
 		Operators: func() (reconfig.Operators, error) { return readOperators(cfg) }}
-	l := &lifecycle{renewable: o.renewable(cfg, changes), anew: anew != nil, confirmed: make(chan struct{}),
+	l := &lifecycle{renewable: o.renews(cfg), anew: roll != nil, confirmed: make(chan struct{}),
 		found: make(chan struct{})}
-	if changes != nil {
-		m.Changes = &known{changes, l}
-	}
-	if anew != nil {
-		m.Changes, m.Roll = anew.chain, anew.roll
-	}
+	m.Changes, m.Roll = &known{changes, l}, roll
 	var err error
-	l.Driver, err = operator.NewDriver(o.began, &operator.Requests{Own: cfg.Key, Asker: asker(cfg)}, m)
+	l.Driver, err = operator.NewDriver(o.began, &operator.Requests{Own: cfg.Key, Asker: o.asker(cfg)}, m)
 	return l, err
 }
 
@@ -105,8 +100,8 @@ func former(cfg config.Config) *config.Cluster {
 }
 
 // asker is this replica as one that asks others at their ports for replicas; nil: it has no links of its own to them.
-func asker(cfg config.Config) *operator.Asker {
-	if !direct(cfg) {
+func (o *opening) asker(cfg config.Config) *operator.Asker {
+	if !o.hasPeerPort(cfg) {
 		return nil
 	}
 	self, _ := cfg.Cluster.Replica(cfg.Node.ID)
@@ -192,14 +187,22 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 		}
 		tell <- out.Follow
 		return true
-	case out.Reset, r.reset != nil && out.Memory == host.Forgotten: // in a folder that does not show that
-		t.resets = true
+	case out.Reset, r.roll != nil && out.Memory == host.Forgotten: // in a folder that does not show that
+		t.fatal = t.errReset()
 		return true
 	case l.memory != nil && (out.Memory == host.Complete || out.Memory == host.Assumed):
 		l.memory, l.sure = nil, out.Memory == host.Complete
 		close(l.confirmed)
 	case l.memory != nil && out.Memory == host.Forgotten:
-		r.forgets(t, fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its folder remembers", out.By))
+		why := fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its folder remembers", out.By)
+		if r.opening.Transport != nil {
+			t.fatal = errNoRotation(t.cfg, why)
+			if r.opening.copied { // a replica that only lags cannot be told from one that has lost state
+				t.fatal = fmt.Errorf("%w; or, %s", t.fatal, ifMoved(t.cfg))
+			}
+			return true
+		}
+		r.forgets(t, why)
 	case out.Fetch.Ordinal > 0:
 		if l.fetch.Ordinal == 0 {
 			close(l.found)

@@ -63,9 +63,8 @@ func (m member) State() operator.State {
 // Vote implements operator.Member.
 func (m member) Vote(d *reconfig.Document) (reconfig.Vote, error) {
 	vote := reconfig.Vote{}
-	changes := m.replica.changes
-	if changes == nil {
-		return vote, m.errEphemeral()
+	if err := m.canChange(); err != nil {
+		return vote, err
 	}
 	if d.Change.Next.Digest() == m.cfg.Cluster.Digest() { // it is new, and waits for the others
 		return reconfig.NewVote(m.cfg.Key, m.cfg.Cluster, m.cfg.Node.ID, d), nil
@@ -85,7 +84,7 @@ func (m member) Vote(d *reconfig.Document) (reconfig.Vote, error) {
 	if err := m.ahead(aheadLong); err != nil {
 		return vote, err
 	}
-	if err := changes.Propose(d, m.ordered()); err != nil {
+	if err := m.replica.changes.Propose(d, m.ordered()); err != nil {
 		return vote, err
 	}
 	return reconfig.NewVote(m.cfg.Key, m.cfg.Cluster, m.cfg.Node.ID, d), nil
@@ -160,10 +159,33 @@ func (m member) ready() error {
 	}
 }
 
-// errEphemeral is why a replica that remembers nothing cannot change, whatever the change.
-func (m member) errEphemeral() error {
-	return fmt.Errorf("r%d cannot change with its cluster, because it remembers nothing: set storage.mode to \"durable\"",
-		m.cfg.Node.ID)
+// canChange returns why the replica takes part in no reconfiguration or key rotation of any kind; nil if it does.
+func (m member) canChange() error {
+	switch id := m.cfg.Node.ID; {
+	case resets(m.cfg): // a reset and a decision could both begin the next epoch
+		return fmt.Errorf("r%d cannot change with its cluster: a cluster of ephemeral replicas with reset = %q cannot be "+
+			"reconfigured; create a new cluster", id, m.cfg.Cluster.Reset)
+	case m.replica.opening.Transport != nil:
+		return fmt.Errorf("r%d cannot change with its cluster: it was opened with WithTransport, and that transport serves "+
+			"only the current epoch; open the replicas without WithTransport for the change", id)
+	}
+	return nil
+}
+
+// noVotes warns that the replica would refuse its vote, in a cluster whose operators can ask for one; empty if it would
+// not. Otherwise that shows only when a peer has lost its disk and needs the vote for its new key.
+func (m member) noVotes() string {
+	if _, err := reconfig.ReadOperators(m.cfg.Dir); err != nil || resets(m.cfg) {
+		return ""
+	}
+	why := m.canChange()
+	if why == nil && m.cfg.Node.Storage.Mode == config.StorageEphemeral && !delivery.Outlives(m.replica.app) {
+		why = m.node.Outlives(m.replica.app)
+	}
+	if why == nil {
+		return ""
+	}
+	return "this replica votes for no reconfiguration and for no peer's new key: " + why.Error()
 }
 
 // Decide implements operator.Member.
@@ -185,17 +207,7 @@ func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, er
 }
 
 // Chain implements operator.Member.
-func (m member) Chain(after uint32) []*reconfig.Document {
-	if m.replica.shown() == nil {
-		return nil
-	}
-	return m.replica.shown().After(after)
-}
+func (m member) Chain(after uint32) []*reconfig.Document { return m.replica.changes.After(after) }
 
 // Find implements operator.Member.
-func (m member) Find(change [32]byte) *reconfig.Document {
-	if m.replica.shown() == nil {
-		return nil
-	}
-	return m.replica.shown().Find(change)
-}
+func (m member) Find(change [32]byte) *reconfig.Document { return m.replica.changes.Find(change) }

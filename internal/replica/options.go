@@ -47,6 +47,10 @@ type opening struct {
 	memory  membership.Log  // what this start has found of the replica's log
 	began   time.Time       // when the replica was opened
 	last    *lastrun.Keeper // of how the replica ends
+	check   stateCheck      // how this start learns whether the replica has lost state
+
+	copied       bool // the directory was a copy at the start
+	wasEphemeral bool // the replica is durable now, and its last run in the directory was ephemeral
 }
 
 func newOpening(options Options) *opening {
@@ -86,10 +90,20 @@ func listenError(whom, address string, err error) error {
 // direct reports whether a replica has links of its own to the others, and so a port for replicas.
 func direct(cfg config.Config) bool { return cfg.Node.Network.Overlay == "" || cfg.Node.Network.Direct }
 
+// hasPeerPort reports whether the replica asks and answers questions at the ports for replicas. A transport of the
+// program carries no questions.
+func (o *opening) hasPeerPort(cfg config.Config) bool { return o.Transport == nil && direct(cfg) }
+
 // answers reports whether other replicas can ask this one, at its port for replicas or for clients, and it them: it
 // takes them to be like itself.
-func (o *opening) answers(cfg config.Config) bool {
-	return o.Transport == nil && (direct(cfg) || !o.NoClients)
+func (o *opening) answers(cfg config.Config) bool { return o.hasPeerPort(cfg) || !o.NoClients }
+
+// noPort explains why a replica does not answer.
+func (o *opening) noPort() string {
+	if o.Transport != nil {
+		return "with WithTransport replicas query each other at their client ports, and WithoutClients opens none"
+	}
+	return "without direct links replicas query each other at their client ports, and WithoutClients opens none"
 }
 
 // connect makes the transport, and wraps it if that was asked for. asked gets the connections of replicas that only

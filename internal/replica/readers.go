@@ -37,6 +37,15 @@ type barriers struct {
 	session  *reader.Session
 	closed   bool
 	watching sync.WaitGroup
+	ports    *portCheck // nil: questions take the same links as the protocol
+}
+
+// take takes a barrier in the session.
+func (b *barriers) take(ctx context.Context, s *reader.Session) error {
+	if b.ports == nil {
+		return s.Barrier(ctx)
+	}
+	return b.ports.barrier(ctx, s)
 }
 
 // session is that of the replica's barriers; reader.ErrClosed once it leaves the epoch.
@@ -52,7 +61,7 @@ func (t *epochRuntime) session(r *Replica) (s *reader.Session, err error) {
 	}
 	s, err = reader.Open(reader.Options{Cluster: t.cfg.Cluster, Key: t.cfg.Key, Wants: follower.OnlyMarks,
 		Log:    r.opening.Log,
-		Member: &reader.Member{ID: group.ID(t.cfg.Node.ID), Mark: t.node.Mark, Asker: asker(t.cfg)},
+		Member: &reader.Member{ID: group.ID(t.cfg.Node.ID), Mark: t.node.Mark, Asker: r.opening.asker(t.cfg)},
 		Applied: func() uint64 {
 			ordinal, _ := t.node.Applied()
 			return ordinal
@@ -61,6 +70,10 @@ func (t *epochRuntime) session(r *Replica) (s *reader.Session, err error) {
 		return nil, err
 	}
 	b.session = s
+	if !r.opening.hasPeerPort(t.cfg) {
+		b.ports = newPortCheck()
+		b.watching.Go(func() { b.ports.run(t, s) })
+	}
 	b.watching.Go(func() {
 		for s.Err() == nil {
 			_, change := t.node.Applied()
@@ -89,9 +102,10 @@ func (t *epochRuntime) endReading() {
 // Barrier is prime.Replica.Barrier.
 func (r *Replica) Barrier(ctx context.Context) error {
 	for {
-		s, err := r.epoch.Load().session(r)
+		t := r.epoch.Load()
+		s, err := t.session(r)
 		if err == nil {
-			err = s.Barrier(ctx)
+			err = t.barriers.take(ctx, s)
 		}
 		if !errors.Is(err, reader.ErrClosed) {
 			return err

@@ -12,39 +12,34 @@ import (
 	"github.com/primebft/prime/storage"
 )
 
-// renewable reports whether the cluster of a replica can renew one.
-func (o *opening) renewable(cfg config.Config, changes *reconfig.Chain) bool {
-	return changes != nil && o.renews(cfg)
-}
-
-// renews is renewable before the changes are known that the replica remembers.
+// renews reports whether a replica that has lost state gets a new key by itself.
 func (o *opening) renews(cfg config.Config) bool {
-	return o.asks(cfg) && cfg.Node.Storage.Mode == config.StorageDurable
+	return o.asks(cfg) && o.Transport == nil && cfg.Node.Storage.Mode == config.StorageDurable
 }
 
 // asks reports whether there are others whom a replica can ask what they have heard of it.
-func (o *opening) asks(cfg config.Config) bool {
-	return o.answers(cfg) && cfg.Cluster.Rules > config.ReleaseRules && len(cfg.Cluster.Replicas) > 1
+func (o *opening) asks(cfg config.Config) bool { return o.answers(cfg) && hasWitnesses(cfg) }
+
+// hasWitnesses reports whether the cluster has other replicas that count what they have heard of this one.
+func hasWitnesses(cfg config.Config) bool {
+	return cfg.Cluster.Rules > config.ReleaseRules && len(cfg.Cluster.Replicas) > 1
 }
 
-// lockEphemeral takes the folder of a replica that was ephemeral, and has it renewed.
-func lockEphemeral(cfg config.Config) (*marker.Folder, error) {
-	folder, err := marker.LockForgetful(cfg.Dir)
-	if err != nil {
-		return nil, err
+// noteEphemeralRun records that a replica whose last run was ephemeral needs a new key. cfg must be that of the newest
+// epoch in its chain: the replica may have signed there before its cluster.toml was replaced.
+func (o *opening) noteEphemeralRun(cfg config.Config, folder *marker.Folder) error {
+	if !o.wasEphemeral {
+		return nil
 	}
-	why := stateLoss{Why: "it did not remember what it signed when it ran last", Epoch: cfg.Cluster.Epoch}
-	if err := noteLoss(cfg, folder.Write, why); err != nil {
-		return nil, errors.Join(err, folder.Release())
-	}
-	return folder, nil
+	return noteLoss(cfg, folder.Write,
+		stateLoss{Why: "it did not remember what it signed when it ran last", Epoch: cfg.Cluster.Epoch})
 }
 
 // noteLostLog notes in the folder of a replica that cannot be started why it has forgotten what it signed, if
 // that is what is wrong and the others can renew it. It reports whether the replica can be started with less.
-func (o *opening) noteLostLog(cfg config.Config, changes *reconfig.Chain, why error) bool {
+func (o *opening) noteLostLog(cfg config.Config, why error) bool {
 	damaged := errors.Is(why, storage.ErrDamaged)
-	lost := (damaged || errors.Is(why, node.ErrNoLog)) && o.renewable(cfg, changes)
+	lost := (damaged || errors.Is(why, node.ErrNoLog)) && o.renews(cfg)
 	then, notes, ok := o.memory.Unusable(lost, damaged, cfg.Speaks())
 	if !ok {
 		return false
@@ -69,9 +64,8 @@ func (o *opening) noteLostLog(cfg config.Config, changes *reconfig.Chain, why er
 // Renew implements operator.Renewer.
 func (m member) Renew(text []byte, challenge [32]byte, proof []byte) (reconfig.Vote, error) {
 	vote := reconfig.Vote{}
-	changes := m.replica.changes
-	if changes == nil {
-		return vote, m.errEphemeral()
+	if err := m.canChange(); err != nil {
+		return vote, err
 	}
 	d, err := reconfig.ParseRenewal(text, m.cfg.Cluster, challenge, proof)
 	if err != nil {
@@ -89,7 +83,7 @@ func (m member) Renew(text []byte, challenge [32]byte, proof []byte) (reconfig.V
 	if err := m.ahead(aheadShort); err != nil {
 		return vote, err
 	}
-	if err := changes.Propose(d, m.ordered()); err != nil {
+	if err := m.replica.changes.Propose(d, m.ordered()); err != nil {
 		return vote, err
 	}
 	return reconfig.NewVote(m.cfg.Key, m.cfg.Cluster, m.cfg.Node.ID, d), nil

@@ -27,13 +27,13 @@ import (
 type Replica struct {
 	app     app.Application
 	opening *opening
-	changes *reconfig.Chain // of its cluster, that it knows; nil: the cluster cannot change
+	changes *reconfig.Chain // of its cluster, that it knows
 	own     *ownclient.Client
 	control *local.Server           // nil if it serves no socket in its folder
 	called  chan *reconfig.Document // a change by which survivors begin the next epoch
 
 	renewals renewals
-	reset    *reset // nil: the cluster cannot begin anew
+	roll     *reconfig.Roll // which replicas have lost the epoch; nil: the cluster cannot be reset
 
 	mu      sync.Mutex // held while an epoch ends and the next one begins
 	closing bool
@@ -51,12 +51,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	}
 	cfg.Node = o.safeSettings(cfg.Node)
 	// Whose the folder is comes before anything else: another process that runs this replica has its addresses, too.
-	folder, err := node.Lock(cfg)
-	if errors.Is(err, marker.ErrUsed) && o.renews(cfg) {
-		folder, err = lockEphemeral(cfg)
-	} else if errors.Is(err, marker.ErrUsed) && o.resets(cfg) {
-		folder, err = marker.LockAgain(cfg.Dir)
-	}
+	folder, err := o.lock(cfg)
 	if err != nil {
 		return nil, errors.Join(err, o.close())
 	}
@@ -72,34 +67,71 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	return r, nil
 }
 
+// lock locks the data directory. One in which an ephemeral replica has run can be used again only by a replica that
+// gets a new key, or waits for a reset.
+func (o *opening) lock(cfg config.Config) (*marker.Folder, error) {
+	folder, err := node.Lock(cfg)
+	switch {
+	case !errors.Is(err, marker.ErrUsed):
+		return folder, err
+	case o.renews(cfg):
+		o.wasEphemeral = true
+		return marker.LockForgetful(cfg.Dir)
+	case resets(cfg) && o.answers(cfg):
+		return marker.LockAgain(cfg.Dir)
+	case resets(cfg):
+		return nil, fmt.Errorf("%w: a replica has run in %s, and cannot wait for the cluster's reset: %s; open all "+
+			"replicas without WithoutClients", marker.ErrUsed, cfg.Dir, o.noPort())
+	case o.Transport != nil:
+		return nil, fmt.Errorf("%w. With WithTransport a replica cannot get a new key", err)
+	case !o.answers(cfg):
+		return nil, fmt.Errorf("%w. With WithoutClients and no direct links a replica does not get a new key", err)
+	}
+	return nil, err
+}
+
 // open starts a replica whose folder is locked.
 func (o *opening) open(cfg config.Config, a app.Application, folder *marker.Folder) (*Replica, error) {
 	if err := o.checkControl(cfg); err != nil {
 		return nil, err
 	}
-	cfg, changes, err := o.finishChange(cfg, folder)
+	given := cfg.Cluster.Epoch
+	cfg, changes, err := finishChange(cfg, folder)
 	if err != nil {
 		return nil, err
 	}
-	cfg, anew, err := o.openReset(cfg, folder)
+	if o.Transport != nil && cfg.Cluster.Epoch != given { // the transport was made for other members, ids or keys
+		return nil, o.refuse(errEpochEnded(cfg))
+	}
+	if err := o.noteEphemeralRun(cfg, folder); err != nil {
+		return nil, err
+	}
+	roll, err := openRoll(cfg, folder)
 	if err != nil {
 		return nil, err
+	}
+	o.copied = folder.Copied()
+	if o.check, err = o.chooseStateCheck(cfg, folder); err != nil {
+		return nil, o.refuse(err)
 	}
 	if err := o.listen(cfg); err != nil {
 		return nil, err
 	}
-	t, err := o.begin(cfg, a, folder, changes, anew, nil)
-	for err != nil && o.noteLostLog(cfg, changes, err) {
+	if err := consumeMoved(cfg); err != nil {
+		return nil, o.refuse(err)
+	}
+	t, err := o.begin(cfg, a, folder, changes, roll, nil)
+	for err != nil && o.noteLostLog(cfg, err) {
 		if folder, err = node.Lock(cfg); err != nil { // which the node has given back
 			return nil, err
 		}
-		t, err = o.begin(cfg, a, folder, changes, anew, nil)
+		t, err = o.begin(cfg, a, folder, changes, roll, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
 	r := &Replica{app: a, opening: o, changes: changes, ended: make(chan struct{}),
-		called: make(chan *reconfig.Document, 1), reset: anew}
+		called: make(chan *reconfig.Document, 1), roll: roll}
 	r.renewals.last.Pause = o.Renewals
 	r.epoch.Store(t)
 	if err := r.serve(t); err != nil {
@@ -108,6 +140,14 @@ func (o *opening) open(cfg config.Config, a app.Application, folder *marker.Fold
 	go r.run()
 	go r.look()
 	return r, nil
+}
+
+// refuse closes a transport of the program, as the node does when it refuses to start, and returns err.
+func (o *opening) refuse(err error) error {
+	if o.Transport == nil {
+		return err
+	}
+	return errors.Join(err, o.Transport.Close())
 }
 
 // serve begins to take updates.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
@@ -19,66 +21,54 @@ import (
 // ErrReset is prime.ErrReset.
 var ErrReset = errors.New("the cluster begins anew without its state")
 
-// resets reports whether the cluster of a replica can begin anew, and the others can be asked about that.
-func (o *opening) resets(cfg config.Config) bool {
-	return cfg.Cluster.Reset != config.ResetForbidden && o.answers(cfg)
-}
+// resets reports whether the cluster of a replica can begin anew.
+func resets(cfg config.Config) bool { return cfg.Cluster.Reset != config.ResetForbidden }
 
-// reset is what a replica knows of the end of its epoch by a reset.
-type reset struct {
-	chain *reconfig.Chain // the resets that it knows of
-	roll  *reconfig.Roll  // who has forgotten the epoch
-}
-
-// openReset reads what the replica knows of resets, and brings its configuration up to the last. nil: its
-// cluster has none.
-func (o *opening) openReset(cfg config.Config, folder *marker.Folder) (config.Config, *reset, error) {
-	if !o.resets(cfg) {
-		return cfg, nil, nil
-	}
+// openChain reads the changes that a replica knows. If reset was enabled by hand in a stopped cluster that had been
+// reconfigured, the earlier changes lead to another configuration and no reset could follow them: they are set aside.
+func openChain(cfg config.Config) (*reconfig.Chain, error) {
 	chain, err := reconfig.OpenChain(cfg.Dir)
-	if err != nil {
-		return cfg, nil, err
+	if err != nil || !resets(cfg) {
+		return chain, err
 	}
-	if cfg, err = catchUp(cfg, chain, folder.Write); err != nil {
-		return cfg, nil, err
+	if all := chain.After(0); len(all) == 0 || all[len(all)-1].Change.Next.Reset != config.ResetForbidden {
+		return chain, nil
+	}
+	if err := os.Remove(filepath.Join(cfg.Dir, config.StartedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return reconfig.SetChainAside(cfg.Dir)
+}
+
+// openRoll returns the list of replicas that are known to have lost the epoch; nil if the cluster cannot be reset.
+func openRoll(cfg config.Config, folder *marker.Folder) (*reconfig.Roll, error) {
+	if !resets(cfg) {
+		return nil, nil
 	}
 	operators, err := reconfig.ReadOperators(cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return cfg, nil, err
+		return nil, err
 	}
 	roll, err := reconfig.NewRoll(cfg.Cluster, operators)
 	if err == nil && folder.Begun(cfg.Cluster.Epoch) {
 		own := reconfig.Resign(cfg.Key, cfg.Cluster, cfg.Node.ID)
 		roll.Hear(reconfig.Notice{Resigned: []reconfig.Resignation{own}})
 	}
-	return cfg, &reset{chain, roll}, err
+	return roll, err
 }
 
 // Reset implements operator.Resetter.
 func (m member) Reset(epoch uint32, heard reconfig.Notice) (known reconfig.Notice, err error) {
-	if m.replica.reset == nil {
-		return heard, fmt.Errorf("r%d cannot begin anew: reset is forbidden in its %s, or others cannot ask it",
-			m.cfg.Node.ID, config.ClusterFile)
+	if m.replica.roll == nil {
+		return heard, fmt.Errorf("r%d cannot begin anew: reset is forbidden in its %s", m.cfg.Node.ID,
+			config.ClusterFile)
 	}
 	m.lifecycle.With(func(_ clock.Instant, l *membership.Member) { known, err = l.Hear(epoch, heard) })
 	return known, err
 }
 
-// shown is the changes that the replica can show to others; nil if there never are any.
-func (r *Replica) shown() *reconfig.Chain {
-	if r.reset != nil {
-		return r.reset.chain
-	}
-	return r.changes
-}
-
-// restart ends the replica so that it is opened again. Its folder says in which epochs it must not sign any
-// more.
-func (r *Replica) restart(t *epochRuntime) {
-	err := fmt.Errorf("%w; epoch %d is over for this replica: start it again", ErrReset, t.cfg.Cluster.Epoch)
-	r.failed.Store(&err)
-	r.opening.Log.Warn("too many replicas have forgotten this epoch: the cluster begins anew without its state",
-		"epoch", t.cfg.Cluster.Epoch, "executed", t.node.Status().Executed)
-	_ = t.node.CloseNow()
+// errReset is the error with which the replica ends so that it is opened again. Its folder says in which epochs it must
+// not sign any more.
+func (t *epochRuntime) errReset() error {
+	return fmt.Errorf("%w; epoch %d is over for this replica: start it again", ErrReset, t.cfg.Cluster.Epoch)
 }

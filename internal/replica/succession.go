@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 
 	"github.com/primebft/prime/config"
@@ -16,6 +17,15 @@ import (
 
 // ErrRemoved is prime.ErrRemoved.
 var ErrRemoved = errors.New("replica has been removed from its cluster")
+
+// ErrEpochEnded is prime.ErrEpochEnded.
+var ErrEpochEnded = errors.New("the epoch that the replica's transport serves has ended")
+
+// errEpochEnded tells a program with its own transport that the replica's directory has a newer configuration, cfg.
+func errEpochEnded(cfg config.Config) error {
+	return fmt.Errorf("%w: the cluster is in epoch %d; load %s, create a transport for it, and open the replica again",
+		ErrEpochEnded, cfg.Cluster.Epoch, filepath.Join(cfg.Dir, config.ClusterFile))
+}
 
 // run follows the replica from epoch to epoch, until it ends, and passes the end of the application or of the node on
 // to whoever waits for results.
@@ -54,8 +64,8 @@ func (r *Replica) runEpoch(t *epochRuntime) *reconfig.Document {
 	t.node.OnEnding(t.lifecycle.Wake)
 	looking.Go(r.comparePeers(ctx, t))
 	looking.Go(func() {
-		if t.lifecycle.Run(ctx); t.resets {
-			r.restart(t)
+		if t.lifecycle.Run(ctx); t.fatal != nil {
+			r.abort(t, t.fatal)
 		}
 	})
 	app, over := t.node.AppDone(), t.node.Over()
@@ -79,6 +89,27 @@ func (r *Replica) runEpoch(t *epochRuntime) *reconfig.Document {
 			return nil
 		}
 	}
+}
+
+// abort ends the replica with an error, unless it is leaving the epoch or has an error already.
+func (r *Replica) abort(t *epochRuntime, err error) {
+	r.mu.Lock()
+	first := !r.closing && r.epoch.Load() == t && r.failed.CompareAndSwap(nil, &err)
+	r.closing = r.closing || first
+	r.mu.Unlock()
+	if !first {
+		return
+	}
+	if errors.Is(err, ErrReset) {
+		r.opening.Log.Warn("too many replicas have forgotten this epoch: the cluster begins anew without its state",
+			"epoch", t.cfg.Cluster.Epoch, "executed", t.node.Status().Executed)
+		if _, next, err := adopt(t.cfg, r.changes); err == nil { // the program may create a transport from these files
+			_ = next.write(t.node.Write) // otherwise the next start writes them
+		}
+	} else {
+		r.opening.Log.Error("this replica stops", "error", err)
+	}
+	_ = t.node.CloseNow()
 }
 
 // why is why there are no more results.
@@ -116,7 +147,7 @@ func (r *Replica) goOn(t *epochRuntime, d *reconfig.Document) bool {
 	switch {
 	case errors.Is(err, ErrRemoved):
 		r.opening.Log.Warn("operators have removed this replica from the cluster, and it ends")
-	case errors.Is(err, ErrGivenUp):
+	case errors.Is(err, ErrGivenUp), errors.Is(err, ErrEpochEnded):
 		r.opening.Log.Warn("this replica has to start again", "why", err)
 	default:
 		r.opening.Log.Error("this replica cannot go on in the next epoch; start it again", "error", err)
@@ -135,6 +166,9 @@ func (r *Replica) enter(t *epochRuntime, d *reconfig.Document, heir *node.Heir) 
 	cfg, files, err := adopt(t.cfg, r.changes)
 	if err = cmp.Or(err, t.rolledBack(d)); err != nil {
 		return err
+	}
+	if r.opening.Transport != nil {
+		return errors.Join(errEpochEnded(cfg), files.write(heir.Write))
 	}
 	kept := make(chan error, 1) // a start that does not find them makes them again
 	go func() { kept <- files.write(heir.Write) }()
@@ -180,9 +214,6 @@ func (all files) write(one func(name string, text []byte) error) error {
 
 // adopt is the configuration of a replica in the newest epoch that its folder knows of, and the files that say so.
 func adopt(cfg config.Config, changes *reconfig.Chain) (config.Config, files, error) {
-	if changes == nil {
-		return cfg, nil, nil
-	}
 	later := changes.After(cfg.Cluster.Epoch)
 	if len(later) == 0 {
 		return cfg, nil, nil
@@ -207,23 +238,13 @@ func adopt(cfg config.Config, changes *reconfig.Chain) (config.Config, files, er
 	return cfg, all, nil
 }
 
-// catchUp brings the configuration of a replica, and its files, up to the newest epoch that its folder knows of.
-func catchUp(cfg config.Config, changes *reconfig.Chain, write func(name string, text []byte) error) (config.Config,
-	error) {
-	cfg, files, err := adopt(cfg, changes)
-	return cfg, cmp.Or(err, files.write(write))
-}
-
-// finishChange finishes a change that a process did not live to finish. It returns the changes that the replica knows;
-// nil if its cluster cannot change.
-func (o *opening) finishChange(cfg config.Config, folder *marker.Folder) (config.Config, *reconfig.Chain, error) {
-	if o.Transport != nil || cfg.Node.Storage.Mode != config.StorageDurable {
-		return cfg, nil, nil
-	}
-	changes, err := reconfig.OpenChain(cfg.Dir)
+// finishChange reads the changes that the replica knows, and brings its configuration and its files up to the newest of
+// them: a process may not have lived to do so.
+func finishChange(cfg config.Config, folder *marker.Folder) (config.Config, *reconfig.Chain, error) {
+	changes, err := openChain(cfg)
 	if err != nil {
 		return cfg, nil, err
 	}
-	cfg, err = catchUp(cfg, changes, folder.Write)
-	return cfg, changes, err
+	cfg, files, err := adopt(cfg, changes)
+	return cfg, changes, cmp.Or(err, files.write(folder.Write))
 }

@@ -25,8 +25,13 @@ const (
 func (r *Replica) look() {
 	again := time.NewTicker(lookEvery)
 	defer again.Stop()
+	var end endWatch
 	for {
-		cfg := &r.epoch.Load().cfg
+		t := r.epoch.Load()
+		cfg := &t.cfg
+		end.look(r, t)
+		r.opening.note(troubles.NoVotes, member{t, r}.noVotes())
+		r.opening.note(troubles.CheckpointRoom, errorText(t.node.CheckpointRoom()))
 		r.opening.note(troubles.Descriptors, fewDescriptors(cfg))
 		r.opening.note(troubles.ClusterFile, mountedSettings(cfg.Dir))
 		folder, forgets := disk(cfg)
@@ -47,6 +52,14 @@ func (o *opening) note(name, text string) {
 		return
 	}
 	o.lacks.Begin(name, text)
+}
+
+// errorText is the text of an error; empty if there is none.
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
 }
 
 // mountedSettings says which settings could not be replaced.

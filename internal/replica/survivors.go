@@ -44,10 +44,10 @@ func (m member) Seal(ctx context.Context, a reconfig.Appeal) (operator.Sealed, e
 
 // survives says what keeps the replica from going on without a decision.
 func (m member) survives() error {
-	switch {
-	case m.replica.changes == nil:
-		return m.errEphemeral()
-	case !delivery.Outlives(m.replica.app):
+	if err := m.canChange(); err != nil {
+		return err
+	}
+	if !delivery.Outlives(m.replica.app) {
 		return fmt.Errorf("r%d has no state to go on from, because its application writes no snapshots: implement %T",
 			m.cfg.Node.ID, (*app.Snapshotter)(nil))
 	}

@@ -45,8 +45,8 @@ func (t *trials) of(change [32]byte, try func() error) error {
 
 // tries says why the replica could not go on in the epoch that a change begins. It opens nothing and writes nothing.
 func (m member) tries(d *reconfig.Document) error {
-	if changes := m.replica.changes; changes != nil && d.Change.Survivors == nil {
-		if err := changes.Room(d, m.ordered()); err != nil {
+	if d.Change.Survivors == nil {
+		if err := m.replica.changes.Room(d, m.ordered()); err != nil {
 			return err
 		}
 	}
