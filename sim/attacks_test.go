@@ -106,6 +106,9 @@ var bites = map[string]bite{
 // TestAttacksBite runs each behaviour in worlds of its own until one shows that it does what it says, and expects that all these
 // worlds keep their promises.
 func TestAttacksBite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, b := range attack.Behaviours() {
 		want, ok := bites[b.Name]
@@ -336,6 +339,9 @@ func TestFloodOfEveryKind(t *testing.T) {
 
 // TestForcedAttacks: Options.Attacks makes somebody do that, as leader if it is an attack of leaders.
 func TestForcedAttacks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, b := range attack.Behaviours() {
 		lead, other := 0, 0

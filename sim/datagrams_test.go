@@ -44,6 +44,9 @@ func lossyWorld(t *testing.T, seed uint64, f int, delay time.Duration, loss wan.
 // TestLossReplacesNobody: over links that lose 1 % of all packets, by themselves or two at a time, nobody replaces a correct
 // leader, and everything executes.
 func TestLossReplacesNobody(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, delay := range []time.Duration{25 * time.Millisecond, 50 * time.Millisecond} {
 		for i, loss := range []wan.Loss{wan.Bernoulli(0.01), wan.Bursts(0.01, 2)} {

@@ -95,6 +95,9 @@ func proposes(o owed) bool {
 // TestFallsBetweenViews: replicas that fall in the middle of a view change still know what they have committed to when
 // they report for the next one, and have the proposals that are bound.
 func TestFallsBetweenViews(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const crash, changed = 60 * time.Millisecond, clock.Instant(115 * time.Millisecond) // by then all have left view 1
 	// Nothing is ordered at the end of view 1.

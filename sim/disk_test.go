@@ -10,6 +10,9 @@ import (
 // TestDisks runs worlds whose replicas are durable, and fall and start again in the middle of anything. They break no promise
 // that they made before they fell, do again what they did, and deliver to new applications what the old ones had.
 func TestDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	last, restarts := uint64(10), 0
 	if underRace {

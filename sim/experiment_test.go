@@ -35,6 +35,9 @@ func under(kLat float64, replicas, clients int) Experiment {
 // TestPaperPlateau: over the paper's network seven replicas order at least 2,000 updates per second (the paper: just under 850), and
 // a leader that delays as long as it dares costs none of that (TDSC 2011, section 7.2).
 func TestPaperPlateau(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if underRace {
 		t.Skip("one goroutine, and too slow under the race detector")
@@ -161,6 +164,9 @@ func TestExperimentCountsBytes(t *testing.T) {
 // TestExperimentOverDatagrams: what datagrams add to messages is counted, and is less than a tenth where links are full; nothing is lost,
 // and the same experiment gives the same figures.
 func TestExperimentOverDatagrams(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if underRace {
 		t.Skip("one goroutine, and too slow under the race detector")

@@ -13,6 +13,9 @@ import (
 // replica. With a site cut off, a node that swallows everything and a replica that is away, the others execute
 // every update within 200 ms; if it is the leader's site, as soon as there is another one.
 func TestOverlay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if underRace {
 		t.Skip("a world has one goroutine")

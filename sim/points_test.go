@@ -115,6 +115,9 @@ func matrix(t *testing.T, first, stride int, attacks ...string) {
 // TestEveryFall lets a replica fall at every input and at every operation of its disk, one world for each, with an honest rest with a
 // compromised replica among it, and with a leader that is replaced. Whatever the place, it goes on, contradicts nothing, and the others and it agree.
 func TestEveryFall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	first, stride := 0, 50
 	if underRace {

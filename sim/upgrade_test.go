@@ -9,6 +9,9 @@ import (
 
 // TestUpgrades: whatever program a durable replica is after a start, it keeps the word of the one before.
 func TestUpgrades(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	last := uint64(10)
 	if underRace {

@@ -194,6 +194,9 @@ func TestCatchUpNeedsOneCorrectOutline(t *testing.T) {
 // Whatever f helpers do, a replica is back in bounded time; each is found out by one wrong segment at most in a round,
 // and is asked nothing more.
 func TestCatchUpWithLiars(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, name := range []string{"wrong-outline", "wrong-segment", "silent-helper", "slow-helper", "flood-segments"} {
 		t.Run(name, func(t *testing.T) {

@@ -69,6 +69,9 @@ func TestAskingLeaderIsJudged(t *testing.T) {
 
 // TestAskingVoterReplacesNoLeader: when all become slower, what is usual follows, although a liar asks for everything.
 func TestAskingVoterReplacesNoLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	var usual [2]time.Duration
 	for i, asks := range []bool{false, true} {

@@ -56,6 +56,9 @@ func (s *script) machine(id group.ID) core.Machine {
 // TestEveryAttackFitsIntoAScript: all behaviours can be used in golden scripts, and a small quiet world survives each,
 // whether it is at the leader or not.
 func TestEveryAttackFitsIntoAScript(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, b := range attack.Behaviours() {
 		if b.Name == "forged-proofs" {

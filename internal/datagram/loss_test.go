@@ -13,6 +13,9 @@ import (
 // messages arrive within 1.3 times the shortest time; everything BOUNDED arrives, at the rate at which it is offered; and
 // repair takes at most a quarter of the link.
 func TestLossDoesNotDelayTimely(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const bits, seconds, perSecond = 10_000_000, 120, 100
 	for _, delay := range []time.Duration{10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond} {
@@ -73,6 +76,9 @@ func checkTimely(t *testing.T, r *rig, to, sent int, delay time.Duration, loss s
 
 // TestEverythingArrives: messages of all sizes, over links that lose, double and reorder a lot, arrive once and unharmed.
 func TestEverythingArrives(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for seed := range uint64(8) {
 		p := wan.Profile{Link: wan.Link{

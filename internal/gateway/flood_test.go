@@ -44,6 +44,9 @@ func openHalf(address string) {
 
 // TestHalfOpenConnections: ten thousand connections that never speak neither grow the replica nor keep a client out.
 func TestHalfOpenConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	const limit = 64
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.Handshakes = limit })
 	r := c.Replicas[0]

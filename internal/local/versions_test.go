@@ -143,6 +143,9 @@ func TestWithdraw(t *testing.T) {
 
 // TestNumberIsNotTaken: a client that does not read holds the replica up only for a while, and is sent away.
 func TestNumberIsNotTaken(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	h, dir := hearing{newFake(), make(chan error, 2)}, t.TempDir()
 	h.update = maxUpdate

@@ -17,6 +17,9 @@ import (
 // TestReaderHangs: nobody waits for a reader that hangs. It gets all lines that had room, in order, and hears how many
 // did not; the trouble is known while it lasts.
 func TestReaderHangs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {

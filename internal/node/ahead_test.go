@@ -28,6 +28,9 @@ func (l *large) Deliver(batch []app.Record) [][]byte {
 // TestStateIsWrittenAhead: before a replica votes for a change its state is on the disk; that is no checkpoint, and the
 // next one, which is written over it, is right.
 func TestStateIsWrittenAhead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	a := new(large)

@@ -14,6 +14,9 @@ import (
 // TestCalendarMoves: machines whose calendars were wrong until now, or that slept, take updates of clients who number
 // them by the right time, whoever leads, and hold what has passed against nobody.
 func TestCalendarMoves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for name, jump := range map[string]clock.Jumps{
 		"set forward": {Set: 11 * time.Minute}, "slept": {Slept: 11 * time.Minute}, "set back": {Set: -11 * time.Minute},

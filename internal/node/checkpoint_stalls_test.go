@@ -43,6 +43,9 @@ func (f crampedFile) WriteAt(b []byte, offset int64) (int, error) {
 // TestCheckpointOnFullDisk: a replica whose disk has no room for checkpoints votes, orders and delivers as the others
 // do, which make theirs stable without it; it says what to do, and makes the next one when there is room.
 func TestCheckpointOnFullDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := forgetful(t, nil)
 	disk := &cramped{Memory: snapshot.NewMemory(1 << 30)}
@@ -98,6 +101,9 @@ func (s *stubborn) WriteTo(io.Writer) (int64, error) {
 //
 //make:test-race
 func TestEndDuringSnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := forgetful(t, nil)
 	s := &stubborn{begun: make(chan struct{}), let: make(chan struct{})}

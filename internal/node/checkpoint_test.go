@@ -99,6 +99,9 @@ func (c *cluster) forget(t *testing.T) {
 //
 //make:test-race
 func TestStateTransfer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, strategy := range []config.Strategy{config.StrategyBandwidth, config.StrategyLatency} {
 		t.Run(string(strategy), func(t *testing.T) {
@@ -140,6 +143,9 @@ func TestStateTransfer(t *testing.T) {
 // TestTransferPointsInCluster: the same for applications of their own way: the transfer point is ordered, and what
 // comes after it is what the others see.
 func TestTransferPointsInCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := forgetful(t, nil)
 	h := &meeting{states: map[app.Position]string{}}
@@ -229,6 +235,9 @@ func (r *resident) TransferPoint(at app.Position, requester int) error {
 
 // TestNoWayInCluster: an application that has no way to what it misses fails and says why; its replica orders on.
 func TestNoWayInCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := forgetful(t, nil)
 	for id := range 3 {

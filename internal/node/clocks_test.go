@@ -12,6 +12,9 @@ import (
 
 // TestClocksDiffer: replicas name the one whose calendar is wrong, and name it once.
 func TestClocksDiffer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 0, nil)

@@ -38,6 +38,9 @@ func (g *barred) Restore(from io.Reader) error {
 // TestSlowApplicationComesBack: an application of the engine's way that was given up as too slow takes over the state of a checkpoint and goes
 // on, without an operator and without a restart: its replica answers its clients again.
 func TestSlowApplicationComesBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
 		c.Limits.OrdinalWindow, c.Limits.History, c.Limits.CheckpointOrdinals = 16, 1024, 16

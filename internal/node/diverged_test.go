@@ -42,6 +42,9 @@ func (f *faulty) Snapshot() (app.Snapshot, error) {
 // over theirs. If they contradict what it makes of that, too, it does not start before somebody has looked after the
 // application.
 func TestContradictedState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 16, 16
 		n.Storage.Mode = config.StorageDurable
@@ -95,7 +98,6 @@ func TestContradictedState(t *testing.T) {
 	defect.Store(false)
 	n := start()
 	equal(n, `"sound"`) // others agree with a state that it has made since
-
 	defect.Store(true)
 	stops(n)
 	stops(start()) // and again, although it has gone on from theirs

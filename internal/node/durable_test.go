@@ -52,6 +52,9 @@ func (c *cluster) settle(least uint64, ids ...int) delivery.Position {
 
 // TestRestartOne: a replica that ends at any time, and starts again, takes part as before, and its stream is whole.
 func TestRestartOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := durableCluster(t)
 	c.openAll()
 	total := 0

@@ -84,6 +84,9 @@ func (c *cluster) excludes(id int, why string) {
 // TestConvictedKnows: a replica that the others have proven faulty says so, also after a start, and after one in a
 // folder that knows nothing of it. What proves nothing is not believed.
 func TestConvictedKnows(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := durableCluster(t)
 	accused := make(chan struct{})
 	c.open(3, echo, Options{Wrap: func(_ WrapContext, m core.Machine) core.Machine {
@@ -118,6 +121,9 @@ func TestConvictedKnows(t *testing.T) {
 // TestForgetfulKnows: a replica whose folder was put back from a backup, and that no other has proven faulty, says why
 // it is of no use, instead of letting its clients wait for ever.
 func TestForgetfulKnows(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := durableCluster(t)
 	c.openAll()
 	c.nodes[1].CloseNow()

@@ -16,6 +16,9 @@ import (
 // TestFlooderFillsNothing: a replica that floods everything that it can fills no queue beyond its limit, keeps nobody from being
 // served, and makes nobody write more than a line. (What the core holds is asserted in the simulator.)
 func TestFlooderFillsNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const watch, replies, ingress = 128 << 10, 64 << 10, 1 << 20
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) {

@@ -16,6 +16,9 @@ import (
 // the core: count and digest of the stream go on, the application has its state, and the log stays small however long
 // the replica runs.
 func TestRestartFromImage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {
 		n.Storage.Mode = config.StorageDurable
 		cl.Limits.OrdinalWindow, cl.Limits.CheckpointOrdinals, cl.Limits.CheckpointBytes = 4, 8, 1<<20

@@ -206,6 +206,9 @@ func TestExcluded(t *testing.T) {
 //
 //make:test-race
 func TestSlowApplication(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Queues.DeliverBytes, n.Queues.WatchBytes = 1<<20, 80<<10 })
 	release := make(chan struct{})
@@ -274,6 +277,9 @@ func TestSlowApplication(t *testing.T) {
 
 // TestDefectiveApplication: an application that breaks its contract ends its replica, which says why, and nobody waits for it.
 func TestDefectiveApplication(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, kind := range []struct {
 		name, says string

@@ -131,6 +131,9 @@ func (l *late) Release() {
 //
 //make:test-race
 func TestOneSnapshotAtATime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	c := forgetful(t, nil)
 	for id := 1; id <= 3; id++ {

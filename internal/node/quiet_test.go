@@ -13,6 +13,9 @@ import (
 // say to each other. Their logs are shortened all the same, however long that lasts, and when a quorum is back it
 // orders. Pings are short here, so that weeks become seconds.
 func TestLongWithoutQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {
 		n.Storage.Mode, n.Storage.MaxBytes = config.StorageDurable, 16<<20
 		cl.Limits.OrdinalWindow, cl.Limits.CheckpointOrdinals = 4, 8

@@ -45,6 +45,9 @@ func (m *wordy) Step(now clock.Instant, in core.Input, out *effect.Output) {
 // shorten the logs, fills its share of them and no more, also across restarts; the others order, and when their logs
 // have been shortened it is listened to again.
 func TestFloodersShareOfTheLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	const most = 16 << 20
 	c := smallLogs(t, most)
 	open := func(id int) { c.open(id, new(locked), Options{Check: true, SegmentBytes: 1 << 20}) }

@@ -94,6 +94,9 @@ func disguises(epoch uint32) [][]byte {
 // TestReplicaThatSubmitsAllTheSame: with replicas_submit = false nothing that r1 introduces under its key reaches an
 // application: not where it is ordered, not at a replica that catches up, and not at one that goes through its log.
 func TestReplicaThatSubmitsAllTheSame(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, mode := range []config.StorageMode{config.StorageDurable, config.StorageEphemeral} {
 		t.Run(string(mode), func(t *testing.T) {

@@ -62,6 +62,9 @@ func TestOperatorsFile(t *testing.T) {
 
 // TestLargestConfiguration: package config reads a cluster.toml as large as a document has room for, and no larger one.
 func TestLargestConfiguration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	text := cluster(t, 0, 0).Encode()
 	text = append(text, bytes.Repeat([]byte("#"), reconfig.MaxCluster-len(text))...)

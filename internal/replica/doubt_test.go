@@ -18,6 +18,9 @@ import (
 // TestDoubtLastsUntilItIsAnswered: a replica that may have forgotten what it signed signs nothing while nobody tells
 // it, however long that takes.
 func TestDoubtLastsUntilItIsAnswered(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	cfg := silentCluster(t)
 	synctest.Test(t, func(t *testing.T) {

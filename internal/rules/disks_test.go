@@ -13,6 +13,9 @@ import (
 // TestSlowDisks: however long each commit takes at all replicas, a correct leader keeps its place, and every update is
 // executed. What the leader may take follows from round trips, and these contain what a proposal has to wait for.
 func TestSlowDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for number := 1; number <= rules.Newest; number++ {
 		for _, ms := range []int{0, 1, 5, 10, 20, 30, 50, 70, 100, 200, 350, 500} {

@@ -22,6 +22,9 @@ import (
 // were lost and repeated. Deadlines count, too: from them a core tells that it stood still, and with that it measures
 // the leader.
 func TestReplayIsTheCore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for number := 1; number <= rules.Newest; number++ {
 		under, err := rules.Of(number)
@@ -60,6 +63,9 @@ func TestReplayIsTheCore(t *testing.T) {
 // and by that whether it stood still. So a replay may have measured the leader otherwise, which binds nobody: the
 // replica starts again.
 func TestLogsOfRelease1(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for seed := uint64(7); seed <= 9; seed++ { // 8 measures otherwise
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {

@@ -28,6 +28,9 @@ func strangeKeys() (all []ed25519.PublicKey) {
 
 // TestKnownKeysFollowTheRule: a key with a table accepts what the standard library accepts, whoever has signed it.
 func TestKnownKeysFollowTheRule(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	accepted, refused := 0, 0

@@ -28,6 +28,9 @@ func nameOf(o Options) string {
 // TestLiars: with both strategies, f replicas that lie in any way: the checkpoint comes, it is right, no more than f mismatches are seen,
 // and it takes little longer than the correct replicas' links need.
 func TestLiars(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const size = 300*testBlock + 17
 	app := state(1, size)

@@ -57,6 +57,9 @@ func built(t *testing.T, seed uint64, text string) (string, Layout) {
 // TestSameSeedSameBytes: whoever has source, seed and toolchain can check a variant, wherever the source is and
 // whatever flags the user prefers.
 func TestSameSeedSameBytes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	first, _ := built(t, 7, "x")
 	t.Setenv("GOFLAGS", "-ldflags=-s")
 	second, _ := built(t, 7, "x")
@@ -72,6 +75,9 @@ func TestSameSeedSameBytes(t *testing.T) {
 
 // TestSeedsDiffer: each seed has a layout of its own, far from that without a seed, and the program does the same.
 func TestSeedsDiffer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	plain, without := built(t, 0, "any")
 	_, seven := built(t, 7, "any")
@@ -99,6 +105,9 @@ func TestSeedsDiffer(t *testing.T) {
 
 // TestEverySystem: programs for other systems can be made and read here, and those without symbols, too.
 func TestEverySystem(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, system := range []string{"linux/arm64", "darwin/arm64"} {
 		name, arch, _ := strings.Cut(system, "/")
 		t.Setenv("GOOS", name)
@@ -173,6 +182,9 @@ func TestUnreadable(t *testing.T) {
 
 // TestOpenSaysWhatIsMissing: whoever has no source or no Go is told what to do.
 func TestOpenSaysWhatIsMissing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	silent := func(string) {}
 	_, err := Open(t.Context(), t.TempDir(), "small", silent)
 	if err == nil || !strings.Contains(err.Error(), "git clone") {

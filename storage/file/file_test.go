@@ -133,6 +133,9 @@ func history(disk *fault.Disk, seed uint64, rng *rand.Rand) (committed, last uin
 // TestDamage: whichever byte of a committed record changes, the log is refused by name, as long as anything follows that
 // record; the change of the last commit alone is cut off, with a note.
 func TestDamage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	fill := func(disk *fault.Disk) {
 		l, err := file.Open("log", file.Options{SegmentBytes: 700, Disk: disk})

@@ -16,6 +16,9 @@ import (
 // TestMarkOutlivesPowerLosses: the power goes in one life after the other, soon after the start, and mostly while the
 // log notes how far it is durable. One of the mark's notes is whole each time.
 func TestMarkOutlivesPowerLosses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for seed := range uint64(2000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -43,6 +46,9 @@ func TestMarkOutlivesPowerLosses(t *testing.T) {
 // other, and whatever was being written may be spoilt. A whole log is never refused, and a log is that has less than
 // when it was opened last.
 func TestMarkInAllWorlds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	worlds := []*marked{{names: map[string]int{}, platter: map[string]int{}}}
 	for range 3 {

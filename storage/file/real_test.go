@@ -36,6 +36,9 @@ func filled(t *testing.T, count, each int) (dir, last string) {
 // TestTornFiles: the last commit in a file of the machine is there up to any byte: what follows is missing, zeros, or what was there before
 // in the block that was lost. All commits before it are read, of it whole records or nothing, and the log goes on, also after another start.
 func TestTornFiles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	const count, each = 200, 5
 	dir, last := filled(t, count, each)

@@ -229,6 +229,9 @@ func (c *cluster) suspecting() (suspect int, lucky time.Duration) {
 // Property 5.1: a leader that keeps its role, because fewer than Q correct replicas suspect it, gives at least one correct replica
 // a turnaround of at most B = 2 KLat Ltimely + Delta, whatever liars report and whoever is down (f+k+1 as rank).
 func TestProperty51(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	kept, lost := 0, 0
 	for seed := range uint64(60) {
@@ -267,6 +270,9 @@ func TestProperty51(t *testing.T) {
 // Property 5.2: at least f+k+1 correct replicas are suspected by no correct one if they lead, whatever liars report and whoever is
 // down.
 func TestProperty52(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for seed := range uint64(12) {
 		rng := rand.New(rand.NewPCG(seed, 52))
