@@ -13,6 +13,9 @@ import (
 // a path of links exists that both ends of each know, and k paths whenever fewer than k nodes lie, if both
 // topologies have the paths.
 func TestHalfChanged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("rapid draws too few cases under -short for the count below: make test-all runs it")
+	}
 	t.Parallel()
 	whole := 0
 	rapid.Check(t, func(t *rapid.T) {

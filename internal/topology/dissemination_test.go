@@ -10,6 +10,9 @@ import (
 // TestDissemination: without trouble at an end it is two paths; with it, a message arrives over any link there
 // that flooding would use.
 func TestDissemination(t *testing.T) {
+	if testing.Short() {
+		t.Skip("rapid draws too few cases under -short for the count below: make test-all runs it")
+	}
 	t.Parallel()
 	rich := 0
 	rapid.Check(t, func(t *rapid.T) {

@@ -195,6 +195,9 @@ func best(top *Topology, paths [][]int, k int) (most int, least time.Duration) {
 // TestPathsOfSites: if k correct nodes at each end let a message of a site survive k-1 liars anywhere, also at
 // its ends, the way over k paths does.
 func TestPathsOfSites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("rapid draws too few cases under -short for the count below: make test-all runs it")
+	}
 	t.Parallel()
 	survived := 0
 	rapid.Check(t, func(t *rapid.T) {
