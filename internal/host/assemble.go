@@ -1,7 +1,6 @@
 package host
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/primebft/prime/internal/core"
@@ -16,7 +15,7 @@ func (s *Shared) NewHost(l Local) (*Host, error) {
 	if !s.group.Has(l.Self) {
 		return nil, fmt.Errorf("%s is not a replica of this cluster", l.Self)
 	}
-	return New(Config{
+	return assemble(assembly{
 		Rules: s.rules, Core: s.CoreConfig(l), Header: s.Header(l.Self), Silent: s.silent,
 		Next: &inheritance{s.ballot, l.Changes, s.epoch}, Log: l.Log, Ending: l.Ending, Began: l.Began,
 	})
@@ -46,8 +45,14 @@ func (s *Shared) CoreConfig(l Local) core.Config {
 	return c
 }
 
+// logError is a reason why a log cannot be used. It is a constant because this package has no variables.
+type logError string
+
+// Error implements error.
+func (e logError) Error() string { return string(e) }
+
 // ErrNoLog says that a replica has run before, and that its log is empty or missing.
-var ErrNoLog = errors.New("no log")
+const ErrNoLog logError = "no log"
 
 // OpenLog finds where the replica starts in its log, and stores that in l.Log.Start. replay reports whether the log was
 // begun earlier, in which case the caller must call Host.Restore. An empty log gets its first record, unless used says

@@ -35,7 +35,7 @@ func firstLife(t *testing.T, number int, self group.ID) *life {
 	cfg.Core.Limits.CheckpointOrdinals = 0
 	cfg.Core.Timing.Suspect = core.Suspect{KLat: 2500, Delta: time.Second, Floor: time.Second, Ping: time.Second,
 		Check: time.Second, Window: time.Minute}
-	h, err := New(cfg)
+	h, err := assemble(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func firstLife(t *testing.T, number int, self group.ID) *life {
 // next is the life after this one, restored and not yet resumed.
 func (l *life) next() *life {
 	l.t.Helper()
-	h, err := New(l.cfg)
+	h, err := assemble(l.cfg)
 	if err != nil {
 		l.t.Fatal(err)
 	}

@@ -3,7 +3,6 @@ package host
 import (
 	"errors"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
@@ -22,15 +21,6 @@ type inheritance struct {
 	*reconfig.Ballot
 	known Changes
 	from  rules.Epoch
-}
-
-// NewSuccession is that of a replica in a running epoch with its ballot, which remembers some changes.
-func NewSuccession(ballot *reconfig.Ballot, running config.Cluster, known Changes) (Succession, error) {
-	from, err := rules.EpochOf(running)
-	if err != nil {
-		return nil, err
-	}
-	return &inheritance{ballot, known, from}, nil
 }
 
 // Carry implements Succession.

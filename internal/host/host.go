@@ -12,22 +12,22 @@ import (
 	"github.com/primebft/prime/internal/wire"
 )
 
-// Config is what a host is made with.
-type Config struct {
+// assembly is what Shared.NewHost derives from the shared and the local settings.
+type assembly struct {
 	Rules  *rules.Rules
 	Core   core.Config
 	Header wire.Header // what the replica signs with
 	Log    *Log        // nil: the replica is ephemeral and remembers nothing
-	Next   Succession  // nil: the epoch does not end
+	Next   Succession  // decides how the epoch ends
 	Ending Ending      // what is remembered of how it ends
 	Began  uint64      // ordinal after which it began; 0: with nothing, or nobody here knows
 
 	Silent map[wire.ClientID]bool // see silentKeys
 }
 
-// Host is one replica. Make one with New.
+// Host is one replica. Make one with Shared.NewHost.
 type Host struct {
-	cfg       Config
+	cfg       assembly
 	core      rules.Core
 	machine   core.Machine // the core, or what is wrapped around it
 	now       clock.Instant
@@ -69,14 +69,14 @@ type Output struct {
 	ImageFailed error
 }
 
-// New returns a host whose core has seen nothing.
-func New(cfg Config) (*Host, error) {
+// assemble returns a host whose core has seen nothing.
+func assemble(cfg assembly) (*Host, error) {
 	cfg.Core.Rules = cfg.Rules.Number
 	c, err := cfg.Rules.New(cfg.Core)
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{cfg: cfg, wall: cfg.Core.Wall, timing: cfg.Core.Timing, legacy: cfg.Next == nil}
+	h := &Host{cfg: cfg, wall: cfg.Core.Wall, timing: cfg.Core.Timing}
 	h.use(c)
 	h.scheduler.long = cfg.Core.Limits.CheckpointTime / 2
 	h.end.Ending = cfg.Ending

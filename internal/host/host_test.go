@@ -37,7 +37,7 @@ func newHostEvery(t *testing.T, g group.Group, number int, most int64, ordinals 
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := New(Config{
+	h, err := assemble(assembly{
 		Rules: r, Header: wire.Header{Sender: 1, Epoch: 1, Incarnation: 1}, Next: &succession{},
 		Core: core.Config{
 			Self: 1, Group: g, Epoch: 1, Incarnations: slices.Repeat([]uint32{1}, g.N()), Wall: int64(time.Hour),

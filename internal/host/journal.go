@@ -127,7 +127,7 @@ func (w *Write) Records(writer *record.Writer, next uint64) []storage.Record {
 	return append(writer.Take(), w.part...)
 }
 
-func newJournal(cfg *Config) *journal {
+func newJournal(cfg *assembly) *journal {
 	c := &cfg.Core
 	j := &journal{
 		log: *cfg.Log, rules: cfg.Rules, header: cfg.Header, awaited: record.NewAwaited[wire.Message](),

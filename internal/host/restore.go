@@ -1,7 +1,6 @@
 package host
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/primebft/prime/internal/clock"
@@ -50,9 +49,8 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 	}
 	var out effect.Output
 	j.early.unclean = past.Start.Ordinal > 0
-	legacy := h.legacy
 	err = replay.Run(past.Log, func(e record.Entry) error {
-		h.legacy = legacy || e.In < j.log.StandardFrom
+		h.legacy = e.In < j.log.StandardFrom
 		if j.early.unclean = !e.Stopped; e.Stopped {
 			return nil
 		}
@@ -67,7 +65,7 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 		h.again(&e, &out)
 		return each(&e, &out)
 	})
-	if h.legacy = legacy; err != nil {
+	if h.legacy = false; err != nil {
 		return 0, err
 	}
 	h.end.making = false
@@ -87,12 +85,12 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 }
 
 // ErrMissedDecision says that an earlier release executed a valid reconfiguration certificate as an ordinary update.
-var ErrMissedDecision = errors.New("the log contains a reconfiguration that was executed as an ordinary update")
+const ErrMissedDecision logError = "the log contains a reconfiguration that was executed as an ordinary update"
 
 // missedDecision returns an error if a step under the legacy rule executed a valid reconfiguration certificate. The
 // peers ended the epoch there, so the rest of this log is not part of their stream.
 func (h *Host) missedDecision(all []effect.Delivery) error {
-	if !h.legacy || h.cfg.Next == nil {
+	if !h.legacy {
 		return nil
 	}
 	for i := range all {

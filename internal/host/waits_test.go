@@ -38,7 +38,7 @@ func newQuartet(t *testing.T, number int) *quartet {
 		cfg.Core.Timing.Fetch, cfg.Core.Timing.Retransmit = time.Second, 10*time.Second
 		cfg.Core.Timing.Suspect = core.Suspect{KLat: 2500, Delta: time.Second, Floor: time.Second, Ping: 10 * time.Second,
 			Check: time.Second, Window: time.Minute}
-		if q.hosts[i], err = New(cfg); err != nil {
+		if q.hosts[i], err = assemble(cfg); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -55,7 +55,7 @@ func (j *journal) size() int64 {
 }
 
 // ErrNoLog says that a replica has run in a folder, and its log is gone.
-var ErrNoLog = host.ErrNoLog
+const ErrNoLog = host.ErrNoLog
 
 // close closes the log, after run.
 func (j *journal) close() error {

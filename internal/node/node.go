@@ -218,23 +218,15 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	}
 	n.first, n.newest = reconfig.FirstEpoch(cfg, o.Changes), o.Newest
 	n.inherit(o.Heir, q)
-	scheme, err := sign.ForRule(cfg.Cluster.Verification)
+	keys, err := openKeys(cfg, shared, o.Threshold)
 	if err != nil {
 		return nil, err
 	}
-	shares, err := openShares(cfg, g, o.Threshold)
+	signer, err := keys.signer(cfg)
 	if err != nil {
 		return nil, err
 	}
-	if n.keyring, err = shared.Keyring(shares); err != nil {
-		return nil, err
-	}
-	signer, err := sign.NewSigner(n.keyring, scheme, n.self, cfg.Key)
-	if err != nil {
-		return nil, err
-	}
-	signer.UseThreshold(shares)
-	n.verifier = shared.Verifier(n.keyring, scheme, cfg.Node.Crypto.Cache)
+	n.keyring, n.verifier = keys.ring, shared.Verifier(keys.ring, keys.scheme, cfg.Node.Crypto.Cache)
 	worker, err := heavy.New(n.self, g, shared.Wire(), n.verifier.Verify)
 	if err != nil {
 		return nil, err
@@ -249,11 +241,10 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 		return nil, errors.Join(err, n.history.Close(), n.folder.Release())
 	}
 	if o.Wrap != nil {
-		own, err := sign.NewSigner(n.keyring, scheme, n.self, cfg.Key) // a signer is used by one goroutine only
+		own, err := keys.signer(cfg) // a signer is used by one goroutine only
 		if err != nil {
 			return nil, errors.Join(err, n.journal.close(), n.folder.Release())
 		}
-		own.UseThreshold(shares)
 		seat := n.seat(local, own)
 		n.loop.wrap = func(m core.Machine) core.Machine { return o.Wrap(seat, m) }
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/host"
+	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/transfer"
 	"github.com/primebft/prime/threshold"
 	"github.com/primebft/prime/transport"
@@ -34,6 +35,34 @@ func openShares(cfg config.Config, g group.Group, scheme threshold.Scheme) (thre
 		return nil, fmt.Errorf("%s: %w", filepath.Join(cfg.Dir, config.ShareFile), err)
 	}
 	return opened, nil
+}
+
+// keys are the public keys of an epoch, its signature scheme, and the replica's threshold shares (nil if unused).
+type keys struct {
+	ring   *sign.Keyring
+	scheme sign.Scheme
+	shares threshold.Group
+}
+
+// openKeys returns the keys with which a replica signs and verifies.
+func openKeys(cfg config.Config, shared *host.Shared, scheme threshold.Scheme) (k keys, err error) {
+	if k.scheme, err = sign.ForRule(cfg.Cluster.Verification); err != nil {
+		return k, err
+	}
+	if k.shares, err = openShares(cfg, shared.Group(), scheme); err != nil {
+		return k, err
+	}
+	k.ring, err = shared.Keyring(k.shares)
+	return k, err
+}
+
+// signer returns a new signer of the replica.
+func (k keys) signer(cfg config.Config) (*sign.Signer, error) {
+	s, err := sign.NewSigner(k.ring, k.scheme, group.ID(cfg.Node.ID), cfg.Key)
+	if err == nil {
+		s.UseThreshold(k.shares)
+	}
+	return s, err
 }
 
 // localOf returns the local settings of a replica's host, without its log and what it knows of epochs.

@@ -2,9 +2,7 @@ package node
 
 import (
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/threshold"
 )
 
@@ -18,19 +16,11 @@ func Try(cfg config.Config, scheme threshold.Scheme) error {
 	if err != nil {
 		return err
 	}
-	rule, err := sign.ForRule(cfg.Cluster.Verification)
+	keys, err := openKeys(cfg, shared, scheme)
 	if err != nil {
 		return err
 	}
-	shares, err := openShares(cfg, shared.Group(), scheme)
-	if err != nil {
-		return err
-	}
-	keyring, err := shared.Keyring(shares)
-	if err != nil {
-		return err
-	}
-	if _, err := sign.NewSigner(keyring, rule, group.ID(cfg.Node.ID), cfg.Key); err != nil {
+	if _, err := keys.signer(cfg); err != nil {
 		return err
 	}
 	_, err = shared.NewCore(localOf(cfg, 0, false))
