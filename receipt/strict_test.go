@@ -31,6 +31,12 @@ func TestAmbiguousReceipts(t *testing.T) {
 	if !seen["RESULT"] || !seen["path"] || !seen["QUORUM"] {
 		t.Errorf("only these fields were altered: %v", seen)
 	}
+	change := must(must(receipt.Read(bytes.NewReader(text))).Changes[0].MarshalJSON())
+	for field, altered := range savedtest.Ambiguous(change) {
+		if err := json.Unmarshal(altered, new(receipt.Change)); err == nil {
+			t.Errorf("field %s: a change by itself is accepted", field)
+		}
+	}
 }
 
 // TestReformattedReceipts: a receipt of release 3 stays valid after editors and JSON tools have saved it.

@@ -21,7 +21,8 @@ func TestAmbiguousDocuments(t *testing.T) {
 		t.Fatal(err)
 	}
 	survivors := next(running)
-	survivors.Survivors = &reconfig.Survivors{Ordinal: 5, Digest: [32]byte{1}, Newest: 5, Form: reconfig.FormOf(running)}
+	survivors.Survivors = &reconfig.Survivors{Ordinal: 5, Digest: [32]byte{1}, Newest: 5, Form: reconfig.FormOf(running),
+		Backup: &reconfig.Backup{Cluster: [32]byte{2}, Time: survivors.Until}}
 	seen := map[string]bool{}
 	for _, d := range []*reconfig.Document{document(t, next(running), "anna"), document(t, survivors), renewal} {
 		for field, altered := range savedtest.Ambiguous(d.Encode()) {
@@ -31,7 +32,7 @@ func TestAmbiguousDocuments(t *testing.T) {
 			}
 		}
 	}
-	if !seen["NEXT"] || !seen["keys"] || !seen["SIGNATURE"] || !seen["certificate"] || !seen["SESSION_WINDOW"] {
+	if !seen["NEXT"] || !seen["keys"] || !seen["SIGNATURE"] || !seen["certificate"] || !seen["TIME"] {
 		t.Errorf("only these fields were altered: %v", seen)
 	}
 	newer := bytes.Replace(renewal.Encode(), []byte(`"version": 2`), []byte(`"extra": 1, "version": 99`), 1)

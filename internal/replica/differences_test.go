@@ -92,7 +92,12 @@ func TestAddressesAreCompared(t *testing.T) {
 	c.expect(`r2, r3 have other addresses for peers of r4 (here "localhost:4"). Key rotation`)
 	c.hear(compareGap, 3, sameFiles)
 	c.expect("r2 has other addresses")
+	c.due(c.now, nil)
+	c.expect("r2 has other addresses") // while it is down, too
 	c.hear(0, 2, sameFiles)
+	c.expect("")
+	c.hear(compareGap, 2, otherAddress)
+	newComparison(c.opening, c.cfg) // the next epoch
 	c.expect("")
 }
 

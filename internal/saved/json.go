@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -16,15 +17,15 @@ import (
 // verified. It is json.Unmarshal, and also requires that each key is exactly the name of a field, and occurs once in
 // its object. json.Unmarshal alone ignores case and unknown keys, and takes the last of two duplicates.
 //
-// A value whose type decodes itself, such as json.RawMessage, is not examined: pass it to JSON when it is decoded. v
-// must not contain maps or interfaces. After an error about a key v is filled in, so that the caller can report a
-// newer version of the format instead.
+// Only lists and pointers may be null, and bytes must be a string. A json.RawMessage is not examined: pass it to JSON
+// when it is decoded. Maps, interfaces and other types that decode JSON objects themselves are an error. After an error
+// about a key v is filled in, so that the caller can report a newer version of the format instead.
 func JSON(text []byte, v any) error {
 	if err := json.Unmarshal(text, v); err != nil {
 		return err
 	}
 	c := keyCheck{json.NewDecoder(bytes.NewReader(text)), map[reflect.Type]map[string]reflect.Type{}}
-	return c.value(reflect.TypeOf(v), "")
+	return c.value(reflect.TypeOf(v).Elem(), "")
 }
 
 // keyCheck checks the keys of a text that json.Unmarshal has accepted. Its recursion is bounded by the Go type.
@@ -33,37 +34,71 @@ type keyCheck struct {
 	fields map[reflect.Type]map[string]reflect.Type // of each struct type, by JSON name
 }
 
-// skipped discards a JSON value without copying it.
-type skipped struct{}
+// firstByte records how a JSON value begins, and discards it without a copy.
+type firstByte byte
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (*skipped) UnmarshalJSON([]byte) error { return nil }
+func (b *firstByte) UnmarshalJSON(text []byte) error {
+	*b = firstByte(text[0])
+	return nil
+}
 
 // value checks the next value, which was decoded into a t at path.
 func (c *keyCheck) value(t reflect.Type, path string) error {
-	if !hasFields(t) {
-		return c.tokens.Decode(&skipped{})
-	}
-	for t.Kind() == reflect.Pointer {
+	nullable := t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice // as json.Marshal writes nil
+	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
+	}
+	switch p, kind := reflect.PointerTo(t), t.Kind(); {
+	case t == reflect.TypeFor[json.RawMessage]():
+		return c.tokens.Decode(new(firstByte))
+	case p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()),
+		kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
+		return c.scalar(path, true)
+	case p.Implements(reflect.TypeFor[json.Unmarshaler]()), kind == reflect.Map, kind == reflect.Interface,
+		kind == reflect.Array, kind == reflect.Pointer:
+		return fmt.Errorf("field %q: type %s cannot be decoded strictly", path, t)
+	case kind != reflect.Struct && kind != reflect.Slice:
+		return c.scalar(path, false)
 	}
 	first, err := c.tokens.Token()
 	switch {
-	case err != nil || first == nil: // null
+	case err != nil || first == nil && nullable:
 		return err
+	case first == nil:
+		return errNull(path)
 	case t.Kind() == reflect.Struct:
 		err = c.object(t, path)
-	case t.Kind() == reflect.Slice:
+	default:
 		for i := 1; err == nil && c.tokens.More(); i++ {
 			err = c.value(t.Elem(), path+"["+strconv.Itoa(i)+"]")
 		}
-	default:
-		err = fmt.Errorf("field %s: type %s cannot be decoded strictly", path, t)
 	}
 	if err == nil {
 		_, err = c.tokens.Token() // the closing bracket
 	}
 	return err
+}
+
+// scalar checks a value without members. json.Unmarshal would ignore null, and take a list of numbers for bytes.
+func (c *keyCheck) scalar(path string, quoted bool) error {
+	var first firstByte
+	switch err := c.tokens.Decode(&first); {
+	case err != nil:
+		return err
+	case first == 'n':
+		return errNull(path)
+	case quoted && first != '"':
+		return fmt.Errorf("field %q must be a string", path)
+	}
+	return nil
+}
+
+func errNull(path string) error {
+	if path == "" {
+		return errors.New("the value must not be null")
+	}
+	return fmt.Errorf("field %q must not be null", path)
 }
 
 // object checks the members of an object.
@@ -103,21 +138,6 @@ func unknownField(path, key string, known []string) error {
 		return fmt.Errorf("%w: it must be spelled %q", err, known[i])
 	}
 	return err
-}
-
-// hasFields reports whether encoding/json matches keys when it decodes a t.
-func hasFields(t reflect.Type) bool {
-	if p := reflect.PointerTo(t); p.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
-		p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()) {
-		return false
-	}
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return hasFields(t.Elem())
-	case reflect.Struct, reflect.Map, reflect.Interface:
-		return true
-	}
-	return false
 }
 
 // fieldsOf returns the fields of a struct that have a JSON name in their tag, including promoted ones.

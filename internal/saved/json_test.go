@@ -47,6 +47,13 @@ func TestJSON(t *testing.T) {
 		`{"\u001b[2J":1}`:                          `unknown field "\x1b[2J"`,
 		`{"` + strings.Repeat("x", 1000) + `":1}`:  `unknown field "` + strings.Repeat("x", 40) + `"`,
 		`{"version":"1"}`:                          "version",
+		`{"result":[111,107]}`:                     `field "result" must be a string`,
+		`{"result":null}`:                          `field "result" must not be null`,
+		`{"version":null}`:                         `field "version" must not be null`,
+		`{"until":null}`:                           `field "until" must not be null`,
+		`{"entries":[null]}`:                       `field "entries[1]" must not be null`,
+		`{"entries":[{"keys":[null]}]}`:            `field "entries[1].keys[1]" must not be null`,
+		`null`:                                     "must not be null",
 		`{}{}`:                                     "after top-level value",
 		`{"later":` + strings.Repeat("[", 100_000): "exceeded max depth",
 	} {
@@ -66,10 +73,15 @@ func TestJSONFillsTheVersion(t *testing.T) {
 	}
 }
 
+// lenient decodes itself, so its keys cannot be checked.
+type lenient struct{}
+
+func (*lenient) UnmarshalJSON([]byte) error { return nil }
+
 // TestJSONRefusesMaps: a type whose keys cannot be checked is an error, and is not decoded leniently.
 func TestJSONRefusesMaps(t *testing.T) {
 	t.Parallel()
-	for _, v := range []any{new(map[string]int), new(any)} {
+	for _, v := range []any{new(map[string]int), new(any), new(lenient)} {
 		if saved.JSON([]byte(`{"a":1,"a":2}`), v) == nil {
 			t.Errorf("a %T is decoded", v)
 		}

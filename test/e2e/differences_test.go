@@ -51,11 +51,14 @@ func TestDifferencesBetweenPeers(t *testing.T) {
 	shows(2, `DIFFERS +r3 has no readable operators.toml`, true)
 	c.run[2].until("the warning", func(log string) bool { return strings.Contains(log, "r1 has other addresses") })
 
+	shows(1, `DIFFERS +r3 has no readable operators.toml`, true)
+	write(file, original)
 	if err := os.Rename(operators+".old", operators); err != nil {
 		t.Fatal(err)
 	}
+	shows(1, "operators.toml", false)
+	shows(1, "r2, r3, r4 have other addresses", true) // it votes by the addresses that it was started with
 	c.end(1)
-	write(file, original)
 	c.start(1)
 	shows(2, "DIFFERS", false)
 }

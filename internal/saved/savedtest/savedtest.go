@@ -3,6 +3,7 @@ package savedtest
 
 import (
 	"bytes"
+	"encoding/json"
 	"iter"
 	"regexp"
 	"slices"
@@ -18,8 +19,10 @@ func Ambiguous(text []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		for _, at := range key.FindAllSubmatchIndex(text, -1) {
 			before, name, after := text[:at[2]], text[at[2]:at[3]], text[at[3]:]
+			var value json.RawMessage
+			_ = json.NewDecoder(bytes.NewReader(text[at[1]:])).Decode(&value) // the text is valid
 			if !yield(strings.ToUpper(string(name)), slices.Concat(before, bytes.ToUpper(name), after)) ||
-				!yield(string(name), slices.Concat(before, name, []byte(`":null,"`), name, after)) ||
+				!yield(string(name), slices.Concat(before, name, []byte(`":`), value, []byte(`,"`), name, after)) ||
 				!yield("extra", slices.Concat(before, []byte(`extra":1,"`), name, after)) {
 				return
 			}
