@@ -369,6 +369,20 @@ func TestResetWithOwnTransport(t *testing.T) {
 	wantExecuted(t, 1, e.all...)
 }
 
+// TestDiskIsLostWithoutPorts: a replica on an overlay network with neither direct links nor a client port cannot ask
+// its peers. With only its keys left, it refuses to start.
+func TestDiskIsLostWithoutPorts(t *testing.T) {
+	t.Parallel()
+	p := newPlan(t, 1, 0, nil)
+	cfg := p.config(t, 1)
+	(&resident{dir: cfg.Dir}).identityOnly(t)
+	cfg.Node.Network.Overlay, cfg.Node.Network.Direct = "topology.toml", false
+	_, err := prime.Open(cfg, &ledger{}, prime.WithListeners(p.peers[0], nil), prime.WithoutClients())
+	if wantRefusal(t, err, "without direct links", "WithoutClients"); !errors.Is(err, prime.ErrStateLoss) {
+		t.Errorf("got %v, want ErrStateLoss", err)
+	}
+}
+
 // TestDiskIsLostWithoutWitnesses: under rules 1, and in a cluster of one, no peer counts what a replica has signed. A
 // replica that has only its keys left refuses to start.
 func TestDiskIsLostWithoutWitnesses(t *testing.T) {
