@@ -98,8 +98,11 @@ var safeRanges = []safeRange{
 		"a shorter timeout cuts off correct replicas, and a longer one delays reconnection after a lost handshake"},
 	{"network.handshake_rate", func(n *Node) interval { return numbers(&n.Network.HandshakeRate, 1, 100) },
 		"a lower rate refuses correct replicas that reconnect, and a higher one lets a faulty replica use up the CPU"},
-	{"network.client_conns", nil, ownClients},
-	{"network.client_handshake", nil, ownClients},
+	{"network.client_conns", nil, "this replica is unavailable to clients beyond the limit; operators and replicas " +
+		"have connections of their own"},
+	{"network.client_handshake",
+		func(n *Node) interval { return ordered(&n.Network.ClientHandshake, 64, 1<<16, strconv.Itoa) },
+		"with fewer, reconnecting clients displace the handshakes of operators and readers that need this replica"},
 	{"network.dscp", nil, "only marks the packets of this replica"},
 	{"network.datagrams", nil, "two replicas use TLS unless datagrams get through between them"},
 	{"network.overlay", nil, reachability},
@@ -109,7 +112,9 @@ var safeRanges = []safeRange{
 	{"queues.request_bytes", nil, "sizes only what this replica sends; it accepts what the cluster's limits allow"},
 	{"queues.deliver_bytes", nil, "a full queue pauses this replica until its application has caught up"},
 	{"queues.ingress_bytes", nil, "a full queue pauses the reading of one peer, and an empty one takes any message"},
-	{"queues.history_bytes", nil, "recent ordinals are kept in any case, and a replica further behind gets a checkpoint"},
+	{"queues.history_bytes", func(n *Node) interval { return sizes(&n.Queues.HistoryBytes, 16*mib, 64<<30) },
+		"a replica that is behind needs f+1 peers that still hold what it missed (a durable replica keeps the value " +
+			"of its first start until the next epoch)"},
 	{"queues.reply_bytes", nil, ownClients},
 	{"queues.watch_bytes", nil, ownClients},
 	{"crypto.workers", nil, "one thread serves all peers in turn, and additional threads stay idle"},
@@ -175,9 +180,19 @@ func (n Node) Safe() (Node, []*Problem) {
 	return n, named(NodeFile, problems)
 }
 
+// Safe returns c with the settings of Node.Safe, and the problems that matter under the cluster's rules.
+func (c Config) Safe() (Config, []*Problem) {
+	var problems []*Problem
+	c.Node, problems = c.Node.Safe()
+	// Rules 1 ignore this setting, and programs that were written for release 1 leave it 0.
+	return c, slices.DeleteFunc(problems, func(p *Problem) bool {
+		return p.Field == "suspect.overdue" && c.Cluster.Rules <= ReleaseRules
+	})
+}
+
 // unsafeSettings reports the settings in the replica's directory that Safe replaces, with their lines.
 func (c Config) unsafeSettings() error {
-	_, problems := c.Node.Safe()
+	_, problems := c.Safe()
 	for _, p := range problems {
 		p.File = filepath.Join(c.Dir, NodeFile)
 		p.Line = lineOf(p)

@@ -76,6 +76,8 @@ func TestSafeValues(t *testing.T) {
 			map[string]any{"timing.ack": "1s", "timing.retransmit": "5s", "timing.fetch": "10ms"}},
 		{"[network]\nrate_bits = 64000\nbudget_bytes = '64KiB'",
 			map[string]any{"network.rate_bits": int64(256_000), "network.budget_bytes": "1MiB"}},
+		{"[network]\nclient_handshake = 1\n[queues]\nhistory_bytes = '1MiB'",
+			map[string]any{"network.client_handshake": 64, "queues.history_bytes": "16MiB"}},
 	} {
 		n, err := ParseNode(NodeFile, []byte("id = 1\n"+c.given))
 		if err != nil {
@@ -137,6 +139,18 @@ func TestUnsafeValueLoadsAndIsReported(t *testing.T) {
 			!strings.HasPrefix(p.What, `"0s" is unsafe, and the replica uses "200ms": `) ||
 			p.Remedy != "write a value in the safe range, 100ms to 1s" {
 			t.Errorf("%s: %v", checked, p)
+		}
+	}
+}
+
+// TestOverdueIsNotReportedUnderRules1: the setting has no effect there, but the value is safe for a later epoch.
+func TestOverdueIsNotReportedUnderRules1(t *testing.T) {
+	t.Parallel()
+	for rules, want := range map[int]int{0: 0, ReleaseRules: 0, ReleaseRules + 1: 1} {
+		c := Config{Cluster: Cluster{Rules: rules}, Node: LAN()}
+		c.Node.Suspect.Overdue = 0
+		if safe, problems := c.Safe(); len(problems) != want || safe.Node != LAN() {
+			t.Errorf("rules %d: %v, %+v", rules, problems, safe.Node.Suspect)
 		}
 	}
 }

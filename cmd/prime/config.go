@@ -89,7 +89,7 @@ func (c *configShowCmd) Run(g *globals) error {
 		if err != nil {
 			return err
 		}
-		loaded.Node, replaced = loaded.Node.Safe()
+		loaded, replaced = loaded.Safe()
 		node = &loaded.Node
 		view.Node = node.Settings()
 	}

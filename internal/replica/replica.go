@@ -49,7 +49,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err := cfg.Validate(); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
-	cfg.Node = o.safeSettings(cfg.Node)
+	cfg = o.safeSettings(cfg)
 	// Whose the folder is comes before anything else: another process that runs this replica has its addresses, too.
 	folder, err := o.lock(cfg)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // safeSettings returns the settings that the replica uses. It reports every value that it had to replace, in the log
 // and in the status.
-func (o *opening) safeSettings(given config.Node) config.Node {
+func (o *opening) safeSettings(given config.Config) config.Config {
 	safe, problems := given.Safe()
 	var texts []string
 	for _, p := range problems {

@@ -49,7 +49,7 @@ func TestOtherBuilds(t *testing.T) {
 				c.application("echo")
 			}
 			c.set("checkpoint_ordinals", "64")
-			c.set("history_bytes", `"4MiB"`)
+			c.set("history_bytes", `"16MiB"`) // the smallest safe value
 			c.start(today, c.all...)
 			client := c.client(today, 4, 30_000)
 			client.more(150)
