@@ -70,7 +70,7 @@ test: export CGO_ENABLED := 0
 test: ## Run the quick tests of all packages, a short simulation, a real cluster and prime-etcd; needs only Go
 	$(GO) $(QUICK) ./...
 	$(GO) -C cmd/prime-etcd $(QUICK) ./...
-	$(GO) run ./cmd/prime sim --seeds 1-4
+	$(GO) run ./cmd/prime sim --seeds 1-4 --mixed
 
 test-all: vet test-race tokens gates etcd-test ## Run the long tests too, and the race detector; needs a C compiler
 
@@ -186,8 +186,11 @@ fuzz: ## Run every fuzz target (FUZZTIME=60s)
 
 # Hostile worlds; and, in a quarter of the time, worlds whose replicas are durable, fall and start again.
 sim: build ## Run simulations with Byzantine faults (SIMSEEDS=1-2000 SIMTIME=300)
-	bin/prime sim --seeds $(SIMSEEDS) --for $(SIMTIME)s
+	bin/prime sim --seeds $(SIMSEEDS) --for $$(( $(SIMTIME) / 2 ))s
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --disks
+	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed
+	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed --disks
+	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed --epochs
 
 # Everything must build for the systems that we promise, without cgo.
 cross: ## Check that prime builds for every supported platform

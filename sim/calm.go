@@ -64,7 +64,7 @@ func (p *plan) round() time.Duration {
 	for i := range p.replicas {
 		slowest = max(slowest, p.replicas[i].timing.Retransmit)
 	}
-	return slowest*3/2 + 2*p.net.latencyMax
+	return slowest*3/2 + 2*p.net.latencyMax + p.slowest()
 }
 
 // aftermath is when the last message that the storm delayed has arrived, and with it what had to stay behind it.

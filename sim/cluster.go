@@ -2,17 +2,16 @@ package sim
 
 import (
 	"cmp"
+	"crypto/ed25519"
 	"math/rand/v2"
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/sign"
 	"github.com/primebft/prime/internal/wire"
 )
@@ -75,18 +74,25 @@ func (w *world) build() error {
 	w.views = w.promises.views
 	w.checkpoints = newCheckpoints(w.options.Seed, p.group.N())
 	w.promises.now = func() clock.Instant { return w.now }
-	if s := &p.replicas[0].timing.Suspect; p.judged {
+	if window := p.replicas[0].timing.Suspect.Window; p.judged {
 		var ping time.Duration // a little more than before is reported no later than this
 		for i := range p.replicas {
-			ping = max(ping, p.replicas[i].timing.Suspect.Ping)
+			s := &p.replicas[i].timing.Suspect
+			ping, window = max(ping, s.Ping), min(window, s.Window)
 		}
-		w.promises.remembers = s.Window - s.Window*time.Duration(p.drift())/million - p.stretch(ping+ping/2)
+		w.promises.remembers = window - window*time.Duration(p.drift())/million - p.stretch(ping+ping/2)
 	}
 	w.history = newHistory(w.promises, epoch, newSessions(p.limits.SessionLimits(p.group.N())))
 	if p.rules == 1 {
 		w.history.table = &sessions1{most: uint64(p.limits.Sessions), window: uint64(p.limits.SessionWindow)}
 	}
-	w.history.honest = p.correct
+	w.history.honest, w.history.certificates = p.correct, p.certificates
+	if p.rules >= core.ZeroTimeRules {
+		w.history.earliestMark = 1
+	}
+	for i := 0; p.noReplicaUpdates && i < len(w.keys); i++ {
+		w.history.silent = append(w.history.silent, wire.ClientID(w.keys[i][ed25519.SeedSize:]))
+	}
 	return nil
 }
 
@@ -99,6 +105,7 @@ func (w *world) configure() (err error) {
 	}
 	var c config.Cluster
 	c, w.keys = newCluster(p.group, p.rules, limits, realKeys)
+	c.NoReplicaUpdates = p.noReplicaUpdates
 	if p.auth {
 		c.Auth = config.AuthClient
 	}
@@ -121,24 +128,15 @@ func (w *world) configure() (err error) {
 
 // newDriver returns the driver for the next process of a node, with a new application.
 func (w *world) newDriver(n *node, id group.ID) (*driver, error) {
-	l := &w.plan.limits
-	settings := host.Local{Self: id, Timing: n.plan.timing, Pacing: w.pacing(n), Check: w.plan.check,
-		EagerBytes: l.EagerBytes, PendingBytes: l.PendingBytes, HistoryBytes: l.HistoryBytes}
-	settings.Seed[0] = byte(id)
+	settings, queues := w.plan.settings(id, w.setup.cluster)
+	settings.Pacing, settings.Check = w.pacing(n), w.plan.check
 	r, err := newDriver(n, w.setupOf(n), w.keys[id.Index()], settings, &n.stored)
 	if err != nil {
 		return nil, err
 	}
 	r.crystal, r.retain = n.plan.crystal, stateKept
 	r.signer.UseThreshold(w.shares[id])
-	var a app.Application = &hashApp{}
-	switch {
-	case !n.correct():
-		a = nullApp{}
-	case w.options.App != nil:
-		a = w.options.App(int(id))
-	}
-	r.attach(newApplication(a, smallQueues))
+	r.attach(newApplication(w.newApp(n, int(id)), queues))
 	return r, nil
 }
 

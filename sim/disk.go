@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/group"
@@ -335,5 +336,7 @@ func (n *node) lostBefore(life int, departs clock.Instant) bool {
 
 // durable reports whether a replica of this plan has a disk.
 func (p *plan) durable(id group.ID) bool {
-	return p.disks != nil && p.correct(id) && p.replicas[id.Index()].crash == clock.Never
+	r := &p.replicas[id.Index()]
+	return p.disks != nil && p.correct(id) && r.crash == clock.Never &&
+		(r.node == nil || r.node.Storage.Mode == config.StorageDurable)
 }

@@ -1,10 +1,6 @@
 package sim
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
-	"fmt"
-	"io"
 	"log/slog"
 
 	"github.com/primebft/prime/app"
@@ -27,9 +23,6 @@ type application struct {
 	executed  []effect.Delivery // that the deliverer has not taken yet
 	failed    bool              // the application is not called any more
 }
-
-// smallQueues are the delivery queues of a simulated replica, unless its local settings are drawn.
-var smallQueues = config.Queues{WatchBytes: 16 << 10, DeliverBytes: 64 << 10, ReplyBytes: 1 << 20}
 
 func newApplication(a app.Application, q config.Queues) *application {
 	return &application{app: a, queues: q, replies: reply.New(q.ReplyBytes)}
@@ -83,85 +76,3 @@ func (r *driver) deliver(all []effect.Delivery) {
 		r.env.delivered(&all[i])
 	}
 }
-
-// appState is the state of a hashApp: a hash chain of all updates up to an ordinal.
-type appState struct {
-	ordinal uint64
-	chain   [32]byte
-}
-
-// then returns the state after the records of one ordinal.
-func (s appState) then(records []app.Record) appState {
-	b := binary.LittleEndian.AppendUint64(s.chain[:], records[0].Ordinal)
-	for i := range records {
-		if r := &records[i]; !r.NoOp() {
-			b = append(binary.LittleEndian.AppendUint64(append(b, r.Client[:]...), r.Seq), r.Payload...)
-		}
-	}
-	return appState{records[0].Ordinal, sha256.Sum256(b)}
-}
-
-// chainOf returns the hash chain in a checkpoint of a hashApp.
-func chainOf(c *stored) [32]byte { return [32]byte(c.snapshot) }
-
-// hashApp is the simulator's own application. The result of an update depends on all updates before it.
-type hashApp struct {
-	appState
-	previous appState // before the last ordinal or restore
-}
-
-// Deliver implements app.Application.
-func (a *hashApp) Deliver(batch []app.Record) [][]byte {
-	results := make([][]byte, 0, len(batch))
-	for len(batch) > 0 {
-		total := batch[0].Total
-		a.previous, a.appState, batch = a.appState, a.then(batch[:total]), batch[total:]
-		result := a.chain
-		for range total {
-			results = append(results, result[:8])
-		}
-	}
-	return results
-}
-
-// Snapshot implements app.Snapshotter.
-func (a *hashApp) Snapshot() (app.Snapshot, error) {
-	chain := a.chain
-	return app.Bytes(binary.LittleEndian.AppendUint64(chain[:], a.ordinal)), nil
-}
-
-// Restore implements app.Snapshotter.
-func (a *hashApp) Restore(from io.Reader) error {
-	b, err := io.ReadAll(from)
-	if err != nil {
-		return err
-	}
-	if len(b) != len(a.chain)+8 {
-		return fmt.Errorf("%d bytes are not a snapshot of this application", len(b))
-	}
-	a.previous, a.appState = a.appState, appState{binary.LittleEndian.Uint64(b[len(a.chain):]), [32]byte(b)}
-	return nil
-}
-
-// follows returns an error unless the application has just processed d, with no gap before it.
-func (a *hashApp) follows(d *effect.Delivery) error {
-	switch {
-	case d.Jump != nil && a.ordinal != d.Ordinal:
-		return fmt.Errorf("goes on after ordinal %d, whose state is not on its disk", d.Ordinal)
-	case d.Jump == nil && (a.ordinal != d.Ordinal || a.previous.ordinal+1 != d.Ordinal):
-		return fmt.Errorf("executes ordinal %d after ordinal %d", d.Ordinal, a.previous.ordinal)
-	}
-	return nil
-}
-
-// nullApp is the application of a Byzantine replica in a run with the user's application. It accepts any snapshot.
-type nullApp struct{}
-
-// Deliver implements app.Application.
-func (nullApp) Deliver(batch []app.Record) [][]byte { return make([][]byte, len(batch)) }
-
-// Snapshot implements app.Snapshotter.
-func (nullApp) Snapshot() (app.Snapshot, error) { return app.Bytes(nil), nil }
-
-// Restore implements app.Snapshotter.
-func (nullApp) Restore(io.Reader) error { return nil }

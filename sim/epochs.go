@@ -24,6 +24,7 @@ type EpochsOptions struct {
 	Amnesia bool          // replicas that have forgotten what they signed go on as if new, which they must not
 	Resets  bool          // replicas remember nothing, and the cluster begins anew when too many have stopped
 	Long    bool          // after the storm every replica is renewed in turn, many times
+	Mixed   bool          // every machine has local settings of its own, and some replicas are ephemeral
 }
 
 // Replay is the command that does the same again and says what happens.
@@ -34,6 +35,9 @@ func (o EpochsOptions) Replay() string {
 	}
 	if o.Long {
 		kind += " --life"
+	}
+	if o.Mixed {
+		kind += " --mixed"
 	}
 	return fmt.Sprintf("prime sim %s --seeds %d --trace", kind, o.Seed)
 }
@@ -56,6 +60,7 @@ type EpochsReport struct {
 	Restored  int           // disks that were put back from older copies
 	Disasters int           // in which more machines were lost than the cluster could do without
 	Mislaid   int           // starts without the disk that has the log
+	Ephemeral int           // reconfigurations that ephemeral replicas followed
 	Renewed   int           // replicas that have got a new key
 	Cleaned   int           // … because they were compromised
 	Leaders   int           // … and led the cluster
@@ -75,7 +80,7 @@ type EpochsReport struct {
 type epochsPlan struct {
 	first    config.Cluster // without replicas
 	liars    int
-	node     config.Node // of every replica
+	node     config.Node // of every replica, unless the run is mixed
 	net      netPlan
 	changes  int           // that operators make
 	storm    clock.Instant // its end
@@ -109,8 +114,9 @@ func drawEpochs(seed uint64) *epochsPlan {
 		hiccupMax: choose(rng, 20*time.Millisecond, 200*time.Millisecond), fifo: rng.IntN(2) == 0}
 	p.net.timelyMax = p.net.latencyMax
 	c := &p.first
-	*c = config.Cluster{Name: "dynasty", Epoch: 1, Rules: choose(rng, 1, 2, 3, 4, 5, 5), F: fk[0], K: fk[1],
-		Auth: config.AuthReplica, Verification: config.VerificationRule, Proof: config.ProofList, AnyClient: true}
+	*c = config.Cluster{Name: "dynasty", Epoch: 1, Rules: choose(rng, 1, 2, 3, 4, 5, config.NewestRules),
+		F: fk[0], K: fk[1], Auth: config.AuthReplica, Verification: config.VerificationRule, Proof: config.ProofList,
+		AnyClient: true}
 	copy(c.ID[:], "a cluster that changes")
 	c.Limits = config.Limits{UpdateBytes: 2048, RequestBytes: 8 << 10, RequestUpdates: 16, InFlight: 16, Sessions: 1024,
 		SessionWindow: 1024, Recon: rng.IntN(2) == 0}
@@ -133,6 +139,7 @@ type dynasty struct {
 	options *EpochsOptions
 	plan    *epochsPlan
 	rng     *rand.Rand
+	mixture *rand.Rand // nil unless the run is mixed
 	network *network
 	queue   eventQueue
 	now     clock.Instant
@@ -177,6 +184,9 @@ func newDynasty(o *EpochsOptions, p *epochsPlan) *dynasty {
 	if o.Resets {
 		y.anew = newOblivion(y)
 	}
+	if o.Mixed {
+		y.mix()
+	}
 	if err := y.found(); err != nil {
 		y.fail("no cluster: %v", err)
 	}
@@ -220,6 +230,8 @@ func (y *dynasty) found() error {
 	for _, s := range y.sites {
 		if s.liar() {
 			y.report.Cluster += fmt.Sprintf(", %s %s", s, s.attacks)
+		} else if s.ephemeral() {
+			y.report.Cluster += fmt.Sprintf(", %s ephemeral", s)
 		}
 	}
 	y.note("%s; the storm ends at %v", y.report.Cluster, time.Duration(y.plan.storm))
@@ -229,10 +241,18 @@ func (y *dynasty) found() error {
 			return err
 		}
 	}
-	if y.plan.bare {
-		return nil
+	if !y.plan.bare {
+		y.schedule()
 	}
+	return nil
+}
+
+// schedule begins the work of clients, operators and attackers, and the faults.
+func (y *dynasty) schedule() {
 	y.after(0, y.submit)
+	if y.mixture != nil {
+		y.after(0, y.replicaUpdates)
+	}
 	y.after(span(y.rng, 0, 2*y.plan.trouble), y.trouble)
 	if y.anew == nil {
 		y.after(span(y.rng, 0, 300*time.Millisecond), y.propose)
@@ -246,7 +266,6 @@ func (y *dynasty) found() error {
 		y.after(span(y.rng, 0, 4*y.plan.trouble), y.scheme)
 	}
 	y.at(y.plan.storm, y.quieten)
-	return nil
 }
 
 // run lets everything happen until it is over. A panic of a replica is a violation.

@@ -41,7 +41,7 @@ func (y *dynasty) copies(rng *rand.Rand) {
 	y.after(span(rng, 0, y.plan.trouble/4), func() { y.copies(rng) })
 	s := y.newest.sites[rng.IntN(len(y.newest.sites))]
 	switch t := s.term; {
-	case s.liar():
+	case s.liar() || s.ephemeral():
 	case s.copy != nil && s.copy.running == s.running && rng.IntN(2) == 0:
 		y.putBack(s, span(rng, 0, 200*time.Millisecond))
 	case t != nil && !t.waits && s.running == y.newest:
@@ -72,7 +72,7 @@ func (y *dynasty) putBack(s *site, long time.Duration) {
 
 // mislays lets a machine start without the disk that has its log, and has people start it again when that is there.
 func (y *dynasty) mislays(s *site, long time.Duration) {
-	if t := s.term; t == nil || t.waits || !y.mayLose(s) {
+	if t := s.term; t == nil || t.waits || s.ephemeral() || !y.mayLose(s) {
 		return
 	}
 	y.note("%s starts without the disk of its log, which is there after %v", s, long)

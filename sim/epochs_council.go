@@ -238,6 +238,9 @@ func (y *dynasty) draft(r *reign) (*reign, error) {
 	if y.rng.IntN(3) == 0 {
 		c.Rules = max(c.Rules, 2+int(c.Epoch)%4)
 	}
+	if y.mixture != nil && y.mixture.IntN(3) == 0 {
+		c.Rules = config.NewestRules
+	}
 	if y.rng.IntN(2) == 0 {
 		drawWindows(y.rng, &c.Limits)
 	}

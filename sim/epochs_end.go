@@ -13,7 +13,7 @@ import (
 
 // writes puts something small on a machine's disk, and is false if the machine falls before or after.
 func (y *dynasty) writes(s *site, put func()) bool {
-	if !y.storm() || y.rng.IntN(y.plan.tumbles) > 0 {
+	if !y.storm() || s.ephemeral() || y.rng.IntN(y.plan.tumbles) > 0 {
 		put()
 		return true
 	}
@@ -58,6 +58,9 @@ func (t *term) leave(next *reign) {
 	}
 	if !y.writes(s, func() { s.running = next }) {
 		return
+	}
+	if s.ephemeral() {
+		y.report.Ephemeral++
 	}
 	y.began(next)
 	y.enter(s, false)
@@ -117,7 +120,7 @@ func (s *site) submit(u wire.Update) {
 
 // away stops the replica of a machine, and starts it again later.
 func (y *dynasty) away(s *site, long time.Duration) {
-	if s.term == nil || s.liar() {
+	if s.term == nil || s.liar() || s.ephemeral() {
 		return
 	}
 	s.term.cut = y.rng.IntN(2) == 0

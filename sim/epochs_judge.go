@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/clock"
@@ -134,7 +135,9 @@ func (c *court) takes(t *term, ordinal uint64, u *wire.Update) {
 	}
 	c.executed[key] = ordinal
 	change := t.reign.ended.Decided != 0 && bytes.Equal(u.Payload, c.y.decided(t.reign.ended.Change).payload)
-	if string(u.Payload) == host.Filler || change {
+	own := t.reign.cluster.NoReplicaUpdates &&
+		slices.ContainsFunc(t.reign.sites, func(s *site) bool { return s.permanent() == u.Client })
+	if string(u.Payload) == host.Filler || change || own {
 		c.y.fail("%s lets the stream have what is only for replicas, in ordinal %d", t, ordinal)
 	}
 	c.y.clients.executed(key)

@@ -70,6 +70,7 @@ func (r *reign) id(s *site) group.ID {
 type site struct {
 	world     *dynasty
 	number    group.ID             // its place in the network
+	node      config.Node          // its node.toml
 	keys      []ed25519.PrivateKey // that it has had; the first is its permanent one
 	promise   *promise             // what its folder says of a new key that it needs; nil: it needs none
 	blank     bool                 // its folder was made from copies of its keys, and nothing has begun there
@@ -106,7 +107,7 @@ type site struct {
 
 // build makes a machine.
 func (y *dynasty) build(lies bool) *site {
-	s := &site{world: y, number: group.FromIndex(len(y.sites))}
+	s := &site{world: y, number: group.FromIndex(len(y.sites)), node: y.drawNode()}
 	s.keys = []ed25519.PrivateKey{s.seeded(0)}
 	s.disk = fault.New(rand.New(rand.NewPCG(y.options.Seed, 500+uint64(s.number))))
 	if lies {
@@ -188,6 +189,9 @@ func (s *site) next(y *dynasty) uint64 {
 
 // client is who submits the machine's own updates.
 func (s *site) client() (id wire.ClientID) {
+	if s.world.mixture != nil {
+		return s.permanent()
+	}
 	binary.LittleEndian.PutUint64(id[:], uint64(s.number))
 	copy(id[8:], "the session of a replica")
 	return id

@@ -95,10 +95,12 @@ func (t *term) mute() error {
 	return t.start()
 }
 
-// remember starts a replica with its log, if that is there.
+// remember starts a replica: a durable one with its log, if that is there.
 func (t *term) remember() error {
 	s, y, epoch := t.site, t.world, t.reign.cluster.Epoch
-	t.recollect()
+	if t.recollect(); s.ephemeral() {
+		return t.admit(t.start())
+	}
 	o := file.Options{SegmentBytes: 256 << 10, Disk: s.disk, MaxBytes: 64 << 20, Salt: epoch}
 	replay, err := t.open(journalOf(t.reign), o, host.Log{MaxBytes: o.MaxBytes}, s.marked >= epoch)
 	if errors.Is(err, host.ErrNoLog) {
@@ -112,10 +114,18 @@ func (t *term) remember() error {
 	if err == nil && replay {
 		err = t.replay()
 	}
+	return t.admit(err)
+}
+
+// admit lets a replica take part, or first ask whether it has lost state, unless its start has failed with err.
+func (t *term) admit(err error) error {
 	if err != nil {
 		return err
 	}
-	if t.doubts = t.doubts || s.copied || s.blank; t.doubts {
+	if s := t.site; s.copied || s.blank {
+		t.doubts = true
+	}
+	if t.doubts {
 		t.waits = true
 		t.lives()
 		return nil

@@ -41,7 +41,7 @@ func (s *streamed) then(records []app.Record) *streamed {
 		r.Ordinal, r.Index, r.Total = next.ordinal, uint32(i+1), uint32(len(records))
 		chain.Add(*r)
 	}
-	next.chain = appState{chain: s.chain}.then(records).chain
+	next.chain = appState{chain: s.chain}.then(records...).chain
 	next.digest = follower.Digest{Sum: chain.Sum, Bytes: follower.Size(records)}
 	return next
 }

@@ -49,7 +49,8 @@ func (y *dynasty) disaster(rng *rand.Rand) {
 	var left, lost []*site
 	for _, i := range rng.Perm(len(r.sites)) {
 		s := r.sites[i]
-		if t := s.term; s.liar() || len(left) == r.group.Quorum()-1 || t == nil || t.reign != r || t.waits {
+		if t := s.term; s.liar() || s.ephemeral() || len(left) == r.group.Quorum()-1 || t == nil || t.reign != r ||
+			t.waits {
 			lost = append(lost, s)
 		} else {
 			left = append(left, s)

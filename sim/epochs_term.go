@@ -46,14 +46,14 @@ func (s *site) calendar(y *dynasty) int64 { return y.calendar() + int64(s.off) }
 func (y *dynasty) newTerm(s *site, started bool) (t *term, err error) {
 	r := s.running
 	t = &term{world: y, site: s, reign: r}
-	settings := localSettings(r.id(s), y.plan.node, r.cluster)
+	settings := localSettings(r.id(s), s.node, r.cluster)
 	settings.Seed[0], settings.Seed[1] = byte(s.number), byte(r.cluster.Epoch)
 	if t.driver, err = newDriver(t, r.setup, s.keyIn(r), settings, &s.states); err != nil {
 		return nil, err
 	}
 	if started {
 		s.app = hashApp{}
-		s.process = newApplication(&s.app, smallQueues)
+		s.process = newApplication(&s.app, s.node.Queues)
 	}
 	t.offset = y.now
 	t.attach(s.process)

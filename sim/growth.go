@@ -262,7 +262,7 @@ func (w *world) grown(n *node) {
 	if w.gauge == nil {
 		w.gauge = newGauge()
 	}
-	if err := holds(n.core(), w.gauge, sizes{w.plan.limits, w.plan.group}); err != nil {
+	if err := holds(n.core(), w.gauge, sizes{n.limits(), w.plan.group}); err != nil {
 		w.fail("%s: %v", n.id, err)
 	}
 }

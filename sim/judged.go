@@ -113,7 +113,7 @@ func (p *plan) limit() time.Duration {
 // message is lost or very late, and whoever freezes does not lead, never with more than f+k others, and for no longer than it
 // may discount.
 func (p *plan) peaceful() bool {
-	if p.disks != nil {
+	if p.disks != nil || p.uneven {
 		return false
 	}
 	if !p.judged || p.leftovers() || p.net.loss > 0 || p.net.hiccup > 0 || len(p.net.cuts) > 0 || len(p.net.targets) > 0 {
@@ -233,7 +233,7 @@ func (w *world) begin(view, before uint64) {
 	most := uint64(2*w.plan.group.F() + w.plan.group.K())
 	// Whoever led when the storm ended was measured in it.
 	stormy := max(1, h.first)
-	if view > stormy+1+most && w.demands() && !w.calm.starved {
+	if view > stormy+1+most && w.demands() && !w.calm.starved && !w.plan.uneven {
 		w.fail("view %d begins; when the storm was over it was %d, and at most %d changes are allowed", view, stormy, most+1)
 	}
 	if h.from == 0 {

@@ -105,7 +105,9 @@ func (p *plan) String() string {
 			s += fmt.Sprintf(", %s crashes", group.FromIndex(i))
 		}
 	}
-	if p.disks != nil {
+	if p.mixed {
+		s += ", " + p.mixture()
+	} else if p.disks != nil {
 		s += ", durable"
 	}
 	if a := p.absence.who; a != 0 {

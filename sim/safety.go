@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -29,7 +30,12 @@ type history struct {
 	asked    group.Set            // replicas whose applications asked for a transfer point
 	marked   []int64              // by replica: ordered time of the last transfer point that took effect, 0 if none did
 	honest   func(group.ID) bool
-	learnt   int // ordinals that replicas executed from what others told
+	// The execution rules, stated independently of the host.
+	certificates map[string]bool // payloads that have no effect in a fast-path request
+	earliestMark int64           // time that a transfer point at ordered time 0 is remembered with
+	silent       []wire.ClientID // keys whose updates are not delivered
+
+	learnt int // ordinals that replicas executed from what others told
 }
 
 // decided is one ordinal of the history.
@@ -164,12 +170,13 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 				return false
 			}
 			for j := range m.Updates {
-				if u := &m.Updates[j]; !m.Offered() || u.Seq <= uint64(d.Time/1000)+ahead {
+				if u := &m.Updates[j]; !m.Offered() || h.mayBeOffered(u, d.Time) {
 					h.execute(&want, key.origin, u)
 				}
 			}
 		}
 	}
+	h.silence(&want)
 	next.delivery, next.records, next.line = want, h.records(&want), append(wire.Vector(nil), h.executed...)
 	h.ordinals = append(h.ordinals, next)
 	o, chain := &h.ordinals[len(h.ordinals)-1], app.Chain{}
@@ -181,6 +188,23 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 	}
 	o.chain = chain.Sum
 	return true
+}
+
+// mayBeOffered reports whether an update of a fast-path request takes effect at an ordered time.
+func (h *history) mayBeOffered(u *wire.Update, ordered int64) bool {
+	return u.Seq <= uint64(ordered/1000)+ahead && !h.certificates[string(u.Payload)]
+}
+
+// silence moves the updates under silent keys out of an ordinal.
+func (h *history) silence(d *effect.Delivery) {
+	for i := 0; i < len(d.Updates); {
+		if u := d.Updates[i]; slices.Contains(h.silent, u.Client) {
+			d.Dropped = append(d.Dropped, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Silent})
+			d.Updates, d.Origins = slices.Delete(d.Updates, i, i+1), slices.Delete(d.Origins, i, i+1)
+		} else {
+			i++
+		}
+	}
 }
 
 // orderedTime is the time that a proposal gives to the next ordinal, never less than the time before.
@@ -259,7 +283,7 @@ func (h *history) mark(want *effect.Delivery, origin group.ID, u *wire.Update) {
 	}
 	last := &h.marked[origin.Index()]
 	if *last == 0 || want.Time-*last >= int64(10*time.Second) {
-		*last = want.Time
+		*last = max(want.Time, h.earliestMark)
 		want.Updates, want.Origins = append(want.Updates, *u), append(want.Origins, origin)
 	}
 }

@@ -311,7 +311,9 @@ func (w *world) explain(since clock.Instant) string {
 }
 
 // bounded reports whether updates are held to the bound in this world.
-func (w *world) bounded() bool { return !w.plan.hides() && w.plan.sound() && w.calm.held.from != 0 }
+func (w *world) bounded() bool {
+	return !w.plan.hides() && !w.plan.uneven && w.plan.sound() && w.calm.held.from != 0
+}
 
 // unsteady reports whether a replica stood still in a time, or had not yet caught up with what it missed.
 func (w *world) unsteady(id group.ID, from, until clock.Instant) bool {

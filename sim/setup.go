@@ -69,10 +69,15 @@ func newCluster(g group.Group, number int, l config.Limits, realKeys bool) (conf
 	copy(c.ID[:], "a simulated cluster")
 	keys := make([]ed25519.PrivateKey, g.N())
 	for i := range keys {
-		keys[i] = privateKey(fmt.Sprintf("replica %d", i), realKeys)
+		keys[i] = replicaKey(group.FromIndex(i), realKeys)
 		c.Replicas = append(c.Replicas, config.Replica{ID: i + 1, PublicKey: keys[i].Public().(ed25519.PublicKey)})
 	}
 	return c, keys
+}
+
+// replicaKey returns the private key of a replica of such a cluster.
+func replicaKey(id group.ID, realKeys bool) ed25519.PrivateKey {
+	return privateKey(fmt.Sprintf("replica %d", id.Index()), realKeys)
 }
 
 // clusterLimits splits the limits of a plan into the [limits] of cluster.toml and the constants that simulations
@@ -94,9 +99,14 @@ func localSettings(id group.ID, n config.Node, c config.Cluster) host.Local {
 	return l
 }
 
+// smallQueues are the queues of a simulated replica, unless its local settings are drawn. A size of 0 leaves the choice
+// to the core.
+var smallQueues = config.Queues{SubmitBytes: 64 << 10, WatchBytes: 16 << 10, DeliverBytes: 64 << 10,
+	ReplyBytes: 1 << 20}
+
 // smallNode returns the node.toml of the LAN preset, with queues that suit the small limits of a simulated cluster.
 func smallNode() config.Node {
 	n := config.LAN()
-	n.Queues.SubmitBytes, n.Queues.RequestBytes = 64<<10, 0
+	n.Queues = smallQueues
 	return n
 }

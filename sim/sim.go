@@ -30,7 +30,7 @@ import (
 // Options say which world to run.
 type Options struct {
 	Seed uint64
-	// App makes the application of each correct replica, 1 … n. nil: there are none.
+	// App makes the application of each correct replica, 1 … n. nil: the simulator's own.
 	App func(replica int) app.Application
 	// Payload makes the content of an update of the storm, from a number that the seed fixes; longer ones than the
 	// world allows are cut. nil: random bytes.
@@ -48,6 +48,9 @@ type Options struct {
 	// Disks makes correct replicas durable, and lets them fall and start again in the storm, some or all of them, in
 	// the middle of anything: processes are killed, machines lose power, writes are torn, disks are full.
 	Disks bool
+	// Mixed draws the local settings of each replica separately: durable or ephemeral, timers, queue sizes and, unless App
+	// is set, the kind of application. It also adds updates for which the execution rules matter.
+	Mixed bool
 	// Upgrade says how the programs of durable replicas change whenever they start again: one of Upgrades. "": they do
 	// not.
 	Upgrade string
@@ -83,6 +86,9 @@ func run(o *Options, p *plan, machine func(core.Config) (core.Machine, error)) R
 		}
 	}
 	p.work.fill(o.Payload, p.limits.UpdateBytes)
+	if o.Mixed {
+		drawMixture(rand.New(rand.NewPCG(o.Seed, 50)), p, o)
+	}
 	w, err := newWorld(o, p, machine)
 	if err != nil {
 		return Report{Seed: o.Seed, World: p.String(), Violation: &Violation{Seed: o.Seed, What: "no replica: " + err.Error()}}

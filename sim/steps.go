@@ -267,7 +267,8 @@ func said(h wire.Header, out *effect.Output) uint64 {
 		}
 	}
 	for i := range out.Deliver {
-		sum = scramble(sum ^ out.Deliver[i].Ordinal<<8 ^ uint64(len(out.Deliver[i].Updates)))
+		d := &out.Deliver[i] // the host may have moved updates to Dropped
+		sum = scramble(sum ^ d.Ordinal<<8 ^ uint64(len(d.Updates)+len(d.Dropped)))
 	}
 	return sum
 }

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
@@ -24,6 +25,11 @@ type plan struct {
 	rules    int         // by number; 0 until the world is made
 	pacing   core.Pacing // of offers
 	ambushes []ambush
+	// Only with Options.Mixed.
+	mixed            bool
+	uneven           bool            // the replicas' timers do not fit together, so no latency bound is demanded
+	noReplicaUpdates bool            // replicas_submit = false
+	certificates     map[string]bool // by payload: whether it claims to end this epoch or an earlier one
 	// What the harness itself does in this world, to test more than the protocol core.
 	roundTrip bool       // every message is decoded from the bytes that would travel
 	immutable bool       // every message is encoded again when it arrives: nobody may have changed it
@@ -39,6 +45,8 @@ type plan struct {
 type replicaPlan struct {
 	attacks []string // names of the behaviours that it stacks; none: it is correct
 	timing  core.Timing
+	node    *config.Node // its node.toml, from which timing follows; nil unless the run is mixed
+	app     appKind
 	skew    time.Duration // of its calendar clock
 	crystal
 	signCost   time.Duration // one signature; they are made one after the other

@@ -20,6 +20,7 @@ func main() {
 	trace := flag.Bool("trace", false, "print what happens")
 	attack := flag.String("attack", "", "what attackers do, instead of what seeds draw")
 	disks := flag.Bool("disks", false, "replicas are durable, and fall and start again")
+	mixed := flag.Bool("mixed", false, "every replica has local settings of its own")
 	upgrade := upgradeFlag()
 	life := flag.Bool("life", false, "lives of years instead of worlds of seconds; with -epochs, clusters that last")
 	epochs := flag.Bool("epochs", false, "clusters that change instead of worlds")
@@ -27,7 +28,8 @@ func main() {
 	rules := flag.Int("rules", 0, "of the worlds; 0: each runs under the newest, and under the last without offers")
 	flag.Parse()
 	if *epochs || *resets || *life {
-		others(*epochs, *resets, *life, *from, *to, *timeout, *trace, *all)
+		o := sim.EpochsOptions{Timeout: *timeout, Resets: *resets, Long: *life, Mixed: *mixed}
+		others(o, *epochs, *from, *to, *trace, *all)
 		return
 	}
 	var worlds, changed, views, bound, updates, restarts uint64
@@ -36,8 +38,8 @@ func main() {
 	ratios, where := [4]float64{}, [4]uint64{}
 	var closest sim.Report
 	for seed := *from; seed <= *to; seed++ {
-		r := world(sim.Options{Seed: seed, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules},
-			*attack, *trace)
+		r := world(sim.Options{Seed: seed, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules,
+			Mixed: *mixed}, *attack, *trace)
 		worlds, views, bound, updates = worlds+1, views+r.Views-1, bound+uint64(r.Rebound), updates+uint64(r.Updates)
 		restarts += uint64(r.Restarts)
 		if r.Views > 1 {
@@ -113,11 +115,11 @@ func world(o sim.Options, attacks string, trace bool) sim.Report {
 }
 
 // others runs other things than worlds.
-func others(epochs, resets, life bool, from, to uint64, timeout time.Duration, trace, all bool) {
-	if epochs || resets {
-		changes(sim.EpochsOptions{Timeout: timeout, Resets: resets, Long: life}, from, to, trace, all)
+func others(o sim.EpochsOptions, epochs bool, from, to uint64, trace, all bool) {
+	if epochs || o.Resets {
+		changes(o, from, to, trace, all)
 	} else {
-		lives(from, to, timeout, trace)
+		lives(from, to, o.Timeout, trace)
 	}
 }
 

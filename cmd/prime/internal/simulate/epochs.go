@@ -34,6 +34,7 @@ type epochsSum struct {
 	Removed    int         `json:"removed"`    // and that ceased to be
 	Lost       int         `json:"lost"`       // disks of replicas
 	Restored   int         `json:"restored"`   // disks that were put back from older copies
+	Ephemeral  int         `json:"ephemeral"`  // reconfigurations that ephemeral replicas followed
 	Renewed    int         `json:"renewed"`    // replicas that got a new key
 	Cleaned    int         `json:"cleaned"`    // … because they were compromised
 	Leaders    int         `json:"leaders"`    // … and led the cluster
@@ -55,7 +56,7 @@ func (s *epochsSum) add(r *sim.EpochsReport, o sim.EpochsOptions) {
 	s.Epochs, s.Ordinals, s.Updates = s.Epochs+r.Epochs, s.Ordinals+r.Ordinals, s.Updates+r.Updates
 	s.Starts, s.Followed, s.States = s.Starts+r.Starts, s.Followed+r.Followed, s.States+r.States
 	s.Joined, s.Removed = s.Joined+r.Joined, s.Removed+r.Removed
-	s.Lost, s.Restored = s.Lost+r.Lost, s.Restored+r.Restored
+	s.Lost, s.Restored, s.Ephemeral = s.Lost+r.Lost, s.Restored+r.Restored, s.Ephemeral+r.Ephemeral
 	s.Renewed, s.Cleaned = s.Renewed+r.Renewed, s.Cleaned+r.Cleaned
 	s.Leaders, s.Together, s.Strained = s.Leaders+r.Leaders, s.Together+r.Together, s.Strained+r.Strained
 	s.Held, s.Reads, s.Jumps, s.Anew = s.Held+r.Held, s.Reads+r.Reads, s.Jumps+r.Jumps, s.Anew+r.Anew
@@ -78,7 +79,7 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 	var mu sync.Mutex
 	sum := epochsSum{Violations: []violation{}}
 	c.eachSeed(on.Context, first, last, func(seed uint64) {
-		o := sim.EpochsOptions{Seed: seed, Timeout: c.SeedTimeout, Resets: c.Resets, Long: c.Life}
+		o := sim.EpochsOptions{Seed: seed, Timeout: c.SeedTimeout, Resets: c.Resets, Long: c.Life, Mixed: c.Mixed}
 		if c.Trace {
 			o.Trace = on.Err
 		}
@@ -107,6 +108,9 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 				s.Lost, s.Restored, s.Renewed, s.Cleaned, s.Leaders, s.Together, s.Strained)
 			fmt.Fprintf(on.Out, "%d updates after storms and renewals held to the bound; the closest took %.1f of "+
 				"%.1f ms\n", s.Held, s.ClosestMS, s.BoundMS)
+		}
+		if sum.Ephemeral > 0 {
+			fmt.Fprintf(on.Out, "ephemeral replicas followed %d reconfigurations\n", sum.Ephemeral)
 		}
 		fmt.Fprintf(on.Out, "%d reads at followers, which went on after %d checkpoints and began anew %d times\n",
 			sum.Reads, sum.Jumps, sum.Anew)

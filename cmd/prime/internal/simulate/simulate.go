@@ -32,6 +32,7 @@ type Command struct {
 	Seeds          string        `placeholder:"A-B" help:"Which worlds to run: a range of seeds, both ends included, or one seed."`
 	RealSignatures bool          `help:"Sign everything with Ed25519, and threshold proofs with BLS, instead of checksums: slower, and nothing else should change."`
 	Disks          bool          `help:"Make correct replicas durable, and let them fall and start again: kills, losses of power, torn writes, full disks."`
+	Mixed          bool          `help:"Draw the local settings of each replica separately: durable or ephemeral, timers, queue sizes, kind of application. Also with --disks, --epochs and --resets."`
 	Upgrade        string        `placeholder:"HOW" help:"With --disks: let every start be one of another program: pacing (that does things at other times), deciding (that makes good for votes which the one before left out), release2 (begin with that)."`
 	Rules          int           `placeholder:"N" help:"The rules that correct replicas follow, as in cluster.toml; 0: the newest."`
 	SeedTimeout    time.Duration `default:"10m" help:"How long one world may take, in real time, before that is a violation; 0: for ever."`
@@ -55,6 +56,7 @@ Example:
   prime sim --seeds 1-2000
   prime sim --seeds 17-17 --trace
   prime sim --seeds 1-200 --attack two-replays
+  prime sim --seeds 1-200 --mixed --disks
   prime sim --life --seeds 1-10
   prime sim --epochs --seeds 1-200
   prime sim --experiment paper --plot curves.svg
@@ -171,6 +173,8 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	switch {
 	case (c.Seeds == "") == (c.Experiment == ""):
 		return commandline.UsageError(errors.New("give --seeds A-B for worlds, or --experiment paper for a measurement"))
+	case c.Mixed && (c.Experiment != "" || c.Life && !c.Epochs):
+		return commandline.UsageError(errors.New("--mixed: experiments and --life have fixed settings; leave it out"))
 	case c.Experiment != "":
 		if c.WAN != "" {
 			return commandline.UsageError(errors.New("--wan: the experiment has the paper's network: leave it out"))
@@ -266,8 +270,8 @@ func (c *Command) runAll(on *commandline.Invocation, first, last uint64, links *
 		defer close(reports)
 		c.eachSeed(on.Context, first, last, func(seed uint64) {
 			o := sim.Options{Seed: seed, RealSignatures: c.RealSignatures, Timeout: c.SeedTimeout, WAN: links, Attacks: c.Attack,
-				Threshold: bls.Groups, Disks: c.Disks, Rules: c.Rules, Upgrade: c.Upgrade}
-			if c.Disks {
+				Threshold: bls.Groups, Disks: c.Disks, Rules: c.Rules, Upgrade: c.Upgrade, Mixed: c.Mixed}
+			if c.Disks && !c.Mixed {
 				o.App = func(int) app.Application { return new(apps.Digest) } // its results depend on everything before
 			}
 			if c.Trace {
@@ -347,6 +351,9 @@ func (c *Command) gather(w io.Writer, reports <-chan sim.Report, total uint64) r
 			}
 			if c.Disks {
 				replay += " --disks"
+			}
+			if c.Mixed {
+				replay += " --mixed"
 			}
 			if c.Rules != 0 {
 				replay += fmt.Sprintf(" --rules %d", c.Rules)
