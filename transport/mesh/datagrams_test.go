@@ -66,6 +66,9 @@ func (c *cluster) runBehind(t *testing.T, id int, f *firewall) *replica {
 // TestFallback: where datagrams do not get through, whichever way, frames go over TLS, status says why, and once they get through
 // again they are used again. Nothing is lost on the way.
 func TestFallback(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, side := range []int{0, 1} {
 		c := newCluster(t, 2)

@@ -65,6 +65,9 @@ func (c *cluster) options(id int) Options {
 }
 
 func TestContract(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, c := range []struct {
 		name string
 		bits int64

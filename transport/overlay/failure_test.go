@@ -38,6 +38,9 @@ func (n *network) run(t testing.TB, o Options) (*Transport, *atomic.Int64) {
 
 // TestOneNodeOfTwo: replicas that use two nodes go on when one of them ends, in every class.
 func TestOneNodeOfTwo(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	n := newNetwork(t, 2, 2)
 	a, _ := n.run(t, n.options(1, 2))
 	b, got := n.run(t, n.options(2, 2))

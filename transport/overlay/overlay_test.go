@@ -137,6 +137,9 @@ func (n *network) options(id, nodes int) Options {
 // TestContract: what every transport promises, with replicas at two sites, of which some use both nodes and
 // some one. The nodes live on from one part to the next.
 func TestContract(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	n := &network{replica: 4, patient: true}
 	n.begin(t, 2)
 	transporttest.Run(t, func(t *testing.T, s transporttest.Setup) transporttest.Opener {

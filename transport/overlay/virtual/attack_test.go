@@ -20,6 +20,9 @@ var attacks = []string{"black-hole", "delay=400ms", "drop=0.3", "drop=timely", "
 // others: each arrives once, unharmed, and within the time of the longer path. What must not be lost arrives
 // too, later if need be.
 func TestCompromisedNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if underRace {
 		t.Skip("a world has one goroutine")
@@ -92,6 +95,9 @@ func reaches(t *topology.Topology, from, to int, without group.Set) bool {
 // arrives whenever there is a way of correct nodes; and one over k disjoint paths whenever there are as many
 // and fewer than k nodes lie.
 func TestWaysAroundLiars(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if underRace {
 		t.Skip("a world has one goroutine")

@@ -51,6 +51,9 @@ func tail(loss float64, hops, repairs int) float64 {
 // TestLoss: with a fifth of all packets lost on every link, no message of those that must not be lost is,
 // though they fill the links; and TIMELY messages keep the bound.
 func TestLoss(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if underRace {
 		t.Skip("a world has one goroutine")
@@ -113,6 +116,9 @@ func funnel(slow int64) *topology.Topology {
 // TestFlood: a source that sends more than the slowest link carries, all of it at the highest priority, leaves
 // every correct source its share of that link.
 func TestFlood(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	if underRace {
 		t.Skip("a world has one goroutine")

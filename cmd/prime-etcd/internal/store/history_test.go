@@ -203,6 +203,9 @@ func (d dice) request(revision int64) *pb.InternalRaftRequest {
 
 // A front, a replica that executes everything, and one that restores after each compaction have the same bytes.
 func TestRandomHistories(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for seed := range uint64(6) {
 		g, d := newGroup(t, 2), dice{rand.New(rand.NewPCG(seed, 1))}
 		first := g.front.View()

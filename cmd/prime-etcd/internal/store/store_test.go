@@ -204,6 +204,9 @@ func TestQuota(t *testing.T) {
 }
 
 func TestLimitsOfTheState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	g := newGroup(t, 1)
 	g.must(put("k", make([]byte, 1<<20), 0))
 	compares := slices.Repeat([]*pb.Compare{{Key: []byte("a"), RangeEnd: []byte{0}}}, 64)
