@@ -28,18 +28,24 @@ func main() {
 	rules := flag.Int("rules", 0, "of the worlds; 0: each runs under the newest, and under the last without offers")
 	flag.Parse()
 	if *epochs || *resets || *life {
-		o := sim.EpochsOptions{Timeout: *timeout, Resets: *resets, Long: *life, Mixed: *mixed}
-		others(o, *epochs, *from, *to, *trace, *all)
+		others(sim.EpochsOptions{Timeout: *timeout, Resets: *resets, Long: *life, Mixed: *mixed}, *epochs, *from, *to,
+			*trace, *all)
 		return
 	}
+	o := sim.Options{Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules, Mixed: *mixed}
+	plain(o, *from, *to, *attack, *trace, *all)
+}
+
+// plain runs worlds until one has a violation.
+func plain(o sim.Options, from, to uint64, attack string, trace, all bool) {
 	var worlds, changed, views, bound, updates, restarts uint64
 	var held, heldWorlds, changes, nested, peaceful, stalled, starved int
 	found, most := false, 0.0
 	ratios, where := [4]float64{}, [4]uint64{}
 	var closest sim.Report
-	for seed := *from; seed <= *to; seed++ {
-		r := world(sim.Options{Seed: seed, Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules,
-			Mixed: *mixed}, *attack, *trace)
+	for seed := from; seed <= to; seed++ {
+		o.Seed = seed
+		r := world(o, attack, trace)
 		worlds, views, bound, updates = worlds+1, views+r.Views-1, bound+uint64(r.Rebound), updates+uint64(r.Updates)
 		restarts += uint64(r.Restarts)
 		if r.Views > 1 {
@@ -68,12 +74,12 @@ func main() {
 		}
 		if r.Violation != nil {
 			fmt.Printf("seed %d (%s) at %v: %s\n", seed, r.World, r.Violation.At, r.Violation.What)
-			if found = true; !*all {
+			if found = true; !all {
 				break
 			}
 		}
 	}
-	if *all {
+	if all {
 		fmt.Printf("%d worlds, %d with %d view changes, which bound %d ordinals; %d updates; %d restarts\n", worlds, changed, views, bound, updates, restarts)
 		fmt.Printf("%d updates of %d worlds held to the bound, the closest in seed %d: %v of %v; %d view changes at most; %d worlds with nested ones, %d peaceful, %d starved; %d standstills\n",
 			held, heldWorlds, closest.Seed, closest.Slowest, closest.Bound, changes, nested, peaceful, starved, stalled)
