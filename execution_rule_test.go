@@ -61,6 +61,9 @@ func TestStreamDoesNotDependOnTransport(t *testing.T) {
 // TestExecutionRuleIsRecordedOnce: only the first start on a log without a recorded rule takes the rule from its
 // options, and a record that cannot be read stops the start.
 func TestExecutionRuleIsRecordedOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 })
 	runOverMemory(t, p, []byte("first"))

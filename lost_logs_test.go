@@ -101,6 +101,9 @@ func TestLogComesLate(t *testing.T) {
 // TestMostDisksAreLost: three of four replicas have only the copies of their keys left, and the fourth is not there
 // yet. They do not begin the cluster anew.
 func TestMostDisksAreLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)

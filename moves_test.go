@@ -11,6 +11,9 @@ import (
 // TestReplicasMoveToOtherAddresses: a change gives all replicas other addresses. They go on without being started
 // again, and a client that knows only the former addresses finds them.
 func TestReplicasMoveToOtherAddresses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)

@@ -18,6 +18,9 @@ import (
 // TestOnePingZeroKeepsDeadLeader: r4 is opened with suspect.ping = 0. It warns, and votes against the dead leader like
 // the others, under the frozen rules 1 too.
 func TestOnePingZeroKeepsDeadLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	for _, rules := range []int{config.ReleaseRules, config.NewestRules} {
 		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
