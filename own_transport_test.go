@@ -143,7 +143,7 @@ func TestConfigurationInCodeWithOwnTransport(t *testing.T) {
 	lose(t, e.all[1])
 	cfg := inCode(2)
 	for range 2 { // the first start must not make the directory look used
-		e.all[1].openWith(t, cfg, &ledger{}, e.options(1)...)
+		e.all[1].openWith(t, cfg, &ledger{}, append(e.options(1), prime.PatientSurvey())...)
 		wantEnded(t, e.all[1].Replica, prime.ErrStateLoss)
 	}
 }
@@ -398,16 +398,13 @@ func TestDiskIsLostWithoutWitnesses(t *testing.T) {
 			submitRounds(t, all[0], "before", 1)
 			wantExecuted(t, 1, all...)
 			lose(t, all[0])
-			for ctx := within(t); ; { // the survey does not wait for a machine that is frozen
-				all[0].identityOnly(t)
-				r, err := prime.Open(p.config(t, 1), &ledger{})
-				if errors.Is(err, prime.ErrStateLoss) {
-					wantRefusal(t, err, c.cause)
-					return
-				}
-				if err != nil || r.CloseNow() != nil || ctx.Err() != nil {
-					t.Fatalf("Open returned %v, want ErrStateLoss", err)
-				}
+			all[0].identityOnly(t)
+			r, err := prime.Open(p.config(t, 1), &ledger{}, prime.PatientSurvey())
+			if err == nil {
+				_ = r.CloseNow()
+			}
+			if wantRefusal(t, err, c.cause, config.NewFile); !errors.Is(err, prime.ErrStateLoss) {
+				t.Errorf("got %v, want ErrStateLoss", err)
 			}
 		})
 	}

@@ -35,6 +35,7 @@ type Options struct {
 	Control   Control
 	Version   string                    // of this program, for operators
 	Renewals  time.Duration             // between two of one replica; 0 is membership.RenewalPause
+	Survey    time.Duration             // for one round of answers in Open; 0 is surveyTime
 	Troubles  func() []troubles.Trouble // that the program has itself; nil: it says none
 }
 

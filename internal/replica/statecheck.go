@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,7 +121,7 @@ func (o *opening) survey(cfg config.Config, matches func(*membership.Report) boo
 		}
 		to := membership.Peer{ID: r.ID, Key: string(r.PublicKey), Links: r.PeerAddress, Clients: r.ClientAddress}
 		asking.Go(func() {
-			a := requests.Ask(context.Background(), &membership.Request{Patience: surveyTime,
+			a := requests.Ask(context.Background(), &membership.Request{Patience: cmp.Or(o.Survey, surveyTime),
 				Question: membership.Question{Topic: membership.AskReport, To: to}})
 			if a.Err == nil && a.Report.Epoch == cfg.Cluster.Epoch && matches(a.Report) {
 				mu.Lock()
