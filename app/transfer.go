@@ -48,6 +48,8 @@ func WayOf(a Application) Way {
 //
 // Snapshots must be deterministic: from equal records, equal bytes at every replica. No map may be written in the order in which it is
 // ranged over, no time of the machine, no address. A replica whose snapshots differ cannot vouch for checkpoints, and says so.
+//
+// To add snapshots to the application of an existing cluster, implement LateSnapshotter.
 type Snapshotter interface {
 	Application
 	// Snapshot returns the state right after the last record of the last Deliver; before the first, the initial state. It is called by

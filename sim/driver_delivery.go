@@ -58,7 +58,7 @@ func (r *driver) attach(a *application) {
 
 // deliver passes executed ordinals to the application one at a time, so that the checkers see its state after each.
 func (r *driver) deliver(all []effect.Delivery) {
-	a := r.app
+	a, version := r.app, r.setup.cluster.ApplicationVersion
 	for i := range all {
 		a.executed = all[i : i+1]
 		for a.deliverer.RecordStep() == delivery.Advanced {
@@ -69,7 +69,7 @@ func (r *driver) deliver(all []effect.Delivery) {
 		}
 		if step == delivery.Finished {
 			// An application without snapshots or state transfer cannot follow a replica that installs a checkpoint.
-			if a.failed = true; !r.byzantine && (all[i].Jump == nil || delivery.Outlives(a.app)) {
+			if a.failed = true; !r.byzantine && (all[i].Jump == nil || delivery.Outlives(a.app, version)) {
 				r.env.fail("the application of %s fails at ordinal %d: %s", r.id, all[i].Ordinal, a.deliverer.Standing().Why)
 			}
 		}

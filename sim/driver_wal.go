@@ -29,7 +29,7 @@ func (r *driver) open(dir string, o file.Options, log host.Log, used bool) (repl
 	if err != nil {
 		return false, err
 	}
-	log.Keeps, log.Usable = delivery.Outlives(r.app.app), r.store.has
+	log.Keeps, log.Usable = delivery.Outlives(r.app.app, r.setup.cluster.ApplicationVersion), r.store.has
 	settings := r.settings
 	settings.Log, settings.Wall = &log, r.wall()
 	if replay, err = r.setup.shared.OpenLog(opened, settings, used); err != nil {

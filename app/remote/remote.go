@@ -124,6 +124,7 @@ type session struct {
 	mute     bool               // … or of queries: the next Attach says nothing of them
 	panicked bool               // at a query, and that was logged
 	blank    bool               // it has part of a snapshot, or failed to get its state, and so has no state at all
+	forgot   bool               // it was asked for a result that it has not kept
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with
 
@@ -162,7 +163,7 @@ func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
 			return &lostError{err}
 		case err == nil && kind == appsocket.KindRefused:
 			err := refused(body)
-			if !welcomed && (a.Queries || a.Newest > 0) && errors.Is(err, ErrRefused) {
+			if !welcomed && a.Since == 0 && (a.Queries || a.Newest > 0) && errors.Is(err, ErrRefused) {
 				s.mute, s.old = true, s.old || !a.Queries // earlier releases do not know so long an Attach
 				return &lostError{err}
 			}
@@ -173,7 +174,9 @@ func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
 			welcomed, s.mute = true, false // the replica may be a newer one next time
 			err = s.welcome(w, body)
 		case kind == appsocket.KindRecords && welcomed:
-			err = s.deliver(w, body)
+			if err = s.deliver(w, body); s.forgot {
+				return err
+			}
 		case welcomed:
 			err = s.event(w, kind, body)
 		default:
@@ -189,7 +192,7 @@ func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
 func (s *session) attach() appsocket.Attach {
 	// What was dealt with and not acknowledged is asked for again, because its results have to be sent again.
 	a := appsocket.Attach{Version: appsocket.Version, Cluster: s.options.Cluster, Epoch: s.options.Epoch, After: s.last,
-		Resume: s.attached || !s.options.AnyPosition, Again: s.attached, Way: app.WayOf(s.app)}
+		Resume: s.attached || !s.options.AnyPosition, Again: s.attached && !s.forgot, Way: app.WayOf(s.app)}
 	if s.blank {
 		a.After = Position{}
 	}
@@ -197,6 +200,9 @@ func (s *session) attach() appsocket.Attach {
 	a.Queries = answers && !s.mute
 	if v, ok := s.app.(app.Versioned); ok && (!s.old || a.Queries) {
 		a.Newest = uint32(v.NewestVersion())
+	}
+	if l, ok := s.app.(app.LateSnapshotter); ok && a.Way == app.EnginesWay {
+		a.Since = uint32(max(l.SnapshotsSince(), 0))
 	}
 	return a
 }
@@ -208,7 +214,7 @@ func refused(body []byte) error {
 	}
 	reasons := map[appsocket.Code]error{appsocket.Busy: ErrBusy, appsocket.Gone: ErrGone, appsocket.Ahead: ErrAhead,
 		appsocket.Foreign: ErrForeign, appsocket.Stopped: ErrStopped,
-		appsocket.Older: ErrVersion}
+		appsocket.Older: ErrVersion, appsocket.OtherWay: ErrState}
 	if reason, ok := reasons[r.Code]; ok {
 		return fmt.Errorf("%w: %s", reason, r.Text)
 	}
@@ -266,9 +272,16 @@ func (s *session) deliver(w *wire, body []byte) error {
 	s.results = s.results[:0]
 	fresh := records
 	for len(fresh) > 0 && !s.last.Less(appsocket.PositionOf(&fresh[0])) {
-		s.results = append(s.results, s.recall(appsocket.PositionOf(&fresh[0])))
+		at := appsocket.PositionOf(&fresh[0])
+		result, ok := s.recall(at)
+		if !ok { // the protocol has no unknown result: attach again, so that the replica skips the record
+			s.forgot = true
+			return &lostError{fmt.Errorf("the result of %s is no longer held", at)}
+		}
+		s.results = append(s.results, result)
 		fresh = fresh[1:]
 	}
+	s.forgot = false
 	if len(fresh) > 0 {
 		if at := appsocket.PositionOf(&fresh[0]); !s.next(at) && !s.anywhere {
 			return fmt.Errorf("%w: %s came after %s", ErrGone, at, s.last)
@@ -299,14 +312,14 @@ func (s *session) next(at appsocket.Position) bool {
 		at == (appsocket.Position{Ordinal: s.last.Ordinal + 1, Index: 1})
 }
 
-// recall is the result of a record that the application has dealt with. It is empty if that was before this process began.
-func (s *session) recall(at appsocket.Position) []byte {
+// recall is the result of a record that the application has dealt with; false if it was not in the last frame.
+func (s *session) recall(at appsocket.Position) ([]byte, bool) {
 	for i := range s.kept {
 		if s.kept[i].at == at {
-			return s.kept[i].result
+			return s.kept[i].result, true
 		}
 	}
-	return nil
+	return nil, false
 }
 
 // keep copies the results of a frame, in case they do not arrive.

@@ -160,7 +160,7 @@ func (o *owner) next(buf []byte) ([]byte, *jump, error) {
 			return buf, nil, err
 		}
 		buf = AppendRecords(buf, records) // a copy: the batch is the replica's again once it is acknowledged
-		o.sent = s.count + uint64(len(records))
+		o.sent, s.offered = s.count+uint64(len(records)), PositionOf(&records[len(records)-1])
 	}
 	buf, err := o.ask(buf)
 	return buf, nil, err

@@ -82,6 +82,7 @@ type Attach struct {
 	Way     app.Way // how it comes to state that it lacks
 	Newest  uint32  // version of itself that it knows; 0: it has no versions
 	Queries bool    // it answers them
+	Since   uint32  // first application version with snapshots; 0 unless it is an app.LateSnapshotter
 }
 
 // Welcome accepts an application.
@@ -111,6 +112,7 @@ const (
 	Foreign                  // its state is of another cluster or epoch
 	Stopped                  // the replica stops
 	Older                    // it does not know as which version of itself it has to act
+	OtherWay                 // it transfers state in another way than the application that ran here before
 )
 
 // Refused ends a conversation.
@@ -146,11 +148,16 @@ func (a *Attach) Append(b []byte) []byte {
 	}
 	b = append(b, resume)
 	b = append(appendPosition(b, a.After), byte(a.Way))
-	if a.Newest > 0 || a.Queries { // replicas of release 1 do not know it
+	if a.Newest > 0 || a.Queries || a.Since > 0 { // replicas of release 1 do not know it
 		b = binary.LittleEndian.AppendUint32(b, a.Newest)
 	}
 	if a.Queries { // nor do those of release 2 know this
 		b = append(b, 1)
+	} else if a.Since > 0 {
+		b = append(b, 0)
+	}
+	if a.Since > 0 { // nor those of release 3 this
+		b = binary.LittleEndian.AppendUint32(b, a.Since)
 	}
 	return localframe.End(b, start)
 }
@@ -177,8 +184,17 @@ func ParseAttach(body []byte) (Attach, error) {
 	if c.Len() > 0 {
 		a.Newest = c.U32()
 	}
-	if a.Queries = c.Len() > 0; a.Queries && c.U8() != 1 {
-		return Attach{}, errors.New("the byte that says that the application answers queries must be 1, or left out")
+	if c.Len() > 0 {
+		queries := c.U8()
+		if queries > 1 || queries == 0 && c.Len() == 0 {
+			return Attach{}, errors.New("the byte that says that the application answers queries must be 1, or left out")
+		}
+		a.Queries = queries == 1
+	}
+	if c.Len() > 0 {
+		if a.Since = c.U32(); !c.Short() && (a.Since == 0 || a.Since > a.Newest || a.Way != app.EnginesWay) {
+			return Attach{}, errors.New("the first version with snapshots must be from 1 to the newest version, and needs way 1")
+		}
 	}
 	return a, c.Done()
 }

@@ -61,7 +61,7 @@ func (s *Server) Ask(payload []byte) (result []byte, ok, asked bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.owner
-	if o == nil || !o.queries || s.has != s.last || s.lost || s.bare || s.point != nil || s.jump != nil {
+	if !s.current() || !o.queries {
 		return nil, false, false
 	}
 	q := &question{payload: payload}

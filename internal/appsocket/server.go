@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"path/filepath"
 	"sync"
@@ -54,7 +55,10 @@ type Server struct {
 	count    uint64        // records acknowledged since the start
 	skip     Position      // the application has the records up to here, where this replica, which has started again, is still to come
 	has      Position      // the attached process has the records up to here
-	way      app.Way       // of the process that attached last
+	offered  Position      // last record that this server has sent to a process
+	way      app.Way       // of the process that attached last, in the running epoch
+	declared *Attach       // how that process introduced itself; nil if none has attached
+	running  int           // application version of the running epoch
 	lost     bool          // the application misses records and is given nothing before its transfer point
 	point    *Point        // a transfer point that the process has to deal with before it gets what follows
 	jump     *jump         // in hand: nothing is delivered before the application has followed
@@ -64,12 +68,14 @@ type Server struct {
 	restart  func()        // asks for that
 	newest   int           // version of itself that the process knows that attached last
 	version  int           // of the application, for the next records
+
+	admits func(way app.Way, since int) error // checks a process that attaches; nil: all pass
 }
 
 // New makes the application of one replica.
 func New(info Info, log *slog.Logger) *Server {
 	return &Server{info: info, log: log, strangers: make(chan struct{}, maxStrangers), closed: make(chan struct{}),
-		changed: make(chan struct{}), request: func() {}, restart: func() {},
+		changed: make(chan struct{}), request: func() {}, restart: func() {}, running: math.MaxInt,
 		refusals: rate.Sometimes{First: 3, Interval: 10 * time.Second}}
 }
 
@@ -266,6 +272,13 @@ func (s *Server) attach(o *owner, a Attach) error {
 	if s.owner != nil {
 		return &Refused{Code: Busy, Text: "another process is this replica's application: stop it first"}
 	}
+	declared := a
+	a.Way = a.wayAt(s.running)
+	if s.admits != nil && int(a.Newest) >= s.running { // an older program is refused for its version
+		if err := s.admits(a.Way, int(a.Since)); err != nil {
+			return &Refused{Code: OtherWay, Text: err.Error()}
+		}
+	}
 	if fresh && a.Epoch != 0 {
 		a.After = Position{}
 	}
@@ -280,6 +293,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 		s.has, s.lost = s.last, false
 	}
 	s.way, s.newest, o.newest = a.Way, int(a.Newest), int(a.Newest)
+	s.declared = &declared
 	o.start, o.sent, o.queries = s.has, s.count, a.Queries
 	w := Welcome{Version: Version, Replica: s.info.Replica, Cluster: s.info.Cluster, Epoch: s.info.Epoch, After: s.has}
 	if err := o.write(w.Append(nil)); err != nil {
@@ -292,7 +306,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 }
 
 // resume goes on after the record that an application had last. Records that it has dealt with and could not acknowledge are
-// not delivered to it again; nobody knows their results any more, so they are empty. The caller holds the lock.
+// not delivered to it again; their results are unknown. The caller holds the lock.
 func (s *Server) resume(o *owner, a *Attach) error {
 	after := a.After
 	if l := s.earlier; after.Less(s.last) && s.last == l.position() && a.Way == app.EnginesWay && l.open != nil {
@@ -340,11 +354,11 @@ func (s *Server) resume(o *owner, a *Attach) error {
 				"attach it to the replica that its state is of", after, s.last)}
 	}
 	s.has, s.lost, s.way = after, false, a.Way
-	if a.Again {
+	if a.Again && !s.offered.Less(after) { // it has kept the results of one frame, which this server must have sent
 		s.has, end = s.last, 0
 	}
 	for i := range end {
-		s.acknowledge([]byte{})
+		s.acknowledge(unknown)
 		if i == end-1 {
 			s.passed(&rest[i])
 		}
@@ -352,12 +366,18 @@ func (s *Server) resume(o *owner, a *Attach) error {
 	return nil
 }
 
-// skipKnown acknowledges records in hand that the application has had from this replica before that started again; nobody knows
-// their results any more. The caller holds the lock.
+// skipKnown acknowledges the records in hand that the application got before this replica restarted. Their results are
+// unknown. The caller holds the lock.
 func (s *Server) skipKnown() {
 	for len(s.rest()) > 0 && !s.skip.Less(PositionOf(&s.rest()[0])) {
-		s.acknowledge([]byte{})
+		s.acknowledge(unknown)
 	}
+}
+
+// current reports whether the attached process has exactly the state after the last acknowledged record. The caller
+// holds the lock.
+func (s *Server) current() bool {
+	return s.owner != nil && s.has == s.last && !s.lost && !s.bare && s.point == nil && s.jump == nil
 }
 
 // rest is the records in hand that have not been acknowledged. The caller holds the lock.

@@ -274,7 +274,8 @@ func TestResume(t *testing.T) {
 	}
 	p.answer(got)
 	results := <-done
-	if len(results) != 6 || string(results[0]) != "4.1" || len(results[1]) != 0 || len(results[2]) != 0 || string(results[3]) != "5.2" {
+	if len(results) != 6 || string(results[0]) != "4.1" || !s.Unknown(results[1]) || !s.Unknown(results[2]) ||
+		string(results[3]) != "5.2" {
 		t.Fatalf("%q", results)
 	}
 }
@@ -379,7 +380,7 @@ func TestReplicaStartsAgain(t *testing.T) {
 		if first == "application" {
 			done = deliver(s, batch(1, 3))
 		}
-		if results := <-done; len(results) != 6 || len(results[5]) != 0 {
+		if results := <-done; len(results) != 6 || !s.Unknown(results[5]) {
 			t.Fatalf("skipped: %q", results)
 		}
 		done = deliver(s, batch(4, 6))
@@ -388,7 +389,7 @@ func TestReplicaStartsAgain(t *testing.T) {
 			t.Fatalf("%d records, the first %v", len(records), PositionOf(&records[0]))
 		}
 		p.answer(records)
-		if results := <-done; len(results) != 6 || len(results[0]) != 0 || len(results[3]) == 0 {
+		if results := <-done; len(results) != 6 || !s.Unknown(results[0]) || string(results[3]) != "5.2" {
 			t.Fatalf("%q", results)
 		}
 		if err := s.Close(); err != nil {

@@ -22,7 +22,8 @@ type snapshot struct {
 }
 
 // Snapshot implements app.Snapshotter: the state of the process after the last record that it has acknowledged. It is app.ErrNoSnapshot
-// without a process, and while that still writes the one before: a process whose snapshots take longer than the time between two
+// without a process, with one that is ahead of its replica, and while it still writes the one before:
+// a process whose snapshots take longer than the time between two
 // checkpoints would otherwise never end one.
 func (s *Server) Snapshot() (app.Snapshot, error) {
 	s.mu.Lock()
@@ -30,6 +31,10 @@ func (s *Server) Snapshot() (app.Snapshot, error) {
 	if o == nil || s.way != app.EnginesWay {
 		s.mu.Unlock()
 		return nil, app.ErrNoSnapshot
+	}
+	if !s.current() {
+		defer s.mu.Unlock()
+		return nil, fmt.Errorf("%w: the application has the state after %s, not after %s", app.ErrNoSnapshot, s.has, s.last)
 	}
 	if before := o.snapshot; before != nil {
 		s.mu.Unlock()

@@ -88,6 +88,7 @@ func (s *Server) await(j *jump) error {
 // jumped ends a jump. The caller holds the lock.
 func (s *Server) jumped() {
 	s.last, s.earlier, s.jump, s.bare = s.jump.at, s.jump, nil, false
+	s.offered = Position{}
 	s.wake()
 }
 
@@ -205,10 +206,10 @@ func (s *Server) lose(o *owner) {
 	s.wake()
 }
 
-// unknown is the result of a record that the application was not given.
+// unknown is the result of a record that the application was not given, or whose result did not arrive.
 var unknown = []byte{0}
 
-// Unknown reports whether a result of Deliver is none: the application was not given the record.
+// Unknown reports whether a result of Deliver is none, because no process has returned one.
 func (s *Server) Unknown(result []byte) bool { return len(result) == 1 && &result[0] == &unknown[0] }
 
 // skipLost passes over records that a process without the state before them cannot use, up to its own transfer point. The caller

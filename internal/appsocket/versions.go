@@ -38,3 +38,39 @@ func (o *owner) act(buf []byte, next *app.Record) ([]byte, error) {
 	o.acts = s.version + 1
 	return Role{uint32(s.version), next.Ordinal}.Append(buf), nil
 }
+
+// Govern sets the application version of the running epoch, and the check that a process must pass to attach. admits
+// may be nil; it is called under the server's lock.
+func (s *Server) Govern(version int, admits func(way app.Way, since int) error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.admits = version, admits
+	if s.declared != nil {
+		s.way = s.declared.wayAt(version)
+	}
+}
+
+// Declared reports whether Way is known: a process has attached that knows the version of the running epoch.
+func (s *Server) Declared() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.declared != nil && s.newest >= s.running
+}
+
+// SnapshotsSince is that of app.LateSnapshotter, as the process that attached last has declared it.
+func (s *Server) SnapshotsSince() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.declared == nil {
+		return 0
+	}
+	return int(s.declared.Since)
+}
+
+// wayAt is the way of the process while the cluster has an application version.
+func (a *Attach) wayAt(version int) app.Way {
+	if version < int(a.Since) {
+		return app.NoWay
+	}
+	return a.Way
+}

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/group"
 )
 
 // application is what the deliverer sees of an app.Application: the same calls whatever way that has to state that it lacks. Only the
@@ -37,6 +36,11 @@ type process interface {
 	// Snapshot is app.Snapshotter's, if its way is the engine's.
 	Snapshot() (app.Snapshot, error)
 	Attend(request, restart func())
+	// Govern sets the application version of the running epoch, on which Way depends, and the check that a process must
+	// pass to attach; see Options.Admits.
+	Govern(version int, admits func(way app.Way, since int) error)
+	// Declared reports whether Way is that of a process that can run in this epoch.
+	Declared() bool
 	Jump(at app.Position, open func() (io.ReadCloser, error)) error
 	// Replace is Jump for a process whose state is wrong, even if it says that it has what is after that record.
 	Replace(at app.Position, open func() (io.ReadCloser, error)) error
@@ -55,24 +59,23 @@ var unknown = []byte{0}
 // isUnknown reports whether it is that very result.
 func isUnknown(result []byte) bool { return len(result) == 1 && &result[0] == &unknown[0] }
 
-// Outlives reports whether an application that starts anew has a way to the state of the one before.
-func Outlives(a app.Application) bool {
-	_, ok := a.(process)
-	return ok || app.WayOf(a) != app.NoWay
+// Outlives reports whether an application that restarts can get its state without replaying every record, at an
+// application version. A separate process counts as able to: it may keep its state itself.
+func Outlives(a app.Application, version int) bool {
+	return IsProcess(a) || WayAt(a, version) != app.NoWay
 }
 
-// newApplication is a as the deliverer sees it. request asks for a transfer point; it does not wait. wrong says that
-// the state of a process of its own is.
-func newApplication(a app.Application, self group.ID, epoch uint32, request, restart func(), wrong bool) application {
+// newApplication is o.App as the deliverer sees it.
+func newApplication(o *Options) application {
+	a := o.App
 	if f, ok := a.(process); ok {
-		f.Attend(request, restart)
-		return &following{app: f, wrong: wrong}
+		return &following{app: f, wrong: o.Wrong}
 	}
-	switch app.WayOf(a) {
+	switch WayAt(a, o.Version) {
 	case app.EnginesWay:
 		return &restorable{a.(app.Snapshotter)}
 	case app.OwnWay:
-		return &transferring{app: a.(app.Transferrer), self: int(self), epoch: epoch, request: request}
+		return &transferring{app: a.(app.Transferrer), self: int(o.Self), epoch: o.Epoch, request: o.Request}
 	}
 	return &plain{app: a}
 }

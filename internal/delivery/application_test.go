@@ -205,7 +205,7 @@ func TestJumps(t *testing.T) {
 	at := app.Position{Ordinal: 9, Index: 1}
 	open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("nine")), nil }
 	next := []app.Record{{Ordinal: 10, Index: 1, Total: 1, Origin: 1, Client: [32]byte{1}, Payload: []byte("+")}}
-	s := newApplication(&saved{}, 1, 1, nil, nil, false)
+	s := newApplication(&Options{App: &saved{}})
 	if err := s.jump(at, open); err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +219,7 @@ func TestJumps(t *testing.T) {
 	if err := s.jump(at, func() (io.ReadCloser, error) { return nil, broken }); !errors.Is(err, broken) {
 		t.Error(err)
 	}
-	p := newApplication(app.Func(func(app.Record) []byte { return nil }), 1, 1, nil, nil, false)
+	p := newApplication(&Options{App: app.Func(func(app.Record) []byte { return nil })})
 	if err := p.jump(at, open); err == nil || !strings.Contains(err.Error(), "app.Snapshotter") {
 		t.Error(err)
 	}

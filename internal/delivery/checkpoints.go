@@ -35,6 +35,8 @@ type Due struct {
 	Delivered uint64   // records up to there
 	Digest    [32]byte // of the stream up to there
 	Records   uint32   // of the ordinal itself
+	// Content says what follows the head of the checkpoint. The Deliverer sets it before Make and Sketch.
+	Content Content
 	// Worked says that the application has executed something since it went on from a checkpoint, so that its snapshot
 	// shows whether it computes what the others do.
 	Worked bool
@@ -48,16 +50,24 @@ func (d *Due) At() app.Position { return app.Position{Ordinal: d.State.Ordinal, 
 // Checkpoint is one that is here, so that a replica, or its application, can go on after it.
 type Checkpoint struct {
 	Due  *Due
-	Open func() (io.ReadCloser, error) // the application's snapshot; nil if there is none
+	Open func() (io.ReadCloser, error) // the data that Due.Content describes; nil if there is none
 	// Wrong says that the snapshot, which was made here, is not to be restored: f+1 others have another one.
 	Wrong bool
 }
 
 // jump is what the application has to follow: where the stream goes on although what was before was not delivered.
 type jump struct {
-	at   app.Position
-	open func() (io.ReadCloser, error) // a snapshot as of it; nil if there is none
+	at      app.Position
+	open    func() (io.ReadCloser, error) // a snapshot or history as of it; nil if there is none
+	content Content                       // of open, as far as the head says
+	sum     [32]byte                      // digest of the stream up to it
 }
 
 // jump is what an application that goes on after c has to follow.
-func (c *Checkpoint) jump() *jump { return &jump{c.Due.At(), c.Open} }
+func (c *Checkpoint) jump() *jump {
+	content := c.Due.Content
+	if content == Unlabelled && c.Due.State.Begins == 0 { // only the last checkpoint of an epoch can have a history
+		content = Snapshot
+	}
+	return &jump{c.Due.At(), c.Open, content, c.Due.Digest}
+}

@@ -21,6 +21,7 @@ type Options struct {
 	Epoch       uint32 // in which the stream began
 	Running     uint32 // the epoch that runs
 	Version     int    // … and as which version of itself the application acts in it
+	Rules       int    // protocol version of the epoch that runs
 	Records     *Records
 	Replies     *reply.Store
 	Checkpoints Checkpoints
@@ -36,6 +37,11 @@ type Options struct {
 	// kept. Later says that a checkpoint with the records of earlier epochs comes first.
 	History *history.File
 	Later   bool
+
+	// Admits returns an error if a process of this way may not attach; since is its SnapshotsSince. Uses is told the way
+	// of the application before its first result or checkpoint, and may wait for the disk. Both may be nil.
+	Admits func(way app.Way, since int) error
+	Uses   func(way app.Way)
 
 	// Wrong says that a process of its own which is the application may have a state that f+1 others have contradicted.
 	Wrong bool
@@ -65,6 +71,11 @@ type Deliverer struct {
 	panicked    bool          // … which did so at one of them
 	ended       chan struct{} // closed when the application will never be called again
 
+	has        app.Position    // last record whose effect the application has
+	recent     *history.Window // of an application without snapshots
+	unrecorded uint64          // records up to this ordinal are from before ContentRules, and stay out of recent
+	reported   bool            // Options.Uses has been called
+
 	// State of RecordStep.
 	executed []effect.Delivery // spare memory
 	// missing is a checkpoint that the stream must install and that is not here. A replica that replays its log has only
@@ -83,38 +94,56 @@ func newDeliverer(o Options, calls application) *Deliverer {
 	if o.Clock == nil {
 		o.Clock = systemClock{time.Now()}
 	}
-	return &Deliverer{o: o, calls: calls, queries: newQueries(o.Clock), ended: make(chan struct{})}
+	d := &Deliverer{o: o, calls: calls, queries: newQueries(o.Clock), ended: make(chan struct{})}
+	d.recent = history.NewWindow(recentBytes)
+	calls.attend(o.Request, o.Records.restart)
+	if p, ok := o.App.(process); ok {
+		p.Govern(o.Version, o.Admits)
+	}
+	return d
 }
 
 // New returns the deliverer of a replica. The caller runs Record and Deliver, each on a goroutine of its own, or
 // calls RecordStep and DeliverStep itself.
 func New(o Options) *Deliverer {
-	if _, ok := o.App.(process); ok && o.Wrong {
-		o.Records.mu.Lock()
-		o.Records.distrust()
-		o.Records.mu.Unlock()
-	}
-	calls := newApplication(o.App, o.Self, o.Epoch, o.Request, o.Records.restart, o.Wrong)
-	if p, ok := calls.(*plain); ok {
-		p.o = &o
-		o.Records.mu.Lock()
+	d := newDeliverer(o, newApplication(&o))
+	o.Records.mu.Lock()
+	defer o.Records.mu.Unlock()
+	switch d.calls.(type) {
+	case *following:
+		if o.Wrong {
+			o.Records.distrust()
+		}
+	case *plain:
 		o.Records.backlog.early = o.Later
-		o.Records.mu.Unlock()
 	}
-	return newDeliverer(o, calls)
+	return d
 }
 
 // Succeed returns the deliverer that goes on with the same application, which notices nothing, in the next epoch. The
 // old one has ended.
 func (d *Deliverer) Succeed(o Options) *Deliverer {
-	d.calls.attend(o.Request, o.Records.restart)
-	if p, ok := d.calls.(*plain); ok {
-		p.succeed(&o)
+	calls := d.calls
+	if _, ok := calls.(*plain); ok { // it may have snapshots from this version on
+		calls = newApplication(&o)
 	}
-	next := newDeliverer(o, d.calls)
-	next.worked, next.versions = d.worked, d.versions
+	next := newDeliverer(o, calls)
+	next.worked, next.versions, next.has = d.worked, d.versions, d.has
+	// Before ContentRules, the replicas of a process that restarted at different times have different windows.
+	if !IsProcess(o.App) || d.o.Rules >= ContentRules {
+		next.recent, next.unrecorded = d.recent, d.unrecorded
+	} else {
+		next.unrecorded = o.Records.Position().Ordinal
+	}
 	next.versions.before = d.o.Version
 	next.failure.Store(d.failure.Load())
+	if o.History != nil { // the stream is at the end of the previous epoch, or about to jump there
+		before := int64(0)
+		if d.o.History != nil {
+			before = d.o.History.Size()
+		}
+		o.History.Follow(o.Records.Position().Ordinal, before)
+	}
 	return next
 }
 
@@ -140,12 +169,53 @@ func (d *Deliverer) Name() string {
 	return fmt.Sprintf("%T", d.o.App)
 }
 
+// errUnread says that the data of a checkpoint could not be read.
+var errUnread = errors.New("cannot read the checkpoint")
+
+// mostReads is how often a checkpoint is read: a damaged one is fetched from other replicas.
+const mostReads = 4
+
 // jump lets the application follow a jump.
 func (d *Deliverer) jump(to *jump) error {
+	defer d.o.Records.relived()
 	d.versions.told = false
-	if p, ok := d.calls.(*plain); ok && to.open != nil {
-		return d.relive(p, to)
+	for reads := 1; ; reads++ {
+		err := d.install(to)
+		if !errors.Is(err, errUnread) || reads == mostReads {
+			return err
+		}
+		d.o.Log.Warn("cannot read a checkpoint to its end; trying to get it from other replicas", "error", err)
+		again, missing := d.o.Checkpoints.After(to.at.Ordinal)
+		if missing != nil || again.Open == nil {
+			return errors.Join(err, missing)
+		}
+		to = again.jump()
 	}
+}
+
+// install gives the application the state of a checkpoint: records are replayed, and only a snapshot is restored.
+func (d *Deliverer) install(to *jump) error {
+	content, release, err := to.identify()
+	defer release()
+	d.unrecorded = 0
+	if err != nil {
+		return fmt.Errorf("%w of ordinal %d: %w", errUnread, to.at.Ordinal, err)
+	}
+	switch records := content == History || content == Recent; {
+	case records && IsProcess(d.o.App):
+		return d.replayToProcess(to)
+	case content == History && d.calls.way() != app.OwnWay:
+		return d.replay(to)
+	case records:
+		to = &jump{at: to.at}
+	}
+	d.recent.Reset()
+	return d.skipTo(to)
+}
+
+// skipTo lets the application continue after a record without the records up to there.
+func (d *Deliverer) skipTo(to *jump) error {
+	d.has = to.at
 	d.o.Missed(to.at.Ordinal)
 	d.worked = false
 	if err := d.calls.jump(to.at, to.open); err != nil {
@@ -169,7 +239,7 @@ func (d *Deliverer) checkpoint(due *Due) error {
 	defer d.taking.Store(false)
 	var taken app.Snapshot
 	err := Guarded(func() (err error) {
-		taken, err = d.calls.snapshot(due)
+		taken, err = d.snapshot(due)
 		return err
 	})
 	switch {
@@ -191,6 +261,37 @@ func (d *Deliverer) checkpoint(due *Due) error {
 	}
 	d.o.Checkpoints.Make(due, taken)
 	return nil
+}
+
+// snapshot is the application's part of a checkpoint, nil if it has none. It sets due.Content.
+func (d *Deliverer) snapshot(due *Due) (taken app.Snapshot, err error) {
+	content := Snapshot
+	switch {
+	case !d.declared():
+		err = fmt.Errorf("%w: no process has attached yet", app.ErrNoSnapshot)
+	case d.calls.way() == app.NoWay:
+		taken, content, err = d.records(due)
+	default:
+		taken, err = d.calls.snapshot(due)
+	}
+	if due.Content = Nothing; taken != nil {
+		due.Content = content
+	}
+	return taken, err
+}
+
+// declared reports whether the way of the application is known.
+func (d *Deliverer) declared() bool {
+	p, ok := d.o.App.(process)
+	return !ok || p.Declared()
+}
+
+// report calls Options.Uses after the application has dealt with something.
+func (d *Deliverer) report() {
+	if !d.reported && d.o.Uses != nil && d.declared() && !ended(d.stop) {
+		d.reported = true
+		d.o.Uses(d.calls.way())
+	}
 }
 
 // fail stops calling the application, for good: it has not seen what follows, so it can no longer answer correctly. A
@@ -226,14 +327,18 @@ func (d *Deliverer) sayBehind() {
 	}
 }
 
-// reply makes the results of a batch known to who may ask here, and what became of updates that took no effect. Results
+// reply publishes the results of a batch, and the updates that took no effect or whose result is unknown. Results
 // are copied to memory of their own: the application may use its buffers again, and a short result that is part of a
 // long payload does not keep that.
 func (d *Deliverer) reply(replies []reply.Reply, batch []app.Record, results [][]byte, dropped []effect.Refusal) []reply.Reply {
 	size := 0
 	for i := range batch {
 		r := &batch[i]
-		if !r.Update() || isUnknown(results[i]) || !d.o.Asks(r.Client) {
+		if !r.Update() || !d.o.Asks(r.Client) {
+			continue
+		}
+		if isUnknown(results[i]) {
+			dropped = append(dropped, effect.Refusal{Client: r.Client, Seq: r.Seq, Why: reply.Unknown})
 			continue
 		}
 		size += len(results[i])

@@ -7,57 +7,78 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/history"
-	"github.com/primebft/prime/internal/reply"
 )
 
-// An application that has no way to state that it lacks is given every record when it starts. Those of the epoch that
-// runs come from the replica's log. Those of earlier ones are in the checkpoint with which the epoch began, as if they
-// were the application's snapshot.
+// An application without snapshots comes to its state only by records.
+//
+// In the replica's process it is given every record when it starts. Those of the running epoch come from the log. Those
+// of earlier epochs are the history in the checkpoint with which the epoch began.
+//
+// As a separate process it keeps its state itself, and its replica keeps neither the whole log nor the history. Under
+// ContentRules every checkpoint contains the most recent records instead, so that the process can follow its replica
+// to a checkpoint, such as the end of an epoch. Both kinds write these, and so have equal checkpoints within an epoch.
 
-// plain is such an application.
-type plain struct {
-	app app.Application
-	o   *Options     // of who delivers
-	has app.Position // last record that it has dealt with
-}
+// recentBytes is the size of the most recent records in a checkpoint. All replicas must use the same value.
+const recentBytes = 16 << 20
 
-func (p *plain) way() app.Way       { return app.NoWay }
-func (p *plain) lost() bool         { return false }
-func (p *plain) attend(_, _ func()) {}
+// plain is such an application in the replica's process.
+type plain struct{ app app.Application }
 
-func (p *plain) deliver(batch []app.Record) ([][]byte, error) {
-	if p.o.History != nil {
-		if at := batch[0].Position(); !history.Follows(p.has, at) {
-			return nil, fmt.Errorf("the application was not given the records between %s and %s: start the replica again",
-				p.has, at)
-		}
-		if err := p.o.History.Add(batch); err != nil {
-			p.o.Broke(err)
-		}
+func (p *plain) deliver(batch []app.Record) ([][]byte, error) { return deliver(p.app, batch) }
+func (p *plain) snapshot(*Due) (app.Snapshot, error)          { return nil, nil }
+func (p *plain) way() app.Way                                 { return app.NoWay }
+func (p *plain) lost() bool                                   { return false }
+func (p *plain) attend(_, _ func())                           {}
+
+func (p *plain) jump(at app.Position, open func() (io.ReadCloser, error)) error {
+	if open != nil {
+		return fmt.Errorf("cannot install the checkpoint at %s: it contains a snapshot, and this replica's application has "+
+			"none; run the application of the other replicas, which implements app.Snapshotter", at)
 	}
-	p.has = batch[len(batch)-1].Position()
-	return deliver(p.app, batch)
-}
-
-func (p *plain) jump(at app.Position, _ func() (io.ReadCloser, error)) error {
 	return fmt.Errorf("the records up to %s are held by no replica any more, and the application has no way to get the "+
 		"state without them: implement app.Snapshotter, or app.Transferrer, or raise the limits of what is kept ([limits] "+
 		"in cluster.toml)", at)
+}
+
+// keep adds a batch to the history and to the recent records, if the application needs them or may turn out to.
+func (d *Deliverer) keep(batch []app.Record, version int) error {
+	if d.o.History != nil {
+		if at := batch[0].Position(); !history.Follows(d.has, at) {
+			return fmt.Errorf("the application was not given the records between %s and %s: start the replica again",
+				d.has, at)
+		}
+		if err := d.o.History.Add(batch); err != nil {
+			d.o.Broke(err)
+		}
+	}
+	d.has = batch[len(batch)-1].Position()
+	switch {
+	case d.declared() && d.calls.way() != app.NoWay:
+		d.recent.Reset()
+	case !IsProcess(d.o.App) || d.o.Rules >= ContentRules && batch[0].Ordinal > d.unrecorded:
+		d.recent.Add(batch, version)
+	}
+	return nil
 }
 
 // errNoHistory says why a replica has no records for the checkpoint with which an epoch ends.
 var errNoHistory = fmt.Errorf("%w: this replica has not kept all records, because it is ephemeral or no operators "+
 	"were installed when it started", app.ErrNoSnapshot)
 
-// snapshot is all records, for the checkpoint with which an epoch ends, and nothing for others.
-func (p *plain) snapshot(due *Due) (app.Snapshot, error) {
-	if due.State.Begins == 0 {
-		return nil, nil
+// records is what a checkpoint contains of an application without snapshots; nil if it contains nothing.
+func (d *Deliverer) records(due *Due) (app.Snapshot, Content, error) {
+	last := due.State.Begins != 0
+	switch {
+	case last && d.o.History != nil:
+		return &whole{d.o.History, d.o.Version, due.Digest, d.o.Checkpoints}, History, nil
+	case last && d.o.Rules >= ContentRules && d.recent.Complete():
+		return d.recent.Snapshot(), History, nil
+	case last && !IsProcess(d.o.App):
+		return nil, Nothing, errNoHistory
+	case d.o.Rules >= ContentRules:
+		return d.recent.Snapshot(), Recent, nil
 	}
-	if p.o.History == nil {
-		return nil, errNoHistory
-	}
-	return &whole{p.o.History, p.o.Version, due.Digest, p.o.Checkpoints}, nil
+	return nil, Nothing, nil
 }
 
 // whole is every record of the stream, up to a checkpoint.
@@ -96,60 +117,93 @@ func (w *whole) WriteTo(to io.Writer) (int64, error) {
 // Release implements app.Snapshot.
 func (*whole) Release() {}
 
-// errUnread says that the records of earlier epochs could not be read.
-var errUnread = errors.New("the records of earlier epochs cannot be read")
-
-// mostReads is how often they are read: a part that is damaged comes from others.
-const mostReads = 4
-
-// relive gives an application the records of earlier epochs that it has not dealt with.
-func (d *Deliverer) relive(p *plain, to *jump) error {
-	defer d.o.Records.relived()
-	for reads := 1; ; reads++ {
-		err := d.read(p, to)
-		if !errors.Is(err, errUnread) || reads == mostReads {
-			return err
-		}
-		d.o.Log.Warn("the records of earlier epochs cannot be read to their end; others have them, too", "error", err)
-		again, missing := d.o.Checkpoints.After(to.at.Ordinal)
-		if missing != nil || again.Open == nil {
-			return errors.Join(err, missing)
-		}
-		to = again.jump()
-	}
-}
-
-// read gives it those that can be read.
-func (d *Deliverer) read(p *plain, to *jump) error {
+// replay gives the application the records of a history that it has not dealt with.
+func (d *Deliverer) replay(to *jump) error {
 	from, err := to.open()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnread, err)
 	}
 	defer func() { _ = from.Close() }()
-	var replies []reply.Reply
-	for r := history.NewReader(from); ; {
+	r := history.NewReader(from)
+	err = replay(r, &d.has, to.at, func(batch []app.Record) error {
 		if d.interrupted.Load() {
 			return errEnding
 		}
-		batch, err := r.Batch(p.has, batchRecords, batchBytes)
+		if err := d.versions.act(d.o.App, r.Version(), batch[0].Ordinal); err != nil {
+			return err
+		}
+		if _, ok := d.calls.(*plain); ok {
+			d.recent.Add(batch, r.Version())
+		}
+		results, err := d.calls.deliver(batch)
+		if err == nil {
+			d.replies = d.reply(d.replies[:0], batch, results, nil)
+		}
+		return err
+	})
+	if err == nil && d.o.History != nil {
+		d.o.History.Follow(to.at.Ordinal, r.Bytes())
+	}
+	return err
+}
+
+// replayToProcess gives a separate process those records of a checkpoint that it lacks. The socket refuses a process
+// that also lacks earlier ones.
+func (d *Deliverer) replayToProcess(to *jump) error {
+	from, err := to.open()
+	if err != nil {
+		return fmt.Errorf("%w: %w", errUnread, err)
+	}
+	defer func() { _ = from.Close() }() // the checkpoint stays in its store until then
+	start := to.at
+	switch first, err := history.NewReader(from).Batch(app.Position{}, 1, 1); {
+	case errors.Is(err, io.EOF):
+	case err != nil:
+		return fmt.Errorf("%w: %w", errUnread, err)
+	case first[0].Ordinal == 1:
+		start = app.Position{}
+	default: // the position of the record before is unknown, so the first ordinal only marks the start
+		start = first[len(first)-1].Position()
+	}
+	if err := d.load(to); err != nil {
+		return fmt.Errorf("%w: %w", errUnread, err)
+	}
+	// This rewinds the socket, which then skips the records that the process has. It also waits for the process.
+	d.o.Missed(start.Ordinal)
+	if err := d.calls.jump(start, nil); err != nil {
+		return err
+	}
+	if d.has = start; d.calls.way() == app.OwnWay {
+		return d.skipTo(&jump{at: to.at})
+	}
+	return d.replay(to)
+}
+
+// load replaces the recent records by those of a checkpoint.
+func (d *Deliverer) load(c *jump) error {
+	from, err := c.open()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = from.Close() }()
+	return d.recent.Load(from)
+}
+
+// replay calls each with the records of a history after has, in batches, and advances has. The history ends at end.
+func replay(r *history.Reader, has *app.Position, end app.Position, each func([]app.Record) error) error {
+	for {
+		batch, err := r.Batch(*has, batchRecords, batchBytes)
 		if len(batch) > 0 {
-			if err := d.versions.act(d.o.App, r.Version(), batch[0].Ordinal); err != nil {
+			last := batch[len(batch)-1].Position() // the application may change the batch
+			if err := each(batch); err != nil {
 				return err
 			}
-			results, err := deliver(p.app, batch)
-			if err != nil {
-				return err
-			}
-			p.has = batch[len(batch)-1].Position()
-			replies = d.reply(replies[:0], batch, results, nil)
+			*has = last
 		}
 		switch {
-		case errors.Is(err, io.EOF) && p.has.Less(to.at):
-			return fmt.Errorf("%w: they end at %s, and the epoch before did at %s", errUnread, p.has, to.at)
+		case errors.Is(err, io.EOF) && has.Less(end):
+			return fmt.Errorf("%w: its history ends at %s instead of %s", errUnread, *has, end)
 		case errors.Is(err, io.EOF):
-			if p.o.History != nil {
-				p.o.History.Follow(to.at.Ordinal, r.Bytes())
-			}
 			return nil
 		case err != nil:
 			return fmt.Errorf("%w: %w", errUnread, err)
@@ -162,16 +216,4 @@ func (r *Records) relived() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.backlog.early = false
-}
-
-// succeed lets the application go on in the next epoch, whose records are kept in a file of their own. The stream is
-// where the epoch before has ended, or it is about to jump there.
-func (p *plain) succeed(o *Options) {
-	before := int64(0)
-	if p.o.History != nil {
-		before = p.o.History.Size()
-	}
-	if p.o = o; o.History != nil {
-		o.History.Follow(o.Records.Position().Ordinal, before)
-	}
 }

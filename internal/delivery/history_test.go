@@ -25,7 +25,8 @@ func (e *elsewhere) After(ordinal uint64) (*Checkpoint, error) {
 	if e.came++; e.open == nil {
 		return nil, errors.New("nobody has it")
 	}
-	return &Checkpoint{Due: &Due{State: &effect.State{Ordinal: ordinal}, Records: 1}, Open: e.open}, nil
+	due := &Due{State: &effect.State{Ordinal: ordinal}, Records: 1, Content: History}
+	return &Checkpoint{Due: due, Open: e.open}, nil
 }
 
 // TestRecordsOfEarlierEpochs: an application without snapshots gets those records of earlier epochs that it has not
@@ -52,16 +53,16 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 		if d.o.Records.Waiting() <= 1<<20 {
 			t.Error("the replica does not wait for the application")
 		}
-		if _, err := d.calls.deliver(all[:10]); err != nil { // before it was away
+		if _, err := d.deliver(all[:10]); err != nil { // before it was away
 			t.Fatal(err)
 		}
-		err := d.jump(&jump{at: all[ordinals-1].Position(), open: opens(b.Len() / 3 * 2)})
+		err := d.jump(&jump{at: all[ordinals-1].Position(), open: opens(b.Len() / 3 * 2), content: History})
 		if others == nil {
 			if err == nil || len(given) == ordinals {
 				t.Errorf("%d records were given, of those that are missing, too: %v", len(given), err)
 			}
 			next := app.Record{Epoch: 2, Ordinal: uint64(ordinals + 1), Index: 1, Total: 1}
-			if _, err := d.calls.deliver([]app.Record{next}); err == nil {
+			if _, err := d.deliver([]app.Record{next}); err == nil {
 				t.Error("it is given what follows records that it lacks")
 			}
 			continue

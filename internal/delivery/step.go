@@ -117,6 +117,9 @@ func (d *Deliverer) take(t *turn) Step {
 	case err != nil:
 		return d.fail(err)
 	}
+	if t.jump != nil || len(t.batch) > 0 {
+		d.report()
+	}
 	if len(t.batch) > 0 {
 		d.worked = true
 		d.replies = d.reply(d.replies[:0], t.batch, results, t.dropped)

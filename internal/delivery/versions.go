@@ -53,5 +53,8 @@ func (d *Deliverer) deliver(batch []app.Record) ([][]byte, error) {
 	if err := d.versions.act(d.o.App, version, batch[0].Ordinal); err != nil {
 		return nil, err
 	}
+	if err := d.keep(batch, version); err != nil {
+		return nil, err
+	}
 	return d.calls.deliver(batch)
 }

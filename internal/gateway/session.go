@@ -371,6 +371,9 @@ func (s *session) deliver(r reply.Reply) {
 	case effect.Crowded: // another replica may have room for the client
 		s.refuse(r.Seq, clientwire.Overloaded)
 		return
+	case reply.Unknown: // the client goes on waiting for other replicas
+		s.refuse(r.Seq, clientwire.Duplicate)
+		return
 	case effect.Silent: // it ended an epoch, and has no place in the stream
 		s.refuse(r.Seq, clientwire.ResultLost)
 		return

@@ -68,11 +68,7 @@ func (r *Reader) Next() (next app.Record, err error) {
 	if _, err := io.ReadFull(r.from, b[:]); err != nil {
 		return next, torn(err, io.ErrUnexpectedEOF)
 	}
-	next = app.Record{
-		Epoch: binary.LittleEndian.Uint32(b[0:]), Ordinal: binary.LittleEndian.Uint64(b[4:]),
-		Index: binary.LittleEndian.Uint32(b[12:]), Total: binary.LittleEndian.Uint32(b[16:]), Origin: int(b[20]),
-		Client: [32]byte(b[21:]), Seq: binary.LittleEndian.Uint64(b[53:]), Time: int64(binary.LittleEndian.Uint64(b[61:])),
-	}
+	next = parse(b[:])
 	if r.bytes += recordSize; isMark(&next) {
 		return next, nil
 	}
@@ -89,6 +85,15 @@ func (r *Reader) Next() (next app.Record, err error) {
 	r.last = next.Position()
 	r.bytes += int64(len(next.Payload))
 	return next, nil
+}
+
+// parse decodes a canonical record without its payload.
+func parse(b []byte) app.Record {
+	return app.Record{
+		Epoch: binary.LittleEndian.Uint32(b[0:]), Ordinal: binary.LittleEndian.Uint64(b[4:]),
+		Index: binary.LittleEndian.Uint32(b[12:]), Total: binary.LittleEndian.Uint32(b[16:]), Origin: int(b[20]),
+		Client: [32]byte(b[21:]), Seq: binary.LittleEndian.Uint64(b[53:]), Time: int64(binary.LittleEndian.Uint64(b[61:])),
+	}
 }
 
 // begin reads the head.
@@ -164,6 +169,22 @@ func (r *Reader) Batch(after app.Position, records, size int) (batch []app.Recor
 func Follows(last, next app.Position) bool {
 	return next == app.Position{Ordinal: last.Ordinal, Index: last.Index + 1} ||
 		next == app.Position{Ordinal: last.Ordinal + 1, Index: 1}
+}
+
+// Sum is the digest of the stream that a history contains, up to an ordinal or to its end.
+func Sum(from io.Reader, last uint64) ([32]byte, error) {
+	var chain app.Chain
+	for r := NewReader(from); ; {
+		next, err := r.Next()
+		switch {
+		case errors.Is(err, io.EOF), err == nil && next.Ordinal > last:
+			return chain.Sum, nil
+		case err != nil:
+			return [32]byte{}, err
+		case !isMark(&next):
+			chain.Add(next)
+		}
+	}
 }
 
 // Join writes one history of several parts, each of which goes on where the one before has ended, from the first record

@@ -178,7 +178,7 @@ func (c *checkpoints) lay(d *delivery.Due, s app.Snapshot) (differed int64, err 
 	}
 	defer w.Abort()
 	w.Gentle = true
-	if err := fill(w, c.wants, d, s); err != nil {
+	if err := fill(w, c.wants, c.labelled(d), s); err != nil {
 		return 0, err
 	}
 	return w.Lay()

@@ -41,11 +41,11 @@ func (n *Node) Attestation(ordinal uint64) (a reconfig.Attestation, ok bool) {
 
 // StateOf reads the head of a checkpoint of any cluster: the state of the core, and whether the application's follows.
 func StateOf(head []byte) (s *effect.State, snapshot bool, err error) {
-	d, snapshot, err := parseHead(head, 0)
+	d, _, err := parseHead(head, 0)
 	if err != nil {
 		return nil, false, err
 	}
-	return d.State, snapshot, nil
+	return d.State, hasState(d.Content), nil
 }
 
 // errOtherBlocks says that what was to be put into a store is not the checkpoint that it was said to be.

@@ -39,7 +39,8 @@ const ephemeralRoom = 1 << 30
 //
 // Which of those that are due are made, and which are needed for another start, the host decides.
 type checkpoints struct {
-	n      int // replicas
+	n      int  // replicas
+	labels bool // heads say whether a snapshot or a history follows
 	store  *snapshot.Store
 	agent  *transfer.Agent
 	host   *host.Host
@@ -112,7 +113,7 @@ func (n *Node) openCheckpoints(g group.Group, store *snapshot.Store) {
 	}
 	c := &checkpoints{
 		n: g.N(), store: store, host: n.loop.host, events: n.loop.events, log: n.log, tasks: newMailbox[func()](),
-		news:  make(chan struct{}, 1),
+		news: make(chan struct{}, 1), labels: n.cfg.Cluster.Rules >= delivery.ContentRules,
 		jumps: map[uint64]*delivery.Checkpoint{}, held: map[uint64]int{},
 		trust: n.trust, newest: n.trust.Right(), origin: n.origin,
 		follow: func(ordinal uint64) { n.records.KeepFrom(ordinal, n.keptForReaders()) },
@@ -317,7 +318,7 @@ func (c *checkpoints) write(d *delivery.Due, s app.Snapshot) (m blocks.Manifest,
 	if err != nil {
 		return m, err
 	}
-	if err = fill(w, func() bool { return c.overtaken(d.State.Ordinal) }, d, s); err != nil {
+	if err = fill(w, func() bool { return c.overtaken(d.State.Ordinal) }, c.labelled(d), s); err != nil {
 		w.Abort()
 		return m, err
 	}

@@ -30,7 +30,7 @@ func (n *Node) openHistory(a app.Application, o Options) error {
 	}
 	_, err := reconfig.ReadOperators(n.cfg.Dir)
 	changes := n.changes != nil && (n.epoch > n.first || !errors.Is(err, fs.ErrNotExist))
-	if changes && !delivery.Outlives(a) {
+	if changes && !n.outlives(a) {
 		n.history, err = history.Create(options)
 	} else {
 		err = history.Remove(options)
@@ -41,9 +41,14 @@ func (n *Node) openHistory(a app.Application, o Options) error {
 	return nil
 }
 
+// outlives reports whether the application can get its state without every record, in this epoch.
+func (n *Node) outlives(a app.Application) bool {
+	return delivery.Outlives(a, n.cfg.Cluster.ApplicationVersion)
+}
+
 // Outlives says, as an error, what keeps the replica from writing the checkpoint with which the next epoch begins.
 func (n *Node) Outlives(a app.Application) error {
-	if err := n.CheckpointRoom(); err != nil || delivery.Outlives(a) {
+	if err := n.CheckpointRoom(); err != nil || n.outlives(a) {
 		return err
 	}
 	if !n.durable() {

@@ -124,6 +124,7 @@ type Node struct {
 	replies     *reply.Store
 	trust       *delivery.Trust // nil: the replica is ephemeral
 	history     *history.File   // nil: the application has a way to its state, or the cluster does not change
+	app         application
 
 	memory   *snapshot.Memory // has the checkpoints of an ephemeral replica
 	changes  *reconfig.Chain
@@ -271,16 +272,16 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 	if err != nil {
 		return err
 	}
-	if err := n.openHistory(a, o); err != nil {
+	if err := n.openApplication(a, store, o); err != nil {
 		return err
 	}
 	usable := func(ordinal uint64) bool {
 		_, err := store.Get(ordinal)
-		return err == nil && delivery.Outlives(a)
+		return err == nil && n.outlives(a)
 	}
 	var past *past
 	if n.durable() {
-		l.Log = &host.Log{MaxBytes: int64(n.cfg.Node.Storage.MaxBytes), Keeps: delivery.Outlives(a), Usable: usable}
+		l.Log = &host.Log{MaxBytes: int64(n.cfg.Node.Storage.MaxBytes), Keeps: n.outlives(a), Usable: usable}
 		if past, err = n.openLog(l, signer, o, len(store.List())); err != nil {
 			return err
 		}
@@ -313,6 +314,7 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 		}, Ready: n.executed.ready, Progress: n.loop.nudge, Missed: n.missed,
 		Request: n.RequestTransfer, Asks: n.asks, Replaying: n.loop.restoring.Load, Broke: n.broke, Crash: n.defective,
 		Wrong: n.trust.Wrong(from), History: n.history, Later: n.epoch > n.first && (!n.silent || o.Remains),
+		Rules: n.cfg.Cluster.Rules, Admits: n.admits, Uses: n.uses,
 	}
 	if o.Heir != nil {
 		n.deliver = o.Heir.deliver.Succeed(deliver)

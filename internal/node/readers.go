@@ -34,12 +34,12 @@ func (n *Node) Checkpoint() (follower.Checkpoint, bool) {
 	if err != nil {
 		return follower.Checkpoint{}, false
 	}
-	due, snapshot, err := parseStreamHead(block)
+	due, _, err := parseStreamHead(block)
 	if err != nil {
 		return follower.Checkpoint{}, false
 	}
 	c := follower.Checkpoint{Ordinal: newest.Ordinal, Digest: newest.Digest, Sum: due.Digest, Records: due.Records,
-		Snapshot: snapshot}
+		Snapshot: hasState(due.Content)}
 	n.toldCheckpoint.Store(&c)
 	return c, true
 }

@@ -189,6 +189,8 @@ func (c *Client) resolve(r reply.Reply) {
 		c.finish(r.Seq, Result{}, c.node.Load().Crowded())
 	case effect.Silent: // it ends the epoch, and has no place in the stream
 		c.finish(r.Seq, Result{Client: c.id, Seq: r.Seq}, nil)
+	case reply.Unknown:
+		c.finish(r.Seq, Result{}, ErrResultLost)
 	case effect.Oversized:
 		c.finish(r.Seq, Result{}, node.ErrOversized)
 	case effect.Duplicate: // the result of the first is the result, if that was not before this replica can remember

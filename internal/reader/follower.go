@@ -216,7 +216,9 @@ func (f *Follower) jump(c follower.Checkpoint, here *snapshot.Checkpoint) (err e
 	at := app.Position{Ordinal: c.Ordinal, Index: c.Records}
 	switch {
 	case here != nil:
-		err = f.driver.Restore(at, func() (io.ReadCloser, error) { return here.Application(), nil })
+		var has delivery.Position
+		has.Ordinal, has.Digest = f.Position()
+		err = f.driver.Install(has, at, c.Sum, func() io.ReadCloser { return here.Application() })
 		if err == nil { // its blocks need not come again with the next one
 			err = f.Session.o.Store.Keep(c.Ordinal)
 		}

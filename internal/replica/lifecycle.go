@@ -55,7 +55,7 @@ type lifecycle struct {
 func (o *opening) newLifecycle(cfg config.Config, a app.Application, changes *reconfig.Chain,
 	roll *reconfig.Roll) (*lifecycle, error) {
 	m := membership.Config{Cluster: cfg.Cluster, Former: former(cfg), Self: cfg.Node.ID,
-		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(a),
+		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(a, cfg.Cluster.ApplicationVersion),
 		IsMember: func(c *config.Cluster) bool {
 			next := cfg
 			next.Cluster = *c

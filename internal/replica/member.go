@@ -110,6 +110,10 @@ func (m member) check(d *reconfig.Document) error {
 	if err := m.lifecycle.Config().CheckChange(d); err != nil {
 		return err
 	}
+	from, to := m.cfg.Cluster.ApplicationVersion, d.Change.Next.ApplicationVersion
+	if err := delivery.CheckSnapshotsStay(m.replica.app, from, to); err != nil {
+		return fmt.Errorf("r%d cannot change: %w", m.cfg.Node.ID, err)
+	}
 	return m.tries(d)
 }
 
@@ -179,7 +183,8 @@ func (m member) noVotes() string {
 		return ""
 	}
 	why := m.canChange()
-	if why == nil && m.cfg.Node.Storage.Mode == config.StorageEphemeral && !delivery.Outlives(m.replica.app) {
+	outlives := delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion)
+	if why == nil && m.cfg.Node.Storage.Mode == config.StorageEphemeral && !outlives {
 		why = m.node.Outlives(m.replica.app)
 	}
 	if why == nil {

@@ -47,7 +47,7 @@ func (m member) survives() error {
 	if err := m.canChange(); err != nil {
 		return err
 	}
-	if !delivery.Outlives(m.replica.app) {
+	if !delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion) {
 		return fmt.Errorf("r%d has no state to go on from, because its application writes no snapshots: implement %T",
 			m.cfg.Node.ID, (*app.Snapshotter)(nil))
 	}

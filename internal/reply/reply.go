@@ -6,6 +6,10 @@ import (
 	"github.com/primebft/prime/internal/wire"
 )
 
+// Unknown is the Refused of an update that was executed, but whose result this replica's application did not return.
+// Its value is beyond those of package effect, and is never sent.
+const Unknown effect.Why = 200
+
 // Key names an update.
 type Key struct {
 	Client wire.ClientID

@@ -66,14 +66,14 @@ func (s *Store) Put(batch []Reply) {
 	s.run(calls)
 }
 
-// Refuse tells those who wait for these updates that they will have no record. A Duplicate whose result is remembered is
-// nobody's news: whoever waited for it has it.
+// Refuse tells those who wait for these updates that they will have no result. A Duplicate or Unknown whose result is
+// remembered is skipped: its waiters have that result.
 func (s *Store) Refuse(batch []effect.Refusal) {
 	calls := s.calls.Get().(*[]call)
 	s.mu.Lock()
 	for _, f := range batch {
 		r := Reply{Key: Key{Client: f.Client, Seq: f.Seq}, Refused: f.Why}
-		if _, held := s.place[r.Key]; held && f.Why == effect.Duplicate {
+		if _, held := s.place[r.Key]; held && (f.Why == effect.Duplicate || f.Why == Unknown) {
 			continue
 		}
 		s.resolve(&r, calls)

@@ -19,7 +19,8 @@ import (
 // packed are the files of a replica's folder that have no keys, no updates and no state. Everything else stays. Files
 // that stand in for mounted ones begin with the name of these.
 var packed = []string{"cluster.toml*", "cluster.started.toml", "cluster.former.toml", "node.toml*", "operators.toml*",
-	"last-run.json", "renewal.json", "ending.json", "given-up.json", "removed.json", "epochs/*.json"}
+	"last-run.json", "renewal.json", "ending.json", "given-up.json", "removed.json", "epochs/*.json",
+	"application.json"}
 
 // crashes are what a program printed when it crashed.
 var crashes = []string{"crash.txt", "crash.former.txt"}

@@ -103,7 +103,9 @@ func (c *Checkpoint) read(b []byte, i int) ([]byte, error) {
 		b = append(make([]byte, 0, n+size), b...)
 	}
 	b = b[:n+size]
-	if _, err := c.file.ReadAt(b[n:], pageSize+offset); err != nil {
+	if _, err := c.file.ReadAt(b[n:], pageSize+offset); errors.Is(err, io.EOF) { // not the end of a Stream
+		return b, fmt.Errorf("%w: %s: the file ends inside block %d", ErrDamaged, c.path, i)
+	} else if err != nil {
 		return b, fmt.Errorf("snapshot: %s: block %d: %w", c.path, i, err)
 	}
 	return b, nil

@@ -1,0 +1,96 @@
+package history
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+
+	"github.com/primebft/prime/app"
+)
+
+// Window holds the most recent records of a stream: as many whole ordinals as fit into a number of bytes. Its content
+// depends only on the records and their versions, not on how they were batched, or on whether it was loaded in between.
+type Window struct {
+	limit   int
+	records []byte // canonical records and marks; only appended to, so that Bytes can be read meanwhile
+	first   int    // application version of the oldest record
+	last    int    // application version of the newest record
+}
+
+// NewWindow returns an empty window of limit bytes.
+func NewWindow(limit int) *Window { return &Window{limit: limit} }
+
+// Reset empties the window.
+func (w *Window) Reset() { *w = Window{limit: w.limit} }
+
+// Add appends whole ordinals of one application version, and drops the oldest ones that no longer fit.
+func (w *Window) Add(batch []app.Record, version int) {
+	size := recordSize
+	for i := range batch {
+		size += recordSize + len(batch[i].Payload)
+	}
+	if held := len(w.records); cap(w.records)-held < size {
+		w.records = append(make([]byte, 0, 2*held+size), w.records...)
+	}
+	if len(w.records) == 0 {
+		w.first = version
+	} else if version != w.last {
+		w.records = mark(version).AppendCanonical(w.records)
+	}
+	w.last = version
+	for i := range batch {
+		w.records = batch[i].AppendCanonical(w.records)
+	}
+	for len(w.records) > 0 {
+		oldest := parse(w.records)
+		if isMark(&oldest) {
+			w.first = int(oldest.Seq)
+		} else if len(w.records) <= w.limit && oldest.Index == 1 {
+			return
+		}
+		w.records = w.records[recordSize+int(binary.LittleEndian.Uint32(w.records[recordSize-4:])):]
+	}
+}
+
+// Load replaces the content by the most recent records of a history, which may begin at any ordinal.
+func (w *Window) Load(from io.Reader) error {
+	w.Reset()
+	for r := NewReader(from); ; {
+		batch, err := r.Batch(app.Position{}, 1024, bufferSize)
+		if len(batch) > 0 {
+			w.Add(batch, r.Version())
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// Complete reports whether the window begins with the first record of the stream.
+func (w *Window) Complete() bool { return len(w.records) > 0 && parse(w.records).Ordinal == 1 }
+
+// Snapshot is the window as it is now, in the format of a history. A complete window has the bytes that Join writes.
+func (w *Window) Snapshot() app.Snapshot {
+	begin := head()
+	if w.first != 0 && len(w.records) > 0 {
+		begin = mark(w.first).AppendCanonical(begin)
+	}
+	return windowSnapshot{begin, w.records}
+}
+
+type windowSnapshot struct{ begin, records []byte }
+
+// WriteTo implements app.Snapshot.
+func (s windowSnapshot) WriteTo(to io.Writer) (int64, error) {
+	n, err := to.Write(s.begin)
+	if err != nil {
+		return int64(n), err
+	}
+	m, err := to.Write(s.records)
+	return int64(n + m), err
+}
+
+// Release implements app.Snapshot.
+func (windowSnapshot) Release() {}

@@ -1,0 +1,66 @@
+package history
+
+import (
+	"bytes"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/primebft/prime/app"
+)
+
+func bytesOf(t *rapid.T, w *Window) []byte {
+	var b bytes.Buffer
+	if _, err := w.Snapshot().WriteTo(&b); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+// TestWindowIsBounded: a window keeps its limit and has the same bytes however its records were batched, also after it
+// was loaded from its own snapshot. While it is complete, these are the bytes of the history.
+func TestWindowIsBounded(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		limit := rapid.IntRange(100, 5000).Draw(t, "limit")
+		single, batched := NewWindow(limit), NewWindow(limit)
+		var chain app.Chain
+		joined, ordinal := head(), uint64(0)
+		for range rapid.IntRange(1, 12).Draw(t, "batches") {
+			version, file := rapid.IntRange(0, 2).Draw(t, "version"), InMemory(0)
+			var batch []app.Record
+			for range rapid.IntRange(1, 4).Draw(t, "ordinals") {
+				ordinal++
+				total := rapid.IntRange(1, 3).Draw(t, "total")
+				for i := range total {
+					batch = append(batch, app.Record{Ordinal: ordinal, Index: uint32(i + 1), Total: uint32(total),
+						Payload: make([]byte, rapid.IntRange(0, 100).Draw(t, "payload"))})
+					chain.Add(batch[len(batch)-1])
+				}
+				single.Add(batch[len(batch)-total:], version)
+			}
+			batched.Add(batch, version)
+			got := bytesOf(t, batched)
+			if !bytes.Equal(got, bytesOf(t, single)) || len(got) > headSize+recordSize+limit {
+				t.Fatalf("%d bytes in batches, %d by ordinal", len(got), len(bytesOf(t, single)))
+			}
+			if rapid.Bool().Draw(t, "restart") {
+				if err := batched.Load(bytes.NewReader(got)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if !single.Complete() {
+				continue
+			}
+			_ = file.Add(batch)
+			last, _ := file.Records()
+			var all bytes.Buffer
+			if _, err := Join(&all, version, chain.Sum, bytes.NewReader(joined), last); err != nil {
+				t.Fatal(err)
+			}
+			if joined = all.Bytes(); !bytes.Equal(got, joined) {
+				t.Fatal("a complete window differs from the history")
+			}
+		}
+	})
+}

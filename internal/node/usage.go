@@ -1,0 +1,139 @@
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/delivery"
+	"github.com/primebft/prime/internal/snapshot"
+)
+
+// ApplicationFile, in a durable replica's data directory, records how its application transfers state. Checkpoints
+// differ with that, so it may change only with the application version, at all replicas alike.
+const ApplicationFile = "application.json"
+
+// usage is the content of ApplicationFile.
+type usage struct {
+	First   uint32 `json:"first_epoch"` // of the stream; the record is void once the cluster has been reset
+	Version int    `json:"application_version"`
+	Way     string `json:"way"` // an app.Way
+}
+
+// application is what a replica knows of how its application transfers state.
+type application struct {
+	mu     sync.Mutex
+	used   usage   // zero if nothing is recorded for the application version that runs
+	stored *stored // of a data directory without ApplicationFile; nil if its checkpoints show nothing
+}
+
+// stored is the newest checkpoint of a data directory.
+type stored struct {
+	ordinal  uint64
+	snapshot bool
+}
+
+// openApplication checks that the application transfers state like the one that ran here before, and begins its
+// history. A separate process is checked when it attaches.
+func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Options) error {
+	process := delivery.IsProcess(a)
+	err := n.readUsage(store, process)
+	if err == nil && !process {
+		err = n.admits(delivery.WayAt(a, n.cfg.Cluster.ApplicationVersion), delivery.SnapshotsSince(a))
+	}
+	if err != nil {
+		return err
+	}
+	return n.openHistory(a, o)
+}
+
+// readUsage finds out which kind of application has used the data directory.
+func (n *Node) readUsage(store *snapshot.Store, process bool) error {
+	if !n.durable() {
+		return nil
+	}
+	var u usage
+	path := filepath.Join(n.cfg.Dir, ApplicationFile)
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, &u)
+	}
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%w: cannot read %s: %w; remove it and start the application that ran here last", ErrStorage,
+			path, err)
+	case u.First == n.first && u.Version == n.cfg.Cluster.ApplicationVersion:
+		n.app.used = u
+	case u.First != n.first:
+		if all := store.List(); len(all) > 0 {
+			newest := all[len(all)-1].Ordinal
+			// Release 3 could make an empty checkpoint before a process with snapshots had attached.
+			if content, err := contentAt(store, newest); err == nil && !(process && content == delivery.Nothing) {
+				n.app.stored = &stored{newest, content == delivery.Snapshot}
+			}
+		}
+	}
+	return nil
+}
+
+// admits returns an error if an application of this way would make other checkpoints than the one that ran here before.
+// since is its app.LateSnapshotter version, or 0. Any goroutine may call it.
+func (n *Node) admits(way app.Way, since int) error {
+	n.app.mu.Lock()
+	used, stored := n.app.used, n.app.stored
+	n.app.mu.Unlock()
+	has, version := way == app.EnginesWay, n.cfg.Cluster.ApplicationVersion
+	had, evidence := used.Way == app.EnginesWay.String(), ApplicationFile
+	switch {
+	case used.Way == way.String():
+		return nil
+	case used.Way != "":
+	case stored == nil || stored.snapshot == has || has && since > 0: // a late snapshotter may begin with a history
+		return nil
+	default:
+		had, evidence = stored.snapshot, fmt.Sprintf("checkpoint %d", stored.ordinal)
+	}
+	hint := ""
+	if used.Way != "" {
+		hint = " (if only this replica ran the wrong application, remove " + ApplicationFile + ")"
+	}
+	switch {
+	case had:
+		return fmt.Errorf("cannot remove snapshots from the application of r%d: it had them at application version %d "+
+			"(%s), so the records that it needs instead are not kept; run the application with snapshots%s", n.self, version,
+			evidence, hint)
+	case has && used.Way != app.OwnWay.String():
+		return fmt.Errorf("cannot add snapshots to the application of r%d: it had none at application version %d (%s), "+
+			"so its checkpoints would differ from those of its peers; implement app.LateSnapshotter with SnapshotsSince() "+
+			"= %d, install that at every replica, then run prime change application_version=%[4]d%s", n.self, version,
+			evidence, version+1, hint)
+	}
+	return fmt.Errorf("cannot change how the application of r%d transfers state: its way was %q (%s) and is now %q, so "+
+		"it could not exchange state with its peers; run the previous application%s", n.self, used.Way, evidence, way, hint)
+}
+
+// uses records the way of the application that has begun to execute the stream. The deliverer calls it before the first
+// result or checkpoint of that application.
+func (n *Node) uses(way app.Way) {
+	u := usage{n.first, n.cfg.Cluster.ApplicationVersion, way.String()}
+	n.app.mu.Lock()
+	known := n.app.used == u
+	n.app.used = u
+	n.app.mu.Unlock()
+	if known || !n.durable() {
+		return
+	}
+	text, err := json.Marshal(u)
+	if err == nil {
+		err = n.folder.Write(ApplicationFile, append(text, '\n'))
+	}
+	if err != nil {
+		n.log.Warn("cannot record how the application transfers state; the next start checks the newest checkpoint instead",
+			"file", ApplicationFile, "error", err)
+	}
+}
