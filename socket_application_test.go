@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -244,4 +245,28 @@ func TestSnapshotsAreAddedAtTheSocket(t *testing.T) {
 		}
 		c.agree(0, 1, 2, 3)
 	}
+}
+
+// TestMixedApplicationsRefuseAChange: under rules 5, applications without snapshots end an epoch with a history in the
+// replica's process, and with nothing at the socket. With two of each no checkpoint would become stable, so the
+// replicas warn and refuse to vote.
+func TestMixedApplicationsRefuseAChange(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
+	o, apps := c.newOperators(t), make([]headcount, 4)
+	for i := range 2 {
+		c.open(i, &apps[i])
+		c.pair(i+2, &apps[i+2], &apps[i+2])
+	}
+	c.submit(0, 1, 2, 3)
+	c.await("r1 warns of both peers", func() bool {
+		return strings.Contains(fmt.Sprint(c.all[0].Status()), "r3, r4 have another kind of application")
+	})
+	running := c.config(t, 1).Cluster
+	_, err := o.vote(t, running, 1, o.draft(t, running, "limits.sessions=20000"))
+	if err == nil || !strings.Contains(err.Error(), "r3, r4 have another kind of application") {
+		t.Errorf("vote of r1: %v", err)
+	}
+	c.submit(0, 2)
 }

@@ -134,6 +134,9 @@ func TestRecentRecords(t *testing.T) {
 	}
 	steady, _ := besideProcess(t, 0)
 	run(steady, 1, cut)
+	if !steady.Conflicts(PlainEmbedded) || steady.Conflicts(PlainProcess) || steady.Conflicts("of a later release") {
+		t.Error("only a peer that writes the whole history has another checkpoint")
+	}
 	want := run(steady, cut+1, cut+1)
 
 	absent, _ := besideProcess(t, 10)

@@ -73,6 +73,7 @@ type Deliverer struct {
 
 	has        app.Position    // last record whose effect the application has
 	recent     *history.Window // of an application without snapshots
+	outgrown   atomic.Bool     // see measure
 	unrecorded uint64          // records up to this ordinal are from before ContentRules, and stay out of recent
 	reported   bool            // Options.Uses has been called
 
@@ -135,6 +136,7 @@ func (d *Deliverer) Succeed(o Options) *Deliverer {
 	} else {
 		next.unrecorded = o.Records.Position().Ordinal
 	}
+	next.measure()
 	next.versions.before = d.o.Version
 	next.failure.Store(d.failure.Load())
 	if o.History != nil { // the stream is at the end of the previous epoch, or about to jump there

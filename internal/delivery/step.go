@@ -119,6 +119,7 @@ func (d *Deliverer) take(t *turn) Step {
 	}
 	if t.jump != nil || len(t.batch) > 0 {
 		d.report()
+		d.measure()
 	}
 	if len(t.batch) > 0 {
 		d.worked = true

@@ -68,6 +68,9 @@ func (w *Window) Load(from io.Reader) error {
 	}
 }
 
+// Size is how many bytes the window holds.
+func (w *Window) Size() int { return len(w.records) }
+
 // Complete reports whether the window begins with the first record of the stream.
 func (w *Window) Complete() bool { return len(w.records) > 0 && parse(w.records).Ordinal == 1 }
 

@@ -45,6 +45,8 @@ type Report struct {
 	Faulty []int  `json:"faulty,omitempty"`
 	// Addresses identifies the addresses in its cluster.toml. Release 3 does not send it.
 	Addresses []AddressHashes `json:"addresses,omitempty"`
+	// Application is the delivery.Kind of its application, or "unattached". Release 3 does not send it.
+	Application string `json:"application,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

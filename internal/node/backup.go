@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/blocks"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/snapshot"
 )
@@ -16,7 +17,15 @@ import (
 // A backup is a stable checkpoint, and a new cluster begins with one as survivors do (docs/adr/0051-backups.md).
 
 // Snapshots reports whether the replica's checkpoints have the state of its application.
-func (n *Node) Snapshots() bool { return n.deliver.Standing().Way == app.EnginesWay }
+// Until a separate process has attached, the one that ran here before counts.
+func (n *Node) Snapshots() bool {
+	if kind := n.deliver.Kind(); kind != "" {
+		return kind == delivery.WithSnapshots
+	}
+	n.app.mu.Lock()
+	defer n.app.mu.Unlock()
+	return n.app.used.Way == app.EnginesWay.String()
+}
 
 // Attestation is what the replica can sign of the checkpoint of an ordinal; false if it has none that is stable.
 func (n *Node) Attestation(ordinal uint64) (a reconfig.Attestation, ok bool) {

@@ -137,3 +137,9 @@ func (n *Node) uses(way app.Way) {
 			"file", ApplicationFile, "error", err)
 	}
 }
+
+// ApplicationKind is the kind of the replica's application; unknown until a separate process has attached.
+func (n *Node) ApplicationKind() delivery.Kind { return n.deliver.Kind() }
+
+// ConflictsWith reports whether a peer with this kind of application would end the epoch with another checkpoint.
+func (n *Node) ConflictsWith(peer delivery.Kind) bool { return n.deliver.Conflicts(peer) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/membership"
 	"github.com/primebft/prime/internal/operator"
 	"github.com/primebft/prime/internal/reconfig"
@@ -18,7 +19,8 @@ import (
 )
 
 // Replicas with different addresses or operators in their files order updates normally, but refuse each other's key
-// rotations. So each replica compares its files with its peers' reports, and warns. Nothing else depends on the result.
+// rotations. So each replica compares its files with its peers' reports, and warns.
+// For applications, see applications.go.
 
 const (
 	// compareEvery is how often a peer is asked that had no difference. One that had is asked every lookEvery.
@@ -40,10 +42,11 @@ const (
 
 // comparison holds the differences between a replica and its peers in one epoch. It is safe for concurrent use.
 type comparison struct {
-	opening *opening
-	cfg     *config.Config
-	digest  membership.Digest
-	hashes  []membership.AddressHashes
+	opening   *opening
+	cfg       *config.Config
+	digest    membership.Digest
+	hashes    []membership.AddressHashes
+	conflicts func(delivery.Kind) bool // see Node.ConflictsWith; nil: no kind does
 
 	mu    sync.Mutex
 	peers []comparedPeer // in the order of cfg.Cluster.Replicas
@@ -51,8 +54,10 @@ type comparison struct {
 
 // comparedPeer is the result of the last comparison with one peer. Its texts contain nothing that the peer has sent.
 type comparedPeer struct {
-	addresses, operators string // how they differ; empty: they do not, or it is unknown
-	unconfirmed          string // a difference of operators in the last report
+	addresses, operators string        // how they differ; empty: they do not, or it is unknown
+	unconfirmed          string        // a difference of operators in the last report
+	kind                 delivery.Kind // of its application
+	application          string        // how that conflicts
 
 	comparedAt, askAt time.Time
 	retry             time.Duration
@@ -61,6 +66,7 @@ type comparedPeer struct {
 func newComparison(o *opening, cfg *config.Config) *comparison {
 	o.lacks.End(troubles.PeerAddresses) // a new epoch replaces both files
 	o.lacks.End(troubles.PeerOperators)
+	o.lacks.End(troubles.PeerApplication)
 	return &comparison{opening: o, cfg: cfg, digest: cfg.Cluster.Digest(), hashes: membership.HashAddresses(&cfg.Cluster),
 		peers: make([]comparedPeer, len(cfg.Cluster.Replicas))}
 }
@@ -70,6 +76,8 @@ func newComparison(o *opening, cfg *config.Config) *comparison {
 // lifecycle runs.
 func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 	c := newComparison(r.opening, &t.cfg)
+	c.conflicts = t.node.ConflictsWith
+	t.comparison.Store(c)
 	if !r.opening.answers(t.cfg) || r.opening.Transport != nil {
 		return func() {}
 	}
@@ -139,7 +147,13 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 	if was.unconfirmed != "" { // one report is not enough: a peer rewrites operators.toml while its epoch begins
 		p.operators = operators
 	}
-	if p.addresses != "" || operators != "" {
+	if kind := delivery.Kind(report.Application); kind.Describe() != "" {
+		p.kind, p.application = kind, c.otherApplication(kind)
+	}
+	if p.application != was.application {
+		c.warn(troubles.PeerApplication, applicationRemedy, func(p *comparedPeer) string { return p.application })
+	}
+	if p.addresses != "" || operators != "" || p.application != "" || report.Application == unattached {
 		p.askAt = now.Add(compareGap)
 	}
 	if p.addresses != was.addresses {

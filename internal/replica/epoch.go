@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
@@ -23,17 +24,18 @@ import (
 
 // epochRuntime is the replica in one epoch of its cluster.
 type epochRuntime struct {
-	cfg       config.Config
-	group     group.Group
-	node      *node.Node
-	gateway   *gateway.Gateway // nil if it serves no clients
-	asked     *gateway.Asked   // what other replicas ask at the port for replicas
-	readers   *reader.Server
-	barriers  barriers
-	trials    trials       // of changes that may begin the next epoch
-	attested  attestations // checkpoints that it has signed for backups
-	lifecycle *lifecycle
-	fatal     error // with which the lifecycle has decided to end the replica
+	cfg        config.Config
+	group      group.Group
+	node       *node.Node
+	gateway    *gateway.Gateway // nil if it serves no clients
+	asked      *gateway.Asked   // what other replicas ask at the port for replicas
+	readers    *reader.Server
+	barriers   barriers
+	trials     trials       // of changes that may begin the next epoch
+	attested   attestations // checkpoints that it has signed for backups
+	lifecycle  *lifecycle
+	comparison atomic.Pointer[comparison] // with its peers; nil until the epoch runs
+	fatal      error                      // with which the lifecycle has decided to end the replica
 	// stateLost is closed when it is known that the replica has forgotten what it signed in this epoch.
 	stateLost chan struct{}
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ func (m member) State() operator.State {
 		Version: m.replica.opening.Version, Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed,
 		Leader: status.Leader, Faulty: status.Blacklist, Addresses: membership.HashAddresses(&m.cfg.Cluster),
 	}
+	s.Application = cmp.Or(string(m.node.ApplicationKind()), unattached)
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
 	s.Ends(m.node.Ending())
 	newest := m.node.Newest()
@@ -144,6 +146,9 @@ const readyTime = 5 * time.Second
 // ready says what keeps the replica from going on in another epoch.
 func (m member) ready() error {
 	if err := m.node.Outlives(m.replica.app); err != nil {
+		return err
+	}
+	if err := m.comparison.Load().checkApplications(); err != nil {
 		return err
 	}
 	again, enough := time.NewTicker(readyPoll), time.After(readyTime)

@@ -13,9 +13,10 @@ const (
 	Journal     = "journal"      // the log is not on the disk that it was given
 	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
 
-	PeerAddresses  = "peer-addresses"    // a peer has other addresses in its cluster.toml
-	PeerOperators  = "peer-operators"    // a peer has another operators.toml
-	EpochEnd       = "epoch-end"         // the epoch has its last ordinal, and its last checkpoint is overdue
-	CheckpointRoom = "checkpoint-memory" // the checkpoints of an ephemeral replica do not fit in memory
-	NoVotes        = "no-votes"          // the replica will refuse to vote for reconfigurations and key rotations
+	PeerAddresses   = "peer-addresses"    // a peer has other addresses in its cluster.toml
+	PeerOperators   = "peer-operators"    // a peer has another operators.toml
+	PeerApplication = "peer-application"  // a peer has a kind of application that makes other checkpoints
+	EpochEnd        = "epoch-end"         // the epoch has its last ordinal, and its last checkpoint is overdue
+	CheckpointRoom  = "checkpoint-memory" // the checkpoints of an ephemeral replica do not fit in memory
+	NoVotes         = "no-votes"          // the replica will refuse to vote for reconfigurations and key rotations
 )

@@ -1,0 +1,61 @@
+package delivery
+
+import "github.com/primebft/prime/app"
+
+// Kind is what decides an application's part of the checkpoints. Replicas report it to each other.
+type Kind string
+
+// The kinds of applications. The empty Kind is unknown.
+const (
+	WithSnapshots Kind = "snapshots"
+	OwnTransfer   Kind = "own"
+	PlainEmbedded Kind = "none"
+	PlainProcess  Kind = "none-socket"
+)
+
+// Describe is the kind in words; empty if this version does not know it.
+func (k Kind) Describe() string {
+	switch k {
+	case WithSnapshots:
+		return "with snapshots"
+	case OwnTransfer:
+		return "with its own state transfer"
+	case PlainEmbedded:
+		return "without snapshots, in the replica's process"
+	case PlainProcess:
+		return "without snapshots, at the socket"
+	}
+	return ""
+}
+
+// Kind is that of the application; unknown until a separate process has attached. Any goroutine may call it.
+func (d *Deliverer) Kind() Kind {
+	switch way := d.calls.way(); {
+	case !d.declared():
+		return ""
+	case way == app.EnginesWay:
+		return WithSnapshots
+	case way == app.OwnWay:
+		return OwnTransfer
+	case IsProcess(d.o.App):
+		return PlainProcess
+	}
+	return PlainEmbedded
+}
+
+// Conflicts reports whether a replica with an application of another kind would end the epoch with another checkpoint.
+// Any goroutine may call it.
+func (d *Deliverer) Conflicts(other Kind) bool {
+	own := d.Kind()
+	if own == "" || other.Describe() == "" || own == other {
+		return false
+	}
+	plain := func(k Kind) bool { return k == PlainEmbedded || k == PlainProcess }
+	return !plain(own) || !plain(other) || d.o.Rules < ContentRules || d.outgrown.Load()
+}
+
+// measure notes whether the history may no longer fit into the recent records when the epoch ends. Half of their size
+// is left for the updates between a vote and that end.
+func (d *Deliverer) measure() {
+	d.outgrown.Store(d.has != app.Position{} && (!d.recent.Complete() || d.recent.Size() > recentBytes/2))
+}
