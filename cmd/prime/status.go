@@ -119,7 +119,7 @@ func restoredText(r *reconfig.Restored) string {
 
 // troubleLabel is the word before a health warning.
 func troubleLabel(t prime.Trouble) string {
-	if t.Name == troubles.PeerAddresses || t.Name == troubles.PeerOperators {
+	if t.Name == troubles.PeerAddresses || t.Name == troubles.PeerOperators || t.Name == troubles.PeerApplication {
 		return "DIFFERS"
 	}
 	return "LACKS"
