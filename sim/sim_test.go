@@ -30,6 +30,9 @@ func notUnderRace(t *testing.T) {
 
 // TestSeeds runs worlds and expects no violation.
 func TestSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	last := uint64(*seeds)
 	if underRace {
