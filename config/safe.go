@@ -112,9 +112,9 @@ var safeRanges = []safeRange{
 	{"queues.request_bytes", nil, "sizes only what this replica sends; it accepts what the cluster's limits allow"},
 	{"queues.deliver_bytes", nil, "a full queue pauses this replica until its application has caught up"},
 	{"queues.ingress_bytes", nil, "a full queue pauses the reading of one peer, and an empty one takes any message"},
-	{"queues.history_bytes", func(n *Node) interval { return sizes(&n.Queues.HistoryBytes, 16*mib, 64<<30) },
-		"a replica that is behind needs f+1 peers that still hold what it missed (a durable replica keeps the value " +
-			"of its first start until the next epoch)"},
+	{"queues.history_bytes", func(n *Node) interval { return sizes(&n.Queues.HistoryBytes, MinHistoryBytes, 64<<30) },
+		"a replica that is behind needs f+1 peers that still hold what it missed (a log that was begun under rules 1 " +
+			"or by release 2 keeps a smaller value until the next epoch)"},
 	{"queues.reply_bytes", nil, ownClients},
 	{"queues.watch_bytes", nil, ownClients},
 	{"crypto.workers", nil, "one thread serves all peers in turn, and additional threads stay idle"},
@@ -216,3 +216,6 @@ func (c Config) sameApplication(first Config) error {
 	p.Line = lineOf(p)
 	return p
 }
+
+// MinHistoryBytes is the smallest safe value of queues.history_bytes.
+const MinHistoryBytes = 16 << 20

@@ -3,6 +3,7 @@ package host
 import (
 	"fmt"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/record"
 	"github.com/primebft/prime/internal/rules"
@@ -41,6 +42,11 @@ func (s *Shared) CoreConfig(l Local) core.Config {
 	if l.Log != nil && l.Log.Start.Behaviour != 0 {
 		b := &l.Log.Start.Began
 		c.Wall, c.Seed, c.Limits, c.Timing = b.Wall, b.Seed, b.Limits, b.Timing
+		// An earlier release may have recorded a history that is too short for peers to catch up from. A log of decisions
+		// replays alike with a longer one. A log that the core has to decide again might not.
+		if r := l.Log.Start.Rules; r != nil && r.Facts && c.Limits.HistoryBytes > 0 {
+			c.Limits.HistoryBytes = max(c.Limits.HistoryBytes, min(l.HistoryBytes, config.MinHistoryBytes))
+		}
 	}
 	return c
 }

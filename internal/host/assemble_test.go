@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/record"
 	"github.com/primebft/prime/internal/wire"
@@ -29,6 +30,7 @@ func singleShared(t *testing.T) (*Shared, Local) {
 	t.Helper()
 	c := config.Cluster{Epoch: 2, Rules: 5, Limits: config.DefaultLimits(),
 		Replicas: []config.Replica{{ID: 1, PublicKey: make([]byte, 32)}}}
+	c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals, c.Limits.CheckpointBytes = 4, 0, 0 // history is dropped early
 	shared, err := NewShared(c)
 	if err != nil {
 		t.Fatal(err)
@@ -153,6 +155,31 @@ func TestLegacyLogWithAValidDecision(t *testing.T) {
 	_, err = h.Restore(&past, func(_ *record.Entry, out *effect.Output) error { s.collect(out); return nil })
 	if !errors.Is(err, ErrMissedDecision) || !slices.Equal(s.stream, []string{"first"}) {
 		t.Errorf("replay delivers %q, and ends with %v", s.stream, err)
+	}
+}
+
+// TestRecordedHistoryBytesIsSafe: a log that was begun with an unsafe queues.history_bytes replays to the same stream
+// with the smallest safe value.
+func TestRecordedHistoryBytesIsSafe(t *testing.T) {
+	t.Parallel()
+	log := memory.New(0)
+	shared, l := singleShared(t)
+	l.Log, l.HistoryBytes = &Log{}, 1
+	if _, err := shared.OpenLog(log, l, false); err != nil {
+		t.Fatal(err)
+	}
+	h, err := shared.NewHost(l)
+	if err != nil {
+		t.Fatal(err)
+	}
+	old := &single{alone: &alone{Host: h, t: t, log: log, now: ms}}
+	want := slices.Repeat([]string{"update"}, 2*core.ViewWindow(shared.Limits()))
+	if old.execute(want...); h.Core().Status().Collected == 0 {
+		t.Fatal("the first run has dropped no history")
+	}
+	s := startSingle(t, log, 0)
+	if got := s.cfg.Core.Limits.HistoryBytes; got != config.MinHistoryBytes || !slices.Equal(s.stream, want) {
+		t.Errorf("the core keeps %d bytes of history, and replay delivers %d of %d updates", got, len(s.stream), len(want))
 	}
 }
 
