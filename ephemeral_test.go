@@ -128,8 +128,8 @@ func TestJoinedEphemeralReplica(t *testing.T) {
 		r.open(t)
 		reachAll(t, all, 2)
 		wantExecuted(t, 3, all...)
-		if _, err := all[0].Submit(within(t), []byte(host.Filler)); err != nil {
-			t.Fatal(err)
+		if _, err := all[0].Submit(within(t), []byte(host.Filler)); !errors.Is(err, prime.ErrFalseDecision) {
+			t.Fatalf("a filler is left out of the stream, and Submit returns %v", err)
 		}
 		submitRounds(t, r, "joined", 1)
 		o.change(t, running, config.Edits{}, 4)

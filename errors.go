@@ -16,7 +16,8 @@ var (
 	// ErrOversized says that an update is larger than the cluster allows. It has not been accepted.
 	ErrOversized = node.ErrOversized
 	// ErrFalseDecision says that an update looks like a decision to change the cluster, without the votes that this
-	// takes. It has not been accepted: operators change a cluster with prime change.
+	// takes, or has another payload that is reserved for ending an epoch. It has not been executed: operators change a
+	// cluster with prime change.
 	ErrFalseDecision = node.ErrFalseDecision
 	// ErrReplicaUpdates says that the cluster has replicas_submit = false. The update has not been accepted: submit it
 	// with a client's key.

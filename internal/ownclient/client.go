@@ -176,6 +176,11 @@ func (c *Client) enterAgain(number uint64, w *waiter) error {
 	return nil
 }
 
+// ErrReserved says that an update was ordered and then left out of the stream, as every reconfiguration certificate and
+// filler is. It wraps node.ErrFalseDecision.
+var ErrReserved = fmt.Errorf("%w: its payload is reserved for ending an epoch, so it was not executed; submit another "+
+	"payload", node.ErrFalseDecision)
+
 // resolve is called by the store of replies with everything about this client.
 func (c *Client) resolve(r reply.Reply) {
 	switch r.Refused {
@@ -187,8 +192,8 @@ func (c *Client) resolve(r reply.Reply) {
 		c.finish(r.Seq, Result{}, c.node.Load().NotIntroduced())
 	case effect.Crowded:
 		c.finish(r.Seq, Result{}, c.node.Load().Crowded())
-	case effect.Silent: // it ends the epoch, and has no place in the stream
-		c.finish(r.Seq, Result{Client: c.id, Seq: r.Seq}, nil)
+	case effect.Silent:
+		c.finish(r.Seq, Result{}, ErrReserved)
 	case reply.Unknown:
 		c.finish(r.Seq, Result{}, ErrResultLost)
 	case effect.Oversized:

@@ -207,7 +207,8 @@ func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, er
 	if _, ok := ballot.Decides(decision, 0); !ok {
 		return 0, errors.New("it is no decision of this epoch")
 	}
-	if _, err := m.replica.own.Do(ctx, ownclient.Request{Payload: decision}); err != nil {
+	_, err = m.replica.own.Do(ctx, ownclient.Request{Payload: decision})
+	if err != nil && !errors.Is(err, ownclient.ErrReserved) { // a decision is never part of the stream
 		return 0, err
 	}
 	if ending := m.node.Ending(); ending.Decided != 0 {
