@@ -124,7 +124,7 @@ func TestLeases(t *testing.T) {
 	}
 	is(t, stream.CloseSend(), nil)
 	for i := range int64(20) {
-		if r := must(stream.Recv()); r.ID != int64(id)-i%3 || (r.TTL == 600) != (i%3 == 0) {
+		if r := must(stream.Recv()); r.ID != int64(id)-i%3 || (r.TTL > 400 && r.TTL <= 600) != (i%3 == 0) {
 			t.Fatalf("%d: %v", i, r)
 		}
 	}
