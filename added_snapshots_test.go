@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/backup"
 	"github.com/primebft/prime/internal/node"
 )
 
@@ -282,4 +284,48 @@ func TestFollowerIsGivenAHistory(t *testing.T) {
 	if a.count.Load() != 3 || a.restores.Load() != 0 {
 		t.Errorf("the follower counts %d updates after %d calls of Restore", a.count.Load(), a.restores.Load())
 	}
+}
+
+// TestBackupOfAHistory: a backup that is taken before the first checkpoint with a snapshot contains the history. A new
+// cluster that begins with it replays that.
+func TestBackupOfAHistory(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p, reader := planForReader(t, 1)
+	c, o := newCounting(t, p), p.newOperators(t)
+	for i := range c.all {
+		c.open(i, &lateHeadcount{})
+	}
+	c.submit(0, 1, 2)
+	c.change(o, "application_version=1")
+	path := filepath.Join(t.TempDir(), "backup")
+	options := backup.Options{Cluster: c.config(t, 1).Cluster, Key: reader.Key, Log: slog.New(slog.DiscardHandler)}
+	if err := backup.Take(within(t), path, options); err != nil {
+		t.Fatal(err)
+	}
+	file, err := backup.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+
+	restored := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
+	o = restored.newOperators(t)
+	d, err := file.Change(restored.config(t, 1).Cluster, o.who, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Sign(o.key)
+	for i, r := range restored.all {
+		dir, err := backup.ReadFolder(r.dir)
+		if err == nil {
+			err = dir.Restore(within(t), d, file)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		restored.open(i, &lateHeadcount{})
+	}
+	restored.count = c.count
+	restored.submit(0, 1, 2, 3)
 }

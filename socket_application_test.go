@@ -180,6 +180,32 @@ func TestAbsentWithoutSnapshots(t *testing.T) {
 	}
 }
 
+// TestAbsentBesideSockets: a replica with the application in its process misses a reconfiguration, and its peers have
+// theirs at the socket. They keep the history for it, also after later checkpoints and a restart.
+func TestAbsentBesideSockets(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
+	o, apps := c.newOperators(t), make([]headcount, 3)
+	for i := range apps {
+		c.pair(i, &apps[i], &apps[i])
+	}
+	c.open(3, &headcount{})
+	c.submit(0, 3)
+	c.stop(3)
+	c.change(o, "limits.sessions=20000", 4)
+	for range 3 {
+		c.agree(0, 1, 2)
+	}
+	for i := range 2 {
+		c.pair(i, &apps[i], &apps[i])
+		c.submit(i)
+	}
+	c.open(3, &headcount{})
+	reach(t, c.all[3].Replica, 2)
+	c.submit(3)
+}
+
 // TestSocketClusterOfRelease3: a cluster of processes without snapshots changes from rules 5 to rules 6. Its replicas
 // agree on the recent records although one has restarted, its logs are still shortened, and a replica can miss a
 // change.

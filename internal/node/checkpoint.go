@@ -39,8 +39,9 @@ const ephemeralRoom = 1 << 30
 //
 // Which of those that are due are made, and which are needed for another start, the host decides.
 type checkpoints struct {
-	n      int  // replicas
-	labels bool // heads say whether a snapshot or a history follows
+	n      int    // replicas
+	began  uint64 // ordinal of a checkpoint that is kept for peers, or 0; see Node.historyForPeers
+	labels bool   // heads say whether a snapshot or a history follows
 	store  *snapshot.Store
 	agent  *transfer.Agent
 	host   *host.Host
@@ -113,7 +114,7 @@ func (n *Node) openCheckpoints(g group.Group, store *snapshot.Store) {
 	}
 	c := &checkpoints{
 		n: g.N(), store: store, host: n.loop.host, events: n.loop.events, log: n.log, tasks: newMailbox[func()](),
-		news: make(chan struct{}, 1), labels: n.cfg.Cluster.Rules >= delivery.ContentRules,
+		news: make(chan struct{}, 1), labels: n.cfg.Cluster.Rules >= delivery.ContentRules, began: n.began,
 		jumps: map[uint64]*delivery.Checkpoint{}, held: map[uint64]int{},
 		trust: n.trust, newest: n.trust.Right(), origin: n.origin,
 		follow: func(ordinal uint64) { n.records.KeepFrom(ordinal, n.keptForReaders()) },
@@ -399,6 +400,9 @@ func (c *checkpoints) pins() []uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := slices.Clone(c.needed)
+	if c.began != 0 {
+		all = append(all, c.began)
+	}
 	for ordinal := range c.held {
 		all = append(all, ordinal)
 	}

@@ -80,12 +80,29 @@ func (c *checkpoints) noteRoom(err error) {
 	}
 }
 
+// historyForPeers is the ordinal of the checkpoint with which the epoch began, if that is here with a history and the
+// replica has no history file; otherwise 0. The replica keeps that checkpoint, because a peer with an application
+// without snapshots in its process can only join with it, and needs f+1 peers that report it.
+func (n *Node) historyForPeers(a app.Application, store *snapshot.Store) uint64 {
+	if n.history != nil || n.outlives(a) && !delivery.IsProcess(a) {
+		return 0
+	}
+	if content, err := contentAt(store, n.beganAfter()); err != nil || content != delivery.History {
+		return 0
+	}
+	return n.beganAfter()
+}
+
 // Began is the checkpoint with which the epoch began, if it has the application's records; zero if there is none here.
 func (n *Node) Began() (t transfer.Target) {
-	if n.history == nil || n.Restoring() {
+	ordinal := n.began
+	if n.history != nil {
+		ordinal = n.history.Base()
+	}
+	if ordinal == 0 || n.Restoring() {
 		return t
 	}
-	from, err := n.checkpoints.store.Get(n.history.Base())
+	from, err := n.checkpoints.store.Get(ordinal)
 	if err != nil {
 		return t
 	}

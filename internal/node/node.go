@@ -125,6 +125,7 @@ type Node struct {
 	trust       *delivery.Trust // nil: the replica is ephemeral
 	history     *history.File   // nil: the application has a way to its state, or the cluster does not change
 	app         application
+	began       uint64 // see historyForPeers
 
 	memory   *snapshot.Memory // has the checkpoints of an ephemeral replica
 	changes  *reconfig.Chain

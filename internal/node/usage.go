@@ -46,10 +46,13 @@ func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Optio
 	if err == nil && !process {
 		err = n.admits(delivery.WayAt(a, n.cfg.Cluster.ApplicationVersion), delivery.SnapshotsSince(a))
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = n.openHistory(a, o)
 	}
-	return n.openHistory(a, o)
+	if err == nil {
+		n.began = n.historyForPeers(a, store)
+	}
+	return err
 }
 
 // readUsage finds out which kind of application has used the data directory.
