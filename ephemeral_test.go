@@ -293,17 +293,20 @@ func wantEnded(tb testing.TB, r *prime.Replica, want error) {
 }
 
 // TestResetAfterReconfiguration: an ephemeral cluster that was reconfigured and has stopped can still be given reset.
-// From then on it refuses reconfigurations.
+// That takes the configuration of its last epoch. From then on it refuses reconfigurations.
 func TestResetAfterReconfiguration(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 1, 2, 3, 4)
 	o, all := p.newOperators(t), p.residents(t)
-	running := o.change(t, p.config(t, 1).Cluster, config.Edits{})
+	stale := p.config(t, 1)
+	running := o.change(t, stale.Cluster, config.Edits{})
 	reachAll(t, all, 2)
 	lose(t, all...)
-	running.Reset = config.ResetAutomatic
+	stale.Cluster.Reset, running.Reset = config.ResetAutomatic, config.ResetAutomatic
+	_, err := prime.Open(stale, &ledger{})
+	wantRefusal(t, err, "has reached epoch 2")
 	for _, r := range all {
 		if err := os.WriteFile(filepath.Join(r.dir, config.ClusterFile), running.Encode(), 0o644); err != nil {
 			t.Fatal(err)
@@ -314,6 +317,6 @@ func TestResetAfterReconfiguration(t *testing.T) {
 	submitRounds(t, all[0], "after", 1)
 	wantExecuted(t, 1, all...)
 	running = p.config(t, 1).Cluster
-	_, err := o.vote(t, running, 1, o.draft(t, running))
+	_, err = o.vote(t, running, 1, o.draft(t, running))
 	wantRefusal(t, err, `reset = "automatic"`)
 }

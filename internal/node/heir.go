@@ -21,6 +21,9 @@ type Heir struct {
 	journal *journal // of the epoch that is over; nobody writes to it any more
 	updates *updates
 	doubt   bool // the replica may have forgotten what it signed, also in later epochs
+	// late says that the replica has not seen a rules 1 epoch end in this run. No peer could check its directory there,
+	// and the directory may be from before it signed in the next epoch.
+	late bool
 
 	// An ephemeral replica has these nowhere else.
 	memory *snapshot.Memory // its checkpoints
@@ -34,7 +37,18 @@ func (n *Node) Leave() (*Heir, error) {
 	return &Heir{
 		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
 		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
+		late: n.cfg.Cluster.Rules <= config.ReleaseRules && !n.silent && !n.sawEnd(),
 	}, err
+}
+
+// sawEnd reports whether the epoch has ended with this replica, and its end had not begun before the replica started.
+func (n *Node) sawEnd() bool {
+	select {
+	case <-n.over:
+		return n.last.Epoch != n.epoch
+	default:
+		return false
+	}
 }
 
 // Close ends what was to go on, because nothing does.

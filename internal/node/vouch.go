@@ -44,15 +44,19 @@ func (n *Node) remember(p *past, o Options) {
 	n.loop.past = p
 	// A folder that has been used, and is no copy, shows itself that this epoch has nothing of the replica yet.
 	fresh := n.cfg.New() || n.folder.Used() && !n.folder.Copied()
-	// With a transport of the program a marked directory is not checked again, so a new one is marked only afterwards.
+	// With a transport of the program a marked directory is checked less strictly, so a new one is marked afterwards.
 	unproven := n.blank() || o.OwnTransport && !n.folder.Used()
+	late := o.Heir != nil && o.Heir.late
+	if late { // this run has marked the directory, so the replica asks as it would after a restart
+		fresh, unproven = true, false
+	}
 	switch {
 	case n.silent:
 		n.loop.vouch = func(ctx context.Context, _ host.Memory) bool {
 			<-ctx.Done()
 			return false
 		}
-	case o.Vouch != nil && (o.Doubts || o.Heir == nil && n.doubt(p) || o.Heir != nil && o.Heir.doubt):
+	case o.Vouch != nil && (o.Doubts || late || o.Heir == nil && n.doubt(p) || o.Heir != nil && o.Heir.doubt):
 		n.unmarked = unproven || n.folder.Copied()
 		n.loop.vouch = func(ctx context.Context, m host.Memory) bool {
 			m.Self, m.Group, m.New = n.self, n.keyring.Group(), fresh
@@ -143,6 +147,15 @@ func (n *Node) mark() error {
 	}
 	// It stays a copy, or the folder of a replica that remembers nothing, for every start until the others have answered.
 	if n.unmarked {
+		return nil
+	}
+	return n.settle()
+}
+
+// MarkUsed writes the marker that the check for lost state has held back. In a cluster that can be reset, the next
+// start then resigns from this epoch.
+func (n *Node) MarkUsed() error {
+	if !n.unmarked {
 		return nil
 	}
 	return n.settle()

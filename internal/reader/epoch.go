@@ -56,7 +56,7 @@ func (s *Session) enter(cluster config.Cluster) {
 	}
 	for _, r := range cluster.Replicas {
 		if id := group.ID(r.ID); id != self {
-			e.links[id.Index()] = &link{session: s, epoch: e, id: id, address: asker.Address(r), why: "it is being called",
+			e.links[id.Index()] = &link{session: s, epoch: e, id: id, address: asker.Address(r), why: Dialing,
 				wake: make(chan struct{}, 1)}
 		}
 	}

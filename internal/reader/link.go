@@ -169,3 +169,6 @@ func signal(c chan struct{}) {
 	default:
 	}
 }
+
+// Dialing is Status.Why of a replica whose first dial has neither succeeded nor failed yet.
+const Dialing = "it is being called"

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/troubles"
 )
 
@@ -26,8 +27,12 @@ func (w *endWatch) look(r *Replica, t *epochRuntime) {
 	switch epoch := t.cfg.Cluster.Epoch; {
 	case w.looks < endLooks:
 	case r.opening.Transport != nil && r.changes.Find(t.node.Ending().Change) == nil:
-		r.abort(t, fmt.Errorf("%w: the cluster has decided to end epoch %d, but %s; open the replica again in epoch %d, "+
-			"where it reaches its peers' client ports or without WithTransport", ErrEpochEnded, epoch, r.endLacks(t), epoch))
+		remedy := "where it reaches its peers' client ports or without WithTransport"
+		if t.cfg.Node.Storage.Mode != config.StorageDurable {
+			remedy = "as a durable replica and without WithTransport, so that it gets a new key"
+		}
+		r.abort(t, fmt.Errorf("%w: the cluster has decided to end epoch %d, but %s; open the replica again in epoch %d, %s",
+			ErrEpochEnded, epoch, r.endLacks(t), epoch, remedy))
 	case !isClosed(t.node.Over()): // from then on the replica's state says what it waits for
 		warning = fmt.Sprintf("epoch %d has its last ordinal, and nothing is executed until it ends: %s", epoch,
 			r.endLacks(t))

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -189,6 +190,9 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 		return true
 	case out.Reset, r.roll != nil && out.Memory == host.Forgotten: // in a folder that does not show that
 		t.fatal = t.errReset()
+		if len(r.changes.After(t.cfg.Cluster.Epoch)) == 0 { // the next start is in this epoch, and must resign
+			t.fatal = cmp.Or(t.node.MarkUsed(), t.fatal)
+		}
 		return true
 	case l.memory != nil && (out.Memory == host.Complete || out.Memory == host.Assumed):
 		l.memory, l.sure = nil, out.Memory == host.Complete

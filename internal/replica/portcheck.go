@@ -17,7 +17,7 @@ var ErrNoBarrier = errors.New("barrier cannot reach a quorum")
 const (
 	// portPoll is how often the connections for barriers are compared with the transport's links.
 	portPoll = 250 * time.Millisecond
-	// portPolls is at how many polls in a row they must be missing. That is longer than the pause between two dials, so
+	// portPolls is at how many polls in a row they must have failed. That is longer than the pause between two dials, so
 	// a peer that has just restarted does not count as unreachable.
 	portPolls = 8
 )
@@ -47,13 +47,13 @@ func (p *portCheck) run(t *epochRuntime, s *reader.Session) {
 		case <-s.Done():
 			return
 		}
-		status, quorum := s.Status(), t.group.Quorum()
-		if missing++; status.Connected.Len() >= quorum || t.node.Connected() < quorum {
+		failed, quorum := failedLinks(s.Status().Why), t.group.Quorum()
+		if missing++; t.group.N()-len(failed) >= quorum || t.node.Connected() < quorum {
 			missing = 0
 		}
 		p.mu.Lock()
 		if missing >= portPolls {
-			p.fail(errPorts(&status))
+			p.fail(errPorts(failed))
 		} else if p.usable.Err() != nil {
 			p.usable, p.fail = context.WithCancelCause(context.Background())
 		}
@@ -76,13 +76,17 @@ func (p *portCheck) barrier(ctx context.Context, s *reader.Session) error {
 	return err
 }
 
-func errPorts(status *reader.Status) error {
-	var failed []string
-	for i, why := range status.Why {
-		if why != "" {
+// failedLinks describes the connections that have failed. A first dial that is still pending has not.
+func failedLinks(causes []string) (failed []string) {
+	for i, why := range causes {
+		if why != "" && why != reader.Dialing {
 			failed = append(failed, fmt.Sprintf("r%d: %s", i+1, why))
 		}
 	}
+	return failed
+}
+
+func errPorts(failed []string) error {
 	return fmt.Errorf("%w: with WithTransport, or without direct links, it uses the peers' client ports (%s); open the "+
 		"replicas without WithoutClients, at the client addresses of the cluster's configuration", ErrNoBarrier,
 		strings.Join(failed, "; "))

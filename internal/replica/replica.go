@@ -68,7 +68,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 }
 
 // lock locks the data directory. One in which an ephemeral replica has run can be used again only by a replica that
-// gets a new key, or waits for a reset.
+// gets a new key, waits for a reset, or starts in a later epoch.
 func (o *opening) lock(cfg config.Config) (*marker.Folder, error) {
 	folder, err := node.Lock(cfg)
 	switch {
@@ -82,12 +82,36 @@ func (o *opening) lock(cfg config.Config) (*marker.Folder, error) {
 	case resets(cfg):
 		return nil, fmt.Errorf("%w: a replica has run in %s, and cannot wait for the cluster's reset: %s; open all "+
 			"replicas without WithoutClients", marker.ErrUsed, cfg.Dir, o.noPort())
+	}
+	if folder := lockForLaterEpoch(cfg); folder != nil {
+		return folder, nil
+	}
+	switch {
 	case o.Transport != nil:
 		return nil, fmt.Errorf("%w. With WithTransport a replica cannot get a new key", err)
 	case !o.answers(cfg):
 		return nil, fmt.Errorf("%w. With WithoutClients and no direct links a replica does not get a new key", err)
 	}
 	return nil, err
+}
+
+// lockForLaterEpoch locks the directory of an ephemeral replica that has stored a change and stopped before it began
+// that epoch. It has signed nothing there, because the marker names an epoch first. The result is nil in other cases.
+func lockForLaterEpoch(cfg config.Config) *marker.Folder {
+	if cfg.Node.Storage.Mode == config.StorageDurable {
+		return nil
+	}
+	folder, err := marker.LockAgain(cfg.Dir)
+	if err != nil {
+		return nil
+	}
+	if chain, err := reconfig.OpenChain(cfg.Dir); err == nil {
+		if all := chain.After(0); len(all) > 0 && !folder.Begun(all[len(all)-1].Change.Epoch) {
+			return folder
+		}
+	}
+	_ = folder.Release()
+	return nil
 }
 
 // open starts a replica whose folder is locked.
@@ -117,7 +141,7 @@ func (o *opening) open(cfg config.Config, a app.Application, folder *marker.Fold
 	if err := o.listen(cfg); err != nil {
 		return nil, err
 	}
-	if err := consumeMoved(cfg); err != nil {
+	if err := o.consumeMoved(cfg, folder); err != nil {
 		return nil, o.refuse(err)
 	}
 	t, err := o.begin(cfg, a, folder, changes, roll, nil)

@@ -31,8 +31,13 @@ func openChain(cfg config.Config) (*reconfig.Chain, error) {
 	if err != nil || !resets(cfg) {
 		return chain, err
 	}
-	if all := chain.After(0); len(all) == 0 || all[len(all)-1].Change.Next.Reset != config.ResetForbidden {
+	all := chain.After(0)
+	if len(all) == 0 || all[len(all)-1].Change.Next.Reset != config.ResetForbidden {
 		return chain, nil
+	}
+	if newest := all[len(all)-1].Change.Epoch; newest > cfg.Cluster.Epoch {
+		return nil, fmt.Errorf("cannot enable reset: %s is of epoch %d, and the cluster has reached epoch %d; copy the "+
+			"file from a replica that has that epoch, and set reset there", config.ClusterFile, cfg.Cluster.Epoch, newest)
 	}
 	if err := os.Remove(filepath.Join(cfg.Dir, config.StartedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/marker"
 	"github.com/primebft/prime/internal/membership"
 	"github.com/primebft/prime/internal/node"
@@ -44,16 +45,16 @@ func (o *opening) chooseStateCheck(cfg config.Config, folder *marker.Folder) (st
 	if o.asks(cfg) && o.Transport == nil {
 		return askPeers, nil
 	}
-	if lost, err := pendingRekey(cfg); err != nil || lost != nil || !cfg.Speaks() { // the loss is known already
-		return directoryOnly, err
-	}
 	switch {
+	case !cfg.Speaks(): // it has no key to sign with
+		return directoryOnly, nil
 	case folder.Copied():
 		return o.checkCopy(cfg)
-	case folder.Used():
-		return directoryOnly, nil
-	case cfg.New():
+	case folder.Used(), cfg.New():
 		return o.checkNew(cfg), nil
+	}
+	if lost, err := pendingRekey(cfg); err != nil || lost != nil { // the loss is known already
+		return directoryOnly, err
 	}
 	return o.checkBlank(cfg)
 }
@@ -71,16 +72,22 @@ func (o *opening) checkCopy(cfg config.Config) (stateCheck, error) {
 		"the replicas without WithoutClients, or, %s", node.ErrStateLoss, cfg.Dir, o.noPort(), ifMoved(cfg))
 }
 
-// checkNew selects the check for a directory that claims to be new, as every directory does whose program keeps the
-// configuration elsewhere. The peers' client ports may be unreachable by design, so the replica waits for them only if
-// one of them contradicts that claim.
+// checkNew selects the check for a directory that may claim that the replica has signed nothing in this epoch. A new
+// one does, and so does a used one whose log is empty: an earlier check may not have finished. The node ignores
+// askPeers if the log is not empty. The peers' client ports may be unreachable by design, so the replica does not wait
+// for peers that are silent. It waits if any answer fails to confirm the claim.
 func (o *opening) checkNew(cfg config.Config) stateCheck {
-	self := cfg.Node.ID - 1
-	heard := func(r *membership.Report) bool { return self < len(r.Heard) && r.Heard[self] > 0 }
-	if o.asks(cfg) && len(o.survey(cfg, heard)) > 0 {
+	if o.asks(cfg) && len(o.survey(cfg, func(r *membership.Report) bool { return !confirmsNew(cfg, r) })) > 0 {
 		return askPeers
 	}
 	return directoryOnly
+}
+
+// confirmsNew reports whether a peer shows that it has heard nothing of this replica in this epoch. A peer that is in
+// another epoch, replays its log or has lost state shows nothing.
+func confirmsNew(cfg config.Config, r *membership.Report) bool {
+	heard := r.Witness(group.ID(r.Replica)).Heard
+	return r.Epoch == cfg.Cluster.Epoch && len(heard) == len(cfg.Cluster.Replicas) && heard[cfg.Node.ID-1] == 0
 }
 
 // checkBlank selects the check for a directory that has a configuration and keys, but is neither new nor used.
@@ -100,7 +107,10 @@ func (o *opening) checkBlank(cfg config.Config) (stateCheck, error) {
 	}
 	// Rules 1. Release 1 does not mark a directory as new, and its replicas answer no questions, so only evidence that the
 	// cluster has begun can refuse the start.
-	if begun := o.survey(cfg, func(r *membership.Report) bool { return r.Executed > 0 }); len(begun) > 0 {
+	begun := o.survey(cfg, func(r *membership.Report) bool {
+		return r.Epoch > cfg.Cluster.Epoch || r.Epoch == cfg.Cluster.Epoch && r.Executed > 0
+	})
+	if len(begun) > 0 {
 		return refuse(fmt.Sprintf("r%d has executed updates, and under rules 1 cannot tell whether this replica voted",
 			begun[0]), "replace the replica with prime change --replace-replica")
 	}
@@ -109,7 +119,7 @@ func (o *opening) checkBlank(cfg config.Config) (stateCheck, error) {
 	return acceptDirectory, nil
 }
 
-// survey asks each peer once for its state. It returns, ascending, those in the same epoch whose report matches.
+// survey asks each peer once for its state. It returns, ascending, those whose report matches.
 func (o *opening) survey(cfg config.Config, matches func(*membership.Report) bool) (ids []int) {
 	requests := &operator.Requests{Own: cfg.Key, Asker: o.asker(cfg)}
 	defer requests.Close()
@@ -123,7 +133,7 @@ func (o *opening) survey(cfg config.Config, matches func(*membership.Report) boo
 		asking.Go(func() {
 			a := requests.Ask(context.Background(), &membership.Request{Patience: cmp.Or(o.Survey, surveyTime),
 				Question: membership.Question{Topic: membership.AskReport, To: to}})
-			if a.Err == nil && a.Report.Epoch == cfg.Cluster.Epoch && matches(a.Report) {
+			if a.Err == nil && matches(a.Report) {
 				mu.Lock()
 				defer mu.Unlock()
 				ids = append(ids, r.ID)
@@ -135,14 +145,18 @@ func (o *opening) survey(cfg config.Config, matches func(*membership.Report) boo
 	return ids
 }
 
-// consumeMoved removes movedFile before the replica signs, so that no later copy of the directory carries it.
-func consumeMoved(cfg config.Config) error {
+// consumeMoved removes movedFile before the replica signs, so that no later copy of the directory carries it. If the
+// copy was accepted, the marker records that at once: the rest of the start may fail and be repeated.
+func (o *opening) consumeMoved(cfg config.Config, folder *marker.Folder) error {
 	err := os.Remove(filepath.Join(cfg.Dir, movedFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err = errors.Join(err, durable.SyncFolder(cfg.Dir)); err != nil {
 		return fmt.Errorf("cannot remove the file %q: %w; the data directory must be writable", movedFile, err)
+	}
+	if o.check == acceptDirectory && folder.Copied() {
+		return folder.Stay()
 	}
 	return nil
 }
