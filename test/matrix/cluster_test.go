@@ -1,0 +1,239 @@
+package matrix
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/ports"
+)
+
+// checkpointOrdinals is the distance between checkpoints.
+const checkpointOrdinals = 64
+
+// replica is one replica of a testCluster.
+type replica struct {
+	setup   // as of its next start
+	id      int
+	dir     string
+	process *cluster.Replica // nil while it is down
+	app     *cluster.Replica // the application's process; nil if there is none
+
+	snapshotsSince int // the application version that added snapshots
+}
+
+func (r *replica) String() string { return fmt.Sprintf("r%d (%v)", r.id, r.setup) }
+
+// testCluster is a cluster of processes, and everything that its replicas, applications and clients have reported.
+type testCluster struct {
+	t        *testing.T
+	dir      string
+	replicas []*replica
+	nodes    []*cluster.Replica // of the overlay network
+	epoch    uint32             // in which the replicas must be
+	seen     observations
+	began    time.Time
+}
+
+// newCluster creates a cluster of four or six replicas with f = 1, and starts them.
+func newCluster(t *testing.T, setups ...setup) *testCluster {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := &testCluster{t: t, dir: filepath.Join(t.TempDir(), "c"), epoch: 1, seen: newObservations()}
+	t.Cleanup(c.close)
+	base, err := ports.Reserve(2 * len(setups))
+	must(t, err)
+	must(t, tryPrime(t, "init", "--dir", c.dir, "--k", fmt.Sprint((len(setups)-4)/2), "--base-port", fmt.Sprint(base)))
+	c.began = time.Now()
+	shared := c.config()
+	shared.Limits.CheckpointOrdinals = checkpointOrdinals
+	must(t, os.WriteFile(filepath.Join(c.dir, config.ClusterFile), shared.Encode(), 0o644))
+	for i, s := range setups {
+		r := &replica{setup: s, id: i + 1, dir: filepath.Join(c.dir, fmt.Sprint("r", i+1))}
+		must(t, os.WriteFile(filepath.Join(r.dir, config.ClusterFile), shared.Encode(), 0o644))
+		c.replicas = append(c.replicas, r)
+	}
+	if slices.ContainsFunc(setups, setup.usesOverlay) {
+		c.startOverlay()
+	}
+	c.start(c.replicas...)
+	return c
+}
+
+// config is the operator's copy of cluster.toml.
+func (c *testCluster) config() config.Cluster {
+	c.t.Helper()
+	shared, err := config.LoadCluster(filepath.Join(c.dir, config.ClusterFile))
+	must(c.t, err)
+	return shared
+}
+
+// startOverlay starts an overlay network of two sites with one node each.
+func (c *testCluster) startOverlay() {
+	c.t.Helper()
+	const attachOffset = 100 // replicas attach so many ports above a node's address
+	base, err := ports.Reserve(attachOffset + 2)
+	must(c.t, err)
+	plan, half := "least_weight = \"1ms\"\n", len(c.replicas)/2
+	for i, site := range [][]*replica{c.replicas[:half], c.replicas[half:]} {
+		plan += fmt.Sprintf("[[site]]\nname = \"site-%d\"\nhosts = [\"127.0.0.1:%d\"]\nreplicas = [", i+1, base+i)
+		for _, r := range site {
+			plan += fmt.Sprint(r.id, ",")
+		}
+		plan += "]\n"
+	}
+	file, network := filepath.Join(c.dir, "plan.toml"), filepath.Join(c.dir, "net")
+	must(c.t, os.WriteFile(file, []byte(plan), 0o644))
+	must(c.t, tryPrime(c.t, "topology", "make", "--dir", network, "--cluster", c.dir, file))
+	for _, name := range []string{"n1", "n2"} {
+		dir := filepath.Join(network, name)
+		c.nodes = append(c.nodes, c.launch(name, dir, program(c.t, "prime"), "overlay", "--dir", dir))
+	}
+	for _, node := range c.nodes {
+		must(c.t, node.Ready(within(c.t)))
+	}
+}
+
+// launch starts a process whose log goes to a directory. Its standard output is that of an application.
+func (c *testCluster) launch(name, dir string, command ...string) *cluster.Replica {
+	c.t.Helper()
+	must(c.t, os.MkdirAll(dir, 0o700))
+	// With a dozen processes on a few cores, more threads only cost time.
+	p, err := cluster.Launch(name, 0, dir, command, []string{"GOMAXPROCS=1"},
+		func(line []byte) { c.seen.addPrinted(name, line) })
+	must(c.t, err)
+	return p
+}
+
+// configure writes a replica's node.toml.
+func (c *testCluster) configure(r *replica) {
+	c.t.Helper()
+	file := filepath.Join(r.dir, config.NodeFile)
+	text, err := os.ReadFile(file)
+	must(c.t, err)
+	node, err := config.ParseNode(file, text)
+	must(c.t, err)
+	node.Admin.Listen, node.Storage.Mode = config.AdminOff, config.StorageDurable
+	if r.storage == ephemeral {
+		node.Storage.Mode = config.StorageEphemeral
+	}
+	if r.usesOverlay() {
+		node.Network.Overlay, node.Network.Direct = filepath.Join("..", "net", "topology.toml"), r.transport == overlay
+	}
+	if r.usesSocket() {
+		node.App.Kind = "socket"
+	}
+	must(c.t, os.WriteFile(file, node.Encode(), 0o644))
+}
+
+// spawn starts a replica's process, and that of its application unless it runs already. The replica is prime run if
+// that has the necessary options.
+func (c *testCluster) spawn(r *replica) {
+	c.t.Helper()
+	c.configure(r)
+	name, member := fmt.Sprint("r", r.id), program(c.t, "member")
+	snapshots, since := fmt.Sprint("--snapshots=", r.hasSnapshots()), fmt.Sprint("--snapshots-since=", r.snapshotsSince)
+	command := []string{member, "replica", "--dir", r.dir, snapshots, since,
+		fmt.Sprint("--own-transport=", r.transport == own), fmt.Sprint("--no-clients=", r.port == noPort)}
+	if r.usesSocket() && r.transport != own && r.port == withPort {
+		command = []string{program(c.t, "prime"), "run", "--dir", r.dir}
+	}
+	r.process = c.launch(name, r.dir+"-log", command...)
+	if r.usesSocket() && r.app == nil {
+		r.app = c.launch(name, r.dir+"-app", member, "application", "--dir", r.dir, snapshots, since)
+	}
+}
+
+// start starts replicas, and waits until they are ready.
+func (c *testCluster) start(replicas ...*replica) {
+	c.t.Helper()
+	for _, r := range replicas {
+		c.spawn(r)
+	}
+	for _, r := range replicas {
+		must(c.t, r.process.Ready(within(c.t)))
+	}
+}
+
+// tryStart starts a replica and waits until it is ready. If it exits instead, the error is its last line.
+func (c *testCluster) tryStart(r *replica) error {
+	c.t.Helper()
+	c.spawn(r)
+	ctx := within(c.t)
+	err := r.process.Ready(ctx)
+	if ctx.Err() != nil {
+		c.t.Fatalf("%v neither starts nor exits: it is %q", r, c.status(r).State)
+	}
+	if err != nil {
+		return r.exited()
+	}
+	return nil
+}
+
+// exited notes that a replica's process has exited, and returns its last line, which is the error of prime.Open or of
+// the running replica.
+func (r *replica) exited() error {
+	lines := strings.Split(r.process.LastWords(), "\n")
+	r.process = nil
+	return errors.New(lines[len(lines)-1])
+}
+
+// kill kills the processes of replicas. Their applications at sockets keep running.
+func (c *testCluster) kill(replicas ...*replica) {
+	c.t.Helper()
+	for _, r := range replicas {
+		if r.process != nil {
+			must(c.t, r.process.Kill())
+			r.process = nil
+		}
+	}
+}
+
+// killApplication kills the application at a replica's socket. The next start of the replica starts a blank one.
+func (c *testCluster) killApplication(r *replica) {
+	c.t.Helper()
+	if r.app != nil {
+		must(c.t, r.app.Kill())
+		r.app = nil
+	}
+}
+
+// running lists the replicas that are not down.
+func (c *testCluster) running() []*replica {
+	return slices.DeleteFunc(slices.Clone(c.replicas), func(r *replica) bool { return r.process == nil })
+}
+
+// layout lists the setups of all replicas.
+func (c *testCluster) layout() (all layout) {
+	for _, r := range c.replicas {
+		all = append(all, r.setup)
+	}
+	return all
+}
+
+// close kills all processes. After a failure it logs their last lines.
+func (c *testCluster) close() {
+	all := slices.Clone(c.nodes)
+	for _, r := range c.replicas {
+		all = append(all, r.process, r.app)
+	}
+	for _, p := range all {
+		if p != nil && c.t.Failed() {
+			c.t.Logf("%s:\n%s", filepath.Base(p.Folder), p.LastWords())
+		}
+	}
+	for _, p := range all {
+		if p != nil {
+			_ = p.Kill()
+		}
+	}
+}
