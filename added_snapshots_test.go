@@ -329,3 +329,51 @@ func TestBackupOfAHistory(t *testing.T) {
 	restored.count = c.count
 	restored.submit(0, 1, 2, 3)
 }
+
+// versionedHeadcount is version 1 of headcount, still without snapshots.
+type versionedHeadcount struct{ headcount }
+
+func (*versionedHeadcount) NewestVersion() int        { return 1 }
+func (*versionedHeadcount) Version(int, uint64) error { return nil }
+
+// TestSnapshotsSinceTheRunningVersion: in a data directory of release 3, snapshots cannot begin with the version that
+// already runs without them.
+func TestSnapshotsSinceTheRunningVersion(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+		frequentCheckpoints(5)(c, n)
+		c.ApplicationVersion = 1
+	}))
+	for i := range c.all {
+		c.open(i, &versionedHeadcount{})
+	}
+	c.agree(0)
+	c.stop(0)
+	c.forgetWay(0)
+	c.wantRefused(0, &lateHeadcount{}, "cannot add snapshots")
+}
+
+// TestLateFollowerBeforeTheChange: a follower gets the program with snapshots before they are enabled, and follows the
+// cluster through that change.
+func TestLateFollowerBeforeTheChange(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p, cfg := planForReader(t, 1)
+	c, o := newCounting(t, p), p.newOperators(t)
+	for i := range c.all {
+		c.open(i, &lateHeadcount{})
+	}
+	c.agree(0, 1, 2, 3)
+	a := &lateHeadcount{}
+	f := openFollower(t, cfg, a)
+	for range 2 {
+		if err := f.Barrier(within(t)); err != nil || a.count.Load() != uint64(c.count) {
+			t.Fatalf("the follower counts %d of %d updates; error %v", a.count.Load(), c.count, err)
+		}
+		if c.config(t, 1).Cluster.ApplicationVersion == 0 {
+			c.change(o, "application_version=1")
+			c.agree(0)
+		}
+	}
+}

@@ -332,7 +332,7 @@ func (s *Server) resume(o *owner, a *Attach) error {
 		}
 		return &Refused{Code: Gone, At: s.last, Text: fmt.Sprintf(
 			"the application has the records up to %s, but those up to %s were acknowledged and are gone: restore a newer "+
-				"state of its own, or write and restore snapshots (the engine's way): then it gets the newest one",
+				"state of its own, or add snapshots to the cluster with a new application version (app.LateSnapshotter)",
 			after, s.last)}
 	}
 	rest := s.rest()

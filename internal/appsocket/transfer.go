@@ -122,8 +122,8 @@ func (o *owner) follow() (*jump, error) {
 		return nil, nil
 	}
 	return nil, &Refused{Code: Gone, At: j.at, Text: fmt.Sprintf("the records up to %s are held by no replica any more, and "+
-		"the application has those up to %s and no way to get the state: attach one that writes and restores "+
-		"snapshots, or restore a newer state", j.at, s.has)}
+		"the application has those up to %s and no way to get the state: restore a newer state, or attach one with "+
+		"snapshots if the other replicas have them (app.LateSnapshotter adds them to a cluster)", j.at, s.has)}
 }
 
 // restore gives the process the snapshot of a jump.

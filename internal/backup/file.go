@@ -59,7 +59,7 @@ var (
 	ErrUnproven = errors.New("the backup is not proven")
 	// ErrNoSnapshots is a cluster whose checkpoints lack the state of its application.
 	ErrNoSnapshots = errors.New("the application writes no snapshots, so its state is not in the cluster's " +
-		"checkpoints: implement app.Snapshotter; one that moves its state itself has to back it up itself, too")
+		"checkpoints: add them with app.LateSnapshotter; one that moves its state itself has to back it up itself, too")
 )
 
 // description is what a file says of its checkpoint.

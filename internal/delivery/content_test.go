@@ -152,3 +152,48 @@ func TestRecentRecords(t *testing.T) {
 		t.Errorf("a process that lacks earlier records: %v", err)
 	}
 }
+
+// failsLate fails in Restore after the epoch has begun to end.
+type failsLate struct {
+	savedGauge
+	stop chan struct{}
+}
+
+func (a *failsLate) Restore(io.Reader) error {
+	close(a.stop) // Node.Leave
+	return errors.New("disk error")
+}
+
+// TestFailureWhileTheEpochEnds: an application that fails while its replica leaves the epoch stays failed in the next.
+func TestFailureWhileTheEpochEnds(t *testing.T) {
+	t.Parallel()
+	a := &failsLate{stop: make(chan struct{})}
+	s := newStepper(a, nil)
+	due := &Due{State: &effect.State{Ordinal: 10}, Records: 1, Content: Snapshot}
+	s.made[10] = &Checkpoint{Due: due, Open: opener([]byte("10"))}
+	s.executed = append(s.executed, effect.Delivery{Ordinal: 10, Jump: due.State})
+	s.execute(11, 11)
+	s.Deliver(a.stop)
+	s.Deliverer = s.Succeed(s.o)
+	s.settle()
+	if a.last != 0 {
+		t.Fatalf("Restore failed, and the application is given ordinal %d in the next epoch", a.last)
+	}
+}
+
+// TestProcessLacksExactlyTheWindow: a process that has every record before those of a checkpoint follows it.
+func TestProcessLacksExactlyTheWindow(t *testing.T) {
+	t.Parallel()
+	steady, _ := besideProcess(t, 5)
+	steady.made[5] = &Checkpoint{Due: &Due{State: &effect.State{Ordinal: 5, Begins: 2}, Records: 1}} // change to rules 6
+	steady.executed = append(steady.executed, effect.Delivery{Ordinal: 5, Jump: steady.made[5].Due.State})
+	for o := uint64(6); o <= 8; o++ {
+		steady.executed = append(steady.executed, *delivery(o, 1, 10))
+	}
+	steady.executed[3].State = &effect.State{Ordinal: 8, Begins: 3}
+	steady.settle()
+	absent, refused := besideProcess(t, 5)
+	if err := absent.jump(steady.made[8].jump()); err != nil || absent.has != (app.Position{Ordinal: 8, Index: 1}) {
+		t.Fatalf("the checkpoint has 6 to 8 and the process has 5: %v", <-refused)
+	}
+}

@@ -302,7 +302,7 @@ func (d *Deliverer) fail(err error) Step {
 	why, delivered := err.Error(), d.o.Records.app().taken
 	d.failure.Store(&why)
 	var defect *Defect
-	if errors.As(err, &defect) {
+	if errors.As(err, &defect) && !ended(d.stop) { // an epoch that is ending passes the failure on to the next
 		d.o.Log.Error("the application has a defect, and the replica stops; the others go on without it", "delivered_up_to", delivered,
 			"error", why, "stack", string(defect.Stack))
 		d.o.Crash(err)

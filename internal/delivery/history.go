@@ -36,8 +36,8 @@ func (p *plain) jump(at app.Position, open func() (io.ReadCloser, error)) error 
 			"none; run the application of the other replicas, which implements app.Snapshotter", at)
 	}
 	return fmt.Errorf("the records up to %s are held by no replica any more, and the application has no way to get the "+
-		"state without them: implement app.Snapshotter, or app.Transferrer, or raise the limits of what is kept ([limits] "+
-		"in cluster.toml)", at)
+		"state without them: add snapshots (app.Snapshotter; in an existing cluster app.LateSnapshotter), or raise the "+
+		"limits of what is kept ([limits] in cluster.toml)", at)
 }
 
 // keep adds a batch to the history and to the recent records, if the application needs them or may turn out to.
@@ -51,12 +51,13 @@ func (d *Deliverer) keep(batch []app.Record, version int) error {
 			d.o.Broke(err)
 		}
 	}
+	before := d.has.Index
 	d.has = batch[len(batch)-1].Position()
 	switch {
 	case d.declared() && d.calls.way() != app.NoWay:
 		d.recent.Reset()
 	case !IsProcess(d.o.App) || d.o.Rules >= ContentRules && batch[0].Ordinal > d.unrecorded:
-		d.recent.Add(batch, version)
+		d.recent.Add(batch, version, before)
 	}
 	return nil
 }
@@ -133,7 +134,7 @@ func (d *Deliverer) replay(to *jump) error {
 			return err
 		}
 		if _, ok := d.calls.(*plain); ok {
-			d.recent.Add(batch, r.Version())
+			d.recent.Add(batch, r.Version(), d.has.Index)
 		}
 		results, err := d.calls.deliver(batch)
 		if err == nil {
@@ -155,15 +156,13 @@ func (d *Deliverer) replayToProcess(to *jump) error {
 		return fmt.Errorf("%w: %w", errUnread, err)
 	}
 	defer func() { _ = from.Close() }() // the checkpoint stays in its store until then
-	start := to.at
-	switch first, err := history.NewReader(from).Batch(app.Position{}, 1, 1); {
+	start, r := to.at, history.NewReader(from)
+	switch first, err := r.Batch(app.Position{}, 1, 1); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
 		return fmt.Errorf("%w: %w", errUnread, err)
-	case first[0].Ordinal == 1:
-		start = app.Position{}
-	default: // the position of the record before is unknown, so the first ordinal only marks the start
-		start = first[len(first)-1].Position()
+	default:
+		start = app.Position{Ordinal: first[0].Ordinal - 1, Index: r.Before()}
 	}
 	if err := d.load(to); err != nil {
 		return fmt.Errorf("%w: %w", errUnread, err)

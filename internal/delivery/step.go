@@ -112,7 +112,7 @@ func (d *Deliverer) take(t *turn) Step {
 	switch {
 	case errors.Is(err, errRestarted):
 		return Advanced
-	case err != nil && ended(d.stop): // the application was interrupted
+	case err != nil && d.interrupted.Load():
 		return Finished
 	case err != nil:
 		return d.fail(err)
@@ -126,7 +126,7 @@ func (d *Deliverer) take(t *turn) Step {
 		d.replies = d.reply(d.replies[:0], t.batch, results, t.dropped)
 		d.o.Records.ack(t.batch[len(t.batch)-1].Ordinal)
 	}
-	if err := d.checkpoint(t.due); err != nil && !ended(d.stop) {
+	if err := d.checkpoint(t.due); err != nil && !d.interrupted.Load() {
 		return d.fail(err)
 	}
 	d.o.Progress()

@@ -39,10 +39,11 @@ func head() []byte { return binary.LittleEndian.AppendUint16([]byte(magic), Vers
 
 // Reader reads a history.
 type Reader struct {
-	from  *bufio.Reader
-	begun bool
-	last  app.Position // of the record before
-	bytes int64
+	from   *bufio.Reader
+	begun  bool
+	last   app.Position // of the record before
+	bytes  int64
+	before uint32
 
 	version int         // of the application, for the next records
 	ahead   *app.Record // has been read, and is for another version than those before
@@ -53,6 +54,9 @@ func NewReader(from io.Reader) *Reader { return &Reader{from: bufio.NewReaderSiz
 
 // Bytes is how many have been read.
 func (r *Reader) Bytes() int64 { return r.bytes }
+
+// Before is the number of records of the ordinal before the first, once a record has been read; 0 in a whole history.
+func (r *Reader) Before() uint32 { return r.before }
 
 // Version is which version of the application the records of the last Batch are for.
 func (r *Reader) Version() int { return r.version }
@@ -70,6 +74,7 @@ func (r *Reader) Next() (next app.Record, err error) {
 	}
 	next = parse(b[:])
 	if r.bytes += recordSize; isMark(&next) {
+		r.before = max(r.before, next.Index)
 		return next, nil
 	}
 	if at := next.Position(); r.last != (app.Position{}) && !Follows(r.last, at) {

@@ -25,10 +25,11 @@ func TestWindowIsBounded(t *testing.T) {
 		limit := rapid.IntRange(100, 5000).Draw(t, "limit")
 		single, batched := NewWindow(limit), NewWindow(limit)
 		var chain app.Chain
-		joined, ordinal := head(), uint64(0)
+		joined, ordinal, last := head(), uint64(0), uint32(0)
 		for range rapid.IntRange(1, 12).Draw(t, "batches") {
 			version, file := rapid.IntRange(0, 2).Draw(t, "version"), InMemory(0)
 			var batch []app.Record
+			before := last
 			for range rapid.IntRange(1, 4).Draw(t, "ordinals") {
 				ordinal++
 				total := rapid.IntRange(1, 3).Draw(t, "total")
@@ -37,9 +38,10 @@ func TestWindowIsBounded(t *testing.T) {
 						Payload: make([]byte, rapid.IntRange(0, 100).Draw(t, "payload"))})
 					chain.Add(batch[len(batch)-1])
 				}
-				single.Add(batch[len(batch)-total:], version)
+				single.Add(batch[len(batch)-total:], version, last)
+				last = uint32(total)
 			}
-			batched.Add(batch, version)
+			batched.Add(batch, version, before)
 			got := bytesOf(t, batched)
 			if !bytes.Equal(got, bytesOf(t, single)) || len(got) > headSize+recordSize+limit {
 				t.Fatalf("%d bytes in batches, %d by ordinal", len(got), len(bytesOf(t, single)))
@@ -53,14 +55,30 @@ func TestWindowIsBounded(t *testing.T) {
 				continue
 			}
 			_ = file.Add(batch)
-			last, _ := file.Records()
+			part, _ := file.Records()
 			var all bytes.Buffer
-			if _, err := Join(&all, version, chain.Sum, bytes.NewReader(joined), last); err != nil {
+			if _, err := Join(&all, version, chain.Sum, bytes.NewReader(joined), part); err != nil {
 				t.Fatal(err)
 			}
 			if joined = all.Bytes(); !bytes.Equal(got, joined) {
 				t.Fatal("a complete window differs from the history")
 			}
+		}
+	})
+}
+
+// BenchmarkWindow compares adding a record of 200 bytes to a full window with adding it to the digest of the stream,
+// which every replica does anyway.
+func BenchmarkWindow(b *testing.B) {
+	batch := []app.Record{{Ordinal: 2, Index: 1, Total: 1, Payload: make([]byte, 200)}}
+	b.Run("window", func(b *testing.B) {
+		for w := NewWindow(16 << 20); b.Loop(); {
+			w.Add(batch, 0, 1)
+		}
+	})
+	b.Run("digest", func(b *testing.B) {
+		for chain := new(app.Chain); b.Loop(); {
+			chain.Add(batch[0])
 		}
 	})
 }

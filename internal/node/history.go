@@ -53,7 +53,7 @@ func (n *Node) Outlives(a app.Application) error {
 	}
 	if !n.durable() {
 		return fmt.Errorf("r%d cannot write the last checkpoint of an epoch: it is ephemeral, so it keeps no records, and "+
-			"its application has no snapshots; implement app.Snapshotter, or change the cluster with --absent r%d, and the "+
+			"its application has no snapshots; change the cluster with --absent r%d, and the "+
 			"replica follows", n.self, n.self)
 	}
 	if n.history == nil {

@@ -34,8 +34,8 @@ type application struct {
 
 // stored is the newest checkpoint of a data directory.
 type stored struct {
-	ordinal  uint64
-	snapshot bool
+	ordinal uint64
+	content delivery.Content
 }
 
 // openApplication checks that the application transfers state like the one that ran here before, and begins its
@@ -77,7 +77,7 @@ func (n *Node) readUsage(store *snapshot.Store, process bool) error {
 			newest := all[len(all)-1].Ordinal
 			// Release 3 could make an empty checkpoint before a process with snapshots had attached.
 			if content, err := contentAt(store, newest); err == nil && !(process && content == delivery.Nothing) {
-				n.app.stored = &stored{newest, content == delivery.Snapshot}
+				n.app.stored = &stored{newest, content}
 			}
 		}
 	}
@@ -96,10 +96,12 @@ func (n *Node) admits(way app.Way, since int) error {
 	case used.Way == way.String():
 		return nil
 	case used.Way != "":
-	case stored == nil || stored.snapshot == has || has && since > 0: // a late snapshotter may begin with a history
+	case stored == nil || (stored.content == delivery.Snapshot) == has:
+		return nil
+	case has && since > 0 && stored.content == delivery.History: // the first epoch with snapshots begins with one
 		return nil
 	default:
-		had, evidence = stored.snapshot, fmt.Sprintf("checkpoint %d", stored.ordinal)
+		had, evidence = !has, fmt.Sprintf("checkpoint %d", stored.ordinal)
 	}
 	hint := ""
 	if used.Way != "" {

@@ -55,6 +55,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	case !f.driver.Restores():
 		o.Wants = follower.FromBeginning
 	default:
+		if !delivery.IsProcess(o.App) && delivery.WayAt(o.App, o.Cluster.ApplicationVersion) == app.NoWay {
+			o.Wants = follower.FromBeginning // its snapshots begin with a later version, and it needs the store only then
+		}
 		if f.dir, err = os.MkdirTemp(o.Dir, "prime-follower-"); err == nil {
 			o.Store, err = snapshot.Open(snapshot.Options{Dir: f.dir, Owner: o.Cluster.ID})
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/membership"
@@ -48,8 +47,8 @@ func (m member) survives() error {
 		return err
 	}
 	if !delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion) {
-		return fmt.Errorf("r%d has no state to go on from, because its application writes no snapshots: implement %T",
-			m.cfg.Node.ID, (*app.Snapshotter)(nil))
+		return fmt.Errorf("r%d has no state to go on from, because its application writes no snapshots: bring back "+
+			"enough replicas for a quorum, then add snapshots with app.LateSnapshotter", m.cfg.Node.ID)
 	}
 	return nil
 }
