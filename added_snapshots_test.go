@@ -259,8 +259,6 @@ func TestSnapshotsAreRemoved(t *testing.T) {
 	}
 	c.agree(0)
 	c.wantRefused(0, &headcount{}, "cannot remove snapshots")
-	c.forgetWay(0)
-	c.wantRefused(0, &headcount{}, "cannot remove snapshots")
 	c.open(0, &savedHeadcount{})
 	c.submit(0)
 }

@@ -27,11 +27,6 @@ func TestRelease1Opens(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if name == "log" { // an application without snapshots is refused beside checkpoints that have them
-				if err := os.RemoveAll(filepath.Join(cfg.Dir, "checkpoints")); err != nil {
-					t.Fatal(err)
-				}
-			}
 			for i := range cfg.Cluster.Replicas { // nobody else is asked
 				cfg.Cluster.Replicas[i].PeerAddress = listen(t).Addr().String()
 				cfg.Cluster.Replicas[i].ClientAddress = listen(t).Addr().String()

@@ -44,7 +44,15 @@ func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Optio
 	process := delivery.IsProcess(a)
 	err := n.readUsage(store, process)
 	if err == nil && !process {
-		err = n.admits(delivery.WayAt(a, n.cfg.Cluster.ApplicationVersion), delivery.SnapshotsSince(a))
+		way := delivery.WayAt(a, n.cfg.Cluster.ApplicationVersion)
+		err = n.admits(way, delivery.SnapshotsSince(a))
+		// Earlier releases started an application without snapshots beside checkpoints that have them, and replayed the
+		// whole log. Their directories still start like that; opening a log that was truncated fails by itself.
+		if err != nil && way == app.NoWay && n.app.used.Way == "" {
+			n.log.Warn("the application has no snapshots, but its last checkpoint has one; it needs the whole log, and "+
+				"every replica must run the same application", "checkpoint", n.app.stored.ordinal)
+			err = nil
+		}
 	}
 	if err == nil {
 		err = n.openHistory(a, o)
