@@ -141,9 +141,9 @@ func (e Experiment) Run() (Measurement, error) {
 	return t.measure()
 }
 
-// local is the local settings of a replica.
+// local is the local settings of a replica. An experiment measures the timers that it is given, also unsafe ones.
 func (e *Experiment) local(id group.ID, c config.Cluster) host.Local {
 	l := localSettings(id, e.Node, c)
-	l.Wall, l.Seed[1] = calendar, byte(e.Seed)
+	l.Timing, l.Wall, l.Seed[1] = host.TimingOf(e.Node, c), calendar, byte(e.Seed)
 	return l
 }

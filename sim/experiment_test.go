@@ -217,3 +217,17 @@ func TestRareProposals(t *testing.T) {
 		t.Errorf("the median latency is %.1f ms, with a proposal every 10", m.LatencyMS.P50)
 	}
 }
+
+// TestExperimentKeepsItsTimers: an experiment measures the timers that it is given, also outside their safe ranges.
+func TestExperimentKeepsItsTimers(t *testing.T) {
+	t.Parallel()
+	e := LANExperiment(4, 1)
+	e.Node.Timing.Propose, e.Node.Suspect.Delta, e.Node.Suspect.Overdue = 2*time.Second, 3*time.Second, 0
+	x, err := e.trial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := e.local(1, x.setup.cluster).Timing; got.Propose != 2*time.Second || got.Suspect.Overdue != 0 {
+		t.Errorf("the replicas run with %+v", got)
+	}
+}

@@ -36,15 +36,21 @@ type Local struct {
 // could harm the cluster. The caller adds the clock, the seed, the log and the known changes.
 func LocalOf(n config.Node, c config.Cluster) Local {
 	n, _ = n.Safe()
-	t, q := n.Timing, n.Queues
+	q := n.Queues
 	return Local{
-		Self: group.ID(n.ID),
-		Timing: core.Timing{
-			Request: t.Request, Ack: t.Ack, Summary: t.Summary, Matrix: t.Matrix, Propose: t.Propose,
-			Retransmit: t.Retransmit, Fetch: t.Fetch, Recon: t.Recon, Suspect: suspectOf(n, c),
-		},
+		Self: group.ID(n.ID), Timing: TimingOf(n, c),
 		EagerBytes: q.RequestBytes, HistoryBytes: q.HistoryBytes,
 		PendingBytes: max(q.SubmitBytes, c.Limits.UpdateBytes+UpdateOverhead), // the largest update always fits
+	}
+}
+
+// TimingOf returns the timers of a node.toml as they are written, safe or not. Replicas use LocalOf; experiments in the
+// simulator use this to measure the effect of any value.
+func TimingOf(n config.Node, c config.Cluster) core.Timing {
+	t := n.Timing
+	return core.Timing{
+		Request: t.Request, Ack: t.Ack, Summary: t.Summary, Matrix: t.Matrix, Propose: t.Propose,
+		Retransmit: t.Retransmit, Fetch: t.Fetch, Recon: t.Recon, Suspect: suspectOf(n, c),
 	}
 }
 
