@@ -30,6 +30,7 @@ type node struct {
 	crashed  clock.Instant   // Never while it lives
 	ends     []clock.Instant // of its earlier lives
 	at       uint64          // the last ordinal that it has executed, in this life
+	answered uint64          // the last ordinal whose results were checked, in this life
 	disk     *disk           // nil: it is ephemeral
 	stored   checkpointStore
 	signFree clock.Instant            // when its signer has time again
@@ -137,6 +138,7 @@ func (w *world) newDriver(n *node, id group.ID) (*driver, error) {
 	r.crystal, r.retain = n.plan.crystal, stateKept
 	r.signer.UseThreshold(w.shares[id])
 	r.attach(newApplication(w.newApp(n, int(id)), queues))
+	r.app.slow = n.plan.slowApp && n.correct()
 	return r, nil
 }
 

@@ -213,7 +213,7 @@ func (w *world) rise(n *node, f *fall) {
 		return
 	}
 	w.ledger.forgotten(n.id)
-	n.driver, n.crashed, n.idle, n.at = r, clock.Never, 0, 0
+	n.driver, n.crashed, n.idle, n.at, n.answered = r, clock.Never, 0, 0, 0
 	w.restarts++
 	if err := w.replay(n); err != nil {
 		w.fail("%s cannot continue: %v", n.id, err)

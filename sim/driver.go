@@ -62,7 +62,7 @@ type checker interface {
 
 // task is work of a replica that takes time.
 type task struct {
-	kind  eventKind     // wake, complete, synced, checkpointed, fetched or requested
+	kind  eventKind     // wake, complete, synced, checkpointed, fetched, requested or applied
 	at    clock.Instant // wake: when the timer fires
 	done  *effect.Done  // complete: the result of the job
 	retry bool          // fetched: an earlier attempt has failed

@@ -76,6 +76,9 @@ func (r *driver) Make(d *delivery.Due, s app.Snapshot) {
 	c.stream.State = &effect.State{Ordinal: c.ordinal}
 	if s != nil {
 		defer s.Release()
+		if r.setup.rules.Number < delivery.ContentRules {
+			c.stream.Content = delivery.Unlabelled
+		}
 		b := bytes.NewBuffer([]byte{})
 		if _, err := s.WriteTo(b); err != nil {
 			r.env.fail("the application of %s cannot write its snapshot: %v", r.id, err)
@@ -83,6 +86,7 @@ func (r *driver) Make(d *delivery.Due, s app.Snapshot) {
 		c.snapshot = b.Bytes()
 	}
 	head := binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(nil, d.Delivered), d.Records)
+	head = append(head, byte(c.stream.Content))
 	c.digest = sha256.Sum256(slices.Concat(head, d.Digest[:], c.state, c.snapshot))
 	r.making = append(r.making, c)
 	r.later(task{kind: checkpointed}, func() { r.finish(c.ordinal) })
@@ -210,8 +214,8 @@ func (r *driver) Sketch(*delivery.Due, app.Snapshot) {
 	r.env.fail("%s writes its state ahead of a checkpoint without a request", r.id)
 }
 
-// Await implements delivery.Checkpoints. A simulated application takes every ordinal at once, so it never falls behind
-// its replica, and never waits for a checkpoint of its own.
+// Await implements delivery.Checkpoints. A simulated application never lags by as much as its queue holds, so it never
+// waits for a checkpoint of its own.
 func (r *driver) Await(is bool) <-chan struct{} {
 	if is && !r.byzantine {
 		r.env.fail("the application of %s has lost its place in the stream", r.id)

@@ -21,6 +21,9 @@ type application struct {
 	deliverer *delivery.Deliverer
 	clock     delivery.ManualClock
 	executed  []effect.Delivery // that the deliverer has not taken yet
+	slow      bool              // it takes its records in a task of its own, and so several ordinals at once
+	busy      bool              // that task is scheduled
+	jumped    bool              // the stream has continued after a checkpoint
 	failed    bool              // the application is not called any more
 }
 
@@ -35,8 +38,9 @@ func (r *driver) attach(a *application) {
 		a.records = delivery.NewRecords(int(r.id), c.Epoch, a.queues.WatchBytes, a.queues.DeliverBytes)
 	}
 	o := delivery.Options{
-		App: a.app, Self: r.id, Epoch: epoch, Running: c.Epoch, Version: c.ApplicationVersion, Records: a.records,
-		Replies: a.replies, Checkpoints: r, Clock: &a.clock, Log: slog.New(slog.DiscardHandler),
+		App: a.app, Self: r.id, Epoch: epoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
+		Later: c.Epoch > epoch, Records: a.records, Replies: a.replies, Checkpoints: r, Clock: &a.clock,
+		Log: slog.New(slog.DiscardHandler),
 		Take: func([]effect.Delivery) (all []effect.Delivery) {
 			all, a.executed = a.executed, nil
 			return all
@@ -56,23 +60,37 @@ func (r *driver) attach(a *application) {
 	a.deliverer = a.deliverer.Succeed(o)
 }
 
-// deliver passes executed ordinals to the application one at a time, so that the checkers see its state after each.
+// deliver records executed ordinals. Unless the application is slow, it takes them one at a time, so that the checkers
+// see its state after each.
 func (r *driver) deliver(all []effect.Delivery) {
-	a, version := r.app, r.setup.cluster.ApplicationVersion
+	a := r.app
 	for i := range all {
-		a.executed = all[i : i+1]
+		a.executed, a.jumped = all[i:i+1], a.jumped || all[i].Jump != nil
 		for a.deliverer.RecordStep() == delivery.Advanced {
 		}
-		step := delivery.Advanced
-		for !a.failed && step == delivery.Advanced {
-			step = a.deliverer.DeliverStep()
-		}
-		if step == delivery.Finished {
-			// An application without snapshots or state transfer cannot follow a replica that installs a checkpoint.
-			if a.failed = true; !r.byzantine && (all[i].Jump == nil || delivery.Outlives(a.app, version)) {
-				r.env.fail("the application of %s fails at ordinal %d: %s", r.id, all[i].Ordinal, a.deliverer.Standing().Why)
-			}
+		switch {
+		case !a.slow:
+			r.runApp()
+		case !a.busy:
+			a.busy = true
+			r.later(task{kind: applied}, r.runApp)
 		}
 		r.env.delivered(&all[i])
+	}
+}
+
+// runApp lets the application take all records and checkpoints that wait for it.
+func (r *driver) runApp() {
+	a, step := r.app, delivery.Advanced
+	for a.busy = false; !a.failed && step == delivery.Advanced; {
+		step = a.deliverer.DeliverStep()
+	}
+	if step != delivery.Finished {
+		return
+	}
+	// An application without snapshots or state transfer cannot follow a replica that installs a checkpoint.
+	restores := delivery.Outlives(a.app, r.setup.cluster.ApplicationVersion)
+	if a.failed = true; !r.byzantine && (!a.jumped || restores) {
+		r.env.fail("the application of %s fails: %s", r.id, a.deliverer.Standing().Why)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/host"
 	"github.com/primebft/prime/internal/reconfig"
@@ -63,16 +64,14 @@ func drawMixture(rng *rand.Rand, p *plan, o *Options) {
 	if p.disks == nil && !p.quiet { // durable replicas that never crash
 		p.disks = make([]diskPlan, len(p.replicas))
 	}
-	snapshots := rng.IntN(3) > 0
+	usual := choose(rng, withSnapshots, withSnapshots, withTransfers, withoutState)
 	for i := range p.replicas {
 		r := &p.replicas[i]
-		r.app = choose(rng, withSnapshots, withTransfers, withoutState)
-		switch {
-		case p.limits.CheckpointOrdinals == 0:
-		case snapshots: // checkpoints contain the snapshot, so either all applications write one or none does
-			r.app = withSnapshots
-		default:
-			r.app = choose(rng, withTransfers, withTransfers, withoutState)
+		r.app, r.slowApp = choose(rng, withSnapshots, withTransfers, withoutState), rng.IntN(3) == 0
+		// Kinds of application can be mixed only where they give equal checkpoints.
+		alike := r.app != withSnapshots && usual != withSnapshots && p.rules < delivery.ContentRules
+		if p.limits.CheckpointOrdinals > 0 && !alike {
+			r.app = usual
 		}
 	}
 	p.noReplicaUpdates = rng.IntN(2) == 0 && p.rules >= config.ReaderRules

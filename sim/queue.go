@@ -31,6 +31,7 @@ const (
 	checkpointed                      // node has written a checkpoint
 	fetched                           // a transfer of a state to node has ended, one way or the other
 	requested                         // the application of node asks for a transfer point
+	applied                           // the slow application of node takes what waits for it
 )
 
 // event is one thing that will happen. Two events at one instant happen in the order in which they were scheduled.

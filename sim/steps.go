@@ -37,7 +37,7 @@ func (n *node) schedule(t task, done func()) {
 		if w.storm {
 			e.at = e.at.Add(span(n.disk.rng, 0, w.plan.disks[n.id.Index()].write))
 		}
-	case checkpointed:
+	case checkpointed, applied:
 		if e.at = e.at.Add(span(rng, 0, time.Millisecond)); w.storm {
 			e.at = e.at.Add(span(rng, 0, choose(rng, 0, 20*time.Millisecond, 300*time.Millisecond)))
 		}
@@ -115,18 +115,23 @@ func (n *node) send(sends []effect.Send, signed []*wire.Envelope) {
 	}
 }
 
-// delivered compares the stream and the results of a correct replica with the history.
+// delivered compares the stream of a correct replica with the history.
 func (n *node) delivered(d *effect.Delivery) {
 	w, at := n.world, n.app.records.Position()
 	if !n.correct() || w.violation != nil || at.Ordinal != d.Ordinal { // a replay may skip ordinals before a checkpoint
 		return
 	}
-	w.failedApps = w.failedApps || n.app.failed
-	o := &w.history.ordinals[d.Ordinal-1]
-	if at.Digest != o.chain {
+	if at.Digest != w.history.ordinals[d.Ordinal-1].chain {
 		w.fail("the stream of %s up to ordinal %d is not that of the history", n.id, d.Ordinal)
-	} else if d.Jump == nil && !d.Quiet {
-		w.history.applied(n.id, o, n.app.replies)
+	}
+	w.results(n)
+}
+
+// results checks what the application of a correct replica has answered since the last call.
+func (w *world) results(n *node) {
+	w.failedApps = w.failedApps || n.app.failed
+	for upTo := n.app.deliverer.Standing().Ordinal; n.answered < upTo; n.answered++ {
+		w.history.applied(n.id, &w.history.ordinals[n.answered], n.app.replies)
 	}
 }
 

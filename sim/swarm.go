@@ -47,6 +47,7 @@ type replicaPlan struct {
 	timing  core.Timing
 	node    *config.Node // its node.toml, from which timing follows; nil unless the run is mixed
 	app     appKind
+	slowApp bool
 	skew    time.Duration // of its calendar clock
 	crystal
 	signCost   time.Duration // one signature; they are made one after the other

@@ -172,7 +172,7 @@ func (w *world) handle(e *event) {
 		w.arrive(n, e)
 	case wake:
 		w.wake(n)
-	case complete, synced, checkpointed, fetched, requested:
+	case complete, synced, checkpointed, fetched, requested, applied:
 		w.finished(n, e)
 	case submit:
 		w.submit(n, w.plan.work.submissions[e.arg].updates)
@@ -210,7 +210,9 @@ func (w *world) finished(n *node, e *event) {
 	case requested:
 		w.history.asked = w.history.asked.With(n.id)
 	}
-	e.do()
+	if e.do(); e.kind == applied {
+		w.results(n)
+	}
 }
 
 // paused is until when a pause that covers now lasts; now if there is none.
