@@ -290,13 +290,17 @@ type checkpoint struct {
 func (c *testCluster) checkCheckpoints() {
 	c.t.Helper()
 	running := c.running()
-	before := c.status(running[0]).Ordinal
-	for ordinal := before; ordinal <= before+checkpointOrdinals; {
-		got, err := c.submit(within(c.t), running[0], c.seen.payload())
+	before, submitted := c.status(running[0]).Ordinal, 0
+	submit := func() uint64 { // at each replica in turn, so that none falls behind
+		submitted++
+		got, err := c.submit(within(c.t), running[submitted%len(running)], c.seen.payload())
 		must(c.t, err)
-		ordinal = got.Ordinal
+		return got.Ordinal
+	}
+	for submit() <= before+checkpointOrdinals {
 	}
 	eventually(c.t, func() error {
+		submit() // a replica skips a checkpoint while it writes the previous one, so another may be needed
 		var want checkpoint
 		for i, r := range running {
 			got, err := c.newestCheckpoint(r)
