@@ -25,7 +25,8 @@ func (c *comparison) otherApplication(theirs delivery.Kind) string {
 	return "another kind of application (" + theirs.Describe() + ")"
 }
 
-// checkApplications returns an error if f+1 peers, and so a correct one, have a conflicting kind of application.
+// checkApplications returns an error if f+1 peers, and so a correct one, have a conflicting kind of application, and
+// the remaining replicas that are connected are no quorum.
 func (c *comparison) checkApplications() error {
 	if c == nil {
 		return nil
@@ -33,12 +34,19 @@ func (c *comparison) checkApplications() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var peers []string
+	remaining := 0
 	for i, r := range c.cfg.Cluster.Replicas {
 		if c.otherApplication(c.peers[i].kind) != "" {
 			peers = append(peers, fmt.Sprint("r", r.ID))
+		} else if r.ID == c.cfg.Node.ID || !c.peers[i].down {
+			remaining++
 		}
 	}
-	if len(peers) <= c.cfg.Cluster.F {
+	g, err := c.cfg.Cluster.Group()
+	if err != nil {
+		return err
+	}
+	if len(peers) <= g.F() || remaining >= g.Quorum() {
 		return nil
 	}
 	return fmt.Errorf("r%d cannot change: %s have another kind of application (warning %s). %s", c.cfg.Node.ID,

@@ -58,6 +58,7 @@ type comparedPeer struct {
 	unconfirmed          string        // a difference of operators in the last report
 	kind                 delivery.Kind // of its application
 	application          string        // how that conflicts
+	down                 bool          // it is not connected
 
 	comparedAt, askAt time.Time
 	retry             time.Duration
@@ -100,8 +101,9 @@ func (c *comparison) due(now time.Time, links []transport.Peer) (peers []members
 	defer c.mu.Unlock()
 	for i, r := range c.cfg.Cluster.Replicas {
 		p := &c.peers[i]
+		p.down = !slices.ContainsFunc(links, func(l transport.Peer) bool { return l.ID == r.ID && l.Connected })
 		switch {
-		case !slices.ContainsFunc(links, func(l transport.Peer) bool { return l.ID == r.ID && l.Connected }):
+		case p.down:
 			p.askAt, p.retry = time.Time{}, 0 // it may restart with other files
 		case !now.Before(p.askAt):
 			p.retry = min(max(2*p.retry, compareSoon), compareEvery)

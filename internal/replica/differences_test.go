@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/membership"
 	"github.com/primebft/prime/internal/reconfig"
@@ -160,5 +161,33 @@ func TestComparisonIsBounded(t *testing.T) {
 	c.hear(compareGap, 2, func(r *membership.Report) { clear(r.Addresses) })
 	if text := c.opening.lacks.All()[0].Text; strings.Count(text, "(here") != 3 || !strings.Contains(text, "and 5 more") {
 		t.Errorf("eight differences read: %s", text)
+	}
+}
+
+// TestQuorumOfOneApplicationVotes: r1 of six replicas refuses to vote only if its kind of application has no quorum.
+func TestQuorumOfOneApplicationVotes(t *testing.T) {
+	t.Parallel()
+	replicas, err := config.Layout(group.MustNew(1, 1), config.BasePort, nil, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := &config.Config{Cluster: config.Cluster{F: 1, K: 1, Replicas: replicas}, Node: config.Node{ID: 1}}
+	// For r2 to r6: e is embedded like r1, and s is at the socket. A capital letter is a peer that is down.
+	for peers, refuses := range map[string]bool{
+		"eeess": false, "eeeSs": false, "eeEEs": false, "eesss": true, "eessS": true, "eeEss": true,
+	} {
+		c := newComparison(newOpening(Options{Log: slog.New(slog.DiscardHandler)}), cfg)
+		c.conflicts = func(k delivery.Kind) bool { return k == delivery.PlainProcess }
+		var links []transport.Peer
+		for i, p := range peers {
+			links = append(links, transport.Peer{ID: i + 2, Connected: p == 'e' || p == 's'})
+			if p == 's' || p == 'S' {
+				c.peers[i+1].kind = delivery.PlainProcess
+			}
+		}
+		c.due(time.Now(), links)
+		if err := c.checkApplications(); (err != nil) != refuses {
+			t.Errorf("peers %s: got %v, want a refusal: %t", peers, err, refuses)
+		}
 	}
 }
