@@ -63,6 +63,9 @@ func (s *State) Lacks() (Checkpoint, bool) {
 	if c == nil || !s.lacksState() || !s.stream.isBefore(c) {
 		return Checkpoint{}, false
 	}
+	if s.wants == FromBeginningOrSnapshot && !c.Snapshot && s.stream.forgetful.Len() < s.group.Quorum() {
+		return Checkpoint{}, false // it cannot be installed, and the records may still arrive
+	}
 	return *c, true
 }
 

@@ -280,3 +280,28 @@ func FuzzMessages(f *testing.F) {
 		}
 	})
 }
+
+// TestLateSnapshotsAreInstalled: r1 and r2 have discarded the next ordinal, and r4 is silent. A follower that began
+// without snapshots takes a checkpoint that has one, and keeps waiting for records otherwise.
+func TestLateSnapshotsAreInstalled(t *testing.T) {
+	t.Parallel()
+	for _, snapshot := range []bool{false, true} {
+		s := connected(FromBeginningOrSnapshot)
+		if _, lacks := s.Lacks(); lacks || len(asked(s, 0, Digests)) == 0 {
+			t.Fatal("the follower does not begin with records")
+		}
+		s.stream.forgetful = group.Set(0).With(1).With(2)
+		for id, q := range asked(s, time.Second, Checkpoints) {
+			if id != 4 {
+				s.Hear(0, id, &Answer{Topic: Checkpoints, Number: q.Number, Checkpoint: Checkpoint{Ordinal: 9, Snapshot: snapshot}})
+			}
+		}
+		if _, lacks := s.Lacks(); lacks != snapshot {
+			t.Errorf("checkpoint with a snapshot: %t; the follower takes it: %t", snapshot, lacks)
+		}
+		s.stream.forgetful = s.stream.forgetful.With(3)
+		if _, lacks := s.Lacks(); !lacks {
+			t.Error("the follower waits for records that a quorum has discarded")
+		}
+	}
+}

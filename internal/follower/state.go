@@ -18,6 +18,8 @@ const (
 	FromCheckpoint
 	// FromBeginning is the stream from ordinal 1 on.
 	FromBeginning
+	// FromBeginningOrSnapshot is FromBeginning for a follower that can install a checkpoint with a state.
+	FromBeginningOrSnapshot
 )
 
 // State is one follower. Make one with New. After every call that gives it something, its owner calls Advance.
@@ -36,7 +38,7 @@ type State struct {
 // New returns a follower that has nothing, and is connected to nobody.
 func New(g group.Group, wants Wants) *State {
 	s := &State{wants: wants}
-	s.stream.begun = wants == FromBeginning
+	s.stream.begun = wants == FromBeginning || wants == FromBeginningOrSnapshot
 	s.begin(g)
 	return s
 }

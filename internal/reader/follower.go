@@ -56,7 +56,7 @@ func Follow(o FollowerOptions) (*Follower, error) {
 		o.Wants = follower.FromBeginning
 	default:
 		if !delivery.IsProcess(o.App) && delivery.WayAt(o.App, o.Cluster.ApplicationVersion) == app.NoWay {
-			o.Wants = follower.FromBeginning // its snapshots begin with a later version, and it needs the store only then
+			o.Wants = follower.FromBeginningOrSnapshot // its snapshots begin with a later version
 		}
 		if f.dir, err = os.MkdirTemp(o.Dir, "prime-follower-"); err == nil {
 			o.Store, err = snapshot.Open(snapshot.Options{Dir: f.dir, Owner: o.Cluster.ID})
