@@ -43,6 +43,7 @@ type backlog struct {
 	again   bool   // it has started again without a state, which next gives it, or that of a checkpoint
 	jumping bool   // it has been given a jump, and has not followed it yet
 	early   bool   // records of earlier epochs come before those that are held
+	aborted bool   // it has not finished a jump, so it needs the next checkpoint even if the stream is there already
 	next    *jump  // it has to follow this before it is given anything; nil: nothing
 	quiet   *Due   // a checkpoint to be made as soon as it has dealt with everything; nil: none
 	sketch  *Due   // a state to be written ahead as soon as it has dealt with what it was given; nil: none
@@ -265,7 +266,7 @@ func (r *Records) jump(to *Checkpoint) {
 	r.last, r.tail, r.count = d.State.Ordinal, d.Records, d.Delivered
 	r.base = base{r.last, d.Digest}
 	b := &r.backlog
-	b.taken, b.given, b.bytes, b.out, b.open = r.last, r.last, 0, 0, 0
+	b.taken, b.given, b.bytes, b.out, b.open, b.aborted = r.last, r.last, 0, 0, 0, false
 	switch {
 	case b.state == Failed:
 	case to.Wrong:
@@ -281,4 +282,21 @@ func (r *Records) jump(to *Checkpoint) {
 func (r *Records) distrust() {
 	b := &r.backlog
 	b.state, b.until, b.next = Lacking, r.last, nil
+}
+
+// abandon records that the application has not finished its jump. It gets no record before another checkpoint.
+func (r *Records) abandon() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.backlog.next == nil {
+		r.backlog.aborted = true
+		r.distrust()
+	}
+}
+
+// needsJump reports whether the stream or the application needs the checkpoint of an ordinal.
+func (r *Records) needsJump(ordinal uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.last != ordinal || r.backlog.aborted
 }

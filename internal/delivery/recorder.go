@@ -37,7 +37,7 @@ func (d *Deliverer) RecordStep() Step {
 
 // jumpStream lets the stream go on after a checkpoint that the core has jumped to.
 func (d *Deliverer) jumpStream(state *effect.State) error {
-	if d.o.Records.Position().Ordinal == state.Ordinal {
+	if !d.o.Records.needsJump(state.Ordinal) {
 		return nil // it is there already: an epoch has ended in this process
 	}
 	to, err := d.o.Checkpoints.After(state.Ordinal)

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"context"
 	"errors"
 	"time"
 )
@@ -113,6 +114,9 @@ func (d *Deliverer) take(t *turn) Step {
 	case errors.Is(err, errRestarted):
 		return Advanced
 	case err != nil && d.interrupted.Load():
+		return Finished
+	case ended(d.stop) && errors.Is(err, errUnread) && errors.Is(err, context.Canceled): // the epoch ends during a fetch
+		d.o.Records.abandon()
 		return Finished
 	case err != nil:
 		return d.fail(err)

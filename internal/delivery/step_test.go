@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -164,5 +165,53 @@ func TestSteppedHistory(t *testing.T) {
 	second.execute(4, 4)
 	if second.settle(); !slices.Equal(given, []uint64{1, 2, 3, 4}) {
 		t.Errorf("the application got ordinals %v", given)
+	}
+}
+
+// leaving is the Checkpoints of a replica that leaves its epoch while it fetches a damaged checkpoint again.
+type leaving struct {
+	*stepper
+	stop chan struct{}
+}
+
+func (l leaving) After(uint64) (*Checkpoint, error) {
+	close(l.stop)
+	return nil, context.Canceled
+}
+
+// TestEpochEndsDuringAFetch: an application whose history could not be read before the epoch ended has not failed. It
+// gets all records from the checkpoint that begins the next epoch, and none before that is here.
+func TestEpochEndsDuringAFetch(t *testing.T) {
+	t.Parallel()
+	peer := newStepper(&gauge{}, func(o *Options) { o.History = history.InMemory(0) })
+	peer.execute(1, 3)
+	cut := delivery(4, 1, 100)
+	cut.State = &effect.State{Ordinal: 4, Begins: 3}
+	peer.executed = append(peer.executed, *cut)
+	peer.settle()
+
+	var given []uint64
+	s := newStepper(app.Func(func(r app.Record) []byte {
+		given = append(given, r.Ordinal)
+		return nil
+	}), func(o *Options) { o.History, o.Later, o.Running = history.InMemory(0), true, 2 })
+	damaged := &Due{State: &effect.State{Ordinal: 2}, Records: 1, Content: History}
+	s.made[2] = &Checkpoint{Due: damaged, Open: func() (io.ReadCloser, error) { return nil, io.ErrUnexpectedEOF }}
+	s.executed = append(s.executed, effect.Delivery{Ordinal: 2, Jump: damaged.State})
+	s.execute(3, 4)
+	next, stop := s.o, make(chan struct{})
+	s.o.Checkpoints = leaving{s, stop}
+	s.Deliver(stop)
+
+	next.History, next.Running = history.InMemory(0), 3
+	s.Deliverer = s.Succeed(next)
+	if s.settle(); len(given) > 0 {
+		t.Fatalf("without its history the application got ordinals %v", given)
+	}
+	s.made = peer.made
+	s.executed = append(s.executed, effect.Delivery{Ordinal: 4, Jump: cut.State})
+	s.execute(5, 5)
+	if s.settle(); !slices.Equal(given, []uint64{1, 2, 3, 4, 5}) {
+		t.Errorf("the application got ordinals %v; %+v", given, s.Standing())
 	}
 }
