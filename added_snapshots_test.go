@@ -375,3 +375,23 @@ func TestLateFollowerBeforeTheChange(t *testing.T) {
 		}
 	}
 }
+
+// TestSnapshotsSinceTheVersionThatHasJustBegun: the newest checkpoint of a release 3 directory is the history with
+// which application version 1 began. The peers run that version without snapshots, so this replica must, too.
+func TestSnapshotsSinceTheVersionThatHasJustBegun(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 }))
+	o := c.newOperators(t)
+	for i := range c.all {
+		c.open(i, &versionedHeadcount{})
+	}
+	c.submit(0)
+	c.change(o, "application_version=1")
+	c.submit(0)
+	c.stop(0)
+	c.forgetWay(0)
+	c.wantRefused(0, &lateHeadcount{}, "cannot add snapshots")
+	c.open(0, &versionedHeadcount{})
+	c.submit(0)
+}

@@ -22,20 +22,28 @@ const ApplicationFile = "application.json"
 type usage struct {
 	First   uint32 `json:"first_epoch"` // of the stream; the record is void once the cluster has been reset
 	Version int    `json:"application_version"`
-	Way     string `json:"way"` // an app.Way
+	Way     string `json:"way"` // an app.Way; empty until an application has executed something
+	// Older says, without a Way, that the directory has checkpoints from before this file, which show the way instead.
+	Older bool `json:"older_checkpoints,omitempty"`
 }
 
 // application is what a replica knows of how its application transfers state.
 type application struct {
 	mu     sync.Mutex
 	used   usage   // zero if nothing is recorded for the application version that runs
-	stored *stored // of a data directory without ApplicationFile; nil if its checkpoints show nothing
+	stored *stored // of a data directory that is older than ApplicationFile; nil if its checkpoints show nothing
 }
 
 // stored is the newest checkpoint of a data directory.
 type stored struct {
 	ordinal uint64
 	content delivery.Content
+}
+
+// hasRecords reports whether the checkpoint has records, as the one has with which the first epoch with snapshots
+// begins.
+func (s *stored) hasRecords() bool {
+	return s.content == delivery.History || s.content == delivery.Recent
 }
 
 // openApplication checks that the application transfers state like the one that ran here before, and begins its
@@ -59,6 +67,9 @@ func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Optio
 	}
 	if err == nil {
 		n.began = n.historyForPeers(a, store)
+		if n.app.used.Way == "" { // so that a later start does not judge by a checkpoint of another application version
+			n.recordUsage(usage{First: n.first, Version: n.cfg.Cluster.ApplicationVersion, Older: n.app.stored != nil})
+		}
 	}
 	return err
 }
@@ -79,15 +90,29 @@ func (n *Node) readUsage(store *snapshot.Store, process bool) error {
 		return fmt.Errorf("%w: cannot read %s: %w; remove it and start the application that ran here last", ErrStorage,
 			path, err)
 	case u.First == n.first && u.Version == n.cfg.Cluster.ApplicationVersion:
-		n.app.used = u
-	case u.First != n.first:
-		if all := store.List(); len(all) > 0 {
-			newest := all[len(all)-1].Ordinal
-			// Release 3 could make an empty checkpoint before a process with snapshots had attached.
-			if content, err := contentAt(store, newest); err == nil && !(process && content == delivery.Nothing) {
-				n.app.stored = &stored{newest, content}
-			}
+		if n.app.used = u; u.Older {
+			n.app.stored = n.newestStored(store, process)
 		}
+	case u.First != n.first:
+		n.app.stored = n.newestStored(store, process)
+	}
+	return nil
+}
+
+// newestStored is the newest checkpoint, if that shows which kind of application has used the data directory.
+func (n *Node) newestStored(store *snapshot.Store, process bool) *stored {
+	all := store.List()
+	if len(all) == 0 {
+		return nil
+	}
+	s := &stored{ordinal: all[len(all)-1].Ordinal}
+	var err error
+	switch s.content, err = contentAt(store, s.ordinal); {
+	case err != nil:
+	case process && s.content == delivery.Nothing: // release 3 could make that before a process had attached
+	case s.hasRecords() && !n.folder.Used(): // it is from a backup
+	default:
+		return s
 	}
 	return nil
 }
@@ -106,8 +131,8 @@ func (n *Node) admits(way app.Way, since int) error {
 	case used.Way != "":
 	case stored == nil || (stored.content == delivery.Snapshot) == has:
 		return nil
-	case has && since > 0 && stored.content == delivery.History: // the first epoch with snapshots begins with one
-		return nil
+	case has && since > 0 && stored.hasRecords() && n.cfg.Cluster.Rules >= delivery.ContentRules:
+		return nil // release 3 has not run this epoch: the operator has removed ApplicationFile
 	default:
 		had, evidence = !has, fmt.Sprintf("checkpoint %d", stored.ordinal)
 	}
@@ -133,7 +158,11 @@ func (n *Node) admits(way app.Way, since int) error {
 // uses records the way of the application that has begun to execute the stream. The deliverer calls it before the first
 // result or checkpoint of that application.
 func (n *Node) uses(way app.Way) {
-	u := usage{n.first, n.cfg.Cluster.ApplicationVersion, way.String()}
+	n.recordUsage(usage{First: n.first, Version: n.cfg.Cluster.ApplicationVersion, Way: way.String()})
+}
+
+// recordUsage writes ApplicationFile, unless that has this content already.
+func (n *Node) recordUsage(u usage) {
 	n.app.mu.Lock()
 	known := n.app.used == u
 	n.app.used = u
