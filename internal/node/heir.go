@@ -24,6 +24,8 @@ type Heir struct {
 	// late says that the replica has not seen a rules 1 epoch end in this run. No peer could check its directory there,
 	// and the directory may be from before it signed in the next epoch.
 	late bool
+	// restored says, with late, that this run began in a directory that was a copy or had only keys.
+	restored bool
 
 	// An ephemeral replica has these nowhere else.
 	memory *snapshot.Memory // its checkpoints
@@ -37,7 +39,7 @@ func (n *Node) Leave() (*Heir, error) {
 	return &Heir{
 		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
 		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
-		late: n.cfg.Cluster.Rules <= config.ReleaseRules && !n.silent && !n.sawEnd(),
+		late: n.cfg.Cluster.Rules <= config.ReleaseRules && !n.silent && !n.sawEnd(), restored: n.restored,
 	}, err
 }
 

@@ -107,6 +107,7 @@ type Node struct {
 
 	folder      *marker.Folder
 	unmarked    bool     // the folder is marked only when it is known that the replica remembers everything
+	restored    bool     // see Heir.restored
 	journal     *journal // nil: the replica is ephemeral
 	former      *journal // of the epoch before, which has ended in this process; nil: there was none
 	net         transport.Transport

@@ -47,8 +47,10 @@ func (n *Node) remember(p *past, o Options) {
 	// With a transport of the program a marked directory is checked less strictly, so a new one is marked afterwards.
 	unproven := n.blank() || o.OwnTransport && !n.folder.Used()
 	late := o.Heir != nil && o.Heir.late
-	if late { // this run has marked the directory, so the replica asks as it would after a restart
-		fresh, unproven = true, false
+	n.restored = n.blank() || n.folder.Copied()
+	if late { // this run has marked the directory, so only the heir knows what that was before
+		n.restored = o.Heir.restored
+		fresh, unproven = !n.restored, false
 	}
 	switch {
 	case n.silent:

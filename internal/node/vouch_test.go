@@ -98,3 +98,38 @@ func TestCheckpointRoom(t *testing.T) {
 		t.Errorf("after a checkpoint that fits: %v", n.CheckpointRoom())
 	}
 }
+
+// TestRestoredDirectoryStaysDoubtful: a replica misses the end of a rules 1 epoch. If its run began in a directory that
+// does not show what it has signed, it does not claim to be new in the next epoch.
+func TestRestoredDirectoryStaysDoubtful(t *testing.T) {
+	for _, restored := range []bool{false, true} {
+		c := durableCluster(t)
+		cfg := c.config(1)
+		cfg.Cluster.Rules = config.ReleaseRules
+		if restored {
+			if err := cfg.Begun(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n, err := Open(cfg, echo, Options{Transport: memory.NewNetwork(4).Endpoint(1), Accepted: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		heir, err := n.Leave()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var asked host.Memory
+		next := &Node{cfg: cfg, folder: heir.folder, keyring: n.keyring, loop: &loop{}}
+		next.remember(nil, Options{Heir: heir, Vouch: func(_ context.Context, _ *Node, m host.Memory) bool {
+			asked = m
+			return true
+		}})
+		if next.loop.vouch(t.Context(), host.Memory{}); asked.New == restored {
+			t.Errorf("restored directory: %t; the replica claims to be new: %t", restored, asked.New)
+		}
+		if err := heir.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+}
