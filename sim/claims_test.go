@@ -77,7 +77,7 @@ func standBeside(t *testing.T, page string, bugs map[string]mutant) {
 			continue
 		}
 		simulated := strings.Contains(line, "imulator") // which finds the bugs itself
-		for _, m := range regexp.MustCompile("`([a-z_]+)`").FindAllStringSubmatch(cells[len(cells)-2], -1) {
+		for _, m := range regexp.MustCompile("`([a-z0-9_]+)`").FindAllStringSubmatch(cells[len(cells)-2], -1) {
 			bug, ok := bugs[m[1]]
 			mentioned[m[1]] = true
 			if !ok || simulated || len(bug.fails) == 0 {
