@@ -30,14 +30,20 @@ func TestLongWithoutQuorum(t *testing.T) {
 	c.nodes[2].CloseNow()
 	executed := c.nodes[0].Status().Executed
 	first := c.nodes[0].journal.log.Extent().First
-	await(t, func() string {
-		for id := 1; id <= 2; id++ {
-			if x := c.nodes[id-1].journal.log.Extent(); c.nodes[id-1].Err() != nil || x.First <= first+300 {
-				return fmt.Sprintf("r%d: %v, its log is %+v", id, c.nodes[id-1].Err(), x)
+	for _, n := range c.nodes[:2] {
+		// The log must be shortened before it is half full. Only the wait for its next record has a time limit.
+		for x := n.journal.log.Extent(); x.First <= first+300; x = n.journal.log.Extent() {
+			if n.Err() != nil || x.Bytes > 8<<20 {
+				t.Fatalf("%s: %v, its log is %+v", n.self, n.Err(), x)
 			}
+			await(t, func() string {
+				if n.Err() == nil && n.journal.log.Extent() == x {
+					return fmt.Sprintf("the log of %s stays at %+v", n.self, x)
+				}
+				return ""
+			})
 		}
-		return ""
-	})
+	}
 	if now := c.nodes[0].Status().Executed; now > executed+16 {
 		t.Errorf("ordinal %d was executed after %d, without a quorum", now, executed)
 	}
