@@ -62,7 +62,7 @@ func (y *dynasty) disaster(rng *rand.Rand) {
 		return next != nil && next.id(s) == 0
 	}
 	if !slices.ContainsFunc(left, knows) || slices.ContainsFunc(left, goes) || len(left) < r.group.OneCorrect() ||
-		len(lost) <= r.group.F()+r.group.K() {
+		len(lost) <= r.group.F()+r.group.K() || changeIsLost(left) {
 		return
 	}
 	for _, s := range lost {
@@ -72,6 +72,15 @@ func (y *dynasty) disaster(rng *rand.Rand) {
 	y.report.Disasters++
 	y.note("%v are lost for good", lost)
 	y.after(span(rng, 0, 500*time.Millisecond), func() { y.rescue(r, left, rng) })
+}
+
+// changeIsLost reports whether a survivor has executed the decision of a change whose document no survivor has. Such a
+// cluster can only be restored from a backup (docs/disaster-recovery.md), so that disaster is not simulated.
+func changeIsLost(left []*site) bool {
+	return slices.ContainsFunc(left, func(s *site) bool {
+		e := s.term.host.Ending()
+		return e.Decided != 0 && !slices.ContainsFunc(left, func(o *site) bool { return o.Find(e.Change) != nil })
+	})
 }
 
 // lateSurvivor is how long operators wait for a survivor that lacks the end of an epoch which another one has. Alone it

@@ -35,10 +35,20 @@ func (m member) Seal(ctx context.Context, a reconfig.Appeal) (operator.Sealed, e
 	t, err := m.node.Seal(ctx)
 	if errors.Is(err, node.ErrEpochOver) {
 		m.lifecycle.With(func(_ clock.Instant, l *membership.Member) { l.Release() })
-		err = fmt.Errorf("%w, and it goes on in the next one when it has lacked the others for a minute: give the command "+
-			"again then", err)
+		err = epochOver(err, m.replica.changes.Find(m.node.Ending().Change) != nil)
 	}
 	return operator.Sealed{Ordinal: t.Ordinal, Digest: operator.Digest(t.Digest)}, err
+}
+
+// epochOver adds the remedy to the error of a survivor whose epoch has ended. known says whether the survivor has the
+// document of the change that ended it.
+func epochOver(err error, known bool) error {
+	if !known {
+		return fmt.Errorf("%w, but it does not have the document of that change yet; if no other survivor has it "+
+			"either, bring back a replica that voted for it, or restore a backup", err)
+	}
+	return fmt.Errorf("%w, and it goes on in the next one when it has lacked the others for a minute: give the command "+
+		"again then", err)
 }
 
 // survives says what keeps the replica from going on without a decision.
