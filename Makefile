@@ -102,7 +102,7 @@ sizes: ## Simulate the cost of attacks, including the largest experiments
 bugs: ## Check that the simulator or the tests find every planted bug
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -timeout 90m $(call marked,bugs)
 
-# Every kind of folder and cluster of earlier releases goes on with this version; `make test-all` takes a few of them.
+# Upgrades every kind of data directory and cluster of earlier releases; `make test-all` runs a few of these cases.
 # It needs the project's whole history.
 upgrades: ## Test every upgrade from earlier releases; needs the full git history
 	PRIME_EVERY_UPGRADE=1 $(GO) test -count=1 -v -timeout 60m ./test/releases
@@ -117,8 +117,8 @@ READS ?= 10m
 reads: ## Check and measure follower reads on real replicas (READS=10m)
 	PRIME_READS=$(READS) $(GO) test -count=1 -v -timeout 0 ./test/reads
 
-# Six real replicas, one of which lies, live through what YEARS bring: events that SEED draws, for so long.
-# `make test-all` takes three events. The folder of a cluster in which something was wrong stays.
+# Six real replicas, one of them Byzantine, run for the duration YEARS with random events that SEED selects.
+# `make test-all` runs three events. The directory of a cluster that fails is kept.
 YEARS ?= 1h
 SEED ?= 1
 years: ## Run a soak test of six real replicas with random faults (YEARS=1h SEED=1)

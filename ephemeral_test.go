@@ -220,7 +220,7 @@ func TestKeyRotationWithEphemeralReplica(t *testing.T) {
 }
 
 // TestEphemeralReplicaStopsBeforeClusterFile: an ephemeral replica signs in epoch 2 and stops while its cluster.toml
-// is still that of epoch 1. Started as a durable replica, it needs a new key for epoch 2, without asking anybody.
+// is still that of epoch 1. Started as a durable replica, it needs a new key for epoch 2, without asking its peers.
 func TestEphemeralReplicaStopsBeforeClusterFile(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()

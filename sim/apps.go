@@ -132,14 +132,14 @@ func (a *hashApp) Restore(from io.Reader) error {
 func (a *hashApp) follows(d *effect.Delivery) error {
 	switch {
 	case d.Jump != nil && a.ordinal != d.Ordinal:
-		return fmt.Errorf("goes on after ordinal %d, whose state is not on its disk", d.Ordinal)
+		return fmt.Errorf("resumes after ordinal %d, whose state is not on its disk", d.Ordinal)
 	case d.Jump == nil && (a.ordinal != d.Ordinal || a.previous.ordinal+1 != d.Ordinal):
 		return fmt.Errorf("executes ordinal %d after ordinal %d", d.Ordinal, a.previous.ordinal)
 	}
 	return nil
 }
 
-// nullApp is the application of a Byzantine replica in a world. It accepts any snapshot.
+// nullApp is the application of a Byzantine replica in a plain run. It accepts any snapshot.
 type nullApp struct{}
 
 // Deliver implements app.Application.

@@ -50,7 +50,7 @@ func drawCheckpoints(rng *rand.Rand, p *plan) {
 	}
 }
 
-// completes compares a checkpoint with those of other replicas. In a world every checkpoint reaches the disk.
+// completes compares a checkpoint with those of other replicas. In a plain run every checkpoint reaches the disk.
 func (n *node) completes(c *stored) bool {
 	w := n.world
 	switch known, ok := w.checkpoints.made[c.ordinal]; {

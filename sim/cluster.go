@@ -22,7 +22,7 @@ const (
 	calendar = int64(1_760_000_000_000_000_000)
 )
 
-// node is one replica of a world: its machine, what the checkers know of it, and the scenario of its driver.
+// node is one replica of a plain run: its machine, its state in the checkers, and the scenario of its driver.
 type node struct {
 	*driver  // of its current or last process
 	world    *world
@@ -30,11 +30,11 @@ type node struct {
 	crashed  clock.Instant   // Never while it lives
 	ends     []clock.Instant // of its earlier lives
 	at       uint64          // the last ordinal that it has executed, in this life
-	answered uint64          // the last ordinal whose results were checked, in this life
+	answered uint64          // the last ordinal whose results were checked since the last start
 	disk     *disk           // nil: it is ephemeral
 	stored   checkpointStore
 	signFree clock.Instant            // when its signer has time again
-	workFree clock.Instant            // when whoever does its jobs has
+	workFree clock.Instant            // when its worker is idle again
 	repair   Repair                   // what it sends
 	steps    int                      // taken
 	idle     int                      // ticks in a row that did not move its deadline
@@ -97,7 +97,7 @@ func (w *world) build() error {
 	return nil
 }
 
-// configure derives the setup and the keys of a world from its plan.
+// configure derives the setup and the keys of a run from its plan.
 func (w *world) configure() (err error) {
 	p, realKeys := w.plan, w.options.RealSignatures
 	limits, scale := clusterLimits(p.limits)

@@ -19,8 +19,8 @@ import (
 	"github.com/primebft/prime/storage/file"
 )
 
-// disk is the disk of a durable replica of a world, which tears, forgets and fills up, and what the checkers know of
-// its contents.
+// disk is the disk of a durable replica in a plain run, with the checkers' record of its contents. It can tear writes,
+// lose unsynced data and fill up.
 type disk struct {
 	fault *fault.Disk
 	rng   *rand.Rand
@@ -283,7 +283,7 @@ func (w *world) fromImage(n *node) error {
 	d, ordinal := n.disk, n.settings.Log.Start.Ordinal
 	k := d.images[ordinal]
 	if k == nil {
-		return fmt.Errorf("its log has an image of ordinal %d that nobody has seen it take", ordinal)
+		return fmt.Errorf("its log has an image of ordinal %d that the checker did not see it take", ordinal)
 	}
 	n.at, d.replay.step = ordinal, k.step
 	maps.Copy(d.replay.kept, k.accepted)
@@ -307,7 +307,7 @@ func (w *world) relive(n *node, out *effect.Output, fresh bool) {
 	promises := binding(out.Sends)
 	if fresh {
 		said, done := *out, *out
-		done.Refused, done.Events, done.Evidence, done.Sends = nil, nil, nil, nil // of refusals nobody was told
+		done.Refused, done.Events, done.Evidence, done.Sends = nil, nil, nil, nil // replay does not report these
 		w.observe(n, &done)
 		said.Sends = promises
 		w.commit(n, &said)
@@ -326,7 +326,7 @@ func (w *world) promised(n *node, sends []effect.Send) {
 	}
 }
 
-// lostBefore reports whether the life of a replica in which a message was to depart had ended by then.
+// lostBefore reports whether the process that queued a message had ended before the message was sent.
 func (n *node) lostBefore(life int, departs clock.Instant) bool {
 	if life < len(n.ends) {
 		return n.ends[life] < departs

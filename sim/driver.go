@@ -79,7 +79,7 @@ type driver struct {
 	worker   *heavy.Worker
 
 	crystal crystal       // the machine's clock
-	offset  clock.Instant // by which the replica's clock is behind that: it stands still while the replica is down
+	offset  clock.Instant // by which the replica's clock is behind that: it pauses while the replica is down
 	armed   clock.Instant // the earliest timer that is scheduled; Never if none is
 
 	ended     bool

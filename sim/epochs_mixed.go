@@ -41,7 +41,7 @@ func (y *dynasty) drawNode() config.Node {
 // ephemeral reports whether the machine has a correct ephemeral replica in a cluster that never resets.
 func (s *site) ephemeral() bool { return s.node.Storage.Mode == config.StorageEphemeral && !s.liar() }
 
-// replicaUpdates submits ordinary updates under the replicas' own keys, until the storm is over.
+// replicaUpdates submits ordinary updates under the replicas' own keys, until the fault phase ends.
 func (y *dynasty) replicaUpdates() {
 	if !y.storm() {
 		return

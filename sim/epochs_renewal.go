@@ -138,7 +138,7 @@ func (r *reign) owned() (count int) {
 // wipe gives a machine a new disk.
 func (y *dynasty) wipe(s *site) {
 	y.wiped++
-	s.node.Storage.Mode = config.StorageDurable // an ephemeral replica cannot start again
+	s.node.Storage.Mode = config.StorageDurable // an ephemeral replica cannot restart
 	s.disk = fault.New(rand.New(rand.NewPCG(y.options.Seed, 700+y.wiped)))
 	s.states, s.begun, s.wants, s.newest, s.under = nil, nil, nil, nil, nil
 	s.ending, s.marked, s.app = host.Ended{}, 0, hashApp{}

@@ -30,7 +30,7 @@ type reign struct {
 	change  [32]byte        // its document's digest
 	payload []byte          // of its decision; nil: there is none
 	ended   host.Ending     // how correct replicas say that it ends
-	next    *reign          // that they go on in
+	next    *reign          // the epoch that follows
 	view    uint64          // the highest that a correct replica has installed
 	called  bool            // operators have had survivors begin it
 }

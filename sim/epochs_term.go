@@ -41,8 +41,8 @@ func (y *dynasty) calendar() int64 { return calendar + int64(y.now) }
 // calendar is what that of a machine says.
 func (s *site) calendar(y *dynasty) int64 { return y.calendar() + int64(s.off) }
 
-// newTerm is a replica of the epoch that a machine's folder says, without a host. started says that the process begins,
-// and not only the next epoch.
+// newTerm creates a replica, without a host, for the epoch in a machine's data directory. started is true if the
+// process starts, and false if only the next epoch begins.
 func (y *dynasty) newTerm(s *site, started bool) (t *term, err error) {
 	r := s.running
 	t = &term{world: y, site: s, reign: r}
@@ -88,7 +88,7 @@ func (t *term) inherited() *stored {
 	return s.states.match(from.Ordinal, from.Digest)
 }
 
-// corrupt starts the replica of an attacker, who remembers nothing and goes on with the state of others.
+// corrupt starts a Byzantine replica, which has no stored state and installs a checkpoint of its peers.
 func (y *dynasty) corrupt(t *term, from *stored) error {
 	if err := t.start(); err != nil {
 		return err

@@ -179,7 +179,7 @@ func (j *judge) use(c wire.ClientID) {
 // jumped notes that a replica goes on after a checkpoint: what it had accepted may be in what it leaves out.
 func (j *judge) jumped(d *dweller) {
 	if d.state.ordinal > uint64(len(j.ordinals)) || j.ordinals[d.state.ordinal-1] != d.state.chain {
-		j.l.fail("%s goes on with a state of ordinal %d that no correct replica had", d.id, d.state.ordinal)
+		j.l.fail("%s resumes with a state of ordinal %d that no correct replica had", d.id, d.state.ordinal)
 	}
 	clear(d.pending)
 }

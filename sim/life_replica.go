@@ -14,7 +14,7 @@ import (
 	"github.com/primebft/prime/storage/file"
 )
 
-// dweller is a replica of a life: its machine, what the judge knows of it, and the scenario of its driver.
+// dweller is a replica of a soak simulation: its machine, its state in the checker, and the scenario of its driver.
 type dweller struct {
 	*driver // of its current or last process
 	life    *life
@@ -22,7 +22,7 @@ type dweller struct {
 
 	up     bool
 	times  int                       // that it has stopped: what belongs to another start is of no use
-	asleep clock.Instant             // until then the machine sleeps; its clock stands still
+	asleep clock.Instant             // until then the machine sleeps, and its clock is paused
 	skew   time.Duration             // of its calendar
 	queue  []func(now clock.Instant) // what came while it took nothing new
 
@@ -251,7 +251,7 @@ func (l *life) stop(d *dweller) {
 	d.up, d.asleep, d.queue = false, 0, nil
 	d.held, d.holding = 0, 0
 	d.times++
-	clear(d.pending) // nobody knows what became of those
+	clear(d.pending) // their outcome is unknown
 	l.judge.changed()
 }
 

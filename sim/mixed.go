@@ -163,7 +163,7 @@ func (p *plan) drawSpecialUpdates(rng *rand.Rand, realKeys bool) {
 	}
 }
 
-// settings returns the local settings of a replica of a world, and the sizes of its delivery queues.
+// settings returns the local settings of a replica in a plain run, and the sizes of its delivery queues.
 func (p *plan) settings(id group.ID, c config.Cluster) (host.Local, config.Queues) {
 	r := &p.replicas[id.Index()]
 	if r.node != nil {

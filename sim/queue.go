@@ -41,7 +41,7 @@ type event struct {
 	env     *wire.Envelope
 	said    wire.Message // what the core gave out, if env is from the node itself
 	done    *effect.Done
-	do      func() // what happens; worlds also go by kind
+	do      func() // the action; plain runs also dispatch on kind
 	departs clock.Instant
 	arg     int
 	life    int // of from, in which env departs

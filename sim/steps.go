@@ -15,7 +15,7 @@ import (
 	"github.com/primebft/prime/storage"
 )
 
-// A node is the scenario of its driver: the world decides how long everything takes, and its checkers see every step.
+// A node is the scenario of its driver: the simulation sets all durations, and its checkers see every step.
 
 func (n *node) now() clock.Instant { return n.world.now }
 

@@ -48,7 +48,7 @@ func TestTransferPointsBeforeTimeBegins(t *testing.T) {
 }
 
 // TestTransferLimitAtTimeZeroIsRestored: a replica that continues from an image or a checkpoint knows of a transfer
-// point at time 0. A new epoch counts anew, under the same limit.
+// point at time 0. A new epoch resets the interval, and has the same limit.
 func TestTransferLimitAtTimeZeroIsRestored(t *testing.T) {
 	t.Parallel()
 	start := func() *claim { return newClaim(t, "group f=1 rules=6", "drop") }

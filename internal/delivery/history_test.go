@@ -53,7 +53,7 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 		if d.o.Records.Waiting() <= 1<<20 {
 			t.Error("the replica does not wait for the application")
 		}
-		if _, err := d.deliver(all[:10]); err != nil { // before it was away
+		if _, err := d.deliver(all[:10]); err != nil { // before it was down
 			t.Fatal(err)
 		}
 		err := d.jump(&jump{at: all[ordinals-1].Position(), open: opens(b.Len() / 3 * 2), content: History})

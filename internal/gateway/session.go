@@ -371,7 +371,7 @@ func (s *session) deliver(r reply.Reply) {
 	case effect.Crowded: // another replica may have room for the client
 		s.refuse(r.Seq, clientwire.Overloaded)
 		return
-	case reply.Unknown: // the client goes on waiting for other replicas
+	case reply.Unknown: // the client keeps waiting for other replicas
 		s.refuse(r.Seq, clientwire.Duplicate)
 		return
 	case effect.Silent: // it ended an epoch, and has no place in the stream

@@ -14,7 +14,7 @@ import (
 	"github.com/primebft/prime/storage/file"
 )
 
-// cramped is a disk for checkpoints that has no room while it is full: after some bytes of each file.
+// cramped is a disk for checkpoints. While full is set, every write but the first to a file fails with ENOSPC.
 type cramped struct {
 	*snapshot.Memory
 	full atomic.Bool
@@ -40,8 +40,8 @@ func (f crampedFile) WriteAt(b []byte, offset int64) (int, error) {
 	return f.LargeFile.WriteAt(b, offset)
 }
 
-// TestCheckpointOnFullDisk: a replica whose disk has no room for checkpoints votes, orders and delivers as the others
-// do, which make theirs stable without it; it says what to do, and makes the next one when there is room.
+// TestCheckpointOnFullDisk: a replica with no disk space for checkpoints still votes, orders and delivers, and its
+// peers make their checkpoints stable without it. It logs the remedy, and writes the next one once space is free.
 func TestCheckpointOnFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -87,8 +87,8 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 	}
 	begun, err := n.shared.OpenLog(log, l, n.folder.Begun(n.epoch))
 	if errors.Is(err, ErrNoLog) {
-		err = fmt.Errorf("%w: it is not in folder %q, although a replica has run here: "+
-			"without it nobody knows what that has signed", err, LogFolder)
+		err = fmt.Errorf("%w: it is not in the directory %q, although the replica has run here; "+
+			"without it the replica cannot tell which messages it has signed", err, LogFolder)
 	}
 	start := l.Log.Start
 	// A later epoch begins with the state of the one before. Who has none yet has been given nothing.

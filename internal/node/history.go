@@ -73,7 +73,7 @@ func (n *Node) CheckpointRoom() error {
 		"can neither catch up from one nor enter the next epoch; make it durable", n.self, ephemeralRoom>>20)
 }
 
-// noteRoom records whether a checkpoint that was made or fetched had room.
+// noteRoom records whether a checkpoint that was written or fetched fitted into the store.
 func (c *checkpoints) noteRoom(err error) {
 	if err == nil || errors.Is(err, snapshot.ErrFull) {
 		c.full.Store(err != nil)

@@ -79,12 +79,12 @@ type Options struct {
 	// Newest asks the other replicas for the newest checkpoint that they have, if this one has no state to begin with.
 	Newest func(context.Context) (transfer.Target, bool)
 	Heir   *Heir // what goes on from the epoch before, in this process; nil: nothing
-	Vouch  Vouch // is asked if the folder cannot show that the replica remembers everything; nil: Open refuses then
+	Vouch  Vouch // asks the peers if the directory cannot rule out lost state; if nil, Open refuses in that case
 	Silent bool  // the replica has forgotten what it signed in this epoch, and takes part in nothing
 	// Remains: its log is damaged, and it goes through what is left, so that survivors of its cluster can have the state.
 	Remains bool
-	// OwnTransport says that the program supplied the transport. It matters only for a log of an earlier release whose
-	// execution rule has not been recorded yet: see recordRule.
+	// OwnTransport says that the program supplied the transport. It selects the execution rule of a log of an earlier
+	// release that has none recorded (see recordRule), and delays the marker of a new directory (see remember).
 	OwnTransport bool
 	// Troubles is where the node says what the machine around it lacks; nil: nowhere.
 	Troubles *troubles.List

@@ -48,7 +48,7 @@ func (n *Node) remember(p *past, o Options) {
 	unproven := n.blank() || o.OwnTransport && !n.folder.Used()
 	late := o.Heir != nil && o.Heir.late
 	n.restored = n.blank() || n.folder.Copied()
-	if late { // this run has marked the directory, so only the heir knows what that was before
+	if late { // this run has marked the directory, so only the handoff has its earlier condition
 		n.restored = o.Heir.restored
 		fresh, unproven = !n.restored, false
 	}
@@ -137,17 +137,17 @@ func (l *loop) vouched(stop <-chan struct{}) bool {
 	}
 }
 
-// mark marks the folder, unless a replica that remembers everything has done so before.
+// mark records in the directory that the replica runs there, unless that has to wait for the check for lost state.
 func (n *Node) mark() error {
 	if n.silent {
 		return nil // nothing is signed
 	}
 	if n.folder.Copied() {
-		n.log.Warn("this folder is a copy of the one in which this replica ran last. If it has run since the copy was "+
-			"made, it needs a new key: the others know, and it asks them where the cluster has rules 2. Never let both run",
+		n.log.Warn("this folder is a copy of the one in which this replica ran last. If the replica has run since the "+
+			"copy was made, it needs a new key; under rules 2 or later its peers can detect that. Never run both copies",
 			"folder", n.cfg.Dir)
 	}
-	// It stays a copy, or the folder of a replica that remembers nothing, for every start until the others have answered.
+	// A copied or empty directory stays unmarked, so that every start repeats the check until the peers have answered.
 	if n.unmarked {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (n *Node) MarkUsed() error {
 	return n.settle()
 }
 
-// settle marks the folder as the one in which the replica runs from now on.
+// settle marks the directory as the one in which the replica runs from now on.
 func (n *Node) settle() error {
 	if n.folder.Used() {
 		return n.folder.Settle(n.epoch)

@@ -154,7 +154,7 @@ func folderOf(folder *marker.Folder, heir *node.Heir) func(string, []byte) error
 	return folder.Write
 }
 
-// confirmMemory is how the replica asks whether it has forgotten what it signed; nil if it does not ask, and then the
+// confirmMemory is how the replica asks its peers whether it has lost state; nil if it does not ask, and then the
 // node refuses a doubtful directory. later says that any doubt comes from an earlier epoch.
 func (o *opening) confirmMemory(t *epochRuntime, later bool) node.Vouch {
 	if o.check == askPeers || later && hasWitnesses(t.cfg) {

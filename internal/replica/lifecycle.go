@@ -188,7 +188,7 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 		}
 		tell <- out.Follow
 		return true
-	case out.Reset, r.roll != nil && out.Memory == host.Forgotten: // in a folder that does not show that
+	case out.Reset, r.roll != nil && out.Memory == host.Forgotten: // its directory does not show the loss
 		t.fatal = t.errReset()
 		if len(r.changes.After(t.cfg.Cluster.Epoch)) == 0 { // the next start is in this epoch, and must resign
 			t.fatal = cmp.Or(t.node.MarkUsed(), t.fatal)
@@ -198,7 +198,7 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 		l.memory, l.sure = nil, out.Memory == host.Complete
 		close(l.confirmed)
 	case l.memory != nil && out.Memory == host.Forgotten:
-		why := fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its folder remembers", out.By)
+		why := fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its data directory records", out.By)
 		if r.opening.Transport != nil {
 			t.fatal = errNoRotation(t.cfg, why)
 			if r.opening.copied { // a replica that only lags cannot be told from one that has lost state

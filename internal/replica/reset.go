@@ -21,7 +21,7 @@ import (
 // ErrReset is prime.ErrReset.
 var ErrReset = errors.New("the cluster begins anew without its state")
 
-// resets reports whether the cluster of a replica can begin anew.
+// resets reports whether a replica's cluster can be reset.
 func resets(cfg config.Config) bool { return cfg.Cluster.Reset != config.ResetForbidden }
 
 // openChain reads the changes that a replica knows. If reset was enabled by hand in a stopped cluster that had been
@@ -65,15 +65,15 @@ func openRoll(cfg config.Config, folder *marker.Folder) (*reconfig.Roll, error) 
 // Reset implements operator.Resetter.
 func (m member) Reset(epoch uint32, heard reconfig.Notice) (known reconfig.Notice, err error) {
 	if m.replica.roll == nil {
-		return heard, fmt.Errorf("r%d cannot begin anew: reset is forbidden in its %s", m.cfg.Node.ID,
+		return heard, fmt.Errorf("r%d cannot reset the cluster: reset is forbidden in its %s", m.cfg.Node.ID,
 			config.ClusterFile)
 	}
 	m.lifecycle.With(func(_ clock.Instant, l *membership.Member) { known, err = l.Hear(epoch, heard) })
 	return known, err
 }
 
-// errReset is the error with which the replica ends so that it is opened again. Its folder says in which epochs it must
-// not sign any more.
+// errReset is the error with which the replica ends so that it is opened again. Its directory records the epochs in
+// which it must not sign again.
 func (t *epochRuntime) errReset() error {
 	return fmt.Errorf("%w; epoch %d is over for this replica: start it again", ErrReset, t.cfg.Cluster.Epoch)
 }

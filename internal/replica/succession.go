@@ -101,7 +101,7 @@ func (r *Replica) abort(t *epochRuntime, err error) {
 		return
 	}
 	if errors.Is(err, ErrReset) {
-		r.opening.Log.Warn("too many replicas have forgotten this epoch: the cluster begins anew without its state",
+		r.opening.Log.Warn("too many replicas have lost their state in this epoch: the cluster is reset and starts empty",
 			"epoch", t.cfg.Cluster.Epoch, "executed", t.node.Status().Executed)
 		if _, next, err := adopt(t.cfg, r.changes); err == nil { // the program may create a transport from these files
 			_ = next.write(t.node.Write) // otherwise the next start writes them

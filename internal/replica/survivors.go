@@ -47,8 +47,8 @@ func epochOver(err error, known bool) error {
 		return fmt.Errorf("%w, but it does not have the document of that change yet; if no other survivor has it "+
 			"either, bring back a replica that voted for it, or restore a backup", err)
 	}
-	return fmt.Errorf("%w, and it goes on in the next one when it has lacked the others for a minute: give the command "+
-		"again then", err)
+	return fmt.Errorf("%w, and it enters the next one once its peers have been unreachable for a minute: give the "+
+		"command again then", err)
 }
 
 // survives says what keeps the replica from going on without a decision.
@@ -57,7 +57,7 @@ func (m member) survives() error {
 		return err
 	}
 	if !delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion) {
-		return fmt.Errorf("r%d has no state to go on from, because its application writes no snapshots: bring back "+
+		return fmt.Errorf("r%d has no state to resume from, because its application writes no snapshots: bring back "+
 			"enough replicas for a quorum, then add snapshots with app.LateSnapshotter", m.cfg.Node.ID)
 	}
 	return nil

@@ -120,7 +120,7 @@ func (c *testCluster) load() (stop func()) {
 }
 
 // nextEpoch checks that all running replicas continue in the next epoch. A replica that cannot follow must stop with
-// its reason, and continue when it is started again.
+// its reason, and continue when it is restarted.
 func (c *testCluster) nextEpoch() {
 	c.t.Helper()
 	c.epoch++

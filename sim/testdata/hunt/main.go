@@ -36,7 +36,7 @@ func main() {
 	plain(o, *from, *to, *attack, *trace, *all)
 }
 
-// plain runs worlds until one has a violation.
+// plain runs simulations until one has a violation.
 func plain(o sim.Options, from, to uint64, attack string, trace, all bool) {
 	var worlds, changed, views, bound, updates, restarts uint64
 	var held, heldWorlds, changes, nested, peaceful, stalled, starved int

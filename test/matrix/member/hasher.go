@@ -71,7 +71,7 @@ func (s snapshotter) Restore(from io.Reader) error {
 // versioned is a hasher that declares the application version in which it gained snapshots.
 type versioned struct{ snapshotter }
 
-// SnapshotsSince implements app.SnapshotsSince.
+// SnapshotsSince implements app.LateSnapshotter.
 func (versioned) SnapshotsSince() int { return *snapshotsSince }
 
 // NewestVersion implements app.Versioned.
