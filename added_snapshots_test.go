@@ -263,17 +263,24 @@ func TestSnapshotsAreRemoved(t *testing.T) {
 	c.submit(0)
 }
 
-// TestFollowerIsGivenAHistory: a follower with snapshots that begins with a history replays it.
-func TestFollowerIsGivenAHistory(t *testing.T) {
-	often(t)
-	t.Parallel()
-	p, cfg := planForReader(t, 1)
+// startWithHistory starts a cluster, submits three updates and enables snapshots. Its newest checkpoint is then the one
+// that began the epoch, which contains the history.
+func startWithHistory(t *testing.T, p *plan) *counting {
 	c, o := newCounting(t, p), p.newOperators(t)
 	for i := range c.all {
 		c.open(i, &lateHeadcount{})
 	}
 	c.submit(0, 1, 2)
 	c.change(o, "application_version=1")
+	return c
+}
+
+// TestFollowerIsGivenAHistory: a follower with snapshots that begins with a history replays it.
+func TestFollowerIsGivenAHistory(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p, cfg := planForReader(t, 1)
+	c := startWithHistory(t, p)
 	cfg.Cluster = c.config(t, 1).Cluster
 	a := &lateHeadcount{}
 	if err := openFollower(t, cfg, a).Barrier(within(t)); err != nil {
@@ -290,12 +297,7 @@ func TestBackupOfAHistory(t *testing.T) {
 	often(t)
 	t.Parallel()
 	p, reader := planForReader(t, 1)
-	c, o := newCounting(t, p), p.newOperators(t)
-	for i := range c.all {
-		c.open(i, &lateHeadcount{})
-	}
-	c.submit(0, 1, 2)
-	c.change(o, "application_version=1")
+	c := startWithHistory(t, p)
 	path := filepath.Join(t.TempDir(), "backup")
 	options := backup.Options{Cluster: c.config(t, 1).Cluster, Key: reader.Key, Log: slog.New(slog.DiscardHandler)}
 	if err := backup.Take(within(t), path, options); err != nil {
@@ -308,7 +310,7 @@ func TestBackupOfAHistory(t *testing.T) {
 	defer file.Close()
 
 	restored := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
-	o = restored.newOperators(t)
+	o := restored.newOperators(t)
 	d, err := file.Change(restored.config(t, 1).Cluster, o.who, false)
 	if err != nil {
 		t.Fatal(err)

@@ -144,7 +144,7 @@ func (m *Member) follows(a *Answer) bool {
 // has begun it. That operators have signed it is not enough: they may have thought better of it, and correct replicas
 // may have refused it.
 func (m *Member) hasBegun(next *config.Cluster, change [32]byte) bool {
-	_, ok := agree(m.without(peersOf(next)), next.F+1, func(p Peer) (is bool, ok bool) {
+	_, ok := agree(m.without(PeersOf(next)), next.F+1, func(p Peer) (is bool, ok bool) {
 		a := m.ask(Question{Topic: AskNext, To: p, Epoch: next.Epoch - 1})
 		return true, a.first(next.Epoch) != nil && a.digest == change
 	})
@@ -230,7 +230,7 @@ func (m *Member) leaves() {
 func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	peers, enough, there := m.others, m.group.Quorum()-1, e.Releases
 	if !m.cfg.IsMember(next) {
-		peers, enough, there = peersOf(next), len(next.Replicas), e.Replaces
+		peers, enough, there = PeersOf(next), len(next.Replicas), e.Replaces
 	}
 	count := 0
 	for _, p := range peers {

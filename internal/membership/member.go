@@ -127,7 +127,7 @@ func New(now clock.Instant, cfg Config) (*Member, error) {
 	if self, ok := cfg.Cluster.Replica(cfg.Self); ok {
 		m.own = append(m.own, string(self.PublicKey))
 	}
-	m.others = m.without(peersOf(&cfg.Cluster))
+	m.others = m.without(PeersOf(&cfg.Cluster))
 	m.known, m.wait, m.again = map[Question]*asked{}, askSoon, now
 	if m.cfg.LookAround == 0 {
 		m.cfg.LookAround = lookAround

@@ -72,7 +72,7 @@ func (m *Member) formerState() (Target, bool) {
 	if former == nil || former.Epoch+1 != m.cfg.Cluster.Epoch {
 		return Target{}, false
 	}
-	return agree(m.without(peersOf(former)), former.F+1, func(p Peer) (t Target, ok bool) {
+	return agree(m.without(PeersOf(former)), former.F+1, func(p Peer) (t Target, ok bool) {
 		r := m.report(p)
 		if r == nil {
 			return t, false

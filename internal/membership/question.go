@@ -15,8 +15,8 @@ type Peer struct {
 	Clients string // and that for clients
 }
 
-// peersOf are the replicas of an epoch.
-func peersOf(c *config.Cluster) []Peer {
+// PeersOf returns the replicas of an epoch, in the order of c.Replicas.
+func PeersOf(c *config.Cluster) []Peer {
 	all := make([]Peer, len(c.Replicas))
 	for i := range c.Replicas {
 		r := &c.Replicas[i]

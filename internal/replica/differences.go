@@ -99,7 +99,7 @@ func (r *Replica) comparePeers(ctx context.Context, t *epochRuntime) func() {
 func (c *comparison) due(now time.Time, links []transport.Peer) (peers []membership.Peer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for i, r := range c.cfg.Cluster.Replicas {
+	for i, r := range membership.PeersOf(&c.cfg.Cluster) {
 		p := &c.peers[i]
 		p.down = !slices.ContainsFunc(links, func(l transport.Peer) bool { return l.ID == r.ID && l.Connected })
 		switch {
@@ -108,23 +108,31 @@ func (c *comparison) due(now time.Time, links []transport.Peer) (peers []members
 		case !now.Before(p.askAt):
 			p.retry = min(max(2*p.retry, compareSoon), compareEvery)
 			p.askAt = now.Add(p.retry)
-			peers = append(peers, membership.Peer{ID: r.ID, Key: string(r.PublicKey), Links: r.PeerAddress,
-				Clients: r.ClientAddress})
+			peers = append(peers, r)
 		}
 	}
 	return peers
 }
 
-// ask fetches the reports of peers. It keeps no connection open.
+// ask fetches the reports of peers, and compares them.
 func (c *comparison) ask(ctx context.Context, peers []membership.Peer) {
-	requests := operator.Requests{Own: c.cfg.Key, Asker: c.opening.asker(*c.cfg)}
+	c.opening.fetchReports(ctx, *c.cfg, peers, lookEvery, func(from membership.Peer, r *membership.Report) {
+		c.observe(time.Now(), from, r)
+	})
+}
+
+// fetchReports asks each peer once for its report, and waits until all have answered or timed out. It calls got
+// concurrently, once for each answer. It keeps no connection open.
+func (o *opening) fetchReports(ctx context.Context, cfg config.Config, peers []membership.Peer, timeout time.Duration,
+	got func(membership.Peer, *membership.Report)) {
+	requests := operator.Requests{Own: cfg.Key, Asker: o.asker(cfg)}
 	defer requests.Close()
 	var asking sync.WaitGroup
 	for _, p := range peers {
 		asking.Go(func() {
 			q := membership.Question{Topic: membership.AskReport, To: p}
-			if a := requests.Ask(ctx, &membership.Request{Question: q, Patience: lookEvery}); a.Err == nil {
-				c.observe(time.Now(), p, a.Report)
+			if a := requests.Ask(ctx, &membership.Request{Question: q, Patience: timeout}); a.Err == nil {
+				got(p, a.Report)
 			}
 		})
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/primebft/prime/internal/marker"
 	"github.com/primebft/prime/internal/membership"
 	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/operator"
 )
 
 // A replica that has lost state must not sign again with the same key in the same epoch. This file decides how a
@@ -121,26 +120,18 @@ func (o *opening) checkBlank(cfg config.Config) (stateCheck, error) {
 
 // survey asks each peer once for its state. It returns, ascending, those whose report matches.
 func (o *opening) survey(cfg config.Config, matches func(*membership.Report) bool) (ids []int) {
-	requests := &operator.Requests{Own: cfg.Key, Asker: o.asker(cfg)}
-	defer requests.Close()
+	peers := slices.DeleteFunc(membership.PeersOf(&cfg.Cluster), func(p membership.Peer) bool {
+		return p.ID == cfg.Node.ID
+	})
 	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for _, r := range cfg.Cluster.Replicas {
-		if r.ID == cfg.Node.ID {
-			continue
+	timeout := cmp.Or(o.Survey, surveyTime)
+	o.fetchReports(context.Background(), cfg, peers, timeout, func(from membership.Peer, r *membership.Report) {
+		if matches(r) {
+			mu.Lock()
+			defer mu.Unlock()
+			ids = append(ids, from.ID)
 		}
-		to := membership.Peer{ID: r.ID, Key: string(r.PublicKey), Links: r.PeerAddress, Clients: r.ClientAddress}
-		asking.Go(func() {
-			a := requests.Ask(context.Background(), &membership.Request{Patience: cmp.Or(o.Survey, surveyTime),
-				Question: membership.Question{Topic: membership.AskReport, To: to}})
-			if a.Err == nil && matches(a.Report) {
-				mu.Lock()
-				defer mu.Unlock()
-				ids = append(ids, r.ID)
-			}
-		})
-	}
-	asking.Wait()
+	})
 	slices.Sort(ids)
 	return ids
 }
