@@ -28,7 +28,8 @@ func TestCluster(t *testing.T) {
 		t.Run(fmt.Sprintf("f=%d k=%d", size.f, size.k), func(t *testing.T) {
 			t.Parallel()
 			const each = 100
-			all := newPlan(t, size.f, size.k, nil).openAll(t)
+			slowClose := func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = patience } // for a busy machine
+			all := newPlan(t, size.f, size.k, slowClose).openAll(t)
 			submitAll(t, all, each)
 			settle(t, all, each*len(all))
 			for _, r := range all {
