@@ -36,13 +36,14 @@ func Trace(ctx context.Context, known config.Cluster, operators *reconfig.Operat
 	return found.chain
 }
 
-// follow is reconfig.Follow for somebody who may not know the operators.
+// follow is reconfig.Follow for a caller that knows no operators, or perhaps the wrong ones.
 func follow(known config.Cluster, operators *reconfig.Operators, chain []*reconfig.Document) (config.Cluster, error) {
-	if operators == nil {
-		return reconfig.FollowUnsigned(known, chain)
+	if operators != nil {
+		if next, _, err := reconfig.Follow(known, *operators, chain); err == nil {
+			return next, nil
+		}
 	}
-	next, _, err := reconfig.Follow(known, *operators, chain)
-	return next, err
+	return reconfig.FollowUnsigned(known, chain)
 }
 
 // began reports whether f+1 replicas of the next epoch say, and prove with the keys that they have there, that a change

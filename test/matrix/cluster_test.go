@@ -94,8 +94,15 @@ func (c *testCluster) startOverlay() {
 	file, network := filepath.Join(c.dir, "plan.toml"), filepath.Join(c.dir, "net")
 	must(c.t, os.WriteFile(file, []byte(plan), 0o644))
 	must(c.t, tryPrime(c.t, "topology", "make", "--dir", network, "--cluster", c.dir, file))
+	c.startNodes()
+}
+
+// startNodes starts the nodes of the overlay network, and waits until they are ready.
+func (c *testCluster) startNodes() {
+	c.t.Helper()
+	c.nodes = nil
 	for _, name := range []string{"n1", "n2"} {
-		dir := filepath.Join(network, name)
+		dir := filepath.Join(c.dir, "net", name)
 		c.nodes = append(c.nodes, c.launch(name, dir, program(c.t, "prime"), "overlay", "--dir", dir))
 	}
 	for _, node := range c.nodes {

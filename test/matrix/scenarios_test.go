@@ -165,3 +165,25 @@ func (c *testCluster) refuseUndeclaredSnapshots(r *replica) {
 		c.t.Fatalf("%v: want a refusal with %q, got %q", r, remedy, refusal)
 	}
 }
+
+// TestOverlayNodesMissKeyRotations: the nodes of an overlay network are down during a reconfiguration and three key
+// rotations, so they know the key of only one replica. They still find the running epoch, and admit the replicas.
+func TestOverlayNodesMissKeyRotations(t *testing.T) {
+	t.Parallel()
+	s := setup{durable, overlay, embedded, withPort}
+	c := newCluster(t, s, s, s, s)
+	for _, node := range c.nodes {
+		must(t, node.Kill())
+	}
+	c.reconfigure("limits.sessions=20000")
+	for _, r := range c.replicas[:3] {
+		c.rotateKey(r)
+	}
+	c.startNodes()
+	for _, r := range c.replicas[:2] { // no quorum is left without the overlay network
+		c.kill(r)
+		r.transport = overlayOnly
+		c.start(r)
+	}
+	c.check()
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/durable"
 	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/topology"
 )
 
@@ -27,17 +28,18 @@ const (
 // cluster is the one whose replicas a node serves, as its folder has it.
 type cluster struct {
 	config.Cluster
-	file    string
-	site    []int // those that may attach here
-	key     ed25519.PrivateKey
-	log     *slog.Logger
-	knocked chan struct{}
+	file      string
+	site      []int              // those that may attach here
+	operators reconfig.Operators // as of this epoch, if the node has seen it begin; otherwise those of the topology
+	key       ed25519.PrivateKey
+	log       *slog.Logger
+	knocked   chan struct{}
 }
 
 // openCluster reads the cluster.toml in the folder of a node.
 func openCluster(f *topology.Folder, site []int, log *slog.Logger) (*cluster, error) {
 	c := &cluster{file: filepath.Join(f.Dir, config.ClusterFile), site: site, key: f.Key, log: log,
-		knocked: make(chan struct{}, 1)}
+		operators: f.Operators, knocked: make(chan struct{}, 1)}
 	if _, err := os.Stat(c.file); errors.Is(err, fs.ErrNotExist) {
 		return nil, missingCluster(c.file)
 	}
@@ -70,15 +72,16 @@ func (c *cluster) follow(ctx context.Context, admit func(map[int]ed25519.PublicK
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for rest := askLeast; ; {
+		knocked := false
 		select {
 		case <-tick.C:
 			rest = askLeast
 		case <-c.knocked:
-			rest = min(2*rest, askEvery)
+			rest, knocked = min(2*rest, askEvery), true
 		case <-ctx.Done():
 			return
 		}
-		for c.step(ctx) {
+		for c.step(ctx) || knocked && c.trace(ctx) {
 			admit(c.replicas())
 			rest = askLeast
 		}
@@ -99,11 +102,32 @@ func (c *cluster) step(ctx context.Context) bool {
 	if d == nil || d.Change.Cluster != c.ID || d.Change.Before != c.Digest() {
 		return false
 	}
-	c.Cluster = d.Change.Next
+	c.enter(d)
+	return true
+}
+
+// trace finds the running epoch by the signed changes that lead to it. The node needs that when it knows the keys of
+// fewer than f+1 replicas, because it has missed their key rotations.
+func (c *cluster) trace(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	chain := operator.Trace(ctx, c.Cluster, &c.operators, c.key)
+	if len(chain) > 0 {
+		c.enter(chain...)
+	}
+	return len(chain) > 0
+}
+
+// enter continues in the epoch that the last of these changes has begun, and stores its configuration.
+func (c *cluster) enter(chain ...*reconfig.Document) {
+	for _, d := range chain {
+		if c.Cluster = d.Change.Next; d.Change.Reset == nil { // a reset does not name the operators
+			c.operators = d.Change.Operators
+		}
+	}
 	c.log.Info("the cluster has changed", slog.Uint64("epoch", uint64(c.Epoch)))
 	if err := durable.Replace(c.file, c.Encode()); err != nil {
 		c.log.Error("the node will not know the replicas after its next start: copy cluster.toml into its folder then",
 			slog.String("cause", err.Error()))
 	}
-	return true
 }
