@@ -13,14 +13,14 @@ import (
 	"github.com/primebft/prime/transport/memory"
 )
 
-// wantNoSignature demands that a replica that has lost state signs nothing in epoch 2, until it has a new key or stops.
-func wantNoSignature(t *testing.T, r *resident) {
+// wantNoSignature demands that a replica that has lost state signs nothing in an epoch, until it has a new key or stops.
+func wantNoSignature(t *testing.T, r *resident, epoch uint32) {
 	t.Helper()
 	tick, ctx := time.NewTicker(20*time.Millisecond), within(t)
 	defer tick.Stop()
-	for s := r.Status(); s.Epoch <= 2; s = r.Status() {
-		if s.Epoch == 2 && s.Counters.Signed > 0 {
-			t.Fatalf("%s signs in epoch 2 with its old key", r.name)
+	for s := r.Status(); s.Epoch <= epoch; s = r.Status() {
+		if s.Epoch == epoch && s.Counters.Signed > 0 {
+			t.Fatalf("%s signs in epoch %d with its old key", r.name, epoch)
 		}
 		select {
 		case <-tick.C:
@@ -68,8 +68,33 @@ func TestOldRulesDirectoryAfterUpgrade(t *testing.T) {
 	}
 
 	r.open(t)
-	wantNoSignature(t, r)
+	wantNoSignature(t, r, 2)
 	reachAll(t, all, 3)
+}
+
+// TestOldRulesCopyMissesTwoChanges: a copy from the time of rules 1 is still checked as a copy in the running epoch if
+// it first has to pass through an earlier one.
+func TestOldRulesCopyMissesTwoChanges(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	p := newPlan(t, 1, 1, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Rules = config.ReleaseRules })
+	o, all := p.newOperators(t), p.residents(t)
+	r, others := all[5], all[:5]
+	submitRounds(t, r, "first", 1)
+	lose(t, r)
+	backup := filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(backup, os.DirFS(r.dir)); err != nil {
+		t.Fatal(err)
+	}
+	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"rules=5"}}, 6)
+	reachAll(t, others, 2)
+	o.change(t, p.config(t, 1).Cluster, config.Edits{}, 6)
+	reachAll(t, others, 3)
+	submitRounds(t, all[0], "second", 3)
+	r.restore(t, backup)
+	r.open(t)
+	wantNoSignature(t, r, 3)
+	reachAll(t, all, 4)
 }
 
 // TestConfigurationInCodeAfterChange: a replica loses its disk in epoch 2, and its program has the configuration of
@@ -96,7 +121,7 @@ func TestConfigurationInCodeAfterChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.openWith(t, cfg, &ledger{}, withOwnLinks(t, cfg), prime.PatientSurvey())
-	wantNoSignature(t, r)
+	wantNoSignature(t, r, 2)
 }
 
 // TestUnfinishedCheckIsRepeated: a replica that has lost its disk is stopped while it asks its peers, and is opened

@@ -24,7 +24,8 @@ type Heir struct {
 	// late says that the replica has not seen a rules 1 epoch end in this run. No peer could check its directory there,
 	// and the directory may be from before it signed in the next epoch.
 	late bool
-	// restored says, with late, that this run began in a directory that was a copy or had only keys.
+	// restored says, with late or doubt, that this run began in a directory that was a copy or had only keys, and that
+	// no peers have checked it since.
 	restored bool
 
 	// An ephemeral replica has these nowhere else.

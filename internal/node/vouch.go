@@ -47,10 +47,14 @@ func (n *Node) remember(p *past, o Options) {
 	// With a transport of the program a marked directory is checked less strictly, so a new one is marked afterwards.
 	unproven := n.blank() || o.OwnTransport && !n.folder.Used()
 	late := o.Heir != nil && o.Heir.late
+	if late {
+		fresh, unproven = true, false
+	}
+	// This run may have marked the directory since, so in later epochs only the handoff has its earlier condition.
 	n.restored = n.blank() || n.folder.Copied()
-	if late { // this run has marked the directory, so only the handoff has its earlier condition
-		n.restored = o.Heir.restored
-		fresh, unproven = !n.restored, false
+	if o.Heir != nil {
+		n.restored = o.Heir.restored && (late || o.Heir.doubt)
+		fresh = fresh && !n.restored
 	}
 	switch {
 	case n.silent:

@@ -133,3 +133,26 @@ func TestRestoredDirectoryStaysDoubtful(t *testing.T) {
 		}
 	}
 }
+
+// TestFirstRunIsNotRestored: a new directory does not count as restored when its first run enters the second epoch.
+func TestFirstRunIsNotRestored(t *testing.T) {
+	cfg := durableCluster(t).config(1)
+	cfg.Cluster.Rules = config.ReleaseRules
+	n, err := Open(cfg, echo, Options{Transport: memory.NewNetwork(4).Endpoint(1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	heir, err := n.Leave()
+	if err == nil {
+		err = cfg.Begun()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer heir.Close()
+	heir.late = false // the replica has seen the end of epoch 1
+	next := &Node{cfg: cfg, folder: heir.folder, keyring: n.keyring, loop: &loop{}}
+	if next.remember(nil, Options{Heir: heir}); next.restored {
+		t.Error("the directory counts as restored in epoch 2")
+	}
+}
