@@ -174,6 +174,9 @@ func (n *Node) recordUsage(u usage) {
 	if err == nil {
 		err = n.folder.Write(ApplicationFile, append(text, '\n'))
 	}
+	if err != nil && u.Way != "" { // the record without a way would admit any application
+		_ = os.Remove(filepath.Join(n.cfg.Dir, ApplicationFile))
+	}
 	if err != nil {
 		n.log.Warn("cannot record how the application transfers state; the next start checks the newest checkpoint instead",
 			"file", ApplicationFile, "error", err)

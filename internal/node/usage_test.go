@@ -1,6 +1,8 @@
 package node
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,5 +40,25 @@ func TestFirstEpochWithSnapshots(t *testing.T) {
 				t.Errorf("content %v under rules %d: %v", content, rules, err)
 			}
 		}
+	}
+}
+
+// TestUnwrittenUsageIsRemoved: if the way of the application cannot be recorded, the earlier record without a way does
+// not stay, because the next start would admit any application.
+func TestUnwrittenUsageIsRemoved(t *testing.T) {
+	cfg := durableCluster(t).config(1)
+	n, err := Open(cfg, echo, Options{Transport: memory.NewNetwork(4).Endpoint(1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.CloseNow()
+	// Files are created under the directory's old name, so that fails as on a full disk, while removing them works.
+	n.cfg.Dir += "-moved"
+	if err := os.Rename(cfg.Dir, n.cfg.Dir); err != nil {
+		t.Fatal(err)
+	}
+	n.uses(app.EnginesWay)
+	if text, err := os.ReadFile(filepath.Join(n.cfg.Dir, ApplicationFile)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %q, %v; want no record", text, err)
 	}
 }
