@@ -26,7 +26,7 @@ func (c *comparison) otherApplication(theirs delivery.Kind) string {
 }
 
 // checkApplications returns an error if f+1 peers, and so a correct one, have a conflicting kind of application, and
-// the remaining replicas that are connected are no quorum.
+// the connected replicas that are known to have a compatible one are no quorum.
 func (c *comparison) checkApplications() error {
 	if c == nil {
 		return nil
@@ -38,7 +38,7 @@ func (c *comparison) checkApplications() error {
 	for i, r := range c.cfg.Cluster.Replicas {
 		if c.otherApplication(c.peers[i].kind) != "" {
 			peers = append(peers, fmt.Sprint("r", r.ID))
-		} else if r.ID == c.cfg.Node.ID || !c.peers[i].down {
+		} else if r.ID == c.cfg.Node.ID || !c.peers[i].down && c.peers[i].kind != "" {
 			remaining++
 		}
 	}

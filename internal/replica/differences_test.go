@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/delivery"
@@ -172,18 +173,18 @@ func TestQuorumOfOneApplicationVotes(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := &config.Config{Cluster: config.Cluster{F: 1, K: 1, Replicas: replicas}, Node: config.Node{ID: 1}}
-	// For r2 to r6: e is embedded like r1, and s is at the socket. A capital letter is a peer that is down.
+	// For r2 to r6: e is embedded like r1, s is at the socket, and ? reports no kind. A capital letter is a peer that is
+	// down.
+	kinds := map[rune]delivery.Kind{'e': delivery.PlainEmbedded, 's': delivery.PlainProcess}
 	for peers, refuses := range map[string]bool{
-		"eeess": false, "eeeSs": false, "eeEEs": false, "eesss": true, "eessS": true, "eeEss": true,
+		"eeess": false, "eeeSs": false, "eeEEs": false, "eesss": true, "eessS": true, "eeEss": true, "ee?ss": true,
 	} {
 		c := newComparison(newOpening(Options{Log: slog.New(slog.DiscardHandler)}), cfg)
 		c.conflicts = func(k delivery.Kind) bool { return k == delivery.PlainProcess }
 		var links []transport.Peer
 		for i, p := range peers {
-			links = append(links, transport.Peer{ID: i + 2, Connected: p == 'e' || p == 's'})
-			if p == 's' || p == 'S' {
-				c.peers[i+1].kind = delivery.PlainProcess
-			}
+			links = append(links, transport.Peer{ID: i + 2, Connected: !unicode.IsUpper(p)})
+			c.peers[i+1].kind = kinds[unicode.ToLower(p)]
 		}
 		c.due(time.Now(), links)
 		if err := c.checkApplications(); (err != nil) != refuses {
