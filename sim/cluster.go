@@ -75,6 +75,9 @@ func (w *world) build() error {
 	w.views = w.promises.views
 	w.checkpoints = newCheckpoints(w.options.Seed, p.group.N())
 	w.promises.now = func() clock.Instant { return w.now }
+	w.promises.pausedSince = func(id group.ID, since clock.Instant) time.Duration {
+		return p.replicas[id.Index()].pausedBetween(since, w.now)
+	}
 	if window := p.replicas[0].timing.Suspect.Window; p.judged {
 		var ping time.Duration // a little more than before is reported no later than this
 		for i := range p.replicas {

@@ -23,6 +23,7 @@ type promises struct {
 	turnarounds    [][]reportedTurnaround // by replica: the longer ones of late, when they were first reported
 	lastTurnaround []reportedTurnaround
 	remembers      time.Duration // for how long a turnaround counts at least
+	pausedSince    func(group.ID, clock.Instant) time.Duration
 	now            func() clock.Instant
 }
 
@@ -352,7 +353,9 @@ func (p *promises) turnaround(env *wire.Envelope, m *wire.Turnaround) {
 	}
 	p.turnarounds[i] = kept
 	if last := &p.lastTurnaround[i]; last.view != m.View || last.nanos < m.Nanos { // it has just been measured
-		p.turnarounds[i] = append(kept, reportedTurnaround{m.View, m.Nanos, now, m.Number})
+		// A paused replica reports only afterwards what it measured before the pause.
+		measured := now.Add(-p.pausedSince(env.Sender, last.at))
+		p.turnarounds[i] = append(kept, reportedTurnaround{m.View, m.Nanos, measured, m.Number})
 	}
 	p.lastTurnaround[i] = reportedTurnaround{m.View, m.Nanos, now, m.Number}
 }

@@ -93,6 +93,7 @@ func TestRegressions(t *testing.T) {
 	worlds := 0
 	for line := range strings.Lines(string(text)) {
 		line, disks := strings.CutPrefix(strings.TrimSpace(line), "disks ")
+		line, mixed := strings.CutPrefix(line, "mixed ")
 		rules := 0
 		if rest, ok := strings.CutPrefix(line, "rules "); ok {
 			number, rest, _ := strings.Cut(rest, " ")
@@ -110,7 +111,7 @@ func TestRegressions(t *testing.T) {
 			t.Fatalf("%q does not begin with a seed", line)
 		}
 		worlds++
-		if r := Run(Options{Seed: seed, Disks: disks, Rules: rules}); r.Violation != nil {
+		if r := Run(Options{Seed: seed, Disks: disks, Mixed: mixed, Rules: rules}); r.Violation != nil {
 			t.Errorf("seed %d, which once failed because %s: %s", seed, why, r.Violation.What)
 		}
 	}

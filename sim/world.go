@@ -226,6 +226,14 @@ func (r *replicaPlan) paused(now clock.Instant) clock.Instant {
 	return until
 }
 
+// pausedBetween is for how long the replica is paused between two instants. Pauses that overlap count twice.
+func (r *replicaPlan) pausedBetween(from, until clock.Instant) (total time.Duration) {
+	for _, p := range r.pauses {
+		total += max(0, min(until, p.until).Sub(max(from, p.from)))
+	}
+	return total
+}
+
 func (w *world) arrive(n *node, e *event) {
 	if w.nodes[e.from.Index()].lostBefore(e.life, e.departs) {
 		return // its sender did not live to send it
