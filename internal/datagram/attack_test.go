@@ -217,7 +217,8 @@ func FuzzDecode(f *testing.F) {
 	f.Add(b)
 	b = append(b, recordSegment, 1, 0, 0, 0, 9, 9, 9, 9, 9, 9, 9, 9, chunkWhole, 2, 0, 'a', 'b')
 	f.Add([]byte{recordPing, 1, 2, 3, 4, 5, 6, 7, 8, recordPadding, 0, 0})
-	f.Add(append(b, chunkAbandoned, 1, 0, 0, 0))
+	f.Add(b)
+	f.Add(segmentOf(2, chunk{kind: chunkAbandoned, id: 1}))
 	c := chunk{kind: chunkFragment, index: 1, count: 2, total: 5, bytes: []byte{1, 2}}
 	f.Add(c.append([]byte{recordSegment, 1, 0, 0, 0, 9, 9, 9, 9, 9, 9, 9, 9}))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -279,7 +280,7 @@ func FuzzLink(f *testing.F) {
 				}
 			}
 			if l.in.held > Partial || len(l.out.ring) > Window || l.out.next-l.out.base > Window || len(l.in.got) > 2*Window ||
-				l.out.flying < 0 || l.out.queued < 0 || l.width.body < bodyLeast {
+				len(l.in.partials) > mostPartials || l.out.flying < 0 || l.out.queued < 0 || l.width.body < bodyLeast {
 				t.Fatalf("limits: %d bytes of parts, %d and %d segments", l.in.held, len(l.out.ring), len(l.in.got))
 			}
 		}

@@ -202,6 +202,9 @@ func (d *body) segment(b []byte) bool {
 		if n == 0 {
 			return false
 		}
+		if c.kind != chunkWhole && (len(d.chunks) > 0 || n < len(b)) {
+			return false // it costs a search of the unfinished messages, and a correct peer sends it alone
+		}
 		d.chunks = append(d.chunks, c)
 		b = b[n:]
 	}

@@ -53,6 +53,10 @@ const (
 	ackEvery  = 32                             // segments that are acknowledged at once even if their time has not come
 )
 
+// mostPartials bounds the unfinished messages of a link: each begins in a segment of its own and ends in or beyond the
+// window.
+const mostPartials = Window + MaxFragments - 1
+
 // Times.
 const (
 	copyLeast, copyMost = 500 * time.Microsecond, 5 * time.Millisecond // between the two copies of a segment

@@ -1,7 +1,8 @@
 package datagram
 
 import (
-	"math/bits"
+	"bytes"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/clock"
@@ -19,16 +20,16 @@ type receiver struct {
 	since    int    // segments since the last acknowledgement
 	latest   clock.Instant
 	ackAt    clock.Instant // when the next acknowledgement is due
-	partials []partial     // oldest first
-	held     int           // bytes of partials
+	partials []partial     // at most mostPartials
+	held     int           // bytes that partials have when they are complete
 }
 
 // partial is a message of which fragments are missing.
 type partial struct {
 	id      uint64
-	bytes   []byte
-	got     uint64 // fragments, as bits
-	count   byte
+	parts   [][]byte // by index; nil: missing
+	missing int
+	total   int // bytes of the message
 	expires clock.Instant
 }
 
@@ -120,12 +121,17 @@ func (r *receiver) grow() {
 	r.got, r.secrets = got, secrets
 }
 
-// fits reports whether there is memory for the fragments in a segment.
+// fits reports whether there is memory for the fragment in a segment. It first drops the messages that are too old, and
+// those that cannot be completed because all of their segments have arrived.
 func (l *Link) fits(now clock.Instant, chunks []chunk) bool {
 	r := &l.in
-	for len(r.partials) > 0 && r.partials[0].expires <= now {
-		r.drop(0)
-	}
+	r.partials = slices.DeleteFunc(r.partials, func(p partial) bool {
+		dead := p.expires <= now || p.id+uint64(len(p.parts))-1 <= r.upTo
+		if dead {
+			r.held -= p.total
+		}
+		return dead
+	})
 	need := 0
 	for i := range chunks {
 		if c := &chunks[i]; c.kind == chunkFragment && r.find(c.id) < 0 {
@@ -151,20 +157,19 @@ func (l *Link) fragment(now clock.Instant, c *chunk, deliver func([]byte)) {
 	if i < 0 {
 		i = len(r.partials)
 		r.partials = append(r.partials, partial{
-			id: c.id, bytes: make([]byte, c.total), count: c.count, expires: now.Add(2 * l.life),
+			id: c.id, parts: make([][]byte, c.count), missing: int(c.count), total: int(c.total),
+			expires: now.Add(2 * l.life),
 		})
 		r.held += int(c.total)
 	}
 	p := &r.partials[i]
-	if p.count != c.count || len(p.bytes) != int(c.total) || p.got&(1<<c.index) != 0 {
+	if len(p.parts) != int(c.count) || p.total != int(c.total) || p.parts[c.index] != nil {
 		l.counters.Overlaps++ // of a message of the same number: no correct peer does that
 		return
 	}
-	from, _ := c.extent()
-	copy(p.bytes[from:], c.bytes)
-	p.got |= 1 << c.index
-	if bits.OnesCount64(p.got) == int(p.count) {
-		whole := p.bytes
+	p.parts[c.index] = bytes.Clone(c.bytes) // memory is allocated for bytes that have arrived, not for those announced
+	if p.missing--; p.missing == 0 {
+		whole := bytes.Join(p.parts, nil)
 		r.drop(i)
 		deliver(whole)
 	}
@@ -178,10 +183,8 @@ func (r *receiver) forget(id uint64) {
 }
 
 func (r *receiver) drop(i int) {
-	r.held -= len(r.partials[i].bytes)
-	copy(r.partials[i:], r.partials[i+1:])
-	r.partials[len(r.partials)-1] = partial{}
-	r.partials = r.partials[:len(r.partials)-1]
+	r.held -= r.partials[i].total
+	r.partials = slices.Delete(r.partials, i, i+1)
 }
 
 // reportSize is what an acknowledgement takes at most now.
