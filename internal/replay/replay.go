@@ -32,8 +32,10 @@ func (w *Window) Add(n uint64) {
 		if n-w.highest >= size*64 {
 			clear(w.seen)
 		} else {
-			for m := w.highest; m < n; m++ {
-				w.seen[(m+1)/64%size] &^= 1 << ((m + 1) % 64)
+			for m, left := w.highest+1, n-w.highest; left > 0; { // a word at a time
+				count := min(left, 64-m%64)
+				w.seen[m/64%size] &^= (1<<count - 1) << (m % 64)
+				m, left = m+count, left-count
 			}
 		}
 		w.highest = n
