@@ -261,6 +261,9 @@ func (w *pump) emit(now clock.Instant, s *session, loaded bool) bool {
 		return false
 	}
 	packet := s.sealer.Seal(now, w.room(len(w.body)+seal.Overhead), w.body)
+	if len(packet) == 0 {
+		return false // the key is exhausted: probes go unanswered, and frames fall back to TLS
+	}
 	p.queue.Spend(now, l.class, len(packet)+udpHeader)
 	l.sentBytes.Add(uint64(len(packet)))
 	w.out[w.n] = outgoing{packet, s.to, s.yields, s.from, p.shared.Joins(now)}

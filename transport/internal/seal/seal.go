@@ -9,9 +9,10 @@
 //	1   session, little-endian: whose keys these are
 //	5   the low 32 bits of the counter, little-endian; counters begin at 1
 //
-// The rest of the counter is what brings it nearest to the highest that was opened; the nonce has all of it. After 2^32 packets or an
-// hour a sender moves on to the next key, which is derived from the last one and cannot be turned back into it; the key phase says so.
-// Whoever opens keeps the last key for ten seconds.
+// The rest of the counter is what brings it nearest to the highest that was opened; the nonce has all of it. After 2^22
+// packets or an hour a sender moves on to the next key, which is derived from the last one and cannot be turned back
+// into it; the key phase says so. The receiver keeps the last key for ten seconds. The usage limits are those of
+// RFC 9001, 6.6: a key seals at most 2^23 packets, and a session opens nothing after 2^52 failed attempts.
 //
 // A sender does not move on before its peer is known to have the key in use (RFC 9001, 6.1, has the same rule), so the two are never
 // more than one key apart, however long nothing gets through. Replicas of release 1 move on unheard, once an hour: whoever opens looks
@@ -49,9 +50,15 @@ const phaseMask = 3
 // replayWindow is how far behind the highest counter a packet may be, in packets.
 const replayWindow = 4096
 
+// Usage limits of AES-128-GCM (RFC 9001, 6.6).
+const (
+	confidentialityLimit = 1 << 23 // packets sealed with one key
+	integrityLimit       = 1 << 52 // failed attempts to open a packet, over all keys of a session
+)
+
 // When a key is done, and how long the one before is still accepted.
 const (
-	phasePackets = 1 << 32
+	phasePackets = confidentialityLimit / 2
 	phaseTime    = time.Hour
 	overlap      = 10 * time.Second
 )
@@ -169,11 +176,15 @@ type Sealer struct {
 // Arrived says that the peer has opened a packet that was sealed at an instant.
 func (s *Sealer) Arrived(at clock.Instant) { s.arrived = max(s.arrived, at) }
 
-// Seal appends the packet of a body to dst. Body and dst must not overlap.
+// Seal appends the packet of a body to dst. Body and dst must not overlap. It appends nothing while the key has
+// reached its limit and the peer is not known to have it: the caller treats the packet as lost.
 func (s *Sealer) Seal(now clock.Instant, dst, body []byte) []byte {
 	if s.arrived > s.since && (s.counter-s.first >= phasePackets || now.Sub(s.since) >= phaseTime) {
 		s.keys = s.keys.after(1)
 		s.first, s.since = s.counter, now
+	}
+	if s.counter-s.first >= confidentialityLimit {
+		return dst
 	}
 	s.counter++
 	start := len(dst)
@@ -193,13 +204,14 @@ type Opener struct {
 	heard     clock.Instant       // when a packet was opened last
 	ahead     [phaseMask + 1]keys // that the sender may have reached unheard since then, by mark; phase 0: none
 	seen      replay.Window       // counters
+	failed    uint64              // attempts to open a packet
 }
 
 // Session is the number in the packets that this opens.
 func (o *Opener) Session() uint32 { return o.session }
 
-// Open appends the body of a packet, whose header Parse has accepted, to dst, which must not overlap it. Nothing is remembered
-// of a packet that is not genuine.
+// Open appends the body of a packet, whose header Parse has accepted, to dst, which must not overlap it. A packet that is
+// not genuine is only counted.
 func (o *Opener) Open(now clock.Instant, dst, packet []byte) ([]byte, error) {
 	counter := datagram.Nearest(o.seen.Highest()+1, binary.LittleEndian.Uint32(packet[5:]))
 	if counter == 0 || o.seen.Seen(counter) {
@@ -207,7 +219,7 @@ func (o *Opener) Open(now clock.Instant, dst, packet []byte) ([]byte, error) {
 	}
 	mark := uint64(packet[0] & phaseMask)
 	for _, k := range [...]*keys{o.near(now, mark), o.far(now, mark)} {
-		if k == nil {
+		if k == nil || o.failed >= integrityLimit {
 			continue
 		}
 		if body, err := k.aead.Open(dst, k.nonce(counter), packet[HeaderSize:], packet[:HeaderSize]); err == nil {
@@ -216,6 +228,7 @@ func (o *Opener) Open(now clock.Instant, dst, packet []byte) ([]byte, error) {
 			o.follow(now, k)
 			return body, nil
 		}
+		o.failed++
 	}
 	return dst, ErrForged
 }
