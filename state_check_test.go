@@ -13,7 +13,7 @@ import (
 	"github.com/primebft/prime/transport/memory"
 )
 
-// wantNoSignature demands that a replica that has lost state signs nothing in an epoch, until it has a new key or stops.
+// wantNoSignature demands that a replica with lost state signs nothing in an epoch, until it has a new key or stops.
 func wantNoSignature(t *testing.T, r *resident, epoch uint32) {
 	t.Helper()
 	tick, ctx := time.NewTicker(20*time.Millisecond), within(t)

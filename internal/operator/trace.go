@@ -36,14 +36,13 @@ func Trace(ctx context.Context, known config.Cluster, operators *reconfig.Operat
 	return found.chain
 }
 
-// follow is reconfig.Follow for a caller that knows no operators, or perhaps the wrong ones.
+// follow is reconfig.Follow for somebody who may not know the operators.
 func follow(known config.Cluster, operators *reconfig.Operators, chain []*reconfig.Document) (config.Cluster, error) {
-	if operators != nil {
-		if next, _, err := reconfig.Follow(known, *operators, chain); err == nil {
-			return next, nil
-		}
+	if operators == nil {
+		return reconfig.FollowUnsigned(known, chain)
 	}
-	return reconfig.FollowUnsigned(known, chain)
+	next, _, err := reconfig.Follow(known, *operators, chain)
+	return next, err
 }
 
 // began reports whether f+1 replicas of the next epoch say, and prove with the keys that they have there, that a change

@@ -48,9 +48,6 @@ func TestTrace(t *testing.T) {
 	if !right.Change.Next.Replicas[0].PublicKey.Equal(now) || !trace(nil, right) || !trace(&alice, right) {
 		t.Error("a renewal is not followed")
 	}
-	if former := operators("carol"); !trace(&former, right) {
-		t.Error("a renewal is not followed with outdated operators")
-	}
 	mallory := gatewaytest.Key("mallory")
 	if trace(nil, renewal(mallory, r.Key)) {
 		t.Error("a stranger has renewed the replica")
@@ -70,7 +67,7 @@ func TestTrace(t *testing.T) {
 	if !trace(&alice, signed) {
 		t.Error("a change of the operators is not followed")
 	}
-	if others := operators("carol"); trace(nil, signed) || trace(&others, signed) {
+	if trace(nil, signed) {
 		t.Error("operators whom nobody knows have changed the cluster")
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/durable"
 	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/topology"
 )
 
@@ -28,18 +27,17 @@ const (
 // cluster is the one whose replicas a node serves, as its folder has it.
 type cluster struct {
 	config.Cluster
-	file      string
-	site      []int              // those that may attach here
-	operators reconfig.Operators // as of this epoch, if the node has seen it begin; otherwise those of the topology
-	key       ed25519.PrivateKey
-	log       *slog.Logger
-	knocked   chan struct{}
+	file    string
+	site    []int            // those that may attach here
+	folder  *topology.Folder // has the node's key, and the operators that it trusts
+	log     *slog.Logger
+	knocked chan struct{}
 }
 
 // openCluster reads the cluster.toml in the folder of a node.
 func openCluster(f *topology.Folder, site []int, log *slog.Logger) (*cluster, error) {
-	c := &cluster{file: filepath.Join(f.Dir, config.ClusterFile), site: site, key: f.Key, log: log,
-		operators: f.Operators, knocked: make(chan struct{}, 1)}
+	c := &cluster{file: filepath.Join(f.Dir, config.ClusterFile), site: site, folder: f, log: log,
+		knocked: make(chan struct{}, 1)}
 	if _, err := os.Stat(c.file); errors.Is(err, fs.ErrNotExist) {
 		return nil, missingCluster(c.file)
 	}
@@ -98,11 +96,11 @@ func (c *cluster) follow(ctx context.Context, admit func(map[int]ed25519.PublicK
 func (c *cluster) step(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
-	d := operator.Following(ctx, operator.Replicas(&c.Cluster), c.F+1, c.key, c.Epoch)
+	d := operator.Following(ctx, operator.Replicas(&c.Cluster), c.F+1, c.folder.Key, c.Epoch)
 	if d == nil || d.Change.Cluster != c.ID || d.Change.Before != c.Digest() {
 		return false
 	}
-	c.enter(d)
+	c.enter(d.Change.Next)
 	return true
 }
 
@@ -111,20 +109,16 @@ func (c *cluster) step(ctx context.Context) bool {
 func (c *cluster) trace(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
-	chain := operator.Trace(ctx, c.Cluster, &c.operators, c.key)
+	chain := operator.Trace(ctx, c.Cluster, &c.folder.Operators, c.folder.Key)
 	if len(chain) > 0 {
-		c.enter(chain...)
+		c.enter(chain[len(chain)-1].Change.Next)
 	}
 	return len(chain) > 0
 }
 
-// enter continues in the epoch that the last of these changes has begun, and stores its configuration.
-func (c *cluster) enter(chain ...*reconfig.Document) {
-	for _, d := range chain {
-		if c.Cluster = d.Change.Next; d.Change.Reset == nil { // a reset does not name the operators
-			c.operators = d.Change.Operators
-		}
-	}
+// enter continues in a later epoch, and stores its configuration.
+func (c *cluster) enter(next config.Cluster) {
+	c.Cluster = next
 	c.log.Info("the cluster has changed", slog.Uint64("epoch", uint64(c.Epoch)))
 	if err := durable.Replace(c.file, c.Encode()); err != nil {
 		c.log.Error("the node will not know the replicas after its next start: copy cluster.toml into its folder then",

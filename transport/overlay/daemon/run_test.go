@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/primebft/prime/internal/topology"
 )
 
 // TestStarts: a node counts its starts, and begins anew if it cannot read how many there were.
@@ -36,7 +38,7 @@ func TestStrangersKnock(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		c := &cluster{key: key, knocked: make(chan struct{})}
+		c := &cluster{folder: &topology.Folder{Key: key}, knocked: make(chan struct{})}
 		go c.follow(ctx, func(map[int]ed25519.PublicKey) { t.Error("a cluster without replicas has changed") })
 		asked := 0
 		for ctx.Err() == nil {
