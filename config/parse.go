@@ -33,8 +33,9 @@ func parse(file string, data []byte) (*document, error) {
 		return nil, &Problem{File: file, What: fmt.Sprintf("it is larger than %s", sizeText(maxFile)), Remedy: "is it the right file?"}
 	}
 	data = saved.Settings(data)
-	if line := saved.TooDeep(data); line > 0 {
-		return nil, &Problem{File: file, Line: line, What: "tables or lists nest too deep", Remedy: "no setting needs that"}
+	if line := saved.TooComplex(data); line > 0 {
+		return nil, &Problem{File: file, Line: line, What: "tables or lists nest too deep, or have too many entries",
+			Remedy: "no setting needs that"}
 	}
 	if err := toml.Unmarshal(data, &d.tree); err != nil {
 		p := &Problem{File: file, What: short(err.Error()), Remedy: "mend the syntax; see https://toml.io"}

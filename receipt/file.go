@@ -43,7 +43,7 @@ type fileText struct {
 	Result        []byte            `json:"result"` // base64
 	Signatures    []signatureText   `json:"signatures"`
 	Configuration string            `json:"configuration,omitempty"` // cluster.toml
-	Changes       []json.RawMessage `json:"changes"`
+	Changes       []json.RawMessage `json:"changes" max:"65536"`     // a replica keeps at most 16,384
 }
 
 type signatureText struct {

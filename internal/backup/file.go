@@ -64,11 +64,12 @@ var (
 
 // description is what a file says of its checkpoint.
 type description struct {
-	Cluster    string            `json:"cluster"`  // cluster.toml
-	Manifest   []byte            `json:"manifest"` // blocks.Manifest
-	Form       reconfig.Form     `json:"form"`
-	Signatures []signature       `json:"signatures"`
-	Changes    []json.RawMessage `json:"changes,omitempty"` // that have led to Cluster, the oldest first
+	Cluster    string        `json:"cluster"`  // cluster.toml
+	Manifest   []byte        `json:"manifest"` // blocks.Manifest
+	Form       reconfig.Form `json:"form"`
+	Signatures []signature   `json:"signatures"`
+	// Changes have led to Cluster, the oldest first. A replica keeps at most 16,384.
+	Changes []json.RawMessage `json:"changes,omitempty" max:"65536"`
 }
 
 // signature is that of a replica under a reconfig.Attestation.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -36,5 +37,18 @@ func TestAmbiguousDescriptions(t *testing.T) {
 	}
 	if !seen["MANIFEST"] || !seen["session_window"] || !seen["OPERATOR"] {
 		t.Errorf("only these fields were altered: %v", seen)
+	}
+}
+
+// TestLongListsInDescriptions: a description is refused with memory proportional to its size.
+func TestLongListsInDescriptions(t *testing.T) {
+	const size = 1 << 20
+	for _, list := range []string{"signatures", "changes"} {
+		file := frame([]byte(`{"` + list + `":[` + strings.Repeat("{},", size/3) + `{}]}`))
+		var err error
+		got := savedtest.Allocated(func() { _, _, err = readDescription(bytes.NewReader(file), int64(len(file))) })
+		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "has more than") || got > 24*size {
+			t.Errorf("%s: %d MiB allocated for 1 MiB; error %v", list, got>>20, err)
+		}
 	}
 }

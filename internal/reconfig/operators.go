@@ -130,8 +130,12 @@ func parseOperators(data []byte) (Operators, error) {
 	if len(data) > maxOperatorsFile {
 		return Operators{}, fault("", operatorsForm, "it is larger than %d KiB", maxOperatorsFile>>10)
 	}
+	data = saved.Settings(data)
+	if saved.TooComplex(data) > 0 {
+		return Operators{}, fault("", operatorsForm, "its tables or lists nest too deep")
+	}
 	var t operatorsText
-	meta, err := toml.Decode(string(saved.Settings(data)), &t)
+	meta, err := toml.Decode(string(data), &t)
 	if err != nil {
 		p := &config.Problem{What: short(err.Error()), Remedy: operatorsForm}
 		if at, ok := errors.AsType[toml.ParseError](err); ok {

@@ -2,9 +2,9 @@ package saved
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -18,20 +18,59 @@ import (
 // its object. json.Unmarshal alone ignores case and unknown keys, and takes the last of two duplicates.
 //
 // Only lists and pointers may be null, and bytes must be a string. A json.RawMessage is not examined: pass it to JSON
-// when it is decoded. Maps, interfaces and other types that decode JSON objects themselves are an error. After an error
-// about a key v is filled in, so that the caller can report a newer version of the format instead.
+// when it is decoded. Maps, interfaces and other types that decode JSON objects themselves are an error.
+//
+// A list has at most maxList elements, or as many as its field's tag `max:"…"` says; this is checked before any of them
+// is stored. After an error v is filled in as by LenientJSON, so that the caller can report a newer version of the
+// format instead.
 func JSON(text []byte, v any) error {
-	if err := json.Unmarshal(text, v); err != nil {
+	if !json.Valid(text) {
+		return json.Unmarshal(text, v) // reports the syntax error, and decodes nothing
+	}
+	c := keyCheck{json.NewDecoder(bytes.NewReader(text)), map[reflect.Type]map[string]field{}}
+	c.tokens.UseNumber()
+	if err := c.value(field{reflect.TypeOf(v).Elem(), maxList}, ""); err != nil {
+		_ = LenientJSON(text, v)
 		return err
 	}
-	c := keyCheck{json.NewDecoder(bytes.NewReader(text)), map[reflect.Type]map[string]reflect.Type{}}
-	return c.value(reflect.TypeOf(v).Elem(), "")
+	return json.Unmarshal(text, v)
 }
 
-// keyCheck checks the keys of a text that json.Unmarshal has accepted. Its recursion is bounded by the Go type.
+// An element of three bytes, "{},", can decode to a hundred, so the size of a text does not bound its memory well.
+const (
+	maxList   = 1024 // elements of a list in JSON, by default
+	maxValues = 8192 // values of a whole text in LenientJSON
+)
+
+// LenientJSON is json.Unmarshal for an untrusted message in which later versions may add fields. It refuses a text with
+// more than maxValues values before it decodes any.
+func LenientJSON(text []byte, v any) error {
+	values, quoted := 1, false
+	for i := 0; i < len(text); i++ {
+		switch b := text[i]; {
+		case b == '\\':
+			i++
+		case b == '"':
+			quoted = !quoted
+		case !quoted && (b == ',' || b == '[' || b == '{'):
+			if values++; values > maxValues {
+				return fmt.Errorf("it has more than %d values", maxValues)
+			}
+		}
+	}
+	return json.Unmarshal(text, v)
+}
+
+// keyCheck checks the keys and the lengths of lists in well-formed JSON. Its recursion is bounded by the Go type.
 type keyCheck struct {
 	tokens *json.Decoder
-	fields map[reflect.Type]map[string]reflect.Type // of each struct type, by JSON name
+	fields map[reflect.Type]map[string]field // of each struct type, by JSON name
+}
+
+// field is the type of a value and, for a list, the most elements that it may have.
+type field struct {
+	reflect.Type
+	limit int
 }
 
 // firstByte records how a JSON value begins, and discards it without a copy.
@@ -43,8 +82,9 @@ func (b *firstByte) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// value checks the next value, which was decoded into a t at path.
-func (c *keyCheck) value(t reflect.Type, path string) error {
+// value checks the next value, which will be decoded into f at path.
+func (c *keyCheck) value(f field, path string) error {
+	t := f.Type
 	nullable := t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice // as json.Marshal writes nil
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -67,11 +107,18 @@ func (c *keyCheck) value(t reflect.Type, path string) error {
 		return err
 	case first == nil:
 		return errNull(path)
-	case t.Kind() == reflect.Struct:
+	case t.Kind() == reflect.Struct && first == json.Delim('{'):
 		err = c.object(t, path)
+	case t.Kind() == reflect.Struct:
+		return fmt.Errorf("%s must be an object", describe(path))
+	case first != json.Delim('['):
+		return fmt.Errorf("%s must be a list", describe(path))
 	default:
 		for i := 1; err == nil && c.tokens.More(); i++ {
-			err = c.value(t.Elem(), path+"["+strconv.Itoa(i)+"]")
+			if i > f.limit {
+				return fmt.Errorf("%s has more than %d elements", describe(path), f.limit)
+			}
+			err = c.value(field{t.Elem(), maxList}, path+"["+strconv.Itoa(i)+"]")
 		}
 	}
 	if err == nil {
@@ -94,11 +141,14 @@ func (c *keyCheck) scalar(path string, quoted bool) error {
 	return nil
 }
 
-func errNull(path string) error {
+func errNull(path string) error { return fmt.Errorf("%s must not be null", describe(path)) }
+
+// describe names the value at path in an error.
+func describe(path string) string {
 	if path == "" {
-		return errors.New("the value must not be null")
+		return "the value"
 	}
-	return fmt.Errorf("field %q must not be null", path)
+	return fmt.Sprintf("field %q", path)
 }
 
 // object checks the members of an object.
@@ -116,7 +166,7 @@ func (c *keyCheck) object(t reflect.Type, path string) error {
 			return err
 		}
 		key, _ := token.(string)
-		field, known := c.fields[t][key]
+		member, known := c.fields[t][key]
 		if !known {
 			return unknownField(path, key, slices.Sorted(maps.Keys(c.fields[t])))
 		}
@@ -124,7 +174,7 @@ func (c *keyCheck) object(t reflect.Type, path string) error {
 			return fmt.Errorf("duplicate field %q", path+key)
 		}
 		seen = append(seen, key)
-		if err := c.value(field, path+key); err != nil {
+		if err := c.value(member, path+key); err != nil {
 			return err
 		}
 	}
@@ -141,11 +191,12 @@ func unknownField(path, key string, known []string) error {
 }
 
 // fieldsOf returns the fields of a struct that have a JSON name in their tag, including promoted ones.
-func fieldsOf(t reflect.Type) map[string]reflect.Type {
-	fields := map[string]reflect.Type{}
+func fieldsOf(t reflect.Type) map[string]field {
+	fields := map[string]field{}
 	for _, f := range reflect.VisibleFields(t) {
 		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" {
-			fields[name] = f.Type
+			limit, _ := strconv.Atoi(f.Tag.Get("max"))
+			fields[name] = field{f.Type, cmp.Or(limit, maxList)}
 		}
 	}
 	return fields

@@ -23,6 +23,7 @@ type (
 		Until   time.Time       `json:"until"`
 		Entries []entry         `json:"entries"`
 		Later   json.RawMessage `json:"later"`
+		Few     []int           `json:"few" max:"2"`
 		Hidden  int             `json:"-"`
 	}
 )
@@ -53,6 +54,10 @@ func TestJSON(t *testing.T) {
 		`{"until":null}`:                           `field "until" must not be null`,
 		`{"entries":[null]}`:                       `field "entries[1]" must not be null`,
 		`{"entries":[{"keys":[null]}]}`:            `field "entries[1].keys[1]" must not be null`,
+		`{"few":[1,2]}`:                            "",
+		`{"few":[1,2,3]}`:                          `field "few" has more than 2 elements`,
+		`{"entries":{}}`:                           `field "entries" must be a list`,
+		`{"entries":[[]]}`:                         `field "entries[1]" must be an object`,
 		`null`:                                     "must not be null",
 		`{}{}`:                                     "after top-level value",
 		`{"later":` + strings.Repeat("[", 100_000): "exceeded max depth",
@@ -84,6 +89,28 @@ func TestJSONRefusesMaps(t *testing.T) {
 	for _, v := range []any{new(map[string]int), new(any), new(lenient)} {
 		if saved.JSON([]byte(`{"a":1,"a":2}`), v) == nil {
 			t.Errorf("a %T is decoded", v)
+		}
+	}
+}
+
+// TestListsAreBounded: lists are accepted up to the limit, and none of a longer one's elements is stored.
+func TestListsAreBounded(t *testing.T) {
+	t.Parallel()
+	list := func(n int) []byte { return []byte(`["\",[{"` + strings.Repeat(`,"\\"`, n-1) + `]`) }
+	var got []string
+	if err := saved.JSON(list(1024), &got); err != nil || len(got) != 1024 {
+		t.Errorf("%d elements, error %v", len(got), err)
+	}
+	if saved.JSON(list(1025), &got) == nil {
+		t.Error("1,025 elements are accepted")
+	}
+	if err := saved.LenientJSON(list(8191), &got); err != nil || len(got) != 8191 {
+		t.Errorf("%d elements, error %v", len(got), err)
+	}
+	for _, decode := range []func([]byte, any) error{saved.JSON, saved.LenientJSON} {
+		got = nil
+		if err := decode(list(8192), &got); err == nil || got != nil {
+			t.Errorf("%d elements, error %v", len(got), err)
 		}
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// maxNesting is how deep brackets may nest, and maxDots how many dots a key may have: the parser recurses. No
-// setting has more than one of either; addresses and paths, which are not told from keys here, have more dots.
+// Locate indexes at most maxLocated keys, and skips names longer than maxName bytes: it takes the lines of a multi-line
+// string for keys too.
 const (
-	maxNesting = 16
-	maxDots    = 256
+	maxLocated = 1 << 16
+	maxName    = 128
 )
 
 // Lines says on which line of a TOML file each of its keys is: "timing.request", "replica[2].peers".
@@ -28,22 +28,28 @@ func Locate(source string) Lines {
 	lines := Lines{}
 	table := ""
 	count := map[string]int{}
-	for i, line := range strings.Split(source, "\n") {
+	number := 0
+	for line := range strings.Lines(source) {
+		if number++; len(lines) >= maxLocated {
+			break
+		}
+		line = strings.TrimLeft(line, " \t")
+		line = line[:min(len(line), maxName)]
 		if m := headerLine.FindStringSubmatch(line); m != nil {
 			table = m[2]
 			if m[1] == "[[" {
 				if count[m[2]]++; count[m[2]] == 1 {
-					lines[m[2]] = i + 1
+					lines[m[2]] = number
 				}
 				table = fmt.Sprintf("%s[%d]", m[2], count[m[2]])
 			}
-			lines[table] = i + 1
+			lines[table] = number
 		} else if m := keyLine.FindStringSubmatch(line); m != nil {
 			key := m[1]
 			if table != "" {
 				key = table + "." + key
 			}
-			lines[key] = i + 1
+			lines[key] = number
 		}
 	}
 	return lines
@@ -56,35 +62,6 @@ func (l Lines) Of(field string) int {
 			return n
 		}
 		field = field[:max(strings.LastIndexAny(field, ".["), 0)]
-	}
-	return 0
-}
-
-// TooDeep returns the line on which tables or lists nest too deep; 0 if they never do. What is inside strings
-// counts too, which no real file minds.
-func TooDeep(data []byte) int {
-	depth, dots, line := 0, 0, 1
-	comment := false
-	for _, b := range data {
-		switch {
-		case b == '\n':
-			line++
-			dots, comment = 0, false
-		case comment:
-		case b == '#':
-			comment = true
-		case b == '.':
-			dots++
-		case b == '=' || b == ',':
-			dots = 0
-		case b == '[' || b == '{':
-			depth++
-		case (b == ']' || b == '}') && depth > 0:
-			depth--
-		}
-		if depth > maxNesting || dots > maxDots {
-			return line
-		}
 	}
 	return 0
 }

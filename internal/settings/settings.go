@@ -21,10 +21,6 @@ import (
 const (
 	// maxFile is the largest file that is read, bytes.
 	maxFile = 1 << 20
-	// maxTables is how many tables and lists a file may have, and maxDots how many dots: each one in a key makes
-	// a table, too. Addresses, which are not told from keys here, have more.
-	maxTables = 20_000
-	maxDots   = 40_000
 	// maxUnknown is how many settings that do not exist are named.
 	maxUnknown = 100
 )
@@ -59,12 +55,11 @@ func Decode(name, page string, data []byte, into any) (File, error) {
 		return f, &config.Problem{File: name, What: "it is larger than 1 MiB", Remedy: "is it the right file?"}
 	}
 	data = saved.Settings(data)
-	f.lines = saved.Locate(string(data))
-	text := string(data)
-	if saved.TooDeep(data) > 0 || strings.Count(text, "[")+strings.Count(text, "{") > maxTables ||
-		strings.Count(text, ".") > maxDots {
+	if saved.TooComplex(data) > 0 {
 		return f, &config.Problem{File: name, What: "it has too many tables", Remedy: "is it the right file?"}
 	}
+	text := string(data)
+	f.lines = saved.Locate(text)
 	meta, err := toml.Decode(text, into)
 	if err != nil {
 		return f, f.syntax(err, page+" shows how it is written")
