@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/follower"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/quota"
 	"github.com/primebft/prime/internal/transfer"
 )
 
@@ -20,6 +21,7 @@ type served struct {
 	server *Server
 	conn   net.Conn
 	key    [32]byte
+	party  quota.Party
 	member bool // the reader is a replica
 	life   context.Context
 	end    context.CancelFunc
@@ -47,7 +49,10 @@ func (c *served) serve(in *bufio.Reader) {
 	defer c.end()
 	for c.conn.SetReadDeadline(time.Now().Add(silence)) == nil {
 		body, err := readFrame(in, maxQuestion)
-		if err != nil || c.server.questions.Wait(c.life) != nil || c.take(body) != nil {
+		if err != nil || !c.server.questions.Wait(c.life.Done(), c.party, 1+len(body)/questionBytes) {
+			return
+		}
+		if c.life.Err() != nil || c.take(body) != nil {
 			return
 		}
 	}
@@ -107,16 +112,19 @@ func (c *served) answer(next <-chan asked) {
 		case <-c.life.Done():
 			return
 		}
+		if !c.awaitQuota(q.ctx) {
+			continue
+		}
 		a, err := follower.Answer{Topic: q.Topic, Number: q.Number}, error(nil)
 		if q.Topic == follower.Digests {
 			a.Digests, err = records.Digests(q.ctx, q.Ordinal)
 		} else {
 			a.Records, err = records.Next(q.ctx, q.Ordinal)
-			_ = c.server.bytes.WaitN(c.life, min(len(a.Records)*recordCost, follower.BatchBytes))
+			c.server.bytes.Charge(c.party, min(len(a.Records)*recordCost, follower.BatchBytes))
 			a.Records = q.Batch(a.Records)
 		}
 		if err == nil || errors.Is(err, delivery.ErrRecordsGone) {
-			c.writeInTurn(appendFrame(make([]byte, 0, 64+follower.Size(a.Records)), a.Append))
+			c.writeCharged(appendFrame(make([]byte, 0, 64+follower.Size(a.Records)), a.Append))
 		}
 	}
 }
@@ -127,18 +135,30 @@ func (c *served) transfer() *transfer.Agent {
 		store := c.server.replica.Store()
 		c.agent = transfer.NewAgent(transfer.AgentOptions{
 			Fetch: transfer.Options{N: 1, Store: store}, Serve: transfer.ServerOptions{N: 1, Store: store},
-			Send: func(_ group.ID, frame []byte) { c.writeInTurn(appendFrame(nil, blocksFrame(frame))) },
+			Send: func(_ group.ID, frame []byte) {
+				c.writeCharged(appendFrame(nil, blocksFrame(frame)))
+				c.awaitQuota(c.life) // for the agent's next frame
+			},
 		})
-		c.workers.Go(func() { c.agent.Run(c.life) })
+		c.workers.Go(func() {
+			if c.awaitQuota(c.life) {
+				c.agent.Run(c.life)
+			}
+		})
 	}
 	return c.agent
 }
 
-// writeInTurn writes a frame when all readers together have not had too much.
-func (c *served) writeInTurn(frame []byte) {
-	if c.server.bytes.WaitN(c.life, len(frame)) == nil {
-		c.write(frame)
-	}
+// awaitQuota waits until the reader may have another answer made; false if ctx ends first. The wait comes before the
+// work, or a reader could have answers made without limit by disconnecting.
+func (c *served) awaitQuota(ctx context.Context) bool {
+	return c.server.bytes.Wait(ctx.Done(), c.party, 0)
+}
+
+// writeCharged charges the reader for a frame, whether or not it can be written.
+func (c *served) writeCharged(frame []byte) {
+	c.server.bytes.Charge(c.party, len(frame))
+	c.write(frame)
 }
 
 // write writes a frame, and ends the connection if the reader does not take it in time.

@@ -8,21 +8,21 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/time/rate"
-
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/delivery"
 	"github.com/primebft/prime/internal/follower"
 	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/quota"
 	"github.com/primebft/prime/internal/snapshot"
 )
 
-// What readers can cost a replica. Those who want more than the rates allow take turns, connection by connection.
+// What readers can cost a replica. Package quota shares the rates between them.
 const (
-	mostConns    = 64        // of readers that are no replicas
-	mostPerKey   = 8         // the oldest gives way
-	questionRate = 50_000    // a second, of all readers
-	byteRate     = 256 << 20 // of answers with digests, records and blocks, a second, to all readers
+	mostConns     = 64        // of readers that are no replicas
+	mostPerKey    = 8         // the oldest gives way
+	questionRate  = 50_000    // a second
+	questionBytes = 256       // a longer frame counts as several questions
+	byteRate      = 256 << 20 // of answers with digests, records and blocks, a second
 )
 
 // Replica is what readers are told of.
@@ -40,7 +40,7 @@ type Server struct {
 	digest  [32]byte
 	replica Replica
 
-	questions, bytes *rate.Limiter
+	questions, bytes *quota.Limiter
 
 	mu      sync.Mutex
 	conns   []*served // the oldest first
@@ -51,7 +51,7 @@ type Server struct {
 // NewServer returns the server of a replica, which has no connection yet.
 func NewServer(cluster config.Cluster, replica Replica) *Server {
 	return &Server{cluster: cluster, digest: cluster.Digest(), replica: replica,
-		questions: rate.NewLimiter(questionRate, questionRate/10), bytes: rate.NewLimiter(byteRate, 2*maxAnswer)}
+		questions: quota.New(questionRate, questionRate/10), bytes: quota.New(byteRate, 2*maxAnswer)}
 }
 
 // Admit is that of operator.Readers, for a connection on which a key was proved. drop closes it at once.
@@ -69,6 +69,9 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte) (operat
 	}
 	c := &served{server: s, conn: conn, key: key, member: slices.ContainsFunc(s.cluster.Replicas,
 		func(r config.Replica) bool { return [32]byte(r.PublicKey) == key })}
+	if c.party = quota.Key(key); !c.member && !slices.Contains(s.cluster.Readers, key) {
+		c.party = quota.Address(conn.RemoteAddr())
+	}
 	c.life, c.end = context.WithCancel(context.Background())
 	if a.Refused = s.add(c); a.Refused != "" {
 		c.end()
@@ -82,38 +85,52 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte) (operat
 	}
 }
 
-// add gives a connection a place, or says why not. Where all are taken, the oldest of the key that has most gives way,
-// if that keeps as many as the newcomer then has. Replicas have places of their own.
+// add gives a connection a place, or says why not. Replicas have places of their own.
 func (s *Server) add(c *served) (refused string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return "the replica is leaving its epoch"
 	}
-	count, outsiders, richest := map[[32]byte]int{}, 0, c.key
-	for _, other := range s.conns {
-		if count[other.key]++; !other.member {
-			outsiders++
-		}
+	victim, ok := s.victim(c)
+	if !ok {
+		return fmt.Sprintf("all %d places for readers are taken at this replica", mostConns)
 	}
-	if full := !c.member && outsiders >= mostConns; full && count[c.key] < mostPerKey {
-		for _, other := range s.conns {
-			if !other.member && count[other.key] > max(count[richest], count[c.key]+1) {
-				richest = other.key
-			}
-		}
-		if richest == c.key {
-			return fmt.Sprintf("all %d places for readers are taken at this replica", mostConns)
-		}
-	}
-	if richest != c.key || count[c.key] >= mostPerKey {
-		at := slices.IndexFunc(s.conns, func(other *served) bool { return other.key == richest })
-		s.conns[at].end()
-		s.conns = slices.Delete(s.conns, at, at+1)
+	if victim != nil {
+		victim.end()
+		s.conns = slices.DeleteFunc(s.conns, func(other *served) bool { return other == victim })
 	}
 	s.conns = append(s.conns, c)
 	s.serving.Add(1)
 	return ""
+}
+
+// victim returns the connection to close for c, if any, and false if c must be refused. When all places are taken,
+// it is one of the party that has most, or else of the key that has most.
+func (s *Server) victim(c *served) (*served, bool) {
+	var own, outsiders []*served
+	var parties []quota.Party
+	var keys [][32]byte
+	for _, other := range s.conns {
+		if other.key == c.key {
+			own = append(own, other)
+		}
+		if !other.member {
+			outsiders, parties, keys = append(outsiders, other), append(parties, other.party), append(keys, other.key)
+		}
+	}
+	switch {
+	case len(own) >= mostPerKey:
+		return own[0], true
+	case c.member || len(outsiders) < mostConns:
+		return nil, true
+	}
+	for _, at := range []int{quota.Victim(parties, c.party), quota.Victim(keys, c.key)} {
+		if at >= 0 {
+			return outsiders[at], true
+		}
+	}
+	return nil, false
 }
 
 func (s *Server) remove(c *served) {

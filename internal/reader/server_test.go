@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
-	"golang.org/x/time/rate"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/delivery"
@@ -39,9 +38,19 @@ func newServer(t *testing.T) (*Server, *idle) {
 }
 
 // connect is the reader's end of a connection without any buffer; nil if it is refused.
-func connect(s *Server, key [32]byte) net.Conn {
+func connect(s *Server, key [32]byte) net.Conn { return connectFrom(s, key, 0) }
+
+// remote is a pipe that reports a source address.
+type remote struct {
+	net.Conn
+	host byte
+}
+
+func (r remote) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IP{192, 0, 2, r.host}} }
+
+func connectFrom(s *Server, key [32]byte, host byte) net.Conn {
 	here, there := net.Pipe()
-	_, serve := s.Admit(there, func() { there.Close() }, key, s.digest)
+	_, serve := s.Admit(remote{there, host}, func() { there.Close() }, key, s.digest)
 	if serve == nil {
 		return nil
 	}
@@ -113,20 +122,6 @@ func TestStoppedReader(t *testing.T) {
 	}
 	if !answers(connect(s, [32]byte{2})) || r.marks.Load() > 2 {
 		t.Errorf("another reader is not answered, or %d marks were looked up", r.marks.Load())
-	}
-}
-
-// TestReadersHaveRates: questions and bytes count against what all readers have together.
-func TestReadersHaveRates(t *testing.T) {
-	s, _ := newServer(t)
-	s.questions, s.bytes = rate.NewLimiter(1e-6, 10), rate.NewLimiter(1e-6, 1000)
-	answers(connect(s, [32]byte{1}))
-	answers(connect(s, [32]byte{2}))
-	here, there := net.Pipe()
-	here.Close()
-	(&served{server: s, conn: there, life: t.Context(), end: func() {}}).writeInTurn(make([]byte, 300))
-	if questions, bytes := int(s.questions.Tokens()), int(s.bytes.Tokens()); questions != 8 || bytes != 700 {
-		t.Errorf("%d questions and %d bytes are left, want 8 and 700", questions, bytes)
 	}
 }
 
