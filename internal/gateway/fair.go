@@ -1,19 +1,15 @@
 package gateway
 
 import (
-	"errors"
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/clientwire"
 	"github.com/primebft/prime/internal/wire"
 )
 
 const (
 	updateCost = 256     // what an update is charged besides its payload: its place in queues, its work
 	quantum    = 8 << 10 // what a client may submit each time it is its turn
-	pauseMin   = time.Millisecond
-	pauseMax   = 16 * time.Millisecond
 )
 
 // fairQueue holds the updates that wait for the backend, by client, and takes from the clients in turn, the same number of
@@ -133,14 +129,21 @@ func (l *lane) push(u wire.Update, from *session) bool {
 	return true
 }
 
-// pop waits for the next update whose turn it is; false if the gateway is closing.
-func (q *fairQueue) pop() (w waitingUpdate, ok bool) {
+// await waits until an update is queued; false if the gateway is closing.
+func (q *fairQueue) await() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.turn) == 0 && !q.closed {
 		q.work.Wait()
 	}
-	if q.closed {
+	return !q.closed
+}
+
+// pop removes the update whose turn it is; false if there is none, or the gateway is closing.
+func (q *fairQueue) pop() (w waitingUpdate, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.turn) == 0 || q.closed {
 		return w, false
 	}
 	l := q.turn[0]
@@ -207,71 +210,5 @@ func (q *fairQueue) close() {
 	q.work.Broadcast()
 	for _, l := range q.lanes {
 		l.room.Broadcast()
-	}
-}
-
-// dispatch hands updates to the backend in the order of the fair queue. While the backend is overloaded it offers the same
-// update again after a pause, and refuses everything that has waited too long; so one client cannot make another's updates be
-// refused by being there first, and nobody waits long for an answer.
-func (g *Gateway) dispatch() {
-	for {
-		w, ok := g.fair.pop()
-		if !ok {
-			break
-		}
-		g.offer(w)
-	}
-	for _, w := range g.fair.stale(time.Now().Add(time.Hour)) {
-		w.from.refuse(w.u.Seq, clientwire.Closing)
-	}
-}
-
-func (g *Gateway) offer(w waitingUpdate) {
-	var timer *time.Timer
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
-		err := g.backend.Submit(w.u)
-		if !errors.Is(err, ErrOverloaded) {
-			g.answer(w, err)
-			return
-		}
-		then := time.Now().Add(-g.cfg.Patience)
-		for _, old := range g.fair.stale(then) {
-			g.answer(old, err)
-		}
-		if w.since.Before(then) {
-			g.answer(w, err)
-			return
-		}
-		if timer == nil {
-			timer = time.NewTimer(pause)
-			defer timer.Stop()
-		} else {
-			timer.Reset(pause)
-		}
-		select {
-		case <-timer.C:
-		case <-g.done:
-			w.from.refuse(w.u.Seq, clientwire.Closing)
-			return
-		}
-	}
-}
-
-// answer tells the client what the backend said, unless it took the update: then the result is the answer.
-func (g *Gateway) answer(w waitingUpdate, err error) {
-	switch {
-	case err == nil:
-		g.stats.submitted.Add(1)
-	case errors.Is(err, ErrOverloaded):
-		w.from.refuse(w.u.Seq, clientwire.Overloaded)
-	case errors.Is(err, ErrOversized):
-		w.from.refuse(w.u.Seq, clientwire.Oversized)
-	case errors.Is(err, ErrUnsigned):
-		w.from.refuse(w.u.Seq, clientwire.BadSignature)
-	case errors.Is(err, ErrClosed):
-		w.from.refuse(w.u.Seq, clientwire.Closing)
-	default:
-		w.from.refuse(w.u.Seq, clientwire.Closing)
-		g.log.Warn("the replica did not take a client's update", cause(err))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"runtime"
 	"sync"
@@ -63,6 +64,10 @@ type Config struct {
 	SignedUpdates bool                      // updates carry their client's signature
 	Votes         func(payload []byte) bool // whether an update has to have signatures of replicas in it; nil: none has
 	Verify        func(u *wire.Update) bool // whether all are valid; nil: the client's, by the standard library's rule
+
+	// Capacity returns how many more signed updates the backend should be given now. Others wait without being verified.
+	// It is called on the goroutine that calls Backend.Submit. nil: any number.
+	Capacity func() int
 
 	UpdateBytes int // largest payload (64 KiB)
 	Window      int // sequence numbers that a session remembers (1024)
@@ -117,6 +122,9 @@ func (c *Config) fill() error {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
+	if c.Capacity == nil {
+		c.Capacity = func() int { return math.MaxInt }
+	}
 	if c.Verify == nil {
 		cluster := c.Cluster
 		c.Verify = func(u *wire.Update) bool {
@@ -149,7 +157,7 @@ type Gateway struct {
 	fair     fairQueue
 	signer   signer
 	outboxes outboxes
-	verify   chan struct{} // signatures of updates being verified at once
+	verify   chan struct{} // reconfiguration certificates of unsigned updates being verified at once
 	compute  chan struct{} // handshakes being computed at once
 
 	doubts    doubts

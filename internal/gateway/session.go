@@ -334,14 +334,15 @@ func (s *session) submit(size int) error {
 	return nil
 }
 
-// take answers an update whose result is known, and queues any other if its signature is right.
+// take answers an update whose result is known, and queues any other. A client's signature is verified only when the
+// update leaves the queue, so that an overloaded replica refuses without verifying.
 func (s *session) take(u wire.Update) {
 	if r, ok := s.g.replies.Get(reply.Key{Client: u.Client, Seq: u.Seq}); ok {
 		s.lane.release(len(u.Payload))
 		s.deliver(r)
 		return
 	}
-	if s.g.cfg.SignedUpdates || s.g.cfg.Votes != nil && s.g.cfg.Votes(u.Payload) {
+	if !s.g.cfg.SignedUpdates && s.g.cfg.Votes != nil && s.g.cfg.Votes(u.Payload) {
 		s.g.verify <- struct{}{}
 		ok := s.g.cfg.Verify(&u)
 		<-s.g.verify
