@@ -13,7 +13,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/build.revision=$(REVISION) \
 	-X github.com/primebft/prime/internal/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
-.PHONY: help vet test-all test-race sizes bench-table peers hosts
+.PHONY: help explore vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 
 .DEFAULT_GOAL := build
@@ -101,6 +101,10 @@ sizes: ## Simulate the cost of attacks, including the largest experiments
 # Every planted bug, in every way that it has to be found; `make test-all` takes a fortieth of them.
 bugs: ## Check that the simulator or the tests find every planted bug
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -timeout 90m $(call marked,bugs)
+
+# docs/explorer.md states the bounds; `make test-all` runs a small instance.
+explore: ## Explore all runs with few faults around view changes and early votes
+	PRIME_EXPLORE=1 $(GO) test -count=1 -v -timeout 90m $(call marked,explore)
 
 # Upgrades every kind of data directory and cluster of earlier releases; `make test-all` runs a few of these cases.
 # It needs the project's whole history.
@@ -204,7 +208,7 @@ lint: vet ## Run vet, and staticcheck on all modules
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../packaging && $$tool ./...
 
-nightly: test test-all race sizes packages bugs upgrades cross ## Run both test tiers and the checks that take hours
+nightly: test test-all race sizes packages bugs explore upgrades cross ## Run both tiers and the checks that take hours
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m
