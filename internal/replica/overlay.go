@@ -41,13 +41,10 @@ func (o *opening) overlay(cfg config.Config) (transport.Transport, error) {
 		return nil, err
 	}
 	c := cfg.Cluster
-	// Replicas with another configuration, or of another epoch, cannot prove anything to this one.
-	digest := c.Digest()
-	id := sha256.Sum256(binary.LittleEndian.AppendUint32(append(c.ID[:], digest[:]...), c.Epoch))
 	options := overlay.Options{
-		Self: cfg.Node.ID, Peers: map[int]ed25519.PublicKey{}, Key: cfg.Key, ClusterID: id, Nodes: nodes,
+		Self: cfg.Node.ID, Peers: map[int]ed25519.PublicKey{}, Key: cfg.Key, ClusterID: overlayID(c), Nodes: nodes,
 		BudgetBytes: cfg.Node.Network.BudgetBytes, MaxFrame: node.MaxFrame(c), Contract: timelyContract(cfg), Logger: o.Log,
-		Renew: m.renew,
+		Renew: m.renew, Rules: c.Rules,
 	}
 	for _, r := range c.Replicas {
 		if r.ID != cfg.Node.ID {
@@ -55,6 +52,13 @@ func (o *opening) overlay(cfg config.Config) (transport.Transport, error) {
 		}
 	}
 	return overlay.New(options)
+}
+
+// overlayID is the value that every tag on the overlay binds. A replica with another configuration, or in another
+// epoch, cannot authenticate a packet to this one.
+func overlayID(c config.Cluster) [sha256.Size]byte {
+	digest := c.Digest()
+	return sha256.Sum256(binary.LittleEndian.AppendUint32(append(c.ID[:], digest[:]...), c.Epoch))
 }
 
 // overlayMap is the map of the overlay network that a replica has. It says which nodes the replica uses.

@@ -157,7 +157,7 @@ func (a *attachment) readLoop(conn net.Conn) error {
 			t.rouse()
 		case tellPacket:
 			from, _ := group.ID(c.U8()), c.U8()
-			t.receive(from, append([]byte(nil), c.Rest()...))
+			t.receive(t.clock.Now(), from, c.Rest())
 		case tellTopology:
 			if renew == nil {
 				break // it has said that: who says it again and again only keeps the replica busy

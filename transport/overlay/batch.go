@@ -179,12 +179,12 @@ func (t *Transport) report(now clock.Instant) clock.Instant {
 			due = append(due, p)
 		}
 	}
-	h := header{packetControl, 0, t.life, len(due)}
+	h := header{reportKind(t.o.Rules), 0, t.life, len(due)}
 	sum := common(h, nil)
 	b, to := h.append(nil), group.Set(0)
 	for _, p := range due {
 		c := p.control(now, draw())
-		row := c.append(nil)
+		row := c.append(nil, h.kind)
 		b = append(append(b, row...), p.secret.tag(group.ID(t.o.Self), p.id, row, sum)...)
 		to = to.With(p.id)
 	}
@@ -192,8 +192,8 @@ func (t *Transport) report(now clock.Instant) clock.Instant {
 	return now.Add(busyEvery)
 }
 
-// receive takes a packet that a node has brought.
-func (t *Transport) receive(from group.ID, b []byte) {
+// receive takes a packet that a node has brought. It does not keep b.
+func (t *Transport) receive(now clock.Instant, from group.ID, b []byte) {
 	if int(from) >= len(t.partners) || t.partners[from] == nil {
 		return
 	}
@@ -208,11 +208,10 @@ func (t *Transport) receive(from group.ID, b []byte) {
 	proven := err == nil && s.prove(&p.secret, from, group.ID(t.o.Self))
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := t.clock.Now()
 	switch {
-	case !proven:
+	case !proven, s.kind != packetFrames && s.kind != reportKind(t.o.Rules):
 		p.refused++
-	case s.kind == packetControl:
+	case s.kind != packetFrames:
 		p.hear(now, &s, t.life)
 		t.rouse()
 	default:

@@ -206,7 +206,7 @@ func FuzzLocal(f *testing.F) {
 
 func frameOf(h header) []byte {
 	c := control{to: 2}
-	row := c.append(nil)
+	row := c.append(nil, h.kind)
 	return append(append(h.append(nil), row...), (&secret{}).tag(1, 2, row, common(h, nil))...)
 }
 

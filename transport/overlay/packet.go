@@ -15,9 +15,21 @@ import (
 // What replicas send each other in packets. A packet may be for several: what they all get stands in it once,
 // and each has a row with what is for it alone and a proof of who sent it.
 const (
-	packetFrames  = 1
-	packetControl = 2
+	packetFrames    = 1
+	packetControl   = 2 // a report, before sequenceRules
+	packetSequenced = 3 // a report with a sequence number, from sequenceRules on
 )
+
+// sequenceRules is the first protocol version in which reports have sequence numbers.
+const sequenceRules = 6
+
+// reportKind is the kind of the reports of a protocol version. No other is sent or accepted.
+func reportKind(rules int) byte {
+	if rules >= sequenceRules {
+		return packetSequenced
+	}
+	return packetControl
+}
 
 // tagSize is the size of a proof.
 const tagSize = 16
@@ -37,7 +49,7 @@ func (s *secret) tag(from, to group.ID, row []byte, common [sha256.Size]byte) []
 	return mac.Sum(nil)[:tagSize]
 }
 
-// header is what both kinds begin with: of which life the sender is, and how many rows there are.
+// header is what all kinds begin with: of which life the sender is, and how many rows there are.
 type header struct {
 	kind  byte
 	class transport.Class
@@ -82,11 +94,12 @@ type control struct {
 	ask     uint64 // to be answered
 	answer  uint64 // to what the receiver asked last; 0: it has not
 	reports [wire.Classes]report
+	number  uint64 // from 1 in each run of the sender; only packetSequenced has it
 }
 
 const controlSize = 1 + 8 + 8 + 8 + wire.Classes*4*8
 
-func (c *control) append(b []byte) []byte {
+func (c *control) append(b []byte, kind byte) []byte {
 	b = append(b, byte(c.to))
 	for _, v := range [...]uint64{c.life, c.ask, c.answer} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -96,7 +109,22 @@ func (c *control) append(b []byte) []byte {
 			b = binary.LittleEndian.AppendUint64(b, v)
 		}
 	}
+	if kind == packetSequenced {
+		b = binary.LittleEndian.AppendUint64(b, c.number)
+	}
 	return b
+}
+
+// control decodes the row of a report.
+func (p *sealed) control() control {
+	c := control{life: p.row.U64(), ask: p.row.U64(), answer: p.row.U64()}
+	for i := range c.reports {
+		c.reports[i] = report{p.row.U64(), p.row.U64(), p.row.U64(), p.row.U64()}
+	}
+	if p.kind == packetSequenced {
+		c.number = p.row.U64()
+	}
+	return c
 }
 
 // common is the hash of what stands in a packet for all.
@@ -131,6 +159,8 @@ func find(self group.ID, b []byte) (p sealed, err error) {
 		size = parcelSize
 	case packetControl:
 		size = controlSize
+	case packetSequenced:
+		size = controlSize + 8
 	}
 	if size == 0 || p.class > transport.Bulk || p.kind == packetFrames && p.class < transport.Timely {
 		return p, errPacket

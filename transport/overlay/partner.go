@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -35,7 +36,12 @@ type partner struct {
 	life    uint64    // the latest that has answered; 0: none has
 	asks    [8]uint64 // what it is to answer, the latest first: answers may take long
 	askedAt clock.Instant
-	answer  uint64 // what it has asked
+	newAsks int        // how many of asks were drawn after life was accepted
+	answer  uint64     // the challenge of the partner that the next report answers
+	theirs  [16]uint64 // the challenges in its fresh reports, the latest first
+	offered int        // reports that were not fresh, since the last one of this replica; see overhear
+	lastOut uint64     // sequence number of the last report to it
+	lastIn  uint64     // and the highest from life
 	heard   clock.Instant
 	told    clock.Instant
 	knows   bool // it has said that it knows of this life
@@ -77,6 +83,7 @@ type inflow struct {
 	seen    replay.Window // by number of the first frame of a packet
 	highest uint64
 	said    uint64 // what the partner said it had sent, a report ago: whatever has not come since does not
+	saidAt  clock.Instant
 	arrived uint64
 	held    int
 	bytes   uint64
@@ -87,7 +94,7 @@ type inflow struct {
 
 // begin starts a conversation with another life of the partner.
 func (p *partner) begin(life uint64) {
-	p.life, p.knows, p.news = life, false, true
+	p.life, p.knows, p.news, p.newAsks, p.lastIn = life, false, true, 0, 0
 	for i := range p.out {
 		o := &p.out[i]
 		p.lost += o.sent - o.arrived
@@ -108,12 +115,13 @@ func (o *outflow) room() bool { return o.flying+o.held < window }
 // control makes the row that is due now. ask is random: a question stands for a while, or two replicas would
 // answer each other's answers for ever.
 func (p *partner) control(now clock.Instant, ask uint64) control {
-	if p.asks[0] == 0 || now.Sub(p.askedAt) >= idleEvery {
+	if p.newAsks == 0 || now.Sub(p.askedAt) >= idleEvery {
 		copy(p.asks[1:], p.asks[:])
-		p.asks[0], p.askedAt = ask, now
+		p.asks[0], p.askedAt, p.newAsks = ask, now, min(p.newAsks+1, len(p.asks))
 	}
-	p.told, p.news, p.owing = now, false, 0
-	c := control{to: p.id, life: p.life, ask: p.asks[0], answer: p.answer}
+	p.told, p.news, p.owing, p.offered = now, false, 0, 0
+	p.lastOut++
+	c := control{to: p.id, life: p.life, ask: p.asks[0], answer: p.answer, number: p.lastOut}
 	for i := range c.reports {
 		c.reports[i] = report{p.out[i].sent, p.in[i].highest, p.in[i].arrived, uint64(p.in[i].held)}
 	}
@@ -133,51 +141,88 @@ func (p *partner) due(now clock.Instant) clock.Instant {
 	return p.told.Add(idleEvery)
 }
 
-// hear takes a report. What a life says that has not just answered is an old packet, or comes before its
-// answer.
+// hear processes an authentic report, which a node may have replayed (docs/adr/0057-replays-and-link-limits.md).
 func (p *partner) hear(now clock.Instant, s *sealed, self uint64) {
-	c := control{life: s.row.U64(), ask: s.row.U64(), answer: s.row.U64()}
+	c := s.control()
+	fresh := p.fresh(s.life, c.answer)
+	if fresh && s.life != p.life {
+		p.begin(s.life)
+	}
+	if s.life == p.life && s.kind == packetSequenced {
+		if c.number <= p.lastIn {
+			return
+		}
+		p.lastIn = c.number
+	}
 	if c.ask != p.answer {
-		p.answer = c.ask
 		p.news = p.news || c.life != self || !p.connected(now) // else it is answered with the next report
 	}
-	if c.answer != 0 && slices.Contains(p.asks[:], c.answer) {
-		if s.life != p.life {
-			p.begin(s.life)
-		}
-		p.heard = now
-	}
-	if s.life != p.life {
+	if !fresh {
+		p.overhear(now, c.ask)
 		return
 	}
-	if p.knows = c.life == self; !p.knows {
+	if !slices.Contains(p.theirs[:], c.ask) { // a challenge that the partner has replaced never comes back
+		copy(p.theirs[1:], p.theirs[:])
+		p.theirs[0] = c.ask
+	}
+	p.heard, p.answer = now, p.theirs[0]
+	if c.life != self {
 		return
 	}
-	for i := range c.reports {
-		r := report{s.row.U64(), s.row.U64(), s.row.U64(), s.row.U64()}
+	p.knows = true
+	for i, r := range c.reports {
 		if i == int(transport.Bulk)-1 && p.in[i].highest < r.sent {
 			p.news = true // some may be lost: then the partner finds another way
 		}
-		p.in[i].settle(r.sent)
+		p.in[i].settle(now, r.sent)
 		if p.out[i].settle(now, &r) {
 			p.via++ // perhaps the node loses them
 		}
 	}
 }
 
-// settle takes how many frames the partner has sent. Those of the report before had time to come.
-func (f *inflow) settle(sent uint64) {
-	f.highest = max(f.highest, f.said)
-	f.said = sent
+// fresh reports whether a run of the partner has answered a recent challenge. Any run but the current one must answer a
+// challenge that was drawn after the current one was accepted. Runs do not overlap, so only a later run can.
+func (p *partner) fresh(life, answer uint64) bool {
+	asks := p.asks[:]
+	if life != p.life {
+		asks = asks[:p.newAsks]
+	}
+	return answer != 0 && slices.Contains(asks, answer)
+}
+
+// overhear considers the challenge in a report that is not fresh: a replay, or the start of a handshake. It is answered
+// only while the partner is silent. Each such report since the last answer has the same chance, so a node cannot block
+// a handshake by following every report with a replay.
+func (p *partner) overhear(now clock.Instant, ask uint64) {
+	if now.Sub(p.heard) < silence {
+		return
+	}
+	if p.offered++; rand.IntN(p.offered) == 0 {
+		p.answer = ask
+	}
+}
+
+// settle takes how many frames the partner has sent. Those of an earlier report had time to arrive, unless this one
+// follows it so closely that it may be a copy.
+func (f *inflow) settle(now clock.Instant, sent uint64) {
+	if now.Sub(f.saidAt) >= busyEvery/2 {
+		f.highest = max(f.highest, f.said)
+		f.said, f.saidAt = max(f.said, sent), now
+	}
 }
 
 // settle takes what has come of frames, and reports whether most of those that should have come since have not.
 func (o *outflow) settle(now clock.Instant, r *report) (bad bool) {
-	if r.highest > o.sent || r.highest < o.highest || r.arrived > r.highest {
+	if r.highest > o.sent || r.highest < o.highest || r.arrived > r.highest || r.arrived < o.arrived {
 		return false // overtaken, or not true
 	}
-	bad = r.highest > o.highest && 2*(r.arrived-min(r.arrived, o.arrived)) < r.highest-o.highest
-	o.highest, o.arrived, o.held = r.highest, r.arrived, int(min(r.held, 1<<40))
+	bad = r.highest > o.highest && 2*(r.arrived-o.arrived) < r.highest-o.highest
+	held := int(min(r.held, 1<<30))
+	if r.arrived == o.arrived {
+		held = min(held, o.held) // a backlog grows only when frames arrive: a larger one is from an older report
+	}
+	o.highest, o.arrived, o.held = r.highest, r.arrived, held
 	done := 0
 	for ; done < len(o.sizes) && o.sizes[done].last <= o.highest; done++ {
 		o.flying -= o.sizes[done].size
@@ -256,7 +301,7 @@ func (p *partner) take(s *sealed, self uint64, largest int) {
 			p.refused++
 			continue
 		}
-		f.waiting = append(f.waiting, frame)
+		f.waiting = append(f.waiting, slices.Clone(frame)) // or one byte could keep a whole packet in memory
 		f.held += len(frame)
 		f.bytes += uint64(len(frame))
 	}

@@ -28,12 +28,13 @@ type Attachment struct {
 	Node    ed25519.PublicKey
 }
 
-// Options are what the transport of a replica is made with. All but Contract, Logger and Renew are required.
+// Options are what the transport of a replica is made with. All but Rules, Contract, Logger and Renew are required.
 type Options struct {
 	Self        int
 	Peers       map[int]ed25519.PublicKey // the other replicas
 	Key         ed25519.PrivateKey        // of this one
-	ClusterID   [32]byte
+	ClusterID   [32]byte                  // tags bind it: a hash of cluster id, configuration and epoch
+	Rules       int                       // the cluster's protocol version, which selects packet formats
 	Nodes       []Attachment              // one, or two of which one may fail
 	BudgetBytes int                       // queued per peer and class
 	MaxFrame    func(transport.Class) int // largest frame, bytes
