@@ -51,8 +51,8 @@ func (r *Relay) hearPresence(now clock.Instant, from int, b []byte) error {
 		r.counts.Ignored++ // it says it again
 		return nil
 	}
-	if !r.genuine(p.Node, b) {
-		return r.forged(from)
+	if ok, err := r.verify(now, from, p.Node, b); !ok {
+		return err
 	}
 	if self {
 		// Others know of an earlier life of this node, of which it knows nothing: it goes on after that.

@@ -48,14 +48,36 @@ func (r *Relay) receive(now clock.Instant, from int, b []byte) error {
 // passed it on.
 var errForged = errors.New("relay: passed on a message with a wrong signature")
 
-// forged counts a message with a wrong signature. It proves nothing if the neighbour has another topology: that
-// may have other keys.
-func (r *Relay) forged(from int) error {
+// forged counts a message with a wrong signature. It proves nothing if the neighbour has another topology, which may
+// have another key for the signer. Then only that signer's frames from this neighbour are ignored for a moment, so that
+// forgeries cannot keep the node verifying.
+func (r *Relay) forged(now clock.Instant, from, signer int) error {
 	r.counts.Forged++
-	if r.nodes[r.neighbours[from]].presence.Serial != r.o.Topology.Serial {
-		return nil
+	if r.nodes[r.neighbours[from]].presence.Serial == r.o.Topology.Serial {
+		return errForged
 	}
-	return errForged
+	if signer < len(r.nodes) {
+		r.links[from].paused[signer] = now.Add(forgeryPause)
+	}
+	return nil
+}
+
+// ignores reports whether a signer's frames from a neighbour are dropped without verification.
+func (r *Relay) ignores(now clock.Instant, from, signer int) bool {
+	l := &r.links[from]
+	return now < l.muted || signer < len(l.paused) && now < l.paused[signer]
+}
+
+// verify reports whether a frame from a neighbour has a node's signature. An error proves the neighbour faulty.
+func (r *Relay) verify(now clock.Instant, from, signer int, b []byte) (bool, error) {
+	if r.ignores(now, from, signer) {
+		r.counts.Ignored++
+		return false, nil
+	}
+	if !r.genuine(signer, b) {
+		return false, r.forged(now, from, signer)
+	}
+	return true, nil
 }
 
 // lives reports whether a node exists and is in this life.
@@ -65,24 +87,40 @@ func (r *Relay) lives(node int, epoch uint64) bool {
 
 // hearLinks takes what a node says of its links.
 func (r *Relay) hearLinks(now clock.Instant, from int, text []byte) error {
+	if len(text) == 0 {
+		return errBroken
+	}
+	signer := int(text[0])
+	if r.ignores(now, from, signer) {
+		r.counts.Ignored++
+		return nil
+	}
 	pass, answer, err := r.state.Hear(now, r.neighbours[from], text)
 	if err != nil {
-		return r.forged(from)
+		return r.forged(now, from, signer)
 	}
 	r.tell(r.all()&^fair.Link(from), pass)
 	r.tell(fair.Link(from), answer)
 	return nil
 }
 
-// hearMessage takes a message that is worth something for a while.
-func (r *Relay) hearMessage(now clock.Instant, from int, b []byte) error {
+// parseAged decodes a frame of kindAged, and returns the message and its age on arrival.
+func (r *Relay) parseAged(from int, b []byte) (*message, time.Duration, error) {
 	if len(b) < agedSize || b[0] != kindAged {
-		return errBroken
+		return nil, 0, errBroken
 	}
-	age := time.Duration(binary.LittleEndian.Uint16(b[1:]))*time.Millisecond + r.links[from].least
 	x, err := parse(b[agedSize:])
 	if err != nil || x.kind != kindMessage || x.life > max(mostLife, r.o.Last) {
-		return errBroken
+		return nil, 0, errBroken
+	}
+	return x, time.Duration(binary.LittleEndian.Uint16(b[1:]))*time.Millisecond + r.links[from].least, nil
+}
+
+// hearMessage takes a message that is worth something for a while.
+func (r *Relay) hearMessage(now clock.Instant, from int, b []byte) error {
+	x, age, err := r.parseAged(from, b)
+	if err != nil {
+		return err
 	}
 	if !r.lives(x.node, x.epoch) || !r.nodes[x.node].replicas.Has(x.from) {
 		r.counts.Foreign++
@@ -98,8 +136,8 @@ func (r *Relay) hearMessage(now clock.Instant, from int, b []byte) error {
 		r.counts.Late++
 		return nil
 	}
-	if !r.genuine(x.node, x.raw) {
-		return r.forged(from)
+	if ok, err := r.verify(now, from, x.node, x.raw); !ok {
+		return err
 	}
 	seen.Add(x.number)
 	r.deliver(x)
@@ -130,8 +168,8 @@ func (r *Relay) hearSegment(now clock.Instant, from int, b []byte) error {
 		r.counts.Copies++
 		return nil
 	}
-	if !r.genuine(x.node, b) {
-		return r.forged(from)
+	if ok, err := r.verify(now, from, x.node, b); !ok {
+		return err
 	}
 	var links fair.Links
 	if x.dest != r.o.Self {
@@ -187,8 +225,8 @@ func (r *Relay) hearAck(now clock.Instant, from int, b []byte) error {
 		r.counts.Copies++
 		return nil
 	}
-	if !r.genuine(a.Dest, b) {
-		return r.forged(from)
+	if ok, err := r.verify(now, from, a.Dest, b); !ok {
+		return err
 	}
 	r.reliable.Acked(now, a, b, from)
 	r.rouse(r.all())

@@ -23,6 +23,7 @@ const (
 	defaultBudget = 1 << 20
 	unknownRate   = 100e6 // bits/s of a link of which nothing is said
 	quarantine    = time.Minute
+	forgeryPause  = time.Second           // before a signer's frames are verified again; see forged
 	presenceEvery = 50 * time.Millisecond // between two things that a node says of itself
 	presenceLeast = 10 * time.Millisecond // between two that others listen to
 	presenceAgain = time.Second           // before a node says again that it is there
@@ -102,8 +103,9 @@ type link struct {
 	since    clock.Instant // if it is not up
 	health   health
 	least    time.Duration
-	muted    clock.Instant               // until when nothing that it passes on is believed
-	owed     [topology.MaxNodes + 1]bool // what nodes say of themselves
+	muted    clock.Instant                        // until when nothing that it passes on is believed
+	paused   [topology.MaxNodes + 1]clock.Instant // by signer: until when the frames that it passes on are ignored
+	owed     [topology.MaxNodes + 1]bool          // what nodes say of themselves
 	statusAt clock.Instant
 	status   bool     // it is to be told how far this node is
 	say      [][]byte // what nodes say of their links, and the neighbour has not heard

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/localframe"
+	"github.com/primebft/prime/internal/quiet"
 	"github.com/primebft/prime/internal/relay"
 	"github.com/primebft/prime/internal/wire"
 	"github.com/primebft/prime/transport"
@@ -27,6 +28,8 @@ const (
 	mostHandshakes = 256      // under way at once
 	clientBytes    = 16 << 20 // that wait for a replica in a class; a correct one reads all the time
 	bulkBytes      = 16 << 20 // of a replica that wait for room on their way
+	clientFrames   = 1 << 16  // that wait for a replica in a class, however small
+	bulkMessages   = 4096     // of a replica that wait for room, however small: each new one retries all
 	writeTime      = 10 * time.Second
 )
 
@@ -97,7 +100,7 @@ func (n *Node) acceptLoop() {
 				if _, foreign := errors.AsType[identity.ForeignKey](err); foreign {
 					n.o.Knock()
 				}
-				n.log.Warn("refused a replica", slog.String("cause", err.Error()))
+				n.quiet.Warn("refused a replica", slog.String("cause", quiet.Clip(err.Error())))
 				_ = raw.Close()
 				return
 			}
@@ -195,7 +198,8 @@ func (n *Node) serve(c *client) {
 		}
 	})
 	if n.ctx.Err() == nil {
-		n.log.Info("a replica has gone", slog.String("replica", c.id.String()), slog.String("cause", err.Error()))
+		n.quiet.Say(slog.LevelInfo, int(c.id), "a replica has gone", slog.String("replica", c.id.String()),
+			slog.String("cause", err.Error()))
 	}
 }
 
@@ -239,7 +243,7 @@ func (n *Node) readLoop(c *client) error {
 
 // hold keeps a message that must not be lost until there is room for it. The caller holds the node's mu.
 func (c *client) hold(m relay.Message) {
-	if c.held+len(m.Bytes) > bulkBytes {
+	if c.held+len(m.Bytes) > bulkBytes || len(c.bulk) >= bulkMessages {
 		c.dropped++
 		return
 	}
@@ -294,7 +298,7 @@ func (n *Node) deliver(d *relay.Delivery) {
 func (c *client) give(class transport.Class, frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.bytes[class-1]+len(frame) > clientBytes {
+	if c.bytes[class-1]+len(frame) > clientBytes || len(c.waiting[class-1]) >= clientFrames {
 		return
 	}
 	c.bytes[class-1] += len(frame)

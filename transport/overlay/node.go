@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/quiet"
 	"github.com/primebft/prime/internal/reconfig"
 	"github.com/primebft/prime/internal/relay"
 	"github.com/primebft/prime/internal/topology"
@@ -72,6 +73,7 @@ type Node struct {
 	net    transport.Transport // links, or what is around them
 	clock  *clock.Real
 	log    *slog.Logger
+	quiet  *quiet.Log // for lines that others can cause at any rate
 	checks *checks
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -101,7 +103,7 @@ func NewNode(o NodeOptions) (*Node, error) {
 	if o.Knock == nil {
 		o.Knock = func() {}
 	}
-	n := &Node{o: o, clock: clock.NewReal(), log: o.Logger, checks: newChecks(o.Topology)}
+	n := &Node{o: o, clock: clock.NewReal(), log: o.Logger, quiet: quiet.New(o.Logger), checks: newChecks(o.Topology)}
 	n.clients = map[group.ID]*client{}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	var err error
@@ -221,7 +223,7 @@ func (n *Node) receive(from int, _ transport.Class, frame []byte) {
 		n.take(from, frame[1:])
 		return
 	}
-	n.verify(frame)
+	n.verify(from, frame)
 	var err error
 	n.with(func(now clock.Instant, r *relay.Relay) { err = r.Receive(now, from, frame) })
 	if err != nil {
