@@ -210,8 +210,8 @@ type Opener struct {
 // Session is the number in the packets that this opens.
 func (o *Opener) Session() uint32 { return o.session }
 
-// Open appends the body of a packet, whose header Parse has accepted, to dst, which must not overlap it. A packet that is
-// not genuine is only counted.
+// Open appends the body of a packet, whose header Parse has accepted, to dst, which must not overlap it. A packet that
+// is not genuine is only counted.
 func (o *Opener) Open(now clock.Instant, dst, packet []byte) ([]byte, error) {
 	counter := datagram.Nearest(o.seen.Highest()+1, binary.LittleEndian.Uint32(packet[5:]))
 	if counter == 0 || o.seen.Seen(counter) {

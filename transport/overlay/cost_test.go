@@ -1,0 +1,266 @@
+package overlay
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"io"
+	"math"
+	"net"
+	"runtime"
+	"testing"
+
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/localframe"
+	"github.com/primebft/prime/internal/relay"
+	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/transport"
+	"github.com/primebft/prime/transport/transporttest"
+)
+
+// input is a connection from which some bytes can be read.
+type input struct {
+	net.Conn
+	r io.Reader
+}
+
+func (c input) Read(b []byte) (int, error) { return c.r.Read(b) }
+
+func reading(b []byte) net.Conn { return input{r: bytes.NewReader(b)} }
+
+// The runs of r1 and r2, and the challenge of r1, in connectedEnd.
+const ownLife, peerLife, ownAsk = 1, 2, 3
+
+// connectedEnd returns r1 after a handshake with r2.
+func connectedEnd(t testing.TB, rules int) *end {
+	e := newEnd(t, endOptions(1, rules))
+	e.life = ownLife
+	e.other.begin(peerLife)
+	e.other.control(0, ownAsk)
+	e.other.knows, e.other.heard = true, 0
+	return e
+}
+
+// packetFor builds an authentic packet of r2 for r1.
+func packetFor(e *end, h header, row, frames []byte) []byte {
+	b := append(append(h.append(nil), row...), e.other.secret.tag(2, 1, row, common(h, frames))...)
+	return append(b, frames...)
+}
+
+// framesFor is a packet in which the first frame, of one byte, is for r1, and a large one is not.
+func framesFor(e *end, number uint64) []byte {
+	frames := appendFrame(appendFrame(nil, []byte("x")), make([]byte, 16<<10))
+	row := parcel{to: 1, life: ownLife, number: number, which: 1}.append(nil)
+	return packetFor(e, header{packetFrames, transport.Bounded, peerLife, 1}, row, frames)
+}
+
+// reportFor is a fresh report with a new challenge.
+func reportFor(e *end, number uint64) []byte {
+	c, kind := control{to: 1, ask: number, answer: ownAsk, number: number}, reportKind(e.o.Rules)
+	return packetFor(e, header{kind, 0, peerLife, 1}, c.append(nil, kind), nil)
+}
+
+// fromNode wraps a packet of r2 as a node does.
+func fromNode(packet []byte) []byte {
+	return appendPacket(nil, &relay.Delivery{From: 2, Bytes: packet})
+}
+
+// idleNode returns node 1 of two sites, which is not started, with r1 attached. r2 is unreachable.
+func idleNode(t testing.TB) (*Node, *client) {
+	top := &topology.Topology{Serial: 1, Links: []topology.Link{{A: 1, B: 2}}}
+	for id := 1; id <= 2; id++ {
+		site := string(rune('a' + id))
+		top.Sites = append(top.Sites, topology.Site{Name: site, Replicas: []int{id}})
+		top.Nodes = append(top.Nodes, topology.Node{ID: id, Site: site, Addresses: []string{"127.0.0.1:1"},
+			PublicKey: public(nodeKey(id))})
+	}
+	n, err := NewNode(NodeOptions{Self: 1, Topology: top, Key: nodeKey(1), Epoch: 1, Attach: transporttest.Listen(t),
+		Replicas: map[int]ed25519.PublicKey{1: public(replicaKey(1))}, Renew: func(*topology.Topology) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.Close() })
+	n.clients[1] = newClient(1, nil, nil)
+	n.relay.Attach(0, group.SetOf(1))
+	return n, n.clients[1]
+}
+
+// allocatedBy is the bytes that a function allocates.
+func allocatedBy(f func()) int {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return int(after.TotalAlloc - before.TotalAlloc)
+}
+
+// copies is how many inputs of a kind are measured together, and readBuffers what a connection allocates once.
+const copies, readBuffers = 100, 96 << 10
+
+// TestCostOfEveryKind measures the bytes that a replica allocates and sends for each kind of input from a node, while
+// the application takes nothing. docs/link-costs.md has the table, and internal/lint checks that no kind is missing.
+func TestCostOfEveryKind(t *testing.T) {
+	forged := func(e *end, i uint64) []byte {
+		b := framesFor(e, i)
+		b[len(b)-1]++
+		return fromNode(b)
+	}
+	frames := func(e *end, i uint64) []byte { return fromNode(framesFor(e, i)) }
+	reports := func(e *end, i uint64) []byte { return fromNode(reportFor(e, i)) }
+	for _, c := range []struct {
+		kind             string
+		rules            int
+		input            func(e *end, i uint64) []byte
+		waiting, refused int
+	}{
+		{"tellPresent", 6, func(_ *end, i uint64) []byte { return appendPresent(nil, group.Set(i%2*math.MaxUint64)) }, 0, 0},
+		{"tellBusy", 6, func(_ *end, i uint64) []byte { return appendBusy(nil, i%2 == 0) }, 0, 0},
+		{"tellTopology", 6, func(*end, uint64) []byte { return appendTopology(nil, make([]byte, 16<<10)) }, 0, 0},
+		{"tellPacket", 6, forged, 0, copies},
+		{"packetFrames", 6, frames, copies, 0},
+		{"packetControl", 5, reports, 0, 0},
+		{"packetSequenced", 6, reports, 0, 0},
+	} {
+		e, parsed := connectedEnd(t, c.rules), 0
+		e.o.Renew = func([]byte) []Attachment { parsed++; return nil }
+		var stream []byte
+		for i := range uint64(copies) {
+			stream = append(stream, c.input(e, i+1)...)
+		}
+		allocated := allocatedBy(func() { _ = e.nodes[0].readLoop(reading(stream)) })
+		now := e.clock.Now().Add(idleEvery)
+		replies := len(e.say(t, now)) + len(e.say(t, now))
+		if allocated > readBuffers+copies<<10 || replies > 1 || parsed > 1 {
+			t.Errorf("%s: %d bytes allocated, %d replies, %d topologies parsed", c.kind, allocated, replies, parsed)
+		}
+		if got := e.other.in[transport.Bounded-1].waiting; len(got) != c.waiting || int(e.other.refused) != c.refused {
+			t.Errorf("%s: %d frames wait and %d packets were refused", c.kind, len(got), e.other.refused)
+		}
+	}
+}
+
+// TestCostOfEveryKindAtNode does the same for a node whose queue of BULK messages is full.
+func TestCostOfEveryKindAtNode(t *testing.T) {
+	const size = 1000
+	send := func(class transport.Class) func(*Node, *client) {
+		stream := bytes.Repeat(appendSend(nil, class, false, group.SetOf(2), make([]byte, size)), copies)
+		return func(n *Node, c *client) { c.conn = reading(stream); _ = n.readLoop(c) }
+	}
+	text := append([]byte{topologyFrame}, make([]byte, size)...)
+	for _, k := range []struct {
+		kind  string
+		input func(*Node, *client)
+	}{
+		{"tellSend", send(transport.Timely)},
+		{"tellSend", send(transport.Bulk)},
+		{"topologyFrame", func(n *Node, _ *client) {
+			for range copies {
+				n.receive(2, transport.Recon, text)
+			}
+		}},
+	} {
+		n, c := idleNode(t)
+		for range bulkMessages {
+			c.hold(relay.Message{From: 1, To: group.SetOf(2), Class: transport.Bulk})
+		}
+		allocated := allocatedBy(func() { k.input(n, c) })
+		n.next()
+		if reply := c.take(nil); allocated > readBuffers+copies*4*size || len(reply) > 0 || n.next() != nil {
+			t.Errorf("%s: %d bytes allocated, a reply of %d; or more than one topology is kept", k.kind, allocated,
+				len(reply))
+		}
+	}
+}
+
+// TestTinyMessagesAreFew: a node's queues from and to a replica are bounded in number, not only in bytes.
+func TestTinyMessagesAreFew(t *testing.T) {
+	t.Parallel()
+	c, frame := newClient(1, nil, nil), fromNode(nil)
+	for range clientFrames + 1 {
+		c.give(transport.Bounded, frame)
+		c.hold(relay.Message{})
+	}
+	if waiting := len(c.waiting[transport.Bounded-1]); waiting != clientFrames || len(c.bulk) != bulkMessages {
+		t.Errorf("%d frames are kept for the replica and %d messages of it", waiting, len(c.bulk))
+	}
+}
+
+// TestFramesDoNotShareThePacket: a frame that waits is a copy, so it neither keeps its packet in memory nor changes
+// when the connection's buffer is reused.
+func TestFramesDoNotShareThePacket(t *testing.T) {
+	t.Parallel()
+	e := connectedEnd(t, sequenceRules)
+	packet := framesFor(e, 1)
+	e.receive(0, 2, packet)
+	clear(packet)
+	if got := e.other.in[transport.Bounded-1].waiting; len(got) != 1 || string(got[0]) != "x" {
+		t.Errorf("%q waits", got)
+	}
+}
+
+// FuzzAuthenticPackets: a Byzantine replica puts a valid tag on whatever it likes. Its peer does not crash, and its
+// accounting stays consistent.
+func FuzzAuthenticPackets(f *testing.F) {
+	for _, rules := range []int{5, 6} {
+		e := connectedEnd(f, rules)
+		f.Add(reportFor(e, 1), framesFor(e, 1)[:headerSize+parcelSize+tagSize+5], rules == 6)
+	}
+	f.Fuzz(func(t *testing.T, first, second []byte, sequenced bool) {
+		e, now := connectedEnd(t, 5+int(flag(sequenced))), clock.Instant(0)
+		p, out := e.other, &e.other.out[transport.Bounded-1]
+		for _, b := range [][]byte{first, second, first} {
+			b = bytes.Clone(b)
+			if s, err := find(1, b); err == nil {
+				copy(s.tag, p.secret.tag(2, 1, s.proven, common(s.header, s.frames)))
+			}
+			p.queue.Push(now, transport.Frame{Class: transport.Bounded, Source: 1, Bytes: []byte("x")})
+			e.say(t, now)
+			e.receive(now, 2, b)
+			now = now.Add(busyEvery)
+			if out.arrived > out.highest || out.highest > out.sent || out.flying < 0 || out.flying+out.held < 0 {
+				t.Fatalf("the outflow is %+v", *out)
+			}
+			if dropped := e.state(now, p).Dropped; dropped > 3 {
+				t.Fatalf("%d of 3 frames count as dropped", dropped)
+			}
+		}
+	})
+}
+
+// FuzzStreamFromNode: no stream from a node crashes a replica, or delivers a frame without a valid tag.
+func FuzzStreamFromNode(f *testing.F) {
+	forged := framesFor(&end{other: &partner{}}, 1)[:headerSize+parcelSize+tagSize+5]
+	f.Add(append(appendTopology(appendBusy(appendPresent(nil, 6), true), []byte("x")), fromNode(forged)...))
+	f.Fuzz(func(t *testing.T, stream []byte) {
+		e := connectedEnd(t, sequenceRules)
+		_ = e.nodes[0].readLoop(reading(stream))
+		e.say(t, clock.Instant(idleEvery))
+		for i := range e.other.in {
+			if got := e.other.in[i].waiting; len(got) > 0 {
+				t.Fatalf("delivered %q", got)
+			}
+		}
+	})
+}
+
+// FuzzStreamFromReplica: no stream from a replica crashes a node, or is answered with more than a busy notice.
+func FuzzStreamFromReplica(f *testing.F) {
+	for class := transport.Timely; class <= transport.Bulk; class++ {
+		f.Add(appendSend(nil, class, true, group.SetOf(1, 2, 3), []byte("x")))
+	}
+	n, c := idleNode(f)
+	f.Fuzz(func(t *testing.T, stream []byte) {
+		c.conn, c.bulk, c.held = reading(stream), nil, 0
+		_ = n.readLoop(c)
+		if len(c.bulk) > bulkMessages || c.held < 0 || c.held > len(stream) {
+			t.Fatalf("%d messages with %d bytes are held", len(c.bulk), c.held)
+		}
+		for in := localframe.NewReader(bytes.NewReader(c.take(nil)), tellHeader); ; {
+			if kind, _, err := in.Next(); err == io.EOF {
+				return
+			} else if kind != tellBusy {
+				t.Fatalf("the node sends kind %d: %v", kind, err)
+			}
+		}
+	})
+}
