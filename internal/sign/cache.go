@@ -2,7 +2,9 @@ package sign
 
 import (
 	"sync"
+	"sync/atomic"
 
+	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -113,6 +115,53 @@ func (s *summaries) add(number uint64, e *wire.Envelope) {
 	defer s.mu.Unlock()
 	if slot := &s.slots[number%uint64(len(s.slots))]; number >= slot.number {
 		*slot = summarySlot{number: number, digest: e.Digest, sig: e.Proof.Sig}
+	}
+}
+
+// requestsPerOrigin is for how many requests of each origin the verifier remembers its progress: twice what a replica
+// accepts ahead of execution by default.
+const requestsPerOrigin = 256
+
+// requests remembers how far the client signatures of one origin's requests have been verified, one request per slot,
+// chosen by number. A request never displaces one with a higher number, so replaying old ones flushes nothing.
+type requests struct {
+	mu    sync.Mutex
+	slots [requestsPerOrigin]*progress
+}
+
+// progress is shared by all copies of a request, whichever peer or message brings them.
+type progress struct {
+	seq       uint64
+	digest    wire.Digest
+	mu        sync.Mutex   // held while the next update is verified
+	verified  atomic.Int32 // the updates before this index are valid
+	certified atomic.Bool  // a correct replica has verified all of them
+}
+
+// progressOf returns the progress of a request whose origin's signature is valid, or that is certified; nil if
+// it is not remembered.
+func (v *Verifier) progressOf(origin group.ID, seq uint64, digest *wire.Digest) *progress {
+	if !v.keyring.m.ClientAuth {
+		return nil
+	}
+	r := &v.signers[origin.Index()].requests
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	slot := &r.slots[seq%requestsPerOrigin]
+	switch known := *slot; {
+	case known != nil && known.seq > seq:
+		return nil
+	case known == nil || known.digest != *digest:
+		*slot = &progress{seq: seq, digest: *digest}
+	}
+	return *slot
+}
+
+// Certified says that a request has a preorder certificate. A correct replica has then verified its client signatures,
+// and they are not verified here, or no further. The origin's signature still is.
+func (v *Verifier) Certified(id wire.PreorderID, digest wire.Digest) {
+	if p := v.progressOf(id.Origin, id.Seq, &digest); p != nil {
+		p.certified.Store(true)
 	}
 }
 

@@ -24,7 +24,8 @@ func TestPeersPayForWhatIsExamined(t *testing.T) {
 	caughtUp := wire.NewEnvelope(c.keyring.Header(3), segment)
 	for what, e := range map[string]*wire.Envelope{"request": env, "segment": caughtUp} {
 		v, seen := c.verifier(), 0
-		v.Examine(func(payload []byte) int {
+		v.Examine(func(u *wire.Update) int {
+			payload := u.Payload
 			if int(payload[0]) != seen%20 {
 				t.Errorf("%s: update %d comes as number %d", what, payload[0], seen)
 			}

@@ -18,6 +18,9 @@ import (
 // round TIMELY lanes come first and the lanes of a class take turns, one message, or one slice of a long one, a turn. So an
 // urgent message overtakes, and yet no peer, whatever it sends in whatever class, keeps another peer's message waiting for
 // longer than a round.
+//
+// Where clients sign their updates, a request can take a thousand verifications. BOUNDED requests then wait in lanes of
+// their own, so that the votes that a peer sends after them overtake them, as they do in the transport.
 type Pool struct {
 	verifier *Verifier
 	limits   wire.Limits
@@ -34,8 +37,15 @@ type Pool struct {
 	work   sync.Cond
 	closed bool
 	counts []PeerStats
-	class  [wire.Classes]classLanes // by class, less one
+	class  [wire.Classes + 1]classLanes // by class, less one; then requestLanes
+	turn   bool                         // of the BOUNDED messages that are ready, a request was taken last
 }
+
+// requestLanes is the index in Pool.class of the lanes of BOUNDED requests with signed updates.
+const requestLanes = wire.Classes
+
+// byUrgency is the indices of Pool.class in the order in which workers serve them within a round.
+var byUrgency = [...]int{0, 1, requestLanes, 2, 3}
 
 // classLanes is the lanes of one class. Peers are in a set if their lane is in that state.
 type classLanes struct {
@@ -48,14 +58,11 @@ type classLanes struct {
 }
 
 // quanta is what a lane of each class may spend in a round, in signature verifications.
-var quanta = [wire.Classes]int{16, 16, 4, 4}
+var quanta = [wire.Classes + 1]int{16, 16, 4, 4, requestLanes: 16}
 
 // slice is how many signatures a worker verifies for one message before others get their turn. Only updates and the
 // certificates of a REPORT are cut into slices: everything else that a message can hold is bounded by the size of the group.
 const slice = 16
-
-// byteCost is how many bytes cost as much to decode and hash as a signature to verify.
-const byteCost = 64 << 10
 
 // PeerStats is what one peer has sent since the pool was made.
 type PeerStats struct {
@@ -105,6 +112,9 @@ func (p *Pool) Offer(from group.ID, class wire.Class, raw []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := &p.class[class-1]
+	if class == wire.Bounded && p.limits.SignedUpdates && wire.KindOf(raw).Yields() {
+		c = &p.class[requestLanes]
+	}
 	l := &c.lanes[from.Index()]
 	for !p.closed && l.bytes > 0 && l.bytes+len(raw)+itemOverhead > p.budget {
 		l.space.Wait()
@@ -133,8 +143,11 @@ func (p *Pool) Take(dst []*wire.Envelope, class wire.Class, limit int) []*wire.E
 func (p *Pool) TakeFrom(dst []*wire.Envelope, by []group.ID, class wire.Class, limit int) ([]*wire.Envelope, []group.ID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c := &p.class[class-1]
-	for ; limit > 0 && c.ready != 0; limit-- {
+	for ; limit > 0; limit-- {
+		c := p.source(class)
+		if c.ready == 0 {
+			break
+		}
 		c.taken = following(c.ready, c.taken)
 		l := &c.lanes[c.taken.Index()]
 		dst, by = append(dst, l.pop()), append(by, c.taken)
@@ -142,6 +155,18 @@ func (p *Pool) TakeFrom(dst []*wire.Envelope, by []group.ID, class wire.Class, l
 	}
 	p.notify()
 	return dst, by
+}
+
+// source chooses the lanes from which the next message of a class is taken. BOUNDED requests and other BOUNDED messages
+// alternate, so that neither can starve the other.
+func (p *Pool) source(class wire.Class) *classLanes {
+	c, requests := &p.class[class-1], &p.class[requestLanes]
+	if class == wire.Bounded && requests.ready != 0 {
+		if p.turn = !p.turn; p.turn || c.ready == 0 {
+			return requests
+		}
+	}
+	return c
 }
 
 // Progress says how far the consumer is: the last ordinal that it has executed, the last of which everything before is ordered, and
@@ -213,7 +238,7 @@ func (p *Pool) serve(i *inspection, c *classLanes, from group.ID) {
 		l.finish(position, env)
 		p.counts[from.Index()].count(why)
 	}
-	p.spend(c, from, max(0, i.cost-1)+len(what.raw)/byteCost)
+	p.spend(c, from, max(0, i.charge()-1))
 	p.settle(c, from)
 	p.notify()
 }
@@ -222,7 +247,7 @@ func (p *Pool) serve(i *inspection, c *classLanes, from group.ID) {
 func (p *Pool) claim() (*classLanes, group.ID) {
 	for {
 		waiting := group.Set(0)
-		for i := range p.class {
+		for _, i := range byUrgency {
 			c := &p.class[i]
 			if s := c.unread.Intersect(c.funded); s != 0 {
 				c.worked = following(s, c.worked)
@@ -261,7 +286,7 @@ func (p *Pool) spend(c *classLanes, from group.ID, cost int) {
 // check checks one message without the lock, or the next slice of a long one; at is where to go on.
 func (p *Pool) check(i *inspection, l *lane, from group.ID, position uint64, what *item) (
 	e *wire.Envelope, at int, why Reason) {
-	i.cost = 0
+	i.cost, i.units = 0, 0
 	if e = what.env; e == nil {
 		if e, why = p.open(i, l, from, position, what.raw); why != 0 {
 			return nil, 0, why
@@ -275,7 +300,8 @@ func (p *Pool) check(i *inspection, l *lane, from group.ID, position uint64, wha
 
 // open decodes a message and checks everything but its parts.
 func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, raw []byte) (*wire.Envelope, Reason) {
-	e, err := p.limits.Decode(raw)
+	e, work, err := p.limits.DecodeCounted(raw)
+	i.units += decodingUnits(len(raw), work)
 	if err != nil {
 		return nil, Malformed
 	}

@@ -22,7 +22,7 @@ type Verifier struct {
 	updates   updates
 	proofs    known     // threshold signatures
 	inspector sync.Pool // of *inspection
-	examine   func(payload []byte) (verified int)
+	examine   func(*wire.Update) (verified int)
 }
 
 // signer is what is remembered of one signer.
@@ -30,6 +30,7 @@ type signer struct {
 	key       publicKey
 	roots     roots
 	summaries summaries
+	requests  requests
 	shares    known // of threshold signatures
 }
 
@@ -76,9 +77,9 @@ func (v *Verifier) VerifyUpdate(introducer group.ID, u *wire.Update) error {
 	return why.err()
 }
 
-// Examine lets f see the payload of every update that a peer brings, before the consumer does. It returns how many
+// Examine lets f set the verdict of every update that a peer brings, before the consumer sees it. f returns how many
 // signatures it has verified, for which the peer is charged. It must be set before anything is checked.
-func (v *Verifier) Examine(f func(payload []byte) (verified int)) { v.examine = f }
+func (v *Verifier) Examine(f func(*wire.Update) (verified int)) { v.examine = f }
 
 // Remember notes that e, which this replica itself has signed, is good, so that it costs nothing when a peer embeds it or
 // passes it on. It must never be called with what others have sent.
@@ -100,6 +101,7 @@ type inspection struct {
 	batch     batch
 	statement []byte
 	cost      int // signatures verified so far
+	units     int // other work so far; see cost.go
 }
 
 func (v *Verifier) newInspection() *inspection {
@@ -153,16 +155,18 @@ func (i *inspection) parts(e *wire.Envelope, at, limit int) (int, Reason) {
 	var memory [8]*wire.Envelope
 	first, until := 0, at+partsAtOnce // first is the place of a request's first update among all
 	for _, request := range requestsIn(memory[:0], e) {
-		updates := request.Msg.(*wire.PreorderRequest).Updates
-		for ; at < first+len(updates); at++ {
+		m := request.Msg.(*wire.PreorderRequest)
+		shared := i.v.progressOf(request.Sender, m.Seq, &request.Digest)
+		for ; at < first+len(m.Updates); at++ {
 			if i.cost >= limit || at >= until {
 				return at, 0
 			}
-			if why := i.introduced(request.Sender, &updates[at-first]); why != 0 {
+			if why := i.introduced(request.Sender, m.Updates, at-first, shared); why != 0 {
 				return at, why
 			}
+			i.examine(m, at-first)
 		}
-		first += len(updates)
+		first += len(m.Updates)
 	}
 	return whole, 0
 }
@@ -201,6 +205,7 @@ func (i *inspection) envelope(e *wire.Envelope) Reason {
 	if m, ok := e.Msg.(*wire.Summary); ok {
 		return i.summary(s, m.Number, e)
 	}
+	i.units += hashUnits * len(e.Proof.Path)
 	root, ok := rootOf(&e.Digest, &e.Proof)
 	if !ok || (e.Kind.Alone() && e.Proof.Count != 1) {
 		return Malformed
@@ -245,16 +250,38 @@ func (i *inspection) signature(sender group.ID) bool {
 	return i.v.signers[sender.Index()].key.verify(i.statement, &i.batch.sig)
 }
 
-// introduced checks an update of a request: a transfer point is its introducer's own, and signed with the request.
-func (i *inspection) introduced(introducer group.ID, u *wire.Update) Reason {
-	if u.TransferPoint() { // in its one form, or the request would not have been decoded
+// introduced checks update k of a request, unless that was done for another copy of the request. The updates before it
+// have been checked. shared may be nil.
+func (i *inspection) introduced(introducer group.ID, updates []wire.Update, k int, shared *progress) Reason {
+	// A transfer point is signed with the request. It is in its one form, or the request would not have been decoded.
+	if updates[k].TransferPoint() {
 		return 0
 	}
-	why := i.update(introducer, u)
-	if why == 0 && i.v.examine != nil {
-		i.cost += i.v.examine(u.Payload)
+	if shared == nil {
+		return i.update(introducer, &updates[k])
+	}
+	if k < int(shared.verified.Load()) || shared.certified.Load() {
+		return 0
+	}
+	shared.mu.Lock()
+	defer shared.mu.Unlock()
+	if waited := int(shared.verified.Load()) - k; waited > 0 { // this worker was blocked for so many verifications
+		i.cost += waited
+		return 0
+	}
+	why := i.update(introducer, &updates[k])
+	if why == 0 {
+		shared.verified.Store(int32(k + 1))
 	}
 	return why
+}
+
+// examine has the verdict of update k of a request set. A reconfiguration certificate in an offer is never executed, so
+// it needs none: a leader cannot make the replicas that relay its proposals pay for invalid ones.
+func (i *inspection) examine(m *wire.PreorderRequest, k int) {
+	if i.v.examine != nil && !m.Offered() {
+		i.cost += i.v.examine(&m.Updates[k])
+	}
 }
 
 // segment has the updates of a SEGMENT examined, from update at on. Nothing else in it is signed: it has to lead to a
@@ -270,14 +297,14 @@ func (i *inspection) segment(m *wire.Segment, at, limit int) int {
 			if r.Request == nil {
 				continue
 			}
-			updates := r.Request.Msg.(*wire.PreorderRequest).Updates
-			for ; at < first+len(updates); at++ {
+			request := r.Request.Msg.(*wire.PreorderRequest)
+			for ; at < first+len(request.Updates); at++ {
 				if i.cost >= limit || at >= until {
 					return at
 				}
-				i.cost += i.v.examine(updates[at-first].Payload)
+				i.examine(request, at-first)
 			}
-			first += len(updates)
+			first += len(request.Updates)
 		}
 	}
 	return whole
@@ -295,6 +322,7 @@ func (i *inspection) update(introducer group.ID, u *wire.Update) Reason {
 		}
 		return 0
 	}
+	i.units += 2*hashUnits + len(u.Payload)/unitBytes
 	i.statement = wire.AppendUpdateStatement(i.statement[:0], k.m.Cluster, u)
 	key := wire.Digest(sha256.Sum256(append(i.statement, u.Sig[:]...)))
 	if i.v.updates.has(&key) {
@@ -390,7 +418,11 @@ func (i *inspection) evidence(m *wire.Evidence) Reason {
 			return Malformed
 		case i.envelope(a) != 0 || i.proofs(b) != 0:
 			return BadMember
-		case i.v.code == nil || i.v.code.Root(b.Content) == part.Root:
+		case i.v.code == nil:
+			return BadMember
+		}
+		i.units += codingUnits(len(b.Content), len(i.v.signers))
+		if i.v.code.Root(b.Content) == part.Root {
 			return BadMember
 		}
 		return 0

@@ -239,6 +239,7 @@ func (s *segmentReader) ordinal(r *Reader, o *SegmentOrdinal, memory []Position)
 	if r.Err() != nil {
 		return
 	}
+	l.work.Items += n
 	s.skeleton += ordinalSize + o.Eligible.size() + n*digestSize
 	if n > 0 {
 		o.Requests = make([]SegmentRequest, n)
@@ -262,7 +263,7 @@ func (s *segmentReader) content(r *Reader) SegmentRequest {
 	if r.Err() != nil {
 		return SegmentRequest{}
 	}
-	e, err := s.limits.Unproven(content)
+	e, err := s.limits.unproven(content)
 	if err != nil {
 		r.Fail(err.(Malformed))
 		return SegmentRequest{}
@@ -272,7 +273,10 @@ func (s *segmentReader) content(r *Reader) SegmentRequest {
 }
 
 // Unproven reads the content of a PO-REQUEST, as an envelope that has no proof and no Raw. Errors are Malformed.
-func (l Limits) Unproven(content []byte) (*Envelope, error) {
+func (l Limits) Unproven(content []byte) (*Envelope, error) { return l.unproven(content) }
+
+func (l *Limits) unproven(content []byte) (*Envelope, error) {
+	l.work.Digests++
 	body := NewReader(content)
 	e := &Envelope{Content: content[:len(content):len(content)]}
 	e.readHeader(&body)

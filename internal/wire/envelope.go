@@ -65,6 +65,7 @@ func (e *Envelope) Finish(p Proof) {
 
 // open reads everything of an envelope but its body, which it returns. It fills in all of e but Msg and Digest.
 func (l *Limits) open(e *Envelope, raw []byte) Reader {
+	l.work.Digests++
 	r := NewReader(raw)
 	n := r.U32()
 	if int64(n) > int64(r.Len()) || n < headerSize {
@@ -198,6 +199,14 @@ func (s kinds) has(k Kind) bool { return k < 64 && s&(1<<k) != 0 }
 func Unsigned(raw []byte) bool {
 	return len(raw) > lengthSize+headerSize && simple.has(Kind(raw[lengthSize+1])) &&
 		int64(binary.LittleEndian.Uint32(raw)) == int64(len(raw)-lengthSize-2)
+}
+
+// KindOf returns the kind that an encoded message claims to have; 0 if it is too short to have one.
+func KindOf(raw []byte) Kind {
+	if len(raw) < lengthSize+headerSize {
+		return 0
+	}
+	return Kind(raw[lengthSize+1])
 }
 
 // embed appends an envelope that is part of another with its length before it; nil is length 0.

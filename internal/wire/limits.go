@@ -20,6 +20,17 @@ type Limits struct {
 	Threshold      bool // what challenges a new leader is a threshold signature; otherwise a list of signatures
 	Plain          bool // private messages may have no proof
 	SignedUpdates  bool // every update carries its client's signature; otherwise none does
+
+	// Examine, if set, is called with every update that is decoded. It is for stored data, which passes no verifier.
+	Examine func(*Update) int
+
+	work Work // of one call; the exported methods work on a copy of the limits
+}
+
+// Work counts what decoding has processed. Its cost depends on these numbers more than on the length of the message.
+type Work struct {
+	Digests int // envelopes and erasure-coded parts, each of which is allocated and hashed
+	Items   int // updates, acknowledgements and other list elements
 }
 
 var (
@@ -37,6 +48,12 @@ var (
 // canonical: NewEnvelope and Finish of what it returns give raw again. The result aliases raw, which must not change
 // afterwards. Errors are Malformed.
 func (l Limits) Decode(raw []byte) (*Envelope, error) { return l.decode(raw, topLevel) }
+
+// DecodeCounted is Decode, and also returns the work that it did, whether or not it succeeded.
+func (l Limits) DecodeCounted(raw []byte) (*Envelope, Work, error) {
+	e, err := l.decode(raw, topLevel)
+	return e, l.work, err
+}
 
 func (l *Limits) member(id group.ID) bool { return id >= 1 && int(id) <= l.N }
 

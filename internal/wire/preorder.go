@@ -147,6 +147,7 @@ func (l *Limits) preorderRequest(r *Reader) *PreorderRequest {
 		r.Check(!signed, "client signatures missing or not wanted")
 		return m
 	}
+	l.work.Items += n
 	m.Updates = make([]Update, n)
 	total, clients := 0, false
 	for i := range m.Updates {
@@ -167,7 +168,9 @@ func (l *Limits) preorderRequest(r *Reader) *PreorderRequest {
 			r.Check(u.bare(), "transfer point with more than its client")
 			continue
 		}
-		clients = true
+		if clients = true; l.Examine != nil {
+			l.Examine(u)
+		}
 		r.Check(!signed || u.Sig != (Signature{}), "client signature is zero")
 	}
 	r.Check(signed == (clients && l.SignedUpdates), "client signatures missing or not wanted")
@@ -219,6 +222,7 @@ func (m *PreorderAck) appendBody(b []byte) []byte {
 func (l *Limits) preorderAck(r *Reader) *PreorderAck {
 	m := &PreorderAck{Incarnations: r.Digest()}
 	m.Parts = make([]AckPart, r.Count(l.AckParts, minAckPart))
+	l.work.Items += len(m.Parts)
 	for i := range m.Parts {
 		m.Parts[i] = AckPart{ID: l.preorderID(r), Digest: r.Digest(), Certified: r.Bool()}
 	}

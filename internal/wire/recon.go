@@ -97,6 +97,7 @@ func (m *Parts) Of(e *Envelope) *Part {
 
 // part reads one part of sender. The lengths of path and part follow from the group and from Length.
 func (l *Limits) part(r *Reader, sender group.ID) (m Part) {
+	l.work.Digests++
 	m = Part{ID: l.preorderID(r), Digest: r.Digest(), Length: r.U32()}
 	most := l.MaxFrame(KindPreorderRequest) - batchSize + headerSize
 	if l.Enough < 1 || int64(m.Length) > int64(most) || m.Length < headerSize {

@@ -141,7 +141,21 @@ type Update struct {
 	Seq     uint64
 	Payload []byte
 	Sig     Signature
+
+	// Verdict is local to this process: it is never sent or stored.
+	Verdict Verdict `image:"-" json:"-"`
 }
+
+// Verdict is the result of verifying the reconfiguration certificate in an update's payload. It stays with the update
+// from its arrival to its execution, so that execution verifies no signature.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Unverified   Verdict = iota // not verified yet, or the payload is no certificate for the next epoch
+	ValidVotes                  // a quorum has signed the certificate
+	InvalidVotes                // the update is an ordinary one
+)
 
 // TransferPoint reports whether u is no client's operation but a mark in the order: the application of the replica that introduced it
 // takes over, from others, the state that they have right after it. It has neither client nor number, payload or signature.
