@@ -31,6 +31,8 @@ type Stranger struct {
 	*tls.Conn
 	// Known takes it out of those that give way to other strangers. Whoever calls that has to close it before Asked.Close.
 	Known func()
+	// Gone is closed when Asked has closed the connection.
+	Gone <-chan struct{}
 }
 
 // NewAsked makes one that lets those who ask wait until Begin.
@@ -67,7 +69,7 @@ func (a *Asked) serve(raw net.Conn, conn *tls.Conn) {
 	}
 	select {
 	case <-a.begun:
-		a.answer(&Stranger{conn, func() { a.conns.Remove(h) }})
+		a.answer(&Stranger{conn, func() { a.conns.Remove(h) }, h.Gone})
 	case <-h.Gone:
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/internal/clientwire"
+	"github.com/primebft/prime/internal/quota"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -25,8 +26,8 @@ func (c *clients) init(most, each int) {
 
 // add notes a session. Perhaps another has to give way: the client's oldest if it has as many as it may. If all places
 // are taken, one that may only read gives way to one that may write, and never the other way round: where anybody may
-// read, keys cost nothing. Among equals it is the oldest of the client that has most, provided that it keeps more than
-// the newcomer has. Otherwise the newcomer is rejected.
+// read, keys cost nothing. Among equals it is one of the party that has most, or else the oldest of the client that has
+// most, provided that it keeps more than the newcomer has. Otherwise the newcomer is rejected.
 func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -41,7 +42,7 @@ func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 			gone = c.reader()
 		}
 		if gone == nil {
-			gone = c.crowd(len(own)+1, s.writes)
+			gone = c.crowd(s)
 		}
 		if gone == nil {
 			return nil, &clientwire.Reject{Code: clientwire.TooMany, Version: clientwire.Version,
@@ -56,15 +57,26 @@ func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	return gone, nil
 }
 
-// crowd is the oldest session of the client that has most, if it has more than least: of those that may write, or of
-// those that may not.
-func (c *clients) crowd(least int, writes bool) (oldest *session) {
+// crowd is the session that gives way to s, of those that have the same right to write; nil if none does.
+func (c *clients) crowd(s *session) *session {
+	var equals []*session
 	for _, all := range c.byOwner {
-		if len(all) > least && all[0].writes == writes {
-			oldest, least = all[0], len(all)
+		if all[0].writes == s.writes {
+			equals = append(equals, all...)
 		}
 	}
-	return oldest
+	parties, keys := make([]quota.Party, len(equals)), make([]wire.ClientID, len(equals))
+	for i, other := range equals {
+		parties[i], keys[i] = other.party, other.client
+	}
+	at := quota.Victim(parties, s.party)
+	if at < 0 {
+		at = quota.Victim(keys, s.client)
+	}
+	if at < 0 {
+		return nil
+	}
+	return equals[at]
 }
 
 // reader is a session of a key that may only read; nil if there is none.

@@ -70,6 +70,7 @@ func (g *Gateway) nextBatch(batch []waitingUpdate, most int) []waitingUpdate {
 			break
 		}
 		if r, known := g.replies.Get(reply.Key{Client: w.u.Client, Seq: w.u.Seq}); known {
+			w.from.chargeRepeat(&w.u, &r)
 			w.from.deliver(r)
 		} else {
 			batch = append(batch, w)
@@ -142,6 +143,7 @@ func (g *Gateway) answer(w waitingUpdate, err error) {
 	case errors.Is(err, ErrOversized):
 		w.from.refuse(w.u.Seq, clientwire.Oversized)
 	case errors.Is(err, ErrUnsigned):
+		w.from.chargeForgery(&w.u)
 		w.from.refuse(w.u.Seq, clientwire.BadSignature)
 	case errors.Is(err, ErrClosed):
 		w.from.refuse(w.u.Seq, clientwire.Closing)

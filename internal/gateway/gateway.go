@@ -23,6 +23,7 @@ import (
 	"github.com/primebft/prime/internal/clientwire"
 	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/quiet"
+	"github.com/primebft/prime/internal/quota"
 	"github.com/primebft/prime/internal/reply"
 	"github.com/primebft/prime/internal/strangers"
 	"github.com/primebft/prime/internal/wire"
@@ -61,6 +62,7 @@ type Config struct {
 
 	Admit         func(wire.ClientID) bool  // who may be a client; nil: anybody
 	AdmitReader   func(wire.ClientID) bool  // who may query; nil: nobody
+	Listed        func(wire.ClientID) bool  // which keys have a quota of their own; nil: none
 	SignedUpdates bool                      // updates carry their client's signature
 	Votes         func(payload []byte) bool // whether an update has to have signatures of replicas in it; nil: none has
 	Verify        func(u *wire.Update) bool // whether all are valid; nil: the client's, by the standard library's rule
@@ -157,6 +159,7 @@ type Gateway struct {
 	fair     fairQueue
 	signer   signer
 	outboxes outboxes
+	work     *quota.Limiter
 	verify   chan struct{} // reconfiguration certificates of unsigned updates being verified at once
 	compute  chan struct{} // handshakes being computed at once
 
@@ -182,6 +185,7 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 		cfg: cfg, backend: backend, replies: backend.Replies(), ln: ln,
 		tls:    clientwire.ServerTLS(cert),
 		log:    quiet.New(cfg.Log),
+		work:   quota.New(workRate, workBurst),
 		slots:  make(chan struct{}, cfg.Handshakes+min(cfg.Handshakes, 64)),
 		verify: make(chan struct{}, runtime.GOMAXPROCS(0)), compute: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		done: make(chan struct{}),

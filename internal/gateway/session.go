@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/internal/clientwire"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/quota"
 	"github.com/primebft/prime/internal/reply"
 	"github.com/primebft/prime/internal/strangers"
 	"github.com/primebft/prime/internal/wire"
@@ -42,6 +43,11 @@ type session struct {
 	out    outbox
 	idle   time.Time   // when the read deadline was last moved
 	asked  atomic.Bool // how to number updates, and has not been answered
+
+	party   quota.Party
+	settled atomic.Bool     // it has waited for the party's debt since its last charge
+	ended   context.Context // done when the gateway ends the session
+	cancel  context.CancelFunc
 
 	queries bool // the client knows them
 	writes  bool // its key may submit updates; otherwise it has no lane
@@ -78,6 +84,8 @@ func (g *Gateway) greet(raw net.Conn, h *strangers.Conn) (*session, error) {
 	if err = raw.SetDeadline(time.Time{}); err != nil {
 		return nil, err
 	}
+	s.party = g.partyOf(s)
+	s.ended, s.cancel = context.WithCancel(context.Background())
 	s.out.init(s)
 	s.out.append(func(b []byte) []byte { return clientwire.AppendWelcome(b, s.welcome()) })
 	gone, j := g.clients.add(s)
@@ -210,6 +218,7 @@ func (s *session) join() (leave func()) {
 
 // end says goodbye after what is queued, and closes the connection once that is written or the time is over.
 func (s *session) end(code clientwire.Code, text string, within time.Duration) {
+	defer s.cancel()
 	s.out.finish(time.Now().Add(within), func(b []byte) []byte {
 		return clientwire.AppendReject(b, clientwire.Reject{Code: code, Version: clientwire.Version, Text: text})
 	})
@@ -294,6 +303,9 @@ func (g *Gateway) Differ() (ordinal uint64, clients int) { return g.doubts.last(
 // submit reads one update, whose frame has size bytes after the header. A payload that will not be accepted is skipped, not
 // held; one that will waits, unread, for room in the client's lane.
 func (s *session) submit(size int) error {
+	if !s.awaitQuota() {
+		return errStopped
+	}
 	prefix, err := s.in.Peek(min(size, clientwire.MaxSubmitPrefix))
 	if err != nil {
 		return err
@@ -339,6 +351,7 @@ func (s *session) submit(size int) error {
 func (s *session) take(u wire.Update) {
 	if r, ok := s.g.replies.Get(reply.Key{Client: u.Client, Seq: u.Seq}); ok {
 		s.lane.release(len(u.Payload))
+		s.chargeRepeat(&u, &r)
 		s.deliver(r)
 		return
 	}
@@ -348,6 +361,7 @@ func (s *session) take(u wire.Update) {
 		<-s.g.verify
 		if !ok {
 			s.lane.release(len(u.Payload))
+			s.chargeForgery(&u)
 			s.refuse(u.Seq, clientwire.BadSignature)
 			return
 		}
