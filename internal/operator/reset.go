@@ -55,5 +55,5 @@ func (c *Conn) Reset(ctx context.Context, epoch uint32, known reconfig.Notice) (
 	if a.Reset == nil || a.Reset.Epoch != epoch {
 		return heard, errNoAnswer
 	}
-	return a.Reset.Read()
+	return a.Reset.ReadAnswer()
 }

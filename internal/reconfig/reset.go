@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -89,10 +90,10 @@ func Resign(key ed25519.PrivateKey, running config.Cluster, replica int) Resigna
 	return Resignation{replica, [ed25519.SignatureSize]byte(ed25519.Sign(key, ofEpoch(domainResigns, running)))}
 }
 
-// valid reports whether the replica has signed it, for this epoch.
-func (r *Resignation) valid(running config.Cluster) bool {
+// valid reports whether the replica has signed the statement of a resignation from the running epoch.
+func (r *Resignation) valid(running config.Cluster, statement []byte) bool {
 	member, ok := running.Replica(r.Replica)
-	return ok && ed25519.Verify(member.PublicKey, ofEpoch(domainResigns, running), r.Signature[:])
+	return ok && ed25519.Verify(member.PublicKey, statement, r.Signature[:])
 }
 
 // AfterReset is the configuration with which a cluster begins anew.
@@ -154,8 +155,25 @@ type NoticeText struct {
 // Text is the notice as it is sent.
 func (n Notice) Text() NoticeText { return NoticeText{resignationTexts(n.Resigned), n.Consent.Text()} }
 
-// Read is the inverse of Notice.Text. It checks no signature.
-func (t NoticeText) Read() (n Notice, err error) {
+// Read is the inverse of Notice.Text for a notice from an unauthenticated peer. It checks no signature. It refuses a
+// notice that names a signer twice, so that Roll.Hear verifies at most one signature of each replica and operator.
+func (t NoticeText) Read() (Notice, error) {
+	n, err := t.ReadAnswer()
+	replicas, operators := map[int]bool{}, map[string]bool{}
+	for _, r := range n.Resigned {
+		replicas[r.Replica] = true
+	}
+	for _, s := range n.Consent {
+		operators[string(s.operator)] = true
+	}
+	if err == nil && (len(replicas) < len(n.Resigned) || len(operators) < len(n.Consent)) {
+		return Notice{}, errors.New("invalid reset notice: it names a signer twice")
+	}
+	return n, err
+}
+
+// ReadAnswer is Read for a replica's answer, which may be the notice of a stored document with repeated signers.
+func (t NoticeText) ReadAnswer() (n Notice, err error) {
 	if n.Resigned, err = readResignations("resigned", t.Resigned); err != nil {
 		return n, err
 	}
@@ -178,6 +196,8 @@ type Roll struct {
 	quorum    int
 	hopeless  int // as many cannot be spared
 	notice    Notice
+	// The statements that replicas and operators sign. Each has the digest of the whole configuration.
+	resigns, consents []byte
 }
 
 // NewRoll is the roll of an epoch of which nobody has been heard. operators are those of its cluster; there
@@ -191,6 +211,7 @@ func NewRoll(running config.Cluster, operators Operators) (*Roll, error) {
 		return nil, fault("reset", "make a new cluster with prime init", "this cluster cannot begin anew")
 	}
 	r := &Roll{running: running, operators: operators, quorum: g.Quorum()}
+	r.resigns, r.consents = ofEpoch(domainResigns, running), ofEpoch(domainConsents, running)
 	r.hopeless = g.OneCorrect() + g.K()
 	return r, nil
 }
@@ -199,7 +220,7 @@ func NewRoll(running config.Cluster, operators Operators) (*Roll, error) {
 func (r *Roll) Hear(n Notice) (news bool) {
 	for i := range n.Resigned {
 		one := &n.Resigned[i]
-		if !r.Resigned(one.Replica) && one.valid(r.running) {
+		if !r.Resigned(one.Replica) && one.valid(r.running, r.resigns) {
 			r.notice.Resigned = append(r.notice.Resigned, *one)
 			news = true
 		}
@@ -210,7 +231,7 @@ func (r *Roll) Hear(n Notice) (news bool) {
 			return o.operator.Equal(s.operator)
 		})
 		if !known && r.operators.index(s.operator) >= 0 &&
-			ed25519.Verify(s.operator, ofEpoch(domainConsents, r.running), s.signature) {
+			ed25519.Verify(s.operator, r.consents, s.signature) {
 			r.notice.Consent = append(r.notice.Consent, s)
 			news = true
 		}
