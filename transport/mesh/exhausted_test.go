@@ -18,7 +18,13 @@ func TestExhaustedKey(t *testing.T) {
 		sealer, _ := seal.New(m.clock.Now(), make([]byte, seal.SecretSize), seal.Lane{Class: transport.Bounded}, 1, 2)
 		*(*uint64)(reflect.ValueOf(sealer).Elem().FieldByName("counter").Addr().UnsafePointer()) = 1 << 23
 		p.mu.Lock()
-		p.lane(transport.Bounded).sessions[0].sealer = sealer
+		w := &pump{lane: p.lane(transport.Bounded)}
+		s := w.lane.sessions[0]
+		s.sealer = sealer
+		s.link.Doubt(m.clock.Now())
+		if w.emit(m.clock.Now(), s, false) || len(w.body) == 0 || len(w.sealed) != 0 {
+			t.Errorf("a refused probe of %d bytes leaves a hole of %d in the batch", len(w.body), len(w.sealed))
+		}
 		p.mu.Unlock()
 		v.mu.Lock()
 		v.left = func(from int, c transport.Class, size int) {

@@ -260,9 +260,12 @@ func (w *pump) emit(now clock.Instant, s *session, loaded bool) bool {
 	if len(w.body) == 0 {
 		return false
 	}
+	used := len(w.sealed)
 	packet := s.sealer.Seal(now, w.room(len(w.body)+seal.Overhead), w.body)
 	if len(packet) == 0 {
-		return false // the key is exhausted: probes go unanswered, and frames fall back to TLS
+		// The key is exhausted: probes go unanswered, and frames fall back to TLS. A batch must have no hole.
+		w.sealed = w.sealed[:used]
+		return false
 	}
 	p.queue.Spend(now, l.class, len(packet)+udpHeader)
 	l.sentBytes.Add(uint64(len(packet)))
