@@ -243,12 +243,39 @@ func (n *Node) readLoop(c *client) error {
 
 // hold keeps a message that must not be lost until there is room for it. The caller holds the node's mu.
 func (c *client) hold(m relay.Message) {
-	if c.held+len(m.Bytes) > bulkBytes || len(c.bulk) >= bulkMessages {
-		c.dropped++
-		return
+	for c.held+len(m.Bytes) > bulkBytes || len(c.bulk) >= bulkMessages {
+		if !c.evict() {
+			c.dropped++
+			return
+		}
 	}
 	c.bulk = append(c.bulk, m)
 	c.held += len(m.Bytes)
+}
+
+// evict drops all messages for the destination that takes most of the queue, so that one that acknowledges nothing
+// cannot shut the others out. It reports whether there was any. The caller holds the node's mu.
+func (c *client) evict() bool {
+	var load [group.MaxReplicas + 1]int
+	heaviest := group.ID(0)
+	for _, m := range c.bulk {
+		for id := range m.To.All() {
+			if load[id] += len(m.Bytes) + bulkBytes/bulkMessages; load[id] > load[heaviest] {
+				heaviest = id
+			}
+		}
+	}
+	if heaviest == 0 {
+		return false
+	}
+	c.bulk = slices.DeleteFunc(c.bulk, func(m relay.Message) bool {
+		if !m.To.Has(heaviest) {
+			return false
+		}
+		c.held, c.dropped = c.held-len(m.Bytes), c.dropped+1
+		return true
+	})
+	return true
 }
 
 // push sends what is held, as far as there is room: whoever is mute holds up nobody else. The caller holds the

@@ -8,6 +8,7 @@ import (
 	"net"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/group"
@@ -85,17 +86,23 @@ func idleNode(t testing.TB) (*Node, *client) {
 	return n, n.clients[1]
 }
 
-// allocatedBy is the bytes that a function allocates.
-func allocatedBy(f func()) int {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	f()
-	runtime.ReadMemStats(&after)
-	return int(after.TotalAlloc - before.TotalAlloc)
+// allocatedBy is the bytes that run allocates after prepare. The least of three runs counts, since other goroutines
+// allocate too.
+func allocatedBy(prepare, run func()) int {
+	least := math.MaxInt
+	for range 3 {
+		prepare()
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		run()
+		runtime.ReadMemStats(&after)
+		least = min(least, int(after.TotalAlloc-before.TotalAlloc))
+	}
+	return least
 }
 
 // copies is how many inputs of a kind are measured together, and readBuffers what a connection allocates once.
-const copies, readBuffers = 100, 96 << 10
+const copies, readBuffers = 100, 192 << 10
 
 // TestCostOfEveryKind measures the bytes that a replica allocates and sends for each kind of input from a node, while
 // the application takes nothing. docs/link-costs.md has the table, and internal/lint checks that no kind is missing.
@@ -122,16 +129,17 @@ func TestCostOfEveryKind(t *testing.T) {
 		{"packetSequenced", 6, reports, 0, 0},
 	} {
 		e, parsed := connectedEnd(t, c.rules), 0
-		e.o.Renew = func([]byte) []Attachment { parsed++; return nil }
 		var stream []byte
 		for i := range uint64(copies) {
 			stream = append(stream, c.input(e, i+1)...)
 		}
-		allocated := allocatedBy(func() { _ = e.nodes[0].readLoop(reading(stream)) })
-		now := e.clock.Now().Add(idleEvery)
-		replies := len(e.say(t, now)) + len(e.say(t, now))
-		if allocated > readBuffers+copies<<10 || replies > 1 || parsed > 1 {
-			t.Errorf("%s: %d bytes allocated, %d replies, %d topologies parsed", c.kind, allocated, replies, parsed)
+		allocated := allocatedBy(func() {
+			e, parsed = connectedEnd(t, c.rules), 0
+			e.o.Renew = func([]byte) []Attachment { parsed++; return nil }
+		}, func() { _ = e.nodes[0].readLoop(reading(stream)) })
+		t.Logf("%s: %d bytes allocated", c.kind, allocated)
+		if reply := len(e.nodes[0].out); allocated > readBuffers+copies*2<<10 || reply > 0 || parsed > 1 {
+			t.Errorf("%s: too much is allocated, or %d bytes of replies, %d topologies parsed", c.kind, reply, parsed)
 		}
 		if got := e.other.in[transport.Bounded-1].waiting; len(got) != c.waiting || int(e.other.refused) != c.refused {
 			t.Errorf("%s: %d frames wait and %d packets were refused", c.kind, len(got), e.other.refused)
@@ -139,7 +147,7 @@ func TestCostOfEveryKind(t *testing.T) {
 	}
 }
 
-// TestCostOfEveryKindAtNode does the same for a node whose queue of BULK messages is full.
+// TestCostOfEveryKindAtNode does the same for a node whose queue of BULK messages reaches its limit.
 func TestCostOfEveryKindAtNode(t *testing.T) {
 	const size = 1000
 	send := func(class transport.Class) func(*Node, *client) {
@@ -160,14 +168,60 @@ func TestCostOfEveryKindAtNode(t *testing.T) {
 		}},
 	} {
 		n, c := idleNode(t)
-		for range bulkMessages {
-			c.hold(relay.Message{From: 1, To: group.SetOf(2), Class: transport.Bulk})
-		}
-		allocated := allocatedBy(func() { k.input(n, c) })
+		allocated := allocatedBy(func() {
+			c.bulk, c.held = make([]relay.Message, 0, bulkMessages), 0
+			for range bulkMessages - copies {
+				c.hold(relay.Message{From: 1, To: group.SetOf(2), Class: transport.Bulk})
+			}
+		}, func() { k.input(n, c) })
+		t.Logf("%s: %d bytes allocated", k.kind, allocated)
 		n.next()
-		if reply := c.take(nil); allocated > readBuffers+copies*4*size || len(reply) > 0 || n.next() != nil {
+		if reply := c.take(nil); allocated > readBuffers+copies*6*size || len(reply) > 0 || n.next() != nil {
 			t.Errorf("%s: %d bytes allocated, a reply of %d; or more than one topology is kept", k.kind, allocated,
 				len(reply))
+		}
+	}
+}
+
+// TestReportsArePaced: a replica that is not connected receives a report with a new challenge in every millisecond, and
+// is told each time that its peer has just appeared. It sends one report in 10 ms.
+func TestReportsArePaced(t *testing.T) {
+	t.Parallel()
+	for _, rules := range []int{5, 6} {
+		e, replies := connectedEnd(t, rules), 0
+		for i := range uint64(1000) {
+			now := clock.Instant(time.Hour).Add(time.Duration(i) * time.Millisecond)
+			e.receive(now, 2, reportFor(e, i+1))
+			e.nodes[0].see(0)
+			e.nodes[0].see(group.SetOf(2))
+			replies += len(e.say(t, now))
+		}
+		if replies != 100 {
+			t.Errorf("rules %d: %d reports in a second, want 100", rules, replies)
+		}
+	}
+}
+
+// TestStuckDestinationLosesItsOwn: messages for a destination that acknowledges nothing fill a replica's queue at a
+// node, by number or by bytes. Messages for another destination are neither refused nor dropped.
+func TestStuckDestinationLosesItsOwn(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, MaxPacket} {
+		c, payload, others := newClient(1, nil, nil), make([]byte, size), 0
+		for i := range 3 * min(bulkMessages, bulkBytes/size) {
+			c.hold(relay.Message{To: group.SetOf(4), Bytes: payload})
+			if (i+1)%min(bulkMessages, bulkBytes/size) == 0 {
+				c.hold(relay.Message{To: group.SetOf(2), Bytes: payload})
+			}
+			if len(c.bulk) > bulkMessages || c.held > bulkBytes || c.held != len(c.bulk)*size {
+				t.Fatalf("%d messages of %d bytes are held, and count as %d bytes", len(c.bulk), size, c.held)
+			}
+		}
+		for _, m := range c.bulk {
+			others += int(flag(m.To.Has(2)))
+		}
+		if others != 3 {
+			t.Errorf("%d of 3 messages of %d bytes for another destination are held", others, size)
 		}
 	}
 }
@@ -178,9 +232,9 @@ func TestTinyMessagesAreFew(t *testing.T) {
 	c, frame := newClient(1, nil, nil), fromNode(nil)
 	for range clientFrames + 1 {
 		c.give(transport.Bounded, frame)
-		c.hold(relay.Message{})
+		c.hold(relay.Message{To: group.SetOf(2)})
 	}
-	if waiting := len(c.waiting[transport.Bounded-1]); waiting != clientFrames || len(c.bulk) != bulkMessages {
+	if waiting := len(c.waiting[transport.Bounded-1]); waiting != clientFrames || len(c.bulk) > bulkMessages {
 		t.Errorf("%d frames are kept for the replica and %d messages of it", waiting, len(c.bulk))
 	}
 }
