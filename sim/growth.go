@@ -52,7 +52,7 @@ var growths = map[string]func(sizes) int{
 	"suspect.numbers": perReplica, "suspect.reported": perReplica, "suspect.trips": perReplica, "rounds": perReplica,
 	"met":       perReplica,
 	"past.told": func(sizes) int { return 0 }, // while a replica lives there is no past
-	"helpAt":    perReplica, "helped": perReplica, "recallCredit": perReplica, "recallRefill": perReplica,
+	"helpAt":    perReplica, "helped": perReplica, "accounts": perReplica, "dropped.lanes": perReplica,
 	"early":      perReplica,
 	"earlyBytes": perReplica, "earlyPings": perReplica, "checkpoints.votes": perReplica, "checkpoints.passed": perReplica, "checkpoints.answerAt": perReplica, "transfers.last": perReplica,
 	"asked": perReplica, "catchup.peers": perReplica, "catchup.askers": perReplica, "catchup.outlines": perReplica,

@@ -70,6 +70,7 @@ func (r *Replica) catchUp(now clock.Instant, out *effect.Output) {
 	if active && !r.catchup.Active() { // what is left is little: certificates prove it
 		r.sendStatus(now, out)
 	}
+	r.requestDropped(out)
 }
 
 // sendStatus tells the others where this replica is, so that they can help it on. While it is being caught up it says
@@ -147,6 +148,7 @@ func (r *Replica) noteProgress(env *wire.Envelope, out *effect.Output) {
 	if i := env.Sender.Index(); !r.met[i] {
 		r.met[i], out.Met = true, out.Met.With(env.Sender)
 	}
+	r.noteDropped(env)
 	ordinal := uint64(0)
 	switch m := env.Msg.(type) {
 	case *wire.Prepare:

@@ -55,6 +55,8 @@ type Replica struct {
 	held         window.Ring[executed]
 	heldBytes    int // bytes of the executed ordinals that are kept
 	catchup      *catchup.State
+	dropped      dropped
+	accounts     []accounts // by peer
 
 	clockAt    clock.Instant // when the leader is sent the next CLOCK
 	fillAt     clock.Instant // from when on the replica has ordinals ordered from which it abstains
@@ -78,11 +80,8 @@ type Replica struct {
 	earlyPings []*wire.Envelope   // the newest PING of a later view, by sender
 	recallAt   clock.Instant      // when to ask again for what a view change needs; Never if nothing is missing
 	recalled   []wire.Digest      // what has been asked for since that was set
-	// recallCredit is how many bytes of each peer's recalls may still be answered, until recallRefill.
-	recallCredit []int
-	recallRefill []clock.Instant
-	now          clock.Instant // of the last step
-	due          clock.Instant // deadline after the last step
+	now        clock.Instant      // of the last step
+	due        clock.Instant      // deadline after the last step
 
 	past *past // of the step of an earlier life that the replica is being reminded of; nil while it lives
 
@@ -124,10 +123,10 @@ func New(cfg Config) (*Replica, error) {
 		checkpoints: checkpoint.New(checkpoint.Config{
 			Self: cfg.Self, Group: cfg.Group, Interval: cfg.Timing.Retransmit,
 		}),
-		transfers:    newTransfers(&cfg),
-		behindAt:     clock.Never,
-		recallAt:     clock.Never,
-		recallCredit: make([]int, n), recallRefill: make([]clock.Instant, n),
+		transfers: newTransfers(&cfg),
+		behindAt:  clock.Never,
+		recallAt:  clock.Never,
+		accounts:  make([]accounts, n), dropped: dropped{lanes: make([]window.Gap, n)},
 		early: make([][]*wire.Envelope, n), earlyBytes: make([]int, n), earlyPings: make([]*wire.Envelope, n),
 		helpAt: make([]clock.Instant, n),
 		met:    make([]bool, n), rounds: make([]int, n), asked: make([]uint64, n), helped: make([]uint64, n),
@@ -190,6 +189,7 @@ func suspectConfig(cfg *Config) suspect.Config {
 	return suspect.Config{
 		Self: cfg.Self, Group: cfg.Group, KLat: s.KLat, Delta: s.Delta, Floor: s.Floor, Ping: s.Ping, Check: s.Check,
 		Window: s.Window, MaxStall: s.MaxStall, Pace: s.Pace, Overdue: s.Overdue, Rests: cfg.Rules >= OfferRules,
+		Retransmit: cfg.Timing.Retransmit,
 	}
 }
 

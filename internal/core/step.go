@@ -110,7 +110,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 		out.Known = r.cfg.Rules >= OfferRules && r.preorder.HasRow(env)
 		r.preorder.OnSummary(env, out)
 	case *wire.Fetch:
-		r.preorder.OnFetch(now, env, out)
+		r.onFetch(now, env, out)
 
 	// Ordering (5.2).
 	case *wire.SummaryMatrix:
@@ -140,7 +140,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.Outline:
 		r.catchup.OnOutline(now, env, out)
 	case *wire.SegmentAsk:
-		r.catchup.OnSegmentAsk(now, env, historyServer{r}, out)
+		r.onSegmentAsk(now, env, m, out)
 	case *wire.Segment:
 		r.catchup.OnSegment(now, env, out)
 

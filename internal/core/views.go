@@ -24,9 +24,6 @@ const maxAhead = 4
 // maxEarlyBytes is how many bytes they may have, of each sender, besides the last: a REPORT can be large.
 const maxEarlyBytes = 4 << 20
 
-// recallBytes is how much one peer's recalls are answered with in a Fetch interval.
-const recallBytes = 1 << 20
-
 // judge measures the leader and votes against one that is too slow, or proven faulty.
 func (r *Replica) judge(now clock.Instant, out *effect.Output) {
 	r.suspect.ShortOfVotes(now, r.order.ShortOfVotes())
@@ -245,33 +242,6 @@ func (r *Replica) recall(now clock.Instant, out *effect.Output) {
 	for some := range slices.Chunk(missing, MaxRecalls) {
 		m := &wire.Recall{Digests: some}
 		out.Sends = append(out.Sends, effect.Send{To: r.cfg.Group.Others(r.cfg.Self), Class: wire.Bounded, Msg: m})
-	}
-}
-
-// onRecall answers with what is here, so many bytes to each peer in a Fetch interval, and one message more.
-func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall, out *effect.Output) {
-	i := env.Sender.Index()
-	if now >= r.recallRefill[i] {
-		r.recallCredit[i], r.recallRefill[i] = recallBytes, now.Add(r.cfg.Timing.Fetch)
-	}
-	for _, digest := range m.Digests[:min(len(m.Digests), MaxRecalls)] {
-		if p := r.order.PassOn(digest, env.Sender); p != nil && env.Sender != r.cfg.Self { // in the place of flooding
-			out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Signed: p})
-			r.suspect.PassedOn(env.Sender)
-			continue
-		}
-		if r.recallCredit[i] <= 0 {
-			out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "recalls faster than is answered"})
-			return
-		}
-		held := r.order.Holds(digest)
-		if held == nil {
-			held = r.reports.Holds(digest)
-		}
-		if held != nil && env.Sender != r.cfg.Self {
-			r.recallCredit[i] -= len(held.Raw)
-			out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Signed: held})
-		}
 	}
 }
 

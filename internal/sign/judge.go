@@ -26,7 +26,7 @@ func (j *Judge) Progress(executed, ordered, farthest uint64) {
 
 // Check checks a whole message. It is 0 if the message is good, and Superseded if nobody needs to know that.
 func (j *Judge) Check(e *wire.Envelope) Reason {
-	why := j.pool.worthwhile(j.with, e)
+	_, why := j.pool.worthwhile(j.with, e.Sender, e) // e is shared with other receivers, so it is not marked
 	for at := 0; why == 0 && at != whole; {
 		at, why = j.with.parts(e, at, math.MaxInt)
 	}

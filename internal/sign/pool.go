@@ -30,7 +30,7 @@ type Pool struct {
 	proven   atomic.Uint64 // highest view for which a threshold signature was found good
 
 	executed, ordered, farthest atomic.Uint64 // see Progress
-	// told is, by peer, the last ordinal of a vote that the consumer was given only because it tells how far that peer is.
+	// told is, by peer, the last ordinal beyond the window of which it has brought a message that was passed on.
 	told []atomic.Uint64
 
 	mu     sync.Mutex // guards the rest
@@ -314,23 +314,26 @@ func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, raw []byte
 	if again {
 		return nil, Duplicate
 	}
-	return e, p.worthwhile(i, e)
+	var why Reason
+	e.WindowEnd, why = p.worthwhile(i, from, e)
+	return e, why
 }
 
-// worthwhile checks everything in e but its parts, unless the consumer has no use for e.
-func (p *Pool) worthwhile(i *inspection, e *wire.Envelope) Reason {
-	ahead := p.ahead(e)
-	if p.superseded(e) || ahead == 0 && p.useless(e) {
-		return Superseded
+// worthwhile checks everything in e but its parts, unless the consumer has no use for e. If e is passed on although it
+// is beyond the consumer's window, end is where that ended.
+func (p *Pool) worthwhile(i *inspection, from group.ID, e *wire.Envelope) (end uint64, why Reason) {
+	ahead, end := p.ahead(from, e)
+	if p.superseded(e) || ahead == 0 && p.useless(e, end) {
+		return 0, Superseded
 	}
-	why := i.proofs(e)
-	if why == 0 {
-		p.learn(e)
-		if ahead > 0 {
-			p.told[e.Sender.Index()].Store(ahead) // who brings a vote has signed it
-		}
+	if why = i.proofs(e); why != 0 {
+		return 0, why
 	}
-	return why
+	if p.learn(e); ahead == 0 {
+		return 0, 0
+	}
+	p.told[from.Index()].Store(ahead)
+	return end, 0
 }
 
 // superseded reports whether e is a share of a threshold signature for a view that has one, or a later view has. Who starts a view
@@ -341,50 +344,33 @@ func (p *Pool) superseded(e *wire.Envelope) bool {
 	return ok && m.Share != nil && m.Resolution.View <= p.proven.Load()
 }
 
-// ahead is the ordinal of a vote that is too far ahead for the consumer, and from which it learns that it has fallen
-// behind; 0 if e is none. One vote of each peer tells that, and another one when the peer has got on by a quarter of
-// what the consumer looks at.
-func (p *Pool) ahead(e *wire.Envelope) uint64 {
-	ordinal := uint64(0)
-	switch m := e.Msg.(type) {
-	case *wire.Prepare:
-		ordinal = m.Ordinal
-	case *wire.Commit:
-		ordinal = m.Ordinal
+// ahead is the ordinal of a message beyond the consumer's window that is passed on all the same, or else 0, and the
+// end of that window. From it the consumer learns that it has fallen behind, and has to request again what was dropped.
+// One message of each peer tells that, and another one when the peer has advanced by a quarter of the window.
+func (p *Pool) ahead(from group.ID, e *wire.Envelope) (ordinal, end uint64) {
+	told := p.told[from.Index()].Load() // first, so that the message that set it has no later end than this one
+	ordinal, end = wire.OrdinalOf(e.Msg), p.farthest.Load()
+	if end == 0 || ordinal <= end || ordinal <= told {
+		return 0, end
 	}
-	farthest, told := p.farthest.Load(), p.told[e.Sender.Index()].Load()
-	if farthest == 0 || ordinal <= farthest || ordinal <= told {
-		return 0
+	if step := (end - min(end, p.executed.Load())) / 4; told > 0 && ordinal-told < step {
+		return 0, end
 	}
-	if step := (farthest - p.executed.Load()) / 4; told > 0 && ordinal-told < step {
-		return 0
-	}
-	return ordinal
+	return ordinal, end
 }
 
-// useless reports whether e is a proposal, vote or certificate of an ordinal that the consumer no longer, or not yet, looks at;
-// but for late proposals, which may convict. Such a message is lost as on the network, before anything in it is believed; so one
-// that is forged can do no harm either.
-func (p *Pool) useless(e *wire.Envelope) bool {
-	ordinal, done := uint64(0), p.executed.Load()
-	switch m := e.Msg.(type) {
-	case *wire.PrePrepare:
-		ordinal, done = m.Ordinal, 0
-	case *wire.Prepare:
-		ordinal = m.Ordinal
-	case *wire.Commit:
-		ordinal = m.Ordinal
-	case *wire.Certificate:
-		proposal, ok := m.PrePrepare.Msg.(*wire.PrePrepare)
-		if !ok {
-			return false
-		}
-		ordinal, done = proposal.Ordinal, p.ordered.Load()
-	default:
-		return false
+// useless reports whether e is a proposal, vote or certificate of an ordinal that the consumer no longer looks at, or
+// that is beyond the end of its window; but for late proposals, which may prove the leader faulty. Such a message is
+// dropped before anything in it is trusted, so a forged one does no harm either.
+func (p *Pool) useless(e *wire.Envelope, end uint64) bool {
+	ordinal, done := wire.OrdinalOf(e.Msg), p.executed.Load()
+	switch e.Kind {
+	case wire.KindPrePrepare:
+		done = 0
+	case wire.KindCertificate:
+		done = p.ordered.Load()
 	}
-	farthest := p.farthest.Load()
-	return farthest > 0 && (ordinal <= done || ordinal > farthest)
+	return end > 0 && ordinal > 0 && (ordinal <= done || ordinal > end)
 }
 
 // learn notes the view of a threshold signature that was found good.

@@ -1,8 +1,10 @@
 package sign
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/group"
 	"github.com/primebft/prime/internal/wire"
 )
 
@@ -53,4 +55,33 @@ func TestUselessMessages(t *testing.T) {
 	}
 	p.Offer(1, wire.Bounded, forged)
 	until(t, "a forged vote refused", func() bool { s := p.Stats()[0]; return s.Refused[BadSignature]+s.Refused[Malformed] == 1 })
+}
+
+// TestMessagesBeyondTheWindowAreReported: of what a peer brings beyond the window, the consumer is given one message
+// for each quarter of the window, of any kind, marked with the end of the window. What one peer brings hides nothing
+// that another does.
+func TestMessagesBeyondTheWindowAreReported(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 0, Ed25519{}, nil)
+	p := c.pool(t, 1, 1<<20)
+	p.Progress(10, 10, 26)
+	for _, x := range []struct {
+		by       group.ID
+		ordinals []uint64
+		want     [][2]uint64 // ordinal and mark
+	}{
+		{1, []uint64{1 << 50, 27, 26}, [][2]uint64{{1 << 50, 26}, {26, 0}}},
+		{2, []uint64{27, 28, 30, 31}, [][2]uint64{{27, 26}, {31, 26}}},
+	} {
+		for _, ordinal := range x.ordinals {
+			p.Offer(x.by, wire.Bounded, c.one(1, c.proposal(ordinal)).Raw)
+		}
+		var got [][2]uint64
+		for _, e := range collect(t, p, len(x.want)) {
+			got = append(got, [2]uint64{wire.OrdinalOf(e.Msg), e.WindowEnd})
+		}
+		if !slices.Equal(got, x.want) {
+			t.Errorf("of %v from %s the consumer is given %v, want %v", x.ordinals, x.by, got, x.want)
+		}
+	}
 }

@@ -205,5 +205,9 @@ type Envelope struct {
 	Proof   Proof
 	Raw     []byte // the whole envelope as it travels; nil until it is signed
 
+	// WindowEnd is local to the receiver, and usually 0. Its verifier sets it on a message whose ordinal is beyond the
+	// window, to the last ordinal of that window: similar messages may have been dropped unverified.
+	WindowEnd uint64
+
 	draft []byte // length, Content and room for the proof; only between NewEnvelope and Finish
 }

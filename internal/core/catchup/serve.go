@@ -17,6 +17,7 @@ const (
 	SegmentBytes = 256 << 10 // contents of one segment
 	MaxAsks      = 4         // questions of a peer that wait; more are dropped
 	ServeBytes   = 1 << 20   // what it is answered in a Fetch interval, and one message more
+	leastCharge  = 1 << 10   // bytes that an answer counts at least
 )
 
 // History is what answering asks of the core.
@@ -104,11 +105,11 @@ func (s *State) answer(now clock.Instant, to group.ID, h History, out *effect.Ou
 		if q.outline {
 			m := outline(q.From, q.To, h)
 			send.Msg = m
-			a.credit -= len(m.Links) * len(wire.Digest{})
+			a.credit -= max(leastCharge, len(m.Links)*len(wire.Digest{}))
 		} else {
 			m, bytes := told(&q.SegmentAsk, h)
 			send.Msg = m
-			a.credit -= bytes
+			a.credit -= max(leastCharge, bytes)
 		}
 		out.Sends = append(out.Sends, send)
 	}
@@ -139,13 +140,16 @@ func end(from, to uint64, k int) uint64 {
 	return min((from/wire.Spacing+1+uint64(k))*wire.Spacing, to)
 }
 
-// told is the answer to a SEGMENT-ASK for what is held here, and its bytes, about.
+// told is the answer to a SEGMENT-ASK for what is held here, and its bytes, about. Requests that were
+// collected for it and trimmed off count too.
 func told(q *wire.SegmentAsk, h History) (m *wire.Segment, bytes int) {
 	m = &wire.Segment{From: q.From, To: q.To, Before: h.Link(q.From)}
 	for o := q.From + 1; o <= q.To; o++ {
-		m.Ordinals = append(m.Ordinals, h.Ordinal(o))
+		ordinal := h.Ordinal(o)
+		m.Ordinals = append(m.Ordinals, ordinal)
+		bytes += len(ordinal.Requests) * len(wire.Digest{})
 	}
-	return m, m.Trim(q.Skip, SegmentBytes, h.Link)
+	return m, max(bytes, m.Trim(q.Skip, SegmentBytes, h.Link))
 }
 
 func drop(out *effect.Output, from group.ID, why trace.Reason) {

@@ -204,20 +204,17 @@ func (s *State) askAgain(before clock.Instant, out *effect.Output) {
 	}
 }
 
-// PassOn is a recent proposal that this replica has not flooded, for a replica that asks for it the first time; else
-// nil.
-func (s *State) PassOn(digest wire.Digest, to group.ID) *wire.Envelope {
-	for o := s.high; o > s.slots.Base() && o+uint64(s.cfg.Ahead) > s.executed; o-- {
-		at := s.slots.At(o)
-		if at == nil || at.passed.Has(to) {
-			continue
-		}
-		for _, p := range [...]*wire.Envelope{at.round.proposal, at.proposal} {
-			if p != nil && p.Digest == digest && !s.floods(p.Msg.(*wire.PrePrepare)) {
-				at.passed = at.passed.With(to)
-				return p
-			}
-		}
+// PassOn reports whether a message is a recent proposal that this replica has not flooded, and a peer asks for it for
+// the first time. It counts the proposal as sent to that peer.
+func (s *State) PassOn(e *wire.Envelope, to group.ID) bool {
+	m, ok := e.Msg.(*wire.PrePrepare)
+	if !ok || s.floods(m) || m.Ordinal+uint64(s.cfg.Ahead) <= s.executed {
+		return false
 	}
-	return nil
+	at := s.slots.At(m.Ordinal)
+	if at == nil || at.passed.Has(to) || at.round.proposal != e && at.proposal != e {
+		return false
+	}
+	at.passed = at.passed.With(to)
+	return true
 }

@@ -124,7 +124,7 @@ func TestOwnProposalsAreNotEvicted(t *testing.T) {
 		s.Keep(0, proposal(view), &out)
 	}
 	for view := uint64(1); view < 30; view++ {
-		if digest := proposal(view).Digest; s.Holds(digest) != nil && s.Backs(1, digest) {
+		if digest := proposal(view).Digest; s.Holds([]wire.Digest{digest}, 0)[0] != nil && s.Backs(1, digest) {
 			kept = append(kept, view)
 		}
 	}

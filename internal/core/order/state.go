@@ -82,6 +82,7 @@ type slot struct {
 	learned  bool             // nothing here proves it: others told what it was, or it was executed long ago
 	eligible wire.Vector      // E of this ordinal, once accepted
 	passed   group.Set        // who was sent the proposal because it asked
+	resent   group.Set        // peers that were sent its messages again; see Resend
 }
 
 // maxKnown is how many proposals of earlier views are kept for an ordinal, in case a view change binds it to one. It

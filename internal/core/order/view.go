@@ -28,6 +28,7 @@ func (s *State) Preinstall(view uint64) {
 			s.retain(at, r.proposal)
 		}
 		at.round, at.awaited, at.passed = round{}, wire.Digest{}, 0
+		at.resent = 0
 	}
 	s.retreat(s.executed + 1)
 }
@@ -206,21 +207,26 @@ func (s *State) Missing() (digests []wire.Digest) {
 	return digests
 }
 
-// Holds is a proposal that is here, by digest, for a replica that lacks it.
-func (s *State) Holds(digest wire.Digest) *wire.Envelope {
-	for o := max(s.high, s.farthest()); o > s.slots.Base(); o-- {
-		at := s.slots.At(o)
-		if at == nil {
-			continue
-		}
-		if at.proposal != nil && at.proposal.Digest == digest {
-			return at.proposal
-		}
-		if p := at.find(digest); p != nil {
-			return p
+// Holds returns the proposal with each of the digests, or nil where it is not here. It searches only the last proven
+// of the executed ordinals, because older ones have no proposals (see Unprove).
+func (s *State) Holds(digests []wire.Digest, proven uint64) []*wire.Envelope {
+	found, left := make([]*wire.Envelope, len(digests)), len(digests)
+	match := func(proposals ...*wire.Envelope) {
+		for _, p := range proposals {
+			for k := 0; p != nil && k < len(digests); k++ {
+				if digests[k][0] == p.Digest[0] && found[k] == nil && digests[k] == p.Digest {
+					found[k], left = p, left-1
+				}
+			}
 		}
 	}
-	return nil
+	for o := max(s.high, s.farthest()); left > 0 && o > s.slots.Base() && o+proven > s.executed; o-- {
+		if at := s.slots.At(o); at != nil {
+			match(at.proposal, at.round.proposal)
+			match(at.known...)
+		}
+	}
+	return found
 }
 
 // Mark is the highest ordinal that is executed, ordered or certified here, or below the start of the installed view.

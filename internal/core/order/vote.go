@@ -95,7 +95,7 @@ func (s *State) OnCertificate(now clock.Instant, env *wire.Envelope, out *effect
 	if p := at.round.proposal; p != nil && p.Digest != cert.PrePrepare.Digest && p.Msg.(*wire.PrePrepare).View == m.View {
 		out.Evidence = append(out.Evidence, wire.Evidence{First: p, Second: cert.PrePrepare})
 	}
-	s.ordered(at, cert.PrePrepare, cert.Commits, out)
+	s.ordered(at, cert.PrePrepare, cert.Commits[:s.cfg.Group.Quorum()], out)
 	return true
 }
 
@@ -158,23 +158,30 @@ func (s *State) Help(from group.ID, executed uint64, out *effect.Output) {
 		if at == nil || !at.ordered || at.learned {
 			return
 		}
-		if at.proposal != nil {
-			bytes += len(at.proposal.Raw)
-		}
-		if !at.bound {
-			for _, c := range at.commits {
-				bytes += len(c.Raw)
-			}
-			m := &wire.Certificate{PrePrepare: at.proposal, Commits: at.commits}
-			out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Msg: m})
-			continue
-		}
-		if w := s.windowOf(o); w != nil && w != sent {
-			sent = w
-			out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Msg: w})
-		}
-		if at.proposal != nil {
-			out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: at.proposal})
-		}
+		bytes += s.prove(o, at, to, &sent, out)
 	}
+}
+
+// prove sends the proof that an ordinal is ordered, and returns about how many bytes it has. sent is the window of a
+// view change that was sent last.
+func (s *State) prove(o uint64, at *slot, to group.Set, sent **wire.Window, out *effect.Output) (bytes int) {
+	if at.proposal != nil {
+		bytes += len(at.proposal.Raw)
+	}
+	if !at.bound {
+		for _, c := range at.commits {
+			bytes += len(c.Raw)
+		}
+		m := &wire.Certificate{PrePrepare: at.proposal, Commits: at.commits}
+		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Msg: m})
+		return bytes
+	}
+	if w := s.windowOf(o); w != nil && w != *sent {
+		*sent = w
+		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Msg: w})
+	}
+	if at.proposal != nil {
+		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: at.proposal})
+	}
+	return bytes
 }

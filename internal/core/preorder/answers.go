@@ -85,10 +85,9 @@ func (s *State) arrived(j, i int, seq uint64) bool {
 }
 
 // OnFetch answers a peer with the requests it lacks, and with acks that say which digest is bound, as fast as it takes them.
-func (s *State) OnFetch(now clock.Instant, env *wire.Envelope, out *effect.Output) {
-	if env.Sender == s.cfg.Self {
-		return // our own, which somebody passes on: an answer to ourselves would be a promise that no log has a reason for
-	}
+// A want with another digest than that of the request here is answered with the ack alone. No request is sent after
+// credit bytes; it returns how many were sent.
+func (s *State) OnFetch(now clock.Instant, env *wire.Envelope, credit int, out *effect.Output) (bytes int) {
 	j, to := env.Sender.Index(), group.SetOf(env.Sender)
 	s.settle(now, j)
 	a := &s.peers[j].answers
@@ -101,6 +100,9 @@ func (s *State) OnFetch(now clock.Instant, env *wire.Envelope, out *effect.Outpu
 			continue
 		}
 		if w.Digest != (wire.Digest{}) && w.Digest != at.request.Digest {
+			if w.ID.Seq <= s.lanes[i].acked {
+				parts = append(parts, s.part(i, w.ID.Seq))
+			}
 			continue
 		}
 		if a.holds(i, w.ID.Seq) {
@@ -108,11 +110,13 @@ func (s *State) OnFetch(now clock.Instant, env *wire.Envelope, out *effect.Outpu
 			continue
 		}
 		size := len(at.request.Raw)
-		if len(a.list) > 0 && a.bytes+size > max(a.window, leastAnswers) || len(a.list) == MaxAnswers {
+		full := len(a.list) > 0 && a.bytes+size > max(a.window, leastAnswers) || len(a.list) == MaxAnswers
+		if full || bytes >= credit {
 			drop(out, env.Sender, "fetches faster than is answered")
 			break
 		}
 		a.list, a.bytes = append(a.list, answer{i, w.ID.Seq, size, now.Add(patient * s.cfg.Fetch)}), a.bytes+size
+		bytes += size
 		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Recon, Signed: at.request})
 		if w.ID.Seq <= s.lanes[i].acked {
 			parts = append(parts, s.part(i, w.ID.Seq))
@@ -122,4 +126,5 @@ func (s *State) OnFetch(now clock.Instant, env *wire.Envelope, out *effect.Outpu
 		s.narrow(a)
 	}
 	s.emitAcks(to, parts, out)
+	return bytes
 }

@@ -24,6 +24,8 @@ type Config struct {
 	Pace     time.Duration // longest pause that a correct leader usually makes between proposals
 	Overdue  time.Duration // how long a leader may owe something for longer than usual in a Window; 0: for ever
 	Rests    bool          // a replica that has nothing to order asks seldom, and reports only what matters; see idle.go
+
+	Retransmit time.Duration // between repetitions of votes
 }
 
 // unknown is a duration that nobody has measured yet.
@@ -56,6 +58,7 @@ type State struct {
 	wanted bool // a replica that is not idle may lack this one's TAT-UB: it may have started again
 
 	ordering ordering
+	stuck    stuck
 	usual    time.Duration // what a leader may usually take
 	overdue  time.Duration // how long it has owed something for longer, in the current window
 	excess   time.Duration // what of that is beyond Overdue
@@ -93,6 +96,7 @@ type answers struct {
 type ping struct {
 	seq uint64
 	at  clock.Instant
+	by  group.Set // replicas that have answered
 }
 
 // New returns the state of a replica that is about to Start the first view.
@@ -133,6 +137,7 @@ func (s *State) Resume(now clock.Instant, cfg Config) {
 	}
 	s.pinged = max(s.pinged, uint64(now)) // more than it can have sent before, of which it remembers none
 	s.ordering.ordinal, s.owed, s.short = 0, now, shortage{}
+	s.stuck = stuck{}
 	s.Busy(now)
 	s.answered, s.unanswered, s.pings = s.pinged, clock.Never, [len(s.pings)]ping{}
 	s.pingAt, s.checkAt = now, now.Add(s.cfg.Check)
@@ -240,6 +245,7 @@ func (s *State) Stalled(d time.Duration) time.Duration {
 	s.proof, s.replayed, s.unanswered = s.proof.Add(d), s.replayed.Add(d), s.unanswered.Add(d)
 	s.ordering.since, s.owed = s.ordering.since.Add(d), s.owed.Add(d)
 	s.short.since = s.short.since.Add(d)
+	s.stuck.since = s.stuck.since.Add(d)
 	return d
 }
 

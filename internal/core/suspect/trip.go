@@ -44,10 +44,10 @@ func (s *State) OnPing(now clock.Instant, env *wire.Envelope, out *effect.Output
 	out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Timely, Msg: pong})
 }
 
-// OnPong ends the measurement of a round trip and tells the other end.
+// OnPong ends the measurement of a round trip and tells the other end, once for each ping.
 func (s *State) OnPong(now clock.Instant, env *wire.Envelope, out *effect.Output) {
 	m := env.Msg.(*wire.Pong)
-	p := s.pings[m.Seq%uint64(len(s.pings))]
+	p := &s.pings[m.Seq%uint64(len(s.pings))]
 	if m.View != s.view || m.Dest != s.cfg.Self || env.Sender == s.cfg.Self || p.seq != m.Seq || p.seq == 0 {
 		return
 	}
@@ -58,6 +58,12 @@ func (s *State) OnPong(now clock.Instant, env *wire.Envelope, out *effect.Output
 		if m.Seq < s.pinged {
 			s.unanswered = s.pings[(m.Seq+1)%uint64(len(s.pings))].at
 		}
+	}
+	if p.by.Has(env.Sender) {
+		return
+	}
+	if p.by = p.by.With(env.Sender); p.by.Len()+1 == s.cfg.Group.Quorum() {
+		s.quorumAnswered(p, trip)
 	}
 	measured := &wire.RoundTrip{View: s.view, Dest: env.Sender, Nanos: uint64(trip)}
 	out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Msg: measured})

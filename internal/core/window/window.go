@@ -7,6 +7,8 @@ package window
 type Ring[T any] struct {
 	base  uint64
 	slots []T // length is zero or a power of two; the slot of seq is slots[seq & (len-1)]
+
+	visits uint64 // see Visits
 }
 
 // Base is the last sequence number that is gone.
@@ -14,6 +16,7 @@ func (r *Ring[T]) Base() uint64 { return r.base }
 
 // At is the slot of seq, nil if it is gone or was never made. The pointer is valid until the next Make or Advance.
 func (r *Ring[T]) At(seq uint64) *T {
+	r.visits++
 	if seq <= r.base || seq-r.base > uint64(len(r.slots)) {
 		return nil
 	}
@@ -59,3 +62,6 @@ func (r *Ring[T]) Advance(base uint64) {
 
 // Len is the capacity, for limits and tests.
 func (r *Ring[T]) Len() int { return len(r.slots) }
+
+// Visits counts the lookups of slots. Owners charge them to the peer that has caused them.
+func (r *Ring[T]) Visits() uint64 { return r.visits }

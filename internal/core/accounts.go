@@ -1,0 +1,107 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/trace"
+	"github.com/primebft/prime/internal/wire"
+)
+
+// The requests of one kind from one peer are limited in each Fetch interval, in work and in bytes of answers. The
+// request that exceeds a limit is still served. Work is counted in slots looked up, whether or not there is an answer.
+const (
+	requestWork = 64      // charged for each request besides its lookups
+	ackWork     = 512     // charged for a FETCH that is answered with a PO-ACK, which waits for the WAL
+	leastWork   = 1 << 16 // allowed with any windows
+	answerBytes = 1 << 20 // a FETCH may bring four of the largest requests if that is more
+)
+
+// windowWork is the limit of work for FETCHes and for resent ordinals. It covers several times all windows.
+func (r *Replica) windowWork() int {
+	return max(leastWork, 32*(r.cfg.Group.N()*LaneWindow(r.cfg.Limits)+ViewWindow(r.cfg.Limits)))
+}
+
+// recallWork is the limit of work for RECALLs. It covers the most that a correct replica asks for at once: in a view
+// change, the bound proposals and two for each ordinal of each report, none of which may be found.
+func (r *Replica) recallWork() int {
+	size := ViewWindow(r.cfg.Limits)
+	recalls := (size+r.cfg.Group.N()*(1+2*size))/MaxRecalls + 1
+	return max(leastWork, recalls*(requestWork+(proofs+1)*size))
+}
+
+// account is what one peer's requests of one kind have cost in the current Fetch interval.
+type account struct {
+	until       clock.Instant
+	work, bytes int
+}
+
+// accounts are those of one peer. Each kind has its own, so that a peer that lacks many requests is still sent
+// proposals. STATUS, RTT-PING, CHECKPOINT and the requests of catch-up are limited where they are handled.
+type accounts struct{ fetch, recall, resend account }
+
+// Visits counts the slots that this replica has looked up in its windows and histories. It measures work without a
+// clock.
+func (r *Replica) Visits() uint64 { return r.order.Visits() + r.preorder.Visits() + r.held.Visits() }
+
+// admit reports whether a peer's request is served, or dropped because the peer has used up its account.
+// This replica's own request, replayed by a peer, is never served: the WAL would have no reason for an ack to itself.
+func (r *Replica) admit(now clock.Instant, env *wire.Envelope, a *account, limit int, out *effect.Output) bool {
+	if now >= a.until {
+		*a = account{until: now.Add(r.cfg.Timing.Fetch)}
+	}
+	if a.work >= limit {
+		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "asks faster than is answered"})
+		return false
+	}
+	return env.Sender != r.cfg.Self
+}
+
+// charge adds a request to an account, with the lookups since Visits returned before.
+func (r *Replica) charge(a *account, before uint64) { a.work += requestWork + int(r.Visits()-before) }
+
+// onFetch answers with requests and acks.
+func (r *Replica) onFetch(now clock.Instant, env *wire.Envelope, out *effect.Output) {
+	a, before, sends := &r.accounts[env.Sender.Index()].fetch, r.Visits(), len(out.Sends)
+	if !r.admit(now, env, a, r.windowWork(), out) {
+		return
+	}
+	a.bytes += r.preorder.OnFetch(now, env, max(answerBytes, 4*r.cfg.Limits.RequestBytes)-a.bytes, out)
+	r.charge(a, before)
+	if slices.ContainsFunc(out.Sends[sends:], func(s effect.Send) bool { return s.Msg != nil }) {
+		a.work += ackWork
+	}
+}
+
+// onRecall answers with the proposals and reports that are here. A proposal that is passed on in the place of flooding
+// is free, because the latency bound depends on it, and each peer gets it only once in that way.
+func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall, out *effect.Output) {
+	a, before, free := &r.accounts[env.Sender.Index()].recall, r.Visits(), false
+	if !r.admit(now, env, a, r.recallWork(), out) {
+		return
+	}
+	digests := m.Digests[:min(len(m.Digests), MaxRecalls)]
+	for k, held := range r.order.Holds(digests, uint64(proofs*ViewWindow(r.cfg.Limits))) {
+		if held == nil {
+			held = r.reports.Holds(digests[k])
+		}
+		switch {
+		case held == nil:
+			continue
+		case r.order.PassOn(held, env.Sender):
+			r.suspect.PassedOn(env.Sender)
+			free = true
+		case a.bytes >= answerBytes:
+			out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "recalls faster than is answered"})
+			continue
+		default:
+			a.bytes += len(held.Raw)
+		}
+		out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Signed: held})
+	}
+	if !free {
+		r.charge(a, before)
+	}
+}

@@ -1,0 +1,47 @@
+package order
+
+import (
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/wire"
+)
+
+// Resend answers a peer that dropped the messages of the ordinals (after, last] because they were beyond its window.
+// Each ordinal is sent once to each peer in a view: the proof if it is ordered, otherwise the messages that this
+// replica has sent for it. Proofs stop after credit bytes, because STATUS brings them too. It returns their bytes.
+func (s *State) Resend(peer group.ID, after, last uint64, credit int, out *effect.Output) (bytes int) {
+	var sent *wire.Window
+	for o := after + 1; o <= min(last, s.high); o++ {
+		at := s.slots.At(o)
+		if at == nil || at.learned || at.resent.Has(peer) || at.ordered && bytes >= credit {
+			continue
+		}
+		at.resent = at.resent.With(peer)
+		if at.ordered {
+			bytes += s.prove(o, at, group.SetOf(peer), &sent, out)
+		} else {
+			s.resendRound(&at.round, group.SetOf(peer), out)
+		}
+	}
+	return bytes
+}
+
+// resendRound sends the proposal, if this replica has made or flooded it, and this replica's votes. The receiver of a
+// vote recalls a proposal that is too large to be flooded.
+func (s *State) resendRound(r *round, to group.Set, out *effect.Output) {
+	if r.proposal == nil {
+		return
+	}
+	if s.leads() || s.floods(r.proposal.Msg.(*wire.PrePrepare)) {
+		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: r.proposal})
+	}
+	self := s.cfg.Self.Index()
+	for _, own := range [...]*wire.Envelope{r.votes[self], r.votes[s.cfg.Group.N()+self]} {
+		if own != nil {
+			out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: own})
+		}
+	}
+}
+
+// Visits counts the slots that have been looked up.
+func (s *State) Visits() uint64 { return s.slots.Visits() }
