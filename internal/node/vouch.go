@@ -53,7 +53,7 @@ func (n *Node) remember(p *past, o Options) {
 	// This run may have marked the directory since, so in later epochs only the handoff has its earlier condition.
 	n.restored = n.blank() || n.folder.Copied()
 	if o.Heir != nil {
-		n.restored = o.Heir.restored && (late || o.Heir.doubt)
+		n.restored = o.Heir.restored && (late || o.Heir.doubt && !n.cfg.New()) // a new key makes the directory new
 		fresh = fresh && !n.restored
 	}
 	switch {
