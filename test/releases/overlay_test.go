@@ -1,0 +1,54 @@
+package releases
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/primebft/prime/internal/ports"
+)
+
+// startOverlay lets a release create and run an overlay network of two sites with one node each, and makes it the only
+// path between the replicas.
+func (c *replicas) startOverlay(r *release) {
+	c.t.Helper()
+	const attachOffset = 100 // replicas attach so many ports above a node's address
+	base, err := ports.Reserve(attachOffset + 2)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	plan := "least_weight = \"1ms\"\n"
+	for i, members := range []string{"1, 3", "2, 4"} {
+		plan += fmt.Sprintf("[[site]]\nname = \"site-%d\"\nhosts = [\"127.0.0.1:%d\"]\nreplicas = [%s]\n",
+			i+1, base+i, members)
+	}
+	file, network := filepath.Join(c.dir, "plan.toml"), filepath.Join(c.dir, "net")
+	if err := os.WriteFile(file, []byte(plan), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	r.prime(c.t, "topology", "make", "--dir", network, "--cluster", c.dir, file)
+	for _, name := range []string{"n1", "n2"} {
+		node := spawn(c.t, r.program(c.t, "prime"), "overlay", "--dir", filepath.Join(network, name))
+		node.until("ready", func(lines []string) bool { return slices.Contains(lines, "ready") })
+	}
+	c.set("overlay", `"../net/topology.toml"`)
+	c.set("direct", "false")
+}
+
+// TestUpgradeFromRelease3WithOverlay: a rolling upgrade under load loses no acknowledged update if the overlay is the
+// only path. Replicas of both versions exchange reports, since every quorum needs both while one replica is down. The
+// nodes stay on release 3 and keep running while the change of the rules switches the format of reports.
+func TestUpgradeFromRelease3WithOverlay(t *testing.T) {
+	if !every() {
+		t.Skip(onlyEvery)
+	}
+	c := newRelease3Cluster(t)
+	c.startOverlay(release3)
+	c.start(release3, c.all...)
+	client := c.client(release3, 4, 100)
+	client.more(50)
+	c.roll(client, c.all...)
+	c.finishUpgrade(client)
+}
