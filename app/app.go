@@ -41,6 +41,9 @@ func (f Func) Deliver(batch []Record) [][]byte {
 
 // Record is one event of the ordered stream. Records are ordered by (Epoch, Ordinal, Index). Every ordinal has at least one:
 // an ordinal that orders no update has a no-op, so whoever sees consecutive ordinals with all their indexes missed nothing.
+//
+// Time never decreases, and f faulty replicas cannot move it past every correct replica's clock. After more than f clocks
+// were ahead, Time is in the future and advances at half speed until real time catches up (docs/clocks.md).
 type Record struct {
 	Epoch   uint32   // configuration of the group
 	Ordinal uint64   // place in the total order: 1, 2, 3 …
@@ -49,7 +52,7 @@ type Record struct {
 	Origin  int      // replica that introduced the update, 1 … n; 0 for a no-op
 	Client  [32]byte // the client's Ed25519 public key; zero for a no-op and for a transfer point
 	Seq     uint64   // the client's sequence number; 0 for a no-op and for a transfer point
-	Time    int64    // ordered time, Unix nanoseconds: never falls, and f liars cannot push it past a correct clock
+	Time    int64    // ordered time, Unix nanoseconds; see Record
 	Payload []byte   // the update; empty for a no-op and for a transfer point
 }
 

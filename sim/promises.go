@@ -128,7 +128,7 @@ func (p *promises) summary(env *wire.Envelope, m *wire.Summary) {
 		p.fail("%s's summary has %d entries", by, len(m.Vector))
 		return
 	}
-	if last != nil && (m.Number <= last.Number || m.Time < last.Time || !m.Vector.Covers(last.Vector)) {
+	if last != nil && (m.Number <= last.Number || !m.Vector.Covers(last.Vector)) {
 		p.fail("%s's summary %d contradicts its summary %d", by, m.Number, last.Number)
 		return
 	}

@@ -48,7 +48,7 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 	r.preorder.Follow(now, leader)
 	if now >= r.clockDeadline() {
 		r.clockAt = now.Add(ClockEvery)
-		m := &wire.Clock{Time: r.cfg.Wall + int64(now)}
+		m := &wire.Clock{Time: r.statedTime(now)}
 		out.Sends = append(out.Sends, effect.Send{To: group.SetOf(r.order.Leader()), Class: wire.Bounded, Msg: m})
 	}
 }

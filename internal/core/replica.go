@@ -58,6 +58,8 @@ type Replica struct {
 	dropped      dropped
 	accounts     []accounts // by peer
 
+	floor      clock.Ordered // lower bound of the time that this replica states; see keepTime
+	floorSeq   uint64        // last own request that was executed when floor was checked
 	clockAt    clock.Instant // when the leader is sent the next CLOCK
 	fillAt     clock.Instant // from when on the replica has ordinals ordered from which it abstains
 	rests      bool          // repeatAt is later than usual, because the replica is idle

@@ -13,6 +13,7 @@ import (
 func (r *Replica) Step(now clock.Instant, in Input, out *effect.Output) {
 	proofs := len(out.Evidence)
 	r.notice(now, out)
+	r.keepTime(now)
 	out.Known, out.Took = false, nil
 	switch {
 	case len(in.Submit) > 0:
@@ -74,6 +75,8 @@ func (r *Replica) resume(now clock.Instant, m *Resumed, out *effect.Output) {
 	t := m.Timing
 	r.cfg.Timing, r.cfg.Wall = t, m.Wall
 	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, t.Propose, t.Fetch)
+	r.floor = clock.Ordered{} // instants before an absence say nothing about the time that has passed
+	r.keepTime(now)
 	r.order.Resume(t.Matrix, t.Propose, t.Patience())
 	if r.recon != nil {
 		r.recon.SetWait(t.Recon)

@@ -44,8 +44,14 @@ func (t *transfers) want(now clock.Instant, self group.ID, wall int64) {
 	}
 	t.wanted, t.at = true, now
 	if last := t.last[self.Index()]; last != 0 {
-		t.at = max(now, clock.Instant(last+int64(TransferPause)-wall))
+		t.at = pauseEnd(now, last, wall)
 	}
+}
+
+// pauseEnd is when a transfer point can take effect after one at the ordered time last. That time may be far ahead of
+// the calendar, so the wait is at most TransferPause; a transfer point that comes too early is repeated.
+func pauseEnd(now clock.Instant, last, wall int64) clock.Instant {
+	return min(max(now, clock.Instant(last+int64(TransferPause)-wall)), now.Add(TransferPause))
 }
 
 // due reports whether to introduce one now.
@@ -79,12 +85,12 @@ func (t *transfers) execute(now clock.Instant, origin, self group.ID, ordered in
 
 // restored goes on after a jump. An own one that was ordered in what the jump left out is of no use, so another follows.
 // It waits until it can take effect, as want does.
-func (t *transfers) restored(last []int64, self group.ID, wall int64) {
+func (t *transfers) restored(now clock.Instant, last []int64, self group.ID, wall int64) {
 	clear(t.last) // none is as good as zeros
 	copy(t.last, last)
 	t.underway = false
 	if own := t.last[self.Index()]; t.wanted && own != 0 {
-		t.at = max(t.at, clock.Instant(own+int64(TransferPause)-wall))
+		t.at = max(t.at, pauseEnd(now, own, wall))
 	}
 }
 

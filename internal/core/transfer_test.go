@@ -56,7 +56,7 @@ func TestTransferPause(t *testing.T) {
 		if x.underway = false; x.deadline() > now.Add(TransferPause+transferRetry) {
 			t.Fatal("one that is wanted does not come")
 		}
-		x.restored(nil, 2, 0)
+		x.restored(now, nil, 2, 0)
 		if x.last[0] != 0 || len(x.last) != 4 {
 			t.Fatal("a state without any")
 		}
@@ -69,7 +69,7 @@ func TestTransferTimesAreTakenOver(t *testing.T) {
 	t.Parallel()
 	x := transfers{last: make([]int64, 4)}
 	for _, last := range [][]int64{{5, 0, 7, 0}, nil, {0, 0, 0, 9}} {
-		x.restored(last, 2, 0)
+		x.restored(0, last, 2, 0)
 		want := make([]int64, 4)
 		copy(want, last)
 		if !slices.Equal(x.last, want) {

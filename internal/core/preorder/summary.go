@@ -32,7 +32,8 @@ func (s *State) sendSummary(now clock.Instant, out *effect.Output) {
 	vector, _ := s.Vectors()
 	s.summarized = vector
 	s.number++
-	s.lastTime = max(s.lastTime, s.cfg.Wall+int64(now))
+	// The time may decrease: a clock that was corrected must not go on counting as ahead.
+	s.lastTime = s.cfg.Wall + int64(now)
 	s.summary.Done(now)
 	s.restateAt = now.Add(restateEvery)
 	m := &wire.Summary{Number: s.number, Time: s.lastTime, Vector: vector}
