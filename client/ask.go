@@ -102,7 +102,7 @@ func (c *Client) overloaded(p *Pending) bool {
 // linkUp asks a replica that has just connected for everything that nobody could be asked for.
 func (c *Client) linkUp() {
 	c.mu.Lock()
-	if len(c.renumbering.refused) > 0 {
+	if c.renumbering.open() {
 		c.askNumbers()
 	}
 	for p := c.queue.first; p != nil; p = p.next {
@@ -161,7 +161,7 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next = now.Add(min(c.config().Retry, c.config().Timeout) / 4)
-	if len(c.renumbering.refused) > 0 && !now.Before(c.renumbering.until) {
+	if c.renumbering.open() && !now.Before(c.renumbering.until) {
 		c.renumber()
 	}
 	for p := c.queue.first; p != nil; {
@@ -190,5 +190,5 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 			next = at.expires
 		}
 	}
-	return next, c.queue.first != nil
+	return next, c.queue.first != nil || c.renumbering.open()
 }

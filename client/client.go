@@ -9,7 +9,8 @@
 //
 // Numbers start at the machine's clock, in microseconds since 1970, and rise by one for each update. A client that restarts
 // goes on above all numbers that it used. If its clock was set back since, or is wrong, replicas refuse an update with
-// ErrSessionExpired and say which numbers they take, so that it is accepted when it is submitted again.
+// ErrSessionExpired and say which numbers they take, so that it is accepted when it is submitted again. A client that
+// cannot submit an update again calls Client.Renumber first.
 package client
 
 import (
@@ -225,6 +226,14 @@ func (c *Client) SubmitAsync(ctx context.Context, payload []byte, opts ...Option
 func (c *Client) Resume(ctx context.Context, number uint64, payload []byte, opts ...Option) (*Pending, error) {
 	if number == 0 {
 		return nil, fmt.Errorf("client: update 0 does not exist")
+	}
+	c.mu.Lock()
+	far := !c.gave && number > c.numbers.Last()+clientwire.Ahead
+	c.mu.Unlock()
+	if far { // an earlier start may have numbered it by ordered time, which is ahead of the clock
+		if err := c.Renumber(ctx); err != nil {
+			return nil, err
+		}
 	}
 	return c.submit(ctx, number, payload, opts)
 }

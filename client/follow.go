@@ -115,7 +115,7 @@ func (c *Client) enterEpoch(next config.Cluster) error {
 	c.link()
 	c.removed = !c.admits(next)
 	again := c.reconsider(before, &cfg)
-	if len(c.renumbering.refused) > 0 {
+	if c.renumbering.open() {
 		clear(c.renumbering.answers)
 		c.askNumbers()
 	}

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -13,7 +15,42 @@ import (
 type renumbering struct {
 	refused []*Pending // whoever submitted them is told once that is known
 	answers map[group.ID]uint64
-	until   time.Time // not longer
+	until   time.Time     // not longer
+	done    chan struct{} // closed when it ends
+}
+
+func (r *renumbering) open() bool { return r.done != nil }
+
+// Renumber asks the replicas which numbers they accept from this client, and continues above these. It takes up to a
+// second, or five times Config.Retry if fewer than 2f+1 replicas answer; then the numbers continue at the clock.
+//
+// Without it, the first update of a client whose clock is behind ordered time may fail with ErrSessionExpired. That
+// includes clients with correct clocks, for as long as ordered time is ahead because the replicas' clocks once were. A
+// program that submits one update and exits calls Renumber after Dial.
+func (c *Client) Renumber(ctx context.Context) error {
+	c.mu.Lock()
+	c.beginRenumbering()
+	done := c.renumbering.done
+	c.mu.Unlock()
+	signal(c.due)
+	select {
+	case <-done:
+		return nil
+	case <-c.life.Done():
+		return ErrClosed
+	case <-ctx.Done():
+		return fmt.Errorf("client: asking for sequence numbers: %w", ctx.Err())
+	}
+}
+
+// beginRenumbering asks the replicas, unless they are being asked. The caller holds c.mu.
+func (c *Client) beginRenumbering() {
+	if c.renumbering.open() {
+		return
+	}
+	c.renumbering = renumbering{answers: map[group.ID]uint64{}, done: make(chan struct{}),
+		until: time.Now().Add(5 * c.config().Retry)} // a replica that can answer takes a second
+	c.askNumbers()
 }
 
 // expired ends an update whose number f+1 replicas refuse. The caller holds c.mu.
@@ -22,15 +59,9 @@ func (c *Client) expired(p *Pending) {
 		c.end(p, Result{}, ErrSessionExpired)
 		return
 	}
-	r := &c.renumbering
 	p.frame = nil // nobody else is asked
-	r.refused = append(r.refused, p)
-	if len(r.refused) > 1 {
-		return
-	}
-	r.answers = map[group.ID]uint64{}
-	r.until = time.Now().Add(5 * c.config().Retry) // a replica that can answer takes a second
-	c.askNumbers()
+	c.beginRenumbering()
+	c.renumbering.refused = append(c.renumbering.refused, p)
 }
 
 // askNumbers asks the replicas that are connected and have not answered. The caller holds c.mu.
@@ -46,7 +77,7 @@ func (c *Client) askNumbers() {
 func (c *Client) numbered(from *link, number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.renumbering.refused) == 0 || from.gone {
+	if !c.renumbering.open() || from.gone {
 		return
 	}
 	c.renumbering.answers[from.id] = number
@@ -74,9 +105,12 @@ func (r *renumbering) known() []uint64 {
 func (c *Client) renumber() {
 	r := c.renumbering
 	c.renumbering = renumbering{}
+	defer close(r.done)
 	known := r.known()
 	if len(known) <= 2*c.config().F {
 		c.numbers.Reach(uint64(max(0, time.Now().UnixMicro())))
+	} else if len(r.refused) == 0 {
+		c.numbers.Reach(known[c.config().F])
 	}
 	for _, p := range r.refused {
 		if len(known) > 2*c.config().F {

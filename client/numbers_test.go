@@ -69,3 +69,45 @@ func TestResumeOfAnEarlierStart(t *testing.T) {
 		t.Errorf("the next update: %+v, %v, want number %d", r, err, earlier+3)
 	}
 }
+
+// TestRenumber: while ordered time is ten years ahead, a client that asks first has no update refused, and resumes those
+// of an earlier start, whatever a faulty replica answers.
+func TestRenumber(t *testing.T) {
+	t.Parallel()
+	ordered := uint64(time.Now().AddDate(10, 0, 0).UnixMicro())
+	for _, lie := range []uint64{0, 1, 1<<62 - 1} {
+		cluster := gatewaytest.New(t, four(), nil)
+		for _, r := range cluster.Replicas {
+			r.Number.Store(ordered)
+		}
+		cluster.Replicas[1].Number.Store(lie)
+		c := dial(t, configOf(cluster, "alice"))
+		if err := c.Renumber(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := c.Submit(t.Context(), nil); err != nil || r.Seq != ordered+1 {
+			t.Errorf("a faulty replica answers %d: %+v, %v; want number %d", lie, r, err, ordered+1)
+		}
+		p, err := dial(t, configOf(cluster, "bob")).Resume(t.Context(), ordered-5000, nil)
+		if err == nil {
+			_, err = p.Result()
+		}
+		if err != nil {
+			t.Errorf("a faulty replica answers %d: %v", lie, err)
+		}
+	}
+}
+
+// TestRenumberWithoutAnswers: Renumber ends although too few replicas answer.
+func TestRenumberWithoutAnswers(t *testing.T) {
+	t.Parallel()
+	cluster := gatewaytest.New(t, four(), nil)
+	for _, r := range cluster.Replicas {
+		r.OnNumbers = func(wire.ClientID, func(uint64)) {}
+	}
+	cfg := configOf(cluster, "alice")
+	cfg.Retry = 10 * time.Millisecond
+	if err := dial(t, cfg).Renumber(t.Context()); err != nil {
+		t.Error(err)
+	}
+}

@@ -117,7 +117,7 @@ func (c *submitCmd) submitOutside(ctx context.Context, cfg client.Config) (clien
 	var p *client.Pending
 	if c.repeated() != 0 {
 		p, err = cl.Resume(ctx, c.repeated(), []byte(c.Text), client.Urgent())
-	} else {
+	} else if err = cl.Renumber(ctx); err == nil {
 		p, err = cl.SubmitAsync(ctx, []byte(c.Text), client.Urgent())
 	}
 	if err != nil {

@@ -10,10 +10,13 @@ import (
 )
 
 // questions are of those who want to know how to number updates. To answer takes the loop milliseconds if the cluster
-// has tens of thousands of sessions, so it does so once a second, for all who have asked.
+// has tens of thousands of sessions, so it does so once a second, for all who have asked, and once in between, for the
+// first question.
 type questions struct {
 	mu   sync.Mutex
 	open map[wire.ClientID][]func(number uint64)
+	// prompt says that the next question is answered at once.
+	prompt bool
 }
 
 // Numbers calls then, from another goroutine that it must not block, with the number above which the replicas take a
@@ -25,13 +28,19 @@ func (n *Node) Numbers(client wire.ClientID, then func(number uint64)) {
 		n.questions.open = map[wire.ClientID][]func(uint64){}
 	}
 	n.questions.open[client] = append(n.questions.open[client], then)
+	if n.questions.prompt {
+		n.questions.prompt = false
+		n.loop.events.put(1, func(clock.Instant) { n.answerOpen(false) })
+	}
 }
 
 // answer answers all who have asked for their Numbers.
-func (n *Node) answer(clock.Instant) {
+func (n *Node) answer(clock.Instant) { n.answerOpen(true) }
+
+func (n *Node) answerOpen(tick bool) {
 	n.questions.mu.Lock()
 	open := n.questions.open
-	n.questions.open = nil
+	n.questions.open, n.questions.prompt = nil, n.questions.prompt || tick
 	n.questions.mu.Unlock()
 	if len(open) == 0 {
 		return
