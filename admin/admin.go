@@ -51,6 +51,8 @@ type verdict struct {
 	State   string   `json:"state"`
 	OK      bool     `json:"ok"`
 	Reasons []string `json:"reasons"` // why it is not ok; never nil
+	// Warnings do not affect OK or the status code.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // answer says what a judge finds wrong with the replica: 200 if it is nothing, and otherwise 503.
@@ -61,11 +63,15 @@ func (s *source) answer(w http.ResponseWriter, r *http.Request, judge func(*prim
 		v.State, v.Reasons = "not answering", []string{err.Error()}
 	} else {
 		v.Reasons = append(v.Reasons, judge(&status)...)
+		v.Warnings = warnings(&status)
 	}
 	v.OK = len(v.Reasons) == 0
 	code, text := http.StatusOK, "ok\n"
 	if !v.OK {
 		code, text = http.StatusServiceUnavailable, strings.Join(v.Reasons, "\n")+"\n"
+	}
+	for _, warning := range v.Warnings {
+		text += "warning: " + warning + "\n"
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	if wantsJSON(r) {

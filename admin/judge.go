@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/troubles"
 )
 
 // states are all states that a replica can be in.
@@ -27,6 +28,17 @@ func health(s *prime.Status) []string {
 		return []string{"the replica has ended: " + s.State}
 	}
 	return nil
+}
+
+// warnings says that the replica's clock disagrees with ordered time. That fails no probe: the replica works, and all
+// replicas may have the warning at once, for years.
+func warnings(s *prime.Status) (all []string) {
+	for _, t := range s.Troubles {
+		if t.Name == troubles.Clock {
+			all = append(all, t.Text)
+		}
+	}
+	return all
 }
 
 // readiness says why updates should go to another replica; nothing if this one is in order and not behind.

@@ -145,6 +145,9 @@ var metrics = []metric{
 				s.put(c.LeadS, peerName(c.Peer))
 			}
 		}},
+	{"prime_ordered_time_lead_seconds",
+		"How far ordered time is ahead of this replica's clock; negative if this clock is ahead; near 0 if they agree.",
+		gauge, nil, func(s *sample) { s.put(s.Ages.OrderedLeadS) }},
 	{"prime_peer_round_trip_seconds", "Round trip of urgent datagrams; absent if unknown.", gauge, peerLabel,
 		eachPeer(func(s *sample, i int, name string) {
 			if ms := s.Peers[i].RoundTrip; ms > 0 {

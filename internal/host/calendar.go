@@ -23,3 +23,6 @@ func (h *Host) Calendar(now clock.Instant, wall int64) (step time.Duration, step
 	h.Resume(now, wall-int64(now), h.timing)
 	return step, true
 }
+
+// Ordered is the ordered time of the last executed ordinal, and when this host first saw it.
+func (h *Host) Ordered() clock.Ordered { return h.ordered }

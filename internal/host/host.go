@@ -38,6 +38,7 @@ type Host struct {
 	end       ending
 	rest      rest
 	wall      int64 // calendar time at Instant 0 that the core counts with, Unix nanoseconds
+	ordered   clock.Ordered
 	timing    core.Timing
 	legacy    bool // the step that is being replayed follows the legacy execution rule; see Log.StandardFrom
 }
@@ -184,6 +185,7 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	h.out.Refused = h.end.believe(h.out.Refused, b.refused)
 	h.out.Deliver = h.finish(h.out.Deliver, b.deliver)
 	for i := b.deliver; i < len(h.out.Deliver); i++ {
+		h.ordered.Observe(h.now, h.out.Deliver[i].Time)
 		h.executed(&h.out.Deliver[i])
 	}
 	if s := h.out.Stable; s != nil {

@@ -185,4 +185,6 @@ func (h *Host) Resume(now clock.Instant, wall int64, timing core.Timing) {
 		h.journal.early.unclean = false // the core also resumes when the calendar is set
 	}
 	h.Step(now, core.Input{Resumed: &core.Resumed{Wall: wall, Timing: timing, Unclean: unclean}})
+	_, ordered := h.core.Numbers(nil)
+	h.ordered.Observe(now, ordered)
 }

@@ -47,6 +47,8 @@ type Report struct {
 	Addresses []AddressHashes `json:"addresses,omitempty"`
 	// Application is the delivery.Kind of its application, or "unattached". Release 3 does not send it.
 	Application string `json:"application,omitempty"`
+	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds. Release 3 does not send it.
+	Time int64 `json:"time,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

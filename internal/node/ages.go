@@ -24,6 +24,9 @@ type Ages struct {
 	Stable  float64     `json:"stable_unix_s"`
 	Commits Commits     `json:"commits"`
 	Clocks  []ClockLead `json:"clocks"` // of the peers of which it is known; never nil
+	// OrderedLeadS is how far ordered time is ahead of this replica's clock, in seconds. It is negative if this clock is
+	// ahead of those that determine ordered time. The age of the last ordinal does not count.
+	OrderedLeadS float64 `json:"ordered_lead_s"`
 }
 
 // Commits is how long the disk took to make the log durable. It is empty if the replica is ephemeral.
@@ -43,6 +46,8 @@ type ages struct {
 	commits histogram
 	stable  atomic.Int64 // when a checkpoint became stable last, Unix nanoseconds; 0 if none has since the start
 	clocks  [group.MaxReplicas]peerClock
+	ordered atomic.Int64 // see Node.OrderedTime
+	ahead   atomic.Int64 // the last ordinal's time less the wall clock, in nanoseconds
 }
 
 // isStable notes that a checkpoint has become stable just now.
@@ -69,6 +74,7 @@ func (a *ages) status(n *Node) Ages {
 		BehindOrdinals: core.ViewWindow(core.Limits{OrdinalWindow: n.cfg.Cluster.Limits.OrdinalWindow}),
 		Commits:        Commits{Times: a.commits.snapshot(), Nanos: a.commits.total.Load()}, Clocks: a.leads(),
 	}
+	s.OrderedLeadS = a.orderedLead(n.keyring.Group().F()).Seconds()
 	if n.shared.Limits().CheckpointTime > 0 {
 		s.Stable = float64(max(a.stable.Load(), n.started.UnixNano())) / float64(time.Second)
 	}
@@ -106,6 +112,14 @@ func (c *peerClock) heard(m *wire.Summary, now time.Time) {
 	default:
 		c.lead.Store(cmp.Or(int64(c.best), 1)) // 0 is not known
 		c.began, c.best = now, lead
+	}
+}
+
+// forgetClocks discards the measurements of peers' clocks, after this machine's clock was set.
+func (a *ages) forgetClocks() {
+	for i := range a.clocks {
+		a.clocks[i].began = time.Time{}
+		a.clocks[i].lead.Store(0)
 	}
 }
 

@@ -1,11 +1,15 @@
 package node
 
 import (
+	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/troubles"
 )
 
 // farClock is from which difference on people are told that two clocks differ. Clients number their updates by the
@@ -59,5 +63,50 @@ func (c *clocks) compare(leads []ClockLead) {
 	}
 }
 
-// compareClocks compares what is known of peers' clocks.
-func (n *Node) compareClocks(clock.Instant) { n.clocks.compare(n.ages.leads()) }
+// compareClocks compares this machine's clock with ordered time and with the peers' clocks.
+func (n *Node) compareClocks(clock.Instant) {
+	switch lead := n.ages.orderedLead(n.clocks.f).Round(time.Second); {
+	case lead > session.Grace:
+		n.troubles.Begin(troubles.Clock, fmt.Sprintf("ordered time is %s ahead of this machine's clock: if the clock is "+
+			"wrong, set it by NTP; otherwise clocks were ahead earlier, and until real time catches up records have future "+
+			"times and timeouts in ordered time take longer", lead))
+		return // peers state ordered time in place of their clocks
+	case lead < -session.Grace:
+		n.troubles.Begin(troubles.Clock, fmt.Sprintf("this machine's clock is %s ahead of ordered time: check NTP on all "+
+			"replicas; if this clock is the wrong one, one more wrong clock or faulty replica may move ordered time into "+
+			"the future, which cannot be undone", -lead))
+	default:
+		n.troubles.End(troubles.Clock)
+	}
+	n.clocks.compare(n.ages.leads())
+}
+
+// OrderedTime is the time of the last executed ordinal, carried forward as by clock.Ordered, in Unix nanoseconds; 0 if
+// there is none. It may be a second old.
+func (n *Node) OrderedTime() int64 { return n.ages.ordered.Load() }
+
+// orderedAt records the ordered time at an instant at which the machine's clock shows wall.
+func (a *ages) orderedAt(o clock.Ordered, now clock.Instant, wall int64) {
+	a.ordered.Store(o.At(now))
+	a.ahead.Store(o.Time - wall)
+}
+
+// orderedLead is how far ordered time is ahead of this machine's clock. An ordinal from the past proves nothing,
+// because the cluster may be idle or the replica behind. So the other direction is taken from the peers' clocks, as
+// ordered time is: the (f+1)-th highest, of at least 2f+1 so that f faulty replicas cannot cause a warning.
+func (a *ages) orderedLead(f int) time.Duration {
+	if ahead := a.ahead.Load(); ahead > 0 {
+		return time.Duration(ahead)
+	}
+	leads := []int64{0} // this replica's
+	for i := range a.clocks {
+		if lead := a.clocks[i].lead.Load(); lead != 0 {
+			leads = append(leads, lead)
+		}
+	}
+	if len(leads) <= 2*f {
+		return 0
+	}
+	slices.Sort(leads)
+	return time.Duration(min(0, leads[len(leads)-1-f]))
+}

@@ -14,7 +14,9 @@ func (n *Node) calendar(now clock.Instant) {
 	l := n.loop
 	j := l.clock.Jumps()
 	wall := l.clock.Wall() + int64(now) + int64(j.Slept) + int64(j.Set)
+	n.ages.orderedAt(l.host.Ordered(), now, wall)
 	if step, moved := l.host.Calendar(now, wall); moved {
+		n.ages.forgetClocks()
 		n.log.Warn("the calendar of this machine has moved, or the machine slept; the replica goes on with the new time",
 			"by", step.Round(time.Millisecond), "slept", j.Slept.Round(time.Millisecond))
 	}

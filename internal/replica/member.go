@@ -42,6 +42,7 @@ func (m member) State() operator.State {
 	}
 	s.Application = cmp.Or(string(m.node.ApplicationKind()), unattached)
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
+	s.Time = m.node.OrderedTime()
 	s.Ends(m.node.Ending())
 	newest := m.node.Newest()
 	if !m.node.Silent() {

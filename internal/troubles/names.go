@@ -12,6 +12,7 @@ const (
 	Path        = "path"         // small packets get through to a peer, and large ones do not
 	Journal     = "journal"      // the log is not on the disk that it was given
 	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
+	Clock       = "clock"        // the machine's clock disagrees with ordered time
 
 	PeerAddresses   = "peer-addresses"    // a peer has other addresses in its cluster.toml
 	PeerOperators   = "peer-operators"    // a peer has another operators.toml
