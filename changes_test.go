@@ -1,6 +1,7 @@
 package prime_test
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"fmt"
 	"os"
@@ -20,6 +21,7 @@ import (
 type operators struct {
 	key ed25519.PrivateKey
 	who reconfig.Operators
+	now time.Time // from which the deadline of a change counts; zero: the clock
 }
 
 // newOperators installs an operator at all replicas.
@@ -29,7 +31,7 @@ func (p *plan) newOperators(tb testing.TB) *operators {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	o := &operators{key, reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public}}}
+	o := &operators{key: key, who: reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public}}}
 	for i := range p.group.N() {
 		path := filepath.Join(p.config(tb, i+1).Dir, reconfig.OperatorsFile)
 		if err := os.WriteFile(path, o.who.Encode(), 0o644); err != nil {
@@ -50,8 +52,8 @@ func (o *operators) change(tb testing.TB, running config.Cluster, edits config.E
 	}
 	next.Epoch++
 	d, err := reconfig.NewDocument(reconfig.Change{
-		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next, Until: time.Now().Add(time.Hour),
-		Absent: away, Operators: o.who,
+		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next,
+		Until: cmp.Or(o.now, time.Now()).Add(time.Hour), Absent: away, Operators: o.who,
 	})
 	if err != nil {
 		tb.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/reconfig"
 )
 
@@ -139,11 +140,15 @@ func (c *changeMakeCmd) carryOut(p *plan, absent []int, key ed25519.PrivateKey) 
 	if err != nil {
 		return err
 	}
+	if lead := time.Until(p.running.now()).Round(time.Second); lead > session.Grace {
+		p.say("ordered time is %s ahead of this machine's clock: the change's deadline is in ordered time", lead)
+	}
 	if err := p.confirm(p.g, "sign this change?"); err != nil {
 		return err
 	}
+	until := c.until(p.running.now())
 	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
-		Before: p.running.Digest(), Next: p.next, Until: c.until(), Absent: absent, Operators: *p.then})
+		Before: p.running.Digest(), Next: p.next, Until: until, Absent: absent, Operators: *p.then})
 	if err != nil {
 		return err
 	}
@@ -166,12 +171,12 @@ func (c *changeMakeCmd) maySignAlone(p *plan, key ed25519.PrivateKey) error {
 	return nil
 }
 
-// until is how long the change is good for.
-func (c *changeMakeCmd) until() time.Time {
+// until is the deadline of a change that is made at now.
+func (c *changeMakeCmd) until(now time.Time) time.Time {
 	if c.Out != "" {
-		return time.Now().Add(cmp.Or(c.Valid, validFile))
+		return now.Add(cmp.Or(c.Valid, validFile))
 	}
-	return time.Now().Add(cmp.Or(c.Valid, validNow))
+	return now.Add(cmp.Or(c.Valid, validNow))
 }
 
 // edits reads what the command line wants to be different.

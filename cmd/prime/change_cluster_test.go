@@ -43,6 +43,7 @@ type seat struct {
 	rules     int
 	executed  uint64
 	doing     string
+	time      int64        // ordered time, as it reports it
 	vote      func() error // nil: it votes
 	decide    func() error // nil: it submits
 }
@@ -143,7 +144,7 @@ func (s *seat) State() operator.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := operator.State{Version: "1.1", Rules: s.rules, Executed: s.executed, Doing: s.doing, Leader: 1,
-		Connected: []int{1, 2, 3, 4}}
+		Connected: []int{1, 2, 3, 4}, Time: s.time}
 	if s.busy {
 		state.Ending = 5
 	}

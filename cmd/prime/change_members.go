@@ -37,6 +37,23 @@ type runningCluster struct {
 	members   []member            // by id
 }
 
+// now is the time against which the cluster checks the deadline of a change: the later of this machine's clock and
+// ordered time. That is the (f+1)-th highest that replicas report, so f faulty ones cannot extend a deadline.
+func (c *runningCluster) now() time.Time {
+	var reported []int64
+	for _, m := range c.members {
+		if m.err == nil {
+			reported = append(reported, m.state.Time)
+		}
+	}
+	slices.Sort(reported)
+	now := time.Now()
+	if at := len(reported) - 1 - c.F; at >= 0 && reported[at] > now.UnixNano() {
+		return time.Unix(0, reported[at])
+	}
+	return now
+}
+
 // ask asks a replica one question.
 func ask[T any](ctx context.Context, r config.Replica, limit time.Duration,
 	question func(*operator.Conn, context.Context) (T, error)) (answer T, err error) {

@@ -131,7 +131,7 @@ func (p *plan) fits(file string) error {
 	case d.Before != p.running.Digest():
 		return usageError(fmt.Errorf("%s was made from another configuration than that of epoch %d, which runs: make the "+
 			"change again", file, p.running.Epoch))
-	case time.Now().After(d.Until):
+	case time.Now().After(d.Until), d.Survivors == nil && p.running.now().After(d.Until):
 		return usageError(fmt.Errorf("%s could be decided until %s: make the change again, with a longer --valid",
 			file, p.until()))
 	}

@@ -84,7 +84,8 @@ func (c *changeMakeCmd) surviveMake(p *plan, edits config.Edits, key ed25519.Pri
 		return err
 	}
 	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
-		Before: p.running.Digest(), Next: p.next, Until: c.until(), Operators: *p.then,
+		Before: p.running.Digest(), Next: p.next, Operators: *p.then,
+		Until: c.until(time.Now()), // replicas check this deadline against their clocks, not against ordered time
 		Survivors: &reconfig.Survivors{Ordinal: chosen.Ordinal, Digest: chosen.Digest,
 			Newest: max(chosen.Ordinal, p.survivors.GivenUpTo), Form: reconfig.FormOf(p.running.Cluster)}})
 	if err != nil {

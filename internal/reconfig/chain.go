@@ -80,7 +80,8 @@ func OpenChain(dir string) (*Chain, error) {
 		case isProposed && err == nil:
 			since := time.Time{}
 			if info, err := e.Info(); err == nil {
-				since = info.ModTime()
+				// The monotonic clock counts from here on, and a file from the future counts as new.
+				since = time.Now().Add(-max(0, time.Since(info.ModTime())))
 			}
 			c.proposed = append(c.proposed, proposal{number, d, since})
 		case isProposed: // others have it, or it was for a newer program, and may never be decided

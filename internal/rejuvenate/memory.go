@@ -120,3 +120,16 @@ func (m *Memory) forget(c Cluster) {
 		}
 	}
 }
+
+// clamp corrects times that were recorded while the clock was ahead. Otherwise a replica would not be the one cleaned
+// longest ago, and a cycle would not end, until real time catches up.
+func (m *Memory) clamp(now time.Time) {
+	if m.Cycle.After(now) {
+		m.Cycle = now
+	}
+	for permanent, when := range m.Cleaned {
+		if when.After(now) {
+			m.Cleaned[permanent] = now.Add(-time.Nanosecond) // before a cycle that begins now
+		}
+	}
+}

@@ -60,6 +60,7 @@ type Schedule struct {
 // cleaned once.
 func (s *Schedule) Run(ctx context.Context) error {
 	m := s.Memory
+	m.clamp(time.Now())
 	if s.Once && m.Cycle.IsZero() {
 		m.Cycle = time.Now()
 	}
@@ -79,6 +80,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		m.clamp(time.Now())
 		next, ok := s.Next(c)
 		if !ok {
 			return s.end()
