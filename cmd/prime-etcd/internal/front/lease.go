@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -74,7 +73,8 @@ func (l leaseService) LeaseTimeToLive(
 			return nil
 		}
 		// The deadline is in ordered time, which may differ a little from this clock.
-		answer.GrantedTTL, answer.TTL = found.TTL, min(max(int64(time.Until(found.Deadline).Seconds()), 0), found.TTL)
+		left := found.Deadline.Sub(l.s.store.Now())
+		answer.GrantedTTL, answer.TTL = found.TTL, min(max(int64(left.Seconds()), 0), found.TTL)
 		for _, key := range found.Keys {
 			answer.Keys = append(answer.Keys, []byte(key))
 		}

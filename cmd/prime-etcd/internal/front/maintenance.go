@@ -45,6 +45,9 @@ func (m maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (an
 		for _, alarm := range v.Alarms() {
 			answer.Errors = append(answer.Errors, alarm.String())
 		}
+		if warning := s.store.ClockWarning(); warning != "" {
+			answer.Errors = append(answer.Errors, warning)
+		}
 		return nil
 	})
 	return answer, err

@@ -161,6 +161,9 @@ func (c standingCollector) Collect(to chan<- prometheus.Metric) {
 		labelled("prime_etcd_liar", "1 for a replica that has sent wrong records in this epoch.", 1,
 			prometheus.Labels{"replica": strconv.Itoa(id)})
 	}
+	to <- prometheus.MustNewConstMetric(prometheus.NewDesc("prime_etcd_ordered_time_lead_seconds",
+		"How far ordered time is ahead of the frontend's clock; negative if that clock is ahead.", nil, nil),
+		prometheus.GaugeValue, s.store.OrderedLead().Seconds())
 	gauge("prime_etcd_connections", "Connections of clients.", int64(s.port.Open()))
 	gauge("prime_etcd_calls", "Calls and streams that are being served.", s.calls.Load())
 }

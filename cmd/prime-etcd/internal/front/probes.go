@@ -99,7 +99,11 @@ func serveProbes(probes ...probe) http.Handler {
 
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	reason := s.illness(r.Context(), r.URL.Query()["exclude"], r.URL.Query().Get("serializable") != "true")
-	body, _ := json.Marshal(map[string]string{"health": fmt.Sprint(reason == ""), "reason": reason})
+	answer := map[string]string{"health": fmt.Sprint(reason == ""), "reason": reason}
+	if warning := s.store.ClockWarning(); warning != "" { // no failure: all frontends may have it at once, for years
+		answer["warning"] = warning
+	}
+	body, _ := json.Marshal(answer)
 	if reason != "" {
 		s.metrics.ill.Inc()
 		http.Error(w, string(body), http.StatusServiceUnavailable)

@@ -86,6 +86,7 @@ func (s *Store) Restore(from io.Reader) error {
 	if s.now, s.parts, s.imported = now, parts, under; under != nil {
 		revisions = &segments.State{}
 	}
+	s.time.Store(now)
 	s.quota.Store(quota)
 	s.install(revisions, &m)
 	return nil

@@ -60,6 +60,7 @@ type Store struct {
 	files *segments.Files
 	view  atomic.Pointer[View]
 	quota atomic.Int64
+	time  atomic.Int64 // a copy of now, for Time
 
 	mu       sync.Mutex // held while the state changes
 	now      int64      // ordered time
@@ -84,6 +85,9 @@ func Open(o Options) (*Store, error) {
 
 // View is the store as it goes on now.
 func (s *Store) View() *View { return s.view.Load() }
+
+// Time is the ordered time of the last record, in Unix milliseconds.
+func (s *Store) Time() int64 { return s.time.Load() }
 
 // Close ends the store's goroutines. Nothing may be delivered afterwards.
 func (s *Store) Close() error { return s.View().kv.Close() }
@@ -140,6 +144,7 @@ func (s *Store) advance(to int64) {
 	}
 	s.View().leases.excuse(s.now, to)
 	s.now = to
+	s.time.Store(to)
 	s.parts = slices.DeleteFunc(s.parts, func(p *partial) bool { return to-p.last > abandoned })
 	if s.imported != nil && to-s.imported.last > abandoned {
 		s.giveUpImport()

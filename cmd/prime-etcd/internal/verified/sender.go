@@ -218,6 +218,7 @@ func (d *sender) dial() bool {
 		c, err := client.Dial(ctx, cfg)
 		if err == nil {
 			cancel()
+			_ = c.Renumber(d.s.life) // numbers from the clock may be too low; it fails only when the copy ends
 			d.client = c
 			close(d.dialed)
 			return true
@@ -258,11 +259,13 @@ func (d *sender) order(ctx context.Context, items []store.Item, how client.Optio
 	d.mu.Lock()
 	d.updates[items[0].ID] = end
 	d.mu.Unlock()
-	_, err := d.client.Submit(ctx, store.EncodeUpdate(time.Now(), items), how)
+	sent := time.Now()
+	_, err := d.client.Submit(ctx, store.EncodeUpdate(d.s.clock.stamp(), items), how)
 	d.mu.Lock()
 	delete(d.updates, items[0].ID)
 	d.mu.Unlock()
 	if context.Cause(ctx) == errSeen {
+		d.s.clock.executed(sent)
 		return errSeen
 	}
 	return err

@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/clock"
 )
 
 // Store is a running copy. Its methods may be called by many goroutines at once.
@@ -29,6 +30,7 @@ type Store struct {
 	store    *store.Store
 	follower *follow.Follower
 	sender   *sender
+	clock    *calendar
 	large    chan struct{} // a token for each request that is under way in parts
 
 	life    context.Context
@@ -38,7 +40,10 @@ type Store struct {
 }
 
 // Start starts a copy and returns at once. It keeps files in a folder that it makes in cfg.Dir.
-func Start(cfg follow.Config) (*Store, error) {
+func Start(cfg follow.Config) (*Store, error) { return start(cfg, time.Now) }
+
+// start is Start with a wall clock.
+func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	if err := store.CheckCluster(cfg.Cluster, config.ClusterFile); err != nil {
 		return nil, err
 	}
@@ -56,6 +61,7 @@ func Start(cfg follow.Config) (*Store, error) {
 	if s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Waiting: s.sender.waiting}); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
+	s.clock = &calendar{wall: wall, ordered: s.store.Time, monotonic: clock.NewReal()}
 	cfg.Dir, cfg.OnChange = dir, s.changed
 	if s.follower, err = follow.Start(cfg, s.store); err != nil {
 		return nil, errors.Join(err, s.store.Close(), os.RemoveAll(dir))
@@ -196,17 +202,18 @@ const (
 func (s *Store) keepTime() {
 	timer := time.NewTimer(look)
 	defer timer.Stop()
-	for {
+	for warned := false; ; {
 		select {
 		case <-timer.C:
 		case <-s.life.Done():
 			return
 		}
+		warned = s.logClock(warned)
 		v, wait := s.View(), look
 		if deadline, some := v.NextDeadline(); some {
 			// The last fifth of a step is for the way, and for ordered time being behind.
 			due := v.LongestStep()/5*4 - time.Since(*s.sender.fresh.Load())
-			ends := time.Until(deadline) + overdue
+			ends := deadline.Sub(s.Now()) + overdue
 			if min(due, ends) <= 0 {
 				s.running.Go(func() { s.sender.tick(s.life) })
 				due, ends = look, max(overdue, -ends/4) // ever more seldom: this clock may be ahead

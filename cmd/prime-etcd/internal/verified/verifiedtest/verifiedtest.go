@@ -61,7 +61,7 @@ func Start(t testing.TB, fronts int) []*verified.Store {
 
 // Replicas starts four replicas, which end with the test, and returns what each front's copy can be started with.
 // forClients makes their ports for clients, r1's first.
-func Replicas(t TB, fronts int, forClients func() net.Listener) []follow.Config {
+func Replicas(t TB, fronts int, forClients func() net.Listener, options ...prime.Option) []follow.Config {
 	t.Helper()
 	c := config.Cluster{Name: "test", F: 1, Auth: config.AuthClient, NoReplicaUpdates: true,
 		Limits: config.DefaultLimits()}
@@ -88,7 +88,7 @@ func Replicas(t TB, fronts int, forClients func() net.Listener) []follow.Config 
 		must(t, err)
 		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, "store")})
 		must(t, err)
-		r, err := prime.Open(cfg, s, prime.WithListeners(l[0], l[1]), prime.WithoutControlSocket())
+		r, err := prime.Open(cfg, s, append(options, prime.WithListeners(l[0], l[1]), prime.WithoutControlSocket())...)
 		must(t, err)
 		t.Cleanup(func() { _, _ = r.CloseNow(), s.Close() }) // work that is left does not matter
 	}

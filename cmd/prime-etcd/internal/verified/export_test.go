@@ -1,0 +1,4 @@
+package verified
+
+// StartWithClock is Start with another wall clock.
+var StartWithClock = start
