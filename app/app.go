@@ -42,8 +42,8 @@ func (f Func) Deliver(batch []Record) [][]byte {
 // Record is one event of the ordered stream. Records are ordered by (Epoch, Ordinal, Index). Every ordinal has at least one:
 // an ordinal that orders no update has a no-op, so whoever sees consecutive ordinals with all their indexes missed nothing.
 //
-// Time never decreases, and f faulty replicas cannot move it past every correct replica's clock. After more than f clocks
-// were ahead, Time is in the future and advances at half speed until real time catches up (docs/clocks.md).
+// Time never decreases, and f faulty replicas cannot move it past every correct replica's clock. After more than f
+// clocks were ahead, Time is in the future and advances at half speed until real time catches up (docs/clocks.md).
 type Record struct {
 	Epoch   uint32   // configuration of the group
 	Ordinal uint64   // place in the total order: 1, 2, 3 …

@@ -70,8 +70,8 @@ func TestResumeOfAnEarlierStart(t *testing.T) {
 	}
 }
 
-// TestRenumber: while ordered time is ten years ahead, a client that asks first has no update refused, and resumes those
-// of an earlier start, whatever a faulty replica answers.
+// TestRenumber: while ordered time is ten years ahead, a client that asks first has no update refused, and resumes
+// those of an earlier start, whatever a faulty replica answers.
 func TestRenumber(t *testing.T) {
 	t.Parallel()
 	ordered := uint64(time.Now().AddDate(10, 0, 0).UnixMicro())
