@@ -177,6 +177,9 @@ func (p *plan) hides() bool {
 	if p.limits.Recon {
 		return false
 	}
+	if p.generated != nil {
+		return true
+	}
 	for i := range p.replicas {
 		for _, name := range p.replicas[i].attacks {
 			if b, ok := attack.Named(name); ok && b.Hides {

@@ -345,6 +345,9 @@ func (w *world) beginRest() {
 	if w.noisy() {
 		w.calm.stage = winding
 	}
+	if w.plan.generated != nil { // its last attack is over
+		w.calm.stage, w.calm.until = winding, w.now
+	}
 }
 
 // freshSeq is a number that the client of the probes has not used, and that is not forgotten.

@@ -9,7 +9,7 @@ import (
 type changes struct {
 	reports  map[reportKey][]*wire.Report // every report that somebody signed, one after the other
 	reported map[wire.Digest]bool         // by digest: what is in reports
-	replays  map[wire.Digest]*replayVariant
+	replays  map[wire.ReplayVote]*replayVariant
 	choices  []*replayVariant // in the order in which they were first mentioned
 }
 
@@ -35,16 +35,18 @@ type replayVariant struct {
 }
 
 func newChanges() changes {
-	return changes{reports: map[reportKey][]*wire.Report{}, reported: map[wire.Digest]bool{}, replays: map[wire.Digest]*replayVariant{}}
+	return changes{reports: map[reportKey][]*wire.Report{}, reported: map[wire.Digest]bool{},
+		replays: map[wire.ReplayVote]*replayVariant{}}
 }
 
 func (l *ledger) replay(view uint64, d wire.Digest) *replayVariant {
-	v := l.replays[d]
+	key := wire.ReplayVote{View: view, Replay: d} // a vote with the right digest and another view does not count
+	v := l.replays[key]
 	if v == nil {
 		n := l.group.N()
 		v = &replayVariant{digest: d, view: view, flooded: make([]group.Set, n), prepares: make([]group.Set, n),
 			committed: make([]group.Set, n)}
-		l.replays[d] = v
+		l.replays[key] = v
 		l.choices = append(l.choices, v)
 	}
 	return v

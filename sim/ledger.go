@@ -16,7 +16,7 @@ type ledger struct {
 	requestKeys  []requestKey // of requests, in the order in which they were first mentioned
 	proposalKeys []proposalKey
 	byDigest     map[wire.Digest]*proposalVariant // of proposals of leaders
-	topView      uint64                           // the highest with a proposal
+	topView      uint64                           // the highest of which a replica has heard a commit certificate
 	inFlight     uint64                           // numbers of a lane that an ordinal may have with a named one
 	floodBytes   int                              // of the offers of a proposal that is flooded
 	changes
@@ -164,7 +164,7 @@ func (l *ledger) said(env *wire.Envelope) {
 		if v := l.proposal(proposalKey{m.View, m.Ordinal}, env.Digest); v.msg == nil {
 			v.msg = m
 			v.eligible, v.named = l.extend(m.Base, m)
-			l.byDigest[env.Digest], l.topView = v, max(l.topView, m.View)
+			l.byDigest[env.Digest] = v
 		}
 	case *wire.Prepare:
 		if m.Incarnations == l.membership {
@@ -218,7 +218,9 @@ func (l *ledger) heard(hearer group.ID, env *wire.Envelope) {
 	case *wire.Commit:
 		if m.Incarnations == l.membership {
 			v := l.proposal(proposalKey{m.View, m.Ordinal}, m.Proposal)
-			v.committed[i] = v.committed[i].With(env.Sender)
+			if v.committed[i] = v.committed[i].With(env.Sender); v.committed[i].Len() >= l.group.Quorum() {
+				l.topView = max(l.topView, m.View)
+			}
 		}
 	case *wire.Certificate:
 		l.heard(hearer, m.PrePrepare)

@@ -57,6 +57,10 @@ type Options struct {
 	// Attacks are what every attacker of the world does, instead of what the seed draws: names of behaviours, see
 	// Attacks. A world whose seed draws no attacker gets one, if its group tolerates any.
 	Attacks []string
+	// Generated makes f replicas generated adversaries, in addition to what Attacks names. They send well-formed
+	// messages of every kind with extreme values, alter and withhold their own messages, and ignore every window and
+	// pace. The group always tolerates a Byzantine replica, so a seed may give another run than without the option.
+	Generated bool
 	// Trace receives one line for everything that happens. nil: nothing is written.
 	Trace io.Writer
 	// Timeout is how long, in real time, the world may take before that counts as a violation. 0: for ever.
@@ -67,10 +71,17 @@ type Options struct {
 // Run runs the world of a seed to its end, or to its first violation.
 func Run(o Options) Report {
 	p := draw(o.Seed)
+	if o.Generated {
+		p = drawTolerant(o.Seed)
+	}
 	if p.rules = cmp.Or(o.rules(), rules.Newest); p.rules >= core.OfferRules {
 		drawOffers(rand.New(rand.NewPCG(o.Seed, 20)), p)
 	}
-	p.force(o.Attacks, o.Seed)
+	if o.Generated {
+		drawGenerated(rand.New(rand.NewPCG(o.Seed, 60)), p, o.Attacks)
+	} else {
+		p.force(o.Attacks, o.Seed)
+	}
 	return run(&o, p, nil)
 }
 

@@ -25,6 +25,8 @@ type plan struct {
 	rules    int         // by number; 0 until the world is made
 	pacing   core.Pacing // of offers
 	ambushes []ambush
+	// Only with Options.Generated.
+	generated *generatedPlan
 	// Only with Options.Mixed.
 	mixed            bool
 	uneven           bool            // the replicas' timers do not fit together, so no latency bound is demanded

@@ -50,6 +50,9 @@ func (n *node) lives() int { return len(n.ends) }
 
 // setupOf is the setup of a node's next process, whose program may be that of an earlier release.
 func (w *world) setupOf(n *node) *setup {
+	if w.plan.generated != nil && !n.correct() {
+		return w.setup.unrestrained()
+	}
 	former := w.setup.rules.Former
 	if w.options.Upgrade == UpgradeRelease2 && n.disk != nil && n.lives() == 0 && former != nil {
 		return w.setup.runBy(former)

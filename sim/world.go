@@ -80,6 +80,9 @@ func newWorld(o *Options, p *plan, machine func(core.Config) (core.Machine, erro
 	if err := w.build(); err != nil {
 		return nil, err
 	}
+	if p.generated != nil {
+		w.wrapGenerated()
+	}
 	w.schedule()
 	return w, nil
 }

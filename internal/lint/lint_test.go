@@ -127,6 +127,8 @@ var mayImport = map[string][]string{
 	"internal/lab": {"config", "internal/bench", "internal/bench/", "internal/group", "transport/emulate/wan"},
 	"internal/attack": {"internal/core", "internal/core/", "internal/sign", "internal/wire", "internal/group",
 		"internal/clock", "internal/trace"},
+	"internal/attack/generate": {"internal/core", "internal/core/", "internal/sign", "internal/wire", "internal/group",
+		"internal/clock"},
 }
 
 // coreRoom is what a sub-protocol may import: never another sub-protocol.
@@ -168,6 +170,8 @@ func TestImports(t *testing.T) {
 				t.Errorf("%s imports %s: %s may not", s.path, p, s.dir)
 			case p == "internal/attack" && s.dir != "sim" && s.dir != "internal/attack" && !slices.Contains(attacking, s.dir):
 				t.Errorf("%s imports the attacks: a program that embeds the library must not contain them", s.path)
+			case p == "internal/attack/generate" && s.dir != "sim":
+				t.Errorf("%s imports the generated adversary: only the simulator may", s.path)
 			case p == "transport/overlay/hostile" && s.dir != "transport/overlay/virtual" && !slices.Contains(attacking, s.dir):
 				t.Errorf("%s imports what hostile nodes do: a program that embeds the library must not contain that", s.path)
 			case slices.Contains(trying, p) && s.path != "cmd/prime/main.go":

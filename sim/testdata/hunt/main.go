@@ -21,6 +21,7 @@ func main() {
 	attack := flag.String("attack", "", "what attackers do, instead of what seeds draw")
 	disks := flag.Bool("disks", false, "replicas are durable, and fall and start again")
 	mixed := flag.Bool("mixed", false, "every replica has local settings of its own")
+	generated := flag.Bool("generated", false, "Byzantine replicas are generated adversaries")
 	upgrade := upgradeFlag()
 	life := flag.Bool("life", false, "lives of years instead of worlds of seconds; with -epochs, clusters that last")
 	epochs := flag.Bool("epochs", false, "clusters that change instead of worlds")
@@ -32,7 +33,8 @@ func main() {
 			*trace, *all)
 		return
 	}
-	o := sim.Options{Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules, Mixed: *mixed}
+	o := sim.Options{Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules, Mixed: *mixed,
+		Generated: *generated}
 	plain(o, *from, *to, *attack, *trace, *all)
 }
 

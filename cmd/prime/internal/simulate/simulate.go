@@ -39,6 +39,7 @@ type Command struct {
 	For            time.Duration `help:"Begin no further world after this long; 0: run all."`
 	Trace          bool          `help:"Print everything that happens on standard error, one world after the other."`
 	Attack         []string      `placeholder:"NAME" help:"What attackers do in every world, instead of what the seeds draw; given several times, all of it. A name that does not exist lists them all."`
+	Generated      bool          `help:"Let f replicas send generated messages with extreme values, and ignore windows."`
 	JSON           bool          `name:"json" help:"End with one JSON object on standard output."`
 	inject.WANFlag
 	experimentFlags
@@ -57,6 +58,7 @@ Example:
   prime sim --seeds 17-17 --trace
   prime sim --seeds 1-200 --attack two-replays
   prime sim --seeds 1-200 --mixed --disks
+  prime sim --seeds 1-200 --generated
   prime sim --life --seeds 1-10
   prime sim --epochs --seeds 1-200
   prime sim --experiment paper --plot curves.svg
@@ -175,6 +177,9 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		return commandline.UsageError(errors.New("give --seeds A-B for worlds, or --experiment paper for a measurement"))
 	case c.Mixed && (c.Experiment != "" || c.Life && !c.Epochs):
 		return commandline.UsageError(errors.New("--mixed: experiments and --life have fixed settings; leave it out"))
+	case c.Generated && (c.Experiment != "" || c.Life || c.Epochs || c.Resets):
+		return commandline.UsageError(
+			errors.New("--generated: not available with --experiment, --life, --epochs or --resets; leave it out"))
 	case c.Experiment != "":
 		if c.WAN != "" {
 			return commandline.UsageError(errors.New("--wan: the experiment has the paper's network: leave it out"))
@@ -270,14 +275,15 @@ func (c *Command) runAll(on *commandline.Invocation, first, last uint64, links *
 		defer close(reports)
 		c.eachSeed(on.Context, first, last, func(seed uint64) {
 			o := sim.Options{Seed: seed, RealSignatures: c.RealSignatures, Timeout: c.SeedTimeout, WAN: links, Attacks: c.Attack,
-				Threshold: bls.Groups, Disks: c.Disks, Rules: c.Rules, Upgrade: c.Upgrade, Mixed: c.Mixed}
+				Threshold: bls.Groups, Disks: c.Disks, Rules: c.Rules, Upgrade: c.Upgrade, Mixed: c.Mixed,
+				Generated: c.Generated}
 			if c.Disks && !c.Mixed {
 				o.App = func(int) app.Application { return new(apps.Digest) } // its results depend on everything before
 			}
 			if c.Trace {
 				o.Trace = on.Err
 			}
-			reports <- sim.Run(o)
+			reports <- runWatched(o)
 		})
 	}()
 	return c.gather(on.Err, reports, last-first+1)
@@ -354,6 +360,9 @@ func (c *Command) gather(w io.Writer, reports <-chan sim.Report, total uint64) r
 			}
 			if c.Mixed {
 				replay += " --mixed"
+			}
+			if c.Generated {
+				replay += " --generated"
 			}
 			if c.Rules != 0 {
 				replay += fmt.Sprintf(" --rules %d", c.Rules)

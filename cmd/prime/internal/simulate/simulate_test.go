@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
+	"github.com/primebft/prime/sim"
 )
 
 // prime has the command that is tested.
@@ -63,5 +65,35 @@ func TestSimUsage(t *testing.T) {
 		if !strings.Contains(r.Err, "--seeds") {
 			t.Errorf("--seeds %q: %q does not name the flag", seeds, r.Err)
 		}
+	}
+}
+
+// TestSimGenerated: --generated selects the generated adversary, and is refused where there is none.
+func TestSimGenerated(t *testing.T) {
+	t.Parallel()
+	r := prime.Run("sim", "--seeds", "48", "--generated", "--trace")
+	first, _, _ := strings.Cut(r.Err, "\n")
+	if r.Code != commandline.ExitDone || !strings.Contains(first, "r1 generated") {
+		t.Errorf("exit code %d, and the trace begins with %q", r.Code, first)
+	}
+	for _, other := range []string{"--life", "--epochs", "--resets"} {
+		r := prime.Run("sim", "--seeds", "1", "--generated", other)
+		if r.Code != commandline.ExitUsage || !strings.Contains(r.Err, "--generated") {
+			t.Errorf("%s: exit code %d, %q", other, r.Code, r.Err)
+		}
+	}
+}
+
+// TestHungRunIsAViolation: a step that never returns is reported with its seed.
+func TestHungRunIsAViolation(t *testing.T) {
+	t.Parallel()
+	hung := make(chan time.Time)
+	r := untilHung(7, hung, func() sim.Report {
+		close(hung)
+		<-t.Context().Done()
+		return sim.Report{}
+	})
+	if r.Violation == nil || r.Seed != 7 {
+		t.Errorf("report of a hung run: %+v", r)
 	}
 }

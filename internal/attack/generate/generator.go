@@ -1,0 +1,193 @@
+// Package generate is a Byzantine replica that follows no script. A Generator makes well-formed, validly signed
+// messages of every kind, with fields drawn at their extremes. An Adversary sends them, and tampers with the messages
+// of its own core. Every choice comes from a Source, so a seed or a fuzzer can drive both.
+//
+// The generator finds fields by reflection, so a new field needs no change here. A new kind needs an entry in
+// prototypes, and a case in Generator.repair if its fields depend on each other. TestEveryFieldReachesItsExtremes fails
+// until it has them.
+package generate
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/wire"
+)
+
+// Source makes every choice. A *rand.Rand is one.
+type Source interface {
+	// IntN returns a number from 0 to n-1.
+	IntN(n int) int
+}
+
+// Bytes is a Source that reads its choices from a fuzzer's input, and returns 0 when none is left.
+type Bytes []byte
+
+// IntN implements Source.
+func (b *Bytes) IntN(n int) int {
+	v := 0
+	for span := 1; span < n && len(*b) > 0; span <<= 8 {
+		v, *b = v<<8|int((*b)[0]), (*b)[1:]
+	}
+	return v % n
+}
+
+// pick returns one of the options.
+func pick[T any](s Source, options ...T) T { return options[s.IntN(len(options))] }
+
+// oneIn returns true once in n times, and false if the source is an exhausted Bytes and n is more than 1.
+func oneIn(s Source, n int) bool { return s.IntN(n) == n-1 }
+
+// Config describes the Byzantine replica and its cluster.
+type Config struct {
+	Self   group.ID
+	Group  group.Group
+	Epoch  uint32
+	Limits core.Limits // of the correct replicas
+	Wire   wire.Limits // likewise
+	Source Source
+	// Keys are the replicas in whose names Sign can sign. Self is one of them.
+	Keys group.Set
+	Sign func(group.ID, wire.Message) *wire.Envelope
+	// SignUpdate makes an update valid: it replaces the client by one that the adversary controls, and signs.
+	SignUpdate func(*wire.Update)
+}
+
+// prototypes has an empty message of every kind, by kind.
+var prototypes = func() (byKind [wire.LastKind + 1]wire.Message) {
+	for _, m := range []wire.Message{
+		&wire.PreorderRequest{}, &wire.PreorderAck{}, &wire.Summary{}, &wire.SummaryMatrix{}, &wire.PrePrepare{},
+		&wire.Prepare{}, &wire.Commit{}, &wire.Fetch{}, &wire.Status{}, &wire.Certificate{}, &wire.Evidence{},
+		&wire.Ping{}, &wire.Pong{}, &wire.RoundTrip{}, &wire.Bound{}, &wire.Turnaround{}, &wire.NewLeader{},
+		&wire.NewLeaderProof{}, &wire.Report{}, &wire.Echo{}, &wire.Ready{}, &wire.StateList{}, &wire.StateShare{},
+		&wire.StateProof{}, &wire.Replay{}, &wire.ReplayPrepare{}, &wire.ReplayCommit{}, &wire.Window{}, &wire.Recall{},
+		&wire.Parts{}, &wire.Checkpoint{}, &wire.CheckpointProof{}, &wire.OutlineAsk{}, &wire.Outline{},
+		&wire.SegmentAsk{}, &wire.Segment{}, &wire.Clock{}, &wire.Abstain{},
+	} {
+		byKind[m.Kind()] = m
+	}
+	return byKind
+}()
+
+// Generator makes messages from the values that it has observed. It is not safe for concurrent use.
+type Generator struct {
+	Config
+	memory
+	limits []uint64 // every limit of the cluster; a receiver may add any of them to a field
+	depth  int      // of embedded messages that are being generated
+}
+
+// NewGenerator returns a generator that has observed nothing.
+func NewGenerator(cfg Config) *Generator {
+	g := &Generator{Config: cfg, memory: newMemory(),
+		limits: []uint64{wire.Spacing, wire.MaxOffers, wire.MaxParts, core.MaxEarly, uint64(cfg.Wire.Window / 4),
+			uint64(core.Kept(cfg.Limits))}}
+	for _, limits := range []any{cfg.Wire, cfg.Limits} {
+		for _, v := range reflect.ValueOf(limits).Fields() {
+			if v.CanInt() && v.Int() > 0 && !slices.Contains(g.limits, uint64(v.Int())) {
+				g.limits = append(g.limits, uint64(v.Int()))
+			}
+		}
+	}
+	return g
+}
+
+// attempts is how often a message is drawn again because the decoder refuses it.
+const attempts = 6
+
+// Generate returns a message of a kind that the decoder accepts, or nil if no attempt gave one. The message is an
+// observed one or is assembled from observed values, and has up to three mutations.
+func (g *Generator) Generate(kind wire.Kind) wire.Message {
+	for range attempts {
+		m := g.template(kind)
+		for range pick(g.Source, 0, 1, 1, 1, 1, 2, 2, 3) {
+			m = g.mutated(m)
+		}
+		if g.wellFormed(m) {
+			return m
+		}
+	}
+	return nil
+}
+
+// Mutate returns a copy of m with one or two mutations that the decoder accepts, or nil if no attempt gave one.
+func (g *Generator) Mutate(m wire.Message) wire.Message {
+	for range attempts {
+		other := g.mutated(m)
+		if oneIn(g.Source, 4) {
+			other = g.mutated(other)
+		}
+		if g.wellFormed(other) {
+			return other
+		}
+	}
+	return nil
+}
+
+// Series returns up to count copies of m in which one number or digest rises by 1 from each to the next.
+func (g *Generator) Series(m wire.Message, count int) (series []wire.Message) {
+	fields := counters(reflect.ValueOf(m).Elem(), nil)
+	if len(fields) == 0 {
+		return nil
+	}
+	field := g.Source.IntN(len(fields))
+	for range count {
+		v := shallowCopy(reflect.ValueOf(m))
+		increment(counters(v.Elem(), nil)[field])
+		g.repair(v.Elem())
+		if m = v.Interface().(wire.Message); !g.wellFormed(m) {
+			break
+		}
+		series = append(series, m)
+	}
+	return series
+}
+
+// template returns an observed message of a kind, or one that is assembled from observed values.
+func (g *Generator) template(kind wire.Kind) wire.Message {
+	if e := g.observed(kind); e != nil && oneIn(g.Source, 2) {
+		return e.Msg
+	}
+	v := reflect.New(reflect.TypeOf(prototypes[kind]).Elem())
+	g.fill(v.Elem(), "")
+	return v.Interface().(wire.Message)
+}
+
+// mutated returns a copy of m with one mutation. The copy shares everything else with m.
+func (g *Generator) mutated(m wire.Message) wire.Message {
+	v := shallowCopy(reflect.ValueOf(m))
+	g.mutate(v.Elem(), "")
+	return v.Interface().(wire.Message)
+}
+
+// wellFormed reports whether receivers can decode m once it is signed.
+func (g *Generator) wellFormed(m wire.Message) bool {
+	_, err := g.Wire.Said(wire.NewEnvelope(wire.Header{Sender: g.Self, Epoch: g.Epoch}, m).Content)
+	return err == nil
+}
+
+// kind returns any kind.
+func (g *Generator) kind() wire.Kind { return wire.Kind(1 + g.Source.IntN(int(wire.LastKind))) }
+
+// maxDepth is how deeply generated messages are embedded in each other.
+const maxDepth = 2
+
+// embedded returns a signed message of a kind for use inside another: an observed one, or a generated one if the
+// generator has the signer's key. Signer 0 means any. It returns nil if there is none.
+func (g *Generator) embedded(kind wire.Kind, signer group.ID) *wire.Envelope {
+	e := g.observedIf(kind, func(e *wire.Envelope) bool { return signer == 0 || e.Sender == signer })
+	if signer == 0 {
+		signer = g.Self
+	}
+	if !g.Keys.Has(signer) || g.depth == maxDepth || e != nil && !oneIn(g.Source, 3) {
+		return e
+	}
+	g.depth++
+	defer func() { g.depth-- }()
+	if m := g.Generate(kind); m != nil {
+		return g.Sign(signer, m)
+	}
+	return e
+}

@@ -1,0 +1,183 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/attack/generate"
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/rules"
+	"github.com/primebft/prime/internal/wire"
+)
+
+// The bits of a scenario of FuzzHost. The two lowest say which of r1 to r4 is Byzantine.
+const (
+	withViewChange = 4 << iota // the first leader is cut off, and later the second
+	withCatchUp                // a replica is cut off, and needs segments or, with withRestart, a checkpoint
+	withRestart                // replicas are durable, and all restart at the end of the fault phase
+	withThreshold              // proofs are threshold signatures, and clients sign their updates
+	withSpray                  // the adversary sends all kinds of messages all the time
+	withLateAttack             // it attacks only while updates are checked against the latency bound
+)
+
+// shortPlan returns a run of four replicas with small windows that takes a few thousand steps.
+func shortPlan(number int, scenario uint8, source generate.Source) *plan {
+	const ms = time.Millisecond
+	at := func(n int) clock.Instant { return clock.Instant(time.Duration(n) * ms) }
+	p := &plan{group: group.MustNew(1, 0), rules: number, stormEnd: at(60), judged: true, check: true,
+		threshold: scenario&withThreshold != 0, auth: scenario&withThreshold != 0,
+		net: netPlan{latencyMin: ms / 2, latencyMax: ms, timelyMax: ms, hiccupMax: ms},
+		limits: core.Limits{UpdateBytes: 64, RequestBytes: 128, RequestUpdates: 3, InFlight: 2, PendingBytes: 64 << 10,
+			Sessions: 64, SessionWindow: 64, OrdinalWindow: 2, History: 2, CheckpointOrdinals: 3, Recon: true},
+		pacing:    core.Pacing{Named: 1 << 20},
+		generated: &generatedPlan{budget: 400, spray: scenario&withSpray != 0, source: source},
+		serve:     servePlan{rounds: 2}}
+	for range p.group.N() {
+		p.replicas = append(p.replicas, replicaPlan{crash: clock.Never, timing: core.Timing{Retransmit: 20 * ms,
+			Fetch: 2 * ms, Suspect: core.Suspect{KLat: 1500, Ping: 20 * ms, Check: 2 * ms, Window: time.Second}}})
+	}
+	faulty := group.FromIndex(int(scenario % 4))
+	p.replicas[faulty.Index()].attacks = []string{generated}
+	p.setLimits()
+	if scenario&withLateAttack != 0 {
+		p.generated.from = serving
+	}
+	if scenario&withViewChange != 0 {
+		p.stormEnd = at(120)
+		p.net.cuts = append(p.net.cuts, cut{from: at(25), until: at(60), side: group.SetOf(1)},
+			cut{from: at(75), until: at(110), side: group.SetOf(2)})
+	}
+	if scenario&withCatchUp != 0 {
+		if scenario&withRestart == 0 {
+			p.limits.History, p.limits.CheckpointOrdinals = 100, 0
+		}
+		p.stormEnd = at(120)
+		behind := group.FromIndex((faulty.Index() + 2) % 4)
+		p.net.cuts = append(p.net.cuts, cut{from: at(2), until: at(100), side: group.SetOf(behind), lost: true})
+	}
+	if scenario&withRestart != 0 {
+		p.disks = make([]diskPlan, p.group.N())
+		for i := range p.disks {
+			p.disks[i].falls = []fall{{at: p.stormEnd - at(3), back: p.stormEnd - at(2), power: i%2 == 0}}
+		}
+	}
+	c := client{id: clientID(1), next: uint64(calendar / 1000)}
+	for i := 0; at(4*i) < p.stormEnd; i++ {
+		c.next++
+		p.work.submissions = append(p.work.submissions, submission{at: at(4 * i), to: group.FromIndex(i % 4),
+			updates: []wire.Update{{Client: c.id, Seq: c.next, Payload: []byte("update")}}})
+	}
+	for i := range 6 {
+		p.serve.load = append(p.serve.load, offering{160 * i, group.FromIndex(i % 4), 1})
+	}
+	return p
+}
+
+// FuzzHost runs the hosts of a small cluster under each protocol version, with all checkers. The input makes every
+// choice of the generated adversary.
+func FuzzHost(f *testing.F) {
+	rng := rand.NewChaCha8([32]byte{})
+	for number := range uint8(rules.Newest) {
+		for _, scenario := range []uint8{withViewChange | withRestart, withCatchUp | withThreshold} {
+			choices := make([]byte, 4096)
+			_, _ = rng.Read(choices)
+			f.Add(number, scenario|withSpray|number%4, choices)
+		}
+	}
+	f.Fuzz(func(t *testing.T, number, scenario uint8, choices []byte) {
+		o := Options{Seed: 1, Rules: 1 + int(number)%rules.Newest}
+		source := generate.Bytes(choices)
+		if r := run(&o, shortPlan(o.Rules, scenario, &source), nil); r.Violation != nil {
+			t.Fatalf("rules %d, %s, at %v: %s", o.Rules, r.World, r.Violation.At, r.Violation.What)
+		}
+	})
+}
+
+// heardKinds is a trace that notes the kinds of messages that correct replicas hear from one replica.
+type heardKinds struct {
+	from  string
+	kinds map[string]bool
+}
+
+var hears = regexp.MustCompile(` hears (\S+) of (r\d) `)
+
+func (h *heardKinds) Write(line []byte) (int, error) {
+	if strings.HasSuffix(string(line), " from "+h.from+"\n") {
+		if m := hears.FindSubmatch(line); m != nil && string(m[2]) == h.from {
+			h.kinds[string(m[1])] = true
+		}
+	}
+	return len(line), nil
+}
+
+// TestNumbersAtTheirEdges: under every protocol version, no generated message crashes or stalls a correct replica. Some
+// messages of every kind pass the verifier.
+func TestNumbersAtTheirEdges(t *testing.T) {
+	notUnderRace(t)
+	t.Parallel()
+	heard := &heardKinds{kinds: map[string]bool{}}
+	reached := map[string]bool{}
+	for number := 1; number <= rules.Newest; number++ {
+		for i, scenario := range []uint8{withViewChange, withCatchUp | withRestart, withViewChange | withThreshold,
+			withCatchUp} {
+			faulty := (1 + number*i) % 4
+			heard.from = group.FromIndex(faulty).String()
+			p := shortPlan(number, scenario|withSpray|uint8(faulty), nil)
+			p.generated.budget = 600
+			o := Options{Seed: uint64(4*number + i), Rules: number}
+			if number == rules.Newest || faulty == 1 { // only r2 can send a REPLAY for view 2
+				o.Trace = heard
+			}
+			r := run(&o, p, nil)
+			if r.Violation != nil {
+				t.Errorf("rules %d, run %d (%s) at %v: %s", number, i, r.World, r.Violation.At, r.Violation.What)
+			}
+			for what, is := range map[string]bool{"a view change": r.Views > 1, "catch-up": r.CaughtUp > 0,
+				"a state transfer": r.Transfers > 0, "a restart": r.Restarts > 0, "the latency bound": r.Held > 0} {
+				reached[what] = reached[what] || is
+			}
+		}
+	}
+	for what, is := range reached {
+		if !is {
+			t.Errorf("no run reaches %s", what)
+		}
+	}
+	for kind := wire.Kind(1); kind <= wire.LastKind; kind++ {
+		if !heard.kinds[kind.String()] {
+			t.Errorf("no %s of the adversary reaches a correct replica", kind)
+		}
+	}
+}
+
+// TestGenerated runs seeds with the generated adversary. Most must check updates against the latency bound, and some
+// must do so while an adversary leads. A seed gives the same run twice.
+func TestGenerated(t *testing.T) {
+	notUnderRace(t)
+	t.Parallel()
+	const seeds = 14
+	bounded, led := 0, 0
+	for seed := uint64(1); seed <= seeds; seed++ {
+		o := Options{Seed: seed, Generated: true}
+		r := Run(o)
+		if r.Violation != nil {
+			t.Errorf("seed %d (%s) at %v: %s", seed, r.World, r.Violation.At, r.Violation.What)
+		}
+		if r.Held > 0 {
+			bounded++
+		}
+		if r.Closest[suffered] > 0 {
+			if led++; led == 1 && Run(o).Hash != r.Hash {
+				t.Errorf("seed %d gives two different runs", seed)
+			}
+		}
+	}
+	if bounded <= seeds/2 || led == 0 {
+		t.Errorf("%d of %d runs check the latency bound, %d under a Byzantine leader", bounded, seeds, led)
+	}
+}
