@@ -56,8 +56,12 @@ func (r *Replica) requestDropped(out *effect.Output) {
 	if r.catchup.Suffices() && r.catchup.Target() >= r.executed()+size {
 		return
 	}
-	for i, needed := range r.order.Expected() { // one ordinal can need all of a lane's window
-		after, last := r.dropped.lanes[i].Due(r.vector[i].Seq, uint64(LaneWindow(r.cfg.Limits)), needed.Seq)
+	needed := r.order.Made(r.executed() + 1) // the next ordinal can need all of a lane's window
+	if needed == nil {
+		needed = r.vector
+	}
+	for i := range r.dropped.lanes {
+		after, last := r.dropped.lanes[i].Due(r.vector[i].Seq, uint64(LaneWindow(r.cfg.Limits)), needed[i].Seq)
 		if after < last {
 			r.preorder.RequestAgain(group.FromIndex(i), after, last, out)
 		}
