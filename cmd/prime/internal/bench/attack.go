@@ -135,6 +135,7 @@ func (c *Command) attackLeg(on *commandline.Invocation, sizes group.Group, x cor
 	if err != nil {
 		return nil, "", commandline.Cause(ctx, err)
 	}
+	warn(on, leg)
 	for _, id := range x.ids { // what it has delivered proves nothing
 		session.Exclude(id)
 	}

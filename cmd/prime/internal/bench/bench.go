@@ -35,6 +35,8 @@ type Command struct {
 	Profile string `placeholder:"DIR" help:"Write a CPU profile of each replica of an own cluster to DIR."`
 	Through string `enum:",socket,port" default:"" hidden:"" help:"How updates enter: by the replicas' control sockets, or by their client ports."`
 	Table   bool   `help:"Measure the table of docs/performance.md and print it; it takes --duration, --rounds, --replicas and --payload."`
+
+	Overload bool `help:"Offer client-signed updates at three times the peak throughput for a minute, to 4 and to 7 replicas."`
 }
 
 // Help is shown below the flags.
@@ -46,6 +48,7 @@ or have lost an acknowledged update. With --auth client the load comes from clie
 Example:
   prime bench --outstanding 1000 --floor --json
   prime bench --dir demo --rate 500 --duration 1m
+  prime bench --overload
   prime bench --idle --duration 10m
   prime bench --transfer 1GiB --kill-half
   prime bench --wan us-wide --replicas 7 --payload 512 --attack "leader delay patient+reconciliation; r2 reconciliation"`
@@ -87,6 +90,8 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	defer stop()
 	debug.SetGCPercent(loadGC)
 	switch {
+	case c.Overload:
+		return c.overload(on)
 	case c.Table:
 		return c.table(on)
 	case len(c.Attack) > 0:
@@ -250,6 +255,7 @@ func (m *measurement) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		warn(m.g, leg)
 		m.legs = append(m.legs, leg)
 		if m.floor == nil {
 			continue

@@ -48,7 +48,7 @@ func (f *StorageFlag) Equip(o *cluster.Options) { o.Node.Storage.Mode = config.S
 // Limits of what can be asked for.
 const (
 	maxDuration = 24 * time.Hour
-	maxClients  = 256
+	MaxClients  = 256 // the largest --clients
 )
 
 // Group is the sizes that were asked for.
@@ -67,8 +67,8 @@ func (f *Flags) Check(n int, limits config.Limits, duration time.Duration) error
 	case f.Payload < 0 || f.Payload > limits.UpdateBytes:
 		return commandline.UsageError(fmt.Errorf("--payload %d: from 0 to %d bytes are possible (limits.update_bytes)",
 			f.Payload, limits.UpdateBytes))
-	case f.Clients < 1 || f.Clients > maxClients:
-		return commandline.UsageError(fmt.Errorf("--clients %d: from 1 to %d are possible", f.Clients, maxClients))
+	case f.Clients < 1 || f.Clients > MaxClients:
+		return commandline.UsageError(fmt.Errorf("--clients %d: from 1 to %d are possible", f.Clients, MaxClients))
 	case f.Rate < 0 || f.Rate > 1e7:
 		return commandline.UsageError(fmt.Errorf("--rate %g: from 0 to 10 million per second are possible", f.Rate))
 	case f.Duration < 100*time.Millisecond || f.Duration > maxDuration:
