@@ -295,6 +295,9 @@ func (s *server) step(in core.Input) {
 		t.stepTime += time.Since(begin)
 		t.steps++
 	}
+	for _, p := range s.out.Certified {
+		s.verifier.Certified(p.ID, p.Digest)
+	}
 	for i := range s.out.Sends {
 		switch send := s.out.Sends[i]; {
 		case send.Signed != nil:

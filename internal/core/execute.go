@@ -2,7 +2,6 @@ package core
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
@@ -169,12 +168,16 @@ type progress struct{ ordinals, bytes int }
 
 // EndBy says which updates end the epoch: a checkpoint is due right after one. The answer depends on nothing but the
 // update and the time of its ordinal, and is the same at all replicas.
-func (r *Replica) EndBy(decides func(payload []byte, ordered int64) bool) { r.decides = decides }
+func (r *Replica) EndBy(decides func(u *wire.Update, ordered int64) bool) { r.decides = decides }
 
 // ends reports whether the epoch ends by an update of an ordinal.
 func (r *Replica) ends(d *effect.Delivery) bool {
-	decides := func(u wire.Update) bool { return r.decides(u.Payload, d.Time) }
-	return r.decides != nil && slices.ContainsFunc(d.Updates, decides)
+	for k := range d.Updates {
+		if r.decides != nil && r.decides(&d.Updates[k], d.Time) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkpoint is the state to be kept if a checkpoint is due after an ordinal. What was executed decides that, so it is

@@ -87,7 +87,7 @@ type Replica struct {
 
 	past *past // of the step of an earlier life that the replica is being reminded of; nil while it lives
 
-	decides func(payload []byte, ordered int64) bool `image:"-"` // see EndBy; nil: nothing ends the epoch
+	decides func(u *wire.Update, ordered int64) bool `image:"-"` // see EndBy; nil: nothing ends the epoch
 	meant   func(payload []byte) bool                `image:"-"` // see Meant
 }
 
@@ -153,7 +153,7 @@ func (r *Replica) preorderConfig() preorder.Config {
 		Ahead: LaneWindow(*l), PendingBytes: l.PendingBytes, Parts: l.Recon,
 		Request: t.Request, Ack: t.Ack, Summary: t.Summary, Propose: t.Propose, Fetch: t.Fetch, Wall: c.Wall,
 		Coalescing: c.Pacing.Coalescing, Eager: c.Pacing.Eager, OfferBytes: c.ownNamedBytes() / 2,
-		Unfit: r.needsFreshTime,
+		Retransmit: t.Retransmit, Unfit: r.needsFreshTime,
 	}
 }
 

@@ -74,7 +74,7 @@ func (r *Replica) notice(now clock.Instant, out *effect.Output) {
 func (r *Replica) resume(now clock.Instant, m *Resumed, out *effect.Output) {
 	t := m.Timing
 	r.cfg.Timing, r.cfg.Wall = t, m.Wall
-	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, t.Propose, t.Fetch)
+	r.preorder.Resume(m.Wall, t.Request, t.Ack, t.Summary, t.Propose, t.Fetch, t.Retransmit)
 	r.floor = clock.Ordered{} // instants before an absence say nothing about the time that has passed
 	r.keepTime(now)
 	r.order.Resume(t.Matrix, t.Propose, t.Patience())

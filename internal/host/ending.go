@@ -20,9 +20,11 @@ const Filler = "prime: nothing, so that a checkpoint becomes due, version 1"
 
 // Succession is what a host asks about the next epoch.
 type Succession interface {
-	// Decides reports whether an update ends the epoch, and by which change. ordered is the time of its ordinal. The
+	// Ends reports whether an update ends the epoch, and by which change. ordered is the time of its ordinal. The
 	// answer depends on nothing but that and the cluster's configuration.
-	Decides(payload []byte, ordered int64) (change [32]byte, ok bool)
+	Ends(u *wire.Update, ordered int64) (change [32]byte, ok bool)
+	// Examine does the verification that Ends needs ahead of time, and keeps the verdict in the update.
+	Examine(u *wire.Update) (verified int)
 	// Meant reports whether an update was meant to decide, whether it does or not, in this epoch or an earlier one.
 	Meant(payload []byte) bool
 	// Carry makes of the core's state after the cut the one with which the next epoch begins. It fails while the change is
@@ -89,7 +91,7 @@ func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 			if h.end.Decided != 0 {
 				break
 			}
-			if change, ok := h.cfg.Next.Decides(d.Updates[k].Payload, d.Time); ok {
+			if change, ok := h.cfg.Next.Ends(&d.Updates[k], d.Time); ok {
 				h.end.Change, h.end.Decided = change, d.Ordinal
 				h.ends()
 			}

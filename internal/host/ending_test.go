@@ -15,9 +15,11 @@ import (
 // succession is one in which an update that says "decided" ends the epoch.
 type succession struct{ unknown bool }
 
-func (*succession) Decides(payload []byte, _ int64) (change [32]byte, ok bool) {
-	return [32]byte{1}, string(payload) == "decided"
+func (*succession) Ends(u *wire.Update, _ int64) (change [32]byte, ok bool) {
+	return [32]byte{1}, string(u.Payload) == "decided"
 }
+
+func (*succession) Examine(*wire.Update) int { return 0 }
 
 func (*succession) Meant(payload []byte) bool { return string(payload) == "decided" }
 

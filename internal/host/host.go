@@ -90,19 +90,21 @@ func assemble(cfg assembly) (*Host, error) {
 // use makes a core this host's.
 func (h *Host) use(c rules.Core) {
 	h.core, h.machine = c, c
-	if r, ok := c.(*core.Replica); ok {
-		r.Meant(func(payload []byte) bool { return !h.legacy && h.cfg.Next.Meant(payload) })
+	ends := func(u *wire.Update, ordered int64) bool {
+		if h.legacy {
+			return false
+		}
+		_, ok := h.cfg.Next.Ends(u, ordered)
+		return ok
 	}
-	if e, ok := c.(interface {
+	switch c := c.(type) {
+	case *core.Replica:
+		c.Meant(func(payload []byte) bool { return !h.legacy && h.cfg.Next.Meant(payload) })
+		c.EndBy(ends)
+	case interface {
 		EndBy(func([]byte, int64) bool)
-	}); ok {
-		e.EndBy(func(payload []byte, ordered int64) bool {
-			if h.legacy {
-				return false
-			}
-			_, ok := h.cfg.Next.Decides(payload, ordered)
-			return ok
-		})
+	}: // the core of release 2, which only replays logs
+		c.EndBy(func(payload []byte, ordered int64) bool { return ends(&wire.Update{Payload: payload}, ordered) })
 	}
 }
 

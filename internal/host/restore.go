@@ -29,6 +29,7 @@ type Past struct {
 // was taken, and a Jump to the checkpoint that the application goes on from. last is the instant of the last input: the
 // replica's clock goes on from there, and the next call has to be Resume.
 func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) error) (last clock.Instant, err error) {
+	past.Limits.Examine = h.cfg.Next.Examine // the log has no verdicts, and some of its requests are executed later
 	replay := record.NewReplay(h.cfg.Header, past.Complete, past.Limits, past.Do)
 	j, by := h.journal, past.Start.Rules
 	j.extent = past.Log.Extent()
@@ -53,6 +54,9 @@ func (h *Host) Restore(past *Past, each func(*record.Entry, *effect.Output) erro
 		h.legacy = e.In < j.log.StandardFrom
 		if j.early.unclean = !e.Stopped; e.Stopped {
 			return nil
+		}
+		for i := range e.Input.Submit {
+			h.cfg.Next.Examine(&e.Input.Submit[i])
 		}
 		out.Reset()
 		if err := h.relive(replay, &e, &out); err != nil {
@@ -95,7 +99,7 @@ func (h *Host) missedDecision(all []effect.Delivery) error {
 	}
 	for i := range all {
 		for _, u := range all[i].Updates {
-			if _, ok := h.cfg.Next.Decides(u.Payload, all[i].Time); ok {
+			if _, ok := h.cfg.Next.Ends(&u, all[i].Time); ok {
 				return fmt.Errorf("%w: an earlier release ran with WithTransport and missed the end of the epoch at ordinal "+
 					"%d; discard the application's state, run prime recover, and start the replica without WithTransport",
 					ErrMissedDecision, all[i].Ordinal)

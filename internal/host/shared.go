@@ -150,6 +150,6 @@ func (s *Shared) Keyring(shares threshold.Group) (*sign.Keyring, error) {
 // so that the core does not have to. cache is the number of verified summaries that it remembers.
 func (s *Shared) Verifier(keys *sign.Keyring, scheme sign.Scheme, cache int) *sign.Verifier {
 	v := sign.NewVerifier(keys, scheme, cache)
-	v.Examine(func(u *wire.Update) int { return s.ballot.Examine(u.Payload) })
+	v.Examine(s.ballot.Examine)
 	return v
 }

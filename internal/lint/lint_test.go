@@ -88,7 +88,7 @@ var mayImport = map[string][]string{
 	"internal/release1/core":   append([]string{"internal/release1/core/"}, coreRoom...),
 	"internal/host": {"internal/core", "internal/core/", "internal/record", "internal/rules", "internal/wire",
 		"internal/group", "internal/clock", "internal/reconfig", "internal/sign", "config", "storage", "threshold"},
-	"internal/reconfig": {"config", "internal/durable", "internal/group", "internal/saved"},
+	"internal/reconfig": {"config", "internal/durable", "internal/group", "internal/saved", "internal/wire"},
 	"internal/identity": {"config", "internal/identity/tpm"},
 
 	"internal/identity/tpm": {},

@@ -61,6 +61,8 @@ type loop struct {
 	ends     func(*host.Output)              // sees everything that concerns the end of the epoch, before anything leaves
 	tickAt   clock.Instant                   // when next
 
+	certified func(wire.PreorderID, wire.Digest) // see sign.Verifier.Certified
+
 	now     clock.Instant
 	timer   *time.Timer
 	armed   clock.Instant // what timer is set to
@@ -92,6 +94,9 @@ type loop struct {
 	pending   atomic.Int64              // bytes of own clients' updates inside the core
 	steps     histogram                 // how long steps took
 	inputs    [inputKinds]atomic.Uint64 // steps by kind of input
+
+	waiting atomic.Int64 // number of own clients' updates inside the core that are not introduced
+	window  atomic.Int64 // see core.Replica.Window; 0 if the core has no flow control
 
 	drains   []chan<- struct{}
 	answered func(executed uint64) bool // what is up to that ordinal of this replica's updates has been answered
@@ -318,10 +323,18 @@ func (l *loop) flush() {
 	if out.Failed != nil {
 		l.broke(out.Failed)
 	}
-	l.outlet.flush(l.now, out)
-	_, bytes := l.host.Core().Pending()
-	l.pending.Store(int64(bytes))
+	// First, or the answer to a request for dropped messages could meet the old window.
 	l.inbox.Progress(l.host.Core().Progress())
+	l.outlet.flush(l.now, out)
+	for i := range out.Certified {
+		l.certified(out.Certified[i].ID, out.Certified[i].Digest)
+	}
+	updates, bytes := l.host.Core().Pending()
+	l.waiting.Store(int64(updates))
+	l.pending.Store(int64(bytes))
+	if c, ok := l.host.Core().(*core.Replica); ok {
+		l.window.Store(int64(c.Window()))
+	}
 }
 
 // lastWrite has everything written that the core was given, and ends the journal.

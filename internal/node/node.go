@@ -334,6 +334,7 @@ func (n *Node) assembleLoop(replica *host.Host, real *clock.Real, signer *sign.S
 		events: newMailbox[func(clock.Instant)](),
 		poke:   make(chan struct{}, 1), ask: make(chan chan<- standing), drain: make(chan chan<- struct{}),
 		aside: make(chan func()), answered: n.records.Answered, journal: n.journal, broke: n.broke,
+		certified: n.verifier.Certified,
 	}
 	n.loop.watchers = []func(clock.Instant){n.calendar, n.passed, n.answer, n.compareClocks, n.tellConvicted, n.remembers,
 		n.lookForAnswers, n.fillAgain, n.updates.tick}

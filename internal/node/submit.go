@@ -26,7 +26,7 @@ func (n *Node) Submit(u wire.Update) error {
 	if limit := n.cfg.Cluster.Limits.UpdateBytes; len(u.Payload) > limit {
 		return fmt.Errorf("%w: it has %d bytes and the cluster's update_bytes is %d", ErrOversized, len(u.Payload), limit)
 	}
-	if n.Ballot().False(u.Payload) {
+	if n.Ballot().False(&u) {
 		return fmt.Errorf("%w: it says that it ends epoch %d, and not as many replicas as a change needs have signed it; "+
 			"change the cluster with prime change", ErrFalseDecision, n.epoch)
 	}

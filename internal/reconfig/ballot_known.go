@@ -2,41 +2,13 @@ package reconfig
 
 import (
 	"crypto/ed25519"
-	"crypto/sha256"
-	"sync"
-	"sync/atomic"
+
+	"github.com/primebft/prime/internal/wire"
 )
 
-// A decision has the signatures of a quorum in it, and anybody may submit what looks like one. So they are verified
-// where updates arrive, in parallel, and whoever brings them waits for it. Whoever executes them looks up the verdict.
-
-// mostKnown is how many verdicts a ballot remembers of late, and as many from before these.
-const mostKnown = 1 << 16
-
-// verdicts is which payloads, by their SHA-256, have the votes of a quorum and which have not. The zero value is ready.
-type verdicts struct {
-	mu          sync.Mutex
-	now, before map[[32]byte]bool
-	late        atomic.Uint64 // see Late
-}
-
-func (v *verdicts) get(payload *[32]byte) (good, known bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if good, known = v.now[*payload]; !known {
-		good, known = v.before[*payload]
-	}
-	return good, known
-}
-
-func (v *verdicts) add(payload *[32]byte, good bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.now == nil || len(v.now) >= mostKnown {
-		v.now, v.before = map[[32]byte]bool{}, v.now
-	}
-	v.now[*payload] = good
-}
+// A reconfiguration certificate holds the signatures of a quorum, and any client or replica can submit an update that
+// looks like one. The signatures are verified where the update arrives, at its sender's expense. The verdict stays with
+// the update, where no other message can displace it, and execution only reads it.
 
 // Claims reports whether an update says that it ends this epoch, without a look at its votes.
 func (b *Ballot) Claims(payload []byte) bool {
@@ -46,43 +18,54 @@ func (b *Ballot) Claims(payload []byte) bool {
 
 // False reports whether an update says that it ends this epoch and has not the votes of a quorum. No correct replica
 // introduces such an update, but those of release 2 do for their clients, so it convicts nobody.
-func (b *Ballot) False(payload []byte) bool {
-	d, ok := parseDecision(payload)
-	if !ok || d.Epoch != b.epoch {
-		return false
-	}
-	good, _ := b.voted(payload, &d)
-	return !good
+//
+// It examines the update if that has not been done.
+func (b *Ballot) False(u *wire.Update) bool {
+	b.Examine(u)
+	return u.Verdict == wire.InvalidVotes
 }
 
-// Examine finds out ahead of time what Decides will ask, and returns how many signatures that took.
-func (b *Ballot) Examine(payload []byte) (verified int) {
-	if d, ok := parseDecision(payload); ok && d.Epoch == b.epoch {
-		_, verified = b.voted(payload, &d)
+// Examine sets the verdict of an update that claims to end this epoch, unless it has one. It returns the number of
+// signatures that it verified: at most those of a quorum.
+func (b *Ballot) Examine(u *wire.Update) (verified int) {
+	d, ok := parseDecision(u.Payload)
+	if !ok || d.Epoch != b.epoch || u.Verdict != wire.Unverified {
+		return 0
+	}
+	good, verified := b.count(&d)
+	if u.Verdict = wire.InvalidVotes; good {
+		u.Verdict = wire.ValidVotes
 	}
 	return verified
 }
 
-// Late is how many signatures Decides had to verify, because nobody had examined the updates, or that was forgotten.
-func (b *Ballot) Late() uint64 { return b.known.late.Load() }
+// Ends is Decides for an update that is being executed. It verifies nothing if the update has been examined, and gives
+// the same answer if it has not.
+func (b *Ballot) Ends(u *wire.Update, ordered int64) (change [32]byte, ok bool) {
+	d, ok := parseDecision(u.Payload)
+	if !ok || d.Epoch != b.epoch || ordered > d.Until.UnixNano() {
+		return change, false
+	}
+	good := u.Verdict == wire.ValidVotes
+	if u.Verdict == wire.Unverified {
+		var verified int
+		good, verified = b.count(&d)
+		b.late.Add(uint64(verified))
+	}
+	if !good {
+		return change, false
+	}
+	return d.Change, true
+}
 
-// voted reports whether a quorum has voted for what a payload says, and how many signatures it verified to know that:
-// none if it is known, and at most those of a quorum.
-func (b *Ballot) voted(payload []byte, d *Decision) (good bool, verified int) {
+// Late returns the number of signatures that Ends has verified because an update had not been examined.
+func (b *Ballot) Late() uint64 { return b.late.Load() }
+
+// count reports whether a quorum has voted for a decision. It verifies votes until one is wrong.
+func (b *Ballot) count(d *Decision) (good bool, verified int) {
 	if len(d.Votes) != b.quorum {
 		return false, 0
 	}
-	key := sha256.Sum256(payload)
-	if good, known := b.known.get(&key); known {
-		return good, 0
-	}
-	good, verified = b.count(d)
-	b.known.add(&key, good)
-	return good, verified
-}
-
-// count verifies votes until one is wrong.
-func (b *Ballot) count(d *Decision) (good bool, verified int) {
 	statement := voteStatement(b.cluster, d.Epoch, d.Change, d.Until.UnixNano())
 	last := 0
 	for _, v := range d.Votes {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/wire"
 )
 
 // TestExaminedUpdatesCostNothing: whoever executes an update that looks like a decision verifies no signature if that
@@ -39,22 +40,25 @@ func TestExaminedUpdatesCostNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			late := c.verified
+			u, late := &wire.Update{Payload: c.payload}, 2*c.verified
 			if examined {
-				if n := ballot.Examine(c.payload); n != c.verified {
+				if n := ballot.Examine(u); n != c.verified {
 					t.Errorf("%s: %d signatures are verified ahead, want %d", what, n, c.verified)
+				}
+				if n := ballot.Examine(u); n != 0 {
+					t.Errorf("%s: %d signatures are verified a second time", what, n)
 				}
 				late = 0
 			}
 			for range 2 { // the core asks, and then the host
-				if _, ok := ballot.Decides(c.payload, 0); ok != c.decides {
+				if _, ok := ballot.Ends(u, 0); ok != c.decides {
 					t.Errorf("%s, examined %v: it decides: %v", what, examined, ok)
 				}
 			}
 			if n := ballot.Late(); n != uint64(late) {
 				t.Errorf("%s, examined %v: %d signatures are verified late, want %d", what, examined, n, late)
 			}
-			if ballot.False(c.payload) != c.untrue {
+			if ballot.False(u) != c.untrue {
 				t.Errorf("%s is taken for a false decision: %v", what, !c.untrue)
 			}
 		}

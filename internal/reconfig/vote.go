@@ -7,9 +7,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/wire"
 )
 
 const (
@@ -130,7 +132,7 @@ type Ballot struct {
 	epoch   uint32 // that the decision begins
 	quorum  int
 	keys    map[int]ed25519.PublicKey
-	known   verdicts
+	late    atomic.Uint64 // see Late
 }
 
 // NewBallot is the ballot of an epoch.
@@ -147,17 +149,9 @@ func NewBallot(running config.Cluster) (*Ballot, error) {
 }
 
 // Decides reports whether an update, ordered at that time in Unix nanoseconds, decides a change, and which. For other
-// updates it compares a prefix. For one that pretends to be a decision it verifies at most the signatures of a quorum,
-// and none if it has been examined.
+// updates it compares a prefix. For one that pretends to be a decision it verifies at most the signatures of a quorum.
 func (b *Ballot) Decides(payload []byte, ordered int64) (change [32]byte, ok bool) {
-	d, ok := parseDecision(payload)
-	if !ok || d.Epoch != b.epoch || ordered > d.Until.UnixNano() {
-		return change, false
-	}
-	good, verified := b.voted(payload, &d)
-	b.known.late.Add(uint64(verified))
-	if !good {
-		return change, false
-	}
-	return d.Change, true
+	u := wire.Update{Payload: payload}
+	b.Examine(&u)
+	return b.Ends(&u, ordered)
 }

@@ -181,7 +181,9 @@ func (t *epochRuntime) serve(r *Replica) error {
 	if err != nil {
 		return err
 	}
-	t.gateway, err = gateway.Start(l, t.gatewayConfig(r), backend{t.node})
+	cfg, admission := t.gatewayConfig(r), t.node.Admission()
+	cfg.Capacity = admission.Capacity
+	t.gateway, err = gateway.Start(l, cfg, backend{t.node, admission})
 	return err
 }
 
@@ -196,7 +198,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
 		Votes:         ballot.Claims,
 		Verify: func(u *wire.Update) bool {
-			return verifier.VerifyUpdate(self, u) == nil && !ballot.False(u.Payload)
+			return verifier.VerifyUpdate(self, u) == nil && !ballot.False(u)
 		},
 		UpdateBytes: t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,

@@ -281,10 +281,13 @@ func (r *Replica) Err() error {
 }
 
 // backend is the node as the clients' port sees it.
-type backend struct{ node *node.Node }
+type backend struct {
+	node      *node.Node
+	admission *node.Admission
+}
 
 func (b backend) Submit(u wire.Update) error {
-	err := b.node.Submit(u)
+	err := b.admission.Submit(u)
 	switch {
 	case err == nil:
 		return nil

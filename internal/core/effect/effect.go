@@ -38,6 +38,10 @@ type Output struct {
 	// Told is ordinals that were executed because others told them.
 	Told []Told
 
+	// Certified is requests that have a preorder certificate and have not arrived. A correct replica has verified their
+	// updates, so this one need not. The owner may ignore it.
+	Certified []wire.AckPart
+
 	// Past says that the step is one of an earlier life, of which the replica is reminded: it decides nothing, because
 	// what it decided then comes as core.Facts.
 	Past bool
@@ -53,7 +57,7 @@ func (o *Output) Reset() {
 	o.Sends, o.Deliver, o.Refused = o.Sends[:0], o.Deliver[:0], o.Refused[:0]
 	o.Jobs, o.Evidence, o.Events = o.Jobs[:0], o.Evidence[:0], o.Events[:0]
 	o.Stable, o.Lacks, o.Diverged, o.Took, o.Told = nil, nil, nil, nil, nil
-	o.Met, o.Past = 0, false
+	o.Met, o.Past, o.Certified = 0, false, o.Certified[:0]
 }
 
 // Emit records an event.

@@ -66,7 +66,7 @@ func TestCoalescing(t *testing.T) {
 		s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4), UpdateBytes: 100,
 			RequestBytes: 1000, RequestUpdates: 100, EagerBytes: 1000, InFlight: 64, Ahead: 200, PendingBytes: 1 << 20,
 			Request: time.Hour})
-		s.Resume(0, c.interval, 0, 0, 0, 0) // after which the intervals of this start count
+		s.Resume(0, c.interval, 0, 0, 0, 0, 0) // after which the intervals of this start count
 		for _, e := range c.events {
 			var out effect.Output
 			if e.executed > 0 {

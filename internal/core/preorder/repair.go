@@ -18,6 +18,7 @@ import (
 func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Output) {
 	self := s.cfg.Self.Index()
 	s.releaseOld(now.Add(-interval/2), out)
+	interval = s.flow.repeatInterval(interval)
 	var moving group.Set
 	for j := range s.peers {
 		if p := &s.peers[j]; p.acked > 0 && now < p.acked.Add(interval/2) {
@@ -116,7 +117,7 @@ func (s *State) fetchMissing(now clock.Instant, out *effect.Output) {
 			if !missing {
 				continue
 			}
-			if at.askAt <= now && s.comes(now, l, seq, at) {
+			if at.askAt <= now && (s.comes(now, l, seq, at) || s.unverified(now, l, seq, at)) {
 				at.askAt = now.Add(s.cfg.Fetch)
 			} else if at.askAt <= now {
 				s.ask(wants, i, seq, at, digest)

@@ -53,9 +53,10 @@ func cost(u *wire.Update) int {
 	return len(u.Payload) + UpdateCost
 }
 
-// roomToIntroduce reports whether there is something to introduce and the in-flight window is open.
+// roomToIntroduce reports whether there is something to introduce and the in-flight windows are open.
 func (s *State) roomToIntroduce() bool {
-	return len(s.pending) > 0 && s.sent-s.lanes[s.cfg.Self.Index()].executed < uint64(s.cfg.InFlight)
+	return len(s.pending) > 0 && s.sent-s.lanes[s.cfg.Self.Index()].executed < uint64(s.cfg.InFlight) &&
+		s.flow.free() > 0
 }
 
 // Eager is how many own requests may be on their way before one that is not full waits for one of them to be executed.
@@ -81,6 +82,9 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 		crowded := s.crowded()
 		count, bytes := s.cut(crowded)
 		full := count == s.cfg.RequestUpdates || count < len(s.pending)
+		if signed(s.pending) && count == s.flow.free() { // the rest of the window may be a sliver
+			full = false
+		}
 		if !full && (crowded || now < s.introduceAt()) {
 			return
 		}
@@ -102,6 +106,7 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 func (s *State) send(now clock.Instant, m *wire.PreorderRequest, out *effect.Output) {
 	s.sent, s.coalescing.since = m.Seq, 0
 	s.request.Done(now)
+	s.flow.sent(now, m)
 	out.Sends = append(out.Sends, effect.Send{To: s.offer(now, m), Class: wire.Bounded, Msg: m})
 	out.Emit(trace.Event{Kind: trace.RequestSent, Origin: s.cfg.Self, Seq: m.Seq})
 }
@@ -112,9 +117,13 @@ func (s *State) cut(large bool) (count, bytes int) {
 	if !large {
 		most = s.cfg.EagerBytes
 	}
+	updates := s.cfg.RequestUpdates
+	if signed(s.pending) {
+		updates = min(updates, s.flow.window()/windowRequests, s.flow.free())
+	}
 	for i := range s.pending {
 		u := &s.pending[i]
-		if count == s.cfg.RequestUpdates || (count > 0 && payload+len(u.Payload) > most) {
+		if count == updates || (count > 0 && payload+len(u.Payload) > most) {
 			break
 		}
 		count++
@@ -148,6 +157,7 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 			return
 		}
 		at.request = env
+		l.noteLag(now, at, m)
 	case at.request.Digest == env.Digest && !at.proven():
 		at.request = env // from now on it can be passed on
 		return
@@ -170,6 +180,7 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 // rise moves the held and preordered marks of a lane as far as they go.
 func (s *State) rise(i int, out *effect.Output) {
 	l := &s.lanes[i]
+	s.reportCertified(i, out)
 	for at := l.slots.At(l.held + 1); at != nil && at.request != nil; at = l.slots.At(l.held + 1) {
 		l.held++
 	}

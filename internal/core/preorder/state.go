@@ -37,6 +37,7 @@ type Config struct {
 	Summary        time.Duration
 	Propose        time.Duration // between two proposals of a leader
 	Fetch          time.Duration
+	Retransmit     time.Duration
 	Wall           int64         // Unix nanoseconds at Instant 0
 	Coalescing     time.Duration // 0: coalescingWait
 	Eager          int           // 0: Eager
@@ -59,6 +60,7 @@ type State struct {
 	sent         uint64 // own requests introduced
 	coalescing   coalescing
 	offers       offers
+	flow         flow
 
 	summarized wire.Vector   // vector of the last summary we sent
 	number     uint64        // its number
@@ -81,6 +83,9 @@ type originLog struct {
 	wanted                            uint64   // somebody waits for acknowledgements up to here; see offer.go
 	named                             uint64   // the last number that was executed by name, in this life
 	streams                           []stream // of parts, by sender; nil: none came
+
+	certified uint64        // up to where reportCertified has looked
+	lag       time.Duration // how long signed requests have recently waited to be verified; see noteLag
 }
 
 // stream is the parts of a lane that one sender sends.
@@ -135,8 +140,8 @@ func New(cfg Config) *State {
 func (s *State) Calendar(wall int64) { s.cfg.Wall = wall }
 
 // Resume goes on with other intervals, and a calendar that knows how long this replica was away.
-func (s *State) Resume(wall int64, request, ack, summary, propose, fetch time.Duration) {
-	s.cfg.Wall, s.cfg.Fetch = wall, fetch
+func (s *State) Resume(wall int64, request, ack, summary, propose, fetch, retransmit time.Duration) {
+	s.cfg.Wall, s.cfg.Fetch, s.cfg.Retransmit = wall, fetch, retransmit
 	s.request, s.ack, s.summary = clock.Pacer{Interval: request}, clock.Pacer{Interval: ack}, summaries(summary, propose)
 }
 
@@ -337,6 +342,7 @@ func (s *State) Deadline() clock.Instant {
 
 // Advance sends what is due: requests, acks, a summary, fetches.
 func (s *State) Advance(now clock.Instant, out *effect.Output) {
+	s.adaptWindow(now)
 	s.introduce(now, out)
 	s.release(now, out)
 	if s.ack.Due(now) && s.toAck() {

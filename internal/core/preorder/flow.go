@@ -1,0 +1,121 @@
+package preorder
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/wire"
+)
+
+// Flow control for updates that clients sign (docs/adr/0056-overload.md). Every replica verifies every such update, and
+// a full in-flight window holds many seconds of that work. Peers would take the wait for loss and send copies, which
+// add to the work. So an origin keeps only as many signed updates in flight as the cluster executes within a target
+// latency. None of this state is logged: it decides only when a request is sent.
+
+const (
+	// firstWindow is the number of signed updates that may be in flight before any latency has been measured.
+	firstWindow = 512
+	// leastWindow is added to every computed window. It guarantees progress, and makes the windows of origins that
+	// compete for the same CPUs converge to equal sizes.
+	leastWindow = 64
+	// windowRequests is the least number of requests that a window is divided into, so that peers verify one while
+	// another is ordered, and acknowledgements arrive steadily.
+	windowRequests = 4
+)
+
+// flow is an origin's flow control. The zero value is ready.
+type flow struct {
+	flights  []flight      // own requests with signed updates that are not executed, oldest first
+	inFlight int           // updates in flights
+	limit    int           // of inFlight; 0: firstWindow
+	least    time.Duration // lowest latency of a request so far; 0: none was measured
+	last     time.Duration // latency of the newest executed request
+}
+
+// flight is one own request with signed updates.
+type flight struct {
+	seq      uint64
+	updates  int
+	inFlight int // when it was sent, including its own updates
+	sent     clock.Instant
+}
+
+// signed reports whether updates carry client signatures. All of a cluster's do or none, except a transfer point, which
+// is always the first of a request.
+func signed(updates []wire.Update) bool {
+	return len(updates) > 0 && updates[len(updates)-1].Sig != wire.Signature{}
+}
+
+func (f *flow) window() int { return cmp.Or(f.limit, firstWindow) }
+
+// free is the number of signed updates that may be introduced now. It is negative after the window has shrunk.
+func (f *flow) free() int { return f.window() - f.inFlight }
+
+// sent records an own request.
+func (f *flow) sent(now clock.Instant, m *wire.PreorderRequest) {
+	if signed(m.Updates) {
+		f.inFlight += len(m.Updates)
+		f.flights = append(f.flights, flight{m.Seq, len(m.Updates), f.inFlight, now})
+	}
+}
+
+// Window returns the number of signed updates of own clients that may be in flight.
+func (s *State) Window() int { return s.flow.window() }
+
+// adaptWindow removes executed requests from the window and resizes it. A request that left with k updates in flight
+// and took d shows that the cluster executes at least k/d updates of this origin per unit of time.
+func (s *State) adaptWindow(now clock.Instant) {
+	f, executed := &s.flow, s.lanes[s.cfg.Self.Index()].executed
+	for ; len(f.flights) > 0 && f.flights[0].seq <= executed; f.flights = f.flights[1:] {
+		one := f.flights[0]
+		f.inFlight -= one.updates
+		f.last = max(now.Sub(one.sent), time.Microsecond)
+		f.least = min(cmp.Or(f.least, f.last), f.last)
+		// On a slow network the target follows the latency without load, or the window could not fill the path.
+		target := min(max(s.cfg.Retransmit/2, 2*f.least), s.cfg.Retransmit)
+		fits := int64(one.inFlight) * target.Microseconds() / f.last.Microseconds()
+		limit := leastWindow + int(min(fits, int64(s.cfg.InFlight)*int64(s.cfg.RequestUpdates)))
+		if f.last <= target { // a small estimate may only mean that little was submitted
+			limit = max(limit, f.window())
+		}
+		f.limit = limit
+	}
+}
+
+// repeatInterval returns the retransmission interval. It is longer while own signed requests are slow, or so many are
+// in flight that they may be: a peer that has not acknowledged them is probably still verifying them.
+func (f *flow) repeatInterval(interval time.Duration) time.Duration {
+	least := interval
+	if f.inFlight > leastWindow {
+		least *= 4
+	}
+	return min(max(least, 4*f.last), 8*interval)
+}
+
+// noteLag records how long after the first news of it a signed request has arrived. Acknowledgements and proposals
+// overtake requests that wait to be verified, so under load a request is known long before it is here.
+func (l *originLog) noteLag(now clock.Instant, at *slot, m *wire.PreorderRequest) {
+	if signed(m.Updates) {
+		l.lag = max(now.Sub(at.seen), l.lag-l.lag/8)
+	}
+}
+
+// unverified reports whether a missing request is probably here already and waits to be verified, so that fetching it
+// would bring a second copy. A request that a proposal needs is never taken for that: the latency bound covers it.
+func (s *State) unverified(now clock.Instant, l *originLog, seq uint64, at *slot) bool {
+	return seq > l.needed && now < at.seen.Add(2*min(l.lag, s.cfg.Retransmit))
+}
+
+// reportCertified tells the owner which requests of a lane were certified before they arrived. The window follows the
+// fastest quorum, so a slower replica keeps up only because it does not verify these.
+func (s *State) reportCertified(i int, out *effect.Output) {
+	l := &s.lanes[i]
+	l.certified = max(l.certified, l.preordered)
+	for at := l.slots.At(l.certified + 1); at != nil && at.bound; at = l.slots.At(l.certified + 1) {
+		if l.certified++; at.request == nil {
+			out.Certified = append(out.Certified, wire.AckPart{ID: s.id(i, l.certified), Digest: at.digest, Certified: true})
+		}
+	}
+}

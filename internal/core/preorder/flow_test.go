@@ -1,0 +1,122 @@
+package preorder
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/wire"
+)
+
+const retransmit = 500 * time.Millisecond
+
+// origin is r1 of four with so many updates waiting, signed or not.
+func origin(updates int, sig wire.Signature) *State {
+	s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4), UpdateBytes: 100,
+		RequestBytes: 1 << 20, RequestUpdates: 1024, EagerBytes: 1 << 20, InFlight: 64, Ahead: 128, PendingBytes: 1 << 30,
+		Parts: true, Fetch: fetch, Retransmit: retransmit})
+	s.Take(slices.Repeat([]wire.Update{{Client: wire.ClientID{1}, Sig: sig}}, updates))
+	return s
+}
+
+// introduced advances s, and returns how many updates it introduces.
+func introduced(s *State, now clock.Instant) (updates int) {
+	var out effect.Output
+	s.Advance(now, &out)
+	for _, send := range out.Sends {
+		if m, ok := send.Msg.(*wire.PreorderRequest); ok {
+			updates += len(m.Updates)
+		}
+	}
+	return updates
+}
+
+// TestWindowFollowsLatency: in each round all that is in flight is executed after the same latency.
+func TestWindowFollowsLatency(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		latencies []time.Duration
+		want      []int // updates introduced after each
+	}{
+		"a fast cluster":   {[]time.Duration{25 * ms, 250 * ms}, []int{64 + 5120, 64 + 5184}},
+		"a slow network":   {[]time.Duration{400 * ms, 400 * ms}, []int{64 + 640, 64 + 880}},
+		"saturated":        {[]time.Duration{125 * ms, 1000 * ms}, []int{64 + 1024, 64 + 272}},
+		"after a stall":    {[]time.Duration{time.Hour, 25 * ms}, []int{64, 64 + 640}},
+		"no time has gone": {[]time.Duration{0}, []int{12_000 - firstWindow}},
+	} {
+		s, now := origin(12_000, wire.Signature{1}), clock.Instant(1)
+		if got := introduced(s, now); got != firstWindow || s.Deadline() != clock.Never {
+			t.Fatalf("%s: %d updates at first, and the next step is at %d", name, got, s.Deadline())
+		}
+		for i, latency := range c.latencies {
+			now, s.lanes[0].executed = now.Add(latency), s.sent
+			if got := introduced(s, now); got != c.want[i] {
+				t.Errorf("%s: %d updates after round %d, want %d", name, got, i+1, c.want[i])
+			}
+		}
+	}
+	if got := introduced(origin(12_000, wire.Signature{}), 1); got != 12_000 {
+		t.Errorf("%d unsigned updates are introduced, want all", got)
+	}
+}
+
+// TestWaitingRequestIsFetchedLater: where signed requests arrive 150 ms after their acknowledgements, the next one is
+// fetched after twice that, but in the usual time once a proposal needs it.
+func TestWaitingRequestIsFetchedLater(t *testing.T) {
+	t.Parallel()
+	const ms = clock.Instant(time.Millisecond)
+	for needed, want := range map[bool]clock.Instant{false: 300 * ms, true: 20 * ms} {
+		s := origin(0, wire.Signature{})
+		var out effect.Output
+		acknowledge := func(now clock.Instant, seq uint64) *wire.Envelope {
+			e := say(2, &wire.PreorderRequest{Seq: seq, Updates: []wire.Update{{Sig: wire.Signature{1}}}})
+			for _, id := range []group.ID{2, 3} {
+				s.OnAck(now, say(id, &wire.PreorderAck{Parts: []wire.AckPart{{ID: s.id(1, seq), Digest: e.Digest}}}), &out)
+			}
+			return e
+		}
+		s.OnRequest(151*ms, acknowledge(ms, 1), &out)
+		begin := 1000 * ms
+		if acknowledge(begin, 2); needed {
+			s.Expect(begin, wire.Vector{{}, {Incarnation: 1, Seq: 2}, {}, {}})
+		}
+		now := begin
+		for ; now < 2*begin; now += ms {
+			out.Reset()
+			s.Advance(now, &out)
+			if slices.ContainsFunc(out.Sends, func(s effect.Send) bool { return s.Msg.Kind() == wire.KindFetch }) {
+				break
+			}
+		}
+		if now-begin != want {
+			t.Errorf("needed %v: it is fetched after %v, want %v", needed, now.Sub(begin), time.Duration(want))
+		}
+	}
+}
+
+// TestSlowRequestIsRepeatedLater: a signed request is not repeated within twice the latency of the one before it, but
+// it is repeated.
+func TestSlowRequestIsRepeatedLater(t *testing.T) {
+	t.Parallel()
+	s := origin(0, wire.Signature{})
+	var out effect.Output
+	now, latency := clock.Instant(1), 600*time.Millisecond
+	for seq := range uint64(2) {
+		now, s.lanes[0].executed = now.Add(latency), seq
+		s.Take([]wire.Update{{Sig: wire.Signature{1}}})
+		introduced(s, now)
+		s.OnRequest(now, say(1, &wire.PreorderRequest{Seq: seq + 1}), &out)
+	}
+	for _, after := range []time.Duration{2*latency - 1, 2 * latency} {
+		out.Reset()
+		s.Repeat(now.Add(after), retransmit, &out)
+		repeated := slices.ContainsFunc(out.Sends, func(s effect.Send) bool { return s.Signed != nil })
+		if repeated != (after == 2*latency) {
+			t.Errorf("after %v it is repeated: %v", after, repeated)
+		}
+	}
+}
