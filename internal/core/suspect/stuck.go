@@ -9,14 +9,12 @@ import (
 // stuck is the first ordinal that is accepted and not ordered. A leader can propose in time and still keep a quorum
 // from voting, so the wait for the votes counts as its turnaround too.
 //
-// A correct leader cannot make others vote. Therefore the wait counts only while a quorum answers every ping, only
-// beyond a share of the Window and the time to retransmit a lost vote, and only while it lasts: an outage leaves
-// nothing that is held against the leader.
+// A correct leader cannot make others vote. Therefore the wait counts only while a quorum answers every ping, and
+// only beyond a share of the Window and the time to retransmit a lost vote.
 type stuck struct {
 	ordinal uint64 // 0: there is none
 	since   clock.Instant
-	late    time.Duration // how much of its wait counts
-	ping    uint64        // the last ping that a quorum has answered in time during the wait
+	ping    uint64 // the last ping that a quorum has answered in time during the wait
 }
 
 // follow starts the time anew when the first ordinal that is not ordered changes.
@@ -39,5 +37,6 @@ func (s *State) quorumAnswered(p *ping, trip time.Duration) {
 	if p.seq != u.ping+1 {
 		u.since = max(u.since, p.at)
 	}
-	u.ping, u.late = p.seq, max(0, p.at.Sub(u.since)-allowed)
+	u.ping = p.seq
+	s.measure(p.at.Sub(u.since) - allowed)
 }

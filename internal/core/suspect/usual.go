@@ -70,9 +70,8 @@ func (s *State) owe(now clock.Instant) {
 }
 
 // turnaround is what this replica reports of the leader: the longest turnaround in this window or the one before. All
-// that it was overdue for beyond what it may be in a window makes that window's longer. An ordinal that is
-// stuck counts while it is.
-func (s *State) turnaround() time.Duration { return max(s.previous, s.longest+s.excess, s.stuck.late) }
+// that it was overdue for beyond what it may be in a window makes that window's longer.
+func (s *State) turnaround() time.Duration { return max(s.previous, s.longest+s.excess) }
 
 // Ordinal is how long it takes of late until an accepted proposal is ordered; 0 if none has been timed yet. One that
 // took very long does not count for those after it.
