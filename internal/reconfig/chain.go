@@ -37,6 +37,7 @@ type Chain struct {
 	dir      string
 	mu       sync.Mutex
 	begun    []*Document // by epoch, without gaps
+	digests  [][32]byte  // of begun: a lookup, which any peer may request, hashes nothing
 	gone     gone        // what is known of those before
 	proposed []proposal  // the oldest first
 	there    bool        // the folder is, durably
@@ -46,6 +47,7 @@ type Chain struct {
 type proposal struct {
 	number int // in the file's name
 	d      *Document
+	digest [32]byte
 	since  time.Time // when it was kept
 }
 
@@ -83,7 +85,7 @@ func OpenChain(dir string) (*Chain, error) {
 				// The monotonic clock counts from here on, and a file from the future counts as new.
 				since = time.Now().Add(-max(0, time.Since(info.ModTime())))
 			}
-			c.proposed = append(c.proposed, proposal{number, d, since})
+			c.proposed = append(c.proposed, proposal{number, d, d.Digest(), since})
 		case isProposed: // others have it, or it was for a newer program, and may never be decided
 		case err != nil:
 			return nil, err
@@ -97,6 +99,9 @@ func OpenChain(dir string) (*Chain, error) {
 		if err := follows(c.begun[i], d); err != nil {
 			return nil, err
 		}
+	}
+	for _, d := range c.begun {
+		c.digests = append(c.digests, d.Digest())
 	}
 	return c, nil
 }
@@ -193,7 +198,7 @@ func (c *Chain) Keep(d *Document) error {
 }
 
 func (c *Chain) keep(d *Document) error {
-	p := proposal{1, d, time.Now()}
+	p := proposal{1, d, d.Digest(), time.Now()}
 	if last := len(c.proposed) - 1; last >= 0 {
 		p.number = c.proposed[last].number + 1
 	}
@@ -252,14 +257,12 @@ func (c *Chain) Find(digest [32]byte) *Document {
 
 func (c *Chain) find(digest [32]byte) *Document {
 	for _, p := range c.proposed {
-		if p.d.Digest() == digest {
+		if p.digest == digest {
 			return p.d
 		}
 	}
-	for _, d := range slices.Backward(c.begun) {
-		if d.Digest() == digest {
-			return d
-		}
+	if i := slices.Index(c.digests, digest); i >= 0 {
+		return c.begun[i]
 	}
 	return nil
 }
@@ -280,7 +283,7 @@ func (c *Chain) Begin(d *Document) error {
 	if err := c.write(begunFile(d), d.Encode()); err != nil {
 		return err
 	}
-	c.begun = append(c.begun, d)
+	c.begun, c.digests = append(c.begun, d), append(c.digests, d.Digest())
 	c.dropAll(func(other *Document) bool { return other.Change.Epoch <= d.Change.Epoch })
 	c.shorten()
 	return nil

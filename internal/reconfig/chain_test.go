@@ -116,6 +116,12 @@ func TestOldChangesGo(t *testing.T) {
 		if len(kept) < 16 || len(kept) > 20 || kept[len(kept)-1].Digest() != all[39].Digest() {
 			t.Errorf("%d changes are kept", len(kept))
 		}
+		for i, d := range all {
+			found := c.Find(d.Digest())
+			if (found != nil) != (i >= 40-len(kept)) || found != nil && found.Digest() != d.Digest() {
+				t.Errorf("the lookup of change %d is wrong", i)
+			}
+		}
 		if first := reconfig.FirstEpoch(cfg, c); first != 1 {
 			t.Errorf("the stream began in epoch %d", first)
 		}

@@ -82,7 +82,7 @@ func (c *Chain) shorten() {
 	for _, d := range old {
 		_ = os.Remove(filepath.Join(c.dir, begunFile(d))) // the next start tries again
 	}
-	c.gone, c.begun = g, slices.Clone(c.begun[len(old):])
+	c.gone, c.begun, c.digests = g, slices.Clone(c.begun[len(old):]), slices.Clone(c.digests[len(old):])
 }
 
 // first is the epoch before the first change that was ever kept here; false if there was none.
