@@ -5,11 +5,10 @@ import (
 	"context"
 	"crypto"
 	"crypto/ed25519"
-	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/primebft/prime/internal/clientwire"
 	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/saved"
 )
 
 const (
@@ -30,7 +30,8 @@ const (
 // an answer, or when it was not used for a minute, it is of no use any more.
 type Conn struct {
 	mu     sync.Mutex
-	conn   *tls.Conn
+	conn   net.Conn
+	raw    net.Conn // below TLS: closing it does not block
 	in     *bufio.Reader
 	broken bool // nothing more can be asked
 }
@@ -58,7 +59,7 @@ func (r *Address) Dial(ctx context.Context, own crypto.Signer) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Conn{conn: conn, in: bufio.NewReader(conn)}, nil
+	return &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn)}, nil
 }
 
 // Close ends the connection.
@@ -152,14 +153,14 @@ var errNoAnswer = errors.New("the replica's answer lacks what it was asked for")
 func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	stop := context.AfterFunc(ctx, func() { c.conn.NetConn().Close() })
+	stop := context.AfterFunc(ctx, func() { c.raw.Close() })
 	defer stop()
 	q.Version = version
 	a, err := c.exchange(q, limit)
 	switch {
 	case err != nil:
 		c.broken = true
-		c.conn.NetConn().Close()
+		c.raw.Close()
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -193,8 +194,8 @@ func (c *Conn) exchange(q *question, limit int) (*answer, error) {
 		return nil, err
 	}
 	var a answer
-	if err = json.Unmarshal(text, &a); err != nil {
-		return nil, fmt.Errorf("the replica's answer cannot be read: %w", err)
+	if err = saved.LenientJSON(text, &a); err != nil {
+		return nil, fmt.Errorf("the replica's answer cannot be read: %s", printable(err.Error()))
 	}
 	return &a, nil
 }

@@ -15,10 +15,10 @@ const (
 	SmallFrame   = smallFrame
 	MaxFrame     = maxFrame
 	MostLarge    = mostLarge
+	HoldTime     = holdTime
+	WorkRate     = workRate
+	WorkBurst    = workBurst
 )
-
-// Large is how many places of large questions are taken.
-func Large() int { return len(large) }
 
 // ChainOf is Chain that ends after so many bytes.
 func (c *Conn) ChainOf(ctx context.Context, most int) ([]*reconfig.Document, error) {

@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -136,55 +135,6 @@ func TestBadQuestions(t *testing.T) {
 	}
 	if err := <-ended; err == nil {
 		t.Error("a question without end ended in good order")
-	}
-}
-
-// TestLargeQuestions: of those who send large questions, only a few are read at once. The others wait for as long as
-// they are connected, and small questions are answered meanwhile.
-func TestLargeQuestions(t *testing.T) {
-	var begun atomic.Int64
-	ask := func() (net.Conn, chan error) {
-		conn, ended := talk(&member{})
-		if _, err := conn.Write(binary.LittleEndian.AppendUint32(nil, operator.SmallFrame+1)); err != nil {
-			t.Fatal(err)
-		}
-		go func() {
-			if _, err := conn.Write([]byte{' '}); err == nil { // the first byte of the question is read
-				begun.Add(1)
-			}
-		}()
-		return conn, ended
-	}
-	ends := map[net.Conn]chan error{}
-	for range operator.MostLarge {
-		conn, ended := ask()
-		ends[conn] = ended
-	}
-	gatewaytest.Eventually(t, "all places are taken", func() bool { return begun.Load() == operator.MostLarge })
-	waiting, ended := ask()
-	small, smallEnded := talk(&member{})
-	for range 40 {
-		if err := say(small, `{"ask": "state"}`); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := hear(small); err != nil {
-			t.Fatal(err)
-		}
-	}
-	waiting.Close()
-	if err := <-ended; err == nil {
-		t.Error("half a question ended in good order")
-	}
-	if n := begun.Load(); n != operator.MostLarge {
-		t.Errorf("%d large questions were read at once", n)
-	}
-	ends[small] = smallEnded
-	for conn, ended := range ends {
-		conn.Close()
-		<-ended
-	}
-	if n := operator.Large(); n != 0 {
-		t.Errorf("%d places are still taken", n)
 	}
 }
 

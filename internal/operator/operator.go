@@ -116,21 +116,34 @@ type answer struct {
 
 // write sends one question or answer.
 func write(conn net.Conn, v any) error {
+	frame, err := encode(v)
+	if err != nil {
+		return err
+	}
+	return send(conn, frame)
+}
+
+// encode returns the frame of a question or an answer.
+func encode(v any) ([]byte, error) {
 	frame := bytes.NewBuffer(make([]byte, headSize))
 	e := json.NewEncoder(frame)
 	e.SetEscapeHTML(false) // it would make documents longer
 	if err := e.Encode(v); err != nil {
-		return err
+		return nil, err
 	}
 	size := frame.Len() - headSize
 	if size > maxFrame {
-		return fmt.Errorf("%d bytes are too many to be sent: the most is %d", size, maxFrame)
+		return nil, fmt.Errorf("%d bytes are too many to be sent: the most is %d", size, maxFrame)
 	}
 	binary.LittleEndian.PutUint32(frame.Bytes(), uint32(size))
+	return frame.Bytes(), nil
+}
+
+func send(conn net.Conn, frame []byte) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(frameTime)); err != nil {
 		return err
 	}
-	_, err := conn.Write(frame.Bytes())
+	_, err := conn.Write(frame)
 	return err
 }
 

@@ -3,7 +3,6 @@ package operator
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,35 +11,76 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/quota"
 	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/saved"
 )
 
+// questionRate is how many questions a second of one connection are answered.
+const questionRate = 50
+
+// Costs of questions, in units of one byte of JSON that is read or written. See docs/request-costs.md.
 const (
-	questionRate = 50          // questions a second of one connection that are answered
-	mostLarge    = 4           // questions and answers larger than smallFrame in memory, of all connections
-	placeCheck   = time.Second // between two looks whether who waits for one of these places is still connected
+	workRate  = 16 << 20 // a second, shared by package quota
+	workBurst = 4 << 20
+	baseCost  = 16 << 10 // of every question
+	// A question pays for one verification for each signatureBytes of its size, up to maxSignatures: those of all
+	// replicas and all operators.
+	signatureCost  = 4 << 10
+	signatureBytes = 80
+	maxSignatures  = 128
+	// listedKeyCost is charged for each client and reader in the configuration, for questions that may hash it.
+	listedKeyCost = 256
 )
 
-// large has the places of large questions and answers.
-var large = make(chan struct{}, mostLarge)
+// cost is what a question of size bytes is charged before it is read.
+func cost(size int) int {
+	return baseCost + size + signatureCost*min(size/signatureBytes, maxSignatures)
+}
+
+// Server has the limits that all connections to one replica share.
+type Server struct {
+	work       *quota.Limiter
+	large      largeSlots
+	configCost int
+}
+
+// NewServer returns the server of a replica in one epoch.
+func NewServer(cluster config.Cluster) *Server {
+	return &Server{work: quota.New(workRate, workBurst),
+		configCost: listedKeyCost * (len(cluster.Clients) + len(cluster.Readers))}
+}
+
+// Charged returns the sum of all costs that were charged.
+func (s *Server) Charged() int64 { return s.work.Charged() }
 
 // conversation is one connection on which questions are answered.
 type conversation struct {
+	server *Server
+	party  quota.Party
+	gone   <-chan struct{} // closed when this side has closed the connection
 	conn   net.Conn
 	in     *bufio.Reader
 	member Member
 	next   chan error // nil when the first byte of the next question is here, or why there will be none
-	placed bool       // has a place of large
+	slot   *slot      // for a large frame; nil if it holds none
 	// challenge is what a replica has to sign that wants to be renewed; nil: none was asked for.
 	challenge *[32]byte
 	reader    func(*bufio.Reader) // takes the connection over after this answer; nil: nobody does
 }
 
-// Serve answers the questions on a connection, whose TLS handshake is done, until the other side ends it or breaks a
-// rule. It closes the connection.
+// Serve is Server.Serve for a connection that shares its limits with no other.
 func Serve(conn net.Conn, m Member) error {
+	return NewServer(config.Cluster{}).Serve(conn, m, quota.Party{}, nil)
+}
+
+// Serve answers the questions on a connection, whose TLS handshake is done, until the other side ends it or breaks a
+// rule. It charges them to party, and closes the connection. If the caller closes the connection, it must close gone.
+func (s *Server) Serve(conn net.Conn, m Member, party quota.Party, gone <-chan struct{}) error {
 	defer conn.Close()
-	c := &conversation{conn: conn, in: bufio.NewReader(conn), member: m, next: make(chan error, 1)}
+	c := &conversation{server: s, party: party, gone: gone, conn: conn, in: bufio.NewReader(conn), member: m,
+		next: make(chan error, 1)}
 	pace := rate.NewLimiter(questionRate, questionRate)
 	err := c.await()
 	for err == nil {
@@ -70,10 +110,10 @@ func (c *conversation) await() error {
 
 // answer answers the question whose first byte is here.
 func (c *conversation) answer() {
-	defer c.leavePlace()
 	q, err := c.read()
 	if err != nil {
-		_ = write(c.conn, &answer{Version: version, Error: err.Error()}) // perhaps nobody is there any more
+		c.releaseSlot()
+		_ = c.reply(&answer{Error: err.Error()}) // perhaps nobody is there any more
 		c.next <- err
 		return
 	}
@@ -90,13 +130,25 @@ func (c *conversation) answer() {
 	if err != nil {
 		a.Error, a.Later = err.Error(), errors.Is(err, ErrLater)
 	}
-	a.Version = version
-	if write(c.conn, a) != nil {
+	if c.reply(a) != nil {
 		c.conn.Close() // which ends await
 	}
 	if a.then != nil {
 		a.then()
 	}
+}
+
+// reply charges for an answer and sends it.
+func (c *conversation) reply(a *answer) error {
+	defer c.releaseSlot()
+	a.Version, a.Error = version, a.Error[:min(len(a.Error), maxText)] // an error may quote the question
+	frame, err := encode(a)
+	if err != nil {
+		return err
+	}
+	c.server.work.Charge(c.party, len(frame))
+	c.server.large.transferring(c.slot, len(frame))
+	return send(c.conn, frame)
 }
 
 func (c *conversation) read() (*question, error) {
@@ -107,51 +159,51 @@ func (c *conversation) read() (*question, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = c.takePlace(size); err != nil {
+	if !c.server.work.Wait(c.gone, c.party, cost(size)) {
+		return nil, net.ErrClosed
+	}
+	if err = c.acquireSlot(size); err != nil {
 		return nil, err
 	}
 	if err = c.conn.SetReadDeadline(time.Now().Add(frameTime)); err != nil {
 		return nil, err
 	}
 	text := make([]byte, size)
+	c.server.large.transferring(c.slot, size)
 	if _, err = io.ReadFull(c.in, text); err != nil {
 		return nil, err
 	}
+	c.server.large.transferring(c.slot, 0)
 	var q question
-	if err = json.Unmarshal(text, &q); err != nil {
+	if err = saved.LenientJSON(text, &q); err != nil {
 		return nil, fmt.Errorf("this is not a question: %w", err)
 	}
 	return &q, nil
 }
 
-// takePlace waits until there is a place for so many bytes, if they need one. It fails if this side closes the
-// connection meanwhile.
-func (c *conversation) takePlace(size int) error {
-	if size <= smallFrame {
+// acquireSlot waits for a slot if a frame of this size needs one.
+func (c *conversation) acquireSlot(size int) error {
+	if size <= smallFrame || c.slot != nil {
 		return nil
 	}
-	for !c.placed {
-		select {
-		case large <- struct{}{}:
-			c.placed = true
-		case <-time.After(placeCheck):
-		}
-		if err := c.conn.SetWriteDeadline(time.Now().Add(frameTime)); err != nil {
-			return err
-		}
+	if c.slot = c.server.large.acquire(c.gone, c.party, c.conn); c.slot == nil {
+		return net.ErrClosed
 	}
 	return nil
 }
 
-func (c *conversation) leavePlace() {
-	if c.placed {
-		<-large
-		c.placed = false
+func (c *conversation) releaseSlot() {
+	if c.slot != nil {
+		c.server.large.release(c.slot)
+		c.slot = nil
 	}
 }
 
 func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, err error) {
 	a = &answer{}
+	if q.Ask == askVote || q.Ask == askRenew || q.Ask == askSeal || q.Ask == askSurvive {
+		c.server.work.Charge(c.party, c.server.configCost)
+	}
 	switch q.Ask {
 	case askState:
 		s := c.member.State()
@@ -194,7 +246,7 @@ func (c *conversation) show(d *reconfig.Document, a *answer) error {
 	if d == nil {
 		return nil
 	}
-	if err := c.takePlace(d.Size()); err != nil {
+	if err := c.acquireSlot(d.Size()); err != nil {
 		return err
 	}
 	a.Change = d.Encode()

@@ -30,6 +30,7 @@ type epochRuntime struct {
 	gateway    *gateway.Gateway // nil if it serves no clients
 	asked      *gateway.Asked   // what other replicas ask at the port for replicas
 	readers    *reader.Server
+	ports      ports
 	barriers   barriers
 	trials     trials       // of changes that may begin the next epoch
 	attested   attestations // checkpoints that it has signed for backups
@@ -62,7 +63,7 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *marker.Fol
 	if err != nil {
 		return nil, err
 	}
-	t := &epochRuntime{cfg: cfg, group: g, asked: asked, stateLost: make(chan struct{})}
+	t := &epochRuntime{cfg: cfg, group: g, asked: asked, ports: newPorts(cfg.Cluster), stateLost: make(chan struct{})}
 	t.lifecycle, err = o.newLifecycle(cfg, a, changes, roll)
 	if err != nil {
 		return nil, errors.Join(err, net.Close())
@@ -173,7 +174,7 @@ func (t *epochRuntime) scheme() (sign.Scheme, error) {
 
 // serve begins to take clients' updates, and to answer other replicas.
 func (t *epochRuntime) serve(r *Replica) error {
-	t.asked.Begin(member{t, r}.serve)
+	t.asked.Begin(member{t, r}.servePeerPort)
 	if r.opening.clients == nil {
 		return nil
 	}
@@ -195,6 +196,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		Cluster: t.cfg.Cluster.ID, Epoch: t.cfg.Cluster.Epoch, Replica: self, Group: t.group, Key: t.cfg.Key,
 		Admit:         func(c wire.ClientID) bool { return keyring.Admits(&c, self) && !t.node.Silences(c) },
 		AdmitReader:   func(c wire.ClientID) bool { return t.cfg.Cluster.AdmitsReader(c) },
+		Listed:        func(c wire.ClientID) bool { return t.ports.listed[c] },
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
 		Votes:         ballot.Claims,
 		Verify: func(u *wire.Update) bool {
@@ -202,7 +204,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		},
 		UpdateBytes: t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
-		Log: r.opening.Log, Operator: member{t, r}.serve,
+		Log: r.opening.Log, Operator: member{t, r}.serveClientPort,
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -25,18 +24,11 @@ type member struct {
 	replica *Replica
 }
 
-// serve answers one connection.
-func (m member) serve(conn net.Conn) {
-	if err := operator.Serve(conn, m); err != nil {
-		m.replica.opening.Log.Debug("a connection of an operator has ended", "address", conn.RemoteAddr(), "why", err)
-	}
-}
-
 // State implements operator.Member.
 func (m member) State() operator.State {
 	status := m.node.Status()
 	s := operator.State{
-		Replica: m.cfg.Node.ID, Epoch: m.cfg.Cluster.Epoch, Config: m.cfg.Cluster.Digest(),
+		Replica: m.cfg.Node.ID, Epoch: m.cfg.Cluster.Epoch, Config: m.ports.digest,
 		Version: m.replica.opening.Version, Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed,
 		Leader: status.Leader, Faulty: status.Blacklist, Addresses: membership.HashAddresses(&m.cfg.Cluster),
 	}
@@ -69,7 +61,7 @@ func (m member) Vote(d *reconfig.Document) (reconfig.Vote, error) {
 	if err := m.canChange(); err != nil {
 		return vote, err
 	}
-	if d.Change.Next.Digest() == m.cfg.Cluster.Digest() { // it is new, and waits for the others
+	if d.Change.Next.Digest() == m.ports.digest { // it is new, and waits for the others
 		return reconfig.NewVote(m.cfg.Key, m.cfg.Cluster, m.cfg.Node.ID, d), nil
 	}
 	if err := m.check(d); err != nil {
