@@ -94,6 +94,7 @@ tokens: ## Test prime-pkcs11; needs a C compiler
 
 gates: ## Run the part of test-all without the race detector: simulations, real processes, reconfigurations
 	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
+	CGO_ENABLED=0 $(GO) test -vet=off $(call marked,gates)
 
 sizes: ## Simulate the cost of attacks, including the largest experiments
 	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m $(call marked,sizes)
