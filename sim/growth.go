@@ -67,6 +67,7 @@ var growths = map[string]func(sizes) int{
 	"recon.batches":                     func(s sizes) int { return 4 * s.group.N() * s.lane() },
 	"recon.batches[].parts":             func(s sizes) int { return 4 * s.group.N() * s.lane() },
 	"preorder.peers[].answers.list":     func(sizes) int { return preorder.MaxAnswers },
+	"preorder.flow.flights":             func(s sizes) int { return s.InFlight },
 	"preorder.offers.open":              func(s sizes) int { return s.InFlight },
 	"preorder.offers.withheld":          func(s sizes) int { return s.InFlight },
 	"order.naming.clocks":               perReplica,
