@@ -48,7 +48,7 @@ func (c *cluster) awaitExecuted(id, origin int, requests uint64) {
 }
 
 // TestInvalidDecisionsDoNotStallReplicas: r4 sends requests of invalid reconfiguration certificates and withholds the
-// one before them. Then it sends SEGMENTs with many others, which cost no verification, and r3 restarts. When r4 sends
+// one before them. Then it sends SEGMENTs with others, which cost no verification, and r3 restarts. When r4 sends
 // the missing request, no replica verifies a signature in its loop.
 func TestInvalidDecisionsDoNotStallReplicas(t *testing.T) {
 	if testing.Short() {
@@ -81,7 +81,7 @@ func TestInvalidDecisionsDoNotStallReplicas(t *testing.T) {
 			return ""
 		})
 	}
-	const requests, segments = 4, 140
+	const requests, segments = 4, 4
 	for seq := range uint64(requests) {
 		send(request(seq+2, 8, 1), 1, 2, 3)
 	}

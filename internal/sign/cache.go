@@ -1,6 +1,7 @@
 package sign
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -127,28 +128,33 @@ const requestsPerOrigin = 256
 type requests struct {
 	mu    sync.Mutex
 	slots [requestsPerOrigin]*progress
+	// certified is the digests of certified requests, by number. Only the consumer writes it, so an origin cannot
+	// displace them with requests whose numbers the consumer would refuse.
+	certified [requestsPerOrigin]wire.Digest
 }
 
 // progress is shared by all copies of a request, whichever peer or message brings them.
 type progress struct {
-	seq       uint64
-	digest    wire.Digest
-	mu        sync.Mutex   // held while the next update is verified
-	verified  atomic.Int32 // the updates before this index are valid
-	certified atomic.Bool  // a correct replica has verified all of them
+	seq      uint64
+	digest   wire.Digest
+	mu       sync.Mutex   // held while the next update is verified
+	verified atomic.Int32 // the updates before this index are valid
 }
 
-// progressOf returns the progress of a request whose origin's signature is valid, or that is certified; nil if
-// it is not remembered.
+// progressOf returns the progress of a request whose origin's signature is valid; nil if it is not remembered.
 func (v *Verifier) progressOf(origin group.ID, seq uint64, digest *wire.Digest) *progress {
-	if !v.keyring.m.ClientAuth {
+	r := v.signers[origin.Index()].requests
+	if r == nil {
 		return nil
 	}
-	r := &v.signers[origin.Index()].requests
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	slot := &r.slots[seq%requestsPerOrigin]
 	switch known := *slot; {
+	case r.certified[seq%requestsPerOrigin] == *digest:
+		complete := new(progress)
+		complete.verified.Store(math.MaxInt32)
+		return complete
 	case known != nil && known.seq > seq:
 		return nil
 	case known == nil || known.digest != *digest:
@@ -158,10 +164,12 @@ func (v *Verifier) progressOf(origin group.ID, seq uint64, digest *wire.Digest) 
 }
 
 // Certified says that a request has a preorder certificate. A correct replica has then verified its client signatures,
-// and they are not verified here, or no further. The origin's signature still is.
+// and they are not verified here after the current slice. The origin's signature still is.
 func (v *Verifier) Certified(id wire.PreorderID, digest wire.Digest) {
-	if p := v.progressOf(id.Origin, id.Seq, &digest); p != nil {
-		p.certified.Store(true)
+	if r := v.signers[id.Origin.Index()].requests; r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.certified[id.Seq%requestsPerOrigin] = digest
 	}
 }
 

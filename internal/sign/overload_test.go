@@ -1,6 +1,7 @@
 package sign
 
 import (
+	"math"
 	"slices"
 	"testing"
 
@@ -146,5 +147,24 @@ func TestOffersAreNotExamined(t *testing.T) {
 	v.Examine(func(*wire.Update) int { t.Error("an update of an offer is examined"); return 0 })
 	if err := v.Verify(c.one(2, offer)); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// TestOriginCannotDisplaceCertificate: an origin first fills the slot with the largest number, and then sends a second
+// request with the number of its certified one. The certified one is still not verified.
+func TestOriginCannotDisplaceCertificate(t *testing.T) {
+	t.Parallel()
+	c, scheme := signingClients(t)
+	v, request := c.verifier(), c.one(2, c.fullRequest(requestsPerOrigin-1))
+	for _, seq := range []uint64{math.MaxUint64, requestsPerOrigin - 1} {
+		if err := v.Verify(c.one(2, &wire.PreorderRequest{Seq: seq})); err != nil {
+			t.Fatal(err)
+		}
+		if seq == math.MaxUint64 {
+			v.Certified(wire.PreorderID{Origin: 2, Position: wire.Position{Seq: requestsPerOrigin - 1}}, request.Digest)
+		}
+	}
+	if err := v.Verify(request); err != nil || scheme.verified.Load() != 3 {
+		t.Errorf("%d verifications, want those of the origin's three signatures: %v", scheme.verified.Load(), err)
 	}
 }

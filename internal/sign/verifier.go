@@ -30,8 +30,8 @@ type signer struct {
 	key       publicKey
 	roots     roots
 	summaries summaries
-	requests  requests
-	shares    known // of threshold signatures
+	requests  *requests // nil unless clients sign
+	shares    known     // of threshold signatures
 }
 
 // tabledClients is the longest list of clients whose keys get tables, as those of replicas do.
@@ -46,6 +46,9 @@ func NewVerifier(k *Keyring, s Scheme, cache int) *Verifier {
 		w := &v.signers[i]
 		w.key = newPublicKey(s, k.m.Replicas[i])
 		w.roots.done.L = &w.roots.mu
+		if k.m.ClientAuth {
+			w.requests = new(requests)
+		}
 		w.summaries.slots = make([]summarySlot, max(1, cache/n))
 	}
 	if len(k.clients) <= tabledClients {
@@ -260,7 +263,7 @@ func (i *inspection) introduced(introducer group.ID, updates []wire.Update, k in
 	if shared == nil {
 		return i.update(introducer, &updates[k])
 	}
-	if k < int(shared.verified.Load()) || shared.certified.Load() {
+	if k < int(shared.verified.Load()) {
 		return 0
 	}
 	shared.mu.Lock()

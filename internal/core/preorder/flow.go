@@ -84,28 +84,30 @@ func (s *State) adaptWindow(now clock.Instant) {
 	}
 }
 
-// repeatInterval returns the retransmission interval. It is longer while own signed requests are slow, or so many are
-// in flight that they may be: a peer that has not acknowledged them is probably still verifying them.
-func (f *flow) repeatInterval(interval time.Duration) time.Duration {
-	least := interval
+// patience returns how long an own request waits for an acknowledgement before it is first repeated. That is half the
+// retransmission interval, but longer while own signed requests are slow, or so many are in flight that they may be: a
+// peer that has not acknowledged them is probably still verifying them.
+func (f *flow) patience(interval time.Duration) time.Duration {
+	least := interval / 2
 	if f.inFlight > leastWindow {
-		least *= 4
+		least = 2 * interval
 	}
-	return min(max(least, 4*f.last), 8*interval)
+	return min(max(least, 2*f.last), 4*interval)
 }
 
 // noteLag records how long after the first news of it a signed request has arrived. Acknowledgements and proposals
 // overtake requests that wait to be verified, so under load a request is known long before it is here.
-func (l *originLog) noteLag(now clock.Instant, at *slot, m *wire.PreorderRequest) {
+func (s *State) noteLag(now clock.Instant, l *originLog, at *slot, m *wire.PreorderRequest) {
 	if signed(m.Updates) {
-		l.lag = max(now.Sub(at.seen), l.lag-l.lag/8)
+		// The cap matters because a Byzantine replica can acknowledge a number long before its request exists.
+		l.lag = max(min(now.Sub(at.seen), s.cfg.Retransmit), l.lag-l.lag/8)
 	}
 }
 
 // unverified reports whether a missing request is probably here already and waits to be verified, so that fetching it
 // would bring a second copy. A request that a proposal needs is never taken for that: the latency bound covers it.
 func (s *State) unverified(now clock.Instant, l *originLog, seq uint64, at *slot) bool {
-	return seq > l.needed && now < at.seen.Add(2*min(l.lag, s.cfg.Retransmit))
+	return seq > l.needed && now < at.seen.Add(2*l.lag)
 }
 
 // reportCertified tells the owner which requests of a lane were certified before they arrived. The window follows the

@@ -98,25 +98,40 @@ func TestWaitingRequestIsFetchedLater(t *testing.T) {
 	}
 }
 
-// TestSlowRequestIsRepeatedLater: a signed request is not repeated within twice the latency of the one before it, but
-// it is repeated.
+// TestSlowRequestIsRepeatedLater: a signed request is not repeated within twice the latency of the one before it. From
+// then on it is repeated as often as any other.
 func TestSlowRequestIsRepeatedLater(t *testing.T) {
 	t.Parallel()
 	s := origin(0, wire.Signature{})
 	var out effect.Output
-	now, latency := clock.Instant(1), 600*time.Millisecond
+	now := clock.Instant(1)
 	for seq := range uint64(2) {
-		now, s.lanes[0].executed = now.Add(latency), seq
+		now, s.lanes[0].executed = now.Add(750*time.Millisecond), seq
 		s.Take([]wire.Update{{Sig: wire.Signature{1}}})
 		introduced(s, now)
 		s.OnRequest(now, say(1, &wire.PreorderRequest{Seq: seq + 1}), &out)
 	}
-	for _, after := range []time.Duration{2*latency - 1, 2 * latency} {
+	var repeated []int
+	for intervals := range 14 {
 		out.Reset()
-		s.Repeat(now.Add(after), retransmit, &out)
-		repeated := slices.ContainsFunc(out.Sends, func(s effect.Send) bool { return s.Signed != nil })
-		if repeated != (after == 2*latency) {
-			t.Errorf("after %v it is repeated: %v", after, repeated)
+		s.Repeat(now.Add(time.Duration(intervals)*retransmit), retransmit, &out)
+		if slices.ContainsFunc(out.Sends, func(s effect.Send) bool { return s.Signed != nil }) {
+			repeated = append(repeated, intervals)
 		}
+	}
+	if want := []int{3, 4, 6, 10}; !slices.Equal(repeated, want) {
+		t.Errorf("it is repeated after %v intervals, want %v", repeated, want)
+	}
+}
+
+// TestEarlyAckDoesNotInflateLag: an acknowledgement that comes an hour before its request counts as one interval.
+func TestEarlyAckDoesNotInflateLag(t *testing.T) {
+	t.Parallel()
+	s := origin(0, wire.Signature{})
+	var out effect.Output
+	s.OnAck(1, say(4, &wire.PreorderAck{Parts: []wire.AckPart{{ID: s.id(1, 1)}}}), &out)
+	request := &wire.PreorderRequest{Seq: 1, Updates: []wire.Update{{Sig: wire.Signature{1}}}}
+	if s.OnRequest(clock.Instant(time.Hour), say(2, request), &out); s.lanes[1].lag != retransmit {
+		t.Errorf("the lag is %v", s.lanes[1].lag)
 	}
 }

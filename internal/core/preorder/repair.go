@@ -18,16 +18,16 @@ import (
 func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Output) {
 	self := s.cfg.Self.Index()
 	s.releaseOld(now.Add(-interval/2), out)
-	interval = s.flow.repeatInterval(interval)
+	patience := s.flow.patience(interval)
 	var moving group.Set
 	for j := range s.peers {
-		if p := &s.peers[j]; p.acked > 0 && now < p.acked.Add(interval/2) {
+		if p := &s.peers[j]; p.acked > 0 && now < p.acked.Add(patience) {
 			moving = moving.With(group.FromIndex(j))
 		}
 	}
 	for seq := s.lanes[self].executed + 1; seq <= s.sent; seq++ {
 		at := s.lanes[self].slots.At(seq)
-		if at == nil || !at.proven() || s.offers.withholds(seq) {
+		if at == nil || !at.proven() || s.offers.withholds(seq) || now < at.seen.Add(patience) {
 			continue
 		}
 		to := s.cfg.Group.Others(s.cfg.Self).Minus(at.voted).Minus(s.covering(self, seq)).Minus(moving)

@@ -157,7 +157,7 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 			return
 		}
 		at.request = env
-		l.noteLag(now, at, m)
+		s.noteLag(now, l, at, m)
 	case at.request.Digest == env.Digest && !at.proven():
 		at.request = env // from now on it can be passed on
 		return
