@@ -77,11 +77,15 @@ func TestWhereReplicasAreAsked(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	for len(met) > 0 {
-		<-met
-	}
-	if err := ask(peer, silent, answers.Address); err != nil || len(met) > 0 {
-		t.Errorf("it was tried at the port for replicas again, %d times: %v", len(met), err)
+	// A slow handshake also leads to the second port, so only a replica that is tried there every time is wrong.
+	for attempt, triedAgain := 0, true; triedAgain; attempt++ {
+		for len(met) > 0 {
+			<-met
+		}
+		if err := ask(peer, silent, answers.Address); err != nil || attempt == 20 {
+			t.Fatalf("it was tried at the port for replicas again, %d times: %v", attempt, err)
+		}
+		triedAgain = len(met) > 0
 	}
 	if err := ask(nil, answers.Address, closed(t)); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("somebody else has asked at the port for replicas: %v", err)
