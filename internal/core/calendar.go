@@ -1,9 +1,15 @@
 package core
 
 import (
+	"time"
+
 	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/core/session"
+	"github.com/primebft/prime/internal/core/preorder"
 )
+
+// mostLead is how far a replica's floor may be beyond the ordered time of its own request. It exceeds the lag that a
+// leader may give to an offer, or a faulty one could lower the floor with every request.
+const mostLead = preorder.TimeLag + time.Second
 
 // keepTime sets the time that this replica states in the step at now: the later of its wall clock and of ordered time
 // carried forward. With wall clocks alone, ordered time would stand still once it is ahead of them.
@@ -17,7 +23,7 @@ import (
 // replaced: no request of a correct replica is ordered at a time much earlier than that of its introduction.
 func (r *Replica) keepTime(now clock.Instant) {
 	floor, own := r.floor.At(now), r.vector[r.cfg.Self.Index()].Seq
-	if r.time > floor || own != r.floorSeq && floor-r.time > int64(session.Grace) {
+	if r.time > floor || own != r.floorSeq && floor-r.time > int64(mostLead) {
 		r.floor = clock.Ordered{Time: r.time, Seen: now}
 	}
 	r.floorSeq = own

@@ -146,13 +146,13 @@ func TestOffersWhileTimeIsAhead(t *testing.T) {
 	t.Parallel()
 	c := aheadByTenYears(t, 6)
 	before := c.machines[3].State().Time
-	c.do("advance 1m")
+	c.do("advance 12s")
 	c.setClocks(0, 1, 2, 3) // as a restart does
 	c.do("advance 2s")
 	c.expect(c.do("submit r4 b")+c.do("advance 2s"), "b(r4)", "released")
 	offer := c.says(4, wire.KindPreorderRequest)[0].env.Msg.(*wire.PreorderRequest)
-	if passed := time.Duration(offer.NotBefore - before); passed < 25*time.Second {
-		t.Errorf("after a minute, an offer may be ordered %v after the last ordinal", passed)
+	if passed := time.Duration(offer.NotBefore - before); passed < 4*time.Second {
+		t.Errorf("after 14 s, an offer may be ordered %v after the last ordinal", passed)
 	}
 	c.expect(c.do("submit r4 c")+c.do("advance 2s"), "c(r4)", "not", "released")
 }

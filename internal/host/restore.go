@@ -190,5 +190,5 @@ func (h *Host) Resume(now clock.Instant, wall int64, timing core.Timing) {
 	}
 	h.Step(now, core.Input{Resumed: &core.Resumed{Wall: wall, Timing: timing, Unclean: unclean}})
 	_, ordered := h.core.Numbers(nil)
-	h.ordered.Observe(now, ordered)
+	h.ordered = clock.Ordered{Time: ordered, Seen: now} // as the core, which has dropped its floor
 }

@@ -50,7 +50,11 @@ func TestClockWarning(t *testing.T) {
 		want(4, -time.Hour, "clock: this machine's clock is 1h0m")
 		set(-time.Hour, 4)
 		want(4, 0, "")
-		set(-time.Hour, 4)
+		<-time.After(20 * time.Second)
+		before := c.nodes[3].OrderedTime()
+		if set(-time.Hour, 4); c.nodes[3].OrderedTime() >= before {
+			t.Error("r4 reports idle time that it has dropped from its floor")
+		}
 		want(4, time.Hour, "clock: ordered time is 59m")
 		set(time.Hour, 4)
 		want(4, 0, "")
