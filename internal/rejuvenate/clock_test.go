@@ -37,3 +37,13 @@ func TestClockWasAhead(t *testing.T) {
 		})
 	}
 }
+
+// TestClampKeepsTheOrder: while the clock is behind, the replica that was cleaned longest ago is still the next.
+func TestClampKeepsTheOrder(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	m := Memory{Cleaned: map[string]time.Time{"a": now.Add(time.Hour), "b": now.Add(2 * time.Hour)}}
+	if m.clamp(now); !m.Cleaned["a"].Before(m.Cleaned["b"]) || !m.Cleaned["b"].Before(now) {
+		t.Errorf("at %v: %v", now, m.Cleaned)
+	}
+}

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -127,9 +129,12 @@ func (m *Memory) clamp(now time.Time) {
 	if m.Cycle.After(now) {
 		m.Cycle = now
 	}
-	for permanent, when := range m.Cleaned {
-		if when.After(now) {
-			m.Cleaned[permanent] = now.Add(-time.Nanosecond) // before a cycle that begins now
+	latestFirst := slices.SortedFunc(maps.Keys(m.Cleaned), func(a, b string) int {
+		return m.Cleaned[b].Compare(m.Cleaned[a])
+	})
+	for i, permanent := range latestFirst {
+		if m.Cleaned[permanent].After(now) {
+			m.Cleaned[permanent] = now.Add(-time.Duration(i + 1)) // in the same order, and before a cycle that begins now
 		}
 	}
 }
