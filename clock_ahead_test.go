@@ -5,6 +5,8 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"log/slog"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/backup"
 	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
@@ -39,7 +42,9 @@ func (s statesTime) Step(now clock.Instant, in core.Input, out *effect.Output) {
 func dialAsNewClient(t *testing.T, running config.Cluster) *client.Client {
 	t.Helper()
 	_, key, _ := ed25519.GenerateKey(nil)
-	c, err := client.Dial(within(t), client.FromCluster(running, key))
+	cfg := client.FromCluster(running, key)
+	cfg.Retry = 500 * time.Millisecond // replicas that connect late answer only when they are asked
+	c, err := client.Dial(within(t), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,13 +55,17 @@ func dialAsNewClient(t *testing.T, running config.Cluster) *client.Client {
 // wantOneShot submits an update as a program does that starts for one update.
 func wantOneShot(t *testing.T, running config.Cluster) {
 	t.Helper()
-	c := dialAsNewClient(t, running)
-	defer c.Close()
-	if err := c.Renumber(within(t)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Submit(within(t), []byte("once"), client.Urgent()); err != nil {
-		t.Fatal(err)
+	for ctx := within(t); ; { // Renumber gives up on replicas that are starting: then the program is run again
+		c := dialAsNewClient(t, running)
+		err := c.Renumber(ctx)
+		if err == nil {
+			_, err = c.Submit(ctx, []byte("once"), client.Urgent())
+		}
+		if c.Close(); err == nil {
+			return
+		} else if !errors.Is(err, client.ErrSessionExpired) {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -143,4 +152,55 @@ func TestClocksWereAhead(t *testing.T) {
 	reachAll(t, all, 5)
 	wantOneShot(t, d.Change.Next)
 	all[3].warns(t, "clock", "ahead of this machine's clock")
+}
+
+// TestBackupFromTheFuture: a cluster that is restored from a backup whose ordered time is ten years ahead warns, and
+// serves new clients.
+func TestBackupFromTheFuture(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	public, key, _ := ed25519.GenerateKey(nil)
+	settings := func(c *config.Cluster, n *config.Node) {
+		quick(c, n)
+		c.Readers = [][32]byte{[32]byte(public)}
+	}
+	var stated atomic.Int64
+	stated.Store(time.Now().AddDate(10, 0, 0).UnixNano())
+	p := newPlan(t, 0, 0, settings)
+	r := &resident{name: "r1", dir: p.config(t, 1).Dir, peers: p.peers[0], clients: p.clients[0],
+		wrap: func(_ node.WrapContext, m core.Machine) core.Machine { return statesTime{m, &stated} }}
+	r.open(t)
+	submitRounds(t, r, "before", 40)
+	wait := time.NewTicker(10 * time.Millisecond)
+	defer wait.Stop()
+	for ctx := within(t); r.Status().Checkpoints.Stable == 0 && ctx.Err() == nil; {
+		<-wait.C
+	}
+	path := filepath.Join(t.TempDir(), "backup")
+	options := backup.Options{Cluster: p.config(t, 1).Cluster, Key: key, Log: slog.New(slog.DiscardHandler)}
+	if err := backup.Take(within(t), path, options); err != nil {
+		t.Fatal(err)
+	}
+	file, err := backup.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+
+	p = newPlan(t, 0, 0, settings)
+	o := p.newOperators(t)
+	d, err := file.Change(p.config(t, 1).Cluster, o.who, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Sign(o.key)
+	dir, err := backup.ReadFolder(p.config(t, 1).Dir)
+	if err == nil {
+		err = dir.Restore(within(t), d, file)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.residents(t)[0].warns(t, "clock", "ahead of this machine's clock")
+	wantOneShot(t, d.Change.Next)
 }

@@ -96,7 +96,10 @@ func (c *backupTakeCmd) Run(g *globals) error {
 	}
 	last := "it has everything that was ordered before this command began"
 	if !o.Fresh {
-		last = fmt.Sprintf("it lacks what was ordered in the %s since", max(time.Since(f.Time), 0).Round(time.Second))
+		last = fmt.Sprintf("it lacks what was ordered in the %s since", time.Since(f.Time).Round(time.Second))
+		if f.Time.After(time.Now()) {
+			last = "it lacks what was ordered since; its age is unknown, because ordered time is ahead of this clock"
+		}
 	}
 	return v.print(g.out, last)
 }
