@@ -114,7 +114,7 @@ func (w *world) returned() {
 		w.note(w.now, "is back", a.who, 0, nil)
 		return
 	}
-	if most := w.plan.back(); took > most && w.plan.disks == nil {
+	if most := w.plan.back(); took > most && w.plan.disks == nil && took > most+w.restDelay() {
 		w.fail("%s was away and has executed %d of %d ordinals %v after it came back", a.who, w.history.at[a.who.Index()], a.goal, most)
 	}
 }

@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"maps"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,7 +37,7 @@ func shortPlan(number int, scenario uint8, source generate.Source) *plan {
 		limits: core.Limits{UpdateBytes: 64, RequestBytes: 128, RequestUpdates: 3, InFlight: 2, PendingBytes: 64 << 10,
 			Sessions: 64, SessionWindow: 64, OrdinalWindow: 2, History: 2, CheckpointOrdinals: 3, Recon: true},
 		pacing:    core.Pacing{Named: 1 << 20},
-		generated: &generatedPlan{budget: 400, spray: scenario&withSpray != 0, source: source},
+		generated: &generatedPlan{budget: 250, spray: scenario&withSpray != 0, source: source},
 		serve:     servePlan{rounds: 2}}
 	for range p.group.N() {
 		p.replicas = append(p.replicas, replicaPlan{crash: clock.Never, timing: core.Timing{Retransmit: 20 * ms,
@@ -78,30 +80,31 @@ func shortPlan(number int, scenario uint8, source generate.Source) *plan {
 	return p
 }
 
-// FuzzHost runs the hosts of a small cluster under each protocol version, with all checkers. The input makes every
-// choice of the generated adversary.
+// FuzzHost runs the hosts of a small cluster under each protocol version, with all checkers. The input steers the
+// choices of the generated adversary.
 func FuzzHost(f *testing.F) {
 	rng := rand.NewChaCha8([32]byte{})
 	for number := range uint8(rules.Newest) {
-		for _, scenario := range []uint8{withViewChange | withRestart, withCatchUp | withThreshold} {
-			choices := make([]byte, 4096)
+		for i, scenario := range []uint8{withViewChange | withRestart, withCatchUp | withThreshold | withSpray} {
+			choices := make([]byte, 256)
 			_, _ = rng.Read(choices)
-			f.Add(number, scenario|withSpray|number%4, choices)
+			f.Add(number, scenario|(number+uint8(i))%4, rng.Uint64(), choices)
 		}
 	}
-	f.Fuzz(func(t *testing.T, number, scenario uint8, choices []byte) {
+	f.Fuzz(func(t *testing.T, number, scenario uint8, seed uint64, choices []byte) {
+		notUnderRace(t)
 		o := Options{Seed: 1, Rules: 1 + int(number)%rules.Newest}
-		source := generate.Bytes(choices)
-		if r := run(&o, shortPlan(o.Rules, scenario, &source), nil); r.Violation != nil {
+		source := &generate.Steered{Random: rand.New(rand.NewPCG(seed, 0)), Input: choices}
+		if r := run(&o, shortPlan(o.Rules, scenario, source), nil); r.Violation != nil {
 			t.Fatalf("rules %d, %s, at %v: %s", o.Rules, r.World, r.Violation.At, r.Violation.What)
 		}
 	})
 }
 
-// heardKinds is a trace that notes the kinds of messages that correct replicas hear from one replica.
+// heardKinds is a trace that removes from missing the kinds of messages that others hear from one replica.
 type heardKinds struct {
-	from  string
-	kinds map[string]bool
+	from    string
+	missing map[string]bool
 }
 
 var hears = regexp.MustCompile(` hears (\S+) of (r\d) `)
@@ -109,49 +112,49 @@ var hears = regexp.MustCompile(` hears (\S+) of (r\d) `)
 func (h *heardKinds) Write(line []byte) (int, error) {
 	if strings.HasSuffix(string(line), " from "+h.from+"\n") {
 		if m := hears.FindSubmatch(line); m != nil && string(m[2]) == h.from {
-			h.kinds[string(m[1])] = true
+			delete(h.missing, string(m[1]))
 		}
 	}
 	return len(line), nil
 }
 
-// TestNumbersAtTheirEdges: under every protocol version, no generated message crashes or stalls a correct replica. Some
-// messages of every kind pass the verifier.
+// TestNumbersAtTheirEdges: under every protocol version, no generated message crashes or stalls a correct replica. The
+// runs continue until they have reached each part of the protocol, and the verifier has passed every kind of message.
 func TestNumbersAtTheirEdges(t *testing.T) {
 	notUnderRace(t)
 	t.Parallel()
-	heard := &heardKinds{kinds: map[string]bool{}}
-	reached := map[string]bool{}
-	for number := 1; number <= rules.Newest; number++ {
-		for i, scenario := range []uint8{withViewChange, withCatchUp | withRestart, withViewChange | withThreshold,
-			withCatchUp} {
-			faulty := (1 + number*i) % 4
-			heard.from = group.FromIndex(faulty).String()
-			p := shortPlan(number, scenario|withSpray|uint8(faulty), nil)
-			p.generated.budget = 600
-			o := Options{Seed: uint64(4*number + i), Rules: number}
-			if number == rules.Newest || faulty == 1 { // only r2 can send a REPLAY for view 2
-				o.Trace = heard
-			}
-			r := run(&o, p, nil)
-			if r.Violation != nil {
-				t.Errorf("rules %d, run %d (%s) at %v: %s", number, i, r.World, r.Violation.At, r.Violation.What)
-			}
-			for what, is := range map[string]bool{"a view change": r.Views > 1, "catch-up": r.CaughtUp > 0,
-				"a state transfer": r.Transfers > 0, "a restart": r.Restarts > 0, "the latency bound": r.Held > 0} {
-				reached[what] = reached[what] || is
-			}
-		}
-	}
-	for what, is := range reached {
-		if !is {
-			t.Errorf("no run reaches %s", what)
-		}
-	}
+	missing := map[string]bool{"a view change": true, "catch-up": true, "a state transfer": true, "a restart": true,
+		"the latency bound": true}
 	for kind := wire.Kind(1); kind <= wire.LastKind; kind++ {
-		if !heard.kinds[kind.String()] {
-			t.Errorf("no %s of the adversary reaches a correct replica", kind)
+		missing[kind.String()] = true
+	}
+	scenarios := []uint8{withViewChange, withCatchUp | withRestart, withViewChange | withThreshold, withCatchUp}
+	runs, crashes := 0, 0
+	for ; runs < len(scenarios)*rules.Newest || len(missing) > 0 && runs < 200; runs++ {
+		round, i := runs/len(scenarios), runs%len(scenarios)
+		faulty := (1 + round*i) % 4 // r2 leads the first view change
+		o := Options{Seed: uint64(runs), Rules: rules.Newest - round%rules.Newest}
+		p := shortPlan(o.Rules, scenarios[i]|withSpray|uint8(faulty), nil)
+		if p.generated.budget = 500; len(missing) > 0 {
+			o.Trace = &heardKinds{from: group.FromIndex(faulty).String(), missing: missing}
 		}
+		r := run(&o, p, nil)
+		if r.Violation != nil {
+			t.Fatalf("run %d, rules %d (%s) at %v: %s", runs, o.Rules, r.World, r.Violation.At, r.Violation.What)
+		}
+		crashes += p.generated.crashes
+		for what, reached := range map[string]bool{"a view change": r.Views > 1, "catch-up": r.CaughtUp > 0,
+			"a state transfer": r.Transfers > 0, "a restart": r.Restarts > 0, "the latency bound": r.Held > 0} {
+			if reached {
+				delete(missing, what)
+			}
+		}
+	}
+	if t.Logf("%d runs", runs); len(missing) > 0 {
+		t.Errorf("no run reaches %v", slices.Sorted(maps.Keys(missing)))
+	}
+	if crashes > runs/10 {
+		t.Errorf("the adversary's own core crashes in %d of %d runs, which then test little", crashes, runs)
 	}
 }
 

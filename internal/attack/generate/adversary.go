@@ -83,6 +83,9 @@ func (a *Adversary) Spray(budget int) {
 	a.lasting = []rule{{action: inject, to: a.others(), every: 1, count: 8}, {action: precede, to: a.others()}}
 }
 
+// Crashed reports whether the core has panicked. Only generated messages are sent after that.
+func (a *Adversary) Crashed() bool { return a.core == nil }
+
 // Deadline implements core.Machine.
 func (a *Adversary) Deadline() clock.Instant {
 	first := min(a.ends, a.acts)
@@ -98,9 +101,6 @@ func (a *Adversary) Deadline() clock.Instant {
 // Step implements core.Machine.
 func (a *Adversary) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	a.now, a.out = now, out
-	if b, ok := a.gen.Source.(*Bytes); ok && len(*b) == 0 { // the last rules stay, but add no more messages
-		a.budget, a.ends = 0, clock.Never
-	}
 	if now >= a.ends {
 		a.nextEpisode()
 	}

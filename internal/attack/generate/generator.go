@@ -22,22 +22,30 @@ type Source interface {
 	IntN(n int) int
 }
 
-// Bytes is a Source that reads its choices from a fuzzer's input, and returns 0 when none is left.
-type Bytes []byte
+// Steered is a Source for a fuzzer. It is a random stream in which the fuzzer's input replaces some choices, so a short
+// input reaches every part of a run, and a change to the input leaves all earlier choices as they were.
+type Steered struct {
+	Random Source
+	Input  []byte // pairs of bytes: how many choices to leave to Random, and the choice after them
+	passed int
+}
 
 // IntN implements Source.
-func (b *Bytes) IntN(n int) int {
-	v := 0
-	for span := 1; span < n && len(*b) > 0; span <<= 8 {
-		v, *b = v<<8|int((*b)[0]), (*b)[1:]
+func (s *Steered) IntN(n int) int {
+	choice := s.Random.IntN(n)
+	if len(s.Input) < 2 {
+		return choice
 	}
-	return v % n
+	if s.passed++; s.passed > int(s.Input[0]) {
+		choice, s.Input, s.passed = int(s.Input[1])%n, s.Input[2:], 0
+	}
+	return choice
 }
 
 // pick returns one of the options.
 func pick[T any](s Source, options ...T) T { return options[s.IntN(len(options))] }
 
-// oneIn returns true once in n times, and false if the source is an exhausted Bytes and n is more than 1.
+// oneIn returns true once in n times.
 func oneIn(s Source, n int) bool { return s.IntN(n) == n-1 }
 
 // Config describes the Byzantine replica and its cluster.
@@ -76,6 +84,7 @@ type Generator struct {
 	Config
 	memory
 	limits []uint64 // every limit of the cluster; a receiver may add any of them to a field
+	raw    bool     // the current mutation is not repaired, and may name replicas that do not exist
 	depth  int      // of embedded messages that are being generated
 }
 
@@ -100,12 +109,10 @@ const attempts = 6
 // Generate returns a message of a kind that the decoder accepts, or nil if no attempt gave one. The message is an
 // observed one or is assembled from observed values, and has up to three mutations.
 func (g *Generator) Generate(kind wire.Kind) wire.Message {
+	defer func(outer bool) { g.raw = outer }(g.raw)
+	g.raw = false
 	for range attempts {
-		m := g.template(kind)
-		for range pick(g.Source, 0, 1, 1, 1, 1, 2, 2, 3) {
-			m = g.mutated(m)
-		}
-		if g.wellFormed(m) {
+		if m := g.attempt(g.template(kind), pick(g.Source, 0, 1, 1, 1, 1, 2, 2, 3)); m != nil {
 			return m
 		}
 	}
@@ -114,16 +121,28 @@ func (g *Generator) Generate(kind wire.Kind) wire.Message {
 
 // Mutate returns a copy of m with one or two mutations that the decoder accepts, or nil if no attempt gave one.
 func (g *Generator) Mutate(m wire.Message) wire.Message {
+	defer func(outer bool) { g.raw = outer }(g.raw)
+	g.raw = false
 	for range attempts {
-		other := g.mutated(m)
-		if oneIn(g.Source, 4) {
-			other = g.mutated(other)
-		}
-		if g.wellFormed(other) {
+		if other := g.attempt(m, pick(g.Source, 1, 1, 1, 2)); other != nil {
 			return other
 		}
 	}
 	return nil
+}
+
+// attempt mutates m, and returns the result if the decoder accepts it. Sometimes the last mutation is raw: only the
+// decoder then keeps the message from a core, so a check that it lacks shows.
+func (g *Generator) attempt(m wire.Message, mutations int) wire.Message {
+	for i := range mutations {
+		g.raw = i == mutations-1 && oneIn(g.Source, 5)
+		m = g.mutated(m)
+	}
+	decoded, raw := g.decode(m), g.raw
+	if g.raw = false; decoded == nil || raw {
+		return decoded // the encoding of a malformed message may be that of another one
+	}
+	return m
 }
 
 // Series returns up to count copies of m in which one number or digest rises by 1 from each to the next.
@@ -137,7 +156,7 @@ func (g *Generator) Series(m wire.Message, count int) (series []wire.Message) {
 		v := shallowCopy(reflect.ValueOf(m))
 		increment(counters(v.Elem(), nil)[field])
 		g.repair(v.Elem())
-		if m = v.Interface().(wire.Message); !g.wellFormed(m) {
+		if m = v.Interface().(wire.Message); g.decode(m) == nil {
 			break
 		}
 		series = append(series, m)
@@ -162,10 +181,21 @@ func (g *Generator) mutated(m wire.Message) wire.Message {
 	return v.Interface().(wire.Message)
 }
 
-// wellFormed reports whether receivers can decode m once it is signed.
-func (g *Generator) wellFormed(m wire.Message) bool {
-	_, err := g.Wire.Said(wire.NewEnvelope(wire.Header{Sender: g.Self, Epoch: g.Epoch}, m).Content)
-	return err == nil
+// decode returns m as a receiver decodes it, or nil if the receiver refuses it.
+func (g *Generator) decode(m wire.Message) wire.Message {
+	e, err := g.Wire.Said(g.encode(m))
+	if err != nil {
+		return nil
+	}
+	return e.Msg
+}
+
+// encode returns the content of m, or nil if a raw mutation has left it without an encoding.
+func (g *Generator) encode(m wire.Message) []byte {
+	if g.raw {
+		defer func() { _ = recover() }()
+	}
+	return wire.NewEnvelope(wire.Header{Sender: g.Self, Epoch: g.Epoch}, m).Content
 }
 
 // kind returns any kind.

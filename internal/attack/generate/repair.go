@@ -14,13 +14,17 @@ import (
 // repair makes the fields of a struct agree with each other after one has changed, so that the decoder accepts it.
 // Lists of votes get all the signatures that the generator has or can make; the verifier may still find too few.
 func (g *Generator) repair(v reflect.Value) {
-	switch m := v.Addr().Interface().(type) {
+	part := v.Addr().Interface()
+	if u, ok := part.(*wire.Update); ok && !u.TransferPoint() {
+		g.SignUpdate(u)
+		return
+	}
+	if g.raw {
+		return
+	}
+	switch m := part.(type) {
 	case *wire.Update:
-		if m.TransferPoint() {
-			*m = wire.Update{}
-		} else {
-			g.SignUpdate(m)
-		}
+		*m = wire.Update{}
 	case *wire.PreorderRequest:
 		if g.Wire.NamedBytes == 0 {
 			m.NotBefore = 0
@@ -185,7 +189,7 @@ func (g *Generator) votes(m wire.Message) []*wire.Envelope {
 		}
 		return reflect.DeepEqual(e.Msg, m)
 	})
-	if g.wellFormed(m) {
+	if g.decode(m) != nil {
 		for id := range g.Keys.All() {
 			list = append(list, g.Sign(id, m))
 		}

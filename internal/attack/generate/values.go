@@ -3,6 +3,7 @@ package generate
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"sync"
@@ -132,6 +133,10 @@ func (g *Generator) mutate(v reflect.Value, name string) {
 	switch t := v.Type(); {
 	case t == envelopeType:
 		v.Set(reflect.ValueOf(g.mutatedEnvelope(v.Interface().(*wire.Envelope))))
+	case t == idType && g.raw:
+		v.SetUint(uint64(pick(g.Source, 0, g.Group.N()+1, group.MaxReplicas+1, math.MaxUint8)))
+	case t == setType && g.raw:
+		v.SetUint(pick(g.Source, 0, v.Uint()|1<<g.Group.N(), 1<<63, math.MaxUint64))
 	case t == idType:
 		v.SetUint(uint64(group.FromIndex(g.Source.IntN(g.Group.N()))))
 	case t == setType:
@@ -212,17 +217,17 @@ const maxLength = 2048
 // mutateList changes the length of a list or one element, changes all elements, or repeats or swaps two.
 func (g *Generator) mutateList(v reflect.Value, name string) {
 	perReplica := v.Type() == vectorType || v.Type() == rowsType
-	if v.Len() == 0 || !perReplica && oneIn(g.Source, 3) {
+	if v.Len() == 0 || (!perReplica || g.raw) && oneIn(g.Source, 3) {
 		limit := int(min(pick(g.Source, g.limits...), maxLength))
-		g.resize(v, name, pick(g.Source, 0, 1, max(0, v.Len()-1), v.Len()+1, limit-1, limit))
+		g.resize(v, name, pick(g.Source, 0, 1, max(0, v.Len()-1), v.Len()+1, limit-1, limit, limit+1))
 		return
 	}
 	g.resize(v, name, v.Len())
 	i, j := g.Source.IntN(v.Len()), g.Source.IntN(v.Len())
 	switch choice := g.Source.IntN(8); {
-	case choice == 7 && i != j && v.Type() != rowsType:
+	case choice == 7 && i != j && (g.raw || v.Type() != rowsType):
 		v.Index(i).Set(v.Index(j))
-	case choice == 6 && i != j && v.Type() != rowsType:
+	case choice == 6 && i != j && (g.raw || v.Type() != rowsType):
 		reflect.Swapper(v.Interface())(i, j)
 	case choice >= 4 && v.Len() <= 16:
 		for i := range v.Len() {
