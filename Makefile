@@ -212,6 +212,7 @@ lint: vet ## Run vet, and staticcheck on all modules
 nightly: test test-all race sizes packages bugs explore upgrades cross ## Run both tiers and the checks that take hours
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
+	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m
 	$(GO) run ./cmd/prime sim --epochs --life --seeds 1-50
 

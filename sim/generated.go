@@ -90,13 +90,19 @@ func (p *plan) withoutFaults(rng *rand.Rand) {
 // replicas, and makes a request of every update. Its messages are still signed and decoded as theirs are.
 func (s setup) unrestrained() *setup {
 	c := s.cluster
-	c.Limits.OrdinalWindow, c.Limits.InFlight = 4*s.wire.Window, 4*s.wire.Lane
-	c.Limits.RequestUpdates = 1
+	c.Limits.InFlight, c.Limits.RequestUpdates = 4*s.wire.Lane, 1
+	if s.survivesOverruns() {
+		c.Limits.OrdinalWindow = 4 * s.wire.Window
+	}
 	if shared, err := host.NewShared(c); err == nil { // it has accepted the same cluster with other limits
 		s.shared = shared.Scaled(s.scale)
 	}
 	return &s
 }
+
+// survivesOverruns reports whether replicas ask again for ordinals beyond their window. The frozen core of rules 1
+// does not (docs/threat-model.md), so the adversary leaves that known fault alone.
+func (s *setup) survivesOverruns() bool { return s.rules.Number > 1 }
 
 // attackerClient is the number of the first client whose key the generated adversaries have.
 const attackerClient = 2000
@@ -126,7 +132,8 @@ func (w *world) wrapGenerated() {
 			cfg.Source = rand.New(rand.NewPCG(w.options.Seed, 600+uint64(id)))
 		}
 		n := w.nodes[id.Index()]
-		pace := generate.Pace{Delay: max(p.net.latencyMax, time.Millisecond), Repeat: p.round() / 2}
+		pace := generate.Pace{Delay: max(p.net.latencyMax, time.Millisecond), Repeat: p.round() / 2,
+			Bursts: w.setup.survivesOverruns()}
 		n.host.Wrap(func(m core.Machine) core.Machine {
 			return &staged{Adversary: generate.NewAdversary(generate.NewGenerator(cfg), m, pace), world: w,
 				next: p.generated.from}

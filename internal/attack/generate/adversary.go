@@ -38,10 +38,11 @@ type Adversary struct {
 	lead    pipeline
 }
 
-// Pace says how long an adversary's episodes and delays are.
+// Pace says how long an adversary's episodes and delays are, and how fast it may propose.
 type Pace struct {
 	Delay  time.Duration // about one message delay
 	Repeat time.Duration // about one retransmission interval
+	Bursts bool          // as leader it may fill the window with empty proposals
 }
 
 type delayed struct {

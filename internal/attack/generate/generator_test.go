@@ -81,17 +81,21 @@ func (c tally) count(v reflect.Value, path string) {
 	}
 }
 
-// refused are the extremes that no well-formed message has, as prefixes of "path: class".
+// refused are the extremes that well-formed messages never or only rarely have, as prefixes of "path: class".
 var refused = []string{
-	"RECON.List.Length: ",                     // that of a request
-	"REPORT.Prepared.Vote.View: largest",      // below the view of the REPORT, so two extremes must coincide
-	"REPORT.Prepared.Vote.Ordinal: largest",   // within a window after Executed, likewise
-	"REPORT.Carried.Resolution.View: largest", // below the view of the REPORT, likewise
+	"RECON.List.Length: ", // that of a request
+	// The REPORT's own fields bound these, so several extremes must coincide. Other kinds have the same structs.
+	"REPORT.Prepared.Vote.View: largest", "REPORT.Prepared.Vote.Ordinal: largest",
+	"REPORT.Carried.Resolution.View: largest", "REPORT.Carried.Resolution.Base: largest",
+	"REPORT.Carried.Resolution.Start: largest",
 }
 
 // TestEveryFieldReachesItsExtremes fails if a kind has no prototype, if the generator cannot draw a field, or if the
 // decoder refuses all messages in which a field has an extreme value.
 func TestEveryFieldReachesItsExtremes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	generators := []*Generator{newTestGenerator(1, false), newTestGenerator(2, true)}
 	for kind := wire.Kind(1); kind <= wire.LastKind; kind++ {

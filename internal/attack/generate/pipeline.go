@@ -33,7 +33,7 @@ func (a *Adversary) enqueue(s effect.Send) bool {
 	p := &a.lead
 	p.last, p.waiting = s.Signed, append(p.waiting, s)
 	i := slices.IndexFunc(a.rules, func(r rule) bool { return r.action == overrun })
-	if i >= 0 && p.executed >= p.until && oneIn(a.gen.Source, a.rules[i].every) {
+	if i >= 0 && a.pace.Bursts && p.executed >= p.until && oneIn(a.gen.Source, a.rules[i].every) {
 		p.until = m.Ordinal + uint64(min(a.rules[i].count, a.budget))
 		a.budget -= int(p.until - m.Ordinal)
 	}
