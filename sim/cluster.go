@@ -291,6 +291,9 @@ func (w *world) signed(n *node, sends []effect.Send, signed []*wire.Envelope) cl
 // vouch holds a correct node to a message that it signs.
 func (w *world) vouch(n *node, env *wire.Envelope) {
 	w.promises.signed(env)
+	if m, ok := env.Msg.(*wire.Summary); ok && m.Time > latest(w.plan, w.now) {
+		w.fail("%s states a time that no correct clock has shown yet", env.Sender)
+	}
 	if m, ok := env.Msg.(*wire.PreorderRequest); ok {
 		w.introducing(n, m)
 	}
