@@ -26,7 +26,7 @@ type Auth string
 // The two ways to authenticate updates.
 const (
 	AuthReplica Auth = "replica" // the replica that introduces an update vouches for it: the paired model
-	AuthClient  Auth = "client"  // every update is signed by its client and every replica verifies it
+	AuthClient  Auth = "client"  // every update is signed by its client and a quorum of replicas verifies it
 )
 
 // VerificationRule is the one rule by which the whole cluster decides whether an Ed25519 signature is valid. There is one

@@ -46,7 +46,7 @@ var clusterSettings = []setting[Cluster]{
 	{"", "k", true, "How many more may be crashed, cut off or recovering at the same time.",
 		func(c *Cluster) value { return integer{&c.K, 0, 31} }},
 	{"", "auth", true, "Who vouches for an update: \"replica\", the one that introduces it, or \"client\", whose signature\n" +
-		"every replica verifies.", func(c *Cluster) value {
+		"a quorum of replicas verifies.", func(c *Cluster) value {
 		return text{(*string)(&c.Auth), oneOf(string(AuthReplica), string(AuthClient))}
 	}},
 	{"", "replicas_submit", false, "Whether replicas may submit updates under their own keys. With false,\n" +
