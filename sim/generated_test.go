@@ -91,6 +91,7 @@ func FuzzHost(f *testing.F) {
 			f.Add(number, scenario|(number+uint8(i))%4, rng.Uint64(), choices)
 		}
 	}
+	f.Add(uint8(1), uint8(121), uint64(46), []byte{}) // a summary makes number 0 of an incarnation eligible
 	f.Fuzz(func(t *testing.T, number, scenario uint8, seed uint64, choices []byte) {
 		notUnderRace(t)
 		o := Options{Seed: 1, Rules: 1 + int(number)%rules.Newest}

@@ -312,18 +312,18 @@ func (l *ledger) ofRows(m *wire.PrePrepare) wire.Vector {
 	out := make(wire.Vector, n)
 	column := make([]uint64, n)
 	for c := range out {
+		current := 0 // rows that name the incarnation; a Byzantine replica's may do so with number 0
 		for i := range column {
 			column[i] = 0
 			if i >= len(m.Rows) || m.Rows[i] == nil || m.Rows[i].Sender != group.FromIndex(i) {
 				continue
 			}
 			if s, ok := m.Rows[i].Msg.(*wire.Summary); ok && s.Vector[c].Incarnation == l.incarnations[c] {
-				column[i] = s.Vector[c].Seq
+				column[i], current = s.Vector[c].Seq, current+1
 			}
 		}
-		out[c] = wire.Position{Incarnation: l.incarnations[c], Seq: highest(column, q)}
-		if seq := out[c].Seq; seq == 0 {
-			out[c] = wire.Position{}
+		if current >= q {
+			out[c] = wire.Position{Incarnation: l.incarnations[c], Seq: highest(column, q)}
 		}
 	}
 	return out

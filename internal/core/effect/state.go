@@ -73,7 +73,8 @@ func ParseState(b []byte, n int) (*State, error) {
 	s.Vector, s.Transfers = make(wire.Vector, count), make([]int64, count)
 	for i := range s.Vector {
 		p := wire.Position{Incarnation: r.U32(), Seq: r.U64()}
-		r.Check((p.Seq == 0) == (p.Incarnation == 0), "position")
+		// A Byzantine replica's summary can make number 0 of an incarnation eligible.
+		r.Check(p.Seq == 0 || p.Incarnation != 0, "position")
 		s.Vector[i], s.Transfers[i] = p, int64(r.U64())
 	}
 	if version == firstVersion {
