@@ -160,8 +160,8 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 	}
 	want := effect.Delivery{Ordinal: d.Ordinal, Time: d.Time}
 	for i, upTo := range eligible {
+		h.executed[i].Incarnation = upTo.Incarnation // also if the number is 0
 		for h.executed[i].Seq < upTo.Seq {
-			h.executed[i].Incarnation = upTo.Incarnation
 			h.executed[i].Seq++
 			key := requestKey{group.FromIndex(i), h.executed[i].Seq}
 			m := h.certifiedRequest(key)
