@@ -26,8 +26,8 @@ func TestSimEpochs(t *testing.T) {
 // TestSimMixed: --mixed reaches the simulator, and is refused where it would have no effect.
 func TestSimMixed(t *testing.T) {
 	t.Parallel()
-	sum := commandtest.Decode[epochsSum](t, prime.Must(t, "sim", "--epochs", "--mixed", "--seeds", "1-2", "--json"))
-	if sum.Clusters != 2 || sum.Ephemeral == 0 || len(sum.Violations) != 0 {
+	sum := commandtest.Decode[epochsSum](t, prime.Must(t, "sim", "--epochs", "--mixed", "--seeds", "3-5", "--json"))
+	if sum.Clusters != 3 || sum.Ephemeral == 0 || len(sum.Violations) != 0 {
 		t.Errorf("%+v", sum)
 	}
 	if r := prime.Run("sim", "--mixed", "--life", "--seeds", "1"); r.Code != commandline.ExitUsage {
