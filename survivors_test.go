@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -96,10 +98,21 @@ func (o *operators) emergency(tb testing.TB, running config.Cluster, from operat
 // survive gives a change to a survivor.
 func (o *operators) survive(tb testing.TB, running config.Cluster, id int, d *reconfig.Document) error {
 	tb.Helper()
-	_, err := askReplica(tb, o, running, id, func(ctx context.Context, c *operator.Conn) (struct{}, error) {
-		return struct{}{}, c.Survive(ctx, d)
-	})
-	return err
+	r, _ := running.Replica(id)
+	ctx, tick := within(tb), time.NewTicker(20*time.Millisecond)
+	defer tick.Stop()
+	for ; ; <-tick.C {
+		conn, err := operator.Dial(ctx, r.ClientAddress, r.PublicKey, o.key)
+		if err == nil {
+			err = conn.Survive(ctx, d)
+			_ = conn.Close()
+		}
+		// A replica that has fetched the change from a peer closes its connections when it enters the next epoch.
+		_, broken := errors.AsType[*net.OpError](err)
+		if !broken && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) || ctx.Err() != nil {
+			return err
+		}
+	}
 }
 
 // submitRounds submits updates one after the other, so that each has an ordinal of its own.
