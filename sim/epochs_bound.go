@@ -40,8 +40,9 @@ func (c *court) allows() time.Duration {
 // update within the bound.
 func (c *court) works() bool {
 	y := c.y
-	if c.held == nil {
-		c.held = map[updateKey]*pledge{}
+	// The updates go straight to the cores, so they are lost if an epoch has ended between two calls.
+	if c.held == nil || c.heldIn != nil && c.heldIn != y.newest {
+		c.held, c.heldIn = map[updateKey]*pledge{}, y.newest
 		for _, s := range y.newest.sites {
 			if !s.liar() && !s.gone {
 				u := wire.Update{Client: clientID(2000 + int(s.number)), Seq: uint64(y.calendar()) / 1000,

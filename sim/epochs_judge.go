@@ -22,6 +22,7 @@ type court struct {
 	redeemed func(key updateKey, took time.Duration) // of a test; nil: none looks
 	moved    clock.Instant                           // when the storm ended, or the last epoch began after that
 	held     map[updateKey]*pledge                   // with which each member shows that the cluster works
+	heldIn   *reign                                  // the epoch in which works submitted them
 }
 
 // verdict is what correct replicas have executed up to an ordinal.

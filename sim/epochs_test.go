@@ -89,3 +89,13 @@ func TestRenewedInTurn(t *testing.T) {
 		t.Errorf("too little happens: %+v", r)
 	}
 }
+
+// TestEpochEndsBetweenInspections: in this cluster an epoch ends and the next begins just after the checker has given
+// its probes to the cores. The checker must submit them again.
+func TestEpochEndsBetweenInspections(t *testing.T) {
+	notUnderRace(t)
+	t.Parallel()
+	if r := Epochs(EpochsOptions{Seed: 1321, Mixed: true}); r.Violation != nil {
+		t.Error(r.Violation.What)
+	}
+}
