@@ -116,7 +116,7 @@ func aheadByTenYears(t *testing.T, rules int) *claim {
 	return c
 }
 
-// TestSessionsAgeWhileTimeIsAhead: a share of the session table that is full of new clients has room again later.
+// TestSessionsAgeWhileTimeIsAhead: a share of the session table that is full of new clients has space again later.
 func TestSessionsAgeWhileTimeIsAhead(t *testing.T) {
 	t.Parallel()
 	c := aheadByTenYears(t, 6)

@@ -113,7 +113,7 @@ func (c *conversation) answer() {
 	q, err := c.read()
 	if err != nil {
 		c.releaseSlot()
-		_ = c.reply(&answer{Error: err.Error()}) // perhaps nobody is there any more
+		_ = c.reply(&answer{Error: err.Error()}) // the peer may have disconnected
 		c.next <- err
 		return
 	}

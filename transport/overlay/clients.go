@@ -29,7 +29,7 @@ const (
 	clientBytes    = 16 << 20 // that wait for a replica in a class; a correct one reads all the time
 	bulkBytes      = 16 << 20 // of a replica that wait for room on their way
 	clientFrames   = 1 << 16  // that wait for a replica in a class, however small
-	bulkMessages   = 4096     // of a replica that wait for room, however small: each new one retries all
+	bulkMessages   = 4096     // of a replica that may be queued, however small: each new one retries all
 	writeTime      = 10 * time.Second
 )
 

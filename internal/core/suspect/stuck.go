@@ -17,7 +17,7 @@ type stuck struct {
 	ping    uint64 // the last ping that a quorum has answered in time during the wait
 }
 
-// follow starts the time anew when the first ordinal that is not ordered changes.
+// follow restarts the timer when the first ordinal that is not ordered changes.
 func (u *stuck) follow(now clock.Instant, accepted, ordered uint64) {
 	switch {
 	case accepted <= ordered:
@@ -28,7 +28,7 @@ func (u *stuck) follow(now clock.Instant, accepted, ordered uint64) {
 }
 
 // quorumAnswered counts the wait up to a ping that a quorum has just answered. If the ping before had no such answer,
-// the wait begins anew. The leader does not judge itself.
+// the timer restarts. The leader does not judge itself.
 func (s *State) quorumAnswered(p *ping, trip time.Duration) {
 	u, allowed := &s.stuck, max(s.cfg.Window/shortageShare, 2*s.cfg.Retransmit)
 	if u.ordinal == 0 || !s.normal || s.leader() == s.cfg.Self || p.seq <= u.ping || trip > allowed {
