@@ -1,4 +1,4 @@
-# `make help` lists the targets, each with the text after its ##. docs/testing.md describes the test tiers.
+# `make help` lists the targets, each with the text after its ##. docs/internals/testing.md describes the test tiers.
 GO ?= go
 # How much each fuzz target runs: a time, or, as in CI, where nothing may depend on speed, a number of inputs (10000x).
 FUZZTIME ?= 60s
@@ -103,7 +103,7 @@ sizes: ## Simulate the cost of attacks, including the largest experiments
 bugs: ## Check that the simulator or the tests find every planted bug
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -timeout 90m $(call marked,bugs)
 
-# docs/explorer.md states the bounds; `make test-all` runs a small instance.
+# docs/internals/explorer.md states the bounds; `make test-all` runs a small instance.
 explore: ## Explore all runs with few faults around view changes and early votes
 	PRIME_EXPLORE=1 $(GO) test -count=1 -v -timeout 90m $(call marked,explore)
 
@@ -216,12 +216,12 @@ nightly: test test-all race sizes packages bugs explore upgrades cross ## Run bo
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m
 	$(GO) run ./cmd/prime sim --epochs --life --seeds 1-50
 
-# The table of docs/performance.md, about a quarter of an hour on an idle machine.
-bench-table: build ## Measure the table in docs/performance.md
+# The table of docs/reference/performance.md, about a quarter of an hour on an idle machine.
+bench-table: build ## Measure the table in docs/reference/performance.md
 	bin/prime bench --table
 
 # The same updates on Prime and on other engines, in a quarter of an hour; PEERS has flags of the comparison. It prints
-# the tables of docs/performance.md and draws bin/peers.svg.
+# the tables of docs/reference/performance.md and draws bin/peers.svg.
 peers: build ## Compare performance with other replication engines
 	cd test/peers && CGO_ENABLED=0 $(GO) run -trimpath . --prime ../../bin/prime --plot ../../bin/peers.svg $(PEERS)
 

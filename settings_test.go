@@ -49,10 +49,10 @@ func TestOnePingZeroKeepsDeadLeader(t *testing.T) {
 	}
 }
 
-// TestEveryOptionHasAVerdict fails when an option of Open is missing from the table in docs/configuration.md.
+// TestEveryOptionHasAVerdict fails when an option of Open is missing from the table in docs/reference/configuration.md.
 func TestEveryOptionHasAVerdict(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join("docs", "configuration.md"))
+	page, err := os.ReadFile(filepath.Join("docs/reference/configuration.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@
 //
 //	http.Handle("/prime/", http.StripPrefix("/prime", admin.Handler(replica)))
 //
-// docs/monitoring.md has the alerts and what to do about each.
+// docs/operate/monitoring.md has the alerts and what to do about each.
 package admin
 
 import (

@@ -286,14 +286,14 @@ func get(t *testing.T, h http.Handler, path string, want int) string {
 	return string(body)
 }
 
-// TestEveryAlert: each is fired by an ageing, and docs/monitoring.md says what to do.
+// TestEveryAlert: each is fired by an ageing, and docs/operate/monitoring.md says what to do.
 func TestEveryAlert(t *testing.T) {
 	t.Parallel()
 	rules, err := os.ReadFile(filepath.Join(monitoring, "alerts.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile(filepath.Join("..", "docs", "monitoring.md"))
+	page, err := os.ReadFile(filepath.Join("..", "docs/operate/monitoring.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -307,8 +307,8 @@ func TestEveryAlert(t *testing.T) {
 			t.Errorf("nothing that ages fires %s", name)
 		}
 		if !bytes.Contains(page, []byte("\n### "+name+"\n")) || !bytes.Contains(rules,
-			[]byte("docs/monitoring.md#"+strings.ToLower(name)+"\n")) {
-			t.Errorf("%s does not lead to a section of docs/monitoring.md", name)
+			[]byte("docs/operate/monitoring.md#"+strings.ToLower(name)+"\n")) {
+			t.Errorf("%s does not lead to a section of docs/operate/monitoring.md", name)
 		}
 	}
 }

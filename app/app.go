@@ -43,7 +43,8 @@ func (f Func) Deliver(batch []Record) [][]byte {
 // an ordinal that orders no update has a no-op, so whoever sees consecutive ordinals with all their indexes missed nothing.
 //
 // Time never decreases, and f faulty replicas cannot move it past every correct replica's clock. After more than f
-// clocks were ahead, Time is in the future and advances at half speed until real time catches up (docs/clocks.md).
+// clocks were ahead, Time is in the future and advances at half speed until real time catches up
+// (docs/operate/clocks.md).
 type Record struct {
 	Epoch   uint32   // configuration of the group
 	Ordinal uint64   // place in the total order: 1, 2, 3 …

@@ -20,7 +20,7 @@ type Versioned interface {
 // LateSnapshotter is an application that gained snapshots while its cluster was running. Checkpoints contain the
 // snapshot, so all replicas must begin to take snapshots at the same ordinal: the one at which operators change the
 // application version. Before that, replicas treat the application as one without snapshots, and it can run beside
-// the previous program. See docs/state-transfer.md.
+// the previous program. See docs/develop/application-state.md.
 //
 // After the change, a replica that starts may still deliver all earlier records again, as the versions that they were
 // ordered for, until the cluster has made a checkpoint with a snapshot. Restore only gets bytes that Snapshot wrote.

@@ -10,7 +10,8 @@ import (
 	"github.com/primebft/prime/internal/operator"
 )
 
-// Operators can change a running cluster: its replicas, their addresses, f, limits (docs/client-protocol.md). A client
+// Operators can change a running cluster: its replicas, their addresses, f, limits (docs/spec/client-protocol.md). A
+// client
 // hears that from the replicas that it knows, asks them for the change, and believes what f+1 say alike. Until it has
 // that, it goes on with what it knows, as far as that fits.
 

@@ -19,7 +19,7 @@ type Signed struct {
 }
 
 // Signature is one replica's, under a batch of replies, with the way from one reply to what was signed
-// (docs/client-protocol.md, "Signed replies").
+// (docs/spec/client-protocol.md, "Signed replies").
 type Signature struct {
 	Replica   int        // 1..n
 	Count     uint16     // replies in the batch

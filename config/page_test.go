@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write docs/configuration.md anew")
+var rewrite = flag.Bool("rewrite", false, "write docs/reference/configuration.md anew")
 
-// TestConfigurationPage keeps docs/configuration.md true: its tables are made of the settings themselves.
+// TestConfigurationPage keeps docs/reference/configuration.md true: its tables are made of the settings themselves.
 func TestConfigurationPage(t *testing.T) {
 	t.Parallel()
-	page := filepath.Join("..", "docs", "configuration.md")
+	page := filepath.Join("..", "docs/reference/configuration.md")
 	want := configurationPage(t)
 	if *rewrite {
 		if err := os.WriteFile(page, want, 0o644); err != nil {

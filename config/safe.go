@@ -33,7 +33,7 @@ const (
 )
 
 // safeRanges has one row for each of nodeSettings. The values in use, the warning at start, the report of Check and
-// the table in docs/configuration.md all come from it.
+// the table in docs/reference/configuration.md all come from it.
 var safeRanges = []safeRange{
 	{"preset", nil, "every preset is within all safe ranges"},
 	{"id", nil, "must match the replica's key"},

@@ -195,8 +195,8 @@ var nodeSettings = []setting[Node]{
 		"\"off\": over TLS.", func(n *Node) value {
 		return text{(*string)(&n.Network.Datagrams), oneOf(string(DatagramsAuto), string(DatagramsOff))}
 	}},
-	{"network", "overlay", false, "The topology of an overlay network (docs/overlay.md) that carries what replicas\n" +
-		"tell each other: its path from this folder, for example \"topology.toml\"; \"\": there is none.",
+	{"network", "overlay", false, "The topology of an overlay network (docs/operate/overlay.md) that carries what\n" +
+		"replicas tell each other: its path from this folder, for example \"topology.toml\"; \"\": there is none.",
 		func(n *Node) value { return text{&n.Network.Overlay, nil} }},
 	{"network", "direct", false, "With an overlay: direct links are used where they are as good; false: none are.",
 		func(n *Node) value { return toggle{&n.Network.Direct} }},

@@ -9,7 +9,7 @@
 //	value := store.Get("breaker/7")
 //
 // The follower calls Deliver and Restore from one goroutine, while the program reads from others: the application
-// needs a lock of its own. The key has to be one of the cluster's readers. See docs/followers.md.
+// needs a lock of its own. The key has to be one of the cluster's readers. See docs/develop/reads.md.
 package follow
 
 import (

@@ -140,7 +140,7 @@ func (r *release) gather(native, work string) error {
 	}
 	// What git does not know may lie around.
 	known, err := output(exec.Command("git", "-C", r.source, "ls-files", "--stage", "--", "docs", "examples", "README.md",
-		"CHANGELOG.md", "LICENSE", "SECURITY.md"))
+		"CHANGELOG.md", "LICENSE"))
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@
 //
 // A receipt shows that an update, named by its client and number, was executed at a place of the order, and with which
 // result. It does not show the update's payload, a time, or that the update still has an effect. It is as good as the
-// keys that signed it are secret, for as long as somebody believes it. docs/receipts.md has the argument.
+// keys that signed it are secret, for as long as somebody believes it. docs/develop/receipts.md has the argument.
 //
 // A client with Config.Receipts gets results of which New makes receipts. Fetch adds the changes of the cluster, and
 // Encode makes the file. Whoever is shown one calls Read, and Verify with a Trust of his own.

@@ -13,7 +13,8 @@ import (
 	"github.com/primebft/prime/internal/group"
 )
 
-// terms are what the bound on the delay of an update is made of, all in the world's time: docs/protocol.md, "Bounded
+// terms are what the bound on the delay of an update is made of, all in the world's time: docs/spec/ordering.md,
+// "Bounded
 // delay", has the derivation and the same names. Everything follows from the plan, but for how long messages waited
 // to be signed, jobs for their end, and answers to PINGs for disks: that is measured.
 type terms struct {

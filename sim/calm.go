@@ -22,7 +22,7 @@ const (
 	winding                 // nothing is demanded any more, but safety
 )
 
-// calm is what is demanded of a world whose storm is over (docs/protocol.md, "Bounded delay").
+// calm is what is demanded of a world whose storm is over (docs/spec/ordering.md, "Bounded delay").
 type calm struct {
 	stage   stage
 	until   clock.Instant // when the stage has to be over

@@ -11,12 +11,13 @@ import (
 	"github.com/primebft/prime/internal/attack"
 )
 
-// TestClaimsDocument checks that every test, golden script, planted bug and attack that docs/claims.md names exists, that every bug
+// TestClaimsDocument checks that every test, golden script, planted bug and attack that docs/internals/claims.md names
+// exists, that every bug
 // names the tests that it stands beside, and that no attack is left out.
 func TestClaimsDocument(t *testing.T) {
 	t.Parallel()
 	root := root(t)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "claims.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs/internals/claims.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +100,7 @@ func standBeside(t *testing.T, page string, bugs map[string]mutant) {
 	}
 	for _, file := range files {
 		if name := strings.TrimSuffix(filepath.Base(file), ".txt"); !mentioned[name] {
-			t.Errorf("the bug %s is on no row of docs/claims.md", name)
+			t.Errorf("the bug %s is on no row of docs/internals/claims.md", name)
 		}
 	}
 }

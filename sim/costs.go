@@ -30,7 +30,7 @@ type Costs struct {
 	VerifyReplica time.Duration `json:"verify_replica_ns"`
 }
 
-// DefaultCosts were measured with Calibrate on the machine of docs/performance.md, and rounded.
+// DefaultCosts were measured with Calibrate on the machine of docs/reference/performance.md, and rounded.
 func DefaultCosts() Costs {
 	return Costs{
 		Sign: 23 * time.Microsecond, Verify: 50 * time.Microsecond, VerifyReplica: 17 * time.Microsecond,

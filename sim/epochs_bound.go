@@ -18,7 +18,7 @@ type pledge struct {
 }
 
 // allowance is how long an update may take where messages need so long, and commits of a log: the terms of
-// docs/protocol.md, "Bounded delay". A message that promises something waits for the commit under way, for
+// docs/spec/ordering.md, "Bounded delay". A message that promises something waits for the commit under way, for
 // the pause after that, and for its own.
 func allowance(g group.Group, t *core.Timing, latency, commit time.Duration) time.Duration {
 	step := latency + 2*commit + 5*time.Millisecond

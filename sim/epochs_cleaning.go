@@ -131,7 +131,7 @@ func (y *dynasty) freed(s *site, r *reign) {
 }
 
 // intrude lets an intruder have a machine, with its key and the state that it knows. Whoever is on his way with an old
-// configuration believes f+1 members of that, so he has to arrive first: see docs/threat-model.md.
+// configuration believes f+1 members of that, so he has to arrive first: see docs/security/threat-model.md.
 func (y *dynasty) intrude(s *site) {
 	away := func(other *site) bool {
 		return other.isIll() || !other.liar() && !other.gone && other.running != y.newest

@@ -75,7 +75,7 @@ func (y *dynasty) disaster(rng *rand.Rand) {
 }
 
 // changeIsLost reports whether a survivor has executed the decision of a change whose document no survivor has. Such a
-// cluster can only be restored from a backup (docs/disaster-recovery.md), so that disaster is not simulated.
+// cluster can only be restored from a backup (docs/operate/disaster-recovery.md), so that disaster is not simulated.
 func changeIsLost(left []*site) bool {
 	return slices.ContainsFunc(left, func(s *site) bool {
 		e := s.term.host.Ending()

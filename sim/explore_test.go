@@ -11,7 +11,8 @@ import (
 // exploreVariable selects the full exploration, which make explore runs.
 const exploreVariable = "PRIME_EXPLORE"
 
-// The bounds of the full exploration, and of the small instance that make test-all runs. docs/explorer.md states them.
+// The bounds of the full exploration, and of the small instance that make test-all runs. docs/internals/explorer.md
+// states them.
 var (
 	fullBounds  = []bounds{{deviations: 1}, {deviations: 2, horizon: 60}}
 	smallBounds = []bounds{{deviations: 1, horizon: 30}, {deviations: 2, horizon: 4}}

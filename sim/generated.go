@@ -101,7 +101,7 @@ func (s setup) unrestrained() *setup {
 }
 
 // survivesOverruns reports whether replicas ask again for ordinals beyond their window. The frozen core of rules 1
-// does not (docs/threat-model.md), so the adversary leaves that known fault alone.
+// does not (docs/security/threat-model.md), so the adversary leaves that known fault alone.
 func (s *setup) survivesOverruns() bool { return s.rules.Number > 1 }
 
 // attackerClient is the number of the first client whose key the generated adversaries have.

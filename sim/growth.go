@@ -19,7 +19,8 @@ import (
 )
 
 // What a replica's core can grow is found by looking at the core itself, so that nothing that is added to it later is
-// forgotten: every slice, map, list and ring in it, however deep, needs a limit here and a line in docs/limits.md.
+// forgotten: every slice, map, list and ring in it, however deep, needs a limit here and a line in
+// docs/internals/limits.md.
 // It is named by its path, the fields from core.Replica on; elements of what is indexed have the path of the whole and
 // "[]".
 

@@ -30,11 +30,12 @@ func TestEverythingThatGrowsHasALimit(t *testing.T) {
 	}
 }
 
-// TestGrowthsAreDocumented: every limit of the core is in the table of docs/limits.md, in a row of its part that says
+// TestGrowthsAreDocumented: every limit of the core is in the table of docs/internals/limits.md, in a row of its part
+// that says
 // what it is.
 func TestGrowthsAreDocumented(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join("..", "docs", "limits.md"))
+	page, err := os.ReadFile(filepath.Join("..", "docs/internals/limits.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

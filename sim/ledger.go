@@ -273,7 +273,7 @@ func (l *ledger) certified(hearer group.ID, v *requestVariant) bool {
 }
 
 // extend is what a proposal makes eligible: what its rows do, but never less than was before, and then the offers that
-// count (docs/protocol.md, "Execution").
+// count (docs/spec/ordering.md, "Execution").
 func (l *ledger) extend(before wire.Vector, m *wire.PrePrepare) (out wire.Vector, named []*wire.Envelope) {
 	out = l.ofRows(m)
 	for c := range out {

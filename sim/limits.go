@@ -5,7 +5,7 @@ import (
 	"github.com/primebft/prime/internal/group"
 )
 
-// limits checks what a replica says that it holds against what it may hold (docs/limits.md).
+// limits checks what a replica says that it holds against what it may hold (docs/internals/limits.md).
 func (w *world) limits(n *node) {
 	s, l := n.status(), n.limits()
 	for id := range s.Blacklist.All() {

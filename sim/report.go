@@ -23,7 +23,8 @@ type Report struct {
 	World     string // its size and its attackers, for people
 	Violation *Violation
 	Converged bool // convergence and the delay bound were demanded, and reached
-	// Every update that a live correct replica took once the world had settled is held to a bound; see docs/protocol.md. Held is how
+	// Every update that a live correct replica took once the world had settled is held to a bound; see
+	// docs/spec/ordering.md. Held is how
 	// many were, 0 in worlds with origins that hide requests; Slowest what the one took that came closest, from when its origin had
 	// room for it to its execution at the last replica; Bound what it was allowed to take.
 	Held           int

@@ -5,7 +5,7 @@ import (
 	"github.com/primebft/prime/internal/wire"
 )
 
-// views checks what correct replicas do in elections and view changes (docs/view-change.md, "Invariants").
+// views checks what correct replicas do in elections and view changes (docs/spec/view-change.md, "Invariants").
 type views struct {
 	*ledger
 	fail func(format string, args ...any)

@@ -11,7 +11,7 @@ import (
 // Class is the traffic class of a frame: strict priority, the smaller the more urgent.
 type Class = wire.Class
 
-// The traffic classes (see docs/protocol.md).
+// The traffic classes (see docs/spec/ordering.md).
 const (
 	Timely  = wire.Timely
 	Bounded = wire.Bounded

@@ -1,5 +1,5 @@
 // Package remote lets a program be the application of a Prime replica that runs in another process, over the replica's
-// application socket (docs/application-socket.md). The replica is configured with app.kind = "socket".
+// application socket (docs/spec/application-socket.md). The replica is configured with app.kind = "socket".
 //
 //	state := newState()
 //	err := remote.Serve(ctx, "demo/r1/app.sock", app.Func(state.apply), remote.Options{})

@@ -23,7 +23,7 @@ type replicaCmd struct{ running.Flags }
 func (*replicaCmd) Help() string {
 	return `This is prime run, with etcd's store as the application. It serves until SIGINT or SIGTERM, and prints a line
 "ready" on standard error when it is connected to a quorum. Clients of etcd do not speak to replicas, but to a front:
-see prime-etcd serve. Operators find metrics and health at admin.listen (docs/monitoring.md).
+see prime-etcd serve. Operators find metrics and health at admin.listen (docs/operate/monitoring.md).
 
 Example:
   prime-etcd init --dir demo

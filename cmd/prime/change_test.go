@@ -115,7 +115,7 @@ func (c *changeable) newReplica(t *testing.T) (folder, public string) {
 	return folder, public
 }
 
-// TestReplaceReplica is the flow of docs/change-a-running-cluster.md for a replica whose machine is gone.
+// TestReplaceReplica is the flow of docs/operate/reconfigure.md for a replica whose machine is gone.
 func TestReplaceReplica(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 1))

@@ -42,7 +42,8 @@ func (m *machines) deal(id string) string {
 	}](m.t, out).File
 }
 
-// TestDealAndJoin is the flow of docs/keys.md for threshold signatures: every replica has a share of one key that was
+// TestDealAndJoin is the flow of docs/operate/keys.md for threshold signatures: every replica has a share of one key
+// that was
 // never anywhere, and together they sign.
 func TestDealAndJoin(t *testing.T) {
 	t.Parallel()

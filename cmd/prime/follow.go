@@ -36,7 +36,7 @@ func (*followCmd) Help() string {
 	return `Follows a cluster from outside, and believes only what f+1 replicas vouch for. Without --app it prints the
 stream as prime watch does, from the newest checkpoint on. With one it runs that application, which gets the state of
 the checkpoint first; one in a process of its own attaches to DIR/app.sock. It prints a line "ready" on standard error
-when it has caught up, follows changes of the cluster, and begins anew if the cluster does (docs/followers.md).
+when it has caught up, follows changes of the cluster, and begins anew if the cluster does (docs/develop/reads.md).
 
 Example:
   prime init --dir demo --readers any

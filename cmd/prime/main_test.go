@@ -194,7 +194,7 @@ func TestWhoMayBeAClient(t *testing.T) {
 	}
 }
 
-// TestKeygenAndJoin is the flow of docs/install.md.
+// TestKeygenAndJoin is the flow of docs/operate/install.md.
 func TestKeygenAndJoin(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()

@@ -37,8 +37,8 @@ type overlayCmd struct {
 
 // Help is shown below the flags.
 func (*overlayCmd) Help() string {
-	return `Runs a node of an overlay network (docs/overlay.md) until SIGINT or SIGTERM. It prints a line "ready" on
-standard error once it serves replicas. Those of its site use it if their node.toml has overlay = "topology.toml" in
+	return `Runs a node of an overlay network (docs/operate/overlay.md) until SIGINT or SIGTERM. It prints a line "ready"
+on standard error once it serves replicas. Those of its site use it if their node.toml has overlay = "topology.toml" in
 [network].
 
 Example:

@@ -46,7 +46,7 @@ type topologyMakeCmd struct {
 // Help is shown below the flags.
 func (*topologyMakeCmd) Help() string {
 	return `Makes DIR/topology.toml and one self-contained folder for each node, DIR/n1, DIR/n2 and so on, with its
-private key. docs/overlay.md shows how a plan is written.
+private key. docs/operate/overlay.md shows how a plan is written.
 
 Examples:
   prime topology make --dir net plan.toml

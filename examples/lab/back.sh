@@ -1,5 +1,6 @@
 #!/bin/sh
-# Every row of "Back in order, in real processes" in docs/performance.md, on this machine: how long a replica that was away takes to be back, by
+# Every row of "Back in order, in real processes" in docs/reference/performance.md, on this machine: how long a replica
+# that was away takes to be back, by
 # what, and what that costs. About ten minutes; PRIME is the program. Rows want a machine that does nothing else.
 set -eu
 PRIME=${PRIME:-prime}

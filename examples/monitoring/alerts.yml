@@ -1,4 +1,5 @@
-# Alerts for the replicas of Prime. docs/monitoring.md says of each what it means, where its threshold comes from, and
+# Alerts for the replicas of Prime. docs/operate/monitoring.md says of each what it means, where its threshold comes
+# from, and
 # what to do.
 # critical: an operator has to act now. warning: today.
 groups:
@@ -10,7 +11,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is down or does not answer"
-          runbook: docs/monitoring.md#primedown
+          runbook: docs/operate/monitoring.md#primedown
       - alert: PrimeNoQuorum
         expr: prime_connected_replicas < prime_quorum_replicas
         for: 1m
@@ -19,40 +20,40 @@ groups:
           summary: >-
             {{ $labels.instance }} is connected to {{ $value }} replicas, itself included, which is
             not enough to order anything
-          runbook: docs/monitoring.md#primenoquorum
+          runbook: docs/operate/monitoring.md#primenoquorum
       - alert: PrimeExcluded
         expr: prime_excluded == 1
         labels: {severity: critical}
         annotations:
           summary: "the others have proof that {{ $labels.instance }} is faulty, and take nothing from it"
-          runbook: docs/monitoring.md#primeexcluded
+          runbook: docs/operate/monitoring.md#primeexcluded
       - alert: PrimePeerConvicted
         expr: prime_peer_convicted == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has proof that {{ $labels.peer }} is faulty"
-          runbook: docs/monitoring.md#primepeerconvicted
+          runbook: docs/operate/monitoring.md#primepeerconvicted
       - alert: PrimePeerDisconnected
         expr: prime_peer_connected == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is not connected to {{ $labels.peer }}"
-          runbook: docs/monitoring.md#primepeerdisconnected
+          runbook: docs/operate/monitoring.md#primepeerdisconnected
       - alert: PrimeNotReady
         expr: prime_ready == 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is not in order; its /readyz says why"
-          runbook: docs/monitoring.md#primenotready
+          runbook: docs/operate/monitoring.md#primenotready
       - alert: PrimeTrouble
         expr: prime_trouble > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} goes on without something of its machine: {{ $labels.trouble }}"
-          runbook: docs/monitoring.md#primetrouble
+          runbook: docs/operate/monitoring.md#primetrouble
       - alert: PrimeUpdatesSlow
         expr: >-
           rate(prime_update_duration_seconds_sum[10m])
@@ -61,14 +62,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "updates of clients take {{ $labels.instance }} {{ $value | humanizeDuration }} on average"
-          runbook: docs/monitoring.md#primeupdatesslow
+          runbook: docs/operate/monitoring.md#primeupdatesslow
       - alert: PrimeBehind
         expr: prime_behind_ordinals > prime_behind_limit_ordinals
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} ordinals behind the others, and does not catch up"
-          runbook: docs/monitoring.md#primebehind
+          runbook: docs/operate/monitoring.md#primebehind
 
       - alert: PrimeLogGrows
         expr: prime_log_size_bytes / prime_log_limit_bytes > 0.5
@@ -78,7 +79,7 @@ groups:
           summary: >-
             the log of {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of
             storage.max_bytes
-          runbook: docs/monitoring.md#primeloggrows
+          runbook: docs/operate/monitoring.md#primeloggrows
       - alert: PrimeLogNearlyFull
         expr: prime_log_size_bytes / prime_log_limit_bytes > 0.8
         labels: {severity: critical}
@@ -86,21 +87,21 @@ groups:
           summary: >-
             the log of {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of
             storage.max_bytes, at which the replica stops
-          runbook: docs/monitoring.md#primelognearlyfull
+          runbook: docs/operate/monitoring.md#primelognearlyfull
       - alert: PrimeCheckpointOld
         expr: time() - prime_checkpoint_stable_timestamp_seconds > 2.5 * 3600
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has seen no checkpoint become stable for {{ $value | humanizeDuration }}"
-          runbook: docs/monitoring.md#primecheckpointold
+          runbook: docs/operate/monitoring.md#primecheckpointold
       - alert: PrimeCheckpointsSkipped
         expr: increase(prime_checkpoints_skipped_total[3h]) > increase(prime_checkpoints_made_total[3h])
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has skipped more checkpoints than it made in three hours"
-          runbook: docs/monitoring.md#primecheckpointsskipped
+          runbook: docs/operate/monitoring.md#primecheckpointsskipped
       - alert: PrimeDiskSlow
         expr: >-
           rate(prime_log_commit_duration_seconds_sum[10m])
@@ -111,14 +112,14 @@ groups:
           summary: >-
             a commit of the log takes the disk of {{ $labels.instance }} {{ $value |
             humanizeDuration }} on average
-          runbook: docs/monitoring.md#primediskslow
+          runbook: docs/operate/monitoring.md#primediskslow
 
       - alert: PrimeLeadersReplaced
         expr: increase(prime_view_changes_total[1h]) > 5
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has seen {{ $value | humanize }} leaders replaced within an hour"
-          runbook: docs/monitoring.md#primeleadersreplaced
+          runbook: docs/operate/monitoring.md#primeleadersreplaced
       - alert: PrimeClocksDiffer
         expr: abs(prime_peer_clock_lead_seconds) > 1
         for: 5m
@@ -127,7 +128,7 @@ groups:
           summary: >-
             the clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value |
             humanizeDuration }}
-          runbook: docs/monitoring.md#primeclocksdiffer
+          runbook: docs/operate/monitoring.md#primeclocksdiffer
       - alert: PrimeMemoryHigh
         expr: process_resident_memory_bytes / prime_memory_limit_bytes > 0.8
         for: 10m
@@ -136,7 +137,7 @@ groups:
           summary: >-
             {{ $labels.instance }} uses {{ $value | humanizePercentage }} of the memory that the
             system gives it
-          runbook: docs/monitoring.md#primememoryhigh
+          runbook: docs/operate/monitoring.md#primememoryhigh
 
       - alert: PrimeApplicationBehind
         expr: prime_application_backlog_bytes / prime_application_backlog_limit_bytes > 0.5
@@ -146,11 +147,11 @@ groups:
           summary: >-
             the application of {{ $labels.instance }} is behind by {{ $value | humanizePercentage }}
             of what may wait for it
-          runbook: docs/monitoring.md#primeapplicationbehind
+          runbook: docs/operate/monitoring.md#primeapplicationbehind
       - alert: PrimeApplicationLost
         expr: prime_state{state=~"application-behind|application-failed"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "the application of {{ $labels.instance }} has failed or missed records, and answers nobody"
-          runbook: docs/monitoring.md#primeapplicationlost
+          runbook: docs/operate/monitoring.md#primeapplicationlost

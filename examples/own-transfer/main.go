@@ -1,4 +1,5 @@
-// Command own-transfer is a replica whose application transfers its state in its own way (docs/state-transfer.md): a counter for each
+// Command own-transfer is a replica whose application transfers its state in its own way
+// (docs/develop/application-state.md): a counter for each
 // word. When the replica of one application was away until the others no longer hold what it missed, a transfer point is ordered; at
 // that place in the order the other applications sign their state and send it, over connections of their own, and the one that needs it
 // takes what f+1 of them send alike.

@@ -9,7 +9,7 @@ node.toml, start the replica, and attach this program to it:
     prime submit --dir demo/r1 --json '{"to": "alice", "amount": 5}'
 
 It keeps nothing on disk, and may be killed and started again at any time: the replica then gives it the newest snapshot
-that it has made, and the records after that. docs/application-socket.md describes everything that is said here.
+that it has made, and the records after that. docs/spec/application-socket.md describes everything that is said here.
 """
 
 import json

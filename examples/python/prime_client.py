@@ -3,7 +3,7 @@
 
 This client counts connections: it is connected to f+1 or more replicas over TLS, has checked that each has the key that the
 cluster's configuration gives it, and believes a result when f+1 of them say the same. It is for clusters with
-auth = "replica". docs/client-protocol.md describes everything that is said here.
+auth = "replica". docs/spec/client-protocol.md describes everything that is said here.
 
     openssl req -x509 -newkey ed25519 -nodes -keyout client.key -out client.crt -days 3650 -subj /CN=client
     ./prime_client.py --cert client.crt --key client.key --config cluster.toml "hello"

@@ -1,6 +1,7 @@
 // Package appsocket lets a separate process be a replica's application, over a Unix socket: app.sock in the replica's folder.
 // To the replica it is an app.Application whose Deliver returns when the attached process has acknowledged every record. The
-// other end, for programs in Go, is package app/remote; docs/application-socket.md has the frames for programs in other
+// other end, for programs in Go, is package app/remote; docs/spec/application-socket.md has the frames for programs in
+// other
 // languages.
 //
 // One process owns the application at a time. It attaches by saying which record it had last, and gets those that follow,

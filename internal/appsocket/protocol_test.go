@@ -38,7 +38,8 @@ func TestFramesComeBack(t *testing.T) {
 	}
 }
 
-// TestLayouts are the frames of docs/application-socket.md, byte by byte: programs in other languages rely on them.
+// TestLayouts are the frames of docs/spec/application-socket.md, byte by byte: programs in other languages rely on
+// them.
 func TestLayouts(t *testing.T) {
 	t.Parallel()
 	zeros := strings.Repeat("\x00", 32)

@@ -79,10 +79,10 @@ func TestWhoIsNotAsked(t *testing.T) {
 	}
 }
 
-// TestQueryVectors: the frames are those of docs/application-socket.md, and nothing else is taken for them.
+// TestQueryVectors: the frames are those of docs/spec/application-socket.md, and nothing else is taken for them.
 func TestQueryVectors(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/application-socket.md")
+	page, err := os.ReadFile("../../docs/spec/application-socket.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,8 @@
 // whether every running replica delivered what was acknowledged, in one order.
 //
 // All load comes from one process. In the paired model it goes over each replica's control socket, as from the application
-// beside it; otherwise over the client port, as from end clients, by package client (docs/performance.md has the measurements
+// beside it; otherwise over the client port, as from end clients, by package client (docs/reference/performance.md has
+// the measurements
 // behind that choice).
 package bench
 

@@ -1,5 +1,5 @@
 // Package clientwire is what a client and a replica's client port say to each other: frames, and the proof that makes
-// a batch of replies one signature. docs/client-protocol.md has every layout.
+// a batch of replies one signature. docs/spec/client-protocol.md has every layout.
 //
 // A frame is a length (u32, of what follows), a kind (u8) and a body; integers are little-endian. Decoders are total:
 // any bytes give a frame or an error, never a panic, and no length is believed before it is checked. Every accepted

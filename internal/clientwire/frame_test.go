@@ -129,13 +129,13 @@ func TestGolden(t *testing.T) {
 	if b.String() != string(want) {
 		t.Errorf("the format has changed; have\n%s", b.String())
 	}
-	doc, err := os.ReadFile("../../docs/client-protocol.md")
+	doc, err := os.ReadFile("../../docs/spec/client-protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(want)) {
 		if !strings.Contains(string(doc), line) {
-			t.Errorf("docs/client-protocol.md does not have %s", line)
+			t.Errorf("docs/spec/client-protocol.md does not have %s", line)
 		}
 	}
 }

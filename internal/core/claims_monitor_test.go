@@ -19,7 +19,7 @@ func TestClaim54MatricesTellTheLeader(t *testing.T) {
 	if len(c.says(2, wire.KindSummaryMatrix)) == 0 {
 		t.Error("no matrix was sent")
 	}
-	// With summaries no matrix is needed (docs/divergence.md, 5.1).
+	// With summaries no matrix is needed (docs/spec/divergence.md, 5.1).
 	c = newClaim(t, "group f=1"+quietly, "submit r2 a", "advance 20ms")
 	if said := c.says(2, wire.KindSummaryMatrix); len(said) != 0 {
 		t.Errorf("matrices are sent at %v although the leader has proposed", said[0].at)

@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/internal/wire"
 )
 
-// The Base of a proposal (docs/divergence.md, 5.2) has to be what the ordinal before it makes eligible; the attack
+// The Base of a proposal (docs/spec/divergence.md, 5.2) has to be what the ordinal before it makes eligible; the attack
 // "wrong last-executed" gets no PREPARE, and the leader's turnaround goes on.
 func TestClaim52BaseHasToFollow(t *testing.T) {
 	t.Parallel()

@@ -16,7 +16,7 @@ const TransferPause = 10 * time.Second
 const transferRetry = time.Second
 
 // transfers is what a replica knows of transfer points: marks in the order at which the application of their origin takes over the
-// state that the others have (docs/state-transfer.md). They bypass the sessions, for no client submits them.
+// state that the others have (docs/develop/application-state.md). They bypass the sessions, for no client submits them.
 type transfers struct {
 	// last is when the last one of each origin was ordered, Unix nanoseconds; 0 if there was none. It is replicated state.
 	last []int64

@@ -7,7 +7,7 @@ import (
 )
 
 // Ordering paces new updates. These limits are for the work that an update causes without being ordered, in units of
-// one byte of reply. A correct client stays far below them. See docs/request-costs.md.
+// one byte of reply. A correct client stays far below them. See docs/internals/request-costs.md.
 const (
 	workRate  = 256 << 20 // a second, shared by package quota
 	workBurst = 32 << 20

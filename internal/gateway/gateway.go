@@ -3,7 +3,7 @@
 //
 // A client is an Ed25519 key, proved in the TLS handshake. Everything that a client or a stranger can make grow is bounded:
 // half-open connections (the oldest gives way), connections, bytes of updates that wait, bytes of replies that it does not
-// read. docs/client-protocol.md describes what is said.
+// read. docs/spec/client-protocol.md describes what is said.
 package gateway
 
 import (

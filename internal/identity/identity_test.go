@@ -48,7 +48,7 @@ func keyFile(t *testing.T, curve elliptic.Curve) string {
 	return path
 }
 
-// script is the example of docs/keys.md.
+// script is the example of docs/operate/keys.md.
 const script = `case $1 in
 make) openssl pkey -in "$key" -pubout ;;
 sign) openssl dgst -sha256 -sign "$key" ;;

@@ -73,7 +73,7 @@ func run(ctx context.Context, does, at string, in []byte) ([]byte, error) {
 	path, err := exec.LookPath(name)
 	if err != nil {
 		return nil, fmt.Errorf("the program %s, which speaks to the device %s:, is not in PATH: install it "+
-			"(docs/keys.md, \"Keys in devices\")", name, scheme[1])
+			"(docs/operate/keys.md, \"Keys in devices\")", name, scheme[1])
 	}
 	ctx, cancel := context.WithTimeout(ctx, programTime)
 	defer cancel()

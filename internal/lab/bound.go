@@ -8,7 +8,8 @@ import (
 	"github.com/primebft/prime/internal/bench/stall"
 )
 
-// BoundTerms is what the bound is computed from, in milliseconds (docs/protocol.md, "Bounded delay"). Delays are the longest that
+// BoundTerms is what the bound is computed from, in milliseconds (docs/spec/ordering.md, "Bounded delay"). Delays are
+// the longest that
 // were measured between correct replicas that were not away, by probes in which the machine did not stand still, from the step
 // that sent a message to the step that got it.
 type BoundTerms struct {

@@ -18,6 +18,9 @@ func TestCitations(t *testing.T) {
 	decision := regexp.MustCompile(`\bADR (\d+)`)
 	found := 0
 	for file, text := range all {
+		if frozenCore.MatchString(file) {
+			continue // their comments cite the pages of their release
+		}
 		for number, line := range strings.Split(string(text), "\n") {
 			line = address.ReplaceAllString(line, "")
 			for _, cited := range page.FindAllString(line, -1) {
@@ -38,6 +41,8 @@ func TestCitations(t *testing.T) {
 		t.Errorf("only %d citations found: this test sees nothing", found)
 	}
 }
+
+var frozenCore = regexp.MustCompile(`/release[12]/core/`)
 
 // among reports whether a page is in one of the folders.
 func among(all map[string][]byte, page string, folders ...string) bool {

@@ -16,17 +16,18 @@ var notLimits = []string{"limits.recon"}
 var limitGroups = []string{"limits.", "queues.", "network.budget_bytes", "network.handshake", "network.client_", "crypto.cache",
 	"storage.max_bytes"}
 
-// TestLimitsDocument: every setting, constant and test in the table of docs/limits.md exists, and every setting that is
+// TestLimitsDocument: every setting, constant and test in the table of docs/internals/limits.md exists, and every
+// setting that is
 // a limit is in it. That everything in the core which can grow is in it, package sim tests.
 func TestLimitsDocument(t *testing.T) {
 	t.Parallel()
-	pages := files(t, "limits.md", "configuration.md")
-	settings := names(`(?m)^\| `+"`([a-z_]+\\.[a-z_]+)`", string(pages["docs/configuration.md"]))
+	pages := files(t, "docs/internals/limits.md", "docs/reference/configuration.md")
+	settings := names(`(?m)^\| `+"`([a-z_]+\\.[a-z_]+)`", string(pages["docs/reference/configuration.md"]))
 	constants, tests := declared(t)
 	quoted := regexp.MustCompile("`([^`]+)`")
 	seen := map[string]bool{}
 	rows := 0
-	for _, row := range limitRows(t, string(pages["docs/limits.md"])) {
+	for _, row := range limitRows(t, string(pages["docs/internals/limits.md"])) {
 		if strings.HasPrefix(row[0], "**") {
 			continue
 		}

@@ -18,11 +18,11 @@ var linkKinds = map[string]*regexp.Regexp{
 var notLinkKinds = []string{"tellHeader"}
 
 // TestEveryLinkKindHasACost: every kind of packet and frame on a link has a row in its package's cost test and in
-// docs/link-costs.md, and the tests that the page names exist.
+// docs/internals/link-costs.md, and the tests that the page names exist.
 func TestEveryLinkKindHasACost(t *testing.T) {
 	t.Parallel()
-	texts := files(t, "cost_test.go", "link-costs.md")
-	page := string(texts["docs/link-costs.md"])
+	texts := files(t, "cost_test.go", "docs/internals/link-costs.md")
+	page := string(texts["docs/internals/link-costs.md"])
 	constants, tests := declared(t)
 	for dir, pattern := range linkKinds {
 		kinds := 0
@@ -36,7 +36,7 @@ func TestEveryLinkKindHasACost(t *testing.T) {
 				t.Errorf("%s has no row in %s/cost_test.go", constant, dir)
 			}
 			if !strings.Contains(page, "| `"+m[1]+"`") {
-				t.Errorf("%s has no row in docs/link-costs.md", constant)
+				t.Errorf("%s has no row in docs/internals/link-costs.md", constant)
 			}
 		}
 		if kinds < 5 {
@@ -45,7 +45,7 @@ func TestEveryLinkKindHasACost(t *testing.T) {
 	}
 	for _, name := range names("`(Test\\w+)`", page) {
 		if !tests[name] {
-			t.Errorf("docs/link-costs.md names %s, which does not exist", name)
+			t.Errorf("docs/internals/link-costs.md names %s, which does not exist", name)
 		}
 	}
 }

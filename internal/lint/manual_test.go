@@ -9,7 +9,7 @@ import (
 func TestErrandsAreShort(t *testing.T) {
 	t.Parallel()
 	pages := files(t, ".md")
-	for _, name := range names(`\]\(([a-z-]+\.md)\) \|`, string(pages["docs/operations.md"])) {
+	for _, name := range names(`\]\(([a-z-]+\.md)\) \|`, string(pages["docs/README.md"])) {
 		if size := len(pages["docs/"+name]); size == 0 || size > 10<<10 {
 			t.Errorf("docs/%s has %d bytes, and may have 10 KiB: what is looked up has a page of its own", name, size)
 		}
@@ -21,9 +21,9 @@ func TestUnitInManual(t *testing.T) {
 	t.Parallel()
 	unit := string(files(t, "prime@.service")["packaging/files/prime@.service"])
 	unit = strings.ReplaceAll(strings.TrimSpace(unit), "/usr/bin/prime", "/usr/local/bin/prime")
-	page := strings.ReplaceAll(string(files(t, "install.md")["docs/install.md"]), "\n    ", "\n")
+	page := strings.ReplaceAll(string(files(t, "docs/operate/install.md")["docs/operate/install.md"]), "\n    ", "\n")
 	if !strings.Contains(unit, "[Service]") || !strings.Contains(page, "\n"+unit+"\n") {
-		t.Error("the service in docs/install.md is not packaging/files/prime@.service, indented by four spaces")
+		t.Error("the service in docs/operate/install.md is not packaging/files/prime@.service, indented by four spaces")
 	}
 }
 
@@ -31,10 +31,10 @@ func TestUnitInManual(t *testing.T) {
 func TestTroublesInManual(t *testing.T) {
 	t.Parallel()
 	list := names(`(?m)^\t[A-Z]\w+ += "([a-z-]+)"`, string(files(t, "names.go")["internal/troubles/names.go"]))
-	page := string(files(t, ".md")["docs/health-warnings.md"])
+	page := string(files(t, ".md")["docs/operate/health-warnings.md"])
 	for _, name := range list {
 		if !strings.Contains(page, "\n| `"+name+"` |") {
-			t.Errorf("docs/health-warnings.md does not say what to do about the trouble %s", name)
+			t.Errorf("docs/operate/health-warnings.md does not say what to do about the trouble %s", name)
 		}
 	}
 	if len(list) < 8 {

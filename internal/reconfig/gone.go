@@ -12,7 +12,8 @@ import (
 )
 
 // A chain would grow for ever: a compromised replica can have itself renewed every ten minutes. So the oldest changes
-// go. A replica that was away for longer needs a newer cluster.toml from its operator: see docs/disaster-recovery.md.
+// go. A replica that was away for longer needs a newer cluster.toml from its operator: see
+// docs/operate/disaster-recovery.md.
 const (
 	// keptBytes is how much the changes may take that have begun epochs: some 6,000 of a cluster of four replicas.
 	keptBytes = 32 << 20

@@ -8,7 +8,8 @@ import (
 	"github.com/primebft/prime/internal/release2"
 )
 
-// All JSON of a log is written here. A cluster with rules 1 can go back to releases 1 and 2 (docs/upgrade.md), which
+// All JSON of a log is written here. A cluster with rules 1 can go back to releases 1 and 2 (docs/operate/upgrade.md),
+// which
 // refuse a field that they do not know: its logs are written from the types of release 1. They are read into today's,
 // which also know the fields that other versions have put there.
 

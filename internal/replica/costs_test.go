@@ -33,14 +33,14 @@ import (
 // giveUp is when the test fails because a request got no answer.
 const giveUp = 2 * time.Minute
 
-// budget is a row of the table in docs/request-costs.md, in bytes.
+// budget is a row of the table in docs/internals/request-costs.md, in bytes.
 type budget struct{ allocated, reply int }
 
 // budgets returns the rows by protocol and request, such as "client Ping".
 func budgets(t *testing.T) map[string]budget {
 	rows := map[string]budget{}
 	row := "(?m)^\\| (\\w+) \\| `(\\w+)` \\|[^|]*\\| (\\d+) \\| (\\d+) \\|"
-	for _, m := range matches(t, "../../docs/request-costs.md", row) {
+	for _, m := range matches(t, "../../docs/internals/request-costs.md", row) {
 		allocated, _ := strconv.Atoi(m[3])
 		reply, _ := strconv.Atoi(m[4])
 		rows[m[1]+" "+m[2]] = budget{allocated << 10, reply << 10}
@@ -78,7 +78,7 @@ func TestEveryRequestHasACost(t *testing.T) {
 	}
 	slices.Sort(kinds)
 	if rows := slices.Sorted(maps.Keys(budgets(t))); !slices.Equal(rows, kinds) {
-		t.Errorf("docs/request-costs.md has\n%q\nand the code has\n%q", rows, kinds)
+		t.Errorf("docs/internals/request-costs.md has\n%q\nand the code has\n%q", rows, kinds)
 	}
 }
 
@@ -92,7 +92,8 @@ type costs struct {
 	parties  int
 }
 
-// TestRequestCosts: see docs/request-costs.md. It is not parallel, because it counts the allocations of the process.
+// TestRequestCosts: see docs/internals/request-costs.md. It is not parallel, because it counts the allocations of the
+// process.
 //
 //make:gates
 func TestRequestCosts(t *testing.T) {

@@ -24,7 +24,7 @@ func TestTwoSpellingsOfAKey(t *testing.T) {
 				Address string `toml:"address"`
 			} `toml:"node"`
 		}
-		_, err := settings.Decode("topology.toml", "docs/overlay.md", []byte(text), &into)
+		_, err := settings.Decode("topology.toml", "docs/operate/overlay.md", []byte(text), &into)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got error %v, want %q", text, err, want)
 		}

@@ -19,7 +19,7 @@ const FileName = "topology.toml"
 // MaxFile is the largest topology that is read, bytes: the most nodes and links, with long names, take less.
 const MaxFile = 512 << 10
 
-const page = "docs/overlay.md"
+const page = "docs/operate/overlay.md"
 
 // document is a topology as a file has it.
 type document struct {

@@ -39,7 +39,7 @@ func checkDecoded(t *testing.T, l Limits, raw []byte) bool {
 	return true
 }
 
-// documentedDigest is the digest of a message as docs/wire.md has it.
+// documentedDigest is the digest of a message as docs/spec/wire.md has it.
 func documentedDigest(e *Envelope) Digest {
 	m, ok := e.Msg.(*PrePrepare)
 	if !ok || len(m.Offers) == 0 {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// defaults are the limits that docs/wire.md gives sizes for.
+// defaults are the limits that docs/spec/wire.md gives sizes for.
 func defaults(n int) Limits {
 	return Limits{N: n, UpdateBytes: 64 << 10, RequestBytes: 256 << 10, RequestUpdates: 1024, AckParts: 512, Wants: 64,
 		Window: 128, Recalls: 16, Enough: (n-1)/3 + 1, Lane: 128, Links: 1024, SegmentBytes: 256 << 10,
@@ -17,7 +17,7 @@ func defaults(n int) Limits {
 // The page that others implement from has every kind, every domain, and sizes that are true.
 func TestDocumentation(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/wire.md")
+	page, err := os.ReadFile("../../docs/spec/wire.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestDocumentation(t *testing.T) {
 	}
 	for _, line := range want {
 		if !strings.Contains(string(page), line) {
-			t.Errorf("docs/wire.md lacks %q", line)
+			t.Errorf("docs/spec/wire.md lacks %q", line)
 		}
 	}
 }

@@ -70,7 +70,8 @@ func unhex(t *testing.T, fields ...string) []byte {
 	return b
 }
 
-// Two envelopes written out by hand from docs/wire.md, so that the golden files are not only what the encoder says.
+// Two envelopes written out by hand from docs/spec/wire.md, so that the golden files are not only what the encoder
+// says.
 func TestLayoutByHand(t *testing.T) {
 	t.Parallel()
 	l := limitsFor(4)

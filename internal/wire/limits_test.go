@@ -176,7 +176,8 @@ func TestCountBombsDoNotAllocate(t *testing.T) {
 	}
 }
 
-// The figures of docs/performance.md rest on few allocations per message; a change shows here and not only in a benchmark.
+// The figures of docs/reference/performance.md rest on few allocations per message; a change shows here and not only in
+// a benchmark.
 func TestAllocations(t *testing.T) {
 	l, all := benchmarks()
 	for i, most := range []float64{6, 4, 3} {

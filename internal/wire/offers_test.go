@@ -48,7 +48,7 @@ func offerSamples(n int, signed bool) []sample {
 	}
 }
 
-// Written out by hand from docs/wire.md.
+// Written out by hand from docs/spec/wire.md.
 func TestLayoutOfOffersByHand(t *testing.T) {
 	t.Parallel()
 	s, alone := &sampler{n: 4}, "0100"+strings.Repeat("00", 64)

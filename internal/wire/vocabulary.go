@@ -1,7 +1,8 @@
 // Package wire is the vocabulary of Prime: every message that replicas exchange, and its canonical binary form.
 //
 // A message that a replica signs travels as an Envelope: a header that says who speaks, a body, and a Proof (the signature,
-// usually shared with other messages of the same batch). docs/wire.md has every layout. Decoders are total: any bytes give a
+// usually shared with other messages of the same batch). docs/spec/wire.md has every layout. Decoders are total: any
+// bytes give a
 // message or an error, never a panic, and no length is believed before it is checked against the bytes that are left. Every
 // accepted encoding is the only one of its message: Append(Decode(b)) == b.
 package wire

@@ -105,7 +105,8 @@ func allocatedBy(prepare, run func()) int {
 const copies, readBuffers = 100, 192 << 10
 
 // TestCostOfEveryKind measures the bytes that a replica allocates and sends for each kind of input from a node, while
-// the application takes nothing. docs/link-costs.md has the table, and internal/lint checks that no kind is missing.
+// the application takes nothing. docs/internals/link-costs.md has the table, and internal/lint checks that no kind is
+// missing.
 func TestCostOfEveryKind(t *testing.T) {
 	forged := func(e *end, i uint64) []byte {
 		b := framesFor(e, i)

@@ -17,7 +17,7 @@ import (
 
 // WANFlag makes the links between replicas those of a wide-area network.
 type WANFlag struct {
-	WAN string `name:"wan" placeholder:"PROFILE|FILE" help:"For tests: emulate the links between replicas, as lan, us-wide, four-sites or global, or as a TOML file says (docs/testing.md)."`
+	WAN string `name:"wan" placeholder:"PROFILE|FILE" help:"For tests: emulate the links between replicas, as lan, us-wide, four-sites or global, or as a TOML file says (docs/internals/testing.md)."`
 }
 
 // WANProfile is the network that was asked for, fit for n replicas; nil: no emulation.

@@ -17,7 +17,7 @@
 //
 // An origin that sends different requests under one number is convicted by the two signed requests, which are kept and sent
 // to all. A replica that holds the losing one is healed: it learns the bound digest from acks, asks for the request, and
-// replaces its own. The paper leaves such a replica to reconciliation; see docs/divergence.md.
+// replaces its own. The paper leaves such a replica to reconciliation; see docs/spec/divergence.md.
 //
 // From rules 4 on a small request is first offered to the leader (offer.go). If a proposal names it, that is the
 // content of its number from its execution on, whatever was bound.

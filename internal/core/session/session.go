@@ -18,7 +18,7 @@
 //   - Change: where operators make the shares smaller, what there is too much of stays until it is old. Until then the
 //     replica that it counts for gets no new runs.
 //
-// No source in the papers, which leave duplicates to the application; see docs/divergence.md.
+// No source in the papers, which leave duplicates to the application; see docs/spec/divergence.md.
 package session
 
 import (

@@ -1,6 +1,6 @@
 // Package viewchange is the view change: the replicas of a new view agree on what the ordinals that may have been ordered
 // before are bound to, and on where normal ordering begins (TDSC 2011 appendix A.3, with the corrections of the addendum
-// in docs/view-change.md).
+// in docs/spec/view-change.md).
 //
 // In: delivered REPORTs, VC-LIST, VC-PARTIAL-SIG, VC-PROOF, REPLAY, REPLAY-PREPARE, REPLAY-COMMIT. Out: the same, and the
 // certified window with which the view is installed.

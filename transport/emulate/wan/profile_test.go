@@ -131,10 +131,10 @@ func TestFile(t *testing.T) {
 	}
 }
 
-// TestDocumentedFile: the example of docs/testing.md is what it says.
+// TestDocumentedFile: the example of docs/internals/testing.md is what it says.
 func TestDocumentedFile(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/testing.md")
+	page, err := os.ReadFile("../../../docs/internals/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestFaults(t *testing.T) {
 		{"[[event]]\nfrom = [7]\ndown = true", "event[1]", "from 1 to 4"},
 		{"[[event]]\nloss = 7", "event.loss", "probability"},
 		{"preset = \"moon\"", "preset", "us-wide"},
-		{"[link", "", "docs/testing.md"},
+		{"[link", "", "docs/internals/testing.md"},
 		{strings.Repeat("#", 1<<20+1), "", "right file"},
 		{"x = " + strings.Repeat("[", 1e6), "", "right file"},
 	} {

@@ -21,7 +21,7 @@ const (
 	headerBytes = 64 << 10
 )
 
-// limits are what clients can take of a front. docs/etcd-api.md says what happens at each.
+// limits are what clients can take of a front. docs/etcd/api.md says what happens at each.
 type limits struct {
 	connections              int
 	calls, callsOfConnection int // a stream is a call

@@ -34,7 +34,7 @@ type Command struct {
 	Rounds  int    `default:"2" help:"With --floor, --attack or --transfer: how many times to alternate."`
 	Profile string `placeholder:"DIR" help:"Write a CPU profile of each replica of an own cluster to DIR."`
 	Through string `enum:",socket,port" default:"" hidden:"" help:"How updates enter: by the replicas' control sockets, or by their client ports."`
-	Table   bool   `help:"Measure the table of docs/performance.md and print it; it takes --duration, --rounds, --replicas and --payload."`
+	Table   bool   `help:"Measure the table of docs/reference/performance.md and print it; it takes --duration, --rounds, --replicas and --payload."`
 
 	Overload bool `help:"Offer client-signed updates at three times the peak throughput for a minute, to 4 and to 7 replicas."`
 }
@@ -43,7 +43,8 @@ type Command struct {
 func (*Command) Help() string {
 	return `Puts load on a cluster and measures throughput, latency and what the replicas use; it exits 1 if running replicas disagree
 or have lost an acknowledged update. With --auth client the load comes from clients with keys over the client port, with
---auth replica from the replicas' own clients over their control sockets. docs/performance.md says how to read the figures.
+--auth replica from the replicas' own clients over their control sockets.
+docs/reference/performance.md says how to read the figures.
 
 Example:
   prime bench --outstanding 1000 --floor --json

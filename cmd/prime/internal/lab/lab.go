@@ -39,7 +39,7 @@ type Command struct {
 	Seed       uint64               `default:"1" help:"Of --soak."`
 	Rounds     int                  `placeholder:"N" help:"With --soak: fail if fewer rounds end with all replicas back in order."`
 	Trials     int                  `default:"1" placeholder:"N" help:"Run the script so many times, each in a fresh cluster, and end with medians."`
-	Topology   string               `placeholder:"FILE" help:"Replicas speak over an overlay network of nodes that run here, too: a plan of one, or a topology.toml (docs/overlay.md)."`
+	Topology   string               `placeholder:"FILE" help:"Replicas speak over an overlay network of nodes that run here, too: a plan of one, or a topology.toml (docs/operate/overlay.md)."`
 	Map        string               `placeholder:"FILE" help:"With --topology: draw the network with the traffic of each link, and who blames it, as .svg or .png."`
 	Virtual    bool                 `help:"With --topology and --rate: try in virtual time as well what the script leads to, and print both."`
 
@@ -51,7 +51,7 @@ func (*Command) Help() string {
 	return `Starts replicas as processes of their own on this machine, puts load on them, does to them what the events say, and ends
 with a report of what followed. Verbs are ` + lab.Verbs + `;
 a replica is r1, leader, follower or all, and with --topology n1 is a node. It exits 1 if
-running, correct replicas disagree or have lost an acknowledged update; docs/lab.md has it all.
+running, correct replicas disagree or have lost an acknowledged update; docs/internals/lab.md has it all.
 
 Example:
   prime lab --event "at 5s attack leader delay; at 10s kill leader" --plot lab.svg

@@ -28,7 +28,7 @@ type experimentFlags struct {
 	Cores      int           `placeholder:"1" help:"Experiment: processors of a replica; by default 1, for scale 4."`
 	Propose    time.Duration `placeholder:"DURATION" help:"Experiment: timing.propose of all replicas, with suspect.delta longer or shorter by as much; by default as in the preset, for scale longer in large groups."`
 	Datagrams  bool          `help:"Experiment: messages go in datagrams as between real replicas, and everything that adds is counted; by default each goes by itself."`
-	Calibrate  bool          `help:"Experiment: let a processor be as fast as this machine's, instead of as fast as the one of docs/performance.md."`
+	Calibrate  bool          `help:"Experiment: let a processor be as fast as this machine's, instead of as fast as the one of docs/reference/performance.md."`
 	Plot       string        `placeholder:"FILE" help:"Experiment: draw the curves into this file, SVG or PNG."`
 }
 
@@ -230,7 +230,7 @@ func (p *progress) end() {
 	}
 }
 
-// printExperiment writes a table for people, in the form of docs/performance.md.
+// printExperiment writes a table for people, in the form of docs/reference/performance.md.
 func printExperiment(w io.Writer, r *experimentReport) error {
 	fmt.Fprintf(w, "%s, %d-byte updates, auth %s, %d processors; a signature takes %s, "+
 		"to verify one %s, and one of a client %s\n", r.WAN, r.PayloadBytes, r.Auth,

@@ -29,7 +29,7 @@ type Command struct {
 func (*Command) Help() string {
 	return `Each seed puts the functions into another order, so that an exploit that relies on addresses of code fits one
 variant only. The same seed, revision and version of Go make the same bytes. Keep the seed and the program secret:
-whoever has one of them knows the layout. docs/threat-model.md says what variants help against, and what not.
+whoever has one of them knows the layout. docs/security/threat-model.md says what variants help against, and what not.
 
 Example:
   prime variant --source . --out prime-r1
