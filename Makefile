@@ -9,8 +9,8 @@ DISKSEEDS ?= $(SIMSEEDS)
 # What a build says of its source. The go command would note a tag, too, and then a tag changed the bytes.
 REVISION := $(shell git rev-parse HEAD 2>/dev/null)
 MODIFIED := $(if $(shell git status --porcelain 2>/dev/null | head -1),true)
-LDFLAGS := -X github.com/primebft/prime/internal/build.revision=$(REVISION) \
-	-X github.com/primebft/prime/internal/build.modified=$(MODIFIED)
+LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) \
+	-X github.com/primebft/prime/internal/sys/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: help explore vet test-all test-race sizes bench-table peers hosts
@@ -31,31 +31,31 @@ etcd: ## Build bin/prime-etcd
 	cd cmd/prime-etcd && $(BUILD) -o ../../bin/prime-etcd .
 
 # What people install, into dist/: archives, packages and images, for Linux and macOS. The same revision gives the same
-# bytes everywhere, because packaging/go.mod names the toolchain.
+# bytes everywhere, because cmd/dist/go.mod names the toolchain.
 SYSTEMS := linux-amd64 linux-arm64 darwin-amd64 darwin-arm64
-dist: export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' packaging/go.mod)
+dist: export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' cmd/dist/go.mod)
 dist: build ## Build release archives, packages and images into dist/
 	rm -rf dist
 	set -e; for system in $(SYSTEMS); do \
 		GOOS=$${system%-*} GOARCH=$${system#*-} $(BUILD) -o dist/programs/$$system/prime ./cmd/prime; \
 	done
-	cd packaging && CGO_ENABLED=0 GOFLAGS=-trimpath $(GO) run -buildvcs=false .
+	cd cmd/dist && CGO_ENABLED=0 GOFLAGS=-trimpath $(GO) run -buildvcs=false .
 
 # What people install is opened, installed, upgraded and removed, on a Debian that is booted for it. With
 # SHORT=-short only one system's files are made a second time, to see that they have the same bytes.
 packages: dist ## Test installation, upgrade and removal of the packages in dist/
-	cd packaging && $(GO) vet . && PRIME_DIST=$(CURDIR)/dist $(GO) test $(SHORT) -count=1 -v -timeout 30m .
+	cd cmd/dist && $(GO) vet . && PRIME_DIST=$(CURDIR)/dist $(GO) test $(SHORT) -count=1 -v -timeout 30m .
 
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
 # it, and their tests would take ten times as long. `make race` runs it on everything.
-PLAIN := ./sim/... ./test/... ./cmd/... ./config ./internal/chart ./internal/core/... ./internal/datagram \
-	./internal/fair ./internal/follower ./internal/host ./internal/lint ./internal/model ./internal/relay \
-	./internal/release1/... ./internal/rules ./internal/wire ./threshold/... ./transport/overlay/virtual \
-	./internal/bench/bulk ./internal/reconfig ./storage/file
+PLAIN := ./sim/... ./test/... ./cmd/... ./config ./internal/lab/chart ./internal/core/... ./internal/net/datagram \
+	./internal/net/fairqueue ./internal/apply/follower ./internal/engine/host ./internal/ops/planner ./internal/net/relay \
+	./internal/compat/release1/... ./internal/engine/rules ./internal/proto/wire ./threshold/... ./transport/overlay/virtual \
+	./internal/lab/bench/bulk ./internal/conf/reconfig ./storage/file
 
 # Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
 # marked //make:test-race also run with it.
-CLUSTERS := . ./internal/node
+CLUSTERS := . ./internal/server/node
 
 # $(call marked,TARGET) expands to the arguments of `go test` that select the tests with the line //make:TARGET in
 # their doc comment.
@@ -207,7 +207,7 @@ cross: ## Check that prime builds for every supported platform
 lint: vet ## Run vet, and staticcheck on all modules
 	$(GO) tool staticcheck ./...
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
-		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../packaging && $$tool ./...
+		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 nightly: test test-all race sizes packages bugs explore upgrades cross ## Run both tiers and the checks that take hours
 	$(MAKE) fuzz FUZZTIME=60s

@@ -15,8 +15,8 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/backup"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // headcount counts updates and returns the count. It has no snapshots.

@@ -14,13 +14,13 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/backup"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // statesTime is a replica whose summaries have at least a given time.

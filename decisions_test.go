@@ -6,7 +6,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // TestFalseDecisionsAreRefused: what looks like the decision of a change and has not the votes for it is refused where

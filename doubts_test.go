@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // TestDoubtSurvivesRestarts: a replica is put back from an old copy of its folder, and started twice before anybody

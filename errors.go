@@ -1,11 +1,11 @@
 package prime
 
 import (
-	"github.com/primebft/prime/internal/delivery"
-	"github.com/primebft/prime/internal/marker"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/ownclient"
-	"github.com/primebft/prime/internal/replica"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/ownclient"
+	"github.com/primebft/prime/internal/server/replica"
+	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
 // The errors that a program may want to tell apart, with errors.Is. What is returned carries details and the remedy.
@@ -42,9 +42,9 @@ var (
 	ErrRecordsGone = delivery.ErrRecordsGone
 	// ErrFolderUsed says that a replica has run in the folder before and did not remember what it signed, so that it cannot run
 	// there again.
-	ErrFolderUsed = marker.ErrUsed
+	ErrFolderUsed = dirlock.ErrUsed
 	// ErrFolderInUse says that another process has the folder.
-	ErrFolderInUse = marker.ErrInUse
+	ErrFolderInUse = dirlock.ErrInUse
 	// ErrCrashed says that the replica found itself to be wrong, or that its application panicked, and stopped. To the others it has crashed.
 	ErrCrashed = node.ErrCrashed
 	// ErrApplicationDiffers says that a replica does not start, because f+1 others contradicted its application's state

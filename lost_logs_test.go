@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // TestCheckpointsAreLost: a replica whose epoch began with a checkpoint that is gone comes back by itself, as one whose

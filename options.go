@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/primebft/prime/internal/build"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/replica"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/replica"
+	"github.com/primebft/prime/internal/sys/build"
 	"github.com/primebft/prime/storage/file"
 	"github.com/primebft/prime/threshold"
 	"github.com/primebft/prime/transport"

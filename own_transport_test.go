@@ -13,8 +13,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport/memory"
 	"github.com/primebft/prime/transport/mesh"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // identityOnly leaves in a replica's folder what a copy of its keys has: the disk was lost.

@@ -6,10 +6,10 @@ import (
 	"iter"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/ownclient"
-	"github.com/primebft/prime/internal/replica"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/ownclient"
+	"github.com/primebft/prime/internal/server/replica"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // Result is the outcome of an update: its place in the order, and what this replica's application returned for it.
@@ -29,7 +29,7 @@ type Status = node.Status
 type Drop = node.Drop
 
 // Trouble is a line of Status: what the replica lacks of the machine around it, while it goes on without.
-type Trouble = troubles.Trouble
+type Trouble = health.Trouble
 
 // Replica is a running replica. Its methods may be called by many goroutines at once.
 type Replica struct{ running *replica.Replica }

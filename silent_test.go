@@ -7,7 +7,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // TestClusterWhoseReplicasDoNotSubmit: operators take the right to submit from replicas, which say so from then on.
@@ -76,7 +76,7 @@ func wantNoSubmit(t *testing.T, r *resident) {
 	if !errors.Is(refusal, prime.ErrReplicaUpdates) || !strings.Contains(refusal.Error(), "--add-client") {
 		t.Fatalf("%s says %v", r.name, refusal)
 	}
-	socket, err := local.Dial(within(t), r.dir)
+	socket, err := control.Dial(within(t), r.dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // openSocket starts or restarts the replica of index i as prime run does with app.kind = "socket".

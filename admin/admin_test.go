@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // inOrder is the status of a replica with which nothing is wrong.

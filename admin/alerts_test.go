@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // monitoring is the folder with what operators copy.
@@ -84,7 +84,7 @@ var ageings = []ageing{
 	{name: "it is convicted itself", alerts: []string{"PrimeExcluded", "PrimeNotReady"},
 		age: changed(func(s *prime.Status) { s.Excluded = "it lied" })},
 	{name: "nobody reads its log", alerts: []string{"PrimeTrouble"}, age: changed(func(s *prime.Status) {
-		s.Troubles = []prime.Trouble{{Name: troubles.LogReader, Text: "nobody reads"}}
+		s.Troubles = []prime.Trouble{{Name: health.LogReader, Text: "nobody reads"}}
 	})},
 	{name: "updates wait", alerts: []string{"PrimeUpdatesSlow"}, age: func(minute int, s *prime.Status) {
 		updates(s, minute, 2*time.Second)

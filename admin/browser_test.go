@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // measuring shows the page in frames as wide as windows of people, and says how it came out.
@@ -55,7 +55,7 @@ func troubled(t *testing.T) prime.Status {
 	s.Peers[1].Connected = false
 	s.Peers[1].Why = "<script>document.title = 'taken'</script>" + strings.Repeat("nospaces", 20)
 	s.Connected, s.Blacklist = 2, []int{3}
-	s.Troubles = []prime.Trouble{{Name: troubles.LogReader, Since: time.Unix(1_800_000_000, 0),
+	s.Troubles = []prime.Trouble{{Name: health.LogReader, Since: time.Unix(1_800_000_000, 0),
 		Text: "a reader of its log: lines are lost until somebody reads again"}}
 	return s
 }

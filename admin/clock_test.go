@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // TestClockWarningFailsNoProbe: both probes report a clock that disagrees with ordered time, and succeed.
 func TestClockWarningFailsNoProbe(t *testing.T) {
 	t.Parallel()
 	s := inOrder()
-	s.Troubles, s.Ages.OrderedLeadS = []prime.Trouble{{Name: troubles.Clock, Text: "a day ahead"}}, 86400
+	s.Troubles, s.Ages.OrderedLeadS = []prime.Trouble{{Name: health.Clock, Text: "a day ahead"}}, 86400
 	h := Handler(stub(func() prime.Status { return s }))
 	for path, want := range map[string]string{
 		"/healthz": "ok\nwarning: a day ahead\n", "/readyz": "ok\nwarning: a day ahead\n",

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // Collector is the replica's metrics for a program that has a registry of its own. One with several replicas tells them

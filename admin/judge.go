@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // states are all states that a replica can be in.
@@ -22,8 +22,8 @@ func state(s *prime.Status) string {
 	return word
 }
 
-// health says why the process does not work; nothing if it does. One that works may still have reasons not to be ready.
-func health(s *prime.Status) []string {
+// unhealthy says why the process does not work; nothing if it does. One that works may still have reasons not to be ready.
+func unhealthy(s *prime.Status) []string {
 	if word := state(s); word == node.StateCrashed || word == node.StateClosed {
 		return []string{"the replica has ended: " + s.State}
 	}
@@ -34,7 +34,7 @@ func health(s *prime.Status) []string {
 // replicas may have the warning at once, for years.
 func warnings(s *prime.Status) (all []string) {
 	for _, t := range s.Troubles {
-		if t.Name == troubles.Clock {
+		if t.Name == health.Clock {
 			all = append(all, t.Text)
 		}
 	}

@@ -3,9 +3,9 @@ package admin
 import (
 	"slices"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // metrics are all metrics of a replica: the only list of them. Peers are r1..rn.

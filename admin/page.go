@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport"
 )
 

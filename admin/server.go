@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/primebft/prime/internal/strangers"
+	"github.com/primebft/prime/internal/sys/preauth"
 )
 
 // What whoever can connect can make a Server do.
@@ -28,7 +28,7 @@ type Server struct {
 
 // Serve begins to answer at a listener, which it closes in the end.
 func Serve(l net.Listener, r Replica, log *slog.Logger) *Server {
-	callers := &listener{Listener: l, callers: strangers.List{Limit: mostConns}}
+	callers := &listener{Listener: l, callers: preauth.List{Limit: mostConns}}
 	s := &Server{served: make(chan struct{}), listener: callers, http: http.Server{
 		ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime, MaxHeaderBytes: mostHeader,
 		ErrorLog:  slog.NewLogLogger(log.Handler(), slog.LevelDebug), // it tells of what strangers do wrong
@@ -55,7 +55,7 @@ func (s *Server) Close() error {
 // holding connections.
 type listener struct {
 	net.Listener
-	callers strangers.List
+	callers preauth.List
 }
 
 // Accept implements net.Listener.
@@ -71,8 +71,8 @@ func (l *listener) Accept() (net.Conn, error) {
 // caller is a connection with its place among all.
 type caller struct {
 	net.Conn
-	list  *strangers.List
-	place *strangers.Conn
+	list  *preauth.List
+	place *preauth.Conn
 }
 
 // Close implements net.Conn.

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/primebft/prime/internal/strangers"
+	"github.com/primebft/prime/internal/sys/preauth"
 )
 
 // How often a Server answers; more get 429.
@@ -46,7 +46,7 @@ func (t *turns) limit(h http.Handler) http.Handler {
 // of is the measure of whoever asks.
 func (t *turns) of(remote string) *rate.Limiter {
 	address, _ := netip.ParseAddrPort(remote) // the zero one is as good as any
-	from := strangers.Origin(net.TCPAddrFromAddrPort(address))
+	from := preauth.Origin(net.TCPAddrFromAddrPort(address))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	pace := t.paces[from]

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/gateway"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/reply"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // forger has a replica's key, and uses it for TLS only: its replies are signed by somebody else.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // ask sends an update to the next replica, or an urgent one at first to f+1. If no replica can be asked now, one that

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // TestUrgent: with an hour until a retry, only submission to f+1 at once gets past a replica that swallows.

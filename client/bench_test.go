@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // BenchmarkSubmit is the whole path of a client's updates but for the ordering: 4 client ports and the client in one process,

@@ -27,8 +27,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // Client is a connection to each replica of a cluster. Make one with Dial.

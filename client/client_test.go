@@ -14,11 +14,11 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/gateway"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/reply"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // Config is what a client is made with. FromCluster fills it from a cluster's configuration. A zero number means the default

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // Operators can change a running cluster: its replicas, their addresses, f, limits (docs/spec/client-protocol.md). A

@@ -11,12 +11,12 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/gateway"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // teller is a replica that clients ask for changes of the cluster.

@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/address"
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // Status is the state of the connection to one replica.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // TestNoted: a program has the number of an update before it can take effect, and an update whose number is lost is not

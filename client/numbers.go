@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // renumbering is what happens when replicas refuse the number of a new update: this machine's clock is wrong, or was

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // TestNumbersWhereTheyAreTaken: a client whose clock is wrong, or was, has one update refused at most, whatever a

@@ -4,8 +4,8 @@ import (
 	"crypto/sha256"
 	"time"
 
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // Result is what f+1 replicas agree that an update led to.

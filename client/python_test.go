@@ -16,10 +16,10 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/reply"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // pemFiles writes a client's certificate and key as the Python example wants them.

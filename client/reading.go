@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 const (

@@ -2,8 +2,8 @@ package client
 
 import (
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // Signed is what shows others that f+1 replicas have said a Result. Package receipt makes a file of both.

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/primebft/prime/internal/address"
+import "github.com/primebft/prime/internal/sys/address"
 
 // faulty is what package address found, for its caller to place in a file; nil if it found nothing.
 func faulty(f *address.Fault) *Problem {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // create makes a cluster folder for a test and returns its path.

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // BasePort is where the ports of a new cluster begin, as the original's do.
@@ -105,7 +105,7 @@ func CreateWith(dir string, c Cluster, node Node, secrets [][]byte) (Cluster, er
 				return err
 			}
 		}
-		return durable.WriteNew(filepath.Join(tmp, ClusterFile), c.Encode(), 0o644)
+		return fsutil.WriteNew(filepath.Join(tmp, ClusterFile), c.Encode(), 0o644)
 	})
 	if err != nil {
 		return Cluster{}, err
@@ -151,7 +151,7 @@ func KeygenIn(device *Device, dir string, r Replica,
 		}
 		return errors.Join(
 			WriteKey(filepath.Join(tmp, own), key, who),
-			durable.WriteNew(filepath.Join(tmp, name), r.EncodePublic(), 0o644))
+			fsutil.WriteNew(filepath.Join(tmp, name), r.EncodePublic(), 0o644))
 	})
 	if err != nil {
 		return Replica{}, "", err

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // pemDealing is the label of a dealing of key shares.
@@ -19,12 +19,12 @@ func WriteDealing(dir string, id int, dealing []byte) (string, error) {
 	path := filepath.Join(dir, fmt.Sprintf("r%d", id)+DealingFile)
 	text := fmt.Appendf(nil, "Dealing of replica r%d: hand it to every machine of the cluster, then run prime join on each.\n"+
 		"What it says to one replica only is encrypted; nothing else in it is secret.\n", id)
-	err := durable.WriteNew(path, append(text, pem.EncodeToMemory(&pem.Block{Type: pemDealing, Bytes: dealing})...), 0o644)
+	err := fsutil.WriteNew(path, append(text, pem.EncodeToMemory(&pem.Block{Type: pemDealing, Bytes: dealing})...), 0o644)
 	if err != nil {
-		return "", &Problem{File: path, What: "it cannot be made: " + durable.Reason(err),
+		return "", &Problem{File: path, What: "it cannot be made: " + fsutil.Reason(err),
 			Remedy: "if it exists, hand that one to every machine, or remove it everywhere before you make another"}
 	}
-	return path, durable.SyncFolder(dir)
+	return path, fsutil.SyncFolder(dir)
 }
 
 // ReadDealing reads what WriteDealing wrote. Whether it is a dealing is for threshold/bls to say.
@@ -33,7 +33,7 @@ func ReadDealing(path string) ([]byte, error) { return loadFile(path, parseDeali
 // parseDealing is ReadDealing for text that has been read.
 func parseDealing(file string, data []byte) ([]byte, error) {
 	const most = 64 * kib // one of 64 replicas has a fifth of that
-	block, rest := pem.Decode(saved.Text(data))
+	block, rest := pem.Decode(textfile.Text(data))
 	if len(data) > most || block == nil || block.Type != pemDealing || strings.TrimSpace(string(rest)) != "" {
 		return nil, &Problem{File: file, What: "it is not a dealing", Remedy: "give the file that prime deal wrote"}
 	}

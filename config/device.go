@@ -13,7 +13,7 @@ import (
 	"math/big"
 	"strings"
 
-	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // DeviceKeySize is the size of the public half of a key in a device: a point of P-256, compressed.
@@ -142,7 +142,7 @@ func WriteDevice(path string, d Device, who string) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteNew(path, text, 0o600)
+	return fsutil.WriteNew(path, text, 0o600)
 }
 
 // Permanent is a permanent key as a replica's folder has it: in a file, or in a device.

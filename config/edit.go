@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/primebft/prime/internal/address"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // Edits are what the next configuration of a running cluster has that the running one does not.
@@ -98,7 +98,7 @@ func (c *Cluster) change(text string) []*Problem {
 		return nil
 	}
 	remedy := "see prime config show for those of the cluster"
-	if near := saved.Nearest(name, known); near != "" {
+	if near := textfile.Nearest(name, known); near != "" {
 		remedy = fmt.Sprintf("did you mean %s?", near)
 	} else if slices.ContainsFunc(nodeSettings, func(s setting[Node]) bool { return s.path() == name }) {
 		remedy = "it is each replica's own: change its " + NodeFile

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // running is a cluster that can be changed. Replica i has the public key i, i, i, …

@@ -11,10 +11,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/saved"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // Load reads and checks everything that the replica in folder dir is started with: cluster.toml, node.toml, replica.key. It
@@ -65,7 +65,7 @@ func lineOf(p *Problem) int {
 	if err != nil {
 		return 0
 	}
-	return saved.Locate(string(saved.Settings(data))).Of(p.Field)
+	return textfile.Locate(string(textfile.Settings(data))).Of(p.Field)
 }
 
 // LoadCluster reads and checks one cluster.toml.
@@ -83,7 +83,7 @@ func loadFile[T any](file string, parse func(string, []byte) (T, error)) (T, err
 
 // readFile reads a file that may be too large by one byte, so that its parser refuses it.
 func readFile(file string) ([]byte, error) {
-	f, err := durable.Open(file)
+	f, err := fsutil.Open(file)
 	if err != nil {
 		return nil, unreadable(file, err, "is the folder one that prime init or prime join made?")
 	}
@@ -97,7 +97,7 @@ func readFile(file string) ([]byte, error) {
 
 // unreadable is the fault of a file that cannot be opened or read. remedy is for one that does not exist.
 func unreadable(file string, err error, remedy string) *Problem {
-	p := &Problem{File: file, What: "it cannot be read: " + durable.Reason(err), Remedy: "see to the disk and the path"}
+	p := &Problem{File: file, What: "it cannot be read: " + fsutil.Reason(err), Remedy: "see to the disk and the path"}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		p.What, p.Remedy = "it does not exist", remedy
@@ -211,8 +211,8 @@ func (c Cluster) difference(other Cluster) string {
 // newFolder makes dir with what fill puts into it, or leaves everything as it was. A folder that exists is refused
 // unless it is empty; remedy says what to do about one that is not.
 func newFolder(dir, remedy string, mode fs.FileMode, fill func(tmp string) error) error {
-	err := durable.NewFolder(dir, mode, fill)
-	fault, ok := errors.AsType[*durable.Fault](err)
+	err := fsutil.NewFolder(dir, mode, fill)
+	fault, ok := errors.AsType[*fsutil.Fault](err)
 	switch path, unread := errors.AsType[*fs.PathError](err); {
 	case ok:
 		return &Problem{File: filepath.Clean(dir), What: fault.What, Remedy: cmp.Or(fault.Remedy, remedy)}
@@ -230,8 +230,8 @@ func writeReplicaFolder(dir string, c Cluster, n Node, key ed25519.PrivateKey, s
 		share = WriteShare(filepath.Join(dir, ShareFile), Share{Public: r.ShareKey, Secret: secret}, fmt.Sprintf("replica r%d", n.ID))
 	}
 	return errors.Join(share,
-		durable.WriteNew(filepath.Join(dir, ClusterFile), c.Encode(), 0o644),
-		durable.WriteNew(filepath.Join(dir, NodeFile), n.Encode(), 0o644),
+		fsutil.WriteNew(filepath.Join(dir, ClusterFile), c.Encode(), 0o644),
+		fsutil.WriteNew(filepath.Join(dir, NodeFile), n.Encode(), 0o644),
 		WriteKey(filepath.Join(dir, KeyFile), key, fmt.Sprintf("replica r%d", n.ID)),
-		MarkNew(dir), durable.SyncFolder(dir))
+		MarkNew(dir), fsutil.SyncFolder(dir))
 }

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // FuzzCluster: any bytes give a cluster or named faults, and what is accepted is written so that it reads back equal.

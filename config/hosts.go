@@ -6,9 +6,9 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/primebft/prime/internal/address"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // ReadHosts reads a file in the format of the original's address.config: one replica a line, "id ip_address", here with an
@@ -27,7 +27,7 @@ func ParseHosts(file string, data []byte) ([]Host, error) {
 		return nil, &Problem{File: file, What: "it is larger than " + sizeText(maxFile), Remedy: "is it the right file?"}
 	}
 	n := 0
-	for line := range strings.Lines(saved.Words(data)) {
+	for line := range strings.Lines(textfile.Words(data)) {
 		n++
 		words := strings.FieldsFunc(line, between)
 		if len(words) == 0 {

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/primebft/prime/internal/address"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // Join makes the replica in dir, whose key Keygen made there, a member of a cluster: from everybody's public files it writes
@@ -87,7 +87,7 @@ func JoinRunning(dir string, c Cluster, node Node) (Config, error) {
 		return Config{}, err
 	}
 	text := fmt.Appendf(nil, "This replica was added to the running cluster in epoch %d. Leave this file here.\n", c.Epoch)
-	if err := durable.WriteNew(filepath.Join(dir, JoinedFile), text, 0o644); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := fsutil.WriteNew(filepath.Join(dir, JoinedFile), text, 0o644); err != nil && !errors.Is(err, fs.ErrExist) {
 		return Config{}, unwritable(filepath.Join(dir, JoinedFile), err)
 	}
 	return joined, joined.store()
@@ -139,7 +139,7 @@ func (c *Config) makeShares(shares SharesFunc) error {
 // store writes what Join decided, all files or none.
 func (c Config) store() error {
 	cluster, node, share := filepath.Join(c.Dir, ClusterFile), filepath.Join(c.Dir, NodeFile), filepath.Join(c.Dir, ShareFile)
-	if err := durable.WriteNew(node, c.Node.Encode(), 0o644); err != nil {
+	if err := fsutil.WriteNew(node, c.Node.Encode(), 0o644); err != nil {
 		return unwritable(node, err)
 	}
 	if c.Cluster.threshold() {
@@ -151,20 +151,20 @@ func (c Config) store() error {
 	if err := MarkNew(c.Dir); err != nil {
 		return unwritable(filepath.Join(c.Dir, NewFile), err)
 	}
-	if err := durable.WriteNew(cluster, c.Cluster.Encode(), 0o644); err != nil {
+	if err := fsutil.WriteNew(cluster, c.Cluster.Encode(), 0o644); err != nil {
 		os.Remove(node)
 		if c.Cluster.threshold() {
 			os.Remove(share)
 		}
 		return unwritable(cluster, err)
 	}
-	return durable.SyncFolder(c.Dir)
+	return fsutil.SyncFolder(c.Dir)
 }
 
 // unwritable is the fault of a file that cannot be made.
 func unwritable(file string, err error) error {
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrExist) {
-		return &Problem{File: file, What: "it cannot be made: " + durable.Reason(err),
+		return &Problem{File: file, What: "it cannot be made: " + fsutil.Reason(err),
 			Remedy: "run as the owner of the folder"}
 	}
 	return fmt.Errorf("%s: %w", file, err)
@@ -245,7 +245,7 @@ func parseClients(file string, data []byte) ([][32]byte, error) {
 		return nil, &Problem{File: file, What: "it is larger than " + sizeText(maxFile), Remedy: "is it the right file?"}
 	}
 	n := 0
-	for line := range strings.Lines(saved.Words(data)) {
+	for line := range strings.Lines(textfile.Words(data)) {
 		n++
 		for _, word := range strings.FieldsFunc(line, between) {
 			key, err := hex.DecodeString(word)

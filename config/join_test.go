@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // keygen makes a replica's folder as its machine would, and returns the folder and its public file.

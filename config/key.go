@@ -10,9 +10,9 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/saved"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // pemType is the label of a PKCS #8 private key.
@@ -41,7 +41,7 @@ func writeKey(path string, key ed25519.PrivateKey, comment string) error {
 		return fmt.Errorf("private key for %s: %w", path, err)
 	}
 	text := pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: der})
-	return durable.WriteNew(path, append([]byte(comment), text...), 0o600)
+	return fsutil.WriteNew(path, append([]byte(comment), text...), 0o600)
 }
 
 // ReadKey reads a private key, and refuses one that anybody but its owner can read or write. Errors never show the content.
@@ -75,7 +75,7 @@ func readKey(path, remedy string) (none Permanent, err error) {
 	if err != nil {
 		return none, unreadable(path, err, "")
 	}
-	block, rest := pem.Decode(saved.Text(data))
+	block, rest := pem.Decode(textfile.Text(data))
 	if block != nil && block.Type == pemPublicKey {
 		device, err := parseDevice(path, block, rest)
 		return Permanent{Device: device}, err

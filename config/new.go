@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // NewFile, in a replica's folder, is the word of whoever made the folder that the replica has never run. Its first
@@ -19,7 +19,7 @@ const newText = "This replica has never run. Its first start removes this file.\
 
 // MarkNew says in a replica's folder that the replica has never run with the keys that are there.
 func MarkNew(dir string) error {
-	err := durable.WriteNew(filepath.Join(dir, NewFile), []byte(newText), 0o644)
+	err := fsutil.WriteNew(filepath.Join(dir, NewFile), []byte(newText), 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
@@ -40,5 +40,5 @@ func (c Config) Begun() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, durable.SyncFolder(c.Dir))
+	return errors.Join(err, fsutil.SyncFolder(c.Dir))
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // maxFile is the largest configuration file that is read, bytes: room for tens of thousands of clients.
@@ -22,7 +22,7 @@ const maxProblems = 100
 type document struct {
 	file     string
 	tree     map[string]any
-	lines    saved.Lines
+	lines    textfile.Lines
 	problems []*Problem
 }
 
@@ -32,8 +32,8 @@ func parse(file string, data []byte) (*document, error) {
 	if len(data) > maxFile {
 		return nil, &Problem{File: file, What: fmt.Sprintf("it is larger than %s", sizeText(maxFile)), Remedy: "is it the right file?"}
 	}
-	data = saved.Settings(data)
-	if line := saved.TooComplex(data); line > 0 {
+	data = textfile.Settings(data)
+	if line := textfile.TooComplex(data); line > 0 {
 		return nil, &Problem{File: file, Line: line, What: "tables or lists nest too deep, or have too many entries",
 			Remedy: "no setting needs that"}
 	}
@@ -47,7 +47,7 @@ func parse(file string, data []byte) (*document, error) {
 		}
 		return nil, p
 	}
-	d.lines = saved.Locate(string(data))
+	d.lines = textfile.Locate(string(data))
 	return d, nil
 }
 
@@ -122,7 +122,7 @@ func (d *document) unknown(prefix, path string, known []string) {
 		return
 	}
 	remedy := "remove it"
-	if near := saved.Nearest(path, known); near != "" {
+	if near := textfile.Nearest(path, known); near != "" {
 		remedy = fmt.Sprintf("did you mean %s?", near)
 	}
 	d.blame(fault("", remedy, "there is no such setting"), dotted(prefix, path))

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // TestReaders: operators give and take the right to read, and a cluster without readers is written as ever.

@@ -9,8 +9,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // Proof is the form of what challenges a new leader: the proof that a quorum agrees on how its view has to begin.
@@ -57,7 +57,7 @@ const (
 func WriteShare(path string, s Share, who string) error {
 	text := fmt.Appendf(nil, "Key share of %s (BLS12-381). It belongs to one cluster only: keep it here, mode 0600.\n", who)
 	block := pem.Block{Type: pemShare, Headers: map[string]string{pemPublic: hex.EncodeToString(s.Public)}, Bytes: s.Secret}
-	return durable.WriteNew(path, append(text, pem.EncodeToMemory(&block)...), 0o600)
+	return fsutil.WriteNew(path, append(text, pem.EncodeToMemory(&block)...), 0o600)
 }
 
 // ReadShare reads what WriteShare wrote, and refuses a file that anybody but its owner can read or write. Errors never show
@@ -84,7 +84,7 @@ func ReadShare(path string) (Share, error) {
 
 // parseShare is ReadShare for text that has been read.
 func parseShare(path string, data []byte) (Share, error) {
-	block, _ := pem.Decode(saved.Text(data))
+	block, _ := pem.Decode(textfile.Text(data))
 	if block == nil || block.Type != pemShare || len(block.Bytes) != secretShare {
 		return Share{}, &Problem{File: path, What: "it is not a key share", Remedy: "put the file back that prime wrote"}
 	}

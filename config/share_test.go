@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // fakeShares are key shares as this package sees them: bytes that belong together.

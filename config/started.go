@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // StartedFile is a copy of cluster.toml in the folder of a durable replica, from its first start: what the replica has
@@ -21,7 +21,7 @@ func (c Config) KeepStarted() error {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(durable.WriteNew(path, c.Cluster.Encode(), 0o644), durable.SyncFolder(c.Dir))
+	return errors.Join(fsutil.WriteNew(path, c.Cluster.Encode(), 0o644), fsutil.SyncFolder(c.Dir))
 }
 
 // CheckStarted finds a setting that has changed since the replica's first start, and may not. Without the copy it finds

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/primebft/prime/internal/address"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 // The files of a cluster folder and of a replica's folder.

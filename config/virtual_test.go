@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // virtual is a cluster of four cores in virtual time. Each core gets its settings from host.LocalOf, as in prime run.
@@ -33,7 +33,7 @@ type virtual struct {
 type virtualReplica struct {
 	rules.Core
 	id       group.ID
-	worker   *heavy.Worker
+	worker   *jobs.Worker
 	down     bool
 	executed []string // ordinal and payload of each update
 }
@@ -82,7 +82,7 @@ func newVirtual(t *testing.T, number int, usual config.Node, odd group.ID, set f
 		if r.Core, err = shared.NewCore(local); err != nil {
 			t.Fatal(err)
 		}
-		r.worker, err = heavy.New(id, shared.Group(), shared.Wire(), func(*wire.Envelope) error { return nil })
+		r.worker, err = jobs.New(id, shared.Group(), shared.Wire(), func(*wire.Envelope) error { return nil })
 		if err != nil {
 			t.Fatal(err)
 		}

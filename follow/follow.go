@@ -23,8 +23,8 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/delivery"
-	"github.com/primebft/prime/internal/reader"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/rpc/reader"
 )
 
 // Why a follower ends.

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // mostFetched is how many bytes of changes Fetch returns, so that a receipt with them can be read.

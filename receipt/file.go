@@ -10,7 +10,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 const (
@@ -111,7 +111,7 @@ func Read(from io.Reader) (*Receipt, error) {
 	if len(text) > MaxSize {
 		return nil, fmt.Errorf("%w: it is larger than %d MiB", ErrFormat, MaxSize>>20)
 	}
-	r, err := parse(saved.Text(text))
+	r, err := parse(textfile.Text(text))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s", ErrFormat, line(err))
 	}
@@ -131,7 +131,7 @@ func parse(text []byte) (*Receipt, error) {
 		return nil, fmt.Errorf("it does not say \"format\": %q and a version", format)
 	}
 	// Readers of a valid receipt would take an extra "payload" or a second "result" for signed.
-	if err := saved.JSON(text, &t); err != nil {
+	if err := textfile.JSON(text, &t); err != nil {
 		return nil, err
 	}
 	return t.read()

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // Basis is why a verifier believes a configuration.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/saved/savedtest"
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -34,7 +34,7 @@ func TestLongListsAreNotDecoded(t *testing.T) {
 	} {
 		text := `{"format":"prime-receipt","version":1,` + fields + `}`
 		var err error
-		got := savedtest.Allocated(func() { _, err = receipt.Read(strings.NewReader(text)) })
+		got := textfiletest.Allocated(func() { _, err = receipt.Read(strings.NewReader(text)) })
 		if !errors.Is(err, receipt.ErrFormat) || got > 56*size { // half of that is needed with the race detector
 			t.Errorf("%s: %d MiB allocated for 1 MiB; error %v", name, got>>20, err)
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // Receipt is a result with its signatures. Nothing in it is to be believed before Verify.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/primebft/prime/internal/saved/savedtest"
+	"github.com/primebft/prime/internal/sys/textfile/textfiletest"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -21,7 +21,7 @@ func TestAmbiguousReceipts(t *testing.T) {
 	t.Parallel()
 	text := must(os.ReadFile(filepath.Join("testdata", "version1", "receipt.json")))
 	seen := map[string]bool{}
-	for field, altered := range savedtest.Ambiguous(text) {
+	for field, altered := range textfiletest.Ambiguous(text) {
 		seen[field] = true
 		_, err := receipt.Read(bytes.NewReader(altered))
 		if !errors.Is(err, receipt.ErrFormat) || !strings.Contains(err.Error(), field+`"`) {
@@ -32,7 +32,7 @@ func TestAmbiguousReceipts(t *testing.T) {
 		t.Errorf("only these fields were altered: %v", seen)
 	}
 	change := must(must(receipt.Read(bytes.NewReader(text))).Changes[0].MarshalJSON())
-	for field, altered := range savedtest.Ambiguous(change) {
+	for field, altered := range textfiletest.Ambiguous(change) {
 		if err := json.Unmarshal(altered, new(receipt.Change)); err == nil {
 			t.Errorf("field %s: a change by itself is accepted", field)
 		}

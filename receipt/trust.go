@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // Trust is what a verifier believes without a proof. He has it from somewhere else than the receipt.

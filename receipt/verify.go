@@ -8,8 +8,8 @@ import (
 	"unicode"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // Why a receipt does not hold. Compare with errors.Is.

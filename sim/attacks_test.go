@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // bite is what shows, in the trace of a world with an attack, that the attack does what it says.
@@ -31,7 +31,7 @@ type bite struct {
 	check   func(trace string) string
 }
 
-// bites has every behaviour; those that only a look at the message itself shows are in internal/attack, TestWhatIsSaid.
+// bites has every behaviour; those that only a look at the message itself shows are in internal/sim/attack, TestWhatIsSaid.
 var bites = map[string]bite{
 	"equivocate":        {has: []string{"reports blacklisted peer=ME"}},
 	"equivocate-to-two": {has: []string{"reports (fetched|healed) origin=ME"}},

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // stage is how far a world is after its storm.

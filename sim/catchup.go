@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // vouching is the part of the ledger that is about catching up: who told whom what was executed.

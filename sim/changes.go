@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // changes is the part of the ledger that is about view changes.

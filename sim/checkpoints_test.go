@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // checkpointPlan is a world in which r4 of n = 4 + … is away for most of the storm and everybody forgets soon.

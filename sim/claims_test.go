@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/attack"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // TestClaimsDocument checks that every test, golden script, planted bug and attack that docs/internals/claims.md names

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/parts"
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/erasure"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Costs are the times that one processor needs for what a replica does.
@@ -99,7 +99,7 @@ func hearing() (func(), error) {
 // codeCost is what the mean of cutting and joining takes for each KiB, in a group of seven.
 func codeCost() (time.Duration, error) {
 	g := group.MustNew(2, 0)
-	code, err := parts.New(g)
+	code, err := erasure.New(g)
 	if err != nil {
 		return 0, err
 	}

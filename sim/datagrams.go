@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // datagramClasses is how many classes go over datagrams between real replicas, the most urgent ones.

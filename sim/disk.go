@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
 )
@@ -149,7 +149,7 @@ func (w *world) open(n *node, r *driver) error {
 	if p.ready {
 		o.Prepare, o.Salt = func(work func()) { work() }, uint32(n.id)
 	}
-	_, err := r.open(n.id.String(), o, host.Log{MaxBytes: p.most, Seen: func(s *record.Step) {
+	_, err := r.open(n.id.String(), o, host.Log{MaxBytes: p.most, Seen: func(s *wal.Step) {
 		n.disk.keep()
 		w.live(n, s)
 	}}, len(n.ends) > 0)
@@ -250,7 +250,7 @@ func (w *world) replay(n *node) error {
 	return nil
 }
 
-func (n *node) replayed(e *record.Entry, out *effect.Output) error {
+func (n *node) replayed(e *wal.Entry, out *effect.Output) error {
 	w, d := n.world, n.disk
 	if e == nil {
 		w.promised(n, binding(out.Sends))

@@ -5,17 +5,17 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/invariant"
-	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/invariant"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // A driver is to a simulated replica what package node is to a real one: it builds the host with the production
@@ -53,7 +53,7 @@ type checker interface {
 	// observe sees an output before it is carried out, and returns false if the replica stops instead.
 	observe(out *host.Output) bool
 	// replayed sees a step of the WAL before its ordinals are delivered. e is nil for a snapshot of the protocol state.
-	replayed(e *record.Entry, out *effect.Output) error
+	replayed(e *wal.Entry, out *effect.Output) error
 	// delivered sees an ordinal after the delivery logic has processed it.
 	delivered(d *effect.Delivery)
 	// fail reports a violation.
@@ -76,7 +76,7 @@ type driver struct {
 	settings host.Local
 	host     *host.Host // nil before start
 	signer   *sign.Signer
-	worker   *heavy.Worker
+	worker   *jobs.Worker
 
 	crystal crystal       // the machine's clock
 	offset  clock.Instant // by which the replica's clock is behind that: it pauses while the replica is down
@@ -85,7 +85,7 @@ type driver struct {
 	ended     bool
 	byzantine bool
 
-	wal
+	walState
 	transfers
 	app *application
 }
@@ -99,7 +99,7 @@ func newDriver(env scenario, s *setup, key ed25519.PrivateKey, settings host.Loc
 	if r.signer, err = sign.NewSigner(s.keyring, s.scheme, r.id, key); err != nil {
 		return nil, err
 	}
-	r.worker, err = heavy.New(r.id, s.group, s.wire, s.verifier.Verify)
+	r.worker, err = jobs.New(r.id, s.group, s.wire, s.verifier.Verify)
 	return r, err
 }
 

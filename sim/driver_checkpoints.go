@@ -10,12 +10,12 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/delivery"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/transfer"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/state/transfer"
 )
 
 // stored is a checkpoint: the state of the core, the stream and the application after an ordinal.

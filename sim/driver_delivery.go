@@ -5,10 +5,10 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/delivery"
-	"github.com/primebft/prime/internal/reply"
 )
 
 // application is the application of one replica process behind the production delivery logic. It continues from one

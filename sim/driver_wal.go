@@ -1,20 +1,20 @@
 package sim
 
 import (
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/delivery"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/record"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
 
-// wal is the write-ahead log of a durable replica: package storage/file on a simulated disk.
-type wal struct {
+// walState is the write-ahead log of a durable replica: package storage/file on a simulated disk.
+type walState struct {
 	log       *file.Log // nil: the replica is ephemeral
-	writer    record.Writer
+	writer    wal.Writer
 	writing   *host.Write // the commit in flight; nil if there is none
 	records   []storage.Record
 	replaying bool
@@ -44,7 +44,7 @@ func (r *driver) replay() (err error) {
 	past := host.Past{Log: r.log, Start: r.settings.Log.Start, Limits: r.setup.wire, Complete: r.signer.Complete,
 		Do: r.worker.Do}
 	r.replaying = true
-	r.last, err = r.host.Restore(&past, func(e *record.Entry, out *effect.Output) error {
+	r.last, err = r.host.Restore(&past, func(e *wal.Entry, out *effect.Output) error {
 		if err := r.env.replayed(e, out); err != nil {
 			return err
 		}

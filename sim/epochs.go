@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // A dynasty is a cluster that its operators change several times: its settings, its rules, its members. That

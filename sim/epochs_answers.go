@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/membership"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
 )
 
 // What replicas of a dynasty answer when others ask them.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/host"
+	"github.com/primebft/prime/internal/engine/host"
 )
 
 // In a quarter of all dynasties machines lose their disks and are put back from copies that were made while their

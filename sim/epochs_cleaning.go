@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // In a fifth of all dynasties machines get new keys again and again: in the storm those that lose their

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // load is clients that submit updates at a steady rate, each to a replica of its own. If that ends its epoch,

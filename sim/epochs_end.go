@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // How a replica of a dynasty comes from one epoch to the next, and what may go wrong between any two steps of that.

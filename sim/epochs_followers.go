@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/follower"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Followers read beside the clients of a dynasty (docs/adr/0049-followers.md). They are the machine that ships, and

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/membership"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // What liars of a dynasty answer to others that ask them, and how they have themselves renewed. All liars say the same,

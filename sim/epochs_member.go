@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/membership"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // How a replica of a dynasty lives from epoch to epoch: package membership decides, as it does for a real one. Here are

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // With EpochsOptions.Mixed every machine gets a node.toml of its own. An ephemeral replica follows reconfigurations in

@@ -4,10 +4,10 @@ import (
 	"crypto/ed25519"
 	"slices"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // spy is somebody who has heard everything, keeps it, and has every session key that a replica ever lost.

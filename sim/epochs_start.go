@@ -5,10 +5,10 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/membership"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/storage/file"
 )
 

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/follower"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // What replicas of a dynasty tell followers: correct ones what they hold, liars what does most harm.

@@ -5,11 +5,11 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/membership"
-	"github.com/primebft/prime/internal/record"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // term is a replica in one epoch, from a start to its end: its part in reconfigurations, and its driver's scenario.
@@ -136,7 +136,7 @@ func (t *term) observe(out *host.Output) bool {
 	return true
 }
 
-func (t *term) replayed(_ *record.Entry, out *effect.Output) error {
+func (t *term) replayed(_ *wal.Entry, out *effect.Output) error {
 	t.settled(out.Stable)
 	return nil
 }

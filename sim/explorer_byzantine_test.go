@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // The explorer's Byzantine replica runs a correct core. A start state lets it withhold messages, and a deviation

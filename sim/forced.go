@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // Attack is a way to misbehave that Options.Attacks can name.

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/attack/generate"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack/generate"
 )
 
 // The bits of a scenario of FuzzHost. The two lowest say which of r1 to r4 is Byzantine.

@@ -7,15 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/checkpoint"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/core/suspect"
 	"github.com/primebft/prime/internal/core/window"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // What a replica's core can grow is found by looking at the core itself, so that nothing that is added to it later is
@@ -109,7 +109,7 @@ func ringLimit(span int) int { return max(8, 2*span) }
 // sealed reports whether a type is not looked into: messages, whose sizes the decoder limits, and the like.
 func sealed(t reflect.Type) bool {
 	p := t.PkgPath()
-	return strings.HasSuffix(p, "internal/wire") || strings.HasSuffix(p, "internal/group") || t == reflect.TypeFor[rand.Rand]()
+	return strings.HasSuffix(p, "internal/proto/wire") || strings.HasSuffix(p, "internal/proto/group") || t == reflect.TypeFor[rand.Rand]()
 }
 
 // isRing reports whether a type is a window.Ring, of whatever.

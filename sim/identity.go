@@ -4,8 +4,8 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // privateKey is the key that belongs to a name.

@@ -4,8 +4,8 @@ import (
 	"crypto/ed25519"
 	"time"
 
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // keyWork is how often a replica of an experiment has used keys.

@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // ledger remembers what replicas said and what each correct one has heard. It is built from the messages alone, so what it

@@ -4,12 +4,12 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
 )
@@ -182,7 +182,7 @@ func (d *dweller) observe(out *host.Output) bool {
 	return true
 }
 
-func (d *dweller) replayed(e *record.Entry, _ *effect.Output) error {
+func (d *dweller) replayed(e *wal.Entry, _ *effect.Output) error {
 	if e == nil {
 		d.life.images++
 	}

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // someone is a correct replica that runs; nil if none does.

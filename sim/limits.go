@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // limits checks what a replica says that it holds against what it may hold (docs/internals/limits.md).

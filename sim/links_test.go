@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 

@@ -1,6 +1,6 @@
 package sim
 
-import "github.com/primebft/prime/internal/clock"
+import "github.com/primebft/prime/internal/proto/clock"
 
 // marksHold checks what barriers rest on (docs/adr/0049-followers.md): with what liars may say, at most 2f+k marks are
 // below an ordinal that a correct replica has executed. A replica that gives no mark counts for nothing.

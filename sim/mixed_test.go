@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/rules"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // TestMixtures draws plans without running them. Every node.toml must be one that config accepts, and each combination

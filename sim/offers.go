@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // What worlds have whose rules let proposals name offers, and leave before they are durable.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/storage/fault"
 )
 

@@ -4,11 +4,11 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/parts"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/erasure"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // drawRepair decides whether requests are sent in parts to those who lack them; otherwise they are only fetched. It has
@@ -119,7 +119,7 @@ func (p *promises) part(env *wire.Envelope, m *wire.Part) {
 		p.fail("%s sends a part of %s %d, for which it has no certificate", env.Sender, m.ID.Origin, m.ID.Seq)
 		return
 	}
-	if code, err := parts.New(p.group); err != nil || m.Root != code.Root(p.content(m.ID, v)) ||
+	if code, err := erasure.New(p.group); err != nil || m.Root != code.Root(p.content(m.ID, v)) ||
 		m.Root != wire.PartRoot(env.Sender.Index(), m.Length, m.Bytes, m.Path) {
 		p.fail("%s sends a wrong part of %s %d (%v)", env.Sender, m.ID.Origin, m.ID.Seq, err)
 	}

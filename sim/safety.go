@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/reply"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // history is the one order that all correct replicas must deliver. The first of them to reach an ordinal makes it known

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // server is one replica of an experiment and its processors. Like a real replica it takes the most urgent message first, signs
@@ -36,7 +36,7 @@ type server struct {
 	heavy  backlog[effect.Job] // of its machine
 	heaved bool                // what it did last was heavy
 	spent  [wire.Classes]int   // messages of each class in this turn
-	worker *heavy.Worker
+	worker *jobs.Worker
 	ticked bool // its machine wants to be woken
 
 	cores, busy int

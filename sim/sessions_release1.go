@@ -2,8 +2,8 @@ package sim
 
 import (
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // sessions1 is the twin of the session table of release 1, without a bitmap or a limit on memory. Each client has a

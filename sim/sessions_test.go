@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/primebft/prime/internal/core/session"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // TestSessionsAreTheirTwin: the core's table of sessions decides as its rules say, whatever is ordered.

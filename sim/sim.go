@@ -23,7 +23,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/rules"
+	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // A starved replica runs for one part of its time and stands still for the others.

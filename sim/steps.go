@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage"
 )
 
@@ -199,7 +199,7 @@ func (d *disk) keep() {
 // binding is the promises among what a step wants to send.
 func binding(sends []effect.Send) (promises []effect.Send) {
 	for _, s := range sends {
-		if s.Msg != nil && record.Binding(s.Msg.Kind()) {
+		if s.Msg != nil && wal.Binding(s.Msg.Kind()) {
 			promises = append(promises, s)
 		}
 	}

@@ -12,11 +12,11 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/memory"
 )
@@ -26,7 +26,7 @@ var rewriteStored = flag.Bool("rewrite-stored", false, "write testdata/stored.js
 // storedLog is the log of a replica as some version of the program wrote it, and what the replica remembered then.
 type storedLog struct {
 	Replica    group.ID
-	Began      record.Began
+	Began      wal.Began
 	Records    []storage.Record
 	Remembered []byte // an image
 }
@@ -87,8 +87,8 @@ func relived(t *testing.T, s *storedLog, cfg core.Config, limits wire.Limits) *c
 		t.Fatal(err)
 	}
 	var out effect.Output
-	replay := record.NewReplay(wire.Header{}, nil, limits, nil)
-	err = replay.Run(log, func(e record.Entry) error {
+	replay := wal.NewReplay(wire.Header{}, nil, limits, nil)
+	err = replay.Run(log, func(e wal.Entry) error {
 		out.Reset()
 		err := c.Replay(e.Now, e.Input, e.Facts, &out)
 		if err == nil {

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // plan is everything that a seed fixes before the world starts. Like a swarm, every seed also draws how likely each kind of

@@ -6,7 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/threshold"
 )
 

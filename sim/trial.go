@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 
@@ -145,7 +145,7 @@ func (t *trial) server(id group.ID) (*server, error) {
 	if s.signer, err = sign.NewSigner(t.setup.keyring, scheme, id, t.keys[id.Index()]); err != nil {
 		return nil, err
 	}
-	if s.worker, err = heavy.New(id, t.group, t.setup.wire, s.verifier.Verify); err != nil {
+	if s.worker, err = jobs.New(id, t.group, t.setup.wire, s.verifier.Verify); err != nil {
 		return nil, err
 	}
 	local := t.plan.local(id, t.setup.cluster)

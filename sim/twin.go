@@ -5,7 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/record"
+	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/storage"
 )
 
@@ -14,8 +14,8 @@ import (
 // sections that a start goes through, so it also notices if these forget something.
 type twin struct {
 	core   *core.Replica
-	writer record.Writer
-	steps  *record.Steps
+	writer wal.Writer
+	steps  *wal.Steps
 	given  int
 	out    effect.Output
 	seen   func(storage.Record) // sees what the log has; may be nil
@@ -32,7 +32,7 @@ func (w *world) hasTwins() bool {
 // newTwin gives a node that begins a twin that has seen nothing.
 func (w *world) newTwin(n *node) {
 	if w.hasTwins() {
-		n.disk.twin = &twin{core: n.newCore().(*core.Replica), steps: record.NewSteps(w.setup.wire)}
+		n.disk.twin = &twin{core: n.newCore().(*core.Replica), steps: wal.NewSteps(w.setup.wire)}
 	}
 }
 
@@ -50,7 +50,7 @@ func (w *world) twinOfImage(n *node) error {
 }
 
 // live gives the twin what the log gets of a step of its replica.
-func (w *world) live(n *node, s *record.Step) {
+func (w *world) live(n *node, s *wal.Step) {
 	t := n.disk.twin
 	if t == nil {
 		return
@@ -60,7 +60,7 @@ func (w *world) live(n *node, s *record.Step) {
 		if t.seen != nil {
 			t.seen(r)
 		}
-		err := t.steps.Parse(r.Data, func(e record.Entry) error { return t.replay(&e) })
+		err := t.steps.Parse(r.Data, func(e wal.Entry) error { return t.replay(&e) })
 		if err != nil {
 			w.fail("the log of %s says what cannot be: %v", n.id, err)
 			return
@@ -73,7 +73,7 @@ func (w *world) live(n *node, s *record.Step) {
 	}
 }
 
-func (t *twin) replay(e *record.Entry) error {
+func (t *twin) replay(e *wal.Entry) error {
 	t.out.Reset()
 	if err := t.core.Replay(e.Now, e.Input, e.Facts, &t.out); err != nil {
 		return fmt.Errorf("at %v: %w", e.Now, err)

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // A durable replica may be another program after each start. What it finds in its log is what the one before has

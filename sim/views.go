@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // views checks what correct replicas do in elections and view changes (docs/spec/view-change.md, "Invariants").

@@ -5,9 +5,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // workPlan is what the clients do: every submission of the storm, in advance.

@@ -5,7 +5,7 @@ package transport
 import (
 	"errors"
 
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Class is the traffic class of a frame: strict priority, the smaller the more urgent.

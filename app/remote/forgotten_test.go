@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // TestForgottenResultIsNotEmpty: a replica of release 3 that has restarted delivers records again whose results the
@@ -28,7 +28,7 @@ func TestForgottenResultIsNotEmpty(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		frames := localframe.NewReader(bufio.NewReader(sock), appsocket.MaxFrame)
+		frames := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame)
 		_, body, _ := frames.Next()
 		if a, err := appsocket.ParseAttach(body); err != nil || a.Again != again || a.After != has {
 			t.Fatalf("connection %d: %+v, error %v", i+1, a, err)

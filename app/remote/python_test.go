@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // TestPythonApplication: the example in Python answers, writes snapshots, and comes back from one when it is killed.

@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // answer has the application answer a query.

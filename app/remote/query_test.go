@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // readable is a ledger that says how far it is.
@@ -61,7 +61,7 @@ func TestQueriesAtOldReplicas(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer sock.Close()
-		_, body, err := localframe.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
+		_, body, err := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
 		if err != nil {
 			t.Fatal(err)
 		}

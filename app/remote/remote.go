@@ -21,9 +21,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // Reasons for Serve to end, besides its context. They are wrapped in errors that say more.
@@ -148,7 +148,7 @@ func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
 		_ = sock.SetWriteDeadline(time.Now().Add(resultTimeout))
 	})
 	defer stop()
-	w := &wire{sock: sock, frames: localframe.NewReader(bufio.NewReaderSize(sock, 64<<10), appsocket.MaxFrame)}
+	w := &wire{sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), appsocket.MaxFrame)}
 	defer w.enough()
 	a := s.attach()
 	if err := w.write(a.Append(nil)); err != nil {

@@ -20,8 +20,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 func TestMain(m *testing.M) {

@@ -8,14 +8,14 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/localframe"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // wire is one connection. Results, and pieces of a snapshot, are written by different goroutines.
 type wire struct {
 	sock    *net.UnixConn
-	frames  *localframe.Reader
+	frames  *frame.Reader
 	mu      sync.Mutex
 	replica int
 	writing *writing // the snapshot that is being written; nil if none is
@@ -131,7 +131,7 @@ func (s *session) restore(w *wire, a app.Snapshotter, body []byte) error {
 
 // pieces reads a snapshot off the connection.
 type pieces struct {
-	frames *localframe.Reader
+	frames *frame.Reader
 	rest   []byte
 	last   bool
 	broken error // the connection is, or the replica broke a rule

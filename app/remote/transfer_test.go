@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // register is an application of the engine's way: its state is the payloads, after filling that makes it large.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // act tells the application as which version of itself it has to act.

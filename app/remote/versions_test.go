@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // versioned is a ledger that notes as which version of itself it acts, and from where on.
@@ -78,7 +78,7 @@ func TestVersionsAtOldReplica(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer sock.Close()
-		_, body, err := localframe.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
+		_, body, err := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +95,7 @@ func TestVersionsAtOldReplica(t *testing.T) {
 			t.Fatal(err)
 		}
 		if newest == 0 {
-			if kind, _, err := localframe.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next(); err != nil ||
+			if kind, _, err := frame.NewReader(bufio.NewReader(sock), appsocket.MaxFrame).Next(); err != nil ||
 				kind != appsocket.KindResults {
 				t.Errorf("it answers with a frame of kind %d: %v", kind, err)
 			}

@@ -14,8 +14,8 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/marker"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // What is in a front's folder, besides cluster.toml and the lock.
@@ -33,7 +33,7 @@ type frontFlag struct {
 type folder struct {
 	dir  string
 	cfg  follow.Config
-	lock *marker.Folder
+	lock *dirlock.Folder
 	log  *slog.Logger
 }
 
@@ -51,13 +51,13 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	lock, err := marker.Lock(f.Dir)
+	lock, err := dirlock.Lock(f.Dir)
 	if err != nil {
 		return nil, err
 	}
 	cfg.Dir, cfg.Log = filepath.Join(f.Dir, copyFolder), log
 	cfg.OnChange = func(c config.Cluster) {
-		if err := durable.Replace(clusterFile, c.Encode()); err != nil {
+		if err := fsutil.Replace(clusterFile, c.Encode()); err != nil {
 			log.Warn("the cluster has changed, and the next start will not know it", "file", clusterFile, "error", err)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
-	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // rootFlags are those of commands that act on the store with a front's key.
@@ -78,7 +78,7 @@ type imported struct {
 // Run imports.
 func (c *importCmd) Run(on *commandline.Invocation) error {
 	if info, err := os.Stat(c.Snapshot); err != nil {
-		return usage("%s: %s: give the file that etcdctl snapshot save wrote", c.Snapshot, durable.Reason(err))
+		return usage("%s: %s: give the file that etcdctl snapshot save wrote", c.Snapshot, fsutil.Reason(err))
 	} else if info.IsDir() {
 		return usage("%s is a folder: give the file that etcdctl snapshot save wrote", c.Snapshot)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // keygenCmd is prime-etcd keygen.
@@ -53,11 +53,11 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 
 // makeFront makes the folder of a front.
 func makeFront(dir string, cluster config.Cluster, key ed25519.PrivateKey) (madeFront, error) {
-	err := durable.NewFolder(dir, 0o700, func(tmp string) error {
+	err := fsutil.NewFolder(dir, 0o700, func(tmp string) error {
 		return errors.Join(config.WriteKey(filepath.Join(tmp, keyFile), key, "a front of "+name),
-			durable.WriteNew(filepath.Join(tmp, config.ClusterFile), cluster.Encode(), 0o644))
+			fsutil.WriteNew(filepath.Join(tmp, config.ClusterFile), cluster.Encode(), 0o644))
 	})
-	if fault, ok := errors.AsType[*durable.Fault](err); ok {
+	if fault, ok := errors.AsType[*fsutil.Fault](err); ok {
 		if fault.Remedy == "" {
 			fault.Remedy = "choose another --dir, or remove the folder if nobody needs its key"
 		}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/marker"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // localCmd is prime-etcd local.
@@ -42,7 +42,7 @@ func (c *localCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
-	lock, err := marker.Lock(c.Dir)
+	lock, err := dirlock.Lock(c.Dir)
 	if err != nil {
 		return err
 	}
@@ -51,8 +51,8 @@ func (c *localCmd) Run(on *commandline.Invocation) error {
 	defer func() {
 		// The front first, which would only complain of replicas that go.
 		last := max(len(processes)-1, 0)
-		(&cluster.Cluster{Replicas: processes[last:]}).Stop()
-		(&cluster.Cluster{Replicas: processes[:last]}).Stop()
+		(&procs.Cluster{Replicas: processes[last:]}).Stop()
+		(&procs.Cluster{Replicas: processes[:last]}).Stop()
 	}()
 	if err == nil {
 		err = c.attend(on, processes)
@@ -80,14 +80,14 @@ func (c *localCmd) cluster(on *commandline.Invocation) (config.Cluster, error) {
 }
 
 // start starts the replicas, and the front as the last. With an error it returns those that run.
-func (c *localCmd) start(made config.Cluster) (processes []*cluster.Replica, err error) {
+func (c *localCmd) start(made config.Cluster) (processes []*procs.Replica, err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	launch := func(dir, command string, flags ...string) error {
 		line := append([]string{program, command, "--dir", shell.Name(dir)}, flags...)
-		p, err := cluster.Launch(filepath.Base(dir), 0, dir, line, []string{"NOTIFY_SOCKET="}, nil)
+		p, err := procs.Launch(filepath.Base(dir), 0, dir, line, []string{"NOTIFY_SOCKET="}, nil)
 		if err != nil {
 			return fmt.Errorf("%s cannot be started: %w", p.Name(), err)
 		}
@@ -104,11 +104,11 @@ func (c *localCmd) start(made config.Cluster) (processes []*cluster.Replica, err
 }
 
 // attend waits for the end. A replica may end once all is ready: people kill one to see that nothing happens.
-func (c *localCmd) attend(on *commandline.Invocation, processes []*cluster.Replica) error {
+func (c *localCmd) attend(on *commandline.Invocation, processes []*procs.Replica) error {
 	life, end := context.WithCancel(on.Context)
 	defer end()
 	front := processes[len(processes)-1]
-	ended, ready := make(chan *cluster.Replica, len(processes)), make(chan struct{})
+	ended, ready := make(chan *procs.Replica, len(processes)), make(chan struct{})
 	for _, p := range processes {
 		go p.Watch(life, func(string) { ended <- p })
 	}
@@ -129,16 +129,16 @@ func (c *localCmd) attend(on *commandline.Invocation, processes []*cluster.Repli
 				return fmt.Errorf("%s has ended; the last that it said:\n%s", p.Name(), p.LastWords())
 			}
 			on.Log.Warn(p.Name()+" has ended; the others go on as long as they are a quorum",
-				"log", filepath.Join(p.Folder, cluster.LogFile))
+				"log", filepath.Join(p.Folder, procs.LogFile))
 		}
 	}
 }
 
 // announce says what runs, and how to use it.
-func (c *localCmd) announce(on *commandline.Invocation, processes []*cluster.Replica) {
+func (c *localCmd) announce(on *commandline.Invocation, processes []*procs.Replica) {
 	for _, p := range processes {
 		fmt.Fprintf(on.Out, "%s is process %d, and logs to %s\n", p.Name(), p.Pid(),
-			filepath.Join(p.Folder, cluster.LogFile))
+			filepath.Join(p.Folder, procs.LogFile))
 	}
 	if !isLoopback(c.Listen) {
 		on.Log.Warn(plainWarning, "at", c.Listen)

@@ -9,8 +9,8 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/marker"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // storeFolder, in a replica's folder, has the store's files.
@@ -48,7 +48,7 @@ func checkReplica(cfg config.Config) error {
 
 // openStore opens the store under the folder's lock: a second process must not touch the files of one that runs.
 func openStore(cfg config.Config, log *slog.Logger) (a running.Application, err error) {
-	err = marker.Aside(cfg.Dir, func() error {
+	err = dirlock.Aside(cfg.Dir, func() error {
 		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, storeFolder), Keep: true, Log: log})
 		if err == nil {
 			a = running.Application{Application: s, Close: s.Close}

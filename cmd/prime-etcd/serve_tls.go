@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // tlsFlags are named as etcd's, and mean the same.
@@ -73,7 +73,7 @@ func (c *certificates) reload() error {
 		}
 		text, err := os.ReadFile(file[1])
 		if err != nil {
-			return usage("%s %s: %s: give a file that this user can read", file[0], file[1], durable.Reason(err))
+			return usage("%s %s: %s: give a file that this user can read", file[0], file[1], fsutil.Reason(err))
 		}
 		texts = append(texts, text)
 	}

@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/build"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/build"
 )
 
 // versionCmd is prime-etcd version.

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/backup"
-	"github.com/primebft/prime/internal/reader"
-	"github.com/primebft/prime/internal/transfer"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/rpc/reader"
+	"github.com/primebft/prime/internal/state/transfer"
 )
 
 // backupCmd is prime backup.

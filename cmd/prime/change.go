@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core/session"
-	"github.com/primebft/prime/internal/reconfig"
 )
 
 // changeCmd is prime change.

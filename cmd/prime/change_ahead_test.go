@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // TestReplicasThatJoinAhead: more replicas than the next epoch can wait for join by the change, before it is submitted.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // report makes the first replicas report an ordered time.

@@ -18,9 +18,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // plan is a change that is being made, signed or submitted.
@@ -309,12 +309,12 @@ func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file str
 		return file, nil
 	}
 	if p.copied != now.Epoch {
-		former, err := durable.Read(file)
+		former, err := fsutil.Read(file)
 		if err != nil {
 			return file, err
 		}
-		if err := errors.Join(durable.Replace(fmt.Sprintf("%s.epoch-%d", file, p.copied), former),
-			durable.Replace(file, now.Encode())); err != nil {
+		if err := errors.Join(fsutil.Replace(fmt.Sprintf("%s.epoch-%d", file, p.copied), former),
+			fsutil.Replace(file, now.Encode())); err != nil {
 			return file, err
 		}
 		p.copied = now.Epoch
@@ -323,5 +323,5 @@ func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file str
 		return file, nil
 	}
 	// Last: where only these are old, what runs says who they are.
-	return file, durable.Replace(filepath.Join(folder, reconfig.OperatorsFile), operators.Encode())
+	return file, fsutil.Replace(filepath.Join(folder, reconfig.OperatorsFile), operators.Encode())
 }

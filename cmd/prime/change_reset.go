@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // resetMake lets a cluster begin anew whose replicas remember nothing, after too many of them have stopped.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // changeSignCmd is prime change sign.
@@ -45,7 +45,7 @@ func (c *changeSignCmd) Run(g *globals) error {
 		return err
 	}
 	p.document.Sign(key)
-	if err := durable.Replace(c.File, p.document.Encode()); err != nil {
+	if err := fsutil.Replace(c.File, p.document.Encode()); err != nil {
 		return err
 	}
 	return p.result("signed", "signed; nothing has changed yet", p.nextStep(c.File))

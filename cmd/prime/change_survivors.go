@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 const (

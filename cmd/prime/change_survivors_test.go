@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // Seal implements operator.Survivor.

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // TestChange changes settings one after the other: first with the newest cluster.toml, then with one that is old.

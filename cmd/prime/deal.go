@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/threshold"
 	"github.com/primebft/prime/threshold/bls"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/bench"
+	"github.com/primebft/prime/internal/lab/bench"
 )
 
 // asPrime makes the test program the program prime: demo and bench start it as their replicas and other processes.

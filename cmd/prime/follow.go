@@ -16,7 +16,7 @@ import (
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // followCmd is prime follow.

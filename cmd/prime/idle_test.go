@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/bench"
+	"github.com/primebft/prime/internal/lab/bench"
 )
 
 // TestBenchIdle: a cluster is left alone and answers afterwards; nothing is left behind.

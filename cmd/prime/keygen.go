@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/identity"
+	"github.com/primebft/prime/internal/crypto/identity"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/threshold/bls"
 )
 

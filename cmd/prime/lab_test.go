@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 // runLab runs a script of the examples and returns its report.
-func runLab(t *testing.T, script string, args ...string) *lab.Report {
+func runLab(t *testing.T, script string, args ...string) *scenario.Report {
 	t.Helper()
 	t.Setenv("TMPDIR", t.TempDir())
 	all := append([]string{"lab", "--script", filepath.Join("..", "..", "examples", "lab", script), "--rate", "100", "--clients", "4", "--json"}, args...)
@@ -23,7 +23,7 @@ func runLab(t *testing.T, script string, args ...string) *lab.Report {
 	if strings.Count(r.out, "\n") != 1 {
 		t.Errorf("standard output is not one line:\n%s", r.out)
 	}
-	var report lab.Report
+	var report scenario.Report
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestLabKill(t *testing.T) {
 	if kill := r.Events[2]; kill.OutageMS == nil || kill.AcceptableMS == nil || len(kill.Replicas) != 1 {
 		t.Errorf("kill %+v", kill)
 	}
-	for _, e := range []lab.EventReport{r.Events[1], r.Events[3]} {
+	for _, e := range []scenario.EventReport{r.Events[1], r.Events[3]} {
 		if e.Problem != "" || len(e.Back) != 1 || e.BackMS == nil || e.BackBytes == nil || e.Back[0].By == "" {
 			t.Errorf("%s: %+v", e.What, e)
 		}
@@ -139,7 +139,7 @@ func TestLabRestartRefused(t *testing.T) {
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		r := command("lab", "--event", c.script, "--storage", c.storage, "--duration", "2s", "--rate", "50", "--json")
-		var report lab.Report
+		var report scenario.Report
 		if err := json.Unmarshal([]byte(r.out), &report); err != nil || r.code != exitDone {
 			t.Fatalf("exit %d, %v\n%s%s", r.code, err, r.out, r.err)
 		}
@@ -164,11 +164,11 @@ func TestLabJump(t *testing.T) {
 	}
 	b := e.Back[0]
 	switch b.By {
-	case lab.ByJump:
+	case scenario.ByJump:
 		if b.State < 1<<20 || b.Bytes < b.State { // of pages that do not compress and that it had never seen
 			t.Errorf("it took over the state of a checkpoint, and was sent %d bytes of it: %+v", b.State, b)
 		}
-	case lab.BySegments, lab.ByCertificates:
+	case scenario.BySegments, scenario.ByCertificates:
 		t.Logf("it missed only %d ordinals, and came back by %s", b.Ordinals, b.By)
 	default:
 		t.Errorf("%+v", b)
@@ -176,11 +176,11 @@ func TestLabJump(t *testing.T) {
 }
 
 // labJSON runs a lab that has to succeed.
-func labJSON(t *testing.T, args ...string) *lab.Report {
+func labJSON(t *testing.T, args ...string) *scenario.Report {
 	t.Helper()
 	t.Setenv("TMPDIR", t.TempDir())
 	r := command(append([]string{"lab", "--json"}, args...)...)
-	var report lab.Report
+	var report scenario.Report
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil || r.code != exitDone {
 		t.Fatalf("exit %d, %v\n%s%s", r.code, err, r.out, r.err)
 	}
@@ -198,7 +198,7 @@ func TestLabKillAll(t *testing.T) {
 	}
 	r := labJSON(t, "--event", "at 500ms kill all; at 800ms restart all; at 2s kill all; at 2100ms restart all", "--duration", "4s",
 		"--rate", "100", "--clients", "4")
-	for _, e := range []lab.EventReport{r.Events[1], r.Events[3]} {
+	for _, e := range []scenario.EventReport{r.Events[1], r.Events[3]} {
 		if e.Problem != "" || len(e.Back) != 4 { // how soon is no matter of tests; that they come back labJSON sees
 			t.Errorf("%s: %+v", e.What, e)
 		}
@@ -234,7 +234,7 @@ func TestLabTrials(t *testing.T) {
 	if r.code != exitDone {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
-	var s lab.Summary
+	var s scenario.Summary
 	if err := json.Unmarshal([]byte(r.out), &s); err != nil {
 		t.Fatal(err)
 	}

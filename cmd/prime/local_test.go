@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/local"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport"
 )
 
@@ -27,38 +27,38 @@ type standIn struct {
 	differ  uint64 // ordinal at which a client says that results differ
 }
 
-func (s *standIn) Info() local.Info { return local.Info{Replica: 3, Epoch: 1, UpdateBytes: 100} }
+func (s *standIn) Info() control.Info { return control.Info{Replica: 3, Epoch: 1, UpdateBytes: 100} }
 
-func (s *standIn) Submit(ctx context.Context, u local.Update, done func(local.Result, error)) {
+func (s *standIn) Submit(ctx context.Context, u control.Update, done func(control.Result, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if u.Note != nil && string(u.Payload) != "stuck" {
 		if err := u.Note(7); err != nil {
-			done(local.Result{}, err)
+			done(control.Result{}, err)
 			return
 		}
 	}
 	payload := u.Payload
 	switch string(payload) {
 	case "executed":
-		done(local.Result{}, &local.Failure{Code: local.Lost, Text: "executed before"})
+		done(control.Result{}, &control.Failure{Code: control.Lost, Text: "executed before"})
 		return
 	case "forgotten":
-		done(local.Result{}, &local.Failure{Code: local.Expired, Text: "session expired"})
+		done(control.Result{}, &control.Failure{Code: control.Expired, Text: "session expired"})
 		return
 	case "never", "stuck":
 		return
 	case "full":
-		done(local.Result{}, &local.Failure{Code: local.Overloaded, Text: "queue is full; try again later"})
+		done(control.Result{}, &control.Failure{Code: control.Overloaded, Text: "queue is full; try again later"})
 		return
 	}
 	s.count++
-	done(local.Result{Epoch: 1, Ordinal: s.count, Index: 2, Client: [32]byte{0xab}, Seq: 7, Result: payload}, nil)
+	done(control.Result{Epoch: 1, Ordinal: s.count, Index: 2, Client: [32]byte{0xab}, Seq: 7, Result: payload}, nil)
 }
 
 func (s *standIn) Watch(ctx context.Context, from uint64, emit func([]app.Record) error) error {
 	if from == 1 {
-		return &local.Failure{Code: local.Gone, Oldest: 5, Text: "ordinal 1 is no longer held, the oldest is 5"}
+		return &control.Failure{Code: control.Gone, Oldest: 5, Text: "ordinal 1 is no longer held, the oldest is 5"}
 	}
 	if err := emit(s.records); err != nil {
 		return err
@@ -84,7 +84,7 @@ func (s *standIn) Status() (any, error) {
 func serveStandIn(t *testing.T, s *standIn) string {
 	t.Helper()
 	dir := t.TempDir()
-	server, err := local.Serve(dir, s, slog.New(slog.DiscardHandler))
+	server, err := control.Serve(dir, s, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

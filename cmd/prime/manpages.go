@@ -9,7 +9,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/cmd/prime/internal/manual"
-	"github.com/primebft/prime/internal/build"
+	"github.com/primebft/prime/internal/sys/build"
 )
 
 // manpagesCmd is prime manpages, which makes what packages have beside the program.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // operatorsCmd is prime operators.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // TestFirstOperators: a cluster of release 1 gets operators once, replica by replica.

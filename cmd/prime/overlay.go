@@ -10,9 +10,9 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/cmd/internal/running"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/emulate"
 	"github.com/primebft/prime/transport/emulate/wan"
@@ -74,7 +74,7 @@ func (c *overlayCmd) serve(g *globals) error {
 		g.ctx = ctx
 		go func() {
 			defer end() // whoever pulls the strings has let go
-			lab.Obey(g.in, c.faults.CarryOut, c.faults.Notes)
+			scenario.Obey(g.in, c.faults.CarryOut, c.faults.Notes)
 		}()
 	}
 	return daemon.Run(g.ctx, c.daemon(g))

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/ports"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/transport/overlay"
 	"github.com/primebft/prime/transport/transporttest"
 )

@@ -17,11 +17,11 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/build"
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/lastrun"
-	"github.com/primebft/prime/internal/local"
-	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/lastrun"
 )
 
 // overview is all replicas of a cluster, as far as this machine can know how they are.
@@ -213,7 +213,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	switch {
 	case errors.As(there, &other): // what is in the folder here must not run beside it
 		s.Why = "a replica with a newer key runs at its address: bring the cluster.toml of a running replica here"
-	case errors.Is(here, local.ErrNotRunning):
+	case errors.Is(here, control.ErrNotRunning):
 		s.State, s.Why = stateStopped, lastWords(p.dir)
 		if p.fault != nil { // it would not start
 			s.Why = strings.ReplaceAll(p.fault.Error(), "\n", "; ")
@@ -228,7 +228,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 
 // askFolder asks the replica that runs in the folder.
 func (s *standing) askFolder(ctx context.Context) error {
-	client, err := local.Dial(ctx, s.Dir)
+	client, err := control.Dial(ctx, s.Dir)
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/identity"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/crypto/identity"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // recoverCmd is prime recover.

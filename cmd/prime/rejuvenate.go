@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/membership"
-	"github.com/primebft/prime/internal/rejuvenate"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/ops/rejuvenate"
 )
 
 // rejuvenateCmd is prime rejuvenate.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/rejuvenate"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/rejuvenate"
 )
 
 // fleet is the replicas of a cluster and what they run on, as an operator reaches them.

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/rejuvenate"
+	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // rejuvenable is a cluster that can renew its replicas, as an operator sees it.

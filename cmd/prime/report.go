@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/build"
-	"github.com/primebft/prime/internal/report"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/ops/bundle"
+	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // reportCmd is prime report.
@@ -44,7 +44,7 @@ Example:
 // reportView is what prime report --json prints.
 type reportView struct {
 	File string `json:"file"`
-	*report.Contents
+	*bundle.Contents
 }
 
 // Run packs the archive.
@@ -72,7 +72,7 @@ func (c *reportCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
-	contents, err := report.Write(g.ctx, file, options)
+	contents, err := bundle.Write(g.ctx, file, options)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return errors.Join(err, os.Remove(name))
 	}
@@ -83,8 +83,8 @@ func (c *reportCmd) Run(g *globals) error {
 }
 
 // options finds what there is to be packed.
-func (c *reportCmd) options(g *globals) (*report.Options, error) {
-	o := &report.Options{Version: build.Known().Version, Dirs: []string{c.Dir}, Clients: c.Clients}
+func (c *reportCmd) options(g *globals) (*bundle.Options, error) {
+	o := &bundle.Options{Version: build.Known().Version, Dirs: []string{c.Dir}, Clients: c.Clients}
 	folders := memberFolders(c.Dir)
 	if len(folders) == 0 && !isCluster(c.Dir) {
 		return nil, usageError(fmt.Errorf("--dir: %s is neither a replica's folder nor a cluster's", c.Dir))
@@ -109,7 +109,7 @@ func (c *reportCmd) options(g *globals) (*report.Options, error) {
 		o.Known = hostsOf(c.Dir)
 	}
 	for _, folder := range folders {
-		r := report.Replica{Name: filepath.Base(folder), Dir: folder, Log: c.Log}
+		r := bundle.Replica{Name: filepath.Base(folder), Dir: folder, Log: c.Log}
 		if s := said[folder]; s != nil && s.Status != nil {
 			r.Status = s.Status
 			cfg, err := config.Load(folder)
@@ -177,7 +177,7 @@ func hostsOf(dir string) (hosts []string) {
 }
 
 // printPacked says what was packed.
-func printPacked(out io.Writer, name string, contents *report.Contents) error {
+func printPacked(out io.Writer, name string, contents *bundle.Contents) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, f := range contents.Files {
 		fmt.Fprintf(w, "%s\t%s\n", f.Name, bytesText(f.Size))

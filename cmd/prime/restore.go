@@ -9,10 +9,10 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/backup"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // restoreCmd is prime restore.
@@ -169,7 +169,7 @@ func (c *restoreCmd) sign(g *globals, folders []*backup.Folder, from *backup.Fil
 		return nil, err
 	}
 	if d.Sign(key); c.Signed != "" {
-		err = durable.Replace(c.Signed, d.Encode())
+		err = fsutil.Replace(c.Signed, d.Encode())
 	}
 	return d, err
 }

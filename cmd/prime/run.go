@@ -10,8 +10,8 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // runCmd is prime run.

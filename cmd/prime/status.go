@@ -15,8 +15,8 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
 )
 
@@ -119,7 +119,7 @@ func restoredText(r *reconfig.Restored) string {
 
 // troubleLabel is the word before a health warning.
 func troubleLabel(t prime.Trouble) string {
-	if t.Name == troubles.PeerAddresses || t.Name == troubles.PeerOperators || t.Name == troubles.PeerApplication {
+	if t.Name == health.PeerAddresses || t.Name == health.PeerOperators || t.Name == health.PeerApplication {
 		return "DIFFERS"
 	}
 	return "LACKS"

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/local"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // outstanding is how many updates of one command are under way at once.
@@ -65,7 +65,7 @@ type submission struct {
 	payload []byte
 	number  atomic.Uint64 // of the update; 0 until the replica has said it
 	sent    time.Time
-	outcome <-chan local.Outcome
+	outcome <-chan control.Outcome
 	err     error // it could not be sent
 }
 
@@ -162,7 +162,7 @@ func take(under <-chan *submission, out *bufio.Writer) (s *submission, more bool
 }
 
 // doubt tells people that the results of this replica alone, which were printed, may not be those of others.
-func (c *submitCmd) doubt(g *globals, client *local.Client) {
+func (c *submitCmd) doubt(g *globals, client *control.Client) {
 	ctx, cancel := context.WithTimeout(g.ctx, c.Timeout)
 	defer cancel()
 	report, err := client.Status(ctx)
@@ -173,7 +173,7 @@ func (c *submitCmd) doubt(g *globals, client *local.Client) {
 }
 
 // send sends the update or updates. At most outstanding of them are under way, because under holds no more.
-func (c *submitCmd) send(client *local.Client, in io.Reader, under chan<- *submission, stop <-chan struct{}) {
+func (c *submitCmd) send(client *control.Client, in io.Reader, under chan<- *submission, stop <-chan struct{}) {
 	one := func(line int, payload []byte) bool {
 		s := &submission{line: line, payload: bytes.Clone(payload), sent: time.Now()}
 		switch {
@@ -206,7 +206,7 @@ func (c *submitCmd) send(client *local.Client, in io.Reader, under chan<- *submi
 		line, err := lines.ReadSlice('\n')
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
-			err = local.Oversize(0, limit)
+			err = control.Oversize(0, limit)
 		case errors.Is(err, io.EOF):
 			if len(line) > 0 {
 				one(n, line)
@@ -227,9 +227,9 @@ func (c *submitCmd) send(client *local.Client, in io.Reader, under chan<- *submi
 }
 
 // wait waits for one result. What was printed before is shown first, if there is something to wait for.
-func (c *submitCmd) wait(ctx context.Context, s *submission, out *bufio.Writer) (local.Result, error) {
+func (c *submitCmd) wait(ctx context.Context, s *submission, out *bufio.Writer) (control.Result, error) {
 	if s.err != nil {
-		return local.Result{}, s.err
+		return control.Result{}, s.err
 	}
 	select {
 	case o := <-s.outcome:
@@ -237,7 +237,7 @@ func (c *submitCmd) wait(ctx context.Context, s *submission, out *bufio.Writer) 
 	default:
 	}
 	if err := out.Flush(); err != nil {
-		return local.Result{}, err
+		return control.Result{}, err
 	}
 	timer := time.NewTimer(time.Until(s.sent.Add(c.Timeout)))
 	defer timer.Stop()
@@ -245,14 +245,14 @@ func (c *submitCmd) wait(ctx context.Context, s *submission, out *bufio.Writer) 
 	case o := <-s.outcome:
 		return o.Result, o.Err
 	case <-timer.C:
-		return local.Result{}, &unknownError{why: fmt.Sprintf("no result within %s", c.Timeout),
+		return control.Result{}, &unknownError{why: fmt.Sprintf("no result within %s", c.Timeout),
 			then: shell.Command("prime", "status", "--dir", shell.Name(c.Dir)) + " shows whether the cluster makes progress"}
 	case <-ctx.Done():
-		return local.Result{}, &unknownError{why: "interrupted"}
+		return control.Result{}, &unknownError{why: "interrupted"}
 	}
 }
 
-func (c *submitCmd) print(out *bufio.Writer, r local.Result) error {
+func (c *submitCmd) print(out *bufio.Writer, r control.Result) error {
 	if !c.JSON {
 		_, err := fmt.Fprintf(out, "%d.%d\n", r.Ordinal, r.Index)
 		return err
@@ -270,18 +270,18 @@ const startGrace = 3 * time.Second
 const startPoll = 50 * time.Millisecond
 
 // dial connects to the replica that runs in dir, or is just being started there.
-func dial(ctx context.Context, dir string, timeout time.Duration) (*local.Client, error) {
+func dial(ctx context.Context, dir string, timeout time.Duration) (*control.Client, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica of %s does not answer within %s", dir, timeout))
 	defer cancel()
-	client, err := local.Dial(ctx, dir)
-	for end := time.Now().Add(min(startGrace, timeout)); errors.Is(err, local.ErrNotRunning) && time.Now().Before(end); {
+	client, err := control.Dial(ctx, dir)
+	for end := time.Now().Add(min(startGrace, timeout)); errors.Is(err, control.ErrNotRunning) && time.Now().Before(end); {
 		if pause(ctx, startPoll) != nil {
 			break
 		}
-		client, err = local.Dial(ctx, dir)
+		client, err = control.Dial(ctx, dir)
 	}
 	switch {
-	case errors.Is(err, local.ErrNotRunning):
+	case errors.Is(err, control.ErrNotRunning):
 		err = fmt.Errorf("%w: start it with %s", err, runCommand(dir))
 		if last := lastWords(dir); last != "" {
 			err = fmt.Errorf("%s; %w", last, err) // one line, with what to type at its end

@@ -14,9 +14,9 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/local"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -44,7 +44,7 @@ func (c *submitCmd) runForReceipt(g *globals) error {
 		return c.failedOutside(g, result.Seq, &unreceipted{err, c.againOutside(result.Seq)})
 	}
 	out := bufio.NewWriter(g.out)
-	return errors.Join(c.print(out, local.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
+	return errors.Join(c.print(out, control.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
 		Client: result.Signed.Client, Seq: result.Seq, Result: result.Value}), out.Flush())
 }
 
@@ -90,13 +90,13 @@ func (c *submitCmd) outsider() (none client.Config, err error) {
 
 // checkReceiptFile demands that the receipt's file can be made.
 func (c *submitCmd) checkReceiptFile() error {
-	switch err := durable.WriteNew(c.Receipt, nil, 0o644); {
+	switch err := fsutil.WriteNew(c.Receipt, nil, 0o644); {
 	case errors.Is(err, fs.ErrExist):
 		return usageError(fmt.Errorf("--receipt: %s exists already, and nothing was submitted: choose another name",
 			c.Receipt))
 	case err != nil:
 		return usageError(fmt.Errorf("--receipt: %s cannot be written, and nothing was submitted: %s", c.Receipt,
-			durable.Reason(err)))
+			fsutil.Reason(err)))
 	}
 	return os.Remove(c.Receipt)
 }
@@ -139,10 +139,10 @@ func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
 	if r.Changes, err = receipt.Fetch(ctx, *r.Configuration); err != nil {
 		fmt.Fprintf(g.err, "prime: %s: %v; whoever trusts an earlier epoch needs prime verify --changes\n", c.Receipt, err)
 	}
-	if err := durable.WriteNew(c.Receipt, r.Encode(), 0o644); err != nil {
+	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o644); err != nil {
 		return err
 	}
-	return durable.SyncFolder(filepath.Dir(c.Receipt))
+	return fsutil.SyncFolder(filepath.Dir(c.Receipt))
 }
 
 // unreceipted says that an update was executed, and why it has no receipt.

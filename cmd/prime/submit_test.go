@@ -9,10 +9,10 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/local"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/shell"
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
 // TestUnknownOutcome: who gets no result hears that the update may still be executed, and how to submit it again
@@ -100,7 +100,7 @@ func TestKilledReplica(t *testing.T) {
 		{"before", "has not taken the update", false, exitFailed},
 	} {
 		dir := t.TempDir()
-		l, err := unixsock.Listen(dir, local.SocketName)
+		l, err := unixsock.Listen(dir, control.SocketName)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,15 +111,15 @@ func TestKilledReplica(t *testing.T) {
 				return
 			}
 			defer conn.Close()
-			frames := localframe.NewReader(conn, 1<<10)
+			frames := frame.NewReader(conn, 1<<10)
 			_, _, _ = frames.Next() // Hello
-			welcome, at := localframe.Begin(nil, 65)
-			_, _ = conn.Write(localframe.End(append(welcome, 2, 0, 1, 1, 0, 0, 0, 100, 0, 0, 0), at))
+			welcome, at := frame.Begin(nil, 65)
+			_, _ = conn.Write(frame.End(append(welcome, 2, 0, 1, 1, 0, 0, 0, 100, 0, 0, 0), at))
 			_, _, _ = frames.Next() // the update, which is request 1
 			if c.number {
-				number, at := localframe.Begin(nil, 70)
+				number, at := frame.Begin(nil, 70)
 				number = binary.LittleEndian.AppendUint64(number, 1)
-				_, _ = conn.Write(localframe.End(binary.LittleEndian.AppendUint64(number, 7), at))
+				_, _ = conn.Write(frame.End(binary.LittleEndian.AppendUint64(number, 7), at))
 			}
 		}()
 		r := command("submit", "--dir", dir, "--number", "0", "x")

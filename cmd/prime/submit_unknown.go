@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/local"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // unknownError says that an update may still be executed.
@@ -50,9 +50,9 @@ func (c *submitCmd) repeated() uint64 {
 }
 
 // judge finds what an error means for the update: refused, which is the error itself, or perhaps executed.
-func (c *submitCmd) judge(client *local.Client, s *submission, err error) error {
+func (c *submitCmd) judge(client *control.Client, s *submission, err error) error {
 	var unknown *unknownError
-	var f *local.Failure
+	var f *control.Failure
 	isUnknown, isFailure := errors.As(err, &unknown), errors.As(err, &f)
 	if c.repeated() == 0 && client.Repeats() && s.err == nil {
 		if isUnknown && s.number.Load() == 0 {
@@ -64,14 +64,14 @@ func (c *submitCmd) judge(client *local.Client, s *submission, err error) error 
 		}
 	}
 	switch {
-	case isFailure && f.Code == local.Lost:
+	case isFailure && f.Code == control.Lost:
 		return errExecuted
-	case isFailure && f.Code == local.Expired: // that is all that anybody will ever know
+	case isFailure && f.Code == control.Expired: // that is all that anybody will ever know
 		return err
 	case isUnknown:
 	case c.repeated() != 0: // whatever became of it this time
 		unknown = &unknownError{why: err.Error()}
-	case s.err != nil, isFailure && f.Code != local.Unknown:
+	case s.err != nil, isFailure && f.Code != control.Unknown:
 		return err
 	default:
 		unknown = &unknownError{why: err.Error()}
@@ -135,11 +135,11 @@ func (c *submitCmd) printFailure(out *bufio.Writer, s *submission, replica int, 
 	}
 	u := undecided{Outcome: "refused", Seq: max(s.number.Load(), c.repeated()), Line: s.line, Error: err.Error()}
 	u.Number = updateNumber{u.Seq, replica}.String()
-	var f *local.Failure
+	var f *control.Failure
 	switch {
 	case errors.As(err, new(*unknownError)):
 		u.Outcome = "unknown"
-	case c.repeated() != 0 && errors.As(err, &f) && f.Code == local.Expired:
+	case c.repeated() != 0 && errors.As(err, &f) && f.Code == control.Expired:
 		u.Outcome = "expired"
 	}
 	return json.NewEncoder(out).Encode(u)

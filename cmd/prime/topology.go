@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/settings"
-	"github.com/primebft/prime/internal/shell"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/tomlfile"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // topologyCmd is prime topology.
@@ -242,7 +242,7 @@ func (c *topologyImportCmd) Run(g *globals) error {
 }
 
 // readText reads a file that somebody has written.
-func readText(file string) ([]byte, error) { return settings.Read(file, "correct the path") }
+func readText(file string) ([]byte, error) { return tomlfile.Read(file, "correct the path") }
 
 // signCommand is how another operator signs.
 func signCommand(dir string) string {

@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/primebft/prime/cmd/prime/internal/figures"
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/net/topology"
 )
 
 // topologyShowCmd is prime topology show.

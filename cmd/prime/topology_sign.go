@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // topologySignCmd is prime topology sign.
@@ -94,7 +94,7 @@ func acquaint(dir string, t *topology.Topology, keys map[int]ed25519.PrivateKey)
 			continue // this one has none, or its folder is elsewhere
 		}
 		for id := range keys {
-			if err := durable.WriteNew(file(id), text, 0o644); err != nil {
+			if err := fsutil.WriteNew(file(id), text, 0o644); err != nil {
 				return err
 			}
 		}

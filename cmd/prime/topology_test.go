@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/net/topology"
 )
 
 // TestTopologyOfCluster: the network of a cluster is signed by its operators, takes edits, and is drawn.

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/primebft/prime/internal/bench/bulk"
+	"github.com/primebft/prime/internal/lab/bench/bulk"
 )
 
 // TestBenchTransfer: a small state goes to one replica while another lies; nothing is left behind.

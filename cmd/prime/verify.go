@@ -8,7 +8,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/primebft/prime/internal/durable"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -105,7 +105,7 @@ func readReceipt(file string) (r *receipt.Receipt, err error) {
 		r, err = receipt.Read(f)
 	}
 	if err != nil && !errors.Is(err, receipt.ErrFormat) {
-		err = fmt.Errorf("%s: %s: give the file that prime submit --receipt wrote", file, durable.Reason(err))
+		err = fmt.Errorf("%s: %s: give the file that prime submit --receipt wrote", file, fsutil.Reason(err))
 	}
 	return r, err
 }

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/gateway/gatewaytest"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/reply"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
 // serveForReceipts is a cluster whose folder has the key of a client.

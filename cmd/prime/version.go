@@ -9,8 +9,8 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/build"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/build"
 )
 
 // seed is of the program's layout. prime variant sets and chose it: never tell it to the network or a log.

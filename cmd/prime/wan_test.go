@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/bench"
+	"github.com/primebft/prime/internal/lab/bench"
 )
 
 // TestDemoOverWideArea: replicas that are 20 ms from each other agree, and an update takes at least the rounds of the protocol.

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/delivery"
+	"github.com/primebft/prime/internal/apply/delivery"
 )
 
 // watchCmd is prime watch.

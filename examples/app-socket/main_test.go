@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // TestWords is a replica's side of the socket: the program counts, ends, begins again and goes on where it was.

@@ -3,9 +3,9 @@ package core
 import (
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // advance does everything that has become possible: it accepts proposals, executes, and sends what is due. Execution

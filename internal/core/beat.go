@@ -1,8 +1,8 @@
 package core
 
 import (
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // A group that has nothing to order still talks: about who leads, how fast, and how far everybody is. A durable replica logs that, and

@@ -3,8 +3,8 @@ package core
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/preorder"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // mostLead is how far a replica's floor may be beyond the ordered time of its own request. It exceeds the lag that a

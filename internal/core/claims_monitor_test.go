@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Section 5.4.1: matrices tell the leader what it is expected to propose, and it adopts every row that is newer than

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // quietly is what scripts of this file do not show.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // The tests called TestClaim… and TestDefect… check one claim of the paper or one defect of the original engine each;

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/recon"
 	"github.com/primebft/prime/internal/core/session"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Config is what one replica of the protocol is made with. Sizes and windows must be equal at all replicas;

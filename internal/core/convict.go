@@ -3,9 +3,9 @@ package core
 import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/preorder"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Culprit is who is proven faulty by two envelopes whose signatures have been checked, 0 if they prove nothing: two

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestVotesOfOldCopiesAreMissed: n = 6, f = 1, k = 1. Four replicas have voted, and only r4 has seen the quorum. r3 is

@@ -3,12 +3,12 @@ package core
 import (
 	"cmp"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/order"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // slice is how many ordinals one step executes at most; the rest follows in the next steps, so that TIMELY input comes

@@ -7,8 +7,8 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // goesOn is what a replica says when it starts, after it was reminded of messages that led to nothing then.

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // FuzzStep drives one replica with whatever the other three could sign, all of them liars at once. No input may break
@@ -48,7 +48,7 @@ type liars struct {
 		Status() core.Status
 		ExecutionVector() wire.Vector
 	}
-	worker   *heavy.Worker
+	worker   *jobs.Worker
 	rows     [4]*wire.Envelope
 	seen     []*wire.Envelope
 	acked    map[wire.PreorderID][]wire.AckPart
@@ -199,7 +199,7 @@ func (l *liars) part(from int) wire.Message {
 	m := &wire.Part{ID: l.id(), Digest: l.digest(), Length: 80, Path: make([]wire.Digest, 2), Bytes: make([]byte, 40), Origin: wire.Proof{Count: 1}}
 	if len(l.seen) > 0 {
 		if e := l.seen[l.pick(len(l.seen))]; e.Kind == wire.KindPreorderRequest {
-			self, err := heavy.New(group.FromIndex(from), group.MustNew(1, 0), wire.Limits{}, nil)
+			self, err := jobs.New(group.FromIndex(from), group.MustNew(1, 0), wire.Limits{}, nil)
 			if err != nil {
 				l.t.Fatal(err)
 			}

@@ -12,9 +12,9 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/core/section"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestAwaitedProposalRightAfterAnImage: during a view change, r3 waits for a proposal that the REPLAY binds. An image

@@ -1,9 +1,9 @@
 package core
 
 import (
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Machine is one replica as seen from outside: correct (Replica) or not (a wrapper of package attack). It performs no

@@ -3,12 +3,12 @@ package core
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/core/session"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // ClockEvery is how often a replica sends the leader a CLOCK. Without recent ones the leader could not name the first

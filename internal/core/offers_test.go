@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/record"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // tell gives r3 a message of another replica at once, and then its own answers. After a line "drop" it hears no more.
@@ -271,7 +271,7 @@ func TestIdleReplicasAreQuiet(t *testing.T) {
 			}
 			heard = nil
 			for _, s := range out.Sends {
-				if s.Msg != nil && record.Binding(s.Msg.Kind()) && s.Msg.Kind() != wire.KindPong {
+				if s.Msg != nil && wal.Binding(s.Msg.Kind()) && s.Msg.Kind() != wire.KindPong {
 					logged[s.Msg.Kind()]++
 				}
 			}

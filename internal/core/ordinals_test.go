@@ -5,7 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestVoteForNoOrdinal: a log that says that this replica voted for an ordinal far beyond its window is refused.

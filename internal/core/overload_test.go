@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/host"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // saturated is a cluster of real cores in virtual time, whose clients sign and always have more to submit. Each replica
@@ -41,7 +41,7 @@ type sentTo struct {
 // verifying is a replica and the requests that wait for its verifier.
 type verifying struct {
 	core     *core.Replica
-	worker   *heavy.Worker
+	worker   *jobs.Worker
 	speed    int                 // verifications per tick
 	queues   [][]core.Input      // by origin
 	turn     int                 // in queues
@@ -68,7 +68,7 @@ func newSaturated(t *testing.T, speeds ...int) *saturated {
 		if v.core, err = core.New(shared.CoreConfig(local)); err != nil {
 			t.Fatal(err)
 		}
-		v.worker, _ = heavy.New(local.Self, shared.Group(), shared.Wire(), func(*wire.Envelope) error { return nil })
+		v.worker, _ = jobs.New(local.Self, shared.Group(), shared.Wire(), func(*wire.Envelope) error { return nil })
 		c.replicas = append(c.replicas, v)
 	}
 	return c

@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/order"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // overrunner is a leader, r1, that runs past the window of r4 while r4 waits for the parts of one request. It signs

@@ -6,8 +6,8 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // The Base of a proposal (docs/spec/divergence.md, 5.2) has to be what the ordinal before it makes eligible; the attack
@@ -62,7 +62,7 @@ func TestDefect8UpdateTakesEffectOnce(t *testing.T) {
 }
 
 // Defect 3 of the original, as far as the core counts: certificates short of a quorum are worth nothing. That their
-// signers are distinct is checked by the decoder (internal/wire, TestRefuses…).
+// signers are distinct is checked by the decoder (internal/proto/wire, TestRefuses…).
 func TestDefect3ShortCertificatesProveNothing(t *testing.T) {
 	t.Parallel()
 	for _, fk := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/checkpoint"
 	"github.com/primebft/prime/internal/core/effect"
@@ -21,8 +20,9 @@ import (
 	"github.com/primebft/prime/internal/core/suspect"
 	"github.com/primebft/prime/internal/core/viewchange"
 	"github.com/primebft/prime/internal/core/window"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Replica is one correct replica of the protocol: the sum of its sub-protocols' states. It is a Machine. It has one

@@ -5,9 +5,9 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestEarlyMessagesOfRoomierPrograms: a program had room for more early messages than this one has, so the log has

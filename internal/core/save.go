@@ -3,7 +3,6 @@ package core
 import (
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/checkpoint"
 	"github.com/primebft/prime/internal/core/effect"
@@ -15,8 +14,9 @@ import (
 	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/core/suspect"
 	"github.com/primebft/prime/internal/core/viewchange"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // A replica remembers what binds it, and what it has received as long as that may count. Everything else serves

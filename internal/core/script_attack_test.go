@@ -9,13 +9,13 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/primebft/prime/internal/attack"
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
-// attack rI NAME…: from now on replica I does this to the rest, see internal/attack. A second line replaces the first;
+// attack rI NAME…: from now on replica I does this to the rest, see internal/sim/attack. A second line replaces the first;
 // "attack rI none" ends it.
 func (s *script) attack(t *testing.T, d *datadriven.TestData) {
 	var me group.ID

@@ -8,17 +8,17 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/parts"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/crypto/erasure"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // newWorker does the jobs of a replica in a world without signatures.
-func newWorker(t testing.TB, self group.ID, g group.Group) *heavy.Worker {
+func newWorker(t testing.TB, self group.ID, g group.Group) *jobs.Worker {
 	t.Helper()
 	limits := wire.Limits{N: g.N(), UpdateBytes: 1000, RequestBytes: 1000, RequestUpdates: 10, Enough: g.OneCorrect()}
-	w, err := heavy.New(self, g, limits, func(*wire.Envelope) error { return nil })
+	w, err := jobs.New(self, g, limits, func(*wire.Envelope) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func (s *script) part(t *testing.T, d *datadriven.TestData) {
 			from = one(a.Key)
 		}
 	}
-	code, err := parts.New(s.group)
+	code, err := erasure.New(s.group)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,13 +10,13 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/heavy"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestScripts runs the golden scripts of testdata: what happens, in order, at every replica of a small group whose
@@ -45,7 +45,7 @@ type script struct {
 	machines  []*core.Replica
 	configs   []core.Config
 	attackers []core.Machine // of replicas that attack, around their machines; nil: nobody does
-	workers   []*heavy.Worker
+	workers   []*jobs.Worker
 	queue     []packet // sent, by due time: all messages take the same time
 	rules     []rule
 	muted     map[trace.Kind]bool

@@ -1,8 +1,8 @@
 package core_test
 
 import (
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // complete does what a replica's signer does where proofs are threshold signatures: it makes a share, and puts a quorum

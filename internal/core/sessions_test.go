@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // customers are clients of r1, who number by the clock, in a group whose r4 is faulty.

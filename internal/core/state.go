@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // State is what executing everything up to now has left behind, as a checkpoint has it; its ordinal is 0 if nothing was

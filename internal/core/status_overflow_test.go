@@ -4,10 +4,10 @@ import (
 	"math"
 	"testing"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestStatusWithTheHighestNumber: a STATUS that asks for help, and says that its sender has preordered the highest

@@ -9,8 +9,8 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/rules"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // transferPointsAtTimeZero has leader r1 inline its request seq, with ten transfer points, in a proposal without rows

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/primebft/prime/internal/identity/tpm/tpmtest"
+	"github.com/primebft/prime/internal/crypto/identity/tpm/tpmtest"
 )
 
 // TestKeyInTPM: a replica whose permanent key is in a TPM loses its disk, and comes back by prime run alone.

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // every says that all of the renewals are tested, which takes long: make rejuvenation.

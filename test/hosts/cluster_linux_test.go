@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // patience is how long a test waits for something that has to happen.
@@ -31,7 +31,7 @@ const (
 type cluster struct {
 	t       *testing.T
 	dir     string // with the folder c for the replicas, and net for the nodes
-	clients []*local.Client
+	clients []*control.Client
 	ends    []func()
 }
 
@@ -149,12 +149,12 @@ func (c *cluster) stop() {
 }
 
 // connect returns the replica's own client, at its machine.
-func (c *cluster) connect(id int) *local.Client {
+func (c *cluster) connect(id int) *control.Client {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	for {
-		client, err := local.Dial(ctx, c.replica(id))
+		client, err := control.Dial(ctx, c.replica(id))
 		if err == nil {
 			return client
 		}
@@ -167,7 +167,7 @@ func (c *cluster) connect(id int) *local.Client {
 }
 
 // send submits an update at a replica. The channel has its outcome.
-func (c *cluster) send(id int) <-chan local.Outcome {
+func (c *cluster) send(id int) <-chan control.Outcome {
 	c.t.Helper()
 	outcome, err := c.clients[id-1].Send([]byte("update"))
 	if err != nil {
@@ -177,7 +177,7 @@ func (c *cluster) send(id int) <-chan local.Outcome {
 }
 
 // executed waits until an update is executed that was sent at a replica.
-func (c *cluster) executed(id int, outcome <-chan local.Outcome) {
+func (c *cluster) executed(id int, outcome <-chan control.Outcome) {
 	c.t.Helper()
 	select {
 	case o := <-outcome:
@@ -192,7 +192,7 @@ func (c *cluster) executed(id int, outcome <-chan local.Outcome) {
 // submitAt submits an update at each of these replicas, and waits until all are executed.
 func (c *cluster) submitAt(ids ...int) {
 	c.t.Helper()
-	var under []<-chan local.Outcome
+	var under []<-chan control.Outcome
 	for _, id := range ids {
 		under = append(under, c.send(id))
 	}

@@ -12,7 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/primebft/prime/internal/bench/latency"
+	"github.com/primebft/prime/internal/lab/bench/latency"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 

@@ -18,14 +18,14 @@ type bug struct {
 
 var bugs = map[string]bug{
 	"WithTransport turns off the check for lost state": {
-		file:     "internal/replica/statecheck.go",
+		file:     "internal/server/replica/statecheck.go",
 		old:      "	if o.asks(cfg) && o.Transport == nil {\n",
 		new:      "	if o.Transport != nil {\n return acceptDirectory, nil\n }\n if o.asks(cfg) {\n",
 		test:     "TestLostDisks/own",
 		evidence: "a blank replica takes part",
 	},
 	"an application that gains snapshots is restored from the record history": {
-		file: "internal/delivery/deliverer.go",
+		file: "internal/apply/delivery/deliverer.go",
 		old:  "	switch records := content == History || content == Recent; {\n",
 		new: "	switch records := (content == History || content == Recent) && d.calls.way() != app.EnginesWay; {\n" +
 			"	case d.calls.way() == app.EnginesWay:\n",

@@ -17,8 +17,8 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/local"
-	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // result is the result of a record, as an application computed it or a client received it.
@@ -120,10 +120,10 @@ func (o *observations) verify(last uint64) (map[uint64]string, error) {
 }
 
 // submit submits an update at a replica's control socket, so the result is that of this replica's application.
-func (c *testCluster) submit(ctx context.Context, r *replica, payload string) (local.Result, error) {
-	conn, err := local.Dial(ctx, r.dir)
+func (c *testCluster) submit(ctx context.Context, r *replica, payload string) (control.Result, error) {
+	conn, err := control.Dial(ctx, r.dir)
 	if err != nil {
-		return local.Result{}, err
+		return control.Result{}, err
 	}
 	defer conn.Close()
 	got, err := conn.Submit(ctx, []byte(payload))
@@ -169,7 +169,7 @@ func (c *testCluster) currentConfig() config.Cluster {
 func (c *testCluster) tryStatus(r *replica) (s prime.Status, err error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	conn, err := local.Dial(ctx, r.dir)
+	conn, err := control.Dial(ctx, r.dir)
 	if err != nil {
 		return s, err
 	}
@@ -261,7 +261,7 @@ func (c *testCluster) awaitApplication(r *replica, ordinal uint64) {
 func (c *testCluster) watch(r *replica, first, last uint64) {
 	c.t.Helper()
 	ctx, complete := within(c.t), errors.New("complete")
-	conn, err := local.Dial(ctx, r.dir)
+	conn, err := control.Dial(ctx, r.dir)
 	must(c.t, err)
 	defer conn.Close()
 	err = conn.Watch(ctx, max(1, first), func(records []app.Record) error {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // checkpointOrdinals is the distance between checkpoints.
@@ -23,8 +23,8 @@ type replica struct {
 	setup   // as of its next start
 	id      int
 	dir     string
-	process *cluster.Replica // nil while it is down
-	app     *cluster.Replica // the application's process; nil if there is none
+	process *procs.Replica // nil while it is down
+	app     *procs.Replica // the application's process; nil if there is none
 
 	snapshotsSince int // the application version that added snapshots
 }
@@ -36,8 +36,8 @@ type testCluster struct {
 	t        *testing.T
 	dir      string
 	replicas []*replica
-	nodes    []*cluster.Replica // of the overlay network
-	epoch    uint32             // in which the replicas must be
+	nodes    []*procs.Replica // of the overlay network
+	epoch    uint32           // in which the replicas must be
 	seen     observations
 	began    time.Time
 }
@@ -111,11 +111,11 @@ func (c *testCluster) startNodes() {
 }
 
 // launch starts a process whose log goes to a directory. Its standard output is that of an application.
-func (c *testCluster) launch(name, dir string, command ...string) *cluster.Replica {
+func (c *testCluster) launch(name, dir string, command ...string) *procs.Replica {
 	c.t.Helper()
 	must(c.t, os.MkdirAll(dir, 0o700))
 	// With a dozen processes on a few cores, more threads only cost time.
-	p, err := cluster.Launch(name, 0, dir, command, []string{"GOMAXPROCS=1"},
+	p, err := procs.Launch(name, 0, dir, command, []string{"GOMAXPROCS=1"},
 		func(line []byte) { c.seen.addPrinted(name, line) })
 	must(c.t, err)
 	return p

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/primebft/prime/internal/host"
+	"github.com/primebft/prime/internal/engine/host"
 )
 
 // TestMatrix takes every replica of every layout through every operation. Each operation works, or is refused with the

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // cluster is the replicas of one engine, each in a process of its own.

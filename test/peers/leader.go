@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"strconv"
 
-	"github.com/primebft/prime/internal/bench/latency"
+	"github.com/primebft/prime/internal/lab/bench/latency"
 )
 
 // patient is a leader of Prime that delays for as long as it keeps its place; `prime lab` knows the same.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/primebft/prime/internal/bench/stall"
+	"github.com/primebft/prime/internal/lab/bench/stall"
 )
 
 // load is updates that one replica submits, each slot one after the other.

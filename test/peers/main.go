@@ -16,8 +16,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/primebft/prime/internal/bench/stall"
-	"github.com/primebft/prime/internal/chart"
+	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/chart"
 )
 
 // flags are those of the command.

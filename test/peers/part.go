@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/primebft/prime/internal/bench/latency"
-	"github.com/primebft/prime/internal/bench/stall"
+	"github.com/primebft/prime/internal/lab/bench/latency"
+	"github.com/primebft/prime/internal/lab/bench/stall"
 )
 
 // part is one measurement, which is made several times.

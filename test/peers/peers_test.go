@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/bench/stall"
+	"github.com/primebft/prime/internal/lab/bench/stall"
 )
 
 // TestMain lets this binary be what the command is: replicas are processes of it.

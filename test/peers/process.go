@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/primebft/prime/internal/hugepages"
+	"github.com/primebft/prime/internal/sys/hugepages"
 )
 
 // A replica's process and the one that measures speak in values of package gob: first a setup and its answer, then

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/primebft/prime/internal/bench/latency"
+	"github.com/primebft/prime/internal/lab/bench/latency"
 )
 
 // quietPart is the name of the part in which clusters are left alone; its runs are quiet/ENGINE.

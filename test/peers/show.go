@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/primebft/prime/internal/chart"
+	"github.com/primebft/prime/internal/lab/chart"
 )
 
 // print writes the tables in Markdown.

@@ -21,8 +21,8 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // patience is how long a test waits for something that has to happen.
@@ -73,15 +73,15 @@ func newKey() ed25519.PrivateKey {
 
 // start starts durable replicas that anybody may read. Their application is the store, whose result is how many updates
 // it has had.
-func start(t *testing.T, f, k int, change func(*cluster.Options)) *cluster.Cluster {
+func start(t *testing.T, f, k int, change func(*procs.Options)) *procs.Cluster {
 	t.Helper()
-	o := cluster.Options{Command: []string{program}, Dir: filepath.Join(t.TempDir(), "c"), Group: group.MustNew(f, k),
+	o := procs.Options{Command: []string{program}, Dir: filepath.Join(t.TempDir(), "c"), Group: group.MustNew(f, k),
 		Auth: config.AuthReplica, Node: config.Local(), Limits: config.DefaultLimits(), Ready: patience, AnyReader: true}
 	o.Node.Storage.Mode, o.Node.App.Kind, o.Node.App.StoreBytes = config.StorageDurable, "store", 4<<10
 	if change != nil {
 		change(&o)
 	}
-	c, err := cluster.Start(t.Context(), o)
+	c, err := procs.Start(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ type reader struct {
 }
 
 // newReader opens a follower. liar is where it finds r1; empty: where that is.
-func newReader(t *testing.T, c *cluster.Cluster, liar string) *reader {
+func newReader(t *testing.T, c *procs.Cluster, liar string) *reader {
 	t.Helper()
 	r := &reader{}
 	cfg := follow.Config{Cluster: c.Config, Key: newKey(), Dir: t.TempDir(), OnJump: func(uint64) { r.jumps.Add(1) }}
@@ -152,7 +152,7 @@ func (r *reader) read(ctx context.Context) (uint64, error) {
 	return r.count.Load(), err
 }
 
-func newClient(t *testing.T, c *cluster.Cluster) *client.Client {
+func newClient(t *testing.T, c *procs.Cluster) *client.Client {
 	t.Helper()
 	cfg := client.FromCluster(c.Config, newKey())
 	cfg.Retry = 500 * time.Millisecond

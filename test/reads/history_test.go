@@ -13,8 +13,8 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/primebft/prime/client"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 // counterFrom is the model: an input says whether the operation is an update, and its output is the count after it.
@@ -97,12 +97,12 @@ func (h *history) round(clients []*client.Client, readers []*reader, happens fun
 // trouble is what keeps one replica away, and what ends that.
 type trouble struct {
 	name       string
-	begin, end func(c *cluster.Cluster, id int) error
+	begin, end func(c *procs.Cluster, id int) error
 }
 
 var troubles = []trouble{
-	{"kill", func(c *cluster.Cluster, id int) error { return c.Replica(id).Kill() },
-		func(c *cluster.Cluster, id int) error {
+	{"kill", func(c *procs.Cluster, id int) error { return c.Replica(id).Kill() },
+		func(c *procs.Cluster, id int) error {
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
 			defer cancel()
 			if err := c.Replica(id).Restart(); err != nil {
@@ -111,25 +111,25 @@ var troubles = []trouble{
 			return c.Replica(id).Ready(ctx)
 		}},
 	// Followers reach a replica that the others do not: it answers with what it had.
-	{"partition", func(c *cluster.Cluster, id int) error { return relink(c, id, "down") },
-		func(c *cluster.Cluster, id int) error { return relink(c, id, "up") }},
-	{"pause", func(c *cluster.Cluster, id int) error { return c.Replica(id).Pause() },
-		func(c *cluster.Cluster, id int) error { return c.Replica(id).Resume() }},
+	{"partition", func(c *procs.Cluster, id int) error { return relink(c, id, "down") },
+		func(c *procs.Cluster, id int) error { return relink(c, id, "up") }},
+	{"pause", func(c *procs.Cluster, id int) error { return c.Replica(id).Pause() },
+		func(c *procs.Cluster, id int) error { return c.Replica(id).Resume() }},
 }
 
 // relink sets the links between one replica and the others, both ways.
-func relink(c *cluster.Cluster, id int, how string) error {
+func relink(c *procs.Cluster, id int, how string) error {
 	var others []string
 	for _, r := range c.Replicas {
 		if r.ID == id {
 			continue
 		}
 		others = append(others, fmt.Sprint(r.ID))
-		if err := r.Tell(lab.Command{Verb: lab.Link, Rest: fmt.Sprint(id, " ", how)}.String()); err != nil {
+		if err := r.Tell(scenario.Command{Verb: scenario.Link, Rest: fmt.Sprint(id, " ", how)}.String()); err != nil {
 			return err
 		}
 	}
-	return c.Replica(id).Tell(lab.Command{Verb: lab.Link, Rest: strings.Join(others, ",") + " " + how}.String())
+	return c.Replica(id).Tell(scenario.Command{Verb: scenario.Link, Rest: strings.Join(others, ",") + " " + how}.String())
 }
 
 // TestHistories: 20 clients write, and read at three followers, of six replicas. r1 lies to replicas and to followers,
@@ -140,7 +140,7 @@ func TestHistories(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	long, _ := time.ParseDuration(os.Getenv("PRIME_READS"))
-	c := start(t, 1, 1, func(o *cluster.Options) {
+	c := start(t, 1, 1, func(o *procs.Options) {
 		o.RunArgs = func(int) []string { return []string{"--puppet"} }
 		o.Limits.CheckpointOrdinals = 200
 		o.Heard = func(id int, line []byte) {
@@ -149,7 +149,7 @@ func TestHistories(t *testing.T) {
 			}
 		}
 	})
-	attack := lab.Command{Verb: lab.Attack, Rest: lab.AttackArguments([]int{1}, "wrong-votes")}
+	attack := scenario.Command{Verb: scenario.Attack, Rest: scenario.AttackArguments([]int{1}, "wrong-votes")}
 	if err := c.Replica(1).Tell(attack.String()); err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func TestHistories(t *testing.T) {
 	h, turns := &history{t: t, begun: time.Now()}, 0
 	for ; !t.Failed() && (turns < len(troubles) || time.Since(h.begun) < long); turns++ {
 		trouble, id := troubles[turns%len(troubles)], 2+rand.IntN(5)
-		for _, change := range []func(*cluster.Cluster, int) error{trouble.begin, trouble.end} {
+		for _, change := range []func(*procs.Cluster, int) error{trouble.begin, trouble.end} {
 			liar.mark.Store([]uint64{0, 0, 1 << 60}[rand.IntN(3)])
 			h.round(clients, readers, func() {
 				if err := change(c, id); err != nil {

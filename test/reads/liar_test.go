@@ -11,10 +11,10 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clientwire"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/follower"
-	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // liar is r1 as followers see it when an intruder has its key: it answers at once, with marks of its choice, and with
@@ -25,7 +25,7 @@ type liar struct {
 }
 
 // newLiar returns one, and where it listens.
-func newLiar(t *testing.T, c *cluster.Cluster) (*liar, string) {
+func newLiar(t *testing.T, c *procs.Cluster) (*liar, string) {
 	cfg := clientwire.ServerTLS(must(clientwire.Certificate(must(config.Load(c.Replica(1).Folder)).Key)))
 	cfg.NextProtos = []string{clientwire.OperatorALPN}
 	l, listener := &liar{}, must(tls.Listen("tcp", "127.0.0.1:0", cfg))

@@ -11,9 +11,9 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/follower"
-	"github.com/primebft/prime/internal/operator"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // measures leaves a test to make reads: it takes minutes, or says how fast this machine is.
@@ -38,7 +38,7 @@ func timed(t *testing.T, do func() error) time.Duration {
 }
 
 // trips are bare round trips of a reader, one for each replica.
-func trips(t *testing.T, c *cluster.Cluster) (all []func() error) {
+func trips(t *testing.T, c *procs.Cluster) (all []func() error) {
 	for _, r := range c.Config.Replicas {
 		asked := must(operator.Dial(within(t), r.ClientAddress, r.PublicKey, newKey()))
 		t.Cleanup(func() { asked.Close() })
@@ -120,7 +120,7 @@ func TestSpeed(t *testing.T) {
 }
 
 // flood has so many updates executed, as fast as that goes.
-func flood(t *testing.T, c *cluster.Cluster, updates int) {
+func flood(t *testing.T, c *procs.Cluster, updates int) {
 	const clients = 8
 	var all sync.WaitGroup
 	for range clients {
@@ -153,7 +153,7 @@ func TestLargeState(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	measures(t)
-	c := start(t, 1, 0, func(o *cluster.Options) { o.Node.App.StoreBytes, o.Limits.CheckpointOrdinals = 1<<30, 2000 })
+	c := start(t, 1, 0, func(o *procs.Options) { o.Node.App.StoreBytes, o.Limits.CheckpointOrdinals = 1<<30, 2000 })
 	writer := newClient(t, c)
 	for ctx := within(t); ; {
 		must(increment(ctx, writer))
@@ -192,7 +192,7 @@ func TestLongAbsence(t *testing.T) {
 	}
 	measures(t)
 	const updates = 10_000_000
-	c := start(t, 1, 0, func(o *cluster.Options) { o.Node.Storage.Mode = config.StorageEphemeral })
+	c := start(t, 1, 0, func(o *procs.Options) { o.Node.Storage.Mode = config.StorageEphemeral })
 	r := newReader(t, c, "")
 	r.stop.Lock()
 	absent := timed(t, func() error {

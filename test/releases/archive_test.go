@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // extract unpacks an archive of plain files.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // replicas are those of one cluster.

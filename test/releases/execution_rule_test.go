@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // TestRelease3LogKeepsItsExecutionRule: with prime.WithTransport, release 3 executed an update that looks like a
@@ -38,7 +38,7 @@ func (c *replicas) submit(id int, payload string) update {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	conn, err := local.Dial(ctx, c.folder(id))
+	conn, err := control.Dial(ctx, c.folder(id))
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // startOverlay lets a release create and run an overlay network of two sites with one node each, and makes it the only

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/lab/procs"
 )
 
 // patience is how long a test waits for something that has to happen.
@@ -32,7 +32,7 @@ type process struct {
 // spawn starts a program, which is killed when the test ends if it still runs.
 func spawn(t *testing.T, command ...string) *process {
 	t.Helper()
-	p := &process{t: t, cmd: cluster.Child(exec.CommandContext(t.Context(), command[0], command[1:]...)),
+	p := &process{t: t, cmd: procs.Child(exec.CommandContext(t.Context(), command[0], command[1:]...)),
 		ended: make(chan struct{}), grown: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = p, p
 	in, err := p.cmd.StdinPipe()

@@ -13,7 +13,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/lab/procs"
 )
 
 // zero is the position of an update whose client was not told where it is.
@@ -235,7 +235,7 @@ func (w *world) rejuvenate(m *member) {
 	done := w.event("rejuvenated", m.name+": cleaned, because it is its turn")
 	key, turn := m.key, filepath.Join(w.dir, "turn")
 	said := &words{}
-	schedule, err := cluster.Launch("prime rejuvenate", 0, w.dir, []string{program, "rejuvenate", "--dir", w.dir, "--once",
+	schedule, err := procs.Launch("prime rejuvenate", 0, w.dir, []string{program, "rejuvenate", "--dir", w.dir, "--once",
 		"--json", "--command", fmt.Sprintf(cleaning, turn)}, nil, said.hear)
 	w.need(err)
 	w.t.Cleanup(func() { _ = os.Remove(turn); _ = schedule.Kill() })

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/ports"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // member is a replica with its folder, whatever number the cluster gives it.
@@ -34,15 +34,15 @@ type member struct {
 	renewed time.Time         // when it got that, if not with its folder
 
 	// Written under members.mu.
-	id     int              // in the cluster
-	run    *cluster.Replica // its newest process
-	lies   string           // how; empty: it is correct
-	obeys  bool             // it has begun to lie
-	away   bool             // nobody expects an answer
-	forgot uint32           // it takes part in no epoch up to this one any more; 0: in any
-	word   view             // what its status said last
-	since  time.Time        // when that showed another ordinal than before
-	told   bool             // that its status is not true, since it was started
+	id     int            // in the cluster
+	run    *procs.Replica // its newest process
+	lies   string         // how; empty: it is correct
+	obeys  bool           // it has begun to lie
+	away   bool           // nobody expects an answer
+	forgot uint32         // it takes part in no epoch up to this one any more; 0: in any
+	word   view           // what its status said last
+	since  time.Time      // when that showed another ordinal than before
+	told   bool           // that its status is not true, since it was started
 }
 
 // members are the replicas of the cluster.
@@ -182,7 +182,7 @@ func (w *world) start(m *member) {
 		command = append(command, "--puppet")
 		heard = func(line []byte) { w.obeyed(m, line) }
 	}
-	run, err := cluster.Launch(m.name, m.id, logs, command, nil, heard)
+	run, err := procs.Launch(m.name, m.id, logs, command, nil, heard)
 	w.need(err)
 	w.members.change(func() {
 		m.run, m.away, m.obeys, m.told, m.word, m.since = run, false, false, false, view{}, time.Now()

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // update is one of a writer of the trial, who numbers its updates from 1 and has one at a time under way.
@@ -76,7 +76,7 @@ func (s *stream) follow(t *testing.T, at *members) {
 		again := time.NewTicker(100 * time.Millisecond)
 		defer again.Stop()
 		for turn := 0; ctx.Err() == nil; turn++ {
-			if c, err := local.Dial(ctx, at.folderAt(turn)); err == nil {
+			if c, err := control.Dial(ctx, at.folderAt(turn)); err == nil {
 				_ = c.Watch(ctx, max(s.position().Ordinal, 1), s.add) // it stops, or holds too little: the next one
 				_ = c.Close()
 			}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/primebft/prime/internal/membership"
+	"github.com/primebft/prime/internal/engine/membership"
 )
 
 // trouble is what happens to one correct replica, and what its operator does then.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // view is what the trial looks at in the status of a replica.
@@ -85,7 +85,7 @@ func (a *members) look(ctx context.Context, m *member, s *stream, f *figures) {
 	a.mu.Lock()
 	run := m.run
 	a.mu.Unlock()
-	c, err := local.Dial(ctx, m.folder)
+	c, err := control.Dial(ctx, m.folder)
 	if err != nil {
 		return
 	}

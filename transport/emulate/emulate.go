@@ -20,7 +20,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/emulate/wan"
 )

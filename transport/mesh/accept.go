@@ -12,7 +12,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/primebft/prime/internal/quiet"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -184,7 +184,7 @@ func (m *Mesh) onClientHello(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 // refuse counts and logs a handshake that failed.
 func (m *Mesh) refuse(peer int, v *visitor, err error) {
 	address := slog.String("address", v.conn.RemoteAddr().String())
-	cause := slog.String("cause", quiet.Clip(err.Error()))
+	cause := slog.String("cause", throttle.Clip(err.Error()))
 	if peer == 0 {
 		peer = v.peer
 	}
@@ -242,7 +242,7 @@ func (m *Mesh) resolveLoop(fixed map[netip.Addr]int, names []string) {
 				resolved[name] = addrs
 			} else {
 				m.warn(0, "cannot resolve the address of a peer", slog.String("host", name),
-					slog.String("cause", quiet.Clip(err.Error())))
+					slog.String("cause", throttle.Clip(err.Error())))
 			}
 		}
 		all := map[netip.Addr]int{}

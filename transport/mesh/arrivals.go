@@ -1,7 +1,7 @@
 package mesh
 
 import (
-	"github.com/primebft/prime/internal/datagram"
+	"github.com/primebft/prime/internal/net/datagram"
 )
 
 // arrivalBytes is how much of one peer and class may wait for the handler before nothing more is taken from it. It is

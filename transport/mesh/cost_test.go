@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/primebft/prime/internal/datagram"
+	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )

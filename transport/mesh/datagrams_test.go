@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/datagram"
+	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 	"github.com/primebft/prime/transport/transporttest"

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/primebft/prime/internal/address"
-	"github.com/primebft/prime/internal/quiet"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -65,7 +65,7 @@ func (l *lane) dialLoop() {
 		} else if m.ctx.Err() == nil {
 			l.blame(err)
 			m.warn(l.peer.ID, "cannot connect", slog.String("address", l.peer.Address),
-				slog.String("cause", quiet.Clip(err.Error())))
+				slog.String("cause", throttle.Clip(err.Error())))
 		}
 		select {
 		case <-time.After(pause.next()):

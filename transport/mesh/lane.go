@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/quiet"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 )
 
@@ -171,7 +171,7 @@ func (l *lane) lost(n *link, err error) {
 		p.mesh.log.Say(slog.LevelInfo, p.ID, "the peer has closed a connection", slog.String("class", l.class.String()))
 	default:
 		p.mesh.warn(p.ID, "connection lost", slog.String("class", l.class.String()),
-			slog.String("cause", quiet.Clip(err.Error())))
+			slog.String("cause", throttle.Clip(err.Error())))
 	}
 }
 
@@ -186,7 +186,7 @@ func (l *lane) drop(why error) {
 func (l *lane) reason() string {
 	switch {
 	case l.why != nil:
-		return quiet.Clip(l.why.Error())
+		return throttle.Clip(l.why.Error())
 	case l.peer.dials():
 		return "connecting"
 	}

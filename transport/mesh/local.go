@@ -6,7 +6,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 
-	"github.com/primebft/prime/internal/address"
+	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/transport"
 )
 

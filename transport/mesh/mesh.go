@@ -2,7 +2,7 @@
 // peer's Ed25519 key pinned. Above the connections, each peer has one scheduler from which the writers of its connections
 // pull (see transport/internal/schedule).
 //
-// Where UDP gets through, frames go over datagrams sealed with keys that the connections export (internal/datagram,
+// Where UDP gets through, frames go over datagrams sealed with keys that the connections export (internal/net/datagram,
 // transport/internal/seal), so that a lost packet delays nothing but itself; a connection is then what keys come from, what large
 // frames and BULK take, and what everything falls back to. See docs/adr/0008.
 //
@@ -24,9 +24,9 @@ import (
 	"sync/atomic"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/quiet"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -41,7 +41,7 @@ type Mesh struct {
 	peers     [group.MaxReplicas + 1]*peer // by id; nil: not a peer
 	byKey     map[[ed25519.PublicKeySize]byte]int
 	gate      *gate
-	log       *quiet.Log
+	log       *throttle.Log
 	clock     *clock.Real
 	handler   transport.Handler
 	listener  net.Listener
@@ -83,7 +83,7 @@ func New(o Options) (*Mesh, error) {
 		own:   hello{from: uint8(o.Self), epoch: o.Epoch, cluster: o.ClusterID, config: o.ConfigDigest},
 		cert:  cert,
 		byKey: map[[ed25519.PublicKeySize]byte]int{},
-		log:   quiet.New(o.Logger),
+		log:   throttle.New(o.Logger),
 		clock: clock.NewReal(),
 
 		lookup: net.DefaultResolver.LookupNetIP,
@@ -135,7 +135,7 @@ func (m *Mesh) Start(h transport.Handler) error {
 	m.started, m.handler, m.listener = true, h, listener
 	if m.Datagrams() {
 		if m.noUDP = m.openSockets(); m.noUDP != nil {
-			m.warn(0, "datagrams cannot be used: frames go over TLS", slog.String("cause", quiet.Clip(m.noUDP.Error())))
+			m.warn(0, "datagrams cannot be used: frames go over TLS", slog.String("cause", throttle.Clip(m.noUDP.Error())))
 		}
 	}
 	m.pumped = m.path != nil || len(m.sockets.all) > 0 || m.paced()

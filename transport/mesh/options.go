@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/schedule"
 )
@@ -82,7 +82,7 @@ type Options struct {
 	Network        config.Network            //
 	MaxFrame       func(transport.Class) int // largest frame, bytes; larger ones are neither sent nor accepted
 	Logger         *slog.Logger              // nil: nothing is logged
-	Troubles       *troubles.List            // where it is noted that a way drops large packets; nil: nowhere
+	Troubles       *health.List              // where it is noted that a way drops large packets; nil: nowhere
 	TimelyContract Contract                  // per source and link
 	Supply         Supply                    // nil: all frames come by Send
 	Questions      *Questions                // nil: the port is for links alone

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/quiet"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/schedule"
 )
@@ -124,14 +124,14 @@ func (p *peer) account(f transport.Frame, v schedule.Verdict) {
 	log := p.mesh.log
 	if v.Demoted {
 		p.demoted.Add(1)
-		t := quiet.Topic{Peer: p.ID, Reason: "TIMELY frames exceed their source's contract and are sent as BOUNDED"}
+		t := throttle.Topic{Peer: p.ID, Reason: "TIMELY frames exceed their source's contract and are sent as BOUNDED"}
 		if left, ok := log.Due(t); ok {
 			log.Write(slog.LevelWarn, t, left, slog.Int("source", f.Source))
 		}
 	}
 	if v.Dropped > 0 {
 		p.dropped.Add(uint64(v.Dropped))
-		t := quiet.Topic{Peer: p.ID, Reason: "frames dropped: the budget for this peer and class is full"}
+		t := throttle.Topic{Peer: p.ID, Reason: "frames dropped: the budget for this peer and class is full"}
 		if left, ok := log.Due(t); ok {
 			log.Write(slog.LevelWarn, t, left, slog.String("class", v.Class.String()))
 		}

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )

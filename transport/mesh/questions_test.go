@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clientwire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/transport/transporttest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // The keys of a TLS connection are safe for 2^24.5 full records (RFC 8446, 5.5), and crypto/tls never begins to

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/transporttest"
 )

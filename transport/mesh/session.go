@@ -9,9 +9,9 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/quiet"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )
@@ -135,7 +135,7 @@ func (l *lane) begin(conn *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
-		l.whyTLS = quiet.Clip(err.Error())
+		l.whyTLS = throttle.Clip(err.Error())
 		return
 	}
 	l.sessions = append([]*session{s}, l.sessions...)
@@ -233,7 +233,7 @@ func (s *session) receive(packet, body []byte) error {
 		s.muted = now.Add(quarantine)
 		s.link.Distrust(s.muted)
 		p.refused.Add(1)
-		l.whyTLS = quiet.Clip(err.Error())
+		l.whyTLS = throttle.Clip(err.Error())
 		p.mesh.warn(p.ID, "refused a datagram that only a faulty replica sends: datagrams of it are not used for a while",
 			slog.String("class", l.class.String()), slog.String("cause", err.Error()))
 	}
@@ -298,7 +298,7 @@ func (l *lane) explainTLS(now clock.Instant) string {
 	case !m.Datagrams():
 		return `network.datagrams is "off"`
 	case m.noUDP != nil:
-		return quiet.Clip(m.noUDP.Error())
+		return throttle.Clip(m.noUDP.Error())
 	case len(l.sessions) == 0 && l.whyTLS != "":
 		return l.whyTLS
 	case len(l.sessions) == 0:

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/quiet"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )
@@ -130,7 +130,7 @@ func (m *Mesh) receiveLoop(conn *net.UDPConn) {
 			if errors.Is(err, net.ErrClosed) || m.ctx.Err() != nil {
 				return
 			}
-			m.warn(0, "cannot read datagrams", slog.String("cause", quiet.Clip(err.Error())))
+			m.warn(0, "cannot read datagrams", slog.String("cause", throttle.Clip(err.Error())))
 			select {
 			case <-time.After(time.Millisecond):
 			case <-m.ctx.Done():

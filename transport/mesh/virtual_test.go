@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )

@@ -6,7 +6,7 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/net/topology"
 )
 
 // attachPort is how far the port for replicas is above that for neighbours.

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/localframe"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport/internal/identity"
 )
 
@@ -135,14 +135,14 @@ func (a *attachment) attach() error {
 // readLoop takes what the node says. The first thing is who is present: then the replica is attached.
 func (a *attachment) readLoop(conn net.Conn) error {
 	t := a.transport
-	in := localframe.NewReader(bufio.NewReaderSize(conn, 64<<10), MaxPacket+tellHeader)
+	in := frame.NewReader(bufio.NewReaderSize(conn, 64<<10), MaxPacket+tellHeader)
 	renew := t.o.Renew
 	for {
 		kind, body, err := in.Next()
 		if err != nil {
 			return err
 		}
-		c := localframe.Read(body)
+		c := frame.Read(body)
 		switch kind {
 		case tellPresent:
 			t.mu.Lock()

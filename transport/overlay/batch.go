@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/sign"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/net/topology"
 )
 
 // checks is the scheme of a node's relay. Most signatures are verified before the relay is asked, by the

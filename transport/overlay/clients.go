@@ -12,12 +12,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/quiet"
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -100,7 +100,7 @@ func (n *Node) acceptLoop() {
 				if _, foreign := errors.AsType[identity.ForeignKey](err); foreign {
 					n.o.Knock()
 				}
-				n.quiet.Warn("refused a replica", slog.String("cause", quiet.Clip(err.Error())))
+				n.quiet.Warn("refused a replica", slog.String("cause", throttle.Clip(err.Error())))
 				_ = raw.Close()
 				return
 			}
@@ -213,7 +213,7 @@ func (n *Node) attached() (all group.Set) {
 
 // readLoop sends on what a replica sends.
 func (n *Node) readLoop(c *client) error {
-	in := localframe.NewReader(bufio.NewReaderSize(c.conn, 64<<10), MaxPacket+tellHeader)
+	in := frame.NewReader(bufio.NewReaderSize(c.conn, 64<<10), MaxPacket+tellHeader)
 	for {
 		kind, body, err := in.Next()
 		if err != nil {

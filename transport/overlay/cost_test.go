@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/transporttest"
 )
@@ -105,7 +105,7 @@ func allocatedBy(prepare, run func()) int {
 const copies, readBuffers = 100, 192 << 10
 
 // TestCostOfEveryKind measures the bytes that a replica allocates and sends for each kind of input from a node, while
-// the application takes nothing. docs/internals/link-costs.md has the table, and internal/lint checks that no kind is
+// the application takes nothing. docs/internals/link-costs.md has the table, and test/lint checks that no kind is
 // missing.
 func TestCostOfEveryKind(t *testing.T) {
 	forged := func(e *end, i uint64) []byte {
@@ -310,7 +310,7 @@ func FuzzStreamFromReplica(f *testing.F) {
 		if len(c.bulk) > bulkMessages || c.held < 0 || c.held > len(stream) {
 			t.Fatalf("%d messages with %d bytes are held", len(c.bulk), c.held)
 		}
-		for in := localframe.NewReader(bytes.NewReader(c.take(nil)), tellHeader); ; {
+		for in := frame.NewReader(bytes.NewReader(c.take(nil)), tellHeader); ; {
 			if kind, _, err := in.Next(); err == io.EOF {
 				return
 			} else if kind != tellBusy {

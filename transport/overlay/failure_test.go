@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/transporttest"
 )
@@ -199,7 +199,7 @@ func FuzzLocal(f *testing.F) {
 			_, _ = split(p.frames, 5)
 		}
 		_, _ = split(b, 0)
-		c := localframe.Read(b)
+		c := frame.Read(b)
 		_ = c.U64()
 	})
 }

@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/relay"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 )
 
@@ -27,14 +27,14 @@ const (
 const tellHeader = 32
 
 func appendSend(b []byte, c transport.Class, yields bool, to group.Set, packet []byte) []byte {
-	b, start := localframe.Begin(b, tellSend)
+	b, start := frame.Begin(b, tellSend)
 	b = append(b, byte(c), flag(yields))
 	b = binary.LittleEndian.AppendUint64(b, uint64(to))
-	return localframe.End(append(b, packet...), start)
+	return frame.End(append(b, packet...), start)
 }
 
 func readSend(from group.ID, body []byte) (relay.Message, error) {
-	c := localframe.Read(body)
+	c := frame.Read(body)
 	m := relay.Message{From: from, Class: transport.Class(c.U8()), Yields: c.U8() == 1, To: group.Set(c.U64())}
 	m.Bytes = append([]byte(nil), c.Rest()...)
 	if c.Short() || m.Class < transport.Timely || m.Class > transport.Bulk {
@@ -44,24 +44,24 @@ func readSend(from group.ID, body []byte) (relay.Message, error) {
 }
 
 func appendPacket(b []byte, d *relay.Delivery) []byte {
-	b, start := localframe.Begin(b, tellPacket)
+	b, start := frame.Begin(b, tellPacket)
 	b = append(b, byte(d.From), byte(d.Class))
-	return localframe.End(append(b, d.Bytes...), start)
+	return frame.End(append(b, d.Bytes...), start)
 }
 
 func appendPresent(b []byte, s group.Set) []byte {
-	b, start := localframe.Begin(b, tellPresent)
-	return localframe.End(binary.LittleEndian.AppendUint64(b, uint64(s)), start)
+	b, start := frame.Begin(b, tellPresent)
+	return frame.End(binary.LittleEndian.AppendUint64(b, uint64(s)), start)
 }
 
 func appendBusy(b []byte, busy bool) []byte {
-	b, start := localframe.Begin(b, tellBusy)
-	return localframe.End(append(b, flag(busy)), start)
+	b, start := frame.Begin(b, tellBusy)
+	return frame.End(append(b, flag(busy)), start)
 }
 
 func appendTopology(b, text []byte) []byte {
-	b, start := localframe.Begin(b, tellTopology)
-	return localframe.End(append(b, text...), start)
+	b, start := frame.Begin(b, tellTopology)
+	return frame.End(append(b, text...), start)
 }
 
 func flag(on bool) byte {

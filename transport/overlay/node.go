@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/quiet"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/topology"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/mesh"
 )
@@ -73,7 +73,7 @@ type Node struct {
 	net    transport.Transport // links, or what is around them
 	clock  *clock.Real
 	log    *slog.Logger
-	quiet  *quiet.Log // for lines that others can cause at any rate
+	quiet  *throttle.Log // for lines that others can cause at any rate
 	checks *checks
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -103,7 +103,7 @@ func NewNode(o NodeOptions) (*Node, error) {
 	if o.Knock == nil {
 		o.Knock = func() {}
 	}
-	n := &Node{o: o, clock: clock.NewReal(), log: o.Logger, quiet: quiet.New(o.Logger), checks: newChecks(o.Topology)}
+	n := &Node{o: o, clock: clock.NewReal(), log: o.Logger, quiet: throttle.New(o.Logger), checks: newChecks(o.Topology)}
 	n.clients = map[group.ID]*client{}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	var err error

@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/localframe"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
 )
 
@@ -138,7 +138,7 @@ func common(h header, frames []byte) [sha256.Size]byte {
 // sealed is a packet taken apart: the row for this replica, which prove checks, and the frames.
 type sealed struct {
 	header
-	row    localframe.Cursor // behind the receiver's id
+	row    frame.Cursor // behind the receiver's id
 	frames []byte
 	proven []byte // the row, whole
 	tag    []byte
@@ -151,7 +151,7 @@ func (p *sealed) prove(s *secret, from, self group.ID) bool {
 
 // find finds the row for a replica.
 func find(self group.ID, b []byte) (p sealed, err error) {
-	c := localframe.Read(b)
+	c := frame.Read(b)
 	p.header = header{kind: c.U8(), class: transport.Class(c.U8()), life: c.U64(), rows: int(c.U8())}
 	size := 0
 	switch p.kind {
@@ -175,7 +175,7 @@ func find(self group.ID, b []byte) (p sealed, err error) {
 			continue
 		}
 		p.proven, p.tag = rows[:size], rows[size:size+tagSize]
-		p.row = localframe.Read(p.proven[1:])
+		p.row = frame.Read(p.proven[1:])
 		return p, nil
 	}
 	return p, errPacket
@@ -188,7 +188,7 @@ func appendFrame(b, frame []byte) []byte {
 
 // split takes frames apart and returns those that are meant.
 func split(b []byte, which uint64) (frames [][]byte, err error) {
-	c := localframe.Read(b)
+	c := frame.Read(b)
 	for i := 0; c.Len() > 0; i++ {
 		frame := c.Bytes(int(c.U32()))
 		if len(frame) == 0 {

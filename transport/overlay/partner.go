@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/replay"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/antireplay"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/schedule"
 )
@@ -80,7 +80,7 @@ type parcelled struct {
 
 // inflow is what comes from a partner in one class.
 type inflow struct {
-	seen    replay.Window // by number of the first frame of a packet
+	seen    antireplay.Window // by number of the first frame of a packet
 	highest uint64
 	said    uint64 // what the partner said it had sent, a report ago: whatever has not come since does not
 	saidAt  clock.Instant
@@ -100,7 +100,7 @@ func (p *partner) begin(life uint64) {
 		p.lost += o.sent - o.arrived
 		*o = outflow{bytes: o.bytes, frames: o.frames}
 		f := &p.in[i]
-		f.seen, f.highest, f.said, f.arrived = replay.New(seenFrames), 0, 0, 0
+		f.seen, f.highest, f.said, f.arrived = antireplay.New(seenFrames), 0, 0, 0
 	}
 }
 

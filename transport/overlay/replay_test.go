@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/localframe"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 )
 
@@ -44,7 +44,7 @@ func (e *end) say(t testing.TB, now clock.Instant) (packets [][]byte) {
 	e.report(now)
 	for e.batch(now, transport.Bounded) {
 	}
-	in := localframe.NewReader(bytes.NewReader(e.nodes[0].out), MaxPacket+tellHeader)
+	in := frame.NewReader(bytes.NewReader(e.nodes[0].out), MaxPacket+tellHeader)
 	e.nodes[0].out = nil
 	for {
 		_, body, err := in.Next()

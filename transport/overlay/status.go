@@ -3,8 +3,8 @@ package overlay
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/relay"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 )
 

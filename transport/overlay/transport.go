@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/replay"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/antireplay"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 	"github.com/primebft/prime/transport/internal/schedule"
@@ -122,7 +122,7 @@ func New(o Options) (*Transport, error) {
 		p := &partner{id: group.ID(id), secret: secret(s), heard: -clock.Instant(silence), told: -clock.Instant(silence)}
 		p.queue = schedule.New(schedule.Options{Sources: sources, BudgetBytes: o.BudgetBytes, Timely: o.Contract})
 		for i := range p.in {
-			p.in[i].seen, p.in[i].wake = replay.New(seenFrames), make(chan struct{}, 1)
+			p.in[i].seen, p.in[i].wake = antireplay.New(seenFrames), make(chan struct{}, 1)
 		}
 		t.partners[id] = p
 	}

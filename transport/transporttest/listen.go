@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // Listen listens on a loopback port that stays free while a replica is down: systems give outgoing connections higher

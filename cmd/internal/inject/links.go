@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/scenario"
 	"github.com/primebft/prime/transport/emulate"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
@@ -32,13 +32,13 @@ func (p *links) use(below *emulate.Transport) {
 }
 
 // carryOut changes links as a command says, or makes them what they were; mine is false if it is about something else.
-func (p *links) carryOut(c lab.Command) (mine bool, err error) {
+func (p *links) carryOut(c scenario.Command) (mine bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch c.Verb {
-	case lab.Link:
+	case scenario.Link:
 		return true, p.set(c.Rest)
-	case lab.Heal:
+	case scenario.Heal:
 		return true, p.heal()
 	}
 	return false, nil
@@ -47,7 +47,7 @@ func (p *links) carryOut(c lab.Command) (mine bool, err error) {
 // set changes the links that a text names, for example "2,3 loss=0.1". The caller holds mu.
 func (p *links) set(text string) error {
 	to, settings, _ := strings.Cut(text, " ")
-	change, err := lab.ParseSettings(settings)
+	change, err := scenario.ParseSettings(settings)
 	if err != nil {
 		return err
 	}

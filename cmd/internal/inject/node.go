@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/relay"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/emulate"
 	"github.com/primebft/prime/transport/mesh"
@@ -20,7 +20,7 @@ import (
 
 // Node injects faults into the node of an overlay network that runs in this process, as Replica does into a replica.
 type Node struct {
-	Notes *lab.Notebook
+	Notes *scenario.Notebook
 	links links
 
 	mu    sync.Mutex
@@ -32,7 +32,7 @@ type Node struct {
 }
 
 func NewNode(out io.Writer) *Node {
-	return &Node{Notes: lab.NewNotebook(out)}
+	return &Node{Notes: scenario.NewNotebook(out)}
 }
 
 // Attach puts strings on the node that is about to be made with these options.
@@ -75,13 +75,13 @@ func (p *Node) Runs(n *overlay.Node) {
 }
 
 // CarryOut does what a command says.
-func (p *Node) CarryOut(c lab.Command) error {
+func (p *Node) CarryOut(c scenario.Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.node == nil {
 		return errors.New("it has not started yet")
 	}
-	if c.Verb == lab.Attack {
+	if c.Verb == scenario.Attack {
 		return p.behave(c.Rest)
 	}
 	if mine, err := p.links.carryOut(c); mine {
@@ -93,7 +93,7 @@ func (p *Node) CarryOut(c lab.Command) error {
 // behave makes the node do what a name says, or correct again. The caller holds mu.
 func (p *Node) behave(what string) (err error) {
 	p.does = hostile.Behaviour{}
-	if what != lab.NoAttack {
+	if what != scenario.NoAttack {
 		if p.does, err = hostile.Parse(what, rand.Uint64()); err != nil {
 			return err
 		}

@@ -10,22 +10,22 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // Replica injects faults into the replica of this process. By lines on standard input, which nobody but whoever started
 // the process can write, it is told to misbehave and to change its links; on standard output it notes what it sees. See
-// internal/lab.
+// internal/lab/scenario.
 type Replica struct {
-	Notes *lab.Notebook
+	Notes *scenario.Notebook
 	links links
 	n     int
 	next  atomic.Pointer[corruption]
@@ -39,7 +39,7 @@ type corruption struct {
 }
 
 func NewReplica(out io.Writer, n int) *Replica {
-	return &Replica{Notes: lab.NewNotebook(out), n: n}
+	return &Replica{Notes: scenario.NewNotebook(out), n: n}
 }
 
 // options make a replica one.
@@ -49,14 +49,14 @@ func (p *Replica) options() []prime.Option {
 }
 
 // Obey carries out commands until there are no more, which is when prime lab has ended.
-func (p *Replica) Obey(in io.Reader) { lab.Obey(in, p.carryOut, p.Notes) }
+func (p *Replica) Obey(in io.Reader) { scenario.Obey(in, p.carryOut, p.Notes) }
 
-func (p *Replica) carryOut(c lab.Command) error {
+func (p *Replica) carryOut(c scenario.Command) error {
 	switch c.Verb {
-	case lab.Attack:
+	case scenario.Attack:
 		var x corruption
-		ids, what, err := lab.ParseAttack(c.Rest)
-		if err == nil && what != lab.NoAttack {
+		ids, what, err := scenario.ParseAttack(c.Rest)
+		if err == nil && what != scenario.NoAttack {
 			x.Behaviour, err = attack.Parse(what)
 		}
 		if err != nil {
@@ -67,7 +67,7 @@ func (p *Replica) carryOut(c lab.Command) error {
 		}
 		p.next.Store(&x)
 		return nil
-	case lab.Slow:
+	case scenario.Slow:
 		return p.disk.slow(c.Rest)
 	}
 	if mine, err := p.links.carryOut(c); mine {
@@ -124,7 +124,7 @@ func (m *machine) Step(now clock.Instant, in core.Input, out *effect.Output) {
 		}
 	}
 	if gap := now.Sub(max(m.due, m.last)); m.due != clock.Never && gap > tickGap {
-		m.injector.Notes.Add(lab.Note{Kind: lab.Gap, Nanos: int64(gap)})
+		m.injector.Notes.Add(scenario.Note{Kind: scenario.Gap, Nanos: int64(gap)})
 	}
 	m.probe(now, in.Message)
 	before, sent := len(out.Events), len(out.Sends)
@@ -152,13 +152,13 @@ func (m *machine) Deadline() clock.Instant { return m.Machine.Deadline() }
 func (m *machine) note(e *trace.Event) {
 	switch e.Kind {
 	case trace.Suspected:
-		m.injector.Notes.Add(lab.Note{Kind: lab.Suspected, View: e.View, Replica: int(e.Peer)})
+		m.injector.Notes.Add(scenario.Note{Kind: scenario.Suspected, View: e.View, Replica: int(e.Peer)})
 	case trace.Preinstalled:
-		m.injector.Notes.Add(lab.Note{Kind: lab.Preinstalled, View: e.View})
+		m.injector.Notes.Add(scenario.Note{Kind: scenario.Preinstalled, View: e.View})
 	case trace.Installed:
-		m.injector.Notes.Add(lab.Note{Kind: lab.Installed, View: e.View})
+		m.injector.Notes.Add(scenario.Note{Kind: scenario.Installed, View: e.View})
 	case trace.OutOfHistory:
-		m.injector.Notes.Add(lab.Note{Kind: lab.LeftBehind, Replica: int(e.Peer)})
+		m.injector.Notes.Add(scenario.Note{Kind: scenario.LeftBehind, Replica: int(e.Peer)})
 	}
 }
 
@@ -174,8 +174,8 @@ func (m *machine) probe(now clock.Instant, env *wire.Envelope) {
 	}
 	p := &m.pongs[env.Sender.Index()]
 	if took := int64(now.Sub(p.at)); p.count == 1 && trip.Nanos < uint64(took) {
-		m.injector.Notes.Add(lab.Note{
-			Kind: lab.Probed, Replica: int(env.Sender), Nanos: took - int64(trip.Nanos/2), Trip: int64(trip.Nanos),
+		m.injector.Notes.Add(scenario.Note{
+			Kind: scenario.Probed, Replica: int(env.Sender), Nanos: took - int64(trip.Nanos/2), Trip: int64(trip.Nanos),
 		})
 	}
 	p.count = 0
@@ -190,7 +190,7 @@ func (m *machine) judge() {
 		}
 		return int64(d)
 	}
-	m.injector.Notes.Add(lab.Note{Kind: lab.Judged, View: s.View, Judgement: &lab.Judgement{
+	m.injector.Notes.Add(scenario.Note{Kind: scenario.Judged, View: s.View, Judgement: &scenario.Judgement{
 		Turnaround: int64(s.Judgement.Turnaround), Acceptable: known(s.Judgement.Acceptable), Limit: known(s.Judgement.Limit),
 	}})
 }

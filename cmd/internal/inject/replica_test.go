@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/node"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport/emulate"
 	"github.com/primebft/prime/transport/emulate/wan"
 	"github.com/primebft/prime/transport/memory"
@@ -41,16 +41,16 @@ func (c *clockwork) Status() core.Status {
 }
 
 // faulty is what injects faults into clockwork, and what it notes.
-func faulty(t *testing.T) (*Replica, *machine, *clockwork, func() []lab.Note) {
+func faulty(t *testing.T) (*Replica, *machine, *clockwork, func() []scenario.Note) {
 	t.Helper()
 	var b bytes.Buffer
 	p := NewReplica(&b, 4)
 	inside := &clockwork{}
 	m := newMachine(p, node.WrapContext{Self: 2, Group: group.MustNew(1, 0), Retransmit: time.Second}, inside)
-	return p, m, inside, func() (notes []lab.Note) {
+	return p, m, inside, func() (notes []scenario.Note) {
 		p.Notes.Close()
 		for line := range strings.Lines(b.String()) {
-			n, err := lab.ParseNote([]byte(line))
+			n, err := scenario.ParseNote([]byte(line))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -81,30 +81,30 @@ func TestMarionetteNotes(t *testing.T) {
 	}
 	m.Step(at(90), trip(4e6), &out)  // 10 ms after the pong, of which 2 were its own
 	m.Step(at(100), trip(4e6), &out) // which pong was that?
-	kinds := map[lab.Kind]int{}
+	kinds := map[scenario.Kind]int{}
 	for _, n := range notes() {
 		kinds[n.Kind]++
 		switch n.Kind {
-		case lab.Suspected:
+		case scenario.Suspected:
 			if n.View != 3 || n.Replica != 4 {
 				t.Errorf("suspicion %+v", n)
 			}
-		case lab.Gap:
+		case scenario.Gap:
 			if n.Nanos != int64(50*time.Millisecond) {
 				t.Errorf("gap %+v", n)
 			}
-		case lab.Probed:
+		case scenario.Probed:
 			if n.Replica != 1 || n.Nanos != 8e6 || n.Trip != 4e6 {
 				t.Errorf("probe %+v", n)
 			}
-		case lab.Judged:
+		case scenario.Judged:
 			if n.View != 3 || n.Turnaround != 5 || n.Acceptable != 0 || n.Limit != 7 {
 				t.Errorf("judgement %+v", n)
 			}
 		}
 	}
-	want := map[lab.Kind]int{lab.Suspected: 1, lab.Installed: 1, lab.LeftBehind: 1, lab.Gap: 1, lab.Probed: 1, lab.Judged: 2}
-	for _, kind := range []lab.Kind{lab.Suspected, lab.Installed, lab.Preinstalled, lab.LeftBehind, lab.Gap, lab.Probed, lab.Judged} {
+	want := map[scenario.Kind]int{scenario.Suspected: 1, scenario.Installed: 1, scenario.LeftBehind: 1, scenario.Gap: 1, scenario.Probed: 1, scenario.Judged: 2}
+	for _, kind := range []scenario.Kind{scenario.Suspected, scenario.Installed, scenario.Preinstalled, scenario.LeftBehind, scenario.Gap, scenario.Probed, scenario.Judged} {
 		if kinds[kind] != want[kind] {
 			t.Errorf("%d notes of %s, want %d", kinds[kind], kind, want[kind])
 		}
@@ -125,19 +125,19 @@ func TestPuppetAttacks(t *testing.T) {
 	if got := says(0); got != all {
 		t.Errorf("before: it speaks to %v", got)
 	}
-	if err := p.carryOut(lab.Command{Verb: lab.Attack, Rest: "2 mute"}); err != nil {
+	if err := p.carryOut(scenario.Command{Verb: scenario.Attack, Rest: "2 mute"}); err != nil {
 		t.Fatal(err)
 	}
 	if got := says(10); got != group.SetOf(2) {
 		t.Errorf("mute: it speaks to %v", got)
 	}
-	if err := p.carryOut(lab.Command{Verb: lab.Attack, Rest: "1,2 " + lab.NoAttack}); err != nil {
+	if err := p.carryOut(scenario.Command{Verb: scenario.Attack, Rest: "1,2 " + scenario.NoAttack}); err != nil {
 		t.Fatal(err)
 	}
 	if got := says(20); got != all {
 		t.Errorf("after: it speaks to %v", got)
 	}
-	for _, c := range []lab.Command{{Verb: lab.Attack, Rest: "2 shout"}, {Verb: lab.Attack, Rest: "mute"}, {Verb: "dance"}, {Verb: lab.Link, Rest: "1 down"}} {
+	for _, c := range []scenario.Command{{Verb: scenario.Attack, Rest: "2 shout"}, {Verb: scenario.Attack, Rest: "mute"}, {Verb: "dance"}, {Verb: scenario.Link, Rest: "1 down"}} {
 		if err := p.carryOut(c); err == nil {
 			t.Errorf("%v was carried out", c)
 		}
@@ -175,14 +175,14 @@ func TestPuppetLinks(t *testing.T) {
 		return delays
 	}
 	for _, c := range []struct {
-		command lab.Command
+		command scenario.Command
 		want    []time.Duration
 	}{
-		{lab.Command{Verb: lab.Heal}, []time.Duration{3e6, 3e6, 3e6}},
-		{lab.Command{Verb: lab.Link, Rest: "1,4 delay=9ms"}, []time.Duration{9e6, 3e6, 9e6}},
-		{lab.Command{Verb: lab.Link, Rest: "4 down"}, []time.Duration{9e6, 3e6, -1}},
-		{lab.Command{Verb: lab.Link, Rest: "4,3 up"}, []time.Duration{9e6, 3e6, 9e6}},
-		{lab.Command{Verb: lab.Heal}, []time.Duration{3e6, 3e6, 3e6}},
+		{scenario.Command{Verb: scenario.Heal}, []time.Duration{3e6, 3e6, 3e6}},
+		{scenario.Command{Verb: scenario.Link, Rest: "1,4 delay=9ms"}, []time.Duration{9e6, 3e6, 9e6}},
+		{scenario.Command{Verb: scenario.Link, Rest: "4 down"}, []time.Duration{9e6, 3e6, -1}},
+		{scenario.Command{Verb: scenario.Link, Rest: "4,3 up"}, []time.Duration{9e6, 3e6, 9e6}},
+		{scenario.Command{Verb: scenario.Heal}, []time.Duration{3e6, 3e6, 3e6}},
 	} {
 		if err := p.carryOut(c.command); err != nil {
 			t.Fatal(err)
@@ -195,7 +195,7 @@ func TestPuppetLinks(t *testing.T) {
 		}
 	}
 	for _, rest := range []string{"9 down", "x down", "1 sideways", "1"} {
-		if err := p.carryOut(lab.Command{Verb: lab.Link, Rest: rest}); err == nil {
+		if err := p.carryOut(scenario.Command{Verb: scenario.Link, Rest: rest}); err == nil {
 			t.Errorf("link %s was carried out", rest)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/emulate"
 	"github.com/primebft/prime/transport/emulate/wan"

@@ -12,8 +12,8 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/threshold/bls"
 )
 
@@ -50,7 +50,7 @@ func Install(dir string, operators reconfig.Operators) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	return durable.Replace(path, operators.Encode())
+	return fsutil.Replace(path, operators.Encode())
 }
 
 // Shares makes the key shares of a cluster whose other private keys are all made here too; nil if it has none.

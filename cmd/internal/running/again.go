@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/storage/file"
 )
 

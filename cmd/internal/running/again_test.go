@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // TestWhatPasses: a replica that ran waits for the end of what its machine lacks. Whoever starts one that cannot run

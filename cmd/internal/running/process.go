@@ -14,11 +14,11 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/build"
-	"github.com/primebft/prime/internal/lastrun"
-	"github.com/primebft/prime/internal/logqueue"
-	"github.com/primebft/prime/internal/marker"
-	"github.com/primebft/prime/internal/troubles"
+	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/lastrun"
+	"github.com/primebft/prime/internal/sys/logqueue"
 )
 
 // Unattended runs what serves for years, and must not depend on whoever reads its standard error: that may hang or end.
@@ -33,7 +33,7 @@ func Unattended(on *commandline.Invocation,
 	queue := logqueue.New(to)
 	defer func() { _ = queue.Close() }() // nobody is left to be told
 	return on.ErrorsTo(queue, func(on *commandline.Invocation) error {
-		lacks := troubles.New(on.Log)
+		lacks := health.New(on.Log)
 		queue.Tell(lacks)
 		return serve(on, lacks.All)
 	})
@@ -101,5 +101,5 @@ func noteRefusal(dir string, why error) {
 			return // root's files would keep the replica's user out
 		}
 	}
-	_ = marker.Aside(dir, func() error { return lastrun.Refused(dir, build.Known().String(), why) })
+	_ = dirlock.Aside(dir, func() error { return lastrun.Refused(dir, build.Known().String(), why) })
 }

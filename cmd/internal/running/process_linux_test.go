@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/marker"
+	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
 // TestNoCore: a process that ends by a signal leaves its memory to nobody, whatever takes cores on its machine. What it
@@ -48,7 +48,7 @@ func TestRefusedAsRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	noteRefusal(dir, errors.New("refused"))
-	if _, err := os.Lstat(filepath.Join(dir, marker.LockFile)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(filepath.Join(dir, dirlock.LockFile)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("root's lock is there: %v", err)
 	}
 }

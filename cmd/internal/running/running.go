@@ -13,7 +13,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/hugepages"
+	"github.com/primebft/prime/internal/sys/hugepages"
 	"github.com/primebft/prime/threshold/bls"
 )
 

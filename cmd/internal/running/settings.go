@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/marker"
-	"github.com/primebft/prime/internal/shell"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // settingsFlag is for machines that mount a replica's settings and keys read-only, apart from where it may write.
@@ -30,7 +30,7 @@ func (f settingsFlag) link(dir string) error {
 		files, err = os.ReadDir(from)
 	}
 	if err != nil {
-		return &config.Problem{File: f.Settings, What: "it cannot be read: " + durable.Reason(err),
+		return &config.Problem{File: f.Settings, What: "it cannot be read: " + fsutil.Reason(err),
 			Remedy: "correct --settings"}
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -58,7 +58,7 @@ func (f settingsFlag) link(dir string) error {
 // has run would sign anew what it signed before. Clusters of release 1 cannot tell a replica, and one that is alone has
 // nobody to ask.
 func (f settingsFlag) lost(cfg config.Config) error {
-	_, err := os.Lstat(filepath.Join(cfg.Dir, marker.MarkerFile))
+	_, err := os.Lstat(filepath.Join(cfg.Dir, dirlock.MarkerFile))
 	told := cfg.Cluster.Rules > config.ReleaseRules && len(cfg.Cluster.Replicas) > 1
 	if f.Settings == "" || told || cfg.New() || !errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/marker"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // create makes the folder of a cluster of durable replicas.
@@ -46,7 +46,7 @@ func TestSettingsElsewhere(t *testing.T) {
 			t.Fatal(err)
 		}
 		newer := append(cfg.Cluster.Encode(), "# newer\n"...)
-		if err := durable.Replace(filepath.Join(dir, config.ClusterFile), newer); err != nil {
+		if err := fsutil.Replace(filepath.Join(dir, config.ClusterFile), newer); err != nil {
 			t.Fatal(err)
 		}
 		moved := from + ".moved"
@@ -95,7 +95,7 @@ func TestMissingDisk(t *testing.T) {
 		if err := config.MarkNew(dir); err != nil || settings.lost(cfg) != nil {
 			t.Errorf("f = %d: somebody says that it has never run: %v, %v", f, err, settings.lost(cfg))
 		}
-		if err := errors.Join(cfg.Begun(), os.WriteFile(filepath.Join(dir, marker.MarkerFile), nil, 0o600)); err != nil {
+		if err := errors.Join(cfg.Begun(), os.WriteFile(filepath.Join(dir, dirlock.MarkerFile), nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		if err := settings.lost(cfg); err != nil {

@@ -1,9 +1,9 @@
 package checkpoint
 
 import (
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/trace"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/trace"
 )
 
 // lack is what the owner was told of what this replica lacks.

@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // State is everything that executing ordinals 1..Ordinal leaves behind in the core, and that executing the next ones needs: equal at

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 func sampleState() *State {

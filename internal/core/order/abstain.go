@@ -1,6 +1,6 @@
 package order
 
-import "github.com/primebft/prime/internal/wire"
+import "github.com/primebft/prime/internal/proto/wire"
 
 // What a replica does that may have forgotten proposals and PREPAREs (docs/adr/0048-early-votes.md).
 

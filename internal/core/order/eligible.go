@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Eligible is, per origin, up to where at least a quorum of rows has preordered the origin's lane in one and the same

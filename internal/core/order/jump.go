@@ -3,9 +3,9 @@ package order
 import (
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/invariant"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/invariant"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Jump goes on after an ordinal that has not been executed here, whose execution left eligible behind, with everything that there

@@ -2,7 +2,7 @@ package order
 
 import (
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // What this replica said in an earlier life is taken as it was. Each function reports whether what the message rests on

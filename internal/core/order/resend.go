@@ -2,8 +2,8 @@ package order
 
 import (
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Resend answers a peer that dropped the messages of the ordinals (after, last] because they were beyond its window.

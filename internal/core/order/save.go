@@ -3,10 +3,10 @@ package order
 import (
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/section"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // version of the section of ordering. Version 2 begins with the ordinal up to which the replica abstains, and only a

@@ -4,13 +4,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/window"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/invariant"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/invariant"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Config is what ordering has to know.

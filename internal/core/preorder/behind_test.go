@@ -3,8 +3,8 @@ package preorder
 import (
 	"testing"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestBehind: who lacks what f origins can hide is not behind, however much that is, nor is who is a little late in all lanes. Who does

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // coalescingWait is how long an update of an own client waits at most for others that are likely to come with it.

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Flow control for updates that clients sign (docs/adr/0056-overload.md). Every replica verifies every such update, and

@@ -2,7 +2,7 @@ package preorder
 
 import (
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Jump says that every lane has been executed up to the vector, elsewhere: what it covers is neither here nor needed any more. What

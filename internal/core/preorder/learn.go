@@ -2,8 +2,8 @@ package preorder
 
 import (
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/trace"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Learn takes requests that others told, in the order of execution: the next of each lane after what is executed. That they were ordered

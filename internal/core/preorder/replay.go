@@ -1,6 +1,6 @@
 package preorder
 
-import "github.com/primebft/prime/internal/wire"
+import "github.com/primebft/prime/internal/proto/wire"
 
 // What this replica said in an earlier life is taken as it was; false: what that rests on is not here.
 

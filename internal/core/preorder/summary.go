@@ -3,9 +3,9 @@ package preorder
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // restateEvery is how often a summary is sent that adds only what was executed by name. Nobody waits for one. It keeps

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // broadcast is reliable broadcast at all replicas of a group, in a network that keeps nothing in order and, between

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // What this replica said in an earlier life is taken as it was; false: what that rests on is not here.

@@ -3,8 +3,8 @@ package section
 import (
 	"encoding/binary"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Writer writes sections. Messages are collected beside the bytes, so that writing takes no longer than it has to:

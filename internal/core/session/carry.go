@@ -1,6 +1,6 @@
 package session
 
-import "github.com/primebft/prime/internal/wire"
+import "github.com/primebft/prime/internal/proto/wire"
 
 // Memory is what a table of any form remembers of a client.
 type Memory struct {

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // TestCarry: whatever has taken effect before a table is carried into another one does not do so again, and what is

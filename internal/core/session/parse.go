@@ -1,6 +1,6 @@
 package session
 
-import "github.com/primebft/prime/internal/wire"
+import "github.com/primebft/prime/internal/proto/wire"
 
 // Parse reads the table that AppendState wrote at a replica with the same limits. Any bytes give a table or an error, a
 // wire.Malformed; what is accepted is the only encoding of its table. Nothing aliases b.

@@ -1,6 +1,6 @@
 package session
 
-import "github.com/primebft/prime/internal/wire"
+import "github.com/primebft/prime/internal/proto/wire"
 
 // place is where a session or a run is among those of its table, from 1; 0 is no place. They point to each other by
 // place, so that the table is a few pieces of memory without pointers: an image of the core (package image) copies them

@@ -27,8 +27,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Ahead is how far a sequence number may be beyond the ordered time.

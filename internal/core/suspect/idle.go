@@ -3,7 +3,7 @@ package suspect
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // While nothing is to be ordered, no update depends on the leader. So an idle replica pings seldom, and says nothing

@@ -1,8 +1,8 @@
 package suspect
 
 import (
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Past lets time pass in an earlier life: what was measured then counts for a while.

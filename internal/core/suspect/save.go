@@ -1,8 +1,8 @@
 package suspect
 
 import (
-	"github.com/primebft/prime/internal/clock"
 	"github.com/primebft/prime/internal/core/section"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // version of the section of the judgement of the leader.

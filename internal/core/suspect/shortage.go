@@ -3,7 +3,7 @@ package suspect
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // shortage is an accepted ordinal that is not ordered, and from which somebody abstains.

@@ -3,7 +3,7 @@ package suspect
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // stuck is the first ordinal that is accepted and not ordered. A leader can propose in time and still keep a quorum

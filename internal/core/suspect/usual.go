@@ -3,8 +3,8 @@ package suspect
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // The longest turnaround may be long, for machines stand still now and then. So a second limit holds for what a leader

@@ -2,7 +2,7 @@ package viewchange
 
 import (
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // What this replica said in an earlier life is taken as it was; false: what that rests on is not here.

@@ -3,7 +3,7 @@ package viewchange
 import (
 	"testing"
 
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestNeeds: a replica keeps the proposals of what it carries, and while a change is under way those of its reports.

@@ -2,8 +2,8 @@ package viewchange
 
 import (
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // OnShare handles a VC-PARTIAL-SIG. It reports whether a proof was completed that now challenges the leader.

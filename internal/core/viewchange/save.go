@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/core/section"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // version of the section of the view change.

@@ -1,8 +1,8 @@
 package viewchange
 
 import (
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // valid decides whether a report can count, from its bytes and the sizes of the group alone, so that all correct replicas

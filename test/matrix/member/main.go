@@ -21,8 +21,8 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/mesh"
 )

@@ -3,8 +3,8 @@ package wan
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Sizes on the wire, bytes: what IPv4 and UDP add to each packet, what a packet carries beside that, and all of it.

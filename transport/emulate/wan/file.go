@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/settings"
+	"github.com/primebft/prime/internal/conf/tomlfile"
 )
 
 // Find returns the preset of that name, or the profile in the file of that name.
@@ -20,7 +20,7 @@ func Find(name string) (Profile, error) {
 		return Profile{}, &config.Problem{What: fmt.Sprintf("%.80q is no profile and no file", name),
 			Remedy: "give a file, or one of " + strings.Join(Presets(), ", ")}
 	}
-	data, err := settings.Read(name, "correct the path")
+	data, err := tomlfile.Read(name, "correct the path")
 	if err != nil {
 		return Profile{}, err
 	}
@@ -52,8 +52,8 @@ type betweenPart struct {
 }
 
 type eventPart struct {
-	At   settings.Duration `toml:"at"`
-	Ramp settings.Duration `toml:"ramp"`
+	At   tomlfile.Duration `toml:"at"`
+	Ramp tomlfile.Duration `toml:"ramp"`
 	From []int             `toml:"from"`
 	To   []int             `toml:"to"`
 	Both bool              `toml:"both"`
@@ -62,7 +62,7 @@ type eventPart struct {
 
 // linkSettings are what a table says about a link; nil: nothing.
 type linkSettings struct {
-	Delay     *settings.Duration `toml:"delay"`
+	Delay     *tomlfile.Duration `toml:"delay"`
 	Jitter    *jitter            `toml:"jitter"`
 	Loss      *loss              `toml:"loss"`
 	Duplicate *float64           `toml:"duplicate"`
@@ -75,13 +75,13 @@ type linkSettings struct {
 type rateSettings struct {
 	RateBits *int64             `toml:"rate_bits"`
 	Burst    *int               `toml:"burst"`
-	Queue    *settings.Duration `toml:"queue"`
+	Queue    *tomlfile.Duration `toml:"queue"`
 }
 
 // Parse reads a profile from a file's text; file is its name in messages. It is strict: what it does not know is a fault.
 func Parse(file string, data []byte) (Profile, error) {
 	var d document
-	f, err := settings.Decode(file, "docs/internals/testing.md", data, &d)
+	f, err := tomlfile.Decode(file, "docs/internals/testing.md", data, &d)
 	if err != nil {
 		return Profile{}, err
 	}
@@ -135,7 +135,7 @@ func set[T, S any](dst *T, value *S, convert func(S) T) {
 func same[T any](v T) T { return v }
 
 func (s *linkSettings) apply(l *Link) {
-	set(&l.Delay, s.Delay, settings.Duration.Value)
+	set(&l.Delay, s.Delay, tomlfile.Duration.Value)
 	set(&l.Jitter, s.Jitter, func(j jitter) Jitter { return Jitter(j) })
 	set(&l.Loss, s.Loss, func(x loss) Loss { return Loss(x) })
 	set(&l.Duplicate, s.Duplicate, same)
@@ -148,7 +148,7 @@ func (s *linkSettings) apply(l *Link) {
 func (s *rateSettings) apply(r *Rate) {
 	set(&r.Bits, s.RateBits, same)
 	set(&r.Burst, s.Burst, same)
-	set(&r.Queue, s.Queue, settings.Duration.Value)
+	set(&r.Queue, s.Queue, tomlfile.Duration.Value)
 }
 
 // jitter is a Jitter as files write it: "2ms", { mean = "1ms", sigma = "500us" } or ["0ms", "1ms", "20ms"].
@@ -157,7 +157,7 @@ type jitter Jitter
 // UnmarshalTOML implements toml.Unmarshaler.
 func (j *jitter) UnmarshalTOML(v any) error {
 	*j = jitter{}
-	var d settings.Duration
+	var d tomlfile.Duration
 	switch v := v.(type) {
 	case map[string]any:
 		for key, value := range v {

@@ -1,6 +1,6 @@
 package wan
 
-import "github.com/primebft/prime/internal/clock"
+import "github.com/primebft/prime/internal/proto/clock"
 
 // landing is a packet that has departed.
 type landing[P any] struct {

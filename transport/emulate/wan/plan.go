@@ -3,7 +3,7 @@ package wan
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // step is a link from some time on. Until ramp has passed it changes evenly from what it was.

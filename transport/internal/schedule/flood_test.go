@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/transport"
 )
 

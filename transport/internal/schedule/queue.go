@@ -1,12 +1,12 @@
 package schedule
 
 import (
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/fair"
+	"github.com/primebft/prime/internal/net/fairqueue"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // FrameCost is how many bytes a frame is charged beside its own bytes.
-const FrameCost = fair.Cost
+const FrameCost = fairqueue.Cost
 
 // none ends a chain of indexes.
 const none = -1
@@ -40,11 +40,11 @@ type queue struct {
 	slots   []slot
 	free    int32
 	sources []source
-	turns   fair.Turns
+	turns   fairqueue.Turns
 }
 
 func newQueue(sources, budget int) queue {
-	q := queue{budget: budget, free: none, sources: make([]source, sources), turns: fair.NewTurns(sources)}
+	q := queue{budget: budget, free: none, sources: make([]source, sources), turns: fairqueue.NewTurns(sources)}
 	for i := range q.sources {
 		q.sources[i].chains = [2]chain{{none, none}, {none, none}}
 	}

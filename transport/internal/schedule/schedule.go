@@ -10,9 +10,9 @@
 package schedule
 
 import (
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/fair"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/fairqueue"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
 )
 
@@ -53,13 +53,13 @@ type Scheduler struct {
 	queues  [wire.Classes]queue
 	ready   [wire.Classes]bool // the writer of the class waits for frames
 	held    [wire.Classes]bool // it has something to send beside what is queued here
-	timely  []fair.Bucket      // by source; nil: no contract
+	timely  []fairqueue.Bucket // by source; nil: no contract
 	demoted []uint64           // by source
 	paced   bool
 	supply  Supply
-	link    fair.Bucket
-	floor   [wire.Classes]fair.Bucket // RECON and BULK only
-	share   [wire.Classes]fair.Bucket // RECON and BULK only
+	link    fairqueue.Bucket
+	floor   [wire.Classes]fairqueue.Bucket // RECON and BULK only
+	share   [wire.Classes]fairqueue.Bucket // RECON and BULK only
 }
 
 // New returns an empty scheduler.
@@ -69,22 +69,22 @@ func New(o Options) *Scheduler {
 		s.queues[i] = newQueue(o.Sources+1, o.BudgetBytes)
 	}
 	if o.Timely.BytesPerSecond > 0 {
-		s.timely = make([]fair.Bucket, o.Sources+1)
+		s.timely = make([]fairqueue.Bucket, o.Sources+1)
 		for i := range s.timely {
-			s.timely[i] = fair.NewBucket(float64(o.Timely.BytesPerSecond), float64(o.Timely.Burst))
+			s.timely[i] = fairqueue.NewBucket(float64(o.Timely.BytesPerSecond), float64(o.Timely.Burst))
 		}
 	}
 	if s.paced {
 		rate := float64(o.RateBits) / 8
 		burst := max(minBurst, rate*burstSeconds)
-		s.link = fair.NewBucket(rate, burst)
+		s.link = fairqueue.NewBucket(rate, burst)
 		for _, c := range [...]transport.Class{transport.Recon, transport.Bulk} {
 			share, floor := min(1, max(floorShare, o.ReconShare)), floorShare
 			if c == transport.Recon {
 				floor = share
 			}
-			s.floor[index(c)] = fair.NewBucket(rate*floor, minBurst)
-			s.share[index(c)] = fair.NewBucket(rate*share, burst)
+			s.floor[index(c)] = fairqueue.NewBucket(rate*floor, minBurst)
+			s.share[index(c)] = fairqueue.NewBucket(rate*share, burst)
 		}
 	}
 	return s

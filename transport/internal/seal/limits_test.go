@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // The limits of RFC 9001, 6.6, for AEAD_AES_128_GCM.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // end is one end of a link that sends what it knows of the other's packets: when the newest that it has opened was sealed.

@@ -28,10 +28,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/replay"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/antireplay"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Sizes, bytes.
@@ -157,7 +157,7 @@ func New(now clock.Instant, exported []byte, l Lane, self, peer int) (*Sealer, *
 	out, session := direction(exported, l, self, peer)
 	s := &Sealer{keys: newKeys(0, out), lane: l, session: session, since: now}
 	in, session := direction(exported, l, peer, self)
-	o := &Opener{current: newKeys(0, in), session: session, heard: now, seen: replay.New(replayWindow)}
+	o := &Opener{current: newKeys(0, in), session: session, heard: now, seen: antireplay.New(replayWindow)}
 	o.following = o.current.after(1)
 	return s, o
 }
@@ -203,7 +203,7 @@ type Opener struct {
 	until     clock.Instant       // when last is no longer accepted
 	heard     clock.Instant       // when a packet was opened last
 	ahead     [phaseMask + 1]keys // that the sender may have reached unheard since then, by mark; phase 0: none
-	seen      replay.Window       // counters
+	seen      antireplay.Window   // counters
 	failed    uint64              // attempts to open a packet
 }
 

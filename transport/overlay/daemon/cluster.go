@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/operator"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // When a node asks the replicas whether their cluster has changed: a replica gets a new key whenever it is renewed.
@@ -120,7 +120,7 @@ func (c *cluster) trace(ctx context.Context) bool {
 func (c *cluster) enter(next config.Cluster) {
 	c.Cluster = next
 	c.log.Info("the cluster has changed", slog.Uint64("epoch", uint64(c.Epoch)))
-	if err := durable.Replace(c.file, c.Encode()); err != nil {
+	if err := fsutil.Replace(c.file, c.Encode()); err != nil {
 		c.log.Error("the node will not know the replicas after its next start: copy cluster.toml into its folder then",
 			slog.String("cause", err.Error()))
 	}

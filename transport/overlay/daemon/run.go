@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/durable"
-	"github.com/primebft/prime/internal/topology"
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/transport/overlay"
 )
 
@@ -144,7 +144,7 @@ func nextStart(dir string) (uint64, error) {
 	if err != nil {
 		before = 0 // the others tell a node how often it has started
 	}
-	return before + 1, durable.Replace(path, fmt.Appendln(nil, before+1))
+	return before + 1, fsutil.Replace(path, fmt.Appendln(nil, before+1))
 }
 
 // missingCluster is what is wrong with a folder that does not say who the replicas are.

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/net/topology"
 )
 
 // TestStarts: a node counts its starts, and begins anew if it cannot read how many there were.

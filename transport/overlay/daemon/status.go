@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/primebft/prime/internal/unixsock"
+	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/transport/overlay"
 )
 

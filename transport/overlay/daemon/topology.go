@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/net/topology"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Frame is what a node is about to send to a neighbour.

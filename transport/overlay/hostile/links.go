@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/mesh"
 )

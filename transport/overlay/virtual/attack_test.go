@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/topology"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport/overlay/hostile"
 )
 

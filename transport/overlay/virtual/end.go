@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/schedule"
 )

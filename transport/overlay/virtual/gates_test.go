@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/datagram"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/topology"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/datagram"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 

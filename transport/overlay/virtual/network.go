@@ -6,11 +6,11 @@ import (
 	"crypto/ed25519"
 	"slices"
 
-	"github.com/primebft/prime/internal/clock"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/relay"
-	"github.com/primebft/prime/internal/topology"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/relay"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport/emulate/wan"
 	"github.com/primebft/prime/transport/overlay/hostile"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
 

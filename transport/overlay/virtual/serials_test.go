@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/topology"
-	"github.com/primebft/prime/internal/wire"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // TestChangeOfTopology: nodes get a new topology one after the other, which has another node, and some other links. The

@@ -21,8 +21,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // Options say how a cluster differs from the one that prime-etcd init makes.
@@ -36,12 +36,12 @@ type Options struct {
 }
 
 // Process is a replica, a front or a member of etcd.
-type Process struct{ *cluster.Replica }
+type Process struct{ *procs.Replica }
 
 // Stop ends the process as a service manager would, and waits until it has ended.
 func (p Process) Stop() {
 	if p.Replica != nil {
-		(&cluster.Cluster{Replicas: []*cluster.Replica{p.Replica}}).Stop()
+		(&procs.Cluster{Replicas: []*procs.Replica{p.Replica}}).Stop()
 	}
 }
 
@@ -165,7 +165,7 @@ func (c *Cluster) launch(id int, puppet bool) error {
 	if puppet {
 		command, heard = append(command, "--puppet"), c.obeyed.heard
 	}
-	r, err := cluster.Launch(name, id, dir, command, nil, heard)
+	r, err := procs.Launch(name, id, dir, command, nil, heard)
 	if err == nil {
 		c.Replicas = append(c.Replicas, Process{r})
 	}
@@ -187,7 +187,7 @@ func (c *Cluster) Serve(ctx context.Context, f *Front, flags ...string) error {
 		f.URL = "https://" + f.Address
 	}
 	command := append([]string{c.program, "serve", "--dir", f.Dir, "--listen", f.Address}, flags...)
-	r, err := cluster.Launch(filepath.Base(f.Dir), 0, f.Dir, command, nil, nil)
+	r, err := procs.Launch(filepath.Base(f.Dir), 0, f.Dir, command, nil, nil)
 	if err != nil {
 		return err
 	}

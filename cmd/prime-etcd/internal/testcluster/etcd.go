@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // Members is a cluster of the real etcd.
@@ -74,7 +74,7 @@ func (m *Members) start(t testing.TB, members int, snapshot string) error {
 		}
 		flags = append(flags, "--listen-peer-urls", peerURL, "--listen-client-urls", url, "--advertise-client-urls", url,
 			"--log-level", "error", "--bcrypt-cost", "4")
-		p, err := cluster.Launch(name, 0, dir, append([]string{program}, flags...), nil, nil)
+		p, err := procs.Launch(name, 0, dir, append([]string{program}, flags...), nil, nil)
 		if err != nil {
 			return err
 		}

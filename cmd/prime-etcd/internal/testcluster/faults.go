@@ -10,17 +10,17 @@ import (
 	"sync/atomic"
 
 	"github.com/primebft/prime"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/local"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // Honest is the attack that ends others.
-const Honest = lab.NoAttack
+const Honest = scenario.NoAttack
 
 // Lie makes a replica misbehave until it is told otherwise or started again. The attack is as prime lab names it, such
 // as "wrong-votes+flood". It needs Options.Puppets, as Partition and Heal do.
 func (c *Cluster) Lie(ctx context.Context, id int, attack string) error {
-	return c.obeyed.tell(ctx, c.Replica(id), lab.Attack, lab.AttackArguments([]int{id}, attack))
+	return c.obeyed.tell(ctx, c.Replica(id), scenario.Attack, scenario.AttackArguments([]int{id}, attack))
 }
 
 // Partition cuts a replica off from the others. Fronts still reach it, and it answers with what it had.
@@ -40,16 +40,16 @@ func (c *Cluster) relink(ctx context.Context, id int, how string) error {
 		if !r.Running() {
 			continue
 		}
-		if err := c.obeyed.tell(ctx, r, lab.Link, fmt.Sprint(id, " ", how)); err != nil {
+		if err := c.obeyed.tell(ctx, r, scenario.Link, fmt.Sprint(id, " ", how)); err != nil {
 			return err
 		}
 	}
-	return c.obeyed.tell(ctx, c.Replica(id), lab.Link, strings.Join(others, ",")+" "+how)
+	return c.obeyed.tell(ctx, c.Replica(id), scenario.Link, strings.Join(others, ",")+" "+how)
 }
 
 // Status is what prime status says of a replica.
 func (c *Cluster) Status(ctx context.Context, id int) (s prime.Status, err error) {
-	conn, err := local.Dial(ctx, c.Replica(id).Folder)
+	conn, err := control.Dial(ctx, c.Replica(id).Folder)
 	if err != nil {
 		return s, err
 	}
@@ -68,8 +68,8 @@ type commands struct {
 }
 
 // tell returns when the replica has carried a command out.
-func (c *commands) tell(ctx context.Context, r Process, verb lab.Verb, rest string) error {
-	command, done := lab.Command{Number: int(c.last.Add(1)), Verb: verb, Rest: rest}, make(chan string, 1)
+func (c *commands) tell(ctx context.Context, r Process, verb scenario.Verb, rest string) error {
+	command, done := scenario.Command{Number: int(c.last.Add(1)), Verb: verb, Rest: rest}, make(chan string, 1)
 	c.waiting.Store(command.Number, done)
 	defer c.waiting.Delete(command.Number)
 	if err := r.Tell(command.String()); err != nil {
@@ -90,7 +90,7 @@ func (c *commands) tell(ctx context.Context, r Process, verb lab.Verb, rest stri
 
 // heard is given what replicas note.
 func (c *commands) heard(line []byte) {
-	if note, err := lab.ParseNote(line); err == nil && note.Kind == lab.Done {
+	if note, err := scenario.ParseNote(line); err == nil && note.Kind == scenario.Done {
 		if done, ok := c.waiting.LoadAndDelete(note.Number); ok {
 			done.(chan string) <- note.Problem
 		}

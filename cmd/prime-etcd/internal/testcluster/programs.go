@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/cluster"
+	"github.com/primebft/prime/internal/lab/procs"
 )
 
 // Patience is how long a test waits for something that has to happen.
@@ -48,7 +48,7 @@ func (p Program) Path(t testing.TB) string {
 // Command is the program with arguments. It does not outlive the test.
 func (p Program) Command(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
-	return cluster.Child(exec.CommandContext(t.Context(), p.Path(t), args...))
+	return procs.Child(exec.CommandContext(t.Context(), p.Path(t), args...))
 }
 
 // Must runs the program, which has to succeed, and returns its standard output.

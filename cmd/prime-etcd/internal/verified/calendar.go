@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/primebft/prime/internal/clock"
+	"github.com/primebft/prime/internal/proto/clock"
 )
 
 // clockTolerance is how far a frontend's clock may differ from ordered time without a warning. The store rejects

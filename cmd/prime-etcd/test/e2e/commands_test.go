@@ -12,8 +12,8 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // refused runs prime-etcd, which has to end with that code and one line that has these words.
@@ -109,7 +109,7 @@ func TestLocal(t *testing.T) {
 	}
 	args := []string{"local", "--dir", dir, "--listen", address, "--base-port", fmt.Sprint(port)}
 	command := append([]string{testcluster.PrimeEtcd.Path(t)}, args...)
-	local := testcluster.Process{Replica: must(cluster.Launch("local", 0, top, command, nil, nil))}
+	local := testcluster.Process{Replica: must(procs.Launch("local", 0, top, command, nil, nil))}
 	t.Cleanup(local.Stop)
 	check(t, local.Ready(testcluster.Within(t)))
 	etcdctl("put", "greeting", "hello")

@@ -16,7 +16,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/attack"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // history is what clients have seen. Each round has keys of its own, so it is judged alone.

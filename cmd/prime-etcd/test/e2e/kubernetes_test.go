@@ -15,9 +15,9 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // kubernetes is the folder with the programs of a control plane: K8S, or where they are found.
@@ -35,7 +35,7 @@ func kubernetes(t *testing.T) string {
 
 // script is a command that is given the time to end what it has started.
 func script(ctx context.Context, path string, args ...string) *exec.Cmd {
-	cmd := cluster.Child(exec.CommandContext(ctx, path, args...))
+	cmd := procs.Child(exec.CommandContext(ctx, path, args...))
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, 30*time.Second
 	return cmd
 }

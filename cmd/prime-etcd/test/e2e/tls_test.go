@@ -17,7 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
-	"github.com/primebft/prime/internal/ports"
+	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // certify writes a certificate that is its own authority, and its key. It returns a client that has and trusts it.

@@ -13,8 +13,8 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/appsocket"
-	"github.com/primebft/prime/internal/reconfig"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // New is what runs on top of the replica; the socket is not nil if that is another process.

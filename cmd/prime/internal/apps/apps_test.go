@@ -9,7 +9,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/appsocket"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // TestSnapshotsOfApplications: of every built-in application, a snapshot is of the record that it was taken at whatever follows before

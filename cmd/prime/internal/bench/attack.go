@@ -13,11 +13,11 @@ import (
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/attack"
 )
 
 // attackFlag is an attack that a benchmark compares with none.
@@ -36,11 +36,11 @@ type corrupted struct {
 
 // corrupted reads the attack.
 func (f *attackFlag) corrupted(sizes group.Group) (corrupted, error) {
-	rules := lab.Rules{Replicas: sizes.N(), Attack: func(what string) error { _, err := attack.Parse(what); return err }}
+	rules := scenario.Rules{Replicas: sizes.N(), Attack: func(what string) error { _, err := attack.Parse(what); return err }}
 	x := corrupted{does: map[int]string{}}
-	begin := lab.Moment{Replicas: sizes.N(), Leader: int(sizes.Leader(1)), Well: func(int) bool { return true }}
+	begin := scenario.Moment{Replicas: sizes.N(), Leader: int(sizes.Leader(1)), Well: func(int) bool { return true }}
 	for _, text := range f.Attack {
-		events, err := lab.ParseAttacks("--attack", text, rules)
+		events, err := scenario.ParseAttacks("--attack", text, rules)
 		if err != nil {
 			return x, err
 		}
@@ -104,7 +104,7 @@ func (c *Command) underAttack(on *commandline.Invocation) error {
 // attackLeg measures one cluster, of which some replicas are compromised before the load begins.
 func (c *Command) attackLeg(on *commandline.Invocation, sizes group.Group, x corrupted) (*bench.Report, string, error) {
 	pulls := newPulls()
-	stage, err := load.NewStage(on, "", sizes, &c.Flags, func(o *cluster.Options) {
+	stage, err := load.NewStage(on, "", sizes, &c.Flags, func(o *procs.Options) {
 		c.equip(o)
 		args := o.RunArgs
 		o.RunArgs = func(id int) []string { return append([]string{"--puppet"}, args(id)...) }
@@ -123,7 +123,7 @@ func (c *Command) attackLeg(on *commandline.Invocation, sizes group.Group, x cor
 	}
 	defer session.Close()
 	for _, id := range x.ids {
-		if err := pulls.pull(ctx, stage.Cluster.Replica(id), lab.AttackArguments(x.ids, x.does[id])); err != nil {
+		if err := pulls.pull(ctx, stage.Cluster.Replica(id), scenario.AttackArguments(x.ids, x.does[id])); err != nil {
 			return nil, "", commandline.Cause(ctx, err)
 		}
 	}
@@ -151,20 +151,20 @@ func (c *Command) attackLeg(on *commandline.Invocation, sizes group.Group, x cor
 }
 
 // pulls are commands to replicas to misbehave.
-type pulls struct{ answers chan lab.Note }
+type pulls struct{ answers chan scenario.Note }
 
-func newPulls() *pulls { return &pulls{make(chan lab.Note, 1)} }
+func newPulls() *pulls { return &pulls{make(chan scenario.Note, 1)} }
 
 // heard takes what a replica notes. Only answers to commands are of interest here, and there is one command at a time.
 func (p *pulls) heard(_ int, line []byte) {
-	if n, err := lab.ParseNote(line); err == nil && n.Kind == lab.Done {
+	if n, err := scenario.ParseNote(line); err == nil && n.Kind == scenario.Done {
 		p.answers <- n
 	}
 }
 
 // pull makes a replica misbehave, and returns when it does.
-func (p *pulls) pull(ctx context.Context, r *cluster.Replica, arguments string) error {
-	if err := r.Tell(lab.Command{Verb: lab.Attack, Rest: arguments}.String()); err != nil {
+func (p *pulls) pull(ctx context.Context, r *procs.Replica, arguments string) error {
+	if err := r.Tell(scenario.Command{Verb: scenario.Attack, Rest: arguments}.String()); err != nil {
 		return err
 	}
 	select {

@@ -14,11 +14,11 @@ import (
 	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/bench/floor"
-	"github.com/primebft/prime/internal/bench/latency"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/bench/floor"
+	"github.com/primebft/prime/internal/lab/bench/latency"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Command is prime bench.
@@ -191,7 +191,7 @@ func (c *Command) stage(on *commandline.Invocation) (*load.Stage, error) {
 }
 
 // equip is how the replicas of an own cluster run.
-func (c *Command) equip(o *cluster.Options) {
+func (c *Command) equip(o *procs.Options) {
 	c.StorageFlag.Equip(o)
 	if c.Profile == "" {
 		return

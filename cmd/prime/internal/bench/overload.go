@@ -11,7 +11,7 @@ import (
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/bench"
+	"github.com/primebft/prime/internal/lab/bench"
 )
 
 const (

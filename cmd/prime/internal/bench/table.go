@@ -8,7 +8,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
-	"github.com/primebft/prime/internal/bench"
+	"github.com/primebft/prime/internal/lab/bench"
 )
 
 // tableDuration is how long each leg of the table takes unless it is told.

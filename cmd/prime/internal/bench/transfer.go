@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/bench/bulk"
-	"github.com/primebft/prime/internal/bench/stall"
+	"github.com/primebft/prime/internal/lab/bench/bulk"
+	"github.com/primebft/prime/internal/lab/bench/stall"
 )
 
 // transferFlags are those of prime bench for state transfer.

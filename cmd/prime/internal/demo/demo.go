@@ -16,8 +16,8 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Command is prime demo.

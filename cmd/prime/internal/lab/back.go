@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/node"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/server/node"
 )
 
 // How replicas of a lab go away, and come back.
@@ -32,21 +32,21 @@ func (s *storage) of(id int) config.StorageMode {
 // String is what a report says of it.
 func (s *storage) String() string {
 	if len(s.ephemeral) > 0 && s.all == config.StorageDurable {
-		return fmt.Sprintf("durable, but for %s", lab.Names(s.ephemeral))
+		return fmt.Sprintf("durable, but for %s", scenario.Names(s.ephemeral))
 	}
 	return string(s.all)
 }
 
 // storageFor is what a script needs, if nobody says otherwise: replicas that can be started again if any is, or a disk
 // matters, but for those that an event names as compromised, which never are.
-func storageFor(events []lab.Event) storage {
+func storageFor(events []scenario.Event) storage {
 	s := storage{all: config.StorageEphemeral}
 	for i := range events {
 		switch e := &events[i]; {
 		case e.OfNetwork():
-		case e.Verb == lab.Restart, e.Verb == lab.Slow:
+		case e.Verb == scenario.Restart, e.Verb == scenario.Slow:
 			s.all = config.StorageDurable
-		case e.Verb == lab.Attack:
+		case e.Verb == scenario.Attack:
 			for _, t := range e.Who {
 				if t.ID != 0 && !slices.Contains(s.ephemeral, t.ID) {
 					s.ephemeral = append(s.ephemeral, t.ID)
@@ -88,11 +88,11 @@ func (x *trial) expects(id int) bool { return x.cluster.Replica(id).Running() }
 
 // expect watches, until the replica is taken away again or the end, for when one that an event lets come back is in order. first is
 // done before; nil: nothing.
-func (x *trial) expect(event, id int, first func(event int, r *cluster.Replica) error) {
+func (x *trial) expect(event, id int, first func(event int, r *procs.Replica) error) {
 	x.mu.Lock()
 	h := &x.log.Happened[event]
 	place, absence, before := len(h.Returns), x.absences[id], x.before[id]
-	h.Returns = append(h.Returns, lab.Return{Replica: id})
+	h.Returns = append(h.Returns, scenario.Return{Replica: id})
 	x.mu.Unlock()
 	x.coming.Go(func() {
 		if first != nil {
@@ -114,10 +114,10 @@ func (x *trial) expect(event, id int, first func(event int, r *cluster.Replica) 
 }
 
 // awaitBack waits until a replica is back in order, or is taken away again, and returns what became of it since before.
-func (x *trial) awaitBack(id, absence int, before *bench.Status) lab.Return {
+func (x *trial) awaitBack(id, absence int, before *bench.Status) scenario.Return {
 	again := time.NewTicker(backPeriod)
 	defer again.Stop()
-	r := lab.Return{Replica: id}
+	r := scenario.Return{Replica: id}
 	for x.life.Err() == nil && x.absence(id) == absence {
 		if s, err := x.session.StatusOf(x.life, id); err == nil {
 			r.Bytes = s.Received() - min(before.Received(), s.Received())
@@ -142,14 +142,14 @@ func (x *trial) awaitBack(id, absence int, before *bench.Status) lab.Return {
 }
 
 // wayOf is the most expensive way by which a replica came from where it was before to where it is.
-func wayOf(before, now *bench.Status) lab.Way {
+func wayOf(before, now *bench.Status) scenario.Way {
 	switch {
 	case now.Checkpoints.Jumps > before.Checkpoints.Jumps:
-		return lab.ByJump
+		return scenario.ByJump
 	case now.CatchUp.Ordinals > before.CatchUp.Ordinals:
-		return lab.BySegments
+		return scenario.BySegments
 	}
-	return lab.ByCertificates
+	return scenario.ByCertificates
 }
 
 func (x *trial) absence(id int) int {
@@ -170,7 +170,7 @@ func (x *trial) near(id int, ordinal uint64) bool {
 }
 
 // restart waits for a replica that was started again, and goes on with it.
-func (x *trial) restart(event int, r *cluster.Replica) error {
+func (x *trial) restart(event int, r *procs.Replica) error {
 	ctx, cancel := context.WithTimeout(x.life, restartLimit)
 	defer cancel()
 	x.session.Exclude(r.ID) // until its stream goes on

@@ -1,4 +1,4 @@
-// Package lab is prime lab: it does to a cluster of this machine what a script says, and reports what followed.
+// Package scenario is prime lab: it does to a cluster of this machine what a script says, and reports what followed.
 package lab
 
 import (
@@ -14,13 +14,13 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/attack"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/saved"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 // Command is prime lab.
@@ -49,7 +49,7 @@ type Command struct {
 // Help is shown below the flags.
 func (*Command) Help() string {
 	return `Starts replicas as processes of their own on this machine, puts load on them, does to them what the events say, and ends
-with a report of what followed. Verbs are ` + lab.Verbs + `;
+with a report of what followed. Verbs are ` + scenario.Verbs + `;
 a replica is r1, leader, follower or all, and with --topology n1 is a node. It exits 1 if
 running, correct replicas disagree or have lost an acknowledged update; docs/internals/lab.md has it all.
 
@@ -75,13 +75,13 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
-	var inVirtual *lab.SteadyReport
+	var inVirtual *scenario.SteadyReport
 	if c.Virtual {
 		if inVirtual, err = c.virtual(sizes, events); err != nil {
 			return err
 		}
 	}
-	var runs []*lab.Report
+	var runs []*scenario.Report
 	var failures []error
 	for trial := range c.Trials {
 		if c.Trials > 1 {
@@ -97,12 +97,12 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	}
 	var shown any = runs[0]
 	if c.Trials > 1 {
-		shown = lab.Summarise(runs)
+		shown = scenario.Summarise(runs)
 	}
 	if c.JSON {
 		err = on.PrintLine(shown)
 	} else if c.Trials > 1 {
-		printTrials(on.Out, lab.Summarise(runs))
+		printTrials(on.Out, scenario.Summarise(runs))
 	} else {
 		printReport(on.Out, runs[0])
 	}
@@ -110,7 +110,7 @@ func (c *Command) Run(on *commandline.Invocation) error {
 }
 
 // read judges the flags and reads the script.
-func (c *Command) read() (group.Group, []lab.Event, error) {
+func (c *Command) read() (group.Group, []scenario.Event, error) {
 	if err := c.overNetwork(); err != nil {
 		return group.Group{}, nil, err
 	}
@@ -181,18 +181,18 @@ func (c *Command) limits() error {
 }
 
 // events reads the script.
-func (c *Command) events(sizes group.Group) ([]lab.Event, error) {
-	rules := lab.Rules{Replicas: sizes.N(), Duration: c.Duration,
+func (c *Command) events(sizes group.Group) ([]scenario.Event, error) {
+	rules := scenario.Rules{Replicas: sizes.N(), Duration: c.Duration,
 		Attack:   func(what string) error { _, err := attack.Parse(what); return err },
-		Settings: func(words string) error { _, err := lab.ParseSettings(words); return err },
+		Settings: func(words string) error { _, err := scenario.ParseSettings(words); return err },
 	}
 	if c.network != nil {
 		rules.Network = c.network.names()
 	}
-	var events []lab.Event
+	var events []scenario.Event
 	var faults []error
 	read := func(name, text string, lines bool) {
-		list, err := lab.Parse(name, text, lines, rules)
+		list, err := scenario.Parse(name, text, lines, rules)
 		events, faults = append(events, list...), append(faults, err)
 	}
 	if c.Script != "" {
@@ -200,17 +200,17 @@ func (c *Command) events(sizes group.Group) ([]lab.Event, error) {
 		if err != nil {
 			return nil, commandline.UsageError(fmt.Errorf("--script: %w", err))
 		}
-		read(c.Script, saved.Words(text), true)
+		read(c.Script, textfile.Words(text), true)
 	}
 	for _, text := range c.Event {
 		read("--event", text, false)
 	}
-	lab.Sort(events)
+	scenario.Sort(events)
 	return events, errors.Join(faults...)
 }
 
 // once runs the script in a cluster of its own.
-func (c *Command) once(on *commandline.Invocation, sizes group.Group, events []lab.Event) (*lab.Report, string, error) {
+func (c *Command) once(on *commandline.Invocation, sizes group.Group, events []scenario.Event) (*scenario.Report, string, error) {
 	if !c.JSON {
 		fmt.Fprintf(on.Err, "starting %d replicas\n", sizes.N())
 	}
@@ -219,7 +219,7 @@ func (c *Command) once(on *commandline.Invocation, sizes group.Group, events []l
 		x.storage = storage{all: config.StorageMode(c.Storage)}
 	}
 	if c.Soak > 0 {
-		x.soak, x.seed, x.storage = lab.NewSoak(sizes, c.Seed), c.Seed, storage{all: config.StorageDurable}
+		x.soak, x.seed, x.storage = scenario.NewSoak(sizes, c.Seed), c.Seed, storage{all: config.StorageDurable}
 	}
 	if c.History > 0 {
 		x.history = c.History
@@ -231,7 +231,7 @@ func (c *Command) once(on *commandline.Invocation, sizes group.Group, events []l
 	}
 	x.network = c.network
 	defer x.network.stop()
-	stage, err := load.NewStage(on, c.Dir, sizes, &c.Flags, func(o *cluster.Options) {
+	stage, err := load.NewStage(on, c.Dir, sizes, &c.Flags, func(o *procs.Options) {
 		if x.network != nil {
 			x.network.equip(on.Context, o)
 		}
@@ -271,7 +271,7 @@ func (c *Command) once(on *commandline.Invocation, sizes group.Group, events []l
 }
 
 // show runs load and script, with the picture or a few lines of text, and judges.
-func (c *Command) show(ctx context.Context, on *commandline.Invocation, x *trial) (*lab.Report, string, error) {
+func (c *Command) show(ctx context.Context, on *commandline.Invocation, x *trial) (*scenario.Report, string, error) {
 	out, isFile := on.Out.(*os.File)
 	live := isFile && !c.JSON && c.Trials == 1 && term.IsTerminal(int(out.Fd()))
 	x.say = func(format string, args ...any) {
@@ -279,7 +279,7 @@ func (c *Command) show(ctx context.Context, on *commandline.Invocation, x *trial
 			fmt.Fprintf(on.Err, format+"\n", args...)
 		}
 	}
-	report := &lab.Report{Report: c.Report(x.cluster), Script: []string{}}
+	report := &scenario.Report{Report: c.Report(x.cluster), Script: []string{}}
 	report.Storage = x.storage.String()
 	for _, e := range x.events {
 		report.Script = append(report.Script, fmt.Sprintf("at %s %s", e.At, e.Text))

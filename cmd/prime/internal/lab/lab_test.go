@@ -8,8 +8,8 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 // prime has the command that is tested.
@@ -22,8 +22,8 @@ func TestWayBack(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		ordinals, ordinalsNow, jumps, jumpsNow uint64
-		want                                   lab.Way
-	}{{0, 0, 0, 0, lab.ByCertificates}, {7, 7, 2, 2, lab.ByCertificates}, {7, 8, 2, 2, lab.BySegments}, {7, 8, 2, 3, lab.ByJump}} {
+		want                                   scenario.Way
+	}{{0, 0, 0, 0, scenario.ByCertificates}, {7, 7, 2, 2, scenario.ByCertificates}, {7, 8, 2, 2, scenario.BySegments}, {7, 8, 2, 3, scenario.ByJump}} {
 		var before, now bench.Status
 		before.CatchUp.Ordinals, now.CatchUp.Ordinals = c.ordinals, c.ordinalsNow
 		before.Checkpoints.Jumps, now.Checkpoints.Jumps = c.jumps, c.jumpsNow
@@ -36,7 +36,7 @@ func TestWayBack(t *testing.T) {
 // TestSoakVerdict: a soak of too few rounds has failed, and so has one after which somebody was not back.
 func TestSoakVerdict(t *testing.T) {
 	t.Parallel()
-	r := &lab.Report{Soak: &lab.SoakReport{Finished: 29, AllBack: true, Rounds: make([]lab.RoundReport, 29)}}
+	r := &scenario.Report{Soak: &scenario.SoakReport{Finished: 29, AllBack: true, Rounds: make([]scenario.RoundReport, 29)}}
 	if err := soakVerdict(r, 30); err == nil || !strings.Contains(err.Error(), "29 rounds") {
 		t.Error(err)
 	}

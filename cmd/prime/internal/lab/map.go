@@ -9,17 +9,17 @@ import (
 	"text/tabwriter"
 
 	"github.com/primebft/prime/cmd/prime/internal/figures"
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/overlay"
 )
 
 // report is what became of the network between the two times at which it was looked at.
-func (n *network) report() *lab.NetworkReport {
+func (n *network) report() *scenario.NetworkReport {
 	seconds := n.after.at.Sub(n.before.at).Seconds()
-	r := &lab.NetworkReport{}
+	r := &scenario.NetworkReport{}
 	for _, s := range n.top.Sites {
 		r.Sites = append(r.Sites, s.Name)
 	}
@@ -27,7 +27,7 @@ func (n *network) report() *lab.NetworkReport {
 	defer n.mu.Unlock()
 	for _, v := range n.top.Nodes {
 		s, answers := n.after.statuses[v.ID]
-		node := lab.NodeReport{ID: v.ID, Site: v.Site, Attack: n.attacks[v.ID], Down: !answers,
+		node := scenario.NodeReport{ID: v.ID, Site: v.Site, Attack: n.attacks[v.ID], Down: !answers,
 			Muted: append([]int{}, s.Muted...)}
 		if used, before := n.after.used[v.ID], n.before.used[v.ID]; used > before {
 			node.CPUShare = round3((used - before).Seconds() / seconds)
@@ -43,9 +43,9 @@ func (n *network) report() *lab.NetworkReport {
 func round3(x float64) float64 { return float64(int64(x*1000+0.5)) / 1000 }
 
 // link is one link. The caller holds mu.
-func (n *network) link(l *topology.Link, seconds float64) lab.NetworkLinkReport {
-	r := lab.NetworkLinkReport{Nodes: [2]int{l.A, l.B}, LeastMS: figures.Milliseconds(l.Least),
-		Blame: []lab.LinkBlamer{}}
+func (n *network) link(l *topology.Link, seconds float64) scenario.NetworkLinkReport {
+	r := scenario.NetworkLinkReport{Nodes: [2]int{l.A, l.B}, LeastMS: figures.Milliseconds(l.Least),
+		Blame: []scenario.LinkBlamer{}}
 	var packets, lost uint64
 	for _, way := range [][2]int{{l.A, l.B}, {l.B, l.A}} {
 		before, after := end(n.before.statuses[way[0]], way[1]), end(n.after.statuses[way[0]], way[1])
@@ -56,11 +56,11 @@ func (n *network) link(l *topology.Link, seconds float64) lab.NetworkLinkReport 
 		packets += after.Packets - min(before.Packets, after.Packets)
 		lost += after.Lost - min(before.Lost, after.Lost)
 		if slices.Contains(n.after.statuses[way[0]].Muted, way[1]) {
-			r.Blame = append(r.Blame, lab.LinkBlamer{By: way[0],
+			r.Blame = append(r.Blame, scenario.LinkBlamer{By: way[0],
 				Says: fmt.Sprintf("n%d passes on what is forged", way[1])})
 		}
 		if t, ok := n.trouble(way[0], way[1]); ok {
-			b := lab.LinkBlamer{By: way[0], Says: fmt.Sprintf("it takes %.0f ms", t.LatencyMS), MS: t.LatencyMS}
+			b := scenario.LinkBlamer{By: way[0], Says: fmt.Sprintf("it takes %.0f ms", t.LatencyMS), MS: t.LatencyMS}
 			if t.Down {
 				b.Says, r.Down = "it is down", true
 			}
@@ -103,7 +103,7 @@ const (
 )
 
 // drawNetwork draws the network at the end of a run.
-func drawNetwork(r *lab.NetworkReport, file string) error {
+func drawNetwork(r *scenario.NetworkReport, file string) error {
 	figure := &chart.Network{Title: "The network at the end of the run", Marks: map[int]int{},
 		Notes: []string{"each link with its traffic both ways; red: a node blames it, for the latency if there is one",
 			"red nodes were compromised, or are down"}}
@@ -147,7 +147,7 @@ func drawNetwork(r *lab.NetworkReport, file string) error {
 }
 
 // blamed is the worst that a node says of the latency of a link, if any says something.
-func blamed(l *lab.NetworkLinkReport) string {
+func blamed(l *scenario.NetworkLinkReport) string {
 	worst := 0.0
 	for _, b := range l.Blame {
 		worst = max(worst, b.MS)
@@ -159,12 +159,12 @@ func blamed(l *lab.NetworkLinkReport) string {
 }
 
 // printNetwork writes how long updates took, and how the nodes and their links are.
-func printNetwork(out io.Writer, r *lab.Report) {
+func printNetwork(out io.Writer, r *scenario.Report) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "\nsince the last event\tupdates\tmean\thalf within\t90 %\t99 %\t99.8 %\tlongest\t")
 	for _, row := range []struct {
 		name string
-		*lab.SteadyReport
+		*scenario.SteadyReport
 	}{{"real processes here", r.Steady}, {"in virtual time", r.Virtual}} {
 		if s := row.SteadyReport; s != nil {
 			fmt.Fprintf(w, "%s\t%d\t%.1f ms\t%.1f ms\t%.1f ms\t%.1f ms\t%.1f ms\t%.1f ms\t\n", row.name,

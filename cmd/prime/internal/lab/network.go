@@ -18,12 +18,12 @@ import (
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/lab"
-	"github.com/primebft/prime/internal/ports"
-	"github.com/primebft/prime/internal/reconfig"
-	"github.com/primebft/prime/internal/settings"
-	"github.com/primebft/prime/internal/topology"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/tomlfile"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/transport/overlay"
 	"github.com/primebft/prime/transport/overlay/daemon"
 	"github.com/primebft/prime/transport/overlay/hostile"
@@ -33,7 +33,7 @@ import (
 // between them are emulated.
 type network struct {
 	top   *topology.Topology
-	nodes *cluster.Cluster // of which the replicas are nodes
+	nodes *procs.Cluster // of which the replicas are nodes
 
 	mu      sync.Mutex
 	answers map[int]chan string // to commands, by number: the problem, or ""
@@ -55,7 +55,7 @@ var nodeTable = regexp.MustCompile(`(?m)^\s*\[\[\s*node\s*\]\]`)
 // readNetwork reads a topology, or a plan of one. The keys of its nodes are new: those of a real network stay
 // where they are.
 func readNetwork(file string) (*network, error) {
-	text, err := settings.Read(file, "correct the path")
+	text, err := tomlfile.Read(file, "correct the path")
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +106,8 @@ func (n *network) replicas() (count int) {
 }
 
 // names are what scripts can name.
-func (n *network) names() *lab.Network {
-	names := &lab.Network{Sites: map[string]lab.NetworkSite{}, Attack: func(what string) error {
+func (n *network) names() *scenario.Network {
+	names := &scenario.Network{Sites: map[string]scenario.NetworkSite{}, Attack: func(what string) error {
 		_, err := hostile.Parse(what, 0)
 		return err
 	}}
@@ -115,13 +115,13 @@ func (n *network) names() *lab.Network {
 		names.Nodes = append(names.Nodes, v.ID)
 	}
 	for _, s := range n.top.Sites {
-		names.Sites[s.Name] = lab.NetworkSite{Nodes: n.top.NodesOf(s.Name), Replicas: s.Replicas}
+		names.Sites[s.Name] = scenario.NetworkSite{Nodes: n.top.NodesOf(s.Name), Replicas: s.Replicas}
 	}
 	return names
 }
 
 // equip makes the replicas of a cluster speak over the network, with the timers that suit its latencies.
-func (n *network) equip(ctx context.Context, o *cluster.Options) {
+func (n *network) equip(ctx context.Context, o *procs.Options) {
 	slowest := time.Duration(0)
 	for _, l := range n.top.Links {
 		slowest = max(slowest, l.Least)
@@ -170,12 +170,12 @@ func (n *network) start(ctx context.Context, command, env []string, made config.
 		topology.Introduce(folder, anew, dir)); err != nil {
 		return err
 	}
-	n.nodes = &cluster.Cluster{Dir: folder}
+	n.nodes = &procs.Cluster{Dir: folder}
 	for _, v := range anew.Nodes {
 		name := fmt.Sprintf("n%d", v.ID)
 		at := filepath.Join(folder, name)
 		args := append(slices.Clone(command), "overlay", "--dir", at, "--wan", "topology", "--puppet")
-		r, err := cluster.Launch(name, v.ID, at, args, env, n.heard)
+		r, err := procs.Launch(name, v.ID, at, args, env, n.heard)
 		if err != nil {
 			return err
 		}
@@ -235,8 +235,8 @@ func (n *network) stop() {
 
 // heard takes the answer to a command.
 func (n *network) heard(line []byte) {
-	note, err := lab.ParseNote(line)
-	if err != nil || note.Kind != lab.Done {
+	note, err := scenario.ParseNote(line)
+	if err != nil || note.Kind != scenario.Done {
 		return
 	}
 	n.mu.Lock()
@@ -248,7 +248,7 @@ func (n *network) heard(line []byte) {
 }
 
 // order has a node carry out a command, and waits until it has.
-func (n *network) order(id int, verb lab.Verb, rest string) error {
+func (n *network) order(id int, verb scenario.Verb, rest string) error {
 	r := n.nodes.Replica(id)
 	if !r.Running() {
 		return nil // it does nothing any more, or will not answer
@@ -259,7 +259,7 @@ func (n *network) order(id int, verb lab.Verb, rest string) error {
 	number := n.number
 	n.answers[number] = answer
 	n.mu.Unlock()
-	if err := r.Tell(lab.Command{Number: number, Verb: verb, Rest: rest}.String()); err != nil {
+	if err := r.Tell(scenario.Command{Number: number, Verb: verb, Rest: rest}.String()); err != nil {
 		return fmt.Errorf("%s: %w", r.Name(), err)
 	}
 	select {
@@ -274,7 +274,7 @@ func (n *network) order(id int, verb lab.Verb, rest string) error {
 }
 
 // does carries out an event that is about nodes or their links.
-func (n *network) does(ctx context.Context, e *lab.Event) error {
+func (n *network) does(ctx context.Context, e *scenario.Event) error {
 	var problems []error
 	for _, id := range e.Nodes {
 		problems = append(problems, n.doesAt(ctx, e, id))
@@ -291,26 +291,26 @@ func (n *network) does(ctx context.Context, e *lab.Event) error {
 	return errors.Join(problems...)
 }
 
-func (n *network) doesAt(ctx context.Context, e *lab.Event, id int) error {
+func (n *network) doesAt(ctx context.Context, e *scenario.Event, id int) error {
 	r := n.nodes.Replica(id)
 	switch e.Verb {
-	case lab.Kill:
+	case scenario.Kill:
 		return r.Kill()
-	case lab.Pause:
+	case scenario.Pause:
 		return r.Pause()
-	case lab.Resume:
+	case scenario.Resume:
 		return r.Resume()
-	case lab.Restart:
+	case scenario.Restart:
 		if err := errors.Join(r.Kill(), r.Restart()); err != nil {
 			return err
 		}
 		return r.Ready(ctx)
-	case lab.Attack:
+	case scenario.Attack:
 		n.mu.Lock()
 		n.attacks[id] = e.What
 		n.mu.Unlock()
-		return n.order(id, lab.Attack, e.What)
-	case lab.Link:
+		return n.order(id, scenario.Attack, e.What)
+	case scenario.Link:
 		err := n.relink([]int{id}, e.OtherNodes, e.What)
 		if e.Both {
 			err = errors.Join(err, n.relink(e.OtherNodes, []int{id}, e.What))
@@ -331,7 +331,7 @@ func (n *network) relink(from, to []int, settings string) error {
 			}
 		}
 		if len(ids) > 0 {
-			problems = append(problems, n.order(id, lab.Link, strings.Join(ids, ",")+" "+settings))
+			problems = append(problems, n.order(id, scenario.Link, strings.Join(ids, ",")+" "+settings))
 		}
 	}
 	return errors.Join(problems...)
@@ -341,7 +341,7 @@ func (n *network) relink(from, to []int, settings string) error {
 func (n *network) heal() error {
 	var problems []error
 	for _, r := range n.nodes.Replicas {
-		problems = append(problems, n.order(r.ID, lab.Heal, ""))
+		problems = append(problems, n.order(r.ID, scenario.Heal, ""))
 	}
 	return errors.Join(problems...)
 }
@@ -360,7 +360,7 @@ func (n *network) tidy(ctx context.Context) error {
 		attacked := n.attacks[r.ID] != ""
 		n.mu.Unlock()
 		if attacked {
-			problems = append(problems, n.order(r.ID, lab.Attack, lab.NoAttack))
+			problems = append(problems, n.order(r.ID, scenario.Attack, scenario.NoAttack))
 		}
 	}
 	return errors.Join(problems...)

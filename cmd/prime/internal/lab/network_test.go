@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 func writeFile(t *testing.T, text string) string {
@@ -63,11 +63,11 @@ func TestInVirtual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rules := lab.Rules{Replicas: 4, Duration: time.Minute, Network: n.names(),
-		Settings: func(words string) error { _, err := lab.ParseSettings(words); return err }}
+	rules := scenario.Rules{Replicas: 4, Duration: time.Minute, Network: n.names(),
+		Settings: func(words string) error { _, err := scenario.ParseSettings(words); return err }}
 	for text, absent := range map[string][]int{"kill r2,r3": {2, 3}, "restart r1": {1},
 		"partition west": nil, "kill n1": nil} {
-		events, err := lab.Parse("", "at 1s "+text, false, rules)
+		events, err := scenario.Parse("", "at 1s "+text, false, rules)
 		if err != nil {
 			t.Fatal(err)
 		}

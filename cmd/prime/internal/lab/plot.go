@@ -1,12 +1,12 @@
 package lab
 
 import (
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 // draw draws a run: throughput, latency and how the leader was judged, over time, with the events marked.
-func draw(x *trial, title string, r *lab.Report, file string) error {
+func draw(x *trial, title string, r *scenario.Report, file string) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	c := &chart.Chart{Title: title, X: "seconds", From: 0, To: r.DurationS, Height: 620}
@@ -42,7 +42,7 @@ func draw(x *trial, title string, r *lab.Report, file string) error {
 }
 
 // judgementCurves are medians over the replicas of what each thought.
-func judgementCurves(r *lab.Report) []chart.Series {
+func judgementCurves(r *scenario.Report) []chart.Series {
 	turnaround := chart.Series{Name: "measured", Colour: 0}
 	acceptable := chart.Series{Name: "acceptable", Colour: 2}
 	limit := chart.Series{Name: "limit", Colour: 1}
@@ -55,7 +55,7 @@ func judgementCurves(r *lab.Report) []chart.Series {
 }
 
 // soakSeries is how long each round was felt.
-func soakSeries(s *lab.SoakReport) []chart.Series {
+func soakSeries(s *scenario.SoakReport) []chart.Series {
 	outage := chart.Series{Name: "nothing delivered", Style: chart.Dots, Colour: 1}
 	back := chart.Series{Name: "until all are back", Style: chart.Dots, Colour: 2}
 	for _, r := range s.Rounds {

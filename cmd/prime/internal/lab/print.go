@@ -6,11 +6,11 @@ import (
 
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 // printReport shows a report to people.
-func printReport(w io.Writer, r *lab.Report) {
+func printReport(w io.Writer, r *scenario.Report) {
 	load.Print(w, &r.Report)
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "  %-12s %s\n", name, fmt.Sprintf(format, args...))
@@ -63,7 +63,7 @@ func printReport(w io.Writer, r *lab.Report) {
 		row("no quorum", "for %.1f s fewer replicas than a quorum were running, correct and connected: then nothing is promised", r.NoQuorumS)
 	}
 	if len(r.LeftBehind) > 0 {
-		row("left behind", "%s: away for longer than the others remember", lab.Names(r.LeftBehind))
+		row("left behind", "%s: away for longer than the others remember", scenario.Names(r.LeftBehind))
 	}
 }
 
@@ -75,9 +75,9 @@ func ms(x *float64) string {
 }
 
 // printTrials shows what several runs have in common.
-func printTrials(w io.Writer, s *lab.Summary) {
+func printTrials(w io.Writer, s *scenario.Summary) {
 	fmt.Fprintf(w, "%d trials: agreed %v, lost %d acknowledged updates\n", s.Trials, s.Agreed, s.Lost)
-	spread := func(v *lab.Spread) string {
+	spread := func(v *scenario.Spread) string {
 		if v == nil {
 			return "none"
 		}

@@ -3,16 +3,16 @@ package lab
 import (
 	"time"
 
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 // What an experiment does to the overlay network over which its replicas speak, if there is one.
 
 // toNetwork carries out an event that is about nodes, or their links.
-func (x *trial) toNetwork(number int, e *lab.Event) {
+func (x *trial) toNetwork(number int, e *scenario.Event) {
 	x.mu.Lock()
-	x.apart = x.apart && e.Verb != lab.Partition || len(e.Apart) > 0
+	x.apart = x.apart && e.Verb != scenario.Partition || len(e.Apart) > 0
 	x.mu.Unlock()
 	if e.OfNetwork() {
 		x.complainOf(number, x.network.does(x.life, e))

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/scenario"
 )
 
 // Times of a soak.
@@ -26,7 +26,7 @@ func (x *trial) playSoak(ctx context.Context) {
 	for over := false; !over; {
 		round := x.soak.Next()
 		x.mu.Lock()
-		p := lab.Played{Round: round, From: x.clock.Now(), First: len(x.log.Happened)}
+		p := scenario.Played{Round: round, From: x.clock.Now(), First: len(x.log.Happened)}
 		x.mu.Unlock()
 		for i := range round.Events {
 			e := &round.Events[i]
@@ -51,7 +51,7 @@ func (x *trial) playSoak(ctx context.Context) {
 }
 
 // waitBack waits until all replicas of a round are back in order, and reports whether they are.
-func (x *trial) waitBack(p *lab.Played) bool {
+func (x *trial) waitBack(p *scenario.Played) bool {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -100,7 +100,7 @@ func (c *Command) soakFlags() error {
 }
 
 // soakVerdict is the error of a soak in which somebody did not come back by itself, or in which fewer rounds than least ended.
-func soakVerdict(r *lab.Report, least int) error {
+func soakVerdict(r *scenario.Report, least int) error {
 	switch s := r.Soak; {
 	case s == nil:
 		return nil
@@ -115,7 +115,7 @@ func soakVerdict(r *lab.Report, least int) error {
 }
 
 // printSoak shows a soak to people.
-func printSoak(w io.Writer, s *lab.SoakReport) {
+func printSoak(w io.Writer, s *scenario.SoakReport) {
 	total := 0
 	for _, r := range s.Rounds {
 		if r.Total {

@@ -13,26 +13,26 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/bench/stall"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // trial is one run of a script: the hands that carry it out, and the eyes that note what follows.
 type trial struct {
 	sizes    group.Group
 	node     config.Node // settings of all replicas
-	events   []lab.Event
+	events   []scenario.Event
 	duration time.Duration
 	clock    stall.Clock
-	cluster  *cluster.Cluster
+	cluster  *procs.Cluster
 	session  *bench.Session
 	say      func(format string, args ...any)
-	started  chan struct{} // closed when the window is known
-	soak     *lab.Soak     // instead of events: rounds as they come; nil: there are none
-	seed     uint64        // of it
+	started  chan struct{}  // closed when the window is known
+	soak     *scenario.Soak // instead of events: rounds as they come; nil: there are none
+	seed     uint64         // of it
 	storage  storage
 	history  int
 	// checkpoint is how many ordinals lie between two of them, 0: the usual number; app is the application, with no kind: the usual one.
@@ -44,12 +44,12 @@ type trial struct {
 	end        context.CancelFunc
 
 	mu       sync.Mutex
-	log      lab.Log
+	log      scenario.Log
 	view     uint64 // newest that a correct replica is in
 	attacks  map[int]string
 	cut      map[int]bool         // in a group without a quorum
 	links    bool                 // were changed
-	played   []lab.Played         // rounds of the soak
+	played   []scenario.Played    // rounds of the soak
 	sides    [][]int              // of the partition, while there is one
 	apart    bool                 // it is between sites: their nodes do not hear each other
 	behind   map[int]bool         // correct replicas that need what no other holds
@@ -67,7 +67,7 @@ type question struct {
 	what      string
 }
 
-func newTrial(sizes group.Group, events []lab.Event, duration time.Duration) *trial {
+func newTrial(sizes group.Group, events []scenario.Event, duration time.Duration) *trial {
 	return &trial{
 		sizes: sizes, events: events, duration: duration, clock: stall.NewClock(), started: make(chan struct{}), view: 1,
 		attacks: map[int]string{}, cut: map[int]bool{}, behind: map[int]bool{}, taken: map[int]bool{}, asked: map[int]question{},
@@ -79,7 +79,7 @@ func newTrial(sizes group.Group, events []lab.Event, duration time.Duration) *tr
 const defaultHistory = 1 << 15
 
 // equip makes replicas ones whose strings can be pulled.
-func (x *trial) equip(o *cluster.Options) {
+func (x *trial) equip(o *procs.Options) {
 	args := o.RunArgs
 	o.RunArgs = func(id int) []string { return append([]string{"--puppet"}, args(id)...) }
 	o.Heard = x.heard
@@ -94,7 +94,7 @@ func (x *trial) equip(o *cluster.Options) {
 	x.node = o.Node
 }
 
-func (x *trial) begin(ctx context.Context, c *cluster.Cluster, s *bench.Session) {
+func (x *trial) begin(ctx context.Context, c *procs.Cluster, s *bench.Session) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.cluster, x.session = c, s
@@ -114,18 +114,18 @@ func (x *trial) began(window bench.Span) {
 func (x *trial) acknowledged(s bench.Sample) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.log.Samples = append(x.log.Samples, lab.NewSample(x.session.Home(s.Client), s.From, s.To))
+	x.log.Samples = append(x.log.Samples, scenario.NewSample(x.session.Home(s.Client), s.From, s.To))
 }
 
 // heard takes a note of a replica.
 func (x *trial) heard(id int, line []byte) {
-	n, err := lab.ParseNote(line)
+	n, err := scenario.ParseNote(line)
 	if err != nil {
 		return
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if n.Kind == lab.Done {
+	if n.Kind == scenario.Done {
 		q, ok := x.asked[n.Number]
 		delete(x.asked, n.Number)
 		if ok && n.Problem != "" {
@@ -133,17 +133,17 @@ func (x *trial) heard(id int, line []byte) {
 		}
 		return
 	}
-	x.log.Notes = append(x.log.Notes, lab.Noted{By: id, Note: n})
+	x.log.Notes = append(x.log.Notes, scenario.Noted{By: id, Note: n})
 	if x.attacks[id] != "" {
 		return
 	}
 	switch n.Kind {
-	case lab.Installed, lab.Preinstalled:
+	case scenario.Installed, scenario.Preinstalled:
 		if n.View > x.view {
 			x.view = n.View
 			x.tell(fmt.Sprintf("view %d: r%d leads", n.View, x.sizes.Leader(n.View)))
 		}
-	case lab.LeftBehind:
+	case scenario.LeftBehind:
 		if !x.behind[n.Replica] && x.attacks[n.Replica] == "" && x.session != nil {
 			x.behind[n.Replica] = true
 			x.tell(fmt.Sprintf("r%d needs what others no longer hold", n.Replica))
@@ -217,9 +217,9 @@ func (x *trial) isAttacked(id int) bool {
 }
 
 // moment is what roles mean now.
-func (x *trial) moment() lab.Moment {
+func (x *trial) moment() scenario.Moment {
 	_, leader := x.leading()
-	return lab.Moment{Replicas: x.sizes.N(), Leader: leader, Well: func(id int) bool {
+	return scenario.Moment{Replicas: x.sizes.N(), Leader: leader, Well: func(id int) bool {
 		return x.cluster.Replica(id).Running() && x.fate(id) == ""
 	}}
 }
@@ -251,10 +251,10 @@ func (x *trial) play(ctx context.Context) {
 }
 
 // happen carries out one event.
-func (x *trial) happen(e *lab.Event) {
+func (x *trial) happen(e *scenario.Event) {
 	m := x.moment()
-	h := lab.Happened{Event: *e, Replicas: e.Who.Resolve(m), To: e.To.Resolve(m)}
-	if e.Verb == lab.Partition {
+	h := scenario.Happened{Event: *e, Replicas: e.Who.Resolve(m), To: e.To.Resolve(m)}
+	if e.Verb == scenario.Partition {
 		h.Sides = e.Sides(m)
 	}
 	if len(e.Who) > 0 && len(h.Replicas) == 0 {
@@ -278,26 +278,26 @@ func (x *trial) happen(e *lab.Event) {
 	}
 	x.toNetwork(number, e)
 	switch e.Verb {
-	case lab.Partition:
+	case scenario.Partition:
 		x.partition(number, h.Sides)
-	case lab.Heal:
+	case scenario.Heal:
 		x.heal(number)
 	}
 }
 
 // does carries out an event at one replica.
-func (x *trial) does(number int, e *lab.Event, id int, to []int) error {
+func (x *trial) does(number int, e *scenario.Event, id int, to []int) error {
 	r := x.cluster.Replica(id)
 	switch e.Verb {
-	case lab.Kill:
+	case scenario.Kill:
 		x.leaves(id, false)
 		return r.Kill()
-	case lab.Pause:
+	case scenario.Pause:
 		x.leaves(id, true)
 		return r.Pause()
-	case lab.Resume:
+	case scenario.Resume:
 		if !r.Paused() {
-			if slices.Contains(e.Who, lab.Target{Role: lab.All}) {
+			if slices.Contains(e.Who, scenario.Target{Role: scenario.All}) {
 				return nil
 			}
 			return fmt.Errorf("r%d was not paused", id)
@@ -306,7 +306,7 @@ func (x *trial) does(number int, e *lab.Event, id int, to []int) error {
 			return err
 		}
 		x.expect(number, id, nil)
-	case lab.Restart:
+	case scenario.Restart:
 		if x.isAttacked(id) {
 			return fmt.Errorf("r%d is compromised: what it has signed does not follow from its log, so it is not started again", id)
 		}
@@ -315,21 +315,21 @@ func (x *trial) does(number int, e *lab.Event, id int, to []int) error {
 			return err
 		}
 		x.expect(number, id, x.restart)
-	case lab.Attack:
+	case scenario.Attack:
 		x.mu.Lock()
 		x.attacks[id] = e.What
-		if e.What == lab.NoAttack {
+		if e.What == scenario.NoAttack {
 			x.attacks[id] = "no more, but nobody knows what it has signed"
 		}
 		x.mu.Unlock()
 		x.session.Exclude(id)
-		return x.order(number, id, lab.Attack, lab.AttackArguments(x.allies(e), e.What))
-	case lab.Slow:
+		return x.order(number, id, scenario.Attack, scenario.AttackArguments(x.allies(e), e.What))
+	case scenario.Slow:
 		if x.storage.of(id) != config.StorageDurable {
 			return fmt.Errorf("r%d is ephemeral: it does not wait for its disk", id)
 		}
-		return x.order(number, id, lab.Slow, e.What)
-	case lab.Link:
+		return x.order(number, id, scenario.Slow, e.What)
+	case scenario.Link:
 		err := x.relink(number, id, to, e.What)
 		for _, other := range to {
 			if e.Both && err == nil {
@@ -342,13 +342,13 @@ func (x *trial) does(number int, e *lab.Event, id int, to []int) error {
 }
 
 // allies are the replicas that are compromised when an event is, or were before.
-func (x *trial) allies(e *lab.Event) []int {
+func (x *trial) allies(e *scenario.Event) []int {
 	m := x.moment()
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	all := slices.Collect(maps.Keys(x.attacks))
 	for i := range x.events {
-		if other := &x.events[i]; other.Verb == lab.Attack && other.At == e.At {
+		if other := &x.events[i]; other.Verb == scenario.Attack && other.At == e.At {
 			all = append(all, other.Who.Resolve(m)...)
 		}
 	}
@@ -357,7 +357,7 @@ func (x *trial) allies(e *lab.Event) []int {
 }
 
 // order sends a replica a command.
-func (x *trial) order(event, id int, verb lab.Verb, rest string) error {
+func (x *trial) order(event, id int, verb scenario.Verb, rest string) error {
 	r := x.cluster.Replica(id)
 	if r.Killed() {
 		return nil // it does nothing any more
@@ -367,7 +367,7 @@ func (x *trial) order(event, id int, verb lab.Verb, rest string) error {
 	number := x.numbered
 	x.asked[number] = question{to: id, event: event, what: string(verb) + " " + rest}
 	x.mu.Unlock()
-	if err := r.Tell(lab.Command{Number: number, Verb: verb, Rest: rest}.String()); err != nil {
+	if err := r.Tell(scenario.Command{Number: number, Verb: verb, Rest: rest}.String()); err != nil {
 		return fmt.Errorf("r%d: %w", id, err)
 	}
 	return nil
@@ -390,7 +390,7 @@ func (x *trial) relink(event, from int, to []int, settings string) error {
 		x.taken[id] = true
 	}
 	x.mu.Unlock()
-	return x.order(event, from, lab.Link, strings.Join(ids, ",")+" "+settings)
+	return x.order(event, from, scenario.Link, strings.Join(ids, ",")+" "+settings)
 }
 
 // partition cuts the links between groups, and mends those inside them.
@@ -434,7 +434,7 @@ func (x *trial) heal(event int) {
 	x.mu.Unlock()
 	x.healNetwork(event)
 	for id := 1; id <= x.sizes.N(); id++ {
-		err := x.order(event, id, lab.Heal, "")
+		err := x.order(event, id, scenario.Heal, "")
 		x.mu.Lock()
 		was := x.cut[id]
 		x.cut[id] = false
@@ -463,7 +463,7 @@ func (x *trial) tidy() {
 }
 
 // report puts in what the run's log says.
-func (x *trial) report(ctx context.Context, r *lab.Report) error {
+func (x *trial) report(ctx context.Context, r *scenario.Report) error {
 	x.mu.Lock()
 	window := x.log.Window
 	x.mu.Unlock()
@@ -487,7 +487,7 @@ func (x *trial) report(ctx context.Context, r *lab.Report) error {
 			r.LeftBehind = append(r.LeftBehind, id)
 		}
 	}
-	slices.SortFunc(x.log.Samples, func(a, b lab.Sample) int { return cmp.Compare(a.To, b.To) })
+	slices.SortFunc(x.log.Samples, func(a, b scenario.Sample) int { return cmp.Compare(a.To, b.To) })
 	r.Fill(&x.log, &x.node)
 	if x.soak != nil {
 		r.Soak = x.log.Soaked(x.seed, x.played)

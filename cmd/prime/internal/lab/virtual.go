@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/lab"
+	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/sim"
 	"github.com/primebft/prime/transport/emulate/wan"
 	"github.com/primebft/prime/transport/overlay/hostile"
@@ -24,7 +24,7 @@ const (
 // virtual tries what the script leads to in virtual time: the same topology, replicas, load and trouble, with a
 // processor for every replica. All events have happened when the measured time begins, and a replica that is
 // started again is away all the time.
-func (c *Command) virtual(sizes group.Group, events []lab.Event) (*lab.SteadyReport, error) {
+func (c *Command) virtual(sizes group.Group, events []scenario.Event) (*scenario.SteadyReport, error) {
 	e := sim.PaperExperiment(sizes.N(), sizes.N())
 	e.Group, e.Payload = sizes, c.Payload
 	e.Every = time.Duration(float64(sizes.N()) / c.Rate * float64(time.Second))
@@ -50,18 +50,18 @@ func (c *Command) virtual(sizes group.Group, events []lab.Event) (*lab.SteadyRep
 		return nil, err
 	}
 	l := m.LatencyMS
-	return &lab.SteadyReport{Updates: uint64(m.ThroughputPerS*e.Measure.Seconds() + 0.5), MeanMS: l.Mean,
+	return &scenario.SteadyReport{Updates: uint64(m.ThroughputPerS*e.Measure.Seconds() + 0.5), MeanMS: l.Mean,
 		P50MS: l.P50,
 		P90MS: l.P90, P99MS: l.P99, P998MS: l.P998, MaxMS: l.Max}, nil
 }
 
 // inVirtual is what an event does there: replicas that are away, and a change of the network.
-func inVirtual(e *lab.Event) (absent []int, do func(*virtual.Network) error, err error) {
+func inVirtual(e *scenario.Event) (absent []int, do func(*virtual.Network) error, err error) {
 	nothing := func(*virtual.Network) error { return nil }
 	switch {
 	case len(e.Apart) > 0:
 		return nil, func(n *virtual.Network) error { return cutApart(n, e.Apart) }, nil
-	case e.Verb == lab.Attack && len(e.Nodes) > 0 && e.What != lab.NoAttack:
+	case e.Verb == scenario.Attack && len(e.Nodes) > 0 && e.What != scenario.NoAttack:
 		b, err := hostile.Parse(e.What, 1)
 		if err == nil && b.Sends != nil {
 			return nil, func(n *virtual.Network) error {
@@ -71,15 +71,15 @@ func inVirtual(e *lab.Event) (absent []int, do func(*virtual.Network) error, err
 				return nil
 			}, nil
 		}
-	case e.Verb == lab.Kill && len(e.Nodes) > 0:
+	case e.Verb == scenario.Kill && len(e.Nodes) > 0:
 		return nil, func(n *virtual.Network) error {
 			for _, id := range e.Nodes {
 				n.Stop(id)
 			}
 			return nil
 		}, nil
-	case (e.Verb == lab.Kill || e.Verb == lab.Restart) && !slices.ContainsFunc(e.Who,
-		func(t lab.Target) bool { return t.ID == 0 }):
+	case (e.Verb == scenario.Kill || e.Verb == scenario.Restart) && !slices.ContainsFunc(e.Who,
+		func(t scenario.Target) bool { return t.ID == 0 }):
 		for _, t := range e.Who {
 			absent = append(absent, t.ID)
 		}

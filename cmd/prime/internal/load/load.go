@@ -15,10 +15,10 @@ import (
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/bench"
-	"github.com/primebft/prime/internal/bench/stall"
-	"github.com/primebft/prime/internal/cluster"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Flags are the flags that prime demo and prime bench share.
@@ -43,7 +43,7 @@ type StorageFlag struct {
 }
 
 // Equip is for NewStage.
-func (f *StorageFlag) Equip(o *cluster.Options) { o.Node.Storage.Mode = config.StorageMode(f.Storage) }
+func (f *StorageFlag) Equip(o *procs.Options) { o.Node.Storage.Mode = config.StorageMode(f.Storage) }
 
 // Limits of what can be asked for.
 const (
@@ -92,7 +92,7 @@ func (f *Flags) Load(n int) bench.Load {
 }
 
 // Report begins the report about a cluster.
-func (f *Flags) Report(c *cluster.Cluster) bench.Report {
+func (f *Flags) Report(c *procs.Cluster) bench.Report {
 	return bench.Report{
 		Replicas: len(c.Config.Replicas), F: c.Config.F, K: c.Config.K, PayloadBytes: f.Payload, Clients: f.Clients,
 		Outstanding: f.Outstanding, Rate: f.Rate, Auth: c.Config.Auth, Storage: "none", WAN: f.WAN,
@@ -101,10 +101,10 @@ func (f *Flags) Report(c *cluster.Cluster) bench.Report {
 
 // Stage is a cluster of processes that exists for one command, with a watcher of stalls.
 type Stage struct {
-	Cluster  *cluster.Cluster
+	Cluster  *procs.Cluster
 	Detector *stall.Detector
-	remove   string             // folder that goes away at the end; "" if none does
-	Others   []*cluster.Replica // processes without which the cluster is not what it should be
+	remove   string           // folder that goes away at the end; "" if none does
+	Others   []*procs.Replica // processes without which the cluster is not what it should be
 }
 
 // ReadyLimit is how long the replicas of a stage may take to connect.
@@ -113,7 +113,7 @@ const ReadyLimit = 60 * time.Second
 // NewStage makes and starts a cluster in dir, or in a folder that is removed at the end. equip changes how, if it is
 // not nil.
 func NewStage(on *commandline.Invocation, dir string, sizes group.Group, f *Flags,
-	equip func(*cluster.Options)) (*Stage,
+	equip func(*procs.Options)) (*Stage,
 	error) {
 	node, wanArgs, err := f.WANSettings(sizes)
 	if err != nil {
@@ -130,7 +130,7 @@ func NewStage(on *commandline.Invocation, dir string, sizes group.Group, f *Flag
 		}
 		dir = filepath.Join(l.remove, "cluster")
 	}
-	o := cluster.Options{
+	o := procs.Options{
 		Command: []string{self, "--log-level", "warn"}, Dir: dir, Group: sizes, Auth: config.Auth(f.Auth), Node: node,
 		Proof: config.Proof(f.Proof), Shares: newcluster.Shares,
 		Limits: config.DefaultLimits(), RunArgs: func(int) []string { return wanArgs }, Ready: ReadyLimit,
@@ -138,7 +138,7 @@ func NewStage(on *commandline.Invocation, dir string, sizes group.Group, f *Flag
 	if equip != nil {
 		equip(&o)
 	}
-	if l.Cluster, err = cluster.Start(on.Context, o); err == nil {
+	if l.Cluster, err = procs.Start(on.Context, o); err == nil {
 		l.Detector, err = stall.Start(self, "stall-watch")
 	}
 	if err != nil {
@@ -155,7 +155,7 @@ func AttachStage(on *commandline.Invocation, dir string) (*Stage, error) {
 		return nil, err
 	}
 	l := &Stage{}
-	if l.Cluster, err = cluster.Attach(on.Context, dir); err != nil {
+	if l.Cluster, err = procs.Attach(on.Context, dir); err != nil {
 		return nil, err
 	}
 	if l.Detector, err = stall.Start(self, "stall-watch"); err != nil {
@@ -180,7 +180,7 @@ func (l *Stage) Close() {
 // Guard ends the context with an error when a replica ends that nobody has killed, and that is not excused.
 func (l *Stage) Guard(ctx context.Context, excused func(id int) bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	watch := func(r *cluster.Replica, excused func(id int) bool) {
+	watch := func(r *procs.Replica, excused func(id int) bool) {
 		r.Watch(ctx, func(words string) {
 			if excused == nil || !excused(r.ID) {
 				cancel(fmt.Errorf("%s ended by itself; the last that it said: %s", r.Name(), words))

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/primebft/prime/cmd/prime/internal/figures"
-	"github.com/primebft/prime/internal/bench"
+	"github.com/primebft/prime/internal/lab/bench"
 )
 
 // Picture is the live picture of the demo: progress, throughput, latency, who leads, who is down, how far each replica

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/bench"
+	"github.com/primebft/prime/internal/lab/bench"
 )
 
 // TestPicture: what the lines say.

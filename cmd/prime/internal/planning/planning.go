@@ -10,9 +10,9 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/model"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/ops/planner"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Command is prime model.
@@ -112,16 +112,16 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		return err
 	}
 	q := question{unknown: what, correct: float64(or(c.Probability, 0.95))}
-	s := model.System{
+	s := planner.System{
 		Strength: float64(or(c.Strength, 0.5)), PerDay: or(c.Rejuvenations, 1), Years: or(c.Lifetime, 30),
 	}
 	switch {
-	case s.PerDay != 0 && !(s.PerDay >= model.FewPerDay && s.PerDay <= model.MostPerDay):
+	case s.PerDay != 0 && !(s.PerDay >= planner.FewPerDay && s.PerDay <= planner.MostPerDay):
 		return commandline.UsageError(fmt.Errorf("--rejuvenations %g: give how many there are a day, up to %s, or 0 for none",
-			s.PerDay, figures.Thousands(model.MostPerDay)))
-	case !(s.Years >= model.LeastYears && s.Years <= model.MostYears):
+			s.PerDay, figures.Thousands(planner.MostPerDay)))
+	case !(s.Years >= planner.LeastYears && s.Years <= planner.MostYears):
 		return commandline.UsageError(fmt.Errorf("--lifetime %g: from %g to %s years are possible", s.Years,
-			model.LeastYears, figures.Thousands(model.MostYears)))
+			planner.LeastYears, figures.Thousands(planner.MostYears)))
 	}
 	if s.Group, err = commandline.Group(c.Replicas, c.F, c.K); err != nil {
 		return err
@@ -176,7 +176,7 @@ type question struct {
 }
 
 // answer completes a system.
-func (q question) answer(s model.System) (system, error) {
+func (q question) answer(s planner.System) (system, error) {
 	correct, fails := q.correct, 1-q.correct
 	var err error
 	switch q.unknown {
@@ -200,7 +200,7 @@ func (q question) answer(s model.System) (system, error) {
 }
 
 // hopeless says why there is no answer, and what to do.
-func (q question) hopeless(s model.System) string {
+func (q question) hopeless(s planner.System) string {
 	switch q.unknown {
 	case byStrength:
 		return "no replica is strong enough: give a lower --probability, a shorter --lifetime or a larger --f"

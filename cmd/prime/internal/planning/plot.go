@@ -3,15 +3,15 @@ package planning
 import (
 	"fmt"
 
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/model"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/ops/planner"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // draw draws the figures of the paper: how strong replicas have to be, over rejuvenations a day, in
 // groups without replicas to spare, and in groups with some. Where the user says how strong they are, the
 // answer is a dot.
-func draw(asked model.System, what unknown, answer *system, correct float64) *chart.Chart {
+func draw(asked planner.System, what unknown, answer *system, correct float64) *chart.Chart {
 	picture := &chart.Chart{
 		Title: fmt.Sprintf("Strength that replicas need for the system to stay correct for %s years "+
 			"with a probability of %g", amount(asked.Years), correct),

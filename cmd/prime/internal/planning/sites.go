@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/model"
+	"github.com/primebft/prime/internal/ops/planner"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // sitesReport is what prime model --sites --json prints.
@@ -42,7 +42,7 @@ type sitesCase struct {
 }
 
 // viewSites judges a layout.
-func viewSites(g group.Group, l model.Layout) sitesView {
+func viewSites(g group.Group, l planner.Layout) sitesView {
 	v := sitesView{
 		N: g.N(), F: g.F(), K: g.K(), Quorum: g.Quorum(), Sites: l,
 		ControlCentres: l.Controls(g), ClientSites: l.ClientSites(g),
@@ -56,7 +56,7 @@ func viewSites(g group.Group, l model.Layout) sitesView {
 		}
 		v.Replicas = append(v.Replicas, site)
 	}
-	for _, w := range model.Worsts() {
+	for _, w := range planner.Worsts() {
 		c := sitesCase{Site: w.Site, Survives: l.Survives(g, w)}
 		if w.Compromised {
 			c.Compromised = g.F()
@@ -82,7 +82,7 @@ func (c *Command) spread(on *commandline.Invocation) error {
 	report := sitesReport{Answer: viewSites(sizes, layout)}
 	for f := 1; f <= 3; f++ {
 		for sites := 3; sites <= 5; sites++ {
-			sizes, layout, err := model.ForSites(f, sites)
+			sizes, layout, err := planner.ForSites(f, sites)
 			if err != nil {
 				return err
 			}
@@ -96,7 +96,7 @@ func (c *Command) spread(on *commandline.Invocation) error {
 }
 
 // layout is the one that was asked for, or about.
-func (c *Command) layout() (group.Group, model.Layout, error) {
+func (c *Command) layout() (group.Group, planner.Layout, error) {
 	total := 0
 	for _, replicas := range c.Sites {
 		if replicas < 1 || replicas > group.MaxReplicas {
@@ -107,7 +107,7 @@ func (c *Command) layout() (group.Group, model.Layout, error) {
 	}
 	switch {
 	case len(c.Sites) > 1:
-		for _, g := range model.Groups(total) { // the smallest f has the most to spare
+		for _, g := range planner.Groups(total) { // the smallest f has the most to spare
 			if g.F() == or(c.F, max(1, g.F())) && g.K() == or(c.K, g.K()) {
 				return g, c.Sites, nil
 			}
@@ -115,7 +115,7 @@ func (c *Command) layout() (group.Group, model.Layout, error) {
 		return group.Group{}, nil, fmt.Errorf("--sites %s: %d replicas are no group with that f and k, "+
 			"since n is 3f+2k+1: add one, or give another --f", joined(c.Sites, ","), total)
 	case c.K == nil:
-		g, l, err := model.ForSites(or(c.F, 1), total)
+		g, l, err := planner.ForSites(or(c.F, 1), total)
 		if err != nil {
 			err = fmt.Errorf("--sites %d: %w", total, err)
 		}
@@ -129,7 +129,7 @@ func (c *Command) layout() (group.Group, model.Layout, error) {
 		return g, nil, fmt.Errorf("--sites %d: there are only %d replicas: give fewer sites, or a larger --k",
 			total, g.N())
 	}
-	return g, model.Spread(g, total), nil
+	return g, planner.Spread(g, total), nil
 }
 
 // joined is a list of numbers in a row.

@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/primebft/prime/cmd/prime/internal/figures"
-	"github.com/primebft/prime/internal/group"
-	"github.com/primebft/prime/internal/model"
+	"github.com/primebft/prime/internal/ops/planner"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Rates and strengths that tables and pictures have. The rates are those of the paper's figures.
@@ -70,11 +70,11 @@ func (c *Command) describe(w io.Writer, what unknown, a *system) error {
 type modelTable struct {
 	shows   unknown
 	columns []group.Group
-	rows    []model.System
+	rows    []planner.System
 	answers [][]system // of each row; those that there are not are left out
 }
 
-func (q question) table(s model.System) *modelTable {
+func (q question) table(s planner.System) *modelTable {
 	t := &modelTable{shows: q.unknown, columns: q.columns(s.Group)}
 	if q.unknown == byF || q.unknown == byK {
 		t.shows = byProbability
@@ -172,7 +172,7 @@ func (a *system) show(what unknown) string {
 	case byRejuvenations:
 		return amount(a.Rejuvenations)
 	case byLifetime:
-		if a.Lifetime >= model.MostYears {
+		if a.Lifetime >= planner.MostYears {
 			return amount(a.Lifetime) + "+"
 		}
 		return amount(a.Lifetime)

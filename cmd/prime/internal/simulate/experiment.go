@@ -14,8 +14,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/sim"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"text/tabwriter"
 
-	"github.com/primebft/prime/internal/chart"
-	"github.com/primebft/prime/internal/group"
+	"github.com/primebft/prime/internal/lab/chart"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/sim"
 )
 

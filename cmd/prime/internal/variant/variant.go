@@ -12,7 +12,7 @@ import (
 	"strconv"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/internal/variant"
+	"github.com/primebft/prime/internal/ops/variant"
 )
 
 // Command is prime variant.
@@ -177,8 +177,8 @@ func layout(on *commandline.Invocation, tree *variant.Tree, path string, seed ui
 		texts["main.seed"] = strconv.FormatUint(seed, 10)
 	}
 	if tree.Revision.Hash != "" {
-		texts["github.com/primebft/prime/internal/build.revision"] = tree.Revision.Hash
-		texts["github.com/primebft/prime/internal/build.modified"] = strconv.FormatBool(tree.Revision.Modified)
+		texts["github.com/primebft/prime/internal/sys/build.revision"] = tree.Revision.Hash
+		texts["github.com/primebft/prime/internal/sys/build.modified"] = strconv.FormatBool(tree.Revision.Modified)
 	}
 	if err := tree.Build(on.Context, path, seed, texts); err != nil {
 		return variant.Layout{}, commandline.Cause(on.Context, err)

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// tool skips the test if a program is missing.
+func tool(t *testing.T, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			t.Skip(name + " is not installed")
+		}
+	}
+}
+
+func must(t *testing.T, args ...string) string {
+	t.Helper()
+	text, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, text)
+	}
+	return string(text)
+}
+
+// TestRPM: the package for Red Hat's systems has the same as Debian's, as rpm reads it.
+func TestRPM(t *testing.T) {
+	path := made(t, "prime-*.x86_64.rpm")
+	tool(t, "rpm", "rpm2cpio", "cpio")
+	must(t, "rpm", "--checksig", "--nosignature", path)
+	listed := strings.Fields(must(t, "rpm", "-qlp", path))
+	for _, want := range []string{"/usr/bin/prime", "/usr/lib/systemd/system/prime@.service",
+		"/usr/share/man/man1/prime-run.1", "/usr/share/zsh/site-functions/_prime", "/usr/share/doc/prime/LICENSE",
+		"/usr/share/doc/prime/LICENSES.libraries", "/usr/share/doc/prime/docs/pictures/replica.svg"} {
+		if !slices.Contains(listed, want) {
+			t.Errorf("the package lacks %s", want)
+		}
+	}
+	if slices.ContainsFunc(listed, func(f string) bool { return strings.HasPrefix(f, "/var/") }) {
+		t.Error("the package owns something below /var, and removing it would remove that")
+	}
+	dir := t.TempDir()
+	must(t, "sh", "-c", `cd "$1" && rpm2cpio "$2" | cpio -idm --quiet`, "sh", dir, path)
+	if runtime.GOARCH == "amd64" {
+		sayVersion(t, exec.Command(filepath.Join(dir, "usr/bin/prime"), "version", "--json"), path)
+	}
+}
+
+// sayVersion checks that a program says the version that its package's name has.
+func sayVersion(t *testing.T, c *exec.Cmd, path string) {
+	t.Helper()
+	text, err := c.Output()
+	var said struct{ Version string }
+	if err := json.Unmarshal(text, &said); err != nil {
+		t.Error(err)
+	}
+	if err != nil || !strings.Contains(filepath.Base(path), "-"+said.Version+"-") {
+		t.Errorf("%s has version %q, %v", path, said.Version, err)
+	}
+}
+
+// TestImages: the tools of containers take the images, and the program in them runs as nobody that the machine knows.
+func TestImages(t *testing.T) {
+	for _, arch := range []string{"amd64", "arm64"} {
+		path := made(t, "prime-*-image-"+arch+".tar")
+		tool(t, "skopeo", "umoci")
+		for _, format := range []string{"oci-archive:", "docker-archive:"} {
+			var image struct{ Architecture, Os string }
+			if err := json.Unmarshal([]byte(must(t, "skopeo", "inspect", format+path)), &image); err != nil ||
+				image.Architecture != arch || image.Os != "linux" {
+				t.Errorf("%s%s is %+v, %v", format, path, image, err)
+			}
+		}
+		dir := t.TempDir()
+		must(t, "skopeo", "copy", "-q", "oci-archive:"+path, "oci:"+dir+"/image:x")
+		rootless := []string{"--rootless"}
+		if os.Getuid() == 0 {
+			rootless = nil
+		}
+		must(t, slices.Concat([]string{"umoci", "unpack", "--image", dir + "/image:x"}, rootless, []string{dir + "/made"})...)
+		text, err := os.ReadFile(dir + "/made/config.json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var config struct {
+			Process struct {
+				User struct{ UID, GID uint32 }
+				Args []string
+			}
+		}
+		if err := json.Unmarshal(text, &config); err != nil {
+			t.Fatal(err)
+		}
+		p := config.Process
+		if p.User.UID == 0 || strings.Join(p.Args, " ") != "/usr/bin/prime run --dir /var/lib/prime" {
+			t.Errorf("the container runs %+v", p)
+		}
+		if arch != runtime.GOARCH || os.Getuid() != 0 {
+			continue
+		}
+		inside := func(args ...string) *exec.Cmd {
+			c := exec.CommandContext(t.Context(), p.Args[0], args...)
+			c.Dir, c.Env = "/", []string{"PATH=/usr/bin"}
+			c.SysProcAttr = &syscall.SysProcAttr{Chroot: dir + "/made/rootfs",
+				Credential: &syscall.Credential{Uid: p.User.UID, Gid: p.User.GID}}
+			return c
+		}
+		sayVersion(t, inside("version", "--json"), path)
+		if text, err := inside("init", "--f", "0", "--dir", "/var/lib/prime/c").CombinedOutput(); err != nil {
+			t.Errorf("the container's user cannot write to its volume: %v\n%s", err, text)
+		}
+	}
+}
+
+// TestUnit: the service sees little of its machine, as systemd itself judges.
+func TestUnit(t *testing.T) {
+	tool(t, "systemd-analyze")
+	text := must(t, "systemd-analyze", "security", "--offline=yes", "--no-pager", "files/prime@.service")
+	level := regexp.MustCompile(`Overall exposure level for \S+ (\d+\.\d+)`).FindStringSubmatch(text)
+	if level == nil {
+		t.Fatalf("systemd-analyze says\n%s", text)
+	}
+	if exposure, err := strconv.ParseFloat(level[1], 64); err != nil || exposure >= 3 {
+		t.Errorf("the service is exposed: %s, and it has to be below 3\n%s", level[1], text)
+	}
+}
+
+// TestSameBytes: another clone in another folder, with a tag, gives the same files.
+func TestSameBytes(t *testing.T) {
+	sums := made(t, "SHA256SUMS")
+	if changes := must(t, "git", "status", "--porcelain"); changes != "" {
+		t.Skipf("the clone has changes, which another does not have:\n%s", changes)
+	}
+	other := filepath.Join(t.TempDir(), "clone")
+	must(t, "git", "clone", "-q", "../..", other)
+	must(t, "git", "-C", other, "-c", "user.name=test", "-c", "user.email=test@example.org",
+		"tag", "-a", "-m", "a tag", "v1.2.3")
+	var systems []string
+	programs, err := os.ReadDir(filepath.Join(filepath.Dir(sums), "programs"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range programs {
+		systems = append(systems, p.Name())
+	}
+	if testing.Short() {
+		systems = []string{"linux-amd64"}
+	}
+	must(t, "make", "-C", other, "dist", "SYSTEMS="+strings.Join(systems, " "))
+	first, err := os.ReadFile(sums)
+	if err != nil {
+		t.Fatal(err)
+	}
+	second, err := os.ReadFile(filepath.Join(other, "dist", "SHA256SUMS"))
+	want, got := slices.Collect(strings.Lines(string(first))), slices.Collect(strings.Lines(string(second)))
+	if testing.Short() {
+		want = slices.DeleteFunc(want, func(line string) bool { return !slices.Contains(got, line) })
+	}
+	if err != nil || len(got) == 0 || !slices.Equal(got, want) {
+		t.Errorf("the same revision gave\n%s\nand\n%s%v", first, second, err)
+	}
+}

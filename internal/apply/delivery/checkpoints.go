@@ -1,0 +1,73 @@
+package delivery
+
+import (
+	"io"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/state/transfer"
+)
+
+// Checkpoints is what delivery needs of the replica's checkpoints. None of its methods waits for a disk or for peers, but for After.
+type Checkpoints interface {
+	// Make makes the checkpoint that is due, with the application's snapshot, which it releases; nil if there is none.
+	Make(d *Due, s app.Snapshot)
+	// Sketch writes the state ahead of a checkpoint, which it never is itself, and releases the snapshot; nil if there is
+	// none.
+	Sketch(d *Due, s app.Snapshot)
+	// Miss says that the application has no snapshot for the checkpoint that is due.
+	Miss(d *Due)
+	// After is the checkpoint of an ordinal that the core has jumped to.
+	After(ordinal uint64) (*Checkpoint, error)
+	// Await says whether the application awaits the state of a checkpoint. Meanwhile news has a token when Awaited may have changed.
+	Await(is bool) (news <-chan struct{})
+	// Awaited is the newest stable checkpoint, and the newest that has come since Await; nil if none has.
+	Awaited() (newest transfer.Target, here *Checkpoint)
+	// Fetch gets a checkpoint from others, or from the store.
+	Fetch(t transfer.Target)
+	// Lend keeps a checkpoint for the application until that has read it.
+	Lend(c *Checkpoint)
+}
+
+// Due is a checkpoint that is to be made after an ordinal: what the replica itself knows there, beside the application.
+type Due struct {
+	State     *effect.State
+	Delivered uint64   // records up to there
+	Digest    [32]byte // of the stream up to there
+	Records   uint32   // of the ordinal itself
+	// Content says what follows the head of the checkpoint. The Deliverer sets it before Make and Sketch.
+	Content Content
+	// Worked says that the application has executed something since it went on from a checkpoint, so that its snapshot
+	// shows whether it computes what the others do.
+	Worked bool
+	// Sketch says that nobody has to have the same state: it is written ahead, at any time.
+	Sketch bool
+}
+
+// At is the last record before the checkpoint.
+func (d *Due) At() app.Position { return app.Position{Ordinal: d.State.Ordinal, Index: d.Records} }
+
+// Checkpoint is one that is here, so that a replica, or its application, can go on after it.
+type Checkpoint struct {
+	Due  *Due
+	Open func() (io.ReadCloser, error) // the data that Due.Content describes; nil if there is none
+	// Wrong says that the snapshot, which was made here, is not to be restored: f+1 others have another one.
+	Wrong bool
+}
+
+// jump is what the application has to follow: where the stream goes on although what was before was not delivered.
+type jump struct {
+	at      app.Position
+	open    func() (io.ReadCloser, error) // a snapshot or history as of it; nil if there is none
+	content Content                       // of open, as far as the head says
+	sum     [32]byte                      // digest of the stream up to it
+}
+
+// jump is what an application that goes on after c has to follow.
+func (c *Checkpoint) jump() *jump {
+	content := c.Due.Content
+	if content == Unlabelled && c.Due.State.Begins == 0 { // only the last checkpoint of an epoch can have a history
+		content = Snapshot
+	}
+	return &jump{c.Due.At(), c.Open, content, c.Due.Digest}
+}

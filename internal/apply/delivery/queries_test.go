@@ -1,0 +1,242 @@
+package delivery
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/rpc/appsocket"
+)
+
+var _ askable = (*appsocket.Server)(nil)
+
+// room is queries that never time out, and what became of those that ended without the application.
+type room struct {
+	*queries
+	ended []string
+}
+
+func newRoom(t *testing.T) *room {
+	r := &room{queries: newQueries(&ManualClock{})}
+	r.patience = time.Hour
+	t.Cleanup(r.close)
+	return r
+}
+
+func (r *room) ask(key byte, from uint64, payload []byte) {
+	r.add(Query{Key: [32]byte{key}, From: from, Payload: payload, Then: func(a Answer) {
+		if a.Outcome == Crowded {
+			r.ended = append(r.ended, fmt.Sprint(key, "@", from))
+		}
+	}})
+}
+
+// TestQueriesOfOneKey: at the limit of a key, its query for the farthest ordinal gives way, and nobody else's.
+func TestQueriesOfOneKey(t *testing.T) {
+	t.Parallel()
+	r := newRoom(t)
+	r.ask(2, 999, nil)
+	r.ask(1, 500, nil)
+	for range keyQueryBytes/queryCost - 1 {
+		r.ask(1, 5, nil)
+	}
+	if len(r.ended) != 0 {
+		t.Fatalf("%v gave way before the limit", r.ended)
+	}
+	r.ask(1, 6, nil)
+	r.ask(1, 7, nil)
+	if !slices.Equal(r.ended, []string{"1@500", "1@7"}) || r.bytes != keyQueryBytes+queryCost {
+		t.Errorf("%v gave way, %d bytes wait", r.ended, r.bytes)
+	}
+}
+
+// TestQueriesOfAllKeys: at the limit of all, a key that has most gives way to one that has little.
+func TestQueriesOfAllKeys(t *testing.T) {
+	t.Parallel()
+	r, half := newRoom(t), make([]byte, keyQueryBytes/2-queryCost)
+	for i := range 2 * allQueryBytes / keyQueryBytes {
+		r.ask(byte(1+i/2), 5, half)
+	}
+	r.ask(200, 9, nil)
+	if !slices.Equal(r.ended, []string{"1@5"}) || r.bytes > allQueryBytes {
+		t.Errorf("%v gave way, %d bytes wait", r.ended, r.bytes)
+	}
+	for r.next(9) != nil {
+	}
+	if r.bytes != 0 || len(r.lines) != 0 || len(r.turns) != 0 {
+		t.Errorf("%d bytes and %d keys are left", r.bytes, len(r.lines))
+	}
+}
+
+// TestQueriesTakeTurns: keys have one query answered each, and one that has to wait holds up nothing.
+func TestQueriesTakeTurns(t *testing.T) {
+	t.Parallel()
+	r := newRoom(t)
+	r.ask(1, 9, []byte("later"))
+	for _, payload := range []string{"a1", "a2", "a3", "b1", "c1", "c2"} {
+		r.ask(payload[0]-'a'+1, 5, []byte(payload))
+	}
+	var order []string
+	for q := r.next(5); q != nil; q = r.next(5) {
+		order = append(order, string(q.Payload))
+	}
+	if got := strings.Join(order, " "); got != "a1 b1 c1 a2 c2 a3" {
+		t.Error(got)
+	}
+}
+
+// gauge is an application whose state is its last ordinal and its version.
+type gauge struct {
+	last    uint64
+	version string
+	asked   func() // at each query; may be nil
+}
+
+func (g *gauge) Deliver(batch []app.Record) [][]byte {
+	g.last = batch[len(batch)-1].Ordinal
+	return make([][]byte, len(batch))
+}
+
+func (g *gauge) NewestVersion() int { return 2 }
+
+func (g *gauge) Version(version int, from uint64) error {
+	g.version = fmt.Sprint(version, " from ", from)
+	return nil
+}
+
+func (g *gauge) Query(payload []byte) ([]byte, bool) {
+	if g.asked != nil {
+		g.asked()
+	}
+	switch string(payload) {
+	case "last":
+		return fmt.Append(nil, g.last), true
+	case "version":
+		return []byte(g.version), true
+	case "panic":
+		panic("a mistake")
+	}
+	return nil, false
+}
+
+func querying(a app.Application) *Deliverer {
+	d := New(Options{
+		App: a, Self: 1, Epoch: 1, Running: 1, Version: 2, Records: NewRecords(1, 1, 1<<20, 1<<20),
+		Replies: reply.New(1 << 20), Progress: func() {}, Asks: anybody, Log: slog.New(slog.DiscardHandler),
+	})
+	d.queries.patience = time.Hour
+	return d
+}
+
+// running runs Deliver until stop is called or the test ends.
+func running(t *testing.T, d *Deliverer) (stop func()) {
+	end := make(chan struct{})
+	go d.Deliver(end)
+	stop = func() {
+		if !ended(end) {
+			close(end)
+		}
+		<-d.Ended()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+// put asks a query, whose answer comes in words.
+func put(d *Deliverer, from uint64, payload string) <-chan string {
+	said := make(chan string, 1)
+	d.Query(Query{From: from, Payload: []byte(payload), Then: func(a Answer) {
+		names := []string{"answered", "no query", "not yet", "crowded", "no querier"}
+		said <- fmt.Sprintf("%s %q as of %d", names[a.Outcome], a.Result, a.AsOf)
+	}})
+	return said
+}
+
+func wantAnswer(t *testing.T, said <-chan string, want string) {
+	t.Helper()
+	if got := <-said; got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+// TestQueriesWaitForTheirOrdinal: and the application knows its version by then, and outlives a panic.
+func TestQueriesWaitForTheirOrdinal(t *testing.T) {
+	t.Parallel()
+	d := querying(&gauge{})
+	stop := running(t, d)
+	second, never := put(d, 2, "last"), put(d, 9, "last")
+	wantAnswer(t, put(d, 0, "version"), `answered "2 from 1" as of 0`)
+	d.o.Records.append(delivery(1, 1, 1))
+	wantAnswer(t, put(d, 1, "last"), `answered "1" as of 1`)
+	wantAnswer(t, put(d, 0, "set"), `no query "" as of 1`)
+	wantAnswer(t, put(d, 0, "panic"), `no query "" as of 1`)
+	d.o.Records.append(delivery(2, 0, 0))
+	wantAnswer(t, second, `answered "2" as of 2`)
+	stop()
+	wantAnswer(t, never, `not yet "" as of 0`)
+	wantAnswer(t, put(d, 0, "last"), `not yet "" as of 0`)
+	wantAnswer(t, put(querying(app.Func(nil)), 0, "last"), `no querier "" as of 0`)
+}
+
+// TestQueriesExpire: a query ends although nobody takes it, as when the application hangs.
+func TestQueriesExpire(t *testing.T) {
+	t.Parallel()
+	d := querying(&gauge{})
+	d.queries.patience = 0
+	wantAnswer(t, put(d, 0, "last"), `not yet "" as of 0`)
+	if d.queries.any() {
+		t.Error("it still waits")
+	}
+}
+
+// TestQueriesStarveNoRecords: however many queries wait, a record waits for one turn of them.
+func TestQueriesStarveNoRecords(t *testing.T) {
+	t.Parallel()
+	g, before := &gauge{}, 0
+	d := querying(g)
+	g.asked = func() {
+		if g.last == 0 {
+			if before++; before == 1 {
+				d.o.Records.append(delivery(1, 1, 1))
+			}
+		}
+	}
+	var last <-chan string
+	for range 3 * turnQueries {
+		last = put(d, 0, "last")
+	}
+	running(t, d)
+	wantAnswer(t, last, `answered "1" as of 1`)
+	if before > turnQueries {
+		t.Errorf("%d queries came before the record", before)
+	}
+}
+
+// TestQueriesOnlyOfWhoFollows: an application is not asked whose state is not that of the ordinal which it has taken.
+func TestQueriesOnlyOfWhoFollows(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*backlog){
+		"behind":         func(b *backlog) { b.state = Behind },
+		"waiting":        func(b *backlog) { b.state = Waiting },
+		"lacking":        func(b *backlog) { b.state = Lacking },
+		"before a jump":  func(b *backlog) { b.taken, b.next = 7, &jump{} },
+		"started again":  func(b *backlog) { b.again = true },
+		"earlier epochs": func(b *backlog) { b.early = true },
+	} {
+		d := querying(&gauge{asked: func() { t.Errorf("%s: it is asked", name) }})
+		put(d, 0, "last")
+		change(&d.o.Records.backlog)
+		if _, err := d.answer(); err != nil {
+			t.Error(err)
+		}
+		if d.o.Records.backlog.state != Following { // nobody waits for it
+			wantAnswer(t, put(d, 0, "last"), `not yet "" as of 0`)
+		}
+		d.queries.close()
+	}
+}

@@ -1,0 +1,54 @@
+package delivery
+
+import (
+	"context"
+
+	"github.com/primebft/prime/internal/apply/follower"
+)
+
+// What readers need of the stream and of the application (docs/adr/0049-followers.md).
+
+// Digests returns those of the ordinals from the given one on, at most as many as one answer has, and waits until there
+// is one. Errors are those of Next.
+func (r *Records) Digests(ctx context.Context, from uint64) ([]follower.Digest, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.await(ctx, from); err != nil {
+		return nil, err
+	}
+	held := r.entries[r.head+int(from-r.oldest()):]
+	digests := make([]follower.Digest, min(len(held), follower.MostDigests))
+	for i := range digests {
+		digests[i] = held[i].digest
+	}
+	return digests, nil
+}
+
+// KeepFrom keeps the records after a stable checkpoint for followers that begin with it, as long as all that is held
+// takes no more than so many bytes. 0 bytes: nothing is kept for them.
+func (r *Records) KeepFrom(checkpoint uint64, bytes int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.followed = followed{checkpoint, bytes}
+}
+
+// followed is what is kept for followers.
+type followed struct {
+	after uint64
+	bytes int
+}
+
+func (f followed) needs(ordinal uint64, held int) bool { return ordinal > f.after && held <= f.bytes }
+
+// Applied is the last ordinal whose effect the application's state has, and when that may have changed. It is 0 while
+// the application has no state that can be read.
+func (d *Deliverer) Applied() (ordinal uint64, change <-chan struct{}) {
+	r := d.o.Records
+	r.mu.Lock()
+	b, change := r.backlog, r.change()
+	r.mu.Unlock()
+	if b.state != Following || b.next != nil || b.jumping || b.again || d.calls.lost() {
+		return 0, change
+	}
+	return b.taken, change
+}

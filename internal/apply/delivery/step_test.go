@@ -1,0 +1,217 @@
+package delivery
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/state/transfer"
+)
+
+// nextForApp waits for the application's next turn; false if there is none or stop is closed.
+func (r *Records) nextForApp(stop <-chan struct{}, t *turn) bool {
+	for {
+		step, change := r.poll(t)
+		if step != Idle {
+			return step == Advanced
+		}
+		select {
+		case <-change:
+		case <-stop:
+			return false
+		}
+	}
+}
+
+// stepper drives a Deliverer on one goroutine, and is its Checkpoints.
+type stepper struct {
+	*Deliverer
+	clock    ManualClock
+	executed []effect.Delivery
+	made     map[uint64]*Checkpoint
+	newest   transfer.Target
+	here     *Checkpoint
+	fetches  int
+}
+
+func newStepper(a app.Application, edit func(*Options)) *stepper {
+	s := &stepper{made: map[uint64]*Checkpoint{}}
+	o := Options{
+		App: a, Self: 1, Epoch: 1, Running: 1, Records: NewRecords(1, 1, 1000, 1000), Replies: reply.New(1 << 20),
+		Checkpoints: s, Clock: &s.clock, Log: slog.New(slog.DiscardHandler), Asks: anybody,
+		Progress: func() {}, Missed: func(uint64) {}, Replaying: func() bool { return false },
+		Take: func(spare []effect.Delivery) (all []effect.Delivery) {
+			all, s.executed = s.executed, spare[:0]
+			return all
+		},
+	}
+	if edit != nil {
+		edit(&o)
+	}
+	s.Deliverer = New(o)
+	return s
+}
+
+// execute records ordinals with one update each.
+func (s *stepper) execute(from, to uint64) {
+	for o := from; o <= to; o++ {
+		s.executed = append(s.executed, *delivery(o, 1, 100))
+	}
+	s.RecordStep()
+}
+
+// settle steps until there is nothing to do.
+func (s *stepper) settle() {
+	for s.RecordStep() == Advanced || s.DeliverStep() == Advanced {
+	}
+}
+
+func (s *stepper) Make(d *Due, taken app.Snapshot) {
+	c := &Checkpoint{Due: d}
+	if taken != nil {
+		var b bytes.Buffer
+		if _, err := taken.WriteTo(&b); err != nil {
+			panic(err)
+		}
+		taken.Release()
+		c.Open = opener(b.Bytes())
+	}
+	s.made[d.State.Ordinal] = c
+}
+
+func opener(b []byte) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b)), nil }
+}
+
+func (s *stepper) Sketch(*Due, app.Snapshot)                 {}
+func (s *stepper) Miss(*Due)                                 {}
+func (s *stepper) After(ordinal uint64) (*Checkpoint, error) { return s.made[ordinal], nil }
+func (s *stepper) Await(bool) <-chan struct{}                { return nil }
+func (s *stepper) Awaited() (transfer.Target, *Checkpoint)   { return s.newest, s.here }
+func (s *stepper) Fetch(transfer.Target)                     { s.fetches++ }
+func (s *stepper) Lend(*Checkpoint)                          {}
+
+// savedGauge is a gauge with snapshots.
+type savedGauge struct{ gauge }
+
+func (g *savedGauge) Snapshot() (app.Snapshot, error) { return app.Bytes(fmt.Append(nil, g.last)), nil }
+
+func (g *savedGauge) Restore(from io.Reader) error {
+	_, err := fmt.Fscan(from, &g.last)
+	return err
+}
+
+// TestSteppedRecovery: on one goroutine and in virtual time, a slow application requests a checkpoint, repeats the
+// request, installs it, and answers queries; a query that cannot be answered times out.
+func TestSteppedRecovery(t *testing.T) {
+	t.Parallel()
+	g := &savedGauge{}
+	s := newStepper(g, nil)
+	s.execute(1, 200)
+	s.newest.Ordinal = 200
+	if s.settle(); s.Standing().State != Waiting || s.fetches != 1 {
+		t.Fatalf("%+v after %d requests", s.Standing(), s.fetches)
+	}
+	for i, now := range []time.Duration{askAgain - 1, askAgain} {
+		s.clock.Advance(now)
+		if s.settle(); s.fetches != i+1 {
+			t.Fatalf("%d requests at %v, want %d", s.fetches, now, i+1)
+		}
+	}
+	s.here = &Checkpoint{Due: &Due{State: &effect.State{Ordinal: 200}, Records: 1}, Open: opener([]byte("200"))}
+	s.execute(201, 201)
+	s.settle()
+	now, never := put(s.Deliverer, 201, "last"), put(s.Deliverer, 999, "last")
+	s.settle()
+	wantAnswer(t, now, `answered "201" as of 201`)
+	if len(never) > 0 {
+		t.Fatal("the query ended before its timeout")
+	}
+	s.clock.Advance(s.clock.Now() + queryPatience)
+	wantAnswer(t, never, `not yet "" as of 0`)
+	s.o.Records.Close()
+	if step := s.DeliverStep(); step != Finished {
+		t.Errorf("step %d on a closed stream", step)
+	}
+	s.End()
+}
+
+// TestSteppedHistory: an application without snapshots gets its state from a history that was never in a file.
+func TestSteppedHistory(t *testing.T) {
+	t.Parallel()
+	first := newStepper(&gauge{}, func(o *Options) { o.History = history.InMemory(0) })
+	first.execute(1, 2)
+	cut := delivery(3, 1, 100)
+	cut.State = &effect.State{Ordinal: 3, Begins: 2}
+	first.executed = append(first.executed, *cut)
+	first.settle()
+
+	var given []uint64
+	second := newStepper(app.Func(func(r app.Record) []byte {
+		given = append(given, r.Ordinal)
+		return nil
+	}), func(o *Options) { o.History, o.Later, o.Running = history.InMemory(0), true, 2 })
+	second.made = first.made
+	second.executed = append(second.executed, effect.Delivery{Ordinal: 3, Jump: cut.State})
+	second.execute(4, 4)
+	if second.settle(); !slices.Equal(given, []uint64{1, 2, 3, 4}) {
+		t.Errorf("the application got ordinals %v", given)
+	}
+}
+
+// leaving is the Checkpoints of a replica that leaves its epoch while it fetches a damaged checkpoint again.
+type leaving struct {
+	*stepper
+	stop chan struct{}
+}
+
+func (l leaving) After(uint64) (*Checkpoint, error) {
+	close(l.stop)
+	return nil, context.Canceled
+}
+
+// TestEpochEndsDuringAFetch: an application whose history could not be read before the epoch ended has not failed. It
+// gets all records from the checkpoint that begins the next epoch, and none before that is here.
+func TestEpochEndsDuringAFetch(t *testing.T) {
+	t.Parallel()
+	peer := newStepper(&gauge{}, func(o *Options) { o.History = history.InMemory(0) })
+	peer.execute(1, 3)
+	cut := delivery(4, 1, 100)
+	cut.State = &effect.State{Ordinal: 4, Begins: 3}
+	peer.executed = append(peer.executed, *cut)
+	peer.settle()
+
+	var given []uint64
+	s := newStepper(app.Func(func(r app.Record) []byte {
+		given = append(given, r.Ordinal)
+		return nil
+	}), func(o *Options) { o.History, o.Later, o.Running = history.InMemory(0), true, 2 })
+	damaged := &Due{State: &effect.State{Ordinal: 2}, Records: 1, Content: History}
+	s.made[2] = &Checkpoint{Due: damaged, Open: func() (io.ReadCloser, error) { return nil, io.ErrUnexpectedEOF }}
+	s.executed = append(s.executed, effect.Delivery{Ordinal: 2, Jump: damaged.State})
+	s.execute(3, 4)
+	next, stop := s.o, make(chan struct{})
+	s.o.Checkpoints = leaving{s, stop}
+	s.Deliver(stop)
+
+	next.History, next.Running = history.InMemory(0), 3
+	s.Deliverer = s.Succeed(next)
+	if s.settle(); len(given) > 0 {
+		t.Fatalf("without its history the application got ordinals %v", given)
+	}
+	s.made = peer.made
+	s.executed = append(s.executed, effect.Delivery{Ordinal: 4, Jump: cut.State})
+	s.execute(5, 5)
+	if s.settle(); !slices.Equal(given, []uint64{1, 2, 3, 4, 5}) {
+		t.Errorf("the application got ordinals %v; %+v", given, s.Standing())
+	}
+}

@@ -1,0 +1,173 @@
+package follower
+
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// mostHeld is how many bytes of records wait for the application before no more are asked for.
+const mostHeld = 16 << 20
+
+// A sender may owe a certified ordinal for a time that doubles whenever one is replaced for that, between these two.
+// It shrinks only when an ordinal has come, so that it grows until the largest does: by a sixty-fourth, or see wasSlow.
+const (
+	leastPatience = 20 * time.Millisecond
+	mostPatience  = 10 * time.Second
+)
+
+// slowAnswer is a time after which the next sender takes over although this one was in time. Patience shrinks slowly
+// after a pause of the network, and a liar could use all of it for minutes; see wasSlow.
+const slowAnswer = 250 * time.Millisecond
+
+// sender is the replica that is asked for records.
+type sender struct {
+	id     group.ID // 0: there was none yet
+	number uint64   // of the open question; 0: there is none
+	spent  bool     // the next one takes over
+	last   uint64   // after this ordinal it does, because this one was slow; 0: it was not
+	askAt  clock.Instant
+	liars  group.Set
+	slow   group.Set // the senders that were slow since one has brought an ordinal quickly
+
+	patience time.Duration
+	owes     uint64        // what was certified when its time began; 0: nothing
+	since    clock.Instant // when that was
+	had      uint64        // the last ordinal that was verified then
+	sent     uint64        // bytes since then
+	longest  time.Duration // of its slow answers
+}
+
+// dropUnverified drops the records that nobody has vouched for, so that the next sender is blamed only for its own.
+func (t *stream) dropUnverified() {
+	clear(t.held[t.verified:])
+	t.held, t.partial, t.chain.Sum, t.bytes = t.held[:t.verified], ordinal{}, t.sum, 0
+	for i := range t.held {
+		t.chain.Sum, t.bytes = t.held[i].digest.Sum, t.bytes+t.held[i].digest.Bytes
+	}
+	t.sender.number, t.sender.owes = 0, 0
+}
+
+// lied gives up a sender for the rest of the epoch.
+func (t *stream) lied() {
+	t.sender.liars, t.sender.spent = t.sender.liars.With(t.sender.id), true
+	t.dropUnverified()
+}
+
+// askRecords asks the sender for the next records, or the next sender.
+func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
+	t, from := &s.stream, &s.stream.sender
+	if from.owes != 0 && now >= from.since.Add(from.patience) {
+		from.spent, from.patience = true, min(2*from.patience, mostPatience)
+	}
+	if (from.spent || from.id == 0 || !s.connected.Has(from.id)) && !s.nextSender() {
+		return clock.Never
+	}
+	if t.bytes >= mostHeld && t.verified > 0 {
+		from.owes = 0
+		return clock.Never
+	}
+	if now < from.askAt {
+		return from.askAt
+	}
+	// One answer beyond what is certified is all that a liar can make the follower hold.
+	if from.number == 0 && t.verified == len(t.held) && (len(t.partial.records) == 0 || t.verified < len(t.certified)) {
+		from.number = s.ask(group.SetOf(from.id), Question{Topic: Records, Ordinal: t.taken + uint64(len(t.held)) + 1,
+			Index: uint32(len(t.partial.records)) + 1})
+	}
+	if t.verified >= len(t.certified) {
+		return clock.Never
+	}
+	if from.owes == 0 {
+		from.owes, from.since, from.had, from.sent = t.top(), now, t.verifiedTo(), 0
+	}
+	return from.since.Add(from.patience)
+}
+
+// nextSender lets the next replica send that is connected and has not lied; false if there is none.
+func (s *State) nextSender() bool {
+	t, n := &s.stream, s.group.N()
+	t.dropUnverified()
+	for k := range n {
+		id := group.FromIndex((int(t.sender.id) + k) % n)
+		if s.connected.Has(id) && !t.sender.liars.Has(id) {
+			t.sender.id, t.sender.spent, t.sender.last, t.sender.longest = id, false, 0, 0
+			return true
+		}
+	}
+	return false
+}
+
+func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
+	from := &t.sender
+	if id != from.id || from.number == 0 || a.Number != from.number {
+		return
+	}
+	if from.number = 0; len(a.Records) == 0 {
+		if t.forgetful.Has(id) { // all may have had their turn
+			from.askAt = now.Add(leastPatience)
+		}
+		t.forgetful, from.spent = t.forgetful.With(id), true
+		return
+	}
+	t.forgetful = t.forgetful.Without(id)
+	had, slow := t.verified, from.owes != 0 && now >= from.since.Add(slowAnswer)
+	if slow {
+		t.wasSlow(now.Sub(from.since))
+	}
+	p := &t.partial
+	for i := range a.Records {
+		r := &a.Records[i]
+		t.chain.Add(*r)
+		size := Size(a.Records[i : i+1])
+		p.records, p.digest.Bytes, from.sent = append(p.records, *r), p.digest.Bytes+size, from.sent+size
+		if r.Index == r.Total {
+			p.digest.Sum = t.chain.Sum
+			t.held, t.bytes, *p = append(t.held, *p), t.bytes+p.digest.Bytes, ordinal{}
+		}
+	}
+	if t.verify(); from.last != 0 && t.verifiedTo() >= from.last {
+		from.spent, from.patience = true, min(from.patience, max(from.patience/2, 2*from.longest))
+	} else if !slow && t.verified > had {
+		from.slow = 0
+	}
+}
+
+// wasSlow lets the next sender take over: at once, unless all others have had a turn since this one was slow. Then the
+// links are, and it may end its ordinal, for which every sender would need several slow answers.
+//
+// On such links a silent replica has a turn after every few answers, and doubles the patience each time. So a slow
+// sender that has brought an ordinal takes the patience back, towards twice its longest answer.
+func (t *stream) wasSlow(took time.Duration) {
+	from := &t.sender
+	if from.longest = max(from.longest, took); from.last == 0 {
+		from.spent = from.spent || !from.slow.Has(from.id)
+		from.slow, from.last = from.slow.With(from.id), t.verifiedTo()+1
+	}
+}
+
+// verify compares the records that are here with what is certified.
+func (t *stream) verify() {
+	for ; t.verified < min(len(t.held), len(t.certified)); t.verified++ {
+		if t.held[t.verified].digest != t.certified[t.verified] {
+			t.lied()
+			return
+		}
+		if t.verified+1 == len(t.certified) { // not before: a liar could give a record now and then
+			t.forgetful = 0
+		}
+	}
+	if next := len(t.held); next < len(t.certified) && t.partial.digest.Bytes >= t.certified[next].Bytes {
+		t.lied() // its ordinal has no end
+		return
+	}
+	if from := &t.sender; from.owes != 0 && (t.verifiedTo() >= from.owes || from.sent >= BatchBytes/2) {
+		if from.owes = 0; t.verifiedTo() > from.had {
+			from.patience = max(leastPatience, from.patience-from.patience/64)
+		}
+	}
+}
+
+// verifiedTo is the last ordinal whose records are here, or were taken, and are as certified.
+func (t *stream) verifiedTo() uint64 { return t.taken + uint64(t.verified) }

@@ -1,0 +1,96 @@
+package follower
+
+import (
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// takenIn is how many of some certified ordinals a follower has after limit milliseconds. Each has so many records of
+// 600 KiB, and an answer has one. delay is how many milliseconds one takes.
+func takenIn(s *State, limit, ordinals, each int, delay func(Question) int) uint64 {
+	var chain app.Chain
+	var records []app.Record
+	var digests []Digest
+	payload := make([]byte, 600<<10)
+	for o := range ordinals {
+		for i := range each {
+			r := app.Record{Ordinal: uint64(o + 1), Index: uint32(i + 1), Total: uint32(each), Payload: payload}
+			chain.Add(r)
+			records = append(records, r)
+		}
+		digests = append(digests, Digest{chain.Sum, Size(records[o*each:])})
+	}
+	type sent struct {
+		by group.ID
+		Answer
+	}
+	arrive := map[int][]sent{}
+	for ms := range limit {
+		now := clock.Instant(time.Duration(ms) * time.Millisecond)
+		questions, _ := s.Advance(now)
+		for _, q := range questions {
+			a, o := Answer{Topic: q.Topic, Number: q.Number}, int(q.Ordinal)-1
+			if q.Topic == Digests && o < ordinals {
+				a.Digests = digests[o:]
+				s.Hear(now, q.To, &a)
+			} else if q.Topic == Records && o < ordinals {
+				a.Records = records[o*each+int(q.Index)-1:][:1]
+				at := ms + delay(q)
+				arrive[at] = append(arrive[at], sent{q.To, a})
+			}
+		}
+		for _, a := range arrive[ms] {
+			s.Hear(now, a.by, &a.Answer)
+		}
+		s.Take()
+	}
+	return s.Progress().Taken
+}
+
+// by gives each replica a delay.
+func by(ms ...int) func(Question) int { return func(q Question) int { return ms[q.To.Index()] } }
+
+const silent = 1 << 30
+
+// TestLargeOrdinalOnSlowLinks: an ordinal takes three answers, and each takes every sender 300 ms.
+func TestLargeOrdinalOnSlowLinks(t *testing.T) {
+	t.Parallel()
+	if got := takenIn(connected(FromBeginning), 15_000, 20, 3, by(300, 300, 300, 300)); got < 13 {
+		t.Errorf("%d ordinals in 15 s; the links allow 16", got)
+	}
+}
+
+func TestSilentSenderOnSlowLinks(t *testing.T) {
+	t.Parallel()
+	if got := takenIn(connected(FromBeginning), 60_000, 200, 1, by(300, 300, 300, silent)); got < 100 {
+		t.Errorf("%d ordinals in a minute; the links allow 200", got)
+	}
+}
+
+// TestSlowLiarInALargeOrdinal: after a pause, a liar sends the parts of an ordinal just within the follower's patience.
+// A correct replica may have been slow before it.
+func TestSlowLiarInALargeOrdinal(t *testing.T) {
+	t.Parallel()
+	for liar, delay := range []func(Question) int{by(8000, 5, 5, 5), by(300, 4000, 5, 5)} {
+		s := connected(FromBeginning)
+		s.stream.sender.patience = mostPatience
+		if takenIn(s, 10_000, 1, 8, delay) == 0 {
+			t.Errorf("r%d holds an ordinal up for longer than the patience", liar+1)
+		}
+	}
+}
+
+// TestPatienceGrowsUntilAnOrdinalComes: however many answers it takes, and however these differ.
+func TestPatienceGrowsUntilAnOrdinalComes(t *testing.T) {
+	t.Parallel()
+	if takenIn(connected(FromBeginning), 20_000, 1, 2, func(q Question) int { return 400*int(q.Index) - 100 }) == 0 {
+		t.Error("an ordinal whose second answer takes longer has not come in 20 s; it takes one")
+	}
+	if takenIn(connected(FromBeginning), 30_000, 1, 50, by(300, 300, 300, 300)) == 0 {
+		t.Error("an ordinal of 50 answers has not come in 30 s; it takes 15")
+	}
+}

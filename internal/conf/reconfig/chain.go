@@ -1,0 +1,338 @@
+package reconfig
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/sys/fsutil"
+)
+
+const (
+	chainFolder    = "epochs"    // in a replica's folder
+	proposedPrefix = "proposed-" // of the names of changes that have not begun an epoch
+	// maxProposed is how many changes of operators may have a replica's vote at a time.
+	maxProposed = 8
+	// maxRenewals is how many renewals of one replica are kept at once that have not begun an epoch. Who loses the new
+	// key, too, needs another one.
+	maxRenewals = 3
+	// moreRenewals is how long a replica waits for each one after these, and mostRenewals how many there are at most.
+	// While a replica was compromised, an intruder may have had votes for keys that it never used. Once cleaned, the
+	// replica needs one more, although no other epoch has begun.
+	moreRenewals = 10 * time.Minute
+	mostRenewals = 256
+)
+
+// Chain is the changes that a replica knows, in its folder. It may be used by several goroutines.
+type Chain struct {
+	dir      string
+	mu       sync.Mutex
+	begun    []*Document // by epoch, without gaps
+	digests  [][32]byte  // of begun: a lookup, which any peer may request, hashes nothing
+	gone     gone        // what is known of those before
+	proposed []proposal  // the oldest first
+	there    bool        // the folder is, durably
+	room     int         // keptBytes, but in tests
+}
+
+type proposal struct {
+	number int // in the file's name
+	d      *Document
+	digest [32]byte
+	since  time.Time // when it was kept
+}
+
+func (p proposal) file() string { return proposedPrefix + strconv.Itoa(p.number) + ".json" }
+
+// OpenChain reads the changes in dir, a replica's folder. There may be none.
+func OpenChain(dir string) (*Chain, error) {
+	c := &Chain{dir: filepath.Join(dir, chainFolder), room: keptBytes}
+	entries, err := os.ReadDir(c.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return c, nil
+	}
+	if err == nil {
+		err = c.readGone()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the changes of the cluster cannot be read: %w", err)
+	}
+	for _, e := range entries {
+		name, ok := strings.CutSuffix(e.Name(), ".json")
+		digits, isProposed := strings.CutPrefix(name, proposedPrefix)
+		number, err := strconv.Atoi(digits)
+		if !ok || err != nil {
+			continue // not ours
+		}
+		if !isProposed && int64(number) < int64(c.gone.Before) {
+			_ = os.Remove(filepath.Join(c.dir, e.Name())) // a loss of power has brought it back
+			continue
+		}
+		d, err := c.read(e.Name())
+		switch {
+		case isProposed && err == nil:
+			since := time.Time{}
+			if info, err := e.Info(); err == nil {
+				// The monotonic clock counts from here on, and a file from the future counts as new.
+				since = time.Now().Add(-max(0, time.Since(info.ModTime())))
+			}
+			c.proposed = append(c.proposed, proposal{number, d, d.Digest(), since})
+		case isProposed: // others have it, or it was for a newer program, and may never be decided
+		case err != nil:
+			return nil, err
+		default:
+			c.begun = append(c.begun, d)
+		}
+	}
+	slices.SortFunc(c.proposed, func(a, b proposal) int { return a.number - b.number })
+	slices.SortFunc(c.begun, func(a, b *Document) int { return cmp.Compare(a.Change.Epoch, b.Change.Epoch) })
+	for i, d := range c.begun[min(1, len(c.begun)):] {
+		if err := follows(c.begun[i], d); err != nil {
+			return nil, err
+		}
+	}
+	for _, d := range c.begun {
+		c.digests = append(c.digests, d.Digest())
+	}
+	return c, nil
+}
+
+// SetChainAside renames the directory with the changes in dir, a replica's directory, and returns an empty chain.
+func SetChainAside(dir string) (*Chain, error) {
+	path := filepath.Join(dir, chainFolder)
+	aside := path + ".before-reset"
+	if err := errors.Join(os.RemoveAll(aside), os.Rename(path, aside), fsutil.SyncFolder(dir)); err != nil {
+		return nil, fmt.Errorf("cannot set aside the changes from before reset was enabled: %w; the data directory must "+
+			"be writable", err)
+	}
+	return OpenChain(dir)
+}
+
+// read reads one change.
+func (c *Chain) read(name string) (*Document, error) {
+	path := filepath.Join(c.dir, name)
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, MaxDocument+1))
+	if err != nil {
+		return nil, err
+	}
+	d, err := ParseDocument(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w (or copy the file from another replica's folder)", path, err)
+	}
+	return d, nil
+}
+
+// follows demands that a change was made for the epoch that another began.
+func follows(before, d *Document) error {
+	if d.Change.Epoch != before.Change.Epoch+1 || d.Change.Before != before.Change.Next.Digest() {
+		return fault("epoch", "copy the missing files of the folder "+chainFolder+" from another replica",
+			"the change that begins epoch %d does not follow the one that began epoch %d", d.Change.Epoch, before.Change.Epoch)
+	}
+	return nil
+}
+
+// Propose keeps a change that the replica is about to vote for, until it cannot be decided any more: its epoch is over,
+// or it has expired. ordered is the newest ordered time that is known, Unix nanoseconds. The change is durable when
+// Propose returns. If there are too many, it is refused: any of the others can still be decided.
+func (c *Chain) Propose(d *Document, ordered int64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.find(d.Digest()) != nil {
+		return nil
+	}
+	if err := c.full(d, ordered); err != nil {
+		return err
+	}
+	return c.keep(d)
+}
+
+// Room says why Propose would refuse a change.
+func (c *Chain) Room(d *Document, ordered int64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.find(d.Digest()) != nil {
+		return nil
+	}
+	return c.full(d, ordered)
+}
+
+func (c *Chain) full(d *Document, ordered int64) error {
+	c.expire(ordered)
+	if d.Change.Renewal != nil {
+		count, last := c.renewals(d)
+		if count >= mostRenewals || count >= maxRenewals && time.Since(last) < moreRenewals {
+			return fault("renewal", fmt.Sprintf("wait for %s, or until the next epoch has begun", moreRenewals),
+				"r%d has had votes for %d keys in this epoch", d.Change.Renewal.Replica, count)
+		}
+	}
+	if first, count := c.ofOperators(); d.Change.Renewal == nil && count >= maxProposed {
+		return fault("votes", fmt.Sprintf("have one of them decided with prime change submit, or wait until the "+
+			"cluster has ordered something after %s, when the first of them expires", first.Format(time.DateTime)),
+			"%d changes have votes, and each can still be decided", count)
+	}
+	return nil
+}
+
+// Keep keeps a change that the cluster has decided. There is one in each epoch.
+func (c *Chain) Keep(d *Document) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.find(d.Digest()) != nil {
+		return nil
+	}
+	return c.keep(d)
+}
+
+func (c *Chain) keep(d *Document) error {
+	p := proposal{1, d, d.Digest(), time.Now()}
+	if last := len(c.proposed) - 1; last >= 0 {
+		p.number = c.proposed[last].number + 1
+	}
+	if err := c.write(p.file(), d.Encode()); err != nil {
+		return err
+	}
+	c.proposed = append(c.proposed, p)
+	return nil
+}
+
+// renewals is how many other renewals of the same replica are kept for the same epoch, and since when the last one is.
+func (c *Chain) renewals(d *Document) (count int, last time.Time) {
+	for _, p := range c.proposed {
+		other := p.d.Change.Renewal
+		if other != nil && other.Replica == d.Change.Renewal.Replica && p.d.Change.Epoch == d.Change.Epoch {
+			count, last = count+1, p.since
+		}
+	}
+	return count, last
+}
+
+// ofOperators is how many changes of operators are kept that have begun no epoch, and when the first of them expires.
+func (c *Chain) ofOperators() (first time.Time, count int) {
+	for _, p := range c.proposed {
+		if until := p.d.Change.Until; p.d.Change.Renewal == nil {
+			if count++; count == 1 || until.Before(first) {
+				first = until
+			}
+		}
+	}
+	return first, count
+}
+
+// expire drops changes that cannot be decided any more: ordered time never falls.
+func (c *Chain) expire(ordered int64) {
+	c.dropAll(func(d *Document) bool { return d.Change.Until.UnixNano() < ordered })
+}
+
+// dropAll drops the proposals that nobody needs.
+func (c *Chain) dropAll(useless func(*Document) bool) {
+	c.proposed = slices.DeleteFunc(c.proposed, func(p proposal) bool {
+		if !useless(p.d) {
+			return false
+		}
+		_ = os.Remove(filepath.Join(c.dir, p.file())) // one that stays on the disk does no harm
+		return true
+	})
+}
+
+// Find is the change with this digest, proposed or begun; nil if it is not here.
+func (c *Chain) Find(digest [32]byte) *Document {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.find(digest)
+}
+
+func (c *Chain) find(digest [32]byte) *Document {
+	for _, p := range c.proposed {
+		if p.digest == digest {
+			return p.d
+		}
+	}
+	if i := slices.Index(c.digests, digest); i >= 0 {
+		return c.begun[i]
+	}
+	return nil
+}
+
+// Begin notes that the epoch of a change has begun. It is durable when Begin returns. Epochs begin in order.
+func (c *Chain) Begin(d *Document) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if begun, err := c.has(d); begun || err != nil {
+		return err
+	}
+	if n := len(c.begun); n > 0 {
+		if err := follows(c.begun[n-1], d); err != nil {
+			return err
+		}
+	}
+	c.keepFormer(d)
+	if err := c.write(begunFile(d), d.Encode()); err != nil {
+		return err
+	}
+	c.begun, c.digests = append(c.begun, d), append(c.digests, d.Digest())
+	c.dropAll(func(other *Document) bool { return other.Change.Epoch <= d.Change.Epoch })
+	c.shorten()
+	return nil
+}
+
+// Begun reports whether the epoch of a change has begun by it. It is an error if that has begun by another one.
+func (c *Chain) Begun(d *Document) (bool, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.has(d)
+}
+
+func (c *Chain) has(d *Document) (bool, error) {
+	for _, b := range c.begun {
+		if b.Change.Epoch != d.Change.Epoch {
+			continue
+		}
+		if b.Digest() != d.Digest() {
+			return false, exclude(b, d)
+		}
+		return true, nil
+	}
+	return false, nil
+}
+
+// After is the changes that began later epochs, ascending.
+func (c *Chain) After(epoch uint32) []*Document {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := slices.IndexFunc(c.begun, func(d *Document) bool { return d.Change.Epoch > epoch })
+	if i < 0 {
+		return nil
+	}
+	return slices.Clone(c.begun[i:])
+}
+
+// write puts a file into the folder, whole or not at all, and returns when it would survive a loss of power.
+func (c *Chain) write(name string, text []byte) error {
+	var err error
+	if !c.there {
+		err = errors.Join(os.MkdirAll(c.dir, 0o755), fsutil.SyncFolder(filepath.Dir(c.dir)))
+		c.there = err == nil
+	}
+	if err == nil {
+		err = fsutil.Replace(filepath.Join(c.dir, name), text)
+	}
+	if err != nil {
+		return fmt.Errorf("a change of the cluster cannot be kept: %w; the replica's folder must be writable and have room",
+			err)
+	}
+	return nil
+}

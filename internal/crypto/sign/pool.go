@@ -1,0 +1,439 @@
+package sign
+
+import (
+	"math/bits"
+	"runtime"
+	"sync"
+	"sync/atomic"
+
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// Pool checks what peers send: many messages at once, in turn between peers, and hands them over in the order in which those of each
+// peer and class came.
+//
+// Messages wait in lanes, one per peer and class, each with its own budget of bytes; only the reader of a full lane blocks.
+// Workers take them in rounds. In a round every lane may spend its class's quantum of signature verifications; within a
+// round TIMELY lanes come first and the lanes of a class take turns, one message, or one slice of a long one, a turn. So an
+// urgent message overtakes, and yet no peer, whatever it sends in whatever class, keeps another peer's message waiting for
+// longer than a round.
+//
+// Where clients sign their updates, a request can take a thousand verifications. BOUNDED requests then wait in lanes of
+// their own, so that the votes that a peer sends after them overtake them, as they do in the transport.
+type Pool struct {
+	verifier *Verifier
+	limits   wire.Limits
+	budget   int
+	done     sync.WaitGroup
+	token    chan struct{}
+	proven   atomic.Uint64 // highest view for which a threshold signature was found good
+
+	executed, ordered, farthest atomic.Uint64 // see Progress
+	// told is, by peer, the last ordinal beyond the window of which it has brought a message that was passed on.
+	told []atomic.Uint64
+
+	mu     sync.Mutex // guards the rest
+	work   sync.Cond
+	closed bool
+	counts []PeerStats
+	class  [wire.Classes + 1]classLanes // by class, less one; then requestLanes
+	turn   bool                         // of the BOUNDED messages that are ready, a request was taken last
+}
+
+// requestLanes is the index in Pool.class of the lanes of BOUNDED requests with signed updates.
+const requestLanes = wire.Classes
+
+// byUrgency is the indices of Pool.class in the order in which workers serve them within a round.
+var byUrgency = [...]int{0, 1, requestLanes, 2, 3}
+
+// classLanes is the lanes of one class. Peers are in a set if their lane is in that state.
+type classLanes struct {
+	lanes  []lane    // by group.ID.Index
+	unread group.Set // has items that no worker has taken
+	funded group.Set // may spend in this round
+	ready  group.Set // has an item to take at the head
+	worked group.ID  // whose turn it was, of workers
+	taken  group.ID  // whose turn it was, of the consumer
+}
+
+// quanta is what a lane of each class may spend in a round, in signature verifications.
+var quanta = [wire.Classes + 1]int{16, 16, 4, 4, requestLanes: 16}
+
+// slice is how many signatures a worker verifies for one message before others get their turn. Only updates and the
+// certificates of a REPORT are cut into slices: everything else that a message can hold is bounded by the size of the group.
+const slice = 16
+
+// PeerStats is what one peer has sent since the pool was made.
+type PeerStats struct {
+	Accepted uint64          // messages found good
+	Refused  [Reasons]uint64 // messages refused, by Reason
+	Bytes    int             // taken of the peer's budgets now
+}
+
+func (s *PeerStats) count(why Reason) {
+	if why == 0 {
+		s.Accepted++
+	} else {
+		s.Refused[why]++
+	}
+}
+
+// NewPool starts a pool of workers (0: one per processor) for messages of n replicas. Each lane holds budgetBytes; a
+// message that is larger is let in when its lane is empty.
+func NewPool(v *Verifier, limits wire.Limits, n, workers, budgetBytes int) *Pool {
+	p := &Pool{verifier: v, limits: limits, budget: budgetBytes, token: make(chan struct{}, 1),
+		counts: make([]PeerStats, n),
+		told:   make([]atomic.Uint64, n)}
+	p.work.L = &p.mu
+	for c := range p.class {
+		p.class[c].lanes = make([]lane, n)
+		for i := range p.class[c].lanes {
+			l := &p.class[c].lanes[i]
+			l.space.L, l.credit = &p.mu, quanta[c]
+			p.class[c].funded = p.class[c].funded.With(group.FromIndex(i))
+		}
+	}
+	if workers <= 0 {
+		workers = runtime.GOMAXPROCS(0)
+	}
+	for range workers {
+		p.done.Go(p.run)
+	}
+	return p
+}
+
+// Offer queues a message of a peer, and blocks while the peer's lane is full. raw belongs to the pool from now on. There
+// must be one caller at a time per peer and class. What is offered for no peer or class, or after Close, is dropped.
+func (p *Pool) Offer(from group.ID, class wire.Class, raw []byte) {
+	if from < 1 || int(from) > len(p.counts) || class < wire.Timely || int(class) > wire.Classes {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := &p.class[class-1]
+	if class == wire.Bounded && p.limits.SignedUpdates && wire.KindOf(raw).Yields() {
+		c = &p.class[requestLanes]
+	}
+	l := &c.lanes[from.Index()]
+	for !p.closed && l.bytes > 0 && l.bytes+len(raw)+itemOverhead > p.budget {
+		l.space.Wait()
+	}
+	if p.closed {
+		return
+	}
+	l.push(raw)
+	p.settle(c, from)
+	if wire.Unsigned(raw) && l.last() && c.funded.Has(from) { // checked before a worker would be awake
+		i := p.verifier.inspector.Get().(*inspection)
+		p.serve(i, c, from)
+		p.verifier.inspector.Put(i)
+		return
+	}
+	p.work.Signal()
+}
+
+// Take appends up to limit checked messages of a class to dst, peers in turn, and never blocks. There is one consumer.
+func (p *Pool) Take(dst []*wire.Envelope, class wire.Class, limit int) []*wire.Envelope {
+	dst, _ = p.TakeFrom(dst, nil, class, limit)
+	return dst
+}
+
+// TakeFrom is Take, and appends to by, for each of the messages, who brought it: not its signer, if it was passed on.
+func (p *Pool) TakeFrom(dst []*wire.Envelope, by []group.ID, class wire.Class, limit int) ([]*wire.Envelope, []group.ID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for ; limit > 0; limit-- {
+		c := p.source(class)
+		if c.ready == 0 {
+			break
+		}
+		c.taken = following(c.ready, c.taken)
+		l := &c.lanes[c.taken.Index()]
+		dst, by = append(dst, l.pop()), append(by, c.taken)
+		p.settle(c, c.taken)
+	}
+	p.notify()
+	return dst, by
+}
+
+// source chooses the lanes from which the next message of a class is taken. BOUNDED requests and other BOUNDED messages
+// alternate, so that neither can starve the other.
+func (p *Pool) source(class wire.Class) *classLanes {
+	c, requests := &p.class[class-1], &p.class[requestLanes]
+	if class == wire.Bounded && requests.ready != 0 {
+		if p.turn = !p.turn; p.turn || c.ready == 0 {
+			return requests
+		}
+	}
+	return c
+}
+
+// Progress says how far the consumer is: the last ordinal that it has executed, the last of which everything before is ordered, and
+// the last that it would look at. What is only about others is not worth its verification: a consumer that has fallen behind would
+// spend its time on messages that it then ignores, and on help that has come before, and never catch up.
+func (p *Pool) Progress(executed, ordered, farthest uint64) {
+	p.executed.Store(executed)
+	p.ordered.Store(ordered)
+	p.farthest.Store(farthest)
+}
+
+// Ready has a token when there may be something to take.
+func (p *Pool) Ready() <-chan struct{} { return p.token }
+
+// Stats is what each peer has sent, by group.ID.Index.
+func (p *Pool) Stats() []PeerStats {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := append([]PeerStats(nil), p.counts...)
+	for i := range all {
+		for c := range p.class {
+			all[i].Bytes += p.class[c].lanes[i].bytes
+		}
+	}
+	return all
+}
+
+// Close stops the workers, frees blocked callers of Offer, and waits for the workers.
+func (p *Pool) Close() {
+	p.mu.Lock()
+	p.closed = true
+	p.work.Broadcast()
+	for c := range p.class {
+		for i := range p.class[c].lanes {
+			p.class[c].lanes[i].space.Broadcast()
+		}
+	}
+	p.mu.Unlock()
+	p.done.Wait()
+}
+
+// run is one worker.
+func (p *Pool) run() {
+	i := p.verifier.newInspection()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for !p.closed {
+		c, from := p.claim()
+		if from == 0 {
+			p.work.Wait()
+			continue
+		}
+		p.serve(i, c, from)
+	}
+}
+
+// serve checks the next message of a lane, or the next slice of a long one. The caller holds the lock.
+func (p *Pool) serve(i *inspection, c *classLanes, from group.ID) {
+	l := &c.lanes[from.Index()]
+	position, what := l.read()
+	p.spend(c, from, 1) // now, so that other workers turn to other lanes
+	p.settle(c, from)
+	p.mu.Unlock()
+	env, at, why := p.check(i, l, from, position, &what)
+	p.mu.Lock()
+	if why == 0 && at != whole {
+		l.pause(position, env, at)
+	} else {
+		l.finish(position, env)
+		p.counts[from.Index()].count(why)
+	}
+	p.spend(c, from, max(0, i.charge()-1))
+	p.settle(c, from)
+	p.notify()
+}
+
+// claim chooses the lane whose next message is checked next; 0 if none waits.
+func (p *Pool) claim() (*classLanes, group.ID) {
+	for {
+		waiting := group.Set(0)
+		for _, i := range byUrgency {
+			c := &p.class[i]
+			if s := c.unread.Intersect(c.funded); s != 0 {
+				c.worked = following(s, c.worked)
+				return c, c.worked
+			}
+			waiting = waiting.Union(c.unread)
+		}
+		if waiting == 0 {
+			return nil, 0
+		}
+		p.nextRound()
+	}
+}
+
+// nextRound gives every lane its quantum. What a lane has not spent is lost; what it has overspent, it owes.
+func (p *Pool) nextRound() {
+	for i := range p.class {
+		c := &p.class[i]
+		for j := range c.lanes {
+			l := &c.lanes[j]
+			if l.credit = min(l.credit, 0) + quanta[i]; l.credit > 0 {
+				c.funded = c.funded.With(group.FromIndex(j))
+			}
+		}
+	}
+}
+
+// spend charges a lane for work.
+func (p *Pool) spend(c *classLanes, from group.ID, cost int) {
+	l := &c.lanes[from.Index()]
+	if l.credit -= cost; l.credit <= 0 {
+		c.funded = c.funded.Without(from)
+	}
+}
+
+// check checks one message without the lock, or the next slice of a long one; at is where to go on.
+func (p *Pool) check(i *inspection, l *lane, from group.ID, position uint64, what *item) (
+	e *wire.Envelope, at int, why Reason) {
+	i.cost, i.units = 0, 0
+	if e = what.env; e == nil {
+		if e, why = p.open(i, l, from, position, what.raw); why != 0 {
+			return nil, 0, why
+		}
+	}
+	if at, why = i.parts(e, what.at, slice); why != 0 {
+		return nil, 0, why
+	}
+	return e, at, 0
+}
+
+// open decodes a message and checks everything but its parts.
+func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, raw []byte) (*wire.Envelope, Reason) {
+	e, work, err := p.limits.DecodeCounted(raw)
+	i.units += decodingUnits(len(raw), work)
+	if err != nil {
+		return nil, Malformed
+	}
+	if !MayBring(from, e) {
+		return nil, Misdirected
+	}
+	p.mu.Lock()
+	again := l.holds(&e.Digest, at)
+	p.mu.Unlock()
+	if again {
+		return nil, Duplicate
+	}
+	var why Reason
+	e.WindowEnd, why = p.worthwhile(i, from, e)
+	return e, why
+}
+
+// worthwhile checks everything in e but its parts, unless the consumer has no use for e. If e is passed on although it
+// is beyond the consumer's window, end is where that ended.
+func (p *Pool) worthwhile(i *inspection, from group.ID, e *wire.Envelope) (end uint64, why Reason) {
+	ahead, end := p.ahead(from, e)
+	if p.superseded(e) || ahead == 0 && p.useless(e, end) {
+		return 0, Superseded
+	}
+	if why = i.proofs(e); why != 0 {
+		return 0, why
+	}
+	if p.learn(e); ahead == 0 {
+		return 0, 0
+	}
+	p.told[from.Index()].Store(ahead)
+	return end, 0
+}
+
+// superseded reports whether e is a share of a threshold signature for a view that has one, or a later view has. Who starts a view
+// lists its states in as many ways as there are replicas, and each share costs a pairing; when one list has its signature, the
+// shares of the others would only hold up the votes behind them. The signature itself is repeated until it is of no more use.
+func (p *Pool) superseded(e *wire.Envelope) bool {
+	m, ok := e.Msg.(*wire.StateShare)
+	return ok && m.Share != nil && m.Resolution.View <= p.proven.Load()
+}
+
+// ahead is the ordinal of a message beyond the consumer's window that is passed on all the same, or else 0, and the
+// end of that window. From it the consumer learns that it has fallen behind, and has to request again what was dropped.
+// One message of each peer tells that, and another one when the peer has advanced by a quarter of the window.
+func (p *Pool) ahead(from group.ID, e *wire.Envelope) (ordinal, end uint64) {
+	told := p.told[from.Index()].Load() // first, so that the message that set it has no later end than this one
+	ordinal, end = wire.OrdinalOf(e.Msg), p.farthest.Load()
+	if end == 0 || ordinal <= end || ordinal <= told {
+		return 0, end
+	}
+	if step := (end - min(end, p.executed.Load())) / 4; told > 0 && ordinal-told < step {
+		return 0, end
+	}
+	return ordinal, end
+}
+
+// useless reports whether e is a proposal, vote or certificate of an ordinal that the consumer no longer looks at, or
+// that is beyond the end of its window; but for late proposals, which may prove the leader faulty. Such a message is
+// dropped before anything in it is trusted, so a forged one does no harm either.
+func (p *Pool) useless(e *wire.Envelope, end uint64) bool {
+	ordinal, done := wire.OrdinalOf(e.Msg), p.executed.Load()
+	switch e.Kind {
+	case wire.KindPrePrepare:
+		done = 0
+	case wire.KindCertificate:
+		done = p.ordered.Load()
+	}
+	return end > 0 && ordinal > 0 && (ordinal <= done || ordinal > end)
+}
+
+// learn notes the view of a threshold signature that was found good.
+func (p *Pool) learn(e *wire.Envelope) {
+	var m *wire.StateProof
+	switch msg := e.Msg.(type) {
+	case *wire.StateProof:
+		m = msg
+	case *wire.Replay:
+		m = &msg.Proof
+	}
+	if m == nil || m.Sig == nil {
+		return
+	}
+	for known := p.proven.Load(); m.Resolution.View > known; known = p.proven.Load() {
+		if p.proven.CompareAndSwap(known, m.Resolution.View) {
+			return
+		}
+	}
+}
+
+// MayBring reports whether a peer may send us e: what it has signed itself, and what replicas pass on for others,
+// which is PRE-PREPAREs and REPLAYs (flooded, and the former recalled), PO-REQUESTs (fetched from any holder) and
+// REPORTs (recalled).
+func MayBring(from group.ID, e *wire.Envelope) bool {
+	switch e.Kind {
+	case wire.KindPrePrepare, wire.KindPreorderRequest, wire.KindReport, wire.KindReplay:
+		return true
+	}
+	return e.Sender == from
+}
+
+// settle brings what the sets say of a lane up to date.
+func (p *Pool) settle(c *classLanes, from group.ID) {
+	l := &c.lanes[from.Index()]
+	l.dropRefused()
+	c.ready, c.unread = c.ready.Without(from), c.unread.Without(from)
+	if l.ready() {
+		c.ready = c.ready.With(from)
+	}
+	if l.unread() {
+		c.unread = c.unread.With(from)
+	}
+	l.space.Broadcast()
+}
+
+// notify leaves a token if there is something to take.
+func (p *Pool) notify() {
+	for i := range p.class {
+		if p.class[i].ready != 0 {
+			select {
+			case p.token <- struct{}{}:
+			default:
+			}
+			return
+		}
+	}
+}
+
+// following is the member of s whose turn it is after id's: the next one, or the first.
+func following(s group.Set, id group.ID) group.ID {
+	if later := s &^ (1<<id - 1); later != 0 {
+		s = later
+	}
+	return group.ID(bits.TrailingZeros64(uint64(s)) + 1)
+}

@@ -1,0 +1,63 @@
+package host
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/storage/memory"
+)
+
+// withoutCheckpoints is a replica that has executed something, and whose checkpoints have all failed. last is its last
+// ordinal.
+func withoutCheckpoints(t *testing.T) (a *alone, last uint64) {
+	t.Helper()
+	a = &alone{Host: newHostOf(t, group.MustNew(0, 0), rules.Newest, 0), t: t, log: memory.New(0), now: ms}
+	for seq := uint64(1); a.Core().Status().Collected == 0; seq++ {
+		submit(a.Host, a.now, seq)
+		a.run()
+		a.CheckpointFailed(a.now, a.due[len(a.due)-1])
+	}
+	last, _, _ = a.Core().Progress()
+	return a, last
+}
+
+// rests is the checkpoints that are begun while nothing happens.
+func (a *alone) rests() []uint64 {
+	a.due = nil
+	for end := a.now.Add(3 * restTime); a.now < end; {
+		a.run()
+	}
+	return a.due
+}
+
+// TestCheckpointAtRest: when all checkpoints have failed and the replica comes to rest, it makes one as of its last
+// ordinal, because nobody holds any more what was executed before. It does so until one is made.
+func TestCheckpointAtRest(t *testing.T) {
+	t.Parallel()
+	a, last := withoutCheckpoints(t)
+	for range 2 {
+		if due := a.rests(); !slices.Equal(due, []uint64{last}) {
+			t.Fatalf("at rest after ordinal %d, checkpoints of %v are begun", last, due)
+		}
+		a.CheckpointFailed(a.now, last)
+	}
+	a.rests()
+	a.CheckpointWritten(a.now, last, wire.Digest{1})
+	if due := a.rests(); len(due) > 0 {
+		t.Errorf("checkpoints of %v are begun although the last one was made", due)
+	}
+}
+
+// TestFirstCheckpointStays: whoever comes later knows the checkpoint with which the epoch began by its digest. So a
+// replica at rest makes no other one as of that ordinal.
+func TestFirstCheckpointStays(t *testing.T) {
+	t.Parallel()
+	a, last := withoutCheckpoints(t)
+	a.cfg.Began = last
+	if due := a.rests(); len(due) > 0 {
+		t.Errorf("the epoch began after ordinal %d, and checkpoints of %v are begun", last, due)
+	}
+}

@@ -1,0 +1,50 @@
+package host
+
+import (
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/clock"
+)
+
+// Sealing is what has come of Host.Seal.
+type Sealing int
+
+const (
+	SealBegun   Sealing = iota // the checkpoint is being made
+	SealBusy                   // another one is: try again
+	SealNothing                // nothing was executed that a checkpoint could hold
+	SealOver                   // the epoch has its last ordinal already, by a change that was decided
+)
+
+// Seal has a checkpoint made of everything that the replica has executed. Nobody votes for it. It is for operators
+// whose cluster has lost too many replicas to order, so that nothing is lost which a survivor has executed.
+func (h *Host) Seal(now clock.Instant) Sealing {
+	h.begin(now)
+	d, what := h.SealAside()
+	if what == SealBegun {
+		h.out.Deliver = append(h.out.Deliver, d)
+	}
+	return what
+}
+
+// SealAside is Seal for a replica that takes part in nothing: whatever else it would say has to stay where it is. The
+// owner carries out what it returns.
+func (h *Host) SealAside() (d effect.Delivery, what Sealing) {
+	if h.IsOver() {
+		return d, SealOver
+	}
+	if h.scheduler.making.ordinal != 0 {
+		return d, SealBusy
+	}
+	state := h.core.State()
+	if state.Ordinal == 0 {
+		return d, SealNothing
+	}
+	return h.quiet(state), SealBegun
+}
+
+// IsOver reports whether the replica has executed the last ordinal of its epoch. It may remember that there is one, and
+// have lost that with its power. If nobody else has it, survivors go on from what there is.
+func (h *Host) IsOver() bool {
+	executed, _, _ := h.core.Progress()
+	return h.end.Cut != 0 && executed >= h.end.Cut
+}

@@ -1,0 +1,246 @@
+package membership
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/clock"
+)
+
+// How a replica finds out that the others have left its epoch without it, and by which change.
+
+// lookAround is Config.LookAround of real replicas.
+const lookAround = 3 * time.Second
+
+// loneliness is for how long a replica has lacked others.
+type loneliness struct {
+	lookAt clock.Instant // when it looks next
+	ended  int           // looks since its epoch had its last ordinal
+	lonely int           // looks in a row at which it was connected to too few others
+}
+
+// look notes for how long the replica has lacked others.
+func (m *Member) look() {
+	m.lookAt = m.now.Add(m.cfg.LookAround)
+	if m.lonely++; m.self.Connected >= m.group.Quorum() {
+		m.lonely = 0
+	}
+	if m.self.Ending.Cut != 0 {
+		m.ended++
+	}
+}
+
+// learn gets the change that the cluster has decided, if it is not here: this replica was away when the others voted.
+// Without it the replica cannot make the last checkpoint, for which it may be needed.
+func (m *Member) learn() {
+	e := &m.self.Ending
+	if e.Decided == 0 || m.cfg.Changes.Find(e.Change) != nil {
+		return
+	}
+	shown := 0
+	for _, p := range m.others {
+		a := m.find(p, e.Change)
+		if a == nil {
+			continue
+		}
+		// Its signatures may be missing. If a correct replica's do not count, either, this one knows other operators.
+		if shown++; (m.follows(a) || shown > m.group.F()) && m.cfg.Changes.Keep(a.Changes[0]) == nil {
+			return
+		}
+	}
+}
+
+// find is the answer of another replica that has a change; nil if it has not said so.
+func (m *Member) find(p Peer, change [32]byte) *Answer {
+	a := m.ask(Question{Topic: AskFind, To: p, Change: change})
+	if a == nil || len(a.Changes) == 0 || a.digest != change {
+		return nil
+	}
+	return a
+}
+
+// leftBehind is the change by which the others have gone on in another epoch without this replica; nil if they have
+// not, or it is not known. A replica that can still go with them to the end of its epoch does: others may need it.
+func (m *Member) leftBehind() *reconfig.Document {
+	s := &m.self
+	apart := s.Forgetful || s.Memory != nil || s.Stateless // it takes no part, so nobody needs it
+	stranded := apart || s.Ending.Stranded(m.ended)
+	if !stranded && m.lonely == 0 {
+		return nil
+	}
+	d := m.epochEnd(stranded)
+	if d == nil && (m.lonely > 1 || s.Ending.Stranded(m.ended)) {
+		d = m.trace()
+	}
+	return d
+}
+
+// epochEnd is the change that has ended the epoch, as f+1 others say, or by which survivors have begun the next one.
+// stranded: those count, too, that are still there, because this replica cannot go with them to the end.
+func (m *Member) epochEnd(stranded bool) *reconfig.Document {
+	shown := map[[32]byte][]*Answer{}
+	change, ok := agree(m.others, m.group.OneCorrect(), func(p Peer) ([32]byte, bool) {
+		a := m.ask(Question{Topic: AskNext, To: p, Epoch: m.cfg.Cluster.Epoch})
+		if a.first(m.cfg.Cluster.Epoch+1) != nil {
+			shown[a.digest] = append(shown[a.digest], a)
+			return a.digest, true
+		}
+		if !stranded {
+			return [32]byte{}, false
+		}
+		r := m.report(p)
+		if r == nil || r.Epoch != m.cfg.Cluster.Epoch || r.Over == (Digest{}) {
+			return [32]byte{}, false
+		}
+		if a := m.find(p, r.Over); a != nil {
+			shown[r.Over] = append(shown[r.Over], a)
+		}
+		return r.Over, true
+	})
+	if ok {
+		for _, a := range shown[change] { // a liar may have left out signatures, which the digest does not have
+			if m.believes(a) {
+				return a.Changes[0]
+			}
+		}
+	}
+	for _, p := range m.others { // f+1 of this epoch may not be there any more
+		a := m.ask(Question{Topic: AskNext, To: p, Epoch: m.cfg.Cluster.Epoch})
+		d := a.first(m.cfg.Cluster.Epoch + 1)
+		if d != nil && d.Change.Survivors != nil && m.follows(a) && m.hasBegun(&d.Change.Next, a.digest) {
+			return d
+		}
+	}
+	return nil
+}
+
+// believes reports whether a change that f+1 others show has ended the epoch. Their word alone does not prove it: the
+// keys of an epoch that is over may have come into one hand since, one after the other. So the change has to be what
+// the cluster, or its operators, could decide.
+func (m *Member) believes(a *Answer) bool {
+	c := &a.Changes[0].Change
+	if _, err := m.cfg.Operators(); errors.Is(err, fs.ErrNotExist) && c.Renewal == nil && c.Reset == nil {
+		return true // this replica cannot know who may sign it
+	}
+	return m.follows(a) && (c.Survivors == nil || m.hasBegun(&c.Next, a.digest))
+}
+
+// follows reports whether the changes of an answer can follow the epoch. Each answer is judged by itself: others may
+// show the same change with other signatures.
+func (m *Member) follows(a *Answer) bool {
+	if !a.judged {
+		a.judged, a.next = true, m.leadsTo(a.Changes)
+	}
+	return a.next != nil
+}
+
+// hasBegun reports whether f+1 replicas of an epoch say, and prove with the keys that they have there, that a change
+// has begun it. That operators have signed it is not enough: they may have thought better of it, and correct replicas
+// may have refused it.
+func (m *Member) hasBegun(next *config.Cluster, change [32]byte) bool {
+	_, ok := agree(m.without(PeersOf(next)), next.F+1, func(p Peer) (is bool, ok bool) {
+		a := m.ask(Question{Topic: AskNext, To: p, Epoch: next.Epoch - 1})
+		return true, a.first(next.Epoch) != nil && a.digest == change
+	})
+	return ok
+}
+
+// trace is the change with which the running epoch has begun, if the others have other keys by now than this replica
+// knows, which was away for long; nil if none can be proven. The changes before that one are kept.
+//
+// Anybody may tell them: each is signed by those whom the one before names. Whether the cluster has decided them nobody
+// can tell from that. So f+1 replicas have to prove that the last one has begun their epoch.
+func (m *Member) trace() *reconfig.Document {
+	for _, p := range m.others {
+		p.Key = ""
+		a := m.ask(Question{Topic: AskChain, To: p, Epoch: m.cfg.Cluster.Epoch})
+		if a == nil || len(a.Changes) == 0 {
+			continue
+		}
+		if !m.follows(a) {
+			a.Changes = nil // they may be large, and are of no use
+			continue
+		}
+		last := a.Changes[len(a.Changes)-1]
+		if !m.hasBegun(a.next, last.Digest()) {
+			continue
+		}
+		for _, d := range a.Changes[:len(a.Changes)-1] {
+			if m.cfg.Changes.Begin(d) != nil {
+				return nil
+			}
+		}
+		return last
+	}
+	return nil
+}
+
+// leadsTo is the configuration to which changes lead from the epoch; nil if they do not follow it.
+func (m *Member) leadsTo(chain []*reconfig.Document) *config.Cluster {
+	operators, err := m.cfg.Operators()
+	var next config.Cluster
+	if err != nil {
+		next, err = reconfig.FollowUnsigned(m.cfg.Cluster, chain)
+	} else {
+		next, _, err = reconfig.Follow(m.cfg.Cluster, operators, chain)
+	}
+	if err != nil {
+		return nil
+	}
+	return &next
+}
+
+// isReplaced reports whether the members of the next epoch have the cluster's state, if this replica has it and was
+// removed: it may be the only correct one from which they can have it. One that was renewed has a successor, for which
+// the others care.
+func (m *Member) isReplaced(d *reconfig.Document) bool {
+	self, _ := m.cfg.Cluster.Replica(m.cfg.Self)
+	stays := func(r config.Replica) bool { return bytes.Equal(r.Permanent(), self.Permanent()) }
+	if m.self.Newest == 0 || slices.ContainsFunc(d.Change.Next.Replicas, stays) {
+		return true
+	}
+	return m.isSpared(m.self.Ending.Heard(m.cfg.Cluster.Epoch), &d.Change.Next)
+}
+
+// leaves ends the replica's part in an epoch that is over, as soon as the others can do without it there.
+func (m *Member) leaves() {
+	m.out.State = Leaving
+	m.out.Why = "its epoch is over, and it waits until the others can do without it there"
+	var d *reconfig.Document
+	if m.cfg.Changes != nil {
+		d = m.cfg.Changes.Find(m.self.Ending.Change)
+	}
+	if d == nil {
+		m.out.Why = "its epoch is over, and no other replica has shown it the change that begins the next one"
+		return
+	}
+	if m.isSpared(host.Ended{Epoch: m.cfg.Cluster.Epoch, Ending: m.self.Ending}, &d.Change.Next) {
+		m.out.Follow = d
+	}
+}
+
+// isSpared reports whether the others can do without the replica in an epoch that has ended: see host.Ended. What one
+// has said that could stays true.
+func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
+	peers, enough, there := m.others, m.group.Quorum()-1, e.Releases
+	if !m.cfg.IsMember(next) {
+		peers, enough, there = PeersOf(next), len(next.Replicas), e.Replaces
+	}
+	count := 0
+	for _, p := range peers {
+		if !m.arrived[p] {
+			r := m.report(p)
+			m.arrived[p] = r != nil && there(r.standing())
+		}
+		if m.arrived[p] {
+			count++
+		}
+	}
+	return count >= enough
+}

@@ -1,0 +1,251 @@
+package membership
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// State is what a replica does in its epoch, in a word.
+type State string
+
+// The states.
+const (
+	Confirming State = "starting"     // it asks the others whether it has forgotten something that it signed
+	Joining    State = "joining"      // it gets the state of the epoch from others
+	Running    State = "running"      // it takes part
+	CutOff     State = "disconnected" // it would, but has lacked links to a quorum for some time
+	Leaving    State = "leaving"      // its epoch is over, and it waits until the others can do without it there
+	Rekeying   State = "renewing"     // it has forgotten what it signed, and gets a new key
+	Resetting  State = "resetting"    // it has forgotten what it signed, and waits until the cluster begins anew
+)
+
+// Changes are those that a replica's folder has. What Keep and Begin have returned survives a loss of power.
+type Changes interface {
+	// Find is the change with this digest, whether it has begun an epoch or not; nil if it is not here.
+	Find(change [32]byte) *reconfig.Document
+	// After is the changes that have begun later epochs, ascending.
+	After(epoch uint32) []*reconfig.Document
+	// Keep keeps a change that the cluster has decided.
+	Keep(*reconfig.Document) error
+	// Begin notes that the epoch of a change has begun.
+	Begin(*reconfig.Document) error
+}
+
+// Config is what does not change about a replica in one epoch.
+type Config struct {
+	Cluster config.Cluster  // of the epoch
+	Former  *config.Cluster // of the epoch before; nil: the replica was not there, or does not know it
+	Self    int
+	Key     []byte // the public half of the session key with which the replica signs
+	// IsMember reports whether the folder has a session key with which the replica is a member of an epoch: it may have
+	// been promised another one. nil: it has Key alone.
+	IsMember func(*config.Cluster) bool
+	// Operators are who may sign changes, as the replica's folder says: the error is fs.ErrNotExist if it does not.
+	Operators func() (reconfig.Operators, error)
+	Changes   Changes        // nil: the replica learns no change, and never leaves its epoch
+	Roll      *reconfig.Roll // nil: the cluster cannot begin anew
+	Whole     bool           // its application needs all records, so that it begins with the first state of the epoch
+	// LookAround is how often the replica looks whether it lacks others, or the end of its epoch. 0: every three
+	// seconds.
+	LookAround time.Duration
+}
+
+// Self is what a replica knows of itself now.
+type Self struct {
+	Connected int          // replicas that it has links to, itself included
+	Ending    host.Ending  // how its epoch ends
+	Over      bool         // a quorum has the last checkpoint of the epoch, and so has this replica
+	Newest    uint64       // ordinal of the newest checkpoint that a quorum has and this replica, too
+	HasLast   bool         // it has the last checkpoint of the epoch, whoever else does
+	Memory    *host.Memory // what it remembers, if it may have forgotten something; nil: it has not
+	Forgetful bool         // it has forgotten what it signed in this epoch, and signs nothing more
+	Stateless bool         // it lacks the state of the epoch
+}
+
+// Target is a checkpoint.
+type Target struct {
+	Ordinal uint64
+	Digest  [32]byte
+}
+
+// Output is what the owner has to do.
+type Output struct {
+	Ask   []Request     // questions that have to be asked now
+	Wake  clock.Instant // when Step has to be called again if nothing happens before
+	State State
+	Why   string // what the replica waits for, for people
+	// Follow is the change by which the replica leaves its epoch; nil: it stays. Reset says that it has to be started
+	// again, because its cluster begins anew or will. After either the owner needs this Member no more.
+	Follow *reconfig.Document
+	Reset  bool
+	// Memory is whether a replica that doubted that has forgotten something. By shows it.
+	Memory host.Verdict
+	By     group.ID
+	// Fetch is the checkpoint with which a replica begins that lacks the state of its epoch; zero: nobody has said.
+	Fetch Target
+	// Announce are the operators of the cluster, if the owner has to make the change that gives the replica a new key:
+	// see Announced.
+	Announce *reconfig.Operators
+}
+
+// Member is a replica in one epoch.
+type Member struct {
+	cfg    Config
+	group  group.Group
+	own    []string // session keys that it has, or had in this epoch
+	others []Peer   // of the epoch
+	inquiry
+	self Self
+	out  Output
+
+	loneliness
+	released bool          // operators have asked it to go on without those that are lost
+	arrived  map[Peer]bool // who needs this replica no more in its epoch
+	rekeying
+}
+
+// New is a replica that begins an epoch, or is started in it.
+func New(now clock.Instant, cfg Config) (*Member, error) {
+	g, err := cfg.Cluster.Group()
+	if err != nil {
+		return nil, err
+	}
+	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}}
+	m.own = []string{string(cfg.Key)}
+	if cfg.IsMember == nil {
+		m.cfg.IsMember = func(c *config.Cluster) bool {
+			return slices.ContainsFunc(c.Replicas, func(r config.Replica) bool { return string(r.PublicKey) == string(cfg.Key) })
+		}
+	}
+	if self, ok := cfg.Cluster.Replica(cfg.Self); ok {
+		m.own = append(m.own, string(self.PublicKey))
+	}
+	m.others = m.without(PeersOf(&cfg.Cluster))
+	m.known, m.wait, m.again = map[Question]*asked{}, askSoon, now
+	if m.cfg.LookAround == 0 {
+		m.cfg.LookAround = lookAround
+	}
+	m.lookAt = now.Add(m.cfg.LookAround)
+	return m, nil
+}
+
+// Config is what does not change about the replica in its epoch.
+func (m *Member) Config() *Config { return &m.cfg }
+
+// without leaves this replica out, which does not ask itself.
+func (m *Member) without(all []Peer) []Peer {
+	return slices.DeleteFunc(all, func(p Peer) bool { return slices.Contains(m.own, p.Key) })
+}
+
+// Step decides what the replica does now. It has to be called when anything has changed that Self says, after Answered,
+// and when Output.Wake is due.
+func (m *Member) Step(now clock.Instant, self Self) *Output {
+	m.begin(now)
+	was := m.out.State
+	m.self, m.out = self, Output{State: Running}
+	if m.lonely > 0 && self.Connected < m.group.Quorum() {
+		m.out.State, m.out.Why = CutOff, fmt.Sprintf("it has links to %d replicas, itself included, and a quorum is %d",
+			self.Connected, m.group.Quorum())
+	}
+	m.decide()
+	if m.out.State != was {
+		m.hurry()
+	}
+	m.longest = askLate
+	if m.out.State == Leaving {
+		m.longest = leaveLate
+	}
+	m.out.Ask = m.due()
+	for i := range m.out.Ask {
+		m.complete(&m.out.Ask[i])
+	}
+	m.out.Wake = min(m.wake(), m.lookAt)
+	return &m.out
+}
+
+// decide applies the rules.
+func (m *Member) decide() {
+	if m.now >= m.lookAt {
+		m.look()
+	}
+	if m.cfg.Roll != nil {
+		m.resets()
+	} else if m.cfg.Changes != nil {
+		m.learn()
+		if m.out.Follow = m.next(); m.out.Follow != nil {
+			return
+		}
+	}
+	switch s := &m.self; {
+	case s.Forgetful:
+		if m.cfg.Roll == nil {
+			m.rekeys()
+		}
+	case s.Memory != nil:
+		m.confirmsMemory()
+	case s.Stateless:
+		m.joins()
+	case s.Over:
+		m.leaves()
+	}
+}
+
+// next is the change by which the replica leaves its epoch although it does not know that it may; nil: it stays.
+func (m *Member) next() *reconfig.Document {
+	e := &m.self.Ending
+	if m.released && e.Abandoned(m.lonely) && m.self.HasLast {
+		if d := m.cfg.Changes.Find(e.Change); d != nil && m.cfg.IsMember(&d.Change.Next) {
+			return d
+		}
+	}
+	if d := m.leftBehind(); d != nil && m.isReplaced(d) {
+		return d
+	}
+	return nil
+}
+
+// Release says that operators want survivors to go on. If the epoch has ended by a change that the cluster has decided,
+// they can do so only in the next one. The replica goes there as soon as it may: see host.Ending.Abandoned.
+func (m *Member) Release() { m.released = true }
+
+// Answered brings what became of a question. Step has to follow.
+func (m *Member) Answered(now clock.Instant, q Question, a Answer) {
+	if q.Topic == AskReset && a.Err == nil {
+		_, _ = m.Hear(q.Epoch, a.Notice) // it is of this epoch
+	}
+	m.answered(now, q, a)
+}
+
+// complete adds to a question what goes with it.
+func (m *Member) complete(r *Request) {
+	switch r.Topic {
+	case AskVote:
+		r.Renewal = m.renewal
+	case AskDecision:
+		r.Decision = m.decision
+	case AskReset:
+		r.Notice = m.cfg.Roll.Notice()
+	}
+}
+
+// agree is what so many of others say alike; false if they do not.
+func agree[A comparable](peers []Peer, enough int, says func(Peer) (A, bool)) (agreed A, ok bool) {
+	count := map[A]int{}
+	for _, p := range peers {
+		a, known := says(p)
+		if !known {
+			continue
+		}
+		if count[a]++; count[a] == enough && !ok {
+			agreed, ok = a, true // the rest is asked, too: another rule may want to know
+		}
+	}
+	return agreed, ok
+}

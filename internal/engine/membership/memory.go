@@ -1,0 +1,107 @@
+package membership
+
+import (
+	"strings"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// confirmsMemory asks the others whether they have heard more of the replica, or of the epoch, than it remembers. It
+// asks until it knows: whoever does not answer may have heard more.
+func (m *Member) confirmsMemory() {
+	m.out.State = Confirming
+	var reports []host.Witness
+	var silent []string
+	for _, p := range m.others {
+		r := m.report(p)
+		if r == nil || r.Epoch != m.cfg.Cluster.Epoch {
+			silent = append(silent, group.ID(p.ID).String())
+			continue
+		}
+		reports = append(reports, r.Witness(group.ID(p.ID)))
+	}
+	m.out.Memory, m.out.By = m.self.Memory.Judge(reports)
+	m.out.Why = "it asks the others whether it has run before; "
+	if len(silent) > 0 {
+		m.out.Why += "no answer of " + strings.Join(silent, ", ")
+	} else {
+		m.out.Why += "what they have answered does not settle that yet"
+	}
+}
+
+// joins finds the checkpoint with which a replica begins that lacks the state of its epoch: the newest that f+1 others
+// have, or the one with which survivors have begun.
+func (m *Member) joins() {
+	m.out.State = Joining
+	m.out.Why = "it gets the cluster's state from the others"
+	c := &m.cfg.Cluster
+	newest, ok := agree(m.others, m.group.OneCorrect(), func(p Peer) (t Target, ok bool) {
+		r := m.report(p)
+		if r == nil || r.Epoch != c.Epoch {
+			return t, false
+		}
+		if t = (Target{r.Newest, r.Digest}); m.cfg.Whole {
+			t = Target{r.Began, r.BeganDigest}
+		}
+		return t, t.Ordinal > 0
+	})
+	if c.Survivors == [32]byte{} {
+		if !ok && !m.cfg.Whole {
+			newest, _ = m.formerState()
+		}
+		m.out.Fetch = newest
+		return
+	}
+	d := m.origin()
+	switch {
+	case d == nil: // the checkpoint with which they have begun could not be read
+	case ok:
+		m.out.Fetch = newest
+	default:
+		m.out.Fetch = Target{d.Change.Survivors.Ordinal, d.Change.Survivors.Digest}
+	}
+}
+
+// formerState is the checkpoint with which the epoch began, as f+1 members of the one before say. It is for a member of
+// that which has missed its end. Of the running epoch's members too few may have the state: some of those that do have
+// been removed, and wait.
+func (m *Member) formerState() (Target, bool) {
+	former := m.cfg.Former
+	if former == nil || former.Epoch+1 != m.cfg.Cluster.Epoch {
+		return Target{}, false
+	}
+	return agree(m.without(PeersOf(former)), former.F+1, func(p Peer) (t Target, ok bool) {
+		r := m.report(p)
+		if r == nil {
+			return t, false
+		}
+		begun := r.Epoch == former.Epoch+1 && r.Newest > 0
+		ended := r.Epoch == former.Epoch && r.Ending > 0 && r.Newest >= r.Ending // no later checkpoint is made there
+		return Target{r.Newest, r.Digest}, begun || ended
+	})
+}
+
+// origin is the change by which survivors have begun the epoch. Others show it to a replica that was not there.
+func (m *Member) origin() *reconfig.Document {
+	c := &m.cfg.Cluster
+	if m.cfg.Changes == nil {
+		return nil
+	}
+	all := m.cfg.Changes.After(c.Epoch - 1)
+	if len(all) > 0 && all[0].Change.Epoch == c.Epoch && all[0].Change.Survivors != nil {
+		return all[0]
+	}
+	operators, err := m.cfg.Operators()
+	if err != nil {
+		return nil
+	}
+	for _, p := range m.others {
+		a := m.ask(Question{Topic: AskNext, To: p, Epoch: c.Epoch - 1})
+		if d := a.first(c.Epoch); d != nil && d.Began(*c, operators) && m.cfg.Changes.Begin(d) == nil {
+			return d
+		}
+	}
+	return nil
+}

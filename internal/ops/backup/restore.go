@@ -1,0 +1,160 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/fsutil"
+)
+
+// Change is the one by which a cluster that has never run begins with the backup. Nobody has signed it yet. The same
+// arguments give the same change.
+//
+// The cluster keeps its name, id, replicas and rules. Its epoch is the one after the backup's, so that applications see
+// no record go back. All else is as in the backup; with ownSettings only the version of the application is.
+func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSettings bool) (*reconfig.Document, error) {
+	if made.ID == f.Cluster.ID {
+		return nil, &config.Problem{What: "the backup is of this very cluster, which may have gone on since",
+			Remedy: "make a new one with prime init, or with prime keygen and prime join, and restore it there"}
+	}
+	next := made
+	if !ownSettings {
+		next = f.Cluster
+		next.Name, next.ID, next.Rules, next.Reset = made.Name, made.ID, made.Rules, made.Reset
+		next.F, next.K, next.Replicas, next.Proof = made.F, made.K, made.Replicas, made.Proof
+	}
+	next.Epoch, next.ApplicationVersion = f.Cluster.Epoch+1, f.Cluster.ApplicationVersion
+	d, err := reconfig.NewDocument(reconfig.Change{
+		Cluster: next.ID, Epoch: next.Epoch, Before: f.Cluster.Digest(), Next: next, Until: reconfig.Forever,
+		Operators: operators,
+		Survivors: &reconfig.Survivors{Ordinal: f.Manifest.Ordinal, Digest: f.Manifest.Digest(),
+			Newest: f.Manifest.Ordinal, Form: f.form, Backup: &reconfig.Backup{Cluster: f.Cluster.ID, Time: f.Time}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := host.CarrySurvivors(f.state, d); err != nil { // as every replica will
+		return nil, fmt.Errorf("the new cluster could not begin with this backup: %w", err)
+	}
+	return d, nil
+}
+
+// Names reports whether a change names the backup.
+func (f *File) Names(d *reconfig.Document) bool {
+	return d.Restored() != nil && d.Change.Survivors.Digest == f.Manifest.Digest()
+}
+
+// Folder is that of a new cluster, or of one of its replicas.
+type Folder struct {
+	Dir       string
+	Cluster   config.Cluster
+	Operators reconfig.Operators
+	Replica   int // 0: it is the cluster's
+
+	cfg config.Config // of the replica
+}
+
+// ReadFolder reads a folder in which a backup is to be restored.
+func ReadFolder(dir string) (*Folder, error) {
+	f := &Folder{Dir: dir}
+	_, err := os.Lstat(filepath.Join(dir, config.NodeFile))
+	if err == nil {
+		f.cfg, err = config.Load(dir)
+		f.Cluster, f.Replica = f.cfg.Cluster, f.cfg.Node.ID
+	} else {
+		f.Cluster, err = config.LoadCluster(filepath.Join(dir, config.ClusterFile))
+	}
+	if err != nil {
+		return nil, err
+	}
+	f.Operators, err = reconfig.ReadOperators(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		err = &config.Problem{File: dir, What: "it has no " + reconfig.OperatorsFile + ", and operators have to sign " +
+			"which backup is restored", Remedy: "install them with prime operators, or copy the file from a replica"}
+	}
+	return f, err
+}
+
+// Fits says why the folder cannot begin with the backup that a change names. It changes nothing.
+func (f *Folder) Fits(d *reconfig.Document) error {
+	if err := d.CheckRestores(f.Cluster, f.Operators); err != nil {
+		return err
+	}
+	changes, err := reconfig.OpenChain(f.Dir)
+	if err != nil {
+		return err
+	}
+	all := changes.After(0)
+	if len(all) == 1 && all[0].Digest() == d.Digest() && f.Cluster.Epoch <= d.Change.Epoch {
+		return nil // it was stopped on the way, or the replica lacks the checkpoint
+	}
+	const anew = "make a new cluster with prime init, or with prime keygen and prime join, and do not start it"
+	_, unmarked := os.Lstat(filepath.Join(f.Dir, dirlock.MarkerFile))
+	switch {
+	case len(all) == 1 && all[0].Restored() != nil:
+		return &config.Problem{File: f.Dir, What: "another backup has been restored here, or with other settings",
+			Remedy: anew}
+	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && (unmarked == nil || !f.cfg.New()):
+		return &config.Problem{File: f.Dir, What: "its cluster has run, and a backup does not replace what that has",
+			Remedy: anew}
+	case f.Replica != 0 && f.cfg.Node.Storage.Mode != config.StorageDurable:
+		return &config.Problem{File: filepath.Join(f.Dir, config.NodeFile), Field: "storage.mode",
+			What: "a replica that remembers nothing cannot begin with a backup", Remedy: `write "durable"`}
+	}
+	return nil
+}
+
+// Restore lets the folder begin with the backup that a change names, which its operators have signed. Without the file
+// a replica gets the state from one that has it. It can be called again, if it was stopped or lacked the file.
+func (f *Folder) Restore(ctx context.Context, d *reconfig.Document, from *File) error {
+	if f.Replica == 0 {
+		return f.restore(ctx, d, nil)
+	}
+	return dirlock.Aside(f.Dir, func() error { return f.restore(ctx, d, from) })
+}
+
+func (f *Folder) restore(ctx context.Context, d *reconfig.Document, from *File) error {
+	if err := cmp.Or(f.Fits(d), d.CheckSigned(f.Operators)); err != nil {
+		return err
+	}
+	next := f.cfg
+	next.Cluster = d.Change.Next
+	if f.Replica != 0 {
+		if err := next.Validate(); err != nil {
+			return err
+		}
+		// As for all that join later, the stream began in epoch 1.
+		text := fmt.Appendf(nil, "This replica began with a backup in epoch %d. Leave this file here.\n", d.Change.Epoch)
+		if err := fsutil.Replace(filepath.Join(f.Dir, config.JoinedFile), text); err != nil {
+			return err
+		}
+	}
+	changes, err := reconfig.OpenChain(f.Dir)
+	if err != nil {
+		return err
+	}
+	if err := changes.Begin(d); err != nil { // from here on a replica that starts does the rest by itself
+		return err
+	}
+	if f.Cluster.Epoch != d.Change.Epoch { // otherwise it stays, with addresses that were corrected since
+		if err := fsutil.Replace(filepath.Join(f.Dir, config.ClusterFile), next.Cluster.Encode()); err != nil {
+			return err
+		}
+	}
+	if from == nil {
+		return nil
+	}
+	if err := node.Plant(next, from.Manifest, from.blocks(ctx)); err != nil {
+		return fmt.Errorf("%s does not have the backup's state yet: %w", f.Dir, err)
+	}
+	return nil
+}

@@ -1,0 +1,312 @@
+package backup
+
+import (
+	"context"
+	"crypto"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/rpc/reader"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/fsutil"
+)
+
+const (
+	askTime   = 5 * time.Second        // for a replica to sign
+	chainTime = 3 * time.Minute        // for one to tell its changes
+	again     = 200 * time.Millisecond // after a checkpoint that too few replicas have signed
+	mostTries = 50                     // of those
+)
+
+// Options are how a backup is taken.
+type Options struct {
+	Cluster config.Cluster // of the epoch that runs, or an earlier one
+	Since   uint32         // the backup gets the changes after this epoch, for those who trust its configuration
+	Key     crypto.Signer  // of a reader
+	// Fresh waits for a checkpoint that has everything which any client was told before. Otherwise it is the newest.
+	Fresh    bool
+	Progress func(transfer.Progress) // is told how far the checkpoint has come; may be nil
+	Log      *slog.Logger
+}
+
+// Take writes a backup of a running cluster to a new file, which is whole or not there. Meanwhile the checkpoint is in
+// a folder beside it. The error is fs.ErrExist if there is such a file.
+func Take(ctx context.Context, path string, o Options) error {
+	if _, err := os.Lstat(path); err == nil {
+		return fmt.Errorf("%s: %w", path, fs.ErrExist)
+	}
+	work, err := os.MkdirTemp(filepath.Dir(path), "."+filepath.Base(path)+".new-")
+	if err != nil {
+		return fmt.Errorf("%s cannot be made: %s", path, fsutil.Reason(err))
+	}
+	defer os.RemoveAll(work)
+	store, err := snapshot.Open(snapshot.Options{Dir: filepath.Join(work, "checkpoints")})
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	if err := o.possible(ctx); err != nil {
+		return err
+	}
+	c, d, err := o.fetch(ctx, store)
+	if err != nil {
+		return err
+	}
+	d.Changes = o.changes(ctx)
+	return keep(ctx, path, filepath.Join(work, "backup"), d, c)
+}
+
+// possible says why the cluster cannot be backed up, before anybody waits for a checkpoint.
+func (o *Options) possible(ctx context.Context) error {
+	g, err := o.Cluster.Group()
+	if err != nil {
+		return err
+	}
+	if l := o.Cluster.Limits; l.CheckpointOrdinals == 0 && l.CheckpointBytes == 0 {
+		return errors.New("the cluster makes no checkpoints, and a backup is one: limits.checkpoint_ordinals is 0")
+	}
+	able, older, without := 0, 0, 0
+	for _, s := range o.attest(ctx, 0) {
+		switch {
+		case errors.Is(s.err, operator.ErrOlder):
+			older++
+		case s.err != nil:
+		case s.Snapshots:
+			able++
+		default:
+			without++
+		}
+	}
+	switch {
+	case able >= g.OneCorrect():
+	case without >= g.OneCorrect():
+		return fmt.Errorf("%w; one in a process of its own has to be attached", ErrNoSnapshots)
+	case older >= g.OneCorrect():
+		return errors.New("the replicas' program is too old to sign backups: upgrade it")
+	}
+	return nil
+}
+
+// fetch gets a checkpoint, and the signatures of f+1 replicas under it. o.Cluster is that of their epoch then.
+func (o *Options) fetch(ctx context.Context, store *snapshot.Store) (*snapshot.Checkpoint, *description, error) {
+	var c *snapshot.Checkpoint
+	var d *description
+	err := o.repeat(ctx, func(least uint64) (ordinal uint64, proven bool, err error) {
+		if c != nil {
+			if err := store.Keep(c.Manifest().Ordinal); err != nil { // what the next one has of it need not come again
+				return 0, false, err
+			}
+		}
+		if c, d, err = o.fetchOnce(ctx, store, least); err != nil {
+			return 0, false, err
+		}
+		return c.Manifest().Ordinal, d != nil, nil
+	})
+	return c, d, err
+}
+
+// repeat has checkpoints fetched until one is proven. What has passed a barrier says how new the others have to be:
+// another barrier would wait for another checkpoint, perhaps for an hour, whenever signatures come late.
+func (o *Options) repeat(ctx context.Context, once func(least uint64) (ordinal uint64, proven bool, err error)) error {
+	least := uint64(0)
+	for try := 1; ; try++ {
+		ordinal, proven, err := once(least)
+		if err != nil || proven {
+			return err
+		}
+		if o.Fresh && least == 0 {
+			least = ordinal
+		}
+		if try == mostTries {
+			return fmt.Errorf("too few replicas sign their checkpoints, the last of ordinal %d: see prime status "+
+				"whether they run", ordinal)
+		}
+		o.Log.Debug("too few replicas have signed a checkpoint, and the next one is fetched", "ordinal", ordinal)
+		select {
+		case <-time.After(again):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// fetchOnce is one try of fetch. There is no description if too few replicas have signed.
+func (o *Options) fetchOnce(ctx context.Context, store *snapshot.Store,
+	least uint64) (*snapshot.Checkpoint, *description, error) {
+	early := &early{o: *o}
+	c, running, err := reader.Checkpoint(ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key, Store: store,
+		Fresh: o.Fresh && least == 0, Least: least, Log: o.Log, Progress: func(p transfer.Progress) {
+			early.ask(ctx, p.Ordinal)
+			if o.Progress != nil {
+				o.Progress(p)
+			}
+		}})
+	said := early.answers()
+	if err != nil {
+		return nil, nil, err
+	}
+	o.Cluster = running
+	d := prove(running, c, said)
+	if d == nil {
+		d = prove(running, c, append(said, o.attest(ctx, c.Manifest().Ordinal)...))
+	}
+	return c, d, nil
+}
+
+// answer is what a replica has said of a checkpoint.
+type answer struct {
+	operator.Attested
+	replica int
+	err     error
+}
+
+// attest asks all replicas at once to sign the checkpoint of an ordinal. All are heard, because a signature more may be
+// one more by a key that somebody trusts.
+func (o *Options) attest(ctx context.Context, ordinal uint64) []answer {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	all := make([]answer, len(o.Cluster.Replicas))
+	var asking sync.WaitGroup
+	for i, r := range o.Cluster.Replicas {
+		asking.Go(func() {
+			a := &all[i]
+			var c *operator.Conn
+			a.replica = r.ID
+			if c, a.err = operator.Dial(ctx, r.ClientAddress, r.PublicKey, o.Key); a.err == nil {
+				defer c.Close()
+				a.Attested, a.err = c.Attest(ctx, ordinal)
+			}
+		})
+	}
+	asking.Wait()
+	return all
+}
+
+// early asks for signatures while a checkpoint comes. When all of it is here, replicas may have dropped it.
+type early struct {
+	o      Options
+	asking sync.WaitGroup
+
+	mu      sync.Mutex
+	ordinal uint64 // that is being fetched
+	said    []answer
+}
+
+func (e *early) ask(ctx context.Context, ordinal uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if ordinal <= e.ordinal {
+		return
+	}
+	e.ordinal = ordinal
+	e.asking.Go(func() {
+		said := e.o.attest(ctx, ordinal)
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if e.ordinal == ordinal {
+			e.said = said
+		}
+	})
+}
+
+func (e *early) answers() []answer {
+	e.asking.Wait()
+	return e.said
+}
+
+// prove describes a checkpoint by what f+1 replicas have signed alike; nil if they have not.
+func prove(cluster config.Cluster, c *snapshot.Checkpoint, said []answer) *description {
+	g, err := cluster.Group()
+	if err != nil {
+		return nil
+	}
+	type vote struct {
+		replica int
+		form    reconfig.Form
+	}
+	counted, signed := map[vote]bool{}, map[reconfig.Form][]signature{}
+	for _, s := range said {
+		a := reconfig.Attestation{Ordinal: c.Manifest().Ordinal, Digest: c.Digest(), Form: s.Form}
+		if v := (vote{s.replica, s.Form}); !counted[v] && a.Signed(cluster, s.replica, s.Signature) {
+			counted[v], signed[s.Form] = true, append(signed[s.Form], signature{s.replica, s.Signature})
+		}
+	}
+	for form, all := range signed {
+		if len(all) >= g.OneCorrect() {
+			return &description{Cluster: string(cluster.Encode()), Form: form, Signatures: all}
+		}
+	}
+	return nil
+}
+
+// changes are those that have led from epoch Since to the one that runs; nil if no replica tells them. They prove
+// themselves, and a backup does without.
+func (o *Options) changes(ctx context.Context) []json.RawMessage {
+	if o.Cluster.Epoch <= o.Since {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, chainTime)
+	defer cancel()
+	count := int(o.Cluster.Epoch - o.Since)
+	all, ok := operator.Agree(ctx, operator.Replicas(&o.Cluster), o.Cluster.F+1, o.Key,
+		func(ctx context.Context, c *operator.Conn) (string, bool) {
+			chain, err := c.Chain(ctx, o.Since)
+			if err != nil || len(chain) < count || reconfig.Linked(chain[:count], o.Cluster) != nil {
+				return "", false
+			}
+			texts := make([]json.RawMessage, count)
+			for i := range texts {
+				texts[i] = chain[i].Encode()
+			}
+			list, err := json.Marshal(texts)
+			return string(list), err == nil && len(list) <= maxChanges
+		})
+	var texts []json.RawMessage
+	if !ok || json.Unmarshal([]byte(all), &texts) != nil {
+		o.Log.Warn("the backup lacks the changes of the cluster: to check it, trust a cluster.toml of its own epoch",
+			"since", o.Since, "epoch", o.Cluster.Epoch)
+		return nil
+	}
+	return texts
+}
+
+// keep writes a backup to a file, and gives that its name when it is durable and has been read again.
+func keep(ctx context.Context, path, temporary string, d *description, c *snapshot.Checkpoint) error {
+	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // it has all that the cluster knows
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(write(ctx, file, d, c), file.Sync(), file.Close()); err != nil {
+		return fmt.Errorf("%s cannot be written: %w", path, err)
+	}
+	f, err := Open(temporary)
+	if errors.Is(err, ErrNoSnapshots) {
+		return ErrNoSnapshots
+	}
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Check(ctx), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Link(temporary, path); err != nil { // which replaces nothing, but not all file systems have links
+		if _, err := os.Lstat(path); err == nil {
+			return fmt.Errorf("%s: %w", path, fs.ErrExist)
+		}
+		if err := os.Rename(temporary, path); err != nil {
+			return err
+		}
+	}
+	return fsutil.SyncFolder(filepath.Dir(path))
+}

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package report
-
-// clock is whether somebody keeps the machine's clock right: this system does not say.
-func clock() string { return "this system does not say whether it is synchronized" }

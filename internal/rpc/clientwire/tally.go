@@ -1,0 +1,121 @@
+package clientwire
+
+import (
+	"bytes"
+
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// Tally counts what replicas answer to one query, however often it is asked, and says what can be believed
+// (docs/adr/0049-followers.md, points 6 and 8). It keeps one mark and one result of each replica. Every answer that it
+// is given has to be to a Query that left after the read began.
+type Tally struct {
+	group  group.Group
+	epoch  uint32
+	marked group.Set
+	said   []said // by group.ID.Index
+}
+
+// said is what one replica has answered.
+type said struct {
+	mark   uint64 // the lowest
+	last   Status // 0: nothing
+	status Status // the last that was of its state; 0: none
+	asOf   uint64
+	result []byte
+}
+
+// Belief is what f+1 replicas say alike of states that are new enough.
+type Belief struct {
+	Status Status // one that is OfState
+	AsOf   uint64 // the lowest of theirs: a correct replica said it as of this ordinal, or a later one
+	Result []byte
+}
+
+// NewTally counts the answers of the replicas of one epoch.
+func NewTally(g group.Group, epoch uint32) *Tally {
+	return &Tally{group: g, epoch: epoch, said: make([]said, g.N())}
+}
+
+// Add counts an answer, whose result it copies. One of another epoch counts for nothing: its ordinals may be others.
+func (t *Tally) Add(from group.ID, a *Answer) {
+	if !t.group.Has(from) || a.Epoch != t.epoch {
+		return
+	}
+	s := &t.said[from.Index()]
+	if a.Marked && (!t.marked.Has(from) || a.Mark < s.mark) {
+		s.mark, t.marked = a.Mark, t.marked.With(from)
+	}
+	if s.last = a.Status; a.Status.OfState() && a.AsOf >= s.asOf {
+		s.status, s.asOf, s.result = a.Status, a.AsOf, bytes.Clone(a.Result)
+	}
+}
+
+// Marked is the replicas that have given a mark.
+func (t *Tally) Marked() group.Set { return t.marked }
+
+// Last is the status of a replica's last answer; 0 if there is none.
+func (t *Tally) Last(of group.ID) Status { return t.said[of.Index()].last }
+
+// Barrier is an ordinal that is not below any that a correct replica had executed when the read began; false before a
+// quorum has given marks. Later marks may lower it.
+func (t *Tally) Barrier() (ordinal uint64, ok bool) {
+	marks := make([]uint64, 0, group.MaxReplicas)
+	for id := range t.marked.All() {
+		marks = append(marks, t.said[id.Index()].mark)
+	}
+	return t.group.Barrier(marks)
+}
+
+// fresh is the replicas that have answered as of the barrier at least.
+func (t *Tally) fresh() (all group.Set) {
+	barrier, ok := t.Barrier()
+	for i := range t.said {
+		if s := &t.said[i]; ok && s.status != 0 && s.asOf >= barrier {
+			all = all.With(group.FromIndex(i))
+		}
+	}
+	return all
+}
+
+// Believed is what f+1 replicas say alike, each as of the barrier at least; false if there is nothing yet.
+func (t *Tally) Believed() (Belief, bool) {
+	fresh := t.fresh()
+	for id := range fresh.All() {
+		s := &t.said[id.Index()]
+		b, equal := Belief{s.status, s.asOf, s.result}, 0
+		for other := range fresh.All() {
+			if o := &t.said[other.Index()]; o.status == b.Status && bytes.Equal(o.result, b.Result) {
+				b.AsOf, equal = min(b.AsOf, o.asOf), equal+1
+			}
+		}
+		if equal >= t.group.OneCorrect() {
+			return b, true
+		}
+	}
+	return Belief{}, false
+}
+
+// Orderable reports whether f+1 replicas have results that are new enough, equal or not. Then a correct one takes the
+// payload for a query, and an update with it changes nothing.
+func (t *Tally) Orderable() bool {
+	count := 0
+	for id := range t.fresh().All() {
+		if t.said[id.Index()].status == Answered {
+			count++
+		}
+	}
+	return count >= t.group.OneCorrect()
+}
+
+// Refused is a lasting reason that so many replicas give that the others are no quorum; false if there is none.
+func (t *Tally) Refused() (Status, bool) {
+	var count [lastStatus + 1]int
+	for i := range t.said {
+		why := t.said[i].last
+		if count[why]++; why.Lasting() && count[why] >= t.group.Rank() {
+			return why, true
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,241 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/sys/unixsock"
+)
+
+// TestRepeatable: the client has the update's number before the replica has the update.
+func TestRepeatable(t *testing.T) {
+	t.Parallel()
+	f, _, dir := serve(t)
+	f.hold = true
+	c := dial(t, dir)
+	numbers := make(chan uint64, 1)
+	outcome, err := c.SendRepeatable(0, []byte("x"), func(seq uint64) { numbers <- seq })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if seq := <-numbers; seq != 1 {
+		t.Errorf("number %d", seq)
+	}
+	f.await(t, "the update", func() bool { return len(f.held) == 1 })
+	f.release()
+	if o := <-outcome; o.Err != nil || o.Result.Seq != 1 {
+		t.Errorf("%+v", o)
+	}
+}
+
+// hearing is a replica that tells what becomes of the numbers of updates.
+type hearing struct {
+	*fake
+	noted chan error
+}
+
+func (h hearing) Submit(ctx context.Context, u Update, done func(Result, error)) {
+	if u.Note != nil {
+		h.noted <- u.Note(1)
+	}
+	h.fake.Submit(ctx, Update{Payload: u.Payload}, done)
+}
+
+// TestNumberIsNotNoted: a replica that has written the number does not take the update of a client that has not noted
+// it.
+func TestNumberIsNotNoted(t *testing.T) {
+	t.Parallel()
+	refused := func(err error) bool { return err != nil }
+	last := func(err error) bool { return errors.As(err, new(*Failure)) }
+	for name, c := range map[string]struct {
+		then func(*Server, net.Conn)
+		ok   func(error) bool
+	}{
+		"the client leaves":       {func(_ *Server, sock net.Conn) { _ = sock.Close() }, refused},
+		"the replica stops":       {func(s *Server, _ net.Conn) { _ = s.Close() }, last},
+		"the client goes on":      {say(request{kind: kindStatus, number: 1}), refused},
+		"it noted another one":    {say(request{kind: kindNoted, number: 2}), refused},
+		"the client has noted it": {say(request{kind: kindNoted, number: 1}), func(err error) bool { return err == nil }},
+	} {
+		h, dir := hearing{newFake(), make(chan error, 1)}, t.TempDir()
+		s, err := Serve(dir, h, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		sock, err := unixsock.Dial(t.Context(), dir, SocketName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sock.Close()
+		hello := request{kind: kindHello, version: version}.append(nil)
+		if _, err := sock.Write(request{kind: kindRepeatable, number: 1}.append(hello)); err != nil {
+			t.Fatal(err)
+		}
+		frames := frame.NewReader(sock, maxAnswer)
+		for _, want := range []byte{kindWelcome, kindNumber} {
+			if kind, _, err := frames.Next(); err != nil || kind != want {
+				t.Fatalf("%s: frame %d, %v", name, kind, err)
+			}
+		}
+		c.then(s, sock)
+		if err := <-h.noted; !c.ok(err) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// say sends a request.
+func say(q request) func(*Server, net.Conn) {
+	return func(_ *Server, sock net.Conn) { _, _ = sock.Write(q.append(nil)) }
+}
+
+// slow is a replica that looks at updates only when it may.
+type slow struct {
+	hearing
+	may chan struct{}
+}
+
+func (s slow) Submit(ctx context.Context, u Update, done func(Result, error)) {
+	<-s.may
+	s.hearing.Submit(ctx, u, done)
+}
+
+// TestWithdraw: a replica that comes to an update after its client has withdrawn it does not take it.
+func TestWithdraw(t *testing.T) {
+	t.Parallel()
+	r, dir := slow{hearing{newFake(), make(chan error, 1)}, make(chan struct{})}, t.TempDir()
+	s, err := Serve(dir, r, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	c := dial(t, dir)
+	outcome, err := c.SendRepeatable(0, nil, func(uint64) { t.Error("the client has a number") })
+	if err != nil {
+		t.Fatal(err)
+	}
+	next := make(chan error)
+	go func() { // it waits for the number of the first
+		_, err := c.Send(nil)
+		next <- err
+	}()
+	c.Withdraw()
+	close(r.may)
+	if err := <-r.noted; err == nil {
+		t.Error("the replica takes the update")
+	}
+	if o := <-outcome; !errors.Is(o.Err, errLeft) {
+		t.Errorf("%+v", o)
+	}
+	if err := <-next; !errors.Is(err, errLeft) {
+		t.Errorf("after that: %v", err)
+	}
+}
+
+// TestNumberIsNotTaken: a client that does not read holds the replica up only for a while, and is sent away.
+func TestNumberIsNotTaken(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	h, dir := hearing{newFake(), make(chan error, 2)}, t.TempDir()
+	h.update = maxUpdate
+	s, err := Serve(dir, h, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	sock, err := unixsock.Dial(t.Context(), dir, SocketName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sock.Close()
+	_ = sock.SetDeadline(time.Now().Add(generous))
+	hello := request{kind: kindHello, version: version}.append(nil)
+	large := request{kind: kindSubmit, number: 1, payload: make([]byte, maxUpdate)}.append(hello)
+	if _, err := sock.Write(large); err != nil {
+		t.Fatal(err)
+	}
+	welcome := answer{kind: kindWelcome, version: version, info: h.Info()}.append(nil)
+	if _, err := io.ReadFull(sock, make([]byte, len(welcome)+1)); err != nil { // and the first byte of a large result
+		t.Fatal(err)
+	}
+	two := request{kind: kindRepeatable, number: 3}.append(request{kind: kindRepeatable, number: 2}.append(nil))
+	if _, err := sock.Write(two); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case err := <-h.noted:
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%v, want a timeout", err)
+		}
+	case <-time.After(generous):
+		t.Fatal("the replica waits for a client that does not read")
+	}
+	if _, err := io.Copy(io.Discard, sock); errors.Is(err, os.ErrDeadlineExceeded) || len(h.noted) > 0 {
+		t.Errorf("the conversation goes on: %v, %d more numbers", err, len(h.noted))
+	}
+}
+
+// TestOlderClient: a client of release 1 is served as it was.
+func TestOlderClient(t *testing.T) {
+	t.Parallel()
+	_, _, dir := serve(t)
+	c, err := converse(t.Context(), dir, oldest)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if r, err := c.Submit(t.Context(), []byte("x")); err != nil || string(r.Result) != "x" {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
+
+// TestOlderReplica: a replica that runs since before an upgrade still takes updates; only repeating them it cannot.
+func TestOlderReplica(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	l, err := unixsock.Listen(dir, SocketName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	go func() { // as release 1 greets
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			kind, body, _ := frame.NewReader(conn, maxRequest).Next()
+			q, _ := parseRequest(kind, body)
+			a := answer{kind: kindWelcome, version: oldest, info: Info{Replica: 1, Epoch: 1, UpdateBytes: 10}}
+			if q.version != oldest {
+				text := fmt.Sprintf("the client speaks version %d", q.version)
+				a = answer{kind: kindFailure, failure: Failure{Code: Protocol, Text: text}}
+			}
+			_, _ = conn.Write(a.append(nil))
+			if q.version != oldest {
+				_ = conn.Close()
+			}
+		}
+	}()
+	c := dial(t, dir)
+	if c.Repeats() || c.Info().UpdateBytes != 10 {
+		t.Errorf("%+v, repeats %v", c.Info(), c.Repeats())
+	}
+	if _, err := c.SendRepeatable(1, nil, nil); !errors.Is(err, ErrOlder) {
+		t.Errorf("%v, want ErrOlder", err)
+	}
+	if _, err := c.Send([]byte("x")); err != nil {
+		t.Error(err)
+	}
+}

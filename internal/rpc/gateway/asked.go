@@ -1,0 +1,84 @@
+package gateway
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"net"
+	"sync"
+
+	"github.com/primebft/prime/internal/sys/preauth"
+	"github.com/primebft/prime/internal/sys/throttle"
+)
+
+// mostAsking is how many connections there are, at each port, on which questions are answered. Anybody may open one, so
+// they do not take the places of clients, or of links.
+const mostAsking = 64
+
+// Asked is the connections on which a replica answers questions (package operator) at one of its ports.
+type Asked struct {
+	log    *throttle.Log
+	conns  preauth.List
+	answer func(net.Conn)
+	begun  chan struct{} // closed when there is answer
+
+	mu      sync.Mutex // of closed, and of the first of serving
+	closed  bool
+	serving sync.WaitGroup // connections that Take has been given
+}
+
+// Stranger is a connection that Asked hands to its answer. Nothing is known yet of who has opened it.
+type Stranger struct {
+	*tls.Conn
+	// Known takes it out of those that give way to other strangers. Whoever calls that has to close it before Asked.Close.
+	Known func()
+	// Gone is closed when Asked has closed the connection.
+	Gone <-chan struct{}
+}
+
+// NewAsked makes one that lets those who ask wait until Begin.
+func NewAsked(log *slog.Logger) *Asked {
+	return &Asked{log: throttle.New(log), conns: preauth.List{Limit: mostAsking}, begun: make(chan struct{})}
+}
+
+// Begin has answer serve the connections, each until it returns. It is called once.
+func (a *Asked) Begin(answer func(net.Conn)) {
+	a.answer = answer
+	close(a.begun)
+}
+
+// Take takes a connection whose handshake is done, and returns at once.
+func (a *Asked) Take(conn *tls.Conn) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.closed {
+		conn.NetConn().Close()
+		return
+	}
+	a.serving.Go(func() { a.serve(conn.NetConn(), conn) })
+}
+
+// serve has the questions on a connection answered. If there are too many, the oldest of the address that has most is
+// closed.
+func (a *Asked) serve(raw net.Conn, conn *tls.Conn) {
+	defer raw.Close()
+	h, evicted := a.conns.Add(raw)
+	defer a.conns.Remove(h)
+	if evicted {
+		a.log.Warn("too many connections of those who ask about the cluster; the oldest gives way",
+			slog.Int("limit", mostAsking))
+	}
+	select {
+	case <-a.begun:
+		a.answer(&Stranger{conn, func() { a.conns.Remove(h) }, h.Gone})
+	case <-h.Gone:
+	}
+}
+
+// Close closes all connections, and waits until nobody answers any more.
+func (a *Asked) Close() {
+	a.mu.Lock()
+	a.closed = true
+	a.mu.Unlock()
+	a.conns.Close()
+	a.serving.Wait()
+}

@@ -1,0 +1,206 @@
+// Package gatewaytest runs the client ports of a whole cluster in one process, with a plain sequencer in place of the
+// protocol, so that clients in any language can be tested against real sockets and replicas that lie, stall or refuse.
+package gatewaytest
+
+import (
+	"crypto/ed25519"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/sys/ports"
+)
+
+// Cluster is n client ports over one order. The result of an update is "ok:" and its payload.
+type Cluster struct {
+	Group    group.Group
+	ID       [32]byte
+	Replicas []*Replica // by group.ID.Index
+
+	mu       sync.Mutex
+	ordinal  uint64
+	executed map[reply.Key]int // times
+}
+
+// Replica is one client port. The functions make it misbehave; they are set before it is used.
+type Replica struct {
+	*gateway.Gateway
+	ID      group.ID
+	Key     ed25519.PrivateKey
+	Address string
+
+	// OnSubmit may refuse an update, or with ErrSwallow lose it.
+	OnSubmit func(u wire.Update) error
+	// OnReply changes what the replica says of an executed update; false: it says nothing.
+	OnReply func(r *reply.Reply) bool
+	// Number is above which number it says that it takes updates; 0: it does not know.
+	Number atomic.Uint64
+	// OnNumbers is asked instead of Number, if it is set.
+	OnNumbers func(client wire.ClientID, then func(uint64))
+	// OnQuery is given what the replica would answer to a query, and says that, something else or nothing, now or later.
+	OnQuery func(q clientwire.Query, a clientwire.Answer, say func(clientwire.Answer))
+
+	cluster *Cluster
+	config  gateway.Config
+	store   *reply.Store
+}
+
+// ErrSwallow makes a replica take an update and do nothing with it.
+var ErrSwallow = fmt.Errorf("swallowed")
+
+// ErrExpired makes a replica refuse an update as that of a forgotten session.
+var ErrExpired = fmt.Errorf("expired")
+
+// Key is a fixed key for tests.
+func Key(name string) ed25519.PrivateKey {
+	seed := sha256.Sum256([]byte(name))
+	return ed25519.NewKeyFromSeed(seed[:])
+}
+
+// New starts a cluster on free ports of the loopback interface and stops it when the test ends. change may alter the
+// configuration of each gateway.
+func New(t testing.TB, g group.Group, change func(id group.ID, cfg *gateway.Config)) *Cluster {
+	c := &Cluster{Group: g, ID: sha256.Sum256([]byte(t.Name())), executed: map[reply.Key]int{}}
+	for id := range g.All().All() {
+		r := &Replica{ID: id, Key: Key(id.String()), cluster: c, store: reply.New(64 << 20)}
+		r.config = gateway.Config{Cluster: c.ID, Epoch: 1, Replica: id, Group: g, Key: r.Key}
+		if change != nil {
+			change(id, &r.config)
+		}
+		port, err := ports.Reserve(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Address = fmt.Sprint("127.0.0.1:", port)
+		r.Start(t)
+		c.Replicas = append(c.Replicas, r)
+	}
+	t.Cleanup(func() {
+		for _, r := range c.Replicas {
+			r.Close()
+		}
+	})
+	return c
+}
+
+// Start opens the replica's port, again if it was closed.
+func (r *Replica) Start(t testing.TB) {
+	t.Helper()
+	var ln net.Listener
+	var err error
+	// A program that another test starts holds a copy of the closed socket until it runs.
+	Eventually(t, r.Address+" is free", func() bool {
+		ln, err = net.Listen("tcp", r.Address)
+		return err == nil
+	})
+	if r.Gateway, err = gateway.Start(ln, r.config, r); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Again closes the replica's port and opens it with another configuration.
+func (r *Replica) Again(t testing.TB, change func(*gateway.Config)) {
+	t.Helper()
+	if err := errors.Join(r.Move(), r.Close()); err != nil {
+		t.Fatal(err)
+	}
+	change(&r.config)
+	r.Start(t)
+}
+
+// Replies implements gateway.Backend.
+func (r *Replica) Replies() *reply.Store { return r.store }
+
+// Numbers implements gateway.Backend.
+func (r *Replica) Numbers(client wire.ClientID, then func(uint64)) {
+	if r.OnNumbers != nil {
+		r.OnNumbers(client, then)
+		return
+	}
+	then(r.Number.Load())
+}
+
+// Query implements gateway.Backend: the answer is the result of an update, as of the last ordinal.
+func (r *Replica) Query(_ wire.ClientID, q clientwire.Query, then func(clientwire.Answer)) {
+	r.cluster.mu.Lock()
+	last := r.cluster.ordinal
+	r.cluster.mu.Unlock()
+	a := clientwire.Answer{Marked: true, Mark: last, Status: clientwire.NotYet}
+	if q.AtLeast <= last {
+		a.Status, a.AsOf, a.Result = clientwire.Answered, last, append([]byte("ok:"), q.Payload...)
+	}
+	if r.OnQuery != nil {
+		r.OnQuery(q, a, then)
+		return
+	}
+	then(a)
+}
+
+// Submit implements gateway.Backend: the update is executed at once, everywhere.
+func (r *Replica) Submit(u wire.Update) error {
+	if r.OnSubmit != nil {
+		switch err := r.OnSubmit(u); err {
+		case nil:
+		case ErrSwallow:
+			return nil
+		case ErrExpired:
+			r.store.Refuse([]effect.Refusal{{Client: u.Client, Seq: u.Seq, Why: effect.Expired}})
+			return nil
+		default:
+			return err
+		}
+	}
+	r.cluster.execute(r, u)
+	return nil
+}
+
+func (c *Cluster) execute(by *Replica, u wire.Update) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := reply.Key{Client: u.Client, Seq: u.Seq}
+	if c.executed[key] > 0 {
+		by.store.Refuse([]effect.Refusal{{Client: u.Client, Seq: u.Seq, Why: effect.Duplicate}})
+		return
+	}
+	c.executed[key]++
+	c.ordinal++
+	for _, r := range c.Replicas {
+		p := reply.Reply{Key: key, Epoch: 1, Ordinal: c.ordinal, Index: 1, Result: append([]byte("ok:"), u.Payload...)}
+		if r.OnReply == nil || r.OnReply(&p) {
+			r.store.Put([]reply.Reply{p})
+		}
+	}
+}
+
+// Executed is how many updates were executed.
+func (c *Cluster) Executed() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.executed)
+}
+
+// Eventually waits until cond holds.
+func Eventually(t testing.TB, what string, cond func() bool) {
+	t.Helper()
+	look := time.NewTicker(time.Millisecond)
+	defer look.Stop()
+	late := time.After(30 * time.Second)
+	for !cond() {
+		select {
+		case <-look.C:
+		case <-late:
+			t.Fatalf("never: %s", what)
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package gateway
+
+import (
+	"io"
+
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// admit finds out what the key of a session may do; false if nothing. A key that may only read is let in only on a
+// connection that knows queries: any other client would not understand why its updates are refused.
+func (s *session) admit() bool {
+	cfg := &s.g.cfg
+	s.queries = s.conn.ConnectionState().NegotiatedProtocol == clientwire.QueryALPN
+	s.writes = cfg.Admit == nil || cfg.Admit(s.client)
+	s.reads = s.queries && cfg.AdmitReader != nil && cfg.AdmitReader(s.client)
+	return s.writes || s.reads
+}
+
+// query reads one query, whose frame has size bytes after the header. A payload that will not be accepted is skipped,
+// not held. The backend limits how many wait: to read no further would hold up the client's updates, too.
+func (s *session) query(size int) error {
+	prefix, err := s.in.Peek(min(size, clientwire.QueryPrefix))
+	if err != nil {
+		return err
+	}
+	q, err := clientwire.ParseQuery(prefix)
+	if err != nil {
+		return err
+	}
+	number, why := q.Number, clientwire.Status(0)
+	switch {
+	case !s.reads:
+		why = clientwire.NotReader
+	case size-len(prefix) > s.g.cfg.UpdateBytes:
+		why = clientwire.QueryTooBig
+	}
+	if why != 0 {
+		s.answer(number, clientwire.Answer{Status: why})
+		_, err = s.in.Discard(size)
+		return err
+	}
+	if _, err = s.in.Discard(len(prefix)); err != nil {
+		return err
+	}
+	q.Payload = make([]byte, size-len(prefix))
+	if _, err = io.ReadFull(s.in, q.Payload); err != nil {
+		return err
+	}
+	s.g.backend.Query(s.client, q, func(a clientwire.Answer) { s.answer(number, a) })
+	return nil
+}
+
+// answer queues an answer for the client, and does not block. Small queries can have large results, which come faster
+// than anybody reads: those are left out that would fill more than half of what may gather, so that the client is not
+// cut off for them, and replies have room.
+func (s *session) answer(number uint64, a clientwire.Answer) {
+	a.Number, a.Epoch = number, s.g.cfg.Epoch
+	switch size := len(a.Result); {
+	case size > clientwire.MaxResult:
+		a.Status, a.Result = clientwire.AnswerTooBig, nil
+	case size > 0 && s.out.size()+size > s.out.limit/2:
+		a.Status, a.AsOf, a.Result = clientwire.Busy, 0, nil
+	}
+	s.out.append(func(b []byte) []byte { return clientwire.AppendAnswer(b, &a) })
+}

@@ -1,0 +1,424 @@
+package gateway
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/preauth"
+	"github.com/primebft/prime/internal/sys/quota"
+)
+
+// strangerBytes is what a connection may send before it is known: about five times what a handshake and a Hello take.
+const strangerBytes = 16 << 10
+
+var (
+	errTalkative = errors.New("it sent too much before its handshake was done")
+	errKind      = errors.New("a frame of this kind is not expected")
+	errStopped   = errors.New("the session was ended")
+)
+
+// session is one authenticated connection of a client.
+type session struct {
+	g      *Gateway
+	raw    net.Conn
+	conn   *tls.Conn
+	in     *bufio.Reader
+	client wire.ClientID
+	epoch  uint32 // of the cluster, as the client hears it
+	signed bool   // the client wants signed replies
+	quiet  bool   // and only those that it asks again for
+	lane   *lane
+	out    outbox
+	idle   time.Time   // when the read deadline was last moved
+	asked  atomic.Bool // how to number updates, and has not been answered
+
+	party   quota.Party
+	settled atomic.Bool     // it has waited for the party's debt since its last charge
+	ended   context.Context // done when the gateway ends the session
+	cancel  context.CancelFunc
+
+	queries bool // the client knows them
+	writes  bool // its key may submit updates; otherwise it has no lane
+	reads   bool // its key may query
+}
+
+// greet makes a session of a connection, or says why not, if it can to the client too.
+func (g *Gateway) greet(raw net.Conn, h *preauth.Conn) (*session, error) {
+	deadline := time.Now().Add(g.cfg.HandshakeTimeout)
+	if err := raw.SetDeadline(deadline); err != nil {
+		return nil, err
+	}
+	m := &meter{Conn: raw, h: h, left: strangerBytes, compute: g.compute}
+	defer m.rest()
+	s := &session{g: g, raw: raw, conn: tls.Server(m, g.tls)}
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
+	if err := s.conn.HandshakeContext(ctx); err != nil {
+		return nil, fmt.Errorf("TLS handshake: %w", err)
+	}
+	var err error
+	if s.client, err = clientwire.PeerKey(s.conn.ConnectionState()); err != nil {
+		return nil, err
+	}
+	if s.operator() {
+		m.left = -1
+		return s, raw.SetDeadline(time.Time{})
+	}
+	s.in = bufio.NewReaderSize(s.conn, 8<<10)
+	if j := g.judge(s); j != nil {
+		return nil, s.reject(j)
+	}
+	m.left = -1
+	if err = raw.SetDeadline(time.Time{}); err != nil {
+		return nil, err
+	}
+	s.party = g.partyOf(s)
+	s.ended, s.cancel = context.WithCancel(context.Background())
+	s.out.init(s)
+	s.out.append(func(b []byte) []byte { return clientwire.AppendWelcome(b, s.welcome()) })
+	gone, j := g.clients.add(s)
+	if j != nil {
+		s.out.forgo()
+		_ = raw.SetDeadline(deadline)
+		return nil, s.reject(j)
+	}
+	if gone != nil && !gone.writes && gone.client != s.client {
+		gone.end(clientwire.TooMany, "all connections are taken, and one that only reads gives way", g.cfg.Flush)
+	} else if gone != nil {
+		gone.end(clientwire.Superseded, "the client opened more connections than it may", g.cfg.Flush)
+	}
+	return s, nil
+}
+
+// operator reports whether the other side wants to speak with Config.Operator, and not as a client.
+func (s *session) operator() bool {
+	return s.conn.ConnectionState().NegotiatedProtocol == clientwire.OperatorALPN
+}
+
+func (s *session) welcome() clientwire.Welcome {
+	g, auth := s.g, clientwire.AuthReplica
+	if g.cfg.SignedUpdates {
+		auth = clientwire.AuthClient
+	}
+	return clientwire.Welcome{
+		Version: clientwire.Version, Cluster: g.cfg.Cluster, Epoch: s.epoch, Replica: g.cfg.Replica,
+		Sizes: [2]uint8{uint8(g.cfg.Group.F()), uint8(g.cfg.Group.K())}, Auth: auth,
+		Window: uint32(g.cfg.Window), UpdateBytes: uint32(g.cfg.UpdateBytes),
+	}
+}
+
+// judge reads the Hello and says what is wrong with it or its client, if anything.
+func (g *Gateway) judge(s *session) *clientwire.Reject {
+	bad := func(code clientwire.Code, format string, args ...any) *clientwire.Reject {
+		return &clientwire.Reject{Code: code, Version: clientwire.Version, Text: fmt.Sprintf(format, args...)}
+	}
+	body, err := readFrame(s.in, clientwire.KindHello, clientwire.MaxHello)
+	if err != nil {
+		return bad(clientwire.BadFrame, "the first frame is not a Hello: %v", err)
+	}
+	h, err := clientwire.ParseHello(body)
+	switch {
+	case err != nil:
+		return bad(clientwire.BadFrame, "Hello: %v", err)
+	case h.Version != clientwire.Version:
+		return bad(clientwire.WrongVersion, "the client speaks version %d of the client protocol, this replica version %d",
+			h.Version, clientwire.Version)
+	case h.Cluster != g.cfg.Cluster:
+		return bad(clientwire.WrongCluster, "the client means cluster %x, this replica belongs to %x", h.Cluster[:8],
+			g.cfg.Cluster[:8])
+	case h.Epoch > g.cfg.Epoch:
+		return bad(clientwire.Stopping, "this replica is behind: it has configuration %d of the cluster, and the client "+
+			"configuration %d; try again, or another replica", g.cfg.Epoch, h.Epoch)
+	case !s.admit():
+		return bad(clientwire.NotAdmitted, "key %s is not a client of this cluster: an operator admits it with "+
+			"prime change --add-client", s.client)
+	}
+	s.signed, s.quiet, s.epoch = h.Signed, h.Quiet, g.cfg.Epoch
+	if h.Epoch != 0 { // a client of release 1 takes no other for its cluster
+		s.epoch = h.Epoch
+	}
+	return nil
+}
+
+// readFrame reads one small frame of the given kind.
+func readFrame(in *bufio.Reader, want clientwire.Kind, limit int) ([]byte, error) {
+	var head [clientwire.HeaderSize]byte
+	if _, err := io.ReadFull(in, head[:]); err != nil {
+		return nil, err
+	}
+	kind, size, err := clientwire.ParseHeader(head[:], max(limit, 256))
+	if err != nil {
+		return nil, err
+	}
+	if kind != want {
+		return nil, errKind
+	}
+	body := make([]byte, size)
+	_, err = io.ReadFull(in, body)
+	return body, err
+}
+
+// reject tells the client of a connection that is not a session yet, within the deadline of the handshake.
+func (s *session) reject(j *clientwire.Reject) error {
+	if _, err := s.conn.Write(clientwire.AppendReject(nil, *j)); err == nil {
+		_ = s.conn.CloseWrite() // the client may have gone already
+	}
+	return errors.New(j.Text)
+}
+
+// run serves the session until either side ends it.
+func (s *session) run() {
+	defer s.out.settle()
+	leave := s.join()
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		s.out.write()
+	}()
+	err := s.read()
+	leave()
+	var bad wire.Malformed
+	if errors.As(err, &bad) || errors.Is(err, errKind) {
+		s.g.stats.malformed.Add(1)
+		s.g.log.Warn("client cut off for a malformed frame", slog.Any("client", s.client), cause(err))
+		s.end(clientwire.BadFrame, err.Error(), s.g.cfg.Flush)
+	} else {
+		s.out.stop()
+	}
+	<-written
+	if s.out.drained() {
+		_, _ = io.Copy(io.Discard, s.raw) // until the client goes, or the deadline of its goodbye
+	}
+}
+
+// join gives a client that may write its lane and its replies, until leave is called.
+func (s *session) join() (leave func()) {
+	if !s.writes {
+		return func() {}
+	}
+	s.lane = s.g.fair.join(s.client)
+	cancel := s.g.replies.Follow(s.client, s.tell)
+	return func() {
+		cancel()
+		s.g.fair.leave(s.lane)
+	}
+}
+
+// end says goodbye after what is queued, and closes the connection once that is written or the time is over.
+func (s *session) end(code clientwire.Code, text string, within time.Duration) {
+	defer s.cancel()
+	s.out.finish(time.Now().Add(within), func(b []byte) []byte {
+		return clientwire.AppendReject(b, clientwire.Reject{Code: code, Version: clientwire.Version, Text: text})
+	})
+}
+
+// read takes frames until the connection ends or the client breaks a rule.
+func (s *session) read() error {
+	var head [clientwire.HeaderSize]byte
+	for {
+		if now := time.Now(); now.Sub(s.idle) > s.g.cfg.IdleTimeout/8 {
+			s.idle = now
+			if err := s.out.moveDeadline(s.raw.SetReadDeadline, now.Add(s.g.cfg.IdleTimeout)); err != nil {
+				return err
+			}
+		}
+		if _, err := io.ReadFull(s.in, head[:]); err != nil {
+			return err
+		}
+		kind, size, err := clientwire.ParseHeader(head[:], clientwire.MaxSubmit)
+		if err != nil {
+			return err
+		}
+		switch {
+		case kind == clientwire.KindSubmit:
+			err = s.submit(size)
+		case kind == clientwire.KindPing && size == 8:
+			err = s.pong()
+		case kind == clientwire.KindQuery && s.queries:
+			err = s.query(size)
+		default:
+			err = errKind
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (s *session) pong() error {
+	body, err := s.in.Peek(8)
+	if err != nil {
+		return err
+	}
+	number, err := clientwire.ParsePing(body)
+	if err != nil {
+		return err
+	}
+	if number&clientwire.Differs != 0 {
+		s.differs(number &^ clientwire.Differs)
+	}
+	if number != clientwire.Numbers {
+		s.pongs(number)
+	} else if s.asked.CompareAndSwap(false, true) { // one answer is enough for all who ask meanwhile
+		s.g.backend.Numbers(s.client, func(next uint64) {
+			s.asked.Store(false)
+			s.pongs(clientwire.Numbers | next)
+		})
+	}
+	_, err = s.in.Discard(8)
+	return err
+}
+
+func (s *session) pongs(number uint64) {
+	s.out.append(func(b []byte) []byte { return clientwire.AppendPing(b, clientwire.KindPong, number) })
+}
+
+// differs tells people that a client got different results for one of its updates.
+func (s *session) differs(seq uint64) {
+	r, known := s.g.replies.Get(reply.Key{Client: s.client, Seq: seq})
+	if !known || !s.g.doubts.add(s.client, r.Ordinal, time.Now()) {
+		return
+	}
+	s.g.cfg.Log.Warn("a client says that replicas return different results for the same update, so that it can believe "+
+		"none: is the application deterministic, and the same in all replicas? This is said once an hour of each client",
+		"client", s.client, "ordinal", r.Ordinal, "index", r.Index)
+}
+
+// Differ is how many clients have said within the last hour that replicas return different results for one of their
+// updates, and the highest ordinal of these; 0 if none has.
+func (g *Gateway) Differ() (ordinal uint64, clients int) { return g.doubts.last(time.Now()) }
+
+// submit reads one update, whose frame has size bytes after the header. A payload that will not be accepted is skipped, not
+// held; one that will waits, unread, for room in the client's lane.
+func (s *session) submit(size int) error {
+	if !s.awaitQuota() {
+		return errStopped
+	}
+	prefix, err := s.in.Peek(min(size, clientwire.MaxSubmitPrefix))
+	if err != nil {
+		return err
+	}
+	sub, n, err := clientwire.SubmitPrefix(prefix)
+	if err != nil {
+		return err
+	}
+	why := clientwire.Why(0)
+	switch {
+	case !s.writes:
+		why = clientwire.NotClient
+	case size-n > s.g.cfg.UpdateBytes:
+		why = clientwire.Oversized
+	case sub.Signed != s.g.cfg.SignedUpdates:
+		why = clientwire.BadSignature
+	}
+	if why != 0 {
+		s.refuse(sub.Seq, why)
+		_, err = s.in.Discard(size)
+		return err
+	}
+	if _, err = s.in.Discard(n); err != nil {
+		return err
+	}
+	u := wire.Update{Client: s.client, Seq: sub.Seq, Sig: sub.Sig}
+	if !s.lane.reserve(size - n) {
+		s.refuse(u.Seq, clientwire.Closing)
+		_, err = s.in.Discard(size - n)
+		return err
+	}
+	u.Payload = make([]byte, size-n)
+	if _, err = io.ReadFull(s.in, u.Payload); err != nil {
+		s.lane.release(size - n)
+		return err
+	}
+	s.take(u)
+	return nil
+}
+
+// take answers an update whose result is known, and queues any other. A client's signature is verified only when the
+// update leaves the queue, so that an overloaded replica refuses without verifying.
+func (s *session) take(u wire.Update) {
+	if r, ok := s.g.replies.Get(reply.Key{Client: u.Client, Seq: u.Seq}); ok {
+		s.lane.release(len(u.Payload))
+		s.chargeRepeat(&u, &r)
+		s.deliver(r)
+		return
+	}
+	if !s.g.cfg.SignedUpdates && s.g.cfg.Votes != nil && s.g.cfg.Votes(u.Payload) {
+		s.g.verify <- struct{}{}
+		ok := s.g.cfg.Verify(&u)
+		<-s.g.verify
+		if !ok {
+			s.lane.release(len(u.Payload))
+			s.chargeForgery(&u)
+			s.refuse(u.Seq, clientwire.BadSignature)
+			return
+		}
+	}
+	if !s.lane.push(u, s) {
+		s.lane.release(len(u.Payload))
+		s.refuse(u.Seq, clientwire.Closing)
+	}
+}
+
+// tell is deliver for what has just become known.
+func (s *session) tell(r reply.Reply) {
+	if !s.quiet || r.Refused != 0 {
+		s.deliver(r)
+	}
+}
+
+// deliver queues a reply or refusal for the client. It is called by the replica's deliverer and does not block.
+func (s *session) deliver(r reply.Reply) {
+	switch r.Refused {
+	case 0:
+	case effect.Crowded: // another replica may have room for the client
+		s.refuse(r.Seq, clientwire.Overloaded)
+		return
+	case reply.Unknown: // the client keeps waiting for other replicas
+		s.refuse(r.Seq, clientwire.Duplicate)
+		return
+	case effect.Silent: // it ended an epoch, and has no place in the stream
+		s.refuse(r.Seq, clientwire.ResultLost)
+		return
+	default:
+		s.refuse(r.Seq, clientwire.Why(r.Refused))
+		return
+	}
+	if len(r.Result) > clientwire.MaxResult {
+		s.refuse(r.Seq, clientwire.ResultLost)
+		return
+	}
+	s.g.stats.replies.Add(1)
+	if s.signed {
+		if size := clientwire.ReplySize(len(r.Result), true); s.out.reserve(size) {
+			s.g.signer.add(s, r, size)
+		}
+		return
+	}
+	p := answer(&r)
+	s.out.append(func(b []byte) []byte { return clientwire.AppendReply(b, &p) })
+}
+
+func answer(r *reply.Reply) clientwire.Reply {
+	return clientwire.Reply{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Client: r.Client, Seq: r.Seq, Result: r.Result}
+}
+
+func (s *session) refuse(seq uint64, why clientwire.Why) {
+	if why == clientwire.Closing && s.g.moving.Load() {
+		return
+	}
+	s.g.stats.turned.Add(1)
+	s.out.append(func(b []byte) []byte { return clientwire.AppendRefused(b, clientwire.Refused{Seq: seq, Why: why}) })
+}

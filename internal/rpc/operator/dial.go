@@ -1,0 +1,211 @@
+package operator
+
+import (
+	"bufio"
+	"context"
+	"crypto"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/textfile"
+)
+
+const (
+	dialTime = 10 * time.Second // from the first packet to the end of the handshake
+	// maxChain is how many bytes of changes Chain takes of one replica.
+	maxChain = 64 << 20
+	maxText  = 2000 // bytes of a replica's message to people
+)
+
+// Conn asks one replica. It may be used by several goroutines, which wait for each other. After an error that is not
+// an answer, or when it was not used for a minute, it is of no use any more.
+type Conn struct {
+	mu     sync.Mutex
+	conn   net.Conn
+	raw    net.Conn // below TLS: closing it does not block
+	in     *bufio.Reader
+	broken bool // nothing more can be asked
+}
+
+// Dial connects to a replica's address for clients, and demands that it has the replica's key. own proves who asks; any
+// Ed25519 key will do.
+func Dial(ctx context.Context, address string, replica ed25519.PublicKey, own crypto.Signer) (*Conn, error) {
+	return (&Address{Clients: address, PublicKey: replica}).Dial(ctx, own)
+}
+
+// Dial connects to a replica by whichever of its ports is the first to answer. own is as for the function Dial.
+func (r *Address) Dial(ctx context.Context, own crypto.Signer) (*Conn, error) {
+	cert, err := clientwire.Certificate(own)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	cfg := clientwire.ClientTLS(cert, r.PublicKey)
+	if r.anybody {
+		cfg.VerifyConnection = nil
+	}
+	cfg.NextProtos = []string{clientwire.OperatorALPN}
+	conn, err := r.reach(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return &Conn{conn: conn, raw: conn.NetConn(), in: bufio.NewReader(conn)}, nil
+}
+
+// Close ends the connection.
+func (c *Conn) Close() error { return c.conn.Close() }
+
+// State asks where the replica is.
+func (c *Conn) State(ctx context.Context) (State, error) {
+	a, err := c.ask(ctx, &question{Ask: askState}, smallFrame)
+	if err != nil {
+		return State{}, err
+	}
+	if a.State == nil {
+		return State{}, errNoAnswer
+	}
+	a.State.Version, a.State.Doing = printable(a.State.Version), printable(a.State.Doing)
+	return *a.State, nil
+}
+
+// Vote shows the replica a change and asks for its vote. Whether that is one, reconfig.Vote.Check says.
+func (c *Conn) Vote(ctx context.Context, d *reconfig.Document) (reconfig.Vote, error) {
+	return c.vote(ctx, &question{Ask: askVote, Change: d.Encode()})
+}
+
+func (c *Conn) vote(ctx context.Context, q *question) (reconfig.Vote, error) {
+	a, err := c.ask(ctx, q, smallFrame)
+	if err != nil {
+		return reconfig.Vote{}, err
+	}
+	if len(a.Signature) != ed25519.SignatureSize {
+		return reconfig.Vote{}, errNoAnswer
+	}
+	return reconfig.Vote{Replica: a.Replica, Signature: [64]byte(a.Signature)}, nil
+}
+
+// Decide asks the replica to submit a decision, and returns the ordinal that it got.
+func (c *Conn) Decide(ctx context.Context, decision []byte) (ordinal uint64, err error) {
+	a, err := c.ask(ctx, &question{Ask: askDecide, Decision: decision}, smallFrame)
+	if err != nil {
+		return 0, err
+	}
+	return a.Ordinal, nil
+}
+
+// Chain asks for the changes that began epochs after this one, ascending. Whether they are right, reconfig.Follow says.
+// If there are very many, the rest comes when asked for after the last of these.
+func (c *Conn) Chain(ctx context.Context, after uint32) ([]*reconfig.Document, error) {
+	return c.chain(ctx, after, maxChain)
+}
+
+// chain is Chain for another limit than maxChain.
+func (c *Conn) chain(ctx context.Context, after uint32, most int) (chain []*reconfig.Document, err error) {
+	for size := 0; size < most; {
+		a, err := c.ask(ctx, &question{Ask: askChain, After: after}, maxFrame)
+		if err != nil {
+			return nil, err
+		}
+		if len(a.Change) == 0 {
+			break
+		}
+		d, err := reconfig.ParseDocument(a.Change)
+		if err != nil {
+			return nil, err
+		}
+		if d.Change.Epoch <= after {
+			return nil, fmt.Errorf("the replica answers with epoch %d, and was asked for one after %d", d.Change.Epoch, after)
+		}
+		after = d.Change.Epoch
+		size += len(a.Change)
+		chain = append(chain, d)
+	}
+	return chain, nil
+}
+
+// Find asks for the change with this digest; nil if the replica does not know it.
+func (c *Conn) Find(ctx context.Context, change [32]byte) (*reconfig.Document, error) {
+	digest := Digest(change)
+	a, err := c.ask(ctx, &question{Ask: askFind, Digest: &digest}, maxFrame)
+	if err != nil || len(a.Change) == 0 {
+		return nil, err
+	}
+	d, err := reconfig.ParseDocument(a.Change)
+	if err == nil && d.Digest() != change {
+		return nil, errNoAnswer
+	}
+	return d, err
+}
+
+var errNoAnswer = errors.New("the replica's answer lacks what it was asked for")
+
+// ask sends a question and reads the answer, of at most so many bytes.
+func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	stop := context.AfterFunc(ctx, func() { c.raw.Close() })
+	defer stop()
+	q.Version = version
+	a, err := c.exchange(q, limit)
+	switch {
+	case err != nil:
+		c.broken = true
+		c.raw.Close()
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		return nil, err
+	case a.Unknown:
+		return nil, ErrOlder
+	case a.Later:
+		return nil, later(printable(a.Error))
+	case a.Error != "":
+		return nil, errors.New(printable(a.Error))
+	}
+	return a, nil
+}
+
+func (c *Conn) exchange(q *question, limit int) (*answer, error) {
+	if err := write(c.conn, q); err != nil {
+		return nil, err
+	}
+	if err := c.conn.SetReadDeadline(time.Now().Add(idleTime)); err != nil {
+		return nil, err
+	}
+	size, err := readSize(c.in)
+	if err != nil {
+		return nil, err
+	}
+	if size > limit {
+		return nil, fmt.Errorf("the replica's answer has %d bytes: the most is %d", size, limit)
+	}
+	text := make([]byte, size)
+	if _, err = io.ReadFull(c.in, text); err != nil {
+		return nil, err
+	}
+	var a answer
+	if err = textfile.LenientJSON(text, &a); err != nil {
+		return nil, fmt.Errorf("the replica's answer cannot be read: %s", printable(err.Error()))
+	}
+	return &a, nil
+}
+
+// printable is a replica's text, fit for a terminal.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, text[:min(len(text), maxText)])
+}

@@ -1,0 +1,99 @@
+package operator
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
+)
+
+// Driver runs the membership.Member of a replica: it asks its questions, wakes it, and has its owner do what it says.
+type Driver struct {
+	Requests *Requests
+	Began    time.Time // when its clock showed 0
+	Self     func() membership.Self
+	// Obey does what the Member has decided, and is true if the Member is needed no more. It must not wait.
+	Obey func(*membership.Output) (done bool)
+	// Observe, if set, is shown each report that a peer returns, before the Member is.
+	Observe func(membership.Peer, *membership.Report)
+
+	mu     sync.Mutex
+	member *membership.Member
+	news   chan struct{} // has something when Step has to be called
+}
+
+// NewDriver is the driver of a Member that is made with New.
+func NewDriver(began time.Time, requests *Requests, cfg membership.Config) (*Driver, error) {
+	d := &Driver{Requests: requests, Began: began, news: make(chan struct{}, 1)}
+	var err error
+	d.member, err = membership.New(d.Now(), cfg)
+	return d, err
+}
+
+// Now is the instant that the Member's clock shows.
+func (d *Driver) Now() clock.Instant { return clock.Instant(time.Since(d.Began)) }
+
+// Config is the Member's, which never changes.
+func (d *Driver) Config() *membership.Config { return d.member.Config() }
+
+// Wake says that something has changed that Self says.
+func (d *Driver) Wake() {
+	select {
+	case d.news <- struct{}{}:
+	default: // it is about to look
+	}
+}
+
+// With lets somebody else use the Member, which decides anew afterwards.
+func (d *Driver) With(use func(now clock.Instant, m *membership.Member)) {
+	d.mu.Lock()
+	use(d.Now(), d.member)
+	d.mu.Unlock()
+	d.Wake()
+}
+
+// Run runs the Member until it is needed no more, or ctx ends.
+func (d *Driver) Run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	var asking sync.WaitGroup
+	defer d.Requests.Close()
+	defer asking.Wait()
+	defer cancel()
+	for {
+		wake, done := d.step(ctx, &asking)
+		if done {
+			return
+		}
+		timer := time.NewTimer(wake)
+		select {
+		case <-timer.C:
+		case <-d.news:
+		case <-ctx.Done():
+		}
+		timer.Stop()
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// step has the Member decide once, and returns how long nothing needs to happen after that.
+func (d *Driver) step(ctx context.Context, asking *sync.WaitGroup) (wake time.Duration, done bool) {
+	self := d.Self()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	out := d.member.Step(d.Now(), self)
+	for i := range out.Ask {
+		request := out.Ask[i]
+		asking.Go(func() {
+			a := d.Requests.Ask(ctx, &request)
+			if d.Observe != nil && a.Err == nil && a.Report != nil {
+				d.Observe(request.To, a.Report)
+			}
+			d.With(func(now clock.Instant, m *membership.Member) { m.Answered(now, request.Question, a) })
+		})
+	}
+	return out.Wake.Sub(d.Now()), d.Obey(out)
+}

@@ -1,0 +1,154 @@
+package reader
+
+import (
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
+)
+
+// newAgent makes what fetches checkpoints from the replicas of an epoch.
+func (s *Session) newAgent(e *epoch) *transfer.Agent {
+	return transfer.NewAgent(transfer.AgentOptions{
+		Fetch: transfer.Options{N: e.group.N(), F: e.group.F(), Session: uint64(time.Now().UnixNano()), Store: s.o.Store},
+		// Replicas that ask a reader for a checkpoint are answered with none.
+		Serve: transfer.ServerOptions{N: e.group.N(), Store: s.none},
+		Send:  func(to group.ID, frame []byte) { e.links[to.Index()].send(blocksFrame(frame)) },
+		Done: func(_ transfer.Target, c *snapshot.Checkpoint) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			e.fetched = c
+			signal(s.news)
+		},
+		Failed: func(t transfer.Target, err error) {
+			if errors.Is(err, snapshot.ErrBusy) { // the agent of the epoch before is about to let go of it
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				e.wanted = nil
+				return
+			}
+			s.end(fmt.Errorf("the checkpoint of ordinal %d cannot be fetched: %w", t.Ordinal, err))
+		},
+	})
+}
+
+// mostWanted is how many checkpoints are remembered beside the first: the agent ends one before it takes the newest.
+const mostWanted = 1024
+
+// fetch has the checkpoint fetched that the machine lacks, and returns one that has come; nil while none has. The
+// caller holds the lock, and calls then without it.
+func (s *Session) fetch() (here *snapshot.Checkpoint, named follower.Checkpoint, then func()) {
+	e := s.epoch
+	if here, e.fetched = e.fetched, nil; here != nil {
+		at := slices.IndexFunc(e.wanted, func(c follower.Checkpoint) bool { return c.Digest == here.Digest() })
+		if at >= 0 {
+			named, e.wanted = e.wanted[at], nil
+			return here, named, func() {}
+		}
+		e.wanted = nil
+	}
+	c, lacks := s.state.Lacks()
+	switch {
+	case lacks && !slices.Contains(e.wanted, c):
+		if e.wanted = append(e.wanted, c); len(e.wanted) > mostWanted {
+			e.wanted = slices.Delete(e.wanted, 1, 2)
+		}
+		return nil, c, func() {
+			if e.agent.Fetch(transfer.Target{Ordinal: c.Ordinal, Digest: c.Digest}); e.life.Err() != nil {
+				e.agent.Passed(math.MaxUint64) // the epoch has ended meanwhile
+			}
+		}
+	case !lacks && len(e.wanted) > 0: // records have come after all
+		e.wanted = nil
+		return nil, c, func() { e.agent.Passed(math.MaxUint64) }
+	}
+	return nil, c, func() {}
+}
+
+// CheckpointOptions say whose checkpoint is fetched, and where to.
+type CheckpointOptions struct {
+	Cluster config.Cluster
+	Key     crypto.Signer
+	Store   *snapshot.Store
+	// Fresh waits for one that has everything that any client was told before the call.
+	Fresh    bool
+	Least    uint64                  // it waits for one of this ordinal, or a later one
+	Progress func(transfer.Progress) // is told now and then while blocks come; may be nil
+	Log      *slog.Logger            // nil: none
+}
+
+// ErrNoCheckpoint says that a cluster has no stable checkpoint yet.
+var ErrNoCheckpoint = errors.New("the cluster has made no checkpoint yet")
+
+// progressEvery is how often Progress is told.
+const progressEvery = 200 * time.Millisecond
+
+// Checkpoint fetches the newest stable checkpoint that f+1 replicas name, and returns it with the configuration of the
+// epoch in which they do.
+func Checkpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkpoint, config.Cluster, error) {
+	var newest atomic.Uint64 // stands for the application: the barrier passes when a checkpoint reaches it
+	newest.Store(o.Least)
+	s, err := Open(Options{Cluster: o.Cluster, Key: o.Key, Wants: follower.OnlyCheckpoint, Applied: newest.Load,
+		Store: o.Store, Log: o.Log})
+	if err != nil {
+		return nil, o.Cluster, err
+	}
+	defer s.Close()
+	s.mu.Lock()
+	ticket := follower.Ticket(0)
+	if o.Fresh {
+		ticket = s.state.Join()
+	}
+	s.mu.Unlock()
+	tick := time.NewTicker(progressEvery)
+	defer tick.Stop()
+	for {
+		here, cluster, err := s.newest(ticket, &newest)
+		if here != nil || err != nil {
+			return here, cluster, err
+		}
+		select {
+		case <-s.news:
+		case <-tick.C:
+			if p := s.Status().Transfer; o.Progress != nil && p.Ordinal != 0 {
+				o.Progress(p)
+			}
+		case <-s.Done():
+			return nil, cluster, s.Err()
+		case <-ctx.Done():
+			return nil, cluster, fmt.Errorf("the newest checkpoint is %s: %w", s.standing(), ctx.Err())
+		}
+	}
+}
+
+// newest goes on with fetching the newest checkpoint, once that has what the read of a ticket waits for.
+func (s *Session) newest(ticket follower.Ticket, ordinal *atomic.Uint64) (*snapshot.Checkpoint, config.Cluster, error) {
+	s.mu.Lock()
+	cluster, then := s.epoch.cluster, func() {}
+	defer func() { then() }()
+	defer s.mu.Unlock()
+	c, known := s.state.Lacks()
+	if known && c.Ordinal > ordinal.Load() {
+		ordinal.Store(c.Ordinal)
+	}
+	if !known || s.state.Passed(ordinal.Load()) < ticket || c.Ordinal < ordinal.Load() {
+		return nil, cluster, nil
+	}
+	if c.Ordinal == 0 {
+		return nil, cluster, ErrNoCheckpoint
+	}
+	var here *snapshot.Checkpoint
+	here, _, then = s.fetch()
+	return here, cluster, nil
+}

@@ -1,0 +1,253 @@
+package reader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"sync/atomic"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/state/snapshot"
+)
+
+// FollowerOptions are what a Follower is made with. Of Options it sets Wants, Applied and Store itself.
+type FollowerOptions struct {
+	Options
+	App       app.Application
+	Dir       string               // in which a folder for checkpoints is made; empty: the system's for temporary files
+	Stateless bool                 // the application is given no state, and misses what is before a checkpoint
+	OnJump    func(ordinal uint64) // is told when the stream goes on after a checkpoint; may be nil
+}
+
+// Follower runs an application with the stream that f+1 replicas vouch for.
+type Follower struct {
+	*Session
+	o         FollowerOptions
+	driver    *delivery.Driver
+	dir       string // of the store; empty: there is none
+	applied   atomic.Uint64
+	restarted atomic.Bool // the application has started again without a state
+	ended     chan struct{}
+	closing   sync.Once
+
+	mu      sync.Mutex
+	changed chan struct{} // closed when applied has risen; nil: nobody waits
+	sum     [32]byte      // of the stream up to applied
+}
+
+// Follow starts a follower, and returns at once.
+func Follow(o FollowerOptions) (*Follower, error) {
+	f := &Follower{o: o, ended: make(chan struct{})}
+	news := make(chan struct{}, 1)
+	f.driver = delivery.NewDriver(o.App, func() {
+		f.restarted.Store(true)
+		signal(news)
+	})
+	o.Wants, o.Applied = follower.FromCheckpoint, f.Applied
+	var err error
+	switch {
+	case o.Stateless:
+	case !f.driver.Restores():
+		o.Wants = follower.FromBeginning
+	default:
+		if !delivery.IsProcess(o.App) && delivery.WayAt(o.App, o.Cluster.ApplicationVersion) == app.NoWay {
+			o.Wants = follower.FromBeginningOrSnapshot // its snapshots begin with a later version
+		}
+		if f.dir, err = os.MkdirTemp(o.Dir, "prime-follower-"); err == nil {
+			o.Store, err = snapshot.Open(snapshot.Options{Dir: f.dir, Owner: o.Cluster.ID})
+		}
+	}
+	if err == nil {
+		f.Session, err = newSession(o.Options, news)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(f.dir))
+	}
+	go func() {
+		defer close(f.ended)
+		f.end(f.run())
+	}()
+	return f, nil
+}
+
+// Applied is the last ordinal whose effect the application has.
+func (f *Follower) Applied() uint64 {
+	if f.restarted.Load() {
+		return 0
+	}
+	return f.applied.Load()
+}
+
+// Position is Applied, and the digest of the stream up to there.
+func (f *Follower) Position() (ordinal uint64, sum [32]byte) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.applied.Load(), f.sum
+}
+
+// Reach returns when the application has an ordinal that a correct replica has executed in an epoch.
+func (f *Follower) Reach(ctx context.Context, epoch uint32, ordinal uint64) error {
+	f.Session.mu.Lock()
+	same := f.epoch.cluster.Epoch == epoch
+	f.Session.mu.Unlock()
+	if !same { // ordinals may have begun anew in between
+		return f.Barrier(ctx)
+	}
+	for {
+		f.mu.Lock()
+		if f.changed == nil {
+			f.changed = make(chan struct{})
+		}
+		changed := f.changed
+		f.mu.Unlock()
+		if f.Applied() >= ordinal {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-f.Done():
+			return f.Err()
+		case <-ctx.Done():
+			return fmt.Errorf("%s: %w", f.standing(), ctx.Err())
+		}
+	}
+}
+
+// Close ends the follower, waits for the application's last call, and removes what was fetched.
+func (f *Follower) Close() (err error) {
+	f.closing.Do(func() {
+		f.Session.Close()
+		if a, ok := f.o.App.(app.Interrupter); ok {
+			a.Interrupt()
+		}
+		<-f.ended
+		if store := f.Session.o.Store; store != nil {
+			err = errors.Join(store.Undo(0), os.RemoveAll(f.dir))
+		}
+	})
+	return err
+}
+
+// run gives the application what there is, until the session ends or the application fails.
+func (f *Follower) run() error {
+	for f.Err() == nil {
+		work := f.next()
+		if work != nil {
+			if err := work(); err != nil {
+				return err
+			}
+			continue
+		}
+		select {
+		case <-f.news:
+		case <-f.Done():
+		}
+	}
+	return nil
+}
+
+// next is what the application is to be given now; nil: nothing. It decides under the session's lock. The work runs
+// without that lock, and so does what fetch leaves to be done: both may take long.
+func (f *Follower) next() (work func() error) {
+	s, then := f.Session, func() {}
+	defer func() { then() }()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer s.step()
+	if f.restarted.Load() {
+		f.applied.Store(0)
+		f.restarted.Store(false)
+		s.state.Rewind()
+	}
+	if batch := s.state.Take(); batch != nil {
+		version, known := s.versions[batch[0].Epoch]
+		sum := s.state.Progress().Sum
+		if f.o.Stateless {
+			version = 0
+		} else if !known && s.o.Cluster.ApplicationVersion != 0 {
+			return fail("nobody here knows as which version the application acted in epoch %d: start with the "+
+				"cluster.toml of that epoch, or give the application snapshots", batch[0].Epoch)
+		}
+		return func() error { return f.deliver(batch, version, sum) }
+	}
+	var here *snapshot.Checkpoint
+	c, lacks := s.state.Lacks()
+	badVersion := delivery.CheckVersion(f.o.App, s.epoch.cluster.ApplicationVersion, false)
+	switch {
+	case lacks && (c.Ordinal == 0 || f.o.Stateless):
+	case s.o.Store == nil && lacks:
+		return fail("%w: the replicas have forgotten ordinal %d, and the application has no snapshots to begin later with",
+			delivery.ErrRecordsGone, f.Applied()+1)
+	case s.o.Store == nil:
+		return nil
+	case lacks && badVersion != nil:
+		return fail("the follower cannot go on in epoch %d: %w", s.epoch.cluster.Epoch, badVersion)
+	case lacks && !c.Snapshot:
+		return fail("the replicas' application writes no snapshots, and this one wants to restore one: run the same")
+	default:
+		if here, c, then = s.fetch(); here == nil {
+			return nil
+		}
+	}
+	if !s.state.Jump(c) {
+		return func() error { return nil }
+	}
+	return func() error { return f.jump(c, here) }
+}
+
+// fail is work that ends the follower.
+func fail(format string, args ...any) func() error {
+	return func() error { return fmt.Errorf(format, args...) }
+}
+
+func (f *Follower) deliver(batch []app.Record, version int, sum [32]byte) error {
+	last := batch[len(batch)-1].Ordinal // the application may change the batch
+	dealt, err := f.driver.Deliver(batch, version)
+	if dealt {
+		f.has(last, sum)
+	}
+	return err
+}
+
+// jump lets the application go on after a checkpoint; here is nil if it needs no state of it.
+func (f *Follower) jump(c follower.Checkpoint, here *snapshot.Checkpoint) (err error) {
+	at := app.Position{Ordinal: c.Ordinal, Index: c.Records}
+	switch {
+	case here != nil:
+		var has delivery.Position
+		has.Ordinal, has.Digest = f.Position()
+		err = f.driver.Install(has, at, c.Sum, func() io.ReadCloser { return here.Application() })
+		if err == nil { // its blocks need not come again with the next one
+			err = f.Session.o.Store.Keep(c.Ordinal)
+		}
+	case c.Ordinal == 0:
+		err = f.driver.Restore(at, nil)
+	}
+	if err != nil || c.Ordinal == 0 {
+		return err
+	}
+	f.Session.o.Log.Info("the follower goes on after a checkpoint", "ordinal", c.Ordinal)
+	if f.o.OnJump != nil {
+		f.o.OnJump(c.Ordinal)
+	}
+	f.has(c.Ordinal, c.Sum)
+	return nil
+}
+
+// has lets reads go on that wait for an ordinal.
+func (f *Follower) has(ordinal uint64, sum [32]byte) {
+	f.mu.Lock()
+	f.applied.Store(ordinal)
+	f.sum = sum
+	if f.changed != nil {
+		close(f.changed)
+		f.changed = nil
+	}
+	f.mu.Unlock()
+	f.Step()
+}

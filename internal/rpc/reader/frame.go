@@ -1,0 +1,54 @@
+// Package reader connects those who read with the replicas of a cluster: followers, backups, and replicas that take
+// barriers. Package follower decides what they believe; this one moves the bytes, on both sides.
+//
+// A connection begins as one of package operator, whose question "read" admits it (docs/develop/reads.md). Then both
+// sides
+// send frames: a length (u32, little-endian), and a question or an answer of package follower.
+package reader
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"time"
+
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/state/merkle"
+)
+
+// Limits of a connection.
+const (
+	maxQuestion = 64 << 10                 // bytes of a reader's frame; those of a transfer are the largest
+	maxAnswer   = merkle.MaxSize + 128<<10 // bytes of a replica's
+	keepAlive   = 5 * time.Second          // a reader asks something so often, and is answered
+	silence     = 4 * keepAlive            // after which either side gives a connection up
+	writeTime   = 10 * time.Second         // for one frame
+)
+
+// appendFrame appends what body appends, with its length before it.
+func appendFrame(b []byte, body func([]byte) []byte) []byte {
+	at := len(b)
+	b = body(append(b, 0, 0, 0, 0))
+	binary.LittleEndian.PutUint32(b[at:], uint32(len(b)-at-4))
+	return b
+}
+
+// blocksFrame is the body that carries a frame of package transfer.
+func blocksFrame(frame []byte) func([]byte) []byte {
+	return func(b []byte) []byte { return append(append(b, byte(follower.Blocks)), frame...) }
+}
+
+// readFrame reads a frame of 1 to limit bytes into memory of its own.
+func readFrame(in *bufio.Reader, limit int) ([]byte, error) {
+	var head [4]byte
+	if _, err := io.ReadFull(in, head[:]); err != nil {
+		return nil, err
+	}
+	size := binary.LittleEndian.Uint32(head[:])
+	if size == 0 || size > uint32(limit) {
+		return nil, follower.ErrMalformed
+	}
+	body := make([]byte, size)
+	_, err := io.ReadFull(in, body)
+	return body, err
+}

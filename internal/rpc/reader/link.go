@@ -1,0 +1,174 @@
+package reader
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/operator"
+)
+
+// Pauses before a replica is tried again: doubled each time between these two.
+const (
+	leastPause = 20 * time.Millisecond
+	mostPause  = time.Second
+)
+
+// mostQueued is how many bytes wait for a replica that does not read before its connection is given up.
+const mostQueued = 1 << 20
+
+// link keeps a reader connected to one replica in one epoch.
+type link struct {
+	session *Session
+	epoch   *epoch
+	id      group.ID
+	address operator.Address
+	wake    chan struct{} // has a token when queue is not empty
+
+	// Under the session's lock.
+	why       string             // it is not connected, for people
+	admission operator.Admission // what the replica said last
+
+	mu    sync.Mutex
+	queue []byte
+	end   context.CancelFunc // of the connection; nil: there is none
+}
+
+// run connects again and again, until the epoch ends.
+func (l *link) run(life context.Context) {
+	for pause := leastPause; life.Err() == nil; pause = min(2*pause, mostPause) {
+		began := time.Now()
+		admission, err := l.connect(life)
+		if life.Err() != nil {
+			return
+		}
+		if l.session.failed(l, admission, err); time.Since(began) > mostPause {
+			pause = leastPause
+		}
+		wait(life, pause)
+	}
+}
+
+// wait waits between half a pause and all of it: all readers lose a replica at the same time.
+func wait(ctx context.Context, pause time.Duration) {
+	select {
+	case <-time.After(pause/2 + rand.N(pause/2+1)):
+	case <-ctx.Done():
+	}
+}
+
+// connect is the life of one connection.
+func (l *link) connect(life context.Context) (operator.Admission, error) {
+	ctx, cancel := context.WithTimeout(life, silence)
+	defer cancel()
+	c, err := l.address.Dial(ctx, l.session.o.Key)
+	if err != nil {
+		return operator.Admission{}, err
+	}
+	admission, conn, in, err := c.Read(ctx, l.epoch.digest)
+	if err != nil {
+		c.Close()
+		return admission, err
+	}
+	raw := conn.(*tls.Conn).NetConn() // closing that never waits for a replica that does not read
+	defer raw.Close()
+	if admission.Refused != "" {
+		return admission, errors.New(admission.Refused)
+	}
+	ctx, end := context.WithCancel(life)
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer end()
+	context.AfterFunc(ctx, func() { raw.Close() })
+	l.mu.Lock()
+	l.queue, l.end = nil, end
+	l.mu.Unlock()
+	writing.Go(func() {
+		defer end()
+		l.write(ctx, conn)
+	})
+	l.session.connected(l)
+	return admission, l.read(ctx, conn, in)
+}
+
+// send queues a frame, unless there is no connection.
+func (l *link) send(body func([]byte) []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case l.end == nil:
+	case len(l.queue) > mostQueued:
+		l.end()
+	default:
+		l.queue = appendFrame(l.queue, body)
+		signal(l.wake)
+	}
+}
+
+// write sends what gathers, and now and then a question that only shows that both sides are there.
+func (l *link) write(ctx context.Context, conn net.Conn) {
+	alive := time.NewTicker(keepAlive)
+	defer alive.Stop()
+	ping := follower.Question{Topic: follower.Marks} // its number is below that of every barrier
+	l.send(ping.Append)
+	for spare := []byte(nil); ; {
+		select {
+		case <-l.wake:
+		case <-alive.C:
+			l.send(ping.Append)
+		case <-ctx.Done():
+			return
+		}
+		l.mu.Lock()
+		spare, l.queue = l.queue, spare[:0]
+		l.mu.Unlock()
+		if conn.SetWriteDeadline(time.Now().Add(writeTime)) != nil {
+			return
+		}
+		if _, err := conn.Write(spare); err != nil {
+			return
+		}
+	}
+}
+
+// read hands on what the replica says. One that breaks a rule is disconnected like one that is gone.
+func (l *link) read(ctx context.Context, conn net.Conn, in *bufio.Reader) error {
+	for {
+		if err := conn.SetReadDeadline(time.Now().Add(silence)); err != nil {
+			return err
+		}
+		body, err := readFrame(in, maxAnswer)
+		if err != nil {
+			return err
+		}
+		if follower.Topic(body[0]) == follower.Blocks {
+			if l.epoch.agent != nil {
+				l.epoch.agent.Deliver(ctx, l.id, body[1:])
+			}
+			continue
+		}
+		a, err := follower.ParseAnswer(body)
+		if err != nil {
+			return err
+		}
+		l.session.hear(l, &a)
+	}
+}
+
+// signal puts a token into a channel that has room for one.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Dialing is Status.Why of a replica whose first dial has neither succeeded nor failed yet.
+const Dialing = "it is being called"

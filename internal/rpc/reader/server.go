@@ -1,0 +1,151 @@
+package reader
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/quota"
+)
+
+// What readers can cost a replica. Package quota shares the rates between them.
+const (
+	mostConns     = 64        // of readers that are no replicas
+	mostPerKey    = 8         // the oldest gives way
+	questionRate  = 50_000    // a second
+	questionBytes = 256       // a longer frame counts as several questions
+	byteRate      = 256 << 20 // of answers with digests, records and blocks, a second
+)
+
+// Replica is what readers are told of.
+type Replica interface {
+	// Mark and Checkpoint are false while the replica must not say.
+	Mark() (uint64, bool)
+	Checkpoint() (follower.Checkpoint, bool)
+	Records() *delivery.Records
+	Store() *snapshot.Store
+}
+
+// Server answers the readers of one replica in one epoch.
+type Server struct {
+	cluster config.Cluster
+	digest  [32]byte
+	replica Replica
+
+	questions, bytes *quota.Limiter
+
+	mu      sync.Mutex
+	conns   []*served // the oldest first
+	closed  bool
+	serving sync.WaitGroup
+}
+
+// NewServer returns the server of a replica, which has no connection yet.
+func NewServer(cluster config.Cluster, replica Replica) *Server {
+	return &Server{cluster: cluster, digest: cluster.Digest(), replica: replica,
+		questions: quota.New(questionRate, questionRate/10), bytes: quota.New(byteRate, 2*maxAnswer)}
+}
+
+// Admit is that of operator.Readers, for a connection on which a key was proved. drop closes it at once.
+func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte) (operator.Admission, func(*bufio.Reader)) {
+	a := operator.Admission{Epoch: s.cluster.Epoch}
+	switch {
+	case digest != s.digest:
+		a.Refused = fmt.Sprintf("the replica runs epoch %d, with another configuration than the reader has", a.Epoch)
+	case !s.cluster.AdmitsReader(key):
+		a.Denied = true
+		a.Refused = fmt.Sprintf("key %x may not read: an operator lets it with prime change --add-reader", key)
+	}
+	if a.Refused != "" {
+		return a, nil
+	}
+	c := &served{server: s, conn: conn, key: key, member: slices.ContainsFunc(s.cluster.Replicas,
+		func(r config.Replica) bool { return [32]byte(r.PublicKey) == key })}
+	if c.party = quota.Key(key); !c.member && !slices.Contains(s.cluster.Readers, key) {
+		c.party = quota.Address(conn.RemoteAddr())
+	}
+	c.life, c.end = context.WithCancel(context.Background())
+	if a.Refused = s.add(c); a.Refused != "" {
+		c.end()
+		return a, nil
+	}
+	context.AfterFunc(c.life, drop)
+	return a, func(in *bufio.Reader) {
+		defer s.serving.Done()
+		defer s.remove(c)
+		c.serve(in)
+	}
+}
+
+// add gives a connection a place, or says why not. Replicas have places of their own.
+func (s *Server) add(c *served) (refused string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return "the replica is leaving its epoch"
+	}
+	victim, ok := s.victim(c)
+	if !ok {
+		return fmt.Sprintf("all %d places for readers are taken at this replica", mostConns)
+	}
+	if victim != nil {
+		victim.end()
+		s.conns = slices.DeleteFunc(s.conns, func(other *served) bool { return other == victim })
+	}
+	s.conns = append(s.conns, c)
+	s.serving.Add(1)
+	return ""
+}
+
+// victim returns the connection to close for c, if any, and false if c must be refused. When all places are taken,
+// it is one of the party that has most, or else of the key that has most.
+func (s *Server) victim(c *served) (*served, bool) {
+	var own, outsiders []*served
+	var parties []quota.Party
+	var keys [][32]byte
+	for _, other := range s.conns {
+		if other.key == c.key {
+			own = append(own, other)
+		}
+		if !other.member {
+			outsiders, parties, keys = append(outsiders, other), append(parties, other.party), append(keys, other.key)
+		}
+	}
+	switch {
+	case len(own) >= mostPerKey:
+		return own[0], true
+	case c.member || len(outsiders) < mostConns:
+		return nil, true
+	}
+	for _, at := range []int{quota.Victim(parties, c.party), quota.Victim(keys, c.key)} {
+		if at >= 0 {
+			return outsiders[at], true
+		}
+	}
+	return nil, false
+}
+
+func (s *Server) remove(c *served) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.conns = slices.DeleteFunc(s.conns, func(other *served) bool { return other == c })
+}
+
+// Close ends all connections, and admits nobody any more. When it returns, nothing more is told.
+func (s *Server) Close() {
+	s.mu.Lock()
+	s.closed = true
+	for _, c := range s.conns {
+		c.end()
+	}
+	s.mu.Unlock()
+	s.serving.Wait()
+}

@@ -1,0 +1,287 @@
+package reader
+
+import (
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
+)
+
+// Why a reader ends.
+var (
+	// ErrClosed says that it has been closed.
+	ErrClosed = errors.New("the reader is closed")
+	// ErrNotReader says that f+1 replicas do not let its key read.
+	ErrNotReader = errors.New("the key may not read")
+	// ErrGivenUp says that the cluster has given up something that the reader has.
+	ErrGivenUp = errors.New("the cluster has given up updates that the follower has applied")
+)
+
+// Options are what a Session is made with.
+type Options struct {
+	Cluster config.Cluster
+	Key     crypto.Signer
+	Wants   follower.Wants
+	// Applied is the last ordinal that the application has. The owner calls Step when that has risen.
+	Applied  func() uint64
+	Store    *snapshot.Store      // for checkpoints that are fetched; nil: none is
+	OnChange func(config.Cluster) // is told each later configuration; may be nil
+	Member   *Member              // nil: the reader is no replica
+	Log      *slog.Logger         // nil: none
+}
+
+// Member is a reader that is a replica of the cluster. It has a Session for each of its epochs.
+type Member struct {
+	ID    group.ID
+	Mark  func() (uint64, bool)
+	Asker *operator.Asker
+}
+
+// Session is a reader's connections to the replicas, from epoch to epoch, and the machine that hears them.
+type Session struct {
+	o       Options
+	clock   *clock.Real
+	life    context.Context
+	end     context.CancelCauseFunc
+	running sync.WaitGroup
+	none    *snapshot.Store // has no checkpoint
+	news    chan struct{}   // has a token when there may be records or a checkpoint for the owner
+	later   chan struct{}   // … when a replica says that it runs a later epoch
+
+	mu       sync.Mutex
+	state    *follower.State
+	epoch    *epoch
+	versions map[uint32]int // of the application, by epoch
+	waiting  []waiting      // by ticket
+	timer    *time.Timer
+	armed    clock.Instant
+}
+
+// waiting is the reads that have one ticket.
+type waiting struct {
+	ticket follower.Ticket
+	passed chan struct{}
+}
+
+// Open begins to connect, and returns at once.
+func Open(o Options) (*Session, error) { return newSession(o, make(chan struct{}, 1)) }
+
+func newSession(o Options, news chan struct{}) (*Session, error) {
+	g, err := o.Cluster.Group()
+	if err == nil {
+		err = o.Cluster.Validate()
+	}
+	if err != nil {
+		return nil, err
+	}
+	if o.Cluster.Rules < config.ReaderRules && o.Member != nil {
+		return nil, fmt.Errorf("under rules %d nobody can read: change to rules=%d", o.Cluster.Rules, config.NewestRules)
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	s := &Session{o: o, clock: clock.NewReal(), state: follower.New(g, o.Wants), versions: map[uint32]int{},
+		news: news, later: make(chan struct{}, 1), armed: clock.Never}
+	if s.none, err = snapshot.Open(snapshot.Options{Dir: "none", Disk: snapshot.NewMemory(0)}); err != nil {
+		return nil, err
+	}
+	s.life, s.end = context.WithCancelCause(context.Background())
+	s.timer = time.AfterFunc(time.Hour, s.Step)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.enter(o.Cluster)
+	if o.Member == nil {
+		s.running.Go(s.followEpochs)
+	}
+	return s, nil
+}
+
+// Close ends the session, and waits for its goroutines.
+func (s *Session) Close() {
+	s.end(ErrClosed)
+	s.running.Wait()
+	s.timer.Stop()
+}
+
+// Done is closed when the session has ended; Err says why.
+func (s *Session) Done() <-chan struct{} { return s.life.Done() }
+
+// Err is why the session has ended; nil while it has not.
+func (s *Session) Err() error { return context.Cause(s.life) }
+
+// Barrier returns when the application has everything that any correct replica had executed when it was called.
+func (s *Session) Barrier(ctx context.Context) error {
+	s.mu.Lock()
+	ticket := s.state.Join()
+	var passed chan struct{}
+	if n := len(s.waiting); n > 0 && s.waiting[n-1].ticket == ticket { // the machine knows of these reads
+		passed = s.waiting[n-1].passed
+	} else {
+		passed = make(chan struct{})
+		s.waiting = append(s.waiting, waiting{ticket, passed})
+		s.step()
+	}
+	s.mu.Unlock()
+	select {
+	case <-passed:
+		return nil
+	case <-s.life.Done():
+		return s.Err()
+	case <-ctx.Done():
+		return fmt.Errorf("%s: %w", s.standing(), ctx.Err())
+	}
+}
+
+// Step does what is due.
+func (s *Session) Step() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.step()
+}
+
+// step lets reads go on, and sends the machine's questions. The caller holds the lock.
+func (s *Session) step() {
+	if s.life.Err() != nil {
+		return
+	}
+	now := s.clock.Now()
+	for again := true; again; {
+		passed := s.state.Passed(s.o.Applied())
+		for len(s.waiting) > 0 && s.waiting[0].ticket <= passed {
+			close(s.waiting[0].passed)
+			s.waiting = s.waiting[1:]
+		}
+		questions, due := s.state.Advance(now)
+		if again = s.ask(now, questions); due < s.armed || s.armed <= now {
+			if s.armed = due; due != clock.Never {
+				s.timer.Reset(due.Sub(now))
+			}
+		}
+	}
+}
+
+// ask sends questions, and reports whether one was answered here: a replica knows its own mark.
+func (s *Session) ask(now clock.Instant, questions []follower.Question) (answered bool) {
+	for i := range questions {
+		q := &questions[i]
+		if l := s.epoch.links[q.To.Index()]; l != nil {
+			l.send(q.Append)
+		} else if mark, ok := s.o.Member.Mark(); ok {
+			s.state.Hear(now, q.To, &follower.Answer{Topic: follower.Marks, Number: q.Number, Mark: mark})
+			answered = true
+		}
+	}
+	return answered
+}
+
+// hear takes an answer, unless its replica is of an epoch that the session has left.
+func (s *Session) hear(l *link, a *follower.Answer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l.epoch != s.epoch {
+		return
+	}
+	liars := s.state.Progress().Liars
+	s.state.Hear(s.clock.Now(), l.id, a)
+	p := s.state.Progress()
+	for id := range p.Liars.Minus(liars).All() {
+		s.o.Log.Warn("a replica has sent other records than f+1 vouch for, and is not asked for any again", "replica", id)
+	}
+	if p.Diverged {
+		s.end(fmt.Errorf("%w, or more than f replicas lie: %s send records that do not follow ordinal %d", ErrGivenUp,
+			p.Liars, p.Taken))
+	}
+	if s.step(); a.Topic != follower.Marks {
+		signal(s.news)
+	}
+}
+
+func (s *Session) connected(l *link) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l.why, l.admission = "", (operator.Admission{}); l.epoch == s.epoch {
+		s.state.Connected(l.id, true)
+		s.step()
+	}
+}
+
+// failed notes that a link has no connection, and what its replica has said.
+func (s *Session) failed(l *link, admission operator.Admission, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.epoch
+	if l.epoch != e {
+		return
+	}
+	if why := err.Error(); why != l.why {
+		l.why = why
+		s.o.Log.Debug("a reader is not connected", "replica", l.id, "why", why)
+	}
+	l.admission = admission
+	s.state.Connected(l.id, false)
+	s.step()
+	if admission.Epoch > e.cluster.Epoch {
+		s.heardOfLater(l.id)
+	}
+	denied := 0
+	for _, other := range e.links {
+		if other != nil && other.admission.Denied {
+			denied++
+		}
+	}
+	if denied >= e.group.OneCorrect() {
+		s.end(fmt.Errorf("%w in epoch %d: an operator lets it with prime change --add-reader %x", ErrNotReader,
+			e.cluster.Epoch, s.o.Key.Public()))
+	}
+}
+
+// Status is where a reader is.
+type Status struct {
+	follower.Progress
+	Cluster  config.Cluster
+	Why      []string // by replica: why it is not connected; empty if it is
+	Transfer transfer.Progress
+}
+
+// Status says where the reader is.
+func (s *Session) Status() Status {
+	s.mu.Lock()
+	e := s.epoch
+	status := Status{Progress: s.state.Progress(), Cluster: e.cluster, Why: make([]string, len(e.links))}
+	for i, l := range e.links {
+		if l != nil {
+			status.Why[i] = l.why
+		}
+	}
+	s.mu.Unlock()
+	if e.agent != nil {
+		status.Transfer = e.agent.Progress()
+	}
+	return status
+}
+
+// standing says to people what a read waits for.
+func (s *Session) standing() string {
+	status := s.Status()
+	var b strings.Builder
+	fmt.Fprintf(&b, "at ordinal %d in epoch %d, connected to %d of %d replicas", s.o.Applied(), status.Cluster.Epoch,
+		status.Connected.Len(), len(status.Why))
+	for i, why := range status.Why {
+		if why != "" {
+			fmt.Fprintf(&b, "; r%d: %s", i+1, why)
+		}
+	}
+	return b.String()
+}

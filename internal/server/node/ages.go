@@ -1,0 +1,155 @@
+package node
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/storage"
+)
+
+// Ages is what changes for the worse in a replica that lives for long, as far as the rest of Status does not say it,
+// and limits to compare Status with.
+type Ages struct {
+	Quorum       int `json:"quorum"`        // replicas that have to be connected, itself included, for anything to be ordered
+	DeliverBytes int `json:"deliver_bytes"` // backlog of the application at which own clients are refused
+	// BehindOrdinals is how many ordinals a replica that is in order may be behind the others: as many as correct ones
+	// take ahead of what they have executed.
+	BehindOrdinals int `json:"behind_ordinals"`
+	// Stable is when this replica saw a checkpoint become stable last, in Unix seconds; its start if none has since; 0 if
+	// this cluster makes no checkpoints.
+	Stable  float64     `json:"stable_unix_s"`
+	Commits Commits     `json:"commits"`
+	Clocks  []ClockLead `json:"clocks"` // of the peers of which it is known; never nil
+	// OrderedLeadS is how far ordered time is ahead of this replica's clock, in seconds. It is negative if this clock is
+	// ahead of those that determine ordered time. The age of the last ordinal does not count.
+	OrderedLeadS float64 `json:"ordered_lead_s"`
+}
+
+// Commits is how long the disk took to make the log durable. It is empty if the replica is ephemeral.
+type Commits struct {
+	Times []Bucket `json:"times"`
+	Nanos int64    `json:"total_ns"` // all of them together
+}
+
+// ClockLead is by how much a peer's calendar clock is ahead of this replica's, in seconds; negative: it is behind.
+type ClockLead struct {
+	Peer  int     `json:"peer"`
+	LeadS float64 `json:"lead_s"`
+}
+
+// ages is what the node notes for Ages.
+type ages struct {
+	commits histogram
+	stable  atomic.Int64 // when a checkpoint became stable last, Unix nanoseconds; 0 if none has since the start
+	clocks  [group.MaxReplicas]peerClock
+	ordered atomic.Int64 // see Node.OrderedTime
+	ahead   atomic.Int64 // the last ordinal's time less the wall clock, in nanoseconds
+}
+
+// isStable notes that a checkpoint has become stable just now.
+func (a *ages) isStable() { a.stable.Store(time.Now().UnixNano()) }
+
+// timed is a log whose commits are timed.
+type timed struct {
+	storage.Log
+	commits *histogram
+}
+
+// Commit implements storage.Log.
+func (t timed) Commit(records []storage.Record) error {
+	begun := time.Now()
+	err := t.Log.Commit(records)
+	t.commits.add(time.Since(begun))
+	return err
+}
+
+// status is what Status says.
+func (a *ages) status(n *Node) Ages {
+	s := Ages{
+		Quorum: n.keyring.Group().Quorum(), DeliverBytes: n.cfg.Node.Queues.DeliverBytes,
+		BehindOrdinals: core.ViewWindow(core.Limits{OrdinalWindow: n.cfg.Cluster.Limits.OrdinalWindow}),
+		Commits:        Commits{Times: a.commits.snapshot(), Nanos: a.commits.total.Load()}, Clocks: a.leads(),
+	}
+	s.OrderedLeadS = a.orderedLead(n.keyring.Group().F()).Seconds()
+	if n.shared.Limits().CheckpointTime > 0 {
+		s.Stable = float64(max(a.stable.Load(), n.started.UnixNano())) / float64(time.Second)
+	}
+	return s
+}
+
+// clockWindow is for how long the times that a peer says are compared, until it is known how far its clock is ahead.
+const clockWindow = 10 * time.Second
+
+// peerClock is what a peer's PO-SUMMARYs, which say when they were made, tell of its clock. Of all in a window the one
+// that was fastest counts: what is left of its way is milliseconds.
+type peerClock struct {
+	number uint64        // of the newest summary; 0: there was none
+	began  time.Time     // when the window did
+	best   time.Duration // in it
+	lead   atomic.Int64  // of the last whole window, in nanoseconds; 0: not known yet
+}
+
+// heard notes a summary that has arrived. One that is repeated, or may be, is older than its way was long.
+func (c *peerClock) heard(m *wire.Summary, now time.Time) {
+	known := c.number
+	if m.Number <= known {
+		return
+	}
+	c.number = m.Number
+	if known == 0 {
+		return
+	}
+	lead := time.Duration(m.Time - now.UnixNano())
+	switch {
+	case c.began.IsZero():
+		c.began, c.best = now, lead
+	case now.Sub(c.began) < clockWindow:
+		c.best = max(c.best, lead)
+	default:
+		c.lead.Store(cmp.Or(int64(c.best), 1)) // 0 is not known
+		c.began, c.best = now, lead
+	}
+}
+
+// forgetClocks discards the measurements of peers' clocks, after this machine's clock was set.
+func (a *ages) forgetClocks() {
+	for i := range a.clocks {
+		a.clocks[i].began = time.Time{}
+		a.clocks[i].lead.Store(0)
+	}
+}
+
+// listening is an inbox that notes what messages tell of their senders' clocks.
+type listening struct {
+	inbox
+	ages *ages
+}
+
+// TakeFrom implements inbox.
+func (l listening) TakeFrom(
+	dst []*wire.Envelope, by []group.ID, class wire.Class, max int,
+) ([]*wire.Envelope, []group.ID) {
+	before := len(dst)
+	dst, by = l.inbox.TakeFrom(dst, by, class, max)
+	for i, env := range dst[before:] {
+		if env.Kind == wire.KindSummary && env.Sender == by[before+i] {
+			l.ages.clocks[env.Sender.Index()].heard(env.Msg.(*wire.Summary), time.Now())
+		}
+	}
+	return dst, by
+}
+
+// leads is the peers whose clocks are known.
+func (a *ages) leads() []ClockLead {
+	leads := []ClockLead{}
+	for i := range a.clocks {
+		if lead := a.clocks[i].lead.Load(); lead != 0 {
+			leads = append(leads, ClockLead{Peer: int(group.FromIndex(i)), LeadS: time.Duration(lead).Seconds()})
+		}
+	}
+	return leads
+}

@@ -1,0 +1,158 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/state/transfer"
+)
+
+// faulty is an application that adds something to its state while it has a defect.
+type faulty struct {
+	locked
+	defect *atomic.Bool
+}
+
+func (f *faulty) Deliver(batch []app.Record) [][]byte {
+	results := f.locked.Deliver(batch)
+	if f.mu.Lock(); f.defect.Load() && len(results[0]) > 0 {
+		f.state = append(f.state, '!')
+	}
+	f.mu.Unlock()
+	return results
+}
+
+func (f *faulty) Snapshot() (app.Snapshot, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.saved.Snapshot()
+}
+
+// TestContradictedState: a replica whose state f+1 others contradicted stops, and never restores that state: it takes
+// over theirs. If they contradict what it makes of that, too, it does not start before somebody has looked after the
+// application.
+func TestContradictedState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := newCluster(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 16, 16
+		n.Storage.Mode = config.StorageDurable
+	})
+	right := new(locked)
+	c.open(1, right, Options{Check: true})
+	for id := 2; id <= 3; id++ {
+		c.open(id, new(locked), Options{Check: true})
+	}
+	var defect atomic.Bool
+	var latest *faulty
+	start := func() *Node {
+		latest = &faulty{defect: &defect}
+		return c.open(4, latest, Options{Check: true})
+	}
+	stops := func(n *Node) {
+		t.Helper()
+		await(t, func() string {
+			c.runAll(5, 1, 2, 3)
+			select {
+			case <-n.Done():
+				return ""
+			default:
+				return "the replica does not notice that its state is wrong: " + n.State()
+			}
+		})
+	}
+	equal := func(n *Node, trust string) {
+		t.Helper()
+		await(t, func() string {
+			c.runAll(5, 1, 2, 3)
+			if s := n.State(); s != StateRunning {
+				return s + c.logs[3].String()
+			}
+			text, err := os.ReadFile(filepath.Join(c.dir, "r4", delivery.TrustFile))
+			if err != nil || !strings.Contains(string(text), trust) {
+				return fmt.Sprintf("%s, %v", text, err)
+			}
+			return ""
+		})
+		c.settle(1, 1, 2, 3, 4)
+		await(t, func() string {
+			if got, want := latest.content(), right.content(); got != want {
+				return fmt.Sprintf("the state has %d bytes, and should have %d", len(got), len(want))
+			}
+			return ""
+		})
+	}
+	defect.Store(true)
+	stops(start())
+	defect.Store(false)
+	n := start()
+	equal(n, `"sound"`) // others agree with a state that it has made since
+	defect.Store(true)
+	stops(n)
+	stops(start()) // and again, although it has gone on from theirs
+	if _, err := Open(c.config(4), latest, Options{Transport: new(deaf)}); !errors.Is(err, delivery.ErrDiffers) ||
+		!strings.Contains(err.Error(), delivery.DownFile) {
+		t.Fatalf("%v, want ErrDiffers and the file that says more", err)
+	}
+	defect.Store(false)
+	if err := os.Remove(filepath.Join(c.dir, "r4", delivery.DownFile)); err != nil {
+		t.Fatal(err)
+	}
+	equal(start(), `"sound"`)
+}
+
+// TestEvidenceOfTrust: others show that an application is right again only by agreeing with a state that it computed:
+// neither with one that it took over from them, nor with one that came from them while it was on its way there.
+func TestEvidenceOfTrust(t *testing.T) {
+	t.Parallel()
+	n := newCluster(t, 1, 0, nil).open(1, echo, Options{})
+	k := n.checkpoints
+	for ordinal, computed := range []bool{false, true, true} {
+		trust, err := delivery.OpenTrust(t.TempDir(), func(string, []byte) error { return nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.trust = trust
+		contradicted := func(ordinal uint64) bool {
+			_, again, err := trust.Contradicted(&effect.Divergence{Ordinal: ordinal}, "test")
+			return err == nil && again
+		}
+		if contradicted(1) || trust.Begin(1) != nil {
+			t.Fatal("there was a contradiction before")
+		}
+		state := &effect.State{Ordinal: uint64(ordinal) + 10, Vector: make(wire.Vector, 4)}
+		d := &delivery.Due{State: state, Worked: computed}
+		fetched := ordinal == 2
+		if fetched {
+			w, err := k.store.Begin(d.State.Ordinal)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, bad := w.Write([]byte("theirs"))
+			if _, err = w.Commit(); err != nil || bad != nil {
+				t.Fatal(err, bad)
+			}
+		}
+		m, err := k.write(d, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := trust.Stable(transfer.Target{Ordinal: m.Ordinal, Digest: m.Digest()}); err != nil {
+			t.Fatal(err)
+		}
+		if right := !contradicted(100); right != (computed && !fetched) {
+			t.Errorf("computed %v, fetched %v: right is %v", computed, fetched, right)
+		}
+	}
+}

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/storage"
+	"github.com/primebft/prime/storage/file"
+)
+
+// LogFolder is the folder, in a durable replica's folder, that its log is in.
+const LogFolder = "journal"
+
+// logMark is the file, beside that folder, that says up to where the log was durable. Release 1 does not know it and
+// leaves it alone.
+const logMark = "journal.end"
+
+// logOf is the names of the folder that an epoch's log is in, and of the file beside it. Those of the first epoch are
+// release 1's.
+func logOf(epoch uint32) (folder, mark string) {
+	if epoch <= 1 {
+		return LogFolder, logMark
+	}
+	folder = fmt.Sprintf("%s-%d", LogFolder, epoch)
+	return folder, folder + ".end"
+}
+
+// dropFormer removes the logs of earlier epochs: their cores will never be given anything again.
+func (n *Node) dropFormer() {
+	if err := n.former.close(); err != nil {
+		n.log.Warn("the log of the former epoch could not be closed", "error", err)
+	}
+	if n.journal == nil {
+		return
+	}
+	for epoch := n.epoch - 1; epoch > 0; epoch-- {
+		folder, mark := logOf(epoch)
+		dir := filepath.Join(n.cfg.Dir, folder)
+		if _, err := os.Lstat(dir); err != nil {
+			continue
+		}
+		err := errors.Join(removeLog(n.cfg.Dir, folder), os.RemoveAll(filepath.Join(n.cfg.Dir, mark)),
+			os.RemoveAll(filepath.Join(n.cfg.Dir, ruleFile(epoch))))
+		if err != nil {
+			n.log.Warn("the log of an earlier epoch cannot be removed, and only takes room", "folder", dir, "error", err)
+		}
+	}
+}
+
+// ErrStorage says that a durable replica cannot use its log, and stopped rather than forget what it signed.
+var ErrStorage = errors.New("replica's log cannot be used")
+
+func (n *Node) durable() bool { return n.cfg.Node.Storage.Mode == config.StorageDurable }
+
+// openLog opens the log of a durable replica and completes l.Log. It returns what has to be replayed; nil if the log is
+// new. checkpoints is the number of checkpoints on disk.
+func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints int) (*past, error) {
+	folder, mark := logOf(n.epoch)
+	dir := filepath.Join(n.cfg.Dir, folder)
+	if o.Disk == nil { // the machine's
+		if err := n.placeLog(folder); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+		}
+	}
+	open := file.Open
+	if o.Remains {
+		open = file.Remains
+	}
+	log, err := open(dir, file.Options{
+		Owner: n.owner(), MaxBytes: l.Log.MaxBytes, Disk: o.Disk, SegmentBytes: o.SegmentBytes, Prepare: background,
+		Mark: filepath.Join(n.cfg.Dir, mark), Spare: n.former.takeSpare(), Salt: salt(n.shared.Rules().Number),
+		Note: func(cut file.Cut) {
+			n.log.Warn("the end of the log had not been written completely when this replica stopped, and was cut off; "+
+				"nothing that followed from it had left", "file", cut.Path, "offset", cut.Offset, "bytes", cut.Bytes)
+		},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+	}
+	begun, err := n.shared.OpenLog(log, l, n.folder.Begun(n.epoch))
+	if errors.Is(err, ErrNoLog) {
+		err = fmt.Errorf("%w: it is not in the directory %q, although the replica has run here; "+
+			"without it the replica cannot tell which messages it has signed", err, LogFolder)
+	}
+	start := l.Log.Start
+	// A later epoch begins with the state of the one before. Who has none yet has been given nothing.
+	if e := log.Extent(); begun && start.Ordinal == 0 && checkpoints == 0 && n.epoch > n.first && e.Next-e.First > 1 {
+		err = fmt.Errorf("%w that can be used: the checkpoint with which it begins is not in folder %q", ErrNoLog,
+			CheckpointFolder)
+	}
+	if err == nil {
+		l.Log.StandardFrom, err = n.recordRule(log.Extent().Next, o)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%w: %w", ErrStorage, err), log.Close())
+	}
+	n.journal = newJournal(timed{log, &n.ages.commits}, log.Spare)
+	if !begun {
+		return nil, nil
+	}
+	n.log.Info("this replica has run before and continues", "log_bytes", log.Extent().Bytes, "from_ordinal", start.Ordinal)
+	return &past{timing: l.Timing, part: o.Remains, say: n.log, Past: host.Past{
+		Log: log, Start: start, Limits: n.shared.Wire(), Complete: signer.Complete,
+		Do: n.jobs.do,
+	}}, nil
+}
+
+// salt is what nobody else knows of a log. Clusters of release 1 have none, so that they can go back to it.
+func salt(rules int) uint32 {
+	if rules == config.ReleaseRules {
+		return 0
+	}
+	var b [4]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return binary.LittleEndian.Uint32(b[:]) | 1
+}
+
+// background does work on a goroutine of its own.
+func background(work func()) { go work() }
+
+// owner is whose log it is: of this replica, of this incarnation, under this configuration.
+func (n *Node) owner() [32]byte {
+	h, digest := n.keyring.Header(n.self), n.cfg.Cluster.Digest()
+	b := append([]byte("prime-log-v1\x00"), n.cfg.Cluster.ID[:]...)
+	b = append(append(b, digest[:]...), byte(n.self))
+	b = binary.LittleEndian.AppendUint32(b, h.Epoch)
+	return sha256.Sum256(binary.LittleEndian.AppendUint32(b, h.Incarnation))
+}
+
+// broke ends the replica because its log cannot be used: it signs nothing that it might forget. To its peers it has
+// crashed.
+func (n *Node) broke(err error) {
+	whole := fmt.Errorf("%w: %w", ErrStorage, err)
+	why := whole.Error()
+	if !n.crash.CompareAndSwap(nil, &why) {
+		return
+	}
+	n.unusable.Store(&whole)
+	n.loop.submits.close()
+	n.log.Error("this replica's log cannot be used, and it stops rather than forget what it signs; the others go on without it. "+remedy(err),
+		"error", err)
+	go n.CloseNow()
+}
+
+// remedy is what people can do about it.
+func remedy(err error) string {
+	if errors.Is(err, storage.ErrFull) {
+		return "Make room on the disk, or raise storage.max_bytes in node.toml, and start it again: it continues"
+	}
+	return "Once the cause is mended it can be started again, if the log is whole then"
+}
+
+// storage is what Status says of the log.
+func (n *Node) storage() Storage {
+	s := Storage{Mode: string(n.mode)}
+	switch {
+	case n.durable() && !n.silent:
+		s.LogBytes, s.MaxBytes, s.Start = n.journal.size(), int64(n.cfg.Node.Storage.MaxBytes), n.loop.started.Load()
+	case n.mode == config.StorageDurable:
+		s.Without = "none until it has its new key"
+	case n.cfg.Cluster.Reset != config.ResetForbidden:
+		s.Without = "none; started again, it waits until its cluster begins anew"
+	case n.cfg.Cluster.Rules > config.ReleaseRules:
+		s.Without = `none; before it is started again, set storage.mode = "durable" in node.toml`
+	default:
+		s.Without = "none, so it cannot be started again"
+	}
+	return s
+}

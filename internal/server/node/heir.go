@@ -1,0 +1,81 @@
+package node
+
+import (
+	"errors"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/dirlock"
+)
+
+// Heir is what goes on in the next epoch while the process does: the folder stays locked, and neither the application
+// nor anybody who watches the stream or waits for a result notices the change.
+type Heir struct {
+	folder  *dirlock.Folder
+	records *delivery.Records
+	replies *reply.Store
+	deliver *delivery.Deliverer
+	journal *journal // of the epoch that is over; nobody writes to it any more
+	updates *updates
+	doubt   bool // the replica may have forgotten what it signed, also in later epochs
+	// late says that the replica has not seen a rules 1 epoch end in this run. No peer could check its directory there,
+	// and the directory may be from before it signed in the next epoch.
+	late bool
+	// restored says, with late or doubt, that this run began in a directory that was a copy or had only keys, and that
+	// no peers have checked it since.
+	restored bool
+
+	// An ephemeral replica has these nowhere else.
+	memory *snapshot.Memory // its checkpoints
+	last   host.Ended       // how the epoch has ended
+}
+
+// Leave ends the replica's part in its epoch, which is over, and returns what goes on in the next one.
+func (n *Node) Leave() (*Heir, error) {
+	n.leaving.Store(true)
+	err := n.end(nil)
+	return &Heir{
+		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
+		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
+		late: n.cfg.Cluster.Rules <= config.ReleaseRules && !n.silent && !n.sawEnd(), restored: n.restored,
+	}, err
+}
+
+// sawEnd reports whether the epoch has ended with this replica, and its end had not begun before the replica started.
+func (n *Node) sawEnd() bool {
+	select {
+	case <-n.over:
+		return n.last.Epoch != n.epoch
+	default:
+		return false
+	}
+}
+
+// Close ends what was to go on, because nothing does.
+func (h *Heir) Close() error {
+	h.records.Close()
+	h.deliver.Interrupt()
+	return errors.Join(h.journal.close(), h.folder.Release())
+}
+
+// errBusy says that the application did not come to an end.
+var errBusy = errors.New("the application has not returned from Deliver; its goroutine is left")
+
+// inherit takes what goes on from the epoch before, or makes it.
+func (n *Node) inherit(h *Heir, q config.Queues) {
+	if h == nil {
+		n.updates, n.memory = newUpdates(), snapshot.NewMemory(ephemeralRoom)
+		n.replies = reply.New(q.ReplyBytes)
+		n.records = delivery.NewRecords(n.cfg.Node.ID, n.epoch, q.WatchBytes, q.DeliverBytes)
+		return
+	}
+	n.folder, n.replies, n.records, n.former = h.folder, h.replies, h.records, h.journal
+	n.updates, n.memory, n.last = h.updates, h.memory, h.last
+	n.records.Enter(n.cfg.Node.ID, n.epoch)
+}
+
+// Write puts a file into the replica's folder whole or not at all.
+func (h *Heir) Write(name string, text []byte) error { return h.folder.Write(name, text) }

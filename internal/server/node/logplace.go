@@ -1,0 +1,81 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/storage/file"
+)
+
+// People put the log on a disk of its own: DIR/journal is a link to a folder there, or the disk is mounted there. The
+// logs of later epochs are folders in that one then, and links lead to them. So one place says where all of them are.
+
+// apart reports whether the first log of a folder is on a disk of its own, or was when later ones were put there.
+// After the folder has been copied, or that disk has been replaced, it may look like any other folder, and has the
+// running log.
+func apart(dir string) bool {
+	first := filepath.Join(dir, LogFolder)
+	link, err := os.Lstat(first)
+	if err != nil {
+		return false
+	}
+	entries, err := os.ReadDir(dir)
+	later := func(e fs.DirEntry) bool {
+		return e.Type()&fs.ModeSymlink != 0 && strings.HasPrefix(e.Name(), LogFolder+"-")
+	}
+	return err != nil || link.Mode()&fs.ModeSymlink != 0 || fsutil.Mounted(first) ||
+		slices.ContainsFunc(entries, later)
+}
+
+// placeLog makes room for the log of a new epoch where the first one is, and finds out whether the disk of one that
+// there is already is missing.
+func (n *Node) placeLog(folder string) error {
+	dir := filepath.Join(n.cfg.Dir, folder)
+	link, err := os.Lstat(dir)
+	if err == nil {
+		if _, gone := os.Stat(dir); link.Mode()&fs.ModeSymlink != 0 && errors.Is(gone, fs.ErrNotExist) {
+			return fmt.Errorf("%s, where the log is, leads to a folder that is not there: mount its disk. If that is lost for "+
+				"good, remove the link: the replica then gets a new key from the others", dir)
+		}
+		return nil
+	}
+	if folder == LogFolder || !apart(n.cfg.Dir) {
+		return nil
+	}
+	there := filepath.Join(LogFolder, folder)
+	if err = (file.System{}).MakeDir(filepath.Join(n.cfg.Dir, there)); err == nil {
+		err = os.Symlink(there, dir)
+	}
+	if err == nil {
+		err = fsutil.SyncFolder(n.cfg.Dir)
+	}
+	if err != nil {
+		n.troubles.Begin(health.Journal, fmt.Sprintf("the log of epoch %d is in %s, and not on the disk of %s, because "+
+			"no folder could be made there: %v. The next epoch tries again", n.epoch, dir,
+			filepath.Join(n.cfg.Dir, LogFolder), err))
+		return nil
+	}
+	n.troubles.End(health.Journal)
+	return nil
+}
+
+// removeLog removes the log of an earlier epoch. What says where the logs are stays.
+func removeLog(dir, folder string) error {
+	path := filepath.Join(dir, folder)
+	if folder == LogFolder && apart(dir) {
+		return file.Clear(path)
+	}
+	if link, err := os.Lstat(path); err == nil && link.Mode()&fs.ModeSymlink != 0 {
+		if err := os.RemoveAll(filepath.Join(dir, LogFolder, folder)); err != nil {
+			return err
+		}
+	}
+	return os.RemoveAll(path)
+}

@@ -1,0 +1,187 @@
+package node
+
+import (
+	"crypto/ed25519"
+	"encoding/binary"
+	"fmt"
+	"testing"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/transport"
+)
+
+// impersonate connects the test as a replica that is not open. send signs a message and sends it to some replicas.
+func (c *cluster) impersonate(id int, ring *sign.Keyring) (send func(m wire.Message, to ...int) *wire.Envelope) {
+	c.tb.Helper()
+	signer, err := sign.NewSigner(ring, sign.Ed25519{}, group.ID(id), c.config(id).Key)
+	link := c.net.Endpoint(id)
+	if err == nil {
+		err = link.Start(func(int, transport.Class, []byte) {})
+	}
+	if err != nil {
+		c.tb.Fatal(err)
+	}
+	c.tb.Cleanup(func() { link.Close() })
+	return func(m wire.Message, to ...int) *wire.Envelope {
+		e := wire.NewEnvelope(ring.Header(group.ID(id)), m)
+		signer.Sign([]*wire.Envelope{e})
+		for _, peer := range to {
+			link.Send(peer, transport.Frame{Class: transport.Bounded, Source: id, Bytes: e.Raw})
+		}
+		return e
+	}
+}
+
+// awaitExecuted waits until a replica has executed so many requests of an origin.
+func (c *cluster) awaitExecuted(id, origin int, requests uint64) {
+	c.tb.Helper()
+	await(c.tb, func() string {
+		if l := c.nodes[id-1].Status().Lanes[origin-1]; l.Executed < requests {
+			return fmt.Sprintf("r%d has of r%d: %+v", id, origin, l)
+		}
+		return ""
+	})
+}
+
+// TestInvalidDecisionsDoNotStallReplicas: r4 sends requests of invalid reconfiguration certificates and withholds the
+// one before them. Then it sends SEGMENTs with others, which cost no verification, and r3 restarts. When r4 sends
+// the missing request, no replica verifies a signature in its loop.
+func TestInvalidDecisionsDoNotStallReplicas(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	for id := 1; id <= 3; id++ {
+		c.open(id, echo, Options{})
+	}
+	ring := c.nodes[0].keyring
+	send := c.impersonate(4, ring)
+	c.runAll(1, 1, 2, 3)
+	wrong, number := [64]byte(ed25519.Sign(c.config(4).Key, nil)), uint64(0)
+	request := func(seq uint64, updates, voter int) *wire.PreorderRequest {
+		m := &wire.PreorderRequest{Seq: seq}
+		for range updates {
+			d := reconfig.Decision{Epoch: c.nodes[0].epoch + 1, Until: reconfig.Forever, Votes: make([]reconfig.Vote, 3)}
+			d.Votes[0], number = reconfig.Vote{Replica: voter, Signature: wrong}, number+1
+			binary.LittleEndian.PutUint64(d.Change[:], number)
+			m.Updates = append(m.Updates, wire.Update{Client: wire.ClientID{4}, Seq: number, Payload: d.Payload()})
+		}
+		return m
+	}
+	handled := func(id int, frames uint64) {
+		await(t, func() string {
+			if s := c.nodes[id-1].pool.Stats()[3]; s.Accepted < frames || s.Bytes > 0 {
+				return fmt.Sprintf("r%d has of r4: %+v", id, s)
+			}
+			return ""
+		})
+	}
+	const requests, segments = 4, 4
+	for seq := range uint64(requests) {
+		send(request(seq+2, 8, 1), 1, 2, 3)
+	}
+	for i := range uint64(segments) {
+		inner := wire.SegmentRequest{Request: wire.NewEnvelope(ring.Header(4), request(1, 960, 0))}
+		send(&wire.Segment{To: 1, Ordinals: []wire.SegmentOrdinal{{Eligible: make(wire.Vector, 4),
+			Requests: []wire.SegmentRequest{inner}}}}, 2)
+		handled(2, requests+i+1)
+	}
+	handled(3, requests)
+	if err := c.nodes[2].Close(); err != nil {
+		t.Fatal(err)
+	}
+	c.open(3, echo, Options{})
+	c.runAll(1, 3)
+	send(&wire.PreorderRequest{Seq: 1}, 1, 2, 3)
+	for id := 1; id <= 3; id++ {
+		c.awaitExecuted(id, 4, requests+1)
+		if late := c.nodes[id-1].Ballot().Late(); late > 0 {
+			t.Errorf("r%d has verified %d signatures in its loop", id, late)
+		}
+	}
+}
+
+// signedUpdate is the next update of a replica's own client in a cluster whose clients sign.
+func (c *cluster) signedUpdate(id int, key ed25519.PrivateKey) wire.Update {
+	u := c.update(id, nil)
+	sign.SignUpdate(sign.Ed25519{}, key, c.nodes[id-1].keyring.Cluster(), &u)
+	return u
+}
+
+// TestAdmissionFollowsTheWindow: a replica without a quorum admits one window of signed updates beyond those in flight,
+// whatever its own program has submitted, and has capacity again when they are executed.
+func TestAdmissionFollowsTheWindow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
+	n, key := c.open(1, echo, Options{}), c.config(1).Key
+	a := n.Admission()
+	capacity := func(waiting int64, want int) {
+		t.Helper()
+		await(t, func() string {
+			if queued, _ := n.loop.submits.load(); queued > 0 || n.loop.waiting.Load() < waiting {
+				return fmt.Sprintf("%d updates wait in the core, want %d", n.loop.waiting.Load(), waiting)
+			}
+			return ""
+		})
+		if got := a.Capacity(); got != want {
+			t.Fatalf("the capacity is %d, want %d", got, want)
+		}
+	}
+	const window = 512
+	for range window + 100 {
+		if err := n.Submit(c.signedUpdate(1, key)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	capacity(100, window)
+	for range window {
+		if err := a.Submit(c.signedUpdate(1, key)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	capacity(100+window, 0)
+	c.openAll()
+	await(t, func() string {
+		if got := a.Capacity(); len(a.places) > 0 || got < leastAdmitted {
+			return fmt.Sprintf("the capacity is %d", got)
+		}
+		return ""
+	})
+}
+
+// TestCertifiedRequestReachesTheVerifier: r1 gets a quorum of acknowledgements before their request, and then accepts
+// the request without verifying its updates. Only a test that holds three keys can show that with a forged update.
+func TestCertifiedRequestReachesTheVerifier(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
+	n := c.open(1, echo, Options{})
+	var peers []func(wire.Message, ...int) *wire.Envelope
+	for id := 2; id <= 4; id++ {
+		peers = append(peers, c.impersonate(id, n.keyring))
+	}
+	request := peers[0](&wire.PreorderRequest{Seq: 1,
+		Updates: []wire.Update{{Client: wire.ClientID{4}, Seq: 1, Sig: wire.Signature{2}}}})
+	if n.verifier.Verify(request) == nil {
+		t.Fatal("a forged update is accepted without a certificate")
+	}
+	id := wire.PreorderID{Origin: 2, Position: wire.Position{Incarnation: 1, Seq: 1}}
+	ack := &wire.PreorderAck{Incarnations: wire.HashIncarnations(n.epoch, []uint32{1, 1, 1, 1}),
+		Parts: []wire.AckPart{{ID: id, Digest: request.Digest}}}
+	await(t, func() string {
+		for _, send := range peers {
+			send(ack, 1)
+		}
+		if err := n.verifier.Verify(request); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+}

@@ -1,0 +1,59 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/dirlock"
+)
+
+// ErrExcluded says that the others order nothing that this replica introduces: it is proven faulty, or has forgotten
+// what it signed.
+var ErrExcluded = errors.New("replica is excluded")
+
+// Overloaded is ErrOverloaded with the limit that was reached, so that no advice can name another one.
+type Overloaded struct {
+	Setting string // of node.toml, such as queues.deliver_bytes
+	Fixed   bool   // the replica keeps the setting of its first start, so raising it does not help
+	What    string // what there is too much of
+}
+
+// Error says what to do, too.
+func (o *Overloaded) Error() string {
+	text := "%v: %s; try again later, submit to another replica, or raise %s in node.toml"
+	if o.Fixed {
+		text = "%v: %s; try again later, or submit to another replica (the limit, %s, is that of this replica's first start)"
+	}
+	return fmt.Sprintf(text, ErrOverloaded, o.What, o.Setting)
+}
+
+// Unwrap makes errors.Is find ErrOverloaded.
+func (o *Overloaded) Unwrap() error { return ErrOverloaded }
+
+// NotIntroduced is the error of an update for which there was no room among those that wait to be introduced.
+func (n *Node) NotIntroduced() error {
+	return &Overloaded{Setting: "queues.submit_bytes", Fixed: n.durable(),
+		What: fmt.Sprintf("%d bytes of updates wait to be introduced at most", n.submitLimit)}
+}
+
+// Crowded is the error of an update that was ordered without effect, because this replica has had too many new clients
+// in the last seconds.
+func (n *Node) Crowded() error {
+	return &Overloaded{Setting: "limits.sessions", Fixed: true,
+		What: "too many new clients have come to this replica in the last seconds"}
+}
+
+// behind is the error of an update whose result the application could not give soon.
+func (n *Node) behind(bytes int) error {
+	return &Overloaded{Setting: "queues.deliver_bytes",
+		What: fmt.Sprintf("its application is behind by %d bytes of records", bytes)}
+}
+
+// Lock takes the replica's folder for this process. A durable replica may have run there before.
+func Lock(cfg config.Config) (*dirlock.Folder, error) {
+	if cfg.Node.Storage.Mode == config.StorageDurable {
+		return dirlock.LockDurable(cfg.Dir)
+	}
+	return dirlock.Lock(cfg.Dir)
+}

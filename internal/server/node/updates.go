@@ -1,0 +1,183 @@
+package node
+
+import (
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/core/preorder"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// Updates is how many updates the cluster executes, and how long those of this replica's own clients take, its program
+// among them: from when the replica accepts one until it has executed it.
+type Updates struct {
+	Executed uint64   `json:"executed"`           // since the replica's start, of all replicas' clients
+	PerS     float64  `json:"per_s"`              // the same, a second, in the last ten seconds
+	MeanMS   *float64 `json:"mean_ms,omitempty"`  // what own clients' updates took in that time; nil: there were none
+	MostMS   *float64 `json:"most_ms,omitempty"`  // all but one in a hundred of them took less
+	BoundMS  *float64 `json:"bound_ms,omitempty"` // see bound; nil: not known yet
+	Times    []Bucket `json:"times"`              // since the replica's start; never nil
+	Nanos    int64    `json:"total_ns"`           // all of them together
+}
+
+const (
+	// recently is over how many seconds Updates looks back.
+	recently = 10
+	// mostTimed is how many updates are timed at once. Those beyond are executed like any other.
+	mostTimed = 1 << 16
+	// neverExecuted is after how long an update is taken for one that has found another way, or none.
+	neverExecuted = 10 * time.Minute
+)
+
+// updates notes what Updates says. It goes on from epoch to epoch, because updates do.
+type updates struct {
+	began time.Time
+	times histogram
+
+	mu       sync.Mutex
+	accepted map[reply.Key]time.Duration // since began
+	executed uint64
+	seconds  [recently + 1]second // the last ones, a ring
+	next     int                  // in it
+}
+
+// second is what was counted when a second began.
+type second struct {
+	at       time.Duration // since updates.began
+	executed uint64
+	nanos    int64
+	buckets  [histogramBuckets]uint64
+}
+
+func newUpdates() *updates {
+	return &updates{began: time.Now(), accepted: map[reply.Key]time.Duration{}}
+}
+
+// accept notes that an update of an own client is about to be taken. One that is handed in again, in the next epoch
+// for example, began when it was handed in first.
+func (u *updates) accept(client wire.ClientID, seq uint64) {
+	key, now := reply.Key{Client: client, Seq: seq}, time.Since(u.began)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, again := u.accepted[key]; !again && len(u.accepted) < mostTimed {
+		u.accepted[key] = now
+	}
+}
+
+// drop forgets updates that will not be executed, or have been by way of another replica.
+func (u *updates) drop(all ...effect.Refusal) {
+	if len(all) == 0 {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for i := range all {
+		delete(u.accepted, reply.Key{Client: all[i].Client, Seq: all[i].Seq})
+	}
+}
+
+// execute notes what has been executed.
+func (u *updates) execute(self group.ID, all []effect.Delivery) {
+	now := time.Since(u.began)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for i := range all {
+		d := &all[i]
+		u.executed += uint64(len(d.Updates))
+		for _, dropped := range d.Dropped {
+			delete(u.accepted, reply.Key{Client: dropped.Client, Seq: dropped.Seq})
+		}
+		for j, origin := range d.Origins {
+			if origin != self {
+				continue
+			}
+			key := reply.Key{Client: d.Updates[j].Client, Seq: d.Updates[j].Seq}
+			if at, known := u.accepted[key]; known {
+				delete(u.accepted, key)
+				u.times.add(now - at)
+			}
+		}
+	}
+}
+
+// tick is called once a second.
+func (u *updates) tick(clock.Instant) {
+	now := time.Since(u.began)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	s := &u.seconds[u.next%len(u.seconds)]
+	u.next++
+	s.at, s.executed, s.nanos = now, u.executed, u.times.total.Load()
+	for i := range s.buckets {
+		s.buckets[i] = u.times.buckets[i].Load()
+	}
+	if len(u.accepted) < mostTimed {
+		return
+	}
+	for key, at := range u.accepted {
+		if now-at > neverExecuted {
+			delete(u.accepted, key)
+		}
+	}
+}
+
+// status is what Status says.
+func (u *updates) status(cfg *config.Config, j *Judgement) Updates {
+	s := Updates{Times: u.times.snapshot(), Nanos: u.times.total.Load(), BoundMS: bound(cfg, j)}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	s.Executed = u.executed
+	if u.next < 2 {
+		return s
+	}
+	last, first := &u.seconds[(u.next-1)%len(u.seconds)], &u.seconds[max(0, u.next-len(u.seconds))%len(u.seconds)]
+	s.PerS = float64(last.executed-first.executed) / (last.at - first.at).Seconds()
+	var all uint64
+	for i := range last.buckets {
+		all += last.buckets[i] - first.buckets[i]
+	}
+	if all == 0 {
+		return s
+	}
+	mean := float64(last.nanos-first.nanos) / float64(all) / 1e6
+	s.MeanMS = &mean
+	left := all
+	for i := range last.buckets {
+		left -= last.buckets[i] - first.buckets[i]
+		if left <= all/100 {
+			most := float64(uint64(1)<<i) / 1e6
+			s.MostMS = &most
+			break
+		}
+	}
+	return s
+}
+
+// bound is how long an update takes at most while neither view nor epoch changes, in milliseconds: that of
+// docs/spec/ordering.md, "Bounded delay", with what this replica has measured. For the way of a message, and the disk
+// before it, stands what a correct leader is granted for the way there and back, which is more. Nil: that is not known
+// yet, or leaders are not judged.
+func bound(cfg *config.Config, j *Judgement) *float64 {
+	if j.AcceptableMS == nil || j.LimitMS == nil {
+		return nil
+	}
+	t := &cfg.Node.Timing
+	aggregation := preorder.Gathers(t.Request) + t.Ack + max(t.Summary, clock.Patience) + t.Matrix + cfg.Node.Suspect.Check
+	parts := t.Recon
+	if cfg.Cluster.Rules >= core.OfferRules {
+		parts = max(parts, core.MostGather)
+	}
+	ms := 5**j.AcceptableMS + max(*j.AcceptableMS, milliseconds(max(t.Ack, parts))) + *j.LimitMS
+	ms += milliseconds(aggregation)
+	if cfg.Cluster.Rules >= core.OfferRules { // an offer is left out, and a proposal has to be asked for
+		gathers := max(0, core.MostGather-preorder.Gathers(t.Request))
+		ms += 9**j.AcceptableMS + milliseconds(gathers+cfg.Node.Suspect.Floor+t.Ack)
+	}
+	return &ms
+}

@@ -1,0 +1,75 @@
+package node
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// TestUpdatesAreTimed: what own clients' updates took is known, and nothing else is taken for theirs, in a world whose
+// clock is the test's.
+func TestUpdatesAreTimed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u, cfg := newUpdates(), &config.Config{}
+		own, other := wire.ClientID{1}, wire.ClientID{2}
+		executed := func(d effect.Delivery) { u.execute(2, []effect.Delivery{d}) }
+		u.tick(0)
+		for seq := range uint64(200) {
+			u.accept(own, seq)
+			if seq == 7 { // it went through a change of epochs
+				<-time.After(3 * time.Second)
+				u.accept(own, seq)
+			}
+			<-time.After(10 * time.Millisecond)
+			executed(effect.Delivery{Updates: []wire.Update{{Client: own, Seq: seq}, {Client: other, Seq: seq}},
+				Origins: []group.ID{2, 3}})
+		}
+		u.accept(own, 1000)
+		u.drop(effect.Refusal{Client: own, Seq: 1000, Why: effect.Overloaded})
+		u.accept(own, 1001)
+		executed(effect.Delivery{Dropped: []effect.Refusal{{Client: own, Seq: 1001, Why: effect.Duplicate}}})
+		if len(u.accepted) != 0 {
+			t.Errorf("%d updates are still waited for", len(u.accepted))
+		}
+		u.tick(0)
+		s := u.status(cfg, &Judgement{})
+		if len(s.Times) != 2 || s.Times[0] != (Bucket{Below: 1 << 24, Count: 199}) || s.Times[1].Count != 1 ||
+			s.Executed != 400 || s.PerS != 80 || s.MeanMS == nil || *s.MeanMS != 25 || s.MostMS == nil ||
+			*s.MostMS != 16.777216 || s.BoundMS != nil {
+			t.Errorf("%+v", s)
+		}
+		for range recently + 1 {
+			<-time.After(time.Second)
+			u.tick(0)
+		}
+		if s := u.status(cfg, &Judgement{}); s.PerS != 0 || s.MeanMS != nil || s.Executed != 400 {
+			t.Errorf("when nothing has happened for long: %+v", s)
+		}
+	})
+}
+
+// TestManyUpdates: what is remembered of updates under way has a limit, and what never ends leaves room in the end.
+func TestManyUpdates(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u := newUpdates()
+		for seq := range uint64(mostTimed + 10) {
+			u.accept(wire.ClientID{}, seq)
+		}
+		u.tick(0)
+		if len(u.accepted) != mostTimed {
+			t.Errorf("%d are remembered", len(u.accepted))
+		}
+		<-time.After(neverExecuted + time.Second)
+		u.tick(0)
+		if len(u.accepted) != 0 {
+			t.Errorf("%d are waited for without end", len(u.accepted))
+		}
+	})
+}

@@ -1,0 +1,308 @@
+// Package ownclient is a replica as a client of its own: what its program submits goes through here. It gives updates
+// their numbers, tells those who wait for results, and takes what has none from one epoch into the next.
+package ownclient
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/server/node"
+)
+
+// Client names updates, and finds who waits for their results. Sequence numbers start at the calendar time in
+// microseconds and rise by one; see clientwire.Sequence. At most window of them are under way, because the replicas
+// remember no more of a client.
+type Client struct {
+	node   atomic.Pointer[node.Node]
+	id     wire.ClientID                      // by the permanent key, so that a renewal changes nothing
+	key    atomic.Pointer[ed25519.PrivateKey] // what signs updates, if clients do
+	window atomic.Uint64
+	scheme atomic.Pointer[sign.Scheme] // what it points to is nil if clients do not sign
+
+	mu      sync.Mutex
+	moving  bool // between two epochs: what is handed in waits for the next one
+	numbers clientwire.Sequence
+	oldest  uint64 // every number before it is resolved
+	waiting map[uint64]*waiter
+	leavers map[<-chan struct{}]*leaver // by the context's Done
+	room    chan struct{}               // closed when oldest rises; nil if nobody waits for that
+	ended   error                       // no more results will come
+}
+
+// waiter is an update under way and what is to be done with its outcome.
+type waiter struct {
+	done    func(Result, error)
+	leaver  *leaver // what gives it up when its context ends; nil if that never does
+	again   bool    // it may have been handed in before
+	payload []byte  // to be handed in again in the next epoch
+	noted   bool    // it may be: who wants to know its number does
+}
+
+// Request is an update to be handed in.
+type Request struct {
+	Payload []byte
+	Given   bool               // the payload: the caller does not keep it
+	Number  uint64             // 0: the next one
+	Note    func(uint64) error // is told the number before the update can take effect, and may prevent it; may be nil
+}
+
+// New is the client of a replica whose node takes updates. scheme is what clients sign with; nil if they do not.
+func New(n *node.Node, cfg config.Config, scheme sign.Scheme) *Client {
+	self, _ := cfg.Cluster.Replica(cfg.Node.ID)
+	c := &Client{id: wire.ClientID(self.Permanent()), waiting: map[uint64]*waiter{},
+		leavers: map[<-chan struct{}]*leaver{}}
+	c.NumberFrom(time.Now())
+	c.node.Store(n)
+	c.scheme.Store(&scheme)
+	c.key.Store(&cfg.Key)
+	c.window.Store(uint64(cfg.Cluster.Limits.SessionWindow))
+	n.Replies().Follow(c.id, c.resolve)
+	n.Numbers(c.id, func(number uint64) { c.renumber(0, number) }) // of an earlier start, perhaps by another clock
+	return c
+}
+
+// NumberFrom numbers the next updates by what a clock shows. Tests call it again, with clocks that are wrong.
+func (c *Client) NumberFrom(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.numbers = clientwire.NewSequence(now)
+	c.oldest = c.numbers.Last() + 1
+}
+
+// Submit hands an update in and calls done exactly once.
+func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)) {
+	payload := q.Payload
+	if !q.Given {
+		payload = append([]byte(nil), payload...)
+	}
+	seq, err := c.enter(ctx, q.Number, &waiter{done: done, again: q.Number != 0, payload: payload, noted: q.Note == nil})
+	if err != nil {
+		done(Result{}, err)
+		return
+	}
+	if q.Note != nil {
+		if err := q.Note(seq); err != nil {
+			c.finish(seq, Result{}, fmt.Errorf("the update has not been submitted: its number could not be noted: %w", err))
+			return
+		}
+		c.noted(seq)
+	}
+	if q.Number != 0 {
+		if r, known := c.node.Load().Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
+			c.resolve(r)
+			return
+		}
+	}
+	if err := c.hand(c.update(seq, payload)); err != nil {
+		c.finish(seq, Result{}, err)
+		return
+	}
+	if ctx.Done() != nil {
+		c.attach(ctx, seq)
+	}
+}
+
+// Do is Submit that waits for the outcome. ctx alone bounds the wait.
+func (c *Client) Do(ctx context.Context, q Request) (Result, error) {
+	type outcome struct {
+		result Result
+		err    error
+	}
+	ended := make(chan outcome, 1)
+	c.Submit(ctx, q, func(result Result, err error) { ended <- outcome{result, err} })
+	o := <-ended
+	return o.result, o.err
+}
+
+// enter waits for room in the window and notes who waits for the update: for the next one, or for one with a number of
+// its own.
+func (c *Client) enter(ctx context.Context, number uint64, w *waiter) (uint64, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := ctx.Err(); err != nil {
+		return 0, fmt.Errorf("the update has not been submitted: %w", err)
+	}
+	if number != 0 {
+		return number, c.enterAgain(number, w)
+	}
+	for c.ended == nil && c.numbers.Last()+1 >= c.oldest+c.window.Load() {
+		if c.room == nil {
+			c.room = make(chan struct{})
+		}
+		room := c.room
+		c.mu.Unlock()
+		select {
+		case <-room:
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+		if ctx.Err() != nil {
+			return 0, fmt.Errorf("the update has not been accepted: %d are under way, the most that a session may have: %w",
+				c.window.Load(), ctx.Err())
+		}
+	}
+	if c.ended != nil {
+		return 0, c.ended
+	}
+	seq := c.numbers.Give()
+	c.waiting[seq] = w
+	return seq, nil
+}
+
+// enterAgain notes who waits for an update that had its number before. New ones wait for it as for any other, so that
+// it does not fall out of what the replicas remember of the session. The caller holds mu.
+func (c *Client) enterAgain(number uint64, w *waiter) error {
+	switch {
+	case c.ended != nil:
+		return c.ended
+	case number > c.numbers.Last()+clientwire.Ahead:
+		return fmt.Errorf("update %d has not been submitted here: numbers are up to %d", number, c.numbers.Last())
+	case c.waiting[number] != nil:
+		return fmt.Errorf("update %d is under way already", number)
+	}
+	c.waiting[number] = w
+	c.numbers.Reach(number)
+	c.oldest = min(c.oldest, number)
+	return nil
+}
+
+// ErrReserved says that an update was ordered and then left out of the stream, as every reconfiguration certificate and
+// filler is. It wraps node.ErrFalseDecision.
+var ErrReserved = fmt.Errorf("%w: its payload is reserved for ending an epoch, so it was not executed; submit another "+
+	"payload", node.ErrFalseDecision)
+
+// resolve is called by the store of replies with everything about this client.
+func (c *Client) resolve(r reply.Reply) {
+	switch r.Refused {
+	case 0:
+		c.finish(r.Seq, Result{r.Epoch, r.Ordinal, r.Index, r.Client, r.Seq, r.Result}, nil)
+	case effect.Expired:
+		c.expired(r.Seq)
+	case effect.Overloaded:
+		c.finish(r.Seq, Result{}, c.node.Load().NotIntroduced())
+	case effect.Crowded:
+		c.finish(r.Seq, Result{}, c.node.Load().Crowded())
+	case effect.Silent:
+		c.finish(r.Seq, Result{}, ErrReserved)
+	case reply.Unknown:
+		c.finish(r.Seq, Result{}, ErrResultLost)
+	case effect.Oversized:
+		c.finish(r.Seq, Result{}, node.ErrOversized)
+	case effect.Duplicate: // the result of the first is the result, if that was not before this replica can remember
+		if c.repeats(r.Seq) { // unless the application is about to return it
+			c.node.Load().Answered(func() { c.finish(r.Seq, Result{}, ErrResultLost) })
+		}
+	}
+}
+
+// expired ends an update that the replicas refuse because of its number. Whoever hears that of a new update may submit
+// it again, so the numbers that follow are put right first.
+func (c *Client) expired(seq uint64) {
+	if c.repeats(seq) {
+		c.finish(seq, Result{}, fmt.Errorf("%w: update %d is not executed any more, and whether it was only the ordered "+
+			"stream can tell", ErrSessionExpired, seq))
+		return
+	}
+	c.node.Load().Numbers(c.id, func(number uint64) {
+		c.renumber(seq, number)
+		c.finish(seq, Result{}, ErrSessionExpired)
+	})
+}
+
+// repeats reports whether somebody waits for an update that may have been handed in before.
+func (c *Client) repeats(seq uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := c.waiting[seq]
+	return w != nil && w.again
+}
+
+// finish tells whoever waits for an update, unless that has been done.
+func (c *Client) finish(seq uint64, result Result, err error) {
+	c.mu.Lock()
+	w := c.waiting[seq]
+	delete(c.waiting, seq)
+	c.advance()
+	stop := c.detach(w, seq)
+	c.mu.Unlock()
+	if stop != nil {
+		stop()
+	}
+	if w != nil {
+		w.done(result, err)
+	}
+}
+
+// advance moves oldest to the first number without an outcome, and lets those in who wait for that. The caller holds
+// mu.
+func (c *Client) advance() {
+	before := c.oldest
+	last := c.numbers.Last()
+	if last-min(last, c.oldest) > 2*c.window.Load() { // numbers were left out: too many to count
+		c.recount()
+	}
+	for c.oldest <= last && c.waiting[c.oldest] == nil {
+		c.oldest++
+	}
+	if c.oldest != before {
+		c.letIn()
+	}
+}
+
+// letIn wakes those who wait for room. The caller holds mu.
+func (c *Client) letIn() {
+	if c.room != nil {
+		close(c.room)
+		c.room = nil
+	}
+}
+
+// recount finds oldest among those that wait. The caller holds mu.
+func (c *Client) recount() {
+	c.oldest = c.numbers.Last() + 1
+	for seq := range c.waiting {
+		c.oldest = min(c.oldest, seq)
+	}
+}
+
+// renumber goes on above a number, where the replicas take updates, after they have refused one; 0: none so far.
+func (c *Client) renumber(refused, number uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.numbers.Follow(refused, number) {
+		c.recount()
+		c.letIn()
+	}
+}
+
+// GiveUp ends what is under way: it may have been executed, but its results may never be known here.
+func (c *Client) GiveUp(why error) {
+	c.mu.Lock()
+	var seqs []uint64
+	for seq := range c.waiting {
+		seqs = append(seqs, seq)
+	}
+	c.mu.Unlock()
+	for _, seq := range seqs {
+		c.finish(seq, Result{}, &OutcomeUnknown{seq, why})
+	}
+}
+
+// End gives up everything under way: no more results will come, and why.
+func (c *Client) End(why error) {
+	c.mu.Lock()
+	c.ended = why
+	c.letIn()
+	c.mu.Unlock()
+	c.GiveUp(why)
+}

@@ -1,0 +1,54 @@
+package replica
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/primebft/prime/internal/rpc/operator"
+)
+
+// What a replica signs for backups (docs/adr/0051-backups.md).
+
+// mostAttested is how many signatures for backups are remembered in an epoch: more than a store has checkpoints.
+const mostAttested = 32
+
+// attestations is what a replica has signed for backups in an epoch. Anybody may ask without end, so each checkpoint
+// is signed once. The zero value is ready.
+type attestations struct {
+	mu     sync.Mutex
+	signed []attestation // the oldest first
+}
+
+type attestation struct {
+	ordinal uint64
+	said    operator.Attested
+}
+
+// of is what was said of an ordinal, or what sign says now.
+func (all *attestations) of(ordinal uint64, sign func() operator.Attested) operator.Attested {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if i := slices.IndexFunc(all.signed, func(a attestation) bool { return a.ordinal == ordinal }); i >= 0 {
+		return all.signed[i].said
+	}
+	said := sign()
+	if said.Signature == nil {
+		return said
+	}
+	if len(all.signed) == mostAttested {
+		all.signed = slices.Delete(all.signed, 0, 1)
+	}
+	all.signed = append(all.signed, attestation{ordinal, said})
+	return said
+}
+
+// Attest implements operator.Attester.
+func (m member) Attest(ordinal uint64) operator.Attested {
+	return m.attested.of(ordinal, func() operator.Attested {
+		said := operator.Attested{Snapshots: m.node.Snapshots()}
+		if a, ok := m.node.Attestation(ordinal); ok && said.Snapshots {
+			said.Form, said.Signature = a.Form, a.Sign(m.cfg.Key, m.cfg.Cluster)
+		}
+		return said
+	})
+}

@@ -1,0 +1,130 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/ownclient"
+	"github.com/primebft/prime/internal/sys/unixsock"
+)
+
+// Control says whether a replica serves the socket in its folder.
+type Control int
+
+// What a replica does about that socket.
+const (
+	ControlIfPossible Control = iota // a folder that can hold no socket is no reason not to start
+	ControlAlways
+	ControlNever
+)
+
+// checkControl finds what would keep the socket from being served, before the folder is marked as used. It changes
+// nothing.
+func (o *opening) checkControl(cfg config.Config) error {
+	if o.Control != ControlAlways {
+		return nil
+	}
+	if err := unixsock.Check(cfg.Dir, control.SocketName); err != nil {
+		return fmt.Errorf("control socket: %w", err)
+	}
+	return nil
+}
+
+// serveControl begins to serve the socket in the replica's folder.
+func (r *Replica) serveControl() error {
+	o := r.opening
+	if o.Control == ControlNever {
+		return nil
+	}
+	server, err := control.Serve(r.epoch.Load().cfg.Dir, controlBackend{r}, o.Log)
+	if err != nil && o.Control == ControlAlways {
+		return err
+	}
+	if err != nil {
+		o.Log.Warn("prime status, submit and watch cannot reach this replica", "error", err)
+		return nil
+	}
+	r.control = server
+	return nil
+}
+
+// controlBackend is the replica as its control socket sees it.
+type controlBackend struct{ replica *Replica }
+
+// Info implements control.Replica.
+func (c controlBackend) Info() control.Info {
+	cfg := &c.replica.epoch.Load().cfg
+	return control.Info{Replica: cfg.Node.ID, Epoch: cfg.Cluster.Epoch, UpdateBytes: cfg.Cluster.Limits.UpdateBytes}
+}
+
+// Submit implements control.Replica.
+func (c controlBackend) Submit(ctx context.Context, u control.Update, done func(control.Result, error)) {
+	q := ownclient.Request{Payload: u.Payload, Given: true, Number: u.Seq, Note: u.Note}
+	c.replica.own.Submit(ctx, q, func(r ownclient.Result, err error) {
+		if err != nil {
+			done(control.Result{}, c.failure(err, u.Seq != 0))
+			return
+		}
+		done(control.Result(r), nil)
+	})
+}
+
+// Watch implements control.Replica.
+func (c controlBackend) Watch(ctx context.Context, from uint64, emit func([]app.Record) error) error {
+	for {
+		batch, err := c.replica.Records(ctx, from)
+		if err != nil && !errors.Is(err, node.ErrClosed) {
+			return c.failure(err, false)
+		}
+		if err == nil {
+			err = emit(batch)
+		}
+		// The replica may stop while somebody is shown records, or waits for some.
+		if errors.Is(err, node.ErrClosed) || control.HasStopped(err) {
+			return &control.Failure{Code: control.Closed,
+				Text: fmt.Sprintf("r%d has stopped: watch another replica", c.replica.epoch.Load().cfg.Node.ID)}
+		}
+		if err != nil {
+			return err
+		}
+		from = batch[len(batch)-1].Ordinal + 1
+	}
+}
+
+// Status implements control.Replica.
+func (c controlBackend) Status() (any, error) { return c.replica.Status(), nil }
+
+// failure makes an error one that the other side of the socket can tell apart. again says that it is of an update that
+// may have been submitted before.
+func (c controlBackend) failure(err error, again bool) error {
+	var gone *delivery.RecordsGone
+	f := &control.Failure{Text: err.Error()}
+	switch {
+	case errors.As(err, &gone):
+		f.Code, f.Oldest = control.Gone, gone.Oldest
+	case errors.Is(err, ownclient.ErrOutcomeUnknown):
+		f.Code = control.Unknown
+	case errors.Is(err, node.ErrOverloaded):
+		f.Code = control.Overloaded
+	case errors.Is(err, node.ErrOversized):
+		f.Code = control.Oversized
+	case errors.Is(err, ownclient.ErrResultLost):
+		f.Code = control.Lost
+	case errors.Is(err, ownclient.ErrSessionExpired):
+		f.Code = control.Expired
+		if !again {
+			f.Text += "; submit it again"
+		}
+	case errors.Is(err, node.ErrClosed):
+		f.Code = control.Closed
+		self := c.replica.epoch.Load().cfg.Node.ID
+		f.Text = fmt.Sprintf("r%d stops and takes no more updates: submit to another replica", self)
+	}
+	return f
+}

@@ -1,0 +1,217 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/ownclient"
+)
+
+// member is the replica in one epoch as operators see it.
+type member struct {
+	*epochRuntime
+	replica *Replica
+}
+
+// State implements operator.Member.
+func (m member) State() operator.State {
+	status := m.node.Status()
+	s := operator.State{
+		Replica: m.cfg.Node.ID, Epoch: m.cfg.Cluster.Epoch, Config: m.ports.digest,
+		Version: m.replica.opening.Version, Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed,
+		Leader: status.Leader, Faulty: status.Blacklist, Addresses: membership.HashAddresses(&m.cfg.Cluster),
+	}
+	s.Application = cmp.Or(string(m.node.ApplicationKind()), unattached)
+	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
+	s.Time = m.node.OrderedTime()
+	s.Ends(m.node.Ending())
+	newest := m.node.Newest()
+	if !m.node.Silent() {
+		s.Testify(m.node.Testimony(), m.node.Doubtful())
+	}
+	s.Newest, s.Digest = newest.Ordinal, operator.Digest(newest.Digest)
+	began := m.node.Began()
+	s.Began, s.BeganDigest = began.Ordinal, operator.Digest(began.Digest)
+	if operators, err := reconfig.ReadOperators(m.cfg.Dir); err == nil {
+		s.Operators = &operators
+	}
+	for _, p := range status.Peers {
+		if p.Connected {
+			s.Connected = append(s.Connected, p.ID)
+		}
+	}
+	slices.Sort(s.Connected)
+	return s
+}
+
+// Vote implements operator.Member.
+func (m member) Vote(d *reconfig.Document) (reconfig.Vote, error) {
+	vote := reconfig.Vote{}
+	if err := m.canChange(); err != nil {
+		return vote, err
+	}
+	if d.Change.Next.Digest() == m.ports.digest { // it is new, and waits for the others
+		return reconfig.NewVote(m.cfg.Key, m.cfg.Cluster, m.cfg.Node.ID, d), nil
+	}
+	if err := m.check(d); err != nil {
+		return vote, err
+	}
+	if d.Change.Survivors != nil {
+		return vote, errors.New("survivors begin this epoch, and nobody votes for it")
+	}
+	if err := m.ready(); err != nil {
+		return vote, err
+	}
+	if err := delivery.CheckVersion(m.replica.app, d.Change.Next.ApplicationVersion, true); err != nil {
+		return vote, fmt.Errorf("r%d cannot change: %w", m.cfg.Node.ID, err)
+	}
+	if err := m.ahead(aheadLong); err != nil {
+		return vote, err
+	}
+	if err := m.replica.changes.Propose(d, m.ordered()); err != nil {
+		return vote, err
+	}
+	return reconfig.NewVote(m.cfg.Key, m.cfg.Cluster, m.cfg.Node.ID, d), nil
+}
+
+// How long operators, and a replica that gets a new key, wait for an answer while the state is written ahead.
+const (
+	aheadLong  = 20 * time.Second
+	aheadShort = membership.AnswerTime / 2
+)
+
+// ahead has the replica write its state ahead before it votes: all updates wait for the epoch's last checkpoint.
+func (m member) ahead(wait time.Duration) error {
+	if m.node.Ahead(wait) {
+		return nil
+	}
+	return fmt.Errorf("%w: it writes its state to the disk first, so that updates need not wait for that",
+		operator.ErrLater)
+}
+
+// check says why the replica does not vote for a change, or begin an epoch by the operators' word.
+func (m member) check(d *reconfig.Document) error {
+	if err := m.lifecycle.Config().CheckChange(d); err != nil {
+		return err
+	}
+	from, to := m.cfg.Cluster.ApplicationVersion, d.Change.Next.ApplicationVersion
+	if err := delivery.CheckSnapshotsStay(m.replica.app, from, to); err != nil {
+		return fmt.Errorf("r%d cannot change: %w", m.cfg.Node.ID, err)
+	}
+	return m.tries(d)
+}
+
+// noOperators says that nobody may change the cluster of a replica.
+type noOperators struct{ replica int }
+
+// Error implements error.
+func (e *noOperators) Error() string {
+	return fmt.Sprintf("r%d knows no operators: install them with prime operators", e.replica)
+}
+
+// Unwrap makes errors.Is find fs.ErrNotExist.
+func (*noOperators) Unwrap() error { return fs.ErrNotExist }
+
+// readOperators reads who may sign changes, as a replica's folder says.
+func readOperators(cfg config.Config) (reconfig.Operators, error) {
+	operators, err := reconfig.ReadOperators(cfg.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = &noOperators{cfg.Node.ID}
+	}
+	return operators, err
+}
+
+// readyTime is how long operators wait for a replica that is not ready: it may have begun its epoch a moment
+// ago.
+const readyTime = 5 * time.Second
+
+// ready says what keeps the replica from going on in another epoch.
+func (m member) ready() error {
+	if err := m.node.Outlives(m.replica.app); err != nil {
+		return err
+	}
+	if err := m.comparison.Load().checkApplications(); err != nil {
+		return err
+	}
+	again, enough := time.NewTicker(readyPoll), time.After(readyTime)
+	defer again.Stop()
+	for {
+		err := m.lifecycle.Config().CheckReady(m.node.Connected(), m.node.State())
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-again.C:
+		case <-enough:
+			return err
+		case <-m.replica.ended:
+			return err
+		}
+	}
+}
+
+// canChange returns why the replica takes part in no reconfiguration or key rotation of any kind; nil if it does.
+func (m member) canChange() error {
+	switch id := m.cfg.Node.ID; {
+	case resets(m.cfg): // a reset and a decision could both begin the next epoch
+		return fmt.Errorf("r%d cannot change with its cluster: a cluster of ephemeral replicas with reset = %q cannot be "+
+			"reconfigured; create a new cluster", id, m.cfg.Cluster.Reset)
+	case m.replica.opening.Transport != nil:
+		return fmt.Errorf("r%d cannot change with its cluster: it was opened with WithTransport, and that transport serves "+
+			"only the current epoch; open the replicas without WithTransport for the change", id)
+	}
+	return nil
+}
+
+// noVotes warns that the replica would refuse its vote, in a cluster whose operators can ask for one; empty if it would
+// not. Otherwise that shows only when a peer has lost its disk and needs the vote for its new key.
+func (m member) noVotes() string {
+	if _, err := reconfig.ReadOperators(m.cfg.Dir); err != nil || resets(m.cfg) {
+		return ""
+	}
+	why := m.canChange()
+	outlives := delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion)
+	if why == nil && m.cfg.Node.Storage.Mode == config.StorageEphemeral && !outlives {
+		why = m.node.Outlives(m.replica.app)
+	}
+	if why == nil {
+		return ""
+	}
+	return "this replica votes for no reconfiguration and for no peer's new key: " + why.Error()
+}
+
+// Decide implements operator.Member.
+func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, err error) {
+	ballot, err := reconfig.NewBallot(m.cfg.Cluster)
+	if err != nil {
+		return 0, err
+	}
+	if _, ok := ballot.Decides(decision, 0); !ok {
+		return 0, errors.New("it is no decision of this epoch")
+	}
+	_, err = m.replica.own.Do(ctx, ownclient.Request{Payload: decision})
+	if err != nil && !errors.Is(err, ownclient.ErrReserved) { // a decision is never part of the stream
+		return 0, err
+	}
+	if ending := m.node.Ending(); ending.Decided != 0 {
+		return ending.Decided, nil
+	}
+	return 0, errors.New("the cluster has ordered the decision too late: make the change again")
+}
+
+// Chain implements operator.Member.
+func (m member) Chain(after uint32) []*reconfig.Document { return m.replica.changes.After(after) }
+
+// Find implements operator.Member.
+func (m member) Find(change [32]byte) *reconfig.Document { return m.replica.changes.Find(change) }

@@ -1,0 +1,306 @@
+// Package replica runs a replica from epoch to epoch. It does what package membership decides: it opens the node of
+// each epoch, answers operators and other replicas, and keeps in the replica's folder what the next start has to know.
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/ownclient"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/lastrun"
+)
+
+// Replica is a running replica. Its methods may be called by many goroutines at once.
+type Replica struct {
+	app     app.Application
+	opening *opening
+	changes *reconfig.Chain // of its cluster, that it knows
+	own     *ownclient.Client
+	control *control.Server         // nil if it serves no socket in its folder
+	called  chan *reconfig.Document // a change by which survivors begin the next epoch
+
+	renewals renewals
+	roll     *reconfig.Roll // which replicas have lost the epoch; nil: the cluster cannot be reset
+
+	mu      sync.Mutex // held while an epoch ends and the next one begins
+	closing bool
+	epoch   atomic.Pointer[epochRuntime]
+	failed  atomic.Pointer[error] // why it ended between two epochs
+	ended   chan struct{}         // closed when everything has ended
+	former  sync.WaitGroup        // what ends earlier epochs
+}
+
+// Open is prime.Open.
+func Open(cfg config.Config, a app.Application, options Options) (*Replica, error) {
+	o := newOpening(options)
+	if err := cfg.Validate(); err != nil {
+		return nil, errors.Join(err, o.close())
+	}
+	cfg = o.safeSettings(cfg)
+	// Whose the folder is comes before anything else: another process that runs this replica has its addresses, too.
+	folder, err := o.lock(cfg)
+	if err != nil {
+		return nil, errors.Join(err, o.close())
+	}
+	if o.last, err = lastrun.Begin(cfg.Dir, o.Version); err != nil {
+		o.Log.Warn("prime status will not say how this replica ended", "error", err)
+	}
+	r, err := o.open(cfg, a, folder)
+	if err != nil {
+		_ = o.last.End(err)  // the caller has it, too
+		_ = folder.Release() // unless the node has done so
+		return nil, errors.Join(err, o.close())
+	}
+	return r, nil
+}
+
+// lock locks the data directory. One in which an ephemeral replica has run can be used again only by a replica that
+// gets a new key, waits for a reset, or starts in a later epoch.
+func (o *opening) lock(cfg config.Config) (*dirlock.Folder, error) {
+	folder, err := node.Lock(cfg)
+	switch {
+	case !errors.Is(err, dirlock.ErrUsed):
+		return folder, err
+	case o.renews(cfg):
+		o.wasEphemeral = true
+		return dirlock.LockForgetful(cfg.Dir)
+	case resets(cfg) && o.answers(cfg):
+		return dirlock.LockAgain(cfg.Dir)
+	case resets(cfg):
+		return nil, fmt.Errorf("%w: a replica has run in %s, and cannot wait for the cluster's reset: %s; open all "+
+			"replicas without WithoutClients", dirlock.ErrUsed, cfg.Dir, o.noPort())
+	}
+	if folder := lockForLaterEpoch(cfg); folder != nil {
+		return folder, nil
+	}
+	switch {
+	case o.Transport != nil:
+		return nil, fmt.Errorf("%w. With WithTransport a replica cannot get a new key", err)
+	case !o.answers(cfg):
+		return nil, fmt.Errorf("%w. With WithoutClients and no direct links a replica does not get a new key", err)
+	}
+	return nil, err
+}
+
+// lockForLaterEpoch locks the directory of an ephemeral replica that has stored a change and stopped before it began
+// that epoch. It has signed nothing there, because the marker names an epoch first. The result is nil in other cases.
+func lockForLaterEpoch(cfg config.Config) *dirlock.Folder {
+	if cfg.Node.Storage.Mode == config.StorageDurable {
+		return nil
+	}
+	folder, err := dirlock.LockAgain(cfg.Dir)
+	if err != nil {
+		return nil
+	}
+	if chain, err := reconfig.OpenChain(cfg.Dir); err == nil {
+		if all := chain.After(0); len(all) > 0 && !folder.Begun(all[len(all)-1].Change.Epoch) {
+			return folder
+		}
+	}
+	_ = folder.Release()
+	return nil
+}
+
+// open starts a replica whose folder is locked.
+func (o *opening) open(cfg config.Config, a app.Application, folder *dirlock.Folder) (*Replica, error) {
+	if err := o.checkControl(cfg); err != nil {
+		return nil, err
+	}
+	given := cfg.Cluster.Epoch
+	cfg, changes, err := finishChange(cfg, folder)
+	if err != nil {
+		return nil, err
+	}
+	if o.Transport != nil && cfg.Cluster.Epoch != given { // the transport was made for other members, ids or keys
+		return nil, o.refuse(errEpochEnded(cfg))
+	}
+	if err := o.noteEphemeralRun(cfg, folder); err != nil {
+		return nil, err
+	}
+	roll, err := openRoll(cfg, folder)
+	if err != nil {
+		return nil, err
+	}
+	o.copied = folder.Copied()
+	if o.check, err = o.chooseStateCheck(cfg, folder); err != nil {
+		return nil, o.refuse(err)
+	}
+	if err := o.listen(cfg); err != nil {
+		return nil, err
+	}
+	if err := o.consumeMoved(cfg, folder); err != nil {
+		return nil, o.refuse(err)
+	}
+	t, err := o.begin(cfg, a, folder, changes, roll, nil)
+	for err != nil && o.noteLostLog(cfg, err) {
+		if folder, err = node.Lock(cfg); err != nil { // which the node has given back
+			return nil, err
+		}
+		t, err = o.begin(cfg, a, folder, changes, roll, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := &Replica{app: a, opening: o, changes: changes, ended: make(chan struct{}),
+		called: make(chan *reconfig.Document, 1), roll: roll}
+	r.renewals.last.Pause = o.Renewals
+	r.epoch.Store(t)
+	if err := r.serve(t); err != nil {
+		return nil, errors.Join(err, t.end(), t.node.CloseNow())
+	}
+	go r.run()
+	go r.look()
+	return r, nil
+}
+
+// refuse closes a transport of the program, as the node does when it refuses to start, and returns err.
+func (o *opening) refuse(err error) error {
+	if o.Transport == nil {
+		return err
+	}
+	return errors.Join(err, o.Transport.Close())
+}
+
+// serve begins to take updates.
+func (r *Replica) serve(t *epochRuntime) error {
+	scheme, err := t.scheme()
+	if err != nil {
+		return err
+	}
+	r.own = ownclient.New(t.node, t.cfg, scheme)
+	r.attend(t)
+	if err := t.serve(r); err != nil {
+		return err
+	}
+	return r.serveControl()
+}
+
+// attend lets a node say what concerns the replica's own updates.
+func (r *Replica) attend(t *epochRuntime) {
+	t.node.OnGivenUp(r.own.GiveUp)
+	t.node.OnFill(r.own.Fill)
+}
+
+// Own is the replica as a client of its own.
+func (r *Replica) Own() *ownclient.Client { return r.own }
+
+// Records is prime.Replica.Records.
+func (r *Replica) Records(ctx context.Context, from uint64) ([]app.Record, error) {
+	return r.epoch.Load().node.Records().Next(ctx, from)
+}
+
+// DigestAt is prime.Replica.DigestAt.
+func (r *Replica) DigestAt(ordinal uint64) ([32]byte, bool) {
+	return r.epoch.Load().node.Records().DigestAt(ordinal)
+}
+
+// RequestTransfer is prime.Replica.RequestTransfer.
+func (r *Replica) RequestTransfer() { r.epoch.Load().node.RequestTransfer() }
+
+// Status is where the replica is.
+func (r *Replica) Status() node.Status {
+	t := r.epoch.Load()
+	s := t.node.Status()
+	if own := r.opening.Troubles; own != nil {
+		s.Troubles = append(s.Troubles, own()...)
+	}
+	if t.gateway != nil {
+		s.Application.DifferAt, s.Application.DifferClients = t.gateway.Differ()
+	}
+	return s
+}
+
+// readyPoll is how often Ready looks at the links.
+const readyPoll = 10 * time.Millisecond
+
+// Ready is prime.Replica.Ready.
+func (r *Replica) Ready(ctx context.Context) error {
+	tick := time.NewTicker(readyPoll)
+	defer tick.Stop()
+	for {
+		t := r.epoch.Load()
+		if t.node.Connected() >= t.group.Quorum() && !t.node.Restoring() {
+			return nil
+		}
+		select {
+		case <-tick.C:
+		case <-r.ended:
+			return errors.Join(node.ErrClosed, r.Err())
+		case <-ctx.Done():
+			return fmt.Errorf("%s, connected to %d of %d replicas, itself included: %w", t.node.State(), t.node.Connected(),
+				t.group.Quorum(), ctx.Err())
+		}
+	}
+}
+
+// Close is prime.Replica.Close.
+func (r *Replica) Close() error {
+	t := r.stop()
+	ctx, cancel := context.WithTimeout(context.Background(), t.cfg.Node.Timing.Drain)
+	defer cancel()
+	return errors.Join(t.node.Drain(ctx), t.end(), r.CloseNow())
+}
+
+// CloseNow is prime.Replica.CloseNow.
+func (r *Replica) CloseNow() error {
+	err := r.stop().node.CloseNow()
+	<-r.ended
+	return err
+}
+
+// stop keeps the replica in the epoch in which it is.
+func (r *Replica) stop() *epochRuntime {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.closing = true
+	return r.epoch.Load()
+}
+
+// Done is prime.Replica.Done.
+func (r *Replica) Done() <-chan struct{} { return r.ended }
+
+// Err is prime.Replica.Err.
+func (r *Replica) Err() error {
+	if err := r.failed.Load(); err != nil {
+		return *err
+	}
+	return r.epoch.Load().node.Err()
+}
+
+// backend is the node as the clients' port sees it.
+type backend struct {
+	node      *node.Node
+	admission *node.Admission
+}
+
+func (b backend) Submit(u wire.Update) error {
+	err := b.admission.Submit(u)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, node.ErrOversized):
+		return gateway.ErrOversized
+	case errors.Is(err, node.ErrFalseDecision):
+		return gateway.ErrUnsigned
+	case errors.Is(err, node.ErrClosed):
+		return gateway.ErrClosed
+	}
+	return gateway.ErrOverloaded
+}
+
+func (b backend) Replies() *reply.Store { return b.node.Replies() }
+
+func (b backend) Numbers(client wire.ClientID, then func(uint64)) { b.node.Numbers(client, then) }

@@ -1,0 +1,20 @@
+package replica
+
+import (
+	"strings"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/health"
+)
+
+// safeSettings returns the settings that the replica uses. It reports every value that it had to replace, in the log
+// and in the status.
+func (o *opening) safeSettings(given config.Config) config.Config {
+	safe, problems := given.Safe()
+	var texts []string
+	for _, p := range problems {
+		texts = append(texts, p.Error())
+	}
+	o.note(health.Settings, strings.Join(texts, ". "))
+	return safe
+}

@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/health"
+)
+
+const (
+	// lookEvery is how often a replica looks at the machine around it.
+	lookEvery = 5 * time.Second
+	// littleRoom is with how many free bytes its disk counts as full. Its log has room of its own for a while.
+	littleRoom = 64 << 20
+)
+
+// look looks at the machine around the replica again and again, until it ends.
+func (r *Replica) look() {
+	again := time.NewTicker(lookEvery)
+	defer again.Stop()
+	var end endWatch
+	for {
+		t := r.epoch.Load()
+		cfg := &t.cfg
+		end.look(r, t)
+		r.opening.note(health.NoVotes, member{t, r}.noVotes())
+		r.opening.note(health.CheckpointRoom, errorText(t.node.CheckpointRoom()))
+		r.opening.note(health.Descriptors, fewDescriptors(cfg))
+		r.opening.note(health.ClusterFile, mountedSettings(cfg.Dir))
+		folder, forgets := disk(cfg)
+		r.opening.note(health.Folder, folder)
+		r.opening.note(health.Memory, forgets)
+		select {
+		case <-again.C:
+		case <-r.ended:
+			return
+		}
+	}
+}
+
+// note notes a trouble, or, without a text, the end of it.
+func (o *opening) note(name, text string) {
+	if text == "" {
+		o.lacks.End(name)
+		return
+	}
+	o.lacks.Begin(name, text)
+}
+
+// errorText is the text of an error; empty if there is none.
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// mountedSettings says which settings could not be replaced.
+func mountedSettings(dir string) string {
+	for _, name := range []string{config.ClusterFile, reconfig.OperatorsFile} {
+		if other, ok := fsutil.Instead(filepath.Join(dir, name)); ok {
+			return fmt.Sprintf("%s cannot be replaced, because it is a file that is mounted alone, or protected: the cluster's "+
+				"newest one is %s, and is used instead. Copy its text to where the mounted file comes from", name, other)
+		}
+	}
+	return ""
+}
+
+// disk says what is wrong with the disks of a replica: that nothing can be written, and that they forget.
+func disk(cfg *config.Config) (full, forgets string) {
+	for _, dir := range []string{filepath.Join(cfg.Dir, node.LogFolder), cfg.Dir} { // which may be on one of its own
+		d, err := fsutil.DiskOf(dir)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			continue
+		case err != nil:
+			full = fmt.Sprintf("nothing can be written to %s (%v): the replica ends when its log needs another file", dir, err)
+		case d.Free < littleRoom:
+			full = fmt.Sprintf("the disk of %s has %d MiB left: make room, or the replica ends when its log needs more", dir,
+				d.Free>>20)
+		}
+		if d.Forgets && cfg.Node.Storage.Mode == config.StorageDurable {
+			forgets = fmt.Sprintf("%s is in memory (tmpfs), and the replica is to be durable: when the machine starts again, "+
+				"it has forgotten what it signed, and needs a new key from the others. Put the folder on a disk", dir)
+		}
+	}
+	return full, forgets
+}

@@ -1,0 +1,114 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/node"
+)
+
+// What a replica does when its cluster has lost too many others to decide anything, and operators let those that are
+// left begin the next epoch (docs/adr/0031-survivors.md).
+
+// ErrGivenUp is prime.ErrGivenUp.
+var ErrGivenUp = errors.New("survivors of the cluster go on without updates that this replica has executed")
+
+// Seal implements operator.Survivor.
+func (m member) Seal(ctx context.Context, a reconfig.Appeal) (operator.Sealed, error) {
+	operators, err := readOperators(m.cfg)
+	if err == nil {
+		err = a.Check(m.cfg.Cluster, operators)
+	}
+	if err == nil {
+		err = m.survives()
+	}
+	if err != nil {
+		return operator.Sealed{}, err
+	}
+	t, err := m.node.Seal(ctx)
+	if errors.Is(err, node.ErrEpochOver) {
+		m.lifecycle.With(func(_ clock.Instant, l *membership.Member) { l.Release() })
+		err = epochOver(err, m.replica.changes.Find(m.node.Ending().Change) != nil)
+	}
+	return operator.Sealed{Ordinal: t.Ordinal, Digest: operator.Digest(t.Digest)}, err
+}
+
+// epochOver adds the remedy to the error of a survivor whose epoch has ended. known says whether the survivor has the
+// document of the change that ended it.
+func epochOver(err error, known bool) error {
+	if !known {
+		return fmt.Errorf("%w, but it does not have the document of that change yet; if no other survivor has it "+
+			"either, bring back a replica that voted for it, or restore a backup", err)
+	}
+	return fmt.Errorf("%w, and it enters the next one once its peers have been unreachable for a minute: give the "+
+		"command again then", err)
+}
+
+// survives says what keeps the replica from going on without a decision.
+func (m member) survives() error {
+	if err := m.canChange(); err != nil {
+		return err
+	}
+	if !delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion) {
+		return fmt.Errorf("r%d has no state to resume from, because its application writes no snapshots: bring back "+
+			"enough replicas for a quorum, then add snapshots with app.LateSnapshotter", m.cfg.Node.ID)
+	}
+	return nil
+}
+
+// Survive implements operator.Survivor.
+func (m member) Survive(d *reconfig.Document) (follow func(), err error) {
+	if err := m.survives(); err != nil {
+		return nil, err
+	}
+	changes := m.replica.changes
+	if begun, err := changes.Begun(d); begun || err != nil {
+		return func() {}, err
+	}
+	if err := m.check(d); err != nil {
+		return nil, err
+	}
+	if err := d.CheckBegins(m.node.Status().Executed, time.Now()); err != nil {
+		return nil, err
+	}
+	if err := m.accept(changes, d); err != nil {
+		return nil, err
+	}
+	return func() {
+		select {
+		case m.replica.called <- d:
+		default: // it is on its way already
+		}
+	}, nil
+}
+
+// accept keeps the change that ends the epoch, and what that makes worthless.
+func (t *epochRuntime) accept(changes *reconfig.Chain, d *reconfig.Document) error {
+	if s := d.Change.Survivors; s != nil {
+		if _, err := t.node.GiveUp(s.Ordinal); err != nil {
+			return err
+		}
+	}
+	return changes.Begin(d)
+}
+
+// rolledBack is why the replica has to start again before it can go on in an epoch that survivors have begun; nil if it
+// can.
+func (t *epochRuntime) rolledBack(d *reconfig.Document) error {
+	s := d.Change.Survivors
+	if s == nil {
+		return nil
+	}
+	if had := t.node.Status().Executed; had > s.Ordinal {
+		return fmt.Errorf("%w: they went on after ordinal %d, and it had come to %d; start it again",
+			ErrGivenUp, s.Ordinal, had)
+	}
+	return nil
+}

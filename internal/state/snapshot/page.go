@@ -1,0 +1,93 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/state/merkle"
+)
+
+// A page of an application (app.Page) is a block of the usual size, and its digest is that block's leaf. So pages leave
+// no trace in a checkpoint: they only save the work of finding out what a block is.
+
+// errNoPage says that something was taken for a page that is none.
+var errNoPage = errors.New("snapshot: no whole page begins here")
+
+// WritePage appends a page, whose digest is known unless that is nil, and returns the digest. It returns nil, and has
+// done nothing, if no page can begin here. If load fails, nothing of w is touched after it: it may have ended by then.
+//
+// A page that has to be loaded is hashed, known or not. That takes less than writing it, and otherwise a page that the
+// application has damaged would be on the disk under a leaf that does not fit, in every checkpoint to come. Hashed, it
+// makes this replica's checkpoint differ from the others', as any wrong state does.
+func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]byte, error) {
+	i, ok := w.builder.Next()
+	if !ok || w.store.o.BlockSize != merkle.Size {
+		return nil, nil
+	}
+	if known != nil && i < len(w.leaves) && w.leaves[i] == *known && !w.scrubs(i) {
+		if err := w.builder.Skip(*known); err != nil {
+			return nil, err
+		}
+		w.same.set(i)
+		w.count++
+		w.at += merkle.Size
+		return known, nil
+	}
+	page, err := load()
+	if err != nil {
+		return nil, err
+	}
+	if now, ok := w.builder.Next(); !ok || now != i || len(page) != merkle.Size {
+		return nil, errNoPage
+	}
+	if i < len(w.leaves) && w.scrubs(i) {
+		w.leaves[i] = wire.Digest{} // the file is compared with the page, whatever it was said to have
+	}
+	if _, err := w.Write(page); err != nil {
+		return nil, err
+	}
+	digest := [32]byte(w.leaves[i])
+	if known != nil && *known != digest && !w.noted {
+		w.noted = true
+		w.store.o.Note(fmt.Sprintf("a page of the application, in block %d, has other bytes than it had: its files or "+
+			"its memory are damaged, or it has changed a page", i))
+	}
+	return &digest, nil
+}
+
+// scrubEvery is one in how many pages a checkpoint looks at although they have not changed. Nothing else reads them,
+// so damage would be handed from file to file until another replica asks for that block.
+const scrubEvery = 256
+
+// scrubs reports whether it is the turn of block i. Ordinals are scrambled, for they come in regular steps.
+func (w *Writer) scrubs(i int) bool {
+	return rand.NewPCG(w.ordinal, 0).Uint64()%scrubEvery == uint64(i)%scrubEvery
+}
+
+// Cost is how many bytes of blocks have been hashed, and how many written.
+func (w *Writer) Cost() (hashed, written int64) { return int64(w.builder.Hashed()), w.wrote }
+
+// NextPage is the digest of the page that begins here; nil if none does. The manifest proves it, whatever the disk has
+// made of the block.
+func (s *Stream) NextPage() *[32]byte {
+	m := &s.checkpoint.manifest
+	if len(s.left) > 0 || s.next >= m.Count() || m.BlockSize != merkle.Size {
+		return nil
+	}
+	if _, size := m.Extent(s.next); size != merkle.Size {
+		return nil
+	}
+	digest := [32]byte(s.checkpoint.leaves[s.next]) // a copy: the application keeps it for longer than the checkpoint
+	return &digest
+}
+
+// SkipPage passes over the page that begins here, without reading it.
+func (s *Stream) SkipPage() error {
+	if s.NextPage() == nil {
+		return errNoPage
+	}
+	s.next++
+	return nil
+}

@@ -1,0 +1,380 @@
+package snapshot
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/state/merkle"
+	"github.com/primebft/prime/storage/file"
+)
+
+// Limits of a store.
+const (
+	// MaxUnstable is how many checkpoints may wait to be known as stable. For another one the oldest has to go.
+	MaxUnstable = 4
+	// MaxPinned is how many more are kept because somebody is fetching them, or a start would need them: of those that
+	// are older than the stable one, and of those that wait.
+	MaxPinned = 6
+	// maxPartial is how many transfers that have not ended are kept, for what they have in common with others.
+	maxPartial = 2
+)
+
+// Errors of a store.
+var (
+	// ErrFull is a disk without room for another checkpoint. Whoever gets it goes on without that checkpoint.
+	ErrFull = errors.New("snapshot: no room for a checkpoint")
+	// ErrBusy is a checkpoint that is not made because another one is being made.
+	ErrBusy = errors.New("snapshot: another checkpoint is being written")
+	// ErrMissing is a checkpoint that the store does not have.
+	ErrMissing = errors.New("snapshot: there is no such checkpoint")
+)
+
+// Options are how checkpoints are kept.
+type Options struct {
+	Dir   string       // folder; it is made if it is not there, and nobody else may use it
+	Owner [32]byte     // whose checkpoints they are; those of others are refused
+	Once  [][32]byte   // whose they were: owners whose checkpoints are this one's now
+	Disk  file.Disk    // nil: file.System
+	Note  func(string) // is told, for the log, what was removed because it was damaged; nil: nobody is
+	// BlockSize is the size of the blocks of new checkpoints, bytes; 0 is merkle.Size. It has to be the same at all
+	// replicas.
+	BlockSize int
+	// LeastSpare is how many bytes a checkpoint has at least whose file the next one is written over; 0 is leastSpare.
+	LeastSpare int64
+}
+
+// Store is the checkpoints of one replica. It is safe for concurrent use.
+type Store struct {
+	o    Options
+	disk file.Disk
+
+	mu      sync.Mutex
+	stable  uint64        // the ordinal that Keep was given last
+	kept    []*Checkpoint // by ascending ordinal, one for each
+	partial []*partial    // the newest last
+	spares  []*spare      // by ascending ordinal
+	writing bool
+}
+
+// Endings of names.
+const (
+	endComplete = ".ckpt"    // a checkpoint
+	endWriting  = ".writing" // one that is being made
+	endPartial  = ".part"    // one that is being fetched
+	endJournal  = ".have"    // which blocks of it are there
+	endReplaced = ".old"     // after the name of a checkpoint: the one before, until the new one's name is durable
+)
+
+// Open opens the checkpoints in a folder. Files of other replicas or versions are refused, damaged ones removed, and so
+// is what was being written when the replica fell.
+func Open(o Options) (*Store, error) {
+	if o.Disk == nil {
+		o.Disk = file.System{}
+	}
+	if o.Note == nil {
+		o.Note = func(string) {}
+	}
+	if o.BlockSize == 0 {
+		o.BlockSize = merkle.Size
+	}
+	if o.BlockSize < merkle.MinSize || o.BlockSize > merkle.MaxSize {
+		return nil, fmt.Errorf("snapshot: blocks of %d bytes: from %d to %d are possible", o.BlockSize, merkle.MinSize, merkle.MaxSize)
+	}
+	if o.LeastSpare == 0 {
+		o.LeastSpare = leastSpare
+	}
+	s := &Store{o: o, disk: o.Disk}
+	if err := s.disk.MakeDir(o.Dir); err != nil {
+		return nil, fmt.Errorf("snapshot: %w; the folder around it must be there and writable", err)
+	}
+	names, err := s.disk.List(o.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("snapshot: %w", err)
+	}
+	for _, name := range names {
+		if err := s.find(name, names); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.settle(); err != nil {
+		return nil, err
+	}
+	slices.SortFunc(s.kept, func(a, b *Checkpoint) int { return cmp.Compare(a.manifest.Ordinal, b.manifest.Ordinal) })
+	slices.SortFunc(s.partial, func(a, b *partial) int { return cmp.Compare(a.manifest.Ordinal, b.manifest.Ordinal) })
+	for len(s.partial) > maxPartial {
+		s.discard(s.partial[0])
+	}
+	return s, nil
+}
+
+// settle makes durable which checkpoints were found. The one that was finished last may have its name in the system's
+// memory only, and the system may take the folder for written after a sync that failed; it does not once the folder
+// has changed.
+func (s *Store) settle() error {
+	if len(s.kept) == 0 {
+		return nil
+	}
+	path := filepath.Join(s.o.Dir, "names"+endWriting)
+	f, err := Create(s.disk, path, 0)
+	if err == nil {
+		err = errors.Join(f.Close(), s.disk.Remove(path), s.disk.SyncDir(s.o.Dir))
+	}
+	if err != nil {
+		return explain(fmt.Errorf("snapshot: %s cannot be made durable: %w", s.o.Dir, err))
+	}
+	return nil
+}
+
+// find takes up a file of the folder, or removes it.
+func (s *Store) find(name string, names []string) error {
+	path := filepath.Join(s.o.Dir, name)
+	if slices.Contains(spareNames[:], name) {
+		return s.findSpare(path)
+	}
+	switch filepath.Ext(name) {
+	case endWriting:
+		return s.remove(path)
+	case endJournal:
+		if slices.Contains(names, strings.TrimSuffix(name, endJournal)+endPartial) {
+			return nil
+		}
+		return s.remove(path)
+	case endReplaced:
+		whole := strings.TrimSuffix(name, endReplaced)
+		if slices.Contains(names, whole) {
+			return s.remove(path)
+		}
+		if err := s.disk.Rename(path, filepath.Join(s.o.Dir, whole)); err != nil {
+			return fmt.Errorf("snapshot: %w", err)
+		}
+		return s.find(whole, names)
+	case endComplete, endPartial:
+	default:
+		return fmt.Errorf("snapshot: %s is not a checkpoint; move what does not belong there out of the folder", path)
+	}
+	f, err := large(s.disk.Open(path))
+	if err != nil {
+		return fmt.Errorf("snapshot: %w", err)
+	}
+	m, leaves, err := load(f, append([][32]byte{s.o.Owner}, s.o.Once...)...)
+	if err != nil {
+		_ = f.Close() // nothing was written to it
+		if !errors.Is(err, ErrDamaged) {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		s.o.Note(fmt.Sprintf("removed %s: %v", path, err))
+		return s.remove(path)
+	}
+	if filepath.Ext(name) == endPartial {
+		s.partial = append(s.partial, &partial{path: path, file: f, manifest: m, leaves: leaves, doubtful: true})
+		return nil
+	}
+	if name != completeName(m.Ordinal) {
+		_ = f.Close() // nothing was written to it
+		s.o.Note(fmt.Sprintf("removed %s: it has the checkpoint of ordinal %d", path, m.Ordinal))
+		return s.remove(path)
+	}
+	s.kept = append(s.kept, newCheckpoint(s, path, f, m, leaves, newBits(m.Count())))
+	return nil
+}
+
+func completeName(ordinal uint64) string { return fmt.Sprintf("%020d", ordinal) + endComplete }
+
+func partialName(m *merkle.Manifest) string {
+	return fmt.Sprintf("%020d-%v", m.Ordinal, m.Digest()) + endPartial
+}
+
+// remove removes a file that may be gone already.
+func (s *Store) remove(path string) error {
+	if err := s.disk.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("snapshot: %w", err)
+	}
+	return nil
+}
+
+// List is the manifests of all checkpoints, by ascending ordinal.
+func (s *Store) List() []merkle.Manifest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := make([]merkle.Manifest, len(s.kept))
+	for i, c := range s.kept {
+		list[i] = c.manifest
+	}
+	return list
+}
+
+// Get is the checkpoint of an ordinal; ErrMissing if there is none.
+func (s *Store) Get(ordinal uint64) (*Checkpoint, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.kept {
+		if c.manifest.Ordinal == ordinal {
+			return c, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: ordinal %d", ErrMissing, ordinal)
+}
+
+// Find is the checkpoint with a digest; nil if there is none.
+func (s *Store) Find(digest wire.Digest) *Checkpoint {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.kept {
+		if c.digest == digest {
+			return c
+		}
+	}
+	return nil
+}
+
+// Keep says that the checkpoint of an ordinal is stable. Of those up to there the newest stays, which is not that one
+// if it was skipped; older ones are removed, but for the newest few of those that are pinned because somebody is
+// fetching them.
+func (s *Store) Keep(stable uint64, pinned ...uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stable = max(s.stable, stable)
+	base := s.stable
+	for _, c := range slices.Backward(s.kept) {
+		if c.manifest.Ordinal <= s.stable {
+			base = c.manifest.Ordinal
+			break
+		}
+	}
+	pins := 0
+	var failed error
+	for i := len(s.kept) - 1; i >= 0; i-- {
+		c := s.kept[i]
+		if c.manifest.Ordinal >= base {
+			continue
+		}
+		if slices.Contains(pinned, c.manifest.Ordinal) && pins < MaxPinned {
+			pins++
+			continue
+		}
+		failed = errors.Join(failed, s.retire(c))
+	}
+	for i := len(s.partial) - 1; i >= 0; i-- {
+		if p := s.partial[i]; p.manifest.Ordinal < s.stable && !p.active {
+			failed = errors.Join(failed, s.discard(p))
+		}
+	}
+	return failed
+}
+
+// Undo removes the checkpoints of all ordinals after one, because the cluster goes on as if they had never been.
+func (s *Store) Undo(after uint64) (failed error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stable = min(s.stable, after)
+	for _, c := range slices.Clone(s.kept) {
+		if c.manifest.Ordinal > after {
+			failed = errors.Join(failed, s.forget(c))
+		}
+	}
+	return failed
+}
+
+// makeRoom removes the oldest of the checkpoints that are not known to be stable, but for the newest few of those that
+// are pinned, until there is room for another one. The caller holds mu.
+func (s *Store) makeRoom(pinned []uint64) error {
+	var waiting []*Checkpoint // the newest first
+	pins := 0
+	for _, c := range slices.Backward(s.kept) {
+		switch {
+		case c.manifest.Ordinal <= s.stable:
+		case slices.Contains(pinned, c.manifest.Ordinal) && pins < MaxPinned:
+			pins++
+		default:
+			waiting = append(waiting, c)
+		}
+	}
+	var failed error
+	for _, c := range waiting[min(len(waiting), MaxUnstable-1):] {
+		failed = errors.Join(failed, s.retire(c))
+	}
+	return failed
+}
+
+// forget removes a checkpoint. The caller holds mu.
+func (s *Store) forget(c *Checkpoint) error {
+	s.leave(c)
+	c.close()
+	return s.remove(c.path)
+}
+
+func (s *Store) leave(c *Checkpoint) {
+	s.kept = slices.DeleteFunc(s.kept, func(other *Checkpoint) bool { return other == c })
+}
+
+// drop removes a checkpoint that is damaged.
+func (s *Store) drop(c *Checkpoint, block int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.Contains(s.kept, c) {
+		s.o.Note(fmt.Sprintf("removed %s: block %d is not as it was written", c.path, block))
+		if err := s.forget(c); err != nil {
+			s.o.Note(fmt.Sprintf("%s cannot be removed: %v", c.path, err))
+		}
+	}
+}
+
+// install takes up a checkpoint whose file is durable under a temporary name, in the place of one of its ordinal. If
+// that fails the one before stays: a start may need it. checked is the blocks that need not be checked again.
+func (s *Store) install(from string, f file.LargeFile, m merkle.Manifest, leaves []wire.Digest,
+	checked bits) (*Checkpoint, error) {
+	path := filepath.Join(s.o.Dir, completeName(m.Ordinal))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := slices.IndexFunc(s.kept, func(c *Checkpoint) bool { return c.manifest.Ordinal == m.Ordinal })
+	if before >= 0 {
+		if err := s.disk.Rename(path, path+endReplaced); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("snapshot: %w", err)
+		}
+	}
+	if err := s.name(from, path); err != nil {
+		if before >= 0 {
+			err = errors.Join(err, s.disk.Rename(path+endReplaced, path))
+		}
+		return nil, fmt.Errorf("snapshot: %w", err)
+	}
+	if before >= 0 {
+		s.kept[before].close()
+		s.kept = slices.Delete(s.kept, before, before+1)
+		if err := s.remove(path + endReplaced); err != nil {
+			s.o.Note(fmt.Sprintf("%s cannot be removed: %v", path+endReplaced, err))
+		}
+	}
+	c := newCheckpoint(s, path, f, m, leaves, checked)
+	s.kept = append(s.kept, c)
+	slices.SortFunc(s.kept, func(a, b *Checkpoint) int { return cmp.Compare(a.manifest.Ordinal, b.manifest.Ordinal) })
+	return c, nil
+}
+
+// name gives a file its name for good. If that fails, it has the one before: whoever wrote it removes it, or tries
+// again, by the name that it knows.
+func (s *Store) name(from, path string) error {
+	if err := s.disk.Rename(from, path); err != nil {
+		return err
+	}
+	if err := s.disk.SyncDir(s.o.Dir); err != nil {
+		return errors.Join(err, s.disk.Rename(path, from))
+	}
+	return nil
+}
+
+// explain names a full disk.
+func explain(err error) error {
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return fmt.Errorf("%w: %w", ErrFull, err)
+	}
+	return err
+}

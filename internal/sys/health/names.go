@@ -1,0 +1,23 @@
+package health
+
+// Names of troubles. They are labels of a metric, so that alerts and scripts use them: none changes once it is
+// released.
+const (
+	ClusterFile = "cluster-file" // cluster.toml cannot be replaced
+	LogReader   = "log-reader"   // nobody reads what the process logs
+	Descriptors = "descriptors"  // the process may open too few files
+	Folder      = "folder"       // the replica's folder takes no writing
+	Memory      = "memory-disk"  // a durable replica is on a disk that forgets
+	Device      = "device"       // a device with the replica's key does not answer
+	Path        = "path"         // small packets get through to a peer, and large ones do not
+	Journal     = "journal"      // the log is not on the disk that it was given
+	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
+	Clock       = "clock"        // the machine's clock disagrees with ordered time
+
+	PeerAddresses   = "peer-addresses"    // a peer has other addresses in its cluster.toml
+	PeerOperators   = "peer-operators"    // a peer has another operators.toml
+	PeerApplication = "peer-application"  // a peer has a kind of application that makes other checkpoints
+	EpochEnd        = "epoch-end"         // the epoch has its last ordinal, and its last checkpoint is overdue
+	CheckpointRoom  = "checkpoint-memory" // the checkpoints of an ephemeral replica do not fit in memory
+	NoVotes         = "no-votes"          // the replica will refuse to vote for reconfigurations and key rotations
+)
