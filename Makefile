@@ -48,14 +48,14 @@ packages: dist ## Test installation, upgrade and removal of the packages in dist
 
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
 # it, and their tests would take ten times as long. `make race` runs it on everything.
-PLAIN := ./sim/... ./test/... ./cmd/... ./config ./internal/lab/chart ./internal/core/... ./internal/net/datagram \
-	./internal/net/fairqueue ./internal/apply/follower ./internal/engine/host ./internal/ops/planner ./internal/net/relay \
-	./internal/compat/release1/... ./internal/engine/rules ./internal/proto/wire ./threshold/... ./transport/overlay/virtual \
-	./internal/lab/bench/bulk ./internal/conf/reconfig ./storage/file
+PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./storage/file ./threshold/... ./transport/overlay/virtual \
+	./internal/apply/follower ./internal/compat/release1/... ./internal/conf/reconfig ./internal/core/... \
+	./internal/engine/host ./internal/engine/rules ./internal/lab/bench/bulk ./internal/lab/chart \
+	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire
 
 # Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
 # marked //make:test-race also run with it.
-CLUSTERS := . ./internal/server/node
+CLUSTERS := ./test/cluster ./internal/server/node
 
 # $(call marked,TARGET) expands to the arguments of `go test` that select the tests with the line //make:TARGET in
 # their doc comment.

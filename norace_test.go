@@ -1,5 +1,0 @@
-//go:build !race
-
-package prime_test
-
-const underRace = false

@@ -1,0 +1,399 @@
+package cluster
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/server/node"
+)
+
+// headcount counts updates and returns the count. It has no snapshots.
+type headcount struct {
+	count atomic.Uint64
+	after app.Position // of the last record; read it only while nothing is delivered
+}
+
+func (a *headcount) Deliver(batch []app.Record) [][]byte {
+	results := make([][]byte, len(batch))
+	for i := range batch {
+		if a.after = batch[i].Position(); batch[i].Update() {
+			results[i] = fmt.Append(nil, a.count.Add(1))
+		}
+	}
+	return results
+}
+
+// savedHeadcount is a headcount with snapshots.
+type savedHeadcount struct {
+	headcount
+	restores atomic.Int32
+}
+
+func (a *savedHeadcount) Snapshot() (app.Snapshot, error) {
+	return app.Bytes(binary.LittleEndian.AppendUint64(nil, a.count.Load())), nil
+}
+
+// Restore accepts any 8 bytes, as a careless application would.
+func (a *savedHeadcount) Restore(from io.Reader) error {
+	var count uint64
+	err := binary.Read(from, binary.LittleEndian, &count)
+	a.count.Store(count)
+	a.restores.Add(1)
+	return err
+}
+
+// lateHeadcount is the release of headcount that adds snapshots, at application version 1.
+type lateHeadcount struct{ savedHeadcount }
+
+func (*lateHeadcount) NewestVersion() int        { return 1 }
+func (*lateHeadcount) Version(int, uint64) error { return nil }
+func (*lateHeadcount) SnapshotsSince() int       { return 1 }
+
+// counting is a cluster of replicas that count updates.
+type counting struct {
+	*plan
+	t     *testing.T
+	all   []*resident
+	ended []chan error // of the applications at sockets
+	count int          // updates so far
+}
+
+// frequentCheckpoints sets a protocol version, and a checkpoint every 8 ordinals.
+func frequentCheckpoints(rules int) func(*config.Cluster, *config.Node) {
+	return func(c *config.Cluster, _ *config.Node) {
+		c.Rules, c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = rules, 8, 8
+	}
+}
+
+func newCounting(t *testing.T, p *plan) *counting {
+	c := &counting{plan: p, t: t, ended: make([]chan error, p.group.N())}
+	for i := range p.group.N() {
+		name := fmt.Sprint("r", i+1)
+		c.all = append(c.all, &resident{name: name, dir: filepath.Join(p.dir, name)})
+	}
+	return c
+}
+
+// open starts or restarts the replica of index i with an application.
+func (c *counting) open(i int, a app.Application) {
+	c.t.Helper()
+	var options []prime.Option
+	if c.all[i].Replica == nil {
+		options = append(options, prime.WithListeners(c.peers[i], c.clients[i]))
+	}
+	c.stop(i)
+	c.all[i].openWith(c.t, c.config(c.t, i+1), a, options...)
+}
+
+// stop ends a replica, if it runs, and the application at its socket.
+func (c *counting) stop(i int) {
+	if r := c.all[i]; r.Replica != nil {
+		_ = r.Close() // it may have been closed before
+	}
+	if c.ended[i] != nil {
+		<-c.ended[i]
+	}
+}
+
+// submit requires that an update at each of these replicas returns the right count.
+func (c *counting) submit(at ...int) {
+	c.t.Helper()
+	for _, i := range at {
+		r := c.all[i]
+		c.await(r.name+" accepts updates", func() bool { return r.Status().State == node.StateRunning })
+		c.count++
+		result, err := r.Submit(within(c.t), []byte("count"))
+		if err != nil || string(result.Result) != fmt.Sprint(c.count) {
+			c.t.Fatalf("%s counts %q, want %d; error %v", r.name, result.Result, c.count, err)
+		}
+	}
+}
+
+// await waits for a condition.
+func (c *counting) await(what string, holds func() bool) {
+	c.t.Helper()
+	again := time.NewTicker(5 * time.Millisecond)
+	defer again.Stop()
+	for ctx := within(c.t); !holds(); {
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			c.t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// agree submits updates until each of these replicas has made a new checkpoint that a quorum agrees with.
+func (c *counting) agree(replicas ...int) {
+	c.t.Helper()
+	for _, i := range replicas {
+		r := c.all[i]
+		from := r.Status().Executed
+		c.await(r.name+" has a stable checkpoint", func() bool {
+			c.submit(i)
+			s := r.Status().Checkpoints
+			return s.Stable > from && s.Last == s.Stable
+		})
+	}
+}
+
+// change reconfigures the cluster without the replicas of these numbers, and waits for the others.
+func (c *counting) change(o *operators, setting string, absent ...int) {
+	c.t.Helper()
+	next := o.change(c.t, c.config(c.t, 1).Cluster, config.Edits{Settings: []string{setting}}, absent...)
+	reachAll(c.t, c.all[:len(c.all)-len(absent)], next.Epoch)
+}
+
+// wantRefused requires that a replica does not start with an application.
+func (c *counting) wantRefused(i int, a app.Application, reason string) {
+	c.t.Helper()
+	c.stop(i)
+	r, err := prime.Open(c.config(c.t, i+1), a)
+	if err == nil {
+		err = errors.Join(errors.New("it starts"), r.CloseNow())
+	}
+	if !strings.Contains(err.Error(), reason) {
+		c.t.Fatalf("r%d: %v; want %q", i+1, err, reason)
+	}
+}
+
+// forgetWay makes a data directory one of release 3, which does not record the way of its application.
+func (c *counting) forgetWay(i int) {
+	c.t.Helper()
+	remove(c.t, filepath.Join(c.all[i].dir, node.ApplicationFile))
+}
+
+// eachHead runs a test with the checkpoint heads of release 3 and with those that label their content.
+func eachHead(t *testing.T, test func(t *testing.T, rules int)) {
+	t.Parallel()
+	for _, rules := range []int{5, config.NewestRules} {
+		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
+			t.Parallel()
+			test(t, rules)
+		})
+	}
+}
+
+// TestSnapshotsAreAddedAfterAChange: an application without snapshots has been through a reconfiguration. A program
+// that adds them without a version is refused. One that names a version is rolled out and enabled, also with a replica
+// that is down; the history is replayed and never restored.
+func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
+	often(t)
+	eachHead(t, func(t *testing.T, rules int) {
+		c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(rules)))
+		o := c.newOperators(t)
+		for i := range c.all {
+			c.open(i, &headcount{})
+		}
+		c.submit(0, 1, 2, 3)
+		c.change(o, "limits.sessions=20000")
+		c.submit(0, 1, 2, 3)
+		c.wantRefused(0, &savedHeadcount{}, "implement app.LateSnapshotter")
+		c.forgetWay(0)
+		c.wantRefused(0, &savedHeadcount{}, "implement app.LateSnapshotter")
+		for i := range c.all {
+			c.open(i, &lateHeadcount{})
+			c.submit(i)
+		}
+		c.stop(3)
+		c.change(o, "application_version=1", 4)
+		for _, i := range []int{3, 0} { // there is no checkpoint with a snapshot yet
+			a := &lateHeadcount{}
+			c.open(i, a)
+			reach(t, c.all[i].Replica, 3)
+			if c.submit(i); a.restores.Load() != 0 {
+				t.Fatalf("r%d has restored a history", i+1)
+			}
+		}
+		c.agree(0, 1, 2, 3)
+		c.await("r2 restarts from a snapshot", func() bool { // once its log has been shortened
+			a := &lateHeadcount{}
+			c.agree(1)
+			c.open(1, a)
+			c.submit(1)
+			return a.restores.Load() == 1
+		})
+		running := c.config(t, 1).Cluster
+		_, err := o.vote(t, running, 1, o.draft(t, running, "application_version=0"))
+		if err == nil || !strings.Contains(err.Error(), "application version 0 has no snapshots") {
+			t.Errorf("vote for a version without snapshots: %v", err)
+		}
+	})
+}
+
+// TestSnapshotsAreAddedOneByOne: a program with snapshots is installed at one replica of a cluster that has made no
+// checkpoint yet. It is refused unless it names a version. If it does, its checkpoints equal those of its peers.
+func TestSnapshotsAreAddedOneByOne(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
+	for i := range c.all {
+		c.open(i, &headcount{})
+	}
+	c.submit(3)
+	c.wantRefused(3, &savedHeadcount{}, "cannot add snapshots to the application of r4")
+	c.open(3, &lateHeadcount{})
+	c.submit(3)
+	c.stop(2) // no checkpoint becomes stable without r4
+	c.agree(3, 0)
+}
+
+// TestSnapshotsAreRemoved: a replica does not start with an application that has lost its snapshots.
+func TestSnapshotsAreRemoved(t *testing.T) {
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
+	for i := range c.all {
+		c.open(i, &savedHeadcount{})
+	}
+	c.agree(0)
+	c.wantRefused(0, &headcount{}, "cannot remove snapshots")
+	c.open(0, &savedHeadcount{})
+	c.submit(0)
+}
+
+// startWithHistory starts a cluster, submits three updates and enables snapshots. Its newest checkpoint is then the one
+// that began the epoch, which contains the history.
+func startWithHistory(t *testing.T, p *plan) *counting {
+	c, o := newCounting(t, p), p.newOperators(t)
+	for i := range c.all {
+		c.open(i, &lateHeadcount{})
+	}
+	c.submit(0, 1, 2)
+	c.change(o, "application_version=1")
+	return c
+}
+
+// TestFollowerIsGivenAHistory: a follower with snapshots that begins with a history replays it.
+func TestFollowerIsGivenAHistory(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p, cfg := planForReader(t, 1)
+	c := startWithHistory(t, p)
+	cfg.Cluster = c.config(t, 1).Cluster
+	a := &lateHeadcount{}
+	if err := openFollower(t, cfg, a).Barrier(within(t)); err != nil {
+		t.Fatal(err)
+	}
+	if a.count.Load() != 3 || a.restores.Load() != 0 {
+		t.Errorf("the follower counts %d updates after %d calls of Restore", a.count.Load(), a.restores.Load())
+	}
+}
+
+// TestBackupOfAHistory: a backup that is taken before the first checkpoint with a snapshot contains the history. A new
+// cluster that begins with it replays that.
+func TestBackupOfAHistory(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p, reader := planForReader(t, 1)
+	c := startWithHistory(t, p)
+	path := filepath.Join(t.TempDir(), "backup")
+	options := backup.Options{Cluster: c.config(t, 1).Cluster, Key: reader.Key, Log: slog.New(slog.DiscardHandler)}
+	if err := backup.Take(within(t), path, options); err != nil {
+		t.Fatal(err)
+	}
+	file, err := backup.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+
+	restored := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
+	o := restored.newOperators(t)
+	d, err := file.Change(restored.config(t, 1).Cluster, o.who, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Sign(o.key)
+	for i, r := range restored.all {
+		dir, err := backup.ReadFolder(r.dir)
+		if err == nil {
+			err = dir.Restore(within(t), d, file)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		restored.open(i, &lateHeadcount{})
+	}
+	restored.count = c.count
+	restored.submit(0, 1, 2, 3)
+}
+
+// versionedHeadcount is version 1 of headcount, still without snapshots.
+type versionedHeadcount struct{ headcount }
+
+func (*versionedHeadcount) NewestVersion() int        { return 1 }
+func (*versionedHeadcount) Version(int, uint64) error { return nil }
+
+// TestSnapshotsSinceTheRunningVersion: in a data directory of release 3, snapshots cannot begin with the version that
+// already runs without them.
+func TestSnapshotsSinceTheRunningVersion(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+		frequentCheckpoints(5)(c, n)
+		c.ApplicationVersion = 1
+	}))
+	for i := range c.all {
+		c.open(i, &versionedHeadcount{})
+	}
+	c.agree(0)
+	c.stop(0)
+	c.forgetWay(0)
+	c.wantRefused(0, &lateHeadcount{}, "cannot add snapshots")
+}
+
+// TestLateFollowerBeforeTheChange: a follower gets the program with snapshots before they are enabled, and follows the
+// cluster through that change.
+func TestLateFollowerBeforeTheChange(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p, cfg := planForReader(t, 1)
+	c, o := newCounting(t, p), p.newOperators(t)
+	for i := range c.all {
+		c.open(i, &lateHeadcount{})
+	}
+	c.agree(0, 1, 2, 3)
+	a := &lateHeadcount{}
+	f := openFollower(t, cfg, a)
+	for range 2 {
+		if err := f.Barrier(within(t)); err != nil || a.count.Load() != uint64(c.count) {
+			t.Fatalf("the follower counts %d of %d updates; error %v", a.count.Load(), c.count, err)
+		}
+		if c.config(t, 1).Cluster.ApplicationVersion == 0 {
+			c.change(o, "application_version=1")
+			c.agree(0)
+		}
+	}
+}
+
+// TestSnapshotsSinceTheVersionThatHasJustBegun: the newest checkpoint of a release 3 directory is the history with
+// which application version 1 began. The peers run that version without snapshots, so this replica must, too.
+func TestSnapshotsSinceTheVersionThatHasJustBegun(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 }))
+	o := c.newOperators(t)
+	for i := range c.all {
+		c.open(i, &versionedHeadcount{})
+	}
+	c.submit(0)
+	c.change(o, "application_version=1")
+	c.submit(0)
+	c.stop(0)
+	c.forgetWay(0)
+	c.wantRefused(0, &lateHeadcount{}, "cannot add snapshots")
+	c.open(0, &versionedHeadcount{})
+	c.submit(0)
+}

@@ -1,0 +1,206 @@
+package cluster
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/node"
+)
+
+// statesTime is a replica whose summaries have at least a given time.
+type statesTime struct {
+	core.Machine
+	time *atomic.Int64
+}
+
+func (s statesTime) Step(now clock.Instant, in core.Input, out *effect.Output) {
+	before := len(out.Sends)
+	s.Machine.Step(now, in, out)
+	for _, send := range out.Sends[before:] {
+		if m, ok := send.Msg.(*wire.Summary); ok {
+			m.Time = max(m.Time, s.time.Load())
+		}
+	}
+}
+
+func dialAsNewClient(t *testing.T, running config.Cluster) *client.Client {
+	t.Helper()
+	_, key, _ := ed25519.GenerateKey(nil)
+	cfg := client.FromCluster(running, key)
+	cfg.Retry = 500 * time.Millisecond // replicas that connect late answer only when they are asked
+	c, err := client.Dial(within(t), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// wantOneShot submits an update as a program does that starts for one update.
+func wantOneShot(t *testing.T, running config.Cluster) {
+	t.Helper()
+	for ctx := within(t); ; { // Renumber gives up on replicas that are starting: then the program is run again
+		c := dialAsNewClient(t, running)
+		err := c.Renumber(ctx)
+		if err == nil {
+			_, err = c.Submit(ctx, []byte("once"), client.Urgent())
+		}
+		if c.Close(); err == nil {
+			return
+		} else if !errors.Is(err, client.ErrSessionExpired) {
+			t.Fatal(err)
+		}
+	}
+}
+
+// moveTimeAhead restarts all replicas with clocks that are ten years ahead, until the session table has forgotten a
+// client of that time, and then with correct clocks.
+func moveTimeAhead(t *testing.T, all []*resident, running config.Cluster) {
+	restart := func(wrap node.Wrap) {
+		lose(t, all...)
+		for _, r := range all {
+			r.wrap = wrap
+			r.open(t)
+		}
+		reachAll(t, all, 1)
+	}
+	var stated atomic.Int64
+	stated.Store(time.Now().AddDate(10, 0, 0).UnixNano())
+	restart(func(_ node.WrapContext, m core.Machine) core.Machine { return statesTime{m, &stated} })
+	for ctx := within(t); ; stated.Add(int64(time.Minute)) {
+		_, err := dialAsNewClient(t, running).Submit(ctx, []byte("by the clock"), client.Urgent())
+		if errors.Is(err, client.ErrSessionExpired) {
+			break
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		wantOneShot(t, running)
+	}
+	restart(nil)
+}
+
+// TestClocksWereAhead: a cluster whose ordered time is ten years ahead says so, serves new clients, is reconfigured by
+// the time that it reports, rotates a key, and continues after the loss of its quorum.
+func TestClocksWereAhead(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
+		quick(c, n)
+		c.Rules, c.Limits.Sessions = 3, 1 // without offers, every ordinal has fresh summaries
+	})
+	o, all := p.newOperators(t), p.residents(t)
+	running := p.config(t, 1).Cluster
+	moveTimeAhead(t, all, running)
+	for epoch := uint32(2); epoch <= 3; epoch++ { // after a restart, and at the start of an epoch
+		all[0].warns(t, "clock", "ahead of this machine's clock")
+		for ctx := within(t); ; {
+			state, err := askReplica(t, o, running, 1, func(ctx context.Context, c *operator.Conn) (operator.State, error) {
+				return c.State(ctx)
+			})
+			if err != nil || ctx.Err() != nil {
+				t.Fatalf("r1 reports the time %v: %v", o.now, err)
+			}
+			if o.now = time.Unix(0, state.Time); o.now.After(time.Now().AddDate(9, 0, 0)) {
+				break
+			}
+		}
+		running = o.change(t, running, config.Edits{Settings: []string{fmt.Sprint("rules=", 2*epoch)}})
+		reachAll(t, all, epoch)
+	}
+	wantOneShot(t, running)
+
+	lose(t, all[1])
+	all[1].identityOnly(t)
+	all[1].open(t)
+	reachAll(t, all, 4)
+	running = p.config(t, 1).Cluster
+	if _, err := all[1].Submit(within(t), nil); errors.Is(err, prime.ErrSessionExpired) { // numbered before it had state
+		submitRounds(t, all[1], "again", 1)
+	} else if err != nil && (!errors.Is(err, prime.ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded)) {
+		t.Fatal(err)
+	}
+
+	lose(t, all[2:]...)
+	from, edits := o.seal(t, running, 1, 2), config.Edits{}
+	for i := 2; i < 4; i++ {
+		r, public := newcomer(t, i+1)
+		all[i], edits.Replace = r, append(edits.Replace, public)
+	}
+	d := o.emergency(t, running, from, from.Ordinal, edits)
+	if err := errors.Join(o.survive(t, running, 1, d), o.survive(t, running, 2, d)); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range all[2:] {
+		r.join(t, o, d.Change.Next)
+	}
+	reachAll(t, all, 5)
+	wantOneShot(t, d.Change.Next)
+	all[3].warns(t, "clock", "ahead of this machine's clock")
+}
+
+// TestBackupFromTheFuture: a cluster that is restored from a backup whose ordered time is ten years ahead warns, and
+// serves new clients.
+func TestBackupFromTheFuture(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	public, key, _ := ed25519.GenerateKey(nil)
+	settings := func(c *config.Cluster, n *config.Node) {
+		quick(c, n)
+		c.Readers = [][32]byte{[32]byte(public)}
+	}
+	var stated atomic.Int64
+	stated.Store(time.Now().AddDate(10, 0, 0).UnixNano())
+	p := newPlan(t, 0, 0, settings)
+	r := &resident{name: "r1", dir: p.config(t, 1).Dir, peers: p.peers[0], clients: p.clients[0],
+		wrap: func(_ node.WrapContext, m core.Machine) core.Machine { return statesTime{m, &stated} }}
+	r.open(t)
+	submitRounds(t, r, "before", 40)
+	wait := time.NewTicker(10 * time.Millisecond)
+	defer wait.Stop()
+	for ctx := within(t); r.Status().Checkpoints.Stable == 0 && ctx.Err() == nil; {
+		<-wait.C
+	}
+	path := filepath.Join(t.TempDir(), "backup")
+	options := backup.Options{Cluster: p.config(t, 1).Cluster, Key: key, Log: slog.New(slog.DiscardHandler)}
+	if err := backup.Take(within(t), path, options); err != nil {
+		t.Fatal(err)
+	}
+	file, err := backup.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+
+	p = newPlan(t, 0, 0, settings)
+	o := p.newOperators(t)
+	d, err := file.Change(p.config(t, 1).Cluster, o.who, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Sign(o.key)
+	dir, err := backup.ReadFolder(p.config(t, 1).Dir)
+	if err == nil {
+		err = dir.Restore(within(t), d, file)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.residents(t)[0].warns(t, "clock", "ahead of this machine's clock")
+	wantOneShot(t, d.Change.Next)
+}

@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+)
+
+// TestWrongClock: whatever a replica's clock showed before, or when it started, its updates are accepted, at the latest
+// when they are submitted again as the error says.
+func TestWrongClock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	for rules := 1; rules <= config.NewestRules; rules++ {
+		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
+			t.Parallel()
+			p := newPlan(t, 0, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
+			r := p.open(t, 1, echo)
+			for _, ahead := range []time.Duration{0, 9 * time.Minute, -time.Hour, 20 * time.Minute, -9 * time.Minute, 0} {
+				numberFrom(t, r, time.Now().Add(ahead))
+				_, err := r.Submit(within(t), nil)
+				if errors.Is(err, prime.ErrSessionExpired) {
+					_, err = r.Submit(within(t), nil)
+				}
+				if err != nil {
+					t.Errorf("started by a clock that was ahead by %v: %v", ahead, err)
+				}
+			}
+			numberFrom(t, r, time.Now().Add(9*time.Minute))
+			if _, err := r.Submit(within(t), nil); err != nil {
+				t.Fatal(err)
+			}
+			if err := r.CloseNow(); err != nil {
+				t.Fatal(err)
+			}
+			p.peers[0], p.clients[0] = listen(t), listen(t)
+			r = p.open(t, 1, echo)
+			_, err := r.Submit(within(t), nil)
+			if errors.Is(err, prime.ErrSessionExpired) {
+				_, err = r.Submit(within(t), nil)
+			}
+			if err != nil {
+				t.Errorf("after a start, with the clock put right: %v", err)
+			}
+		})
+	}
+}
+
+// TestClientAfterWrongClock: a client whose clock was fast when it ran before is served, at the latest when it submits
+// again as the error says.
+func TestClientAfterWrongClock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	for rules := 1; rules <= config.NewestRules; rules++ {
+		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
+			t.Parallel()
+			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
+			p.openAll(t)
+			_, key, err := ed25519.GenerateKey(rand.Reader)
+			if err != nil {
+				t.Fatal(err)
+			}
+			dial := func() *client.Client {
+				c, err := client.Dial(within(t), client.FromCluster(p.config(t, 1).Cluster, key))
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { c.Close() })
+				return c
+			}
+			c := dial()
+			first, err := c.Resume(within(t), uint64(time.Now().Add(9*time.Minute).UnixMicro()), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := first.Result(); err != nil {
+				t.Fatal(err)
+			}
+			c.Close()
+			c = dial()
+			_, err = c.Submit(within(t), nil)
+			if errors.Is(err, client.ErrSessionExpired) {
+				_, err = c.Submit(within(t), nil)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

@@ -1,0 +1,188 @@
+package cluster
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/operator"
+)
+
+// impostor answers what replicas ask, with the key of one that is compromised.
+type impostor struct {
+	chain []*reconfig.Document
+	asked chan struct{} // gets something for each question about its changes
+}
+
+var errImpostor = errors.New("no")
+
+func (m *impostor) State() operator.State                                { return operator.State{} }
+func (m *impostor) Vote(*reconfig.Document) (v reconfig.Vote, err error) { return v, errImpostor }
+func (m *impostor) Decide(context.Context, []byte) (uint64, error)       { return 0, errImpostor }
+func (m *impostor) Find([32]byte) *reconfig.Document                     { return nil }
+
+func (m *impostor) Chain(after uint32) (later []*reconfig.Document) {
+	for _, d := range m.chain {
+		if d.Change.Epoch > after {
+			later = append(later, d)
+		}
+	}
+	select {
+	case m.asked <- struct{}{}:
+	default:
+	}
+	return later
+}
+
+// serve answers at an address, with a key, and returns the address.
+func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) string {
+	tb.Helper()
+	cert, err := clientwire.Certificate(key)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	cfg := clientwire.ServerTLS(cert)
+	cfg.NextProtos = []string{clientwire.OperatorALPN}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { l.Close() })
+	go func() {
+		for {
+			raw, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				conn := tls.Server(raw, cfg)
+				if conn.HandshakeContext(tb.Context()) != nil {
+					raw.Close()
+					return
+				}
+				_ = operator.Serve(conn, m)
+			}()
+		}
+	}()
+	return l.Addr().String()
+}
+
+// TestWithdrawnEmergency: operators took r3 and r4 for lost, and signed a change with which r1 and r2 go on. They came
+// back, so all correct replicas refused it, and it expired. r2 is compromised and has kept it. In the next moment
+// without a quorum it shows it to r1 and r3, which stay where they are.
+func TestWithdrawnEmergency(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	p := newPlan(t, 1, 0, durableReplicas)
+	o := p.newOperators(t)
+	all := p.residents(t)
+	running := p.config(t, 1).Cluster
+	submitRounds(t, all[0], "before", 3)
+	lose(t, all[2:]...)
+	from := o.seal(t, running, 1, 2)
+	next := running
+	next.Epoch++
+	d, err := reconfig.NewDocument(reconfig.Change{
+		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next, Until: time.Now(), Operators: o.who,
+		Survivors: &reconfig.Survivors{Ordinal: from.Ordinal, Digest: from.Digest, Newest: from.Ordinal,
+			Form: reconfig.FormOf(running)},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Sign(o.key)
+	all[2].open(t)
+	all[3].open(t)
+	submitRounds(t, all[0], "after", 5) // clients have these results
+	if err := o.survive(t, running, 1, d); err == nil {
+		t.Fatal("the change has expired, and r1 takes it")
+	}
+	key, address := p.config(t, 2).Key, running.Replicas[1].ClientAddress
+	lose(t, all[1], all[3])
+	m := &impostor{chain: []*reconfig.Document{d}, asked: make(chan struct{}, 8)}
+	m.serve(t, address, key)
+	for range 4 { // two of each replica, or all of one, which has thought about the first then
+		select {
+		case <-m.asked:
+		case <-all[0].Done():
+			t.Fatalf("r1, which is correct, has left its epoch: %v", all[0].Err())
+		case <-all[2].Done():
+			t.Fatalf("r3, which is correct, has left its epoch: %v", all[2].Err())
+		case <-within(t).Done():
+			t.Fatal("nobody asks")
+		}
+	}
+	all[3].open(t)
+	submitRounds(t, all[0], "later", 1)
+	if s := all[0].Status(); s.Epoch != 1 {
+		t.Errorf("r1 is in epoch %d", s.Epoch)
+	}
+}
+
+// TestKeysOfFormerEpochs: with f+1 keys of an epoch, most of which are worth nothing any more, an attacker shows a
+// replica that was away a change that no operator has signed. It is not believed.
+func TestKeysOfFormerEpochs(t *testing.T) {
+	t.Parallel()
+	p := newPlan(t, 1, 1, quick)
+	o := p.newOperators(t)
+	running := p.config(t, 1).Cluster
+	public, _, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	next := running
+	next.Epoch++
+	next.Replicas = append([]config.Replica(nil), running.Replicas...)
+	for i := range next.Replicas[:5] {
+		next.Replicas[i].PublicKey, _, _ = ed25519.GenerateKey(nil)
+	}
+	d, err := reconfig.NewDocument(reconfig.Change{
+		Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next,
+		Until: time.Now().Add(time.Hour), Operators: reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The attacker is in r6's network. Here its cluster.toml has other addresses instead.
+	cfg := p.config(t, 6)
+	m := &impostor{chain: []*reconfig.Document{d}, asked: make(chan struct{}, 8)}
+	for i := range cfg.Cluster.Replicas[:5] {
+		r := &cfg.Cluster.Replicas[i]
+		for _, address := range []*string{&r.PeerAddress, &r.ClientAddress} { // nobody answers there
+			l := listen(t)
+			*address = l.Addr().String()
+			l.Close()
+		}
+		if i < 2 {
+			r.ClientAddress = m.serve(t, "127.0.0.1:0", p.config(t, i+1).Key)
+		}
+	}
+	if err := os.WriteFile(filepath.Join(cfg.Dir, config.ClusterFile), cfg.Cluster.Encode(), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	r := p.open(t, 6, echo)
+	for range 6 { // both, and again
+		select {
+		case <-m.asked:
+		case <-within(t).Done():
+			t.Fatal("it does not ask")
+		}
+	}
+	who, err := reconfig.ReadOperators(cfg.Dir)
+	if s := r.Status(); s.Epoch != 1 || err != nil || !who.Keys[0].Equal(o.who.Keys[0]) {
+		t.Errorf("r6 is in epoch %d, and its operators are %x (%v)", s.Epoch, who.Keys, err)
+	}
+}
+
+var _ operator.Member = (*impostor)(nil)

@@ -1,0 +1,142 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/node"
+)
+
+// TestCheckpointsAreLost: a replica whose epoch began with a checkpoint that is gone comes back by itself, as one whose
+// log is.
+func TestCheckpointsAreLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	all := p.residents(t)
+	if err := prime.Forget(closed(t, all[1]), "it is cleaned"); err != nil {
+		t.Fatal(err)
+	}
+	all[1].open(t)
+	reachAll(t, all, 2)
+	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
+		t.Fatal(err)
+	}
+	closed(t, all[2])
+	if err := os.RemoveAll(filepath.Join(all[2].dir, node.CheckpointFolder)); err != nil {
+		t.Fatal(err)
+	}
+	all[2].open(t)
+	reachAll(t, all, 3)
+	if err := submitMany(within(t), all[2].Replica, "after", 5); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// closed ends a replica, and returns its configuration.
+func closed(tb testing.TB, r *resident) prime.Config {
+	tb.Helper()
+	if err := r.Close(); err != nil {
+		tb.Fatal(err)
+	}
+	cfg, err := prime.LoadConfig(r.dir)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return cfg
+}
+
+// TestLogComesLate: two of four replicas are started while the disk of their logs is not there. The others cannot give
+// them new keys. Started again with their logs, they go on as if nothing had happened.
+func TestLogComesLate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	all := p.residents(t)
+	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
+		t.Fatal(err)
+	}
+	folder := func(r *resident) string { return filepath.Join(r.dir, node.LogFolder) }
+	for _, r := range all[2:] {
+		closed(t, r)
+		if err := os.Rename(folder(r), folder(r)+".elsewhere"); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Mkdir(folder(r), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, r := range all[2:] {
+		r.open(t)
+	}
+	for _, r := range all[2:] {
+		r.says(t, "renewing")
+		closed(t, r)
+		if err := os.RemoveAll(folder(r)); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(folder(r)+".elsewhere", folder(r)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, r := range all[2:] {
+		r.open(t)
+	}
+	if err := submitMany(within(t), all[2].Replica, "after", 5); err != nil {
+		t.Fatal(err)
+	}
+	if s := all[3].Status(); s.Epoch != 1 {
+		t.Errorf("r4 has got a new key, in epoch %d", s.Epoch)
+	}
+}
+
+// TestMostDisksAreLost: three of four replicas have only the copies of their keys left, and the fourth is not there
+// yet. They do not begin the cluster anew.
+func TestMostDisksAreLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	all := p.residents(t)
+	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range all {
+		closed(t, r)
+	}
+	for _, r := range all[1:] {
+		r.identityOnly(t)
+	}
+	for _, r := range all[1:] {
+		r.open(t)
+	}
+	for _, r := range all[1:] {
+		r.says(t, "no answer of r1")
+	}
+}
+
+// says waits until a replica's state has some words in it. It must not begin its work before.
+func (r *resident) says(tb testing.TB, words string) {
+	tb.Helper()
+	again, ctx := time.NewTicker(10*time.Millisecond), within(tb)
+	defer again.Stop()
+	for !strings.Contains(r.Status().State, words) {
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			tb.Fatalf("%s is %s", r.name, r.Status().State)
+		}
+		if s := r.Status(); s.State == "running" {
+			tb.Fatalf("%s runs, and has executed %d", r.name, s.Executed)
+		}
+	}
+}

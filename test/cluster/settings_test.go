@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+)
+
+// TestOnePingZeroKeepsDeadLeader: r4 is opened with suspect.ping = 0. It warns, and votes against the dead leader like
+// the others, under the frozen rules 1 too.
+func TestOnePingZeroKeepsDeadLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	for _, rules := range []int{config.ReleaseRules, config.NewestRules} {
+		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
+			t.Parallel()
+			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
+			cfg := p.config(t, 4)
+			cfg.Node.Suspect.Ping = 0
+			r4, err := prime.Open(cfg, echo, prime.WithListeners(p.peers[3], p.clients[3]))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { r4.CloseNow() })
+			all := []*prime.Replica{p.open(t, 1, echo), p.open(t, 2, echo), p.open(t, 3, echo), r4}
+			submitAll(t, all, 1)
+			all[0].CloseNow() // the first leader
+			submitAll(t, all[1:], 1)
+			for i, r := range all[1:] {
+				warns := slices.ContainsFunc(r.Status().Troubles, func(t prime.Trouble) bool {
+					return t.Name == "settings" && strings.Contains(t.Text, `suspect.ping: "0s" is unsafe`)
+				})
+				if warns != (r == r4) {
+					t.Errorf("r%d: %v", i+2, r.Status().Troubles)
+				}
+			}
+		})
+	}
+}
+
+// TestEveryOptionHasAVerdict fails when an option of Open is missing from the table in docs/reference/configuration.md.
+func TestEveryOptionHasAVerdict(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs/reference/configuration.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, _ := filepath.Glob(filepath.Join("..", "..", "*.go"))
+	options := 0
+	for _, name := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, d := range file.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if !ok || !f.Name.IsExported() || f.Type.Results.NumFields() != 1 ||
+				fmt.Sprint(f.Type.Results.List[0].Type) != "Option" {
+				continue
+			}
+			if options++; !strings.Contains(string(page), "\n| `"+f.Name.Name+"` |") {
+				t.Errorf("%s has no row in config/testdata/configuration.txt: say whether it can harm a cluster", f.Name)
+			}
+		}
+	}
+	if rows := strings.Count(string(page), "\n| `With"); rows != options {
+		t.Errorf("%d options, and %d rows", options, rows)
+	}
+}
+
+// TestNilOptions: nil selects the default, in place of an option and as the argument of each.
+func TestNilOptions(t *testing.T) {
+	t.Parallel()
+	p := newPlan(t, 0, 0, nil)
+	r := p.open(t, 1, echo, nil, prime.WithLogger(nil), prime.WithTransport(nil), prime.WithWrappedTransport(nil),
+		prime.WithListeners(nil, nil), prime.WithTroubles(nil), prime.WithThreshold(nil), prime.WithMachine(nil),
+		prime.WithDisk(nil))
+	submitAll(t, []*prime.Replica{r}, 1)
+	if executed := r.Status().Executed; executed == 0 {
+		t.Error("nothing was executed")
+	}
+}

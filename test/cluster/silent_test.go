@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/rpc/control"
+)
+
+// TestClusterWhoseReplicasDoNotSubmit: operators take the right to submit from replicas, which say so from then on.
+// A renewal, survivors and another change go on all the same, and the application sees nothing of any.
+func TestClusterWhoseReplicasDoNotSubmit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	c := newCustomer(t, "client")
+	p := newPlan(t, 1, 0, func(cluster *config.Cluster, n *config.Node) {
+		quick(cluster, n)
+		cluster.Auth, cluster.AnyClient, cluster.Clients = config.AuthClient, false, [][32]byte{c.id}
+	})
+	o, all := p.newOperators(t), p.residents(t)
+	submitRounds(t, all[1], "while it may", 1)
+	goesOn := func(epoch uint32) {
+		t.Helper()
+		reachAll(t, all, epoch)
+		if err := c.dial(t, p.config(t, 1).Cluster); err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(c.submit(within(t)), c.Close()); err != nil {
+			t.Fatal(err)
+		}
+		wantExecuted(t, 1+c.count, all...)
+	}
+	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"replicas_submit=false"}})
+	goesOn(2)
+	wantNoSubmit(t, all[1])
+
+	if err := errors.Join(all[1].Close(), prime.Forget(p.config(t, 2), "a test")); err != nil {
+		t.Fatal(err)
+	}
+	all[1].open(t)
+	goesOn(3)
+	wantNoSubmit(t, all[1])
+
+	running := p.config(t, 1).Cluster
+	lose(t, all[2:]...)
+	from, edits := o.seal(t, running, 1, 2), config.Edits{}
+	for id := 3; id <= 4; id++ {
+		r, public := newcomer(t, id)
+		all[id-1], edits.Replace = r, append(edits.Replace, public)
+	}
+	d := o.emergency(t, running, from, from.Ordinal, edits)
+	if err := errors.Join(o.survive(t, running, 1, d), o.survive(t, running, 2, d)); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range all[2:] {
+		r.join(t, o, d.Change.Next)
+	}
+	goesOn(4)
+	wantNoSubmit(t, all[3])
+
+	o.change(t, d.Change.Next, config.Edits{Settings: []string{"replicas_submit=true"}})
+	goesOn(5)
+	submitRounds(t, all[1], "when it may again", 1)
+	wantExecuted(t, 2+c.count, all...)
+}
+
+// wantNoSubmit demands that a replica refuses its own key: in its program, and at its socket.
+func wantNoSubmit(t *testing.T, r *resident) {
+	t.Helper()
+	_, refusal := r.Submit(within(t), []byte("own"))
+	if !errors.Is(refusal, prime.ErrReplicaUpdates) || !strings.Contains(refusal.Error(), "--add-client") {
+		t.Fatalf("%s says %v", r.name, refusal)
+	}
+	socket, err := control.Dial(within(t), r.dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	if _, err := socket.Submit(within(t), []byte("own")); err == nil || err.Error() != refusal.Error() {
+		t.Errorf("the socket of %s says %v", r.name, err)
+	}
+}

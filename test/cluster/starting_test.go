@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+)
+
+// TestSubmitWhileReplicaStarts: an update that comes before the application has gone on from a checkpoint, after a
+// start, waits for that and has its result. Nothing that the application is not given can have executed it.
+//
+//make:test-race
+func TestSubmitWhileReplicaStarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	p := newPlan(t, 0, 0, quick)
+	o := p.newOperators(t)
+	r := p.residents(t)[0]
+	if err := submitMany(within(t), r.Replica, "before", 5); err != nil {
+		t.Fatal(err)
+	}
+	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"limits.sessions=20000"}})
+	reach(t, r.Replica, 2)
+	for want := 6; want < 16; want++ {
+		if err := r.Close(); err != nil {
+			t.Fatal(err)
+		}
+		r.open(t)
+		done := make(chan error, 1)
+		r.SubmitAsync(within(t), fmt.Append(nil, "at once ", want), func(_ prime.Result, err error) { done <- err })
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		if got := r.ledger.wait(within(t), want); got != want {
+			t.Errorf("%d updates were executed once each, and %d were submitted", got, want)
+		}
+	}
+}

@@ -1,0 +1,248 @@
+package cluster
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/transport/memory"
+)
+
+// wantNoSignature demands that a replica with lost state signs nothing in an epoch, until it has a new key or stops.
+func wantNoSignature(t *testing.T, r *resident, epoch uint32) {
+	t.Helper()
+	tick, ctx := time.NewTicker(20*time.Millisecond), within(t)
+	defer tick.Stop()
+	for s := r.Status(); s.Epoch <= epoch; s = r.Status() {
+		if s.Epoch == epoch && s.Counters.Signed > 0 {
+			t.Fatalf("%s signs in epoch %d with its old key", r.name, epoch)
+		}
+		select {
+		case <-tick.C:
+		case <-r.Done():
+			wantEnded(t, r.Replica, prime.ErrStateLoss)
+			return
+		case <-ctx.Done():
+			t.Fatalf("%s is still %s", r.name, s.State)
+		}
+	}
+}
+
+// TestOldRulesDirectoryAfterUpgrade: a directory from the time of rules 1 is restored after the replica has signed
+// under newer rules. With only its keys the replica is refused, and in a copy it gets a new key.
+func TestOldRulesDirectoryAfterUpgrade(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Rules = config.ReleaseRules })
+	o, all := p.newOperators(t), p.residents(t)
+	r := all[3]
+	submitRounds(t, r, "first", 1)
+	lose(t, r)
+	backup := filepath.Join(t.TempDir(), "copy")
+	keys := &resident{dir: filepath.Join(t.TempDir(), "keys")}
+	if err := errors.Join(os.CopyFS(backup, os.DirFS(r.dir)), os.CopyFS(keys.dir, os.DirFS(r.dir))); err != nil {
+		t.Fatal(err)
+	}
+	r.open(t)
+	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"rules=5"}})
+	reachAll(t, all, 2)
+	submitRounds(t, r, "second", 3)
+	wantExecuted(t, 4, all...)
+	lose(t, r)
+	r.restore(t, backup)
+
+	keys.identityOnly(t)
+	cfg := p.config(t, 4)
+	cfg.Dir = keys.dir
+	running, err := prime.Open(cfg, &ledger{}, patientSurvey())
+	if err == nil {
+		_ = running.CloseNow()
+	}
+	if !errors.Is(err, prime.ErrStateLoss) {
+		t.Errorf("with only its keys, Open returned %v, want ErrStateLoss", err)
+	}
+
+	r.open(t)
+	wantNoSignature(t, r, 2)
+	reachAll(t, all, 3)
+}
+
+// TestOldRulesCopyMissesTwoChanges: a copy from the time of rules 1 is still checked as a copy in the running epoch if
+// it first has to pass through an earlier one.
+func TestOldRulesCopyMissesTwoChanges(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	p := newPlan(t, 1, 1, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Rules = config.ReleaseRules })
+	o, all := p.newOperators(t), p.residents(t)
+	r, others := all[5], all[:5]
+	submitRounds(t, r, "first", 1)
+	lose(t, r)
+	backup := filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(backup, os.DirFS(r.dir)); err != nil {
+		t.Fatal(err)
+	}
+	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"rules=5"}}, 6)
+	reachAll(t, others, 2)
+	o.change(t, p.config(t, 1).Cluster, config.Edits{}, 6)
+	reachAll(t, others, 3)
+	submitRounds(t, all[0], "second", 3)
+	r.restore(t, backup)
+	r.open(t)
+	wantNoSignature(t, r, 3)
+	reachAll(t, all, 4)
+}
+
+// TestConfigurationInCodeAfterChange: a replica loses its disk in epoch 2, and its program has the configuration of
+// epoch 1. Answers from another epoch do not confirm that the empty directory is new.
+func TestConfigurationInCodeAfterChange(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	o, all := p.newOperators(t), p.residents(t)
+	r, cfg := all[3], p.config(t, 4)
+	o.change(t, cfg.Cluster, config.Edits{})
+	reachAll(t, all, 2)
+	submitRounds(t, r, "second", 3)
+	wantExecuted(t, 3, all...)
+	lose(t, r)
+	cfg.Dir = t.TempDir()
+	r.openWith(t, cfg, &ledger{}, withOwnLinks(t, cfg), patientSurvey())
+	wantEnded(t, r.Replica, prime.ErrEpochEnded)
+	if signed := r.Status().Counters.Signed; signed != 0 {
+		t.Errorf("the replica has signed %d messages in epoch 1", signed)
+	}
+	var err error
+	if cfg.Cluster, err = config.LoadCluster(filepath.Join(cfg.Dir, config.ClusterFile)); err != nil {
+		t.Fatal(err)
+	}
+	r.openWith(t, cfg, &ledger{}, withOwnLinks(t, cfg), patientSurvey())
+	wantNoSignature(t, r, 2)
+}
+
+// TestUnfinishedCheckIsRepeated: a replica that has lost its disk is stopped while it asks its peers, and is opened
+// again with WithTransport. Its directory has a marker by then, which proves nothing.
+func TestUnfinishedCheckIsRepeated(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	e := newEmbedded(t, true, quick)
+	r, cfg := e.all[1], e.config(t, 2)
+	submitRounds(t, r, "before", 3)
+	wantExecuted(t, 3, e.all...)
+	lose(t, e.all...)
+	cfg.Dir = t.TempDir()
+	r.openWith(t, cfg, &ledger{})
+	lose(t, r)
+	for _, i := range []int{0, 2, 3} {
+		e.start(t, i)
+	}
+	r.openWith(t, cfg, &ledger{}, append(e.options(1), patientSurvey())...)
+	wantEnded(t, r.Replica, prime.ErrStateLoss)
+	if signed := r.Status().Counters.Signed; signed != 0 {
+		t.Errorf("the replica has signed %d messages", signed)
+	}
+}
+
+// TestResetWithEmptyDirectories: replicas that return in empty directories learn that they have lost the epoch. At
+// their next start they resign from it, so the cluster resets.
+func TestResetWithEmptyDirectories(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	e := newEmbedded(t, true, func(c *config.Cluster, n *config.Node) {
+		c.Reset, n.Storage.Mode = config.ResetAutomatic, config.StorageEphemeral
+	})
+	submitRounds(t, e.all[1], "before", 3)
+	submitRounds(t, e.all[2], "more", 3)
+	wantExecuted(t, 6, e.all...)
+	for _, i := range []int{1, 2} {
+		r := e.all[i]
+		lose(t, r)
+		r.identityOnly(t)
+		touch(t, r.dir, config.NewFile)
+		r.openWith(t, e.config(t, i+1), &ledger{}, append(e.options(i), patientSurvey())...)
+		wantEnded(t, r.Replica, prime.ErrReset)
+	}
+	e.start(t, 1)
+	e.start(t, 2)
+	wantEnded(t, e.all[0].Replica, prime.ErrReset)
+	wantEnded(t, e.all[3].Replica, prime.ErrReset)
+	e.start(t, 0)
+	e.start(t, 3)
+	reopenAfterReset(t, e.all, 2, func(i int) { e.start(t, i) })
+	submitRounds(t, e.all[1], "after", 1)
+	wantExecuted(t, 1, e.all...)
+}
+
+// TestEphemeralWithOwnTransportAtEpochEnd: an ephemeral replica that has stopped with ErrEpochEnded starts in the next
+// epoch, once.
+func TestEphemeralWithOwnTransportAtEpochEnd(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	p.setStorage(t, config.StorageEphemeral, 4)
+	o := p.newOperators(t)
+	var all []*resident
+	for i, name := range []string{"r1", "r2", "r3", "r4"} {
+		r := &resident{name: name, dir: p.config(t, i+1).Dir}
+		if i < 3 {
+			r.peers, r.clients = p.peers[i], p.clients[i]
+		} else {
+			_, _ = p.peers[i].Close(), p.clients[i].Close()
+			r.options = []prime.Option{withOwnLinks(t, p.config(t, 4))}
+		}
+		r.open(t)
+		all = append(all, r)
+	}
+	r := all[3]
+	submitRounds(t, r, "before", 1)
+	o.change(t, p.config(t, 1).Cluster, config.Edits{}, 4)
+	wantEnded(t, r.Replica, prime.ErrEpochEnded)
+	cfg := p.config(t, 4)
+	if cfg.Cluster.Epoch == 1 { // on a slow machine it may stop before it has stored the change
+		wantRefusal(t, r.Err(), "as a durable replica")
+		return
+	}
+	r.options = []prime.Option{withOwnLinks(t, cfg)}
+	r.open(t)
+	submitRounds(t, r, "after", 1)
+	wantExecuted(t, 2, all...)
+	lose(t, r)
+	_, err := prime.Open(cfg, &ledger{}, prime.WithTransport(memory.NewNetwork(4).Endpoint(4)))
+	if !errors.Is(err, prime.ErrFolderUsed) {
+		t.Errorf("a second start in epoch 2 returned %v, want ErrFolderUsed", err)
+	}
+}
+
+// TestMovedOutlastsFailedStart: the operator's statement still counts after a start that fails for another reason, also
+// in a directory that says that its log was missing.
+func TestMovedOutlastsFailedStart(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux shows that a directory is a copy")
+	}
+	skipIfShort(t)
+	t.Parallel()
+	e := newEmbedded(t, false, quick)
+	r, cfg := e.all[1], e.config(t, 2)
+	submitRounds(t, r, "before", 1)
+	lose(t, r)
+	log, aside := filepath.Join(r.dir, "journal"), filepath.Join(t.TempDir(), "journal")
+	if err := os.Rename(log, aside); err != nil {
+		t.Fatal(err)
+	}
+	r.openWith(t, cfg, &ledger{}) // records that the log is missing
+	lose(t, r)
+	if err := errors.Join(os.RemoveAll(log), os.Rename(aside, log)); err != nil {
+		t.Fatal(err)
+	}
+	r.copyInPlace(t)
+	touch(t, r.dir, "moved")
+	if _, err := prime.Open(cfg, nil, e.options(1)...); err == nil {
+		t.Fatal("the replica starts without an application")
+	}
+	e.start(t, 1)
+	submitRounds(t, r, "after", 1)
+}

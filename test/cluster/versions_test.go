@@ -1,0 +1,215 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/operator"
+)
+
+// tally counts updates: one by one, and by tens as version 2.
+type tally struct {
+	newest int
+	mu     sync.Mutex
+	step   int
+	count  int
+	given  map[string]int // what the count was after each update
+	news   chan struct{}  // has a token when that may have changed
+}
+
+func (c *tally) Deliver(batch []app.Record) [][]byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	results := make([][]byte, len(batch))
+	for i, r := range batch {
+		if r.Update() {
+			c.count += c.step
+			c.given[r.Position().String()] = c.count
+			results[i] = r.Payload
+		}
+	}
+	c.tell()
+	return results
+}
+
+func (c *tally) tell() {
+	select {
+	case c.news <- struct{}{}:
+	default:
+	}
+}
+
+// wait waits until so many updates have been counted, and returns what after has.
+func (c *tally) wait(ctx context.Context, updates int) map[string]int {
+	for len(c.after()) < updates && ctx.Err() == nil {
+		select {
+		case <-c.news:
+		case <-ctx.Done():
+		}
+	}
+	return c.after()
+}
+
+func (c *tally) NewestVersion() int { return c.newest }
+
+func (c *tally) Version(version int, _ uint64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.step = 1
+	if version == 2 {
+		c.step = 10
+	}
+	return nil
+}
+
+// after is what the count was after each update.
+func (c *tally) after() map[string]int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.given)
+}
+
+// kept is a tally with snapshots.
+type kept struct{ *tally }
+
+func (k kept) Snapshot() (app.Snapshot, error) {
+	text, err := json.Marshal(k.after())
+	return app.Bytes(text), err
+}
+
+func (k kept) Restore(from io.Reader) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	defer k.tell()
+	clear(k.given)
+	err := json.NewDecoder(from).Decode(&k.given)
+	k.step, k.count = 0, 0
+	for _, count := range k.given {
+		k.count = max(k.count, count)
+	}
+	return err
+}
+
+func newTally(newest int, simple bool) (*tally, app.Application) {
+	c := &tally{newest: newest, given: map[string]int{}, news: make(chan struct{}, 1)}
+	if simple {
+		return c, c
+	}
+	return c, kept{c}
+}
+
+// TestApplicationVersions: all replicas have a new program, which goes on to act like the old one until operators say
+// otherwise. Then it changes at the same ordinal everywhere, and does so again when the replicas start again.
+func TestApplicationVersions(t *testing.T) {
+	often(t)
+	eachKind(t, applicationVersions)
+}
+
+func applicationVersions(t *testing.T, simple bool) {
+	p := newPlan(t, 1, 0, quick)
+	o := p.newOperators(t)
+	all, tallies := make([]*prime.Replica, 4), make([]*tally, 4)
+	for i := range all {
+		var a app.Application
+		tallies[i], a = newTally(2, simple)
+		all[i] = p.open(t, i+1, a)
+	}
+	updates := 0
+	submit := func(count int) {
+		t.Helper()
+		if err := submitMany(within(t), all[0], fmt.Sprint("after-", updates), count); err != nil {
+			t.Fatal(err)
+		}
+		updates += count
+	}
+	submit(20)
+	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"application_version=2"}})
+	for _, r := range all {
+		for r.Status().Epoch < 2 {
+			submit(1)
+		}
+	}
+	submit(20)
+	var want map[string]int
+	for start := range 2 {
+		for i, r := range all {
+			got := tallies[i].wait(within(t), updates)
+			if want == nil {
+				want = got
+			}
+			most := 0
+			for _, count := range got {
+				most = max(most, count)
+			}
+			if !maps.Equal(got, want) || len(got) != updates || most < 20+10*20 || most > 10*(updates-20)+20 {
+				t.Errorf("start %d: r%d counts up to %d in %d updates, the first has %d, and %d were submitted", start, i+1,
+					most, len(got), len(want), updates)
+			}
+			if err := r.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range all {
+			var err error
+			var a app.Application
+			tallies[i], a = newTally(2, simple)
+			if all[i], err = prime.Open(p.config(t, i+1), a); err != nil {
+				t.Fatal(err)
+			}
+			defer all[i].CloseNow()
+		}
+	}
+	if _, old := newTally(1, simple); all[0].Close() == nil {
+		if _, err := prime.Open(p.config(t, 1), old); err == nil || !strings.Contains(err.Error(), "not version 2") {
+			t.Errorf("a program that does not know the cluster's version starts with %v", err)
+		}
+	}
+}
+
+// TestOldProgramRefuses: a replica whose program does not know a version of the application does not vote for it.
+func TestOldProgramRefuses(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p := newPlan(t, 0, 0, quick)
+	o := p.newOperators(t)
+	_, a := newTally(1, false)
+	r := p.open(t, 1, a)
+	if err := r.Ready(within(t)); err != nil {
+		t.Fatal(err)
+	}
+	running := p.config(t, 1).Cluster
+	for version, refused := range []bool{1: false, 2: true} {
+		if version == 0 {
+			continue
+		}
+		next := running
+		next.Epoch, next.ApplicationVersion = 2, version
+		d, err := reconfig.NewDocument(reconfig.Change{
+			Cluster: running.ID, Epoch: 2, Before: running.Digest(), Next: next, Until: time.Now().Add(time.Hour),
+			Operators: o.who,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Sign(o.key)
+		c, err := operator.Dial(within(t), running.Replicas[0].ClientAddress, running.Replicas[0].PublicKey, o.key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.Vote(within(t), d); (err != nil) != refused {
+			t.Errorf("the vote for version %d: %v", version, err)
+		}
+	}
+}

@@ -1,0 +1,244 @@
+package cluster
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/operator"
+)
+
+// draft is a change to the next epoch with other settings, which the operator has signed.
+func (o *operators) draft(tb testing.TB, running config.Cluster, settings ...string) *reconfig.Document {
+	tb.Helper()
+	next, err := running.Edit(config.Edits{Settings: settings})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	next.Epoch++
+	d, err := reconfig.NewDocument(reconfig.Change{Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(),
+		Next: next, Until: time.Now().Add(time.Hour), Operators: o.who})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	d.Sign(o.key)
+	return d
+}
+
+// vote asks a replica for its vote for a change of the operator.
+func (o *operators) vote(tb testing.TB, running config.Cluster, id int, d *reconfig.Document) (reconfig.Vote, error) {
+	tb.Helper()
+	return askReplica(tb, o, running, id, func(ctx context.Context, c *operator.Conn) (reconfig.Vote, error) {
+		for {
+			v, err := c.Vote(ctx, d)
+			if !errors.Is(err, operator.ErrLater) {
+				return v, err
+			}
+		}
+	})
+}
+
+// TestNoVotesForKeysOfOthers: a compromised replica cannot take a client's key for its next session key. The others
+// would take that client for it, and refuse what the client submits.
+func TestNoVotesForKeysOfOthers(t *testing.T) {
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	o := p.newOperators(t)
+	all := p.residents(t)
+	running := p.config(t, 1).Cluster
+	victim := newCustomer(t, "victim")
+	if err := victim.dial(t, running); err != nil {
+		t.Fatal(err)
+	}
+	permanent := p.config(t, 1).Key
+	sign := func(statement []byte) ([]byte, error) { return ed25519.Sign(permanent, statement), nil }
+	d, err := reconfig.NewRenewal(running, o.who, 1, victim.id[:], sign)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Introduce(running, permanent)
+	renew := func(id int) error {
+		_, err := askReplica(t, o, running, id, func(ctx context.Context, c *operator.Conn) (reconfig.Vote, error) {
+			return c.Renew(ctx, d, sign)
+		})
+		return err
+	}
+	for id := 2; id <= 4; id++ {
+		if err := renew(id); err == nil || !strings.Contains(err.Error(), "renewal.introduction") {
+			t.Errorf("r%d votes for a key that r1 does not have: %v", id, err)
+		}
+	}
+	d.Introduce(running, victim.key) // but for that, the change is right
+	if err := renew(2); err != nil && !errors.Is(err, operator.ErrLater) {
+		t.Error(err)
+	}
+	if err := errors.Join(victim.submit(within(t)), submitMany(within(t), all[0].Replica, "after", 1)); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestWhatHasVotesIsThere: an operator has several changes voted for, and submits none. As long as the first can be
+// decided, all replicas have it.
+func TestWhatHasVotesIsThere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	o := p.newOperators(t)
+	all := p.residents(t)
+	running := p.config(t, 1).Cluster
+	var first *reconfig.Document
+	var votes []reconfig.Vote
+	for i := range 9 {
+		d := o.draft(t, running, fmt.Sprint("limits.sessions=", 20000+i))
+		for id := 1; id <= 4; id++ {
+			v, err := o.vote(t, running, id, d)
+			if refused := err != nil; refused != (i == 8) {
+				t.Fatalf("r%d, change %d: %v", id, i+1, err)
+			}
+			if i == 0 {
+				first, votes = d, append(votes, v)
+			}
+		}
+	}
+	decision, err := reconfig.NewDecision(running, first, votes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := askReplica(t, o, running, 1, func(ctx context.Context, c *operator.Conn) (uint64, error) {
+		return c.Decide(ctx, decision.Payload())
+	}); err != nil {
+		t.Fatal(err)
+	}
+	reachAll(t, all, 2)
+	if err := submitMany(within(t), all[0].Replica, "after", 1); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestNoVoteForWhatCannotBeOpened: a replica that could not go on after a change says so before there is one.
+func TestNoVoteForWhatCannotBeOpened(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	o := p.newOperators(t)
+	cfg := p.config(t, 2)
+	cfg.Node.Network.BudgetBytes = 5 << 20
+	if err := os.WriteFile(filepath.Join(cfg.Dir, config.NodeFile), cfg.Node.Encode(), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	p.residents(t)
+	d := o.draft(t, cfg.Cluster, "limits.ordinal_window=2000", "limits.history=2000", "limits.checkpoint_ordinals=2000")
+	if _, err := o.vote(t, cfg.Cluster, 1, d); err != nil {
+		t.Error(err)
+	}
+	_, err := o.vote(t, cfg.Cluster, 2, d)
+	if err == nil || !strings.Contains(err.Error(), "r2 could not run epoch 2: node.toml: network.budget_bytes") {
+		t.Errorf("r2 votes: %v", err)
+	}
+}
+
+// TestNextKeyIsLost: a replica that waits for a key whose private half is gone from its folder gets another one from
+// prime recover.
+func TestNextKeyIsLost(t *testing.T) {
+	t.Parallel()
+	cfg := newPlan(t, 1, 0, quick).config(t, 1)
+	next, renewal := filepath.Join(cfg.Dir, config.SessionKeyFile(2)), filepath.Join(cfg.Dir, prime.RenewalFile)
+	var said []string
+	for _, lose := range []bool{false, false, true} {
+		if lose {
+			if err := os.Remove(next); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := prime.Forget(cfg, "a test"); err != nil {
+			t.Fatal(err)
+		}
+		text, err := os.ReadFile(renewal)
+		if err != nil {
+			t.Fatal(err)
+		}
+		said = append(said, string(text))
+	}
+	if _, err := config.ReadKey(next); err != nil || said[0] != said[1] || said[1] == said[2] {
+		t.Errorf("%v\n%s", err, strings.Join(said, "\n"))
+	}
+}
+
+// TestWayBackByAnothersFolder: a replica that was away for longer than the others keep changes comes back with its own
+// keys and the cluster.toml of another one, also if it has had another session key than its first.
+func TestWayBackByAnothersFolder(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p := newPlan(t, 1, 0, quick)
+	p.newOperators(t)
+	all := p.residents(t)
+	lose := func(files ...string) {
+		if err := all[1].Close(); err != nil {
+			t.Fatal(err)
+		}
+		all[1].identityOnly(t)
+		for _, name := range files {
+			text, err := os.ReadFile(filepath.Join(all[0].dir, name))
+			if err == nil {
+				err = os.WriteFile(filepath.Join(all[1].dir, name), text, 0o644)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		all[1].open(t)
+	}
+	for epoch, files := range [][]string{nil, {config.ClusterFile, reconfig.OperatorsFile}} {
+		if err := submitMany(within(t), all[0].Replica, fmt.Sprint("in ", epoch+1), 5); err != nil {
+			t.Fatal(err)
+		}
+		lose(files...)
+		reachAll(t, all, uint32(epoch+2))
+	}
+	if err := submitMany(within(t), all[1].Replica, "after", 5); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range all {
+		if got := r.ledger.wait(within(t), 15); got != 15 {
+			t.Errorf("%s has executed %d updates", r.name, got)
+		}
+	}
+}
+
+// TestEditedAddressesDoNotShutOut: r6 was away when r2 got a new key. Its cluster.toml has another address of r1, as
+// anybody may edit it. It goes on in the next epoch.
+func TestEditedAddressesDoNotShutOut(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p := newPlan(t, 1, 1, quick)
+	p.newOperators(t)
+	all := p.residents(t)
+	submitRounds(t, all[0], "before", 3)
+	lose(t, all[5])
+	cfg := p.config(t, 6)
+	cfg.Cluster.Replicas[0].ClientAddress = "127.0.0.1:1"
+	if err := os.WriteFile(filepath.Join(cfg.Dir, config.ClusterFile), cfg.Cluster.Encode(), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if err := all[1].Close(); err != nil {
+		t.Fatal(err)
+	}
+	all[1].identityOnly(t)
+	all[1].open(t)
+	reachAll(t, all[:5], 2)
+	all[5].open(t)
+	reachAll(t, all, 2)
+}
