@@ -22,7 +22,7 @@ func state(s *prime.Status) string {
 	return word
 }
 
-// unhealthy says why the process does not work; nothing if it does. One that works may still have reasons not to be ready.
+// unhealthy says why the process does not work; nothing if it does. One that works may still not be ready.
 func unhealthy(s *prime.Status) []string {
 	if word := state(s); word == node.StateCrashed || word == node.StateClosed {
 		return []string{"the replica has ended: " + s.State}

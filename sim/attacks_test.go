@@ -31,7 +31,8 @@ type bite struct {
 	check   func(trace string) string
 }
 
-// bites has every behaviour; those that only a look at the message itself shows are in internal/sim/attack, TestWhatIsSaid.
+// bites has every behaviour; those that only a look at the message itself shows are in internal/sim/attack,
+// TestWhatIsSaid.
 var bites = map[string]bite{
 	"equivocate":        {has: []string{"reports blacklisted peer=ME"}},
 	"equivocate-to-two": {has: []string{"reports (fetched|healed) origin=ME"}},

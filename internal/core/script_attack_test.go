@@ -15,8 +15,8 @@ import (
 	"github.com/primebft/prime/internal/sim/attack"
 )
 
-// attack rI NAME…: from now on replica I does this to the rest, see internal/sim/attack. A second line replaces the first;
-// "attack rI none" ends it.
+// attack rI NAME…: from now on replica I does this to the rest, see internal/sim/attack. A second line replaces the
+// first; "attack rI none" ends it.
 func (s *script) attack(t *testing.T, d *datadriven.TestData) {
 	var me group.ID
 	for id := range parseSet(t, []string{d.CmdArgs[0].Key}).All() {

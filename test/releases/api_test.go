@@ -12,7 +12,7 @@ import (
 // accepted is what the comparison of the public packages calls incompatible, and no program can notice.
 var accepted = map[string]string{
 	"- RecordsGone: changed from github.com/primebft/prime/internal/node.RecordsGone to " +
-		"github.com/primebft/prime/internal/apply/delivery.RecordsGone": "only its package, which is internal, has another name",
+		"github.com/primebft/prime/internal/apply/delivery.RecordsGone": "only its internal package differs",
 }
 
 // TestAPI: whatever compiles with the public packages of release 1 compiles with those of today.

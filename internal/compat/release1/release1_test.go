@@ -27,10 +27,10 @@ func TestFrozen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := fmt.Sprintf("%x", sum.Sum(nil)); got != want {
-		t.Errorf("%d files in internal/compat/release1/core have the hash %s, not %s. They are the rules of release 1, which do "+
-			"not change: replicas of release 1 take part in its clusters, and logs have to be replayed as they were "+
-			"written. Put the files back, and make the change in internal/core, or in what is around both cores",
-			files, got, want)
+		t.Errorf("%d files in internal/compat/release1/core have the hash %s, not %s. They are the rules of "+
+			"release 1, which do not change: replicas of release 1 take part in its clusters, and logs have to be "+
+			"replayed as they were written. Put the files back, and make the change in internal/core, or in what is "+
+			"around both cores", files, got, want)
 	}
 }
 

@@ -27,9 +27,9 @@ func TestFrozen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := fmt.Sprintf("%x", sum.Sum(nil)); got != want {
-		t.Errorf("%d files in internal/compat/release2/core have the hash %s, not %s. They read the logs of release 2, which have "+
-			"to be decided again as they were written. Put the files back, and make the change in internal/core",
-			files, got, want)
+		t.Errorf("%d files in internal/compat/release2/core have the hash %s, not %s. They read the logs of "+
+			"release 2, which have to be decided again as they were written. Put the files back, and make the change in "+
+			"internal/core", files, got, want)
 	}
 }
 

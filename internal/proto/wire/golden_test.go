@@ -56,7 +56,8 @@ func golden(t *testing.T, name string, got []byte) {
 		t.Fatal(err)
 	}
 	if lines.String() != string(want) {
-		t.Errorf("%s changed; if that is intended, go test ./internal/proto/wire -update\ngot\n%swant\n%s", name, &lines, want)
+		t.Errorf("%s changed; if that is intended, go test ./internal/proto/wire -update\ngot\n%swant\n%s",
+			name, &lines, want)
 	}
 }
 

@@ -1,4 +1,5 @@
-// Package throttle logs what others can cause without letting them fill the log: strangers at a port, peers that are away.
+// Package throttle limits the rate of log lines that a remote party can cause, such as those about unauthenticated
+// connections or unreachable peers.
 package throttle
 
 import (

@@ -36,7 +36,8 @@ type corrupted struct {
 
 // corrupted reads the attack.
 func (f *attackFlag) corrupted(sizes group.Group) (corrupted, error) {
-	rules := scenario.Rules{Replicas: sizes.N(), Attack: func(what string) error { _, err := attack.Parse(what); return err }}
+	rules := scenario.Rules{Replicas: sizes.N(),
+		Attack: func(what string) error { _, err := attack.Parse(what); return err }}
 	x := corrupted{does: map[int]string{}}
 	begin := scenario.Moment{Replicas: sizes.N(), Leader: int(sizes.Leader(1)), Well: func(int) bool { return true }}
 	for _, text := range f.Attack {

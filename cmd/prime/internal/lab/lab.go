@@ -210,7 +210,8 @@ func (c *Command) events(sizes group.Group) ([]scenario.Event, error) {
 }
 
 // once runs the script in a cluster of its own.
-func (c *Command) once(on *commandline.Invocation, sizes group.Group, events []scenario.Event) (*scenario.Report, string, error) {
+func (c *Command) once(on *commandline.Invocation, sizes group.Group,
+	events []scenario.Event) (*scenario.Report, string, error) {
 	if !c.JSON {
 		fmt.Fprintf(on.Err, "starting %d replicas\n", sizes.N())
 	}

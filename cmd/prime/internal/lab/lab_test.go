@@ -36,7 +36,8 @@ func TestWayBack(t *testing.T) {
 // TestSoakVerdict: a soak of too few rounds has failed, and so has one after which somebody was not back.
 func TestSoakVerdict(t *testing.T) {
 	t.Parallel()
-	r := &scenario.Report{Soak: &scenario.SoakReport{Finished: 29, AllBack: true, Rounds: make([]scenario.RoundReport, 29)}}
+	r := &scenario.Report{Soak: &scenario.SoakReport{Finished: 29, AllBack: true,
+		Rounds: make([]scenario.RoundReport, 29)}}
 	if err := soakVerdict(r, 30); err == nil || !strings.Contains(err.Error(), "29 rounds") {
 		t.Error(err)
 	}
