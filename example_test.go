@@ -13,7 +13,6 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // counter is an application: it adds up the numbers that it is given.
@@ -42,17 +41,17 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	folders := makeCluster(filepath.Join(dir, "cluster"))
+	members := makeCluster(filepath.Join(dir, "cluster"))
 
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var replicas []*prime.Replica
-	for _, folder := range folders {
-		cfg, err := prime.LoadConfig(folder)
+	for _, m := range members {
+		cfg, err := prime.LoadConfig(m.dir)
 		if err != nil {
 			log.Fatal(err)
 		}
-		r, err := prime.Open(cfg, new(counter))
+		r, err := prime.Open(cfg, new(counter), prime.WithListeners(m.peers, m.clients))
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -92,24 +91,33 @@ func Example() {
 	// update of r3: 300
 }
 
-// makeCluster does what `prime init` does, on ports that are free, and returns the replicas' folders.
-func makeCluster(dir string) []string {
-	port, err := ports.Reserve(8)
-	if err != nil {
-		log.Fatal(err)
-	}
-	address := func(i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+i)) }
+// member is the data directory of one replica, and the sockets on which it will listen.
+type member struct {
+	dir            string
+	peers, clients net.Listener
+}
+
+// makeCluster does what `prime init` does, for four replicas on free ports of the loopback interface.
+func makeCluster(dir string) []member {
 	c := config.Cluster{Name: "example", F: 1, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits()}
+	var members []member
 	for id := 1; id <= 4; id++ {
-		at := config.Replica{ID: id, PeerAddress: address(2*id - 2), ClientAddress: address(2*id - 1)}
-		c.Replicas = append(c.Replicas, at)
+		m := member{dir: filepath.Join(dir, fmt.Sprint("r", id)), peers: listen(), clients: listen()}
+		members = append(members, m)
+		c.Replicas = append(c.Replicas,
+			config.Replica{ID: id, PeerAddress: m.peers.Addr().String(), ClientAddress: m.clients.Addr().String()})
 	}
 	if _, err := config.Create(dir, c, prime.LocalConfig()); err != nil {
 		log.Fatal(err)
 	}
-	var folders []string
-	for _, r := range c.Replicas {
-		folders = append(folders, filepath.Join(dir, fmt.Sprint("r", r.ID)))
+	return members
+}
+
+// listen opens a socket on a free port. A replica with fixed addresses needs neither this nor WithListeners.
+func listen() net.Listener {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		log.Fatal(err)
 	}
-	return folders
+	return l
 }
