@@ -58,12 +58,13 @@ func (t *term) report() *membership.Report {
 	if operators, err := s.operators(); err == nil {
 		r.Operators = &operators
 	}
-	r.Ends(t.host.Ending())
+	membership.SetEnding(r, t.host.Ending())
 	if c := t.newest(); c != nil {
 		r.Newest, r.Digest = c.ordinal, membership.Digest(c.digest)
 	}
 	if !t.silent {
-		r.Testify(host.Testify(t.id, &status, t.host.Position(&status), t.doubts, t.since), t.doubts)
+		witness := host.Testify(t.id, &status, t.host.Position(&status), t.doubts, t.since)
+		membership.Testify(r, witness, t.doubts)
 	}
 	return r
 }

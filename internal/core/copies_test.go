@@ -67,5 +67,5 @@ func TestVotesOfOldCopiesAreMissed(t *testing.T) {
 // place is how far a replica has come.
 func place(c *claim, id group.ID) host.Position {
 	s := c.machines[id.Index()].Status()
-	return host.PositionOf(&s).With(c.machines[id.Index()].Votes())
+	return host.WithVotes(host.PositionOf(&s), c.machines[id.Index()].Votes())
 }

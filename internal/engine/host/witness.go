@@ -1,6 +1,7 @@
 package host
 
 import (
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -8,21 +9,10 @@ import (
 // A replica whose folder cannot show that it remembers everything asks the others before it signs anything: it may have
 // forgotten votes of this epoch, and would contradict them.
 
-// Position is how far a replica has come in an epoch: whatever binds it there lies at or below that.
-type Position struct {
-	View      uint64   `json:"view"`
-	Installed bool     `json:"installed"`        // the view is: a quorum has committed to what it began with
-	Change    int      `json:"change,omitempty"` // how far the change to the view is; see core.Votes
-	Proposed  uint64   `json:"proposed"`         // highest ordinal with a proposal that it has seen, or that it has executed
-	Prepared  uint64   `json:"prepared"`         // highest ordinal that it has committed to, or for which it has seen a quorum commit
-	Ordered   uint64   `json:"ordered"`          // last ordinal for which it has seen a quorum commit, or that it has executed
-	Held      []uint64 `json:"held"`             // requests that it holds without a gap, by origin
-	// What it remembers without a gap: proposals that it has accepted, and what Prepared is of. Nobody else needs to know.
-	Accepted  uint64 `json:"-"`
-	Certified uint64 `json:"-"`
-}
+// Position is the progress of a replica in an epoch. Replicas exchange it in their reports.
+type Position = peerinfo.Position
 
-// PositionOf is the position of a core, as far as its status has it: see With.
+// PositionOf is the position of a core, as far as its status has it: see WithVotes.
 func PositionOf(s *core.Status) Position {
 	p := Position{View: s.View, Installed: s.Installed, Proposed: max(s.Proposed, s.Executed),
 		Ordered: max(s.Ordered, s.Executed)}
@@ -33,8 +23,8 @@ func PositionOf(s *core.Status) Position {
 	return p
 }
 
-// With adds how far the core has voted, which its status does not have.
-func (p Position) With(v core.Votes) Position {
+// WithVotes adds how far the core has voted, which its status does not have.
+func WithVotes(p Position, v core.Votes) Position {
 	p.Change, p.Prepared = v.Change, max(v.Prepared, p.Ordered)
 	p.Accepted, p.Certified = max(v.Accepted, p.Ordered), max(v.Certified, p.Ordered)
 	return p
@@ -44,26 +34,26 @@ func (p Position) With(v core.Votes) Position {
 func (h *Host) Position(s *core.Status) Position {
 	p := PositionOf(s)
 	if c, ok := h.core.(interface{ Votes() core.Votes }); ok { // clusters with the rules of release 1 ask nobody
-		return p.With(c.Votes())
+		return WithVotes(p, c.Votes())
 	}
 	return p
 }
 
 // beyond reports whether a position is ahead of what a replica remembers in anything.
-func (p *Position) beyond(own *Position) bool {
+func beyond(p, own *Position) bool {
 	for i, held := range p.Held {
 		if held > 0 && (i >= len(own.Held) || held > own.Held[i]) {
 			return true
 		}
 	}
 	return p.View > own.View || p.Proposed > own.Proposed || p.Ordered > own.Ordered ||
-		p.View == own.View && p.promises(own)
+		p.View == own.View && mayHaveVoted(p, own)
 }
 
-// promises reports whether a replica may have voted, in the view that both are in, for something that it does not
+// mayHaveVoted reports whether a replica may have voted, in the view that both are in, for something that it does not
 // remember. Whoever was in a quorum with it has voted for the same, and need not have seen the quorum. Votes come in
 // any order: so the highest ordinal of others counts, and of the replica itself the last one before a gap.
-func (p *Position) promises(own *Position) bool {
+func mayHaveVoted(p, own *Position) bool {
 	if !p.Installed || !own.Installed {
 		return p.Installed || !own.Installed && p.Change > own.Change
 	}
@@ -233,7 +223,7 @@ func (m Memory) IsBehind(w *Witness) bool {
 	if w.At == nil {
 		return m.hasQuorum(w)
 	}
-	return w.At.beyond(&m.At)
+	return beyond(w.At, &m.At)
 }
 
 // hasQuorum reports whether a witness has heard so many others that they, and it, can order without this replica.

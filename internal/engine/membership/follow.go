@@ -236,7 +236,7 @@ func (m *Member) isSpared(e host.Ended, next *config.Cluster) bool {
 	for _, p := range peers {
 		if !m.arrived[p] {
 			r := m.report(p)
-			m.arrived[p] = r != nil && there(r.standing())
+			m.arrived[p] = r != nil && there(standingOf(r))
 		}
 		if m.arrived[p] {
 			count++

@@ -20,7 +20,7 @@ func (m *Member) confirmsMemory() {
 			silent = append(silent, group.ID(p.ID).String())
 			continue
 		}
-		reports = append(reports, r.Witness(group.ID(p.ID)))
+		reports = append(reports, WitnessOf(r, group.ID(p.ID)))
 	}
 	m.out.Memory, m.out.By = m.self.Memory.Judge(reports)
 	m.out.Why = "it asks the others whether it has run before; "

@@ -81,8 +81,8 @@ func TestDoubtsAreTold(t *testing.T) {
 		if w.Doubts = x.doubts; x.old != "" {
 			w.At = nil
 		}
-		r.Testify(w, x.asks)
-		got := r.Witness(2)
+		membership.Testify(&r, w, x.asks)
+		got := membership.WitnessOf(&r, 2)
 		if got.Doubts != x.want || len(got.Heard) != 4 || (r.Heard == nil) != x.asks {
 			t.Errorf("%s: %+v says %+v", name, r, got)
 		}

@@ -26,6 +26,17 @@ type Asker struct {
 	From  address.Source
 }
 
+// PeerAddress returns the address at which a replica asks a peer that has the given ports for replicas and for clients.
+// If who is nil or the peer itself, only the port for clients is used. An empty key turns off the check of the peer's
+// identity, which is only for answers that carry their own signatures.
+func PeerAddress(who *Asker, links, clients string, key ed25519.PublicKey) Address {
+	a := Address{Clients: clients, PublicKey: key, anybody: len(key) == 0}
+	if who != nil && who.Links != links {
+		a.links, a.asker = links, who
+	}
+	return a
+}
+
 // Replicas are those of a cluster, by id, as everybody can ask them.
 func Replicas(c *config.Cluster) (all []Address) {
 	for _, r := range c.Replicas {

@@ -65,6 +65,13 @@ func (r *Address) Dial(ctx context.Context, own crypto.Signer) (*Conn, error) {
 // Close ends the connection.
 func (c *Conn) Close() error { return c.conn.Close() }
 
+// Broken reports whether a request has failed in a way that makes the connection unusable.
+func (c *Conn) Broken() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.broken
+}
+
 // State asks where the replica is.
 func (c *Conn) State(ctx context.Context) (State, error) {
 	a, err := c.ask(ctx, &question{Ask: askState}, smallFrame)
@@ -107,6 +114,11 @@ func (c *Conn) Decide(ctx context.Context, decision []byte) (ordinal uint64, err
 // If there are very many, the rest comes when asked for after the last of these.
 func (c *Conn) Chain(ctx context.Context, after uint32) ([]*reconfig.Document, error) {
 	return c.chain(ctx, after, maxChain)
+}
+
+// Next is like Chain, but returns at most the first reconfiguration.
+func (c *Conn) Next(ctx context.Context, after uint32) ([]*reconfig.Document, error) {
+	return c.chain(ctx, after, 1)
 }
 
 // chain is Chain for another limit than maxChain.

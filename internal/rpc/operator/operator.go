@@ -20,8 +20,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/engine/membership"
 )
 
 // version is that of the questions and answers. Every later version has it at the same place.
@@ -53,10 +53,10 @@ type Member interface {
 }
 
 // State is where a replica is.
-type State = membership.Report
+type State = peerinfo.Report
 
 // Digest is a digest that JSON has in hexadecimal digits.
-type Digest = membership.Digest
+type Digest = peerinfo.Digest
 
 // ErrOlder says that the replica's program does not know what it is asked.
 var ErrOlder = errors.New("the replica's program is too old to change the cluster: upgrade it first")

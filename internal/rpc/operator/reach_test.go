@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/memberloop"
 )
 
 // port is a port at which nobody answers. Connections to it are told.
@@ -59,7 +60,7 @@ func TestWhereReplicasAreAsked(t *testing.T) {
 	answers, older := serve(t, &member{}), serve(t, nil)
 	silent, met := port(t)
 	ask := func(who *operator.Asker, links, clients string) error {
-		q := &operator.Requests{Own: gatewaytest.Key("r2"), Asker: who}
+		q := &memberloop.Requests{Own: gatewaytest.Key("r2"), Asker: who}
 		defer q.Close()
 		to := membership.Peer{ID: 1, Key: string(answers.Key.Public().(ed25519.PublicKey)), Links: links, Clients: clients}
 		return q.Ask(t.Context(), &membership.Request{Patience: time.Minute,

@@ -11,9 +11,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
-	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
 )
@@ -45,7 +46,7 @@ type comparison struct {
 	opening   *opening
 	cfg       *config.Config
 	digest    membership.Digest
-	hashes    []membership.AddressHashes
+	hashes    []peerinfo.AddressHashes
 	conflicts func(delivery.Kind) bool // see Node.ConflictsWith; nil: no kind does
 
 	mu    sync.Mutex
@@ -68,7 +69,7 @@ func newComparison(o *opening, cfg *config.Config) *comparison {
 	o.lacks.End(health.PeerAddresses) // a new epoch replaces both files
 	o.lacks.End(health.PeerOperators)
 	o.lacks.End(health.PeerApplication)
-	return &comparison{opening: o, cfg: cfg, digest: cfg.Cluster.Digest(), hashes: membership.HashAddresses(&cfg.Cluster),
+	return &comparison{opening: o, cfg: cfg, digest: cfg.Cluster.Digest(), hashes: peerinfo.HashAddresses(&cfg.Cluster),
 		peers: make([]comparedPeer, len(cfg.Cluster.Replicas))}
 }
 
@@ -125,7 +126,7 @@ func (c *comparison) ask(ctx context.Context, peers []membership.Peer) {
 // concurrently, once for each answer. It keeps no connection open.
 func (o *opening) fetchReports(ctx context.Context, cfg config.Config, peers []membership.Peer, timeout time.Duration,
 	got func(membership.Peer, *membership.Report)) {
-	requests := operator.Requests{Own: cfg.Key, Asker: o.asker(cfg)}
+	requests := memberloop.Requests{Own: cfg.Key, Asker: o.asker(cfg)}
 	defer requests.Close()
 	var asking sync.WaitGroup
 	for _, p := range peers {
@@ -175,7 +176,7 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 }
 
 // otherAddresses describes where a peer's addresses differ. Release 3 reports none.
-func (c *comparison) otherAddresses(theirs []membership.AddressHashes) string {
+func (c *comparison) otherAddresses(theirs []peerinfo.AddressHashes) string {
 	if len(theirs) != len(c.hashes) {
 		return ""
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/address"
@@ -34,7 +35,7 @@ const formerFile = "cluster.former.toml"
 
 // lifecycle is what a replica is asked by its node in an epoch, and has found out for it.
 type lifecycle struct {
-	*operator.Driver
+	*memberloop.Driver
 	node      *node.Node // is there when Run is called
 	renewable bool       // the others can give the replica a new key
 	anew      bool       // the cluster can begin anew
@@ -67,7 +68,7 @@ func (o *opening) newLifecycle(cfg config.Config, a app.Application, changes *re
 		found: make(chan struct{})}
 	m.Changes, m.Roll = &known{changes, l}, roll
 	var err error
-	l.Driver, err = operator.NewDriver(o.began, &operator.Requests{Own: cfg.Key, Asker: o.asker(cfg)}, m)
+	l.Driver, err = memberloop.NewDriver(o.began, &memberloop.Requests{Own: cfg.Key, Asker: o.asker(cfg)}, m)
 	return l, err
 }
 

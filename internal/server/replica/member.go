@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -30,15 +31,15 @@ func (m member) State() operator.State {
 	s := operator.State{
 		Replica: m.cfg.Node.ID, Epoch: m.cfg.Cluster.Epoch, Config: m.ports.digest,
 		Version: m.replica.opening.Version, Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed,
-		Leader: status.Leader, Faulty: status.Blacklist, Addresses: membership.HashAddresses(&m.cfg.Cluster),
+		Leader: status.Leader, Faulty: status.Blacklist, Addresses: peerinfo.HashAddresses(&m.cfg.Cluster),
 	}
 	s.Application = cmp.Or(string(m.node.ApplicationKind()), unattached)
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
 	s.Time = m.node.OrderedTime()
-	s.Ends(m.node.Ending())
+	membership.SetEnding(&s, m.node.Ending())
 	newest := m.node.Newest()
 	if !m.node.Silent() {
-		s.Testify(m.node.Testimony(), m.node.Doubtful())
+		membership.Testify(&s, m.node.Testimony(), m.node.Doubtful())
 	}
 	s.Newest, s.Digest = newest.Ordinal, operator.Digest(newest.Digest)
 	began := m.node.Began()

@@ -85,7 +85,7 @@ func (o *opening) checkNew(cfg config.Config) stateCheck {
 // confirmsNew reports whether a peer shows that it has heard nothing of this replica in this epoch. A peer that is in
 // another epoch, replays its log or has lost state shows nothing.
 func confirmsNew(cfg config.Config, r *membership.Report) bool {
-	heard := r.Witness(group.ID(r.Replica)).Heard
+	heard := membership.WitnessOf(r, group.ID(r.Replica)).Heard
 	return r.Epoch == cfg.Cluster.Epoch && len(heard) == len(cfg.Cluster.Replicas) && heard[cfg.Node.ID-1] == 0
 }
 

@@ -1,4 +1,4 @@
-package membership
+package peerinfo
 
 import (
 	"crypto/sha256"

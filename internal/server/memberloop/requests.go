@@ -1,4 +1,4 @@
-package operator
+package memberloop
 
 import (
 	"context"
@@ -9,17 +9,18 @@ import (
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/rpc/operator"
 )
 
 // Requests asks other replicas the questions of a membership.Member.
 type Requests struct {
-	Own   crypto.Signer // proves who asks
-	Asker *Asker        // nil: others are asked at their ports for clients alone
+	Own   crypto.Signer   // proves who asks
+	Asker *operator.Asker // nil: others are asked at their ports for clients alone
 
 	mu     sync.Mutex
 	sign   func([]byte) ([]byte, error) // with the replica's permanent key; nil: it has not wanted a new key yet
 	closed bool
-	idle   map[membership.Peer]*Conn // one of each replica that was asked lately
+	idle   map[membership.Peer]*operator.Conn // one of each replica that was asked lately
 }
 
 // SignWith says how the replica signs with its permanent key, which it needs if it asks for a new key. Other questions
@@ -36,7 +37,7 @@ func (q *Requests) Ask(ctx context.Context, r *membership.Request) membership.An
 	defer cancel()
 	c, sign := q.take(&r.To)
 	if c != nil {
-		if a := c.request(ctx, r, sign); a.Err == nil || !c.broken {
+		if a := request(ctx, c, r, sign); a.Err == nil || !c.Broken() {
 			q.give(&r.To, c)
 			return a
 		}
@@ -46,8 +47,8 @@ func (q *Requests) Ask(ctx context.Context, r *membership.Request) membership.An
 	if err != nil {
 		return membership.Answer{Err: err}
 	}
-	a := c.request(ctx, r, sign)
-	if c.broken {
+	a := request(ctx, c, r, sign)
+	if c.Broken() {
 		c.Close()
 	} else {
 		q.give(&r.To, c)
@@ -56,7 +57,7 @@ func (q *Requests) Ask(ctx context.Context, r *membership.Request) membership.An
 }
 
 // take is a connection that has been used before, nil if there is none, and what signs with the permanent key.
-func (q *Requests) take(p *membership.Peer) (*Conn, func([]byte) ([]byte, error)) {
+func (q *Requests) take(p *membership.Peer) (*operator.Conn, func([]byte) ([]byte, error)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c := q.idle[*p]
@@ -65,16 +66,13 @@ func (q *Requests) take(p *membership.Peer) (*Conn, func([]byte) ([]byte, error)
 }
 
 // dial is a new connection.
-func (q *Requests) dial(ctx context.Context, p *membership.Peer) (*Conn, error) {
-	a := Address{Clients: p.Clients, PublicKey: ed25519.PublicKey(p.Key), anybody: p.Key == ""}
-	if who := q.Asker; who != nil && who.Links != p.Links {
-		a.links, a.asker = p.Links, who
-	}
+func (q *Requests) dial(ctx context.Context, p *membership.Peer) (*operator.Conn, error) {
+	a := operator.PeerAddress(q.Asker, p.Links, p.Clients, ed25519.PublicKey(p.Key))
 	return a.Dial(ctx, q.Own)
 }
 
 // give keeps a connection for the next question.
-func (q *Requests) give(p *membership.Peer, c *Conn) {
+func (q *Requests) give(p *membership.Peer, c *operator.Conn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
@@ -82,7 +80,7 @@ func (q *Requests) give(p *membership.Peer, c *Conn) {
 		return
 	}
 	if q.idle == nil {
-		q.idle = map[membership.Peer]*Conn{}
+		q.idle = map[membership.Peer]*operator.Conn{}
 	}
 	if other := q.idle[*p]; other != nil {
 		other.Close()
@@ -101,7 +99,7 @@ func (q *Requests) Close() {
 }
 
 // request asks one question of a Member.
-func (c *Conn) request(ctx context.Context, r *membership.Request, sign func([]byte) ([]byte, error)) (
+func request(ctx context.Context, c *operator.Conn, r *membership.Request, sign func([]byte) ([]byte, error)) (
 	a membership.Answer) {
 	switch r.Topic {
 	case membership.AskReport:
@@ -109,7 +107,7 @@ func (c *Conn) request(ctx context.Context, r *membership.Request, sign func([]b
 		report, a.Err = c.State(ctx)
 		a.Report = &report
 	case membership.AskNext:
-		a.Changes, a.Err = c.chain(ctx, r.Epoch, 1)
+		a.Changes, a.Err = c.Next(ctx, r.Epoch)
 	case membership.AskChain:
 		a.Changes, a.Err = c.Chain(ctx, r.Epoch)
 	case membership.AskFind:

@@ -1,4 +1,6 @@
-package operator
+// Package memberloop runs the membership state machine of a replica in real time. Driver steps the machine, and
+// Requests sends its requests to other replicas over the operator protocol.
+package memberloop
 
 import (
 	"context"

@@ -1,21 +1,36 @@
-package operator_test
+package memberloop_test
 
 import (
 	"crypto/ed25519"
+	"net"
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/memberloop"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// reporter is a replica that is only asked for its report.
+type reporter struct{ operator.Member }
+
+func (reporter) State() operator.State { return operator.State{Executed: 7} }
 
 // TestKeyComesWhileOthersAreAsked: a replica finds out how to sign with its permanent key while it asks the others. The
 // race detector looks on. The connection is used again, also after the other side has refused something.
 func TestKeyComesWhileOthersAreAsked(t *testing.T) {
 	t.Parallel()
-	r := serve(t, &member{state: operator.State{Executed: 7}})
-	q := &operator.Requests{Own: gatewaytest.Key("bob")}
+	r := gatewaytest.New(t, group.MustNew(0, 0), func(_ group.ID, cfg *gateway.Config) {
+		cfg.Operator = func(conn net.Conn) { _ = operator.Serve(conn, reporter{}) }
+	}).Replicas[0]
+	q := &memberloop.Requests{Own: gatewaytest.Key("bob")}
 	defer q.Close()
 	asked := make(chan membership.Answer)
 	ask := func(topic membership.Topic) {

@@ -1,0 +1,85 @@
+// Package peerinfo defines the report in which a replica describes its epoch and its progress to clients, operators
+// and other replicas. The JSON names are part of the operator protocol.
+//
+// The package holds only these types, so that a client can decode a report without importing a replica. Packages host
+// and membership contain the decisions that are based on reports.
+package peerinfo
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+)
+
+// Report is where a replica is, as it tells everybody who asks.
+type Report struct {
+	Replica   int                 `json:"replica"`
+	Epoch     uint32              `json:"epoch"`
+	Config    Digest              `json:"config"` // config.Cluster.Digest of the epoch
+	Version   string              `json:"version"`
+	Rules     int                 `json:"rules"`               // the newest that its program knows
+	Operators *reconfig.Operators `json:"operators,omitempty"` // nil: none are installed
+	Connected []int               `json:"connected"`           // replicas
+	Executed  uint64              `json:"executed"`            // ordinal
+	Ending    uint64              `json:"ending,omitempty"`    // ordinal of the decision that ends the epoch; 0: none
+	Newest    uint64              `json:"newest,omitempty"`    // ordinal of the newest checkpoint that others can have from it
+	Digest    Digest              `json:"digest"`              // of that checkpoint
+	Proposed  uint64              `json:"proposed,omitempty"`  // last ordinal for which it has seen a proposal
+	// Began is the ordinal of the checkpoint with which the epoch began, if it has all records for an
+	// application that needs them.
+	Began       uint64 `json:"began,omitempty"`
+	BeganDigest Digest `json:"began_digest,omitzero"`
+	// Over is the change by which its epoch has ended, if a quorum has the last checkpoint.
+	Over Digest `json:"over,omitzero"`
+	// Heard is how many summaries it knows each replica to have signed in this epoch, by id from 1. It is
+	// there from rules 2 on, unless the replica asks itself whether it has forgotten something.
+	Heard []uint64 `json:"heard,omitempty"`
+	// Recalls is that of a replica that asks itself; Doubts, whether it does, or has executed nothing since; At, how
+	// far it has come. Release 2 knows none of them.
+	Recalls []uint64  `json:"recalls,omitempty"`
+	Doubts  bool      `json:"doubts,omitempty"`
+	At      *Position `json:"at,omitempty"`
+	Then    []uint64  `json:"then,omitempty"` // see host.Witness
+	// What it does, as a membership.State; who leads, as far as it knows; whom it can prove to be faulty.
+	Doing  string `json:"doing,omitempty"`
+	Leader int    `json:"leader,omitempty"`
+	Faulty []int  `json:"faulty,omitempty"`
+	// Addresses identifies the addresses in its cluster.toml. Release 3 does not send it.
+	Addresses []AddressHashes `json:"addresses,omitempty"`
+	// Application is the delivery.Kind of its application, or "unattached". Release 3 does not send it.
+	Application string `json:"application,omitempty"`
+	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds. Release 3 does not send it.
+	Time int64 `json:"time,omitempty"`
+}
+
+// Digest is a digest that JSON has in hexadecimal digits.
+type Digest [32]byte
+
+// MarshalText implements encoding.TextMarshaler.
+func (d Digest) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%x", d[:]), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *Digest) UnmarshalText(text []byte) error {
+	b, err := hex.DecodeString(string(text))
+	if err != nil || len(b) != len(d) {
+		return errors.New("a digest has 64 hexadecimal digits")
+	}
+	*d = Digest(b)
+	return nil
+}
+
+// Position is how far a replica has come in an epoch: whatever binds it there lies at or below that.
+type Position struct {
+	View      uint64   `json:"view"`
+	Installed bool     `json:"installed"`        // the view is: a quorum has committed to what it began with
+	Change    int      `json:"change,omitempty"` // how far the change to the view is; see core.Votes
+	Proposed  uint64   `json:"proposed"`         // highest ordinal with a proposal that it has seen, or that it has executed
+	Prepared  uint64   `json:"prepared"`         // highest ordinal that it has committed to, or for which it has seen a quorum commit
+	Ordered   uint64   `json:"ordered"`          // last ordinal for which it has seen a quorum commit, or that it has executed
+	Held      []uint64 `json:"held"`             // requests that it holds without a gap, by origin
+	// What it remembers without a gap: proposals that it has accepted, and what Prepared is of. Nobody else needs to know.
+	Accepted  uint64 `json:"-"`
+	Certified uint64 `json:"-"`
+}
