@@ -16,14 +16,28 @@ func TestErrandsAreShort(t *testing.T) {
 	}
 }
 
-// TestUnitInManual: who has no package writes the same service by hand, but for the program's place.
+// TestUnitInManual checks that the install page describes the packaged systemd unit: the directives that it quotes are
+// in the unit, and its sed command changes the binary that the unit starts.
 func TestUnitInManual(t *testing.T) {
 	t.Parallel()
-	unit := string(files(t, "prime@.service")["cmd/dist/files/prime@.service"])
-	unit = strings.ReplaceAll(strings.TrimSpace(unit), "/usr/bin/prime", "/usr/local/bin/prime")
-	page := strings.ReplaceAll(string(files(t, "docs/operate/install.md")["docs/operate/install.md"]), "\n    ", "\n")
-	if !strings.Contains(unit, "[Service]") || !strings.Contains(page, "\n"+unit+"\n") {
-		t.Error("the service in docs/operate/install.md is not cmd/dist/files/prime@.service, indented by four spaces")
+	const path = "cmd/dist/files/prime@.service"
+	unit := string(files(t, "prime@.service")[path])
+	page := string(files(t, ".md")["docs/operate/install.md"])
+	directives := names("`([A-Z][A-Za-z]+=[^`]+)`", page)
+	if len(directives) == 0 {
+		t.Error("docs/operate/install.md quotes no directive of the unit")
+	}
+	for _, directive := range directives {
+		if !strings.Contains(unit, "\n"+directive+"\n") {
+			t.Errorf("docs/operate/install.md quotes %s, which is not in %s", directive, path)
+		}
+	}
+	binaries := names(`(?m)^ExecStart=(\S+)`, unit)
+	if len(binaries) != 1 {
+		t.Fatalf("%s starts %q, want one binary", path, binaries)
+	}
+	if want := "sed 's|" + binaries[0] + "|/usr/local/bin/prime|' " + path; !strings.Contains(page, want) {
+		t.Errorf("docs/operate/install.md does not install the unit with %s", want)
 	}
 }
 
