@@ -26,7 +26,7 @@ const (
 
 // frontFlag names the folder of a front.
 type frontFlag struct {
-	Dir string `required:"" help:"The front's folder, for example demo/front1."`
+	Dir string `required:"" placeholder:"DIR" help:"Frontend directory, for example demo/front1."`
 }
 
 // folder is that of a front, which this process has to itself: two with one key would take each other's numbers.
@@ -41,8 +41,8 @@ type folder struct {
 func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	clusterFile, key := filepath.Join(f.Dir, config.ClusterFile), filepath.Join(f.Dir, keyFile)
 	if _, err := os.Stat(key); errors.Is(err, fs.ErrNotExist) {
-		return nil, usage("--dir: %s has no %s: give the folder of a front, such as demo/front1, which %s init or "+
-			"%[3]s keygen has made", f.Dir, keyFile, name)
+		return nil, usage("--dir: %s has no %s; specify a frontend directory, such as demo/front1, created by %s init or "+
+			"%[3]s keygen", f.Dir, keyFile, name)
 	}
 	cfg, err := follow.Load(clusterFile, key)
 	if err == nil {
@@ -58,7 +58,8 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	cfg.Dir, cfg.Log = filepath.Join(f.Dir, copyFolder), log
 	cfg.OnChange = func(c config.Cluster) {
 		if err := fsutil.Replace(clusterFile, c.Encode()); err != nil {
-			log.Warn("the cluster has changed, and the next start will not know it", "file", clusterFile, "error", err)
+			log.Warn("cannot save the new cluster configuration; the next start will use the old one",
+				"file", clusterFile, "error", err)
 		}
 	}
 	return &folder{dir: f.Dir, cfg: cfg, lock: lock, log: log}, nil
@@ -90,11 +91,11 @@ func (f *folder) explain(err error) error {
 	if !errors.Is(err, follow.ErrNotReader) {
 		return err
 	}
-	return fmt.Errorf("the cluster does not admit the key in %s: an operator does that with %s", f.dir,
+	return fmt.Errorf("the cluster does not allow the key in %s; an operator can add it with %s", f.dir,
 		admitCommand(publicText(f.cfg.Key)))
 }
 
 // catchUp waits until the copy has everything that any client was told before, and says meanwhile how far it is.
 func (f *folder) catchUp(ctx context.Context, s *verified.Store) error {
-	return commandline.CatchUp(ctx, s, f.log, "the front catches up")
+	return commandline.CatchUp(ctx, s, f.log, "frontend is catching up")
 }

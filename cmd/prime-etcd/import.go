@@ -16,20 +16,20 @@ import (
 // rootFlags are those of commands that act on the store with a front's key.
 type rootFlags struct {
 	frontFlag
-	Timeout time.Duration `help:"How long to wait for the cluster, in all; for ever if not given."`
+	Timeout time.Duration `help:"Time limit for the whole command. Default: none."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
 }
 
 // act does something with a copy of the store that has caught up.
 func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *verified.Store) error) error {
 	if f.Timeout < 0 {
-		return usage("--timeout: give a time above 0, such as 30s")
+		return usage("--timeout: must be a positive duration, such as 30s")
 	}
 	ctx := on.Context
 	if f.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, f.Timeout, fmt.Errorf("not done within %s: see with prime status "+
-			"whether the replicas run, and give the command again", f.Timeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, f.Timeout, fmt.Errorf(
+			"timed out after %s; check with prime status that the replicas are running, and repeat the command", f.Timeout))
 		defer cancel()
 	}
 	folder, err := f.open(on.Log)
@@ -43,7 +43,7 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 			err = do(ctx, s)
 		}
 		if err != nil && on.Context.Err() != nil {
-			return errors.New("interrupted, perhaps before it was done: give the command again")
+			return errors.New("interrupted, possibly before completion; repeat the command")
 		} else if err != nil {
 			return commandline.Cause(ctx, err)
 		}
@@ -53,14 +53,14 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 
 // importCmd is prime-etcd import.
 type importCmd struct {
-	Snapshot string `arg:"" help:"The file that etcdctl snapshot save wrote."`
+	Snapshot string `arg:"" help:"File created by etcdctl snapshot save."`
 	rootFlags
 }
 
 // Help is shown below the flags.
 func (*importCmd) Help() string {
-	return `Takes keys with their revisions, leases, users and roles. The replicas have to run, their store has to be
-empty, and no front may run in this folder. An import that was interrupted begins anew with the same command.
+	return `Imports keys with their revisions, leases, users and roles. The replicas must be running, the store must be
+empty, and no frontend may be running in this directory. To restart an interrupted import, repeat the command.
 
 Example:
   etcdctl --endpoints old:2379 snapshot save old.db
@@ -78,9 +78,9 @@ type imported struct {
 // Run imports.
 func (c *importCmd) Run(on *commandline.Invocation) error {
 	if info, err := os.Stat(c.Snapshot); err != nil {
-		return usage("%s: %s: give the file that etcdctl snapshot save wrote", c.Snapshot, fsutil.Reason(err))
+		return usage("%s: %s; specify a file created by etcdctl snapshot save", c.Snapshot, fsutil.Reason(err))
 	} else if info.IsDir() {
-		return usage("%s is a folder: give the file that etcdctl snapshot save wrote", c.Snapshot)
+		return usage("%s is a directory; specify a file created by etcdctl snapshot save", c.Snapshot)
 	}
 	var result store.Imported
 	err := c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
@@ -88,7 +88,7 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 		result, err = s.Import(ctx, c.Snapshot, func(done, total int64) {
 			if total > 0 && time.Since(noted) >= commandline.NoteEvery {
 				noted = time.Now()
-				on.Log.Info("the import goes on", "done", fmt.Sprintf("%d %%", 100*done/total))
+				on.Log.Info("import in progress", "done", fmt.Sprintf("%d %%", 100*done/total))
 			}
 		})
 		return err

@@ -23,22 +23,23 @@ const updateBytes = 1 << 20
 
 // initCmd is prime-etcd init.
 type initCmd struct {
-	Dir      string `required:"" help:"Folder to make; it must not exist."`
-	Name     string `default:"prime-etcd" help:"What to call the cluster."`
-	F        int    `default:"1" help:"How many replicas may be compromised."`
-	K        int    `default:"0" help:"How many more may be unavailable."`
-	Fronts   int    `default:"1" help:"How many fronts to make folders for: one for each machine with clients."`
-	BasePort int    `default:"7100" help:"Replica i listens on BASE+2(i-1) for replicas and on the next port for fronts."`
-	Hosts    string `placeholder:"FILE" help:"A line \"id host\" or \"id host:port\" for each replica. This machine if not given."`
-	Preset   string `enum:"local,lan,wan," default:"" help:"Kind of network: local, lan or wan. By default local without --hosts, else lan."`
+	Dir      string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
+	Name     string `default:"prime-etcd" help:"Name of the cluster."`
+	F        int    `default:"1" help:"Number of Byzantine replicas to tolerate."`
+	K        int    `default:"0" help:"Number of additional unavailable replicas to tolerate."`
+	Fronts   int    `default:"1" help:"Number of frontend directories to create: one for each machine with clients."`
+	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for frontends on the next port."`
+	Hosts    string `placeholder:"FILE" help:"File with a line \"id host\" or \"id host:port\" for each replica. Default: all on this machine."`
+	Preset   string `enum:"local,lan,wan," default:"" help:"Network type: local, lan or wan. Default: lan with --hosts, otherwise local."`
 	JSON     bool   `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*initCmd) Help() string {
-	return `Makes DIR/cluster.toml, a folder DIR/r1 … for each replica, and a folder DIR/front1 … for each front. Each has
-a private key: hand it to its machine over a channel that keeps secrets. Whoever has a front's folder may do anything
-with the store. DIR/operator.key signs changes of the cluster (prime change). Keep neither on a replica's machine.
+	return `Creates DIR/cluster.toml, a directory for each replica (DIR/r1 and so on) and one for each frontend
+(DIR/front1 and so on). Each contains a private key, so copy it to its machine over a confidential channel. A
+frontend's key gives full access to the store, and DIR/operator.key signs reconfigurations (prime change). Do not
+store either on a replica's machine.
 
 Example:
   prime-etcd init --dir plant --hosts hosts.txt --fronts 3`
@@ -77,9 +78,9 @@ func (c *initCmd) Run(on *commandline.Invocation) error {
 	if c.JSON {
 		return on.PrintJSON(m)
 	}
-	_, err = fmt.Fprintf(on.Out, "made %s: cluster %s, %d replicas (f=%d, k=%d), fronts: %d\n"+
-		"whoever has %s can change the cluster, and whoever has a front's folder the store: keep them elsewhere than "+
-		"on the replicas' machines\nstart each replica with: %s\nand each front with: %s\n",
+	_, err = fmt.Fprintf(on.Out, "created %s: cluster %s, %d replicas (f=%d, k=%d), frontends: %d\n"+
+		"%s authorizes changes to the cluster, and a frontend's key gives full access to the store: "+
+		"do not keep them on the replicas' machines\nstart each replica with: %s\nand each frontend with: %s\n",
 		m.Dir, m.Name, len(m.Replicas), m.F, m.K, len(m.Fronts), m.OperatorKey,
 		shell.Command(name, "replica", "--dir", shell.Name(m.Replicas[0].Dir)), serveCommand(m.Fronts[0].Dir))
 	return err
@@ -124,7 +125,7 @@ func (c *initCmd) plan() (plan config.Cluster, node config.Node, err error) {
 		return plan, node, commandline.UsageError(fmt.Errorf("--f, --k: %w", err))
 	}
 	if c.Fronts < 1 || c.Fronts > mostFronts {
-		return plan, node, usage("--fronts %d: write a number from 1 to %d", c.Fronts, mostFronts)
+		return plan, node, usage("--fronts %d: must be from 1 to %d", c.Fronts, mostFronts)
 	}
 	preset := config.PresetLocal
 	var hosts []config.Host

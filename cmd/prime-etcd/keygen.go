@@ -16,15 +16,15 @@ import (
 
 // keygenCmd is prime-etcd keygen.
 type keygenCmd struct {
-	Dir     string `required:"" help:"The front's folder to make; it must not exist."`
+	Dir     string `required:"" placeholder:"DIR" help:"Frontend directory to create. It must not exist."`
 	Cluster string `required:"" placeholder:"FILE" help:"The cluster's cluster.toml."`
 	JSON    bool   `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*keygenCmd) Help() string {
-	return `Writes DIR/front.key, which never leaves this machine, and DIR/cluster.toml. The front can serve once an
-operator has admitted its public key, with the command that this one prints.
+	return `Writes the private key DIR/front.key, which stays on this machine, and DIR/cluster.toml. The frontend can
+serve once an operator has authorized its public key. The output includes the command for that.
 
 Example:
   prime-etcd keygen --dir front2 --cluster demo/cluster.toml`
@@ -46,7 +46,8 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 	if c.JSON {
 		return on.PrintJSON(front)
 	}
-	_, err = fmt.Fprintf(on.Out, "made %s\nan operator admits the front with: %s\nthen start it with: %s\n", c.Dir,
+	_, err = fmt.Fprintf(on.Out, "created %s\nan operator authorizes the frontend with: %s\nthen start it with: %s\n",
+		c.Dir,
 		admitCommand(front.PublicKey), serveCommand(c.Dir))
 	return err
 }
@@ -59,7 +60,7 @@ func makeFront(dir string, cluster config.Cluster, key ed25519.PrivateKey) (made
 	})
 	if fault, ok := errors.AsType[*fsutil.Fault](err); ok {
 		if fault.Remedy == "" {
-			fault.Remedy = "choose another --dir, or remove the folder if nobody needs its key"
+			fault.Remedy = "choose another --dir, or remove the directory if its key is no longer needed"
 		}
 		err = &config.Problem{File: dir, What: fault.What, Remedy: fault.Remedy}
 	}

@@ -17,16 +17,16 @@ import (
 
 // localCmd is prime-etcd local.
 type localCmd struct {
-	Dir      string `required:"" help:"The cluster's folder; it is made if it is not there."`
-	Listen   string `default:"127.0.0.1:2379" placeholder:"HOST:PORT" help:"Where the front serves etcd's clients (127.0.0.1:2379)."`
-	BasePort int    `default:"7100" help:"The replicas of a new cluster take eight ports from here on."`
+	Dir      string `required:"" placeholder:"DIR" help:"Cluster directory. It is created if it does not exist."`
+	Listen   string `default:"127.0.0.1:2379" placeholder:"HOST:PORT" help:"Address to listen on for etcd clients. Default: 127.0.0.1:2379."`
+	BasePort int    `default:"7100" help:"First of the eight ports that the replicas of a new cluster use."`
 }
 
 // Help is shown below the flags.
 func (*localCmd) Help() string {
-	return `Runs four replicas and a front, each as a process with its log in its folder, until SIGINT or SIGTERM. It
-prints a line "ready" on standard error when clients are served. The data stay in DIR for the next start. This is for
-trying: whoever has the machine has all replicas.
+	return `Runs four replicas and a frontend until SIGINT or SIGTERM. Each is a separate process that logs to its own
+directory. The command prints the line "ready" on standard error when it serves clients. The data stays in DIR for
+the next start. Use this only for evaluation: an attacker who compromises this machine controls all replicas.
 
 Example:
   prime-etcd local --dir demo &
@@ -70,11 +70,11 @@ func (c *localCmd) cluster(on *commandline.Invocation) (config.Cluster, error) {
 		if _, err := (&initCmd{Dir: c.Dir, Name: name, F: 1, Fronts: 1, BasePort: c.BasePort}).create(); err != nil {
 			return config.Cluster{}, err
 		}
-		fmt.Fprintln(on.Out, "made a new cluster in", c.Dir)
+		fmt.Fprintln(on.Out, "created a new cluster in", c.Dir)
 	}
 	if _, err := os.Stat(frontFolder(c.Dir, 1)); err != nil {
-		return config.Cluster{}, usage("--dir: %s has no front1: give a folder that %s local or %[2]s init has made, "+
-			"or a new one", c.Dir, name)
+		return config.Cluster{}, usage(
+			"--dir: %s has no front1; specify a new directory, or one created by %s local or %[2]s init", c.Dir, name)
 	}
 	return config.LoadCluster(file)
 }
@@ -126,9 +126,9 @@ func (c *localCmd) attend(on *commandline.Invocation, processes []*procs.Replica
 			c.announce(on, processes)
 		case p := <-ended:
 			if p == front || ready != nil {
-				return fmt.Errorf("%s has ended; the last that it said:\n%s", p.Name(), p.LastWords())
+				return fmt.Errorf("%s exited; its last output:\n%s", p.Name(), p.LastWords())
 			}
-			on.Log.Warn(p.Name()+" has ended; the others go on as long as they are a quorum",
+			on.Log.Warn(p.Name()+" exited; the cluster continues while a quorum of replicas is running",
 				"log", filepath.Join(p.Folder, procs.LogFile))
 		}
 	}

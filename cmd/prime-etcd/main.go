@@ -18,18 +18,18 @@ const name = "prime-etcd"
 
 // cli is the command line; the order is that of the help.
 type cli struct {
-	Help        commandline.HelpFlag `short:"h" help:"Show help; for one command with prime-etcd COMMAND --help."`
-	ShowVersion versionFlag          `name:"version" help:"Show the version, as prime-etcd version does."`
-	LogLevel    commandline.LogLevel `enum:"debug,info,warn,error" default:"info" help:"What to log on standard error: debug, info, warn or error."`
+	Help        commandline.HelpFlag `short:"h" help:"Show help. Use prime-etcd COMMAND --help for a command."`
+	ShowVersion versionFlag          `name:"version" help:"Show the version."`
+	LogLevel    commandline.LogLevel `enum:"debug,info,warn,error" default:"info" help:"Log level: debug, info, warn or error. Logs go to standard error."`
 
-	Local   localCmd   `cmd:"" help:"Run a whole cluster and a front on this machine."`
-	Init    initCmd    `cmd:"" help:"Make the folders of a cluster's replicas and fronts."`
+	Local   localCmd   `cmd:"" help:"Run a whole cluster and a frontend on this machine."`
+	Init    initCmd    `cmd:"" help:"Create the keys and configuration of a cluster's replicas and frontends."`
 	Replica replicaCmd `cmd:"" help:"Run one replica."`
-	Serve   serveCmd   `cmd:"" help:"Run a front: etcd's API, beside its clients."`
-	Keygen  keygenCmd  `cmd:"" help:"Make the folder of one more front."`
-	Import  importCmd  `cmd:"" help:"Fill an empty store with a snapshot of etcd."`
-	Quota   quotaCmd   `cmd:"" help:"Say how much the store may hold."`
-	Version versionCmd `cmd:"" help:"Show the versions of this program and of etcd in it."`
+	Serve   serveCmd   `cmd:"" help:"Run a frontend, which serves the etcd API to clients."`
+	Keygen  keygenCmd  `cmd:"" help:"Create the key and directory of an additional frontend."`
+	Import  importCmd  `cmd:"" help:"Import an etcd snapshot into an empty store."`
+	Quota   quotaCmd   `cmd:"" help:"Set the storage quota."`
+	Version versionCmd `cmd:"" help:"Show the versions of prime-etcd and of the etcd code in it."`
 }
 
 func main() {
@@ -41,7 +41,7 @@ func main() {
 // run executes one command line in this process and returns its exit code.
 func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
 	on := commandline.New(ctx, in, out, errOut)
-	on.Program = commandline.Program{Name: name, Description: "An etcd that no single member can make lie. " +
-		"The program prime watches, changes and backs up its clusters."}
+	on.Program = commandline.Program{Name: name, Description: "An etcd-compatible store that stays correct when one " +
+		"member is compromised. Use prime to monitor, reconfigure and back up its clusters."}
 	return on.Run(new(cli), args)
 }

@@ -13,14 +13,15 @@ const rootUser = "root"
 
 // quotaCmd is prime-etcd quota.
 type quotaCmd struct {
-	Size commandline.ByteSize `arg:"" help:"Bytes of keys and values, with their history: for example 8GiB."`
+	Size commandline.ByteSize `arg:"" help:"Maximum size of keys and values, including their history, for example 8GiB."`
 	rootFlags
 }
 
 // Help is shown below the flags.
 func (*quotaCmd) Help() string {
-	return `This is etcd's --quota-backend-bytes, but part of the store, so that all replicas have the same. The replicas
-have to run, and no front may run in this folder; other fronts may.
+	return `Corresponds to etcd's --quota-backend-bytes, but is part of the replicated state, so that all replicas
+apply the same quota. The replicas must be running, and no frontend may be running in this directory. Other
+frontends may keep running.
 
 Example:
   prime-etcd quota 8GiB --dir demo/front1`

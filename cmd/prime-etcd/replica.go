@@ -21,9 +21,9 @@ type replicaCmd struct{ running.Flags }
 
 // Help is shown below the flags.
 func (*replicaCmd) Help() string {
-	return `This is prime run, with etcd's store as the application. It serves until SIGINT or SIGTERM, and prints a line
-"ready" on standard error when it is connected to a quorum. Clients of etcd do not speak to replicas, but to a front:
-see prime-etcd serve. Operators find metrics and health at admin.listen (docs/operate/monitoring.md).
+	return `Works like prime run, with the etcd store as the application. It runs until SIGINT or SIGTERM, and prints
+the line "ready" on standard error when it is connected to a quorum. etcd clients connect to a frontend (prime-etcd
+serve), not to replicas. Metrics and health checks are served at admin.listen (docs/operate/monitoring.md).
 
 Example:
   prime-etcd init --dir demo
@@ -41,8 +41,8 @@ func checkReplica(cfg config.Config) error {
 		return store.CheckCluster(cfg.Cluster, filepath.Join(cfg.Dir, config.ClusterFile))
 	}
 	return &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind",
-		What: fmt.Sprintf("%q is not in this program", cfg.Node.App.Kind),
-		Remedy: fmt.Sprintf("write %q if the cluster was made by %s init, or else start the replica with %s",
+		What: fmt.Sprintf("%q is not built into this binary", cfg.Node.App.Kind),
+		Remedy: fmt.Sprintf("set it to %q if the cluster was created by %s init; otherwise start the replica with %s",
 			config.AppEtcd, name, shell.Command("prime", "run", "--dir", shell.Name(cfg.Dir)))}
 }
 

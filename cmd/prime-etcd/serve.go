@@ -24,22 +24,23 @@ import (
 // serveCmd is prime-etcd serve.
 type serveCmd struct {
 	frontFlag
-	Listen        []string `default:"127.0.0.1:2379" placeholder:"HOST:PORT" help:"Where to serve etcd's clients (127.0.0.1:2379)."`
-	ListenMetrics string   `placeholder:"HOST:PORT" help:"Serve /metrics, /health, /livez and /readyz there too, without TLS, and also while the front catches up."`
-	Advertise     []string `name:"advertise-client-urls" placeholder:"URL" help:"Where clients are told to find this front; by default where it listens."`
-	Name          string   `help:"What to call the front in the list of members; by default as its folder."`
+	Listen        []string `default:"127.0.0.1:2379" placeholder:"HOST:PORT" help:"Address to listen on for etcd clients. Default: 127.0.0.1:2379."`
+	ListenMetrics string   `placeholder:"HOST:PORT" help:"Also serve /metrics, /health, /livez and /readyz at this address, without TLS, even while catching up."`
+	Advertise     []string `name:"advertise-client-urls" placeholder:"URL" help:"Client URLs to advertise for this frontend. Default: the listen addresses."`
+	Name          string   `help:"Name of the frontend in the member list. Default: the name of its directory."`
 	tlsFlags
-	Progress   time.Duration `name:"watch-progress-notify-interval" default:"10m" help:"Time between notes to watches that have asked for progress."`
-	TokenTTL   uint32        `name:"auth-token-ttl" default:"300" help:"For how many seconds a user's token counts."`
-	BcryptCost int           `default:"10" help:"Cost of the hashes of new passwords, from 4 to 31."`
+	Progress   time.Duration `name:"watch-progress-notify-interval" default:"10m" help:"Interval between progress notifications to watches that request them."`
+	TokenTTL   uint32        `name:"auth-token-ttl" default:"300" help:"Lifetime of an authentication token, in seconds."`
+	BcryptCost int           `default:"10" help:"bcrypt cost for new passwords, from 4 to 31."`
 	commandline.Profiling
 }
 
 // Help is shown below the flags.
 func (*serveCmd) Help() string {
-	return `A front has a copy of the store, with only what f+1 replicas vouch for. Its clients believe it: run it on their
-machine, and not on a replica's. It fetches the store at each start, prints a line "ready" on standard error when it has
-caught up, and serves until SIGINT or SIGTERM. It follows changes of the cluster, and begins anew if the cluster does.
+	return `A frontend keeps a copy of the store, built only from data that f+1 replicas attest to. Its clients trust
+it, so run it on their machine and not on a replica's. It fetches the store at each start, prints the line "ready"
+on standard error when it has caught up, and runs until SIGINT or SIGTERM. It follows reconfigurations, and starts
+over if the cluster discards state that the frontend has already applied.
 
 Example:
   prime-etcd serve --dir demo/front1
@@ -79,7 +80,7 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 			if !errors.Is(err, follow.ErrGivenUp) {
 				return err
 			}
-			on.Log.Warn("the front begins anew: what it had is void", "why", err)
+			on.Log.Warn("frontend is starting over: the cluster discarded the state that it had", "why", err)
 			if commandline.Pause(on.Context, time.Second) != nil {
 				return nil
 			}
@@ -91,17 +92,17 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 func (c *serveCmd) check() error {
 	switch {
 	case len(c.Listen) == 0:
-		return usage("--listen: write HOST:PORT, such as 127.0.0.1:2379")
+		return usage("--listen: specify HOST:PORT, such as 127.0.0.1:2379")
 	case c.Progress <= 0:
-		return usage("--watch-progress-notify-interval: give a time above 0, such as 5s")
+		return usage("--watch-progress-notify-interval: must be a positive duration, such as 5s")
 	case c.TokenTTL == 0:
-		return usage("--auth-token-ttl: give a number of seconds above 0")
+		return usage("--auth-token-ttl: must be a positive number of seconds")
 	case c.BcryptCost < bcrypt.MinCost || c.BcryptCost > bcrypt.MaxCost:
-		return usage("--bcrypt-cost %d: write a number from %d to %d", c.BcryptCost, bcrypt.MinCost, bcrypt.MaxCost)
+		return usage("--bcrypt-cost %d: must be from %d to %d", c.BcryptCost, bcrypt.MinCost, bcrypt.MaxCost)
 	}
 	for _, text := range c.Advertise {
 		if u, err := url.Parse(text); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" {
-			return usage("--advertise-client-urls %q: write a URL such as https://192.0.2.7:2379", text)
+			return usage("--advertise-client-urls %q: must be a URL such as https://192.0.2.7:2379", text)
 		}
 	}
 	for _, address := range c.Listen {
@@ -159,7 +160,7 @@ func (c *serveCmd) serve(on *commandline.Invocation, folder *folder, o front.Opt
 	for _, l := range ports.clients {
 		serving.Go(func() { end(errors.Join(net.ErrClosed, server.Serve(l))) })
 	}
-	on.Log.Info("clients of etcd are served", "at", ports.urls)
+	on.Log.Info("serving etcd clients", "at", ports.urls)
 	fmt.Fprintln(on.Err, "ready")
 	select {
 	case <-o.Store.Done():

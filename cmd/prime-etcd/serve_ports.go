@@ -8,8 +8,8 @@ import (
 )
 
 // plainWarning is for ports that others can reach, and that have no TLS.
-const plainWarning = "clients are served without TLS beyond this machine: whoever is on the way can read and " +
-	"falsify their answers; listen on 127.0.0.1, or give prime-etcd serve --cert-file and --key-file"
+const plainWarning = "serving clients without TLS on a non-loopback address: an attacker on the network can read and " +
+	"modify responses; listen on 127.0.0.1, or use prime-etcd serve --cert-file and --key-file"
 
 // ports are those of a front.
 type ports struct {
@@ -61,7 +61,7 @@ func checkAddress(flag, address string) error {
 		_, err = strconv.ParseUint(port, 10, 16)
 	}
 	if err != nil {
-		return usage("%s %q: write HOST:PORT without http:// or https://, such as 127.0.0.1:2379", flag, address)
+		return usage("%s %q: specify HOST:PORT without http:// or https://, such as 127.0.0.1:2379", flag, address)
 	}
 	return nil
 }

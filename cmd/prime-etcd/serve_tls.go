@@ -14,10 +14,10 @@ import (
 
 // tlsFlags are named as etcd's, and mean the same.
 type tlsFlags struct {
-	CertFile       string `placeholder:"FILE" help:"Serve with TLS, with this certificate (PEM). New connections get the files as they are then."`
+	CertFile       string `placeholder:"FILE" help:"Serve TLS with this certificate (PEM). Changed files are reloaded for new connections."`
 	KeyFile        string `placeholder:"FILE" help:"The certificate's private key (PEM)."`
-	TrustedCAFile  string `name:"trusted-ca-file" placeholder:"FILE" help:"Admit only clients with a certificate from one of these authorities (PEM)."`
-	ClientCertAuth bool   `help:"Take the common name in a client's certificate for its user."`
+	TrustedCAFile  string `name:"trusted-ca-file" placeholder:"FILE" help:"Accept only clients with a certificate from one of these CAs (PEM)."`
+	ClientCertAuth bool   `help:"Use the common name of a client's certificate as its user name."`
 }
 
 // config is TLS as the flags say; nil if they ask for none.
@@ -26,9 +26,9 @@ func (f tlsFlags) config(log *slog.Logger) (*tls.Config, error) {
 	case f == tlsFlags{}:
 		return nil, nil
 	case f.CertFile == "" || f.KeyFile == "":
-		return nil, usage("--cert-file, --key-file: give both, to serve with TLS")
+		return nil, usage("--cert-file, --key-file: TLS requires both")
 	case f.ClientCertAuth && f.TrustedCAFile == "":
-		return nil, usage("--client-cert-auth: say with --trusted-ca-file whose certificates count")
+		return nil, usage("--client-cert-auth: requires --trusted-ca-file")
 	}
 	c := &certificates{flags: f, log: log}
 	if err := c.reload(); err != nil {
@@ -58,7 +58,7 @@ func (c *certificates) current(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c.fault = ""
 	} else if err.Error() != c.fault {
 		c.fault = err.Error()
-		c.log.Warn("the certificates stay as they were", "why", err)
+		c.log.Warn("cannot reload the certificates; keeping the previous ones", "why", err)
 	}
 	return c.config, nil
 }
@@ -73,7 +73,7 @@ func (c *certificates) reload() error {
 		}
 		text, err := os.ReadFile(file[1])
 		if err != nil {
-			return usage("%s %s: %s: give a file that this user can read", file[0], file[1], fsutil.Reason(err))
+			return usage("%s %s: %s; specify a file that this user can read", file[0], file[1], fsutil.Reason(err))
 		}
 		texts = append(texts, text)
 	}
@@ -82,19 +82,19 @@ func (c *certificates) reload() error {
 	}
 	pair, err := tls.X509KeyPair(texts[0], texts[1])
 	if err != nil {
-		return usage("--cert-file, --key-file: %v: give a certificate and its private key, as PEM", err)
+		return usage("--cert-file, --key-file: %v; specify a certificate and its private key in PEM format", err)
 	}
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"h2", "http/1.1"}}
 	if c.flags.TrustedCAFile != "" {
 		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
 		if !config.ClientCAs.AppendCertsFromPEM(texts[2]) {
-			return usage("--trusted-ca-file %s: it has no certificate: give those of authorities, as PEM",
+			return usage("--trusted-ca-file %s: no certificate found; specify CA certificates in PEM format",
 				c.flags.TrustedCAFile)
 		}
 	}
 	if c.config != nil {
-		c.log.Info("new connections get the new certificates")
+		c.log.Info("reloaded the certificates for new connections")
 	}
 	c.texts, c.config = texts, config
 	return nil

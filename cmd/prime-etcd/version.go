@@ -15,7 +15,7 @@ import (
 
 // versionCmd is prime-etcd version.
 type versionCmd struct {
-	JSON bool `name:"json" help:"Print it as JSON."`
+	JSON bool `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.

@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-const usage = `prime runs this program; people can, to see whether their token works:
-  prime-pkcs11 make URI   makes a key of ECDSA with P-256 if the token has none of this name, and prints the
-                          public half
-  prime-pkcs11 sign URI   signs what it reads, with SHA-256
-The URI says which library, token and key to use (RFC 7512), for example
+const usage = `prime runs this helper to use a PKCS #11 token. You can also run it to test a token:
+  prime-pkcs11 make URI   create an ECDSA P-256 key unless the token has one with this name, and print the
+                          public key
+  prime-pkcs11 sign URI   sign the SHA-256 digest of standard input
+The URI (RFC 7512) selects the library, token and key, for example
   pkcs11:token=prime;object=r2?module-path=/usr/lib/softhsm/libsofthsm2.so&pin-source=file:/etc/prime/pin
 `
 
@@ -34,7 +34,7 @@ func run(args []string, in io.Reader, out io.Writer) error {
 		return err
 	}
 	if len(args) != 2 {
-		return errors.New("give make or sign, and the URI of a key: see prime-pkcs11 --help")
+		return errors.New("specify make or sign, and the URI of a key; see prime-pkcs11 --help")
 	}
 	does := map[string]func(*token, io.Reader, io.Writer) error{"make": provide, "sign": sign}[args[0]]
 	if does == nil {
@@ -81,10 +81,10 @@ func sign(t *token, in io.Reader, out io.Writer) error {
 	digest := sha256.Sum256(statement)
 	signature, err := key.Sign(nil, digest[:], crypto.SHA256)
 	if err != nil {
-		return fmt.Errorf("the token does not sign: %w", err)
+		return fmt.Errorf("the token failed to sign: %w", err)
 	}
 	if public, ok := key.Public().(*ecdsa.PublicKey); !ok || !ecdsa.VerifyASN1(public, digest[:], signature) {
-		return errors.New("the token's signature is wrong")
+		return errors.New("the token returned an invalid signature")
 	}
 	_, err = out.Write(signature)
 	return err

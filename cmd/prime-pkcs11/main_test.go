@@ -85,7 +85,7 @@ func TestToken(t *testing.T) {
 	fails(t, "PIN", "make", strings.Replace(uri, "token=prime", "token=other", 1))
 	fails(t, "pin-source", "make", uri+".gone")
 	fails(t, "object", "make", strings.Replace(uri, ";object=r2", "", 1))
-	fails(t, "list of processes", "make", strings.Replace(uri, "pin-source=file:", "pin-value=", 1))
+	fails(t, "process list", "make", strings.Replace(uri, "pin-source=file:", "pin-value=", 1))
 }
 
 // TestWrongUse: what is wrong is named, and nothing is made.

@@ -27,13 +27,13 @@ func open(text string) (*token, error) {
 		return nil, fmt.Errorf("the URI cannot be read: %w", err)
 	}
 	if _, ok := uri.GetQueryAttribute("pin-value", false); ok {
-		return nil, errors.New("pin-value: everybody on this machine can see it in the list of processes: " +
-			"write the PIN into a file that only the replica's user can read, and pin-source=file:/path instead")
+		return nil, errors.New("pin-value: every user of this machine can see it in the process list; " +
+			"store the PIN in a file that only the replica's user can read, and use pin-source=file:/path instead")
 	}
 	uri.SetAllowAnyModule(true)
 	path, err := uri.GetModule()
 	if err != nil {
-		return nil, fmt.Errorf("module-path: write the path of the library that came with the token: %w", err)
+		return nil, fmt.Errorf("module-path: specify the path of the token's PKCS #11 library: %w", err)
 	}
 	c := &crypto11.Config{Path: path, LoginNotSupported: !uri.HasPIN()}
 	if uri.HasPIN() {
@@ -53,10 +53,10 @@ func open(text string) (*token, error) {
 		t.label = []byte(label)
 	}
 	if t.id == nil && t.label == nil {
-		return nil, errors.New("object: write the name of the key, for example object=r2")
+		return nil, errors.New("object: specify the name of the key, for example object=r2")
 	}
 	if t.Context, err = crypto11.Configure(c); err != nil {
-		return nil, fmt.Errorf("the token cannot be used: see its name and its PIN: %w", err)
+		return nil, fmt.Errorf("cannot open the token (check its name and PIN): %w", err)
 	}
 	return t, nil
 }
@@ -70,13 +70,13 @@ func which(uri *pkcs11uri.Pkcs11URI, c *crypto11.Config) error {
 	case ok:
 		n, err := strconv.Atoi(slot)
 		if err != nil {
-			return fmt.Errorf("slot-id: %q is no number", slot)
+			return fmt.Errorf("slot-id: %q is not a number", slot)
 		}
 		c.SlotNumber, c.TokenSerial, c.TokenLabel = &n, "", ""
 	case c.TokenSerial != "":
 		c.TokenLabel = ""
 	case c.TokenLabel == "":
-		return errors.New("token: write the name of the token, for example token=prime")
+		return errors.New("token: specify the name of the token, for example token=prime")
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (t *token) key() (crypto11.Signer, error) {
 	}
 	key := keys[0]
 	if public, ok := key.Public().(*ecdsa.PublicKey); !ok || public.Curve != elliptic.P256() {
-		return nil, errors.New("the token's key of this name is not of ECDSA with P-256: choose another name")
+		return nil, errors.New("the token's key of this name is not an ECDSA P-256 key; choose another name")
 	}
 	return key, nil
 }
@@ -124,7 +124,7 @@ func (t *token) generate() (crypto11.Signer, error) {
 	}
 	key, err := t.GenerateECDSAKeyPairWithLabel(id, label, elliptic.P256())
 	if err != nil {
-		return nil, fmt.Errorf("the token makes no key: %w", err)
+		return nil, fmt.Errorf("the token failed to generate a key: %w", err)
 	}
 	return key, nil
 }

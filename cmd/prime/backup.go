@@ -22,29 +22,30 @@ import (
 
 // backupCmd is prime backup.
 type backupCmd struct {
-	Take  backupTakeCmd  `cmd:"" default:"withargs" help:"Write the state of a running cluster to a file. The word take can be left out."`
-	Check backupCheckCmd `cmd:"" help:"Check a backup, and say from when it is."`
+	Take  backupTakeCmd  `cmd:"" default:"withargs" help:"Back up the state of a running cluster to a file. The word take is optional."`
+	Check backupCheckCmd `cmd:"" help:"Verify a backup and show when it was taken."`
 }
 
 // backupTakeCmd is prime backup take.
 type backupTakeCmd struct {
-	Dir     string        `required:"" help:"A cluster's folder, or a copy of cluster.toml."`
-	Key     string        `placeholder:"FILE" help:"Your private key as a reader. Not needed where anybody may read."`
-	Newest  bool          `help:"Take the newest checkpoint that there is, without waiting. It lacks what was ordered since."`
-	Timeout time.Duration `default:"3h" help:"How long everything may take."`
+	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
+	Key     string        `placeholder:"FILE" help:"Private key of a reader. Not needed if any key may read."`
+	Newest  bool          `help:"Use the newest existing checkpoint instead of waiting. Later updates are not included."`
+	Timeout time.Duration `default:"3h" help:"Time limit for the whole backup."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
-	File    string        `arg:"" help:"The file to make. It must not exist."`
+	File    string        `arg:"" help:"File to create. It must not exist."`
 }
 
 // Help is shown below the flags.
 func (*backupTakeCmd) Help() string {
-	return `Any machine can do this that reaches the replicas' ports for clients. The file has a checkpoint,
-cluster.toml, and the signatures of f+1 replicas or more. It has no private keys, but all that the application knows.
-It is whole or not there. Meanwhile its disk needs twice its size.
+	return `Runs on any machine that can reach the replicas' client ports. The backup contains a checkpoint,
+cluster.toml and the signatures of at least f+1 replicas. It contains no private keys, but it does contain the whole
+application state. The file is created atomically. While the command runs, it needs free space of twice the backup's
+size.
 
-The backup has every update for which anybody had a result when the command began. So it waits for the cluster's next
-checkpoint, unless nothing was ordered since the last. That comes after limits.checkpoint_ordinals ordinals, or in a
-quiet cluster within an hour. --newest does not wait.
+The backup includes every update that was acknowledged before the command started. The command therefore waits for
+the next checkpoint, unless nothing was ordered since the last one. The cluster takes a checkpoint every
+limits.checkpoint_ordinals ordinals, or within an hour under light load. --newest does not wait.
 
 Example:
   prime backup --dir plant-7 --key reader.key monday.backup
@@ -54,7 +55,7 @@ Example:
 // Run takes the backup.
 func (c *backupTakeCmd) Run(g *globals) error {
 	if c.Timeout <= 0 {
-		return usageError(errors.New("--timeout: give a time above 0, such as 30m"))
+		return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
 	}
 	o, err := c.options(g)
 	if err != nil {
@@ -70,13 +71,13 @@ func (c *backupTakeCmd) Run(g *globals) error {
 	switch {
 	case err == nil:
 	case errors.Is(err, fs.ErrExist):
-		return usageError(fmt.Errorf("%s exists already, and was not touched: choose another name", c.File))
+		return usageError(fmt.Errorf("%s already exists and was not modified; choose another name", c.File))
 	case errors.Is(err, reader.ErrNoCheckpoint) && c.Newest:
-		return fmt.Errorf("%w: leave out --newest, to wait for the first", err)
+		return fmt.Errorf("%w; omit --newest to wait for the first checkpoint", err)
 	case errors.Is(err, reader.ErrNoCheckpoint):
 		return errors.New("the cluster has ordered nothing yet, so there is nothing to back up")
 	case g.ctx.Err() != nil:
-		return errors.New("stopped: no backup was written")
+		return errors.New("interrupted: no backup was written")
 	case ctx.Err() != nil:
 		return fmt.Errorf("no backup was written within %s: %s", c.Timeout, p.text())
 	default:
@@ -94,11 +95,13 @@ func (c *backupTakeCmd) Run(g *globals) error {
 			Fresh bool `json:"fresh"` // it has all that was ordered when the command began
 		}{v, o.Fresh})
 	}
-	last := "it has everything that was ordered before this command began"
+	last := "the backup includes everything that was ordered before this command started"
 	if !o.Fresh {
-		last = fmt.Sprintf("it lacks what was ordered in the %s since", time.Since(f.Time).Round(time.Second))
+		last = fmt.Sprintf("the backup does not include updates ordered in the last %s",
+			time.Since(f.Time).Round(time.Second))
 		if f.Time.After(time.Now()) {
-			last = "it lacks what was ordered since; its age is unknown, because ordered time is ahead of this clock"
+			last = "the backup does not include later updates; its age is unknown, because the cluster's agreed time is ahead " +
+				"of the local clock"
 		}
 	}
 	return v.print(g.out, last)
@@ -134,9 +137,10 @@ func (c *backupTakeCmd) options(g *globals) (o backup.Options, err error) {
 	switch public := [32]byte(key.Public().(ed25519.PublicKey)); {
 	case running.AdmitsReader(public):
 	case c.Key == "":
-		return o, usageError(errors.New("--key: give the private key of a reader; prime change --add-reader admits one"))
+		return o, usageError(errors.New(
+			"--key: the private key of a reader is required; authorize a reader with prime change --add-reader"))
 	default:
-		return o, usageError(fmt.Errorf("--key: %x may not read this cluster: admit it with prime change --add-reader",
+		return o, usageError(fmt.Errorf("--key: %x may not read this cluster; authorize it with prime change --add-reader",
 			public))
 	}
 	return backup.Options{Cluster: running.Cluster, Since: known.Epoch, Key: key, Fresh: !c.Newest, Log: g.log}, nil
@@ -172,15 +176,16 @@ func (p *backupProgress) text() string {
 	defer p.mu.Unlock()
 	switch at := &p.at; {
 	case at.Blocks > 0 && at.Done == at.Blocks:
-		return fmt.Sprintf("checkpoint of ordinal %d: it is here, and is being written and checked", at.Ordinal)
+		return fmt.Sprintf("checkpoint of ordinal %d: downloaded; writing and verifying it", at.Ordinal)
 	case at.Blocks > 0:
 		return fmt.Sprintf("checkpoint of ordinal %d: %d of %d blocks, %s at %s/s", at.Ordinal, at.Done, at.Blocks,
 			bytesText(int(at.Bytes)), bytesText(int(at.PerS)))
 	case p.fresh:
-		return fmt.Sprintf("waiting for a checkpoint that has everything up to now: the cluster makes one every %d "+
-			"ordinals, or within an hour; --newest takes the last one", p.limits.CheckpointOrdinals)
+		return fmt.Sprintf("waiting for a checkpoint that includes all updates so far: "+
+			"the cluster takes one every %d ordinals, or within an hour; use --newest for the latest existing checkpoint",
+			p.limits.CheckpointOrdinals)
 	}
-	return "waiting for f+1 replicas to name their newest checkpoint"
+	return "waiting for f+1 replicas to report their newest checkpoint"
 }
 
 // begin tells what is new from time to time, until stop is called.
@@ -210,14 +215,14 @@ func (p *backupProgress) begin() (stop func()) {
 
 // trustFlag is how somebody says which cluster a backup has to be of.
 type trustFlag struct {
-	Trust string `placeholder:"FILE" help:"A cluster.toml that you trust, or its folder: the backup has to be of that cluster."`
+	Trust string `placeholder:"FILE" help:"A trusted cluster.toml, or its directory. The backup must come from that cluster."`
 }
 
 // open opens a backup and checks all of it.
 func (c trustFlag) open(ctx context.Context, file string) (*backup.File, error) {
 	f, err := backup.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, usageError(fmt.Errorf("%s does not exist: give the file that prime backup wrote", file))
+		return nil, usageError(fmt.Errorf("%s does not exist; specify a file created by prime backup", file))
 	}
 	if err != nil {
 		return nil, err
@@ -250,22 +255,24 @@ func (c trustFlag) trusts(f *backup.File) error {
 // verdict is what a check has shown, for people.
 func (c trustFlag) verdict() string {
 	if c.Trust == "" {
-		return "all blocks are as they were signed, by keys that only the file vouches for: --trust shows whose they are"
+		return "all blocks match the signatures, but the signers' keys come from the backup itself; " +
+			"use --trust to verify them"
 	}
-	return "all blocks are as they were signed, by replicas of the cluster that you trust"
+	return "all blocks match the signatures of replicas of the trusted cluster"
 }
 
 // backupCheckCmd is prime backup check.
 type backupCheckCmd struct {
 	trustFlag
 	JSON bool   `name:"json" help:"Print the result as JSON."`
-	File string `arg:"" help:"The file that prime backup wrote."`
+	File string `arg:"" help:"File created by prime backup."`
 }
 
 // Help is shown below the flags.
 func (*backupCheckCmd) Help() string {
-	return `Reads every block and checks the signatures. It needs no cluster that runs, and exits 1 if the backup is
-damaged or not proven. Without --trust it finds damage, but not a backup that somebody has made of a cluster of his own.
+	return `Reads every block and verifies the signatures. It does not need a running cluster. Exits with 1 if the
+backup is damaged or cannot be verified. Without --trust, it detects damage, but not a backup that an attacker took
+from another cluster.
 
 Example:
   prime backup check --trust plant-7/cluster.toml monday.backup`

@@ -19,10 +19,10 @@ import (
 
 // changeCmd is prime change.
 type changeCmd struct {
-	Make   changeMakeCmd   `cmd:"" default:"withargs" help:"Change a running cluster. The word make can be left out."`
-	Sign   changeSignCmd   `cmd:"" help:"Sign a change as one more operator."`
-	Submit changeSubmitCmd `cmd:"" help:"Submit a change that enough operators have signed."`
-	Log    changeLogCmd    `cmd:"" help:"Show who changed what, and when."`
+	Make   changeMakeCmd   `cmd:"" default:"withargs" help:"Reconfigure a running cluster. The word make is optional."`
+	Sign   changeSignCmd   `cmd:"" help:"Add an operator's signature to a change file."`
+	Submit changeSubmitCmd `cmd:"" help:"Submit a change file that enough operators have signed."`
+	Log    changeLogCmd    `cmd:"" help:"Show the history of reconfigurations."`
 }
 
 // How long a change can be decided, unless the operator says it.
@@ -33,45 +33,45 @@ const (
 
 // changeFlags is what every form of prime change needs.
 type changeFlags struct {
-	Dir string `required:"" help:"A cluster's folder or a replica's, or a copy of cluster.toml."`
+	Dir string `required:"" placeholder:"DIR" help:"Cluster or replica directory, or a copy of cluster.toml."`
 	askFlags
 }
 
 // askFlags is what every command needs that asks an operator before it signs.
 type askFlags struct {
-	Yes  bool `help:"Do not ask before anything is signed or submitted."`
+	Yes  bool `help:"Do not ask for confirmation."`
 	JSON bool `name:"json" help:"Print the result as JSON."`
 }
 
 // changeMakeCmd is prime change make.
 type changeMakeCmd struct {
 	changeFlags
-	Settings       []string      `arg:"" optional:"" name:"setting=value" help:"Settings as in cluster.toml, for example limits.sessions=20000; also clients=any and clients=none."`
-	AddClient      []string      `sep:"none" placeholder:"KEY|FILE" help:"Admit a client by its public key, or those of a file with a key a line."`
-	RemoveClient   []string      `sep:"none" placeholder:"KEY|FILE" help:"Admit them no longer."`
-	AddReader      []string      `sep:"none" placeholder:"KEY|FILE" help:"Let a key read: it sees every update."`
-	RemoveReader   []string      `sep:"none" placeholder:"KEY|FILE" help:"Let it read no longer."`
-	AddReplica     []string      `sep:"none" placeholder:"FILE" help:"Add the replica that prime keygen wrote this public file for."`
-	ReplaceReplica []string      `sep:"none" placeholder:"FILE" help:"Put the replica of this public file into the place of the one with its id."`
-	RemoveReplica  []string      `placeholder:"rN" help:"Remove a replica. The last one takes its number."`
-	AddOperator    []string      `sep:"none" placeholder:"KEY|FILE" help:"Let another operator sign the changes after this one."`
-	RemoveOperator []string      `sep:"none" placeholder:"KEY|FILE" help:"Let an operator sign no changes after this one."`
-	Quorum         int           `placeholder:"N" help:"How many operators have to sign the changes after this one."`
-	Absent         []string      `placeholder:"rN" help:"Do not wait for a replica that cannot vote now. It follows later by itself."`
-	OperatorKey    string        `placeholder:"FILE" help:"Your private key as an operator."`
-	Out            string        `placeholder:"FILE" help:"Write the signed change to a new file, for other operators, and submit nothing."`
-	Valid          time.Duration `help:"How long the cluster may decide the change: 15m, or 72h with --out, unless you say."`
-	Timeout        time.Duration `default:"10m" help:"How long to wait until the next epoch runs."`
-	DryRun         bool          `help:"Show what would change, and stop."`
-	Survivors      bool          `help:"Go on with the replicas that are left, when too many are lost for good to decide anything."`
-	From           string        `placeholder:"rN" help:"With --survivors: go on from this replica's state, although too few others have the same."`
+	Settings       []string      `arg:"" optional:"" name:"setting=value" help:"Settings of cluster.toml, for example limits.sessions=20000, clients=any or clients=none."`
+	AddClient      []string      `sep:"none" placeholder:"KEY|FILE" help:"Add a client's public key, or a file with one key per line, to the allowlist."`
+	RemoveClient   []string      `sep:"none" placeholder:"KEY|FILE" help:"Remove a client's public key from the allowlist."`
+	AddReader      []string      `sep:"none" placeholder:"KEY|FILE" help:"Authorize a public key to read every update."`
+	RemoveReader   []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke a public key's read access."`
+	AddReplica     []string      `sep:"none" placeholder:"FILE" help:"Add a replica, given its public key file from prime keygen."`
+	ReplaceReplica []string      `sep:"none" placeholder:"FILE" help:"Replace the replica that has the same ID as this public key file."`
+	RemoveReplica  []string      `placeholder:"rN" help:"Remove a replica. The highest-numbered replica takes over its ID."`
+	AddOperator    []string      `sep:"none" placeholder:"KEY|FILE" help:"Authorize an operator's public key to sign later changes."`
+	RemoveOperator []string      `sep:"none" placeholder:"KEY|FILE" help:"Revoke an operator's public key for later changes."`
+	Quorum         int           `placeholder:"N" help:"Number of operator signatures that later changes require."`
+	Absent         []string      `placeholder:"rN" help:"Proceed without the vote of this replica. It catches up automatically later."`
+	OperatorKey    string        `placeholder:"FILE" help:"Your operator private key."`
+	Out            string        `placeholder:"FILE" help:"Write the signed change to a new file for other operators, instead of submitting it."`
+	Valid          time.Duration `help:"How long the signed change stays valid. Default: 15m, or 72h with --out."`
+	Timeout        time.Duration `default:"10m" help:"How long to wait for the next epoch to start."`
+	DryRun         bool          `help:"Show what would change, without changing anything."`
+	Survivors      bool          `help:"Force a reconfiguration with the surviving replicas after permanent quorum loss."`
+	From           string        `placeholder:"rN" help:"With --survivors: continue from this replica's state, even if too few others confirm it."`
 }
 
 // Help is shown below the flags.
 func (*changeMakeCmd) Help() string {
-	return `Asks the replicas how they are, shows what would change, asks you, and signs. The replicas vote, the cluster
-decides, and its next epoch begins at the next checkpoint. Clients go on meanwhile. Until the decision nothing has
-changed, and Ctrl-C leaves it so.
+	return `Queries the replicas, shows what would change, asks for confirmation, and signs the change. The replicas
+then vote, the cluster commits the change, and the next epoch starts at the next checkpoint. Clients are served
+throughout. Ctrl-C before the change is committed leaves the cluster unchanged.
 
 Examples:
   prime change --dir demo --operator-key demo/operator.key limits.sessions=20000
@@ -82,7 +82,7 @@ Examples:
 // Run changes the cluster.
 func (c *changeMakeCmd) Run(g *globals) error {
 	if c.Valid < 0 || c.Timeout <= 0 {
-		return usageError(errors.New("--valid, --timeout: give a time above 0, such as 30m"))
+		return usageError(errors.New("--valid, --timeout: must be a positive duration, such as 30m"))
 	}
 	edits, err := c.edits()
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *changeMakeCmd) Run(g *globals) error {
 		}
 	}
 	if c.From != "" && !c.Survivors {
-		return usageError(errors.New("--from: it is for --survivors: the cluster chooses otherwise"))
+		return usageError(errors.New("--from: requires --survivors"))
 	}
 	p := &plan{changeFlags: c.changeFlags, g: g, emergency: c.Survivors, looks: c.DryRun}
 	if err := p.find(); err != nil {
@@ -121,7 +121,7 @@ func (c *changeMakeCmd) Run(g *globals) error {
 		return err
 	}
 	if len(p.differences()) == 0 {
-		return p.already("unchanged", "nothing to change: the cluster is like that already")
+		return p.already("unchanged", "nothing to change: the cluster already has this configuration")
 	}
 	p.next.Epoch++
 	p.show()
@@ -141,7 +141,7 @@ func (c *changeMakeCmd) carryOut(p *plan, absent []int, key ed25519.PrivateKey) 
 		return err
 	}
 	if lead := time.Until(p.running.now()).Round(time.Second); lead > session.Grace {
-		p.say("ordered time is %s ahead of this machine's clock: the change's deadline is in ordered time", lead)
+		p.say("the cluster's agreed time is %s ahead of the local clock; the change expires by the agreed time", lead)
 	}
 	if err := p.confirm(p.g, "sign this change?"); err != nil {
 		return err
@@ -165,8 +165,8 @@ func (c *changeMakeCmd) maySignAlone(p *plan, key ed25519.PrivateKey) error {
 		return err
 	}
 	if needed := p.running.operators.Quorum; needed > 1 && c.Out == "" {
-		return usageError(fmt.Errorf("--out: %d operators have to sign: write the change to a file, and let the others "+
-			"run prime change sign", needed))
+		return usageError(fmt.Errorf("--out: %d operators have to sign; write the change to a file with --out, and have "+
+			"the others run prime change sign", needed))
 	}
 	return nil
 }
@@ -230,8 +230,8 @@ func publicKeys(flag string, words []string) (keys [][32]byte, err error) {
 			continue
 		}
 		if _, err := os.Stat(word); err != nil {
-			return nil, usageError(fmt.Errorf("%s: %q is neither a public key, of 64 hexadecimal digits, nor a file with "+
-				"such keys", flag, word))
+			return nil, usageError(fmt.Errorf("%s: %q is neither a public key (64 hexadecimal digits) nor a file of public keys",
+				flag, word))
 		}
 		listed, err := config.ReadClients(word)
 		if err != nil {
@@ -250,7 +250,7 @@ func replicaIDs(flag string, words []string) (ids []int, err error) {
 	for _, word := range words {
 		id, err := strconv.Atoi(strings.TrimPrefix(word, "r"))
 		if err != nil || id < 1 {
-			return nil, usageError(fmt.Errorf("%s: %q is not a replica: write it like r3", flag, word))
+			return nil, usageError(fmt.Errorf("%s: %q is not a replica name, such as r3", flag, word))
 		}
 		ids = append(ids, id)
 	}

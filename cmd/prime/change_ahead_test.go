@@ -25,7 +25,7 @@ func TestReplicasThatJoinAhead(t *testing.T) {
 	}
 	file := c.path("more.json")
 	r := c.change(append(edits, "--out", file)...)
-	if want := "r7 is new: bring " + file; r.code != exitDone || !strings.Contains(r.out, want) || c.changes() > 0 {
+	if want := "r7 is new: copy " + file; r.code != exitDone || !strings.Contains(r.out, want) || c.changes() > 0 {
 		t.Fatalf("exit %d, want %q\n%s%s", r.code, want, r.out, r.err)
 	}
 	joined := decode[struct {

@@ -43,7 +43,7 @@ func TestDeadlineIsInOrderedTime(t *testing.T) {
 			from = x.ordered
 		}
 		r := c.change("rules=2")
-		if c.wantDeadline(t, r, from); strings.Contains(r.err, "ordered time is") != x.ahead {
+		if c.wantDeadline(t, r, from); strings.Contains(r.err, "agreed time is") != x.ahead {
 			t.Errorf("%+v: %s", x, r.err)
 		}
 	}
@@ -67,7 +67,7 @@ func TestChangeExpiredInOrderedTime(t *testing.T) {
 	}
 	c.report(time.Now().AddDate(10, 0, 0), 4)
 	r := command("change", "submit", "--dir", c.dir, "--yes", c.path("change.json"))
-	if r.code == exitDone || !strings.Contains(r.err, "make the change again") {
+	if r.code == exitDone || !strings.Contains(r.err, "create the change again") {
 		t.Errorf("exit %d\n%s", r.code, r.err)
 	}
 }

@@ -16,15 +16,15 @@ import (
 
 // changeLogCmd is prime change log.
 type changeLogCmd struct {
-	Dir  string `required:"" help:"A replica's folder, or a cluster's, or a copy of cluster.toml."`
+	Dir  string `required:"" placeholder:"DIR" help:"Cluster or replica directory, or a copy of cluster.toml."`
 	JSON bool   `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*changeLogCmd) Help() string {
-	return `Shows the changes that began the cluster's epochs: when, who signed them, and what each made different.
-Replicas that got a new key by themselves are there, too. A replica's folder is read, whether the replica runs
-or not, and says when it began each epoch. For any other folder the replicas are asked.
+	return `Lists the reconfiguration that started each epoch: its time, its signers and the settings that it changed.
+Session key rotations are listed too. Given a replica directory, the command reads the history from disk, whether or
+not the replica is running, and shows when that replica started each epoch. Otherwise it queries the replicas.
 
 Example:
   prime change log --dir /var/lib/prime/r1`
@@ -71,7 +71,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 		return g.printJSON(all)
 	}
 	if len(all) == 0 {
-		fmt.Fprintln(g.out, "nothing has changed since the cluster was made, as far as is known here")
+		fmt.Fprintln(g.out, "no reconfigurations are recorded")
 	}
 	for _, l := range all {
 		fmt.Fprintln(g.out, l.title())
@@ -81,7 +81,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 			}
 		}
 		if !l.Known {
-			fmt.Fprintln(g.out, "  what was before is not known here, and so not what it changed")
+			fmt.Fprintln(g.out, "  the previous configuration is not available, so the differences cannot be shown")
 		}
 	}
 	return nil
@@ -109,7 +109,7 @@ func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = errors.New("no replica has told the changes: give --dir the folder of one")
+	err = errors.New("no replica returned the reconfiguration history; set --dir to a replica directory")
 	for _, m := range running.members {
 		chain, asked := running.told(g.ctx, m)
 		if asked == nil {
@@ -160,15 +160,15 @@ func (l *loggedChange) title() string {
 	case l.Began != nil:
 		text += ", since " + l.Began.Local().Format(time.DateTime)
 	case l.Until != nil:
-		text += ", decided before " + l.Until.Local().Format(time.DateTime)
+		text += ", committed before " + l.Until.Local().Format(time.DateTime)
 	}
 	switch l.Kind {
 	case "renewal":
-		text += fmt.Sprintf(": r%d got a new key by itself", l.Replica)
+		text += fmt.Sprintf(": r%d rotated its session key", l.Replica)
 	case "survivors":
-		text += fmt.Sprintf(": survivors went on after ordinal %d", l.Ordinal)
+		text += fmt.Sprintf(": forced reconfiguration after ordinal %d", l.Ordinal)
 	case "reset":
-		text += ": the cluster began anew, without its state"
+		text += ": the cluster was reset and its state discarded"
 	}
 	if len(l.Operators) == 0 {
 		return text

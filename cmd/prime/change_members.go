@@ -57,7 +57,7 @@ func (c *runningCluster) now() time.Time {
 // ask asks a replica one question.
 func ask[T any](ctx context.Context, r config.Replica, limit time.Duration,
 	question func(*operator.Conn, context.Context) (T, error)) (answer T, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it does not answer within %s", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no response within %s", limit))
 	defer cancel()
 	defer func() {
 		if err != nil && ctx.Err() != nil {
@@ -119,16 +119,16 @@ func findFor(ctx context.Context, known config.Cluster, operators *reconfig.Oper
 				known, operators = last.Next, &last.Operators
 				continue
 			}
-			return c, fmt.Errorf("fewer than %d replicas agree on what runs: see above why; if they were exchanged, "+
-				"copy %s from a replica's folder", sizes.OneCorrect(), config.ClusterFile)
+			return c, fmt.Errorf("fewer than %d replicas agree on the current configuration (see above); "+
+				"if replicas were replaced, copy %s from a replica directory", sizes.OneCorrect(), config.ClusterFile)
 		}
 		c.operators = vouched(c.members, sizes.OneCorrect())
 		switch {
 		case epoch == known.Epoch && digest == known.Digest():
 			return c, nil
 		case epoch <= known.Epoch:
-			return c, usageError(fmt.Errorf("%s differs from what the replicas run in epoch %d (digest %x): copy the file from "+
-				"a replica's folder", config.ClusterFile, epoch, digest[:8]))
+			return c, usageError(fmt.Errorf("%s differs from the replicas' configuration in epoch %d (digest %x); "+
+				"copy the file from a replica directory", config.ClusterFile, epoch, digest[:8]))
 		}
 		then := cmp.Or(operators, c.operators, &reconfig.Operators{})
 		if known, operators, err = c.follow(ctx, then, digest); err != nil {
@@ -201,7 +201,7 @@ func vouched(members []member, least int) *reconfig.Operators {
 // follow gets the changes since the epoch that is known from a replica, and checks them.
 func (c *runningCluster) follow(ctx context.Context, operators *reconfig.Operators,
 	digest [32]byte) (next config.Cluster, then *reconfig.Operators, err error) {
-	err = errors.New("no replica has told the changes")
+	err = errors.New("no replica returned the reconfiguration history")
 	for _, m := range c.members {
 		if m.err != nil || m.state.Config != digest {
 			continue
@@ -219,8 +219,9 @@ func (c *runningCluster) follow(ctx context.Context, operators *reconfig.Operato
 			return cluster, &after, nil
 		}
 	}
-	return next, nil, fmt.Errorf("%s is of epoch %d, and nothing leads from there to what runs (%w): "+
-		"copy it and %s from a replica's folder", config.ClusterFile, c.Epoch, err, reconfig.OperatorsFile)
+	return next, nil, fmt.Errorf("%s is from epoch %d, and no valid chain of reconfigurations leads from it to the "+
+		"current configuration (%w); copy it and %s from a replica directory",
+		config.ClusterFile, c.Epoch, err, reconfig.OperatorsFile)
 }
 
 // behind is how many ordinals a replica has to catch up with; 0 if no more than those that are under way.
@@ -259,15 +260,15 @@ func (c *runningCluster) obstacle(m member, next config.Cluster) string {
 	case m.err != nil:
 		return m.err.Error()
 	case m.state.Ending > 0:
-		return "another change ends its epoch: wait until the next one runs"
+		return "another change is ending its epoch; wait for the next epoch"
 	case m.state.Epoch != c.Epoch || m.state.Config != c.Digest():
 		return fmt.Sprintf("it is in epoch %d", m.state.Epoch)
 	case m.state.Operators == nil:
-		return "it has no operators: see prime operators"
+		return "it has no operator keys; see prime operators"
 	case !slices.Equal(m.state.Operators.Encode(), c.operators.Encode()):
-		return "it has other operators than the rest: see its " + reconfig.OperatorsFile
+		return "its operator keys differ from those of the other replicas; check its " + reconfig.OperatorsFile
 	case m.state.Rules < next.Rules:
-		return fmt.Sprintf("its program knows rules 1 to %d: upgrade it", m.state.Rules)
+		return fmt.Sprintf("its binary supports only protocol versions (rules) 1 to %d; upgrade it", m.state.Rules)
 	}
 	return ""
 }
@@ -322,19 +323,20 @@ func (c *runningCluster) voters(ctx context.Context, next config.Cluster, named 
 		reasons = " (" + strings.Join(why, "; ") + ")"
 	}
 	if len(voters) < now.Quorum() {
-		return nil, nil, fmt.Errorf("a change needs the votes of %d replicas, and %d can vote%s: see to the others",
+		return nil, nil, fmt.Errorf(
+			"a change needs the votes of %d replicas, but only %d can vote%s; restore the other replicas first",
 			now.Quorum(), len(voters), reasons)
 	}
 	if there < then.Quorum() {
 		there += c.newcomers(ctx, next, later)
 	}
 	if there < then.Quorum() {
-		return nil, nil, fmt.Errorf("the next epoch would stand still: it needs %d of its %d replicas, and %d would be "+
-			"there%s: see to those that are away; or write the change to a file with --out, let new replicas join with that, "+
-			"and submit it when they run", then.Quorum(), then.N(), there, reasons)
+		return nil, nil, fmt.Errorf("the next epoch would stall: it needs %d of its %d replicas, but only %d would be "+
+			"available%s; restore the unreachable replicas, or write the change to a file with --out, join the new replicas "+
+			"with that file, and submit it when they are running", then.Quorum(), then.N(), there, reasons)
 	}
 	if len(unnamed) > 0 {
-		return nil, nil, fmt.Errorf("not all replicas can vote%s: see to that, or add %s; they follow later",
+		return nil, nil, fmt.Errorf("not all replicas can vote%s; fix them, or add %s to proceed and let them catch up later",
 			reasons, strings.Join(unnamed, " "))
 	}
 	return voters, absent, nil

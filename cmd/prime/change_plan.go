@@ -70,7 +70,7 @@ func (c changeFlags) clusterFile() string {
 // prepare reads the operator's key, and finds out whether there is anybody to ask, before the replicas have any work.
 func (c askFlags) prepare(g *globals, file string) (ed25519.PrivateKey, error) {
 	if file == "" {
-		return nil, usageError(errors.New("--operator-key: give the file with your private key as an operator, or --dry-run"))
+		return nil, usageError(errors.New("--operator-key: your operator private key is required, except with --dry-run"))
 	}
 	key, err := config.ReadKey(file)
 	if err != nil {
@@ -84,7 +84,7 @@ func (c askFlags) mayAsk(g *globals) error {
 	if file, ok := g.in.(*os.File); c.Yes || ok && term.IsTerminal(int(file.Fd())) {
 		return nil
 	}
-	return usageError(errors.New("--yes: there is no terminal to ask at: add --yes to go on without being asked"))
+	return usageError(errors.New("--yes: cannot ask for confirmation without a terminal; add --yes to proceed"))
 }
 
 // confirm asks at the terminal.
@@ -99,12 +99,12 @@ func (c askFlags) confirm(g *globals, question string) error {
 		fmt.Fprintln(g.err) // the cursor is behind the question
 		return errStopped
 	case !yes:
-		return errors.New("you have not said yes: nothing has changed")
+		return errors.New("not confirmed: nothing has changed")
 	}
 	return nil
 }
 
-var errStopped = errors.New("stopped before the decision: nothing has changed")
+var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
 
 // answered reads yes or no.
 func answered(ctx context.Context, in io.Reader) (bool, error) {
@@ -139,7 +139,7 @@ func (p *plan) find() error {
 			break
 		}
 		if !told {
-			fmt.Fprintf(p.g.err, "another change has been decided: waiting for epoch %d\n", p.running.Epoch+1)
+			fmt.Fprintf(p.g.err, "another change has been committed; waiting for epoch %d\n", p.running.Epoch+1)
 		}
 		if err = pause(p.g.ctx, statePoll); err != nil {
 			break
@@ -167,10 +167,10 @@ func (p *plan) refresh(operators *reconfig.Operators) {
 	}
 	file, err := p.keep(p.running.Cluster, now)
 	if err != nil {
-		p.say("prime: your copy of the configuration could not be brought up to date: %v", err)
+		p.say("prime: cannot update the local copy of the configuration: %v", err)
 		return
 	}
-	p.say("%s is up to date now: epoch %d", file, p.running.Epoch)
+	p.say("updated %s to epoch %d", file, p.running.Epoch)
 }
 
 // differences is everything that the change would make different.
@@ -193,12 +193,12 @@ func (p *plan) show() {
 		fmt.Fprintln(p.g.out, "without the votes of:", strings.Join(names(absent), " "))
 	}
 	if s := p.document.Change.Survivors; s != nil {
-		fmt.Fprintln(p.g.out, "survivors go on after ordinal:", s.Ordinal)
+		fmt.Fprintln(p.g.out, "survivors continue after ordinal:", s.Ordinal)
 		if s.Newest > s.Ordinal {
-			fmt.Fprintln(p.g.out, "given up, although a survivor has executed it: up to ordinal", s.Newest)
+			fmt.Fprintln(p.g.out, "discarded although a survivor executed them: updates up to ordinal", s.Newest)
 		}
 	}
-	fmt.Fprintln(p.g.out, "to be decided until:", p.until())
+	fmt.Fprintln(p.g.out, "valid until:", p.until())
 }
 
 // until is when the signed change ends, for people.
@@ -236,17 +236,18 @@ func (p *plan) stopped(at changeStage, err error) error {
 	case notDecided:
 		return errStopped
 	case beingDecided:
-		return errors.New("stopped while the decision was under way: prime change --dry-run shows whether it has come")
+		return errors.New(
+			"interrupted while the change was being committed; run prime change --dry-run to see whether it took effect")
 	}
-	return errors.New("stopped after the decision: the cluster changes by itself; the same command again says what is " +
-		"left to do, and brings your cluster.toml up to date")
+	return errors.New("interrupted after the change was committed: the cluster applies it automatically; " +
+		"repeat the command to list the remaining steps and update your cluster.toml")
 }
 
 // write writes the signed change to a new file.
 func (p *plan) write(file string) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, fs.ErrExist) {
-		return usageError(fmt.Errorf("--out: %s exists already, and was not touched: choose another name", file))
+		return usageError(fmt.Errorf("--out: %s already exists and was not modified; choose another name", file))
 	}
 	if err != nil {
 		return err
@@ -257,10 +258,11 @@ func (p *plan) write(file string) error {
 	}
 	var left []string
 	for _, r := range p.running.fresh(p.next) {
-		left = append(left, fmt.Sprintf("r%d is new: bring %s to its machine; there run prime join --running, then prime run",
+		left = append(left, fmt.Sprintf(
+			"r%d is new: copy %s to its machine, and run prime join --running and then prime run there",
 			r.ID, file))
 	}
-	return p.result("written", fmt.Sprintf("signed and written to %s, to be decided until %s; nothing has changed yet",
+	return p.result("written", fmt.Sprintf("signed and written to %s, valid until %s; nothing has changed yet",
 		file, p.until()), append(left, p.nextStep(file))...)
 }
 
@@ -281,9 +283,9 @@ func (p *plan) submit(voters []member, limit time.Duration) error {
 	}
 	file, err := p.keep(p.next, p.then)
 	if err != nil {
-		p.say("prime: your copy of the configuration could not be brought up to date: %v", err)
+		p.say("prime: cannot update the local copy of the configuration: %v", err)
 	}
-	return p.result("running", fmt.Sprintf("epoch %d runs", p.next.Epoch), p.left(file)...)
+	return p.result("running", fmt.Sprintf("epoch %d is running", p.next.Epoch), p.left(file)...)
 }
 
 // already ends the command because the cluster runs what it was to run. That may be the work of a command that was
@@ -293,8 +295,8 @@ func (p *plan) already(outcome, text string) error {
 	case p.known.Epoch == p.running.Epoch:
 		return p.result(outcome, text)
 	case p.looks:
-		return p.result(outcome, text, fmt.Sprintf("%s is of epoch %d: the same command without --dry-run brings it up "+
-			"to date", file, p.known.Epoch))
+		return p.result(outcome, text, fmt.Sprintf("%s is from epoch %d; repeat the command without --dry-run to update it",
+			file, p.known.Epoch))
 	default:
 		return p.result(outcome, text, p.left(file)...)
 	}

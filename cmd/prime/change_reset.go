@@ -19,12 +19,12 @@ func (c *changeMakeCmd) resetMake(p *plan, key ed25519.PrivateKey) error {
 		c.AddReplica, c.ReplaceReplica,
 		c.RemoveReplica, c.AddOperator, c.RemoveOperator, c.Absent, words(c.From), words(c.Out))
 	if len(more) > 0 || c.Quorum != 0 {
-		return usageError(errors.New("--survivors: the replicas of this cluster remember nothing, so that it " +
-			"begins anew and cannot change meanwhile: leave out everything else"))
+		return usageError(errors.New("--survivors: this cluster has ephemeral replicas, so it is reset and cannot be " +
+			"reconfigured at the same time; omit the other changes"))
 	}
 	if p.running.Reset == config.ResetAutomatic {
-		return errors.New("the replicas of this cluster begin anew by themselves (reset = \"automatic\"), " +
-			"as soon as a quorum has forgotten its epoch: see prime status")
+		return errors.New("this cluster resets automatically (reset = \"automatic\") once a quorum of replicas has lost " +
+			"the state of its epoch; see prime status")
 	}
 	if p.then = p.running.operators; p.then == nil {
 		return errNoOperators
@@ -37,7 +37,8 @@ func (c *changeMakeCmd) resetMake(p *plan, key ed25519.PrivateKey) error {
 	p.tell(roll)
 	p.say("epoch %d: %s", p.running.Epoch, roll.Lacks())
 	if !roll.Hopeless() {
-		return fmt.Errorf("epoch %d may still go on: nothing is given up. Start the replicas that are away",
+		return fmt.Errorf(
+			"epoch %d may still be able to continue, so the cluster was not reset; start the replicas that are down",
 			p.running.Epoch)
 	}
 	if c.DryRun {
@@ -46,13 +47,13 @@ func (c *changeMakeCmd) resetMake(p *plan, key ed25519.PrivateKey) error {
 	if err := maySign(p.then, key); err != nil {
 		return err
 	}
-	if err := p.confirm(p.g, "begin anew, and give up everything that this cluster has ordered?"); err != nil {
+	if err := p.confirm(p.g, "reset the cluster and discard everything that it has ordered?"); err != nil {
 		return err
 	}
 	roll.Hear(reconfig.Consent(key, p.running.Cluster))
 	p.tell(roll)
 	if left := p.then.Quorum - len(roll.Notice().Consent); left > 0 {
-		return p.result("signed", fmt.Sprintf("%d more operators have to say so, with this command", left))
+		return p.result("signed", fmt.Sprintf("%d more operators must confirm the reset with this command", left))
 	}
 	return p.awaitReset(c, roll)
 }
@@ -94,11 +95,11 @@ func (p *plan) awaitReset(c *changeMakeCmd, roll *reconfig.Roll) error {
 		return m.state.Epoch >= p.next.Epoch
 	})
 	if err != nil {
-		return p.stopped(isDecided, fmt.Errorf("the replicas know that the cluster may begin anew, and %d are in "+
-			"epoch %d: %w; of epoch %d: %s", len(there), p.next.Epoch, err, p.running.Epoch, roll.Lacks()))
+		return p.stopped(isDecided, fmt.Errorf("the reset is authorized, but only %d replicas are in epoch %d: %w; "+
+			"epoch %d: %s", len(there), p.next.Epoch, err, p.running.Epoch, roll.Lacks()))
 	}
 	if _, err := p.keep(p.next, p.then); err != nil {
-		p.say("prime: your copy of the configuration could not be brought up to date: %v", err)
+		p.say("prime: cannot update the local copy of the configuration: %v", err)
 	}
-	return p.result("running", fmt.Sprintf("epoch %d runs, without any state", p.next.Epoch))
+	return p.result("running", fmt.Sprintf("epoch %d is running with empty state", p.next.Epoch))
 }

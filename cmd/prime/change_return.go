@@ -54,8 +54,9 @@ func (p *plan) returning() error {
 	for _, r := range fresh {
 		for _, was := range before {
 			if placeOf(r, p.running.Cluster) == 0 && placeOf(r, was) > 0 {
-				return usageError(fmt.Errorf("r%d has a key that was a replica's in epoch %d, which has left since: what its "+
-					"folder remembers is over; make a new folder with prime keygen, and give its public file", r.ID, was.Epoch))
+				return usageError(fmt.Errorf("r%d has the key of a replica that was a member in epoch %d and has since been "+
+					"removed, so its data directory cannot be reused; create a new one with prime keygen, and specify its "+
+					"public key file", r.ID, was.Epoch))
 			}
 		}
 	}
@@ -68,7 +69,7 @@ func (c *runningCluster) told(ctx context.Context, m member) ([]*reconfig.Docume
 		return nil, m.err
 	}
 	if m.state.Config != c.Digest() {
-		return nil, errors.New("it has another configuration")
+		return nil, errors.New("it has a different configuration")
 	}
 	chain, err := ask(ctx, m.Replica, voteTimeout,
 		func(o *operator.Conn, ctx context.Context) ([]*reconfig.Document, error) { return o.Chain(ctx, 0) })

@@ -16,13 +16,14 @@ import (
 // changeSignCmd is prime change sign.
 type changeSignCmd struct {
 	changeFlags
-	OperatorKey string `required:"" placeholder:"FILE" help:"Your private key as an operator."`
-	File        string `arg:"" help:"The change, as prime change --out wrote it. Your signature is added."`
+	OperatorKey string `required:"" placeholder:"FILE" help:"Your operator private key."`
+	File        string `arg:"" help:"Change file from prime change --out. Your signature is added to it."`
 }
 
 // Help is shown below the flags.
 func (*changeSignCmd) Help() string {
-	return `Shows what the change makes different from what the replicas run now, and asks you before it signs.
+	return `Shows how the change differs from the cluster's current configuration, and asks for confirmation before
+signing.
 
 Example:
   prime change sign --dir plant-7 --operator-key anna.key change.json`
@@ -54,13 +55,13 @@ func (c *changeSignCmd) Run(g *globals) error {
 // changeSubmitCmd is prime change submit.
 type changeSubmitCmd struct {
 	changeFlags
-	Timeout time.Duration `default:"10m" help:"How long to wait until the next epoch runs."`
-	File    string        `arg:"" help:"The change, with the signatures of enough operators."`
+	Timeout time.Duration `default:"10m" help:"How long to wait for the next epoch to start."`
+	File    string        `arg:"" help:"Change file with enough operator signatures."`
 }
 
 // Help is shown below the flags.
 func (*changeSubmitCmd) Help() string {
-	return `Any machine that reaches the replicas can do this, and it needs no key.
+	return `Runs on any machine that can reach the replicas. No key is needed.
 
 Example:
   prime change submit --dir plant-7 change.json`
@@ -69,7 +70,7 @@ Example:
 // Run submits.
 func (c *changeSubmitCmd) Run(g *globals) error {
 	if c.Timeout <= 0 {
-		return usageError(errors.New("--timeout: give a time above 0, such as 30m"))
+		return usageError(errors.New("--timeout: must be a positive duration, such as 30m"))
 	}
 	if err := c.mayAsk(g); err != nil {
 		return err
@@ -79,7 +80,7 @@ func (c *changeSubmitCmd) Run(g *globals) error {
 		return err
 	}
 	if p.running.Digest() == p.next.Digest() {
-		return p.already("running", fmt.Sprintf("epoch %d runs already", p.next.Epoch))
+		return p.already("running", fmt.Sprintf("epoch %d is already running", p.next.Epoch))
 	}
 	if err := p.fits(c.File); err != nil {
 		return err
@@ -114,7 +115,7 @@ func (c changeFlags) open(g *globals, file string) (*plan, error) {
 		return nil, err
 	}
 	if d.Change.Cluster != p.running.ID {
-		return nil, usageError(fmt.Errorf("%s is for another cluster: give --dir its folder", file))
+		return nil, usageError(fmt.Errorf("%s is for another cluster; set --dir to that cluster's directory", file))
 	}
 	p.show()
 	return p, nil
@@ -129,18 +130,18 @@ func (p *plan) fits(file string) error {
 	case d.Survivors != nil && p.running.Epoch >= d.Epoch:
 		return p.excluded()
 	case d.Before != p.running.Digest():
-		return usageError(fmt.Errorf("%s was made from another configuration than that of epoch %d, which runs: make the "+
-			"change again", file, p.running.Epoch))
+		return usageError(fmt.Errorf("%s is not based on the configuration of the current epoch %d; create the change again",
+			file, p.running.Epoch))
 	case time.Now().After(d.Until), d.Survivors == nil && p.running.now().After(d.Until):
-		return usageError(fmt.Errorf("%s could be decided until %s: make the change again, with a longer --valid",
+		return usageError(fmt.Errorf("%s expired at %s; create the change again with a longer --valid",
 			file, p.until()))
 	}
 	return nil
 }
 
 // errNoOperators is that nobody can sign a change.
-var errNoOperators = errors.New("the cluster has no operators yet, and nobody else can change it: " +
-	"run prime operators at every replica")
+var errNoOperators = errors.New(
+	"the cluster has no operators, so it cannot be reconfigured; run prime operators at every replica")
 
 // maySign refuses the key of somebody who is not an operator.
 func maySign(operators *reconfig.Operators, key ed25519.PrivateKey) error {
@@ -152,7 +153,7 @@ func maySign(operators *reconfig.Operators, key ed25519.PrivateKey) error {
 			return nil
 		}
 	}
-	return usageError(fmt.Errorf("--operator-key: %x is not an operator of this cluster: use the key of one",
+	return usageError(fmt.Errorf("--operator-key: %x is not an operator of this cluster; use an operator's key",
 		key.Public()))
 }
 

@@ -70,7 +70,7 @@ func (c *transition) collect() (votes []reconfig.Vote, err error) {
 		go func() {
 			v, err := c.vote(m)
 			if err == nil && v.Replica != m.ID {
-				err = fmt.Errorf("it votes as r%d", v.Replica)
+				err = fmt.Errorf("it voted as r%d", v.Replica)
 			}
 			answers <- answer{m.ID, v, cmp.Or(err, v.Check(c.Cluster, c.document))}
 		}()
@@ -82,7 +82,7 @@ func (c *transition) collect() (votes []reconfig.Vote, err error) {
 			refusals[a.err.Error()] = append(refusals[a.err.Error()], a.replica)
 			continue
 		}
-		c.say("r%d votes for the change", a.replica)
+		c.say("r%d voted for the change", a.replica)
 		votes = append(votes, a.vote)
 	}
 	if len(refusals) > 0 {
@@ -111,9 +111,9 @@ func refused(by map[string][]int) error {
 	var all []string
 	for why, who := range by {
 		slices.Sort(who)
-		verb := "do not vote"
+		verb := "did not vote"
 		if len(who) == 1 {
-			verb = "does not vote"
+			verb = "did not vote"
 		}
 		all = append(all, fmt.Sprintf("%s %s for the change: %s", strings.Join(names(who), ", "), verb, why))
 	}
@@ -141,15 +141,15 @@ func (c *transition) decide(payload []byte) error {
 		switch {
 		case err == nil:
 			c.stage = isDecided
-			c.say("the change is decided: epoch %d ends at its next checkpoint", c.Epoch)
+			c.say("the change is committed: epoch %d ends at its next checkpoint", c.Epoch)
 			return nil
 		case c.g.ctx.Err() != nil:
 			return err
 		}
-		c.say("r%d has not had it decided: %v", m.ID, err)
+		c.say("r%d failed to commit the change: %v", m.ID, err)
 	}
-	return fmt.Errorf("no replica has had the change decided: see prime status whether the cluster makes progress; "+
-		"it may still be decided until %s", c.document.Change.Until.Local().Format(time.DateTime))
+	return fmt.Errorf("no replica committed the change; check with prime status that the cluster is making progress; "+
+		"the change may still be committed until %s", c.document.Change.Until.Local().Format(time.DateTime))
 }
 
 // begin waits until a quorum runs the next epoch.
@@ -163,11 +163,11 @@ func (c *transition) begin(limit time.Duration) error {
 		if m.state.Epoch < next.Epoch {
 			return false
 		}
-		c.say("r%d runs epoch %d", m.ID, m.state.Epoch)
+		c.say("r%d is running epoch %d", m.ID, m.state.Epoch)
 		return true
 	})
 	if err != nil {
-		return fmt.Errorf("the change is decided, but only %d replicas run epoch %d, and it needs %d: %w",
+		return fmt.Errorf("the change is committed, but only %d replicas are running epoch %d, which needs %d: %w",
 			len(said), next.Epoch, sizes.Quorum(), err)
 	}
 	digest := next.Digest()
@@ -175,7 +175,7 @@ func (c *transition) begin(limit time.Duration) error {
 		return m.state.Config == digest || m.state.Epoch > next.Epoch
 	})
 	if len(others) >= sizes.OneCorrect() {
-		return fmt.Errorf("another change was decided first, and has begun epoch %d: make this one again", next.Epoch)
+		return fmt.Errorf("another change was committed first and started epoch %d; create this change again", next.Epoch)
 	}
 	var rest []config.Replica
 	for _, m := range c.voters {
@@ -190,7 +190,7 @@ func (c *transition) begin(limit time.Duration) error {
 // await asks replicas until so many say what is awaited, and returns these.
 func (c *transition) await(replicas []config.Replica, least int, limit time.Duration,
 	done func(member) bool) (said []member, err error) {
-	ctx, cancel := context.WithTimeoutCause(c.g.ctx, limit, fmt.Errorf("not within %s", limit))
+	ctx, cancel := context.WithTimeoutCause(c.g.ctx, limit, fmt.Errorf("timed out after %s", limit))
 	answers := make(chan member)
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -235,21 +235,21 @@ func (p *plan) left(file string) []string {
 		was := placeOf(m.Replica, p.known)
 		there := m.err == nil && m.state.Epoch >= next.Epoch
 		if was > 0 && was != m.ID {
-			todo = append(todo, fmt.Sprintf("r%d is r%d now", was, m.ID))
+			todo = append(todo, fmt.Sprintf("r%d is now r%d", was, m.ID))
 		}
 		switch {
 		case there:
 			taken[m.PeerAddress] = true
 		case was > 0:
-			todo = append(todo, fmt.Sprintf("r%d is not there yet: it follows by itself", m.ID))
+			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
 		default:
-			todo = append(todo, fmt.Sprintf("r%d is new: bring %s and the %s beside it to its machine; there run "+
-				"prime join --running, then prime run", m.ID, file, reconfig.OperatorsFile))
+			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
+				"--running and then prime run there", m.ID, file, reconfig.OperatorsFile))
 		}
 	}
 	for _, r := range p.known.Replicas {
 		if placeOf(r, next) == 0 && !taken[r.PeerAddress] {
-			todo = append(todo, fmt.Sprintf("r%d at %s has left: stop it", r.ID, r.PeerAddress))
+			todo = append(todo, fmt.Sprintf("r%d at %s was removed: stop it", r.ID, r.PeerAddress))
 		}
 	}
 	return todo

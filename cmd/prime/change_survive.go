@@ -20,7 +20,7 @@ import (
 func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) error {
 	c := p.running
 	if c == nil || c.Digest() != known.Digest() {
-		return errors.New("the replicas that are left have gone on: copy cluster.toml from the folder of one of them")
+		return errors.New("the surviving replicas are in a later epoch; copy cluster.toml from the directory of one of them")
 	}
 	for i := range c.members {
 		m := &c.members[i]
@@ -31,7 +31,7 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 				operators = m.state.Operators
 			}
 		default:
-			m.err = fmt.Errorf("it is in epoch %d, with another configuration (%x)", m.state.Epoch, m.state.Config[:8])
+			m.err = fmt.Errorf("it is in epoch %d, with a different configuration (%x)", m.state.Epoch, m.state.Config[:8])
 		}
 	}
 	if c.operators = operators; operators == nil {
@@ -71,7 +71,7 @@ func (p *plan) submitSurvivors(limit time.Duration) error {
 				refusals = append(refusals, fmt.Sprintf("r%d: %v", m.ID, err))
 			case !goesOn(m.Replica, p.next):
 			case m.state.Executed > ordinal && m.state.Epoch < p.next.Epoch:
-				p.say("r%d has given up what it had executed after ordinal %d: start it again", m.ID, ordinal)
+				p.say("r%d discarded the updates that it executed after ordinal %d: restart it", m.ID, ordinal)
 			default:
 				begins = append(begins, m.Replica)
 			}
@@ -79,22 +79,22 @@ func (p *plan) submitSurvivors(limit time.Duration) error {
 	}
 	all.Wait()
 	if len(refusals) > 0 {
-		return p.stopped(beingDecided, fmt.Errorf("not all survivors begin the next epoch: %s", strings.Join(refusals, "; ")))
+		return p.stopped(beingDecided, fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refusals, "; ")))
 	}
 	_, err := c.await(begins, len(begins), limit, func(m member) bool {
 		if m.state.Epoch < p.next.Epoch {
 			return false
 		}
-		p.say("r%d has begun epoch %d", m.ID, m.state.Epoch)
+		p.say("r%d has started epoch %d", m.ID, m.state.Epoch)
 		return true
 	})
 	if err != nil {
-		return p.stopped(isDecided, fmt.Errorf("the survivors have the change, but not all have begun epoch %d: %w",
+		return p.stopped(isDecided, fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w",
 			p.next.Epoch, err))
 	}
 	file, err := p.keep(p.next, p.then)
 	if err != nil {
-		p.say("prime: your copy of the configuration could not be brought up to date: %v", err)
+		p.say("prime: cannot update the local copy of the configuration: %v", err)
 	}
 	return p.result("running", p.begun(), p.left(file)...)
 }
@@ -106,10 +106,10 @@ func (p *plan) excluded() error {
 			continue
 		}
 		if err := p.give(m); err != nil {
-			return fmt.Errorf("r%d refuses it: %w", m.ID, err)
+			return fmt.Errorf("r%d rejected the change: %w", m.ID, err)
 		}
 	}
-	return fmt.Errorf("epoch %d has begun already", p.next.Epoch)
+	return fmt.Errorf("epoch %d has already started", p.next.Epoch)
 }
 
 // give gives the signed change to a survivor.
@@ -130,9 +130,10 @@ func (p *plan) begun() string {
 	}
 	sizes, err := p.next.Group()
 	if missing := sizes.Quorum() - there; err == nil && missing > 0 {
-		return fmt.Sprintf("epoch %d has begun, and needs %d more of its replicas before it can order", p.next.Epoch, missing)
+		return fmt.Sprintf("epoch %d has started, but needs %d more of its replicas before it can order updates",
+			p.next.Epoch, missing)
 	}
-	return fmt.Sprintf("epoch %d runs", p.next.Epoch)
+	return fmt.Sprintf("epoch %d is running", p.next.Epoch)
 }
 
 // readOperatorsOf are the operators that the folder of a cluster.toml names; nil if it names none.

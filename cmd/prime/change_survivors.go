@@ -49,7 +49,8 @@ type survivorsView struct {
 // surviveMake makes a change for a cluster that has lost too many replicas to decide one.
 func (c *changeMakeCmd) surviveMake(p *plan, edits config.Edits, key ed25519.PrivateKey) error {
 	if len(c.AddOperator)+len(c.RemoveOperator) > 0 || c.Quorum != 0 {
-		return usageError(errors.New("--survivors: operators cannot change now: exchange them by the change after this one"))
+		return usageError(errors.New(
+			"--survivors: operators cannot be changed in a forced reconfiguration; change them afterwards"))
 	}
 	from, err := replicaIDs("--from", words(c.From))
 	if err != nil {
@@ -80,7 +81,7 @@ func (c *changeMakeCmd) surviveMake(p *plan, edits config.Edits, key ed25519.Pri
 	}
 	p.survivors = losses(p.running.Cluster, left, chosen)
 	p.say("%s", strings.Join(p.survivors.lines(), "\n"))
-	if err := p.confirm(p.g, "sign this, and give up those replicas for good?"); err != nil {
+	if err := p.confirm(p.g, "sign this change and permanently remove the lost replicas?"); err != nil {
 		return err
 	}
 	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
@@ -137,14 +138,15 @@ func (c *changeMakeCmd) lose(running *runningCluster, edits config.Edits) ([]*su
 	}
 	switch {
 	case len(left) == 0:
-		return nil, edits, errors.New("no replica is left that could go on: see above why")
+		return nil, edits, errors.New("no surviving replica was found (see above)")
 	case len(left)-len(forgetful(left)) >= sizes.Quorum():
-		return nil, edits, fmt.Errorf("%d replicas answer, and %d can decide a change: leave out --survivors; or name those "+
-			"that are lost although they answer, with --remove-replica", len(left), sizes.Quorum())
+		return nil, edits, fmt.Errorf("%d replicas respond, and %d are enough for a normal change; "+
+			"omit --survivors, or use --remove-replica for replicas that respond but must be treated as lost",
+			len(left), sizes.Quorum())
 	}
 	if doubt := forgetful(left); len(doubt) > 0 && len(kept) > 0 {
-		return nil, edits, usageError(fmt.Errorf("--absent: %s can begin the next epoch only when all its replicas are "+
-			"there, because they have lost what they signed, or the end of it: remove or replace %s",
+		return nil, edits, usageError(fmt.Errorf("--absent: %s lost part or all of the write-ahead log, and can start the "+
+			"next epoch only if all of its replicas are available; remove or replace %s",
 			strings.Join(names(doubt), " "), strings.Join(names(kept), " ")))
 	}
 	sized := slices.ContainsFunc(edits.Settings, func(s string) bool {
@@ -157,8 +159,8 @@ func (c *changeMakeCmd) lose(running *runningCluster, edits config.Edits) ([]*su
 	}
 	then, err := group.ForSize(n)
 	if err != nil {
-		return nil, edits, fmt.Errorf("%d replicas cannot be a cluster: put new ones into the place of those that are lost "+
-			"with --replace-replica, or go on with one less by --remove-replica r%d", n, left[len(left)-1].ID)
+		return nil, edits, fmt.Errorf("%d replicas are not a valid cluster size; replace the lost replicas with "+
+			"--replace-replica, or remove one more with --remove-replica r%d", n, left[len(left)-1].ID)
 	}
 	edits.Settings = append(slices.Clone(edits.Settings), fmt.Sprintf("f=%d", then.F()), fmt.Sprintf("k=%d", then.K()))
 	return left, edits, nil
@@ -205,7 +207,7 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 			sealed, err := ask(p.g.ctx, s.Replica, sealTimeout,
 				func(o *operator.Conn, ctx context.Context) (operator.Sealed, error) { return o.Seal(ctx, appeal) })
 			if err != nil {
-				errs[i] = fmt.Errorf("r%d has no state to go on from: %w; if it is lost, too, add --remove-replica r%d",
+				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, add --remove-replica r%d",
 					s.ID, err, s.ID)
 				return
 			}
@@ -240,11 +242,11 @@ func pick(found []choice, from []int, least int) (choice, error) {
 		had = append(had, fmt.Sprintf("%s: up to ordinal %d (%x)", strings.Join(names(c.by), " "), c.Ordinal, c.Digest[:4]))
 	}
 	if len(from) > 0 {
-		return choice{}, usageError(fmt.Errorf("--from: r%d is not left: name one of those that are (%s)", from[0],
+		return choice{}, usageError(fmt.Errorf("--from: r%d is not a survivor; specify one of the survivors (%s)", from[0],
 			strings.Join(had, "; ")))
 	}
-	return choice{}, usageError(fmt.Errorf("--from: no %d replicas have the same state, so nobody can prove that one is "+
-		"right (%s): name the replica that you trust", least, strings.Join(had, "; ")))
+	return choice{}, usageError(fmt.Errorf("--from: no %d replicas have the same state, so no state can be proven "+
+		"correct (%s); specify the replica that you trust", least, strings.Join(had, "; ")))
 }
 
 // losses is what may be missing if survivors go on from a choice.
@@ -271,27 +273,27 @@ func losses(running config.Cluster, left []*survivor, chosen choice) *survivorsV
 
 // lines tell people.
 func (v *survivorsView) lines() []string {
-	lines := []string{fmt.Sprintf("the next epoch goes on after ordinal %d, as %s has it", v.Ordinal,
+	lines := []string{fmt.Sprintf("the next epoch continues after ordinal %d, from the state of %s", v.Ordinal,
 		strings.Join(names(v.Vouched), " "))}
 	from := v.Ordinal + 1
 	if v.GivenUpTo > 0 {
-		lines = append(lines, fmt.Sprintf("updates of ordinals %d to %d, which %s has executed, will be lost; results may "+
-			"have been given for them. It writes them to given-up.json in its folder, and has to be started again",
+		lines = append(lines, fmt.Sprintf("updates of ordinals %d to %d, which %s executed, will be lost, and clients may "+
+			"have received their results; each such replica saves them to given-up.json in its directory and must be restarted",
 			from, v.GivenUpTo, strings.Join(names(v.GivenUpBy), " ")))
 		from = v.GivenUpTo + 1
 	}
 	switch {
 	case v.UnknownMore && len(v.Forgetful) > 0:
-		lines = append(lines, fmt.Sprintf("%s have lost the end of what they remember: ordinals from %d on may have been "+
-			"executed, with results for clients, and nobody here knows", strings.Join(names(v.Forgetful), " "), from))
+		lines = append(lines, fmt.Sprintf("%s lost the end of the write-ahead log: it is unknown whether ordinals from %d "+
+			"on were executed and acknowledged to clients", strings.Join(names(v.Forgetful), " "), from))
 	case v.UnknownMore:
-		lines = append(lines, fmt.Sprintf("the lost replicas may have executed ordinals from %d on by themselves: nobody "+
-			"here knows", from))
+		lines = append(lines, fmt.Sprintf(
+			"the lost replicas may have executed ordinals from %d on without the survivors' knowledge", from))
 	case v.UnknownTo > 0:
-		lines = append(lines, fmt.Sprintf("the lost replicas may have executed ordinals %d to %d, and nothing after that",
+		lines = append(lines, fmt.Sprintf("the lost replicas may have executed ordinals %d to %d, but no later ones",
 			from, v.UnknownTo))
 	case v.GivenUpTo == 0:
-		lines = append(lines, "nothing is missing that the cluster has executed, as far as the survivors know")
+		lines = append(lines, "no executed update is missing, as far as the survivors know")
 	}
 	return lines
 }

@@ -58,11 +58,11 @@ func (c *changeable) replacements(t *testing.T, ids ...int) (args []string) {
 func TestChangeBySurvivors(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 1))
-	if r := c.change("--survivors"); r.code != exitFailed || !strings.Contains(r.err, "leave out --survivors") {
+	if r := c.change("--survivors"); r.code != exitFailed || !strings.Contains(r.err, "omit --survivors") {
 		t.Errorf("all replicas answer: exit %d\n%s", r.code, r.err)
 	}
 	c.away(3, 4)
-	if r := c.change("--survivors"); r.code != exitFailed || !strings.Contains(r.err, "cannot be a cluster") {
+	if r := c.change("--survivors"); r.code != exitFailed || !strings.Contains(r.err, "not a valid cluster size") {
 		t.Errorf("two replicas: exit %d\n%s", r.code, r.err)
 	}
 	args := append(c.replacements(t, 3, 4), "--survivors")
@@ -85,11 +85,12 @@ func TestSurvivorsThatDiffer(t *testing.T) {
 	c.seats[1].executed = 120
 	c.away(3, 4)
 	args := append(c.replacements(t, 3, 4), "--survivors")
-	if r := c.change(append(args, "--from", "r3")...); r.code != exitUsage || !strings.Contains(r.err, "r3 is not left") {
+	if r := c.change(append(args, "--from", "r3")...); r.code != exitUsage ||
+		!strings.Contains(r.err, "r3 is not a survivor") {
 		t.Errorf("--from r3: exit %d\n%s", r.code, r.err)
 	}
 	r := c.change(append(args, "--from", "r1", "--out", c.path("first.json"))...)
-	says := "ordinals 101 to 120, which r2 has executed, will be lost"
+	says := "ordinals 101 to 120, which r2 executed, will be lost"
 	if r.code != exitDone || !strings.Contains(r.err, says) {
 		t.Fatalf("exit %d, no %q in\n%s", r.code, says, r.err)
 	}
@@ -99,7 +100,8 @@ func TestSurvivorsThatDiffer(t *testing.T) {
 	submit := func(file string) result {
 		return command("change", "submit", "--yes", "--dir", c.dir, c.path(file))
 	}
-	if r = submit("second.json"); r.code != exitDone || !strings.Contains(r.out, "survivors go on after ordinal: 120\n") {
+	if r = submit("second.json"); r.code != exitDone ||
+		!strings.Contains(r.out, "survivors continue after ordinal: 120\n") {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	first, err := readChange(c.path("first.json"))
@@ -127,7 +129,7 @@ func TestSurvivorsWithoutTheEndOfTheirLogs(t *testing.T) {
 	}
 	v := decode[changeView](t, r.out)
 	if s := v.Survivors; s == nil || len(s.Vouched) != 4 || len(s.Forgetful) != 4 || !s.UnknownMore ||
-		!strings.Contains(r.err, "ordinals from 101 on may have been executed") {
+		!strings.Contains(r.err, "ordinals from 101 on were executed") {
 		t.Errorf("%s\n%s", r.out, r.err)
 	}
 	c = serveChangeable(t, group.MustNew(1, 0))

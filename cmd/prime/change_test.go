@@ -26,10 +26,11 @@ func TestChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := c.change("rules=2")
-	if want := "epoch: 1 → 2\nrules: 1 → 2\nepoch 2 runs\n"; r.code != exitDone || r.out != want {
+	if want := "epoch: 1 → 2\nrules: 1 → 2\nepoch 2 is running\n"; r.code != exitDone || r.out != want {
 		t.Fatalf("exit %d\n%s\n%s", r.code, r.out, r.err)
 	}
-	for _, says := range []string{"r4  epoch 1  version 1.1", "r4 votes for the change", "is decided", "runs epoch 2"} {
+	for _, says := range []string{"r4  epoch 1  version 1.1", "r4 voted for the change", "is committed",
+		"is running epoch 2"} {
 		if !strings.Contains(r.err, says) {
 			t.Errorf("no %q in\n%s", says, r.err)
 		}
@@ -57,7 +58,7 @@ func TestChange(t *testing.T) {
 		t.Errorf("%+v", log)
 	}
 	text := must(t, "change", "log", "--dir", c.dir)
-	if !strings.Contains(text, "epoch 3, decided before ") ||
+	if !strings.Contains(text, "epoch 3, committed before ") ||
 		!strings.Contains(text, ", signed by "+log[1].Operators[0][:16]+
 			"\n  limits.sessions: 65536 → 20000\n") {
 		t.Error(text)
@@ -81,7 +82,7 @@ func TestReturningReplica(t *testing.T) {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	r := c.change("--replace-replica", first)
-	says := "r2 has a key that was a replica's in epoch 2"
+	says := "r2 has the key of a replica that was a member in epoch 2"
 	if r.code != exitUsage || !strings.Contains(r.err, says) || c.now().Epoch != 3 {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
@@ -93,7 +94,7 @@ func TestDecisionThatIsKeptBack(t *testing.T) {
 	c := serveChangeable(t, group.MustNew(1, 0))
 	c.seats[0].decide = func() error { return errors.New("not now") }
 	r := c.change("rules=2")
-	if r.code != exitDone || !strings.Contains(r.err, "r1 has not had it decided: not now\nthe change is decided") {
+	if r.code != exitDone || !strings.Contains(r.err, "r1 failed to commit the change: not now\nthe change is committed") {
 		t.Errorf("exit %d\n%s", r.code, r.err)
 	}
 }
@@ -123,7 +124,7 @@ func TestReplaceReplica(t *testing.T) {
 	folder, public := c.newReplica(t)
 	r := c.change("--replace-replica", public)
 	for _, says := range []string{
-		"r2.public_key: ", "\nepoch 2 runs\nr2 is new: bring ", "\nr2 at 127.0.0.1:7102 has left",
+		"r2.public_key: ", "\nepoch 2 is running\nr2 is new: copy ", "\nr2 at 127.0.0.1:7102 was removed",
 	} {
 		if r.code != exitDone || !strings.Contains(r.out, says) {
 			t.Fatalf("exit %d, no %q in\n%s%s", r.code, says, r.out, r.err)
@@ -158,7 +159,8 @@ func TestMoreAndFewerReplicas(t *testing.T) {
 		return c, c.change(args...)
 	}
 	c, r := grown(5, 6, 7)
-	if says := "needs 5 of its 7 replicas, and 4 would be there"; r.code != exitFailed || !strings.Contains(r.err, says) ||
+	if says := "needs 5 of its 7 replicas, but only 4 would be available"; r.code != exitFailed ||
+		!strings.Contains(r.err, says) ||
 		c.changes() > 0 {
 		t.Errorf("exit %d\n%s", r.code, r.err)
 	}
@@ -166,7 +168,7 @@ func TestMoreAndFewerReplicas(t *testing.T) {
 		t.Fatalf("exit %d\n%s", r.code, r.err)
 	}
 	r = c.change("f=1", "--remove-replica", "r2,r3,r6")
-	for _, says := range []string{"\nr7.id: 7 → 2\n", "\nr7 is r2 now\n", "\nr5 is r3 now\n", "has left: stop it\n"} {
+	for _, says := range []string{"\nr7.id: 7 → 2\n", "\nr7 is now r2\n", "\nr5 is now r3\n", "was removed: stop it\n"} {
 		if r.code != exitDone || !strings.Contains(r.out, says) {
 			t.Errorf("exit %d, no %q in\n%s%s", r.code, says, r.out, r.err)
 		}
@@ -192,13 +194,13 @@ func TestSeveralOperators(t *testing.T) {
 		says string
 	}{
 		{append(c.words(), "rules=2", "--out", file), exitDone, "nothing has changed yet\nnext: prime change sign "},
-		{append(c.words(), "rules=2", "--out", file), exitUsage, "exists already, and was not touched"},
+		{append(c.words(), "rules=2", "--out", file), exitUsage, "already exists and was not modified"},
 		{submit, exitUsage, "1 operators have signed, and the cluster asks for 2"},
 		{append(sign, mallory), exitUsage, "is not an operator of this cluster"},
 		{append(sign, bob), exitDone, "\nsigned; nothing has changed yet\nnext: prime change submit "},
-		{submit, exitDone, "rules: 1 → 2\nto be decided until: "},
-		{submit, exitDone, "epoch 2 runs already\n"},
-		{append(sign, bob), exitUsage, "make the change again"},
+		{submit, exitDone, "rules: 1 → 2\nvalid until: "},
+		{submit, exitDone, "epoch 2 is already running\n"},
+		{append(sign, bob), exitUsage, "create the change again"},
 		{append(c.words(), "rules=1", "--out", late, "--valid", "1ns"), exitDone, "nothing has changed yet"},
 		{[]string{"change", "submit", "--dir", c.dir, "--yes", late}, exitUsage, "with a longer --valid"},
 	} {
@@ -224,7 +226,7 @@ func TestChangesThatCannotBe(t *testing.T) {
 	}{
 		"no such setting":  {nil, []string{"limits.session=1"}, exitUsage, "did you mean limits.sessions?"},
 		"no such replica":  {nil, []string{setting, "--absent", "r9"}, exitUsage, "--absent: r9 is not a replica"},
-		"no replica":       {nil, []string{setting, "--absent", "all"}, exitUsage, "write it like r3"},
+		"no replica":       {nil, []string{setting, "--absent", "all"}, exitUsage, "not a replica name, such as r3"},
 		"no such client":   {nil, []string{"--add-client", "abc"}, exitUsage, "neither a public key"},
 		"no such operator": {nil, []string{"--remove-operator", strings.Repeat("ab", 32)}, exitUsage, "is not an operator"},
 		"few operators":    {nil, []string{"--quorum", "2"}, exitUsage, "quorum: 2 of 1 operators cannot sign"},
@@ -234,22 +236,23 @@ func TestChangesThatCannotBe(t *testing.T) {
 			"--out: 2 operators have to sign"},
 		"no key": {nil, []string{setting, "--operator-key", "nowhere.key"}, exitUsage,
 			"nowhere.key: it does not exist; correct the path; prime operators keygen makes"},
-		"no operators":   {func(c *changeable) { c.install(0) }, []string{setting}, exitFailed, "run prime operators"},
-		"one is away":    {away(4), []string{setting}, exitFailed, "or add --absent r4; they follow later"},
-		"two are away":   {away(2, 4), []string{setting}, exitFailed, "needs the votes of 3 replicas, and 2 can vote"},
-		"three are away": {away(1, 2, 3), []string{setting}, exitFailed, "fewer than 2 replicas agree on what runs"},
+		"no operators": {func(c *changeable) { c.install(0) }, []string{setting}, exitFailed, "run prime operators"},
+		"one is away":  {away(4), []string{setting}, exitFailed, "or add --absent r4 to proceed"},
+		"two are away": {away(2, 4), []string{setting}, exitFailed, "needs the votes of 3 replicas, but only 2 can vote"},
+		"three are away": {away(1, 2, 3), []string{setting}, exitFailed,
+			"fewer than 2 replicas agree on the current configuration"},
 		"an old program": {func(c *changeable) { c.seats[2].rules = 1 }, []string{"rules=2"}, exitFailed,
-			"r3: its program knows rules 1 to 1: upgrade it"},
+			"r3: its binary supports only protocol versions (rules) 1 to 1; upgrade it"},
 		"a replica finds a fault": {func(c *changeable) {
 			c.seats[2].vote = func() error { return errors.New("the disk is full") }
-		}, []string{setting}, exitFailed, "r3 does not vote for the change: the disk is full"},
+		}, []string{setting}, exitFailed, "r3 did not vote for the change: the disk is full"},
 		"another change is on its way": {func(c *changeable) { c.seats[1].busy = true }, []string{setting},
-			exitFailed, "r2: another change ends its epoch"},
+			exitFailed, "r2: another change is ending its epoch"},
 		"another cluster.toml": {func(c *changeable) {
 			for _, s := range c.seats {
 				s.runs.Limits.Sessions--
 			}
-		}, []string{setting}, exitUsage, "copy the file from a replica's folder"},
+		}, []string{setting}, exitUsage, "copy the file from a replica directory"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -324,10 +327,10 @@ func TestStoppedChange(t *testing.T) {
 		says    string
 		changes bool
 	}{
-		"version 1.1": {"stopped before the decision: nothing has changed", false},
-		"r2 votes":    {"stopped before the decision: nothing has changed", false},
-		"change is decided": {"stopped after the decision: the cluster changes by itself; " +
-			"the same command again says what is left to do, and brings your cluster.toml up to date", true},
+		"version 1.1": {"interrupted before the change was committed: nothing has changed", false},
+		"r2 voted":    {"interrupted before the change was committed: nothing has changed", false},
+		"change is committed": {"interrupted after the change was committed: the cluster applies it automatically; " +
+			"repeat the command to list the remaining steps and update your cluster.toml", true},
 	} {
 		t.Run(word, func(t *testing.T) {
 			t.Parallel()
@@ -351,7 +354,7 @@ func TestChangeAfterItsCommand(t *testing.T) {
 	folder, public := c.newReplica(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	args := append(c.words(), "--replace-replica", public)
-	said := &canceling{word: "change is decided", cancel: cancel}
+	said := &canceling{word: "change is committed", cancel: cancel}
 	if code := runContext(ctx, args, strings.NewReader(""), new(bytes.Buffer), said); code != exitFailed {
 		t.Fatalf("exit %d\n%s", code, said)
 	}
@@ -362,9 +365,9 @@ func TestChangeAfterItsCommand(t *testing.T) {
 		}
 		return cluster.Epoch
 	}
-	const left = "\nr2 is new: bring "
+	const left = "\nr2 is new: copy "
 	r := command(append(args, "--dry-run")...)
-	if r.code != exitDone || !strings.Contains(r.out, "without --dry-run brings it up to date") || copied() != 1 {
+	if r.code != exitDone || !strings.Contains(r.out, "without --dry-run to update it") || copied() != 1 {
 		t.Errorf("only looking: exit %d, and the copy is of epoch %d\n%s%s", r.code, copied(), r.out, r.err)
 	}
 	r = command(args...)

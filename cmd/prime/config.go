@@ -11,21 +11,22 @@ import (
 
 // configCmd is prime config.
 type configCmd struct {
-	Check  configCheckCmd  `cmd:"" help:"Name every fault of a cluster's or a replica's folder."`
-	Show   configShowCmd   `cmd:"" help:"Show the settings that hold, presets included."`
-	Import configImportCmd `cmd:"" help:"Make a cluster folder of the original's address files."`
+	Check  configCheckCmd  `cmd:"" help:"Validate the configuration in a cluster or replica directory."`
+	Show   configShowCmd   `cmd:"" help:"Show the effective settings, including those from presets."`
+	Import configImportCmd `cmd:"" help:"Create a cluster from the C implementation's address files."`
 }
 
 // configCheckCmd is prime config check.
 type configCheckCmd struct {
-	Dir  string `required:"" help:"A cluster's folder or a replica's."`
-	JSON bool   `name:"json" help:"Print the faults as a JSON list."`
+	Dir  string `required:"" placeholder:"DIR" help:"Cluster or replica directory."`
+	JSON bool   `name:"json" help:"Print the problems as a JSON list."`
 }
 
 // Help is shown below the flags.
 func (*configCheckCmd) Help() string {
-	return `Exits 2 and names file, line, field and remedy of each fault, settings that do not exist included; 0 if there is none.
-A value outside its safe range is a fault too, although the replica starts with it: the report names the value in use.
+	return `Reports the file, line, field and remedy of each problem, including unknown settings. Exits with 2 if there
+is a problem, and with 0 otherwise. A value outside its safe range is also reported, together with the value that
+the replica uses instead.
 
 Example:
   prime config check --dir demo
@@ -61,8 +62,8 @@ func printFaults(g *globals, err error) error {
 
 // configShowCmd is prime config show.
 type configShowCmd struct {
-	Dir  string `required:"" help:"A cluster's folder or a replica's."`
-	JSON bool   `name:"json" help:"Print it as JSON."`
+	Dir  string `required:"" placeholder:"DIR" help:"Cluster or replica directory."`
+	JSON bool   `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
@@ -108,23 +109,23 @@ func (c *configShowCmd) Run(g *globals) error {
 
 // configImportCmd is prime config import.
 type configImportCmd struct {
-	Address  string `required:"" placeholder:"FILE" help:"The original's address.config."`
-	Spines   string `placeholder:"FILE" help:"The original's spines_address.config."`
-	Dir      string `required:"" help:"Folder to make; it must not exist."`
-	Name     string `default:"prime" help:"What to call the cluster."`
-	F        *int   `help:"How many replicas may be compromised; the most that their number allows if not given."`
-	K        *int   `help:"How many more may be unavailable; what is left if not given."`
-	BasePort int    `default:"7100" help:"Replica i listens on BASE+2(i-1) for replicas and on the next port for clients."`
-	Preset   string `enum:"local,lan,wan" default:"lan" help:"Kind of network: local, lan or wan."`
+	Address  string `required:"" placeholder:"FILE" help:"The C implementation's address.config."`
+	Spines   string `placeholder:"FILE" help:"The C implementation's spines_address.config."`
+	Dir      string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
+	Name     string `default:"prime" help:"Name of the cluster."`
+	F        *int   `help:"Number of Byzantine replicas to tolerate. Default: as many as possible."`
+	K        *int   `help:"Number of additional unavailable replicas to tolerate. Default: as many as f allows."`
+	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for clients on the next port."`
+	Preset   string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
 	JSON     bool   `name:"json" help:"Print the result as JSON."`
 	clusterFlags
 }
 
 // Help is shown below the flags.
 func (*configImportCmd) Help() string {
-	return `Replicas connect directly: there is no Spines daemon between them. The address of a daemon that served one replica alone
-becomes that replica's address for its peers; those of shared daemons are left out. prime topology import makes an
-overlay network of the original's.
+	return `The replicas connect directly, without Spines daemons. If a daemon served a single replica, its address
+becomes that replica's peer address. Addresses of shared daemons are ignored. To import the Spines network as an
+overlay network, use prime topology import.
 
 Example:
   prime config import --address bin/address.config --spines bin/spines_address.config --dir cluster`

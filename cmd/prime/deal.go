@@ -17,18 +17,19 @@ import (
 
 // dealCmd is prime deal.
 type dealCmd struct {
-	Dir   string   `required:"" help:"The replica's folder, made by prime keygen --proof bls."`
-	F     int      `default:"1" help:"How many replicas may be compromised."`
-	K     int      `default:"0" help:"How many more may be unavailable."`
+	Dir   string   `required:"" placeholder:"DIR" help:"Replica directory created by prime keygen --proof bls."`
+	F     int      `default:"1" help:"Number of Byzantine replicas to tolerate."`
+	K     int      `default:"0" help:"Number of additional unavailable replicas to tolerate."`
 	JSON  bool     `name:"json" help:"Print the result as JSON."`
-	Files []string `arg:"" name:"file" help:"Everybody's public files, this replica's own among them."`
+	Files []string `arg:"" name:"file" help:"Public key files of all replicas, including this one."`
 }
 
 // Help is shown below the flags.
 func (*dealCmd) Help() string {
-	return `For clusters whose proofs are threshold signatures (--proof bls). Writes DIR/rI.dealing.pem: this replica's part in key shares that
-nobody ever knows together. Hand it to every machine as you did the public files, then run prime join on each with all files of both
-kinds. A dealing is for these public files, f and k only, and every machine must be given the same one.
+	return `Performs this replica's part of the distributed key generation for a cluster with threshold signatures
+(--proof bls), so that no machine ever holds all key shares. Writes DIR/rI.dealing.pem. Copy that file to every
+machine, then run prime join on each with all public key files and all dealings. A dealing is valid only for these
+public key files and this f and k, and every machine must receive the same dealings.
 
 Example, on the second of four machines:
   prime keygen --dir /var/lib/prime/r2 --id 2 --host 192.0.2.2 --proof bls
@@ -51,12 +52,14 @@ func (c *dealCmd) Run(g *globals) error {
 		return err
 	}
 	if len(members) != sizes.N() || members[len(members)-1].ID != sizes.N() { // ids differ, so they are 1 to n
-		return usageError(fmt.Errorf("there are %d public files, but f = %d and k = %d need those of r1 to r%d: give everybody's, and no others",
+		return usageError(fmt.Errorf(
+			"got %d public key files, but f = %d and k = %d need those of r1 to r%d; specify exactly one file for each replica",
 			len(members), c.F, c.K, sizes.N()))
 	}
 	self := slices.IndexFunc(members, func(r config.Replica) bool { return r.PublicKey.Equal(key.Public()) })
 	if self < 0 {
-		return usageError(fmt.Errorf("the public key of %s is in none of the public files: give this replica's own too",
+		return usageError(fmt.Errorf(
+			"the public key of %s is in none of the public key files; include this replica's own file",
 			filepath.Join(c.Dir, config.KeyFile)))
 	}
 	dealing, err := ceremony(sizes.Quorum(), members).Deal(self+1, key)
@@ -73,7 +76,8 @@ func (c *dealCmd) Run(g *globals) error {
 			File string `json:"dealing_file"`
 		}{self + 1, path})
 	}
-	fmt.Fprintf(g.out, "r%d has dealt\nhand this file to every machine, then run prime join --proof bls on each: %s\n", self+1, path)
+	fmt.Fprintf(g.out, "created the dealing of r%d\ncopy this file to every machine, then run prime join --proof bls "+
+		"on each: %s\n", self+1, path)
 	return nil
 }
 

@@ -109,12 +109,12 @@ func TestDealRefuses(t *testing.T) {
 	refused("need those of r1 to r4", append([]string{"deal", "--dir", m.dir("1")}, m.files[:3]...)...)
 	refused("need those of r1 to r6", append([]string{"deal", "--k", "1", "--dir", m.dir("1")}, m.files...)...)
 	refused("has no dealing_key", append([]string{"deal", "--dir", plain.dir("1")}, plain.files...)...)
-	refused("is in none of the public files", append([]string{"deal", "--dir", plain.dir("1")}, m.files...)...)
+	refused("is in none of the public key files", append([]string{"deal", "--dir", plain.dir("1")}, m.files...)...)
 	refused("--f, --k", append([]string{"deal", "--f", "90", "--dir", plain.dir("1")}, m.files...)...)
 	refused("the dealing of r4 is missing", join(dealt[:3]...)...)
 	refused("two dealings of r2", join(dealt[0], dealt[1], dealt[1])...)
 	refused("it is not a dealing", join(dealt[0], dealt[1], dealt[2], other)...)
-	refused("dealings are for --proof bls", append([]string{"join", "--dir", m.dir("1")}, append(m.files, dealt...)...)...)
+	refused("dealings require --proof bls", append([]string{"join", "--dir", m.dir("1")}, append(m.files, dealt...)...)...)
 	refused("has no dealing_key", append([]string{"join", "--proof", "bls", "--dir", plain.dir("1")}, append(plain.files, dealt...)...)...)
 	for _, id := range []string{"1", "2", "3", "4"} {
 		if _, err := os.Stat(filepath.Join(m.dir(id), config.ShareFile)); err == nil {

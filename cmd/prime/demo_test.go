@@ -120,7 +120,8 @@ func TestLoadUsage(t *testing.T) {
 		{"demo --kill r5@1s", "r4"}, {"demo --kill 3", "r3@"}, {"demo --kill r3@20s", "end"}, {"demo --kill r3@1s --kill r3@2s", "once"},
 		{"demo --kill r1@1s --kill r2@1s --kill r3@1s --kill r4@1s", "one replica"}, {"bench --auth none", "--auth"},
 		{"bench --dir /nowhere --replicas 4", "--dir"}, {"bench --dir /nowhere", "/nowhere"}, {"bench --rounds 0", "--rounds"},
-		{"bench --attack rubbish", "--attack"}, {"bench --attack r1,r2,r3,r4=mute", "--attack"}, {"bench --attack=mute --dir x", "leave out"},
+		{"bench --attack rubbish", "--attack"}, {"bench --attack r1,r2,r3,r4=mute", "--attack"},
+		{"bench --attack=mute --dir x", "omit"},
 	} {
 		if r := command(strings.Fields(c.args)...); r.code != exitUsage || !strings.Contains(r.err, c.says) {
 			t.Errorf("prime %s: exit %d\n%s", c.args, r.code, r.err)

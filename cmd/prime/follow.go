@@ -22,21 +22,24 @@ import (
 // followCmd is prime follow.
 type followCmd struct {
 	Cluster string               `required:"" placeholder:"FILE" help:"The cluster's cluster.toml."`
-	Key     string               `required:"" placeholder:"FILE" help:"The private key of one of its readers."`
-	App     string               `enum:"none,echo,digest,store,socket" default:"none" help:"As app.kind of the replicas."`
-	State   commandline.ByteSize `placeholder:"SIZE" help:"With --app store: as app.store_bytes of the replicas."`
-	Dir     string               `help:"For checkpoints, and for app.sock; by default the folder for temporary files."`
-	Once    bool                 `help:"End with everything that any client was told before, and print where that is."`
-	Timeout time.Duration        `help:"How long to wait for that; for ever if not given."`
-	JSON    bool                 `name:"json" help:"Print JSON: records as prime watch does."`
+	Key     string               `required:"" placeholder:"FILE" help:"Private key of an authorized reader."`
+	App     string               `enum:"none,echo,digest,store,socket" default:"none" help:"Application to run, as in the replicas' app.kind: none, echo, digest, store or socket."`
+	State   commandline.ByteSize `placeholder:"SIZE" help:"With --app store: the replicas' app.store_bytes."`
+	Dir     string               `placeholder:"DIR" help:"Directory for checkpoints and app.sock. Default: the system's temporary directory."`
+	Once    bool                 `help:"Exit after catching up with all acknowledged updates."`
+	Timeout time.Duration        `help:"Time limit for catching up. Default: none."`
+	JSON    bool                 `name:"json" help:"Print JSON, in the record format of prime watch."`
 }
 
 // Help is shown below the flags.
 func (*followCmd) Help() string {
-	return `Follows a cluster from outside, and believes only what f+1 replicas vouch for. Without --app it prints the
-stream as prime watch does, from the newest checkpoint on. With one it runs that application, which gets the state of
-the checkpoint first; one in a process of its own attaches to DIR/app.sock. It prints a line "ready" on standard error
-when it has caught up, follows changes of the cluster, and begins anew if the cluster does (docs/develop/reads.md).
+	return `Follows a cluster as a non-voting reader, and accepts only data that f+1 replicas attest to. Without --app,
+it prints the ordered stream like prime watch, starting at the newest checkpoint. With --app, it loads that
+checkpoint into the application, applies the stream, and prints its position on exit. An external application
+connects to DIR/app.sock.
+
+The command prints the line "ready" on standard error when it has caught up. It follows reconfigurations, and starts
+over if the cluster is reset. See docs/develop/reads.md.
 
 Example:
   prime init --dir demo --readers any
@@ -55,9 +58,9 @@ type followed struct {
 func (c *followCmd) Run(g *globals) error {
 	switch {
 	case c.App == "socket" && c.Dir == "":
-		return usageError(errors.New("--dir: give the folder in which the application finds app.sock"))
+		return usageError(errors.New("--dir: required with --app socket, as the directory for app.sock"))
 	case c.Timeout < 0:
-		return usageError(errors.New("--timeout: give a time above 0, such as 30s"))
+		return usageError(errors.New("--timeout: must be a positive duration, such as 30s"))
 	}
 	cfg, err := follow.Load(c.Cluster, c.Key)
 	if err != nil {
@@ -73,7 +76,7 @@ func (c *followCmd) Run(g *globals) error {
 		case !errors.Is(err, follow.ErrGivenUp):
 			return err
 		}
-		g.log.Warn("the follower begins anew: what it had is void", "why", err)
+		g.log.Warn("follower is starting over: the cluster discarded the state that it had", "why", err)
 		if err := pause(g.ctx, time.Second); err != nil {
 			return err
 		}
@@ -123,7 +126,7 @@ func (c *followCmd) catchUp(ctx context.Context, g *globals, f *follow.Follower)
 		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 	}
-	return commandline.CatchUp(ctx, f, g.log, "the follower catches up")
+	return commandline.CatchUp(ctx, f, g.log, "follower is catching up")
 }
 
 // application is what the follower runs. fail is told if its output has ended.

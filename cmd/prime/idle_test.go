@@ -15,7 +15,7 @@ func TestBenchIdle(t *testing.T) {
 	}
 	t.Setenv("TMPDIR", t.TempDir())
 	r := command("bench", "--idle", "--settle", "10ms", "--duration", "100ms", "--json")
-	if r.code != exitDone || !strings.Contains(r.err, "left alone") {
+	if r.code != exitDone || !strings.Contains(r.err, "idle for") {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	report := decode[bench.IdleReport](t, r.out)
@@ -27,7 +27,7 @@ func TestBenchIdle(t *testing.T) {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 	for _, flag := range []string{"--floor", "--dir=x", "--transfer=1MiB", "--rate=5", "--attack=mute"} {
-		if r := command("bench", "--idle", flag); r.code != exitUsage || !strings.Contains(r.err, "leave out") {
+		if r := command("bench", "--idle", flag); r.code != exitUsage || !strings.Contains(r.err, "omit") {
 			t.Errorf("--idle %s: exit %d\n%s", flag, r.code, r.err)
 		}
 	}

@@ -14,14 +14,14 @@ import (
 
 // clusterFlags is what a new cluster is made with, however it is made.
 type clusterFlags struct {
-	Auth    string `enum:"replica,client" default:"replica" help:"Who vouches for updates: the replica that introduces them, or each client by signature."`
-	Storage string `enum:"durable,ephemeral" default:"durable" help:"Whether replicas keep a log, so that they can be killed and started again."`
-	Reset   string `enum:"forbidden,operator,automatic" default:"forbidden" help:"Whether ephemeral replicas that have all stopped begin anew, without any state."`
-	Proof   string `enum:"list,bls" default:"list" help:"What challenges a new leader: a list of signatures, or one threshold signature (bls) for which every replica has a key share."`
-	Clients string `placeholder:"FILE|any|none" help:"Who may be a client: a file with one public key a line, any, or none but the replicas. By default any with the preset local, else none."`
-	Readers string `placeholder:"FILE|any|none" default:"none" help:"Who may read, and so see every update, likewise."`
+	Auth    string `enum:"replica,client" default:"replica" help:"Who authenticates updates: the replica that introduces them (replica), or each client with a signature (client)."`
+	Storage string `enum:"durable,ephemeral" default:"durable" help:"durable: replicas keep a write-ahead log and can restart. ephemeral: they do not."`
+	Reset   string `enum:"forbidden,operator,automatic" default:"forbidden" help:"Whether an ephemeral cluster that lost its state may be reset: forbidden, operator or automatic."`
+	Proof   string `enum:"list,bls" default:"list" help:"Proof format in view changes: a list of signatures (list), or one threshold signature (bls)."`
+	Clients string `placeholder:"FILE|any|none" help:"Allowed clients: a file with one public key per line, any, or none. Default: any with preset local, otherwise none."`
+	Readers string `placeholder:"FILE|any|none" default:"none" help:"Allowed readers, who see every update; same format as --clients. Default: none."`
 
-	NoReplicasSubmit bool `help:"Take no updates under the replicas' own keys: replicas_submit = false."`
+	NoReplicasSubmit bool `help:"Reject updates submitted under the replicas' own keys (replicas_submit = false)."`
 }
 
 // apply puts the flags into a cluster.
@@ -30,7 +30,7 @@ func (f clusterFlags) apply(c *config.Cluster, preset config.Preset) error {
 	c.NoReplicaUpdates = f.NoReplicasSubmit
 	if f.Reset != "forbidden" {
 		if c.Reset = config.ResetPolicy(f.Reset); f.Storage != string(config.StorageEphemeral) {
-			return usageError(errors.New("--reset: add --storage ephemeral: it is for replicas that remember nothing"))
+			return usageError(errors.New("--reset: requires --storage ephemeral"))
 		}
 	}
 	if f.Clients == "" && preset == config.PresetLocal {
@@ -48,7 +48,7 @@ func whoMay(role, flag string) (anyKey bool, keys [][32]byte, err error) {
 		return flag == "any", nil, nil
 	}
 	if keys, err = config.ReadClients(flag); err == nil && len(keys) == 0 {
-		err = usageError(fmt.Errorf("--%ss: %s lists no key: write the public key of each %[1]s into it, or say none",
+		err = usageError(fmt.Errorf("--%ss: %s lists no key; add the public key of each %[1]s to it, or specify none",
 			role, flag))
 	}
 	return false, keys, err
@@ -62,13 +62,13 @@ func whoMaySubmit(c config.Cluster) string {
 	case c.NoReplicaUpdates && len(c.Clients) > 0:
 		return fmt.Sprintf("clients that may submit: %d; the replicas may not", len(c.Clients))
 	case c.NoReplicaUpdates:
-		return "nobody may submit, not even the replicas: list clients' public keys in a file for --clients, or " +
-			"admit them later with prime change --add-client"
+		return "no client or replica may submit; list client public keys in a file for --clients, or add them later with " +
+			"prime change --add-client"
 	case len(c.Clients) > 0:
 		return fmt.Sprintf("clients that may submit, besides the replicas: %d", len(c.Clients))
 	}
-	return "nobody but the replicas may submit: list clients' public keys in a file for --clients, or admit them later " +
-		"with prime change --add-client"
+	return "only the replicas may submit; list client public keys in a file for --clients, or add them later with prime " +
+		"change --add-client"
 }
 
 // node is what a replica's own settings begin with.
@@ -80,23 +80,24 @@ func (f clusterFlags) node(preset config.Preset) config.Node {
 
 // initCmd is prime init.
 type initCmd struct {
-	Dir      string `required:"" help:"Folder to make; it must not exist."`
-	Name     string `default:"prime" help:"What to call the cluster."`
-	F        int    `default:"1" help:"How many replicas may be compromised."`
-	K        int    `default:"0" help:"How many more may be unavailable."`
-	BasePort int    `default:"7100" help:"Replica i listens on BASE+2(i-1) for replicas and on the next port for clients."`
-	Hosts    string `placeholder:"FILE" help:"A line \"id host\" or \"id host:port\" for each replica, as the original's address.config. This machine if not given."`
-	Preset   string `enum:"local,lan,wan," default:"" help:"Kind of network: local, lan or wan. By default local without --hosts, else lan."`
+	Dir      string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
+	Name     string `default:"prime" help:"Name of the cluster."`
+	F        int    `default:"1" help:"Number of Byzantine replicas to tolerate."`
+	K        int    `default:"0" help:"Number of additional unavailable replicas to tolerate."`
+	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for clients on the next port."`
+	Hosts    string `placeholder:"FILE" help:"File with a line \"id host\" or \"id host:port\" for each replica. Default: all on this machine."`
+	Preset   string `enum:"local,lan,wan," default:"" help:"Network type: local, lan or wan. Default: lan with --hosts, otherwise local."`
 	JSON     bool   `name:"json" help:"Print the result as JSON."`
 	clusterFlags
 }
 
 // Help is shown below the flags.
 func (*initCmd) Help() string {
-	return `Makes DIR/cluster.toml and one self-contained folder DIR/r1 … DIR/rn, each with a private key (and with --proof bls a key share). Hand each folder to its
-machine over a channel that keeps secrets; with prime keygen and prime join, no private key travels at all.
+	return `Creates DIR/cluster.toml and a self-contained directory for each replica, DIR/r1 to DIR/rn. Each contains a
+private key (and a key share with --proof bls), so copy it to its machine over a confidential channel. To avoid
+moving private keys at all, use prime keygen and prime join instead.
 
-DIR/operator.key signs changes of the running cluster (prime change). Keep it, but not on the replicas' machines.
+DIR/operator.key signs reconfigurations (prime change). Keep it, but not on the replicas' machines.
 
 Example:
   prime init --dir demo --f 1 --k 0
@@ -161,10 +162,10 @@ func create(g *globals, dir string, cluster config.Cluster, node config.Node, as
 	for _, note := range notes {
 		fmt.Fprintln(g.out, note)
 	}
-	fmt.Fprintf(g.out, "made %s: cluster %s, %d replicas (f=%d, k=%d), preset %s\n",
+	fmt.Fprintf(g.out, "created %s: cluster %s, %d replicas (f=%d, k=%d), preset %s\n",
 		dir, cluster.Name, len(cluster.Replicas), cluster.F, cluster.K, node.Preset)
 	fmt.Fprintln(g.out, whoMaySubmit(cluster))
-	fmt.Fprintf(g.out, "whoever has %s can change the cluster: keep it elsewhere than on the replicas' machines\n", key)
+	fmt.Fprintf(g.out, "%s authorizes changes to the cluster: do not store it on the replicas' machines\n", key)
 	fmt.Fprintln(g.out, "start each replica with:", runCommand(made.Replicas[0].Dir))
 	return nil
 }

@@ -14,7 +14,7 @@ func TestInitWithoutReplicasSubmit(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	out := must(t, "init", "--dir", dir, "--auth", "client", "--clients", "none", "--no-replicas-submit")
 	c, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
-	if err != nil || !c.NoReplicaUpdates || !strings.Contains(out, "nobody may submit, not even the replicas") {
+	if err != nil || !c.NoReplicaUpdates || !strings.Contains(out, "no client or replica may submit") {
 		t.Errorf("%v, %v\n%s", c.NoReplicaUpdates, err, out)
 	}
 }

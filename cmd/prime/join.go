@@ -14,18 +14,18 @@ import (
 
 // joinCmd is prime join.
 type joinCmd struct {
-	Dir     string `required:"" help:"The replica's folder, made by prime keygen."`
-	Cluster string `default:"prime" help:"What to call the cluster."`
-	F       int    `default:"1" help:"How many replicas may be compromised."`
-	K       int    `default:"0" help:"How many more may be unavailable."`
-	Preset  string `enum:"local,lan,wan" default:"lan" help:"Kind of network: local, lan or wan."`
+	Dir     string `required:"" placeholder:"DIR" help:"Replica directory created by prime keygen."`
+	Cluster string `default:"prime" help:"Name of the cluster."`
+	F       int    `default:"1" help:"Number of Byzantine replicas to tolerate."`
+	K       int    `default:"0" help:"Number of additional unavailable replicas to tolerate."`
+	Preset  string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
 	JSON    bool   `name:"json" help:"Print the result as JSON."`
-	Running string `placeholder:"FILE" help:"Join a running cluster, which prime change has added this replica to, by a copy of its new cluster.toml, or by the change itself before it is submitted. Give no public files."`
+	Running string `placeholder:"FILE" help:"Join a running cluster, given its new cluster.toml or the change file that adds this replica. Omit the public key files."`
 
-	Operator []string `sep:"none" placeholder:"KEY|FILE" help:"Let an operator sign changes of the running cluster, by public key, or those of a file with a key a line."`
-	Quorum   int      `default:"1" help:"How many of the operators have to sign."`
+	Operator []string `sep:"none" placeholder:"KEY|FILE" help:"Public key of an operator, or a file with one key per line. Operators sign reconfigurations."`
+	Quorum   int      `default:"1" help:"Number of operator signatures that a change requires."`
 
-	Files []string `arg:"" optional:"" name:"file" help:"Everybody's public files, this replica's own among them; with --proof bls everybody's dealings too."`
+	Files []string `arg:"" optional:"" name:"file" help:"Public key files of all replicas, including this one. With --proof bls, also all dealings."`
 	clusterFlags
 
 	change *reconfig.Change // that --running is; nil: it is a cluster.toml
@@ -33,11 +33,13 @@ type joinCmd struct {
 
 // Help is shown below the flags.
 func (*joinCmd) Help() string {
-	return `Writes DIR/cluster.toml and DIR/node.toml. Run it on every machine with the same files and flags (but for --dir and
---preset): then every cluster.toml is the same. With --proof bls, give the dealings that prime deal made on every machine too: it
-writes DIR/share.key, this replica's key share. Compare the digests that it prints before you start.
+	return `Writes DIR/cluster.toml and DIR/node.toml. Run it on every machine with the same files and flags (except
+--dir and --preset), so that every cluster.toml is identical. Compare the printed digests before you start the
+replicas. With --proof bls, also specify the dealings that prime deal created on every machine; the command then
+writes this replica's key share to DIR/share.key.
 
-Operators change the cluster later (prime operators keygen makes their keys), and clients submit to it.
+Use --operator to allow later reconfiguration (prime operators keygen creates operator keys), and --clients to allow
+clients to submit updates. Without --clients, no external client is allowed, whatever the preset.
 
 Example:
   prime join --dir /var/lib/prime/r2 --operator operators.txt --clients clients.txt public/*.public.toml`
@@ -71,8 +73,8 @@ func (c *joinCmd) Run(g *globals) error {
 		fmt.Fprintln(g.out, whoMaySubmit(joined.Cluster))
 	}
 	if operators == nil {
-		fmt.Fprintln(g.out, "nobody can change this cluster: make a key with prime operators keygen, and give its public "+
-			"half to prime operators at every replica; or join anew with --operator")
+		fmt.Fprintln(g.out, "this cluster has no operators and cannot be reconfigured; create a key with prime operators "+
+			"keygen and install its public key with prime operators at every replica, or join again with --operator")
 	}
 	fmt.Fprintf(g.out, "digest %s\ncompare it on every machine, then: %s\n", hex.EncodeToString(digest[:]),
 		runCommand(c.Dir))
@@ -82,7 +84,8 @@ func (c *joinCmd) Run(g *globals) error {
 // operators are those of the flags, or of the running cluster; nil if there are none.
 func (c *joinCmd) operators() (*reconfig.Operators, error) {
 	if c.Running != "" && len(c.Files)+len(c.Operator) > 0 {
-		return nil, usageError(errors.New("--running: the file says everything: leave out the public files and operators"))
+		return nil, usageError(errors.New(
+			"--running: the file already lists the replicas and operators; omit the public key files and --operator"))
 	}
 	var operators reconfig.Operators
 	var err error
@@ -92,7 +95,7 @@ func (c *joinCmd) operators() (*reconfig.Operators, error) {
 	case c.Running != "":
 		operators, err = reconfig.ReadOperators(filepath.Dir(c.Running))
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, usageError(fmt.Errorf("--running: bring the cluster's %s too, in the same folder",
+			return nil, usageError(fmt.Errorf("--running: the cluster's %s is missing; copy it to the same directory",
 				reconfig.OperatorsFile))
 		}
 	case len(c.Operator) > 0:
@@ -132,8 +135,8 @@ func (c *joinCmd) join() (config.Config, error) {
 		return config.JoinRunning(c.Dir, cluster, c.node(preset))
 	}
 	if len(c.Files) == 0 {
-		return config.Config{}, usageError(errors.New("give everybody's public files, this replica's own among them; " +
-			"or --running, to join a running cluster"))
+		return config.Config{}, usageError(errors.New(
+			"specify the public key files of all replicas, including this one, or --running to join a running cluster"))
 	}
 	cluster := config.Cluster{Name: c.Cluster, F: c.F, K: c.K, Limits: config.DefaultLimits()}
 	if c.Clients == "" {
@@ -144,8 +147,8 @@ func (c *joinCmd) join() (config.Config, error) {
 	}
 	public, dealt := dealings(c.Files)
 	if cluster.Proof != config.ProofBLS && len(dealt) > 0 {
-		return config.Config{}, usageError(fmt.Errorf("%s: dealings are for --proof bls: add that, on every machine, or "+
-			"leave them out", dealt[0]))
+		return config.Config{}, usageError(fmt.Errorf(
+			"%s: dealings require --proof bls; add that flag on every machine, or omit the dealings", dealt[0]))
 	}
 	return config.JoinWith(c.Dir, cluster, c.node(preset), public, finishing(dealt))
 }

@@ -20,7 +20,7 @@ func TestWhoMayUseANewCluster(t *testing.T) {
 		return command(append(append([]string{"join", "--dir", filepath.Join(dir, "r"+id)}, more...), public...)...)
 	}
 	r := join("1")
-	for _, says := range []string{"nobody but the replicas may submit", "nobody can change this cluster"} {
+	for _, says := range []string{"only the replicas may submit", "this cluster has no operators"} {
 		if r.code != exitDone || !strings.Contains(r.out, says) {
 			t.Errorf("exit %d, no %q in\n%s%s", r.code, says, r.out, r.err)
 		}
@@ -40,7 +40,8 @@ func TestWhoMayUseANewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	r = join("2", "--clients", keys, "--operator", keys)
-	if r.code != exitDone || !strings.Contains(r.out, "besides the replicas: 1\n") || strings.Contains(r.out, "nobody") {
+	if r.code != exitDone || !strings.Contains(r.out, "besides the replicas: 1\n") ||
+		strings.Contains(r.out, "only the replicas") || strings.Contains(r.out, "no operators") {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 }

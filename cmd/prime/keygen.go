@@ -13,23 +13,24 @@ import (
 
 // keygenCmd is prime keygen.
 type keygenCmd struct {
-	Dir      string `required:"" help:"The replica's folder to make; it must not exist."`
-	ID       int    `name:"id" required:"" help:"Which replica this is: 1 to n."`
-	Host     string `default:"127.0.0.1" help:"Address or name at which the other machines reach this one."`
-	BasePort int    `default:"7100" help:"Replica i listens on BASE+2(i-1) for replicas and on the next port for clients."`
-	Proof    string `enum:"list,bls" default:"list" help:"As for prime join; with bls the public file says how to encrypt to this replica."`
-	Device   string `placeholder:"DEVICE" help:"Keep the permanent key in a device that lets nobody read it: the path of a TPM 2.0, on most systems /dev/tpmrm0, or pkcs11:... for a token."`
+	Dir      string `required:"" placeholder:"DIR" help:"Replica directory to create. It must not exist."`
+	ID       int    `name:"id" required:"" help:"Replica ID, from 1 to n."`
+	Host     string `default:"127.0.0.1" help:"Host name or address at which the other machines reach this one."`
+	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for clients on the next port."`
+	Proof    string `enum:"list,bls" default:"list" help:"list or bls, as for prime join. With bls, the public key file includes an encryption key for dealings."`
+	Device   string `placeholder:"DEVICE" help:"Create the identity key in a TPM 2.0 (usually /dev/tpmrm0) or a token (pkcs11:... URI)."`
 	JSON     bool   `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*keygenCmd) Help() string {
-	return `Writes DIR/replica.key, which never leaves this machine, and DIR/rI.public.toml, which goes to all the others. When every
-machine has everybody's public file, run prime join on each; with --proof bls, prime deal and then prime join.
+	return `Writes the private key DIR/replica.key, which stays on this machine, and the public key file
+DIR/rI.public.toml, which you copy to all other machines. When every machine has all public key files, run prime
+join on each. With --proof bls, run prime deal first.
 
 Example, on the second of four machines:
   prime keygen --dir /var/lib/prime/r2 --id 2 --host 192.0.2.2
-The same, with the permanent key in the machine's TPM:
+The same, with the identity key in the machine's TPM:
   prime keygen --dir /var/lib/prime/r2 --id 2 --host 192.0.2.2 --device /dev/tpmrm0`
 }
 
@@ -48,7 +49,7 @@ func permanentIn(device string) (*config.Device, error) {
 // Run makes the key.
 func (c *keygenCmd) Run(g *globals) error {
 	if c.ID < 1 || c.ID > group.MaxReplicas {
-		return usageError(fmt.Errorf("--id %d: write a number from 1 to %d", c.ID, group.MaxReplicas))
+		return usageError(fmt.Errorf("--id %d: must be from 1 to %d", c.ID, group.MaxReplicas))
 	}
 	var dealing func(ed25519.PrivateKey) ([]byte, error)
 	next := "prime join"
@@ -73,8 +74,9 @@ func (c *keygenCmd) Run(g *globals) error {
 		}{view, public})
 	}
 	if device != nil {
-		fmt.Fprintf(g.out, "the permanent key of r%d is in %s\n", c.ID, c.Device)
+		fmt.Fprintf(g.out, "the identity key of r%d is in %s\n", c.ID, c.Device)
 	}
-	fmt.Fprintf(g.out, "made %s: private key of r%d\nhand this file to every machine, then run %s on each: %s\n", c.Dir, c.ID, next, public)
+	fmt.Fprintf(g.out, "created %s with the private key of r%d\ncopy this file to every machine, then run %s "+
+		"on each: %s\n", c.Dir, c.ID, next, public)
 	return nil
 }

@@ -219,7 +219,7 @@ func TestLabSoak(t *testing.T) {
 	if s == nil || !s.AllBack || s.Finished != len(s.Rounds) || len(s.Problems) > 0 || len(s.Rounds) == 0 || s.OutageMS == nil || s.BackMS == nil {
 		t.Fatalf("soak %+v", s)
 	}
-	if picture, err := os.ReadFile(plot); err != nil || !strings.Contains(string(picture), "until all are back") {
+	if picture, err := os.ReadFile(plot); err != nil || !strings.Contains(string(picture), "until all recovered") {
 		t.Errorf("the picture does not show the rounds, %v", err)
 	}
 }

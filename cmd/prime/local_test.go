@@ -143,7 +143,7 @@ func TestResultsDiffer(t *testing.T) {
 	if r.code != 0 || r.out != "1.2\n" || !strings.Contains(r.err, "DIFFERENT RESULTS at ordinal 7") {
 		t.Errorf("submit: %+v", r)
 	}
-	said := "2 clients say that replicas RETURNED DIFFERENT RESULTS at ordinal 7"
+	said := "2 clients report that replicas RETURNED DIFFERENT RESULTS at ordinal 7"
 	if out := must(t, "status", "--dir", dir); !strings.Contains(out, said) {
 		t.Errorf("status: %s", out)
 	}
@@ -291,7 +291,7 @@ func TestNoReplica(t *testing.T) {
 			t.Errorf("%v: exit %d: %s", args, r.code, r.err)
 		}
 		args[2] = filepath.Join(dir, "nowhere")
-		if r := command(args...); r.code != 2 || !strings.Contains(r.err, "there is no folder") {
+		if r := command(args...); r.code != 2 || !strings.Contains(r.err, "does not exist; specify a replica directory") {
 			t.Errorf("%v: exit %d: %s", args, r.code, r.err)
 		}
 	}

@@ -3,10 +3,12 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -23,46 +25,48 @@ import (
 // cli is the command line. A command is one field here and one file with a type that has Run(*globals) error, and Help() with
 // an example; the order is that of the help.
 type cli struct {
-	Help        commandline.HelpFlag `short:"h" help:"Show help; for one command with prime COMMAND --help."`
-	ShowVersion versionFlag          `name:"version" help:"Show the version, as prime version does."`
-	LogLevel    commandline.LogLevel `enum:"debug,info,warn,error" default:"info" help:"What to log on standard error: debug, info, warn or error."`
+	Help        commandline.HelpFlag `short:"h" help:"Show help. Use prime COMMAND --help for a command."`
+	ShowVersion versionFlag          `name:"version" help:"Show the version."`
+	LogLevel    commandline.LogLevel `enum:"debug,info,warn,error" default:"info" help:"Log level: debug, info, warn or error. Logs go to standard error."`
 
-	Init       initCmd       `cmd:"" help:"Make a runnable cluster folder in one step."`
-	Keygen     keygenCmd     `cmd:"" help:"Make one replica's key on its own machine."`
-	Deal       dealCmd       `cmd:"" help:"Deal key shares to everybody, for a cluster with threshold signatures."`
-	Join       joinCmd       `cmd:"" help:"Make a cluster of everybody's public files."`
-	Change     changeCmd     `cmd:"" help:"Change a running cluster."`
-	Operators  operatorsCmd  `cmd:"" help:"Make operators' keys, and say at a replica who may change its cluster."`
-	Config     configCmd     `cmd:"" help:"Check, show or import a configuration."`
-	Topology   topologyCmd   `cmd:"" help:"Make, check, show, import or sign the topology of an overlay network."`
-	Run        runCmd        `cmd:"" help:"Run one replica."`
-	Overlay    overlayCmd    `cmd:"" help:"Run one node of an overlay network between sites."`
-	Submit     submitCmd     `cmd:"" help:"Submit updates to a running replica and wait for their results."`
-	Verify     verifyCmd     `cmd:"" help:"Check a receipt of an update, without the cluster."`
-	Watch      watchCmd      `cmd:"" help:"Print the ordered stream of a running replica."`
-	Follow     followCmd     `cmd:"" help:"Follow a cluster from outside, and believe no single replica."`
-	Status     statusCmd     `cmd:"" help:"Show where a running replica is."`
-	Top        topCmd        `cmd:"" help:"Show how all replicas of a cluster are, live."`
-	Report     reportCmd     `cmd:"" help:"Pack what whoever helps you with a cluster needs to know, without keys and updates."`
-	Recover    recoverCmd    `cmd:"" help:"Let a replica that is not to be trusted come back with a new key."`
-	Backup     backupCmd     `cmd:"" help:"Write the state of a running cluster to a file, or check such a file."`
-	Restore    restoreCmd    `cmd:"" help:"Let a new cluster begin with a backup."`
-	Rejuvenate rejuvenateCmd `cmd:"" help:"Clean the replicas of a running cluster in turn, so that no attacker has time."`
+	Init      initCmd      `cmd:"" group:"Setup commands:" help:"Create the keys and configuration of a whole cluster."`
+	Keygen    keygenCmd    `cmd:"" group:"Setup commands:" help:"Generate one replica's key on its own machine."`
+	Deal      dealCmd      `cmd:"" group:"Setup commands:" help:"Generate one replica's contribution to the threshold signature keys."`
+	Join      joinCmd      `cmd:"" group:"Setup commands:" help:"Create the cluster configuration from all replicas' public key files."`
+	Operators operatorsCmd `cmd:"" group:"Setup commands:" help:"Generate operator keys, or install them on a replica."`
+	Config    configCmd    `cmd:"" group:"Setup commands:" help:"Validate, show or import a configuration."`
 
-	// These try clusters out.
-	Demo    demo.Command     `cmd:"" help:"Run a whole cluster on this machine for a moment, with load, and watch it."`
-	Lab     lab.Command      `cmd:"" help:"Attack a cluster on this machine, break its links, kill its leader, and watch what follows."`
-	Bench   bench.Command    `cmd:"" help:"Measure a cluster."`
-	Sim     simulate.Command `cmd:"" help:"Run the protocol in simulated worlds that try to break it."`
-	Model   planning.Command `cmd:"" help:"Say how often replicas have to be cleaned, and how to spread them over sites."`
-	Variant variant.Command  `cmd:"" help:"Build Prime with a code layout of its own, or compare the layouts of two programs."`
+	Run     runCmd     `cmd:"" group:"Operation commands:" help:"Run one replica."`
+	Status  statusCmd  `cmd:"" group:"Operation commands:" help:"Show the status of a replica or a cluster."`
+	Top     topCmd     `cmd:"" group:"Operation commands:" help:"Show the status of all replicas, refreshed continuously."`
+	Change  changeCmd  `cmd:"" group:"Operation commands:" help:"Reconfigure a running cluster."`
+	Report  reportCmd  `cmd:"" group:"Operation commands:" help:"Create a support bundle (no keys or payloads)."`
+	Version versionCmd `cmd:"" group:"Operation commands:" help:"Show the version, revision and wire version."`
 
-	Version versionCmd `cmd:"" help:"Show version, revision and wire version."`
+	Submit submitCmd `cmd:"" group:"Client commands:" help:"Submit updates and wait for their results."`
+	Verify verifyCmd `cmd:"" group:"Client commands:" help:"Verify an update's receipt offline."`
+	Watch  watchCmd  `cmd:"" group:"Client commands:" help:"Print the ordered stream of a running replica."`
+	Follow followCmd `cmd:"" group:"Client commands:" help:"Follow a cluster without trusting any single replica."`
+
+	Recover    recoverCmd    `cmd:"" group:"Recovery commands:" help:"Make a replica rotate its session key and fetch fresh state at its next start."`
+	Rejuvenate rejuvenateCmd `cmd:"" group:"Recovery commands:" help:"Rejuvenate replicas one at a time (proactive recovery)."`
+	Backup     backupCmd     `cmd:"" group:"Recovery commands:" help:"Back up a running cluster, or verify a backup."`
+	Restore    restoreCmd    `cmd:"" group:"Recovery commands:" help:"Initialize a new cluster from a backup."`
+
+	Topology topologyCmd `cmd:"" group:"Overlay network commands:" help:"Create, import, validate, show or sign an overlay network topology."`
+	Overlay  overlayCmd  `cmd:"" group:"Overlay network commands:" help:"Run one node of an overlay network between sites."`
+
+	Demo    demo.Command     `cmd:"" group:"Testing and analysis commands:" help:"Run a temporary cluster under load on this machine."`
+	Lab     lab.Command      `cmd:"" group:"Testing and analysis commands:" help:"Inject attacks, crashes and network faults into a local cluster."`
+	Bench   bench.Command    `cmd:"" group:"Testing and analysis commands:" help:"Measure throughput and latency."`
+	Sim     simulate.Command `cmd:"" group:"Testing and analysis commands:" help:"Run deterministic simulations with Byzantine faults."`
+	Model   planning.Command `cmd:"" group:"Testing and analysis commands:" help:"Calculate rejuvenation rates and the placement of replicas at sites."`
+	Variant variant.Command  `cmd:"" group:"Testing and analysis commands:" help:"Build Prime with a randomized code layout, or compare two binaries."`
 
 	Manpages   manpagesCmd     `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`
 	StallWatch load.StallWatch `cmd:"" hidden:"" help:"Watch for stalls of the whole machine, for demo and bench."`
-	FloorNode  bench.FloorNode `cmd:"" hidden:"" help:"One process of the floor, for bench."`
-	BulkNode   bench.BulkNode  `cmd:"" hidden:"" help:"One process of a state transfer, for bench."`
+	FloorNode  bench.FloorNode `cmd:"" hidden:"" help:"Run one process of the baseline, for bench."`
+	BulkNode   bench.BulkNode  `cmd:"" hidden:"" help:"Run one process of a state transfer, for bench."`
 }
 
 // Exit codes, of every command.
@@ -96,9 +100,18 @@ func run(args []string, in io.Reader, out, err io.Writer) int {
 
 // runContext is run with an end from outside.
 func runContext(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
+	if len(args) > 0 && strings.HasPrefix(args[0], "-i") {
+		fmt.Fprint(errOut, hintForC)
+		return exitUsage
+	}
 	on := commandline.New(ctx, in, out, errOut)
 	return on.Run(new(cli), args, globalsOf(on))
 }
+
+// hintForC is the response to "prime -i ID", which starts a replica in the C implementation of Prime.
+const hintForC = `prime: unknown flag -i: it belongs to the C implementation; start a replica with prime run --dir DIR
+prime: see docs/operate/from-c.md for the equivalents of the C implementation's programs and settings
+`
 
 func globalsOf(on *commandline.Invocation) *globals {
 	return &globals{ctx: on.Context, in: on.In, out: on.Out, err: on.Err, log: on.Log}

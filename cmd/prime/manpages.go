@@ -14,16 +14,16 @@ import (
 
 // manpagesCmd is prime manpages, which makes what packages have beside the program.
 type manpagesCmd struct {
-	Out  string `required:"" help:"Folder to make."`
+	Out  string `required:"" help:"Directory to create."`
 	Date int64  `help:"Date of the pages, in seconds since 1970."`
 }
 
 // Run writes the pages to OUT/man1, and a script for each shell to OUT/completion.
 func (c *manpagesCmd) Run(k *kong.Kong) error {
 	pages := manual.Pages(k.Model.Node, manual.About{Version: build.Version, Date: time.Unix(c.Date, 0),
-		Exit: []string{"Done.", "Failed.", "The command line or the configuration is wrong.",
-			"Of prime submit --number: the update may still be executed."},
-		More: "The manual is in /usr/share/doc/prime, where Prime was installed from a package."})
+		Exit: []string{"Done.", "Failed.", "Invalid command line or configuration.",
+			"prime submit --number only: the outcome is unknown, and the update may still be executed."},
+		More: "If Prime was installed from a package, the manual is in /usr/share/doc/prime."})
 	return errors.Join(writeAll(filepath.Join(c.Out, "man1"), pages),
 		writeAll(filepath.Join(c.Out, "completion"), manual.Completion(k.Model.Node)))
 }

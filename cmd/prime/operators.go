@@ -14,22 +14,22 @@ import (
 
 // operatorsCmd is prime operators.
 type operatorsCmd struct {
-	Install operatorsInstallCmd `cmd:"" default:"withargs" help:"Say at a replica that has no operators who may change its cluster. The word install can be left out."`
-	Keygen  operatorsKeygenCmd  `cmd:"" help:"Make an operator's key."`
+	Install operatorsInstallCmd `cmd:"" default:"withargs" help:"Install operator public keys on a replica that has none. The word install is optional."`
+	Keygen  operatorsKeygenCmd  `cmd:"" help:"Generate an operator key."`
 }
 
 // operatorsInstallCmd is prime operators install.
 type operatorsInstallCmd struct {
-	Dir    string   `required:"" help:"The replica's folder."`
-	Quorum int      `default:"1" help:"How many operators have to sign a change."`
+	Dir    string   `required:"" placeholder:"DIR" help:"Replica directory."`
+	Quorum int      `default:"1" help:"Number of operator signatures that a change requires."`
 	JSON   bool     `name:"json" help:"Print the result as JSON."`
-	Keys   []string `arg:"" name:"key|file" help:"The operators' public keys, or files with a key a line."`
+	Keys   []string `arg:"" name:"key|file" help:"Operator public keys, or files with one key per line."`
 }
 
 // Help is shown below the flags.
 func (*operatorsInstallCmd) Help() string {
-	return `For clusters without operators, as release 1 made them. Do it at every replica, with the same keys.
-Operators that are installed change by prime change alone.
+	return `Use this for a cluster that was created without operators. Run it at every replica with the same keys. Once
+operators are installed, only prime change can replace them.
 
 Example:
   prime operators keygen anna.key
@@ -59,7 +59,8 @@ func (c *operatorsInstallCmd) Run(g *globals) error {
 	for _, key := range operators.Keys {
 		words = append(words, hex.EncodeToString(key))
 	}
-	fmt.Fprintf(g.out, "r%d has its operators, and takes them at its next start\ndo the same at every other replica: %s\n",
+	fmt.Fprintf(g.out, "installed the operator keys of r%d; they take effect at its next start\n"+
+		"repeat this at every other replica: %s\n",
 		loaded.Node.ID, shell.Command(words...))
 	return nil
 }
@@ -80,13 +81,14 @@ func readOperators(flag string, quorum int, words []string) (o reconfig.Operator
 // operatorsKeygenCmd is prime operators keygen.
 type operatorsKeygenCmd struct {
 	JSON bool   `name:"json" help:"Print the result as JSON."`
-	File string `arg:"" help:"The file to make. It must not exist."`
+	File string `arg:"" help:"File to create. It must not exist."`
 }
 
 // Help is shown below the flags.
 func (*operatorsKeygenCmd) Help() string {
-	return `Prints the public key, which the replicas have to know: see prime operators, prime join and
-prime change. Whoever has the file can sign changes of the cluster, so keep it away from the replicas' machines.
+	return `Writes the private key to the file and prints the public key. Give the public key to the replicas with
+prime join, prime operators or prime change. The private key authorizes changes to the cluster, so do not store it
+on the replicas' machines.
 
 Example:
   prime operators keygen anna.key`

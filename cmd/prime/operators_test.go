@@ -25,7 +25,7 @@ func TestFirstOperators(t *testing.T) {
 	}
 	r1, r2 := filepath.Join(dir, "r1"), filepath.Join(dir, "r2")
 	r := command("operators", "--dir", r1, anna)
-	if r.code != exitUsage || !strings.Contains(r.err, "there are other operators") {
+	if r.code != exitUsage || !strings.Contains(r.err, "other operators are already installed") {
 		t.Errorf("%+v", r)
 	}
 	for _, folder := range []string{r1, r2} {
@@ -61,7 +61,7 @@ func TestInitMakesAnOperator(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "c")
 	file := filepath.Join(dir, "operator.key")
-	if out := must(t, "init", "--dir", dir); !strings.Contains(out, "whoever has "+file+" can change the cluster") {
+	if out := must(t, "init", "--dir", dir); !strings.Contains(out, file+" authorizes changes to the cluster") {
 		t.Error(out)
 	}
 	key, err := config.ReadKey(file)
@@ -85,9 +85,9 @@ func TestJoinWithOperators(t *testing.T) {
 	anna := strings.TrimSpace(must(t, "operators", "keygen", filepath.Join(root, "anna.key")))
 	public := filepath.Join(dir, "r1.public.toml")
 	for says, args := range map[string][]string{
-		"give everybody's public files": {"--operator", anna},
-		"quorum: 2 of 1 operators":      {"--operator", anna, "--quorum", "2", public},
-		"leave out the public files":    {"--running", filepath.Join(root, "cluster.toml"), public},
+		"specify the public key files of all": {"--operator", anna},
+		"quorum: 2 of 1 operators":            {"--operator", anna, "--quorum", "2", public},
+		"omit the public key files":           {"--running", filepath.Join(root, "cluster.toml"), public},
 	} {
 		r := command(append([]string{"join", "--dir", dir}, args...)...)
 		if r.code != exitUsage || !strings.Contains(r.err, says) {

@@ -23,23 +23,23 @@ import (
 // overlayCmd is prime overlay.
 type overlayCmd struct {
 	commandline.Profiling
-	Dir    string `required:"" help:"The node's folder, for example net/n1, with the cluster.toml of the replicas in it."`
-	Status bool   `help:"Do not run the node: ask the one that runs in this folder how it is."`
-	JSON   bool   `name:"json" help:"With --status: as JSON."`
-	Listen string `placeholder:"HOST:PORT" help:"Where to listen for neighbours, if not at the address in the topology."`
-	Attach string `placeholder:"HOST:PORT" help:"Where to listen for replicas, if not 100 ports above that address."`
-	Paths  int    `default:"2" help:"Ways without a common node on which every message goes: one more than nodes may be bad. 0: all ways there are."`
-	WAN    string `name:"wan" placeholder:"topology|PROFILE|FILE" help:"For tests: emulate the links to other nodes, with the latencies and rates of the topology, or as prime run does with those of replicas."`
-	Puppet bool   `hidden:"" help:"Obey prime lab on standard input, and note things on standard output."`
+	Dir    string `required:"" placeholder:"DIR" help:"Node directory, for example net/n1. It must contain the replicas' cluster.toml."`
+	Status bool   `help:"Show the status of the node that is running in --dir."`
+	JSON   bool   `name:"json" help:"With --status: print JSON."`
+	Listen string `placeholder:"HOST:PORT" help:"Address to listen on for other nodes. Default: the address in the topology."`
+	Attach string `placeholder:"HOST:PORT" help:"Address to listen on for replicas. Default: the node's port + 100."`
+	Paths  int    `default:"2" help:"Number of node-disjoint paths per message: one more than the faulty nodes to tolerate. 0: all paths."`
+	WAN    string `name:"wan" placeholder:"topology|PROFILE|FILE" help:"For tests: emulate links with the topology's latencies and rates, or with a profile as in prime run."`
+	Puppet bool   `hidden:"" help:"Accept fault-injection commands from prime lab on standard input, and report events on standard output."`
 
 	faults *inject.Node
 }
 
 // Help is shown below the flags.
 func (*overlayCmd) Help() string {
-	return `Runs a node of an overlay network (docs/operate/overlay.md) until SIGINT or SIGTERM. It prints a line "ready"
-on standard error once it serves replicas. Those of its site use it if their node.toml has overlay = "topology.toml" in
-[network].
+	return `Runs an overlay node (docs/operate/overlay.md) until SIGINT or SIGTERM. It prints the line "ready" on
+standard error when it accepts replicas. A replica at the node's site uses the overlay if the [network] section of
+its node.toml has overlay = "topology.toml".
 
 Example:
   prime topology make --dir net --cluster demo --sites 2
@@ -53,7 +53,7 @@ func (c *overlayCmd) Run(g *globals, on *commandline.Invocation) error {
 		return c.ask(g)
 	}
 	if c.Paths < 0 || c.Paths > daemon.MaxPaths {
-		return usageError(fmt.Errorf("--paths is %d: it must be 0..%d", c.Paths, daemon.MaxPaths))
+		return usageError(fmt.Errorf("--paths %d: must be from 0 to %d", c.Paths, daemon.MaxPaths))
 	}
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
 		return c.serve(globalsOf(on))
@@ -157,13 +157,14 @@ func (c *overlayCmd) ask(g *globals) error {
 			fmt.Fprintf(g.out, "       %s\n", p.Why)
 		}
 	}
-	fmt.Fprintf(g.out, "\nreplicas here: %s; that can be reached: %s\n", list(s.Here), list(s.Present))
+	fmt.Fprintf(g.out, "\nattached replicas: %s; reachable replicas: %s\n", list(s.Here), list(s.Present))
 	x := s.Counts
-	fmt.Fprintf(g.out, "passed over: %d copies, %d late, %d of unknown nodes, %d forged, %d of neighbours that forged\n",
+	fmt.Fprintf(g.out, "discarded: %d duplicates, %d late, %d from unknown nodes, %d forged, %d from neighbours that "+
+		"sent forgeries\n",
 		x.Copies, x.Late, x.Foreign, x.Forged, x.Ignored)
 	for _, x := range s.Sources {
 		if x.Dropped+x.Expired > 0 {
-			fmt.Fprintf(g.out, "%s by n%d sends more than its share of a link: %d dropped, %d too late, %d sent\n",
+			fmt.Fprintf(g.out, "%s via n%d exceeds its share of a link: %d dropped, %d expired, %d sent\n",
 				x.Replica, x.Node, x.Dropped, x.Expired, x.Sent)
 		}
 	}

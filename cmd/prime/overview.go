@@ -192,7 +192,7 @@ func look(ctx context.Context, dir string, limit time.Duration) (*overview, erro
 // ask asks a replica in its folder, and where it is not there, or cannot be asked, at its address for clients.
 func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	s := standing{Replica: p.member.ID, Dir: p.dir, State: stateAway, Troubles: []prime.Trouble{}}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it does not answer within %s", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no response within %s", limit))
 	defer cancel()
 	var here error
 	if p.dir != "" {
@@ -212,7 +212,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	var other *clientwire.OtherKeyError
 	switch {
 	case errors.As(there, &other): // what is in the folder here must not run beside it
-		s.Why = "a replica with a newer key runs at its address: bring the cluster.toml of a running replica here"
+		s.Why = "a replica with a newer key is running at its address; copy cluster.toml from a running replica"
 	case errors.Is(here, control.ErrNotRunning):
 		s.State, s.Why = stateStopped, lastWords(p.dir)
 		if p.fault != nil { // it would not start
@@ -239,7 +239,7 @@ func (s *standing) askFolder(ctx context.Context) error {
 	}
 	var said prime.Status
 	if err := json.Unmarshal(text, &said); err != nil {
-		return fmt.Errorf("the replica's answer cannot be read: %w", err)
+		return fmt.Errorf("cannot parse the replica's response: %w", err)
 	}
 	s.Answers, s.Status = true, text
 	s.State, s.Version, s.Epoch, s.View = said.State, said.Version, said.Epoch, said.View
@@ -264,7 +264,7 @@ func wrongs(s *prime.Status) (notes []string) {
 		notes = append(notes, "EXCLUDED by the others: "+s.Excluded)
 	}
 	if len(s.Blacklist) > 0 {
-		notes = append(notes, "has proof that these lied: "+strings.Join(names(s.Blacklist), " "))
+		notes = append(notes, "has proof that these replicas are faulty: "+strings.Join(names(s.Blacklist), " "))
 	}
 	if s.Application.MissedFrom > 0 {
 		notes = append(notes, fmt.Sprintf("its application MISSED everything from ordinal %d on", s.Application.MissedFrom))

@@ -21,7 +21,7 @@ func (o *overview) lines() []string {
 // table is the heading and the table.
 func (o *overview) table() []string {
 	var text bytes.Buffer
-	fmt.Fprintf(&text, "cluster %s, epoch %d: %d of %d replicas answer, %d are needed\n\n",
+	fmt.Fprintf(&text, "cluster %s, epoch %d: %d of %d replicas respond, %d are needed\n\n",
 		printable(o.Cluster), o.Epoch, o.Answering, o.members, o.Quorum)
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, strings.Join(columns, "\t"))
@@ -93,7 +93,7 @@ func (o *overview) notes() (lines []string) {
 			add("start it with %s", runCommand(s.Dir))
 		}
 		if s.Replica == 0 {
-			add("it is no member of the cluster any more")
+			add("it was removed from the cluster")
 		}
 		for _, t := range s.Troubles {
 			add("%s %s, since %s", troubleLabel(t), t.Text, t.Since.Local().Format(time.DateTime))

@@ -38,7 +38,7 @@ func TestOverviewOfOldFolders(t *testing.T) {
 	}
 	openReplica(t, filepath.Join(runs, "r1"))
 	r := command("status", "--dir", old)
-	if !strings.Contains(r.out, "r1: a replica with a newer key runs at its address: bring the cluster.toml") ||
+	if !strings.Contains(r.out, "r1: a replica with a newer key is running at its address; copy cluster.toml") ||
 		strings.Contains(r.out, "r1: start it") || !strings.Contains(r.out, "r2: start it with") {
 		t.Error(r.out)
 	}
@@ -64,7 +64,7 @@ func TestOverview(t *testing.T) {
 	if r.code != exitFailed || r.err != "" {
 		t.Errorf("exit %d, and it says %q: some replicas do not answer", r.code, r.err)
 	}
-	for _, want := range []string{`^cluster plant, epoch 1: 1 of 4 replicas answer, 3 are needed\n`,
+	for _, want := range []string{`^cluster plant, epoch 1: 1 of 4 replicas respond, 3 are needed\n`,
 		`\nr1 +[a-z]+ +\d+\.\d+\S* +1 +1 +r1 +0 +0 +[12] of 4 +0\n`, `\nr2 +stopped\n`, `\nr3 +stopped\n`, `\nr4 +away\n`,
 		`\nr2: It was stopped at `, `\nr2: start it with prime run --dir \S+r2\n`,
 		`\nr3: \S+node.toml.*id`, `\nr4: .*refused`,

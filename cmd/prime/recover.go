@@ -11,27 +11,30 @@ import (
 
 // recoverCmd is prime recover.
 type recoverCmd struct {
-	Dir string `required:"" help:"The folder of the replica, which must not run."`
-	Why string `default:"an operator wants it" help:"What to tell people who look at its status."`
+	Dir string `required:"" placeholder:"DIR" help:"Replica directory. The replica must be stopped."`
+	Why string `default:"an operator wants it" help:"Reason to show in the replica's status."`
 
-	Device string `placeholder:"DEVICE" help:"Move its permanent key to a device, too, as for prime keygen."`
+	Device string `placeholder:"DEVICE" help:"Also move the identity key to this device, as in prime keygen."`
 
 	JSON bool `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*recoverCmd) Help() string {
-	return `For a replica whose memory or session key you do not trust: it was compromised and has been cleaned, it is
-proven faulty, or it says that it needs this. Its next start gets it a new key and the state of the others,
-while they go on. What it had is not used any more. A replica that has lost its log does the same by itself.
+	return `Use this when you do not trust a replica's state or session key: the replica was compromised and has been
+reinstalled, it was proven faulty, or its status asks for recovery. At its next start, the replica discards its
+state, rotates its session key and fetches the state from the other replicas, which keep running. A replica that has
+lost its write-ahead log does this automatically.
 
 Example:
   prime recover --dir /var/lib/prime/r2 --why "cleaned after an intrusion"
   prime run --dir /var/lib/prime/r2
 
-With --device, the permanent key moves to a TPM 2.0 or a token at the same time. replica.key then says which
-device has it: keep a copy of the new one. Whoever has read the old one can do nothing with it any more.
-  prime recover --dir /var/lib/prime/r2 --device /dev/tpmrm0 --why "its key moves to the TPM"`
+With --device, the replica also gets a new identity key in a TPM 2.0 or a token, and the old identity key becomes
+useless. replica.key then refers to the device; keep a copy of the new file.
+
+Example with a TPM:
+  prime recover --dir /var/lib/prime/r2 --device /dev/tpmrm0 --why "moving the key to the TPM"`
 }
 
 // Run notes it in the folder.
@@ -58,11 +61,13 @@ func (c *recoverCmd) Run(g *globals) error {
 			Why     string `json:"why"`
 		}{cfg.Node.ID, c.Why})
 	}
-	fmt.Fprintf(g.out, "r%d gets a new key and the others' state at its next start: %s\n", cfg.Node.ID,
+	fmt.Fprintf(g.out, "r%d will rotate its session key and fetch the state from the other replicas at its "+
+		"next start: %s\n", cfg.Node.ID,
 		runCommand(c.Dir))
 	if cfg.Cluster.Proof == config.ProofBLS {
-		fmt.Fprintf(g.out, "its key share stays the same, so whoever has read it can still use it: where replicas are "+
-			"cleaned, change the cluster to lists with %s\n", shell.Command("prime", "change", "proof=list"))
+		fmt.Fprintf(g.out, "its key share does not change, so an attacker who has read it can still use it; "+
+			"if you rejuvenate replicas, switch the cluster to signature lists with %s\n",
+			shell.Command("prime", "change", "proof=list"))
 	}
 	return nil
 }

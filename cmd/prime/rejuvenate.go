@@ -18,21 +18,21 @@ import (
 
 // rejuvenateCmd is prime rejuvenate.
 type rejuvenateCmd struct {
-	Dir     string        `required:"" help:"The cluster's folder, or a copy of its cluster.toml."`
-	Command string        `placeholder:"TEXT" help:"What cleans a replica and starts it again, for sh. It finds PRIME_REPLICA (r3), PRIME_HOST and, if --dir has its folder, PRIME_DIR."`
-	Every   time.Duration `placeholder:"TIME" help:"Clean one replica in this time, for ever: 24h is one a day."`
-	Once    bool          `help:"Clean each replica once, and end."`
-	Timeout time.Duration `default:"15m" help:"How long the command may take, and then the replica to come back."`
-	DryRun  bool          `help:"Say how the replicas are and whose turn it is, and do nothing. Exit code 1: none can be taken away now."`
-	JSON    bool          `name:"json" help:"Print a JSON object for each thing that happens, or one with --dry-run."`
+	Dir     string        `required:"" placeholder:"DIR" help:"Cluster directory, or a copy of cluster.toml."`
+	Command string        `placeholder:"TEXT" help:"Shell command that rejuvenates one replica. It receives PRIME_REPLICA (such as r3), PRIME_HOST and, if the replica's directory is in --dir, PRIME_DIR."`
+	Every   time.Duration `placeholder:"TIME" help:"Rejuvenate one replica per interval, indefinitely: 24h is one replica a day."`
+	Once    bool          `help:"Rejuvenate each replica once, then exit."`
+	Timeout time.Duration `default:"15m" help:"Time limit for the command, and again for the replica to rejoin."`
+	DryRun  bool          `help:"Only show the replicas' health and which is next. Exits with 1 if none can be taken down now."`
+	JSON    bool          `name:"json" help:"Print one JSON object per event, or a single object with --dry-run."`
 }
 
 // Help is shown below the flags.
 func (*rejuvenateCmd) Help() string {
-	return `Takes one replica after the other through your command, which stops it, makes its machine what it was when it
-was new, runs prime recover in its folder, and starts it. The next one follows when the last is back with a new
-key and all others are well; if that does not come to be, the schedule stops and says why. Started again, it goes
-on where it was. It opens no port: nobody can reach it.
+	return `Runs your command for one replica at a time. The command must stop the replica, restore its machine to a
+clean state, run prime recover on its directory, and start it. The next replica follows once the previous one has
+rejoined with a new session key and all others are healthy. If that does not happen, the schedule stops and reports
+the reason. After a restart, it resumes where it stopped. It does not listen on any port.
 
 Examples:
   prime rejuvenate --dir demo --dry-run
@@ -52,8 +52,8 @@ func (c *rejuvenateCmd) Run(g *globals) error {
 		return c.look(g, w)
 	}
 	if _, err := os.Stat(filepath.Join(w.dir, config.NodeFile)); err == nil {
-		return usageError(fmt.Errorf("--dir: %s is a replica's folder, and will be cleaned, too: give the "+
-			"cluster's folder, or a copy of %s elsewhere", w.dir, config.ClusterFile))
+		return usageError(fmt.Errorf("--dir: %s is a replica directory and would itself be rejuvenated; "+
+			"specify the cluster directory, or a copy of %s elsewhere", w.dir, config.ClusterFile))
 	}
 	memory, err := rejuvenate.Open(w.dir, w.known)
 	if err != nil {
@@ -73,7 +73,7 @@ func (c *rejuvenateCmd) Run(g *globals) error {
 	case !errors.Is(err, context.Canceled):
 		return err
 	case c.Once:
-		return errors.New("stopped before each replica was cleaned: the same command goes on")
+		return errors.New("interrupted before all replicas were rejuvenated; repeat the command to resume")
 	}
 	return nil
 }
@@ -82,13 +82,14 @@ func (c *rejuvenateCmd) Run(g *globals) error {
 func (c *rejuvenateCmd) check() error {
 	switch {
 	case c.Every < 0 || c.Timeout <= 0:
-		return errors.New("--every, --timeout: give a time above 0, such as 24h")
+		return errors.New("--every, --timeout: must be a positive duration, such as 24h")
 	case c.DryRun:
 		return nil
 	case c.Command == "":
-		return errors.New("--command is missing: what cleans a replica and starts it again")
+		return errors.New("--command is missing; specify the command that rejuvenates and restarts a replica")
 	case c.Every == 0 && !c.Once:
-		return errors.New("say --every TIME to clean one replica in that time for ever, or --once for each once")
+		return errors.New(
+			"specify --every TIME to rejuvenate one replica per interval, or --once to rejuvenate each replica once")
 	}
 	return nil
 }
@@ -155,7 +156,7 @@ func (c *rejuvenateCmd) look(g *globals, w *fleet) error {
 		err = v.print(g)
 	}
 	if err == nil && !v.Safe {
-		return fmt.Errorf("no replica can be taken away now: %s", v.Why)
+		return fmt.Errorf("no replica can be taken down now: %s", v.Why)
 	}
 	return err
 }
@@ -163,14 +164,14 @@ func (c *rejuvenateCmd) look(g *globals, w *fleet) error {
 // print shows it to people.
 func (v turnView) print(g *globals) error {
 	t := tabwriter.NewWriter(g.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "replica\tcleaned\tnow")
+	fmt.Fprintln(t, "replica\trejuvenated\thealth")
 	for _, r := range v.Replicas {
-		cleaned, now := "never", "well"
+		cleaned, now := "never", "healthy"
 		if !r.Cleaned.IsZero() {
 			cleaned = r.Cleaned.Local().Format(time.DateTime)
 		}
 		if r.Leads {
-			now = "well, leads"
+			now = "healthy, leader"
 		}
 		fmt.Fprintf(t, "r%d\t%s\t%s\n", r.ID, cleaned, cmp.Or(r.Problem, now))
 	}

@@ -82,12 +82,12 @@ func (w *fleet) look(ctx context.Context) (rejuvenate.Cluster, error) {
 		return rejuvenate.Cluster{}, unanswered(running, err)
 	}
 	if running.Rules <= config.ReleaseRules {
-		return rejuvenate.Cluster{}, usageError(fmt.Errorf("replicas can get new keys from rules 2 on, and this "+
-			"cluster has those of release 1: prime change rules=%d", config.NewestRules))
+		return rejuvenate.Cluster{}, usageError(fmt.Errorf("session key rotation requires protocol version 2 or later, but "+
+			"this cluster has rules = 1; run prime change rules=%d", config.NewestRules))
 	}
 	if len(running.Replicas) == 1 {
-		return rejuvenate.Cluster{}, usageError(errors.New("the only replica of a cluster cannot be cleaned: nobody " +
-			"else has its state"))
+		return rejuvenate.Cluster{}, usageError(errors.New(
+			"cannot rejuvenate the only replica of a cluster: no other replica has its state"))
 	}
 	if running.Epoch > w.known.Epoch {
 		w.known, w.operators = running.Cluster, running.operators
@@ -107,7 +107,7 @@ func (w *fleet) keep() {
 		err = w.memory.Write(reconfig.OperatorsFile, w.operators.Encode())
 	}
 	if err != nil {
-		w.g.log.Warn("the schedule cannot keep the running configuration", "error", err)
+		w.g.log.Warn("cannot save the current configuration for the schedule", "error", err)
 	}
 }
 
@@ -126,7 +126,7 @@ func unanswered(c *runningCluster, err error) error {
 	if len(c.members)-len(silent) > c.F {
 		return err
 	}
-	return fmt.Errorf("too few replicas say what runs: %s", strings.Join(silent, "; "))
+	return fmt.Errorf("too few replicas reported the current configuration: %s", strings.Join(silent, "; "))
 }
 
 // lasting reports whether an error stays until somebody corrects the configuration.

@@ -23,18 +23,18 @@ import (
 
 // reportCmd is prime report.
 type reportCmd struct {
-	Dir     string `required:"" help:"The folder of a replica, for example demo/r1, or of a cluster: demo."`
-	Out     string `placeholder:"FILE" help:"The archive to make. By default prime-report-NAME-TIME.tar.gz in this folder."`
-	Log     string `placeholder:"FILE" help:"The replica's log, if the system's journal does not have it."`
-	Clients bool   `help:"Leave the addresses of clients in the log."`
-	JSON    bool   `name:"json" help:"Print what was packed as a JSON object."`
+	Dir     string `required:"" placeholder:"DIR" help:"Replica directory (such as demo/r1) or cluster directory (demo)."`
+	Out     string `placeholder:"FILE" help:"Archive to create. Default: prime-report-NAME-TIME.tar.gz in the current directory."`
+	Log     string `placeholder:"FILE" help:"The replica's log file, if its log is not in the systemd journal."`
+	Clients bool   `help:"Keep client addresses in the log."`
+	JSON    bool   `name:"json" help:"Print the archive's contents as JSON."`
 }
 
 // Help is shown below the flags.
 func (*reportCmd) Help() string {
-	return `Packs what whoever helps you needs to know into one archive: how all replicas are, settings, changes,
-metrics, the end of the log, the last errors, and what the machine is like. It works whether the replicas run or not.
-Keys and updates are never packed. Look at the archive before you send it to anybody.
+	return `Collects diagnostic information in one archive: the status of all replicas, settings, reconfiguration
+history, metrics, the end of the log, recent errors and details of the machine. It works whether or not the replicas
+are running. Private keys and update payloads are never included. Review the archive before you share it.
 
 Example:
   prime report --dir demo/r1
@@ -55,7 +55,7 @@ func (c *reportCmd) Run(g *globals) error {
 		_, err = os.Stat(dir)
 	}
 	if err != nil {
-		return usageError(fmt.Errorf("--dir: %w: give a replica's folder, such as demo/r1, or a cluster's", err))
+		return usageError(fmt.Errorf("--dir: %w; specify a replica directory, such as demo/r1, or a cluster directory", err))
 	}
 	options, err := c.options(g)
 	if err != nil {
@@ -67,7 +67,7 @@ func (c *reportCmd) Run(g *globals) error {
 	}
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return usageError(fmt.Errorf("--out: %s exists: give another name", name))
+		return usageError(fmt.Errorf("--out: %s exists; choose another name", name))
 	}
 	if err != nil {
 		return err
@@ -87,10 +87,10 @@ func (c *reportCmd) options(g *globals) (*bundle.Options, error) {
 	o := &bundle.Options{Version: build.Known().Version, Dirs: []string{c.Dir}, Clients: c.Clients}
 	folders := memberFolders(c.Dir)
 	if len(folders) == 0 && !isCluster(c.Dir) {
-		return nil, usageError(fmt.Errorf("--dir: %s is neither a replica's folder nor a cluster's", c.Dir))
+		return nil, usageError(fmt.Errorf("--dir: %s is neither a replica directory nor a cluster directory", c.Dir))
 	}
 	if c.Log != "" && len(folders) != 1 {
-		return nil, usageError(errors.New("--log: it is the log of one replica: give --dir that one's folder"))
+		return nil, usageError(errors.New("--log: applies to a single replica; set --dir to that replica's directory"))
 	}
 	name := filepath.Base(c.Dir)
 	said := map[string]*standing{}
@@ -133,7 +133,7 @@ const (
 // metricsOf asks a replica for them where it listens for operators.
 func metricsOf(ctx context.Context, at string) ([]byte, error) {
 	if at == "" {
-		return nil, errors.New("it does not listen for operators")
+		return nil, errors.New("the admin endpoint is disabled")
 	}
 	host, port, err := net.SplitHostPort(at)
 	if err != nil {
@@ -155,7 +155,7 @@ func metricsOf(ctx context.Context, at string) ([]byte, error) {
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", at, answer.Status)
+		return nil, fmt.Errorf("%s returned %s", at, answer.Status)
 	}
 	return io.ReadAll(io.LimitReader(answer.Body, mostMetrics))
 }
@@ -186,9 +186,9 @@ func printPacked(out io.Writer, name string, contents *bundle.Contents) error {
 		return err
 	}
 	for _, m := range contents.Missing {
-		fmt.Fprintln(out, "not packed:", printable(m))
+		fmt.Fprintln(out, "not included:", printable(m))
 	}
-	_, err := fmt.Fprintf(out, "\nmade %s, without keys and updates. Look at it before you send it: %s\n", name,
+	_, err := fmt.Fprintf(out, "\ncreated %s, without keys or payloads. Review it before you share it: %s\n", name,
 		shell.Command("tar", "xzf", shell.Name(name)))
 	return err
 }

@@ -126,7 +126,7 @@ func TestReport(t *testing.T) {
 	}
 	out := filepath.Join(t.TempDir(), "running.tar.gz")
 	said := must(t, "report", "--dir", c.folder, "--log", c.log, "--out", out)
-	if !strings.Contains(said, "Look at it before you send it: tar xzf ") {
+	if !strings.Contains(said, "Review it before you share it: tar xzf ") {
 		t.Errorf("it says\n%s", said)
 	}
 	c.examine(t, out, "r1/status.json", "r1/log.txt")

@@ -17,26 +17,30 @@ import (
 
 // restoreCmd is prime restore.
 type restoreCmd struct {
-	Dir         string `required:"" help:"The folder of a new cluster that has never run, or of one of its replicas."`
-	OperatorKey string `placeholder:"FILE" help:"Your private key as an operator of the new cluster."`
-	Signed      string `placeholder:"FILE" help:"The operators' word, for other operators and machines: your signature is added to it; without a key it is read."`
-	OwnSettings bool   `help:"Keep the new cluster's clients, readers and limits, instead of taking those of the backup."`
+	Dir         string `required:"" placeholder:"DIR" help:"Directory of a new cluster that has never run, or of one of its replicas."`
+	OperatorKey string `placeholder:"FILE" help:"Your operator private key for the new cluster."`
+	Signed      string `placeholder:"FILE" help:"Authorization file for other operators and machines. With --operator-key your signature is added; otherwise it is only read."`
+	OwnSettings bool   `help:"Keep the new cluster's clients, readers and limits instead of the backup's."`
 	trustFlag
 	askFlags
-	File string `arg:"" optional:"" help:"The file that prime backup wrote. A replica without it gets the state from one that has it."`
+	File string `arg:"" optional:"" help:"File created by prime backup. If omitted, the replica fetches the state from one that was given the file."`
 }
 
 // Help is shown below the flags.
 func (*restoreCmd) Help() string {
-	return `Lets a new cluster begin with a backup. Make it as any other, with as many replicas as you like, and do not
-start it. It gets the state, the clients, the readers and the limits of the backup, and goes on in the next epoch, with
-the next ordinal. Its id and its keys are new, so the cluster of the backup and this one never take each other for the
-same. Clients need its cluster.toml, as it is after this command.
+	return `Create the new cluster as usual, with any number of replicas, but do not start it. It takes the state,
+clients, readers and limits from the backup, and continues with the next epoch and the next ordinal. It has a new
+cluster ID and new keys, so it cannot be confused with the cluster that was backed up. Give clients the cluster.toml
+that this command writes.
 
 Example, on one machine:
   prime init --dir again
   prime restore --dir again --operator-key again/operator.key --trust plant-7 monday.backup
-On several, after prime keygen and prime join: each operator, then one replica or more, then the others:
+
+On several machines, after prime keygen and prime join: each operator signs, at least one replica is restored from
+the backup, and the other replicas need only the authorization.
+
+Example, on several machines:
   prime restore --dir plant-8 --operator-key anna.key --signed restore.json --trust plant-7 monday.backup
   prime restore --dir /var/lib/prime/r1 --signed restore.json monday.backup
   prime restore --dir /var/lib/prime/r2 --signed restore.json`
@@ -57,12 +61,13 @@ type restoreView struct {
 func (c *restoreCmd) Run(g *globals) error {
 	switch {
 	case c.OperatorKey == "" && c.Signed == "":
-		return usageError(errors.New("--operator-key: give your private key as an operator of the new cluster, or with " +
-			"--signed what operators have signed"))
+		return usageError(errors.New("--operator-key: specify your operator private key for the new cluster, or use " +
+			"--signed with a file that the operators have signed"))
 	case c.File == "" && (c.OperatorKey != "" || c.Trust != ""):
-		return usageError(errors.New("give the file that prime backup wrote"))
+		return usageError(errors.New("specify a file created by prime backup"))
 	case c.OwnSettings && c.OperatorKey == "":
-		return usageError(errors.New("--own-settings: it is for the operators: what they have signed says the settings"))
+		return usageError(errors.New(
+			"--own-settings: requires --operator-key; the signed file already determines the settings"))
 	}
 	folders, err := c.folders()
 	if err != nil {
@@ -87,8 +92,8 @@ func (c *restoreCmd) Run(g *globals) error {
 	v := restoreView{Outcome: "restored", Epoch: d.Change.Epoch, Digest: fmt.Sprintf("%x", d.Change.Next.Digest()),
 		Restored: d.Restored(), Differences: restoreDifferences(folders[0].Cluster, d), Replicas: []int{}}
 	if d.CheckSigned(folders[0].Operators) != nil {
-		v.Outcome, v.Left = "signed", []string{fmt.Sprintf("%d of %d operators have signed: the next one gives the same "+
-			"command, with %s and another key", len(d.Signers()), folders[0].Operators.Quorum, c.Signed)}
+		v.Outcome, v.Left = "signed", []string{fmt.Sprintf("%d of %d operators have signed; the next operator runs the "+
+			"same command with %s and their own key", len(d.Signers()), folders[0].Operators.Quorum, c.Signed)}
 		return c.result(g, &v)
 	}
 	for _, f := range folders {
@@ -153,7 +158,8 @@ func (c *restoreCmd) sign(g *globals, folders []*backup.Folder, from *backup.Fil
 		return nil, err
 	}
 	if c.Signed == "" && (made.Operators.Quorum > 1 || len(elsewhere(made.Cluster, folders)) > 0) {
-		return nil, usageError(errors.New("--signed: other operators or machines need your signature: give a file for it"))
+		return nil, usageError(errors.New(
+			"--signed: other operators or machines need your signature; specify a file to write it to"))
 	}
 	if d, err = c.signedSoFar(d); err != nil {
 		return nil, err
@@ -164,8 +170,9 @@ func (c *restoreCmd) sign(g *globals, folders []*backup.Folder, from *backup.Fil
 	for _, difference := range restoreDifferences(made.Cluster, d) {
 		fmt.Fprintln(g.err, difference)
 	}
-	fmt.Fprintln(g.err, "what that cluster has ordered since is not in the backup; if it still runs, the two go on apart")
-	if err := c.confirm(g, "sign that the new cluster begins with this?"); err != nil {
+	fmt.Fprintln(g.err, "later updates of the original cluster are not in the backup; "+
+		"if that cluster is still running, the two will diverge")
+	if err := c.confirm(g, "authorize the new cluster to start from this backup?"); err != nil {
 		return nil, err
 	}
 	if d.Sign(key); c.Signed != "" {
@@ -181,8 +188,8 @@ func (c *restoreCmd) signedSoFar(d *reconfig.Document) (*reconfig.Document, erro
 	}
 	signed, err := readChange(c.Signed)
 	if err == nil && signed.Digest() != d.Digest() {
-		err = usageError(fmt.Errorf("--signed: %s is for another backup, cluster or settings, and was not touched: give "+
-			"what the operator before you gave, or choose another name", c.Signed))
+		err = usageError(fmt.Errorf("--signed: %s is for a different backup, cluster or settings, and was not modified; "+
+			"use the same arguments as the previous operator, or choose another name", c.Signed))
 	}
 	return signed, err
 }
@@ -202,7 +209,7 @@ func (c *restoreCmd) read(folders []*backup.Folder, from *backup.File) (*reconfi
 		}
 	}
 	if err == nil && from != nil && !from.Names(d) {
-		err = usageError(fmt.Errorf("%s is another backup than the one that operators have signed for, which is %s",
+		err = usageError(fmt.Errorf("%s is not the backup that the operators authorized; they authorized a restore %s",
 			c.File, restoredText(d.Restored())))
 	}
 	return d, err
@@ -218,17 +225,18 @@ func restoreDifferences(made config.Cluster, d *reconfig.Document) []config.Diff
 func (c *restoreCmd) left(d *reconfig.Document, folders []*backup.Folder, planted bool) (left []string) {
 	here := slices.IndexFunc(folders, func(f *backup.Folder) bool { return f.Replica != 0 })
 	if len(elsewhere(d.Change.Next, folders)) > 0 && (c.OperatorKey != "" || here != 0) {
-		left = append(left, fmt.Sprintf("bring %s to the other replicas' machines, and the backup to one at least; there: %s",
+		left = append(left, fmt.Sprintf(
+			"copy %s to the other replicas' machines, and the backup to at least one; then run there: %s",
 			c.Signed, shell.Command("prime", "restore", "--dir", "FOLDER", "--signed", shell.Name(c.Signed), "BACKUP")))
 	}
 	if here >= 0 && !planted {
-		left = append(left, "the state comes from a replica that was given the backup itself")
+		left = append(left, "this replica will fetch the state from a replica that was given the backup file")
 	}
 	if here >= 0 {
-		left = append(left, "with the application of the backup in node.toml, start each replica: "+
+		left = append(left, "configure the backup's application in node.toml, then start each replica: "+
 			runCommand(folders[here].Dir))
 	}
-	return append(left, "clients and readers need "+filepath.Join(c.Dir, config.ClusterFile)+", as it is now")
+	return append(left, "give clients and readers the updated "+filepath.Join(c.Dir, config.ClusterFile)+", as it is now")
 }
 
 // result ends the command.
@@ -239,7 +247,7 @@ func (c *restoreCmd) result(g *globals, v *restoreView) error {
 	if v.Outcome == "signed" {
 		fmt.Fprintln(g.out, "signed; nothing is restored yet")
 	} else {
-		fmt.Fprintf(g.out, "%s begins epoch %d %s\n", c.Dir, v.Epoch, restoredText(v.Restored))
+		fmt.Fprintf(g.out, "%s starts epoch %d %s\n", c.Dir, v.Epoch, restoredText(v.Restored))
 	}
 	for _, line := range v.Left {
 		fmt.Fprintln(g.out, line)

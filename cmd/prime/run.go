@@ -19,11 +19,13 @@ type runCmd struct{ running.Flags }
 
 // Help is shown below the flags.
 func (*runCmd) Help() string {
-	return `Serves until SIGINT or SIGTERM. It stops then: it takes no more updates, waits for those that it has accepted
-(timing.drain in node.toml at most), and exits 0; a second signal ends it at once. It prints a line "ready" on standard error when
-it has gone through its log, if it ran before, and is connected to a quorum of replicas, itself included. The application is app.kind in node.toml; one in a process of its own
-attaches to DIR/app.sock (docs/spec/application-socket.md).
-Operators find metrics and health at admin.listen (docs/operate/monitoring.md).
+	return `Runs until SIGINT or SIGTERM. It then stops accepting updates, waits for the accepted ones (at most
+timing.drain in node.toml), and exits with 0. A second signal ends it immediately.
+
+It prints the line "ready" on standard error when it has replayed its write-ahead log and is connected to a quorum
+of replicas, counting itself. app.kind in node.toml selects the application; an external application connects to
+DIR/app.sock (docs/spec/application-socket.md). Metrics and health checks are served at admin.listen
+(docs/operate/monitoring.md).
 
 Example:
   prime init --dir demo
@@ -41,7 +43,7 @@ func hasApplication(cfg config.Config) error {
 		return nil
 	}
 	return &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind",
-		What:   fmt.Sprintf("%q is not in this program", config.AppEtcd),
+		What:   fmt.Sprintf("%q is not built into this binary", config.AppEtcd),
 		Remedy: "start the replica with " + runCommand(cfg.Dir)}
 }
 

@@ -25,18 +25,18 @@ const statusTimeout = 5 * time.Second
 
 // statusCmd is prime status.
 type statusCmd struct {
-	Dir  string `required:"" help:"The folder of a running replica, for example demo/r1, or of a cluster: demo."`
-	JSON bool   `name:"json" help:"Print everything as a JSON object."`
+	Dir  string `required:"" placeholder:"DIR" help:"Replica directory (such as demo/r1) or cluster directory (demo)."`
+	JSON bool   `name:"json" help:"Print the full status as JSON."`
 }
 
 // Help is shown below the flags.
 func (*statusCmd) Help() string {
-	return `Shows where the replica is: its view and leader, what it has ordered and delivered, its peers, lanes and queues. Waits 5 s
-at most.
+	return `Given a replica directory, shows the replica's view and leader, its ordered and delivered ordinals, its
+peers and its queues. Waits at most 5 s for a response.
 
-With a cluster's folder it shows all replicas in one table, and why those that do not run have stopped. Replicas of
-which the folder is elsewhere are asked over the network, at their address for clients. It exits 0 if all replicas
-answer, and 1 otherwise. prime top shows the same, live.
+Given a cluster directory, shows all replicas in one table, with the reason why any has stopped. Replicas whose
+directories are on other machines are queried at their client addresses. Exits with 0 if all replicas respond, and
+with 1 otherwise. prime top shows the same table continuously.
 
 Example:
   prime status --dir demo
@@ -50,7 +50,7 @@ func (c *statusCmd) Run(g *globals) error {
 		return c.cluster(g)
 	}
 	ctx, cancel := context.WithTimeoutCause(g.ctx, statusTimeout,
-		fmt.Errorf("the replica of %s does not answer within %s", c.Dir, statusTimeout))
+		fmt.Errorf("the replica in %s did not respond within %s", c.Dir, statusTimeout))
 	defer cancel()
 	client, err := dial(ctx, c.Dir, statusTimeout)
 	if err != nil {
@@ -66,7 +66,7 @@ func (c *statusCmd) Run(g *globals) error {
 	}
 	var s prime.Status
 	if err := json.Unmarshal(text, &s); err != nil {
-		return fmt.Errorf("the replica's answer cannot be read, use the same release: %w", err)
+		return fmt.Errorf("cannot parse the replica's response: %w; use the same version of prime as the replica", err)
 	}
 	return printStatus(g.out, &s)
 }
@@ -91,7 +91,7 @@ func (c *statusCmd) cluster(g *globals) error {
 		_, err = fmt.Fprintln(g.out, strings.Join(lines, "\n"))
 	}
 	if err == nil && o.Answering < o.members {
-		return fmt.Errorf("%w: a replica does not answer", errReported)
+		return fmt.Errorf("%w: a replica does not respond", errReported)
 	}
 	return err
 }
@@ -130,7 +130,7 @@ func changing(s *prime.Status) string {
 	if s.Installed {
 		return ""
 	}
-	return " and being changed"
+	return " (view change in progress)"
 }
 
 // leaderText is what the replica thinks of the leader.
@@ -146,7 +146,7 @@ func leaderText(s *prime.Status) string {
 		text += fmt.Sprintf(", usually at most %.1f ms", *j.UsualMS)
 	}
 	if j.StalledMS > 0 {
-		text += fmt.Sprintf("; this replica stood still for %.0f ms", j.StalledMS)
+		text += fmt.Sprintf("; this replica stalled for %.0f ms", j.StalledMS)
 	}
 	if j.Suspected {
 		text += "; SUSPECTED"
@@ -162,7 +162,8 @@ func logText(s *prime.Status) string {
 	}
 	text := fmt.Sprintf("%s, %s of %s", l.Mode, bytesText(int(l.LogBytes)), bytesText(int(l.MaxBytes)))
 	if b := l.Start; b != nil {
-		text += fmt.Sprintf("; started with %s from ordinal %d on, %d inputs in %.1f s", bytesText(int(b.LogBytes)), b.Ordinal, b.Inputs, b.MS/1e3)
+		text += fmt.Sprintf("; replayed %s from ordinal %d at startup, %d inputs in %.1f s",
+			bytesText(int(b.LogBytes)), b.Ordinal, b.Inputs, b.MS/1e3)
 	}
 	return text
 }
@@ -178,7 +179,7 @@ func checkpointText(s *prime.Status) string {
 		text += fmt.Sprintf("; %d SKIPPED", c.Skipped)
 	}
 	if c.Restored > 0 {
-		text += fmt.Sprintf("; went on after that at %d", c.Restored)
+		text += fmt.Sprintf("; resumed from the one at %d", c.Restored)
 	}
 	return text
 }
@@ -191,22 +192,23 @@ func catchUpText(s *prime.Status) string {
 		text = fmt.Sprintf("%d ordinals behind", u.Target-s.Executed)
 	}
 	if u.Ordinals > 0 {
-		text += fmt.Sprintf("; %d were told by others, %s", u.Ordinals, bytesText(int(u.Bytes)))
+		text += fmt.Sprintf("; %d learned by catch-up, %s", u.Ordinals, bytesText(int(u.Bytes)))
 	}
 	if c := &s.Checkpoints; c.Jumps > 0 {
-		text += fmt.Sprintf("; %d jumps, %s of state fetched", c.Jumps, bytesText(int(c.Fetched)))
+		text += fmt.Sprintf("; %d checkpoints installed, %s of state fetched", c.Jumps, bytesText(int(c.Fetched)))
 	}
 	return text
 }
 
 // differText says that results differ, and on whose word.
 func differText(s *prime.Status) string {
-	who := "a client says"
+	who := "a client reports"
 	if n := s.Application.DifferClients; n > 1 {
-		who = fmt.Sprintf("%d clients say", n)
+		who = fmt.Sprintf("%d clients report", n)
 	}
-	return fmt.Sprintf("%s that replicas RETURNED DIFFERENT RESULTS at ordinal %d: is the application deterministic, and "+
-		"the same everywhere? The replica's log names who says it", who, s.Application.DifferAt)
+	return fmt.Sprintf("%s that replicas RETURNED DIFFERENT RESULTS at ordinal %d; "+
+		"check that the application is deterministic and the same on all replicas; the replica's log names the clients",
+		who, s.Application.DifferAt)
 }
 
 // printApplication shows how far the application is, what is wrong with it, and with which backup it began.
@@ -246,7 +248,8 @@ func printStatus(out io.Writer, s *prime.Status) error {
 			bytesText(int(t.PerS)))
 	}
 	row("catching up", "%s", catchUpText(s))
-	row("updates", "%d waiting (%s), %d accepted, %d refused as too many", s.Queues.SubmitUpdates, bytesText(s.Queues.SubmitBytes),
+	row("updates", "%d waiting (%s), %d accepted, %d rejected due to overload",
+		s.Queues.SubmitUpdates, bytesText(s.Queues.SubmitBytes),
 		s.Counters.Submitted, s.Counters.Overloaded)
 	row("queues", "ingress %s, egress %d messages, replies %s", bytesText(s.Queues.IngressBytes), s.Queues.EgressMessages,
 		bytesText(s.Queues.ReplyBytes))
@@ -288,7 +291,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 			fmt.Fprintf(out, "r%d: over TLS: %s\n", p.ID, p.WhyTLS)
 		}
 		if p.Lost > 0 {
-			fmt.Fprintf(out, "r%d: %d datagrams lost, %d repaired, %d sent twice, %d frames given up; round trip %.1f ms\n",
+			fmt.Fprintf(out, "r%d: %d datagrams lost, %d repaired, %d sent twice, %d frames expired; round trip %.1f ms\n",
 				p.ID, p.Lost, p.Repaired, p.Doubled, p.Expired, p.RoundTrip)
 		}
 	}

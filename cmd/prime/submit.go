@@ -25,29 +25,30 @@ const outstanding = 512
 
 // submitCmd is prime submit.
 type submitCmd struct {
-	Dir     string        `required:"" help:"The folder of the running replica, for example demo/r1; with --receipt also a cluster's, or a copy of cluster.toml."`
-	Text    string        `arg:"" help:"The update; - for one update per line of standard input; after -- if it begins with a dash."`
-	JSON    bool          `name:"json" help:"Print one JSON object per update; the application's result is in base64."`
+	Dir     string        `required:"" placeholder:"DIR" help:"Directory of a running replica. With --receipt, also a cluster directory or a copy of cluster.toml."`
+	Text    string        `arg:"" help:"The update, or - to read one update per line from standard input. Put -- before text that starts with a dash."`
+	JSON    bool          `name:"json" help:"Print one JSON object per update, with the result in base64."`
 	Timeout time.Duration `default:"30s" help:"How long to wait for each result."`
-	Number  *updateNumber `placeholder:"N@rI" help:"Submit the update under this number again, at the same replica, so that it is executed once; 0 for a new one."`
-	Receipt string        `placeholder:"FILE" help:"Write what f+1 replicas sign of the result into this new file, for prime verify."`
-	Key     string        `placeholder:"FILE" help:"With --receipt: the private key of the client that submits; not needed where any client may."`
+	Number  *updateNumber `placeholder:"N@rI" help:"Resubmit the update with this number at the same replica, without executing it twice. 0: a new update."`
+	Receipt string        `placeholder:"FILE" help:"Write a receipt, signed by f+1 replicas, to this new file. See prime verify."`
+	Key     string        `placeholder:"FILE" help:"With --receipt: the client's private key. Not needed if any client may submit."`
 }
 
 // Help is shown below the flags.
 func (*submitCmd) Help() string {
-	return `Submits as the replica's own client, waits for the results and prints ordinal.index of each update, in the order of the
-input. Exits 0 only if every update has its result; after a failure nothing more is sent.
+	return `Submits through the replica's built-in client, waits for the results, and prints ordinal.index for each
+update in input order. Exits with 0 only if every update has a result. After a failure, no further updates are sent.
 
-When the replica is killed or no result comes in time, the update may still be executed. The message then has its
-number, under which it can be submitted again and is executed once. A script says --number 0 for a new update. It then
-gets exit code 3 for an unknown outcome, and with --json an object with "outcome": "unknown" and the "number".
+If the replica is killed or the result does not arrive in time, the update may still be executed. The error message
+then contains the update's number. Resubmitting with that number executes the update at most once. A script passes
+--number 0 for a new update. It then gets exit code 3 if the outcome is unknown, and with --json an object that has
+"outcome": "unknown" and the "number".
 
-A number counts at the replica that gave it, and nowhere else: under 7@r1, r2 refuses the update. When r1 is lost for
-good, look for the update in the stream (prime watch --from) before you submit it anew.
+A number is valid only at the replica that assigned it: r2 rejects 7@r1. If r1 is permanently lost, look for the
+update in the stream (prime watch --from) before you submit it as a new update.
 
-With --receipt one update is submitted by the client of --key, at the replicas' ports for clients. Its number counts
-with that key, at all replicas.
+With --receipt, one update is submitted to the replicas' client ports under the key given by --key. Its number
+belongs to that key and is valid at all replicas.
 
 Example:
   prime submit --dir demo/r1 "open breaker 7"
@@ -82,16 +83,16 @@ type submitted struct {
 // Run submits.
 func (c *submitCmd) Run(g *globals) error {
 	if c.Timeout <= 0 {
-		return usageError(errors.New("--timeout: give a time above 0, such as 30s"))
+		return usageError(errors.New("--timeout: must be a positive duration, such as 30s"))
 	}
 	if c.Receipt != "" {
 		return c.runForReceipt(g)
 	}
 	if c.Key != "" {
-		return usageError(errors.New("--key: it goes with --receipt; without that the replica submits with its own"))
+		return usageError(errors.New("--key: requires --receipt; without it, the replica submits under its own key"))
 	}
 	if c.repeated() != 0 && c.Text == "-" {
-		return usageError(errors.New("--number: it is the number of one update: give that instead of -"))
+		return usageError(errors.New("--number: applies to a single update; specify that update instead of -"))
 	}
 	client, err := dial(g.ctx, c.Dir, c.Timeout)
 	if err != nil {
@@ -271,7 +272,8 @@ const startPoll = 50 * time.Millisecond
 
 // dial connects to the replica that runs in dir, or is just being started there.
 func dial(ctx context.Context, dir string, timeout time.Duration) (*control.Client, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica of %s does not answer within %s", dir, timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica in %s did not respond within %s",
+		dir, timeout))
 	defer cancel()
 	client, err := control.Dial(ctx, dir)
 	for end := time.Now().Add(min(startGrace, timeout)); errors.Is(err, control.ErrNotRunning) && time.Now().Before(end); {
@@ -288,7 +290,8 @@ func dial(ctx context.Context, dir string, timeout time.Duration) (*control.Clie
 		}
 		return nil, err
 	case errors.Is(err, os.ErrNotExist):
-		return nil, usageError(fmt.Errorf("--dir: there is no folder %s: give a replica's, such as demo/r1", dir))
+		return nil, usageError(fmt.Errorf("--dir: directory %s does not exist; specify a replica directory, such as demo/r1",
+			dir))
 	}
 	return client, err
 }

@@ -31,8 +31,8 @@ func (n *updateNumber) UnmarshalText(text []byte) error {
 		n.replica, errs[1] = strconv.Atoi(strings.TrimPrefix(replica, "r"))
 	}
 	if errors.Join(errs[:]...) != nil || named && n.replica < 1 {
-		return fmt.Errorf("%q is no number of an update: write it as prime submit has printed it, such as 7@r1, "+
-			"or 0 for a new update", text)
+		return fmt.Errorf(
+			"%q is not an update number; use the number that prime submit printed, such as 7@r1, or 0 for a new update", text)
 	}
 	return nil
 }
@@ -43,12 +43,13 @@ func (c *submitCmd) belongs(g *globals, replica int) error {
 	case c.repeated() == 0 || c.Number.replica == replica:
 		return nil
 	case c.Number.replica == 0:
-		fmt.Fprintf(g.err, "prime: update %d is executed once if r%d gave that number; if another replica did, this is a "+
-			"new update: write %d@rI, with the replica that gave it, and no other "+
-			"takes it\n", c.Number.seq, replica, c.Number.seq)
+		fmt.Fprintf(g.err, "prime: update %d is deduplicated only if r%d assigned that number, and is a new update "+
+			"otherwise; write %d@rI, where rI assigned the number, so that other replicas reject it\n",
+			c.Number.seq, replica, c.Number.seq)
 		return nil
 	}
-	return usageError(fmt.Errorf("--number: r%d gave it, and this is r%d, where it would be a new update: nothing was "+
-		"submitted; ask r%d, or look for the update in the stream with prime watch before you submit it with --number 0",
+	return usageError(fmt.Errorf("--number: r%d assigned this number, but this is r%d, where it would be a new update, "+
+		"so nothing was submitted; resubmit at r%d, or look for the update in the stream with prime watch before you "+
+		"submit it with --number 0",
 		c.Number.replica, replica, c.Number.replica))
 }

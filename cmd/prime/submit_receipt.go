@@ -52,12 +52,13 @@ func (c *submitCmd) runForReceipt(g *globals) error {
 func (c *submitCmd) outsider() (none client.Config, err error) {
 	switch {
 	case c.Text == "-":
-		return none, usageError(errors.New("--receipt: it is that of one update: give that instead of -"))
+		return none, usageError(errors.New("--receipt: applies to a single update; specify that update instead of -"))
 	case c.Number != nil && c.Key == "":
-		return none, usageError(errors.New("--number: with --receipt it is a number of a client: give its --key"))
+		return none, usageError(errors.New(
+			"--number: with --receipt, a number belongs to a client; specify that client's --key"))
 	case c.repeated() != 0 && c.Number.replica != 0:
-		return none, usageError(fmt.Errorf("--number: r%d gave it to an update of its own, which can get no receipt: "+
-			"nothing was submitted", c.Number.replica))
+		return none, usageError(fmt.Errorf("--number: r%d assigned this number to an update of its built-in client, which "+
+			"cannot get a receipt; nothing was submitted", c.Number.replica))
 	}
 	cluster, err := config.LoadCluster(changeFlags{Dir: c.Dir}.clusterFile())
 	if err != nil {
@@ -70,17 +71,17 @@ func (c *submitCmd) outsider() (none client.Config, err error) {
 	case cluster.AnyClient:
 		_, key, err = ed25519.GenerateKey(nil)
 	default:
-		err = usageError(errors.New("--receipt: replicas sign results only for clients that the cluster admits: give the " +
-			"private key of one with --key; openssl genpkey -algorithm ed25519 makes one, and prime change --add-client " +
-			"admits it"))
+		err = usageError(errors.New("--receipt: replicas sign results only for allowed clients; " +
+			"specify a client's private key with --key (create one with openssl genpkey -algorithm ed25519, and allow it with " +
+			"prime change --add-client)"))
 	}
 	if err != nil {
 		return none, err
 	}
 	for _, r := range cluster.Replicas {
 		if public := key.Public().(ed25519.PublicKey); r.PublicKey.Equal(public) || string(r.Permanent()) == string(public) {
-			return none, usageError(fmt.Errorf("--key: it is that of r%d, and no other replica takes it as a client's: "+
-				"give the key of a client", r.ID))
+			return none, usageError(fmt.Errorf(
+				"--key: this is the key of r%d, which other replicas do not accept as a client key; specify a client's key", r.ID))
 		}
 	}
 	cfg := client.FromCluster(cluster, key)
@@ -92,7 +93,7 @@ func (c *submitCmd) outsider() (none client.Config, err error) {
 func (c *submitCmd) checkReceiptFile() error {
 	switch err := fsutil.WriteNew(c.Receipt, nil, 0o644); {
 	case errors.Is(err, fs.ErrExist):
-		return usageError(fmt.Errorf("--receipt: %s exists already, and nothing was submitted: choose another name",
+		return usageError(fmt.Errorf("--receipt: %s already exists, so nothing was submitted; choose another name",
 			c.Receipt))
 	case err != nil:
 		return usageError(fmt.Errorf("--receipt: %s cannot be written, and nothing was submitted: %s", c.Receipt,
@@ -107,7 +108,7 @@ func (c *submitCmd) submitOutside(ctx context.Context, cfg client.Config) (clien
 	defer cancel()
 	cl, err := client.Dial(ctx, cfg)
 	if errors.Is(err, client.ErrNotAdmitted) { // once, and not in the words of each replica
-		err = fmt.Errorf("the cluster does not admit the client %x: an operator does that with prime change --add-client",
+		err = fmt.Errorf("the cluster does not allow client %x; an operator can add it with prime change --add-client",
 			cfg.Key.Public())
 	}
 	if err != nil {
@@ -137,7 +138,8 @@ func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
 	ctx, cancel := context.WithTimeout(g.ctx, min(c.Timeout, fetchTime))
 	defer cancel()
 	if r.Changes, err = receipt.Fetch(ctx, *r.Configuration); err != nil {
-		fmt.Fprintf(g.err, "prime: %s: %v; whoever trusts an earlier epoch needs prime verify --changes\n", c.Receipt, err)
+		fmt.Fprintf(g.err, "prime: %s: %v; a verifier that trusts an earlier epoch needs prime verify --changes\n",
+			c.Receipt, err)
 	}
 	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o644); err != nil {
 		return err
@@ -155,7 +157,7 @@ type unreceipted struct {
 func (e *unreceipted) Error() string {
 	text := fmt.Sprintf("the update was executed, but has no receipt: %v", e.why)
 	if e.again != "" {
-		text += "; this asks again, and executes nothing twice: " + e.again
+		text += "; to retry without executing it twice: " + e.again
 	}
 	return text
 }

@@ -34,7 +34,7 @@ func TestUnknownOutcome(t *testing.T) {
 		t.Errorf("exit %d: %s%s", r.code, r.out, r.err)
 	}
 	r = command("submit", "--dir", dir, "--timeout", "1s", "--number", "0", "stuck")
-	if r.code != exitFailed || !strings.Contains(r.err, "has not taken the update") {
+	if r.code != exitFailed || !strings.Contains(r.err, "did not accept the update") {
 		t.Errorf("exit %d: %s", r.code, r.err)
 	}
 	r = command("submit", "--dir", dir, "--json", "--number", "0", "full")
@@ -70,15 +70,15 @@ func TestNumberOfAnotherReplica(t *testing.T) {
 	t.Parallel()
 	dir := serveStandIn(t, &standIn{}) // r3
 	r := command("submit", "--dir", dir, "--number", "7@r2", "executed")
-	if r.code != exitUsage || !strings.Contains(r.err, "r2 gave it, and this is r3") || r.out != "" {
+	if r.code != exitUsage || !strings.Contains(r.err, "r2 assigned this number, but this is r3") || r.out != "" {
 		t.Errorf("exit %d: %s%s", r.code, r.out, r.err)
 	}
 	r = command("submit", "--dir", dir, "--number", "7", "executed")
-	if r.code != exitDone || !strings.Contains(r.err, "if r3 gave that number") {
+	if r.code != exitDone || !strings.Contains(r.err, "if r3 assigned that number") {
 		t.Errorf("exit %d: %s", r.code, r.err)
 	}
 	r = command("submit", "--dir", dir, "--number", "7@r3", "executed")
-	if r.code != exitDone || strings.Contains(r.err, "gave") {
+	if r.code != exitDone || strings.Contains(r.err, "assigned") {
 		t.Errorf("exit %d: %s", r.code, r.err)
 	}
 	for _, bad := range []string{"7@", "7@r0", "r1", "-1", "7@r3@r2"} {
@@ -97,7 +97,7 @@ func TestKilledReplica(t *testing.T) {
 		code       int
 	}{
 		{"after it took the update", "may still be executed: the replica ended the conversation", true, exitUnknown},
-		{"before", "has not taken the update", false, exitFailed},
+		{"before", "did not accept the update", false, exitFailed},
 	} {
 		dir := t.TempDir()
 		l, err := unixsock.Listen(dir, control.SocketName)

@@ -25,7 +25,7 @@ func (e *unknownError) Error() string {
 		text += "; " + e.then
 	}
 	if e.again != "" {
-		text += "; this asks again, and executes nothing twice: " + e.again
+		text += "; to retry without executing it twice: " + e.again
 	}
 	return text
 }
@@ -39,7 +39,7 @@ func (unknownOutcome) ExitCode() int   { return exitUnknown }
 func (u unknownOutcome) Unwrap() error { return u.error }
 
 // errExecuted is what is left to say of an update that was executed long ago.
-var errExecuted = errors.New("executed before; its place and result are no longer held")
+var errExecuted = errors.New("already executed; its position and result are no longer available")
 
 // repeated is the number of an update that was submitted before; 0 if this one is new.
 func (c *submitCmd) repeated() uint64 {
@@ -60,7 +60,7 @@ func (c *submitCmd) judge(client *control.Client, s *submission, err error) erro
 			err = errors.New(unknown.why)
 		}
 		if !isFailure && s.number.Load() == 0 { // it has not been handed in before its number is said
-			return fmt.Errorf("the replica has not taken the update, and will not: %w", err)
+			return fmt.Errorf("the replica did not accept the update and will not execute it: %w", err)
 		}
 	}
 	switch {
@@ -100,7 +100,7 @@ const mostShown = 200
 func (c *submitCmd) again(number updateNumber, payload []byte, flags ...string) string {
 	words := append([]string{"prime", "submit", "--dir", shell.Name(c.Dir), "--number", number.String()}, flags...)
 	if len(payload) > mostShown {
-		return shell.Command(words...) + " and the update"
+		return shell.Command(words...) + " followed by the update"
 	}
 	if len(payload) > 0 && payload[0] == '-' {
 		words = append(words, "--")

@@ -19,15 +19,16 @@ import (
 
 // topCmd is prime top.
 type topCmd struct {
-	Dir   string        `required:"" help:"The folder of a cluster, for example demo, or of one of its replicas."`
-	Every time.Duration `default:"1s" help:"How often the replicas are asked."`
+	Dir   string        `required:"" placeholder:"DIR" help:"Cluster directory (such as demo), or one of its replica directories."`
+	Every time.Duration `default:"1s" help:"Refresh interval."`
 }
 
 // Help is shown below the flags.
 func (*topCmd) Help() string {
-	return `Shows what prime status shows of a cluster, anew each second. q ends it.
+	return `Shows the cluster table of prime status and refreshes it every second. Press q to quit.
 
-If its output is no terminal it prints a line for each replica, with the time before it, until it is interrupted.
+If the output is not a terminal, it prints a timestamped line for each replica at every refresh, until it is
+interrupted.
 
 Example:
   prime top --dir demo
@@ -40,7 +41,7 @@ const leastEvery = 100 * time.Millisecond
 // Run shows the cluster until it is told to stop.
 func (c *topCmd) Run(g *globals) error {
 	if c.Every < leastEvery {
-		return usageError(fmt.Errorf("--every: %s is too often: give %s or more", c.Every, leastEvery))
+		return usageError(fmt.Errorf("--every: %s is too short; the minimum is %s", c.Every, leastEvery))
 	}
 	first, err := look(g.ctx, c.Dir, statusTimeout)
 	if err != nil {
@@ -213,12 +214,12 @@ func (s *screen) draw(now *seen) error {
 	lines := now.lines(width)
 	if room := max(1, height-1); len(lines) > room {
 		hidden := len(lines) - room + 1
-		lines = append(lines[:room-1], fmt.Sprintf("… %d more lines: make the window higher", hidden))
+		lines = append(lines[:room-1], fmt.Sprintf("… %d more lines: enlarge the window", hidden))
 	}
 	for _, line := range lines {
 		text.WriteString(line + restOfLine + "\r\n")
 	}
-	text.WriteString(now.at.Format(time.TimeOnly) + "  q ends" + restOfLine + restOfPage)
+	text.WriteString(now.at.Format(time.TimeOnly) + "  press q to quit" + restOfLine + restOfPage)
 	_, err = s.out.Write(text.Bytes())
 	return err
 }

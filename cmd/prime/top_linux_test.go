@@ -97,7 +97,7 @@ func TestTopInATerminal(t *testing.T) {
 		})
 		x.resize(t, 3, 100)
 		transporttest.Eventually(t, "a page for a small window", func() bool {
-			return strings.Contains(x.shown(), "make the window higher")
+			return strings.Contains(x.shown(), "enlarge the window")
 		})
 		if _, err := x.user.WriteString(key); err != nil {
 			t.Fatal(err)

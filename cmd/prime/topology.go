@@ -20,33 +20,33 @@ import (
 
 // topologyCmd is prime topology.
 type topologyCmd struct {
-	Make   topologyMakeCmd   `cmd:"" help:"Make the folder of an overlay network, of a plan or for the replicas of a cluster."`
-	Import topologyImportCmd `cmd:"" help:"Make the folder of an overlay network of the original's spines.conf."`
-	Check  topologyCheckCmd  `cmd:"" help:"Name every fault of a topology."`
-	Show   topologyShowCmd   `cmd:"" help:"Show a topology and how well its sites are connected, or draw it."`
-	Sign   topologySignCmd   `cmd:"" help:"Sign a topology that has been edited, or that another operator has signed."`
+	Make   topologyMakeCmd   `cmd:"" help:"Create an overlay network from a plan, or for the replicas of a cluster."`
+	Import topologyImportCmd `cmd:"" help:"Create an overlay network from a Spines configuration (spines.conf)."`
+	Check  topologyCheckCmd  `cmd:"" help:"Validate a topology and its signatures."`
+	Show   topologyShowCmd   `cmd:"" help:"Show or draw a topology and the connectivity between its sites."`
+	Sign   topologySignCmd   `cmd:"" help:"Sign a topology after editing it, or add another operator's signature."`
 }
 
 // networkFlags is what the folder of a network is made with.
 type networkFlags struct {
-	Dir         string `required:"" help:"Folder to make; it must not exist."`
-	Cluster     string `placeholder:"DIR" help:"The folder of a cluster, whose operators sign the topology."`
-	OperatorKey string `placeholder:"FILE" help:"Your private key as an operator; operator.key in the cluster's folder if not given. Without --cluster a new one is made."`
+	Dir         string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
+	Cluster     string `placeholder:"DIR" help:"Directory of the cluster whose operators sign the topology."`
+	OperatorKey string `placeholder:"FILE" help:"Your operator private key. Default: operator.key in --cluster, or a new key without --cluster."`
 	JSON        bool   `name:"json" help:"Print the result as JSON."`
 }
 
 // topologyMakeCmd is prime topology make.
 type topologyMakeCmd struct {
 	networkFlags
-	Sites int    `default:"0" placeholder:"N" help:"Without a plan: spread the cluster's replicas over N sites on this machine. Otherwise every host is a site."`
-	Nodes int    `default:"2" help:"With --sites: nodes of each site."`
-	Plan  string `arg:"" optional:"" help:"A file with sites, their hosts, and how far they are from each other."`
+	Sites int    `default:"0" placeholder:"N" help:"Without a plan: spread the replicas over N sites on this machine. Default: one site per host."`
+	Nodes int    `default:"2" help:"With --sites: number of nodes per site."`
+	Plan  string `arg:"" optional:"" help:"File that lists the sites, their hosts and the latencies between them."`
 }
 
 // Help is shown below the flags.
 func (*topologyMakeCmd) Help() string {
-	return `Makes DIR/topology.toml and one self-contained folder for each node, DIR/n1, DIR/n2 and so on, with its
-private key. docs/operate/overlay.md shows how a plan is written.
+	return `Creates DIR/topology.toml and a self-contained directory with a private key for each node: DIR/n1, DIR/n2
+and so on. docs/operate/overlay.md describes the plan format.
 
 Examples:
   prime topology make --dir net plan.toml
@@ -57,7 +57,7 @@ Examples:
 func (c *topologyMakeCmd) Run(g *globals) error {
 	if c.Plan != "" {
 		if c.Sites != 0 {
-			return usageError(errors.New("--sites: the plan says what the sites are: leave it out"))
+			return usageError(errors.New("--sites: the plan already defines the sites; omit --sites"))
 		}
 		text, err := readText(c.Plan)
 		if err != nil {
@@ -70,14 +70,14 @@ func (c *topologyMakeCmd) Run(g *globals) error {
 		return c.create(g, t, keys, nil)
 	}
 	if c.Cluster == "" {
-		return usageError(errors.New("give a plan, or --cluster DIR for the replicas of a cluster"))
+		return usageError(errors.New("specify a plan, or --cluster DIR to create a network for the replicas of a cluster"))
 	}
 	cluster, err := config.LoadCluster(filepath.Join(c.Cluster, config.ClusterFile))
 	if err != nil {
 		return err
 	}
 	if c.Sites < 0 || c.Sites > len(cluster.Replicas) || c.Nodes < 1 || c.Nodes > topology.MaxNodes {
-		return usageError(fmt.Errorf("--sites, --nodes: write 1 to %d sites, with 1 to %d nodes in each",
+		return usageError(fmt.Errorf("--sites, --nodes: must be 1 to %d sites, with 1 to %d nodes in each",
 			len(cluster.Replicas), topology.MaxNodes))
 	}
 	plan := c.plan(cluster)
@@ -86,7 +86,7 @@ func (c *topologyMakeCmd) Run(g *globals) error {
 		return err
 	}
 	return c.create(g, t, keys, []string{"edit " + filepath.Join(c.Dir, topology.FileName) +
-		" if the sites are further from each other than 1 ms, and sign it again"})
+		" if the latency between sites is more than 1 ms, and sign it again"})
 }
 
 // plan is one for the replicas of a cluster.
@@ -145,13 +145,13 @@ func (f *networkFlags) create(g *globals, t *topology.Topology, keys map[int]ed2
 		view.OperatorKey = made
 		return g.printJSON(view)
 	}
-	fmt.Fprintf(g.out, "made %s: network %s, %d sites, %d nodes, %d links\n",
+	fmt.Fprintf(g.out, "created %s: network %s, %d sites, %d nodes, %d links\n",
 		f.Dir, t.Name, len(t.Sites), len(t.Nodes), len(t.Links))
 	for _, note := range notes {
 		fmt.Fprintln(g.out, note)
 	}
 	if made != "" {
-		fmt.Fprintf(g.out, "whoever has %s can change the network: keep it away from its nodes\n", made)
+		fmt.Fprintf(g.out, "%s authorizes changes to the network: do not store it on the nodes\n", made)
 	}
 	if missing := operators.Quorum - 1; missing > 0 {
 		fmt.Fprintf(g.out, "%d more operators have to sign: %s\n", missing, signCommand(f.Dir))
@@ -159,7 +159,8 @@ func (f *networkFlags) create(g *globals, t *topology.Topology, keys map[int]ed2
 	if f.Cluster != "" {
 		first := filepath.Join(f.Dir, fmt.Sprintf("n%d", t.Nodes[0].ID))
 		fmt.Fprintln(g.out, "start each node with:", shell.Command("prime", "overlay", "--dir", shell.Name(first)))
-		fmt.Fprintf(g.out, "a replica uses them with %s in its folder, and overlay = %q below [network] in its node.toml\n",
+		fmt.Fprintf(g.out, "to use the overlay, copy %s to each replica directory, and set overlay = %q in the [network] "+
+			"section of node.toml\n",
 			filepath.Join(f.Dir, topology.FileName), topology.FileName)
 	}
 	return nil
@@ -184,8 +185,8 @@ func (f *networkFlags) operators() (reconfig.Operators, ed25519.PrivateKey, erro
 	}
 	operators, err := reconfig.ReadOperators(f.Cluster)
 	if errors.Is(err, fs.ErrNotExist) {
-		return operators, nil, usageError(fmt.Errorf("--cluster: there is no %s in %s: give the folder of a "+
-			"cluster or a replica", reconfig.OperatorsFile, f.Cluster))
+		return operators, nil, usageError(fmt.Errorf(
+			"--cluster: there is no %s in %s; specify a cluster or replica directory", reconfig.OperatorsFile, f.Cluster))
 	}
 	if err == nil {
 		err = maySign(&operators, key)
@@ -196,15 +197,15 @@ func (f *networkFlags) operators() (reconfig.Operators, ed25519.PrivateKey, erro
 // topologyImportCmd is prime topology import.
 type topologyImportCmd struct {
 	networkFlags
-	Addresses string        `placeholder:"FILE" help:"The original's spines_address.config, which says which daemon serves which replica."`
-	Cost      time.Duration `default:"1ms" help:"The latency that a cost of 1 stands for."`
-	File      string        `arg:"" help:"The original's spines.conf."`
+	Addresses string        `placeholder:"FILE" help:"The C implementation's spines_address.config, which maps replicas to daemons."`
+	Cost      time.Duration `default:"1ms" help:"Latency that corresponds to a Spines link cost of 1."`
+	File      string        `arg:"" help:"The spines.conf file."`
 }
 
 // Help is shown below the flags.
 func (*topologyImportCmd) Help() string {
-	return `Every Spines daemon becomes a node at a site of its own. Settings of the daemons are left out: here everything
-is encrypted and signed, and limits need no tuning.
+	return `Every Spines daemon becomes a node at its own site. The daemons' settings are ignored: the overlay always
+encrypts and signs its traffic, and its limits need no tuning.
 
 Example:
   prime topology import --dir net --addresses spines_address.config spines.conf`
@@ -213,7 +214,7 @@ Example:
 // Run imports.
 func (c *topologyImportCmd) Run(g *globals) error {
 	if c.Cost < time.Microsecond || c.Cost > topology.MaxWeight {
-		return usageError(fmt.Errorf("--cost: write a latency from 1us to %v", topology.MaxWeight))
+		return usageError(fmt.Errorf("--cost: must be a latency from 1us to %v", topology.MaxWeight))
 	}
 	text, err := readText(c.File)
 	if err != nil {
@@ -233,10 +234,10 @@ func (c *topologyImportCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
-	notes := []string{fmt.Sprintf("a cost of 1 was taken for %v: edit %s if that is not how far nodes are, "+
-		"and sign it again", c.Cost, filepath.Join(c.Dir, topology.FileName))}
+	notes := []string{fmt.Sprintf("a cost of 1 was converted to %v; if the latencies are wrong, edit %s and sign it again",
+		c.Cost, filepath.Join(c.Dir, topology.FileName))}
 	if c.Addresses == "" {
-		notes = append(notes, "no site has replicas: name them in the file, or import again with --addresses")
+		notes = append(notes, "no site has replicas; list them in the file, or import again with --addresses")
 	}
 	return c.create(g, t, keys, notes)
 }

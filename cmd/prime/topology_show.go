@@ -16,17 +16,17 @@ import (
 
 // topologyShowCmd is prime topology show.
 type topologyShowCmd struct {
-	Dir   string   `required:"" help:"The folder of a network, or of a node."`
-	Out   string   `placeholder:"FILE" help:"Draw the network: a file that ends in .svg or .png."`
-	Way   []string `placeholder:"SITE,SITE" help:"Draw the way of a message from one site to another."`
-	Paths int      `default:"2" help:"With --way: over how many paths that share no node."`
-	JSON  bool     `name:"json" help:"Print it as JSON."`
+	Dir   string   `required:"" placeholder:"DIR" help:"Network or node directory."`
+	Out   string   `placeholder:"FILE" help:"Draw the network to this .svg or .png file."`
+	Way   []string `placeholder:"SITE,SITE" help:"With --out: highlight the route between two sites."`
+	Paths int      `default:"2" help:"With --way: number of node-disjoint paths."`
+	JSON  bool     `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*topologyShowCmd) Help() string {
-	return `Paths between two sites share no node, also not at their ends: with 3 of them, any 2 nodes may be compromised
-or down.
+	return `The paths between two sites are node-disjoint, including their endpoints: with 3 paths, any 2 nodes may be
+compromised or down.
 
 Examples:
   prime topology show --dir net
@@ -53,7 +53,7 @@ func (c *topologyShowCmd) Run(g *globals) error {
 			return usageError(err)
 		}
 	} else if len(c.Way) > 0 {
-		return usageError(errors.New("--way: it is drawn: say where with --out FILE"))
+		return usageError(errors.New("--way: requires --out FILE"))
 	}
 	if c.JSON {
 		return g.printJSON(viewTopology(c.Dir, t))
@@ -139,7 +139,7 @@ func printTopology(out io.Writer, t *topology.Topology) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\n", s.Name, replicaNames(s.Replicas), strings.Join(nodes, ", "))
 	}
-	fmt.Fprintln(w, "\nbetween\tand\tshortest\tpaths that share no node")
+	fmt.Fprintln(w, "\nbetween\tand\tshortest\tnode-disjoint paths")
 	for _, r := range t.Reaches() {
 		latency := r.Latency.String()
 		if r.Latency == 0 {
@@ -165,7 +165,7 @@ func replicaNames(ids []int) string {
 // draw makes the figure of a topology, with a way if one is asked for.
 func (c *topologyShowCmd) draw(t *topology.Topology) (*chart.Network, error) {
 	figure := &chart.Network{Title: "Network " + t.Name,
-		Notes: []string{fmt.Sprintf("serial %d; each link with its least weight", t.Serial)}}
+		Notes: []string{fmt.Sprintf("serial %d; links are labelled with their minimum weight", t.Serial)}}
 	for _, s := range t.Sites {
 		figure.Sites = append(figure.Sites,
 			chart.Place{Name: s.Name, Note: replicaNames(s.Replicas), Nodes: t.NodesOf(s.Name)})
@@ -181,11 +181,11 @@ func (c *topologyShowCmd) draw(t *topology.Topology) (*chart.Network, error) {
 		return figure, nil
 	}
 	if len(c.Way) != 2 || c.Way[0] == c.Way[1] || c.Paths < 1 {
-		return nil, usageError(errors.New("--way, --paths: name two sites, as site-1,site-3, and 1 path or more"))
+		return nil, usageError(errors.New("--way, --paths: specify two sites, such as site-1,site-3, and at least 1 path"))
 	}
 	for _, name := range c.Way {
 		if t.Site(name) == nil {
-			return nil, usageError(fmt.Errorf("--way: there is no site %q: name two that there are", name))
+			return nil, usageError(fmt.Errorf("--way: there is no site %q; specify two sites of the topology", name))
 		}
 	}
 	way, paths := t.Graph().Paths(t.NodesOf(c.Way[0]), t.NodesOf(c.Way[1]), c.Paths)

@@ -16,16 +16,16 @@ import (
 
 // topologySignCmd is prime topology sign.
 type topologySignCmd struct {
-	Dir string `required:"" help:"The folder of a network, or of a node."`
+	Dir string `required:"" placeholder:"DIR" help:"Network or node directory."`
 	askFlags
-	OperatorKey string `required:"" placeholder:"FILE" help:"Your private key as an operator."`
+	OperatorKey string `required:"" placeholder:"FILE" help:"Your operator private key."`
 }
 
 // Help is shown below the flags.
 func (*topologySignCmd) Help() string {
-	return `Shows DIR/topology.toml and asks you before it signs. If the file has been edited since it was signed, it gets
-the next serial, and nodes without a public key get a folder with a new key. The folders of nodes in DIR get the
-new topology.
+	return `Shows DIR/topology.toml and asks for confirmation before signing. If the file was edited since it was last
+signed, its serial number is incremented, and each node without a public key gets a directory with a new key. The
+new topology is copied to the node directories in DIR.
 
 Example:
   prime topology sign --dir net --operator-key net/operator.key`
@@ -39,7 +39,7 @@ func (c *topologySignCmd) Run(g *globals) error {
 	}
 	operators, err := reconfig.ReadOperators(c.Dir)
 	if err != nil {
-		return usageError(fmt.Errorf("--dir: give the folder that prime topology make made: %w", err))
+		return usageError(fmt.Errorf("--dir: not a directory created by prime topology make: %w", err))
 	}
 	if err := maySign(&operators, key); err != nil {
 		return err
@@ -72,16 +72,16 @@ func (c *topologySignCmd) Run(g *globals) error {
 		return g.printJSON(viewTopology(c.Dir, t))
 	}
 	if edited {
-		fmt.Fprintf(g.out, "it has been edited, and has serial %d now\n", t.Serial)
+		fmt.Fprintf(g.out, "the topology was edited; its serial is now %d\n", t.Serial)
 	}
 	for _, id := range slices.Sorted(maps.Keys(keys)) {
-		fmt.Fprintf(g.out, "made a folder for node n%d, with its key\n", id)
+		fmt.Fprintf(g.out, "created a directory and key for node n%d\n", id)
 	}
 	if missing != nil {
-		fmt.Fprintf(g.out, "signed; others have to sign, too: %s\n", signCommand(c.Dir))
+		fmt.Fprintf(g.out, "signed; more operators have to sign: %s\n", signCommand(c.Dir))
 		return nil
 	}
-	fmt.Fprintf(g.out, "signed; nodes that run elsewhere get it from one that has %s in its folder\n", file)
+	fmt.Fprintf(g.out, "signed; nodes on other machines receive it from any node that has %s in its directory\n", file)
 	return nil
 }
 
@@ -105,14 +105,14 @@ func acquaint(dir string, t *topology.Topology, keys map[int]ed25519.PrivateKey)
 
 // topologyCheckCmd is prime topology check.
 type topologyCheckCmd struct {
-	Dir  string `required:"" help:"The folder of a network, or of a node."`
-	JSON bool   `name:"json" help:"Print the faults as a JSON list."`
+	Dir  string `required:"" placeholder:"DIR" help:"Network or node directory."`
+	JSON bool   `name:"json" help:"Print the problems as a JSON list."`
 }
 
 // Help is shown below the flags.
 func (*topologyCheckCmd) Help() string {
-	return `Exits 2 and names line, field and remedy of each fault of DIR/topology.toml, missing signatures included; 0 if
-there is none.
+	return `Reports the line, field and remedy of each problem in DIR/topology.toml, including missing signatures.
+Exits with 2 if there is a problem, and with 0 otherwise.
 
 Example:
   prime topology check --dir net`

@@ -14,21 +14,23 @@ import (
 
 // verifyCmd is prime verify.
 type verifyCmd struct {
-	File    string   `arg:"" help:"The receipt, as prime submit --receipt wrote it."`
-	Dir     string   `help:"What you trust: a replica's folder, or a cluster's, or your own copy of cluster.toml, of any epoch."`
-	Changes []string `sep:"none" placeholder:"PATH" help:"More changes of the cluster, which you need not trust: a later receipt, or a replica's folder."`
-	JSON    bool     `name:"json" help:"Print the result as JSON; the application's result is in base64."`
+	File    string   `arg:"" help:"Receipt created by prime submit --receipt."`
+	Dir     string   `placeholder:"DIR" help:"Trusted configuration of any epoch: a cluster or replica directory, or your own copy of cluster.toml."`
+	Changes []string `sep:"none" placeholder:"PATH" help:"Untrusted source of further reconfigurations: a later receipt, or a replica directory."`
+	JSON    bool     `name:"json" help:"Print JSON, with the application's result in base64."`
 }
 
 // Help is shown below the flags.
 func (*verifyCmd) Help() string {
-	return `Checks, without the cluster, that f+1 replicas have signed a receipt: that an update of a client was executed
-at a place of the order, with a result. It does not show what the update was, or when.
+	return `Verifies, without contacting the cluster, that f+1 replicas signed the receipt. A receipt proves that a
+client's update was executed at a position in the order, with a given result. It does not prove the content of the
+update or when it was executed.
 
-The keys have to follow from what you trust: the cluster.toml of --dir, and the operators.toml and the folder
-epochs beside it, if they are there. Never take these from whoever shows you the receipt.
+The signers' keys must be derivable from files that you trust: the cluster.toml in --dir and, if present, the
+operators.toml and the epochs directory next to it. Never take these files from the party that presents the receipt.
 
-Exits 0 if the receipt holds; 1 if it does not, or the cluster has given the update up; 2 if a file is not there.
+Exits with 0 if the receipt is valid, with 1 if it is invalid or the cluster has discarded the update, and with 2 if
+a file is missing.
 
 Example:
   prime verify --dir demo/r1 breaker-7.json
@@ -56,7 +58,7 @@ type signedView struct {
 	NotShown  string        `json:"not_shown"`
 }
 
-const notShown = "what the update was, when it was executed, or that it still has an effect"
+const notShown = "the content of the update, when it was executed, or whether it still has an effect"
 
 // whyNot names for scripts why a receipt does not hold.
 var whyNot = map[error]string{receipt.ErrFormat: "format", receipt.ErrCluster: "cluster",
@@ -65,8 +67,8 @@ var whyNot = map[error]string{receipt.ErrFormat: "format", receipt.ErrCluster: "
 // Run checks the receipt.
 func (c *verifyCmd) Run(g *globals) error {
 	if c.Dir == "" {
-		return usageError(errors.New("--dir: a receipt cannot vouch for its own keys: give a cluster.toml that you trust, " +
-			"or a replica's folder, such as demo/r1"))
+		return usageError(errors.New("--dir: a receipt cannot be verified against its own keys; " +
+			"specify a cluster.toml that you trust, or a replica directory such as demo/r1"))
 	}
 	trust, err := receipt.LoadTrust(c.Dir)
 	if err != nil {
@@ -105,7 +107,7 @@ func readReceipt(file string) (r *receipt.Receipt, err error) {
 		r, err = receipt.Read(f)
 	}
 	if err != nil && !errors.Is(err, receipt.ErrFormat) {
-		err = fmt.Errorf("%s: %s: give the file that prime submit --receipt wrote", file, fsutil.Reason(err))
+		err = fmt.Errorf("%s: %s; specify a file created by prime submit --receipt", file, fsutil.Reason(err))
 	}
 	return r, err
 }
@@ -119,7 +121,8 @@ func (c *verifyCmd) moreChanges() (all []receipt.Change, err error) {
 				return nil, err
 			}
 			if len(some) == 0 {
-				return nil, fmt.Errorf("%s has none: give a folder that has a replica's folder epochs in it", path)
+				return nil, fmt.Errorf(
+					"%s contains no reconfigurations; specify a directory that contains a replica's epochs directory", path)
 			}
 			all = append(all, some...)
 			continue
@@ -141,7 +144,7 @@ func newSignedView(r *receipt.Receipt, v receipt.Verdict) *signedView {
 		Basis: v.Basis, Undone: v.Undone, NotShown: notShown,
 		submitted: submitted{r.Epoch, r.Ordinal, r.Index, hex.EncodeToString(r.Client[:]), r.Seq,
 			append([]byte{}, r.Result...)},
-		Unless: fmt.Sprintf("more than %d of the replicas' keys of epoch %d have been in wrong hands, then or since",
+		Unless: fmt.Sprintf("more than %d of the replica keys of epoch %d were compromised, then or later",
 			v.F, v.Epoch),
 	}
 	if v.Basis != receipt.Trusted {
@@ -152,9 +155,10 @@ func newSignedView(r *receipt.Receipt, v receipt.Verdict) *signedView {
 
 // basisText says to people why keys are believed.
 var basisText = map[receipt.Basis]string{
-	receipt.Trusted:  "which you trust",
-	receipt.Forward:  "to which signed changes lead from the one that you trust; that they were decided is not shown",
-	receipt.Backward: "from which signed changes lead to the one that you trust",
+	receipt.Trusted: "which you trust",
+	receipt.Forward: "derived from your trusted epoch by later signed changes, which are not proven to have " +
+		"been committed",
+	receipt.Backward: "from which signed changes lead to your trusted epoch",
 }
 
 // print says the verdict, and ends the command by it.
@@ -172,7 +176,7 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
 		}
 		result := fmt.Sprintf("%q", s.Result)
 		if len(s.Result) > mostShown {
-			result = fmt.Sprintf("%d bytes with SHA-256 %x; --json has them", len(s.Result), sha256.Sum256(s.Result))
+			result = fmt.Sprintf("%d bytes with SHA-256 %x; use --json to print them", len(s.Result), sha256.Sum256(s.Result))
 		}
 		fmt.Fprintf(g.out, "cluster %s has executed update %d of client %s\n  place      %d.%d in epoch %d\n"+
 			"  result     %s\n  signed by  %s with the keys of epoch %d, %s\n  unless     %s\n  not shown  %s\n",
@@ -183,8 +187,9 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
 	case v.Holds:
 		return nil
 	case v.Reason == whyNot[receipt.ErrChain]:
-		return fmt.Errorf("%s does not hold: %s; --changes adds those of a later receipt or a replica's folder", c.File,
+		return fmt.Errorf(
+			"%s is not valid: %s; use --changes to add the reconfigurations from a later receipt or a replica directory", c.File,
 			v.Error)
 	}
-	return fmt.Errorf("%s does not hold: %s", c.File, v.Error)
+	return fmt.Errorf("%s is not valid: %s", c.File, v.Error)
 }

@@ -58,7 +58,7 @@ func TestReceipt(t *testing.T) {
 	}
 	for file, reason := range map[string]string{"altered.json": "signatures", config.ClusterFile: "format"} {
 		r = command("verify", "--dir", c.dir, c.path(file))
-		if r.code != exitFailed || r.out != "" || !strings.Contains(r.err, "does not hold") {
+		if r.code != exitFailed || r.out != "" || !strings.Contains(r.err, "is not valid") {
 			t.Errorf("%s: %+v", file, r)
 		}
 		r = command("verify", "--dir", c.dir, "--json", c.path(file))
@@ -74,17 +74,17 @@ func TestReceiptUsage(t *testing.T) {
 	c := serveForReceipts(t)
 	file := c.path("receipt.json")
 	for says, r := range map[string]result{
-		"exists already":    c.submitWithReceipt("client.key", "x"),
-		"cannot be written": c.submitWithReceipt("none/receipt.json", "x"),
-		"one update":        c.submitWithReceipt("receipt.json", "-"),
-		"r1 gave it":        c.submitWithReceipt("receipt.json", "--number", "7@r1", "x"),
-		"--add-client":      command("submit", "--dir", c.dir, "--receipt", file, "x"),
-		"give its --key":    command("submit", "--dir", c.dir, "--receipt", file, "--number", "0", "x"),
-		"that of r1":        command("submit", "--dir", c.dir, "--receipt", file, "--key", c.path("r1.key"), "x"),
-		"goes with":         command("submit", "--dir", c.dir, "--key", c.path("client.key"), "x"),
-		"its own keys":      command("verify", file),
-		"no such file":      command("verify", "--dir", c.dir, file),
-		"has none":          command("verify", "--dir", c.dir, "--changes", c.dir, file),
+		"already exists":               c.submitWithReceipt("client.key", "x"),
+		"cannot be written":            c.submitWithReceipt("none/receipt.json", "x"),
+		"a single update":              c.submitWithReceipt("receipt.json", "-"),
+		"r1 assigned this number":      c.submitWithReceipt("receipt.json", "--number", "7@r1", "x"),
+		"--add-client":                 command("submit", "--dir", c.dir, "--receipt", file, "x"),
+		"that client's --key":          command("submit", "--dir", c.dir, "--receipt", file, "--number", "0", "x"),
+		"the key of r1":                command("submit", "--dir", c.dir, "--receipt", file, "--key", c.path("r1.key"), "x"),
+		"requires --receipt":           command("submit", "--dir", c.dir, "--key", c.path("client.key"), "x"),
+		"its own keys":                 command("verify", file),
+		"no such file":                 command("verify", "--dir", c.dir, file),
+		"contains no reconfigurations": command("verify", "--dir", c.dir, "--changes", c.dir, file),
 	} {
 		if r.code != exitUsage || r.out != "" || !strings.Contains(r.err, says) {
 			t.Errorf("%s: %+v", says, r)

@@ -18,12 +18,13 @@ var seed = ""
 
 // versionCmd is prime version.
 type versionCmd struct {
-	JSON bool `name:"json" help:"Print it as JSON."`
+	JSON bool `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*versionCmd) Help() string {
-	return `Replicas of different wire versions refuse each other; everything else may differ.
+	return `Replicas with different wire versions refuse to connect to each other. The other fields may differ between
+replicas.
 
 Example:
   prime version --json`

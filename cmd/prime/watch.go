@@ -17,16 +17,16 @@ import (
 
 // watchCmd is prime watch.
 type watchCmd struct {
-	Dir   string `required:"" help:"The folder of the running replica, for example demo/r1."`
-	From  uint64 `placeholder:"ORDINAL" help:"First ordinal; from now on if not given."`
-	Count uint64 `help:"Stop after so many records, no-ops included; never if not given."`
-	JSON  bool   `name:"json" help:"Print one JSON object per record; the payload is in base64."`
+	Dir   string `required:"" placeholder:"DIR" help:"Directory of a running replica, for example demo/r1."`
+	From  uint64 `placeholder:"ORDINAL" help:"First ordinal to print. Default: only new records."`
+	Count uint64 `help:"Exit after this many records, including no-ops. Default: no limit."`
+	JSON  bool   `name:"json" help:"Print one JSON object per record, with the payload in base64."`
 }
 
 // Help is shown below the flags.
 func (*watchCmd) Help() string {
-	return `Prints the ordered stream, a record per line: epoch, ordinal, index, total, origin, client, seq, payload. The origin of a
-no-op is -, and its client is all zero. A payload with characters that do not print is quoted, as an empty one is.
+	return `Prints the ordered stream, one record per line: epoch, ordinal, index, total, origin, client, seq, payload.
+A no-op has the origin - and an all-zero client. A payload is quoted if it is empty or has non-printable characters.
 
 Example:
   prime watch --dir demo/r1

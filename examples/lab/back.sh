@@ -14,7 +14,7 @@ row() {
 		echo "failed: $PRIME lab $*" >&2
 		exit 1
 	}
-	echo "$report" | grep -E 'throughput|agreed|lost|^ +at |back in order|went through'
+	echo "$report" | grep -E 'throughput|agreed|lost|^ +at |recover|it replayed'
 }
 
 # Away for 1 s and for 30 s, under the load of the demo.

@@ -108,7 +108,7 @@ func TestBackupAndRestore(t *testing.T) {
 	copyInto(t, safe, old.folder(1), "cluster.toml")
 	old.start(1, 2, 3, 4)
 	taken, updates := old.backUpUnderLoad(safe, file)
-	refuse(t, 2, []string{"backup", "--dir", safe, file}, "exists already")
+	refuse(t, 2, []string{"backup", "--dir", safe, file}, "already exists")
 	old.kill(1, 2, 3, 4)
 	if err := os.RemoveAll(old.dir); err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ func TestChangeIsKilled(t *testing.T) {
 		who  int // 0 is the command
 		says string
 	}{
-		{0, "votes for the change"},
+		{0, "voted for the change"},
 		{2, "this epoch has its last ordinal"}, // that of the decision
 		{3, "a quorum has the last checkpoint of this epoch"},
 		{4, "this replica goes on in the next epoch"},

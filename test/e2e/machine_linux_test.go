@@ -291,7 +291,7 @@ func TestOneTroubleAfterAnother(t *testing.T) {
 	} {
 		trouble.begin()
 		r.untilLacks(4, "folder", true)
-		for i := 0; !strings.Contains(r.run[4].said(), "as soon as the machine around it allows"); i++ {
+		for i := 0; !strings.Contains(r.run[4].said(), "when its data directory is writable again"); i++ {
 			if i == 20 {
 				t.Fatalf("%s: the replica never needed its disk", name)
 			}

@@ -151,14 +151,14 @@ func TestForgottenCluster(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		c.says(i, "enough replicas have forgotten it, and 0 of 1 operators")
 	}
-	if r := prime(t, nil, change...); r.code != 0 || r.out != "epoch 2 runs, without any state\n" {
+	if r := prime(t, nil, change...); r.code != 0 || r.out != "epoch 2 is running with empty state\n" {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	for i := 1; i <= 3; i++ {
 		c.run[i].line("ready")
 	}
 	c.start(4) // it has missed all of that
-	if r := prime(t, nil, change...); r.code != 1 || !strings.Contains(r.err, "epoch 2 may still go on") {
+	if r := prime(t, nil, change...); r.code != 1 || !strings.Contains(r.err, "epoch 2 may still be able to continue") {
 		t.Errorf("a cluster that runs: exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	must(t, "submit", "--dir", c.folder(1), "new")

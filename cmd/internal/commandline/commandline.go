@@ -41,7 +41,7 @@ type Invocation struct {
 // New is an invocation of prime that logs to errors.
 func New(ctx context.Context, in io.Reader, out, errors io.Writer) *Invocation {
 	on := &Invocation{Context: ctx, In: in, Out: out, Err: errors}
-	on.Program = Program{"prime", "Byzantine replication with bounded delay, even while under attack."}
+	on.Program = Program{"prime", "Byzantine fault tolerant state machine replication with bounded delay under attack."}
 	on.Log = slog.New(slog.NewTextHandler(errors, &slog.HandlerOptions{Level: &on.level}))
 	return on
 }

@@ -70,7 +70,7 @@ func Group(replicas int, f, k *int) (group.Group, error) {
 	}
 	if replicas != 0 {
 		return group.Group{}, UsageError(errors.New(
-			"--replicas and --f, --k: give the number of replicas, or what they withstand"))
+			"--replicas and --f, --k: specify either the number of replicas or the faults to tolerate, not both"))
 	}
 	compromised, unavailable := 1, 0
 	if f != nil {
@@ -99,7 +99,7 @@ func (s *ByteSize) UnmarshalText(text []byte) error {
 	}
 	n, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
 	if err != nil || n < 1 || n > (1<<40)/unit {
-		return fmt.Errorf("%q is no size like 64MiB or 1GiB, of at most 1 TiB", text)
+		return fmt.Errorf("%q is not a valid size; use a value such as 64MiB or 1GiB, at most 1 TiB", text)
 	}
 	*s = ByteSize(n * unit)
 	return nil

@@ -18,7 +18,7 @@ type slowDisk struct {
 func (d *slowDisk) slow(text string) error {
 	takes, err := time.ParseDuration(text)
 	if err != nil || takes < 0 {
-		return fmt.Errorf("%q is no time that a disk can take", text)
+		return fmt.Errorf("%q is not a valid disk latency", text)
 	}
 	d.takes.Store(int64(takes))
 	return nil

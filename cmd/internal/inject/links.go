@@ -54,7 +54,7 @@ func (p *links) set(text string) error {
 	for _, word := range strings.Split(to, ",") {
 		id, err := strconv.Atoi(word)
 		if err != nil {
-			return fmt.Errorf("%q is not the number of anybody at the end of a link", word)
+			return fmt.Errorf("%q is not the ID of a replica or node", word)
 		}
 		if err := p.change(id, change); err != nil {
 			return err

@@ -79,7 +79,7 @@ func (p *Node) CarryOut(c scenario.Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.node == nil {
-		return errors.New("it has not started yet")
+		return errors.New("the node has not started yet")
 	}
 	if c.Verb == scenario.Attack {
 		return p.behave(c.Rest)
@@ -104,7 +104,7 @@ func (p *Node) behave(what string) (err error) {
 		p.flood = nil
 	}
 	if p.does.Flood > 0 && len(p.names) == 0 {
-		return errors.New("no replica is at its site, in whose name it could send")
+		return errors.New("the node cannot flood: its site has no replica to impersonate")
 	}
 	if p.does.Flood > 0 {
 		p.flood = make(chan struct{})

@@ -17,7 +17,7 @@ import (
 
 // WANFlag makes the links between replicas those of a wide-area network.
 type WANFlag struct {
-	WAN string `name:"wan" placeholder:"PROFILE|FILE" help:"For tests: emulate the links between replicas, as lan, us-wide, four-sites or global, or as a TOML file says (docs/internals/testing.md)."`
+	WAN string `name:"wan" placeholder:"PROFILE|FILE" help:"For tests: emulate the links between replicas: lan, us-wide, four-sites, global or a TOML profile."`
 }
 
 // WANProfile is the network that was asked for, fit for n replicas; nil: no emulation.
@@ -97,5 +97,5 @@ func (f WANFlag) WANSettings(sizes group.Group) (node config.Node, args []string
 }
 
 // ErrFloorHasNoWAN is why a floor cannot be measured behind emulated links.
-var ErrFloorHasNoWAN = commandline.UsageError(errors.New("--wan: the floor and the table are about this machine: " +
-	"leave out --floor and --table"))
+var ErrFloorHasNoWAN = commandline.UsageError(errors.New(
+	"--wan: the baseline and the table measure this machine only; omit --floor and --table"))

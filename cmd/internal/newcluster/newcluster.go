@@ -45,8 +45,8 @@ func Install(dir string, operators reconfig.Operators) error {
 	case err == nil && bytes.Equal(there.Encode(), operators.Encode()):
 		return nil
 	case err == nil:
-		return &config.Problem{File: path, What: "there are other operators, who were not touched",
-			Remedy: "exchange them with prime change --add-operator and --remove-operator"}
+		return &config.Problem{File: path, What: "other operators are already installed, and were not modified",
+			Remedy: "replace them with prime change --add-operator and --remove-operator"}
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}

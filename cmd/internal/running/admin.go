@@ -12,7 +12,7 @@ import (
 
 // adminFlag says where operators are served.
 type adminFlag struct {
-	Admin string `placeholder:"HOST:PORT" help:"Serve metrics and health there, or nowhere if \"off\", not at admin.listen of node.toml."`
+	Admin string `placeholder:"HOST:PORT" help:"Address for metrics and health checks, or \"off\". Overrides admin.listen in node.toml."`
 }
 
 // adminPort is where operators are served. A port that somebody has chosen has to open, and is opened before the
@@ -49,14 +49,14 @@ func (p *adminPort) serve(r *prime.Replica, log *slog.Logger) {
 	if p.usual != "" {
 		l, err := net.Listen("tcp", p.usual)
 		if err != nil {
-			log.Warn("metrics and health are not served, because their usual port cannot be opened: choose another with "+
-				"admin.listen in node.toml", "why", err)
+			log.Warn("cannot serve metrics and health on the default port; choose another with admin.listen in node.toml",
+				"why", err)
 			return
 		}
 		p.listener = l
 	}
 	if p.listener != nil {
-		log.Info("metrics and health are served", "at", "http://"+p.listener.Addr().String())
+		log.Info("serving metrics and health", "at", "http://"+p.listener.Addr().String())
 		p.server = admin.Serve(p.listener, r, log)
 	}
 }

@@ -43,7 +43,7 @@ const (
 
 // awaitMachine waits until the replica's folder takes files again, or the process is told to stop.
 func (c *runner) awaitMachine(on *commandline.Invocation) {
-	defer NewSupervisor(on.Log).Inform(func() string { return "waits until " + c.Dir + " takes files again" })()
+	defer NewSupervisor(on.Log).Inform(func() string { return "waiting until " + c.Dir + " is writable again" })()
 	again := time.NewTicker(probeEvery)
 	defer again.Stop()
 	for {

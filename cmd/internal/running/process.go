@@ -72,8 +72,8 @@ func enoughMemory() error {
 		"ulimit -v, LimitAS=": unix.RLIMIT_AS} {
 		var l unix.Rlimit
 		if unix.Getrlimit(which, &l) == nil && l.Cur < leastMemory {
-			return fmt.Errorf("this process may have %d MiB of memory (%s of its unit), and a replica needs %d before it has "+
-				"anything to do: allow it more", l.Cur>>20, name, leastMemory>>20)
+			return fmt.Errorf("the process is limited to %d MiB of memory (%s in its unit), but an idle replica needs %d MiB; "+
+				"raise the limit", l.Cur>>20, name, leastMemory>>20)
 		}
 	}
 	return nil
@@ -87,7 +87,7 @@ func keepCrashes(dir string, log *slog.Logger) {
 		_ = file.Close()
 	}
 	if err != nil {
-		log.Warn("if this replica crashes, its folder will not say why", "error", err)
+		log.Warn("cannot set up the crash report file in the data directory", "error", err)
 	}
 }
 

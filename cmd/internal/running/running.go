@@ -22,12 +22,12 @@ const heapAtFullLoad = 1 << 30
 
 // Flags are those of a command that runs a replica.
 type Flags struct {
-	Dir string `required:"" help:"The replica's folder, for example demo/r1."`
+	Dir string `required:"" placeholder:"DIR" help:"Replica directory, for example demo/r1."`
 	settingsFlag
 	adminFlag
 	commandline.Profiling
 	inject.WANFlag
-	Puppet bool `hidden:"" help:"Obey prime lab on standard input, and note things on standard output."`
+	Puppet bool `hidden:"" help:"Accept fault-injection commands from prime lab on standard input, and report events on standard output."`
 }
 
 // Program is what differs between the programs that run replicas.
@@ -51,7 +51,7 @@ func (a Application) close(log *slog.Logger) {
 		return
 	}
 	if err := a.Close(); err != nil {
-		log.Warn("the application did not close well", "error", err)
+		log.Warn("failed to close the application", "error", err)
 	}
 }
 
@@ -114,11 +114,11 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 		err := c.replica(on, cfg, faults)
 		switch {
 		case errors.Is(err, prime.ErrReset):
-			on.Log.Info("this replica starts again, as its cluster begins anew")
+			on.Log.Info("restarting the replica because the cluster was reset")
 		case c.lasts(err):
 			return err
 		default:
-			on.Log.Warn("this replica starts again as soon as the machine around it allows", "why", err)
+			on.Log.Warn("replica stopped; it restarts when its data directory is writable again", "why", err)
 			c.awaitMachine(on)
 		}
 		if on.Context.Err() != nil {
@@ -200,7 +200,7 @@ func (c *runner) serve(on *commandline.Invocation, cfg config.Config, r *prime.R
 		systemd.Tell("STOPPING=1")
 	}
 	if err := r.Close(); err != nil && r.Err() == nil {
-		on.Log.Warn("stopped with work left undone", "what", err)
+		on.Log.Warn("stopped with unfinished work", "what", err)
 	}
 	<-ready
 	return r.Err()

@@ -15,7 +15,7 @@ import (
 
 // settingsFlag is for machines that mount a replica's settings and keys read-only, apart from where it may write.
 type settingsFlag struct {
-	Settings string `placeholder:"DIR" help:"Take settings and keys that --dir lacks from this folder; only read."`
+	Settings string `placeholder:"DIR" help:"Read-only directory that supplies the settings and keys missing from --dir."`
 }
 
 // link gives the replica's folder links to the settings and keys that it lacks. What the replica replaces later, as
@@ -30,7 +30,7 @@ func (f settingsFlag) link(dir string) error {
 		files, err = os.ReadDir(from)
 	}
 	if err != nil {
-		return &config.Problem{File: f.Settings, What: "it cannot be read: " + fsutil.Reason(err),
+		return &config.Problem{File: f.Settings, What: "cannot be read: " + fsutil.Reason(err),
 			Remedy: "correct --settings"}
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -64,7 +64,7 @@ func (f settingsFlag) lost(cfg config.Config) error {
 		return nil
 	}
 	// No fault of the configuration: service managers start the replica again, and the disk may come.
-	return fmt.Errorf("%s: nothing in it says whether this replica has run, and no other replica can; if it has run, "+
-		"mount the disk that it ran on; if it never has, say so: %s", cfg.Dir,
+	return fmt.Errorf("%s: cannot determine whether this replica has run before, from its directory or from other "+
+		"replicas; if it has run, mount its data disk; if it is new, run: %s", cfg.Dir,
 		shell.Command("touch", shell.Name(filepath.Join(cfg.Dir, config.NewFile))))
 }

@@ -28,7 +28,7 @@ func NewSupervisor(log *slog.Logger) *Supervisor { return &Supervisor{log: log} 
 // Tell sends a state; it does nothing if nobody wants to know.
 func (s *Supervisor) Tell(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		s.once.Do(func() { s.log.Warn("systemd cannot be told how this replica is", "error", err) })
+		s.once.Do(func() { s.log.Warn("cannot send the status to systemd", "error", err) })
 	}
 }
 
@@ -52,7 +52,7 @@ func (s *Supervisor) keepInformed(ctx context.Context, status func() string) {
 	every, alive := statusEvery, ""
 	limit, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		s.log.Warn("the watchdog of systemd is not served", "error", err)
+		s.log.Warn("cannot enable the systemd watchdog", "error", err)
 	}
 	if limit > 0 {
 		every, alive = min(every, limit/3), "\nWATCHDOG=1"

@@ -88,5 +88,5 @@ func refuse(what, why string) error {
 
 func refuseUnknown(_ any, stream grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(stream)
-	return refuse(method, "it is no call of etcd 3.7's API for clients")
+	return refuse(method, "it is not part of the etcd 3.7 client API")
 }

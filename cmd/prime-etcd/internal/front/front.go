@@ -92,13 +92,13 @@ func (o Options) completed() (Options, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	switch {
 	case o.Store == nil:
-		return o, errors.New("a front needs a store")
+		return o, errors.New("a frontend needs a store")
 	case o.ClientCertAuth && o.TLS == nil:
 		return o, errors.New("client certificates need TLS")
 	case o.TokenTTL < 0:
-		return o, fmt.Errorf("tokens cannot count for %v", o.TokenTTL)
+		return o, fmt.Errorf("invalid token lifetime %v", o.TokenTTL)
 	case o.BcryptCost < bcrypt.MinCost || o.BcryptCost > bcrypt.MaxCost:
-		return o, fmt.Errorf("the cost of bcrypt is %d to %d, not %d", bcrypt.MinCost, bcrypt.MaxCost, o.BcryptCost)
+		return o, fmt.Errorf("the bcrypt cost must be from %d to %d, not %d", bcrypt.MinCost, bcrypt.MaxCost, o.BcryptCost)
 	}
 	return o, nil
 }

@@ -89,14 +89,15 @@ func (s *Server) newGateway() (_ http.Handler, err error) {
 func (s *Server) beforeGateway(gateway http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
-			http.Error(w, "prime-etcd has no WebSocket: POST the request, and read the response as it grows",
+			http.Error(w, "prime-etcd has no WebSocket: POST the request, and read the streamed response",
 				http.StatusNotImplemented)
 			return
 		}
 		state, _ := r.Context().Value(tlsKey{}).(*tls.ConnectionState)
 		if s.commonName(state) != "" && s.store.View().Auth.IsAuthEnabled() {
 			// As in etcd: who has such a certificate expects to be that user, and would not be.
-			http.Error(w, "the gateway takes no user from a certificate's CommonName: use one without, and a token",
+			http.Error(w, "the gateway does not authenticate by a certificate's CommonName; "+
+				"use a certificate without one, and a token",
 				http.StatusBadRequest)
 			return
 		}

@@ -139,9 +139,11 @@ func sendFile(path string, client pb.Maintenance_SnapshotServer) error {
 }
 
 func (maintenanceService) MoveLeader(context.Context, *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	return nil, refuse("MoveLeader", "the replicas replace a slow leader themselves, and let nobody choose one")
+	return nil, refuse("MoveLeader", "the replicas replace a slow leader automatically, and clients cannot "+
+		"choose the leader")
 }
 
 func (maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	return nil, refuse("Downgrade", "its state has no versions of etcd; to go to etcd, restore a snapshot there")
+	return nil, refuse("Downgrade", "its state is not tied to an etcd version; "+
+		"to migrate to etcd, restore a snapshot there")
 }

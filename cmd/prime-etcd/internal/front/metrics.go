@@ -44,20 +44,20 @@ func newMetrics(s *Server) *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(), methods: map[string]*methodMetrics{}}
 	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
 	started := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_started_total",
-		Help: "Calls that have begun."}, labels)
+		Help: "RPCs started."}, labels)
 	handled := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_handled_total",
-		Help: "Calls that have ended, by outcome."}, append(labels, "grpc_code"))
+		Help: "RPCs completed, by status code."}, append(labels, "grpc_code"))
 	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "prime_etcd_connections_refused_total",
 		Help: "Connections that were closed because there were too many."})
 	m.requests = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_client_requests_total",
-		Help: "Calls, by the version of the API that their client names."}, []string{"type", "client_api_version"})
+		Help: "Client requests, by client API version."}, []string{"type", "client_api_version"})
 	m.healthy = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success",
-		Help: "Requests for /health that have found the front healthy."})
+		Help: "Requests for /health that have found the frontend healthy."})
 	m.ill = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures",
-		Help: "Requests for /health that have not."})
+		Help: "Requests for /health that have found the frontend unhealthy."})
 	m.registry.MustRegister(started, handled, m.refused, m.requests, m.healthy, m.ill, standingCollector{s})
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "grpc_server_handling_seconds",
-		Help: "How long unary calls took.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, labels)
+		Help: "Latency of unary RPCs, in seconds.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, labels)
 	m.registry.MustRegister(seconds)
 	add := func(name, kind, service, method string) {
 		of := prometheus.Labels{"grpc_type": kind, "grpc_service": service, "grpc_method": method}
@@ -146,16 +146,16 @@ func (c standingCollector) Collect(to chan<- prometheus.Metric) {
 	if s.standing.hasLeader() {
 		leader = 1
 	}
-	gauge("etcd_server_has_leader", "1 if the front reaches a quorum of replicas.", leader)
-	gauge("etcd_server_quota_backend_bytes", "What may be stored.", quota)
+	gauge("etcd_server_has_leader", "1 if the frontend reaches a quorum of replicas.", leader)
+	gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes.", quota)
 	labelled("etcd_server_version", "The version of etcd whose API this is.", 1,
 		prometheus.Labels{"server_version": version.Version})
-	gauge("prime_etcd_stored_bytes", "What counts against the quota.", stored)
+	gauge("prime_etcd_stored_bytes", "Bytes that count against the quota.", stored)
 	gauge("prime_etcd_epoch", "The number of the cluster's configuration.", int64(now.Cluster.Epoch))
-	gauge("prime_etcd_applied_ordinal", "The last ordinal that the front's store has.", int64(now.Applied))
-	gauge("prime_etcd_known_ordinal", "An ordinal that f+1 replicas have vouched for.", int64(now.Known))
+	gauge("prime_etcd_applied_ordinal", "Last ordinal applied to the frontend's store.", int64(now.Applied))
+	gauge("prime_etcd_known_ordinal", "An ordinal that f+1 replicas have attested to.", int64(now.Known))
 	gauge("prime_etcd_replicas", "Replicas of the cluster.", int64(len(now.Cluster.Replicas)))
-	gauge("prime_etcd_replicas_connected", "Replicas that the front is connected to.", int64(now.connected))
+	gauge("prime_etcd_replicas_connected", "Replicas that the frontend is connected to.", int64(now.connected))
 	gauge("prime_etcd_liars", "Replicas that have sent wrong records in this epoch.", int64(len(now.Liars)))
 	for _, id := range now.Liars {
 		labelled("prime_etcd_liar", "1 for a replica that has sent wrong records in this epoch.", 1,
@@ -164,6 +164,6 @@ func (c standingCollector) Collect(to chan<- prometheus.Metric) {
 	to <- prometheus.MustNewConstMetric(prometheus.NewDesc("prime_etcd_ordered_time_lead_seconds",
 		"How far ordered time is ahead of the frontend's clock; negative if that clock is ahead.", nil, nil),
 		prometheus.GaugeValue, s.store.OrderedLead().Seconds())
-	gauge("prime_etcd_connections", "Connections of clients.", int64(s.port.Open()))
+	gauge("prime_etcd_connections", "Open client connections.", int64(s.port.Open()))
 	gauge("prime_etcd_calls", "Calls and streams that are being served.", s.calls.Load())
 }

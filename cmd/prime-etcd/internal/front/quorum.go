@@ -132,7 +132,7 @@ func (s *Server) probeQuorum() {
 			}
 			st.stall()
 		case err == nil && st.stalled.Swap(false):
-			s.o.Log.Info("there is a quorum again")
+			s.o.Log.Info("quorum restored")
 		}
 	}
 }

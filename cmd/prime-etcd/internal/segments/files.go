@@ -20,8 +20,8 @@ type Damage struct{ Path string }
 
 // Error implements error.
 func (d *Damage) Error() string {
-	return fmt.Sprintf("%s was damaged and has been removed: start the replica again, and it takes the contents from "+
-		"its checkpoint", d.Path)
+	return fmt.Sprintf(
+		"%s was damaged and has been removed; restart the replica to restore the contents from its checkpoint", d.Path)
 }
 
 func damaged(path string) error {
@@ -85,7 +85,7 @@ func (f *Files) adopt(id name, data []byte) *segment {
 		err = s.mapFile(path)
 	}
 	if err != nil && !f.failing {
-		f.log.Warn("keys and values stay in memory, because they cannot be written", "error", err)
+		f.log.Warn("cannot write keys and values to disk; keeping them in memory", "error", err)
 	}
 	if f.failing = err != nil; f.failing || !f.keep {
 		_ = os.Remove(path) // the next start does, if this fails

@@ -46,11 +46,12 @@ func CheckCluster(c config.Cluster, file string) error {
 			faults = append(faults, &config.Problem{File: file, Field: field, What: what, Remedy: remedy})
 		}
 	}
-	need(c.Auth == config.AuthClient, "auth", "any replica could invent requests", `make it "client"`)
-	need(c.NoReplicaUpdates, "replicas_submit", "any replica could write under its own key", "make it false")
-	need(!c.AnyClient, "clients", "anybody could write, as root", "list the keys of the fronts")
-	need(c.HasReaders(), "readers", "no front could read", "list the keys of the fronts")
-	need(c.Reset == config.ResetForbidden, "reset", "a replica could repeat old requests after one", "forbid it")
+	need(c.Auth == config.AuthClient, "auth", "any replica could invent requests", `set it to "client"`)
+	need(c.NoReplicaUpdates, "replicas_submit", "any replica could write under its own key", "set it to false")
+	need(!c.AnyClient, "clients", "any key could write as root", "list the keys of the frontends")
+	need(c.HasReaders(), "readers", "no front could read", "list the keys of the frontends")
+	need(c.Reset == config.ResetForbidden, "reset", "a replica could replay old requests after a reset", "set it to "+
+		"\"forbidden\"")
 	return errors.Join(faults...)
 }
 

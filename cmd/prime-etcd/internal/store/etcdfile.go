@@ -116,10 +116,10 @@ func ReadSnapshot(path string, id uint64, size int, execute func(r Request, done
 		return result, err
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer asError(&err, path+" is no database of etcd")
+	defer asError(&err, path+" is not an etcd database")
 	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
 	if err != nil {
-		return result, fmt.Errorf("%s is no database of etcd: %w", path, err)
+		return result, fmt.Errorf("%s is not an etcd database: %w", path, err)
 	}
 	defer db.Close()
 	err = db.View(func(tx *bbolt.Tx) error {
@@ -142,8 +142,8 @@ func checkSum(path string) error {
 		return err
 	}
 	if !info.Mode().IsRegular() || info.Size()%512 != sha256.Size {
-		return fmt.Errorf("%s does not end with a checksum, so it is cut short or no snapshot: make one with etcdctl "+
-			"snapshot save", path)
+		return fmt.Errorf(
+			"%s does not end with a checksum, so it is truncated or not a snapshot; create one with etcdctl snapshot save", path)
 	}
 	h := sha256.New()
 	if _, err := io.CopyN(h, file, info.Size()-sha256.Size); err != nil {
@@ -174,7 +174,7 @@ func (i *importer) send(w codec.Writer) error { return i.execute(Request(w), i.d
 func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	revisions := tx.Bucket(schema.Key.Name())
 	if revisions == nil {
-		return result, errors.New("the file is a database, but none of etcd 3")
+		return result, errors.New("the file is not an etcd 3 database")
 	}
 	m, err := fileMetadata(tx)
 	if err != nil {

@@ -198,7 +198,7 @@ func TestExportAndImport(t *testing.T) {
 
 	b, _ := os.ReadFile(path)
 	b[9000] ^= 1
-	for content, want := range map[string]string{string(b): "does not match", string(b[:8192]): "cut short"} {
+	for content, want := range map[string]string{string(b): "does not match", string(b[:8192]): "truncated"} {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -75,7 +75,7 @@ func Open(o Options) (*Store, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	files, err := segments.OpenFiles(o.Dir, o.Keep, o.Log)
 	if err != nil {
-		return nil, fmt.Errorf("the folder for keys and values: %w", err)
+		return nil, fmt.Errorf("directory for keys and values: %w", err)
 	}
 	s := &Store{o: o, files: files}
 	s.quota.Store(DefaultQuota)
@@ -177,7 +177,7 @@ func (s *Store) guarded(change func()) (done bool) {
 		if machineFault(p) {
 			panic(p)
 		}
-		s.o.Log.Error("a request made etcd's store panic, and was taken back; please report this", "panic", p,
+		s.o.Log.Error("a request caused a panic in the etcd store and was rolled back; please report this", "panic", p,
 			"stack", string(debug.Stack()))
 		s.replace(s.newView(segments.NewBackend(before, s.files), v.leases.grants()))
 	}()

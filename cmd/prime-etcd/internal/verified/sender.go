@@ -36,7 +36,7 @@ const (
 )
 
 var errNotAdmitted = status.Error(codes.PermissionDenied,
-	"prime-etcd: this front's key may not write: let an operator add it to the cluster's clients")
+	"prime-etcd: this frontend's key may not write; an operator must add it to the cluster's clients")
 
 // way is how a request comes into the order.
 type way struct {
@@ -250,7 +250,7 @@ func (d *sender) send(calls []*call) error {
 }
 
 // errSeen says that the copy has come to an update.
-var errSeen = errors.New("the update is in the front's copy")
+var errSeen = errors.New("the update is in the frontend's copy")
 
 // order submits items until the copy has come to them, or f+1 replicas say what became of them.
 func (d *sender) order(ctx context.Context, items []store.Item, how client.Option) error {

@@ -48,7 +48,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 		return nil, err
 	}
 	if len(cfg.Key) != ed25519.PrivateKeySize {
-		return nil, errors.New("no key: a front is an Ed25519 key")
+		return nil, errors.New("no key: a frontend needs an Ed25519 key")
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	dir, err := os.MkdirTemp(cfg.Dir, "prime-etcd-")

@@ -183,7 +183,7 @@ func (st *stream) create(r *pb.WatchCreateRequest, now int64) (id int64, err err
 	}
 	if st.s.weight.Add(int64(w.weight())) > int64(st.s.o.InAll) {
 		st.s.weight.Add(-int64(w.weight()))
-		return 0, fmt.Errorf("prime-etcd: too many watches: a front has at most %d", st.s.o.InAll)
+		return 0, fmt.Errorf("prime-etcd: too many watches: a frontend has at most %d", st.s.o.InAll)
 	}
 	st.resume(w)
 	if w.id == 0 {

@@ -265,7 +265,7 @@ func TestWatchesAreLimited(t *testing.T) {
 	expect(one, 1, "")
 	expect(one, 1, "a stream has at most 3")
 	expect(other, 1, "")
-	expect(other, 1, "a front has at most 4")
+	expect(other, 1, "a frontend has at most 4")
 	cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 1}}
 	one.requests <- &pb.WatchRequest{RequestUnion: cancel}
 	if r := one.next(); !r.Canceled || r.WatchId != 1 {

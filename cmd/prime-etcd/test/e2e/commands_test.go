@@ -67,26 +67,26 @@ func TestBadInput(t *testing.T) {
 		return append([]string{"serve", "--dir", front, "--listen", fmt.Sprint("127.0.0.1:", port+8)}, flags...)
 	}
 	for words, args := range map[string][]string{
-		"--fronts 0: write":                   {"init", "--dir", in("d"), "--fronts", "0"},
-		"--f, --k":                            {"init", "--dir", in("d"), "--k=-1"},
-		"choose another --dir":                {"init", "--dir", in("c")},
-		"if nobody needs its key":             {"keygen", "--dir", front, "--cluster", file},
-		"prime run --dir":                     {"replica", "--dir", in("c", "r1")},
-		"replicas_submit":                     {"replica", "--dir", in("c", "r2")},
-		"auth":                                {"quota", "1GiB", "--dir", in("c", "front2")},
-		"give the folder of a front":          {"quota", "1GiB", "--dir", in("c", "r3")},
-		"etcdctl snapshot save":               {"import", in("none.db"), "--dir", front},
-		"without http://":                     serve("--listen-metrics", "http://127.0.0.1:0"),
-		"write a URL":                         serve("--advertise-client-urls", "here"),
-		"--bcrypt-cost 3":                     serve("--bcrypt-cost", "3"),
-		"give both":                           serve("--cert-file", file),
-		"say with --trusted-ca-file":          serve("--cert-file", file, "--key-file", file, "--client-cert-auth"),
-		"a certificate and its private key":   serve("--cert-file", file, "--key-file", file),
-		"give a file that this user can read": serve("--cert-file", in("none"), "--key-file", file),
+		"--fronts 0: must be":               {"init", "--dir", in("d"), "--fronts", "0"},
+		"--f, --k":                          {"init", "--dir", in("d"), "--k=-1"},
+		"choose another --dir":              {"init", "--dir", in("c")},
+		"if its key is no longer needed":    {"keygen", "--dir", front, "--cluster", file},
+		"prime run --dir":                   {"replica", "--dir", in("c", "r1")},
+		"replicas_submit":                   {"replica", "--dir", in("c", "r2")},
+		"auth":                              {"quota", "1GiB", "--dir", in("c", "front2")},
+		"specify a frontend directory":      {"quota", "1GiB", "--dir", in("c", "r3")},
+		"etcdctl snapshot save":             {"import", in("none.db"), "--dir", front},
+		"without http://":                   serve("--listen-metrics", "http://127.0.0.1:0"),
+		"must be a URL":                     serve("--advertise-client-urls", "here"),
+		"--bcrypt-cost 3":                   serve("--bcrypt-cost", "3"),
+		"TLS requires both":                 serve("--cert-file", file),
+		"requires --trusted-ca-file":        serve("--cert-file", file, "--key-file", file, "--client-cert-auth"),
+		"a certificate and its private key": serve("--cert-file", file, "--key-file", file),
+		"a file that this user can read":    serve("--cert-file", in("none"), "--key-file", file),
 	} {
 		refused(t, 2, words, args...)
 	}
-	refused(t, 1, "not done within 1ms", "quota", "1GiB", "--dir", front, "--timeout", "1ms")
+	refused(t, 1, "timed out after 1ms", "quota", "1GiB", "--dir", front, "--timeout", "1ms")
 	if _, err := os.Stat(in("d")); err == nil {
 		t.Error("a cluster that was refused has left a folder")
 	}

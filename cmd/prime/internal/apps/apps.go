@@ -56,7 +56,8 @@ func (echo) Snapshot() (app.Snapshot, error) { return app.Bytes(nil), nil }
 // Restore implements app.Snapshotter.
 func (echo) Restore(from io.Reader) error {
 	if n, err := io.Copy(io.Discard, from); err != nil || n > 0 {
-		return errors.Join(err, fmt.Errorf("a snapshot of %d bytes, but echo has no state: run the same application everywhere", n))
+		return errors.Join(err, fmt.Errorf(
+			"snapshot has %d bytes, but echo has no state; run the same application on all replicas", n))
 	}
 	return nil
 }
@@ -194,7 +195,8 @@ func (s *store) Restore(from io.Reader) error {
 	}
 	pages := int64(binary.LittleEndian.Uint64(head[:]))
 	if pages != s.pages {
-		return fmt.Errorf("a snapshot of %d bytes, but the store has %d: make app.store_bytes equal everywhere", pages*storePage, s.pages*storePage)
+		return fmt.Errorf("snapshot has %d bytes, but the store has %d; set the same app.store_bytes on all replicas",
+			pages*storePage, s.pages*storePage)
 	}
 	s.writes, s.dirty = binary.LittleEndian.Uint64(head[8:]), map[int64][]byte{}
 	page, fresh := make([]byte, storePage), make([]byte, storePage)
@@ -207,7 +209,7 @@ func (s *store) Restore(from io.Reader) error {
 		}
 	}
 	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
-		return errors.New("a snapshot goes on after its last page")
+		return errors.New("snapshot has trailing data after its last page")
 	}
 	return nil
 }

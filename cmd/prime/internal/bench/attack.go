@@ -22,7 +22,7 @@ import (
 
 // attackFlag is an attack that a benchmark compares with none.
 type attackFlag struct {
-	Attack []string `sep:"none" placeholder:"WHO WHAT" help:"Compare with what is left when replicas misbehave, in alternation, for example \"leader delay+reconciliation; r2 reconciliation\"."`
+	Attack []string `sep:"none" placeholder:"WHO WHAT" help:"Alternate runs with and without an attack, for example \"leader delay+reconciliation; r2 reconciliation\"."`
 }
 
 // attackWarmUp is before the measurement of each leg over emulated links, as in the simulator: an attacker feels its way.
@@ -48,7 +48,7 @@ func (f *attackFlag) corrupted(sizes group.Group) (corrupted, error) {
 		for i := range events {
 			for _, id := range events[i].Who.Resolve(begin) {
 				if x.does[id] != "" {
-					return x, commandline.UsageError(fmt.Errorf("--attack: r%d is named twice: join what it does with +", id))
+					return x, commandline.UsageError(fmt.Errorf("--attack: r%d is named twice; combine its attacks with +", id))
 				}
 				x.ids, x.does[id] = append(x.ids, id), events[i].What
 			}
@@ -56,8 +56,8 @@ func (f *attackFlag) corrupted(sizes group.Group) (corrupted, error) {
 	}
 	slices.Sort(x.ids)
 	if len(x.ids) == sizes.N() {
-		return x, commandline.UsageError(errors.New("--attack: some replica has to be correct, or nobody can say what was " +
-			"ordered"))
+		return x, commandline.UsageError(errors.New(
+			"--attack: at least one replica has to be correct, so that the order can be checked"))
 	}
 	return x, nil
 }
@@ -199,6 +199,6 @@ func printAttack(w io.Writer, r *bench.AttackReport) {
 				100*leg.HostStallShare, leg.ViewChanges)
 		}
 	}
-	fmt.Fprintf(w, "  %s updates/s without, %s under attack: %.1f %% are left (medians, unstalled)\n",
+	fmt.Fprintf(w, "  %s updates/s without, %s under attack: %.1f %% remain (medians, excluding stalls)\n",
 		figures.Thousands(r.WithoutPerS), figures.Thousands(r.WithPerS), 100*r.Ratio)
 }

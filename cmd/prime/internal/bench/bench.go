@@ -29,22 +29,22 @@ type Command struct {
 	transferFlags
 	attackFlag
 	idleFlags
-	Dir     string `help:"Folder of a cluster that runs on this machine; by default one is made for the measurement."`
-	Floor   bool   `help:"Compare with what this machine does with the same updates when nobody orders them, in alternation."`
-	Rounds  int    `default:"2" help:"With --floor, --attack or --transfer: how many times to alternate."`
-	Profile string `placeholder:"DIR" help:"Write a CPU profile of each replica of an own cluster to DIR."`
-	Through string `enum:",socket,port" default:"" hidden:"" help:"How updates enter: by the replicas' control sockets, or by their client ports."`
-	Table   bool   `help:"Measure the table of docs/reference/performance.md and print it; it takes --duration, --rounds, --replicas and --payload."`
+	Dir     string `placeholder:"DIR" help:"Directory of a cluster that is running on this machine. Default: a temporary cluster."`
+	Floor   bool   `help:"Alternate with a baseline that broadcasts the same updates without ordering them."`
+	Rounds  int    `default:"2" help:"With --floor, --attack or --transfer: number of alternating rounds."`
+	Profile string `placeholder:"DIR" help:"Write a CPU profile of each replica of the temporary cluster to DIR."`
+	Through string `enum:",socket,port" default:"" hidden:"" help:"Submit updates through the replicas' control sockets or through their client ports."`
+	Table   bool   `help:"Measure the table in docs/reference/performance.md. Accepts --duration, --rounds, --replicas and --payload."`
 
 	Overload bool `help:"Offer client-signed updates at three times the peak throughput for a minute, to 4 and to 7 replicas."`
 }
 
 // Help is shown below the flags.
 func (*Command) Help() string {
-	return `Puts load on a cluster and measures throughput, latency and what the replicas use; it exits 1 if running replicas disagree
-or have lost an acknowledged update. With --auth client the load comes from clients with keys over the client port, with
---auth replica from the replicas' own clients over their control sockets.
-docs/reference/performance.md says how to read the figures.
+	return `Puts load on a cluster and measures throughput, latency and resource use. Exits with 1 if running replicas
+disagree or have lost an acknowledged update. With --auth client, clients sign their updates and use the client
+port. With --auth replica, the load goes through the replicas' control sockets. docs/reference/performance.md
+explains the figures.
 
 Example:
   prime bench --outstanding 1000 --floor --json
@@ -69,7 +69,7 @@ const loadGC = 400
 // Run measures.
 func (c *Command) Run(on *commandline.Invocation) error {
 	if c.Rounds < 1 || c.Rounds > 1000 {
-		return commandline.UsageError(fmt.Errorf("--rounds %d: from 1 to 1000 are possible", c.Rounds))
+		return commandline.UsageError(fmt.Errorf("--rounds %d: must be from 1 to 1000", c.Rounds))
 	}
 	if c.Idle {
 		return c.idle(on)
@@ -81,8 +81,8 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		return inject.ErrFloorHasNoWAN
 	}
 	if len(c.Attack) > 0 && (c.Floor || c.Table || c.Dir != "" || c.Through != "") {
-		return commandline.UsageError(errors.New("--attack: it makes its own clusters: leave out --dir, --through, " +
-			"--floor and --table"))
+		return commandline.UsageError(errors.New(
+			"--attack: creates its own clusters; omit --dir, --through, --floor and --table"))
 	}
 	stop, err := c.StartProfile()
 	if err != nil {
@@ -176,8 +176,8 @@ func (c *Command) stage(on *commandline.Invocation) (*load.Stage, error) {
 		return load.NewStage(on, "", sizes, &c.Flags, c.equip)
 	}
 	if c.Replicas != 0 || c.F != nil || c.K != nil || c.Profile != "" || c.WAN != "" {
-		return nil, commandline.UsageError(errors.New("--dir: the cluster is what it is: leave out --replicas, --f, --k, " +
-			"--wan and --profile"))
+		return nil, commandline.UsageError(errors.New(
+			"--dir: uses an existing cluster; omit --replicas, --f, --k, --wan and --profile"))
 	}
 	l, err := load.AttachStage(on, c.Dir)
 	if err != nil {
@@ -321,7 +321,7 @@ func (m *measurement) compare() *bench.FloorReport {
 
 // FloorNode is a process of the floor.
 type FloorNode struct {
-	Dir string `arg:"" help:"Folder of the member."`
+	Dir string `arg:"" help:"Directory of the member."`
 	commandline.Profiling
 }
 

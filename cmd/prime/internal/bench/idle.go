@@ -16,7 +16,7 @@ import (
 
 // idleFlags are those of prime bench for a cluster that nobody uses.
 type idleFlags struct {
-	Idle   bool          `help:"Measure instead what a cluster takes that nobody uses, for --duration (1m)."`
+	Idle   bool          `help:"Measure the resource use of an idle cluster for --duration (default 1m)."`
 	Settle time.Duration `default:"25s" hidden:"" help:"With --idle: from the first result to the measurement."`
 }
 
@@ -26,8 +26,8 @@ const idleDuration = time.Minute
 // idle measures a cluster that is left alone.
 func (c *Command) idle(on *commandline.Invocation) error {
 	if c.Dir != "" || c.Floor || c.Table || c.Transfer != 0 || len(c.Attack) > 0 || c.Rate != 0 || c.Through != "" {
-		return commandline.UsageError(errors.New("--idle makes a cluster of its own and puts no load on it: leave " +
-			"out --dir, --floor, --table, --transfer, --attack, --rate and --through"))
+		return commandline.UsageError(errors.New("--idle creates its own cluster and puts no load on it; " +
+			"omit --dir, --floor, --table, --transfer, --attack, --rate and --through"))
 	}
 	if c.Duration == 0 {
 		c.Duration = idleDuration
@@ -67,8 +67,8 @@ func printIdle(w io.Writer, r *bench.IdleReport) {
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "  %-12s %s\n", name, fmt.Sprintf(format, args...))
 	}
-	fmt.Fprintf(w, "%d %s replicas, left alone for %.1f s\n", r.Replicas, r.Storage, r.DurationS)
-	row("processor", "%.2f %% of one, all replicas together", 100*r.CPUShare)
+	fmt.Fprintf(w, "%d %s replicas, idle for %.1f s\n", r.Replicas, r.Storage, r.DurationS)
+	row("processor", "%.2f %% of one core, all replicas together", 100*r.CPUShare)
 	row("log", "%s bytes an hour", byReplica(r.LogBytesPerHour))
 	if len(r.WriteBytesPerHour) > 0 {
 		row("written", "%s bytes an hour, in whole pages", byReplica(r.WriteBytesPerHour))
@@ -82,7 +82,7 @@ func byReplica(bytes map[int]int64) string {
 	var each []string
 	for _, id := range slices.Sorted(maps.Keys(bytes)) {
 		if bytes[id] < 0 {
-			each = append(each, fmt.Sprintf("r%d (cut meanwhile)", id))
+			each = append(each, fmt.Sprintf("r%d (truncated during the run)", id))
 			continue
 		}
 		each = append(each, fmt.Sprintf("r%d %s", id, figures.Thousands(float64(bytes[id]))))

@@ -17,8 +17,8 @@ const tableDuration = 4 * time.Second
 // table measures the table of docs/reference/performance.md and prints it as it stands there.
 func (c *Command) table(on *commandline.Invocation) error {
 	if c.Dir != "" || c.JSON || c.Rate != 0 {
-		return commandline.UsageError(errors.New("--table: it makes its own clusters and loads: leave out --dir, --json " +
-			"and --rate"))
+		return commandline.UsageError(errors.New(
+			"--table: creates its own clusters and loads; omit --dir, --json and --rate"))
 	}
 	sizes := []int{4, 7}
 	if c.Replicas != 0 {

@@ -15,10 +15,10 @@ import (
 
 // transferFlags are those of prime bench for state transfer.
 type transferFlags struct {
-	Transfer commandline.ByteSize `placeholder:"SIZE" help:"Measure state transfer instead: a checkpoint of SIZE, for example 1GiB, to one replica from the others, against a plain copy."`
+	Transfer commandline.ByteSize `placeholder:"SIZE" help:"Measure the transfer of a checkpoint of this size, such as 1GiB, compared with a plain copy."`
 	Strategy string               `enum:"all,latency,bandwidth" default:"all" help:"With --transfer: all, latency or bandwidth."`
-	Liars    string               `placeholder:"KIND" default:"all" help:"With --transfer: what f replicas do: none, wrong, digest, silent or slow, or several with commas; all is each in turn."`
-	KillHalf bool                 `help:"With --transfer: also kill the fetching process in the middle, and let it go on."`
+	Liars    string               `placeholder:"KIND" default:"all" help:"With --transfer: behaviours of f Byzantine replicas: none, wrong, digest, silent, slow (comma-separated) or all."`
+	KillHalf bool                 `help:"With --transfer: also kill the receiver halfway, and let it resume."`
 }
 
 // options are what is measured.
@@ -35,7 +35,7 @@ func (c *transferFlags) options() (o bulk.Options, err error) {
 	}
 	for _, word := range strings.Split(c.Liars, ",") {
 		if !slices.Contains(bulk.Lies, bulk.Lie(word)) {
-			return o, commandline.UsageError(fmt.Errorf("--liars %s: none, wrong, digest, silent and slow are possible, or all",
+			return o, commandline.UsageError(fmt.Errorf("--liars %s: must be none, wrong, digest, silent, slow or all",
 				word))
 		}
 		o.Lies = append(o.Lies, bulk.Lie(word))
@@ -46,8 +46,8 @@ func (c *transferFlags) options() (o bulk.Options, err error) {
 // transfer measures state transfer. The files are in the folder in which the command runs: temporary folders may be memory.
 func (c *Command) transfer(on *commandline.Invocation) (err error) {
 	if c.Dir != "" || c.Floor || c.Table || c.WAN != "" || len(c.Attack) > 0 {
-		return commandline.UsageError(errors.New("--transfer has processes of its own: leave out --dir, --floor, --table, " +
-			"--wan and --attack"))
+		return commandline.UsageError(errors.New(
+			"--transfer starts its own processes; omit --dir, --floor, --table, --wan and --attack"))
 	}
 	o, err := c.transferFlags.options()
 	if err != nil {
@@ -84,7 +84,7 @@ func (c *Command) transfer(on *commandline.Invocation) (err error) {
 
 // BulkNode is a process of a transfer.
 type BulkNode struct {
-	Dir string `arg:"" help:"Folder of the member."`
+	Dir string `arg:"" help:"Directory of the member."`
 	commandline.Profiling
 }
 

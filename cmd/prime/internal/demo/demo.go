@@ -24,14 +24,14 @@ import (
 type Command struct {
 	load.Flags
 	load.StorageFlag
-	Dir  string   `help:"Folder to make the cluster in, and to leave there; by default a temporary one that is removed."`
-	Kill []string `placeholder:"rN@TIME" help:"Kill a replica so long after the beginning, for example r3@7s. It can be repeated."`
+	Dir  string   `placeholder:"DIR" help:"Create the cluster in this directory and keep it. Default: a temporary directory."`
+	Kill []string `placeholder:"rN@TIME" help:"Kill a replica at this time after the start, for example r3@7s. Repeatable."`
 }
 
 // Help is shown below the flags.
 func (*Command) Help() string {
-	return `Starts replicas as processes of their own on free ports of this machine, with keys and an application each, lets clients
-submit updates to them, and ends with a summary. It exits 1 if running replicas disagree or have lost an acknowledged update.
+	return `Starts each replica as a separate process on free ports of this machine, submits updates, and prints a
+summary. Exits with 1 if running replicas disagree or have lost an acknowledged update.
 
 Example:
   prime demo --kill r3@7s
@@ -148,19 +148,20 @@ func parseKills(list []string, sizes group.Group, duration time.Duration) ([]kil
 		who, when, _ := strings.Cut(text, "@")
 		id, err := strconv.Atoi(strings.TrimPrefix(who, "r"))
 		if err != nil || id < 1 || id > sizes.N() || seen[id] {
-			return nil, commandline.UsageError(fmt.Errorf("--kill %s: give a replica from r1 to r%d, each once, and a time, "+
-				"for example r3@7s", text, sizes.N()))
+			return nil, commandline.UsageError(fmt.Errorf(
+				"--kill %s: specify a replica from r1 to r%d (each at most once) and a time, for example r3@7s", text, sizes.N()))
 		}
 		at, err := time.ParseDuration(when)
 		if err != nil || at < 0 || at >= duration {
-			return nil, commandline.UsageError(fmt.Errorf("--kill %s: give a time before the end (%s), for example r%d@%s", text,
+			return nil, commandline.UsageError(fmt.Errorf("--kill %s: specify a time before the end (%s), for example r%d@%s",
+				text,
 				duration, id, duration/2))
 		}
 		seen[id] = true
 		kills = append(kills, kill{id, at})
 	}
 	if len(kills) == sizes.N() {
-		return nil, commandline.UsageError(errors.New("--kill: leave one replica to tell the tale"))
+		return nil, commandline.UsageError(errors.New("--kill: at least one replica must keep running"))
 	}
 	return kills, nil
 }

@@ -32,7 +32,7 @@ func (s *storage) of(id int) config.StorageMode {
 // String is what a report says of it.
 func (s *storage) String() string {
 	if len(s.ephemeral) > 0 && s.all == config.StorageDurable {
-		return fmt.Sprintf("durable, but for %s", scenario.Names(s.ephemeral))
+		return fmt.Sprintf("durable, except %s", scenario.Names(s.ephemeral))
 	}
 	return string(s.all)
 }
@@ -102,7 +102,7 @@ func (x *trial) expect(event, id int, first func(event int, r *procs.Replica) er
 				if x.absences[id] != absence {
 					return // it was taken away again while it started
 				}
-				x.complain(event, fmt.Sprintf("r%d does not start again: %v", id, err))
+				x.complain(event, fmt.Sprintf("r%d failed to restart: %v", id, err))
 				return
 			}
 		}

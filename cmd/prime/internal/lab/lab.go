@@ -26,32 +26,32 @@ import (
 // Command is prime lab.
 type Command struct {
 	load.Flags
-	Dir        string               `help:"Folder to make the cluster in, and to leave there; by default a temporary one that is removed."`
-	Event      []string             `sep:"none" placeholder:"EVENT" help:"An event, for example \"at 5s kill leader\". It can be repeated, and hold several with ; between them."`
-	Script     string               `placeholder:"FILE" help:"Events from a file, one a line, # begins a comment."`
-	Plot       string               `placeholder:"FILE" help:"Draw latency, throughput and the judgement of the leader over time, as .svg or .png."`
-	Storage    string               `enum:"auto,ephemeral,durable" default:"auto" help:"Whether replicas keep a log, so that they can be started again; auto: if the script restarts any, but for those that it compromises."`
-	History    int                  `placeholder:"N" help:"Executed ordinals that replicas keep for those that are behind. 32,768 by default."`
-	Checkpoint int                  `placeholder:"N" help:"Executed ordinals between two checkpoints, from which replicas go on whose peers no longer remember what they missed. 2,000 by default, or 64 MiB of updates."`
-	App        string               `enum:"echo,digest,store" default:"echo" help:"The application: echo and digest have hardly any state, store has --state bytes."`
-	State      commandline.ByteSize `placeholder:"SIZE" help:"With --app store: how much state, for example 256MiB. 64 MiB by default."`
-	Soak       time.Duration        `placeholder:"TIME" help:"Instead of a script: rounds of kills and restarts, pauses and partitions that --seed draws, for so long."`
-	Seed       uint64               `default:"1" help:"Of --soak."`
-	Rounds     int                  `placeholder:"N" help:"With --soak: fail if fewer rounds end with all replicas back in order."`
-	Trials     int                  `default:"1" placeholder:"N" help:"Run the script so many times, each in a fresh cluster, and end with medians."`
-	Topology   string               `placeholder:"FILE" help:"Replicas speak over an overlay network of nodes that run here, too: a plan of one, or a topology.toml (docs/operate/overlay.md)."`
-	Map        string               `placeholder:"FILE" help:"With --topology: draw the network with the traffic of each link, and who blames it, as .svg or .png."`
-	Virtual    bool                 `help:"With --topology and --rate: try in virtual time as well what the script leads to, and print both."`
+	Dir        string               `placeholder:"DIR" help:"Create the cluster in this directory and keep it. Default: a temporary directory."`
+	Event      []string             `sep:"none" placeholder:"EVENT" help:"An event, such as \"at 5s kill leader\". Repeatable; separate several events with semicolons."`
+	Script     string               `placeholder:"FILE" help:"Read events from a file, one per line. # starts a comment."`
+	Plot       string               `placeholder:"FILE" help:"Plot latency, throughput and leader turnaround time to this .svg or .png file."`
+	Storage    string               `enum:"auto,ephemeral,durable" default:"auto" help:"durable, ephemeral or auto. auto is durable if the script restarts a replica, except for compromised replicas."`
+	History    int                  `placeholder:"N" help:"Number of executed ordinals that replicas keep for catch-up. Default: 32,768."`
+	Checkpoint int                  `placeholder:"N" help:"Number of ordinals between checkpoints. Default: 2,000, or 64 MiB of updates."`
+	App        string               `enum:"echo,digest,store" default:"echo" help:"Application: echo or digest (almost no state), or store (--state bytes)."`
+	State      commandline.ByteSize `placeholder:"SIZE" help:"With --app store: size of the state. Default: 64MiB."`
+	Soak       time.Duration        `placeholder:"TIME" help:"Instead of a script, run random kills, restarts, pauses and partitions for this long."`
+	Seed       uint64               `default:"1" help:"Random seed for --soak."`
+	Rounds     int                  `placeholder:"N" help:"With --soak: fail unless at least N rounds end with all replicas recovered."`
+	Trials     int                  `default:"1" placeholder:"N" help:"Run the script N times, each in a fresh cluster, and report medians."`
+	Topology   string               `placeholder:"FILE" help:"Connect the replicas through a local overlay network, given as a plan or a topology.toml."`
+	Map        string               `placeholder:"FILE" help:"With --topology: draw the traffic and reported faults of each link to this .svg or .png file."`
+	Virtual    bool                 `help:"With --topology and --rate: also simulate the script in virtual time, and print both results."`
 
 	network *network // nil: replicas speak directly
 }
 
 // Help is shown below the flags.
 func (*Command) Help() string {
-	return `Starts replicas as processes of their own on this machine, puts load on them, does to them what the events say, and ends
-with a report of what followed. Verbs are ` + scenario.Verbs + `;
-a replica is r1, leader, follower or all, and with --topology n1 is a node. It exits 1 if
-running, correct replicas disagree or have lost an acknowledged update; docs/internals/lab.md has it all.
+	return `Starts each replica as a separate process on this machine, puts load on the cluster, injects the events, and
+prints a report. The event verbs are ` + scenario.Verbs + `.
+A target is r1, leader, follower or all; with --topology, n1 is a node. Exits with 1 if running, correct replicas
+disagree or have lost an acknowledged update. See docs/internals/lab.md.
 
 Example:
   prime lab --event "at 5s attack leader delay; at 10s kill leader" --plot lab.svg
@@ -119,7 +119,7 @@ func (c *Command) read() (group.Group, []scenario.Event, error) {
 		return sizes, nil, err
 	}
 	if c.network != nil && sizes.N() != c.network.replicas() {
-		return sizes, nil, commandline.UsageError(fmt.Errorf("--topology: its sites have %d replicas, and f=%d, k=%d are %d",
+		return sizes, nil, commandline.UsageError(fmt.Errorf("--topology: its sites have %d replicas, but f=%d, k=%d need %d",
 			c.network.replicas(), sizes.F(), sizes.K(), sizes.N()))
 	}
 	if err := c.soakFlags(); err != nil {
@@ -144,15 +144,15 @@ func (c *Command) read() (group.Group, []scenario.Event, error) {
 func (c *Command) overNetwork() (err error) {
 	switch {
 	case c.Topology == "" && c.Map != "":
-		return commandline.UsageError(errors.New("--map: it draws an overlay network: give one with --topology"))
+		return commandline.UsageError(errors.New("--map: requires --topology"))
 	case c.Virtual && (c.Topology == "" || c.Rate == 0):
-		return commandline.UsageError(errors.New("--virtual: give --topology and --rate as well"))
+		return commandline.UsageError(errors.New("--virtual: requires --topology and --rate"))
 	case c.Topology == "":
 		return nil
 	case c.WAN != "":
-		return commandline.UsageError(errors.New("--wan: the topology says how far sites are apart: leave it out"))
+		return commandline.UsageError(errors.New("--wan: the topology already defines the latencies; omit --wan"))
 	case c.Soak > 0:
-		return commandline.UsageError(errors.New("--soak: its rounds are about direct links: leave out --topology"))
+		return commandline.UsageError(errors.New("--soak: supports only direct links; omit --topology"))
 	}
 	if c.network, err = readNetwork(c.Topology); err == nil && c.F == nil && c.K == nil && c.Replicas == 0 {
 		c.Replicas = c.network.replicas()
@@ -165,17 +165,17 @@ func (c *Command) limits() error {
 	window := config.DefaultLimits().OrdinalWindow
 	switch {
 	case c.Duration > maxDuration:
-		return commandline.UsageError(fmt.Errorf("--duration %s: at most %s are possible here", c.Duration, maxDuration))
+		return commandline.UsageError(fmt.Errorf("--duration %s: must be at most %s", c.Duration, maxDuration))
 	case c.Trials < 1 || c.Trials > maxTrials:
-		return commandline.UsageError(fmt.Errorf("--trials %d: from 1 to %d are possible", c.Trials, maxTrials))
+		return commandline.UsageError(fmt.Errorf("--trials %d: must be from 1 to %d", c.Trials, maxTrials))
 	case c.History < 0 || c.History > 0 && c.History < window:
-		return commandline.UsageError(fmt.Errorf("--history %d: at least %d are possible", c.History, window))
+		return commandline.UsageError(fmt.Errorf("--history %d: must be at least %d", c.History, window))
 	case c.Checkpoint < 0 || c.Checkpoint > 0 && c.Checkpoint < window:
-		return commandline.UsageError(fmt.Errorf("--checkpoint %d: at least %d are possible", c.Checkpoint, window))
+		return commandline.UsageError(fmt.Errorf("--checkpoint %d: must be at least %d", c.Checkpoint, window))
 	case c.State > 0 && c.App != "store":
-		return commandline.UsageError(errors.New("--state: only --app store has as much state as is wanted"))
+		return commandline.UsageError(errors.New("--state: requires --app store"))
 	case c.Trials > 1 && c.Dir != "":
-		return commandline.UsageError(errors.New("--dir: each trial has a fresh cluster: leave it out, or --trials"))
+		return commandline.UsageError(errors.New("--dir: each trial uses a fresh cluster; omit --dir or --trials"))
 	}
 	return nil
 }
@@ -326,7 +326,7 @@ func (c *Command) show(ctx context.Context, on *commandline.Invocation, x *trial
 	x.say("the load has ended; waiting until every running, correct replica has delivered everything")
 	x.tidy()
 	if len(x.session.Counted()) == 0 {
-		return nil, "", errors.New("the script has left no replica that runs and is correct: nobody can say what was ordered")
+		return nil, "", errors.New("the script left no correct replica running, so the order cannot be checked")
 	}
 	outcome, err := x.session.Settle(ctx)
 	if err != nil {

@@ -57,7 +57,7 @@ func (n *network) link(l *topology.Link, seconds float64) scenario.NetworkLinkRe
 		lost += after.Lost - min(before.Lost, after.Lost)
 		if slices.Contains(n.after.statuses[way[0]].Muted, way[1]) {
 			r.Blame = append(r.Blame, scenario.LinkBlamer{By: way[0],
-				Says: fmt.Sprintf("n%d passes on what is forged", way[1])})
+				Says: fmt.Sprintf("n%d forwards forged messages", way[1])})
 		}
 		if t, ok := n.trouble(way[0], way[1]); ok {
 			b := scenario.LinkBlamer{By: way[0], Says: fmt.Sprintf("it takes %.0f ms", t.LatencyMS), MS: t.LatencyMS}
@@ -105,7 +105,8 @@ const (
 // drawNetwork draws the network at the end of a run.
 func drawNetwork(r *scenario.NetworkReport, file string) error {
 	figure := &chart.Network{Title: "The network at the end of the run", Marks: map[int]int{},
-		Notes: []string{"each link with its traffic both ways; red: a node blames it, for the latency if there is one",
+		Notes: []string{"links show traffic in both directions; red: a node reports the link as faulty, with its " +
+			"latency if known",
 			"red nodes were compromised, or are down"}}
 	for _, site := range r.Sites {
 		p := chart.Place{Name: site}
@@ -161,7 +162,7 @@ func blamed(l *scenario.NetworkLinkReport) string {
 // printNetwork writes how long updates took, and how the nodes and their links are.
 func printNetwork(out io.Writer, r *scenario.Report) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "\nsince the last event\tupdates\tmean\thalf within\t90 %\t99 %\t99.8 %\tlongest\t")
+	fmt.Fprintln(w, "\nsince the last event\tupdates\tmean\tmedian\t90 %\t99 %\t99.8 %\tlongest\t")
 	for _, row := range []struct {
 		name string
 		*scenario.SteadyReport
@@ -173,7 +174,7 @@ func printNetwork(out io.Writer, r *scenario.Report) {
 		}
 	}
 	if r.Virtual != nil {
-		fmt.Fprintln(w, "published for Spire, without trouble\t1080000\t56.5 ms\t56.5 ms\t\t\t71.6 ms\t\t")
+		fmt.Fprintln(w, "published for Spire, without faults\t1080000\t56.5 ms\t56.5 ms\t\t\t71.6 ms\t\t")
 	}
 	_ = w.Flush()
 	fmt.Fprintln(out, "(of replicas that were running, correct and connected)")

@@ -79,7 +79,7 @@ func (n *network) complete(file string) error {
 		all = append(all, s.Replicas...)
 		if len(s.Replicas) > 0 && len(n.top.NodesOf(s.Name)) == 0 {
 			return &config.Problem{File: file, What: fmt.Sprintf("site %q has replicas and no node", s.Name),
-				Remedy: "give it a host"}
+				Remedy: "add a host to the site"}
 		}
 	}
 	slices.Sort(all)
@@ -87,12 +87,12 @@ func (n *network) complete(file string) error {
 		if id != i+1 {
 			return &config.Problem{File: file, What: fmt.Sprintf("no site has replica %d, and one has %d",
 				i+1, id),
-				Remedy: "deal replicas 1, 2, 3 and so on out to the sites"}
+				Remedy: "assign consecutive replica IDs from 1 to the sites"}
 		}
 	}
 	if len(all) == 0 {
 		return &config.Problem{File: file, What: "no site has a replica",
-			Remedy: "write replicas = [1, 2] and so on at sites"}
+			Remedy: "add a line such as replicas = [1, 2] to each site"}
 	}
 	return nil
 }
@@ -269,7 +269,7 @@ func (n *network) order(id int, verb scenario.Verb, rest string) error {
 		}
 		return nil
 	case <-time.After(nodeAnswer):
-		return fmt.Errorf("%s does not answer", r.Name())
+		return fmt.Errorf("%s does not respond", r.Name())
 	}
 }
 

@@ -29,7 +29,7 @@ func draw(x *trial, title string, r *scenario.Report, file string) error {
 		{Y: "turnaround, ms", LogY: true, Series: judgementCurves(r)},
 	}
 	if r.Soak != nil {
-		c.Panels[2] = chart.Panel{Y: "of each round, ms", LogY: true, Series: soakSeries(r.Soak)}
+		c.Panels[2] = chart.Panel{Y: "per round, ms", LogY: true, Series: soakSeries(r.Soak)}
 	} else {
 		for _, e := range r.Events {
 			c.Marks = append(c.Marks, chart.Mark{X: e.AtS, Label: e.Text})
@@ -57,7 +57,7 @@ func judgementCurves(r *scenario.Report) []chart.Series {
 // soakSeries is how long each round was felt.
 func soakSeries(s *scenario.SoakReport) []chart.Series {
 	outage := chart.Series{Name: "nothing delivered", Style: chart.Dots, Colour: 1}
-	back := chart.Series{Name: "until all are back", Style: chart.Dots, Colour: 2}
+	back := chart.Series{Name: "until all recovered", Style: chart.Dots, Colour: 2}
 	for _, r := range s.Rounds {
 		outage.Points = append(outage.Points, chart.Point{X: r.AtS, Y: r.OutageMS})
 		if r.BackMS != nil {

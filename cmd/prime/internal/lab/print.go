@@ -29,26 +29,28 @@ func printReport(w io.Writer, r *scenario.Report) {
 			ms(e.OutageMS), ms(e.LatencyMS.BeforeP50), ms(e.LatencyMS.DuringP99), ms(e.LatencyMS.AfterP50), e.SettledS, e.ViewChanges)
 		for _, b := range e.Back {
 			if b.MS == nil {
-				row("", "r%d was not back in order; it received %s bytes", b.Replica, figures.Thousands(float64(b.Bytes)))
+				row("", "r%d did not recover; it received %s bytes", b.Replica, figures.Thousands(float64(b.Bytes)))
 				continue
 			}
-			row("", "r%d was back in order after %s, %s ordinals by %s, %s bytes received, %s of them state", b.Replica, ms(b.MS),
+			row("", "r%d recovered after %s, %s ordinals by %s, %s bytes received, %s of them state", b.Replica, ms(b.MS),
 				figures.Thousands(float64(b.Ordinals)), b.By, figures.Thousands(float64(b.Bytes)),
 				figures.Thousands(float64(b.State)))
 			if s := b.Start; s != nil {
-				row("", "it went through %s bytes of its log in %.1f ms: %s inputs after an image of %s bytes, as of ordinal %d",
+				row("", "it replayed %s bytes of its WAL in %.1f ms: %s inputs after a protocol snapshot of %s bytes, as "+
+					"of ordinal %d",
 					figures.Thousands(float64(s.LogBytes)),
 					s.MS, figures.Thousands(float64(s.Inputs)), figures.Thousands(float64(s.ImageBytes)), s.Ordinal)
 			}
 		}
 		if e.AcceptableMS != nil {
-			row("", "just before, a turnaround of %s was acceptable, and up to %s not suspected", ms(e.AcceptableMS), ms(e.LimitMS))
+			row("", "just before, the acceptable turnaround was %s, and the limit for suspicion %s",
+				ms(e.AcceptableMS), ms(e.LimitMS))
 		}
 	}
 	for _, c := range r.Changes {
 		why := c.Because
 		if why == "" {
-			why = fmt.Sprintf("its own clock had stood still for %.0f ms at most", c.OwnGapMS)
+			why = fmt.Sprintf("its own clock stalled for at most %.0f ms", c.OwnGapMS)
 		}
 		row("view", "%d at %.1f s: r%d after r%d (%s), in %.0f ms", c.View, c.AtS, c.Leader, c.OldLeader, why, c.TookMS)
 	}
@@ -60,10 +62,11 @@ func printReport(w io.Writer, r *scenario.Report) {
 		printNetwork(w, r)
 	}
 	if r.NoQuorumS > 0 {
-		row("no quorum", "for %.1f s fewer replicas than a quorum were running, correct and connected: then nothing is promised", r.NoQuorumS)
+		row("no quorum", "for %.1f s fewer replicas than a quorum were running, correct and connected; "+
+			"the latency bound does not apply then", r.NoQuorumS)
 	}
 	if len(r.LeftBehind) > 0 {
-		row("left behind", "%s: away for longer than the others remember", scenario.Names(r.LeftBehind))
+		row("left behind", "%s: down for longer than the other replicas keep history", scenario.Names(r.LeftBehind))
 	}
 }
 

@@ -39,7 +39,7 @@ func (x *trial) tidyNetwork() {
 		return
 	}
 	if err := x.network.tidy(x.life); err != nil {
-		x.say("the network is not as it was: %v", err)
+		x.say("cannot restore the network: %v", err)
 	}
 }
 

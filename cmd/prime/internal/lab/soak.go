@@ -40,9 +40,9 @@ func (x *trial) playSoak(ctx context.Context) {
 		x.played = append(x.played, p)
 		number, window := len(x.played), x.log.Window
 		x.mu.Unlock()
-		what := "all back in order"
+		what := "all recovered"
 		if !p.Back {
-			what = "NOT ALL BACK IN ORDER"
+			what = "NOT ALL RECOVERED"
 		}
 		x.say("round %d at %.1f s: %s; %s after %.1f s", number, time.Duration(p.From-window.From).Seconds(), round.What, what,
 			time.Duration(p.To-p.From).Seconds())
@@ -86,12 +86,12 @@ func (c *Command) soakFlags() error {
 	case c.Soak == 0 && c.Rounds == 0:
 		return nil
 	case c.Soak == 0:
-		return commandline.UsageError(errors.New("--rounds: only a --soak has rounds"))
+		return commandline.UsageError(errors.New("--rounds: requires --soak"))
 	case c.Soak < leastSoak || c.Soak > mostSoak:
-		return commandline.UsageError(fmt.Errorf("--soak %s: from %s to %s are possible", c.Soak, leastSoak, mostSoak))
+		return commandline.UsageError(fmt.Errorf("--soak %s: must be from %s to %s", c.Soak, leastSoak, mostSoak))
 	case c.Script != "" || len(c.Event) > 0 || c.Trials != 1 || c.Duration != 0 || c.Storage == "ephemeral":
-		return commandline.UsageError(errors.New("--soak: the rounds are its script: leave out --script, --event, " +
-			"--trials, --duration and --storage"))
+		return commandline.UsageError(errors.New(
+			"--soak: generates its own script; omit --script, --event, --trials, --duration and --storage"))
 	}
 	if c.Duration = c.Soak; c.Rate == 0 {
 		c.Rate = soakRate
@@ -105,11 +105,13 @@ func soakVerdict(r *scenario.Report, least int) error {
 	case s == nil:
 		return nil
 	case !s.AllBack:
-		return fmt.Errorf("the soak failed: only after %d of %d rounds were all replicas back in order by themselves", s.Finished, len(s.Rounds))
+		return fmt.Errorf("the soak failed: all replicas recovered automatically in only %d of %d rounds",
+			s.Finished, len(s.Rounds))
 	case len(s.Problems) > 0:
 		return fmt.Errorf("the soak failed: %s", s.Problems[0])
 	case s.Finished < least:
-		return fmt.Errorf("the soak failed: %d rounds, and --rounds wants %d: replicas take long to come back, or the soak is short", s.Finished, least)
+		return fmt.Errorf("the soak failed: %d rounds, but --rounds requires %d; "+
+			"replicas recover slowly, or the soak is too short", s.Finished, least)
 	}
 	return nil
 }
@@ -122,13 +124,14 @@ func printSoak(w io.Writer, s *scenario.SoakReport) {
 			total++
 		}
 	}
-	fmt.Fprintf(w, "  %-12s %d rounds of seed %d, %d of them with nobody left to order; after %d all were back in order by themselves\n", "soak",
+	fmt.Fprintf(w, "  %-12s %d rounds of seed %d, %d of them a total outage; all replicas recovered automatically in %d\n",
+		"soak",
 		len(s.Rounds), s.Seed, total, s.Finished)
 	if s.OutageMS != nil {
 		fmt.Fprintf(w, "  %-12s outage %.0f ms (median), at most %.0f ms; ", "", s.OutageMS.Median, s.OutageMS.Max)
 	}
 	if s.BackMS != nil {
-		fmt.Fprintf(w, "back in order after %.0f ms (median), at most %.0f ms", s.BackMS.Median, s.BackMS.Max)
+		fmt.Fprintf(w, "recovered after %.0f ms (median), at most %.0f ms", s.BackMS.Median, s.BackMS.Max)
 	}
 	fmt.Fprintln(w)
 	for _, p := range s.Problems {

@@ -146,7 +146,7 @@ func (x *trial) heard(id int, line []byte) {
 	case scenario.LeftBehind:
 		if !x.behind[n.Replica] && x.attacks[n.Replica] == "" && x.session != nil {
 			x.behind[n.Replica] = true
-			x.tell(fmt.Sprintf("r%d needs what others no longer hold", n.Replica))
+			x.tell(fmt.Sprintf("r%d needs ordinals that the others no longer hold", n.Replica))
 		}
 	}
 }
@@ -308,7 +308,8 @@ func (x *trial) does(number int, e *scenario.Event, id int, to []int) error {
 		x.expect(number, id, nil)
 	case scenario.Restart:
 		if x.isAttacked(id) {
-			return fmt.Errorf("r%d is compromised: what it has signed does not follow from its log, so it is not started again", id)
+			return fmt.Errorf("r%d is compromised and is not restarted: its write-ahead log does not match what it has signed",
+				id)
 		}
 		x.leaves(id, false)
 		if err := errors.Join(r.Kill(), r.Restart()); err != nil { // before the next event can kill it again
@@ -319,7 +320,7 @@ func (x *trial) does(number int, e *scenario.Event, id int, to []int) error {
 		x.mu.Lock()
 		x.attacks[id] = e.What
 		if e.What == scenario.NoAttack {
-			x.attacks[id] = "no more, but nobody knows what it has signed"
+			x.attacks[id] = "stopped, but still counted as faulty"
 		}
 		x.mu.Unlock()
 		x.session.Exclude(id)
@@ -476,7 +477,7 @@ func (x *trial) report(ctx context.Context, r *scenario.Report) error {
 	x.log.Stalls, x.log.Deliveries = stalls, x.session.Deliveries()
 	for _, q := range x.asked {
 		if !x.cluster.Replica(q.to).Killed() && q.event >= 0 {
-			x.complain(q.event, fmt.Sprintf("r%d has not answered to %s", q.to, q.what))
+			x.complain(q.event, fmt.Sprintf("r%d did not respond to %s", q.to, q.what))
 		}
 	}
 	r.Attacked, r.LeftBehind = []int{}, []int{}

@@ -87,9 +87,8 @@ func inVirtual(e *scenario.Event) (absent []int, do func(*virtual.Network) error
 			return absent, nothing, nil
 		}
 	}
-	return nil, nil, commandline.UsageError(fmt.Errorf("--virtual: %q cannot be done there: there are partitions of "+
-		"sites, "+
-		"attacks on nodes but for flood and lie, and kill and restart of nodes, r1 and so on", e.Text))
+	return nil, nil, commandline.UsageError(fmt.Errorf("--virtual: %q cannot be simulated; supported events are site "+
+		"partitions, attacks on nodes except flood and lie, and kill and restart of nodes and numbered replicas", e.Text))
 }
 
 // cutApart cuts all links between groups of nodes.

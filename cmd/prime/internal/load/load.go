@@ -23,23 +23,23 @@ import (
 
 // Flags are the flags that prime demo and prime bench share.
 type Flags struct {
-	Replicas    int           `placeholder:"N" help:"Number of replicas: f is the largest with N-1-3f even and not negative. 4 by default."`
-	F           *int          `placeholder:"N" help:"Instead of --replicas: how many replicas may be compromised."`
-	K           *int          `placeholder:"N" help:"Instead of --replicas: how many more may be unavailable."`
-	Payload     int           `default:"300" help:"Bytes of an update."`
-	Clients     int           `placeholder:"N" help:"Clients in all. Two for each replica by default."`
-	Outstanding int           `default:"100" help:"Updates under way at once, for each replica; when one is done its client submits the next."`
-	Rate        float64       `placeholder:"N" help:"Instead of --outstanding: updates per second in all, at fixed times, whatever becomes of them."`
+	Replicas    int           `placeholder:"N" help:"Number of replicas, with the largest possible f. Default: 4."`
+	F           *int          `placeholder:"N" help:"Instead of --replicas: Byzantine replicas to tolerate."`
+	K           *int          `placeholder:"N" help:"Instead of --replicas: additional unavailable replicas to tolerate."`
+	Payload     int           `default:"300" help:"Update size in bytes."`
+	Clients     int           `placeholder:"N" help:"Total number of clients. Default: two per replica."`
+	Outstanding int           `default:"100" help:"Updates in flight per replica (closed-loop load)."`
+	Rate        float64       `placeholder:"N" help:"Instead of --outstanding: total updates per second (open-loop load)."`
 	Duration    time.Duration `placeholder:"TIME" help:"How long to measure."`
-	Auth        string        `enum:"replica,client" default:"replica" help:"Who vouches for updates: the replica that introduces them, or each client by signature."`
-	Proof       string        `enum:"list,bls" default:"list" help:"What challenges a new leader: a list of signatures, or one threshold signature (bls)."`
-	JSON        bool          `name:"json" help:"End with one JSON object on standard output."`
+	Auth        string        `enum:"replica,client" default:"replica" help:"Who authenticates updates: replica or client."`
+	Proof       string        `enum:"list,bls" default:"list" help:"Proof format in view changes: list or bls."`
+	JSON        bool          `name:"json" help:"Print the final report as JSON."`
 	inject.WANFlag
 }
 
 // StorageFlag is whether the replicas of a measurement remember.
 type StorageFlag struct {
-	Storage string `enum:"durable,ephemeral" default:"durable" help:"Whether replicas keep a log of what they are given, in the folder of the cluster."`
+	Storage string `enum:"durable,ephemeral" default:"durable" help:"durable (with a write-ahead log) or ephemeral."`
 }
 
 // Equip is for NewStage.
@@ -65,22 +65,22 @@ func (f *Flags) Check(n int, limits config.Limits, duration time.Duration) error
 	perClient := (f.Outstanding*n + f.Clients - 1) / max(1, f.Clients)
 	switch {
 	case f.Payload < 0 || f.Payload > limits.UpdateBytes:
-		return commandline.UsageError(fmt.Errorf("--payload %d: from 0 to %d bytes are possible (limits.update_bytes)",
+		return commandline.UsageError(fmt.Errorf("--payload %d: must be from 0 to %d bytes (limits.update_bytes)",
 			f.Payload, limits.UpdateBytes))
 	case f.Clients < 1 || f.Clients > MaxClients:
-		return commandline.UsageError(fmt.Errorf("--clients %d: from 1 to %d are possible", f.Clients, MaxClients))
+		return commandline.UsageError(fmt.Errorf("--clients %d: must be from 1 to %d", f.Clients, MaxClients))
 	case f.Rate < 0 || f.Rate > 1e7:
-		return commandline.UsageError(fmt.Errorf("--rate %g: from 0 to 10 million per second are possible", f.Rate))
+		return commandline.UsageError(fmt.Errorf("--rate %g: must be from 0 to 10 million per second", f.Rate))
 	case f.Duration < 100*time.Millisecond || f.Duration > maxDuration:
-		return commandline.UsageError(fmt.Errorf("--duration %s: from 100ms to %s are possible", f.Duration, maxDuration))
+		return commandline.UsageError(fmt.Errorf("--duration %s: must be from 100ms to %s", f.Duration, maxDuration))
 	case f.Rate > 0:
 		f.Outstanding = 0
 	case f.Outstanding < 1 || f.Outstanding > limits.SessionWindow:
-		return commandline.UsageError(fmt.Errorf("--outstanding %d: from 1 to %d are possible (limits.session_window)",
+		return commandline.UsageError(fmt.Errorf("--outstanding %d: must be from 1 to %d (limits.session_window)",
 			f.Outstanding, limits.SessionWindow))
 	case perClient > limits.SessionWindow:
-		return commandline.UsageError(fmt.Errorf("--outstanding %d: %d for each of %d clients is more than a session "+
-			"remembers (%d): give more --clients",
+		return commandline.UsageError(fmt.Errorf(
+			"--outstanding %d: %d for each of %d clients exceeds the session window (%d); increase --clients",
 			f.Outstanding, perClient, f.Clients, limits.SessionWindow))
 	}
 	return nil
@@ -183,7 +183,7 @@ func (l *Stage) Guard(ctx context.Context, excused func(id int) bool) (context.C
 	watch := func(r *procs.Replica, excused func(id int) bool) {
 		r.Watch(ctx, func(words string) {
 			if excused == nil || !excused(r.ID) {
-				cancel(fmt.Errorf("%s ended by itself; the last that it said: %s", r.Name(), words))
+				cancel(fmt.Errorf("%s exited unexpectedly; its last output: %s", r.Name(), words))
 			}
 		})
 	}
@@ -201,7 +201,7 @@ func Verdict(r *bench.Report, why string) error {
 	if r.Agreed && r.Lost == 0 {
 		return nil
 	}
-	return fmt.Errorf("the replicas failed their clients: agreed %v, lost %d: %s", r.Agreed, r.Lost, why)
+	return fmt.Errorf("the consistency check failed: agreed %v, lost %d: %s", r.Agreed, r.Lost, why)
 }
 
 // StallWatch is the process that finds out when the whole machine stands still.
@@ -215,12 +215,12 @@ func Print(w io.Writer, r *bench.Report) {
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "  %-12s %s\n", name, fmt.Sprintf(format, args...))
 	}
-	fmt.Fprintf(w, "%d replicas (f=%d, k=%d), updates of %d bytes vouched for by %s, %d clients, %s, %.1f s\n",
+	fmt.Fprintf(w, "%d replicas (f=%d, k=%d), updates of %d bytes authenticated by %s, %d clients, %s, %.1f s\n",
 		r.Replicas, r.F, r.K, r.PayloadBytes, r.Auth, r.Clients, LoadText(r), r.DurationS)
 	if r.WAN != "" {
 		row("links", "emulated between replicas: %s", r.WAN)
 	}
-	row("throughput", "%s updates/s; %s in the time in which the machine ran (it stood still for %.1f s, %.0f %%)",
+	row("throughput", "%s updates/s; %s excluding stalls of the machine (%.1f s, %.0f %%)",
 		figures.Thousands(r.ThroughputPerS), figures.Thousands(r.ThroughputPerSUnstalled), r.StalledS, 100*r.HostStallShare)
 	l := r.LatencyMS
 	row("latency", "mean %.2f  p50 %.2f  p90 %.2f  p99 %.2f  p99.9 %.2f  max %.2f ms", l.Mean, l.P50, l.P90, l.P99, l.P999, l.Max)

@@ -17,27 +17,26 @@ import (
 
 // Command is prime model.
 type Command struct {
-	Strength      *chance  `placeholder:"P" help:"How probable it is that one replica stays correct for a year, such as 0.9 or 90%: an assumption."`
-	Rejuvenations *float64 `placeholder:"N" help:"How many replicas a day are started anew, clean and with new keys, in turn; 0: none. By default 1."`
-	F             *int     `placeholder:"N" help:"How many replicas may be compromised. By default 1."`
-	K             *int     `placeholder:"N" help:"How many more may be unavailable. By default 0."`
-	Replicas      int      `placeholder:"N" help:"Instead of --f and --k: number of replicas; f is the largest that is possible."`
-	Lifetime      *float64 `placeholder:"YEARS" help:"For how many years the system should stay correct. By default 30."`
-	Probability   *chance  `placeholder:"P" help:"How probable it should be that it does. By default 0.95."`
-	Sites         []int    `placeholder:"N" help:"Instead: spread replicas over so many sites, or check a layout, such as 4,4,4."`
-	Plot          string   `placeholder:"FILE" help:"Draw which strength groups need, over rejuvenations a day, into this file, SVG or PNG."`
+	Strength      *chance  `placeholder:"P" help:"Assumed probability that one replica stays correct for a year, such as 0.9 or 90%."`
+	Rejuvenations *float64 `placeholder:"N" help:"Replicas rejuvenated per day; 0 for none. Default: 1."`
+	F             *int     `placeholder:"N" help:"Byzantine replicas to tolerate. Default: 1."`
+	K             *int     `placeholder:"N" help:"Additional unavailable replicas to tolerate. Default: 0."`
+	Replicas      int      `placeholder:"N" help:"Instead of --f and --k: number of replicas, with the largest possible f."`
+	Lifetime      *float64 `placeholder:"YEARS" help:"Years for which the system should stay correct. Default: 30."`
+	Probability   *chance  `placeholder:"P" help:"Target probability that the system stays correct. Default: 0.95."`
+	Sites         []int    `placeholder:"N" help:"Spread replicas over this many sites, or check a layout such as 4,4,4."`
+	Plot          string   `placeholder:"FILE" help:"Plot the required strength against the rejuvenation rate to this .svg or .png file."`
 	JSON          bool     `name:"json" help:"Print one JSON object."`
 }
 
 // Help is shown below the flags.
 func (*Command) Help() string {
-	return `Says how probable it is that a cluster stays correct, with never more than f compromised replicas, if they are
-cleaned in turn. What you leave out is computed: the strength that replicas need, or if you give one, the
-probability; if you give both, how many rejuvenations that takes; then the group; then the lifetime. Replicas count
-as independent.
+	return `Calculates the probability that a cluster never has more than f compromised replicas when they are
+rejuvenated in turn. Replicas are assumed to be compromised independently. The command solves for the first of these
+that you omit: replica strength, probability, rejuvenation rate, cluster size, lifetime.
 
-With --sites it says how to spread replicas so that updates are ordered although a site is lost, f replicas are
-compromised and one is recovering.
+With --sites, it shows how to place replicas so that the cluster keeps ordering updates while one site is lost, f
+replicas are compromised and one is recovering.
 
 Example:
   prime model
@@ -58,7 +57,7 @@ func (c *chance) UnmarshalText(text []byte) error {
 		p /= 100
 	}
 	if err != nil || !(p > 0 && p < 1) {
-		return fmt.Errorf("%q is no probability between 0 and 1: write one like 0.95 or 95%%", text)
+		return fmt.Errorf("%q is not a probability between 0 and 1, such as 0.95 or 95%%", text)
 	}
 	*c = chance(p)
 	return nil
@@ -92,9 +91,8 @@ func (c *Command) unknown() (unknown, error) {
 	case c.K == nil && c.Replicas == 0:
 		return byK, nil
 	}
-	return "", commandline.UsageError(errors.New("everything is given: leave out the flag whose value is to be " +
-		"computed, " +
-		"such as --probability"))
+	return "", commandline.UsageError(errors.New(
+		"all values are given; omit the flag whose value you want to compute, such as --probability"))
 }
 
 // Run computes what was left out.
@@ -117,10 +115,10 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	}
 	switch {
 	case s.PerDay != 0 && !(s.PerDay >= planner.FewPerDay && s.PerDay <= planner.MostPerDay):
-		return commandline.UsageError(fmt.Errorf("--rejuvenations %g: give how many there are a day, up to %s, or 0 for none",
+		return commandline.UsageError(fmt.Errorf("--rejuvenations %g: must be a daily rate of up to %s, or 0 for none",
 			s.PerDay, figures.Thousands(planner.MostPerDay)))
 	case !(s.Years >= planner.LeastYears && s.Years <= planner.MostYears):
-		return commandline.UsageError(fmt.Errorf("--lifetime %g: from %g to %s years are possible", s.Years,
+		return commandline.UsageError(fmt.Errorf("--lifetime %g: must be from %g to %s years", s.Years,
 			planner.LeastYears, figures.Thousands(planner.MostYears)))
 	}
 	if s.Group, err = commandline.Group(c.Replicas, c.F, c.K); err != nil {
@@ -203,15 +201,15 @@ func (q question) answer(s planner.System) (system, error) {
 func (q question) hopeless(s planner.System) string {
 	switch q.unknown {
 	case byStrength:
-		return "no replica is strong enough: give a lower --probability, a shorter --lifetime or a larger --f"
+		return "no replica strength is sufficient; use a lower --probability, a shorter --lifetime or a larger --f"
 	case byRejuvenations:
 		if s.Group.F() == 0 {
-			return "with f = 0 one compromised replica is too many, however often others are cleaned: give a larger --f"
+			return "with f = 0 one compromised replica is too many, at any rejuvenation rate; use a larger --f"
 		}
-		return "even one a second is not enough: give a larger --f, or a lower --probability"
+		return "even one rejuvenation a second is not enough; use a larger --f or a lower --probability"
 	case byF, byK:
-		return fmt.Sprintf("no group of up to %d replicas is enough: give more --rejuvenations, or a higher --strength",
+		return fmt.Sprintf("no group of up to %d replicas is enough; use more --rejuvenations or a higher --strength",
 			group.MaxReplicas)
 	}
-	return "it is less than a day: give more --rejuvenations, a larger --f or a higher --strength"
+	return "the lifetime is less than a day; use more --rejuvenations, a larger --f or a higher --strength"
 }

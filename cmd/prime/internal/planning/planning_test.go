@@ -147,28 +147,28 @@ func TestModelSites(t *testing.T) {
 func TestModelRefuses(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"--strength 1.2":              "--strength: \"1.2\" is no probability",
-		"--strength 0":                "write one like 0.95 or 95%",
-		"--probability 95":            "--probability: \"95\" is no probability",
-		"--lifetime=-1":               "--lifetime -1: from",
-		"--lifetime NaN":              "--lifetime NaN: from",
-		"--rejuvenations Inf":         "--rejuvenations +Inf: give",
+		"--strength 1.2":              "--strength: \"1.2\" is not a probability",
+		"--strength 0":                "such as 0.95 or 95%",
+		"--probability 95":            "--probability: \"95\" is not a probability",
+		"--lifetime=-1":               "--lifetime -1: must be",
+		"--lifetime NaN":              "--lifetime NaN: must be",
+		"--rejuvenations Inf":         "--rejuvenations +Inf: must be",
 		"--f 30":                      "--f, --k: ",
 		"--replicas 2":                "--replicas: ",
-		"--replicas 7 --f 2":          "--replicas and --f, --k: give",
+		"--replicas 7 --f 2":          "--replicas and --f, --k: specify",
 		"--plot x.bmp":                "--plot: ",
 		"--sites 2":                   "give at least 3",
 		"--sites 0":                   "--sites 0: ",
 		"--sites 99,99":               "--sites 99,99: ",
-		"--sites 4,4,3 --f 1":         "give another --f",
-		"--sites 9 --k 1":             "give fewer sites",
+		"--sites 4,4,3 --f 1":         "or change --f",
+		"--sites 9 --k 1":             "use fewer sites",
 		"--sites 4 --f 20":            "--sites 4: f = 20 at 4 sites takes more than 64 replicas",
-		"--sites 4 --strength 0.5":    "leave out",
+		"--sites 4 --strength 0.5":    "combined only with",
 		"--sites 4 --f 30 --k 1":      "--f, --k: ",
-		"--sites 4 --plot sites.svg":  "leave out",
-		"--sites 4 --lifetime 10":     "leave out",
-		"--sites 4 --probability 0.9": "leave out",
-		"--strength .5 --probability .9 --rejuvenations 1 --f 1 --k 0 --lifetime 30": "leave out the flag",
+		"--sites 4 --plot sites.svg":  "combined only with",
+		"--sites 4 --lifetime 10":     "combined only with",
+		"--sites 4 --probability 0.9": "combined only with",
+		"--strength .5 --probability .9 --rejuvenations 1 --f 1 --k 0 --lifetime 30": "omit the flag",
 	} {
 		r := prime.Run(append([]string{"model"}, strings.Fields(args)...)...)
 		first, _, _ := strings.Cut(r.Err, "\n")
@@ -178,12 +178,12 @@ func TestModelRefuses(t *testing.T) {
 	}
 	// These are good questions without an answer.
 	for args, want := range map[string]string{
-		"--strength .9 --probability .99 --f 0":                                     "give a larger --f",
+		"--strength .9 --probability .99 --f 0":                                     "use a larger --f",
 		"--strength .0001 --probability .99 --rejuvenations .1":                     "no group",
 		"--strength .0001 --probability .99 --rejuvenations .1 --f 1":               "less than a day",
 		"--strength .0001 --probability .99 --rejuvenations .1 --f 1 --lifetime 30": "no group",
-		"--probability 0.99999999999999 --f 0 --lifetime 1e6":                       "no replica is strong enough",
-		"--strength 1e-300 --probability .99 --f 1":                                 "even one a second",
+		"--probability 0.99999999999999 --f 0 --lifetime 1e6":                       "no replica strength is sufficient",
+		"--strength 1e-300 --probability .99 --f 1":                                 "even one rejuvenation a second",
 	} {
 		r := prime.Run(append([]string{"model"}, strings.Fields(args)...)...)
 		if r.Code != commandline.ExitFailed || r.Out != "" || !strings.Contains(r.Err, want) ||

@@ -73,7 +73,7 @@ func viewSites(g group.Group, l planner.Layout) sitesView {
 func (c *Command) spread(on *commandline.Invocation) error {
 	if c.Strength != nil || c.Rejuvenations != nil || c.Lifetime != nil || c.Probability != nil ||
 		c.Replicas != 0 || c.Plot != "" {
-		return commandline.UsageError(errors.New("--sites: it is about places: leave out all flags but --f, --k and --json"))
+		return commandline.UsageError(errors.New("--sites: can be combined only with --f, --k and --json"))
 	}
 	sizes, layout, err := c.layout()
 	if err != nil {
@@ -100,8 +100,8 @@ func (c *Command) layout() (group.Group, planner.Layout, error) {
 	total := 0
 	for _, replicas := range c.Sites {
 		if replicas < 1 || replicas > group.MaxReplicas {
-			return group.Group{}, nil, fmt.Errorf("--sites %s: give the number of sites, or for each its replicas, "+
-				"from 1 to %d", joined(c.Sites, ","), group.MaxReplicas)
+			return group.Group{}, nil, fmt.Errorf("--sites %s: specify the number of sites, or the number of replicas at each "+
+				"site, from 1 to %d", joined(c.Sites, ","), group.MaxReplicas)
 		}
 		total += replicas
 	}
@@ -112,8 +112,8 @@ func (c *Command) layout() (group.Group, planner.Layout, error) {
 				return g, c.Sites, nil
 			}
 		}
-		return group.Group{}, nil, fmt.Errorf("--sites %s: %d replicas are no group with that f and k, "+
-			"since n is 3f+2k+1: add one, or give another --f", joined(c.Sites, ","), total)
+		return group.Group{}, nil, fmt.Errorf("--sites %s: %d replicas do not satisfy n = 3f+2k+1 for this f and k; "+
+			"add a replica, or change --f", joined(c.Sites, ","), total)
 	case c.K == nil:
 		g, l, err := planner.ForSites(or(c.F, 1), total)
 		if err != nil {
@@ -126,7 +126,7 @@ func (c *Command) layout() (group.Group, planner.Layout, error) {
 	case err != nil:
 		return g, nil, fmt.Errorf("--f, --k: %w", err)
 	case g.N() < total:
-		return g, nil, fmt.Errorf("--sites %d: there are only %d replicas: give fewer sites, or a larger --k",
+		return g, nil, fmt.Errorf("--sites %d: there are only %d replicas; use fewer sites or a larger --k",
 			total, g.N())
 	}
 	return g, planner.Spread(g, total), nil

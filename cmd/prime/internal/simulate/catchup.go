@@ -35,6 +35,7 @@ func (c *catchUp) add(r *sim.Report) {
 
 // String is for people.
 func (c *catchUp) String() string {
-	return fmt.Sprintf("%d ordinals caught up; of %d replicas away for long %d came back, in %.0f ms at most, the closest after %.0f %% of what it may take (seed %d)",
+	return fmt.Sprintf("%d ordinals caught up; of %d replicas with long outages %d recovered, in at most %.0f ms; "+
+		"the closest used %.0f %% of its time limit (seed %d)",
 		c.Ordinals, c.Away, c.Back, c.BackMS, 100*c.Closest, c.Seed)
 }

@@ -15,8 +15,8 @@ import (
 
 // epochsFlag lets prime sim change clusters, and forget them.
 type epochsFlag struct {
-	Epochs bool `help:"Let operators change the cluster of each world several times, in the middle of storms; replicas lose their disks. With --life: then renew every replica in turn, ten times."`
-	Resets bool `help:"The same with replicas that remember nothing: they lose power, and clusters begin anew."`
+	Epochs bool `help:"Simulate reconfigurations and disk loss during faults. With --life: then rotate every replica's session key ten times."`
+	Resets bool `help:"Like --epochs, with ephemeral replicas, power loss and cluster resets."`
 }
 
 // epochsSum is what prime sim --epochs --json ends with.
@@ -73,8 +73,8 @@ func (s *epochsSum) add(r *sim.EpochsReport, o sim.EpochsOptions) {
 // changeClusters changes the clusters of some seeds.
 func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64) error {
 	if c.Life && c.Resets || c.Disks || len(c.Attack) > 0 || c.WAN != "" || c.RealSignatures || c.Rules != 0 {
-		return commandline.UsageError(errors.New("--epochs and --resets have rules, disks, attacks and links of their own: " +
-			"leave out --rules, --disks, --attack, --wan and --real-signatures; --life goes with --epochs alone"))
+		return commandline.UsageError(errors.New("--epochs and --resets choose their own rules, disks, attacks and links; " +
+			"omit --rules, --disks, --attack, --wan and --real-signatures; --life cannot be combined with --resets"))
 	}
 	var mu sync.Mutex
 	sum := epochsSum{Violations: []violation{}}
@@ -97,31 +97,31 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 			return err
 		}
 	} else {
-		fmt.Fprintf(on.Out, "%d clusters of %v together, %d violations\n", sum.Clusters,
+		fmt.Fprintf(on.Out, "%d clusters, %v in total, %d violations\n", sum.Clusters,
 			time.Duration(sum.VirtualS*1e9).Round(time.Second), len(sum.Violations))
 		fmt.Fprintf(on.Out, "%d epochs ended; %d ordinals with %d updates; %d replicas joined, %d were removed\n",
 			sum.Epochs,
 			sum.Ordinals, sum.Updates, sum.Joined, sum.Removed)
 		if s := &sum; !c.Resets { // where replicas remember nothing there are neither disks nor keys
-			fmt.Fprintf(on.Out, "%d disks were lost, %d others put back from older copies; %d replicas got new keys: %d "+
-				"because they were compromised, %d led the cluster, %d not alone, %d while f others lied and k were away\n",
+			fmt.Fprintf(on.Out, "%d disks were lost, %d others restored from older copies; %d replicas got new keys: "+
+				"%d after a compromise, %d as leader, %d concurrently, %d while f others were Byzantine and k were down\n",
 				s.Lost, s.Restored, s.Renewed, s.Cleaned, s.Leaders, s.Together, s.Strained)
-			fmt.Fprintf(on.Out, "%d updates after storms and renewals held to the bound; the closest took %.1f of "+
-				"%.1f ms\n", s.Held, s.ClosestMS, s.BoundMS)
+			fmt.Fprintf(on.Out, "%d updates after faults and key rotations checked against the latency bound; "+
+				"the closest took %.1f of %.1f ms\n", s.Held, s.ClosestMS, s.BoundMS)
 		}
 		if sum.Ephemeral > 0 {
 			fmt.Fprintf(on.Out, "ephemeral replicas followed %d reconfigurations\n", sum.Ephemeral)
 		}
-		fmt.Fprintf(on.Out, "%d reads at followers, which went on after %d checkpoints and began anew %d times\n",
+		fmt.Fprintf(on.Out, "%d reads at followers, which installed %d checkpoints and started over %d times\n",
 			sum.Reads, sum.Jumps, sum.Anew)
-		fmt.Fprintf(on.Out, "%d starts; %d changes followed, %d states transferred; all members were there after %.0f ms\n",
+		fmt.Fprintf(on.Out, "%d starts; %d changes followed, %d states transferred; all members had joined after %.0f ms\n",
 			sum.Starts, sum.Followed, sum.States, sum.SlowestMS)
 	}
 	switch {
 	case on.Context.Err() != nil:
 		return fmt.Errorf("interrupted after %d clusters", sum.Clusters)
 	case len(sum.Violations) > 0:
-		return fmt.Errorf("%d of %d clusters violated what has to hold", len(sum.Violations), sum.Clusters)
+		return fmt.Errorf("%d of %d clusters violated an invariant", len(sum.Violations), sum.Clusters)
 	}
 	return nil
 }

@@ -21,15 +21,15 @@ import (
 
 // experimentFlags are those of prime sim that belong to experiments.
 type experimentFlags struct {
-	Experiment string        `enum:",paper,lan,scale" default:"" placeholder:"paper" help:"Instead of --seeds: measure in virtual time what the paper measured over a wide-area network (paper), the same at one site (lan), or groups of up to 64 replicas at one site (scale), and draw the curves."`
-	Replicas   []int         `placeholder:"N,…" help:"Experiment: sizes of the group; by default 4 and 7, for scale from 4 to 64."`
-	Clients    []int         `placeholder:"N,…" help:"Experiment: how many clients, each with one update outstanding; by default from 1 to 2,400, at one site 30,000, for scale 1,000."`
-	Auth       string        `enum:"replica,client" default:"replica" help:"Experiment: who vouches for updates."`
-	Cores      int           `placeholder:"1" help:"Experiment: processors of a replica; by default 1, for scale 4."`
-	Propose    time.Duration `placeholder:"DURATION" help:"Experiment: timing.propose of all replicas, with suspect.delta longer or shorter by as much; by default as in the preset, for scale longer in large groups."`
-	Datagrams  bool          `help:"Experiment: messages go in datagrams as between real replicas, and everything that adds is counted; by default each goes by itself."`
-	Calibrate  bool          `help:"Experiment: let a processor be as fast as this machine's, instead of as fast as the one of docs/reference/performance.md."`
-	Plot       string        `placeholder:"FILE" help:"Experiment: draw the curves into this file, SVG or PNG."`
+	Experiment string        `enum:",paper,lan,scale" default:"" placeholder:"paper" help:"Instead of --seeds, measure in virtual time: paper (the paper's wide-area setup), lan (one site) or scale (up to 64 replicas)."`
+	Replicas   []int         `placeholder:"N,…" help:"Experiment: cluster sizes. Default: 4 and 7; 4 to 64 for scale."`
+	Clients    []int         `placeholder:"N,…" help:"Experiment: client counts, each with one update in flight. Default: 1 to 2,400; up to 30,000 for lan; 1,000 for scale."`
+	Auth       string        `enum:"replica,client" default:"replica" help:"Experiment: who authenticates updates: replica or client."`
+	Cores      int           `placeholder:"1" help:"Experiment: CPU cores per replica. Default: 1; 4 for scale."`
+	Propose    time.Duration `placeholder:"DURATION" help:"Experiment: timing.propose, with suspect.delta shifted by the same amount. Default: the preset's; longer in large clusters for scale."`
+	Datagrams  bool          `help:"Experiment: pack messages into datagrams as real replicas do, and count the overhead."`
+	Calibrate  bool          `help:"Experiment: use this machine's CPU speed instead of the one in docs/reference/performance.md."`
+	Plot       string        `placeholder:"FILE" help:"Experiment: plot the curves to this .svg or .png file."`
 }
 
 // curve is one line of the experiment: a group size, and what its leader does.
@@ -105,12 +105,11 @@ func (c *experimentFlags) run(on *commandline.Invocation, asJSON bool) error {
 		}
 	}
 	if slices.ContainsFunc(c.Clients, func(n int) bool { return n < 1 || n > 100_000 }) || c.Cores < 1 || c.Cores > 1024 {
-		return commandline.UsageError(errors.New("--clients, --cores: from 1 to 100,000 clients and 1,024 processors are " +
-			"possible"))
+		return commandline.UsageError(errors.New(
+			"--clients, --cores: must be from 1 to 100,000 clients and 1 to 1,024 cores"))
 	}
 	if c.Propose < 0 {
-		return commandline.UsageError(errors.New("--propose: a leader cannot propose more often than always: give a " +
-			"duration above 0"))
+		return commandline.UsageError(errors.New("--propose: must be a positive duration"))
 	}
 	costs := sim.DefaultCosts()
 	if c.Calibrate {
@@ -232,8 +231,8 @@ func (p *progress) end() {
 
 // printExperiment writes a table for people, in the form of docs/reference/performance.md.
 func printExperiment(w io.Writer, r *experimentReport) error {
-	fmt.Fprintf(w, "%s, %d-byte updates, auth %s, %d processors; a signature takes %s, "+
-		"to verify one %s, and one of a client %s\n", r.WAN, r.PayloadBytes, r.Auth,
+	fmt.Fprintf(w, "%s, %d-byte updates, auth %s, %d cores; signing takes %s, verifying a replica's signature %s and a "+
+		"client's %s\n", r.WAN, r.PayloadBytes, r.Auth,
 		r.Cores, r.Costs.Sign, r.Costs.VerifyReplica, r.Costs.Verify)
 	if r.Experiment == "scale" {
 		return printScale(w, r.Curves)

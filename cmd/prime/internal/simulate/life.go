@@ -16,9 +16,9 @@ import (
 
 // lifeFlags let prime sim live lives instead of worlds.
 type lifeFlags struct {
-	Life      bool          `help:"Live long lives instead of worlds: slow disks, long times without a quorum, machines that sleep, clocks that are set, full disks, restarts; each goes a thousand times through every limit."`
-	Long      time.Duration `placeholder:"TIME" help:"With --life: how long one lasts, in its own time. Default: until every limit has had its turns."`
-	Delivered bool          `help:"With --life: the limits and timers that Prime is delivered with, instead of small ones, for 24 hours unless --long says otherwise."`
+	Life      bool          `help:"Run soak simulations: slow and full disks, long quorum loss, suspended machines, clock steps and restarts."`
+	Long      time.Duration `placeholder:"TIME" help:"With --life: simulated duration. Default: until every limit has been cycled a thousand times."`
+	Delivered bool          `help:"With --life: use the default limits and timers instead of small ones, for 24 hours or --long."`
 }
 
 // lifeSum is what prime sim --life --json ends with.
@@ -60,12 +60,11 @@ func (s *lifeSum) add(r *sim.LifeReport, o sim.LifeOptions) {
 // live lives the lives of some seeds.
 func (c *Command) live(on *commandline.Invocation, first, last uint64) error {
 	if c.Disks || len(c.Attack) > 0 || c.WAN != "" || c.RealSignatures {
-		return commandline.UsageError(errors.New("--life has disks, attacks and links of its own: leave out --disks, " +
-			"--attack, " +
-			"--wan and --real-signatures"))
+		return commandline.UsageError(errors.New(
+			"--life chooses its own disks, attacks and links; omit --disks, --attack, --wan and --real-signatures"))
 	}
 	if c.Long < 0 {
-		return commandline.UsageError(errors.New("--long: give a time above 0, such as 1h"))
+		return commandline.UsageError(errors.New("--long: must be a positive duration, such as 1h"))
 	}
 	var mu sync.Mutex
 	sum := lifeSum{Violations: []violation{}}
@@ -79,7 +78,7 @@ func (c *Command) live(on *commandline.Invocation, first, last uint64) error {
 		defer mu.Unlock()
 		sum.add(&r, o)
 		if v := r.Violation; v != nil {
-			fmt.Fprintf(on.Err, "life %d, %s, at %v: %s\n  replay: %s\n", seed, r.Cluster, v.At, v.What, o.Replay())
+			fmt.Fprintf(on.Err, "soak %d, %s, at %v: %s\n  replay: %s\n", seed, r.Cluster, v.At, v.What, o.Replay())
 		}
 	})
 	slices.SortFunc(sum.Violations, func(a, b violation) int { return cmp.Compare(a.Seed, b.Seed) })
@@ -92,19 +91,20 @@ func (c *Command) live(on *commandline.Invocation, first, last uint64) error {
 	}
 	switch {
 	case on.Context.Err() != nil:
-		return fmt.Errorf("interrupted after %d lives", sum.Lives)
+		return fmt.Errorf("interrupted after %d soak simulations", sum.Lives)
 	case len(sum.Violations) > 0:
-		return fmt.Errorf("%d of %d lives violated what has to hold", len(sum.Violations), sum.Lives)
+		return fmt.Errorf("%d of %d soak simulations violated an invariant", len(sum.Violations), sum.Lives)
 	}
 	return nil
 }
 
 func (s *lifeSum) print(w io.Writer) {
 	together := time.Duration(s.VirtualS * 1e9).Round(time.Second)
-	fmt.Fprintf(w, "%d lives of %v together, %d violations\n", s.Lives, together, len(s.Violations))
-	fmt.Fprintf(w, "every limit had at least %d turns; the largest log had %d bytes\n", s.Turns, s.LogBytes)
-	fmt.Fprintf(w, "%d ordinals; %d updates held to their bound, the closest took %.0f of %.0f ms\n",
+	fmt.Fprintf(w, "%d soak simulations, %v in total, %d violations\n", s.Lives, together, len(s.Violations))
+	fmt.Fprintf(w, "every limit was cycled at least %d times; the largest WAL had %d bytes\n", s.Turns, s.LogBytes)
+	fmt.Fprintf(w, "%d ordinals; %d updates checked against the latency bound; the closest took %.0f of %.0f ms\n",
 		s.Ordinals, s.Updates, s.Slowest, s.SlowestMay)
-	fmt.Fprintf(w, "%d starts, %d of them from an image of the core; %d leaders replaced, %d explained by troubles\n",
+	fmt.Fprintf(w, "%d starts, %d of them from a protocol snapshot; %d leaders replaced, %d explained by "+
+		"injected faults\n",
 		s.Starts, s.Images, s.Views, s.Allowed)
 }

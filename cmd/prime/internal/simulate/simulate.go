@@ -29,18 +29,18 @@ import (
 
 // Command is prime sim.
 type Command struct {
-	Seeds          string        `placeholder:"A-B" help:"Which worlds to run: a range of seeds, both ends included, or one seed."`
-	RealSignatures bool          `help:"Sign everything with Ed25519, and threshold proofs with BLS, instead of checksums: slower, and nothing else should change."`
-	Disks          bool          `help:"Make correct replicas durable, and let them fall and start again: kills, losses of power, torn writes, full disks."`
+	Seeds          string        `placeholder:"A-B" help:"Seeds to run: one seed, or an inclusive range."`
+	RealSignatures bool          `help:"Use Ed25519 and BLS signatures instead of checksums. Slower; the results should not change."`
+	Disks          bool          `help:"Make correct replicas durable, and inject kills, power loss, torn writes and full disks."`
 	Mixed          bool          `help:"Draw the local settings of each replica separately: durable or ephemeral, timers, queue sizes, kind of application. Also with --disks, --epochs and --resets."`
-	Upgrade        string        `placeholder:"HOW" help:"With --disks: let every start be one of another program: pacing (that does things at other times), deciding (that makes good for votes which the one before left out), release2 (begin with that)."`
-	Rules          int           `placeholder:"N" help:"The rules that correct replicas follow, as in cluster.toml; 0: the newest."`
-	SeedTimeout    time.Duration `default:"10m" help:"How long one world may take, in real time, before that is a violation; 0: for ever."`
-	For            time.Duration `help:"Begin no further world after this long; 0: run all."`
-	Trace          bool          `help:"Print everything that happens on standard error, one world after the other."`
-	Attack         []string      `placeholder:"NAME" help:"What attackers do in every world, instead of what the seeds draw; given several times, all of it. A name that does not exist lists them all."`
+	Upgrade        string        `placeholder:"HOW" help:"With --disks: restart as another version: pacing (other timing), deciding (casts votes that its predecessor omitted) or release2 (start as release 2)."`
+	Rules          int           `placeholder:"N" help:"Protocol version, as rules in cluster.toml. Default: the newest."`
+	SeedTimeout    time.Duration `default:"10m" help:"Real-time limit per simulation (default 10m); exceeding it is a violation. 0: no limit."`
+	For            time.Duration `help:"Start no new simulation after this time. Default: run all seeds."`
+	Trace          bool          `help:"Print every event on standard error, one simulation at a time."`
+	Attack         []string      `placeholder:"NAME" help:"Use this attack in every simulation instead of random ones. Repeatable. An unknown name lists all attacks."`
 	Generated      bool          `help:"Let f replicas send generated messages with extreme values, and ignore windows."`
-	JSON           bool          `name:"json" help:"End with one JSON object on standard output."`
+	JSON           bool          `name:"json" help:"Print the final report as JSON."`
 	inject.WANFlag
 	experimentFlags
 	lifeFlags
@@ -50,8 +50,9 @@ type Command struct {
 
 // Help is shown below the flags.
 func (*Command) Help() string {
-	return `Runs the protocol in simulated worlds: loss, partitions, pauses, crashes and attackers, all fixed by the seed, with checkers
-that know what has to hold. Exit code 1 if something did not hold; every violation comes with the command that replays it.
+	return `Runs the protocol in a deterministic simulator with message loss, partitions, pauses, crashes and Byzantine
+replicas, all derived from the seed, and checks its invariants. Exits with 1 if an invariant is violated. Each
+violation is printed with the command that replays it.
 
 Example:
   prime sim --seeds 1-2000
@@ -155,7 +156,8 @@ type repair struct {
 // describe is one line for people.
 func (r *repair) describe(updates int) string {
 	each := float64(r.PartBytes+r.WholeBytes) / float64(max(updates, 1))
-	return fmt.Sprintf("%d parts and %d whole requests, %.0f bytes for each update, %.2f of what origins sent, at most %d bytes by one replica; %d requests put together, %d parts not needed",
+	return fmt.Sprintf("%d fragments and %d whole requests, %.0f bytes per update, %.2f of what origins sent, at most "+
+		"%d bytes by one replica; %d requests reassembled, %d fragments not needed",
 		r.Parts, r.Whole, each, float64(r.PartBytes+r.WholeBytes)/float64(max(r.RequestBytes, 1)), r.Most, r.Joined, r.Unneeded)
 }
 
@@ -174,7 +176,8 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	defer stop()
 	switch {
 	case (c.Seeds == "") == (c.Experiment == ""):
-		return commandline.UsageError(errors.New("give --seeds A-B for worlds, or --experiment paper for a measurement"))
+		return commandline.UsageError(errors.New(
+			"specify --seeds A-B for simulations, or --experiment paper for a measurement"))
 	case c.Mixed && (c.Experiment != "" || c.Life && !c.Epochs):
 		return commandline.UsageError(errors.New("--mixed: experiments and --life have fixed settings; leave it out"))
 	case c.Generated && (c.Experiment != "" || c.Life || c.Epochs || c.Resets):
@@ -182,10 +185,10 @@ func (c *Command) Run(on *commandline.Invocation) error {
 			errors.New("--generated: not available with --experiment, --life, --epochs or --resets; leave it out"))
 	case c.Experiment != "":
 		if c.WAN != "" {
-			return commandline.UsageError(errors.New("--wan: the experiment has the paper's network: leave it out"))
+			return commandline.UsageError(errors.New("--wan: the experiment defines its own network; omit --wan"))
 		}
 		if c.Life || c.Rules != 0 {
-			return commandline.UsageError(errors.New("--life, --rules: the experiment has neither: leave them out"))
+			return commandline.UsageError(errors.New("--life, --rules: not available with --experiment; omit them"))
 		}
 		return c.experimentFlags.run(on, c.JSON)
 	}
@@ -197,7 +200,7 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		return commandline.UsageError(fmt.Errorf("--attack: %w", err))
 	}
 	if _, err := rules.Of(c.Rules); err != nil || c.Rules < 0 {
-		return commandline.UsageError(fmt.Errorf("--rules %d: this version of Prime has rules 1 to %d", c.Rules,
+		return commandline.UsageError(fmt.Errorf("--rules %d: this version of Prime supports rules 1 to %d", c.Rules,
 			rules.Newest))
 	}
 	if err := sim.CheckUpgrade(c.Upgrade); err != nil || c.Upgrade != "" && !c.Disks {
@@ -226,26 +229,27 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		report.print(on.Out)
 	}
 	if on.Context.Err() != nil {
-		return fmt.Errorf("interrupted after %d worlds", report.Seeds)
+		return fmt.Errorf("interrupted after %d simulations", report.Seeds)
 	}
 	if len(report.Violations) > 0 {
-		return fmt.Errorf("%d of %d worlds violated what has to hold", len(report.Violations), report.Seeds)
+		return fmt.Errorf("%d of %d simulations violated an invariant", len(report.Violations), report.Seeds)
 	}
 	return nil
 }
 
 // print is the report for people.
 func (r *report) print(w io.Writer) {
-	fmt.Fprintf(w, "%d worlds, %d had to converge, %d violations; %d updates, %d events, %.0f s of their time\n",
+	fmt.Fprintf(w, "%d simulations, %d had to converge, %d violations; %d updates, %d events, %.0f s of simulated time\n",
 		r.Seeds, r.Converged, len(r.Violations), r.Updates, r.Events, r.VirtualS)
 	b := &r.Bound
-	fmt.Fprintf(w, "%d updates of %d worlds held to the bound on delay; the closest took %.1f of %.1f ms "+
-		"(%.0f %%, seed %d)\n", b.Updates, b.Worlds, b.TookMS, b.LimitMS, 100*b.Closest, b.Seed)
-	fmt.Fprintf(w, "at most %d view changes once settled, of %d; %d worlds with nested ones, %d peaceful, "+
-		"%d standstills, %d starved\n", b.Changes, b.Allowed, b.Nested, b.Peaceful, b.Stalled, b.Starved)
+	fmt.Fprintf(w, "%d updates of %d simulations checked against the latency bound; "+
+		"the closest took %.1f of %.1f ms (%.0f %%, seed %d)\n",
+		b.Updates, b.Worlds, b.TookMS, b.LimitMS, 100*b.Closest, b.Seed)
+	fmt.Fprintf(w, "at most %d view changes once stable, of %d allowed; %d simulations with nested ones, %d peaceful, "+
+		"%d stalled, %d starved\n", b.Changes, b.Allowed, b.Nested, b.Peaceful, b.Stalled, b.Starved)
 	fmt.Fprintf(w, "repair: %s\n", r.Repair.describe(r.Updates))
 	if d := r.Disks; d != nil {
-		fmt.Fprintf(w, "disks: %d restarts, %d of them from an image of the core; %d images, %d logs shortened\n",
+		fmt.Fprintf(w, "disks: %d restarts, %d of them from a protocol snapshot; %d snapshots, %d WAL truncations\n",
 			d.Falls, d.Reborn, d.Images, d.Drops)
 	}
 	fmt.Fprintf(w, "%d checkpoints; %d states transferred\n", r.Checkpoints, r.Transfers)
@@ -263,7 +267,7 @@ func parseSeeds(text string) (first, last uint64, err error) {
 		last, err = strconv.ParseUint(to, 10, 64)
 	}
 	if err != nil || last < first {
-		return 0, 0, fmt.Errorf("--seeds %q: give a range as 1-2000, or one seed as 17", text)
+		return 0, 0, fmt.Errorf("--seeds %q: specify a range such as 1-2000, or one seed such as 17", text)
 	}
 	return first, last, nil
 }
@@ -378,7 +382,7 @@ func (c *Command) gather(w io.Writer, reports <-chan sim.Report, total uint64) r
 		}
 		if progress && time.Since(shown) > 200*time.Millisecond {
 			shown = time.Now()
-			fmt.Fprintf(w, "\r%d of %d worlds, %d violations ", sum.Seeds, total, len(sum.Violations))
+			fmt.Fprintf(w, "\r%d of %d simulations, %d violations ", sum.Seeds, total, len(sum.Violations))
 		}
 	}
 	if progress {

@@ -49,7 +49,7 @@ func TestSimTrace(t *testing.T) {
 			t.Errorf("the trace does not have %q", want)
 		}
 	}
-	if !strings.Contains(r.Out, "1 worlds") {
+	if !strings.Contains(r.Out, "1 simulations") {
 		t.Errorf("the end is %q", r.Out)
 	}
 }

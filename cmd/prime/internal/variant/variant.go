@@ -17,19 +17,20 @@ import (
 
 // Command is prime variant.
 type Command struct {
-	Source  string  `placeholder:"DIR" help:"Prime's source, for example a clone. It may have changes."`
-	Out     string  `placeholder:"FILE" help:"Where the program goes. It can be read and run by its owner alone."`
-	Seed    *uint64 `placeholder:"N" help:"Build the variant of this seed again. By default a fresh one is drawn that nobody can guess."`
-	Compare string  `placeholder:"FILE" help:"Compare with this program, instead of a build without a seed."`
-	Program string  `arg:"" optional:"" help:"With --compare alone: the other program."`
+	Source  string  `placeholder:"DIR" help:"Directory with Prime's source code. It may have local changes."`
+	Out     string  `placeholder:"FILE" help:"Binary to create. Only its owner can read and run it."`
+	Seed    *uint64 `placeholder:"N" help:"Rebuild the variant with this seed. Default: a new random seed."`
+	Compare string  `placeholder:"FILE" help:"Compare with this binary instead of an unseeded build."`
+	Program string  `arg:"" optional:"" help:"With --compare and without --source: the second binary."`
 	JSON    bool    `name:"json" help:"Print the report as JSON."`
 }
 
 // Help is shown below the flags.
 func (*Command) Help() string {
-	return `Each seed puts the functions into another order, so that an exploit that relies on addresses of code fits one
-variant only. The same seed, revision and version of Go make the same bytes. Keep the seed and the program secret:
-whoever has one of them knows the layout. docs/security/threat-model.md says what variants help against, and what not.
+	return `Each seed links the functions in a different order, so an exploit that relies on code addresses works
+against only one variant. The same seed, revision and Go version produce an identical binary. Keep both the seed and
+the binary secret, because either reveals the layout. docs/security/threat-model.md describes what variants protect
+against.
 
 Example:
   prime variant --source . --out prime-r1
@@ -88,15 +89,16 @@ func (c *Command) Run(on *commandline.Invocation) error {
 func (c *Command) check() error {
 	switch {
 	case c.Source == "" && (c.Out != "" || c.Seed != nil):
-		return errors.New("--source is missing: the folder with Prime's source, for example a clone")
+		return errors.New("--source is missing; specify the directory with Prime's source code")
 	case c.Source == "" && (c.Compare == "" || c.Program == ""):
-		return errors.New("say --source DIR --out FILE to build a variant, or --compare FILE FILE to compare two programs")
+		return errors.New(
+			"specify --source DIR --out FILE to build a variant, or --compare FILE FILE to compare two binaries")
 	case c.Source != "" && c.Program != "":
-		return fmt.Errorf("%s: with --source, only --out and --compare name programs", c.Program)
+		return fmt.Errorf("%s: unexpected argument; with --source, name binaries only with --out and --compare", c.Program)
 	case c.Source != "" && c.Out == "":
-		return errors.New("--out is missing: the file that the program goes to")
+		return errors.New("--out is missing; specify the binary to create")
 	case c.Seed != nil && (*c.Seed == 0 || *c.Seed > variant.MaxSeed):
-		return fmt.Errorf("--seed %d: from 1 to %d are possible", *c.Seed, uint64(variant.MaxSeed))
+		return fmt.Errorf("--seed %d: must be from 1 to %d", *c.Seed, uint64(variant.MaxSeed))
 	case c.Out != "":
 		return replaceable(c.Out)
 	}
@@ -113,7 +115,7 @@ func replaceable(path string) error {
 		_, err = buildinfo.ReadFile(path)
 	}
 	if err != nil {
-		return fmt.Errorf("--out: %s exists and is not a program that Go has built: name another file", path)
+		return fmt.Errorf("--out: %s exists and is not a Go binary; choose another name", path)
 	}
 	return nil
 }
