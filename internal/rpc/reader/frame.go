@@ -1,9 +1,8 @@
 // Package reader connects those who read with the replicas of a cluster: followers, backups, and replicas that take
 // barriers. Package follower decides what they believe; this one moves the bytes, on both sides.
 //
-// A connection begins as one of package operator, whose question "read" admits it (docs/develop/reads.md). Then both
-// sides
-// send frames: a length (u32, little-endian), and a question or an answer of package follower.
+// A connection begins as one of package operator, whose question "read" admits it (docs/spec/reader-protocol.md).
+// Then both sides send frames: a length (u32, little-endian), and a question or an answer of package follower.
 package reader
 
 import (
