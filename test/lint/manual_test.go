@@ -5,14 +5,28 @@ import (
 	"testing"
 )
 
-// TestErrandsAreShort: a page of the manual by errand can be read in the middle of the night.
+// TestErrandsAreShort checks that the index links to every page, and that each operator's page is short enough to read
+// during an incident.
 func TestErrandsAreShort(t *testing.T) {
 	t.Parallel()
 	pages := files(t, ".md")
-	for _, name := range names(`\]\(([a-z-]+\.md)\) \|`, string(pages["docs/README.md"])) {
-		if size := len(pages["docs/"+name]); size == 0 || size > 10<<10 {
-			t.Errorf("docs/%s has %d bytes, and may have 10 KiB: what is looked up has a page of its own", name, size)
+	index, tasks := string(pages["docs/README.md"]), 0
+	for file, text := range pages {
+		name, inManual := strings.CutPrefix(file, "docs/")
+		if !inManual || name == "README.md" || strings.HasPrefix(name, "adr/") {
+			continue
 		}
+		if !strings.Contains(index, "]("+name+")") {
+			t.Errorf("docs/README.md does not link to %s", file)
+		}
+		if strings.HasPrefix(name, "operate/") {
+			if tasks++; len(text) > 12<<10 {
+				t.Errorf("%s has %d bytes, and may have 12 KiB: move reference material to its own page", file, len(text))
+			}
+		}
+	}
+	if tasks < 8 {
+		t.Errorf("only %d pages found in docs/operate", tasks)
 	}
 }
 

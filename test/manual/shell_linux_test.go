@@ -1,0 +1,164 @@
+package manual
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// scriptVariable names the script that a copy of the test binary runs inside the namespaces.
+const scriptVariable = "PRIME_MANUAL_SCRIPT"
+
+// noNamespaces is the exit code of that copy if it cannot prepare the namespaces.
+const noNamespaces = 77
+
+// hangTimeout only ends a script that waits for a condition that never comes true.
+const hangTimeout = 10 * time.Minute
+
+// fakeMake keeps "make test" in a page from running the test suite again.
+const fakeMake = `#!/bin/sh
+for target; do grep -q "^$target:" Makefile || { echo "make: no target $target" >&2; exit 2; }; done
+`
+
+func TestMain(m *testing.M) {
+	if script := os.Getenv(scriptVariable); script != "" {
+		fmt.Println(execScript(script))
+		os.Exit(noNamespaces)
+	}
+	os.Exit(m.Run())
+}
+
+// TestShellBlocksRun follows the pages as a reader would.
+func TestShellBlocksRun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs real clusters")
+	}
+	t.Parallel()
+	// This build also downloads the modules: the scripts have no network.
+	installed := t.TempDir()
+	runGo(t, root, "build", "-o", installed, "./cmd/prime")
+	for _, page := range []struct {
+		path, sections string
+		blocks         int    // the least number of shell blocks
+		preinstalled   string // a directory for PATH; the other pages must build prime themselves
+	}{
+		{path: "README.md", blocks: 1},
+		{path: "docs/tutorial.md", blocks: 8},
+		{path: "docs/operate/install.md", sections: "(?i)(one|single).machine", blocks: 1, preinstalled: installed},
+	} {
+		t.Run(filepath.Base(page.path), func(t *testing.T) {
+			t.Parallel()
+			var blocks []block
+			for _, b := range readBlocks(t, page.path) {
+				if regexp.MustCompile(page.sections).MatchString(b.section) {
+					blocks = append(blocks, b)
+				}
+			}
+			script, count := makeScript(blocks)
+			if count < page.blocks {
+				t.Fatalf("%s has %d shell blocks to run, want at least %d", page.path, count, page.blocks)
+			}
+			checkOutput(t, page.path, blocks, runScript(t, script, page.preinstalled))
+		})
+	}
+}
+
+// marker is printed before each shell block.
+func marker(line int) string { return fmt.Sprintf("=== block at line %d\n", line) }
+
+// makeScript joins the blocks of a page, and counts its shell blocks.
+func makeScript(blocks []block) (script string, count int) {
+	script = "set -euo pipefail\ntrap 'echo \"failed: $BASH_COMMAND\" >&2' ERR\n"
+	for _, b := range blocks {
+		first, _, _ := strings.Cut(b.text, "\n")
+		if name, save := strings.CutPrefix(first, "// Save as "); save && b.info == "go" {
+			script += fmt.Sprintf("cat >%s <<'END_OF_BLOCK'\n%sEND_OF_BLOCK\n", name, b.text)
+		} else if b.info == "sh" {
+			script += fmt.Sprintf("printf %q\n%s", marker(b.line), b.text)
+			count++
+		}
+	}
+	return script + `[ -z "$(jobs -r)" ] || { echo "the page leaves processes running:"; jobs -r; exit 1; }` + "\n", count
+}
+
+// checkOutput compares each "text output" block with the output of the shell block before it.
+func checkOutput(t *testing.T, page string, blocks []block, output string) {
+	t.Helper()
+	printed := ""
+	for _, b := range blocks {
+		switch b.info {
+		case "sh":
+			_, rest, ran := strings.Cut(output, marker(b.line))
+			if !ran {
+				t.Fatalf("%s:%d: the script ended before this block:\n%s", page, b.line, output)
+			}
+			printed, _, _ = strings.Cut(rest, "=== block at line")
+		case "text output":
+			if line := missingLine(printed, b.text); line != "" {
+				t.Errorf("%s:%d: the commands did not print %q, but:\n%s", page, b.line, line, printed)
+			}
+		}
+	}
+}
+
+// runScript runs a script in a copy of the source and returns its output. The shell is the first process of a process
+// namespace, so the kernel kills everything that it started when it exits, or when the test does.
+func runScript(t *testing.T, script, preinstalled string) string {
+	t.Helper()
+	clone, work := copySource(t), t.TempDir()
+	writeFile(t, filepath.Join(work, "script"), script)
+	writeFile(t, filepath.Join(work, "bin", "make"), fakeMake)
+	path := strings.Trim(preinstalled+":"+filepath.Join(work, "bin")+":"+os.Getenv("PATH"), ":")
+
+	ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
+	defer cancel()
+	c := exec.CommandContext(ctx, "/proc/self/exe")
+	c.Dir = clone
+	c.Env = append(goEnv(), scriptVariable+"="+filepath.Join(work, "script"), "PATH="+path, "TMPDIR="+work,
+		"GOBIN="+filepath.Join(work, "gobin"))
+	c.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWNET,
+		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
+		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
+		Pdeathsig:   syscall.SIGKILL,
+	}
+	runtime.LockOSThread() // Pdeathsig refers to the thread that starts the process
+	defer runtime.UnlockOSThread()
+	out, err := c.CombinedOutput()
+	if c.ProcessState == nil || c.ProcessState.ExitCode() == noNamespaces {
+		t.Skipf("cannot run bash in new namespaces here: %v\n%s", err, out)
+	}
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	t.Logf("%s", out)
+	return string(out)
+}
+
+// execScript prepares the namespaces and replaces this process with bash. It returns only if that fails.
+func execScript(script string) error {
+	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+		return fmt.Errorf("making mounts private: %w", err)
+	}
+	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
+		return fmt.Errorf("mounting /proc: %w", err)
+	}
+	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
+		return fmt.Errorf("enabling the loopback interface: %w: %s", err, out)
+	}
+	bash, err := exec.LookPath("bash")
+	if err != nil {
+		return err
+	}
+	return syscall.Exec(bash, []string{"bash", script}, os.Environ())
+}
