@@ -51,7 +51,8 @@ packages: dist ## Test installation, upgrade and removal of the packages in dist
 PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./storage/file ./threshold/... ./transport/overlay/virtual \
 	./internal/apply/follower ./internal/compat/release1/... ./internal/conf/reconfig ./internal/core/... \
 	./internal/engine/host ./internal/engine/rules ./internal/lab/bench/bulk ./internal/lab/chart \
-	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire
+	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire \
+	./internal/sim $(addprefix ./internal/sim/,check epochs experiment soak world)
 
 # Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
 # marked //make:test-race also run with it.

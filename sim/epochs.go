@@ -1,325 +1,70 @@
 package sim
 
 import (
-	"fmt"
 	"io"
-	"math/rand/v2"
-	"runtime/debug"
 	"time"
 
-	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sim/epochs"
 )
 
-// A dynasty is a cluster that its operators change several times: its settings, its rules, its members. That
-// happens in the middle of a storm, in which replicas fall between any two things that they write, are away
-// while the cluster changes, and lie. Then it is quiet, and whoever is a member has to be there soon. See
-// docs/adr/0029-epochs.md; epochs_cleaning.go has the replicas that are renewed on a schedule.
-
-// EpochsOptions say which cluster to change.
+// EpochsOptions configure [Epochs]. The zero value of every field is valid.
 type EpochsOptions struct {
-	Seed    uint64
-	Trace   io.Writer     // receives one line for everything that happens to an epoch. nil: nothing is written
-	Timeout time.Duration // how long, in real time, it may take before that counts as a violation. 0: for ever
-	Amnesia bool          // replicas that have forgotten what they signed go on as if new, which they must not
-	Resets  bool          // replicas remember nothing, and the cluster begins anew when too many have stopped
-	Long    bool          // after the storm every replica is renewed in turn, many times
-	Mixed   bool          // every machine has local settings of its own, and some replicas are ephemeral
+	// Seed determines the cluster, the reconfigurations and the faults.
+	Seed uint64
+	// Trace, if not nil, receives one line for each event that concerns an epoch.
+	Trace io.Writer
+	// Timeout limits the real time that the run may take. Exceeding it is a violation. 0 means no limit.
+	Timeout time.Duration
+	// Amnesia lets replicas that have lost their durable state continue as if they were new. That is unsafe: the option
+	// exists to show that the checks detect it.
+	Amnesia bool
+	// Resets makes all replicas ephemeral. The cluster is reset when too many of them have stopped.
+	Resets bool
+	// Long rejuvenates every replica in turn, many times, after the fault phase.
+	Long bool
+	// Mixed gives each machine its own local settings, and makes some replicas ephemeral.
+	Mixed bool
 }
 
-// Replay is the command that does the same again and says what happens.
-func (o EpochsOptions) Replay() string {
-	kind := "--epochs"
-	if o.Resets {
-		kind = "--resets"
-	}
-	if o.Long {
-		kind += " --life"
-	}
-	if o.Mixed {
-		kind += " --mixed"
-	}
-	return fmt.Sprintf("prime sim %s --seeds %d --trace", kind, o.Seed)
-}
+// Replay returns the command that repeats this run with a trace.
+func (o EpochsOptions) Replay() string { return epochs.Options(o).Replay() }
 
-// EpochsReport is what became of a cluster that changed.
+// EpochsReport is the result of [Epochs]. All durations are in virtual time.
 type EpochsReport struct {
 	Seed      uint64
-	Cluster   string // its size and its liars in the beginning, for people
-	Violation *Violation
-	Lasted    time.Duration
-	Epochs    int           // that ended
-	Ordinals  uint64        // executed
-	Updates   int           // of clients, executed once each
-	Starts    int           // of replicas that had run before
-	Followed  int           // changes that replicas heard of from others, because they had missed the decision
-	States    int           // that replicas got from others
-	Joined    int           // replicas that became members
-	Removed   int           // and that ceased to be
-	Lost      int           // disks, with all that was on them
-	Restored  int           // disks that were put back from older copies
-	Disasters int           // in which more machines were lost than the cluster could do without
-	Mislaid   int           // starts without the disk that has the log
+	Cluster   string        // description of the initial cluster and its Byzantine replicas, for people
+	Violation *Violation    // the first failed check, or nil
+	Lasted    time.Duration // length of the run
+	Epochs    int           // epochs that ended
+	Ordinals  uint64        // ordinals executed
+	Updates   int           // client updates executed
+	Starts    int           // restarts of replicas
+	Followed  int           // reconfigurations that a replica missed and then learned from its peers
+	States    int           // state transfers between replicas
+	Joined    int           // replicas added to the cluster
+	Removed   int           // replicas removed from the cluster
+	Lost      int           // disks lost with all their data
+	Restored  int           // disks restored from an older copy
+	Disasters int           // losses of more machines than the cluster tolerates
+	Mislaid   int           // starts without the disk that holds the write-ahead log
 	Ephemeral int           // reconfigurations that ephemeral replicas followed
-	Renewed   int           // replicas that have got a new key
-	Cleaned   int           // … because they were compromised
-	Leaders   int           // … and led the cluster
-	Together  int           // … while another one needed a new key, too
-	Strained  int           // … while f replicas lied, and k others were away, themselves included
-	Held      int           // updates that were held to the bound, after the storm and after each turn
-	Took      time.Duration // that one of these needed which came closest to its bound
-	Bound     time.Duration // of that one
-	Refused   int           // messages of one epoch that came to a replica in another
-	Reads     int           // at followers, each judged
-	Jumps     int           // of followers to checkpoints
-	Anew      int           // times that followers began anew, because the cluster had given something up
-	Slowest   time.Duration // from the end of the storm, or a decision after it, until every member was in the last epoch
+	Renewed   int           // rotations of a replica's session key
+	Cleaned   int           // rotations for a replica that was compromised
+	Leaders   int           // rotations for a replica that was the leader
+	Together  int           // rotations while another replica also needed a new key
+	Strained  int           // rotations while f replicas were Byzantine and k, including the rotating one, were down
+	Held      int           // updates checked against the latency bound, after the fault phase and after rejuvenations
+	Took      time.Duration // latency of the update that came closest to its bound
+	Bound     time.Duration // bound of that update
+	Refused   int           // messages that reached a replica in another epoch than their own
+	Reads     int           // reads at followers, all of which were checked
+	Jumps     int           // checkpoints that followers installed
+	Anew      int           // times that a follower started over because the cluster had discarded history
+	// Slowest is the time until every member was in the last epoch, from the end of the fault phase or from a later
+	// reconfiguration.
+	Slowest time.Duration
 }
 
-// epochsPlan is what a seed fixes of a dynasty.
-type epochsPlan struct {
-	first    config.Cluster // without replicas
-	liars    int
-	node     config.Node // of every replica, unless the run is mixed
-	net      netPlan
-	changes  int           // that operators make
-	storm    clock.Instant // its end
-	commit   time.Duration // that one takes at most, at every replica
-	snapshot time.Duration // likewise
-	look     time.Duration // from one look around of a replica that misses others to the next
-	trouble  time.Duration // from one trouble to the next, about
-	pause    time.Duration // between two updates of the clients together, about
-	tumbles  int           // one of so many writes of small files ends with a fall
-	rounds   int           // in which every replica is renewed after the storm
-	cleans   time.Duration // in the storm, from one that needs a new key to the next, about; 0: there are few
-	off      time.Duration // how wrong the clock of one correct replica is
-	bare     bool          // nothing happens but what a test does, and links keep what they cannot bring yet
-}
-
-// drawEpochs makes the plan of a dynasty.
-func drawEpochs(seed uint64) *epochsPlan {
-	rng := rand.New(rand.NewPCG(seed, 21))
-	fk := choose(rng, [2]int{1, 0}, [2]int{1, 0}, [2]int{1, 0}, [2]int{1, 1}, [2]int{0, 1}, [2]int{0, 0})
-	p := &epochsPlan{
-		node:    smallNode(),
-		changes: 2 + rng.IntN(3), commit: choose(rng, time.Millisecond, 5*time.Millisecond, 30*time.Millisecond),
-		snapshot: choose(rng, time.Millisecond, 20*time.Millisecond, 200*time.Millisecond),
-		look:     choose(rng, 200*time.Millisecond, 500*time.Millisecond),
-		trouble:  choose(rng, 100*time.Millisecond, 300*time.Millisecond, time.Second),
-		pause:    choose(rng, 10*time.Millisecond, 40*time.Millisecond), tumbles: choose(rng, 3, 10, 1000),
-	}
-	p.storm = clock.Instant(span(rng, time.Second, 3*time.Second))
-	p.net = netPlan{latencyMin: 100 * time.Microsecond, latencyMax: choose(rng, time.Millisecond, 5*time.Millisecond),
-		loss: choose(rng, 0, 0.01, 0.1), duplicate: choose(rng, 0, 0.05), hiccup: choose(rng, 0, 0.02),
-		hiccupMax: choose(rng, 20*time.Millisecond, 200*time.Millisecond), fifo: rng.IntN(2) == 0}
-	p.net.timelyMax = p.net.latencyMax
-	c := &p.first
-	*c = config.Cluster{Name: "dynasty", Epoch: 1, Rules: choose(rng, 1, 2, 3, 4, 5, config.NewestRules),
-		F: fk[0], K: fk[1], Auth: config.AuthReplica, Verification: config.VerificationRule, Proof: config.ProofList,
-		AnyClient: true}
-	copy(c.ID[:], "a cluster that changes")
-	c.Limits = config.Limits{UpdateBytes: 2048, RequestBytes: 8 << 10, RequestUpdates: 16, InFlight: 16, Sessions: 1024,
-		SessionWindow: 1024, Recon: rng.IntN(2) == 0}
-	drawWindows(rng, &c.Limits)
-	if rng.IntN(3) > 0 {
-		p.liars = c.F
-	}
-	return p
-}
-
-// drawWindows draws how often a cluster makes checkpoints, and how much its replicas keep.
-func drawWindows(rng *rand.Rand, l *config.Limits) {
-	l.OrdinalWindow = choose(rng, 1, 2, 4)
-	l.CheckpointOrdinals = l.OrdinalWindow + rng.IntN(6)
-	l.History = l.OrdinalWindow + choose(rng, 0, 10, 1000)
-}
-
-// dynasty is a cluster that changes, all machines that ever have a replica of it, and the only clock there is.
-type dynasty struct {
-	options *EpochsOptions
-	plan    *epochsPlan
-	rng     *rand.Rand
-	mixture *rand.Rand // nil unless the run is mixed
-	network *network
-	queue   eventQueue
-	now     clock.Instant
-	sites   []*site // by number
-	reigns  []*reign
-	newest  *reign // the last that has begun at a correct replica
-	council council
-	clients askers
-	court   court
-	readers *readers // nil: there are none
-	turns   turns
-	wiped   uint64 // disks so far
-	spy     spy
-	deaf    []cut         // which only questions meet
-	rescued clock.Instant // when the first survivor came to the next epoch
-	anew    *oblivion     // nil: replicas remember everything
-	report  EpochsReport
-	over    bool
-}
-
-// mostSites is how many machines a dynasty may have.
-const mostSites = 32
-
-// Epochs changes the cluster of a seed until its operators are content, or to its first violation.
-func Epochs(o EpochsOptions) EpochsReport {
-	p := drawEpochs(o.Seed)
-	p.drawCleaning(&o)
-	y := newDynasty(&o, p)
-	if y.report.Violation == nil {
-		y.drawReaders()
-		y.run()
-	}
-	return y.result()
-}
-
-// newDynasty makes the cluster of a plan, which has not begun.
-func newDynasty(o *EpochsOptions, p *epochsPlan) *dynasty {
-	y := &dynasty{options: o, plan: p, rng: rand.New(rand.NewPCG(o.Seed, 22))}
-	y.report.Seed = o.Seed
-	y.network = newNetwork(&y.plan.net, mostSites, rand.New(rand.NewPCG(o.Seed, 23)))
-	y.court.init(y)
-	if o.Resets {
-		y.anew = newOblivion(y)
-	}
-	if o.Mixed {
-		y.mix()
-	}
-	if err := y.found(); err != nil {
-		y.fail("no cluster: %v", err)
-	}
-	return y
-}
-
-// result is what became of the cluster.
-func (y *dynasty) result() EpochsReport {
-	y.report.Lasted, y.report.Ordinals = time.Duration(y.now), uint64(len(y.court.ordinals))
-	if y.anew != nil {
-		y.report.Ordinals = y.anew.ordinals
-	}
-	return y.report
-}
-
-// found makes the first epoch and its replicas.
-func (y *dynasty) found() error {
-	c := y.plan.first
-	g, err := c.Group()
-	if err != nil {
-		return err
-	}
-	for i := range g.N() {
-		s := y.build(i < y.plan.liars)
-		c.Replicas = append(c.Replicas, s.replica(i+1))
-	}
-	y.rng.Shuffle(g.N(), func(i, j int) {
-		a, b := &c.Replicas[i], &c.Replicas[j]
-		*a, *b = *b, *a
-		a.ID, b.ID = b.ID, a.ID
-	})
-	if err := c.Validate(); err != nil {
-		return err
-	}
-	y.sites[y.plan.liars%g.N()].off = y.plan.off
-	y.turns.left = y.plan.rounds * g.N()
-	if y.newest, err = y.newReign(c, nil); err != nil {
-		return err
-	}
-	y.report.Cluster = fmt.Sprintf("n=%d (f=%d, k=%d), rules %d", g.N(), g.F(), g.K(), c.Rules)
-	for _, s := range y.sites {
-		if s.liar() {
-			y.report.Cluster += fmt.Sprintf(", %s %s", s, s.attacks)
-		} else if s.ephemeral() {
-			y.report.Cluster += fmt.Sprintf(", %s ephemeral", s)
-		}
-	}
-	y.note("%s; the storm ends at %v", y.report.Cluster, time.Duration(y.plan.storm))
-	for _, s := range y.sites {
-		s.running = y.newest
-		if err := y.open(s, nil, true); err != nil {
-			return err
-		}
-	}
-	if !y.plan.bare {
-		y.schedule()
-	}
-	return nil
-}
-
-// schedule begins the work of clients, operators and attackers, and the faults.
-func (y *dynasty) schedule() {
-	y.after(0, y.submit)
-	if y.mixture != nil {
-		y.after(0, y.replicaUpdates)
-	}
-	y.after(span(y.rng, 0, 2*y.plan.trouble), y.trouble)
-	if y.anew == nil {
-		y.after(span(y.rng, 0, 300*time.Millisecond), y.propose)
-	}
-	if y.plan.cleans > 0 {
-		y.after(span(y.rng, 0, y.plan.cleans), y.stormy)
-	}
-	y.drawBackups()
-	y.drawDisaster()
-	if y.anew == nil {
-		y.after(span(y.rng, 0, 4*y.plan.trouble), y.scheme)
-	}
-	y.at(y.plan.storm, y.quieten)
-}
-
-// run lets everything happen until it is over. A panic of a replica is a violation.
-func (y *dynasty) run() {
-	defer func() {
-		if p := recover(); p != nil {
-			y.fail("a replica panics: %v", p)
-			y.note("%s", debug.Stack())
-		}
-	}()
-	began := time.Now()
-	for turns := 0; !y.over && y.report.Violation == nil; turns++ {
-		e, ok := y.queue.pop()
-		if !ok {
-			y.fail("the cluster has come to a standstill")
-			return
-		}
-		if y.options.Timeout > 0 && turns%4096 == 0 && time.Since(began) > y.options.Timeout {
-			y.fail("it does not end")
-			return
-		}
-		y.now = e.at
-		e.do()
-	}
-	if y.readers != nil {
-		y.readers.lastReads()
-	}
-}
-
-// storm reports whether anything may happen.
-func (y *dynasty) storm() bool { return y.now < y.plan.storm }
-
-// after has something done later.
-func (y *dynasty) after(d time.Duration, do func()) { y.at(y.now.Add(d), do) }
-
-// at has something done at an instant.
-func (y *dynasty) at(at clock.Instant, do func()) { y.queue.push(event{at: at, do: do}) }
-
-// fail notes the first violation; nothing happens after it.
-func (y *dynasty) fail(format string, args ...any) {
-	if y.report.Violation == nil {
-		v := &Violation{Seed: y.options.Seed, At: time.Duration(y.now), What: fmt.Sprintf(format, args...)}
-		y.report.Violation = v
-		y.note("VIOLATION %s", v.What)
-		for _, s := range y.sites {
-			y.note("%s", s.standing())
-		}
-	}
-}
-
-// note writes a line for people who watch.
-func (y *dynasty) note(format string, args ...any) {
-	if y.options.Trace != nil {
-		at := time.Duration(y.now).Round(100 * time.Microsecond)
-		fmt.Fprintf(y.options.Trace, "%-14v %s\n", at, fmt.Sprintf(format, args...))
-	}
-}
+// Epochs simulates a cluster whose operators change its settings, protocol version and membership several times, while
+// replicas crash, lose their disks and attack. It returns when all reconfigurations are complete or a check fails.
+func Epochs(o EpochsOptions) EpochsReport { return epochsReportOf(epochs.Run(epochs.Options(o))) }

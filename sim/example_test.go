@@ -8,8 +8,8 @@ import (
 	"github.com/primebft/prime/sim"
 )
 
-// Simulate your own application under Prime: a counter that adds up numbers. Every correct replica of every world gets one;
-// that they answer equal records equally is checked.
+// This example tests an application, a counter, under five seeds. Every correct replica gets its own counter, and the
+// simulator checks that all of them return the same result for each update.
 func Example() {
 	newCounter := func(int) app.Application {
 		total := 0
@@ -24,10 +24,20 @@ func Example() {
 	for seed := uint64(1); seed <= 5; seed++ {
 		report := sim.Run(sim.Options{Seed: seed, App: newCounter, Payload: digits})
 		if report.Violation != nil {
-			fmt.Println(report.Violation.What, report.Replay())
+			fmt.Println("seed", seed, "failed:", report.Violation.What)
 			return
 		}
 	}
-	fmt.Println("five worlds, no violation")
-	// Output: five worlds, no violation
+	fmt.Println("five runs, no violation")
+	// Output: five runs, no violation
+}
+
+// An application whose results depend on the replica is not deterministic, and the simulator reports that.
+func ExampleRun_nondeterministic() {
+	newApp := func(replica int) app.Application {
+		return app.Func(func(app.Record) []byte { return []byte(strconv.Itoa(replica)) })
+	}
+	report := sim.Run(sim.Options{Seed: 1, App: newApp})
+	fmt.Println("violation:", report.Violation != nil)
+	// Output: violation: true
 }

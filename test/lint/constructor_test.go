@@ -10,11 +10,12 @@ import (
 // builders lists each way to build a replica or a part that replicas must have alike, and the files that
 // use it, once each. Tests are free.
 var builders = map[string][]string{
-	"call assemble":       {"internal/engine/host/assemble.go"},
-	"literal Host":        {"internal/engine/host/host.go"},
-	"literal assembly":    {"internal/engine/host/assemble.go"},
-	"literal Shared":      {"internal/engine/host/shared.go"},
-	"method NewHost":      {"internal/engine/host/assemble.go", "internal/server/node/node.go", "sim/driver.go"},
+	"call assemble":    {"internal/engine/host/assemble.go"},
+	"literal Host":     {"internal/engine/host/host.go"},
+	"literal assembly": {"internal/engine/host/assemble.go"},
+	"literal Shared":   {"internal/engine/host/shared.go"},
+	"method NewHost": {"internal/engine/host/assemble.go", "internal/server/node/node.go",
+		"internal/sim/driver/driver.go"},
 	"call core.New":       {"internal/engine/rules/rules.go"},
 	"literal core.Config": {"internal/engine/host/assemble.go"},
 	// The baseline benchmark only signs and verifies messages; it has no replica.
@@ -35,7 +36,8 @@ func TestOneConstructor(t *testing.T) {
 			switch use := builderUse(s, n); {
 			case builders[use] != nil:
 				found[use] = append(found[use], s.path)
-			case use == "literal host.Host", use == "literal host.Shared", use == "method Scaled" && s.dir != "sim":
+			case use == "literal host.Host", use == "literal host.Shared",
+				use == "method Scaled" && s.dir != "internal/sim/driver":
 				t.Errorf("%s:%d: %s: use host.NewShared and Shared.NewHost", s.path, s.line(n.Pos()), use)
 			}
 			return true

@@ -18,7 +18,7 @@ var limitGroups = []string{"limits.", "queues.", "network.budget_bytes", "networ
 
 // TestLimitsDocument: every setting, constant and test in the table of docs/internals/limits.md exists, and every
 // setting that is
-// a limit is in it. That everything in the core which can grow is in it, package sim tests.
+// a limit is in it. A test of internal/sim/check verifies that it lists everything in the core that can grow.
 func TestLimitsDocument(t *testing.T) {
 	t.Parallel()
 	pages := files(t, "docs/internals/limits.md", "docs/reference/configuration.md")

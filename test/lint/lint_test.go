@@ -168,9 +168,9 @@ func TestImports(t *testing.T) {
 			switch {
 			case restricted && !below && !slices.Contains(allowed, p):
 				t.Errorf("%s imports %s: %s may not", s.path, p, s.dir)
-			case p == "internal/sim/attack" && s.dir != "sim" && s.dir != "internal/sim/attack" && !slices.Contains(attacking, s.dir):
+			case p == "internal/sim/attack" && !strings.HasPrefix(s.dir, "internal/sim") && !slices.Contains(attacking, s.dir):
 				t.Errorf("%s imports the attacks: a program that embeds the library must not contain them", s.path)
-			case p == "internal/sim/attack/generate" && s.dir != "sim":
+			case p == "internal/sim/attack/generate" && s.dir != "internal/sim/world":
 				t.Errorf("%s imports the generated adversary: only the simulator may", s.path)
 			case p == "transport/overlay/hostile" && s.dir != "transport/overlay/virtual" && !slices.Contains(attacking, s.dir):
 				t.Errorf("%s imports what hostile nodes do: a program that embeds the library must not contain that", s.path)
@@ -182,7 +182,7 @@ func TestImports(t *testing.T) {
 				t.Errorf("%s imports package admin: only programs that want metrics may contain them", s.path)
 			case p == "internal/lab/chart" && !strings.HasPrefix(s.dir, "cmd/prime") && s.dir != "test/peers":
 				t.Errorf("%s imports the charts: a program that embeds the library must not contain them", s.path)
-			case strings.HasPrefix(s.dir, "sim") && p == "internal/server/node":
+			case (s.dir == "sim" || strings.HasPrefix(s.dir, "internal/sim")) && p == "internal/server/node":
 				t.Errorf("%s imports node: the simulator drives the core itself", s.path)
 			case (strings.HasPrefix(s.dir, "examples/") || strings.HasPrefix(s.dir, "apps/")) && strings.HasPrefix(p, "internal/"):
 				t.Errorf("%s imports %s: examples use only what users can", s.path, p)

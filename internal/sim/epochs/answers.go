@@ -1,0 +1,113 @@
+package epochs
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+)
+
+// What replicas of a dynasty answer when others ask them.
+
+// answers is what a machine answers; false if nobody there has the key that whoever asks wants to see.
+func (s *site) answers(asks *term, r *membership.Request) (a membership.Answer, ok bool) {
+	t := s.term
+	if t == nil {
+		return a, false
+	}
+	if s.liar() || slices.Contains(s.stolen, r.To.Key) { // who has the key answers in its place
+		return s.lies(asks, r)
+	}
+	own := s.keyIn(t.reign).Public().(ed25519.PublicKey)
+	if r.To.Key != "" && (r.To.Key != string(own) || !s.speaks(t.reign)) {
+		return a, false
+	}
+	switch r.Topic {
+	case membership.AskReport:
+		a.Report = t.report()
+	case membership.AskNext, membership.AskChain:
+		a.Changes = s.After(r.Epoch)
+		if r.Topic == membership.AskNext {
+			a.Changes = a.Changes[:min(1, len(a.Changes))]
+		}
+	case membership.AskFind:
+		if d := s.Find(r.Change); d != nil {
+			a.Changes = []*reconfig.Document{d}
+		}
+	case membership.AskVote:
+		a.Vote, a.Err = t.votes(r.Renewal, asks.site)
+	case membership.AskDecision:
+		a.Err = t.decides(r.Decision)
+	case membership.AskReset:
+		t.world.anew.heard = append(t.world.anew.heard, r.Notice)
+		a.Notice, a.Err = t.member.Hear(r.Epoch, r.Notice)
+		t.lives()
+	}
+	return a, !t.Ended || a.Err == nil
+}
+
+// report is where a correct replica says that it is: see package replica, State.
+func (t *term) report() *membership.Report {
+	s, status := t.site, t.Host.Core().Status()
+	r := &membership.Report{Replica: int(t.ID), Epoch: t.reign.Cluster.Epoch, Config: t.reign.Cluster.Digest(),
+		Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed, Doing: string(t.state)}
+	if operators, err := s.operators(); err == nil {
+		r.Operators = &operators
+	}
+	membership.SetEnding(r, t.Host.Ending())
+	if c := t.newest(); c != nil {
+		r.Newest, r.Digest = c.Ordinal, membership.Digest(c.Digest)
+	}
+	if !t.silent {
+		witness := host.Testify(t.ID, &status, t.Host.Position(&status), t.doubts, t.since)
+		membership.Testify(r, witness, t.doubts)
+	}
+	return r
+}
+
+// votes is a correct replica's vote for a change, or why it does not vote. by is who wants it, if
+// the change is a renewal.
+func (t *term) votes(d *reconfig.Document, by *site) (v reconfig.Vote, err error) {
+	s, y, c := t.site, t.world, t.member.Config()
+	if d.Change.Renewal != nil {
+		if d, err = t.wanted(d, by); err == nil {
+			err = s.renewals.Check(y.now, c, d)
+		}
+	}
+	if err == nil {
+		err = c.CheckChange(d)
+	}
+	if err == nil {
+		err = c.CheckReady(t.connected(), string(t.state))
+	}
+	if err != nil {
+		return v, err
+	}
+	next, err := y.reignOf(d)
+	if err != nil {
+		y.fail("%s votes for a change with which nobody can go on: %v", t, err)
+		return v, err
+	}
+	if !slices.Contains(s.wants, next) && !y.writes(s, func() { s.wants = append(s.wants, next) }) {
+		return v, errFallen
+	}
+	next.backers = next.backers.With(s.number)
+	return reconfig.NewVote(s.keyIn(t.reign), t.reign.Cluster, int(t.ID), d), nil
+}
+
+// decides submits what is a decision, and nothing else.
+func (t *term) decides(payload []byte) error {
+	change, ok := t.reign.Shared.Ballot().Decides(payload, 0)
+	if !ok {
+		return errors.New("it is no decision of this epoch")
+	}
+	if next := t.world.reignWith(change); next != nil && next.payload == nil {
+		next.payload = payload
+	}
+	t.site.own(t.world, payload)
+	return nil
+}

@@ -1,0 +1,238 @@
+package epochs
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/kernel"
+)
+
+// Followers read beside the clients of a dynasty (docs/adr/0049-followers.md). They are the machine that ships, and
+// replicas give the marks of their hosts. Followers draw from a source of their own, and change nothing for replicas.
+
+// readers are the followers of a dynasty, and what they are judged by.
+type readers struct {
+	y        *dynasty
+	rng      *rand.Rand
+	all      []*reader
+	streams  map[[32]byte]*streamed // by appState.chain
+	told     *streamed              // the last that a correct replica has executed; a client may know it
+	toldIn   *reign
+	base     map[*site]uint64 // the ordinal after which a machine's replica has records
+	parked   map[*term][]func() bool
+	keeps    uint64 // ordinals that replicas hold before their stable checkpoint
+	way      time.Duration
+	finished bool // the last reads have begun
+}
+
+// reader is one follower with its application.
+type reader struct {
+	name    string
+	rs      *readers
+	state   *follower.State
+	reign   *reign
+	links   []*readerLink // by replica; nil: not connected
+	has     *streamed
+	busy    bool // the application is
+	reads   []read
+	away    clock.Instant // until then it connects to nobody
+	armed   clock.Instant
+	slowest time.Duration // that the application takes for a batch
+}
+
+// read is one that waits, and what a client may have been told before it.
+type read struct {
+	ticket follower.Ticket
+	told   *streamed
+	in     *reign
+}
+
+// drawReaders lets two followers begin, one of them later.
+func (y *dynasty) drawReaders() {
+	rng := rand.New(rand.NewPCG(y.options.Seed, 40))
+	rs := &readers{y: y, rng: rng, told: &streamed{}, toldIn: y.newest, base: map[*site]uint64{},
+		parked: map[*term][]func() bool{}, keeps: kernel.Choose[uint64](rng, 0, 4, 1000),
+		way: kernel.Choose(rng, 100*time.Microsecond, time.Millisecond, 10*time.Millisecond)}
+	rs.streams, y.readers = map[[32]byte]*streamed{{}: rs.told}, rs
+	for i, begins := range []time.Duration{0, kernel.Span(rng, 0, time.Duration(y.plan.storm))} {
+		r := &reader{name: fmt.Sprintf("follower %d", i+1), rs: rs, away: clock.Instant(begins),
+			slowest: kernel.Choose(rng, 0, time.Millisecond, 50*time.Millisecond)}
+		r.open(y.newest)
+		rs.all = append(rs.all, r)
+		y.after(begins, r.look)
+	}
+}
+
+// open begins with an empty application.
+func (r *reader) open(in *reign) {
+	r.state, r.has, r.reads, r.busy = follower.New(in.Group, follower.FromCheckpoint), r.rs.streams[[32]byte{}], nil, false
+	r.reign, r.links, r.armed = in, make([]*readerLink, in.Group.N()), clock.Never
+}
+
+// look connects, follows epochs, and reads now and then.
+func (r *reader) look() {
+	y, rng := r.rs.y, r.rs.rng
+	y.after(kernel.Span(rng, 5*time.Millisecond, 60*time.Millisecond), r.look)
+	if y.storm() && rng.IntN(60) == 0 {
+		r.away = y.now.Add(kernel.Span(rng, 0, time.Second))
+	}
+	if next := r.next(); next != nil && y.now >= r.away && rng.IntN(3) == 0 {
+		r.enter(next)
+	}
+	for i, s := range r.reign.sites {
+		there := y.now >= r.away && r.reign.Cluster.Rules >= config.ReaderRules &&
+			(s.lied(r.reign) || s.term != nil && s.term.reign == r.reign)
+		switch l, id := r.links[i], group.FromIndex(i); {
+		case l != nil && (!there || l.term != nil && l.term.Ended || y.storm() && rng.IntN(100) == 0):
+			r.links[i] = nil
+			r.state.Connected(id, false)
+		case l == nil && there:
+			r.links[i] = r.connect(id, s)
+			r.state.Connected(id, true)
+		}
+	}
+	if !r.rs.finished && len(r.reads) < 100 && rng.IntN(2) == 0 {
+		r.read()
+	}
+	r.step()
+}
+
+// next is the epoch after the follower's that a correct replica has come to; nil if none has.
+func (r *reader) next() *reign {
+	in := r.rs.y.newest
+	for in != nil && in.before != r.reign {
+		in = in.before
+	}
+	return in
+}
+
+func (r *reader) enter(next *reign) {
+	y := r.rs.y
+	if !r.state.Enter(&next.document.Change, next.Group) {
+		y.note("%s begins anew in epoch %d", r.name, next.Cluster.Epoch)
+		y.report.Anew++
+		r.open(next)
+		return
+	}
+	y.note("%s follows to epoch %d at ordinal %d", r.name, next.Cluster.Epoch, r.has.ordinal)
+	r.reign, r.links = next, make([]*readerLink, next.Group.N())
+}
+
+func (r *reader) read() { r.reads = append(r.reads, read{r.state.Join(), r.rs.told, r.rs.toldIn}) }
+
+// step lets the follower do what there is to do.
+func (r *reader) step() {
+	y := r.rs.y
+	r.work()
+	for passed := r.state.Passed(r.has.ordinal); len(r.reads) > 0 && r.reads[0].ticket <= passed; r.reads = r.reads[1:] {
+		r.judge(r.reads[0])
+	}
+	if p := r.state.Progress(); p.Diverged {
+		y.fail("%s has another stream than the replicas, after ordinal %d", r.name, p.Taken)
+	} else {
+		for id := range p.Liars.All() {
+			if !r.reign.sites[id.Index()].lied(r.reign) {
+				y.fail("%s takes %s for a liar, which is correct", r.name, id)
+			}
+		}
+	}
+	questions, due := r.state.Advance(y.now)
+	for _, q := range questions {
+		r.links[q.To.Index()].ask(q)
+	}
+	if due < r.armed {
+		r.armed = due
+		y.at(due, func() {
+			if r.armed == due {
+				r.armed = clock.Never
+				r.step()
+			}
+		})
+	}
+}
+
+// work gives the application a batch, or the state of a checkpoint. Both take time.
+func (r *reader) work() {
+	if r.busy {
+		return
+	}
+	y, state, in := r.rs.y, r.state, r.reign
+	later := func(d time.Duration, do func()) {
+		r.busy = true
+		y.after(d, func() {
+			if r.state == state {
+				r.busy = false
+				do()
+				r.step()
+			}
+		})
+	}
+	if batch := r.state.Take(); batch != nil {
+		later(kernel.Span(r.rs.rng, 0, r.slowest), func() { r.apply(batch) })
+	} else if c, lacks := r.state.Lacks(); lacks {
+		later(kernel.Span(r.rs.rng, 0, y.plan.snapshot), func() {
+			if r.reign == in && r.state.Jump(c) {
+				r.restore(c)
+			}
+		})
+	}
+}
+
+// judge checks what a read sees.
+func (r *reader) judge(read read) {
+	y := r.rs.y
+	y.report.Reads++
+	switch {
+	case givenUp(read.in, r.reign): // the read may be before that, or after
+	case givenUp(r.reign, read.in):
+		y.fail("%s reads in epoch %d, and a client was told of epoch %d before, which began anew", r.name,
+			r.reign.Cluster.Epoch, read.in.Cluster.Epoch)
+	case r.has.at(read.told.ordinal) != read.told:
+		y.fail("%s reads as of ordinal %d in epoch %d, without ordinal %d of epoch %d, which a client was told before",
+			r.name, r.has.ordinal, r.reign.Cluster.Epoch, read.told.ordinal, read.in.Cluster.Epoch)
+	}
+}
+
+// givenUp reports whether survivors or a reset have begun an epoch after one, and up to another.
+func givenUp(after, upTo *reign) bool {
+	for in := upTo; in != nil && in.Cluster.Epoch > after.Cluster.Epoch; in = in.before {
+		if c := &in.document.Change; c.Survivors != nil || c.Reset != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// readsTime is how long the last reads may take, once the cluster is whole.
+const readsTime = 10 * time.Second
+
+// lastReads lets every follower read once more when all is well, and ends when all have what the cluster has.
+func (rs *readers) lastReads() {
+	y := rs.y
+	if y.newest.Cluster.Rules < config.ReaderRules {
+		return
+	}
+	rs.finished = true
+	for _, r := range rs.all {
+		for end, read := y.now.Add(readsTime), false; y.report.Violation == nil && (!read || len(r.reads) > 0); {
+			if !read && r.reign == y.newest {
+				read = true
+				r.read()
+			}
+			e, _ := y.queue.Pop() // followers look for ever
+			if y.now = e.At; y.now > end {
+				y.fail("a read at %s waits for ever: %+v", r.name, r.state.Progress())
+			}
+			e.Do()
+		}
+		if o := r.has.ordinal; y.anew == nil && o > 0 &&
+			(o > uint64(len(y.court.ordinals)) || y.court.ordinals[o-1].chain != r.has.chain) {
+			y.fail("%s reads ordinal %d, which survivors have given up", r.name, o)
+		}
+	}
+}

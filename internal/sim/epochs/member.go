@@ -1,0 +1,286 @@
+package epochs
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sim/driver"
+	"github.com/primebft/prime/internal/sim/kernel"
+)
+
+// How a replica of a dynasty lives from epoch to epoch: package membership decides, as it does for a real one. Here are
+// its links, its folder and its keys.
+
+// newMember makes the Member of a correct replica.
+func (t *term) newMember() (err error) {
+	s, r := t.site, t.reign
+	cfg := membership.Config{Cluster: r.Cluster, Self: int(t.ID), Key: s.keyIn(r).Public().(ed25519.PublicKey),
+		IsMember:  func(c *config.Cluster) bool { return slices.ContainsFunc(c.Replicas, s.owns) },
+		Operators: s.operators, Changes: s, LookAround: t.world.plan.look}
+	if slices.Contains(s.begun, r) && r.before.id(s) != 0 {
+		cfg.Former = &r.before.Cluster
+	}
+	if o := t.world.anew; o != nil {
+		cfg.Roll = o.rolls[s]
+	}
+	t.member, err = membership.New(t.world.now, cfg)
+	return err
+}
+
+// self is what a replica knows of itself.
+func (t *term) self() membership.Self {
+	self := membership.Self{Connected: t.connected(), Ending: t.Host.Ending(), Over: t.over}
+	if c := t.newest(); c != nil {
+		self.Newest = c.Ordinal
+	}
+	self.HasLast = self.Ending.Cut != 0 && t.site.states.Has(self.Ending.Cut)
+	switch {
+	case t.silent || t.forgot:
+		self.Forgetful = true
+	case t.doubts:
+		m := t.memory()
+		self.Memory = &m
+	case t.waits:
+		self.Stateless = true
+	}
+	return self
+}
+
+// newest is the newest checkpoint of the epoch that a quorum has and this machine, too; nil: there is none.
+func (t *term) newest() *driver.Checkpoint {
+	c, before := t.site.newest, t.reign.before
+	if c == nil || before != nil && c.Ordinal < before.ended.Cut {
+		return nil
+	}
+	if here := t.site.states.Find(c.Ordinal); here == nil || here.Digest != c.Digest {
+		return nil
+	}
+	return c
+}
+
+// live has the replica's Member decide, and does what it says.
+func (t *term) live() {
+	y := t.world
+	if t.Ended || t.member == nil {
+		return
+	}
+	out := *t.member.Step(y.now, t.self())
+	if t.Ended {
+		return // the machine has fallen while it wrote something
+	}
+	t.state, t.why = out.State, out.Why
+	for i := range out.Ask {
+		y.ask(t, out.Ask[i])
+	}
+	switch {
+	case out.Follow != nil:
+		t.follow(out.Follow)
+	case out.Reset:
+		y.anew.ends(t)
+	case t.doubts && !t.forgot && out.Memory != host.Undecided:
+		if out.Memory == host.Forgotten {
+			y.note("%s: %s knows more of %s than that", t.site, out.By, t)
+		}
+		t.concludes(out.Memory)
+	case out.Fetch.Ordinal > 0:
+		if c := t.find(out.Fetch.Ordinal, out.Fetch.Digest); c != nil {
+			y.note("%s: %s goes on with the state of ordinal %d", t.site, t, c.Ordinal)
+			t.take(c)
+		}
+	case out.Announce != nil:
+		t.announce(*out.Announce)
+	}
+	t.sleep(out.Wake)
+}
+
+// sleep has the Member woken when it wants to be.
+func (t *term) sleep(until clock.Instant) {
+	if t.Ended || until == clock.Never {
+		return
+	}
+	at := max(until, t.world.now+1)
+	t.wakes = at
+	t.world.at(at, func() {
+		if t.wakes == at {
+			t.wakes = clock.Never
+			t.live()
+		}
+	})
+}
+
+// lives is live as soon as what happens now is over.
+func (t *term) lives() { t.world.after(0, t.live) }
+
+// follow leaves the epoch by a change.
+func (t *term) follow(d *reconfig.Document) {
+	y := t.world
+	next, err := y.reignOf(d)
+	if err != nil {
+		y.fail("%s follows a change with which nobody can go on: %v", t, err)
+		return
+	}
+	if t.state != membership.Leaving {
+		y.note("%s: %s hears that epoch %d has begun", t.site, t, next.Cluster.Epoch)
+		y.report.Followed++
+	}
+	t.leave(next)
+}
+
+// reignOf is the epoch that a change begins.
+func (y *dynasty) reignOf(d *reconfig.Document) (*reign, error) {
+	if r := y.reignWith(d.Digest()); r != nil {
+		return r, nil
+	}
+	next, err := y.newReign(d.Change.Next, d)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range y.reigns { // others that never began may have had the same configuration
+		begun := r.before == nil || r.before.next == r
+		if r != next && r.Cluster.Digest() == d.Change.Before && (begun || next.before == nil) {
+			next.before = r
+		}
+	}
+	if next.before == nil {
+		return nil, errors.New("it follows no epoch")
+	}
+	return next, nil
+}
+
+// reignWith is the epoch that the change with a digest begins; nil if nobody has wanted it.
+func (y *dynasty) reignWith(change [32]byte) *reign {
+	for _, r := range y.reigns {
+		if r.document != nil && r.change == change {
+			return r
+		}
+	}
+	return nil
+}
+
+// announce makes the change that gives the replica the key that its folder promises.
+func (t *term) announce(operators reconfig.Operators) {
+	s, r := t.site, t.reign
+	session := s.keys[s.promise.key]
+	d, err := reconfig.NewRenewal(r.Cluster, operators, int(t.ID), session.Public().(ed25519.PublicKey), s.certify)
+	if err != nil {
+		t.world.fail("%s cannot be renewed: %v", s, err)
+		return
+	}
+	d.Introduce(r.Cluster, session)
+	t.world.note("%s wants a new key after epoch %d", s, r.Cluster.Epoch)
+	t.member.Announced(d, nil)
+	t.lives()
+}
+
+// errFallen is that a machine has lost power while it wrote.
+var errFallen = errors.New("the machine has lost power")
+
+// owns reports whether a member has a key of the machine.
+func (s *site) owns(member config.Replica) bool { return s.world.owner(member.PublicKey) == s }
+
+// operators are who may sign changes, as the folder says. One that was made from copies of keys does not.
+func (s *site) operators() (reconfig.Operators, error) {
+	if s.stranger {
+		return reconfig.Operators{}, fs.ErrNotExist
+	}
+	return s.world.council.operators(), nil
+}
+
+// After implements membership.Changes.
+func (s *site) After(epoch uint32) (all []*reconfig.Document) {
+	for _, r := range s.begun {
+		if r.Cluster.Epoch > epoch {
+			all = append(all, r.document)
+		}
+	}
+	return all
+}
+
+// Keep implements membership.Changes.
+func (s *site) Keep(d *reconfig.Document) error {
+	next, err := s.world.reignOf(d)
+	if err != nil {
+		return err
+	}
+	if !s.world.writes(s, func() { s.wants = append(s.wants, next) }) {
+		return errFallen
+	}
+	if t := s.term; t != nil {
+		s.world.after(0, func() { t.Step(t.Host.Learned) })
+	}
+	return nil
+}
+
+// Begin implements membership.Changes.
+func (s *site) Begin(d *reconfig.Document) error {
+	next, err := s.world.reignOf(d)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(s.begun, next) {
+		return nil
+	}
+	if last := len(s.begun) - 1; last >= 0 && s.begun[last].Cluster.Epoch >= next.Cluster.Epoch {
+		return errors.New("another change has begun the epoch")
+	}
+	if !s.world.writes(s, func() { s.begun = append(s.begun, next) }) {
+		return errFallen
+	}
+	return nil
+}
+
+// hostOf is the machine at the address of a replica.
+func (y *dynasty) hostOf(p *membership.Peer) *site {
+	for _, s := range y.sites {
+		if strings.HasPrefix(p.Links, s.address()+":") {
+			return s
+		}
+	}
+	return nil
+}
+
+// ask brings a question to another machine, and its answer back.
+func (y *dynasty) ask(t *term, r membership.Request) {
+	from := t.site
+	back := func(a membership.Answer) {
+		if !t.Ended {
+			t.member.Answered(y.now, r.Question, a)
+			t.live()
+		}
+	}
+	silence := func() { y.after(r.Patience, func() { back(membership.Answer{Err: errors.New("no answer")}) }) }
+	s := y.hostOf(&r.To)
+	if s == nil || !y.answersTo(from, s) {
+		silence()
+		return
+	}
+	way := func() time.Duration { return kernel.Span(y.rng, y.plan.net.LatencyMin, 3*y.plan.net.LatencyMax) }
+	y.after(way(), func() {
+		a, ok := s.answers(t, &r)
+		if !ok || !y.answersTo(from, s) {
+			silence()
+			return
+		}
+		y.after(way(), func() { back(a) })
+	})
+}
+
+// answersTo reports whether questions can go from one machine to another, and answers back. Routers may let them in at
+// fewer ports than messages.
+func (y *dynasty) answersTo(from, to *site) bool {
+	if !y.reaches(from, to) {
+		return false
+	}
+	return !y.storm() || !slices.ContainsFunc(y.deaf, func(c kernel.Cut) bool {
+		return c.From <= y.now && y.now < c.Until && c.Side.Has(from.number) != c.Side.Has(to.number)
+	})
+}

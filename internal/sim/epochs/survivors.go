@@ -1,0 +1,255 @@
+package epochs
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/driver"
+	"github.com/primebft/prime/internal/sim/kernel"
+)
+
+// In a quarter of all dynasties more machines are lost for good than the cluster can do without, and operators let the
+// others go on (docs/adr/0031-survivors.md). In some they sign such a change, too, and think better of it: liars keep
+// that, and show it when there is no quorum.
+
+// drawDisaster draws whether, and when, that happens. What else is drawn does not depend on it.
+func (y *dynasty) drawDisaster() {
+	if y.options.Seed%4 != 3 || y.anew != nil || y.plan.bare {
+		return
+	}
+	rng := rand.New(rand.NewPCG(y.options.Seed, 26))
+	y.at(clock.Instant(kernel.Span(rng, 0, time.Duration(y.plan.storm))), func() { y.withdraws() })
+	y.at(clock.Instant(kernel.Span(rng, time.Duration(y.plan.storm)/2, time.Duration(y.plan.storm))),
+		func() { y.disaster(rng) })
+}
+
+// withdraws has operators sign a change for survivors, and think better of it.
+func (y *dynasty) withdraws() {
+	for _, s := range y.newest.sites {
+		if t := s.term; t != nil && !s.liar() && t.reign == y.newest && t.newest() != nil {
+			if _, err := y.emergency(y.newest, []*site{s}, t.newest(), t.newest().Ordinal); err == nil {
+				y.note("operators sign that survivors go on after ordinal %d, and withdraw it", t.newest().Ordinal)
+			}
+			return
+		}
+	}
+}
+
+// disaster destroys more machines than the cluster can do without, if those that are left know its state.
+func (y *dynasty) disaster(rng *rand.Rand) {
+	r := y.newest
+	if r.Cluster.Rules <= config.ReleaseRules || r.sick() > r.Group.F() || r.next != nil || r.Group.N() == 1 ||
+		y.plan.off != 0 { // who has a wrong clock does not go on by the operators' word
+		return
+	}
+	var left, lost []*site
+	for _, i := range rng.Perm(len(r.sites)) {
+		s := r.sites[i]
+		if t := s.term; s.liar() || s.ephemeral() || len(left) == r.Group.Quorum()-1 || t == nil || t.reign != r ||
+			t.waits {
+			lost = append(lost, s)
+		} else {
+			left = append(left, s)
+		}
+	}
+	knows := func(s *site) bool { return s.term.Host.Core().Status().Executed > 0 }
+	goes := func(s *site) bool { // if only he is left with the state, it is lost with the others
+		next := y.decided(r.ended.Change)
+		return next != nil && next.id(s) == 0
+	}
+	if !slices.ContainsFunc(left, knows) || slices.ContainsFunc(left, goes) || len(left) < r.Group.OneCorrect() ||
+		len(lost) <= r.Group.F()+r.Group.K() || changeIsLost(left) {
+		return
+	}
+	for _, s := range lost {
+		y.end(s)
+		s.gone = true
+	}
+	y.report.Disasters++
+	y.note("%v are lost for good", lost)
+	y.after(kernel.Span(rng, 0, 500*time.Millisecond), func() { y.rescue(r, left, rng) })
+}
+
+// changeIsLost reports whether a survivor has executed the decision of a change whose document no survivor has. Such a
+// cluster can only be restored from a backup (docs/operate/disaster-recovery.md), so that disaster is not simulated.
+func changeIsLost(left []*site) bool {
+	return slices.ContainsFunc(left, func(s *site) bool {
+		e := s.term.Host.Ending()
+		return e.Decided != 0 && !slices.ContainsFunc(left, func(o *site) bool { return o.Find(e.Change) != nil })
+	})
+}
+
+// lateSurvivor is how long operators wait for a survivor that lacks the end of an epoch which another one has. Alone it
+// cannot follow, and they go on without it.
+const lateSurvivor = 2 * time.Second
+
+// rescue has the survivors of an epoch make checkpoints of what they have executed, and go on from the newest: see
+// cmd/prime, surviveMake. If the epoch is over, they go on in the next one first.
+func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
+	again := func(r *reign) { y.after(20*time.Millisecond, func() { y.rescue(r, left, rng) }) }
+	left = slices.DeleteFunc(left, func(s *site) bool { return s.gone || r.id(s) == 0 })
+	there := 0
+	for _, s := range r.sites {
+		if s.term != nil && !s.liar() && s.term.reign == r && !s.term.waits {
+			there++
+		}
+	}
+	if there >= r.Group.Quorum() {
+		return // new members make up for those that are lost
+	}
+	for _, s := range left {
+		if t := s.term; t == nil || t.waits || t.reign != r {
+			if t != nil && t.reign.Cluster.Epoch > r.Cluster.Epoch {
+				r, y.rescued = t.reign, y.now // the others follow
+			}
+			if t != nil && t.reign.Cluster.Epoch < r.Cluster.Epoch && y.now.Sub(y.rescued) > lateSurvivor {
+				y.note("%s has not come to epoch %d, and counts as lost", s, r.Cluster.Epoch)
+				y.end(s)
+				s.gone = true
+			}
+			again(r)
+			return
+		}
+	}
+	from, newest, ready := y.sealed(left)
+	if !ready {
+		again(r)
+		return
+	}
+	next, err := y.emergency(r, left, from, newest)
+	if err != nil {
+		y.fail("survivors cannot go on: %v", err)
+		return
+	}
+	next.called = true
+	y.note("operators have %v go on after ordinal %d in epoch %d", left, from.Ordinal, next.Cluster.Epoch)
+	y.court.givesUp(from.Ordinal)
+	y.call(next, left, rng)
+}
+
+// sealed is the newest checkpoint of survivors, and the last ordinal that one has executed; false: they are not ready.
+func (y *dynasty) sealed(left []*site) (from *driver.Checkpoint, newest uint64, ready bool) {
+	for _, s := range left {
+		executed, _, _ := s.term.Host.Core().Progress()
+		newest = max(newest, executed)
+	}
+	ready = true
+	for _, s := range left {
+		t := s.term
+		executed, _, _ := t.Host.Core().Progress()
+		if c := s.states.Find(executed); c != nil && executed > 0 && !t.Host.IsOver() {
+			if from == nil || c.Ordinal > from.Ordinal {
+				from = c
+			}
+			continue
+		}
+		ready = false
+		what := host.SealBegun
+		t.Step(func(now clock.Instant) { what = t.Host.Seal(now) })
+		switch what {
+		case host.SealOver:
+			t.member.Release()
+			t.lives()
+		case host.SealNothing: // operators remove it, and go on with the others
+			if newest > 0 {
+				y.note("%s has executed nothing, and counts as lost", s)
+				y.end(s)
+				s.gone = true
+			}
+		}
+	}
+	return from, newest, ready && from != nil
+}
+
+// emergency is the epoch that survivors begin, with new machines in the place of others.
+func (y *dynasty) emergency(r *reign, left []*site, from *driver.Checkpoint, newest uint64) (*reign, error) {
+	c := r.Cluster
+	c.Epoch++
+	c.Replicas = nil
+	for _, s := range left {
+		member := r.Cluster.Replicas[r.id(s).Index()]
+		c.Replicas = append(c.Replicas, member)
+	}
+	g, err := group.ForSize(len(left))
+	for err != nil || g.F() < r.Group.F() { // new machines take the places of others
+		if len(y.sites) >= mostSites {
+			return nil, errors.New("there are no more machines")
+		}
+		s := y.build(false)
+		c.Replicas = append(c.Replicas, s.replica(len(c.Replicas)+1))
+		g, err = group.ForSize(len(c.Replicas))
+	}
+	for i := range c.Replicas {
+		c.Replicas[i].ID = i + 1
+	}
+	c.F, c.K = g.F(), g.K()
+	return y.signed(r, reconfig.Change{Cluster: c.ID, Epoch: c.Epoch, Before: r.Cluster.Digest(), Next: c,
+		Until: time.Unix(0, y.calendar()+int64(time.Minute)).UTC(), Operators: y.council.operators(),
+		Survivors: &reconfig.Survivors{Ordinal: from.Ordinal, Digest: from.Digest, Newest: max(newest, from.Ordinal),
+			Form: reconfig.FormOf(r.Cluster)}})
+}
+
+// call gives the change to every survivor until each has begun the epoch.
+func (y *dynasty) call(next *reign, left []*site, rng *rand.Rand) {
+	missing := false
+	for _, s := range left {
+		if s.gone || slices.Contains(s.begun, next) {
+			continue
+		}
+		missing = true
+		if t := s.term; t != nil && t.reign == next.before {
+			if rng.IntN(3) > 0 {
+				if err := t.survive(next); err != nil && !errors.Is(err, errFallen) {
+					y.fail("%s does not go on: %v", t, err)
+				}
+			}
+		}
+	}
+	for _, s := range next.sites {
+		if next.before.id(s) == 0 {
+			y.after(kernel.Span(rng, 0, 300*time.Millisecond), func() { y.join(s, next) })
+		}
+	}
+	if missing {
+		y.after(kernel.Span(rng, 0, 200*time.Millisecond), func() { y.call(next, left, rng) })
+	}
+}
+
+// survive has a replica begin the next epoch by the operators' word: see package replica, Survive.
+func (t *term) survive(next *reign) error {
+	s, d := t.site, next.document
+	if err := t.member.Config().CheckChange(d); err != nil {
+		return err
+	}
+	executed, _, _ := t.Host.Core().Progress()
+	if err := d.CheckBegins(executed, time.Unix(0, s.calendar(t.world))); err != nil {
+		return err
+	}
+	if err := s.Begin(d); err != nil {
+		return err
+	}
+	if executed > d.Change.Survivors.Ordinal { // it has to start again, with the state of the others
+		t.world.end(s)
+		t.world.after(kernel.Span(t.world.rng, 0, 50*time.Millisecond), func() { t.world.start(s) })
+		return nil
+	}
+	t.leave(next)
+	return nil
+}
+
+// givesUp forgets what was executed after an ordinal: survivors go on without that.
+func (c *court) givesUp(after uint64) {
+	c.ordinals = slices.Delete(c.ordinals, int(min(after, uint64(len(c.ordinals)))), len(c.ordinals))
+	for key, ordinal := range c.executed {
+		if ordinal > after {
+			delete(c.executed, key)
+		}
+	}
+}

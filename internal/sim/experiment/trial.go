@@ -1,0 +1,412 @@
+package experiment
+
+import (
+	"crypto/ed25519"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sim/driver"
+	"github.com/primebft/prime/internal/sim/kernel"
+	"github.com/primebft/prime/transport/emulate/wan"
+)
+
+// trial is an Experiment while it runs.
+type trial struct {
+	plan     *Experiment
+	group    group.Group
+	setup    *driver.Setup
+	keys     []ed25519.PrivateKey   // by group.ID.Index
+	replicas map[wire.ClientID]bool // by public key
+	servers  []*server              // by group.ID.Index
+	packing  *packing               // nil: messages travel by themselves
+	overlay  *overlay               // nil: they travel directly
+	clients  []patron
+	ports    []*wan.Port[letter]
+	armed    []clock.Instant // when the port's next transit event comes
+	queue    kernel.EventQueue
+	jobs     []job // what processors are busy with, by event.arg
+	idle     []int // free places in jobs
+	now      clock.Instant
+	begin    clock.Instant // of the measured time
+	hiders   group.Set     // replicas that hide requests
+	stream   []uint64      // what was executed first anywhere, in order; every replica has to execute the same
+	err      error
+	tally    tallies
+
+	stopwatch  bool // measure what the machine that runs this needs for steps
+	stepTime   time.Duration
+	steps      int
+	executions int
+}
+
+// letter is a message on a link, or a datagram.
+type letter struct {
+	env   *wire.Envelope
+	class wire.Class
+	from  group.ID
+	line  int    // of a datagram
+	body  []byte // of a datagram; nil for a message
+}
+
+// tallies are what is counted in the measured time.
+type tallies struct {
+	latencies []time.Duration
+	bytes     map[wire.Kind]uint64
+	messages  uint64   // to peers
+	offered   []uint64 // bytes, by sender
+	repair    []uint64 // of these, in class RECON
+	queued    []int    // bytes that waited at the beginning, by sender
+	hidden    uint64   // updates that were introduced by who hides requests
+	requests  uint64
+	requested uint64 // updates in them
+	repeated  uint64
+	lost      []uint64 // bytes that a full queue dropped, by sender
+}
+
+// patron is one client.
+type patron struct {
+	id      wire.ClientID
+	home    group.ID
+	seq     uint64
+	since   clock.Instant
+	answers group.Set // replicas that have executed its update
+}
+
+// trial makes the experiment ready to run.
+func (e Experiment) trial() (*trial, error) {
+	sizes, err := e.sizes()
+	if err != nil {
+		return nil, err
+	}
+	return newTrial(&e, sizes)
+}
+
+func newTrial(e *Experiment, sizes group.Group) (*trial, error) {
+	n := sizes.N()
+	limits := e.Limits
+	limits.CheckpointOrdinals, limits.CheckpointBytes = 0, 0 // a bare core makes no checkpoints
+	cluster, keys := driver.NewCluster(sizes, config.NewestRules, limits, false)
+	if e.ClientAuth {
+		cluster.Auth = config.AuthClient
+	}
+	common, err := driver.NewSetup(cluster, host.Scale{}, kernel.Checksum{}, nil)
+	if err != nil {
+		return nil, err
+	}
+	t := &trial{plan: e, group: sizes, setup: common, keys: keys, begin: clock.Instant(e.WarmUp),
+		armed: slices.Repeat([]clock.Instant{clock.Never}, n)}
+	t.replicas = make(map[wire.ClientID]bool, n)
+	for i := range n {
+		t.replicas[wire.ClientID(common.Keyring.PublicKey(group.FromIndex(i)))] = true
+	}
+	t.tally = tallies{bytes: map[wire.Kind]uint64{}, offered: make([]uint64, n), repair: make([]uint64, n), queued: make([]int, n), lost: make([]uint64, n)}
+	for i := range n {
+		id := group.FromIndex(i)
+		port, err := wan.NewPort(e.WAN, i+1, n, e.Seed, 0, t.land)
+		if err != nil {
+			return nil, err
+		}
+		s, err := t.server(id)
+		if err != nil {
+			return nil, err
+		}
+		t.ports, t.servers = append(t.ports, port), append(t.servers, s)
+	}
+	if e.Datagrams {
+		t.packing = newPacking(t)
+	}
+	if e.Overlay != nil {
+		if t.overlay, err = newOverlay(t, e.Overlay); err != nil {
+			return nil, err
+		}
+	}
+	t.introduce()
+	return t, nil
+}
+
+// server makes one replica.
+func (t *trial) server(id group.ID) (*server, error) {
+	s := &server{trial: t, id: id, header: t.setup.Keyring.Header(id), armed: clock.Never, cores: max(1, t.plan.Cores)}
+	scheme := counting{t.setup.Scheme, t.replicas, &s.keys}
+	s.verifier = t.setup.Shared.Verifier(t.setup.Keyring, scheme, t.plan.Node.Crypto.Cache)
+	s.judge = sign.NewJudge(s.verifier, t.group.N())
+	var err error
+	if s.signer, err = sign.NewSigner(t.setup.Keyring, scheme, id, t.keys[id.Index()]); err != nil {
+		return nil, err
+	}
+	if s.worker, err = jobs.New(id, t.group, t.setup.Wire, s.verifier.Verify); err != nil {
+		return nil, err
+	}
+	local := t.plan.local(id, t.setup.Cluster)
+	replica, err := t.setup.Shared.NewCore(local)
+	if err != nil {
+		return nil, err
+	}
+	s.machine, s.status, s.progress = replica, replica.Status, replica.Progress
+	s.corrupt(t.setup.Shared.CoreConfig(local))
+	return s, nil
+}
+
+// corrupt makes a replica do what the experiment wants of it.
+func (s *server) corrupt(cfg core.Config) {
+	t := s.trial
+	seat := &attack.Host{
+		Self: s.id, Group: t.group, Incarnations: cfg.Incarnations, Limits: cfg.Limits, Pause: 10 * time.Millisecond,
+		Rand: rand.New(rand.NewPCG(t.plan.Seed, uint64(s.id))), Sign: s.seal,
+	}
+	if t.plan.Attack && s.id == t.group.Leader(1) {
+		s.machine = attack.Patient(seat, s.machine)
+	}
+	for view := range t.group.F() {
+		seat.Allies = seat.Allies.With(t.group.Leader(uint64(view) + 1))
+	}
+	for _, name := range t.plan.Faults {
+		if b, ok := attack.Named(name); ok && seat.Allies.Has(s.id) {
+			s.machine = b.Wrap(seat, s.machine)
+			if b.Hides {
+				t.hiders = t.hiders.With(s.id)
+			}
+		}
+	}
+}
+
+// introduce lets every client submit its first update, at times spread over the beginning.
+func (t *trial) introduce() {
+	rng := rand.New(rand.NewPCG(t.plan.Seed, 3))
+	spread := min(time.Second, t.plan.WarmUp/2)
+	for i := range t.plan.Clients {
+		c := patron{id: kernel.ClientID(i), home: group.FromIndex(i % t.group.N())}
+		t.clients = append(t.clients, c)
+		t.queue.Push(kernel.Event{At: clock.Instant(kernel.Span(rng, 0, spread)), Kind: kernel.Submit, Node: c.home, Arg: i})
+	}
+}
+
+// measure runs the experiment to its end.
+func (t *trial) measure() (Measurement, error) {
+	for _, s := range t.servers {
+		s.rearm()
+		t.arm(s.id)
+	}
+	t.runUntil(t.begin)
+	before := make([]core.Status, len(t.servers))
+	for i, s := range t.servers {
+		before[i], s.busyTime, s.keys = s.status(), 0, keyWork{}
+		t.tally.queued[i] = t.waiting(i)
+	}
+	if o := t.plan.Overlay; o != nil && o.Trouble != nil {
+		o.Trouble(t.overlay.net)
+	}
+	end := t.begin.Add(t.plan.Measure)
+	t.runUntil(end)
+	if t.err != nil {
+		return Measurement{}, t.err
+	}
+	return t.result(before), nil
+}
+
+func (t *trial) runUntil(end clock.Instant) {
+	for t.err == nil && len(t.queue.Heap) > 0 && t.queue.Heap[0].At <= end {
+		if next := t.overlay.next(); next <= t.queue.Heap[0].At {
+			t.overlay.net.Run(next)
+			continue
+		}
+		e, _ := t.queue.Pop()
+		t.now = e.At
+		t.handle(&e)
+	}
+	t.now = end
+}
+
+func (t *trial) handle(e *kernel.Event) {
+	switch e.Kind {
+	case kernel.Transit:
+		t.transit(e.From)
+		return
+	case kernel.Opened:
+		t.packing.open(e)
+		return
+	}
+	if t.absent(e.Node) {
+		return
+	}
+	s := t.servers[e.Node.Index()]
+	switch e.Kind {
+	case kernel.Arrive:
+		s.inbox[e.Arg-1].push(e.Env)
+	case kernel.Wake:
+		s.armed = clock.Never
+		s.ticked = s.machine.Deadline() <= t.now
+		if !s.ticked {
+			s.rearm()
+		}
+	case kernel.Submit:
+		t.request(e.Arg)
+	case kernel.Finish:
+		j := t.jobs[e.Arg]
+		t.jobs[e.Arg] = job{}
+		t.idle = append(t.idle, e.Arg)
+		s.finish(&j)
+	}
+	s.dispatch()
+}
+
+// request lets a client submit its next update.
+func (t *trial) request(number int) {
+	c := &t.clients[number]
+	c.seq++
+	c.since, c.answers = t.now, 0
+	u := wire.Update{Client: c.id, Seq: c.seq, Payload: make([]byte, t.plan.Payload)}
+	binary.LittleEndian.PutUint64(u.Payload[:min(8, len(u.Payload)):8], c.seq)
+	if t.plan.ClientAuth {
+		key := append(append(make([]byte, 0, 64), u.Client[:]...), u.Client[:]...)
+		sign.SignUpdate(t.setup.Scheme, key, t.setup.Cluster.ID, &u)
+	}
+	s := t.servers[c.home.Index()]
+	s.fresh = append(s.fresh, u)
+}
+
+// executed notes what a replica has executed, and lets the clients go on that waited for it.
+func (t *trial) executed(s *server, d *effect.Delivery) {
+	for i := range d.Updates {
+		u := &d.Updates[i]
+		what := kernel.Mix(u.Client[:], binary.LittleEndian.AppendUint64(nil, u.Seq))
+		if s.executed == len(t.stream) {
+			t.stream = append(t.stream, what)
+		}
+		if t.stream[s.executed] != what {
+			t.err = fmt.Errorf("%s executes something else at place %d than others", s.id, s.executed)
+			return
+		}
+		s.executed++
+		number := int(binary.LittleEndian.Uint64(u.Client[:])) - 1
+		c := &t.clients[number]
+		if u.Seq != c.seq {
+			continue
+		}
+		c.answers = c.answers.With(s.id)
+		if t.plan.ClientAuth && c.answers.Len() == t.group.OneCorrect() || !t.plan.ClientAuth && s.id == c.home {
+			t.done(c, number)
+		}
+	}
+}
+
+// done ends a client's update; the next follows.
+func (t *trial) done(c *patron, number int) {
+	if t.now > t.begin {
+		t.tally.latencies = append(t.tally.latencies, t.now.Sub(c.since))
+		if t.hiders.Has(c.home) {
+			t.tally.hidden++
+		}
+	}
+	t.queue.Push(kernel.Event{At: max(t.now, c.since.Add(t.plan.Every)), Kind: kernel.Submit, Node: c.home, Arg: number})
+}
+
+// post gives a message to the links of a replica.
+func (t *trial) post(s *server, to group.Set, class wire.Class, env *wire.Envelope) {
+	if t.overlay != nil && to.Without(s.id) != 0 {
+		t.overlay.send(s, to.Without(s.id), class, env)
+		to = to.Intersect(group.SetOf(s.id))
+	}
+	for id := range to.All() {
+		if id == s.id {
+			s.own.push(env)
+			continue
+		}
+		if t.now > t.begin {
+			t.tally.bytes[env.Kind] += uint64(wan.WireBytes(len(env.Raw)))
+			t.tally.messages++
+		}
+		if t.packing != nil {
+			t.packing.send(s.id, id, class, env)
+		} else {
+			t.offer(s.id, id, class, env.Kind.Yields(), false, len(env.Raw), letter{env: env, class: class, from: s.id})
+		}
+	}
+}
+
+// leave lets what was posted leave.
+func (t *trial) leave(id group.ID) {
+	if t.packing != nil {
+		t.packing.say(id)
+	}
+	t.arm(id)
+}
+
+// offer puts something on a link, and counts it.
+func (t *trial) offer(from, to group.ID, class wire.Class, yields, stream bool, size int, l letter) {
+	i := from.Index()
+	p, bytes := t.ports[i], uint64(wan.WireBytes(size))
+	overflow := p.Counters(int(to)).Overflow
+	switch {
+	case stream:
+		p.OfferStream(t.now, int(to), class, yields, size, l)
+	case yields:
+		p.OfferLast(t.now, int(to), class, size, l)
+	default:
+		p.Offer(t.now, int(to), class, size, l)
+	}
+	if t.now <= t.begin {
+		return
+	}
+	t.tally.offered[i] += bytes
+	if class == wire.Recon {
+		t.tally.repair[i] += bytes
+	}
+	if p.Counters(int(to)).Overflow > overflow {
+		t.tally.lost[i] += bytes
+	}
+}
+
+// transit does what is due at the links of a sender.
+func (t *trial) transit(from group.ID) {
+	i := from.Index()
+	if t.armed[i] > t.now {
+		return // an earlier event has done it
+	}
+	t.armed[i] = clock.Never
+	t.ports[i].Advance(t.now)
+	t.leave(from)
+}
+
+func (t *trial) arm(from group.ID) {
+	i := from.Index()
+	next := t.ports[i].Next()
+	if t.packing != nil {
+		next = min(next, t.packing.next(from))
+	}
+	if next < t.armed[i] {
+		t.armed[i] = next
+		t.queue.Push(kernel.Event{At: next, Kind: kernel.Transit, From: from})
+	}
+}
+
+// land lets a message arrive.
+func (t *trial) land(at clock.Instant, to int, l letter) {
+	if l.body != nil {
+		t.packing.lands(at, group.ID(to), l)
+		return
+	}
+	t.queue.Push(kernel.Event{At: at, Kind: kernel.Arrive, Node: group.ID(to), From: l.from, Env: l.env,
+		Arg: int(l.class)})
+}
+
+func (t *trial) waiting(i int) int {
+	sum := 0
+	for to := range t.servers {
+		sum += t.ports[i].Waiting(to + 1)
+	}
+	return sum
+}

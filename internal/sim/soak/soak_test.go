@@ -1,0 +1,80 @@
+package soak
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/primebft/prime/internal/sim/simtest"
+)
+
+// TestLives lives four lives, each through a thousand turns of every limit, with the troubles that years bring.
+func TestLives(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	var starts atomic.Int64
+	t.Cleanup(func() {
+		if n := starts.Load(); n < 600 && !t.Failed() {
+			t.Errorf("only %d starts of replicas: the first life alone has 631", n)
+		}
+	})
+	for _, seed := range []uint64{1, 2, 4, 5} { // 3 takes over two minutes even alone: the nightly run has it
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			r := Run(Options{Seed: seed})
+			if r.Violation != nil {
+				t.Fatalf("%s at %v: %s\n%s", r.Cluster, r.Violation.At, r.Violation.What, Options{Seed: seed}.Replay())
+			}
+			if turns := min(r.Checkpoints, r.Shortened, r.Sessions, r.History); turns < Turns {
+				t.Errorf("it ends after %d turns of a limit: %+v", turns, r)
+			}
+			starts.Add(int64(r.Starts))
+		})
+	}
+}
+
+// TestOneSeedOneLife lives a life twice, and expects the same.
+func TestOneSeedOneLife(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	o := Options{Seed: 5, Long: 20e9}
+	if a, b := Run(o), Run(o); a != b {
+		t.Errorf("%+v, then %+v", a, b)
+	}
+}
+
+// quietLife is a life that has not begun, of three correct replicas.
+func quietLife(t *testing.T) *life {
+	t.Helper()
+	o := &Options{Seed: 1}
+	l, err := newLife(o, drawLife(o))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// TestPanicEndsLife: a replica that panics ends its life as a violation, which is reported as any other.
+func TestPanicEndsLife(t *testing.T) {
+	t.Parallel()
+	l := quietLife(t)
+	l.after(0, func() { panic("a bug") })
+	l.run()
+	if v := l.report().Violation; v == nil || !strings.Contains(v.What, "a bug") {
+		t.Errorf("%+v", v)
+	}
+}
+
+// TestLifeCountsTheLast: a life has gone through a limit as often as the replica that did it least, even if that never
+// did.
+func TestLifeCountsTheLast(t *testing.T) {
+	t.Parallel()
+	l := quietLife(t)
+	for _, d := range l.lives[1:] {
+		d.made, d.shortened = Turns, Turns
+	}
+	if r := l.report(); r.Checkpoints != 0 || r.Shortened != 0 {
+		t.Errorf("%d checkpoints, %d times shortened", r.Checkpoints, r.Shortened)
+	}
+}

@@ -1,0 +1,22 @@
+package world
+
+import "github.com/primebft/prime/internal/proto/clock"
+
+// marksHold checks what barriers rest on (docs/adr/0049-followers.md): with what liars may say, at most 2f+k marks are
+// below an ordinal that a correct replica has executed. A replica that gives no mark counts for nothing.
+func (w *world) marksHold() {
+	if w.machine != nil { // the cores that hosts know stand still
+		return
+	}
+	g, executed := w.plan.group, uint64(len(w.history.ordinals))
+	below := 0
+	for _, n := range w.nodes {
+		if mark, ok := n.Host.Mark(); !n.correct() || ok && n.crashed == clock.Never && mark < executed {
+			below++
+		}
+	}
+	if below >= g.Quorum() {
+		w.fail("a barrier may miss ordinal %d, which a correct replica has executed: %d marks can be below it", executed,
+			below)
+	}
+}

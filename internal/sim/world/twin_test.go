@@ -1,0 +1,15 @@
+package world
+
+import "testing"
+
+// TestTwinOfTransferPoints: a replica executes a transfer point of its own in the step in which it introduces another
+// one. What its log has of that gives the same.
+func TestTwinOfTransferPoints(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	if r := Run(Options{Seed: 5550180, Disks: true, compareAlways: true}); r.Violation != nil {
+		t.Error(r.Violation)
+	}
+}
