@@ -14,8 +14,9 @@ func (c *Client) ask(p *Pending) {
 	if p.frame == nil {
 		return
 	}
-	// Each time twice as long: where replicas are slow because there is much to do, asking more of them makes more of it.
-	p.retry = time.Now().Add(c.config().Retry << min(p.asked.Len(), 4))
+	// The wait doubles with each replica that may be working on the update, because asking more of them adds to their
+	// load. Replicas that have refused it double the wait only once: an update that waits holds up the session's window.
+	p.retry = time.Now().Add(c.config().Retry << min(p.asked.Len(), p.unsure.Len()+1, 4))
 	want := 1
 	if p.urgent && p.asked.Len() < c.enough() {
 		want = c.enough() - p.asked.Len()
@@ -78,7 +79,10 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 			c.end(p, Result{}, ErrOverloaded)
 			return
 		}
-		c.ask(p)
+		// A second copy for a replica that has not answered yet would leave the outcome unknown, even if it refuses.
+		if l := c.nextLink(p); l == nil || !p.asked.Has(l.id) || !p.unsure.Has(l.id) {
+			c.ask(p)
+		}
 	default:
 		c.ask(p)
 	}

@@ -53,6 +53,10 @@ type Client struct {
 	change      chan struct{} // if Dial waits: a token when a link's state changed
 	due         chan struct{} // a token when the queue has become non-empty
 
+	// turn is held by the first of the calls that wait for capacity. The others queue for it, so that the end of an
+	// update wakes one goroutine, however many are waiting.
+	turn chan struct{}
+
 	readings readings
 
 	stop    context.CancelFunc
@@ -92,6 +96,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 		change:  make(chan struct{}, 1),
 		due:     make(chan struct{}, 1),
 		news:    make(chan struct{}, 1),
+		turn:    make(chan struct{}, 1),
 	}
 	c.cfg.Store(&cfg)
 	c.mu.Lock()
@@ -274,65 +279,6 @@ func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts
 		}
 	}
 	return p, nil
-}
-
-// enter waits for room, numbers the update and notes it.
-func (c *Client) enter(ctx context.Context, p *Pending) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for {
-		if c.closed {
-			return ErrClosed
-		}
-		if c.removed {
-			return ErrNotAdmitted
-		}
-		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("client: not submitted: %w", err)
-		}
-		if c.fits(p) {
-			break
-		}
-		if c.room == nil {
-			c.room = make(chan struct{})
-		}
-		room := c.room
-		c.mu.Unlock()
-		select {
-		case <-room:
-		case <-ctx.Done():
-		}
-		c.mu.Lock()
-	}
-	if p.seq == 0 {
-		p.seq, c.gave = c.numbers.Give(), true
-	} else if _, ok := c.open[p.seq]; ok {
-		return fmt.Errorf("client: update %d is on its way already", p.seq)
-	} else if last := c.numbers.Last(); p.seq > last && (c.gave || p.seq > last+clientwire.Ahead) {
-		return fmt.Errorf("client: update %d was not submitted before", p.seq)
-	} else {
-		c.numbers.Reach(p.seq) // of an earlier start, by a clock that was ahead of this one's
-	}
-	if len(c.open) == 0 {
-		signal(c.due)
-	}
-	c.open[p.seq] = p
-	c.queue.insert(p)
-	c.bytes += p.size
-	return nil
-}
-
-// fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls
-// out of it before its outcome is known.
-func (c *Client) fits(p *Pending) bool {
-	if c.bytes > 0 && c.bytes+p.size > c.config().BufferBytes {
-		return false
-	}
-	if p.seq != 0 {
-		return len(c.open) < 2*c.config().Window
-	}
-	next := c.numbers.Last() + 1
-	return c.queue.first == nil || next < c.queue.first.seq || next-c.queue.first.seq < uint64(c.config().Window)
 }
 
 // hand submits an update that has a number, in the form that the cluster wants.

@@ -1,0 +1,111 @@
+package client
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// unconnected returns a client whose four links only collect frames. The test plays the replicas and the clock.
+func unconnected(t *testing.T, window int) *Client {
+	cfg := &Config{F: 1, Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), Window: window, UpdateBytes: 1,
+		BufferBytes: 1 << 20, Retry: 2 * time.Second, Timeout: 30 * time.Second}
+	c := &Client{life: t.Context(), stop: func() {}, numbers: clientwire.NewSequence(time.Now()),
+		open: map[uint64]*Pending{}, turn: make(chan struct{}, 1)}
+	c.cfg.Store(cfg)
+	for id := range 4 {
+		l, _ := newLink(c, Replica{ID: id + 1})
+		l.up = true
+		c.links = append(c.links, l)
+	}
+	return c
+}
+
+// copies returns how many times an update has been sent to each replica.
+func copies(c *Client, frameBytes int) (all []int) {
+	for _, l := range c.links {
+		all = append(all, len(l.buf)/frameBytes)
+	}
+	return all
+}
+
+func refuseAsOverloaded(c *Client, p *Pending, replicas ...group.ID) {
+	for _, id := range replicas {
+		c.refused(c.links[id.Index()], clientwire.Refused{Seq: p.seq, Why: clientwire.Overloaded})
+	}
+}
+
+// TestLateRefusalEndsInErrOverloaded checks that each replica gets an update once, and that the update fails with
+// ErrOverloaded, if the first refusal arrives after the retry interval.
+func TestLateRefusalEndsInErrOverloaded(t *testing.T) {
+	t.Parallel()
+	c := unconnected(t, 8)
+	p, err := c.SubmitAsync(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	frameBytes := len(p.frame)
+	c.review(p.retry)
+	refuseAsOverloaded(c, p, 1, 2, 3, 4)
+	if got := copies(c, frameBytes); !slices.Equal(got, []int{1, 1, 1, 1}) || !errors.Is(p.err, ErrOverloaded) {
+		t.Errorf("the replicas got %v copies, and the outcome is %v", got, p.err)
+	}
+}
+
+// TestRefusalsDoNotPostponeTheRetry checks that an update is sent again well before its timeout when one replica is
+// silent and the others refuse it.
+func TestRefusalsDoNotPostponeTheRetry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		p, err := c.SubmitAsync(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		refuseAsOverloaded(c, p, 1, 2, 3)
+		if wait := time.Until(p.retry); wait != 2*c.config().Retry {
+			t.Errorf("the next attempt is after %v", wait)
+		}
+	})
+}
+
+// TestWaitForTheWindowEnds checks that calls that wait for the session window proceed one by one as it opens, and that
+// the rest fail at Config.Timeout without having sent anything.
+func TestWaitForTheWindowEnds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 10
+		c, began := unconnected(t, 1), time.Now()
+		entered, failed := make(chan *Pending, calls), make(chan error, calls)
+		for range calls {
+			go func() {
+				if p, err := c.SubmitAsync(t.Context(), nil); err != nil {
+					failed <- err
+				} else {
+					entered <- p
+				}
+			}()
+		}
+		for range 3 {
+			if synctest.Wait(); len(entered) != 1 {
+				t.Fatalf("%d updates are in a window of 1", len(entered))
+			}
+			refuseAsOverloaded(c, <-entered, 1, 2, 3, 4)
+		}
+		for range calls - 4 {
+			if err := <-failed; !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrOutcomeUnknown) {
+				t.Fatal(err)
+			}
+		}
+		if waited := time.Since(began); waited != c.config().Timeout || len(entered) != 1 {
+			t.Errorf("the calls failed after %v, and %d more were sent", waited, len(entered))
+		}
+	})
+}

@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// awaitCapacity waits until p fits, but not beyond its deadline. The caller holds c.mu, which is released meanwhile.
+func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
+	if err := c.refusal(ctx); err != nil || c.fits(p) {
+		return err
+	}
+	if !p.expires.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, p.expires)
+		defer cancel()
+	}
+	c.mu.Unlock()
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+	}
+	c.mu.Lock()
+	for {
+		if err := c.refusal(ctx); err != nil || c.fits(p) {
+			return err
+		}
+		if c.room == nil {
+			c.room = make(chan struct{})
+		}
+		changed := c.room
+		c.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+	}
+}
+
+// refusal returns the reason why no update can be submitted with ctx, or nil. The caller holds c.mu.
+func (c *Client) refusal(ctx context.Context) error {
+	switch {
+	case c.closed:
+		return ErrClosed
+	case c.removed:
+		return ErrNotAdmitted
+	case ctx.Err() != nil:
+		return fmt.Errorf("client: not submitted: %w", ctx.Err())
+	}
+	return nil
+}
+
+// enter waits for capacity, numbers the update and adds it to the pending ones.
+func (c *Client) enter(ctx context.Context, p *Pending) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.awaitCapacity(ctx, p); err != nil {
+		return err
+	}
+	if p.seq == 0 {
+		p.seq, c.gave = c.numbers.Give(), true
+	} else if _, ok := c.open[p.seq]; ok {
+		return fmt.Errorf("client: update %d is on its way already", p.seq)
+	} else if last := c.numbers.Last(); p.seq > last && (c.gave || p.seq > last+clientwire.Ahead) {
+		return fmt.Errorf("client: update %d was not submitted before", p.seq)
+	} else {
+		c.numbers.Reach(p.seq) // of an earlier start, by a clock that was ahead of this one's
+	}
+	if len(c.open) == 0 {
+		signal(c.due)
+	}
+	c.open[p.seq] = p
+	c.queue.insert(p)
+	c.bytes += p.size
+	return nil
+}
+
+// fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls
+// out of it before its outcome is known.
+func (c *Client) fits(p *Pending) bool {
+	if c.bytes > 0 && c.bytes+p.size > c.config().BufferBytes {
+		return false
+	}
+	if p.seq != 0 {
+		return len(c.open) < 2*c.config().Window
+	}
+	next := c.numbers.Last() + 1
+	return c.queue.first == nil || next < c.queue.first.seq || next-c.queue.first.seq < uint64(c.config().Window)
+}
