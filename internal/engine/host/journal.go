@@ -71,6 +71,7 @@ type journal struct {
 	promises []promise // in the order in which they were made
 	waits    waits     // of promises
 	pongs    []pong
+	fastest  fastestPongs
 	awaited  wal.Awaited[wire.Message]
 	said     uint64       // messages that the replica has said, counted from wal.FirstSaid
 	jobs     []effect.Job // handed out and not done
@@ -221,8 +222,7 @@ func (j *journal) flush(now clock.Instant, out *Output) {
 		case s.Msg == nil || !wal.Binding(s.Msg.Kind()) || j.early.lets(s.Msg):
 			free = append(free, *s)
 		case s.Msg.Kind() == wire.KindPong:
-			j.wanted = j.given
-			j.pongs = append(j.pongs, pong{j.given, now.Add(j.waits.longest()), *s})
+			j.hold(now, s)
 		default:
 			j.wanted = j.given
 			j.promises = append(j.promises, promise{j.given, now, *s})

@@ -2,9 +2,13 @@ package host
 
 import (
 	"testing"
+	"time"
 
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage/memory"
 )
 
@@ -35,5 +39,34 @@ func TestPatience(t *testing.T) {
 		if got := clock.Instant(h.Patience()); got < c.least || got > c.most {
 			t.Errorf("%s for three seconds: a PONG waits %v", c.what, h.Patience())
 		}
+	}
+}
+
+// TestSlowCommitDoesNotDelayLaterPongs checks that a slow commit delays PONGs only where that can raise the shortest
+// round trip: to a peer that has had none in the view.
+func TestSlowCommitDoesNotDelayLaterPongs(t *testing.T) {
+	t.Parallel()
+	var j journal
+	now := ms
+	for i, step := range []struct {
+		commit time.Duration // a wait for the disk before the PING
+		view   uint64
+		peer   group.ID
+		want   time.Duration
+	}{
+		{10 * time.Millisecond, 1, 2, 10 * time.Millisecond},
+		{400 * time.Millisecond, 1, 2, 10 * time.Millisecond},
+		{0, 1, 3, 400 * time.Millisecond},
+		{0, 1, 2, 10 * time.Millisecond},
+		{0, 2, 2, 400 * time.Millisecond},
+		{0, 2, 2, 400 * time.Millisecond},
+	} {
+		j.waits.note(now, step.commit)
+		j.hold(now, &effect.Send{To: group.SetOf(step.peer), Msg: &wire.Pong{View: step.view, Dest: step.peer}})
+		due := j.answerable()
+		if early := j.answer(due-1, nil); len(early) != 0 || len(j.answer(due, nil)) != 1 || due.Sub(now) != step.want {
+			t.Fatalf("PONG %d is due after %v, want %v; %d left early", i+1, due.Sub(now), step.want, len(early))
+		}
+		now = due
 	}
 }
