@@ -213,18 +213,27 @@ func (p *Pool) run() {
 	i := p.verifier.newInspection()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for !p.closed {
+	for work := 0; !p.closed; {
 		c, from := p.claim()
 		if from == 0 {
 			p.work.Wait()
+			work = 0
 			continue
 		}
-		p.serve(i, c, from)
+		if work += p.serve(i, c, from); work >= slice {
+			// The Go scheduler has no priorities. If busy workers waited to be preempted, an urgent message would
+			// lose tens of milliseconds at each goroutine that it passes, and peers would suspect a correct leader.
+			p.mu.Unlock()
+			runtime.Gosched()
+			p.mu.Lock()
+			work = 0
+		}
 	}
 }
 
-// serve checks the next message of a lane, or the next slice of a long one. The caller holds the lock.
-func (p *Pool) serve(i *inspection, c *classLanes, from group.ID) {
+// serve checks the next message of a lane, or the next slice of a long one, and returns its cost. The caller holds
+// the lock.
+func (p *Pool) serve(i *inspection, c *classLanes, from group.ID) int {
 	l := &c.lanes[from.Index()]
 	position, what := l.read()
 	p.spend(c, from, 1) // now, so that other workers turn to other lanes
@@ -241,6 +250,7 @@ func (p *Pool) serve(i *inspection, c *classLanes, from group.ID) {
 	p.spend(c, from, max(0, i.charge()-1))
 	p.settle(c, from)
 	p.notify()
+	return max(1, i.charge())
 }
 
 // claim chooses the lane whose next message is checked next; 0 if none waits.

@@ -32,7 +32,10 @@ func (g *Gateway) dispatch() {
 			}
 			continue
 		}
-		batch = g.nextBatch(batch[:0], min(g.awaitCapacity(), batchPerCPU*runtime.GOMAXPROCS(0)))
+		full := batchPerCPU * runtime.GOMAXPROCS(0)
+		if batch = g.nextBatch(batch[:0], min(g.awaitCapacity(), full)); len(batch) == full {
+			g.refuseStale() // verification may be the bottleneck, and then the backend always has capacity
+		}
 		for i, valid := range g.verifyAll(batch) {
 			if valid {
 				g.offer(batch[i])
@@ -41,6 +44,7 @@ func (g *Gateway) dispatch() {
 			}
 		}
 		clear(batch)
+		runtime.Gosched() // like the workers of sign.Pool, so that urgent messages do not wait for a preemption
 	}
 	for _, w := range g.fair.stale(time.Now().Add(time.Hour)) {
 		w.from.refuse(w.u.Seq, clientwire.Closing)
