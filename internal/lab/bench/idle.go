@@ -158,7 +158,7 @@ func newIdleReport(from, to taken, before, after []Status) *IdleReport {
 func (s *Session) lone(ctx context.Context, size int) (time.Duration, error) {
 	done, began := make(chan error, 1), time.Now()
 	go func() {
-		_, err := s.clients[0].Submit(make([]byte, size))
+		_, err := s.clients[0].Submit(make([]byte, size))()
 		done <- err
 	}()
 	select {

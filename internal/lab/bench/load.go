@@ -150,8 +150,8 @@ func (l Load) closed(ctx context.Context, client int, c Submitter, r *recorder) 
 	for ctx.Err() == nil {
 		payload.next()
 		start := r.clock.Now()
-		ack, err := c.Submit(payload)
-		for ; err != nil && busy(err) && ctx.Err() == nil; ack, err = c.Submit(payload) {
+		ack, err := c.Submit(payload)()
+		for ; err != nil && busy(err) && ctx.Err() == nil; ack, err = c.Submit(payload)() {
 			wait(ctx, busyPause)
 		}
 		r.done(client, start, ack, err)
@@ -179,11 +179,11 @@ func (l Load) open(ctx context.Context, client int, c Submitter, r *recorder, at
 		if ctx.Err() != nil {
 			break
 		}
-		intended := at
+		// This goroutine signs and sends. Thousands of runnable ones would keep the client from reading replies.
+		intended, outcome := at, c.Submit(newPayload(l.PayloadBytes))
 		running.Go(func() {
 			defer func() { <-room }()
-			payload := newPayload(l.PayloadBytes)
-			ack, err := c.Submit(payload)
+			ack, err := outcome()
 			r.done(client, intended, ack, err)
 		})
 	}

@@ -22,7 +22,9 @@ type fake struct {
 	fail    func(seq uint64) error
 }
 
-func (f *fake) Submit([]byte) (Ack, error) {
+func (f *fake) Submit([]byte) func() (Ack, error) { return f.outcome }
+
+func (f *fake) outcome() (Ack, error) {
 	now := f.under.Add(1)
 	defer f.under.Add(-1)
 	for most := f.most.Load(); now > most && !f.most.CompareAndSwap(most, now); most = f.most.Load() {

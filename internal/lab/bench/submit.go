@@ -31,8 +31,8 @@ type Ack struct {
 
 // Submitter is one client of the cluster. It is used by many goroutines at once.
 type Submitter interface {
-	// Submit waits for the outcome. It ends with an error when the submitter is closed.
-	Submit(payload []byte) (Ack, error)
+	// Submit sends an update, and returns a function that waits for the outcome. Both end when the submitter is closed.
+	Submit(payload []byte) (outcome func() (Ack, error))
 	Close() error
 }
 
@@ -86,26 +86,30 @@ func connect(ctx context.Context, c *procs.Cluster, through Through, retry time.
 
 type socketSubmitter struct{ conn *control.Client }
 
-func (s socketSubmitter) Submit(payload []byte) (Ack, error) {
+func (s socketSubmitter) Submit(payload []byte) func() (Ack, error) {
 	outcome, err := s.conn.Send(payload)
-	if err != nil {
-		return Ack{}, err
+	return func() (Ack, error) {
+		if err != nil {
+			return Ack{}, err
+		}
+		o := <-outcome
+		return Ack{o.Result.Client, o.Result.Seq, o.Result.Ordinal, o.Result.Index}, o.Err
 	}
-	o := <-outcome
-	return Ack{o.Result.Client, o.Result.Seq, o.Result.Ordinal, o.Result.Index}, o.Err
 }
 
 func (s socketSubmitter) Close() error { return s.conn.Close() }
 
 type portSubmitter struct{ conn *client.Client }
 
-func (s portSubmitter) Submit(payload []byte) (Ack, error) {
+func (s portSubmitter) Submit(payload []byte) func() (Ack, error) {
 	pending, err := s.conn.SubmitAsync(context.Background(), payload)
-	if err != nil {
-		return Ack{}, err
+	return func() (Ack, error) {
+		if err != nil {
+			return Ack{}, err
+		}
+		r, err := pending.Result()
+		return Ack{s.conn.ID(), pending.Seq(), r.Ordinal, r.Index}, err
 	}
-	r, err := pending.Result()
-	return Ack{s.conn.ID(), pending.Seq(), r.Ordinal, r.Index}, err
 }
 
 func (s portSubmitter) Close() error { return s.conn.Close() }
