@@ -1,0 +1,52 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 4 * * 1" # vulnerabilities are also published while the code does not change
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    # .ci/run expects to be root on Debian: it installs packages, creates network namespaces and boots systemd.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # test/releases builds earlier releases from the history
+          persist-credentials: false
+      - name: Let git read a checkout that belongs to another user
+        run: git config --global --add safe.directory '*'
+      - run: .ci/run
+
+  govulncheck:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: cmd/dist/go.mod # its toolchain builds the releases
+      - run: go install golang.org/x/vuln/cmd/govulncheck@v1.11.0
+      - name: Check the modules that users run
+        run: |
+          status=0
+          for module in . cmd/prime-etcd cmd/prime-pkcs11; do
+            govulncheck -C "$module" ./... || status=1
+          done
+          exit "$status"
