@@ -13,7 +13,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 	-X github.com/primebft/prime/internal/sys/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
-.PHONY: help explore vet test-all test-race sizes bench-table peers hosts
+.PHONY: help tags explore vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 
 .DEFAULT_GOAL := build
@@ -45,6 +45,10 @@ dist: build ## Build release archives, packages and images into dist/
 # SHORT=-short only one system's files are made a second time, to see that they have the same bytes.
 packages: dist ## Test installation, upgrade and removal of the packages in dist/
 	cd cmd/dist && $(GO) vet . && PRIME_DIST=$(CURDIR)/dist $(GO) test $(SHORT) -count=1 -v -timeout 30m .
+
+# cmd/dist/README.md has the release procedure.
+tags: ## Create the git tags of a release, also for the nested modules; pushes nothing
+	cmd/dist/tag.sh
 
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
 # it, and their tests would take ten times as long. `make race` runs it on everything.

@@ -122,7 +122,7 @@ func (m *machine) upgrades(deb string) {
 	m.t.Helper()
 	work := m.t.TempDir()
 	m.here("dpkg-deb", "--raw-extract", deb, work+"/new")
-	m.here("sed", "-i", "s/^Version: .*/Version: 99.0.0-1/", work+"/new/DEBIAN/control")
+	m.here("sed", "-i", "s/^Version: .*/Version: 1:99.0.0-1/", work+"/new/DEBIAN/control")
 	m.here("dpkg-deb", "-Znone", "--build", work+"/new", m.root+"/new.deb")
 	before := m.show("r1", "MainPID")
 	said := m.run("dpkg", "-i", "/new.deb")

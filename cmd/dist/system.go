@@ -15,6 +15,9 @@ import (
 // documents is where packages put what is to be read.
 const documents = "/usr/share/doc/prime"
 
+// packageEpoch makes package managers sort 1.x after release 3, which was numbered 2.0.0. It must never be removed.
+const packageEpoch = "1"
+
 // packages makes the .deb and the .rpm for one architecture, and returns their names.
 func (r *release) packages(program, arch string) ([]string, error) {
 	var names []string
@@ -41,7 +44,7 @@ func (r *release) packages(program, arch string) ([]string, error) {
 func (r *release) info(program, arch, format string) *nfpm.Info {
 	own := func(name string) string { return filepath.Join(r.source, "cmd", "dist", "files", name) }
 	info := &nfpm.Info{
-		Name: "prime", Arch: arch, Platform: "linux", Version: r.version, Release: "1",
+		Name: "prime", Arch: arch, Platform: "linux", Epoch: packageEpoch, Version: r.version, Release: "1",
 		Section: "net", Priority: "optional",
 		Maintainer: "The Prime project <https://github.com/primebft/prime>", Homepage: "https://github.com/primebft/prime",
 		License: "Apache-2.0", MTime: r.date, DisableGlobbing: true,
