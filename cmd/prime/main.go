@@ -13,12 +13,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/bench"
-	"github.com/primebft/prime/cmd/prime/internal/demo"
-	"github.com/primebft/prime/cmd/prime/internal/lab"
-	"github.com/primebft/prime/cmd/prime/internal/load"
-	"github.com/primebft/prime/cmd/prime/internal/planning"
-	"github.com/primebft/prime/cmd/prime/internal/simulate"
 	"github.com/primebft/prime/cmd/prime/internal/variant"
 )
 
@@ -56,17 +50,17 @@ type cli struct {
 	Topology topologyCmd `cmd:"" group:"Overlay network commands:" help:"Create, import, validate, show or sign an overlay network topology."`
 	Overlay  overlayCmd  `cmd:"" group:"Overlay network commands:" help:"Run one node of an overlay network between sites."`
 
-	Demo    demo.Command     `cmd:"" group:"Testing and analysis commands:" help:"Run a temporary cluster under load on this machine."`
-	Lab     lab.Command      `cmd:"" group:"Testing and analysis commands:" help:"Inject attacks, crashes and network faults into a local cluster."`
-	Bench   bench.Command    `cmd:"" group:"Testing and analysis commands:" help:"Measure throughput and latency."`
-	Sim     simulate.Command `cmd:"" group:"Testing and analysis commands:" help:"Run deterministic simulations with Byzantine faults."`
-	Model   planning.Command `cmd:"" group:"Testing and analysis commands:" help:"Calculate rejuvenation rates and the placement of replicas at sites."`
-	Variant variant.Command  `cmd:"" group:"Testing and analysis commands:" help:"Build Prime with a randomized code layout, or compare two binaries."`
+	Demo    demoCmd         `cmd:"" group:"Testing and analysis commands:" help:"Run a temporary cluster under load on this machine."`
+	Lab     labCmd          `cmd:"" group:"Testing and analysis commands:" help:"Inject attacks, crashes and network faults into a local cluster."`
+	Bench   benchCmd        `cmd:"" group:"Testing and analysis commands:" help:"Measure throughput and latency."`
+	Sim     simCmd          `cmd:"" group:"Testing and analysis commands:" help:"Run deterministic simulations with Byzantine faults."`
+	Model   modelCmd        `cmd:"" group:"Testing and analysis commands:" help:"Calculate rejuvenation rates and the placement of replicas at sites."`
+	Variant variant.Command `cmd:"" group:"Testing and analysis commands:" help:"Build Prime with a randomized code layout, or compare two binaries."`
 
-	Manpages   manpagesCmd     `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`
-	StallWatch load.StallWatch `cmd:"" hidden:"" help:"Watch for stalls of the whole machine, for demo and bench."`
-	FloorNode  bench.FloorNode `cmd:"" hidden:"" help:"Run one process of the baseline, for bench."`
-	BulkNode   bench.BulkNode  `cmd:"" hidden:"" help:"Run one process of a state transfer, for bench."`
+	Manpages   manpagesCmd   `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`
+	StallWatch stallWatchCmd `cmd:"" hidden:"" help:"Watch for stalls of the whole machine, for demo and bench."`
+	FloorNode  floorNodeCmd  `cmd:"" hidden:"" help:"Run one process of the baseline, for bench."`
+	BulkNode   bulkNodeCmd   `cmd:"" hidden:"" help:"Run one process of a state transfer, for bench."`
 }
 
 // Exit codes, of every command.

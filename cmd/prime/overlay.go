@@ -2,20 +2,13 @@ package main
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/cmd/internal/running"
-	"github.com/primebft/prime/internal/lab/scenario"
-	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/emulate"
-	"github.com/primebft/prime/transport/emulate/wan"
 	"github.com/primebft/prime/transport/overlay"
 	"github.com/primebft/prime/transport/overlay/daemon"
 )
@@ -31,8 +24,6 @@ type overlayCmd struct {
 	Paths  int    `default:"2" help:"Number of node-disjoint paths per message: one more than the faulty nodes to tolerate. 0: all paths."`
 	WAN    string `name:"wan" placeholder:"topology|PROFILE|FILE" help:"For tests: emulate links with the topology's latencies and rates, or with a profile as in prime run."`
 	Puppet bool   `hidden:"" help:"Accept fault-injection commands from prime lab on standard input, and report events on standard output."`
-
-	faults *inject.Node
 }
 
 // Help is shown below the flags.
@@ -67,72 +58,10 @@ func (c *overlayCmd) serve(g *globals) error {
 		return err
 	}
 	defer stop()
-	if c.Puppet {
-		c.faults = inject.NewNode(g.out)
-		defer c.faults.Notes.Close()
-		ctx, end := context.WithCancel(g.ctx)
-		g.ctx = ctx
-		go func() {
-			defer end() // whoever pulls the strings has let go
-			scenario.Obey(g.in, c.faults.CarryOut, c.faults.Notes)
-		}()
-	}
-	return daemon.Run(g.ctx, c.daemon(g))
-}
-
-// daemon is how the node runs.
-func (c *overlayCmd) daemon(g *globals) daemon.Options {
-	return daemon.Options{
+	return c.runDaemon(g, daemon.Options{
 		Dir: c.Dir, Listen: c.Listen, Attach: c.Attach, Paths: c.Paths, Logger: g.log,
-		Prepare: func(o *overlay.NodeOptions) (err error) {
-			o.Wrap, err = c.emulated(o.Topology, o.Self)
-			if c.faults != nil {
-				c.faults.Attach(o)
-			}
-			return err
-		},
-		Ready: func(n *overlay.Node) {
-			if c.faults != nil {
-				c.faults.Runs(n)
-			}
-			fmt.Fprintln(g.err, "ready")
-		},
-	}
-}
-
-// wrapper puts a transport around another one.
-type wrapper = func(transport.Transport) (transport.Transport, error)
-
-// emulated puts emulated links below the node, if that was asked for.
-func (c *overlayCmd) emulated(t *topology.Topology, self int) (wrapper, error) {
-	last := 0
-	for _, n := range t.Nodes {
-		last = max(last, n.ID)
-	}
-	o := emulate.Options{Self: self, Replicas: last, Seed: binary.LittleEndian.Uint64(t.Network[:])}
-	if c.WAN == "topology" {
-		return func(links transport.Transport) (transport.Transport, error) { return asPlanned(links, t, o) }, nil
-	}
-	p, err := inject.WANFlag{WAN: c.WAN}.WANProfile(max(2, last))
-	if p == nil || err != nil {
-		return nil, err
-	}
-	return func(links transport.Transport) (transport.Transport, error) { return emulate.Wrap(links, *p, o) }, nil
-}
-
-// asPlanned gives links the latencies and rates of the topology.
-func asPlanned(links transport.Transport, t *topology.Topology, o emulate.Options) (transport.Transport, error) {
-	e, err := emulate.Wrap(links, wan.Profile{}, o)
-	if err != nil {
-		return nil, err
-	}
-	for _, id := range t.Neighbours(o.Self) {
-		l := t.Link(o.Self, id)
-		if err := e.Set(o.Self, id, wan.Link{Delay: l.Least, Rate: wan.Rate{Bits: l.Rate}}); err != nil {
-			return nil, err
-		}
-	}
-	return e, nil
+		Ready: func(*overlay.Node) { fmt.Fprintln(g.err, "ready") },
+	})
 }
 
 // ask prints how the node is that runs in the folder.

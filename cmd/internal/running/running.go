@@ -3,7 +3,6 @@
 package running
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,7 +10,6 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/hugepages"
 	"github.com/primebft/prime/threshold/bls"
@@ -26,7 +24,7 @@ type Flags struct {
 	settingsFlag
 	adminFlag
 	commandline.Profiling
-	inject.WANFlag
+	wanFlag
 	Puppet bool `hidden:"" help:"Accept fault-injection commands from prime lab on standard input, and report events on standard output."`
 }
 
@@ -100,11 +98,8 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 		return err
 	}
 	hugepages.Advise(heapAtFullLoad)
-	var faults *inject.Replica
-	if c.Puppet {
-		faults = inject.NewReplica(on.Out, len(cfg.Cluster.Replicas))
-		defer faults.Notes.Close()
-	}
+	faults := c.newInjector(on, cfg)
+	defer faults.close()
 	stop, err := c.StartProfile()
 	if err != nil {
 		return err
@@ -131,8 +126,8 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 }
 
 // replica runs the replica until it ends. prime.ErrReset: it has to start again.
-func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults *inject.Replica) error {
-	options, err := c.Options(cfg, faults)
+func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults injector) error {
+	options, err := faults.options(cfg)
 	if err != nil {
 		return err
 	}
@@ -165,14 +160,7 @@ func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults *
 			return errors.Join(err, r.CloseNow())
 		}
 	}
-	if faults != nil {
-		ctx, stop := context.WithCancel(on.Context)
-		on.Context = ctx
-		go func() {
-			defer stop() // whoever pulls the strings has let go
-			faults.Obey(on.In)
-		}()
-	}
+	faults.obey(on)
 	return c.serve(on, cfg, r)
 }
 
