@@ -21,23 +21,31 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 help: ## Show this list
 	@awk -F ':.* ## ' '/^[a-z0-9-]+:.* ## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
+# Build tags for `make build` and `make etcd`. TAGS=prime_minimal selects the minimal build (docs/security/audit.md).
+TAGS ?=
+
 # One static binary, the same bytes from the same source wherever it is built.
 BUILD := CGO_ENABLED=0 GOFLAGS=-trimpath GOAMD64=v1 GOARM64=v8.0 $(GO) build -buildvcs=false -ldflags '$(LDFLAGS)'
-build: ## Build bin/prime (the default target)
-	$(BUILD) -o bin/prime ./cmd/prime
+build: ## Build bin/prime (the default target; TAGS=prime_minimal for the minimal build)
+	$(BUILD) -tags '$(TAGS)' -o bin/prime ./cmd/prime
 
 # The store with etcd's API, likewise. It is a module of its own, because etcd's packages bring many.
 etcd: ## Build bin/prime-etcd
-	cd cmd/prime-etcd && $(BUILD) -o ../../bin/prime-etcd .
+	cd cmd/prime-etcd && $(BUILD) -tags '$(TAGS)' -o ../../bin/prime-etcd .
 
 # What people install, into dist/: archives, packages and images, for Linux and macOS. The same revision gives the same
 # bytes everywhere, because cmd/dist/go.mod names the toolchain.
 SYSTEMS := linux-amd64 linux-arm64 darwin-amd64 darwin-arm64
 dist: export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' cmd/dist/go.mod)
+dist: override TAGS := # bin/prime writes the manual pages of the full build
 dist: build ## Build release archives, packages and images into dist/
 	rm -rf dist
 	set -e; for system in $(SYSTEMS); do \
 		GOOS=$${system%-*} GOARCH=$${system#*-} $(BUILD) -o dist/programs/$$system/prime ./cmd/prime; \
+	done
+	set -e; for system in $(filter linux-%,$(SYSTEMS)); do \
+		GOOS=linux GOARCH=$${system#*-} $(BUILD) -tags prime_minimal -o dist/programs/$$system/prime-minimal \
+			./cmd/prime; \
 	done
 	cd cmd/dist && CGO_ENABLED=0 GOFLAGS=-trimpath $(GO) run -buildvcs=false .
 
@@ -209,8 +217,12 @@ cross: ## Check that prime builds for every supported platform
 	done
 
 # The usual linter, in the version that go.mod names, on all code and its tests: of all modules, so each has to build.
-lint: vet ## Run vet, and staticcheck on all modules
+# The packages that the minimal build changes are checked again with its tag. Their tests need the full build.
+MINIMAL = $(sort $(dir $(shell find ./cmd/prime ./cmd/internal ./internal -name '*_minimal.go')))
+lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 	$(GO) tool staticcheck ./...
+	$(GO) tool staticcheck -tags prime_minimal -tests=false $(MINIMAL)
+	tool=$$($(GO) tool -n staticcheck) && cd cmd/prime-etcd && $$tool -tags prime_minimal -tests=false .
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"debug/buildinfo"
 	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,6 +68,21 @@ func sayVersion(t *testing.T, c *exec.Cmd, path string) {
 	}
 	if err != nil || !strings.Contains(filepath.Base(path), "-"+said.Version+"-") {
 		t.Errorf("%s has version %q, %v", path, said.Version, err)
+	}
+}
+
+// TestMinimalArchive: only the archive that is named minimal has the minimal build.
+func TestMinimalArchive(t *testing.T) {
+	for pattern, want := range map[string]bool{"prime-minimal-*": true, "prime-[0-9]*": false} {
+		path, dir := made(t, pattern+"-linux-amd64.tar.gz"), t.TempDir()
+		must(t, "tar", "-xzf", path, "-C", dir, "--strip-components=1")
+		info, err := buildinfo.ReadFile(filepath.Join(dir, "prime"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if slices.Contains(info.Settings, debug.BuildSetting{Key: "-tags", Value: "prime_minimal"}) != want {
+			t.Errorf("%s was built with %v", path, info.Settings)
+		}
 	}
 }
 

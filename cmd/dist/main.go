@@ -88,6 +88,11 @@ func (r *release) forSystem(program, system, arch string) ([]string, error) {
 	if system != "linux" {
 		return names, nil
 	}
+	minimal := fmt.Sprintf("prime-minimal-%s-%s-%s", r.version, system, arch)
+	names = append(names, minimal+".tar.gz")
+	if err := r.archive(minimal+".tar.gz", minimal, program+"-minimal"); err != nil {
+		return nil, err
+	}
 	packages, err := r.packages(program, arch)
 	if err != nil {
 		return nil, err

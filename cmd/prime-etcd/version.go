@@ -34,6 +34,7 @@ type versionView struct {
 	Go       string `json:"go"`
 	OS       string `json:"os"`
 	Arch     string `json:"arch"`
+	Minimal  bool   `json:"minimal"` // built with the tag prime_minimal
 }
 
 // Run prints the version.
@@ -47,7 +48,8 @@ func (c *versionCmd) Run(on *commandline.Invocation) error {
 func buildVersion() versionView {
 	known := build.Known()
 	return versionView{Version: known.Version, Revision: known.Revision, Modified: known.Modified,
-		Etcd: version.Version, Wire: wire.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
+		Etcd: version.Version, Wire: wire.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH,
+		Minimal: build.Minimal}
 }
 
 func (v versionView) print(out io.Writer) error {
@@ -57,6 +59,9 @@ func (v versionView) print(out io.Writer) error {
 	}
 	_, err := fmt.Fprintf(out, "%s %s\nrevision %s%s\nstore and API of etcd %s\nwire version %d\n%s %s/%s\n",
 		name, v.Version, v.Revision, changed, v.Etcd, v.Wire, v.Go, v.OS, v.Arch)
+	if err == nil && v.Minimal {
+		_, err = fmt.Fprintln(out, "minimal build")
+	}
 	return err
 }
 

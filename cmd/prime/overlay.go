@@ -40,6 +40,9 @@ Example:
 
 // Run runs a node, or asks one.
 func (c *overlayCmd) Run(g *globals, on *commandline.Invocation) error {
+	if err := commandline.CheckFaultFlags(c.WAN, c.Puppet); err != nil {
+		return err
+	}
 	if c.Status {
 		return c.ask(g)
 	}

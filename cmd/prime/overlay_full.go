@@ -1,3 +1,5 @@
+//go:build !prime_minimal
+
 package main
 
 import (

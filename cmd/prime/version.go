@@ -40,6 +40,7 @@ type versionView struct {
 	Go       string `json:"go"`
 	OS       string `json:"os"`
 	Arch     string `json:"arch"`
+	Minimal  bool   `json:"minimal"` // built with the tag prime_minimal
 }
 
 // Run prints the version.
@@ -62,6 +63,9 @@ func (v versionView) print(out io.Writer) error {
 	}
 	_, err := fmt.Fprintf(out, "prime %s\nrevision %s%s\n%swire version %d\n%s %s/%s\n",
 		v.Version, v.Revision, changed, variant, v.Wire, v.Go, v.OS, v.Arch)
+	if err == nil && v.Minimal {
+		_, err = fmt.Fprintln(out, "minimal build")
+	}
 	return err
 }
 
@@ -83,7 +87,8 @@ func (versionFlag) IsBool() bool { return true }
 func buildVersion() versionView {
 	known := build.Known()
 	v := versionView{Version: known.Version, Revision: known.Revision, Modified: known.Modified, Wire: wire.Version,
-		Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
+		Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH,
+		Minimal: build.Minimal}
 	v.Seed, _ = strconv.ParseUint(seed, 10, 64) // 0 if there is none
 	return v
 }

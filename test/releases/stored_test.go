@@ -23,7 +23,7 @@ func TestStored(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	archives, err := filepath.Glob(filepath.Join("testdata", "stored", "*", "*.tar.gz"))
-	if err != nil || len(archives) < 7 {
+	if err != nil || len(archives) < 8 {
 		t.Fatalf("only %d archives are there: %v", len(archives), err)
 	}
 	for _, archive := range archives {
@@ -69,6 +69,7 @@ type archived struct {
 		Status       map[string]status `json:"status"` // of each replica, if all were stopped
 		Acknowledged []kept            `json:"acknowledged"`
 	}
+	build *release // that runs the replicas
 	lives int
 	words map[int]*words // the applications of this life, if the replicas have none themselves
 	more  []update       // that were acknowledged since
@@ -78,6 +79,7 @@ type archived struct {
 func openArchived(t *testing.T, dir string) *archived {
 	t.Helper()
 	s := &archived{replicas: &replicas{t: t, dir: dir, running: map[int]*process{}}, words: map[int]*words{}}
+	s.build = today
 	text, err := os.ReadFile(filepath.Join(dir, "acknowledged.json"))
 	if err == nil {
 		err = json.Unmarshal(text, &s.told)
@@ -119,7 +121,7 @@ func (s *archived) live() {
 			s.words[id] = attach(s.t, s.folder(id), s.told.Pad)
 		}
 	}
-	s.start(today, s.all...)
+	s.start(s.build, s.all...)
 }
 
 // fall ends everything at once.

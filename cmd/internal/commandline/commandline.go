@@ -56,6 +56,7 @@ func (on *Invocation) Run(commands any, args []string, others ...any) int {
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 120}),
 		kong.Writers(on.Out, on.Err),
 		kong.Bind(on),
+		kong.PostBuild(hideMissing),
 		kong.Exit(func(int) {})) // exit codes are decided below
 	if err != nil {
 		fmt.Fprintln(on.Err, on.Program.Name+": command line:", err)

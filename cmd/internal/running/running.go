@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/hugepages"
 	"github.com/primebft/prime/threshold/bls"
 )
@@ -65,6 +66,9 @@ type runner struct {
 
 // Replica runs a replica until it is told to stop, or cannot go on.
 func Replica(on *commandline.Invocation, f Flags, p Program) error {
+	if err := commandline.CheckFaultFlags(f.WAN, f.Puppet); err != nil {
+		return err
+	}
 	c := &runner{Flags: f, program: p, crashes: ownProcess(on)}
 	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
 		c.known = known
@@ -73,6 +77,9 @@ func Replica(on *commandline.Invocation, f Flags, p Program) error {
 		}
 		cfg, err := c.load()
 		if err == nil {
+			if err := node.CheckBuild(cfg); err != nil {
+				return err // not recorded: the data directory stays as the full build left it
+			}
 			err = c.settingsFlag.lost(cfg)
 		}
 		if err != nil {

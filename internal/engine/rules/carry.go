@@ -6,12 +6,12 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/compat/release1"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/build"
 )
 
 // Epoch is what the form of a state depends on.
@@ -44,6 +44,14 @@ func Carry(s *effect.State, from, to Epoch, change [32]byte) (*effect.State, err
 	}, nil
 }
 
+// CanCarry returns an error if this build lacks the code with which Carry reads a state of a protocol version.
+func CanCarry(from int) error {
+	if build.Minimal && from <= config.ReleaseRules {
+		return build.Missing("starting from a checkpoint of protocol version 1")
+	}
+	return nil
+}
+
 // ErrSessions says that the next epoch cannot take over the sessions of clients.
 var ErrSessions = errors.New("the sessions of clients cannot go on")
 
@@ -64,7 +72,7 @@ func carrySessions(s *effect.State, from, to Epoch) ([]byte, error) {
 		}
 		return s.Sessions, nil
 	case old == 1:
-		floor, clients, err := release1.Sessions(s.Sessions, from.Limits.SessionWindow)
+		floor, clients, err := release1Sessions(s.Sessions, from.Limits.SessionWindow)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrSessions, err)
 		}

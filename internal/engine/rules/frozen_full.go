@@ -1,3 +1,5 @@
+//go:build !prime_minimal
+
 package rules
 
 import (
@@ -7,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/compat/release1"
 	"github.com/primebft/prime/internal/compat/release2"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -95,6 +98,11 @@ func release2Rules() *Rules {
 		New:  func(cfg core.Config) (Core, error) { return made(release2.New(cfg)) },
 		Same: func(a, b Core) error { return same[*release2.Core](a, b, image.Same) },
 	})
+}
+
+// release1Sessions reads the client sessions in a state of protocol version 1.
+func release1Sessions(state []byte, window int) (floor uint64, clients []session.Memory, err error) {
+	return release1.Sessions(state, window)
 }
 
 // same compares two cores, which have to be a C each.

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/build"
 )
 
 // Core is a replica of the protocol under some rules.
@@ -86,7 +87,7 @@ func (r *Rules) Reading(behaviour uint32) *Rules {
 // Newest is the number of the rules that new clusters have.
 const Newest = config.NewestRules
 
-// all are the rules, by number from 1.
+// all are the rules, by number from 1. An entry is nil if the minimal build leaves it out.
 var all = [Newest]*Rules{release1Rules(), sinceRelease2(currentRules(2)), currentRules(3), currentRules(4),
 	currentRules(5), currentRules(6)}
 
@@ -97,6 +98,9 @@ func Of(number int) (*Rules, error) {
 		return nil,
 			fmt.Errorf("the cluster has rules %d and this program knows them up to %d: use a newer version of Prime",
 				number, Newest)
+	}
+	if all[number-1] == nil {
+		return nil, build.Missing(fmt.Sprint("protocol version ", number))
 	}
 	return all[number-1], nil
 }

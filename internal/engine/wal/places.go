@@ -4,7 +4,6 @@ import (
 	"weak"
 
 	"github.com/primebft/prime/internal/compat/image"
-	"github.com/primebft/prime/internal/compat/release1"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -86,7 +85,7 @@ func (w *Writer) Image(i *Image) {
 	i.From = p.next + uint64(w.Cut())
 	i.Needs = i.From
 	i.taken.Refer(func(e *wire.Envelope) (image.Place, bool) {
-		if !large(e) || i.Began.Behaviour == release1.Behaviour { // which knows no names
+		if !large(e) || writtenForRelease1(i.Began.Behaviour) { // which knows no names
 			return image.Place{}, false
 		}
 		at, ok := p.known[weak.Make(e)]

@@ -1,3 +1,5 @@
+//go:build !prime_minimal
+
 package wal
 
 import (
@@ -12,6 +14,9 @@ import (
 // which
 // refuse a field that they do not know: its logs are written from the types of release 1. They are read into today's,
 // which also know the fields that other versions have put there.
+
+// writtenForRelease1 reports whether release 1 must be able to read a log with this number of behaviour.
+func writtenForRelease1(behaviour uint32) bool { return behaviour == release1.Behaviour }
 
 // text is what a log or an image begins with.
 func (o opening) text() []byte {

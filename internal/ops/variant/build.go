@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/build"
 )
 
 // Tree is a source tree that a program can be built from.
@@ -68,8 +70,11 @@ func (t *Tree) Build(ctx context.Context, out string, seed uint64, texts map[str
 	for _, name := range slices.Sorted(maps.Keys(texts)) { // the program has a hash of the flags in it
 		flags = append(flags, "-X="+name+"="+texts[name])
 	}
-	_, err = t.run(ctx, "build", "-v", "-trimpath", "-buildvcs=false", "-ldflags="+strings.Join(flags, " "),
-		"-o", out, "./"+filepath.ToSlash(t.program))
+	args := []string{"build", "-v", "-trimpath", "-buildvcs=false", "-ldflags=" + strings.Join(flags, " ")}
+	if build.Minimal { // rejuvenation must not replace a minimal binary with a full one
+		args = append(args, "-tags="+build.MinimalTag)
+	}
+	_, err = t.run(ctx, append(args, "-o", out, "./"+filepath.ToSlash(t.program))...)
 	return err
 }
 

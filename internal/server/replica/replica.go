@@ -49,6 +49,9 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err := cfg.Validate(); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
+	if err := node.CheckBuild(cfg); err != nil {
+		return nil, errors.Join(err, o.close())
+	}
 	cfg = o.safeSettings(cfg)
 	// Whose the folder is comes before anything else: another process that runs this replica has its addresses, too.
 	folder, err := o.lock(cfg)

@@ -1,0 +1,193 @@
+package releases
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/config"
+)
+
+var minimal = &release{name: "the minimal build", flags: []string{"-tags", "prime_minimal"}}
+
+func needMinimal(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	today.need(t)
+	minimal.need(t)
+}
+
+// minimalRefuses runs a program of the minimal build, which must fail with one line that names the missing part and
+// the full build. It returns the exit code.
+func minimalRefuses(t *testing.T, missing, program string, args ...string) int {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	c := exec.CommandContext(ctx, minimal.program(t, program), args...)
+	out, err := c.CombinedOutput()
+	text := strings.TrimSpace(string(out))
+	if err == nil || strings.Contains(text, "\n") || !strings.Contains(text, missing) ||
+		!strings.Contains(text, "full build") {
+		t.Errorf("%s %v: want one line with %q and the full build, got %v:\n%s", program, args, missing, err, text)
+	}
+	return c.ProcessState.ExitCode()
+}
+
+// unchanged returns a function that checks that nothing below dir was created, modified or removed in the meantime.
+func unchanged(t *testing.T, dir string) func() {
+	read := func() map[string]string {
+		files := map[string]string{}
+		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !d.Type().IsRegular() {
+				files[path] = "no regular file"
+				return err
+			}
+			content, err := os.ReadFile(path)
+			files[path] = fmt.Sprintf("%x", sha256.Sum256(content))
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return files
+	}
+	before := read()
+	return func() {
+		t.Helper()
+		if after := read(); !maps.Equal(before, after) {
+			t.Errorf("the files have changed from\n%v\nto\n%v", before, after)
+		}
+	}
+}
+
+// TestMinimalCommands: the minimal build hides the commands that it lacks, and refuses them and their flags.
+func TestMinimalCommands(t *testing.T) {
+	needMinimal(t)
+	c := newCluster(t, minimal)
+	network := filepath.Join(c.dir, "net")
+	minimal.prime(t, "topology", "make", "--dir", network, "--cluster", c.dir, "--sites", "2")
+	minimal.prime(t, "topology", "show", "--dir", network)
+	defer unchanged(t, c.dir)()
+	for missing, args := range map[string][]string{
+		"command demo":  {"demo", "--dir", filepath.Join(c.dir, "demo"), "--duration", "1s"},
+		"command lab":   {"lab", "script.txt"},
+		"command bench": {"bench", "--help"},
+		"command sim":   {"help", "sim"},
+		"command model": {"model"},
+		"--wan":         {"run", "--dir", c.folder(1), "--wan", "lan"},
+		"--puppet":      {"run", "--dir", c.folder(1), "--puppet"},
+		"--wan is":      {"overlay", "--dir", filepath.Join(network, "n1"), "--wan", "topology"},
+		"--puppet is":   {"overlay", "--dir", filepath.Join(network, "n1"), "--puppet"},
+		"--out":         {"topology", "show", "--dir", network, "--out", filepath.Join(c.dir, "net.svg")},
+	} {
+		if code := minimalRefuses(t, missing, "prime", args...); code != 2 {
+			t.Errorf("%v: exit code %d, want 2", args, code)
+		}
+	}
+	for _, r := range []*release{minimal, today} {
+		var version struct{ Minimal bool }
+		if err := json.Unmarshal([]byte(r.prime(t, "version", "--json")), &version); err != nil {
+			t.Fatal(err)
+		}
+		said := strings.Contains(r.prime(t, "version"), "minimal build")
+		listed := strings.Contains(r.prime(t, "--help"), "\n  bench ")
+		if want := r == minimal; version.Minimal != want || said != want || listed == want {
+			t.Errorf("%s: minimal in JSON %v, in text %v; help lists bench: %v", r.name, version.Minimal, said, listed)
+		}
+	}
+}
+
+// TestMinimalRefusesOldData: neither prime run nor prime.Open touches a data directory that may need a frozen core.
+func TestMinimalRefusesOldData(t *testing.T) {
+	needMinimal(t)
+	for name, missing := range map[string]string{"from1": "protocol version 1", "killed": "protocol version 2"} {
+		dir := t.TempDir()
+		extract(t, filepath.Join("testdata", "stored", "2", name+".tar.gz"), dir)
+		s := openArchived(t, filepath.Join(dir, name))
+		check := unchanged(t, dir)
+		if code := minimalRefuses(t, missing, "prime", "run", "--dir", s.folder(1)); code != 2 {
+			t.Errorf("%s: exit code %d, want 2, which systemd does not restart", name, code)
+		}
+		minimalRefuses(t, missing, "replica", s.folder(1))
+		check()
+	}
+}
+
+// TestMinimalRefusesOldBackup: only a frozen core can read the client sessions in a backup of a cluster with protocol
+// version 1. The minimal build neither restores such a backup, nor starts a replica that begins with it.
+func TestMinimalRefusesOldBackup(t *testing.T) {
+	needMinimal(t)
+	old := newCluster(t, today)
+	old.set("rules", "1")
+	old.set("checkpoint_ordinals", "64")
+	old.start(today, old.all...)
+	client := old.client(today, 4, 100) // the backup waits for the next checkpoint
+	client.more(20)
+	backup, signed := filepath.Join(old.dir, "backup"), filepath.Join(old.dir, "signed.json")
+	today.prime(t, "backup", "--dir", old.folder(1), "--timeout", patience.String(), backup)
+	client.end()
+	old.stop(old.all...)
+
+	c := newCluster(t, minimal)
+	restore := []string{"restore", "--dir", c.dir, "--operator-key", c.operatorKey(), "--trust", old.folder(1),
+		"--yes", "--signed", signed, backup}
+	check := unchanged(t, c.dir)
+	minimalRefuses(t, "protocol version 1", "prime", restore...)
+	check()
+	today.prime(t, restore...)
+	defer unchanged(t, c.dir)()
+	minimalRefuses(t, "protocol version 1", "prime", "restore", "--dir", c.folder(1), "--signed", signed)
+	minimalRefuses(t, "protocol version 1", "prime", "run", "--dir", c.folder(1))
+}
+
+// TestMinimalCluster: replicas of the minimal build order updates beside one of the full build, through a
+// reconfiguration and a crash.
+func TestMinimalCluster(t *testing.T) {
+	needMinimal(t)
+	c := newCluster(t, minimal)
+	c.start(minimal, c.all...)
+	client := c.client(today, 4, 100)
+	client.more(50)
+	c.roll(client, 4)
+	c.renew()
+	client.more(20)
+	c.kill(1)
+	c.start(minimal, 1)
+	client.more(20)
+	c.check(client.end())
+}
+
+// TestMinimalOpensStored: the minimal build continues a cluster of release 3, and one of release 2 after the full build
+// has raised its protocol version.
+func TestMinimalOpensStored(t *testing.T) {
+	needMinimal(t)
+	for _, release := range []string{"2", "3"} {
+		t.Run("release "+release, func(t *testing.T) {
+			dir := t.TempDir()
+			extract(t, filepath.Join("testdata", "stored", release, "killed.tar.gz"), dir)
+			s := openArchived(t, filepath.Join(dir, "killed"))
+			if cluster, err := config.LoadCluster(filepath.Join(s.folder(1), config.ClusterFile)); err != nil {
+				t.Fatal(err)
+			} else if cluster.Rules == 2 {
+				s.live()
+				s.renew()
+				s.goOn()
+				s.fall()
+			}
+			s.build = minimal
+			s.live()
+			s.again()
+			s.goOn()
+		})
+	}
+}
