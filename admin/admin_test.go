@@ -131,7 +131,7 @@ func TestPages(t *testing.T) {
 	if !strings.Contains(page, "1.5 MiB<small>of 16.0 GiB") {
 		t.Errorf("the page does not say how large the log is: %s", page)
 	}
-	s.Storage = node.Storage{Mode: "durable", Without: "none until it has its new key"}
+	s.Storage = node.Storage{Mode: "durable", Without: "none until it has a new session key"}
 	without := Handler(stub(func() prime.Status { return s })) // the other one has asked a moment ago
 	if page := get(t, without, "/", http.StatusOK); !strings.Contains(page, s.Storage.Without) {
 		t.Errorf("the page does not say why there is no log: %s", page)

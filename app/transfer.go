@@ -94,7 +94,7 @@ type Transferrer interface {
 }
 
 // ErrNoSnapshot is what Snapshot may return if the state cannot be had just now: the replica makes no checkpoint this time.
-var ErrNoSnapshot = errors.New("no snapshot this time")
+var ErrNoSnapshot = errors.New("no snapshot available now")
 
 // Position names a record: the Index-th of Ordinal, both from 1. The zero Position is before every record; an Index of 0 is after all
 // records of the ordinal before.

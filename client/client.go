@@ -191,7 +191,7 @@ func (c *Client) connected(ctx context.Context) error {
 		} else if denied >= c.enough() {
 			err = ErrNotAdmitted
 		} else {
-			err = fmt.Errorf("too many replicas turned the client away")
+			err = fmt.Errorf("too many replicas rejected the client")
 		}
 		return fmt.Errorf("client: connected to %d replicas, %d are needed: %w%s", up, c.enough(), err, why)
 	}
@@ -245,7 +245,7 @@ func (c *Client) Resume(ctx context.Context, number uint64, payload []byte, opts
 
 func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts []Option) (*Pending, error) {
 	if len(payload) > c.config().UpdateBytes {
-		return nil, fmt.Errorf("%w: %d bytes; the cluster takes %d", ErrOversized, len(payload), c.config().UpdateBytes)
+		return nil, fmt.Errorf("%w: %d bytes; the cluster's limit is %d", ErrOversized, len(payload), c.config().UpdateBytes)
 	}
 	p := &Pending{c: c, seq: number, again: number != 0, size: len(payload), done: make(chan struct{})}
 	for _, o := range opts {
@@ -259,7 +259,7 @@ func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts
 	}
 	if p.note != nil {
 		if err := p.note(p.seq); err != nil {
-			err = fmt.Errorf("client: not submitted: the update's number could not be noted: %w", err)
+			err = fmt.Errorf("client: not submitted: cannot record the update's number: %w", err)
 			c.resolve(p, err)
 			return nil, err
 		}

@@ -426,7 +426,7 @@ func TestDialSaysWhy(t *testing.T) {
 			for i := range c.Replicas {
 				c.Replicas[i].ID = 4 - i
 			}
-		}, "says that it is"},
+		}, "identifies itself as"},
 		{"signs", func(c *client.Config) { c.SignedUpdates = true }, "set auth"},
 		{"no key", func(c *client.Config) { c.Key = nil }, "no key"},
 		{"one replica twice", func(c *client.Config) { c.Replicas[1].PublicKey = c.Replicas[0].PublicKey }, "same public key"},

@@ -124,23 +124,23 @@ func (c *Config) check() error {
 		return fmt.Errorf("client: %d replicas with f = %d: at least f+1 are needed", len(c.Replicas), c.F)
 	}
 	if c.Key == nil {
-		return fmt.Errorf("client: no key: a client is an Ed25519 key")
+		return fmt.Errorf("client: no key: an Ed25519 key is needed")
 	}
 	if _, ok := c.Key.Public().(ed25519.PublicKey); !ok {
 		return fmt.Errorf("client: key is %T: an Ed25519 key is needed", c.Key.Public())
 	}
 	if c.UpdateBytes < 1 || c.UpdateBytes > clientwire.MaxPayload {
-		return fmt.Errorf("client: updates of %d bytes: 1 to %d are possible", c.UpdateBytes, clientwire.MaxPayload)
+		return fmt.Errorf("client: update size limit of %d bytes: must be 1 to %d", c.UpdateBytes, clientwire.MaxPayload)
 	}
 	if c.Window < 1 || c.BufferBytes < c.UpdateBytes {
-		return fmt.Errorf("client: window of %d updates and %d bytes: there is no room for one", c.Window, c.BufferBytes)
+		return fmt.Errorf("client: window of %d updates and %d bytes: too small for a single update", c.Window, c.BufferBytes)
 	}
 	var seen group.Set
 	keys := map[string]int{}
 	for _, r := range c.Replicas {
 		id := group.ID(r.ID)
 		if r.ID < 1 || r.ID > group.MaxReplicas || seen.Has(id) {
-			return fmt.Errorf("client: replica id %d: ids are distinct and 1 to %d", r.ID, group.MaxReplicas)
+			return fmt.Errorf("client: replica id %d: ids must be distinct and from 1 to %d", r.ID, group.MaxReplicas)
 		}
 		if len(r.PublicKey) != ed25519.PublicKeySize {
 			return fmt.Errorf("client: public key of %s has %d bytes: an Ed25519 key has %d", id, len(r.PublicKey), ed25519.PublicKeySize)

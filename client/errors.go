@@ -19,7 +19,7 @@ var (
 	// ErrOversized means that the update is larger than the cluster allows.
 	ErrOversized = errors.New("client: update too large")
 	// ErrResultLost means that the update was executed but its result is no longer held, or is too large to be sent.
-	ErrResultLost = errors.New("client: executed, but its result is not to be had")
+	ErrResultLost = errors.New("client: update executed, but its result is not available")
 	// ErrResultsDiffer means that the update was executed, but that correct replicas returned different results for it, so that none can
 	// be believed: the application is not deterministic, or not the same everywhere. It comes with an OutcomeUnknownError.
 	ErrResultsDiffer = errors.New("the replicas' results differ")
@@ -29,7 +29,7 @@ var (
 	ErrBadSignature = errors.New("client: signature refused")
 	// ErrNotAdmitted means that the cluster's operators do not admit this client, or have removed it, or only let it
 	// read. Updates that were under way then have it with an OutcomeUnknownError.
-	ErrNotAdmitted = errors.New("client: the cluster does not admit this client: let an operator add its public key")
+	ErrNotAdmitted = errors.New("client: the cluster does not admit this client: ask an operator to add its public key")
 	// ErrClosed means that the client is closed.
 	ErrClosed = errors.New("client: closed")
 )

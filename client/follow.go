@@ -68,7 +68,7 @@ func (c *Client) advance(life context.Context) bool {
 	}
 	next := d.Change.Next
 	if err := c.enterEpoch(next); err != nil {
-		cfg.Log.Warn("the client cannot follow its cluster", "epoch", next.Epoch, "why", err)
+		cfg.Log.Warn("cannot switch to the cluster's new configuration", "epoch", next.Epoch, "why", err)
 		return false
 	}
 	if cfg.OnChange != nil {
@@ -123,7 +123,7 @@ func (c *Client) enterEpoch(next config.Cluster) error {
 	c.mu.Unlock()
 	signal(c.change)
 	c.readings.stir()
-	cfg.Log.Info("the cluster has changed, and the client follows", "epoch", next.Epoch)
+	cfg.Log.Info("switched to the cluster's new configuration", "epoch", next.Epoch)
 	for p, payload := range again {
 		if err := c.hand(p, payload); err != nil {
 			c.resolve(p, err)

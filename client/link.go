@@ -196,7 +196,7 @@ func (l *link) welcomed(protocol string, kind clientwire.Kind, body []byte) erro
 	}
 	cfg := l.c.config()
 	if w.Version != clientwire.Version || w.Cluster != cfg.Cluster {
-		return fmt.Errorf("the replica speaks version %d for cluster %x", w.Version, w.Cluster[:8])
+		return fmt.Errorf("the replica uses protocol version %d for cluster %x", w.Version, w.Cluster[:8])
 	}
 	l.mu.Lock()
 	l.epoch, l.connection = w.Epoch, l.connection.next(protocol, &w)
@@ -208,8 +208,8 @@ func (l *link) welcomed(protocol string, kind clientwire.Kind, body []byte) erro
 	}
 	err = l.fits(&w, cfg)
 	if err != nil && cfg.Epoch != 0 && w.Epoch > cfg.Epoch {
-		return fmt.Errorf("the cluster has changed from configuration %d to %d, and the client asks how: %w", cfg.Epoch,
-			w.Epoch, err)
+		return fmt.Errorf("the cluster has changed from configuration %d to %d, and the client is fetching the new one: %w",
+			cfg.Epoch, w.Epoch, err)
 	}
 	return err
 }
@@ -223,11 +223,11 @@ func (l *link) fits(w *clientwire.Welcome, cfg *Config) error {
 	f := int(w.Sizes[0])
 	switch {
 	case w.Replica != l.id:
-		return fmt.Errorf("the replica says that it is %s", w.Replica)
+		return fmt.Errorf("the replica identifies itself as %s", w.Replica)
 	case f > cfg.F || f < cfg.F && w.Epoch == cfg.Epoch:
-		return fmt.Errorf("the replica says that f is %d; the client has %d", f, cfg.F)
+		return fmt.Errorf("the replica reports that f is %d; the client has %d", f, cfg.F)
 	case w.Auth != want:
-		return fmt.Errorf("client and replica differ on who signs updates: set auth as in the cluster's configuration")
+		return fmt.Errorf("client and replica disagree on who signs updates: set auth as in the cluster's configuration")
 	}
 	return nil
 }

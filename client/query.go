@@ -15,23 +15,23 @@ import (
 // Why a query has no answer. Compare with errors.Is.
 var (
 	// ErrNoQuery means that the application does not take the payload for a query. Nothing was executed.
-	ErrNoQuery = errors.New("client: the application says that this is no query: submit it as an update")
+	ErrNoQuery = errors.New("client: the application does not accept the payload as a query: submit it as an update")
 	// ErrQueriesUnsupported means that too few replicas answer queries: their programs are older than queries, or their
 	// application is no app.Querier, or Config.Replicas does not have all of them. The error says which.
-	ErrQueriesUnsupported = errors.New("client: the cluster answers no queries")
+	ErrQueriesUnsupported = errors.New("client: the cluster does not support queries")
 	// ErrNotReader means that the cluster's operators do not let this key read.
-	ErrNotReader = errors.New("client: the key may not read: let an operator add it to the cluster's readers")
+	ErrNotReader = errors.New("client: the key may not read: ask an operator to add it to the cluster's readers")
 	// ErrAnswerTooLarge means that the application's answer has more than 1 MiB.
 	ErrAnswerTooLarge = errors.New("client: the answer to the query is too large to be sent")
 	// ErrAnswersDiffer comes with the context's error if replicas answered, and no f+1 of them alike: others change what
 	// is read all the time, and the key may not order its query, or the application is not deterministic.
-	ErrAnswersDiffer = errors.New("client: the answers to the query did not become equal")
+	ErrAnswersDiffer = errors.New("client: the answers to the query did not converge")
 )
 
 // Why a reading ends that Query goes on after.
 var (
 	errChanged = errors.New("the cluster has changed")
-	errUnequal = errors.New("the answers do not become equal")
+	errUnequal = errors.New("the answers do not converge")
 )
 
 // Answer is what f+1 replicas agree that their application says to a query.
@@ -56,7 +56,7 @@ type Answer struct {
 // always safe to ask again.
 func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 	if most := c.config().UpdateBytes; len(payload) > most {
-		return Answer{}, fmt.Errorf("%w: a query of %d bytes; the cluster takes %d", ErrOversized, len(payload), most)
+		return Answer{}, fmt.Errorf("%w: a query of %d bytes; the cluster's limit is %d", ErrOversized, len(payload), most)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc

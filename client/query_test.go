@@ -301,7 +301,8 @@ func TestQueryAtOldReplicas(t *testing.T) {
 	}
 	beforeQueries(t, cluster, cluster.Replicas[1])
 	_, err := dial(t, configOf(cluster, "bob")).Query(t.Context(), nil)
-	if !errors.Is(err, client.ErrQueriesUnsupported) || !strings.Contains(err.Error(), "r2: its program does not know") {
+	if !errors.Is(err, client.ErrQueriesUnsupported) ||
+		!strings.Contains(err.Error(), "r2: its version does not support") {
 		t.Error(err)
 	}
 }

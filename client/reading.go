@@ -172,7 +172,7 @@ func (r *reading) unfit(l *link) (clientwire.Status, string) {
 	case !l.up || l.epoch != r.epoch:
 		return 0, l.why
 	case !l.connection.queries:
-		return clientwire.NoQuerier, "its program does not know queries: upgrade it"
+		return clientwire.NoQuerier, "its version does not support queries: upgrade it"
 	case l.connection.group != r.group:
 		return clientwire.NoQuerier, fmt.Sprintf("its group is %s, and the client needs all replicas", l.connection.group)
 	}
@@ -185,12 +185,13 @@ func (r *reading) givenUp(cause error) error {
 	defer r.mu.Unlock()
 	text := r.said()
 	if marks := r.tally.Marked().Len(); marks < r.group.Quorum() {
-		text = fmt.Sprintf("; %d replicas of epoch %d gave a mark, %d are needed%s", marks, r.epoch, r.group.Quorum(), text)
+		text = fmt.Sprintf("; %d replicas of epoch %d returned a read index, %d are needed%s",
+			marks, r.epoch, r.group.Quorum(), text)
 	}
 	if r.unequal > 0 {
 		return fmt.Errorf("%w: %w%s", ErrAnswersDiffer, cause, text)
 	}
-	return fmt.Errorf("client: no answer to the query that can be believed: %w%s", cause, text)
+	return fmt.Errorf("client: no verifiable answer to the query: %w%s", cause, text)
 }
 
 // said is an error's part about the replicas. The caller holds r.mu.

@@ -64,7 +64,7 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 	if p.seq == 0 {
 		p.seq, c.gave = c.numbers.Give(), true
 	} else if _, ok := c.open[p.seq]; ok {
-		return fmt.Errorf("client: update %d is on its way already", p.seq)
+		return fmt.Errorf("client: update %d is already in flight", p.seq)
 	} else if last := c.numbers.Last(); p.seq > last && (c.gave || p.seq > last+clientwire.Ahead) {
 		return fmt.Errorf("client: update %d was not submitted before", p.seq)
 	} else {

@@ -92,10 +92,10 @@ func Open(ctx context.Context, cfg Config, a app.Application) (*Follower, error)
 // Start is Open without the wait, for a program that wants to show progress meanwhile.
 func Start(cfg Config, a app.Application) (*Follower, error) {
 	if a == nil {
-		return nil, errors.New("follow: the application is nil: give the app.Application that the replicas run")
+		return nil, errors.New("follow: the application is nil: pass the app.Application that the replicas run")
 	}
 	if len(cfg.Key) != ed25519.PrivateKeySize {
-		return nil, errors.New("follow: no key: a reader is an Ed25519 key")
+		return nil, errors.New("follow: no key: an Ed25519 key is needed")
 	}
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
 		OnJump:  cfg.OnJump,

@@ -48,7 +48,7 @@ func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
 	cancel()
 	changes, lacking := t.upTo(c.Epoch)
 	if lacking > 1 {
-		err = fmt.Errorf("the changes up to epoch %d are lacking: fewer than %d replicas tell them, or they are too many",
+		err = fmt.Errorf("the changes up to epoch %d are missing: fewer than %d replicas report them, or there are too many",
 			lacking, t.enough)
 	}
 	return changes, err

@@ -123,12 +123,12 @@ func parse(text []byte) (*Receipt, error) {
 	err := json.Unmarshal(text, &t.heading)
 	switch {
 	case t.Format == format && t.Version > Version:
-		return nil, fmt.Errorf("its version is %d, and this program knows receipts up to %d: use a newer version of "+
-			"Prime", t.Version, Version)
+		return nil, fmt.Errorf("its version is %d, but this binary supports receipts up to version %d: use a newer "+
+			"version of Prime", t.Version, Version)
 	case err != nil:
 		return nil, err
 	case t.Format != format || t.Version < 1:
-		return nil, fmt.Errorf("it does not say \"format\": %q and a version", format)
+		return nil, fmt.Errorf("it lacks \"format\": %q or a version", format)
 	}
 	// Readers of a valid receipt would take an extra "payload" or a second "result" for signed.
 	if err := textfile.JSON(text, &t); err != nil {

@@ -92,7 +92,7 @@ func (l *lineage) step(epoch uint32, check func(*reconfig.Document) error) (*rec
 			l.changes = append(l.changes, d)
 			return d, nil
 		}
-		why = fmt.Errorf("is not believed: %s", line(err))
+		why = fmt.Errorf("is not trusted: %s", line(err))
 	}
 	return nil, fmt.Errorf("the change to epoch %d %w", epoch, why)
 }
@@ -128,7 +128,7 @@ func (l *lineage) backward(epoch uint32, operators *reconfig.Operators) {
 	}
 }
 
-var errNoOperators = errors.New("operators have to sign it, and none are trusted: put the cluster's " +
+var errNoOperators = errors.New("it must be signed by operators, and no operators are trusted: put the cluster's " +
 	reconfig.OperatorsFile + " beside the trusted " + config.ClusterFile)
 
 // byOperators reports whether a change is one that operators make.
@@ -156,7 +156,7 @@ func (l *lineage) began(d *reconfig.Document, at *config.Cluster, operators *rec
 	case c.Next.Digest() != at.Digest():
 		return errors.New("it leads to another configuration")
 	case before == nil || before.ID != at.ID || before.Epoch+1 != at.Epoch:
-		return fmt.Errorf("the configuration before it is missing, which the change to epoch %d has", at.Epoch-1)
+		return fmt.Errorf("the previous configuration is missing; the change to epoch %d contains it", at.Epoch-1)
 	case c.Renewal != nil: // it concerns the key of one replica, which has signed; the operators may be former ones
 		return follows(d, before, nil)
 	case c.Reset != nil || operators == nil:
@@ -169,8 +169,8 @@ func (l *lineage) began(d *reconfig.Document, at *config.Cluster, operators *rec
 		}
 	}
 	if trusted < operators.Quorum {
-		return fmt.Errorf("%d of the trusted operators have signed it, and it takes %d: if there were others then, trust "+
-			"a replica's folder, or the files of epoch %d", trusted, operators.Quorum, before.Epoch)
+		return fmt.Errorf("%d of the trusted operators have signed it, %d required: if the operators were different then, "+
+			"trust a replica's data directory, or the files of epoch %d", trusted, operators.Quorum, before.Epoch)
 	}
 	return nil
 }
@@ -183,7 +183,8 @@ func (l *lineage) lacks(epoch uint32) error {
 	case epoch > l.epochs[len(l.epochs)-1].Epoch:
 		return l.noLater
 	}
-	return fmt.Errorf("the receipt has another configuration for epoch %d than what is trusted leads to", epoch)
+	return fmt.Errorf("the receipt's configuration of epoch %d differs from the one that follows from the trusted "+
+		"configuration", epoch)
 }
 
 // undone is the first change by which the cluster has given up the update of a receipt; nil if none is known.

@@ -334,7 +334,7 @@ func TestWhatIsNoReceipt(t *testing.T) {
 	edit := func(old, now string) string { return strings.Replace(text, old, now, 1) }
 	for says, bad := range map[string]string{
 		"end of JSON":    text[:len(text)/2],
-		"does not say":   "{}",
+		`lacks "format"`: "{}",
 		"newer version":  edit(`"version": 1,`, `"version": 2, "more": 1,`),
 		"payload":        edit(`"seq"`, `"payload": "pay me", "seq"`),
 		"64 hexadecimal": edit(`"client": "07`, `"client": "7`),

@@ -15,15 +15,15 @@ import (
 // Why a receipt does not hold. Compare with errors.Is.
 var (
 	// ErrCluster means that the receipt is of another cluster than the trusted one.
-	ErrCluster = errors.New("it is of another cluster")
+	ErrCluster = errors.New("it belongs to another cluster")
 	// ErrSignatures means that f+1 replicas have not signed what the receipt says.
 	ErrSignatures = errors.New("its signatures do not prove it")
 	// ErrChain means that no changes lead from what is trusted to the keys that signed. The receipt may be forged, or
 	// hold with more changes or another Trust.
-	ErrChain = errors.New("nothing trusted leads to the keys that signed it")
+	ErrChain = errors.New("its signing keys cannot be traced to the trusted configuration")
 	// ErrUndone means that the update was executed as the receipt says, but that the cluster has given it up since: it
 	// was reset, or survivors went on from an earlier ordinal.
-	ErrUndone = errors.New("the update was executed, but the cluster has given it up")
+	ErrUndone = errors.New("the update was executed, but the cluster has since rolled it back")
 )
 
 // Verdict is on what a receipt rests. What it says is true unless more than F of the replicas' keys of Epoch have been
@@ -76,10 +76,10 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 	case c == nil:
 		return v, nil
 	case c.Reset != nil:
-		v.Undone, err = c.Epoch, fmt.Errorf("%w: epoch %d began anew, without the state", ErrUndone, c.Epoch)
+		v.Undone, err = c.Epoch, fmt.Errorf("%w: the cluster was reset to an empty state in epoch %d", ErrUndone, c.Epoch)
 	default:
-		v.Undone, err = c.Epoch, fmt.Errorf("%w: in epoch %d survivors went on after ordinal %d", ErrUndone, c.Epoch,
-			c.Survivors.Ordinal)
+		v.Undone, err = c.Epoch, fmt.Errorf("%w: a forced reconfiguration began epoch %d after ordinal %d",
+			ErrUndone, c.Epoch, c.Survivors.Ordinal)
 	}
 	return v, err
 }
@@ -103,7 +103,7 @@ func newSigned(r *Receipt) (*signed, error) {
 			return nil, fmt.Errorf("%w: no cluster has a replica %d", ErrSignatures, s.Replica)
 		}
 		if seen.Has(group.ID(s.Replica)) {
-			return nil, fmt.Errorf("%w: r%d is there twice", ErrSignatures, s.Replica)
+			return nil, fmt.Errorf("%w: r%d appears twice", ErrSignatures, s.Replica)
 		}
 		seen = seen.With(group.ID(s.Replica))
 	}
@@ -150,13 +150,14 @@ func (s *signed) explain(l *lineage) error {
 	signers, enough := s.by(c)
 	switch {
 	case !enough && len(signers) < len(r.Signatures):
-		return fmt.Errorf("%w: %d of its %d are under what it says, and it takes %d: it was altered", ErrSignatures,
+		return fmt.Errorf("%w: only %d of %d signatures are valid, %d required: the receipt was modified", ErrSignatures,
 			len(signers), len(r.Signatures), c.F+1)
 	case !enough:
-		return fmt.Errorf("%w: it has %d, and it takes %d, because %d may lie", ErrSignatures, len(signers), c.F+1, c.F)
+		return fmt.Errorf("%w: it has %d, and %d are required because %d replicas may be faulty",
+			ErrSignatures, len(signers), c.F+1, c.F)
 	case c.Epoch < r.Epoch:
-		return fmt.Errorf("%w: they are by keys of epoch %d, which do not speak for epoch %d", ErrSignatures, c.Epoch,
-			r.Epoch)
+		return fmt.Errorf("%w: they were made with keys of epoch %d, which are not valid for epoch %d",
+			ErrSignatures, c.Epoch, r.Epoch)
 	}
 	return fmt.Errorf("%w: %w", ErrChain, l.lacks(c.Epoch))
 }

@@ -25,7 +25,7 @@ func (s *session) query(a app.Querier, payload []byte) (result []byte, ok bool) 
 	defer func() {
 		if p := recover(); p != nil && !s.panicked {
 			s.panicked = true
-			s.options.Log.Error("the application panicked at a query, which counts as none; this is said once",
+			s.options.Log.Error("the application panicked in a query, which is left unanswered; this is logged once",
 				"error", p, "stack", string(debug.Stack()))
 		}
 	}()

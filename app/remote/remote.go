@@ -28,15 +28,15 @@ import (
 
 // Reasons for Serve to end, besides its context. They are wrapped in errors that say more.
 var (
-	ErrBusy    = errors.New("another process is the application")
+	ErrBusy    = errors.New("another process is attached as the application")
 	ErrGone    = errors.New("records were missed")
-	ErrAhead   = errors.New("the replica never delivered what the state has")
+	ErrAhead   = errors.New("the state contains records that the replica never delivered")
 	ErrForeign = errors.New("the state is of another cluster or epoch")
 	ErrRefused = errors.New("the replica refused the application")
 	ErrStopped = errors.New("the replica stopped")
 	ErrResults = errors.New("the application returned wrong results")
-	ErrVersion = errors.New("this program does not know the version of the application that the cluster has")
-	ErrState   = errors.New("the application cannot hand over or take over its state")
+	ErrVersion = errors.New("the application does not support the cluster's application version")
+	ErrState   = errors.New("the application cannot save or restore its state")
 )
 
 // Position names a record: the Index-th of Ordinal, both from 1. The zero Position is before every record.
@@ -95,7 +95,7 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case errors.As(err, &lost):
-			o.Log.Warn("lost the replica; connecting again", "after", s.last.String(), "why", lost.cause)
+			o.Log.Warn("lost the connection to the replica; reconnecting", "after", s.last.String(), "why", lost.cause)
 		case !errors.Is(err, unixsock.ErrNotRunning):
 			return err
 		}
@@ -111,7 +111,7 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 // lostError is the end of a connection without a reason: another is tried.
 type lostError struct{ cause error }
 
-func (l *lostError) Error() string { return "lost the replica: " + l.cause.Error() }
+func (l *lostError) Error() string { return "lost the connection to the replica: " + l.cause.Error() }
 
 // session is what outlives a connection.
 type session struct {
@@ -289,11 +289,11 @@ func (s *session) deliver(w *wire, body []byte) error {
 		s.anywhere = false
 		results := s.app.Deliver(fresh)
 		if len(results) != len(fresh) {
-			return fmt.Errorf("%w: %d for %d records; there must be one for each", ErrResults, len(results), len(fresh))
+			return fmt.Errorf("%w: %d results for %d records; there must be one for each", ErrResults, len(results), len(fresh))
 		}
 		for i := range results {
 			if len(results[i]) > appsocket.MaxResult {
-				return fmt.Errorf("%w: that of %s has %d bytes, at most %d are allowed", ErrResults,
+				return fmt.Errorf("%w: the result of %s has %d bytes, at most %d are allowed", ErrResults,
 					appsocket.PositionOf(&fresh[i]), len(results[i]), appsocket.MaxResult)
 			}
 		}

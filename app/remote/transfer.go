@@ -177,7 +177,7 @@ type writing struct {
 }
 
 // errEnough ends a snapshot that is not wanted any more.
-var errEnough = errors.New("the replica wants no more of the snapshot")
+var errEnough = errors.New("the replica canceled the snapshot")
 
 // newWriting takes hold of the state.
 func newWriting(w *wire, a app.Snapshotter) *writing {

@@ -203,7 +203,7 @@ func TestNoWay(t *testing.T) {
 	want(t, s.Deliver(batch(1, 3)), 1, 3)
 	jumped := make(chan error, 1)
 	go func() { jumped <- s.Jump(app.Position{Ordinal: 20, Index: 1}, opened("x")) }()
-	if err := <-ended; !errors.Is(err, ErrGone) || !strings.Contains(err.Error(), "no way to get the state") {
+	if err := <-ended; !errors.Is(err, ErrGone) || !strings.Contains(err.Error(), "and no state transfer") {
 		t.Fatal(err)
 	}
 	r := &register{}

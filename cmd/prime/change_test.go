@@ -195,7 +195,7 @@ func TestSeveralOperators(t *testing.T) {
 	}{
 		{append(c.words(), "rules=2", "--out", file), exitDone, "nothing has changed yet\nnext: prime change sign "},
 		{append(c.words(), "rules=2", "--out", file), exitUsage, "already exists and was not modified"},
-		{submit, exitUsage, "1 operators have signed, and the cluster asks for 2"},
+		{submit, exitUsage, "1 operators have signed, but the cluster requires 2"},
 		{append(sign, mallory), exitUsage, "is not an operator of this cluster"},
 		{append(sign, bob), exitDone, "\nsigned; nothing has changed yet\nnext: prime change submit "},
 		{submit, exitDone, "rules: 1 → 2\nvalid until: "},
@@ -229,7 +229,8 @@ func TestChangesThatCannotBe(t *testing.T) {
 		"no replica":       {nil, []string{setting, "--absent", "all"}, exitUsage, "not a replica name, such as r3"},
 		"no such client":   {nil, []string{"--add-client", "abc"}, exitUsage, "neither a public key"},
 		"no such operator": {nil, []string{"--remove-operator", strings.Repeat("ab", 32)}, exitUsage, "is not an operator"},
-		"few operators":    {nil, []string{"--quorum", "2"}, exitUsage, "quorum: 2 of 1 operators cannot sign"},
+		"few operators": {nil, []string{"--quorum", "2"}, exitUsage,
+			"quorum: a quorum of 2 is impossible with 1 operators"},
 		"a stranger's key": {func(c *changeable) { c.install(1, "alice") }, []string{setting}, exitUsage,
 			"is not an operator of this cluster"},
 		"several operators": {func(c *changeable) { c.install(2, "alice", "") }, []string{setting}, exitUsage,

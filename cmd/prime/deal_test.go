@@ -147,7 +147,7 @@ func TestInitShares(t *testing.T) {
 	}
 	for _, args := range [][]string{{"config", "check", "--dir", dir}, {"config", "check", "--dir", filepath.Join(dir, "r3")}} {
 		if r := command(args...); r.code != exitUsage || !strings.Contains(r.err, path) ||
-			!strings.Contains(r.err, "does not belong to the public one of r3") {
+			!strings.Contains(r.err, "does not match the public key share of r3") {
 			t.Errorf("%+v", r)
 		}
 	}

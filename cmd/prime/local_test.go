@@ -287,7 +287,8 @@ func TestNoReplica(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, args := range [][]string{{"submit", "--dir", dir, "x"}, {"watch", "--dir", dir}, {"status", "--dir", dir}} {
-		if r := command(args...); r.code != 1 || !strings.Contains(r.err, "no replica runs in this folder: start it with prime run --dir "+dir) {
+		if r := command(args...); r.code != 1 ||
+			!strings.Contains(r.err, "no replica runs in this directory: start it with prime run --dir "+dir) {
 			t.Errorf("%v: exit %d: %s", args, r.code, r.err)
 		}
 		args[2] = filepath.Join(dir, "nowhere")

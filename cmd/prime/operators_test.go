@@ -45,7 +45,7 @@ func TestFirstOperators(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"--quorum", "2", anna}, "quorum: 2 of 1 operators cannot sign"},
+		{[]string{"--quorum", "2", anna}, "quorum: a quorum of 2 is impossible with 1 operators"},
 		{[]string{"--dir", dir, anna}, "it is the folder of a cluster, not of a replica"},
 		{[]string{made.OperatorKey}, "is not a public key"},
 	} {
@@ -86,7 +86,7 @@ func TestJoinWithOperators(t *testing.T) {
 	public := filepath.Join(dir, "r1.public.toml")
 	for says, args := range map[string][]string{
 		"specify the public key files of all": {"--operator", anna},
-		"quorum: 2 of 1 operators":            {"--operator", anna, "--quorum", "2", public},
+		"quorum of 2 is impossible":           {"--operator", anna, "--quorum", "2", public},
 		"omit the public key files":           {"--running", filepath.Join(root, "cluster.toml"), public},
 	} {
 		r := command(append([]string{"join", "--dir", dir}, args...)...)

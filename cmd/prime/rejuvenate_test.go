@@ -81,7 +81,7 @@ func TestRejuvenateCommand(t *testing.T) {
 	r := command("rejuvenate", "--dir", c.dir, "--once", "--command",
 		`echo "$PRIME_REPLICA at $PRIME_HOST in $PRIME_DIR"; exit 7`)
 	if r.code != exitFailed || !strings.Contains(r.err, "r3 at 127.0.0.1 in "+c.path("r3")+"\n") ||
-		!strings.Contains(r.err, "exit status 7") || !strings.Contains(r.out, "r3 is cleaned") {
+		!strings.Contains(r.err, "exit status 7") || !strings.Contains(r.out, "rejuvenating r3") {
 		t.Errorf("exit %d: %s%s", r.code, r.out, r.err)
 	}
 }

@@ -96,7 +96,7 @@ func TestKilledReplica(t *testing.T) {
 		number     bool // the replica has said it
 		code       int
 	}{
-		{"after it took the update", "may still be executed: the replica ended the conversation", true, exitUnknown},
+		{"after it took the update", "may still be executed: the replica closed the connection", true, exitUnknown},
 		{"before", "did not accept the update", false, exitFailed},
 	} {
 		dir := t.TempDir()

@@ -106,7 +106,7 @@ func Open(dir string, o Options) (*Log, error) {
 	}
 	l := &Log{dir: dir, opts: o, disk: o.Disk, next: 1}
 	if err := l.disk.MakeDir(dir); err != nil {
-		return nil, fmt.Errorf("log: %w; the folder around it must be there and writable", err)
+		return nil, fmt.Errorf("log: %w; the parent directory must exist and be writable", err)
 	}
 	var err error
 	if o.Mark != "" {
@@ -156,7 +156,7 @@ func (l *Log) reopen(content []byte) (err error) {
 			open = l.disk.Open
 		}
 		if l.file, err = l.begin(open, l.sparePath(), path, content); err != nil {
-			return l.explain(fmt.Errorf("%s cannot be copied, so that it is durable: %w", path, err))
+			return l.explain(fmt.Errorf("cannot copy %s to make it durable: %w", path, err))
 		}
 	} else if l.file, err = l.disk.Open(path); err != nil {
 		return fmt.Errorf("log: %w", err)
@@ -164,7 +164,7 @@ func (l *Log) reopen(content []byte) (err error) {
 	l.goesOn(l.file, content, zeros)
 	l.prepare()
 	if err := errors.Join(l.file.Sync(), l.disk.SyncDir(l.dir)); err != nil {
-		return l.explain(fmt.Errorf("the end of %s cannot be made durable: %w", path, err))
+		return l.explain(fmt.Errorf("cannot sync the end of %s: %w", path, err))
 	}
 	return nil
 }
@@ -283,12 +283,12 @@ func (l *Log) Commit(records []storage.Record) error {
 	size := 0
 	for i := range records {
 		if n := len(records[i].Data); n > storage.MaxRecord {
-			return fmt.Errorf("log: a record of %d bytes: at most %d", n, storage.MaxRecord)
+			return fmt.Errorf("log: a record of %d bytes exceeds the limit of %d", n, storage.MaxRecord)
 		}
 		size += recordSize + len(records[i].Data)
 	}
 	if limit := l.opts.MaxBytes; limit > 0 && l.bytes+int64(headerSize+saltSize+size) > limit {
-		return fmt.Errorf("%w: %s may take %d bytes", storage.ErrFull, l.dir, limit)
+		return fmt.Errorf("%w: %s is limited to %d bytes", storage.ErrFull, l.dir, limit)
 	}
 	if err := l.write(records, size); err != nil {
 		l.failed = l.explain(err)
@@ -330,7 +330,7 @@ func (l *Log) write(records []storage.Record, size int) error {
 // explain adds the place to an error, and says what a full disk is.
 func (l *Log) explain(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("%w: the disk of %s has no room left: %w", storage.ErrFull, l.dir, err)
+		return fmt.Errorf("%w: no space left on the disk of %s: %w", storage.ErrFull, l.dir, err)
 	}
 	return fmt.Errorf("log: %s cannot be written: %w", l.dir, err)
 }
@@ -359,7 +359,7 @@ func (l *Log) Read(from uint64, each func(number uint64, r storage.Record) error
 		for number := s.first; number < next && (i+1 == len(segments) || number < segments[i+1].first); number++ {
 			e, err := parseRecord(b, s.head.salt)
 			if err != nil || e.number != number {
-				return damaged(s.path, number, "it was good when the log was opened")
+				return damaged(s.path, number, "it was intact when the log was opened")
 			}
 			b = b[e.size:]
 			if number < from {

@@ -69,7 +69,7 @@ func (h *head) encode() []byte {
 }
 
 // errTorn says that bytes are not what they should be, for whatever reason.
-var errTorn = errors.New("bytes that nobody wrote so")
+var errTorn = errors.New("torn or corrupt data")
 
 // parseHead reads the beginning of a segment. The format is known before anything else is believed.
 func parseHead(b []byte) (*head, error) {

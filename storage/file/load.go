@@ -27,8 +27,7 @@ func (l *Log) load() (end []byte, err error) {
 		}
 		first, ok := segmentOf(name)
 		if !ok {
-			return nil, fmt.Errorf("log: %s is not a part of it: move what does not belong there out of the folder",
-				filepath.Join(l.dir, name))
+			return nil, fmt.Errorf("log: unexpected file %s: move it out of the directory", filepath.Join(l.dir, name))
 		}
 		found = append(found, segment{path: filepath.Join(l.dir, name), first: first})
 	}
@@ -62,7 +61,7 @@ func (l *Log) whole() error {
 	if l.next > l.known {
 		return nil
 	}
-	return fmt.Errorf("%w: %s ends before record %d, and the records up to %d had been durable: its end is missing; %s",
+	return fmt.Errorf("%w: %s ends before record %d, but records up to %d had been committed: its end is missing; %s",
 		storage.ErrDamaged, l.dir, l.next, l.known, copyAgain)
 }
 
@@ -94,13 +93,13 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 		l.opts.Note(Cut{Path: s.path, Bytes: int64(len(b)), Number: l.next})
 		return l.without(s)
 	case err != nil || h.first != s.first && (h.format == Format || h.format == Salted):
-		return damaged(s.path, s.first, "the beginning of the file is not that of a segment")
+		return damaged(s.path, s.first, "invalid segment header")
 	case h.format != Format && h.format != Salted:
 		return fmt.Errorf("%w: %s has format %d and this program reads formats %d and %d; start the replica with the "+
 			"version of Prime that wrote it", storage.ErrVersion, s.path, h.format, Format, Salted)
 	case h.owner != l.opts.Owner:
-		return fmt.Errorf("%w: %s was written by %x and this is %x; every replica of every cluster needs a folder of its own",
-			storage.ErrForeign, s.path, h.owner[:8], l.opts.Owner[:8])
+		return fmt.Errorf("%w: %s was written by %x and this is %x; every replica of every cluster needs its own data "+
+			"directory", storage.ErrForeign, s.path, h.owner[:8], l.opts.Owner[:8])
 	}
 	s.head = *h
 	at := l.through(b, h)
@@ -115,7 +114,8 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 	case !last:
 		return damaged(s.path, l.next, fmt.Sprintf("it is unreadable at byte %d, and later segments exist", at))
 	case proves(b[at:], l.next, h.salt):
-		return damaged(s.path, l.next, fmt.Sprintf("it is unreadable at byte %d, and what follows was written after it was durable", at))
+		return damaged(s.path, l.next,
+			fmt.Sprintf("it is unreadable at byte %d, and later records show that it had been committed", at))
 	}
 	if err := l.whole(); err != nil {
 		return err
@@ -128,7 +128,7 @@ func (l *Log) loadSegment(s *segment, last bool) error {
 		return l.without(s)
 	}
 	if err := l.disk.Cut(s.path, int64(at)); err != nil {
-		return fmt.Errorf("log: the torn end of %s cannot be cut off: %w", s.path, err)
+		return fmt.Errorf("log: cannot truncate the torn end of %s: %w", s.path, err)
 	}
 	return nil
 }
@@ -153,6 +153,6 @@ func ended(b []byte, at int) bool {
 }
 
 func damaged(path string, number uint64, why string) error {
-	return fmt.Errorf("%w: %s: record %d is not there as it was committed: %s; %s", storage.ErrDamaged, path, number,
+	return fmt.Errorf("%w: %s: committed record %d is missing or corrupt: %s; %s", storage.ErrDamaged, path, number,
 		why, copyAgain)
 }

@@ -65,17 +65,17 @@ func readMark(disk Disk, path string) (durable uint64, err error) {
 		}
 	}
 	if !whole {
-		return 0, fmt.Errorf("%w: %s, which says how long the log was, is not as it was written; %s", storage.ErrDamaged,
+		return 0, fmt.Errorf("%w: %s, which records the length of the log, is corrupt; %s", storage.ErrDamaged,
 			path, copyAgain)
 	}
 	return durable, nil
 }
 
 // copyAgain is what to do about a log that is not whole.
-const copyAgain = "a copy that ended early looks like this, and so does a disk with defects. If the replica's folder " +
-	"was copied from one that is whole, and no replica has run there since, copy it again. Otherwise " +
-	"nobody knows any more what this replica has signed, and it must not start with this folder, nor with" +
-	" an older copy of it: keep the folder to find the cause, and replace the replica"
+const copyAgain = "the cause may be an incomplete copy or a failing disk. If the data directory was copied from an " +
+	"intact one, and no replica has run there since, copy it again. Otherwise the record of what this replica signed " +
+	"is lost, and it must not start from this directory or from an older copy: keep the directory for diagnosis, and " +
+	"replace the replica"
 
 // openMark begins a mark that says that the log is durable up to a record. It is a new file, which takes the place of
 // the old one only once it is durable. To write to the old one is not safe: a process that was killed may have left its

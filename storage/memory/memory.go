@@ -38,12 +38,12 @@ func (l *Log) Commit(records []storage.Record) error {
 	size := int64(0)
 	for _, r := range records {
 		if len(r.Data) > storage.MaxRecord {
-			return fmt.Errorf("a record of %d bytes: at most %d", len(r.Data), storage.MaxRecord)
+			return fmt.Errorf("a record of %d bytes exceeds the limit of %d", len(r.Data), storage.MaxRecord)
 		}
 		size += overhead + int64(len(r.Data))
 	}
 	if l.limit > 0 && l.bytes+size > l.limit {
-		return fmt.Errorf("%w: it may take %d bytes", storage.ErrFull, l.limit)
+		return fmt.Errorf("%w: it is limited to %d bytes", storage.ErrFull, l.limit)
 	}
 	l.bytes += size
 	for _, r := range records {

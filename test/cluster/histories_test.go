@@ -183,7 +183,7 @@ func TestOperatorsInstalledLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Sign(o.key)
-	for _, want := range []string{"r1 has to be started again once", "r1 is connected to"} {
+	for _, want := range []string{"r1 must be restarted once", "r1 is connected to"} {
 		c, err := operator.Dial(within(t), running.Replicas[0].ClientAddress, running.Replicas[0].PublicKey, o.key)
 		if err != nil {
 			t.Fatal(err)

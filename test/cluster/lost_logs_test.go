@@ -120,7 +120,7 @@ func TestMostDisksAreLost(t *testing.T) {
 		r.open(t)
 	}
 	for _, r := range all[1:] {
-		r.says(t, "no answer of r1")
+		r.says(t, "no answer from r1")
 	}
 }
 

@@ -267,7 +267,7 @@ func TestChangedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = prime.Open(changed, echo, free()) // as in a folder of release 1
-	if !errors.Is(err, prime.ErrStorage) || !strings.Contains(err.Error(), config.ClusterFile+" was changed") {
+	if !errors.Is(err, prime.ErrStorage) || !strings.Contains(err.Error(), config.ClusterFile+" was edited") {
 		t.Errorf("without the copy: %v", err)
 	}
 	r, err := prime.Open(p.config(t, 1), echo, free())

@@ -25,9 +25,9 @@ func TestChangeIsKilled(t *testing.T) {
 		says string
 	}{
 		{0, "voted for the change"},
-		{2, "this epoch has its last ordinal"}, // that of the decision
+		{2, "reached the last ordinal of this epoch"}, // that of the decision
 		{3, "a quorum has the last checkpoint of this epoch"},
-		{4, "this replica goes on in the next epoch"},
+		{4, "entering the next epoch"},
 	} {
 		c.start(1, 2, 3, 4)
 		submit()

@@ -130,7 +130,7 @@ func (c *cluster) watchAll(place status) {
 func (c *cluster) secondProcess() {
 	t := c.t
 	t.Helper()
-	refuse(t, 1, []string{"run", "--dir", c.folder(1)}, "folder in use", "stop it first")
+	refuse(t, 1, []string{"run", "--dir", c.folder(1)}, "data directory in use", "stop it first")
 	large := strings.Repeat("x", 65_537)
 	refuse(t, 1, []string{"submit", "--dir", c.folder(1), large}, "65537", "65536", "limits.update_bytes")
 	must(t, "submit", "--dir", c.folder(1), large[1:])

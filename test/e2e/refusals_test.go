@@ -73,7 +73,7 @@ func TestStartsThatAreRefused(t *testing.T) {
 	if err := os.WriteFile(control, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refuse(t, 1, run, "control.sock", "in the way")
+	refuse(t, 1, run, "control.sock", "neither a socket nor a link")
 	if err := os.Remove(control); err != nil {
 		t.Fatal(err)
 	}

@@ -114,8 +114,8 @@ func TestReset(t *testing.T) {
 	c.kill(4)
 	c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4))
 	must(t, "submit", "--dir", c.folder(1), "one alone changes nothing")
-	c.says(4, "resetting: it does not remember epoch 4, and waits until the cluster begins anew: 1 of the 3 "+
-		"replicas that it takes have forgotten it; not, as far as is known here: r1 r2 r3")
+	c.says(4, "resetting: it has lost its state of epoch 4 and is waiting for a cluster reset: 1 of the 3 "+
+		"required replicas have lost their state; not known to have lost state: r1 r2 r3")
 }
 
 // TestForgottenCluster: without a policy replicas that remember nothing refuse to start again, and say what
@@ -130,7 +130,7 @@ func TestForgottenCluster(t *testing.T) {
 	c.kill(1, 2, 3, 4)
 	for i := 1; i <= 4; i++ {
 		refuse(t, 1, []string{"run", "--dir", c.folder(i)}, "has been used",
-			`write reset = "automatic" into cluster.toml`)
+			`add reset = "automatic" to each replica's cluster.toml`)
 	}
 	for i := 1; i <= 4; i++ {
 		file := filepath.Join(c.folder(i), config.ClusterFile)
@@ -149,7 +149,7 @@ func TestForgottenCluster(t *testing.T) {
 		c.run[i] = spawn(t, "prime", "run", "--dir", c.folder(i))
 	}
 	for i := 1; i <= 3; i++ {
-		c.says(i, "enough replicas have forgotten it, and 0 of 1 operators")
+		c.says(i, "enough replicas have lost their state, and 0 of 1 operators")
 	}
 	if r := prime(t, nil, change...); r.code != 0 || r.out != "epoch 2 is running with empty state\n" {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)

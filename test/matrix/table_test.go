@@ -87,7 +87,7 @@ func is(v value) func(setup) bool { return func(s setup) bool { return s.has(v) 
 
 // limits lists all refusals. If several apply to an operation, the replica reports the first.
 var limits = []limit{
-	{restart, "ephemeral", is(ephemeral), "folder has been used",
+	{restart, "ephemeral", is(ephemeral), "data directory has been used",
 		"Set `storage.mode = \"durable\"`: the replica comes back with a new key.",
 		func(s *setup) { s.storage = durable }},
 	{vote, "no client port", is(noPort), "connection refused",
@@ -98,7 +98,7 @@ var limits = []limit{
 		"its application has no snapshots", "Name the replica in `--absent`.", nil},
 	{follow, "own transport", is(own), "the epoch that the replica's transport serves has ended",
 		"The replica stops. Open it again with a transport for the new configuration.", nil},
-	{rotate, "ephemeral", is(ephemeral), "folder has been used",
+	{rotate, "ephemeral", is(ephemeral), "data directory has been used",
 		"Set `storage.mode = \"durable\"`: the replica comes back with a new key.",
 		func(s *setup) { s.storage = durable }},
 	{rotate, "own transport", is(own), "WithTransport",

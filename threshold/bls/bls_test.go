@@ -234,13 +234,13 @@ func TestOpenRefuses(t *testing.T) {
 	mixed := slices.Clone(k.Public)
 	mixed[3] = other.Public[3]
 	cases := map[string]threshold.Setup{
-		"put back the file that prime wrote": {Quorum: 3, Keys: k.Public, Self: 2, Secret: k.Secrets[0]},
-		"is not a scalar":                    {Quorum: 3, Keys: k.Public, Self: 1, Secret: zero},
-		"not a scalar of BLS12-381":          {Quorum: 3, Keys: k.Public, Self: 1, Secret: order},
-		"do not belong together":             {Quorum: 3, Keys: mixed},
-		"share_key of r2 is not":             {Quorum: 3, Keys: [][]byte{k.Public[0], zero, k.Public[2], k.Public[3]}},
-		"for a quorum of 5":                  {Quorum: 5, Keys: k.Public},
-		"there is no r5":                     {Quorum: 3, Keys: k.Public, Self: 5, Secret: k.Secrets[0]},
+		"restore the file that prime wrote": {Quorum: 3, Keys: k.Public, Self: 2, Secret: k.Secrets[0]},
+		"is not a scalar":                   {Quorum: 3, Keys: k.Public, Self: 1, Secret: zero},
+		"not a scalar of BLS12-381":         {Quorum: 3, Keys: k.Public, Self: 1, Secret: order},
+		"are inconsistent":                  {Quorum: 3, Keys: mixed},
+		"share_key of r2 is not":            {Quorum: 3, Keys: [][]byte{k.Public[0], zero, k.Public[2], k.Public[3]}},
+		"for a quorum of 5":                 {Quorum: 5, Keys: k.Public},
+		"there is no r5":                    {Quorum: 3, Keys: k.Public, Self: 5, Secret: k.Secrets[0]},
 	}
 	for want, setup := range cases {
 		_, err := Scheme{}.Open(setup)

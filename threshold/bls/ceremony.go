@@ -80,10 +80,12 @@ func (c Ceremony) check() error {
 			return fmt.Errorf("dealing: r%d has no public key", i+1)
 		}
 		if len(m.Dealing) == 0 {
-			return fmt.Errorf("dealing: the public file of r%d has no dealing_key: make its key with prime keygen --proof bls", i+1)
+			return fmt.Errorf("dealing: the public file of r%d has no dealing_key: generate its key with prime keygen "+
+				"--proof bls", i+1)
 		}
 		if _, err := kem().NewPublicKey(m.Dealing); err != nil {
-			return fmt.Errorf("dealing: the dealing_key of r%d is not an X25519 public key: take the file that prime keygen wrote", i+1)
+			return fmt.Errorf("dealing: the dealing_key of r%d is not an X25519 public key: use the file that prime "+
+				"keygen wrote", i+1)
 		}
 	}
 	return nil
@@ -147,7 +149,8 @@ func (c Ceremony) Finish(self int, key ed25519.PrivateKey, dealings [][]byte) (S
 			return Shares{}, err
 		}
 		if seen[d.dealer] {
-			return Shares{}, fmt.Errorf("dealing: there are two dealings of r%d: everybody has to be given the same one", d.dealer)
+			return Shares{}, fmt.Errorf("dealing: there are two dealings of r%d: all replicas must be given the same one",
+				d.dealer)
 		}
 		seen[d.dealer] = true
 		value, err := d.value(self, own)
@@ -161,7 +164,7 @@ func (c Ceremony) Finish(self int, key ed25519.PrivateKey, dealings [][]byte) (S
 	}
 	for id := range c.Members {
 		if !seen[id+1] {
-			return Shares{}, fmt.Errorf("dealing: the dealing of r%d is missing: give the files of all replicas", id+1)
+			return Shares{}, fmt.Errorf("dealing: the dealing of r%d is missing: pass the files of all replicas", id+1)
 		}
 	}
 	return c.shares(secret, commitments)
@@ -176,7 +179,7 @@ func (c Ceremony) shares(secret fr.Element, commitments []curve.G2Affine) (Share
 			return Shares{}, err
 		}
 		if p.IsInfinity() {
-			return Shares{}, fmt.Errorf("dealing: the key share of r%d is nothing: let everybody make new dealings", id+1)
+			return Shares{}, fmt.Errorf("dealing: the key share of r%d is zero: create new dealings on all replicas", id+1)
 		}
 		b := p.Bytes()
 		s.Public = append(s.Public, b[:])

@@ -141,14 +141,14 @@ func lyingDealings(t *testing.T, c Ceremony, keys []ed25519.PrivateKey, all [][]
 		}
 	}
 	return []falseDealing{
-		{"wrong value", "that of r2 is false: the value for r1 is not the one", func() []byte {
+		{"wrong value", "dealing of r2 is invalid: the value for r1 is not the one", func() []byte {
 			d := reopen()
 			v := random()
 			b := v.Bytes()
 			seal(d, b[:])
 			return resign(d)
 		}},
-		{"no scalar", "the value for r1 is no scalar", func() []byte {
+		{"no scalar", "the value for r1 is not a scalar", func() []byte {
 			d := reopen()
 			seal(d, bytes.Repeat([]byte{255}, SecretSize))
 			return resign(d)
@@ -184,7 +184,7 @@ func lyingDealings(t *testing.T, c Ceremony, keys []ed25519.PrivateKey, all [][]
 func damagedDealings(t *testing.T, c Ceremony, keys []ed25519.PrivateKey, all [][]byte) []falseDealing {
 	return []falseDealing{
 		{"damaged", "was not signed by r2", func() []byte { b := bytes.Clone(all[1]); b[200] ^= 1; return b }},
-		{"short", "that of r2 is damaged", func() []byte { return all[1][:len(all[1])-1] }},
+		{"short", "dealing of r2 is damaged", func() []byte { return all[1][:len(all[1])-1] }},
 		{"no dealing", "is not a dealing", func() []byte { return []byte("hello") }},
 		{"somebody else's", "two dealings of r3", func() []byte { return all[2] }},
 		{"another ceremony", "made for other members", func() []byte {

@@ -75,7 +75,8 @@ func (d *dealing) context(to int) []byte {
 func (c Ceremony) open(b []byte) (*dealing, error) {
 	dealer := Dealer(b)
 	if dealer < 1 || dealer > len(c.Members) {
-		return nil, errors.New("dealing: one of the files is not a dealing of a replica of this cluster: give the files that prime deal wrote")
+		return nil, errors.New("dealing: one of the files is not a dealing of a replica of this cluster: pass the files " +
+			"that prime deal wrote")
 	}
 	d := &dealing{dealer: dealer}
 	at := len(domainDealing)
@@ -85,16 +86,17 @@ func (c Ceremony) open(b []byte) (*dealing, error) {
 	}
 	copy(d.ceremony[:], take(32))
 	if d.ceremony != c.ID() {
-		return nil, fmt.Errorf("dealing: that of r%d was made for other members, or another f or k: "+
-			"give everybody the same public files and flags, and run prime deal on r%d again", dealer, dealer)
+		return nil, fmt.Errorf("dealing: the dealing of r%d was made for other members, or another f or k: use the same "+
+			"public files and flags on all replicas, and run prime deal on r%d again", dealer, dealer)
 	}
 	take(1)
-	bad := fmt.Errorf("dealing: that of r%d is damaged: get it from r%d again", dealer, dealer)
+	bad := fmt.Errorf("dealing: the dealing of r%d is damaged: get it from r%d again", dealer, dealer)
 	if len(b) != DealingSize(c.Quorum, len(c.Members)) || int(take(1)[0]) != c.Quorum {
 		return nil, bad
 	}
 	if !ed25519.Verify(c.Members[dealer-1].Public, b[:len(b)-ed25519.SignatureSize], b[len(b)-ed25519.SignatureSize:]) {
-		return nil, fmt.Errorf("dealing: that of r%d was not signed by r%d: get it from r%d again", dealer, dealer, dealer)
+		return nil, fmt.Errorf("dealing: the dealing of r%d was not signed by r%d: get it from r%d again",
+			dealer, dealer, dealer)
 	}
 	// What is wrong from here on is the dealer's doing.
 	d.commitments = make([]curve.G2Affine, c.Quorum)
@@ -134,7 +136,7 @@ func (d *dealing) value(self int, key hpke.PrivateKey) (fr.Element, error) {
 	}
 	var v fr.Element
 	if len(b) != SecretSize || v.SetBytesCanonical(b) != nil {
-		return fr.Element{}, d.blame(fmt.Sprintf("the value for r%d is no scalar", self))
+		return fr.Element{}, d.blame(fmt.Sprintf("the value for r%d is not a scalar", self))
 	}
 	want, err := sumG2(d.commitments, powers(self, len(d.commitments)))
 	if err != nil {
@@ -148,6 +150,6 @@ func (d *dealing) value(self int, key hpke.PrivateKey) (fr.Element, error) {
 
 // blame is an error that the dealer is to blame for, by its own signature.
 func (d *dealing) blame(what string) error {
-	return fmt.Errorf("dealing: that of r%d is false: %s. Do not trust r%d before you know why; then let it run prime deal again, "+
-		"and give the new file to everybody", d.dealer, what, d.dealer)
+	return fmt.Errorf("dealing: the dealing of r%d is invalid: %s. Do not trust r%d until you know why; then run prime "+
+		"deal on it again, and distribute the new file to all replicas", d.dealer, what, d.dealer)
 }

@@ -39,11 +39,12 @@ func (Scheme) Open(s threshold.Setup) (threshold.Group, error) {
 		}
 		secret, ok := decodeScalar(s.Secret)
 		if !ok {
-			return nil, errors.New("threshold keys: the secret key share is not a scalar of BLS12-381: put back the file that prime wrote")
+			return nil, errors.New("threshold keys: the secret key share is not a scalar of BLS12-381: restore the file that " +
+				"prime wrote")
 		}
 		if mine := public(&secret); !mine.Equal(&keys[s.Self-1]) {
-			return nil, fmt.Errorf("threshold keys: the secret key share does not belong to the public one of r%d: "+
-				"it is another replica's or another cluster's; put back the file that prime wrote", s.Self)
+			return nil, fmt.Errorf("threshold keys: the secret key share does not match the public key share of r%d: it "+
+				"belongs to another replica or cluster; restore the file that prime wrote", s.Self)
 		}
 		g.secret = &secret
 	}
@@ -68,8 +69,8 @@ func publicKeys(s threshold.Setup) ([]curve.G2Affine, error) {
 	for i, b := range s.Keys {
 		var ok bool
 		if keys[i], ok = decodeG2(b); !ok {
-			return nil, fmt.Errorf("threshold keys: share_key of r%d is not a public key share of BLS12-381: "+
-				"take cluster.toml from a replica where it works", i+1)
+			return nil, fmt.Errorf("threshold keys: share_key of r%d is not a public key share of BLS12-381: copy "+
+				"cluster.toml from a working replica", i+1)
 		}
 	}
 	return keys, nil
@@ -88,12 +89,12 @@ func groupKey(keys []curve.G2Affine, quorum int) (whole curve.G2Affine, err erro
 			return whole, err
 		}
 		if !want.Equal(&keys[i]) {
-			return whole, errors.New("threshold keys: the public key shares do not belong together: " +
-				"take cluster.toml from a replica where they do, or make the keys again")
+			return whole, errors.New("threshold keys: the public key shares are inconsistent: copy cluster.toml from a " +
+				"working replica, or generate the keys again")
 		}
 	}
 	if whole, err = sumG2(first, lagrange(xs, 0)); err == nil && whole.IsInfinity() {
-		err = errors.New("threshold keys: the key of the group is the neutral element: make the keys again")
+		err = errors.New("threshold keys: the group key is the identity element: generate the keys again")
 	}
 	return whole, err
 }

@@ -60,7 +60,7 @@ func TestBadFrames(t *testing.T) {
 			transporttest.Eventually(t, "the link to be gone", func() bool { return r2.peers[1].lane(class).current() == nil })
 		}
 	}
-	r2.log.says(t, "refused a frame", "peer=1", "the most is 131072")
+	r2.log.says(t, "refused a frame", "peer=1", "the limit is 131072")
 	if n := strings.Count(r2.log.String(), "refused a frame"); n > 2 { // one, and one more if the test takes ten seconds
 		t.Errorf("%d lines about refused frames", n)
 	}
@@ -85,15 +85,18 @@ func TestRefusals(t *testing.T) {
 		log    []string // in r2's log
 		alert  string   // that the intruder sees; empty: an answer that refuses
 	}{
-		{"unknown key", func(i *intruder) { i.key = testKey(99) }, []string{"which is no replica's"}, alertBadCertificate},
-		{"unknown key, no knock", func(i *intruder) { i.key = testKey(99); i.knock = nil }, []string{"which is no replica's"}, alertBadCertificate},
+		{"unknown key",
+			func(i *intruder) { i.key = testKey(99) }, []string{"which belongs to no replica"}, alertBadCertificate},
+		{"unknown key, no knock", func(i *intruder) { i.key = testKey(99); i.knock = nil },
+			[]string{"which belongs to no replica"}, alertBadCertificate},
 		{"another version", func(i *intruder) { i.protos = []string{"prime/2"} }, []string{"prime/2"}, alertNoApplicationProtocol},
-		{"no version", func(i *intruder) { i.protos, i.knock = []string{}, nil }, []string{"does not say that it speaks prime/1"}, alertBadCertificate},
+		{"no version", func(i *intruder) { i.protos, i.knock = []string{}, nil },
+			[]string{"did not negotiate the protocol prime/1"}, alertBadCertificate},
 		{"another cluster", alter(func(h *hello) { h.cluster[0] = 9 }), []string{"peer=1", "r1 belongs to another cluster: id 0900"}, ""},
 		{"another configuration", alter(func(h *hello) { h.config[0] = 0xab }), []string{"peer=1", "r1 runs another configuration: digest ab00"}, ""},
 		{"another epoch", alter(func(h *hello) { h.epoch = 7 }), []string{"peer=1", "r1 is in epoch 7, this replica in 1"}, ""},
-		{"another sender", alter(func(h *hello) { h.from = 3 }), []string{"peer=1", "says that it is r3"}, ""},
-		{"another receiver", alter(func(h *hello) { h.to = 3 }), []string{"peer=1", "takes this replica for r3"}, ""},
+		{"another sender", alter(func(h *hello) { h.from = 3 }), []string{"peer=1", "claims to be r3"}, ""},
+		{"another receiver", alter(func(h *hello) { h.to = 3 }), []string{"peer=1", "expects this replica to be r3"}, ""},
 		{"no class", alter(func(h *hello) { h.class = 9 }), []string{"peer=1", "asks for class 9"}, ""},
 		{"class zero", alter(func(h *hello) { h.class = 0 }), []string{"peer=1", "asks for class 0"}, ""},
 	} {
@@ -154,7 +157,7 @@ func TestBothSidesSayWhy(t *testing.T) {
 	a = c.run(t, 1, func(o *Options) { o.Key = testKey(77) })
 	b = c.run(t, 2, nil)
 	why(a, 2, "r2 does not know this replica's key")
-	b.log.says(t, "which is no replica's")
+	b.log.says(t, "which belongs to no replica")
 
 	c = newCluster(t, 2)
 	a = c.run(t, 1, nil)
@@ -176,7 +179,7 @@ func TestBothSidesSayWhy(t *testing.T) {
 			linger(raw)
 		}
 	})
-	why(a, 2, "r2 does not speak prime/1")
+	why(a, 2, "r2 does not support prime/1")
 	_ = l.Close()
 	wg.Wait()
 	why(a, 2, "refused") // nobody listens any more

@@ -22,16 +22,16 @@ import (
 const greetingSize = 6 << 10
 
 // errTooMuch ends a handshake that is longer than any correct one.
-var errTooMuch = errors.New("it sent more than a handshake can have")
+var errTooMuch = errors.New("the handshake exceeds the size limit")
 
 // errTooOften ends a handshake because there were too many of its kind.
 var errTooOften = errors.New("too many handshakes from this peer")
 
 // errCrowded ends a handshake without a valid knock because there were too many of those from its address.
-var errCrowded = errors.New("too many handshakes from this address by connections that are not known to be a peer's")
+var errCrowded = errors.New("too many unauthenticated handshakes from this address")
 
 // errAskedTooOften ends a handshake of somebody who asks because there were too many of those from its address.
-var errAskedTooOften = errors.New("too many handshakes from this address by those who ask")
+var errAskedTooOften = errors.New("too many handshakes from this address for status and reconfiguration requests")
 
 // guarded is a connection that can be read only so far until it is known whose it is.
 type guarded struct {

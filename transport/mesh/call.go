@@ -14,7 +14,7 @@ import (
 // timeout. So whoever waits to be dialled calls: it connects, says who it is and which connection it lacks, and hangs up.
 
 // errCalled is why a connection is given up that the peer does not have any more.
-var errCalled = errors.New("the peer has called, it has lost its end")
+var errCalled = errors.New("the peer reported that it lost its end of the connection")
 
 // callLoop calls a peer, which is the one to dial, for as long as connections are missing.
 func (p *peer) callLoop() {
@@ -107,8 +107,7 @@ func (m *Mesh) passed() clock.Instant { return m.clock.Now().Add(m.clock.Jumps()
 // not delivered is refused afterwards.
 func (m *Mesh) look() {
 	if m.stoodStill() {
-		m.warn(0, "this process stood still: it makes its connections anew and drops what has waited in them",
-			slog.Duration("for", m.still()))
+		m.warn(0, "this process stalled; reconnecting to its peers and dropping queued data", slog.Duration("for", m.still()))
 		for _, p := range m.peers {
 			if p != nil {
 				p.outdate()

@@ -110,7 +110,7 @@ func stoodStill(t *testing.T, stand func(*replica)) {
 		t.Errorf("%d frames were delivered, want none", got-before)
 	}
 	exchange(t, r1, r2)
-	r2.log.says(t, "stood still")
+	r2.log.says(t, "this process stalled")
 }
 
 // TestStale: what has waited long for a connection is dropped when there is one, and what has not is sent.

@@ -299,7 +299,7 @@ func TestProvenLiar(t *testing.T) {
 		r1.put(transport.Bounded, outgoing{packet, s.to, false, s.from, false})
 		transporttest.Eventually(t, name+" to be noticed", func() bool { return r2.peer(1).Refused == before+1 && !r2.peer(1).Datagrams })
 		exchange(t, r1, r2)
-		r2.log.says(t, "only a faulty replica sends", "peer=1")
+		r2.log.says(t, "only a faulty replica would send", "peer=1")
 	}
 }
 

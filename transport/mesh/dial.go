@@ -144,14 +144,14 @@ func (p *peer) explain(err error) error {
 	switch {
 	case errors.As(err, &foreign):
 		p.refused.Add(1)
-		return fmt.Errorf("whoever listens at %s is not r%d: %w", p.Address, p.ID, foreign)
+		return fmt.Errorf("the server at %s is not r%d: %w", p.Address, p.ID, foreign)
 	case alerted(err, alertBadCertificate):
 		return fmt.Errorf("r%d does not know this replica's key: its configuration has another one for r%d", p.ID, p.mesh.o.Self)
 	case alerted(err, alertNoApplicationProtocol):
-		return fmt.Errorf("r%d does not speak %s: it runs another version of Prime", p.ID, alpn)
+		return fmt.Errorf("r%d does not support %s: it runs another version of Prime", p.ID, alpn)
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE):
-		return fmt.Errorf("r%d closed the connection during the handshake: either it is busy, or its configuration"+
-			" has another address for r%d than the one we come from", p.ID, p.mesh.o.Self)
+		return fmt.Errorf("r%d closed the connection during the handshake: either it is busy, or its configuration has "+
+			"another address for r%d than this connection's source address", p.ID, p.mesh.o.Self)
 	}
 	return err
 }

@@ -74,9 +74,9 @@ func (h hello) mismatch(own hello, peer int) error {
 	name := fmt.Sprintf("r%d", peer)
 	switch {
 	case int(h.from) != peer:
-		return fmt.Errorf("%w: %s has the key of %s but says that it is r%d", errHello, name, name, h.from)
+		return fmt.Errorf("%w: %s has the key of %s but claims to be r%d", errHello, name, name, h.from)
 	case h.to != own.from:
-		return fmt.Errorf("%w: %s takes this replica for r%d; it is r%d", errHello, name, h.to, own.from)
+		return fmt.Errorf("%w: %s expects this replica to be r%d; it is r%d", errHello, name, h.to, own.from)
 	case h.cluster != own.cluster:
 		return fmt.Errorf("%w: %s belongs to another cluster: id %s, ours %s",
 			errHello, name, identity.Short(h.cluster[:]), identity.Short(own.cluster[:]))

@@ -135,7 +135,7 @@ func (m *Mesh) Start(h transport.Handler) error {
 	m.started, m.handler, m.listener = true, h, listener
 	if m.Datagrams() {
 		if m.noUDP = m.openSockets(); m.noUDP != nil {
-			m.warn(0, "datagrams cannot be used: frames go over TLS", slog.String("cause", throttle.Clip(m.noUDP.Error())))
+			m.warn(0, "cannot use datagrams; falling back to TLS", slog.String("cause", throttle.Clip(m.noUDP.Error())))
 		}
 	}
 	m.pumped = m.path != nil || len(m.sockets.all) > 0 || m.paced()

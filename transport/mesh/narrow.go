@@ -37,7 +37,7 @@ func (m *Mesh) passes(peer int, raw net.Conn) {
 	for i, id := range n.peers {
 		names[i] = fmt.Sprintf("r%d", id)
 	}
-	m.o.Troubles.Begin(health.Path, fmt.Sprintf("large packets get lost on the way to %s, and no message says so: "+
-		"connections use small ones, and take some seconds longer to begin; set the MTU of this machine's network to what "+
-		"the way takes, or let ICMP messages through", strings.Join(names, ", ")))
+	m.o.Troubles.Begin(health.Path, fmt.Sprintf("large packets to %s are dropped without an ICMP error: connections "+
+		"use small packets and take a few seconds longer to start; lower the interface MTU to the path MTU, or allow ICMP",
+		strings.Join(names, ", ")))
 }

@@ -129,7 +129,7 @@ func (o *Options) check() error {
 	case len(o.Key) != ed25519.PrivateKeySize:
 		return fmt.Errorf("transport: Key has %d bytes: an Ed25519 private key has %d", len(o.Key), ed25519.PrivateKeySize)
 	case o.MaxFrame == nil:
-		return errors.New("transport: MaxFrame is missing: it says how large a frame of each class may be")
+		return errors.New("transport: MaxFrame is missing: it sets the maximum frame size of each class")
 	case o.Listen == "" && o.Listener == nil:
 		return errors.New("transport: Listen is empty: it is the host:port on which peers connect")
 	}

@@ -97,7 +97,7 @@ func (p *peer) stop() {
 func (p *peer) send(f transport.Frame) {
 	if f.Class < transport.Timely || f.Class > transport.Bulk || len(f.Bytes) == 0 || len(f.Bytes) > p.limits[f.Class-1] {
 		p.dropped.Add(1)
-		p.mesh.warn(p.ID, "a frame of ours has a size or class that may not be sent",
+		p.mesh.warn(p.ID, "dropped an outgoing frame with an invalid size or class",
 			slog.Int("bytes", len(f.Bytes)), slog.String("class", f.Class.String()))
 		return
 	}
@@ -131,7 +131,7 @@ func (p *peer) account(f transport.Frame, v schedule.Verdict) {
 	}
 	if v.Dropped > 0 {
 		p.dropped.Add(uint64(v.Dropped))
-		t := throttle.Topic{Peer: p.ID, Reason: "frames dropped: the budget for this peer and class is full"}
+		t := throttle.Topic{Peer: p.ID, Reason: "frames dropped: the send queue for this peer and class is full"}
 		if left, ok := log.Due(t); ok {
 			log.Write(slog.LevelWarn, t, left, slog.String("class", v.Class.String()))
 		}

@@ -83,7 +83,7 @@ func (r *reader) next() ([]byte, error) {
 	}
 	length := binary.LittleEndian.Uint32(r.slab[r.start:])
 	if uint64(length) > uint64(r.most) {
-		return nil, fmt.Errorf("%w: its length is %d bytes, the most is %d", errFrame, length, r.most)
+		return nil, fmt.Errorf("%w: its length is %d bytes, the limit is %d", errFrame, length, r.most)
 	}
 	n := int(length)
 	r.start += lengthSize

@@ -78,7 +78,7 @@ func split(together []byte, length int, each func([]byte)) {
 func (p *peer) tellApart() {
 	was := p.apart
 	if p.apart = p.shared.LosesJoined(); p.apart && !was {
-		p.mesh.warn(p.ID, "datagrams that leave in one call get lost, and single ones arrive: they leave one by one from "+
-			"now on; the system or the network card has a fault")
+		p.mesh.warn(p.ID, "batched datagrams (UDP segmentation offload) are lost while single ones arrive; sending them "+
+			"one by one from now on. The kernel or the network card is faulty")
 	}
 }

@@ -127,7 +127,7 @@ func (l *lane) begin(conn *link) {
 	now := m.clock.Now()
 	s, err := l.newSession(now, conn)
 	if err == nil && !m.sessions.add(s) {
-		err = errors.New("its session number is taken")
+		err = errors.New("its session number is already in use")
 	}
 	if err == nil && s.tail != nil && !m.sessions.add(s.tail) {
 		s.tail = nil // does without
@@ -182,7 +182,7 @@ func (l *lane) tidy(now clock.Instant) {
 		}
 		if !s.link.Up() {
 			if s.conn == l.link { // else the peer itself is gone, it seems
-				l.peer.mesh.log.Say(slog.LevelWarn, l.peer.ID, "no answer to datagrams: frames go over TLS",
+				l.peer.mesh.log.Say(slog.LevelWarn, l.peer.ID, "no answer to datagrams; falling back to TLS",
 					slog.String("class", l.class.String()), slog.String("address", s.to.String()))
 				l.resend(now, s)
 				l.peer.doubt(now)
@@ -234,7 +234,7 @@ func (s *session) receive(packet, body []byte) error {
 		s.link.Distrust(s.muted)
 		p.refused.Add(1)
 		l.whyTLS = throttle.Clip(err.Error())
-		p.mesh.warn(p.ID, "refused a datagram that only a faulty replica sends: datagrams of it are not used for a while",
+		p.mesh.warn(p.ID, "refused a datagram that only a faulty replica would send; suspending datagrams with this peer",
 			slog.String("class", l.class.String()), slog.String("cause", err.Error()))
 	}
 	if l.waiting {
@@ -302,7 +302,7 @@ func (l *lane) explainTLS(now clock.Instant) string {
 	case len(l.sessions) == 0 && l.whyTLS != "":
 		return l.whyTLS
 	case len(l.sessions) == 0:
-		return "no connection yet to take keys from"
+		return "no TLS connection yet to derive keys from"
 	case now < l.sessions[0].muted:
 		return l.whyTLS
 	}

@@ -168,7 +168,7 @@ func (a *attachment) readLoop(conn net.Conn) error {
 			renew = nil
 		}
 		if c.Short() {
-			return errors.New("the node says what no correct one does")
+			return errors.New("the node sent a malformed message")
 		}
 	}
 }

@@ -198,7 +198,7 @@ func (n *Node) serve(c *client) {
 		}
 	})
 	if n.ctx.Err() == nil {
-		n.quiet.Say(slog.LevelInfo, int(c.id), "a replica has gone", slog.String("replica", c.id.String()),
+		n.quiet.Say(slog.LevelInfo, int(c.id), "a replica detached", slog.String("replica", c.id.String()),
 			slog.String("cause", err.Error()))
 	}
 }

@@ -38,7 +38,7 @@ func readSend(from group.ID, body []byte) (relay.Message, error) {
 	m := relay.Message{From: from, Class: transport.Class(c.U8()), Yields: c.U8() == 1, To: group.Set(c.U64())}
 	m.Bytes = append([]byte(nil), c.Rest()...)
 	if c.Short() || m.Class < transport.Timely || m.Class > transport.Bulk {
-		return m, fmt.Errorf("%s sends what no correct replica does", from)
+		return m, fmt.Errorf("%s sent a malformed message", from)
 	}
 	return m, nil
 }

@@ -227,7 +227,7 @@ func (n *Node) receive(from int, _ transport.Class, frame []byte) {
 	var err error
 	n.with(func(now clock.Instant, r *relay.Relay) { err = r.Receive(now, from, frame) })
 	if err != nil {
-		n.log.Warn("a neighbour is faulty: nothing that it passes on is believed for a while",
+		n.log.Warn("a neighbour is faulty; ignoring the messages that it forwards for a while",
 			slog.Int("node", from), slog.String("cause", err.Error()))
 	}
 }

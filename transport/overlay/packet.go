@@ -35,7 +35,7 @@ func reportKind(rules int) byte {
 const tagSize = 16
 
 // errPacket is a packet that is not what it claims to be. Nobody can say whose fault that is.
-var errPacket = errors.New("overlay: not a packet of that replica for this one")
+var errPacket = errors.New("overlay: the packet failed authentication")
 
 // secret is what two replicas share and nobody else knows.
 type secret [32]byte

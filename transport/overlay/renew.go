@@ -110,7 +110,7 @@ func (n *Node) renewLoop() {
 		t, err := n.newer(text)
 		tick.Reset(max(readEvery, readRest*time.Since(began)))
 		if err != nil {
-			n.log.Warn("a neighbour has sent a topology that this node does not take",
+			n.log.Warn("rejected a topology from a neighbour",
 				slog.Int("node", n.renewal.last), slog.String("cause", fmt.Sprintf("%.500s", err)))
 		}
 		if t != nil {
@@ -129,8 +129,8 @@ func (n *Node) newer(text []byte) (*topology.Topology, error) {
 		return nil, err
 	}
 	if v := t.Node(n.o.Self); v == nil || !v.PublicKey.Equal(n.o.Topology.Node(n.o.Self).PublicKey) {
-		return nil, fmt.Errorf("serial %d has no node %d with its key: it stays as it is, and those with the new topology "+
-			"do not speak with it", t.Serial, n.o.Self)
+		return nil, fmt.Errorf("serial %d has no node %d with this node's key: the node keeps its topology, and nodes "+
+			"with the new one will not connect to it", t.Serial, n.o.Self)
 	}
 	return t, nil
 }

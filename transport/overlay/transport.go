@@ -56,7 +56,7 @@ func (o *Options) check() error {
 	case len(o.Key) != ed25519.PrivateKeySize:
 		return errors.New("overlay: Key is not an Ed25519 private key")
 	case len(o.Nodes) == 0:
-		return errors.New("overlay: Nodes is empty: it says which nodes of the overlay network the replica uses")
+		return errors.New("overlay: Nodes is empty: it lists the overlay nodes that the replica uses")
 	case o.MaxFrame == nil || o.BudgetBytes <= 0:
 		return errors.New("overlay: MaxFrame and BudgetBytes are missing")
 	}

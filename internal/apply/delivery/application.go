@@ -84,7 +84,8 @@ func newApplication(o *Options) application {
 func deliver(a app.Application, batch []app.Record) ([][]byte, error) {
 	results := a.Deliver(batch)
 	if len(results) != len(batch) {
-		return nil, &Defect{What: fmt.Sprintf("the application returned %d results for %d records; it must return one for each, in order",
+		return nil, &Defect{What: fmt.Sprintf("the application returned %d results for %d records; it must return one for "+
+			"each record, in order",
 			len(results), len(batch))}
 	}
 	return results, nil
@@ -120,8 +121,8 @@ func (r *restorable) attend(_, _ func())                           {}
 
 func (r *restorable) jump(at app.Position, open func() (io.ReadCloser, error)) error {
 	if open == nil {
-		return errors.New("the other replicas' applications do not write snapshots, but this replica's wants to restore one: run the same " +
-			"application everywhere")
+		return errors.New("this replica's application needs a snapshot to restore, but the applications of the other " +
+			"replicas write none: run the same application on all replicas")
 	}
 	from, err := open()
 	if err != nil {
@@ -135,7 +136,7 @@ func (r *restorable) jump(at app.Position, open func() (io.ReadCloser, error)) e
 }
 
 // errRestarted says that the application has not dealt with a batch because it is a new process without a state.
-var errRestarted = errors.New("the application has started again without a state")
+var errRestarted = errors.New("the application restarted without its state")
 
 // following is a process of its own.
 type following struct {

@@ -212,7 +212,7 @@ func TestJumps(t *testing.T) {
 	if got, err := s.deliver(next); err != nil || string(got[0]) != "nine+" {
 		t.Fatalf("%q, %v", got, err)
 	}
-	if err := s.jump(at, nil); err == nil || !strings.Contains(err.Error(), "do not write snapshots") {
+	if err := s.jump(at, nil); err == nil || !strings.Contains(err.Error(), "the other replicas write none") {
 		t.Error(err)
 	}
 	broken := errors.New("broken")

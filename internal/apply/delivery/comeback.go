@@ -117,8 +117,8 @@ func (d *Deliverer) comeBack() Step {
 	case b.state == Following || b.state == Failed:
 		return Finished
 	case b.state == Lacking:
-		d.o.Log.Warn("the application has no state, or f+1 other replicas have contradicted it; it gets that of the newest " +
-			"checkpoint, and this replica refuses its own clients until then")
+		d.o.Log.Warn("the application has no state, or f+1 other replicas contradicted its state; this replica refuses " +
+			"clients until the application has restored the newest checkpoint")
 	case way == app.OwnWay:
 		records.rejoin() // fails only if the stream has installed a checkpoint meanwhile
 		return Advanced

@@ -54,9 +54,9 @@ func TestContentOfAnotherKind(t *testing.T) {
 		app     app.Application
 		content Content
 	}{
-		"it contains a snapshot": {&gauge{}, Snapshot},
-		"held by no replica":     {&gauge{}, Recent},
-		"do not write snapshots": {&savedGauge{}, Recent},
+		"it contains a snapshot":        {&gauge{}, Snapshot},
+		"no replica holds the records":  {&gauge{}, Recent},
+		"the other replicas write none": {&savedGauge{}, Recent},
 	} {
 		to := &jump{at: app.Position{Ordinal: 2000, Index: 1}, open: opener(b.Bytes()), content: c.content}
 		if err := newStepper(c.app, nil).jump(to); err == nil || !strings.Contains(err.Error(), reason) {

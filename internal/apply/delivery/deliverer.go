@@ -224,9 +224,10 @@ func (d *Deliverer) skipTo(to *jump) error {
 		return err
 	}
 	if d.calls.lost() {
-		d.o.Log.Info("the application lacks the records before an ordinal, and waits for a transfer point", "ordinal", to.at.Ordinal+1)
+		d.o.Log.Info("the application is missing earlier records and is waiting for a transfer point",
+			"ordinal", to.at.Ordinal+1)
 	} else {
-		d.o.Log.Info("the application goes on from a checkpoint", "next", to.at.Ordinal+1, "way", d.calls.way().String())
+		d.o.Log.Info("the application resumes from a checkpoint", "next", to.at.Ordinal+1, "way", d.calls.way().String())
 	}
 	return nil
 }
@@ -247,12 +248,12 @@ func (d *Deliverer) checkpoint(due *Due) error {
 	switch {
 	case errors.Is(err, app.ErrNoSnapshot) && due.Sketch:
 	case errors.Is(err, app.ErrNoSnapshot):
-		d.o.Log.Warn("the application has no snapshot for a checkpoint, which this replica does not make", "ordinal", due.State.Ordinal,
+		d.o.Log.Warn("skipped a checkpoint because the application provided no snapshot", "ordinal", due.State.Ordinal,
 			"why", err)
 		d.o.Checkpoints.Miss(due)
 		return nil
 	case err != nil:
-		return fmt.Errorf("the application cannot make a snapshot: %w", err)
+		return fmt.Errorf("the application cannot create a snapshot: %w", err)
 	}
 	if taken != nil && d.stop != nil {
 		taken = &snapshot{Snapshot: taken, stop: d.stop}
@@ -303,11 +304,11 @@ func (d *Deliverer) fail(err error) Step {
 	d.failure.Store(&why)
 	var defect *Defect
 	if errors.As(err, &defect) && !ended(d.stop) { // an epoch that is ending passes the failure on to the next
-		d.o.Log.Error("the application has a defect, and the replica stops; the others go on without it", "delivered_up_to", delivered,
-			"error", why, "stack", string(defect.Stack))
+		d.o.Log.Error("the application has a bug, so this replica is stopping; the other replicas continue without it",
+			"delivered_up_to", delivered, "error", why, "stack", string(defect.Stack))
 		d.o.Crash(err)
 	} else {
-		d.o.Log.Error("the application has failed; this replica goes on ordering for the others and refuses its own clients",
+		d.o.Log.Error("the application has failed; this replica continues to take part in ordering, but refuses clients",
 			"delivered_up_to", delivered, "error", why)
 	}
 	d.o.Records.giveUp()
@@ -321,11 +322,11 @@ func (d *Deliverer) sayBehind() {
 	switch {
 	case b.state != Behind:
 	case d.calls.way() == app.NoWay:
-		d.o.Log.Error("the application is too far behind and gets no more records, unless they are still held; this replica goes on ordering for "+
-			"the others and refuses its own clients", "missed_from", b.until+1)
+		d.o.Log.Error("the application is too far behind and gets no more records, unless they are still held; this "+
+			"replica continues to take part in ordering, but refuses clients", "missed_from", b.until+1)
 	default:
-		d.o.Log.Warn("the application is too far behind; it goes on as if its replica had been away, and this replica refuses its own clients "+
-			"until then", "missed_from", b.until+1, "way", d.calls.way().String())
+		d.o.Log.Warn("the application is too far behind and must catch up as after an outage; this replica refuses "+
+			"clients until then", "missed_from", b.until+1, "way", d.calls.way().String())
 	}
 }
 

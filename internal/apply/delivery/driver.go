@@ -31,7 +31,7 @@ func NewDriver(a app.Application, restart func()) *Driver {
 func (d *Driver) Restores() bool { return d.process != nil || app.WayOf(d.app) == app.EnginesWay }
 
 // errOwnWay says that an application waits for a transfer point.
-var errOwnWay = errors.New("the application takes over state at transfer points, and a follower has none")
+var errOwnWay = errors.New("the application receives state at transfer points, which a follower does not have")
 
 // Install gives the application the state of a checkpoint at a record, where the stream has the digest sum. has is the
 // application's place in the stream. A snapshot is restored and a history is replayed.

@@ -35,17 +35,16 @@ func (p *plain) jump(at app.Position, open func() (io.ReadCloser, error)) error 
 		return fmt.Errorf("cannot install the checkpoint at %s: it contains a snapshot, and this replica's application has "+
 			"none; run the application of the other replicas, which implements app.Snapshotter", at)
 	}
-	return fmt.Errorf("the records up to %s are held by no replica any more, and the application has no way to get the "+
-		"state without them: add snapshots (app.Snapshotter; in an existing cluster app.LateSnapshotter), or raise the "+
-		"limits of what is kept ([limits] in cluster.toml)", at)
+	return fmt.Errorf("no replica holds the records up to %s any more, and the application cannot get its state "+
+		"without them: add snapshots (app.Snapshotter; in an existing cluster app.LateSnapshotter), or raise the "+
+		"retention limits ([limits] in cluster.toml)", at)
 }
 
 // keep adds a batch to the history and to the recent records, if the application needs them or may turn out to.
 func (d *Deliverer) keep(batch []app.Record, version int) error {
 	if d.o.History != nil {
 		if at := batch[0].Position(); !history.Follows(d.has, at) {
-			return fmt.Errorf("the application was not given the records between %s and %s: start the replica again",
-				d.has, at)
+			return fmt.Errorf("the application did not receive the records between %s and %s: restart the replica", d.has, at)
 		}
 		if err := d.o.History.Add(batch); err != nil {
 			d.o.Broke(err)

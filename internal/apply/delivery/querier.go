@@ -103,7 +103,7 @@ func (d *Deliverer) ask(payload []byte, asOf uint64) Answer {
 	})
 	if defect := (*Defect)(nil); errors.As(err, &defect) && !d.panicked {
 		d.panicked = true
-		d.o.Log.Error("the application panicked at a query, which counts as none; this is said once in an epoch",
+		d.o.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
 			"error", defect.What, "stack", string(defect.Stack))
 	}
 	switch {

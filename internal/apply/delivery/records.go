@@ -28,7 +28,8 @@ type RecordsGone struct {
 
 // Error implements error.
 func (e *RecordsGone) Error() string {
-	return fmt.Sprintf("%v: ordinal %d was asked for and the oldest held is %d; start there", ErrRecordsGone, e.From, e.Oldest)
+	return fmt.Sprintf("%v: ordinal %d was requested and the oldest held is %d; start there",
+		ErrRecordsGone, e.From, e.Oldest)
 }
 
 // Unwrap is ErrRecordsGone.

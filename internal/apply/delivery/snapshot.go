@@ -14,7 +14,7 @@ const Grace = time.Second
 
 var (
 	// errEnding is what an application gets that writes its snapshot when the replica ends.
-	errEnding = errors.New("the replica ends, and takes no more of the snapshot")
+	errEnding = errors.New("the replica is stopping and accepts no more snapshot data")
 	// errLeft says that the application has not returned from writing a snapshot; its goroutine is left.
 	errLeft = errors.New("the application has not returned from writing its snapshot")
 )

@@ -24,7 +24,7 @@ const (
 
 // ErrDiffers says that f+1 others contradicted the state of this replica's application, and did so again after it had
 // taken over theirs: the application is wrong, and the replica does not start with it.
-var ErrDiffers = errors.New("the application computes something else than those of the other replicas")
+var ErrDiffers = errors.New("the application's state diverges from that of the other replicas")
 
 // trust is what the others' votes say of the states that this replica's application makes.
 type trust string
@@ -79,9 +79,9 @@ func OpenTrust(dir string, write func(name string, text []byte) error) (*Trust, 
 		err = json.Unmarshal(text, &t.note)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s, which says what states of the application are wrong, cannot be read: %w; write "+
-			"{\"trust\": %q, \"wrong\": %d} into it, and the replica takes over the others' state", path, err, contradicted,
-			uint64(math.MaxUint64))
+		return nil, fmt.Errorf("cannot read %s, which records the application states that diverged: %w; write {\"trust\": "+
+			"%q, \"wrong\": %d} into it, and the replica will install its peers' state",
+			path, err, contradicted, uint64(math.MaxUint64))
 	}
 	return t, nil
 }
@@ -198,7 +198,7 @@ func (t *Trust) save(next note) error {
 		err = t.write(TrustFile, append(text, '\n'))
 	}
 	if err != nil {
-		return fmt.Errorf("%s cannot be written: %w", filepath.Join(t.dir, TrustFile), err)
+		return fmt.Errorf("cannot write %s: %w", filepath.Join(t.dir, TrustFile), err)
 	}
 	t.note = next
 	return nil

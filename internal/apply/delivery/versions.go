@@ -24,7 +24,7 @@ func CheckVersion(a app.Application, version int, asked bool) error {
 		newest = v.NewestVersion()
 	}
 	if version > newest {
-		return fmt.Errorf("its application knows versions up to %d, and not version %d: install the new program first",
+		return fmt.Errorf("its application supports versions up to %d, not version %d: install the new application first",
 			newest, version)
 	}
 	return nil
@@ -37,7 +37,7 @@ func (v *versions) act(application app.Application, version int, from uint64) er
 	}
 	if a, ok := application.(app.Versioned); ok {
 		if err := a.Version(version, from); err != nil {
-			return fmt.Errorf("the application cannot be version %d of itself from ordinal %d on: %w", version, from, err)
+			return fmt.Errorf("the application cannot switch to version %d at ordinal %d: %w", version, from, err)
 		}
 	}
 	v.told, v.as = true, version

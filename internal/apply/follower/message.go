@@ -87,7 +87,7 @@ func (q *Question) Batch(records []app.Record) []app.Record {
 }
 
 // ErrMalformed says that bytes are no question, or no answer.
-var ErrMalformed = errors.New("a frame is not as the protocol of readers has it")
+var ErrMalformed = errors.New("malformed frame in the reader protocol")
 
 // Append appends the question's one encoding: topic (u8), number, ordinal (u64), index (u32), all little-endian.
 func (q *Question) Append(b []byte) []byte {

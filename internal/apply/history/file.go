@@ -48,7 +48,7 @@ func Create(o Options) (*File, error) {
 	}
 	large, ok := f.(file.LargeFile)
 	if !ok {
-		err := fmt.Errorf("history: a disk whose files are %T cannot keep one: they must be file.LargeFile", f)
+		err := fmt.Errorf("history: files of type %T are not supported: they must implement file.LargeFile", f)
 		return nil, errors.Join(err, f.Close())
 	}
 	return &File{o: o, file: large, buffer: head()}, nil
@@ -103,9 +103,8 @@ func (f *File) Add(batch []app.Record) error {
 		}
 		f.buffer = batch[i].AppendCanonical(f.buffer)
 		if most := f.o.MaxBytes; most > 0 && f.size() > most {
-			f.err = fmt.Errorf("%w: %s, and what earlier epochs have of it, may take %d bytes; the application gets its state "+
-				"from all records, and more room only if storage.max_bytes in node.toml is raised", storage.ErrFull, f.o.Path,
-				most)
+			f.err = fmt.Errorf("%w: %s and the history of earlier epochs are limited to %d bytes, and the application needs "+
+				"all records to rebuild its state; raise storage.max_bytes in node.toml", storage.ErrFull, f.o.Path, most)
 		} else if len(f.buffer) >= bufferSize {
 			f.flush()
 		}
@@ -145,7 +144,7 @@ func (f *File) Close() error {
 // explain adds the place to an error, and says what a full disk is.
 func explain(path string, err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("%w: the disk of %s has no room left: %w", storage.ErrFull, path, err)
+		return fmt.Errorf("%w: no space left on the disk of %s: %w", storage.ErrFull, path, err)
 	}
 	return fmt.Errorf("history: %s cannot be used: %w", path, err)
 }

@@ -111,7 +111,7 @@ func (r *Reader) begin() error {
 		return torn(err, io.ErrUnexpectedEOF)
 	}
 	if string(b[:len(magic)]) != magic {
-		return fmt.Errorf("%w: it does not begin as a history does", ErrDamaged)
+		return fmt.Errorf("%w: invalid file header", ErrDamaged)
 	}
 	if version := binary.LittleEndian.Uint16(b[len(magic):]); version != Version {
 		return fmt.Errorf("%w: it has version %d and this program reads version %d; use a newer version of Prime",
@@ -237,7 +237,7 @@ func Join(to io.Writer, version int, sum [32]byte, parts ...io.Reader) (int64, e
 		}
 	}
 	if chain.Sum != sum {
-		return written, fmt.Errorf("%w: its records have the digest %x, and those of the stream %x", ErrDamaged,
+		return written, fmt.Errorf("%w: its records have the digest %x, but the stream has %x", ErrDamaged,
 			chain.Sum[:8], sum[:8])
 	}
 	return written, out.Flush()

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrLayout says that an image is of another program.
-var ErrLayout = errors.New("image of another program")
+var ErrLayout = errors.New("snapshot of protocol state from another version")
 
 // Layout is how values of a type are written. Make one with Of. It may be shared.
 type Layout[T any] struct {

@@ -258,4 +258,4 @@ func (i *Image) Pieces(yield func([]byte) bool) {
 }
 
 // errBad says that bytes are no image.
-var errBad = errors.New("not an image")
+var errBad = errors.New("invalid snapshot of protocol state")

@@ -64,7 +64,7 @@ func (d Digest) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%x", d[
 func (d *Digest) UnmarshalText(text []byte) error {
 	b, err := hex.DecodeString(string(text))
 	if err != nil || len(b) != len(d) {
-		return errors.New("a digest has 64 hexadecimal digits")
+		return errors.New("a digest must have 64 hexadecimal digits")
 	}
 	*d = Digest(b)
 	return nil

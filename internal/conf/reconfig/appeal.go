@@ -28,8 +28,8 @@ func NewAppeal(key ed25519.PrivateKey, running config.Cluster) Appeal {
 // Check demands that an operator of the running epoch has signed it.
 func (a Appeal) Check(running config.Cluster, operators Operators) error {
 	if operators.index(a.Operator) < 0 || !ed25519.Verify(a.Operator, appealStatement(running), a.Signature) {
-		return fault("operator", "ask with the key of one that the replicas' "+OperatorsFile+" lists",
-			"no operator of this cluster asks for a checkpoint of epoch %d", running.Epoch)
+		return fault("operator", "use the key of an operator that the replicas' "+OperatorsFile+" lists",
+			"the request for a checkpoint of epoch %d is not signed by an operator of this cluster", running.Epoch)
 	}
 	return nil
 }

@@ -75,10 +75,10 @@ func (b *Backup) check(c *Change) error {
 	switch {
 	case b == nil:
 	case !time.Unix(0, b.Time.UnixNano()).Equal(b.Time):
-		return fault("survivors.backup.time", "make the change again", "%.40s is not a possible time", b.Time)
+		return fault("survivors.backup.time", "create the change again", "%.40s is not a valid time", b.Time)
 	case b.Cluster == c.Cluster:
-		return fault("survivors.backup.cluster", "make a new cluster with prime init, or with prime keygen and prime join",
-			"the backup is of this very cluster, which may have gone on since")
+		return fault("survivors.backup.cluster", "create a new cluster with prime init, or with prime keygen and prime join",
+			"the backup is of this same cluster, which may have advanced since")
 	}
 	return nil
 }
@@ -129,18 +129,17 @@ func (d *Document) CheckRestores(made config.Cluster, operators Operators) error
 	stranger := func(r config.Replica) bool { return !isMember(c.Next, r) }
 	switch {
 	case d.Restored() == nil:
-		return fault("survivors.backup", "give the file that prime restore wrote", "this change names no backup")
+		return fault("survivors.backup", "pass the file that prime restore wrote", "this change names no backup")
 	case c.Cluster != made.ID:
-		return fault("cluster", "give it to the replicas of its own cluster",
-			"the backup is to be restored in cluster %x, and this is %x", c.Cluster[:8], made.ID[:8])
+		return fault("cluster", "submit it to the cluster that it was created for",
+			"the backup is to be restored in cluster %x, but this is cluster %x", c.Cluster[:8], made.ID[:8])
 	case c.Next.Survivors != c.Survivors.Digest:
-		return fault("next.survivors", "make the change again",
-			"it is another checkpoint than the one that the change names")
+		return fault("next.survivors", "create the change again", "it differs from the checkpoint that the change names")
 	case len(c.Next.Replicas) != len(made.Replicas) || slices.ContainsFunc(made.Replicas, stranger):
-		return fault("next.replica", "make the change again", "these are other replicas than those of the new cluster")
+		return fault("next.replica", "create the change again", "the replicas differ from those of the new cluster")
 	case !slices.Equal(c.Operators.Encode(), operators.Encode()):
-		return fault("operators", "see to it that all folders have the same "+OperatorsFile,
-			"these are other operators than those of the new cluster")
+		return fault("operators", "make sure that all data directories have the same "+OperatorsFile,
+			"the operators differ from those of the new cluster")
 	}
 	return nil
 }

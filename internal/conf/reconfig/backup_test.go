@@ -23,7 +23,7 @@ func TestWhatABackupBegins(t *testing.T) {
 	if err := d.CheckRestores(made, who); err != nil || !d.Began(d.Change.Next, who) {
 		t.Error(err)
 	}
-	named(t, "a cluster that runs", d.Check(made, who), "survivors.backup: a backup begins a new cluster")
+	named(t, "a cluster that runs", d.Check(made, who), "survivors.backup: a backup can only start a new cluster")
 	named(t, "other operators", d.CheckRestores(made, operators(1, "bob")), "operators: ")
 	named(t, "no backup", document(t, emergency(made), "alice").CheckRestores(made, who), "survivors.backup: ")
 	other := cluster(t, 1, 0)

@@ -64,7 +64,7 @@ func OpenChain(dir string) (*Chain, error) {
 		err = c.readGone()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the changes of the cluster cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot read the cluster's reconfiguration history: %w", err)
 	}
 	for _, e := range entries {
 		name, ok := strings.CutSuffix(e.Name(), ".json")
@@ -131,7 +131,7 @@ func (c *Chain) read(name string) (*Document, error) {
 	}
 	d, err := ParseDocument(text)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w (or copy the file from another replica's folder)", path, err)
+		return nil, fmt.Errorf("%s: %w (or copy the file from another replica's data directory)", path, err)
 	}
 	return d, nil
 }
@@ -139,7 +139,7 @@ func (c *Chain) read(name string) (*Document, error) {
 // follows demands that a change was made for the epoch that another began.
 func follows(before, d *Document) error {
 	if d.Change.Epoch != before.Change.Epoch+1 || d.Change.Before != before.Change.Next.Digest() {
-		return fault("epoch", "copy the missing files of the folder "+chainFolder+" from another replica",
+		return fault("epoch", "copy the missing files of the directory "+chainFolder+" from another replica",
 			"the change that begins epoch %d does not follow the one that began epoch %d", d.Change.Epoch, before.Change.Epoch)
 	}
 	return nil
@@ -180,9 +180,9 @@ func (c *Chain) full(d *Document, ordered int64) error {
 		}
 	}
 	if first, count := c.ofOperators(); d.Change.Renewal == nil && count >= maxProposed {
-		return fault("votes", fmt.Sprintf("have one of them decided with prime change submit, or wait until the "+
-			"cluster has ordered something after %s, when the first of them expires", first.Format(time.DateTime)),
-			"%d changes have votes, and each can still be decided", count)
+		return fault("votes", fmt.Sprintf("complete one of them with prime change submit, or wait until the cluster has "+
+			"ordered an update after %s, when the first of them expires",
+			first.Format(time.DateTime)), "%d changes have votes and are still pending", count)
 	}
 	return nil
 }
@@ -331,7 +331,7 @@ func (c *Chain) write(name string, text []byte) error {
 		err = fsutil.Replace(filepath.Join(c.dir, name), text)
 	}
 	if err != nil {
-		return fmt.Errorf("a change of the cluster cannot be kept: %w; the replica's folder must be writable and have room",
+		return fmt.Errorf("cannot store the reconfiguration: %w; the data directory must be writable and have free space",
 			err)
 	}
 	return nil

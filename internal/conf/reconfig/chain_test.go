@@ -163,7 +163,7 @@ func TestBegin(t *testing.T) {
 	}
 	other := next(all[3].Change.Next)
 	other.Next.Limits.Sessions += 5
-	named(t, "another change", chain.Begin(document(t, other)), "another change has begun epoch 6")
+	named(t, "another change", chain.Begin(document(t, other)), "another change has already begun epoch 6")
 	for _, c := range []*reconfig.Chain{chain, open(t, dir)} {
 		if later := c.After(5); len(later) != 7 || later[0].Digest() != all[4].Digest() || later[6].Change.Epoch != 12 {
 			t.Errorf("%d changes after epoch 5", len(later))
@@ -192,7 +192,7 @@ func TestDamagedChain(t *testing.T) {
 			return os.WriteFile(filepath.Join(dir, "5.json.new"), []byte("{"), 0o644)
 		}},
 		"an epoch in part": {damage: func(dir string) error { return os.Truncate(filepath.Join(dir, "3.json"), 100) },
-			want: "3.json: it is not a change"},
+			want: "3.json: it is not a reconfiguration document"},
 		"an epoch less": {damage: func(dir string) error { return os.Remove(filepath.Join(dir, "3.json")) },
 			want: "the change that begins epoch 4 does not follow the one that began epoch 2"},
 	} {
@@ -236,7 +236,7 @@ func TestChainWithoutRoom(t *testing.T) {
 	}
 	d := changes(t, 1, false)[0]
 	for _, err := range []error{chain.Propose(d, 0), chain.Begin(d)} {
-		if err == nil || !strings.Contains(err.Error(), "must be writable and have room") {
+		if err == nil || !strings.Contains(err.Error(), "must be writable and have free space") {
 			t.Errorf("%v", err)
 		}
 	}

@@ -16,14 +16,14 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	c := &d.Change
 	switch before := running.Digest(); {
 	case c.Cluster != running.ID:
-		return fault("cluster", "give it to the replicas of its own cluster", "the change is for cluster %x, and this is %x",
-			c.Cluster[:8], running.ID[:8])
+		return fault("cluster", "submit it to the cluster that it was created for",
+			"the change is for cluster %x, but this is cluster %x", c.Cluster[:8], running.ID[:8])
 	case c.Epoch != running.Epoch+1:
-		return fault("epoch", "make the change again from the running "+config.ClusterFile,
-			"the change begins epoch %d, and epoch %d runs", c.Epoch, running.Epoch)
+		return fault("epoch", "create the change again from the running "+config.ClusterFile,
+			"the change begins epoch %d, but the current epoch is %d", c.Epoch, running.Epoch)
 	case c.Before != before:
-		return fault("before", "make the change again from the running "+config.ClusterFile,
-			"the change was made from another configuration (%x) than the one that runs (%x)", c.Before[:8], before[:8])
+		return fault("before", "create the change again from the running "+config.ClusterFile,
+			"the change is based on another configuration (%x) than the running one (%x)", c.Before[:8], before[:8])
 	}
 	switch {
 	case c.Renewal != nil:
@@ -41,7 +41,7 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	if c.Survivors != nil {
 		err = d.checkSurvivors(running, operators)
 	} else if c.Next.Survivors != ([32]byte{}) {
-		err = fault("next.survivors", "remove it", "the cluster decides this change")
+		err = fault("next.survivors", "remove it", "it is valid only in a forced reconfiguration")
 	} else {
 		err = cmp.Or(checkAbsent(c.Absent, g), checkRemaining(running, c.Next, g))
 	}
@@ -51,10 +51,10 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	if err := checkState(running, c.Next); err != nil {
 		return err
 	}
-	if err := checkRoom(running, "make a new cluster"); err != nil {
+	if err := checkRoom(running, "create a new cluster"); err != nil {
 		return err
 	}
-	return within("next", checkRoom(c.Next, "make it larger, or the cluster can never be changed again"))
+	return within("next", checkRoom(c.Next, "increase it, or the cluster can never be reconfigured again"))
 }
 
 // CheckSigned demands the signatures of enough operators, and no others.
@@ -68,13 +68,13 @@ func checkAbsent(absent []int, g group.Group) error {
 	for i, id := range absent {
 		if id < 1 || id > g.N() || seen[id] {
 			return fault(element("absent", i+1), fmt.Sprintf("list replicas of the running epoch, 1 to %d, each once", g.N()),
-				"%d is not one, or is listed twice", id)
+				"%d is not a replica, or is listed twice", id)
 		}
 		seen[id] = true
 	}
 	if rest := g.N() - len(seen); rest < g.Quorum() {
 		return fault("absent", fmt.Sprintf("list at most %d replicas", g.N()-g.Quorum()),
-			"%d replicas would be left to vote, and a decision needs %d", rest, g.Quorum())
+			"%d replicas would be left to vote, but a reconfiguration needs %d", rest, g.Quorum())
 	}
 	return nil
 }
@@ -90,8 +90,8 @@ func checkRemaining(running, next config.Cluster, g group.Group) error {
 	}
 	// The new ones believe what f+1 of the next epoch say. Of those that remain, f may be faulty and k away.
 	if need := g.OneCorrect() + g.K() + next.F; remaining < need {
-		return fault("next.replica", "exchange fewer replicas, or fewer keys, at once",
-			"%d replicas of the running epoch remain, and the state is only safe with %d", remaining, need)
+		return fault("next.replica", "replace fewer replicas, or fewer keys, at once",
+			"%d replicas of the running epoch remain, but %d are needed to preserve the state", remaining, need)
 	}
 	return nil
 }
@@ -106,12 +106,13 @@ func checkState(running, next config.Cluster) error {
 	old, then := max(running.Rules, 1), max(next.Rules, 1)
 	switch {
 	case running.Limits.CheckpointOrdinals == 0:
-		return fault("limits.checkpoint_ordinals", "make a new cluster with checkpoints",
-			"the running cluster makes no checkpoints, and an epoch ends with one")
+		return fault("limits.checkpoint_ordinals", "create a new cluster with checkpoints",
+			"the running cluster has checkpoints disabled, but an epoch must end with one")
 	case next.Reset != running.Reset:
-		return fault("next.reset", "leave it as it is", "whether the cluster may begin anew cannot change")
+		return fault("next.reset", "leave it as it is", "a reconfiguration cannot change the reset policy")
 	case then < old:
-		return fault("next.rules", fmt.Sprintf("leave them at %d", old), "the rules cannot go back from %d to %d", old, then)
+		return fault("next.rules", fmt.Sprintf("leave it at %d", old), "the protocol version cannot go back from %d to %d",
+			old, then)
 	case then == 1 && running.Limits.Sessions != next.Limits.Sessions:
 		return fault("next.limits.sessions", "change to rules 2 as well", "it cannot change under rules 1")
 	case then == 1 && running.Limits.SessionWindow != next.Limits.SessionWindow:
@@ -128,7 +129,7 @@ func checkRoom(c config.Cluster, remedy string) error {
 	}
 	if need := decisionSize(g.Quorum()); c.Limits.UpdateBytes < need {
 		return fault("limits.update_bytes", remedy,
-			"an update that changes the cluster has %d bytes, and the largest may have %d", need, c.Limits.UpdateBytes)
+			"a reconfiguration certificate needs %d bytes, but updates are limited to %d", need, c.Limits.UpdateBytes)
 	}
 	return nil
 }

@@ -39,8 +39,8 @@ func TestCheck(t *testing.T) {
 		"a later epoch": {change: func(c *reconfig.Change) { c.Epoch++; c.Next.Epoch++ },
 			want: "epoch: the change begins epoch 3"},
 		"an older cluster.toml": {change: func(c *reconfig.Change) { c.Before = c.Next.Digest() },
-			want: "before: the change was made from another configuration"},
-		"too few operators": {signers: "carol", want: "let 1 more operators sign it"},
+			want: "before: the change is based on another configuration"},
+		"too few operators": {signers: "carol", want: "have 1 more operators sign it"},
 		"a stranger":        {signers: "alice bob dave", want: "signatures[3]: "},
 		"who is absent twice": {change: func(c *reconfig.Change) { c.Absent = []int{2, 2} },
 			want: "absent[2]: "},
@@ -132,15 +132,15 @@ func TestImpossibleChanges(t *testing.T) {
 			rekey(&c.Next, "r", 1)
 			c.Next.Replicas[1].PublicKey = public("r1")
 		},
-		"replica: 4 replicas are":  func(c *reconfig.Change) { c.Next.K = 1 },
-		"a newer version":          func(c *reconfig.Change) { c.Next.Rules = config.NewestRules + 1 },
-		"until: ":                  func(c *reconfig.Change) { c.Until = time.Date(2400, 1, 1, 0, 0, 0, 0, time.UTC) },
-		"until: 0001":              func(c *reconfig.Change) { c.Until = time.Time{} },
-		"absent: 65 replicas":      func(c *reconfig.Change) { c.Absent = make([]int, 65) },
-		"operators.keys: 0 are":    func(c *reconfig.Change) { c.Operators = reconfig.Operators{} },
-		"operators.quorum: 2 of 1": func(c *reconfig.Change) { c.Operators.Quorum = 2 },
-		"operators.keys[2]: ":      func(c *reconfig.Change) { c.Operators = operators(1, "bob", "bob") },
-		"operators.keys: 65 are":   func(c *reconfig.Change) { c.Operators.Keys = make([]ed25519.PublicKey, 65) },
+		"replica: 4 replicas are": func(c *reconfig.Change) { c.Next.K = 1 },
+		"a newer version":         func(c *reconfig.Change) { c.Next.Rules = config.NewestRules + 1 },
+		"until: ":                 func(c *reconfig.Change) { c.Until = time.Date(2400, 1, 1, 0, 0, 0, 0, time.UTC) },
+		"until: 0001":             func(c *reconfig.Change) { c.Until = time.Time{} },
+		"absent: 65 replicas":     func(c *reconfig.Change) { c.Absent = make([]int, 65) },
+		"operators.keys: 0 are":   func(c *reconfig.Change) { c.Operators = reconfig.Operators{} },
+		"operators.quorum: a quorum of 2 is impossible with 1": func(c *reconfig.Change) { c.Operators.Quorum = 2 },
+		"operators.keys[2]: ":    func(c *reconfig.Change) { c.Operators = operators(1, "bob", "bob") },
+		"operators.keys: 65 are": func(c *reconfig.Change) { c.Operators.Keys = make([]ed25519.PublicKey, 65) },
 	} {
 		c := next(running)
 		change(&c)
@@ -158,14 +158,14 @@ func TestOtherFiles(t *testing.T) {
 	good := document(t, next(cluster(t, 0, 0)), "alice").Encode()
 	const list = `"signatures": [`
 	for name, x := range map[string]struct{ text, want string }{
-		"nothing":         {"", "not a change"},
-		"a cluster.toml":  {string(cluster(t, 0, 0).Encode()), "not a change"},
+		"nothing":         {"", "not a reconfiguration document"},
+		"a cluster.toml":  {string(cluster(t, 0, 0).Encode()), "not a reconfiguration document"},
 		"an empty object": {"{}", "it has no version"},
 		"a later form":    {`{"version": 4, "change": 1, "next": []}`, "use a newer version of Prime"},
 		"many signatures": {strings.Replace(string(good), list, list+strings.Repeat("{},", 1<<15), 1), "more than 128 KiB"},
-		"a long file":     {strings.Repeat(" ", reconfig.MaxDocument) + string(good), "larger than any"},
-		"half a file":     {string(good[:len(good)/2]), "not a change"},
-		"deep brackets":   {strings.Repeat("[", 1<<20), "not a change"},
+		"a long file":     {strings.Repeat(" ", reconfig.MaxDocument) + string(good), "too large for"},
+		"half a file":     {string(good[:len(good)/2]), "not a reconfiguration document"},
+		"deep brackets":   {strings.Repeat("[", 1<<20), "not a reconfiguration document"},
 	} {
 		d, err := reconfig.ParseDocument([]byte(x.text))
 		if d != nil || err == nil || !strings.Contains(err.Error(), x.want) || len(err.Error()) > 500 {

@@ -90,7 +90,7 @@ func NewDocument(c Change) (*Document, error) {
 // check finds what can be wrong with a change whatever the cluster, but for the next configuration.
 func (c *Change) check() error {
 	if !time.Unix(0, c.Until.UnixNano()).Equal(c.Until) || c.Until.Unix() < 0 {
-		return fault("until", "write a time from 1970 to 2262", "%.40s is not a possible time", c.Until)
+		return fault("until", "write a time from 1970 to 2262", "%.40s is not a valid time", c.Until)
 	}
 	if len(c.Absent) > group.MaxReplicas {
 		return fault("absent", "list every replica once", "%d replicas are listed", len(c.Absent))
@@ -99,10 +99,10 @@ func (c *Change) check() error {
 		return err
 	}
 	if c.Renewal != nil && (c.Survivors != nil || len(c.Absent) > 0) {
-		return fault("renewal", "leave out survivors and absent", "a renewal is nothing else besides")
+		return fault("renewal", "leave out survivors and absent", "a key rotation cannot be combined with other changes")
 	}
 	if c.Reset != nil && (c.Renewal != nil || c.Survivors != nil || len(c.Absent) > 0 || !c.Operators.none()) {
-		return fault("reset", "leave out everything else", "a reset changes nothing besides")
+		return fault("reset", "leave out everything else", "a reset cannot be combined with other changes")
 	}
 	if (c.Renewal != nil || c.Reset != nil) && c.Operators.none() {
 		return nil // the cluster has none, or those that it had
@@ -176,20 +176,20 @@ func parse(text []byte, operators *Operators) (*Document, error) {
 // parseOutside reads a document without the next configuration, which is dear to read.
 func parseOutside(text []byte) (*Document, error) {
 	if len(text) > MaxDocument {
-		return nil, fault("", "give the file that prime change wrote", "it is larger than any change of a cluster")
+		return nil, fault("", "pass the file that prime change wrote", "it is too large for a reconfiguration document")
 	}
 	var t documentText
 	err := textfile.JSON(textfile.Text(text), &t)
 	switch {
 	case t.Version > version:
-		return nil, fault("version", "use a newer version of Prime", "it is %d, and this program knows changes up to %d",
+		return nil, fault("version", "use a newer version of Prime", "it is %d, but this binary supports versions up to %d",
 			t.Version, version)
 	case err != nil:
 		return nil, notADocument(err)
 	case t.Version < 1:
 		return nil, notADocument(errors.New("it has no version"))
 	case len(t.Change) > maxRest || len(t.Signatures) > maxRest:
-		return nil, notADocument(fmt.Errorf("all but the next configuration has more than %d KiB", 2*maxRest>>10))
+		return nil, notADocument(fmt.Errorf("it has more than %d KiB apart from the next configuration", 2*maxRest>>10))
 	}
 	d := &Document{next: t.Next}
 	if err := d.parseChange(t.Change); err != nil {
@@ -202,7 +202,7 @@ func parseOutside(text []byte) (*Document, error) {
 }
 
 func notADocument(err error) error {
-	return fault("", "give the file that prime change wrote", "it is not a change of a cluster: %s",
+	return fault("", "pass the file that prime change wrote", "it is not a reconfiguration document: %s",
 		short(err.Error()))
 }
 
@@ -259,7 +259,7 @@ func (d *Document) parseNext() error {
 	case next.ID != c.Cluster:
 		return fault("next.id", "leave the id as it is", "the cluster %x would become %x", c.Cluster[:8], next.ID[:8])
 	case next.Epoch != c.Epoch:
-		return fault("next.epoch", fmt.Sprintf("write %d", c.Epoch), "it is %d, and the change begins epoch %d",
+		return fault("next.epoch", fmt.Sprintf("write %d", c.Epoch), "it is %d, but the change begins epoch %d",
 			next.Epoch, c.Epoch)
 	}
 	c.Next = next

@@ -47,7 +47,7 @@ func (c *Chain) readGone() error {
 		err = json.Unmarshal(text, &c.gone)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w; copy the folder %s from another replica", path, err, chainFolder)
+		return fmt.Errorf("%s: %w; copy the directory %s from another replica", path, err, chainFolder)
 	}
 	return nil
 }

@@ -59,8 +59,8 @@ func (o Operators) publicKeys() []config.PublicKey {
 // replicas keep it.
 func (d *Document) checkLength(like config.Cluster) error {
 	if need := len(like.Encode()); len(d.next) > need+maxRemarks {
-		return fault("next", "make the change again with prime change, which writes no more than is needed",
-			"the next %s has %d KiB, and its values need %d", config.ClusterFile, len(d.next)>>10, need>>10)
+		return fault("next", "create the change again with prime change, which writes a minimal file",
+			"the next %s has %d KiB, but its values need only %d", config.ClusterFile, len(d.next)>>10, need>>10)
 	}
 	return nil
 }
@@ -86,8 +86,8 @@ func (d *Document) checkIntroduction(running config.Cluster) error {
 	w := d.Change.Renewal
 	now, _ := d.Change.Next.Replica(w.Replica)
 	if !ed25519.Verify(now.PublicKey, d.introduction(running), w.Introduction) {
-		return fault("renewal.introduction", "upgrade its program to that of the others, and start it again",
-			"nothing shows that r%d has the private half of its new key", w.Replica)
+		return fault("renewal.introduction", "upgrade the replica to the version of its peers, and restart it",
+			"r%d has not proved that it holds its new private key", w.Replica)
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func TestRenewalsMoveNobody(t *testing.T) {
 	if err := d.Check(edited, who); err != nil {
 		t.Errorf("a replica with another address of r1 cannot follow: %v", err)
 	}
-	named(t, "another address", d.CheckVote(edited, who), "next: a renewal changes nothing")
+	named(t, "another address", d.CheckVote(edited, who), "next: a key rotation may change only")
 }
 
 // TestVotesForKeys: no vote gives somebody a key that has another role, or that nobody can have. What a cluster has

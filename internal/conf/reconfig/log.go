@@ -58,10 +58,10 @@ func Linked(chain []*Document, to config.Cluster) error {
 		}
 	}
 	if len(chain) == 0 && to.Epoch > 1 { // a new member knows none
-		return fault("epoch", "ask another replica", "the changes that led to epoch %d are not known here", to.Epoch)
+		return fault("epoch", "ask another replica", "this replica does not have the changes that led to epoch %d", to.Epoch)
 	}
 	if n := len(chain); n > 0 && chain[n-1].Change.Next.Digest() != to.Digest() {
-		return fault("epoch", "ask another replica", "the changes do not lead to what runs in epoch %d", to.Epoch)
+		return fault("epoch", "ask another replica", "the changes do not lead to the configuration of epoch %d", to.Epoch)
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func TestFalseMoves(t *testing.T) {
 	running.Replicas[0].DeviceKey = other
 	refused(t, "two replicas have one device", running, permanent(key), other, stranger, "")
 	running.Replicas[0].DeviceKey, running.Replicas[1].DeviceKey = nil, public
-	refused(t, "back to a file", running, consent, []byte{}, consent, "renewal: a permanent key cannot move")
+	refused(t, "back to a file", running, consent, []byte{}, consent, "renewal: an identity key cannot move")
 	old := running
 	old.Rules = config.ReleaseRules
 	if err := old.Validate(); err == nil {

@@ -64,7 +64,7 @@ func (o Operators) Validate() error {
 	}
 	if o.Quorum < 1 || o.Quorum > len(o.Keys) {
 		return fault("quorum", fmt.Sprintf("write a number from 1 to %d", len(o.Keys)),
-			"%d of %d operators cannot sign", o.Quorum, len(o.Keys))
+			"a quorum of %d is impossible with %d operators", o.Quorum, len(o.Keys))
 	}
 	for i, key := range o.Keys {
 		if len(key) != ed25519.PublicKeySize || bytes.Count(key, []byte{0}) == len(key) {
@@ -111,12 +111,12 @@ func ReadOperators(dir string) (Operators, error) {
 	path := filepath.Join(dir, OperatorsFile)
 	f, err := fsutil.Open(path)
 	if err != nil {
-		return Operators{}, fmt.Errorf("operators cannot be read: %w", err)
+		return Operators{}, fmt.Errorf("cannot read the operator keys: %w", err)
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxOperatorsFile+1))
 	if err != nil {
-		return Operators{}, fmt.Errorf("operators cannot be read: %w", err)
+		return Operators{}, fmt.Errorf("cannot read the operator keys: %w", err)
 	}
 	o, err := parseOperators(data)
 	for _, p := range config.Problems(err) {

@@ -25,7 +25,7 @@ func element(list string, i int) string { return fmt.Sprintf("%s[%d]", list, i) 
 func unhex(field, text string, size int) ([]byte, error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != size {
-		return nil, fault(field, fmt.Sprintf("write %d hexadecimal digits", 2*size), "%q is not that", short(text))
+		return nil, fault(field, fmt.Sprintf("write %d hexadecimal digits", 2*size), "%q is not valid", short(text))
 	}
 	return b, nil
 }

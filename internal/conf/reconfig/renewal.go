@@ -109,7 +109,8 @@ func Renewed(running config.Cluster, replica int, session ed25519.PublicKey) (co
 	next.Replicas = slices.Clone(running.Replicas)
 	i := slices.IndexFunc(next.Replicas, func(r config.Replica) bool { return r.ID == replica })
 	if i < 0 {
-		return next, fault("renewal.replica", "write the id of a replica", "r%d is none of epoch %d", replica, running.Epoch)
+		return next, fault("renewal.replica", "write the id of a replica", "r%d is not a replica of epoch %d",
+			replica, running.Epoch)
 	}
 	r := &next.Replicas[i]
 	r.Identity, r.PublicKey = r.Permanent(), session
@@ -141,11 +142,11 @@ func NewMove(running config.Cluster, operators Operators, replica int, session e
 	statement, moves := certified(running, was, *now)
 	w := &Renewal{Replica: replica}
 	if w.Certificate, err = certify(statement); err != nil {
-		return nil, fmt.Errorf("the permanent key does not certify a session key: %w", err)
+		return nil, fmt.Errorf("cannot certify a session key with the identity key: %w", err)
 	}
 	if moves {
 		if w.Consent, err = consent(statement); err != nil {
-			return nil, fmt.Errorf("the permanent key to which the replica moves does not sign: %w", err)
+			return nil, fmt.Errorf("cannot sign with the new identity key: %w", err)
 		}
 	}
 	return NewDocument(Change{Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(), Next: next,
@@ -158,7 +159,8 @@ func (d *Document) checkRenewal(running config.Cluster, operators Operators) err
 	r, ok := running.Replica(c.Renewal.Replica)
 	now, still := c.Next.Replica(c.Renewal.Replica)
 	if !ok || !still {
-		return fault("renewal.replica", "write the id of a replica", "r%d is none of this cluster", c.Renewal.Replica)
+		return fault("renewal.replica", "write the id of a replica", "r%d is not a replica of this cluster",
+			c.Renewal.Replica)
 	}
 	next, err := Renewed(running, r.ID, now.PublicKey)
 	if err != nil {
@@ -173,27 +175,27 @@ func (d *Document) checkRenewal(running config.Cluster, operators Operators) err
 	switch {
 	case running.Rules <= config.ReleaseRules:
 		return fault("renewal", "change the cluster to rules 2: prime change rules=2",
-			"replicas can be renewed from rules 2 on, and this cluster has those of release 1")
+			"key rotation needs rules 2 or later, but this cluster has rules 1")
 	case r.PublicKey.Equal(now.PublicKey) || bytes.Equal(r.Permanent(), now.PublicKey):
-		return fault("renewal", "make a new session key", "r%d has had this key before", r.ID)
+		return fault("renewal", "generate a new session key", "r%d has had this key before", r.ID)
 	case !bytes.Equal(c.Next.Encode(), next.Encode()):
-		return fault("next", "make the change again from the running "+config.ClusterFile,
-			"a renewal changes nothing but the key of one replica")
+		return fault("next", "create the change again from the running "+config.ClusterFile,
+			"a key rotation may change only the key of one replica")
 	case !bytes.Equal(c.Operators.Encode(), operators.Encode()):
-		return fault("operators", "leave them as they are", "they cannot change when a replica is renewed")
+		return fault("operators", "leave them as they are", "they cannot change in a key rotation")
 	case len(d.signatures) > 0:
-		return fault("signatures", "leave them out", "no operator signs a renewal")
+		return fault("signatures", "leave them out", "a key rotation is not signed by operators")
 	case moves && len(now.DeviceKey) == 0:
-		return fault("renewal", "put a new replica in its place: prime change --replace-replica",
-			"a permanent key cannot move from a device to a file")
+		return fault("renewal", "replace the replica: prime change --replace-replica",
+			"an identity key cannot move from a device to a file")
 	case moves != (c.Renewal.Consent != nil) || moves && !now.Certifies(statement, c.Renewal.Consent):
-		return fault("renewal.consent", "sign with the permanent key to which the replica moves, if it does",
-			"it is not the next permanent key of r%d that has signed", r.ID)
+		return fault("renewal.consent", "sign with the new identity key if, and only if, the identity key changes",
+			"it is not a valid signature by the new identity key of r%d", r.ID)
 	case !r.Certifies(statement, c.Renewal.Certificate):
-		return fault("renewal.certificate", "sign with the replica's permanent key",
-			"it is not the permanent key of r%d that has signed", r.ID)
+		return fault("renewal.certificate", "sign with the replica's identity key",
+			"it is not a valid signature by the identity key of r%d", r.ID)
 	}
-	return cmp.Or(checkState(running, c.Next), checkRoom(running, "make a new cluster"))
+	return cmp.Or(checkState(running, c.Next), checkRoom(running, "create a new cluster"))
 }
 
 // takeAddresses gives replicas the addresses that they have in another configuration. Everybody may edit those in his
@@ -214,7 +216,7 @@ func (d *Document) checkAddresses(running config.Cluster) error {
 		next, _ := d.Change.Next.Replica(r.ID)
 		if next.PeerAddress != r.PeerAddress || next.ClientAddress != r.ClientAddress {
 			return fault("next", "write the same addresses into "+config.ClusterFile+" of all replicas",
-				"a renewal changes nothing but the key of one replica, and r%d has other addresses here", r.ID)
+				"a key rotation may change only the key of one replica, but r%d has other addresses here", r.ID)
 		}
 	}
 	return nil
@@ -243,8 +245,8 @@ func ParseRenewal(text []byte, running config.Cluster, challenge [32]byte, proof
 func (d *Document) checkLive(running config.Cluster, challenge [32]byte, proof []byte) error {
 	r, ok := running.Replica(d.Change.Renewal.Replica)
 	if !ok || !r.Certifies(LiveStatement(d, challenge), proof) {
-		return fault("renewal", "ask again, with the replica's permanent key", "nothing shows that r%d wants this now",
-			d.Change.Renewal.Replica)
+		return fault("renewal", "repeat the request with the replica's identity key",
+			"the request lacks a fresh signature by r%d", d.Change.Renewal.Replica)
 	}
 	return nil
 }

@@ -86,7 +86,7 @@ func TestFalseRenewals(t *testing.T) {
 	}{
 		"another key has signed": {key: stranger, want: "renewal.certificate: "},
 		"release 1": {running: func(c *config.Cluster) { c.Rules = 1 },
-			want: "renewal: replicas can be renewed"},
+			want: "renewal: key rotation needs rules 2"},
 		"another limit": {change: func(c *reconfig.Change) { c.Next.Limits.Sessions++ }, want: "next: "},
 		"another replica's key": {change: func(c *reconfig.Change) {
 			c.Next.Replicas[0].PublicKey = session(t)

@@ -117,8 +117,7 @@ func (r *Reset) statement(b []byte) []byte {
 func (d *Document) checkReset(running config.Cluster, operators Operators) error {
 	c := &d.Change
 	if c.Next.Digest() != AfterReset(running).Digest() {
-		return fault("next", "make it anew from the running "+config.ClusterFile,
-			"a reset changes nothing but the epoch")
+		return fault("next", "create it again from the running "+config.ClusterFile, "a reset may change only the epoch")
 	}
 	roll, err := NewRoll(running, operators)
 	if err != nil {
@@ -126,8 +125,8 @@ func (d *Document) checkReset(running config.Cluster, operators Operators) error
 	}
 	roll.Hear(Notice{c.Reset.Resigned, d.signatures})
 	if _, begins := roll.Begins(); !begins {
-		return fault("reset", "see prime status who has not forgotten it", "epoch %d may still go on: %s",
-			running.Epoch, roll.Lacks())
+		return fault("reset", "check with prime status which replicas still have their state",
+			"epoch %d may still continue: %s", running.Epoch, roll.Lacks())
 	}
 	return nil
 }
@@ -208,7 +207,7 @@ func NewRoll(running config.Cluster, operators Operators) (*Roll, error) {
 		return nil, err
 	}
 	if running.Reset == config.ResetForbidden {
-		return nil, fault("reset", "make a new cluster with prime init", "this cluster cannot begin anew")
+		return nil, fault("reset", "create a new cluster with prime init", "this cluster does not allow a reset")
 	}
 	r := &Roll{running: running, operators: operators, quorum: g.Quorum()}
 	r.resigns, r.consents = ofEpoch(domainResigns, running), ofEpoch(domainConsents, running)
@@ -278,10 +277,10 @@ func (r *Roll) Begins() (*Document, bool) {
 func (r *Roll) Lacks() string {
 	switch have := len(r.notice.Resigned); {
 	case have < r.quorum:
-		return fmt.Sprintf("%d of the %d replicas that it takes have forgotten it", have, r.quorum)
+		return fmt.Sprintf("%d of the %d required replicas have lost their state", have, r.quorum)
 	case !r.allowed():
-		return fmt.Sprintf("enough replicas have forgotten it, and %d of %d operators have said that the "+
-			"cluster begins anew (prime change --survivors)", len(r.notice.Consent), max(1, r.operators.Quorum))
+		return fmt.Sprintf("enough replicas have lost their state, and %d of %d operators have approved the reset (prime "+
+			"change --survivors)", len(r.notice.Consent), max(1, r.operators.Quorum))
 	}
 	return "nothing"
 }

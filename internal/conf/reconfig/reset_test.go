@@ -66,7 +66,7 @@ func TestRoll(t *testing.T) {
 	}
 	again.Change.Reset.Resigned = again.Change.Reset.Resigned[:2]
 	err = again.Check(c, reconfig.Operators{})
-	if err == nil || !strings.Contains(err.Error(), "2 of the 3 replicas") {
+	if err == nil || !strings.Contains(err.Error(), "2 of the 3 required replicas") {
 		t.Error(err)
 	}
 	next, operators, err := reconfig.Follow(c, reconfig.Operators{Quorum: 1}, []*reconfig.Document{d})

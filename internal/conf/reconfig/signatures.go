@@ -93,19 +93,19 @@ func (s Signatures) Check(field string, statement []byte, operators Operators) e
 		who := operators.index(one.operator)
 		switch {
 		case who < 0:
-			return fault(at, "remove it, or let operators sign that the replicas' "+OperatorsFile+" lists",
+			return fault(at, "remove it, or get signatures from operators that the replicas' "+OperatorsFile+" lists",
 				"%x is not an operator of this cluster", []byte(one.operator[:8]))
 		case signed[who]:
 			return fault(at, "remove it", "operator %x has signed already", []byte(one.operator[:8]))
 		case !ed25519.Verify(one.operator, statement, one.signature):
-			return fault(at, "let the operator sign it as it is now", "the signature of operator %x is for something else",
-				[]byte(one.operator[:8]))
+			return fault(at, "have the operator sign the current document",
+				"the signature of operator %x does not match this document", []byte(one.operator[:8]))
 		}
 		signed[who] = true
 	}
 	if len(signed) < operators.Quorum {
-		return fault(field, fmt.Sprintf("let %d more operators sign it", operators.Quorum-len(signed)),
-			"%d operators have signed, and the cluster asks for %d", len(signed), operators.Quorum)
+		return fault(field, fmt.Sprintf("have %d more operators sign it", operators.Quorum-len(signed)),
+			"%d operators have signed, but the cluster requires %d", len(signed), operators.Quorum)
 	}
 	return nil
 }

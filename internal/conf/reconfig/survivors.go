@@ -83,14 +83,14 @@ func (s *Survivors) check(c *Change) error {
 		return nil
 	}
 	if s.Ordinal < 1 || s.Newest < s.Ordinal {
-		return fault("survivors.ordinal", "make the change again",
-			"nothing can go on after ordinal %d, when the newest is %d", s.Ordinal, s.Newest)
+		return fault("survivors.ordinal", "create the change again",
+			"cannot resume after ordinal %d when the newest is %d", s.Ordinal, s.Newest)
 	}
 	if _, err := group.New(s.Form.F, s.Form.K); err != nil {
-		return fault("survivors.form", "make the change again", "%v", err)
+		return fault("survivors.form", "create the change again", "%v", err)
 	}
 	if len(c.Absent) > 0 {
-		return fault("absent", "leave it out", "nobody votes for a change that survivors begin")
+		return fault("absent", "leave it out", "replicas do not vote on a forced reconfiguration")
 	}
 	return s.Backup.check(c)
 }
@@ -111,25 +111,26 @@ func (s *Survivors) statement(b []byte) []byte {
 func (d *Document) checkSurvivors(running config.Cluster, operators Operators) error {
 	s := d.Change.Survivors
 	if s.Backup != nil {
-		return fault("survivors.backup", "give it to prime restore", "a backup begins a new cluster, and ends no epoch")
+		return fault("survivors.backup", "pass it to prime restore",
+			"a backup can only start a new cluster, not end an epoch")
 	}
 	if is := FormOf(running); s.Form != is {
-		return fault("survivors.form", "make the change again from the running "+config.ClusterFile,
-			"it is %+v, and that of the running epoch is %+v", s.Form, is)
+		return fault("survivors.form", "create the change again from the running "+config.ClusterFile,
+			"it is %+v, but that of the running epoch is %+v", s.Form, is)
 	}
 	if d.Change.Next.Survivors != s.Digest {
-		return fault("next.survivors", "make the change again", "it is another checkpoint than the one that the change names")
+		return fault("next.survivors", "create the change again", "it differs from the checkpoint that the change names")
 	}
 	if !bytes.Equal(d.Change.Operators.Encode(), operators.Encode()) { // who joins knows only the new ones
-		return fault("operators", "leave them as they are, and exchange them by the change after this one",
-			"they cannot change when survivors begin an epoch")
+		return fault("operators", "leave them as they are, and replace them in a later change",
+			"they cannot change in a forced reconfiguration")
 	}
 	for _, r := range running.Replicas {
 		if isMember(d.Change.Next, r) {
 			return nil
 		}
 	}
-	return fault("next.replica", "keep one of those that are left", "no replica of the running epoch remains")
+	return fault("next.replica", "keep at least one surviving replica", "no replica of the running epoch remains")
 }
 
 // CheckBegins says why a replica of the running epoch that has executed an ordinal must not begin the next one by this
@@ -138,14 +139,14 @@ func (d *Document) CheckBegins(executed uint64, now time.Time) error {
 	s := d.Change.Survivors
 	switch {
 	case s == nil:
-		return fault("survivors", "let the replicas vote for it with prime change submit",
-			"it is an ordinary change, which the cluster has to decide")
+		return fault("survivors", "submit it for a vote with prime change submit",
+			"it is an ordinary reconfiguration, on which the replicas must vote")
 	case now.After(d.Change.Until):
-		return fault("until", "make the change again", "it could begin until %s", d.Change.Until.Format(time.DateTime))
+		return fault("until", "create the change again", "it expired at %s", d.Change.Until.Format(time.DateTime))
 	case executed > s.Newest:
 		return fault("survivors.newest",
-			"see prime status whether the cluster orders again, and if it does not make the change again",
-			"the replica has executed ordinal %d, and when the change was made the newest was %d", executed, s.Newest)
+			"check with prime status whether the cluster is ordering again; if it is not, create the change again",
+			"the replica has executed ordinal %d, but the newest was %d when the change was created", executed, s.Newest)
 	}
 	return nil
 }
@@ -159,6 +160,6 @@ func (d *Document) Began(epoch config.Cluster, operators Operators) bool {
 // exclude is the error that says that one change has begun an epoch, so that another cannot. It names both.
 func exclude(begun, other *Document) error {
 	is, not := begun.Digest(), other.Digest()
-	return fault("epoch", "see which of them the other replicas have in their folders "+chainFolder,
-		"another change has begun epoch %d (%x), and this one (%x) cannot begin it, too", begun.Change.Epoch, is[:8], not[:8])
+	return fault("epoch", "check which of them the other replicas have in the directory "+chainFolder,
+		"another change has already begun epoch %d (%x), so this one (%x) cannot", begun.Change.Epoch, is[:8], not[:8])
 }

@@ -37,7 +37,7 @@ func TestWhatSurvivorsBegin(t *testing.T) {
 		named(t, want, document(t, c, "alice").Check(running, who), want)
 	}
 	good.Change.Next.Survivors[0]++
-	named(t, "another state", good.Check(running, who), "next.survivors: it is another checkpoint")
+	named(t, "another state", good.Check(running, who), "next.survivors: it differs from the checkpoint")
 }
 
 // TestWhenSurvivorsBegin: what operators have signed for one emergency is of no use later, nor to a cluster that has

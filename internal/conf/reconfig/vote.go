@@ -56,11 +56,11 @@ func NewVote(key ed25519.PrivateKey, running config.Cluster, replica int, d *Doc
 func (v Vote) Check(running config.Cluster, d *Document) error {
 	r, ok := running.Replica(v.Replica)
 	if !ok {
-		return fault("replica", "ask a replica of the cluster", "r%d has voted, which is no replica of epoch %d",
+		return fault("replica", "ask a replica of the cluster", "the vote is from r%d, which is not a replica of epoch %d",
 			v.Replica, running.Epoch)
 	}
 	if !ed25519.Verify(r.PublicKey, d.voteStatement(running), v.Signature[:]) {
-		return fault("signature", fmt.Sprintf("ask r%d again, and see whether it is compromised", v.Replica),
+		return fault("signature", fmt.Sprintf("ask r%d again, and check whether it is compromised", v.Replica),
 			"the vote of r%d is not for this change", v.Replica)
 	}
 	return nil
@@ -89,8 +89,8 @@ func NewDecision(running config.Cluster, d *Document, votes []Vote) (Decision, e
 	slices.SortFunc(good, func(a, b Vote) int { return cmp.Compare(a.Replica, b.Replica) })
 	good = slices.CompactFunc(good, func(a, b Vote) bool { return a.Replica == b.Replica })
 	if len(good) < g.Quorum() {
-		return Decision{}, fault("votes", "start the others, or wait until they can be reached",
-			"%d replicas have voted for the change, and a decision needs %d", len(good), g.Quorum())
+		return Decision{}, fault("votes", "start the other replicas, or wait until they are reachable",
+			"%d replicas have voted for the change, but %d are required", len(good), g.Quorum())
 	}
 	return Decision{d.Change.Epoch, d.Digest(), d.Change.Until, good[:g.Quorum()]}, nil
 }

@@ -71,7 +71,7 @@ func TestDecisionNeedsQuorum(t *testing.T) {
 	d := document(t, next(running))
 	few := append(votes(running, d, 6, 2, 3, 2, 6), votes(running, document(t, next(d.Change.Next)), 1, 4, 5)...)
 	_, err := reconfig.NewDecision(running, d, few)
-	named(t, "three votes", err, "votes: 3 replicas have voted for the change, and a decision needs 4")
+	named(t, "three votes", err, "votes: 3 replicas have voted for the change, but 4 are required")
 	decision, err := reconfig.NewDecision(running, d, append(few, votes(running, d, 5, 4)...))
 	if err != nil || len(decision.Votes) != 4 || decision.Votes[3].Replica != 5 {
 		t.Errorf("%v: %+v", err, decision.Votes)
@@ -90,7 +90,7 @@ func TestVote(t *testing.T) {
 		t.Error(err)
 	}
 	named(t, "a new replica", joins.Check(running, d), "signature: the vote of r2 is not for this change")
-	named(t, "nobody", reconfig.Vote{Replica: 7}.Check(running, d), "replica: r7 has voted")
+	named(t, "nobody", reconfig.Vote{Replica: 7}.Check(running, d), "replica: the vote is from r7")
 }
 
 // TestLargestDecision: the decision of the largest cluster is an update that every cluster can allow.

@@ -62,7 +62,7 @@ func Decode(name, page string, data []byte, into any) (File, error) {
 	f.lines = textfile.Locate(text)
 	meta, err := toml.Decode(text, into)
 	if err != nil {
-		return f, f.syntax(err, page+" shows how it is written")
+		return f, f.syntax(err, page+" describes the syntax")
 	}
 	if key, earlier := textfile.Respelled(meta.Keys()); key != "" { // a signed file must have one meaning
 		return f, &config.Problem{File: name, Line: f.first()[key], Field: fmt.Sprintf("%.80s", key),

@@ -59,7 +59,7 @@ func (d *device) sign(statement []byte) (signature []byte, err error) {
 		signature, err = sign(d.ctx, d.At, statement)
 	}
 	if err == nil && !(config.Replica{DeviceKey: d.Public}).Certifies(statement, signature) {
-		err = fmt.Errorf("%s has signed with another key than the replica's: correct what follows %q in %s",
+		err = fmt.Errorf("%s signed with a key that is not the replica's: correct the value of %q in %s",
 			d.At, "Device:", config.KeyFile)
 	}
 	return signature, err
@@ -73,9 +73,8 @@ func isPath(at string) bool { return filepath.IsAbs(at) }
 func Make(ctx context.Context, at string) (config.Device, error) {
 	d := config.Device{At: at}
 	if !isPath(at) && !strings.Contains(at, ":") {
-		return d, fmt.Errorf("%q names no device: write the path of a TPM 2.0, on most systems /dev/tpmrm0, "+
-			"or "+
-			"pkcs11:... for a token", at)
+		return d, fmt.Errorf("%q is not a device: use the path of a TPM 2.0, on most systems /dev/tpmrm0, or pkcs11:... "+
+			"for a token", at)
 	}
 	make := program
 	if isPath(at) {
@@ -94,7 +93,7 @@ func Make(ctx context.Context, at string) (config.Device, error) {
 	}
 	d.Wrapped = key.wrapped
 	if d.Public, err = config.DevicePublic(key.public); err != nil {
-		return d, fmt.Errorf("%s: the key that it has cannot be a permanent key: %w", at, err)
+		return d, fmt.Errorf("%s: its key cannot be used as an identity key: %w", at, err)
 	}
 	_, err = (&device{ctx: ctx, Device: d}).Sign([]byte("prime-first-signature-v1\x00"))
 	return d, err // a device that cannot sign is found now, and not when the replica is lost
@@ -122,7 +121,7 @@ func Next(ctx context.Context, dir string, of config.Replica) (public []byte, si
 	case err != nil:
 		return nil, nil, err
 	case p.Device == nil:
-		return nil, nil, fmt.Errorf("%s is no key in a device: remove it", path)
+		return nil, nil, fmt.Errorf("%s does not refer to a key in a device: remove it", path)
 	case p.Of(of):
 		return nil, nil, nil
 	}

@@ -128,12 +128,12 @@ func TestBadPrograms(t *testing.T) {
 	program(t, "curve", script)
 	for at, says := range map[string]string{
 		"fails:x":                              "the token is not there",
-		"silent:x":                             "no public key",
-		"endless:x":                            "prime-endless: it prints more",
-		"wrong:" + p256:                        "another key",
+		"silent:x":                             "did not print an ECDSA public key",
+		"endless:x":                            "prime-endless: it printed more",
+		"wrong:" + p256:                        "a key that is not the replica's",
 		"curve:" + keyFile(t, elliptic.P384()): "P-256",
 		"absent:x":                             "prime-absent",
-		"../x:y":                               "names no device",
+		"../x:y":                               "is not a device",
 		"tpmrm0":                               "/dev/tpmrm0",
 	} {
 		if _, err := identity.Make(t.Context(), at); err == nil || !strings.Contains(err.Error(), says) {

@@ -45,7 +45,7 @@ func program(ctx context.Context, at string) (*ecdsa.PublicKey, []byte, error) {
 			return key, nil, nil
 		}
 	}
-	return nil, nil, fmt.Errorf("%s: its program prints no public key of ECDSA (PEM, PUBLIC KEY)", at)
+	return nil, nil, fmt.Errorf("%s: the helper program did not print an ECDSA public key (PEM, PUBLIC KEY)", at)
 }
 
 // sign has a program sign. The signature is r and s, 32 bytes each.
@@ -58,7 +58,7 @@ func sign(ctx context.Context, at string, statement []byte) ([]byte, error) {
 	rest, err := asn1.Unmarshal(text, &s)
 	if err != nil || len(rest) > 0 || s.R.Sign() < 0 || s.S.Sign() < 0 || s.R.BitLen() > 256 ||
 		s.S.BitLen() > 256 {
-		return nil, fmt.Errorf("%s: its program prints no signature of ECDSA with P-256 (ASN.1)", at)
+		return nil, fmt.Errorf("%s: the helper program did not print an ECDSA P-256 signature (ASN.1)", at)
 	}
 	return append(s.R.FillBytes(make([]byte, 32)), s.S.FillBytes(make([]byte, 32))...), nil
 }
@@ -67,13 +67,13 @@ func sign(ctx context.Context, at string, statement []byte) ([]byte, error) {
 func run(ctx context.Context, does, at string, in []byte) ([]byte, error) {
 	scheme := named.FindStringSubmatch(at)
 	if scheme == nil {
-		return nil, fmt.Errorf("%q names no device: write the name of its program before the colon, such as pkcs11", at)
+		return nil, fmt.Errorf("%q is not a device: put the name of its helper program before the colon, such as pkcs11", at)
 	}
 	name := "prime-" + scheme[1]
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return nil, fmt.Errorf("the program %s, which speaks to the device %s:, is not in PATH: install it "+
-			"(docs/operate/keys.md, \"Keys in devices\")", name, scheme[1])
+		return nil, fmt.Errorf("the helper program %s for the device %s: is not in PATH: install it (see "+
+			"docs/operate/keys.md)", name, scheme[1])
 	}
 	ctx, cancel := context.WithTimeout(ctx, programTime)
 	defer cancel()
@@ -85,7 +85,7 @@ func run(ctx context.Context, does, at string, in []byte) ([]byte, error) {
 	case out.full || errs.full:
 		return nil, fmt.Errorf("%s: %w", name, errTooMuch)
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("%s did not end within %s", name, programTime)
+		return nil, fmt.Errorf("%s did not exit within %s", name, programTime)
 	case err != nil:
 		said, _, _ := strings.Cut(strings.TrimSpace(errs.text.String()), "\n")
 		return nil, fmt.Errorf("%s: %w: %.400q", name, err, strings.TrimPrefix(said, name+": "))
@@ -93,7 +93,7 @@ func run(ctx context.Context, does, at string, in []byte) ([]byte, error) {
 	return out.text.Bytes(), nil
 }
 
-var errTooMuch = fmt.Errorf("it prints more than %d bytes", programText)
+var errTooMuch = fmt.Errorf("it printed more than %d bytes", programText)
 
 // limited keeps what a program prints, up to programText. It stops one that prints more.
 type limited struct {

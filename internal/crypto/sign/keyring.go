@@ -62,7 +62,7 @@ func NewKeyring(m Membership) (*Keyring, error) {
 				ed25519.PublicKeySize)
 		}
 		if other, taken := k.owners[wire.ClientID(key)]; taken {
-			return nil, fmt.Errorf("keyring: %v and %v have the same public key: make a new key for one of them", other, id)
+			return nil, fmt.Errorf("keyring: %v and %v have the same public key: generate a new key for one of them", other, id)
 		}
 		k.owners[wire.ClientID(key)] = id
 		k.m.Replicas[i] = slices.Clone(key)

@@ -58,7 +58,7 @@ type logError string
 func (e logError) Error() string { return string(e) }
 
 // ErrNoLog says that a replica has run before, and that its log is empty or missing.
-const ErrNoLog logError = "no log"
+const ErrNoLog logError = "no write-ahead log"
 
 // OpenLog finds where the replica starts in its log, and stores that in l.Log.Start. replay reports whether the log was
 // begun earlier, in which case the caller must call Host.Restore. An empty log gets its first record, unless used says
@@ -73,7 +73,7 @@ func (s *Shared) OpenLog(log storage.Log, l Local, used bool) (replay bool, err 
 	c := s.CoreConfig(l)
 	began := wal.Began{Behaviour: s.rules.Behaviour, Wall: c.Wall, Seed: c.Seed, Limits: c.Limits, Timing: c.Timing}
 	if err := log.Commit([]storage.Record{began.Record()}); err != nil {
-		return false, fmt.Errorf("the log cannot be begun: %w", err)
+		return false, fmt.Errorf("cannot initialize the write-ahead log: %w", err)
 	}
 	l.Log.Start.Began = began
 	return false, nil

@@ -30,7 +30,7 @@ func (s *inheritance) Carry(state *effect.State, change [32]byte) (*effect.State
 		d = s.known.Find(change)
 	}
 	if d == nil {
-		return nil, errors.New("the change is not known here")
+		return nil, errors.New("this replica does not have the reconfiguration document")
 	}
 	to, err := rules.EpochOf(d.Change.Next)
 	if err != nil {

@@ -211,13 +211,13 @@ func (m *Member) isReplaced(d *reconfig.Document) bool {
 // leaves ends the replica's part in an epoch that is over, as soon as the others can do without it there.
 func (m *Member) leaves() {
 	m.out.State = Leaving
-	m.out.Why = "its epoch is over, and it waits until the others can do without it there"
+	m.out.Why = "its epoch has ended, and it is waiting until its peers no longer need it in that epoch"
 	var d *reconfig.Document
 	if m.cfg.Changes != nil {
 		d = m.cfg.Changes.Find(m.self.Ending.Change)
 	}
 	if d == nil {
-		m.out.Why = "its epoch is over, and no other replica has shown it the change that begins the next one"
+		m.out.Why = "its epoch has ended, and no peer has sent it the reconfiguration that begins the next one"
 		return
 	}
 	if m.isSpared(host.Ended{Epoch: m.cfg.Cluster.Epoch, Ending: m.self.Ending}, &d.Change.Next) {

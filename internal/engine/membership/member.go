@@ -151,7 +151,7 @@ func (m *Member) Step(now clock.Instant, self Self) *Output {
 	was := m.out.State
 	m.self, m.out = self, Output{State: Running}
 	if m.lonely > 0 && self.Connected < m.group.Quorum() {
-		m.out.State, m.out.Why = CutOff, fmt.Sprintf("it has links to %d replicas, itself included, and a quorum is %d",
+		m.out.State, m.out.Why = CutOff, fmt.Sprintf("it is connected to %d replicas, itself included, and a quorum is %d",
 			self.Connected, m.group.Quorum())
 	}
 	m.decide()

@@ -23,11 +23,11 @@ func (m *Member) confirmsMemory() {
 		reports = append(reports, WitnessOf(r, group.ID(p.ID)))
 	}
 	m.out.Memory, m.out.By = m.self.Memory.Judge(reports)
-	m.out.Why = "it asks the others whether it has run before; "
+	m.out.Why = "it is asking its peers whether it has run before; "
 	if len(silent) > 0 {
-		m.out.Why += "no answer of " + strings.Join(silent, ", ")
+		m.out.Why += "no answer from " + strings.Join(silent, ", ")
 	} else {
-		m.out.Why += "what they have answered does not settle that yet"
+		m.out.Why += "their answers are not conclusive yet"
 	}
 }
 
@@ -35,7 +35,7 @@ func (m *Member) confirmsMemory() {
 // have, or the one with which survivors have begun.
 func (m *Member) joins() {
 	m.out.State = Joining
-	m.out.Why = "it gets the cluster's state from the others"
+	m.out.Why = "it is fetching the cluster's state from its peers"
 	c := &m.cfg.Cluster
 	newest, ok := agree(m.others, m.group.OneCorrect(), func(p Peer) (t Target, ok bool) {
 		r := m.report(p)

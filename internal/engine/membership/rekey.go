@@ -35,10 +35,10 @@ func (m *Member) rekeys() {
 	}
 	if m.renewal == nil {
 		if !ok {
-			m.out.Why = "too few others answer"
+			m.out.Why = "too few peers respond"
 			return
 		}
-		m.out.Announce, m.out.Why = &operators, "it makes its new key"
+		m.out.Announce, m.out.Why = &operators, "it is generating a new session key"
 		if m.failed != nil {
 			m.out.Why = m.failed.Error()
 		}
@@ -73,14 +73,14 @@ func (m *Member) collect() string {
 		}
 		if r := m.report(p); r != nil && r.Doing == string(Rekeying) { // it cannot vote before it has a key itself
 			able--
-			why = append(why, fmt.Sprintf("r%d: it waits for a new key itself", p.ID))
+			why = append(why, fmt.Sprintf("r%d: it is also waiting for a new key", p.ID))
 			continue
 		}
 		q := Question{Topic: AskVote, To: p, Change: m.renewal.Digest()}
 		a, err := m.ask(q), m.refusal(q)
 		if a != nil {
 			if err = a.Vote.Check(m.cfg.Cluster, m.renewal); err == nil && a.Vote.Replica != p.ID {
-				err = fmt.Errorf("it votes as r%d", a.Vote.Replica)
+				err = fmt.Errorf("the vote is from r%d", a.Vote.Replica)
 			}
 			if err == nil {
 				m.votes = append(m.votes, a.Vote)
@@ -91,12 +91,12 @@ func (m *Member) collect() string {
 			why = append(why, fmt.Sprintf("r%d: %v", p.ID, err))
 		}
 	}
-	said := fmt.Sprintf("%d of the %d others that it needs have certified its new key", len(m.votes), m.group.Quorum())
+	said := fmt.Sprintf("%d of the %d required peers have certified its new key", len(m.votes), m.group.Quorum())
 	said = strings.Join(append([]string{said}, why...), "; ")
 	if able < m.group.Quorum() {
-		return "too many replicas have lost what they signed, or the end of their logs, so that none gets a new " +
-			"key. Put back what is missing, and start them again; if it is lost, let operators go on with what is left: " +
-			"prime change --survivors. " + said
+		return "too many replicas have lost their state, or the end of their write-ahead logs, for any of them to get a " +
+			"new key. Restore the missing files and restart the replicas; if the files are lost, force a reconfiguration " +
+			"with prime change --survivors. " + said
 	}
 	return said
 }

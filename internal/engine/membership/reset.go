@@ -56,10 +56,10 @@ func (m *Member) resetLacks() string {
 			rest = append(rest, fmt.Sprintf("r%d", r.ID))
 		}
 	}
-	text := fmt.Sprintf("it does not remember epoch %d, and waits until the cluster begins anew: %s",
+	text := fmt.Sprintf("it has lost its state of epoch %d and is waiting for a cluster reset: %s",
 		m.cfg.Cluster.Epoch, m.cfg.Roll.Lacks())
 	if len(rest) > 0 {
-		text += "; not, as far as is known here: " + strings.Join(rest, " ")
+		text += "; not known to have lost state: " + strings.Join(rest, " ")
 	}
 	return text
 }

@@ -72,7 +72,7 @@ func (r *Renewals) Check(now clock.Instant, c *Config, d *reconfig.Document) err
 		pause = RenewalPause
 	}
 	if left := pause - now.Sub(at); ok && left > 0 {
-		return fmt.Errorf("r%d was renewed a moment ago, and can be again in %s", m.ID, left.Round(time.Second))
+		return fmt.Errorf("r%d rotated its session key recently, and can do so again in %s", m.ID, left.Round(time.Second))
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func CanCarry(from int) error {
 }
 
 // ErrSessions says that the next epoch cannot take over the sessions of clients.
-var ErrSessions = errors.New("the sessions of clients cannot go on")
+var ErrSessions = errors.New("client sessions cannot be carried over")
 
 // agingRules are the first under which a change forgets only runs of clients' numbers that are old. Those of the next
 // epoch decide, because whoever makes its first state runs under them.
@@ -64,7 +64,7 @@ func carrySessions(s *effect.State, from, to Epoch) ([]byte, error) {
 	old, next := max(from.Rules, 1), max(to.Rules, 1)
 	switch {
 	case next < old:
-		return nil, fmt.Errorf("%w: from rules %d to %d, which remember less", ErrSessions, old, next)
+		return nil, fmt.Errorf("%w: from rules %d to %d, which keep less session state", ErrSessions, old, next)
 	case old == 1 && next == 1:
 		if from.Limits.Sessions != to.Limits.Sessions || from.Limits.SessionWindow != to.Limits.SessionWindow {
 			return nil, fmt.Errorf("%w: limits.sessions and limits.session_window cannot change under rules 1; change to "+

@@ -96,7 +96,7 @@ func Of(number int) (*Rules, error) {
 	number = max(number, 1)
 	if number > Newest {
 		return nil,
-			fmt.Errorf("the cluster has rules %d and this program knows them up to %d: use a newer version of Prime",
+			fmt.Errorf("the cluster has rules %d, but this binary supports rules up to %d: use a newer version of Prime",
 				number, Newest)
 	}
 	if all[number-1] == nil {
@@ -125,7 +125,7 @@ func currentRules(number int) *Rules {
 		Take: takeSections, Same: sameSections,
 		Reads: func(b []byte) error {
 			if !image.HasSections(b) {
-				return errors.New("it is none of what a replica remembers")
+				return errors.New("it is not a snapshot of protocol state")
 			}
 			return nil
 		},

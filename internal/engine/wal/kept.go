@@ -119,7 +119,7 @@ func (s *Start) Size() int { return len(s.image) }
 func (s *Start) Core(limits wire.Limits, cfg core.Config) (*rules.Kept, error) {
 	k, err := s.Rules.Read(s.image, limits, cfg)
 	if err != nil {
-		return nil, fmt.Errorf("%w: image of the core after ordinal %d: %w", ErrOther, s.Ordinal, err)
+		return nil, fmt.Errorf("%w: snapshot of protocol state after ordinal %d: %w", ErrOther, s.Ordinal, err)
 	}
 	return k, nil
 }
@@ -143,7 +143,8 @@ func Find(under *rules.Rules, log storage.Log, usable func(ordinal uint64) bool)
 		switch {
 		case number == 1:
 			if r.Kind != kindBegan || strict(r.Data, &s.Began) != nil {
-				return fmt.Errorf("%w: its first record is not a beginning; start the replica with the version of Prime that wrote it", ErrOther)
+				return fmt.Errorf("%w: its first record is not a valid header; start the replica with the version of Prime that "+
+					"wrote it", ErrOther)
 			}
 			s.From = 2
 		case r.Kind == kindImage:
@@ -165,11 +166,12 @@ func Find(under *rules.Rules, log storage.Log, usable func(ordinal uint64) bool)
 			s, err = fresh, nil // the inputs since the beginning are there, too
 		}
 	case s.From == 0:
-		err = fmt.Errorf("%w: what it begins with was dropped, and the application's state as of an image that it has is not there", ErrOther)
+		err = fmt.Errorf("%w: it is truncated, and no application checkpoint matches its snapshots of protocol state",
+			ErrOther)
 	}
 	if s.Rules = under.Reading(s.Behaviour); err == nil && s.Rules == nil {
-		err = fmt.Errorf("%w: it was begun by a program of behaviour %d and this one is of behaviour %d; start the replica with the version "+
-			"of Prime that began it", ErrOther, s.Behaviour, under.Behaviour)
+		err = fmt.Errorf("%w: it was created by a binary with behaviour version %d, and this binary has version %d; start "+
+			"the replica with the version of Prime that created it", ErrOther, s.Behaviour, under.Behaviour)
 	}
 	return s, true, err
 }
@@ -213,8 +215,8 @@ func (f *found) opening() (begins opening, rest []byte, err error) {
 	}
 	n := 4 + int(binary.LittleEndian.Uint32(f.bytes))
 	if strict(f.bytes[4:n], &begins) != nil {
-		return begins, nil, fmt.Errorf("%w: image of the core after ordinal %d; start the replica with the version of "+
-			"Prime that wrote it", ErrOther, f.ordinal)
+		return begins, nil, fmt.Errorf("%w: cannot read the snapshot of protocol state after ordinal %d; start the "+
+			"replica with the version of Prime that wrote it", ErrOther, f.ordinal)
 	}
 	return begins, f.bytes[n:], nil
 }
@@ -245,7 +247,7 @@ func (f *found) begin(under *rules.Rules, log storage.Log, s *Start) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("image of the core after ordinal %d: %w", f.ordinal, err)
+		return fmt.Errorf("snapshot of protocol state after ordinal %d: %w", f.ordinal, err)
 	}
 	s.Began, s.From, s.Needs, s.Ordinal, s.image = begins.Began, f.from, f.from, f.ordinal, whole
 	if begins.Needs != 0 {

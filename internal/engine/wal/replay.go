@@ -14,7 +14,7 @@ import (
 
 // ErrOther says that a program that behaves otherwise wrote the log, or that this one does not do again what the log
 // says that it did: it might contradict what was said.
-var ErrOther = errors.New("log is of another behaviour")
+var ErrOther = errors.New("incompatible write-ahead log")
 
 // Replay gives a core again what it had been given.
 type Replay struct {
@@ -116,7 +116,8 @@ func (p *Replay) give(e *Entry, step func(Entry) error) error {
 	if e.Facts != nil {
 		if e.Own {
 			if _, ok := p.numbered.Take(e.Settles); !ok {
-				return fmt.Errorf("%w: a %s came back that the replica had not said", errBad, e.Input.Message.Kind)
+				return fmt.Errorf("%w: it records a %s as this replica's own, but the replica had not produced it",
+					errBad, e.Input.Message.Kind)
 			}
 		}
 		return step(*e)
@@ -170,7 +171,7 @@ func (p *Replay) work(name wire.Digest) (*effect.Done, error) {
 			return &done, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: the replica once had something done that this program would not ask for", ErrOther)
+	return nil, fmt.Errorf("%w: it records the result of a job that this binary would not request", ErrOther)
 }
 
 // Undone is what the core wanted to have done, and was not when the log ends.
@@ -182,8 +183,8 @@ func (p *Replay) own(env *wire.Envelope) error {
 		return nil
 	}
 	if _, ok := p.unsaid.Take(env.Digest); !ok {
-		return fmt.Errorf("%w: the replica once signed a %s that this program would not sign; start it with the version of Prime that "+
-			"wrote the log, and please report this", ErrOther, env.Kind)
+		return fmt.Errorf("%w: the replica signed a %s that this binary would not sign; start it with the version of "+
+			"Prime that wrote the log, and please report this bug", ErrOther, env.Kind)
 	}
 	return nil
 }

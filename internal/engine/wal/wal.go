@@ -69,7 +69,7 @@ func (b Began) Record() storage.Record {
 }
 
 // errBad says that a record, whose checksum is right, is not one of ours.
-var errBad = errors.New("not a record of this program")
+var errBad = errors.New("unrecognized record format")
 
 // Binding reports whether a message of this kind has to wait until the inputs that it follows from are durable: because
 // it is a promise, which its sender has to remember. Others may leave at once: they ask, answer, or pass on what others

@@ -112,7 +112,7 @@ func (s *Session) leaveAlone(ctx context.Context, o Idle) (*IdleReport, error) {
 		return nil, err
 	}
 	for left := o.Duration; left > 0 && ctx.Err() == nil; left -= idleNews {
-		fmt.Fprintf(o.Progress, "the cluster is left alone for %s more\n", left)
+		fmt.Fprintf(o.Progress, "the cluster stays idle for %s more\n", left)
 		wait(ctx, min(left, idleNews))
 	}
 	to, err := takenBy(s.Cluster)
@@ -125,7 +125,7 @@ func (s *Session) leaveAlone(ctx context.Context, o Idle) (*IdleReport, error) {
 	}
 	took, err := s.lone(ctx, o.PayloadBytes)
 	if err != nil {
-		return nil, fmt.Errorf("the update after the quiet time: %w", err)
+		return nil, fmt.Errorf("the update after the idle period: %w", err)
 	}
 	r := newIdleReport(from, to, before, after)
 	r.Replicas, r.FirstResultMS = len(s.Cluster.Replicas), latency.Milliseconds(took)

@@ -84,7 +84,8 @@ func Format(file string) (string, error) {
 			return f, nil
 		}
 	}
-	return "", fmt.Errorf("%s: a picture is written as %s: give a file that ends so", file, strings.Join(Formats(), " or "))
+	return "", fmt.Errorf("%s: charts are written as %s: use a file name with that extension",
+		file, strings.Join(Formats(), " or "))
 }
 
 // Save writes the chart to a file, in the format that its ending names.

@@ -64,7 +64,7 @@ func (r *Replica) Name() string {
 // Ready waits until the newest process has said that it is ready.
 func (r *Replica) Ready(ctx context.Context) error {
 	if err := r.now().waitReady(ctx); err != nil {
-		return fmt.Errorf("%s did not get ready: %w", r.Name(), err)
+		return fmt.Errorf("%s did not become ready: %w", r.Name(), err)
 	}
 	r.now().killed.Store(false)
 	return nil
@@ -122,7 +122,7 @@ func (r *Replica) Killed() bool {
 func (r *Replica) Kill() error {
 	c := r.now()
 	if c == nil {
-		return fmt.Errorf("%s was not started here: stop it where it was", r.Name())
+		return fmt.Errorf("%s was not started by this command: stop it where it was started", r.Name())
 	}
 	c.killed.Store(true)
 	err := c.cmd.Process.Kill()
@@ -352,9 +352,9 @@ func (c *child) waitReady(ctx context.Context) error {
 	case <-c.ready:
 		return nil
 	case <-c.ended:
-		return fmt.Errorf("it ended: %s", c.tail())
+		return fmt.Errorf("it exited: %s", c.tail())
 	case <-ctx.Done():
-		return fmt.Errorf("%w; the last that it said: %s", ctx.Err(), c.tail())
+		return fmt.Errorf("%w; its last output: %s", ctx.Err(), c.tail())
 	}
 }
 
@@ -370,9 +370,9 @@ func (c *child) waitAnswers(ctx context.Context, folder string) error {
 		select {
 		case <-again.C:
 		case <-c.ended:
-			return fmt.Errorf("it ended: %s", c.tail())
+			return fmt.Errorf("it exited: %s", c.tail())
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %w; the last that it said: %s", ctx.Err(), err, c.tail())
+			return fmt.Errorf("%w: %w; its last output: %s", ctx.Err(), err, c.tail())
 		}
 	}
 }

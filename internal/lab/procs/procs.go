@@ -137,7 +137,7 @@ func (o *Options) start(ctx context.Context, dir string) (*Cluster, error) {
 	defer cancel()
 	for _, r := range c.Replicas {
 		if err := r.child.waitReady(ctx); err != nil {
-			err = fmt.Errorf("r%d did not get ready: %w", r.ID, err)
+			err = fmt.Errorf("r%d did not become ready: %w", r.ID, err)
 			if strings.Contains(r.child.tail(), syscall.EADDRINUSE.Error()) {
 				err = errors.Join(errPortTaken, err)
 			}

@@ -21,7 +21,7 @@ func ParseSettings(text string) (func(*wan.Link), error) {
 		changes = append(changes, change)
 	}
 	if len(changes) == 0 {
-		return nil, fmt.Errorf("nothing is said of the link")
+		return nil, fmt.Errorf("no link settings are given")
 	}
 	all := func(l *wan.Link) {
 		for _, change := range changes {
@@ -45,7 +45,7 @@ func parseSetting(word string) (func(*wan.Link), error) {
 	case "delay", "jitter":
 		d, err := time.ParseDuration(value)
 		if err != nil {
-			return nil, fmt.Errorf("%s is no time; write for example %s=20ms", short(word), key)
+			return nil, fmt.Errorf("%s is not a duration; write for example %s=20ms", short(word), key)
 		}
 		return func(l *wan.Link) {
 			if key == "delay" {
@@ -57,7 +57,7 @@ func parseSetting(word string) (func(*wan.Link), error) {
 	case "loss", "duplicate", "rate":
 		x, err := strconv.ParseFloat(value, 64)
 		if err != nil {
-			return nil, fmt.Errorf("%s is no number; write for example loss=0.01 or rate=10e6", short(word))
+			return nil, fmt.Errorf("%s is not a number; write for example loss=0.01 or rate=10e6", short(word))
 		}
 		return func(l *wan.Link) {
 			switch key {
@@ -70,5 +70,6 @@ func parseSetting(word string) (func(*wan.Link), error) {
 			}
 		}, nil
 	}
-	return nil, fmt.Errorf("a link has no %q; write down, up, delay=, jitter=, loss=, duplicate= or rate=", short(word))
+	return nil, fmt.Errorf("unknown link setting %q; write down, up, delay=, jitter=, loss=, duplicate= or rate=",
+		short(word))
 }

@@ -120,7 +120,7 @@ func (n *Network) nodes(list string) (ids []int, err error) {
 	for _, word := range strings.Split(list, ",") {
 		id, err := strconv.Atoi(strings.TrimPrefix(word, "n"))
 		if err != nil || word != "n"+strconv.Itoa(id) || !slices.Contains(n.Nodes, id) {
-			return nil, fmt.Errorf("%q is no node of the topology", short(word))
+			return nil, fmt.Errorf("%q is not a node of the topology", short(word))
 		}
 		ids = append(ids, id)
 	}

@@ -112,7 +112,7 @@ func ParseAttacks(name, text string, rules Rules) ([]Event, error) {
 		e := Event{Verb: Attack, Text: string(Attack) + " " + strings.Join(strings.Fields(part), " ")}
 		err := e.arguments(strings.Fields(part), &rules)
 		if err == nil && e.What == NoAttack {
-			err = errors.New("none is no attack")
+			err = errors.New("none is not an attack")
 		}
 		if err != nil {
 			faults = append(faults, &config.Problem{File: name, Field: short(strings.TrimSpace(part)), What: err.Error(),
@@ -137,13 +137,13 @@ func parse(text string, rules *Rules) (Event, *config.Problem) {
 	}
 	switch {
 	case len(text) > maxLine:
-		return fault("write it shorter", "it has %d bytes", len(text))
+		return fault("shorten it", "it has %d bytes", len(text))
 	case len(words) < 3 || words[0] != "at":
-		return fault(grammar, "it is no event")
+		return fault(grammar, "it is not an event")
 	}
 	at, err := time.ParseDuration(words[1])
 	if err != nil {
-		return fault(`write a duration like "500ms", "5s" or "1m30s"`, "%q is no time", short(words[1]))
+		return fault(`write a duration like "500ms", "5s" or "1m30s"`, "%q is not a duration", short(words[1]))
 	}
 	if at < 0 || at >= rules.Duration {
 		return fault("choose an earlier time, or a longer --duration", "%s is not within the %s that the load runs", at, rules.Duration)
@@ -200,11 +200,11 @@ func (e *Event) arguments(words []string, rules *Rules) (err error) {
 		e.Groups, err = parseGroups(words[0], rules.Replicas)
 	case Heal:
 		if len(words) != 0 {
-			return errors.New("heal takes nothing")
+			return errors.New("heal takes no arguments")
 		}
 	case Link:
 		if len(words) < 2 {
-			return errors.New("link takes two lists of replicas with > or <> between them, and what becomes of the links")
+			return errors.New("link takes two lists of replicas with > or <> between them, and the new link settings")
 		}
 		from, to, ok := strings.Cut(words[0], ">")
 		if !ok {
@@ -228,7 +228,7 @@ func (e *Event) arguments(words []string, rules *Rules) (err error) {
 			return errors.New("slow takes the word disk, a list of replicas, and = with how long a commit takes")
 		}
 		if d, err := time.ParseDuration(takes); err != nil || d < 0 || d > slowest {
-			return fmt.Errorf("%q is no time from 0s to %s", short(takes), slowest)
+			return fmt.Errorf("%q is not a duration from 0s to %s", short(takes), slowest)
 		}
 		e.What = takes
 		e.Who, err = parseTargets(who, rules.Replicas)
@@ -266,7 +266,7 @@ func parseTargets(text string, n int) (Targets, error) {
 		default:
 			id, err := strconv.Atoi(strings.TrimPrefix(word, "r"))
 			if err != nil || !strings.HasPrefix(word, "r") || id < 1 || id > n || word != "r"+strconv.Itoa(id) {
-				return nil, fmt.Errorf("%q is no replica: there are r1 to r%d, leader, follower and all", short(word), n)
+				return nil, fmt.Errorf("%q is not a replica: there are r1 to r%d, leader, follower and all", short(word), n)
 			}
 			t = Target{ID: id}
 		}

@@ -95,7 +95,8 @@ func TestParseAttacks(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}
-	for text, says := range map[string]string{"": "takes a list", "r9 delay": "r9", "r1 none": "none is no attack", "r1 delay; r2 mute": "write delay"} {
+	for text, says := range map[string]string{"": "takes a list", "r9 delay": "r9", "r1 none": "none is not an attack",
+		"r1 delay; r2 mute": "write delay"} {
 		if _, err := ParseAttacks("--attack", text, rules()); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "--attack") {
 			t.Errorf("ParseAttacks(%q): %v, want one that says %q", text, err, says)
 		}
@@ -108,13 +109,18 @@ func TestParseFaults(t *testing.T) {
 	for text, says := range map[string]string{
 		"kill r1": "at TIME VERB", "at 5s": "at TIME VERB", "at soon kill r1": `"500ms"`, "at 1m kill r1": "--duration", "at -1s kill r1": "--duration",
 		"at 1s murder r1": "no verb", "at 1s kill": "kill r3", "at 1s kill r5": "r1 to r4", "at 1s kill 3": "r1 to r4", "at 1s kill r03": "r1 to r4",
-		"at 1s kill r1 r2": "kill r1,r2", "at 1s pause r1,,r2": "no replica", "at 1s attack r1": "takes a list", "at 1s attack r1 shout": "write delay",
-		"at 1s partition r1": "", "at 1s partition r1|r1": "two groups", "at 1s partition r1|": "no replica", "at 1s partition r1 r2": "with |",
-		"at 1s heal r1": "heal takes nothing", "at 1s link r1 down": "no >", "at 1s link r1>r2": "what becomes", "at 1s link r1>r2 sideways": "down, up",
-		"at 1s link r1>r2 loss=2": "from 0 to 1", "at 1s link r1>r2 delay=-1s": "duration", "at 1s link r1>r2 delay=5": "20ms",
+		"at 1s kill r1 r2": "kill r1,r2", "at 1s pause r1,,r2": "not a replica", "at 1s attack r1": "takes a list",
+		"at 1s attack r1 shout": "write delay",
+		"at 1s partition r1":    "", "at 1s partition r1|r1": "two groups", "at 1s partition r1|": "not a replica",
+		"at 1s partition r1 r2": "with |",
+		"at 1s heal r1":         "heal takes no arguments", "at 1s link r1 down": "no >",
+		"at 1s link r1>r2":           "new link settings",
+		"at 1s link r1>r2 sideways":  "down, up",
+		"at 1s link r1>r2 loss=2":    "from 0 to 1",
+		"at 1s link r1>r2 delay=-1s": "duration", "at 1s link r1>r2 delay=5": "20ms",
 		"at 1s link r1>r2 rate=x": "rate=10e6", "at 1s link r1>r2 rate=1": "1_000", "at 1s link r1>r9 up": "r1 to r4", "at 1s link x>r1 up": "r1 to r4",
-		"at 1s resume " + strings.Repeat("r1,", 3000): "shorter", "at 1s restart": "restart r3",
-		"at 1s slow r1=1s": "the word disk", "at 1s slow disk r1": "how long", "at 1s slow disk r1=1": "is no time",
+		"at 1s resume " + strings.Repeat("r1,", 3000): "shorten", "at 1s restart": "restart r3",
+		"at 1s slow r1=1s": "the word disk", "at 1s slow disk r1": "how long", "at 1s slow disk r1=1": "is not a duration",
 		"at 1s slow disk r1=2h": "to 1m0s", "at 1s slow disk r7=1s": "r1 to r4",
 	} {
 		_, err := Parse("x.txt", "# first\n"+text, true, rules())

@@ -146,7 +146,7 @@ func ParseAttack(rest string) (allies []int, what string, err error) {
 	for _, word := range strings.Split(list, ",") {
 		id, err := strconv.Atoi(word)
 		if err != nil {
-			return nil, "", fmt.Errorf("%q is no replica", short(word))
+			return nil, "", fmt.Errorf("%q is not a replica", short(word))
 		}
 		allies = append(allies, id)
 	}

@@ -75,7 +75,7 @@ func Life(c wire.Class) time.Duration { return life[c-1] }
 var life = [wire.Classes]time.Duration{time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second}
 
 // ErrBroken is a body that no correct replica sends. It came sealed, so it is proof.
-var ErrBroken = errors.New("datagram: a body that no correct replica sends")
+var ErrBroken = errors.New("datagram: invalid body")
 
 // ErrLie is an acknowledgement of what was never sent, or not received. It came sealed, so it is proof.
-var ErrLie = errors.New("datagram: an acknowledgement of what was not received")
+var ErrLie = errors.New("datagram: acknowledgement of data that was not received")

@@ -26,7 +26,7 @@ const (
 )
 
 // errBroken is a frame that no correct node sends.
-var errBroken = errors.New("relay: a frame that no correct node sends")
+var errBroken = errors.New("relay: invalid frame")
 
 // domain is what signatures of this package begin with.
 const domain = "prime-overlay-v1\x00"

@@ -46,7 +46,7 @@ func (r *Relay) receive(now clock.Instant, from int, b []byte) error {
 
 // errForged is a message of another node that its source did not sign. A correct neighbour would not have
 // passed it on.
-var errForged = errors.New("relay: passed on a message with a wrong signature")
+var errForged = errors.New("relay: forwarded a message with an invalid signature")
 
 // forged counts a message with a wrong signature. It proves nothing if the neighbour has another topology, which may
 // have another key for the signer. Then only that signer's frames from this neighbour are ignored for a moment, so that

@@ -139,7 +139,7 @@ func (d *document) topology() (*Topology, []*config.Problem) {
 	bytesOf := func(field, text string) []byte {
 		b, err := hex.DecodeString(text)
 		if err != nil || text != "" && len(b) != 32 {
-			problems = append(problems, fault(field, "write 64 hexadecimal digits", "%.80q is not that", text))
+			problems = append(problems, fault(field, "write 64 hexadecimal digits", "%.80q is not valid", text))
 			return nil
 		}
 		return b

@@ -35,7 +35,7 @@ func Open(dir string) (*Folder, error) {
 	var err error
 	if f.Operators, err = reconfig.ReadOperators(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, &config.Problem{File: filepath.Join(dir, reconfig.OperatorsFile), What: "it does not exist",
-			Remedy: "give --dir the folder of a node, as prime topology make makes them"}
+			Remedy: "pass --dir the directory of a node, as created by prime topology make"}
 	} else if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func Open(dir string) (*Folder, error) {
 		}
 	}
 	return nil, &config.Problem{File: path, What: "no node of the topology has this key",
-		Remedy: fmt.Sprintf("let operators sign one in which the node has public_key = \"%x\"", []byte(public))}
+		Remedy: fmt.Sprintf("have the operators sign a topology in which the node has public_key = \"%x\"", []byte(public))}
 }
 
 // Keep writes a newer topology into the folder, so that the node has it at its next start. The caller has
@@ -135,7 +135,7 @@ func Update(dir string, t *Topology, operators reconfig.Operators, keys map[int]
 		})
 		if f, ok := errors.AsType[*fsutil.Fault](err); ok {
 			return &config.Problem{File: nodeFolder(dir, id), What: f.What,
-				Remedy: cmp.Or(f.Remedy, "write the node's public key into the topology, or remove its folder")}
+				Remedy: cmp.Or(f.Remedy, "write the node's public key into the topology, or remove its directory")}
 		}
 		if err != nil {
 			return err

@@ -119,7 +119,7 @@ func TestFolder(t *testing.T) {
 		text       []byte
 	}{
 		{KeyFile, "no node of the topology has this key", strange},
-		{FileName, "is for something else", bytes.Replace(read("n4", FileName), []byte("3ms"), []byte("2ms"), 1)},
+		{FileName, "does not match this document", bytes.Replace(read("n4", FileName), []byte("3ms"), []byte("2ms"), 1)},
 		{reconfig.OperatorsFile, "is not an operator", others.Encode()},
 	} {
 		path, good := filepath.Join(f.Dir, c.name), read("n4", c.name)
@@ -168,13 +168,13 @@ func TestImportSpines(t *testing.T) {
 		t.Errorf("%v, %v", same, err)
 	}
 	for _, c := range []struct{ old, new, want string }{
-		{"1 2 20", "1 2", `x:11: Edges: "1 2" is not that; write "id id cost"`},
+		{"1 2 20", "1 2", `x:11: Edges: "1 2" is not valid; write "id id cost"`},
 		{"1 2 20", "1 5 20", `x:11: link[1].nodes: there is no node 5`},
 		{"1 2 20", "1 2 99999999999999", `x:11: link[1].least_weight: it is`},
-		{"1 192.0.2.1", "1 192.0.2.300", `x:6: Hosts: "1 192.0.2.300" is not that`},
+		{"1 192.0.2.1", "1 192.0.2.300", `x:6: Hosts: "1 192.0.2.300" is not valid`},
 		{"1 192.0.2.1", "2 192.0.2.1", `x:7: node[2].id: node 2 is in node[1].id already`},
-		{"2 192.0.2.2", "2 192.0.2.3", `x: Hosts: replicas [1 3] use a daemon at 192.0.2.2, which is not there`},
-		{"Hosts {", "Hosts", `x:6: hosts: "1" is there; write "{" after it`},
+		{"2 192.0.2.2", "2 192.0.2.3", `x: Hosts: replicas [1 3] use a daemon at 192.0.2.2, which is not listed`},
+		{"Hosts {", "Hosts", `x:6: hosts: found "1"; write "{" after it`},
 		{"Hosts", "Servers", `x:14: Hosts: it lists no host`},
 	} {
 		text := strings.Replace(spinesConf, c.old, c.new, 1)

@@ -34,7 +34,7 @@ func ImportSpines(file string, data []byte, cost time.Duration, daemons map[stri
 		s.line(n, line)
 	}
 	if len(s.problems) == 0 && len(s.topology.Nodes) == 0 {
-		s.blame(n, "Hosts", `give the original's spines.conf, with "Hosts { … }"`, "it lists no host")
+		s.blame(n, "Hosts", `pass the spines.conf of the C implementation, with "Hosts { … }"`, "it lists no host")
 	}
 	for i := range s.topology.Nodes {
 		node := &s.topology.Nodes[i]
@@ -46,7 +46,7 @@ func ImportSpines(file string, data []byte, cost time.Duration, daemons map[stri
 	}
 	for host, replicas := range daemons {
 		s.blame(0, "Hosts", "is it the file of another network?",
-			"replicas %v use a daemon at %s, which is not there", replicas, host)
+			"replicas %v use a daemon at %s, which is not listed", replicas, host)
 	}
 	var t *Topology
 	var keys map[int]ed25519.PrivateKey
@@ -92,7 +92,7 @@ func (s *spines) line(n int, text string) {
 		case s.block == "":
 			return
 		case s.opens && word != "{":
-			s.blame(n, s.block, `write "{" after it`, "%.40q is there", words[0])
+			s.blame(n, s.block, `write "{" after it`, "found %.40q", words[0])
 			s.opens = false
 			return
 		case word == "{":
@@ -123,7 +123,7 @@ func (s *spines) entry(n int, words []string) {
 	for i, word := range words {
 		v, err := strconv.Atoi(word)
 		if err != nil || len(words) != len(numbers) {
-			s.blame(n, "Edges", `write "id id cost" on a line for each link`, "%.80q is not that", text)
+			s.blame(n, "Edges", `write "id id cost" on a line for each link`, "%.80q is not valid", text)
 			return
 		}
 		numbers[i] = v
@@ -142,7 +142,7 @@ func (s *spines) entry(n int, words []string) {
 
 func (s *spines) host(n int, words []string, text string) {
 	if len(words) != 2 || !address.ValidHost(words[1]) {
-		s.blame(n, "Hosts", `write "id ip_address" on a line for each daemon`, "%.80q is not that", text)
+		s.blame(n, "Hosts", `write "id ip_address" on a line for each daemon`, "%.80q is not valid", text)
 		return
 	}
 	id, err := strconv.Atoi(words[0])

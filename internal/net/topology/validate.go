@@ -19,7 +19,7 @@ const (
 
 	leastRate, mostRate = 64_000, 1_000_000_000_000 // bits/s
 
-	serialForm = "write a number from 1, higher than that of the topology before"
+	serialForm = "write a number from 1, higher than that of the previous topology"
 )
 
 // Validate names every fault of a topology. Signatures are another matter.
@@ -34,7 +34,7 @@ func (t *Topology) problems() []*config.Problem {
 		v.blame("name", f.Remedy, "%s", f.What)
 	}
 	if t.Network == [32]byte{} {
-		v.blame("network", "write 64 random hexadecimal digits, or let prime topology make it",
+		v.blame("network", "write 64 random hexadecimal digits, or let prime topology generate it",
 			"it is missing or all zero")
 	}
 	if t.Serial < 1 || t.Serial > maxSerial {
@@ -153,7 +153,7 @@ func (v *validation) links() {
 // line checks what a link is like.
 func (v *validation) line(at string, least time.Duration, rate int64) {
 	if least < time.Microsecond || least > MaxWeight {
-		v.blame(at+".least_weight", "write the latency of one direction at its best, like \"4ms\", to "+
+		v.blame(at+".least_weight", "write the minimum one-way latency, like \"4ms\", up to "+
 			MaxWeight.String(), "it is %v", least)
 	}
 	if rate != 0 && (rate < leastRate || rate > mostRate) {
@@ -182,7 +182,7 @@ func (t *Topology) Follows(before *Topology) error {
 		return fault("serial", "give the newest one", "serial %d is older than %d, which the node has",
 			t.Serial, before.Serial)
 	case t.Serial == before.Serial && t.Digest() != before.Digest():
-		return fault("serial", fmt.Sprintf("write %d, and let the operators sign again", t.Serial+1),
+		return fault("serial", fmt.Sprintf("write %d, and have the operators sign it again", t.Serial+1),
 			"the node has another topology with serial %d", t.Serial)
 	}
 	return nil

@@ -289,15 +289,15 @@ func TestRestore(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	other := genuine(t, cluster("r"), "r", "other")
-	refused(restore(dir, "anna", other, other), "another backup has been restored here")
-	refused(restore(fresh(t, config.StorageEphemeral), "anna", from, from), "remembers nothing")
+	refused(restore(dir, "anna", other, other), "with other settings, has been restored here")
+	refused(restore(fresh(t, config.StorageEphemeral), "anna", from, from), "an ephemeral replica")
 	dir = fresh(t, config.StorageDurable)
 	used := must(config.Load(dir))
 	if d := must(from.Change(used.Cluster, anna, true)); len(d.Change.Next.Readers) != 0 {
 		t.Errorf("with its own settings: %+v", d.Change.Next)
 	}
 	must(0, used.Begun())
-	refused(restore(dir, "anna", from, from), "its cluster has run")
+	refused(restore(dir, "anna", from, from), "its cluster has already run")
 	_, err := from.Change(from.Cluster, anna, false)
-	refused(err, "this very cluster")
+	refused(err, "this same cluster")
 }

@@ -52,14 +52,15 @@ const (
 // What can be wrong with a file.
 var (
 	// ErrOther is a file that is no backup, or one of a later version.
-	ErrOther = errors.New("it is no backup that this program can read")
+	ErrOther = errors.New("not a backup that this version can read")
 	// ErrDamaged is a backup that is not as it was written.
 	ErrDamaged = errors.New("the backup is damaged")
 	// ErrUnproven is a backup for which too few replicas vouch.
-	ErrUnproven = errors.New("the backup is not proven")
+	ErrUnproven = errors.New("the backup lacks valid signatures")
 	// ErrNoSnapshots is a cluster whose checkpoints lack the state of its application.
 	ErrNoSnapshots = errors.New("the application writes no snapshots, so its state is not in the cluster's " +
-		"checkpoints: add them with app.LateSnapshotter; one that moves its state itself has to back it up itself, too")
+		"checkpoints: add them with app.LateSnapshotter; an application that transfers its own state must also make its " +
+		"own backups")
 )
 
 // description is what a file says of its checkpoint.
@@ -158,7 +159,7 @@ func (f *File) read() error {
 		return err
 	}
 	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%w: give the file that prime backup wrote", ErrOther)
+		return fmt.Errorf("%w: pass the file that prime backup wrote", ErrOther)
 	}
 	d, end, err := readDescription(f.file, info.Size())
 	if err != nil {
@@ -190,10 +191,10 @@ func readDescription(r io.ReaderAt, size int64) (d description, end int64, err e
 		return d, 0, err
 	}
 	if len(prefix) < prefixSize || string(prefix[:len(magic)]) != magic {
-		return d, 0, fmt.Errorf("%w: give the file that prime backup wrote", ErrOther)
+		return d, 0, fmt.Errorf("%w: pass the file that prime backup wrote", ErrOther)
 	}
 	if is := binary.LittleEndian.Uint32(prefix[len(magic):]); is != format {
-		return d, 0, fmt.Errorf("%w: it has format %d, and this one knows format %d: use a newer version of Prime",
+		return d, 0, fmt.Errorf("%w: it has format %d, but this binary supports format %d: use a newer version of Prime",
 			ErrOther, is, format)
 	}
 	length := int64(binary.LittleEndian.Uint32(prefix[len(magic)+4:]))
@@ -205,7 +206,7 @@ func readDescription(r io.ReaderAt, size int64) (d description, end int64, err e
 		return d, 0, err
 	}
 	if sha256.Sum256(b[:end-sha256.Size]) != [sha256.Size]byte(b[end-sha256.Size:]) {
-		return d, 0, fmt.Errorf("%w: its description is not as it was written", ErrDamaged)
+		return d, 0, fmt.Errorf("%w: checksum mismatch in its description", ErrDamaged)
 	}
 	if err := textfile.JSON(b[prefixSize:end-sha256.Size], &d); err != nil {
 		return d, 0, fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -228,7 +229,7 @@ func (f *File) readLeaves(at int64) error {
 		leaves[i] = wire.Digest(f.leaves[i*leafSize:])
 	}
 	if merkle.Root(leaves) != f.Manifest.Root {
-		return fmt.Errorf("%w: the hashes of its blocks are not those that were signed", ErrDamaged)
+		return fmt.Errorf("%w: its block hashes do not match the signed ones", ErrDamaged)
 	}
 	return nil
 }
@@ -236,7 +237,7 @@ func (f *File) readLeaves(at int64) error {
 func (f *File) readHead() error {
 	m := &f.Manifest
 	if m.HeadBytes > maxHead {
-		return fmt.Errorf("%w: the engine's part has %d bytes", ErrOther, m.HeadBytes)
+		return fmt.Errorf("%w: its protocol state has %d bytes", ErrOther, m.HeadBytes)
 	}
 	head := make([]byte, m.HeadBytes)
 	if _, err := io.ReadFull(f.blocks(context.Background()), head); err != nil {
@@ -292,7 +293,7 @@ func (s *stream) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		if merkle.Leaf(s.block[:size]) != wire.Digest(s.f.leaves[s.next*leafSize:]) {
-			return 0, fmt.Errorf("%w: block %d of %d is not the one that was signed", ErrDamaged, s.next+1, m.Count())
+			return 0, fmt.Errorf("%w: block %d of %d does not match its signed hash", ErrDamaged, s.next+1, m.Count())
 		}
 		s.left = s.block[:size]
 		s.next++

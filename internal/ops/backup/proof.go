@@ -21,7 +21,7 @@ func (f *File) verify(all []signature) error {
 	a := reconfig.Attestation{Ordinal: f.Manifest.Ordinal, Digest: f.Manifest.Digest(), Form: f.form}
 	for _, s := range all {
 		if slices.Contains(f.Signers, s.Replica) {
-			return fmt.Errorf("%w: r%d signs twice", ErrUnproven, s.Replica)
+			return fmt.Errorf("%w: r%d has signed twice", ErrUnproven, s.Replica)
 		}
 		if !a.Signed(f.Cluster, s.Replica, s.Signature) {
 			return fmt.Errorf("%w: r%d has not signed this checkpoint with this configuration", ErrUnproven, s.Replica)
@@ -29,7 +29,7 @@ func (f *File) verify(all []signature) error {
 		f.Signers = append(f.Signers, s.Replica)
 	}
 	if len(f.Signers) < g.OneCorrect() {
-		return fmt.Errorf("%w: it takes the signatures of %d replicas, and it has %d", ErrUnproven, g.OneCorrect(),
+		return fmt.Errorf("%w: signatures of %d replicas are required, and it has %d", ErrUnproven, g.OneCorrect(),
 			len(f.Signers))
 	}
 	return nil
@@ -46,7 +46,8 @@ func (f *File) Trust(trusted config.Cluster, operators *reconfig.Operators) erro
 		return err
 	}
 	if trusted.ID != f.Cluster.ID {
-		return fmt.Errorf("%w: it is of cluster %x, and that of cluster %x", ErrUntrusted, f.Cluster.ID[:8], trusted.ID[:8])
+		return fmt.Errorf("%w: the backup is of cluster %x, and the configuration of cluster %x",
+			ErrUntrusted, f.Cluster.ID[:8], trusted.ID[:8])
 	}
 	known := 0
 	for _, id := range f.Signers {
@@ -59,14 +60,14 @@ func (f *File) Trust(trusted config.Cluster, operators *reconfig.Operators) erro
 		return nil
 	}
 	if err := f.follows(trusted, operators); err != nil {
-		return fmt.Errorf("%w: of the keys that have signed, %d are in that one, it takes %d, and %s; it may be forged, "+
-			"or replicas have got new keys: then trust the %s with which it was taken, or that of epoch %d", ErrUntrusted,
-			known, g.OneCorrect(), err.Error(), config.ClusterFile, f.Cluster.Epoch)
+		return fmt.Errorf("%w: %d of its signing keys are in that configuration, %d are required, and %s; it may be "+
+			"forged, or replicas have rotated their keys: in that case trust the %s with which it was taken, or that of "+
+			"epoch %d", ErrUntrusted, known, g.OneCorrect(), err.Error(), config.ClusterFile, f.Cluster.Epoch)
 	}
 	return nil
 }
 
-var errNoWay = errors.New("it has no changes that lead from there to its own")
+var errNoWay = errors.New("it contains no reconfigurations that lead from the trusted epoch to its own")
 
 // follows demands that the changes in the file lead from a configuration to the file's.
 func (f *File) follows(from config.Cluster, operators *reconfig.Operators) error {
@@ -74,7 +75,7 @@ func (f *File) follows(from config.Cluster, operators *reconfig.Operators) error
 	for _, text := range f.changes {
 		d, err := reconfig.ParseDocument(text)
 		if err != nil {
-			return fmt.Errorf("a change in it cannot be read: %w", err)
+			return fmt.Errorf("one of its reconfigurations cannot be read: %w", err)
 		}
 		if d.Change.Epoch > from.Epoch {
 			chain = append(chain, d)
@@ -88,7 +89,8 @@ func (f *File) follows(from config.Cluster, operators *reconfig.Operators) error
 		return err
 	}
 	if _, err := reconfig.FollowUnsigned(from, chain); err != nil {
-		return fmt.Errorf("its changes cannot be followed without the %s beside that one", reconfig.OperatorsFile)
+		return fmt.Errorf("its reconfigurations cannot be verified without the %s next to the trusted configuration",
+			reconfig.OperatorsFile)
 	}
 	return nil
 }

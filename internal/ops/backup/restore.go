@@ -24,8 +24,8 @@ import (
 // no record go back. All else is as in the backup; with ownSettings only the version of the application is.
 func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSettings bool) (*reconfig.Document, error) {
 	if made.ID == f.Cluster.ID {
-		return nil, &config.Problem{What: "the backup is of this very cluster, which may have gone on since",
-			Remedy: "make a new one with prime init, or with prime keygen and prime join, and restore it there"}
+		return nil, &config.Problem{What: "the backup is of this same cluster, which may have advanced since",
+			Remedy: "create a new cluster with prime init, or with prime keygen and prime join, and restore the backup there"}
 	}
 	next := made
 	if !ownSettings {
@@ -44,7 +44,7 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 		return nil, err
 	}
 	if _, err := host.CarrySurvivors(f.state, d); err != nil { // as every replica will
-		return nil, fmt.Errorf("the new cluster could not begin with this backup: %w", err)
+		return nil, fmt.Errorf("the new cluster cannot start from this backup: %w", err)
 	}
 	return d, nil
 }
@@ -79,8 +79,8 @@ func ReadFolder(dir string) (*Folder, error) {
 	}
 	f.Operators, err = reconfig.ReadOperators(dir)
 	if errors.Is(err, os.ErrNotExist) {
-		err = &config.Problem{File: dir, What: "it has no " + reconfig.OperatorsFile + ", and operators have to sign " +
-			"which backup is restored", Remedy: "install them with prime operators, or copy the file from a replica"}
+		err = &config.Problem{File: dir, What: "it has no " + reconfig.OperatorsFile + ", and a restore must be signed by " +
+			"operators", Remedy: "install them with prime operators, or copy the file from a replica"}
 	}
 	return f, err
 }
@@ -101,18 +101,19 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 	if len(all) == 1 && all[0].Digest() == d.Digest() && f.Cluster.Epoch <= d.Change.Epoch {
 		return nil // it was stopped on the way, or the replica lacks the checkpoint
 	}
-	const anew = "make a new cluster with prime init, or with prime keygen and prime join, and do not start it"
+	const anew = "create a new cluster with prime init, or with prime keygen and prime join, and do not start it"
 	_, unmarked := os.Lstat(filepath.Join(f.Dir, dirlock.MarkerFile))
 	switch {
 	case len(all) == 1 && all[0].Restored() != nil:
-		return &config.Problem{File: f.Dir, What: "another backup has been restored here, or with other settings",
+		return &config.Problem{File: f.Dir, What: "another backup, or the same with other settings, has been restored here",
 			Remedy: anew}
 	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && (unmarked == nil || !f.cfg.New()):
-		return &config.Problem{File: f.Dir, What: "its cluster has run, and a backup does not replace what that has",
+		return &config.Problem{File: f.Dir,
+			What:   "its cluster has already run, and a backup does not overwrite existing state",
 			Remedy: anew}
 	case f.Replica != 0 && f.cfg.Node.Storage.Mode != config.StorageDurable:
 		return &config.Problem{File: filepath.Join(f.Dir, config.NodeFile), Field: "storage.mode",
-			What: "a replica that remembers nothing cannot begin with a backup", Remedy: `write "durable"`}
+			What: "an ephemeral replica cannot start from a backup", Remedy: `write "durable"`}
 	}
 	return nil
 }

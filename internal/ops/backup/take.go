@@ -48,7 +48,7 @@ func Take(ctx context.Context, path string, o Options) error {
 	}
 	work, err := os.MkdirTemp(filepath.Dir(path), "."+filepath.Base(path)+".new-")
 	if err != nil {
-		return fmt.Errorf("%s cannot be made: %s", path, fsutil.Reason(err))
+		return fmt.Errorf("cannot create %s: %s", path, fsutil.Reason(err))
 	}
 	defer os.RemoveAll(work)
 	store, err := snapshot.Open(snapshot.Options{Dir: filepath.Join(work, "checkpoints")})
@@ -74,7 +74,7 @@ func (o *Options) possible(ctx context.Context) error {
 		return err
 	}
 	if l := o.Cluster.Limits; l.CheckpointOrdinals == 0 && l.CheckpointBytes == 0 {
-		return errors.New("the cluster makes no checkpoints, and a backup is one: limits.checkpoint_ordinals is 0")
+		return errors.New("a backup needs a checkpoint, but checkpoints are disabled: limits.checkpoint_ordinals is 0")
 	}
 	able, older, without := 0, 0, 0
 	for _, s := range o.attest(ctx, 0) {
@@ -91,9 +91,9 @@ func (o *Options) possible(ctx context.Context) error {
 	switch {
 	case able >= g.OneCorrect():
 	case without >= g.OneCorrect():
-		return fmt.Errorf("%w; one in a process of its own has to be attached", ErrNoSnapshots)
+		return fmt.Errorf("%w; an application in a separate process must be attached", ErrNoSnapshots)
 	case older >= g.OneCorrect():
-		return errors.New("the replicas' program is too old to sign backups: upgrade it")
+		return errors.New("the replicas' version is too old to sign backups: upgrade them")
 	}
 	return nil
 }
@@ -129,10 +129,10 @@ func (o *Options) repeat(ctx context.Context, once func(least uint64) (ordinal u
 			least = ordinal
 		}
 		if try == mostTries {
-			return fmt.Errorf("too few replicas sign their checkpoints, the last of ordinal %d: see prime status "+
-				"whether they run", ordinal)
+			return fmt.Errorf("too few replicas signed their checkpoints, most recently that of ordinal %d: check with prime "+
+				"status whether they are running", ordinal)
 		}
-		o.Log.Debug("too few replicas have signed a checkpoint, and the next one is fetched", "ordinal", ordinal)
+		o.Log.Debug("too few replicas signed a checkpoint; fetching the next one", "ordinal", ordinal)
 		select {
 		case <-time.After(again):
 		case <-ctx.Done():
@@ -274,8 +274,8 @@ func (o *Options) changes(ctx context.Context) []json.RawMessage {
 		})
 	var texts []json.RawMessage
 	if !ok || json.Unmarshal([]byte(all), &texts) != nil {
-		o.Log.Warn("the backup lacks the changes of the cluster: to check it, trust a cluster.toml of its own epoch",
-			"since", o.Since, "epoch", o.Cluster.Epoch)
+		o.Log.Warn("the backup lacks the cluster's reconfiguration history: to verify it, trust a cluster.toml of the "+
+			"backup's own epoch", "since", o.Since, "epoch", o.Cluster.Epoch)
 		return nil
 	}
 	return texts
@@ -288,7 +288,7 @@ func keep(ctx context.Context, path, temporary string, d *description, c *snapsh
 		return err
 	}
 	if err := errors.Join(write(ctx, file, d, c), file.Sync(), file.Close()); err != nil {
-		return fmt.Errorf("%s cannot be written: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	f, err := Open(temporary)
 	if errors.Is(err, ErrNoSnapshots) {

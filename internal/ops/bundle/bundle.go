@@ -112,19 +112,20 @@ func end(text []byte) []byte {
 // readme says what there is.
 func (a *archive) readme(o *Options) []byte {
 	var text strings.Builder
-	fmt.Fprintf(&text, "What prime report of version %s packed at %s.\n\n", o.Version, a.now.UTC().Format(time.RFC3339))
+	fmt.Fprintf(&text, "Support bundle created by prime report, version %s, at %s.\n\n",
+		o.Version, a.now.UTC().Format(time.RFC3339))
 	text.WriteString("Left out: private keys, updates and their results, the application's state.\n")
 	if !o.Clients {
 		text.WriteString("Addresses that are not those of replicas are replaced by address-1, address-2 and so on.\n")
 	}
-	text.WriteString("Settings, public keys, and the addresses of replicas are there. " +
-		"Look at it before you send it to anybody.\n\n")
+	text.WriteString("Included: settings, public keys, and the addresses of replicas. Review the bundle before you " +
+		"share it.\n\n")
 	for _, f := range a.Files {
 		fmt.Fprintf(&text, "%8d  %s\n", f.Size, f.Name)
 	}
 	for i, m := range a.Missing {
 		if i == 0 {
-			text.WriteString("\nWhat could not be had:\n")
+			text.WriteString("\nCould not be collected:\n")
 		}
 		text.WriteString(m + "\n")
 	}

@@ -16,5 +16,5 @@ func clock() string {
 	case state == unix.TIME_ERROR || t.Status&unix.STA_UNSYNC != 0:
 		return "not synchronized"
 	}
-	return fmt.Sprintf("synchronized, wrong by at most %d µs", t.Maxerror)
+	return fmt.Sprintf("synchronized, maximum error %d µs", t.Maxerror)
 }

@@ -3,4 +3,4 @@
 package bundle
 
 // clock is whether somebody keeps the machine's clock right: this system does not say.
-func clock() string { return "this system does not say whether it is synchronized" }
+func clock() string { return "this system does not report whether it is synchronized" }

@@ -84,7 +84,7 @@ func read(file string) ([]byte, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, errors.New("it is no file")
+		return nil, errors.New("it is not a regular file")
 	}
 	if _, err := f.Seek(max(0, info.Size()-mostText), io.SeekStart); err != nil {
 		return nil, err
@@ -110,11 +110,11 @@ func logOf(ctx context.Context, r *Replica) ([]byte, error) {
 		"--lines="+logLines, "--unit="+unit).Output()
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
-		return nil, errors.New("this machine has no journal: give the file with --log")
+		return nil, errors.New("this machine has no systemd journal: pass the log file with --log")
 	case err != nil:
-		return nil, fmt.Errorf("journalctl: %w: give the file with --log", err)
+		return nil, fmt.Errorf("journalctl: %w: pass the log file with --log", err)
 	case len(bytes.TrimSpace(text)) == 0:
-		return nil, fmt.Errorf("the journal has nothing of %s: give the file with --log", unit)
+		return nil, fmt.Errorf("the journal has no entries for %s: pass the log file with --log", unit)
 	}
 	return text, nil
 }

@@ -97,14 +97,14 @@ func Spread(g group.Group, sites int) Layout {
 // compromised.
 func ForSites(f, sites int) (group.Group, Layout, error) {
 	if sites < 3 {
-		return group.Group{}, nil, errors.New("of one or two sites one has at least half of the replicas, " +
-			"so the others are no quorum when it is lost: give at least 3")
+		return group.Group{}, nil, errors.New("with one or two sites, one site has at least half of the replicas, so " +
+			"losing it leaves no quorum: use at least 3")
 	}
 	for k := 0; ; k++ {
 		g, err := group.New(f, k)
 		if err != nil {
-			return group.Group{}, nil, fmt.Errorf("f = %d at %d sites takes more than %d replicas, "+
-				"the most that a cluster can have: give a smaller --f", f, sites, group.MaxReplicas)
+			return group.Group{}, nil, fmt.Errorf("f = %d at %d sites needs more than the maximum of %d replicas: use a "+
+				"smaller --f", f, sites, group.MaxReplicas)
 		}
 		if g.N() < sites {
 			continue

@@ -103,13 +103,13 @@ func (j judge) problem(id int, s Answer, faulty bool) string {
 	connected := j.count(func(other Answer) bool { return slices.Contains(other.Connected, id) })
 	switch {
 	case faulty:
-		return "the others have proof that it is faulty"
+		return "other replicas have proof that it is faulty"
 	case s.Err != nil:
 		return s.Err.Error()
 	case s.Epoch != j.Epoch || s.Config != j.Digest():
 		return fmt.Sprintf("it is in epoch %d, and the cluster in epoch %d", s.Epoch, j.Epoch)
 	case s.Doing == "":
-		return "its program is too old to say how it is: upgrade it"
+		return "its version is too old to report its status: upgrade it"
 	case s.Doing != running:
 		return "it is " + s.Doing
 	case s.Executed < reached && reached-s.Executed > uint64(j.Limits.OrdinalWindow):

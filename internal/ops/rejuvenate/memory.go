@@ -55,8 +55,8 @@ func Read(dir string, c config.Cluster) (*Memory, error) {
 		err = json.Unmarshal(text, &was)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s, which says when replicas were cleaned, cannot be read: %w; remove it: all "+
-			"count as never cleaned then", path, err)
+		return nil, fmt.Errorf("cannot read %s, which records when replicas were rejuvenated: %w; remove it, and all "+
+			"replicas will count as never rejuvenated", path, err)
 	}
 	if was.Cluster != m.Cluster {
 		return nil, fmt.Errorf("%s is of another cluster, %.80q: remove it, or correct --dir", path,
@@ -72,7 +72,7 @@ func Read(dir string, c config.Cluster) (*Memory, error) {
 func Open(dir string, c config.Cluster) (*Memory, error) {
 	folder := filepath.Join(dir, Folder)
 	if err := os.MkdirAll(folder, 0o700); err != nil {
-		return nil, fmt.Errorf("the schedule cannot keep what it knows: %w", err)
+		return nil, fmt.Errorf("cannot save the schedule's state: %w", err)
 	}
 	lock, err := dirlock.Lock(folder)
 	if errors.Is(err, dirlock.ErrInUse) {
@@ -106,7 +106,7 @@ func (m *Memory) save() error {
 		err = m.Write(memoryFile, append(text, '\n'))
 	}
 	if err != nil {
-		return fmt.Errorf("the schedule cannot keep what it knows: %w", err)
+		return fmt.Errorf("cannot save the schedule's state: %w", err)
 	}
 	return nil
 }

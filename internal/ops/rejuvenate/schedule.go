@@ -136,7 +136,7 @@ func (s *Schedule) over(c Cluster) bool {
 
 func (s *Schedule) end() error {
 	s.Memory.Cycle = time.Time{}
-	s.tell(Event{Event: EventDone, Text: "each replica was cleaned once"})
+	s.tell(Event{Event: EventDone, Text: "each replica was rejuvenated once"})
 	return s.Memory.save()
 }
 
@@ -162,7 +162,7 @@ func after(noted time.Time, long time.Duration) time.Time {
 
 // calm waits until a replica can be taken away.
 func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
-	tell := s.teller("waiting until a replica can be taken away", 0)
+	tell := s.teller("waiting until a replica can be taken offline", 0)
 	for end := time.Now().Add(s.Patience); ; {
 		c, err := s.World.Look(ctx)
 		if ctx.Err() != nil {
@@ -179,8 +179,7 @@ func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
 			return c, nil
 		case time.Now().Before(end):
 		default:
-			return c, fmt.Errorf("no replica can be taken away: %s; see to that, and start the schedule again",
-				trouble)
+			return c, fmt.Errorf("no replica can be taken offline: %s; fix that, and restart the schedule", trouble)
 		}
 		tell(trouble)
 		if err := pause(ctx, look); err != nil {
@@ -212,18 +211,18 @@ func (s *Schedule) clean(ctx context.Context, r Replica) error {
 	if err := s.Memory.save(); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("r%d is cleaned", r.ID)
+	text := fmt.Sprintf("rejuvenating r%d", r.ID)
 	if r.Problem != "" {
 		text += " before its turn: " + r.Problem
 	}
 	s.tell(Event{Event: EventCleans, Replica: r.ID, Text: text})
 	// What has begun is not left half done because somebody wants the schedule to end.
 	cleaning, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), s.Patience,
-		fmt.Errorf("it has not ended within %s", s.Patience))
+		fmt.Errorf("it did not finish within %s", s.Patience))
 	defer cancel()
 	if err := s.World.Clean(cleaning, r); err != nil {
-		return fmt.Errorf("r%d is not cleaned: the command has failed: %w; the schedule begins with r%d when you "+
-			"start it again", r.ID, err, r.ID)
+		return fmt.Errorf("cannot rejuvenate r%d: the command failed: %w; the schedule begins with r%d when you restart it",
+			r.ID, err, r.ID)
 	}
 	return errors.Join(s.ended(true), s.returns(ctx))
 }
@@ -266,8 +265,8 @@ func (s *Schedule) settled(ctx context.Context) (Cluster, error) {
 }
 
 // errSameKey says that a cleaning has left an intruder the replica's key.
-var errSameKey = errors.New("it runs with the key that it had before: the command has to run prime recover " +
-	"--dir FOLDER while the replica is stopped")
+var errSameKey = errors.New("it still runs with its previous key: the command must run prime recover --dir DIR " +
+	"while the replica is stopped")
 
 // slow is how long a replica may be away before anything is said of that.
 const slow = 10 * time.Second
@@ -284,7 +283,7 @@ func (s *Schedule) returns(ctx context.Context) error {
 			return ctx.Err()
 		case err != nil:
 		case !ok:
-			return fmt.Errorf("%s has left the cluster while it was cleaned", under.Replica)
+			return fmt.Errorf("%s left the cluster during its rejuvenation", under.Replica)
 		case r.Problem != "":
 			err = errors.New(r.Problem)
 		case r.session() == under.Session:
@@ -293,8 +292,8 @@ func (s *Schedule) returns(ctx context.Context) error {
 			return s.returned(c, r)
 		}
 		if time.Now().After(end) {
-			return errors.Join(fmt.Errorf("%s is not back within %s: %w; the schedule begins with it when you "+
-				"start it again", under.Replica, s.Patience, err), s.ended(false))
+			return errors.Join(fmt.Errorf("%s is not back within %s: %w; the schedule begins with this replica when you "+
+				"restart it", under.Replica, s.Patience, err), s.ended(false))
 		}
 		tell(err.Error())
 		if err := pause(ctx, look); err != nil {

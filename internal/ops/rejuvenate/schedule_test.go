@@ -224,14 +224,14 @@ func TestStops(t *testing.T) {
 		clean int // how many replicas the command was run for
 	}{
 		"two are away": {func(w *world) { w.said[1].Err, w.said[4].Err = errAway, errAway },
-			[]string{"r2: connection refused; r5: connection refused", "see to that"}, 0},
+			[]string{"r2: connection refused; r5: connection refused", "fix that"}, 0},
 		"the next epoch never begins": {func(w *world) {
 			for i := range w.said {
 				w.said[i].Ending = 7
 			}
 		}, []string{"the next epoch is about to begin"}, 0},
 		"the command fails": {func(w *world) { w.fails[3] = errors.New("exit status 5") },
-			[]string{"r3 is not cleaned", "exit status 5", "begins with r3"}, 1},
+			[]string{"cannot rejuvenate r3", "exit status 5", "begins with r3"}, 1},
 		"the replica stays away": {func(w *world) { w.away = time.Hour },
 			[]string{"r3 is not back within 15m0s: connection refused"}, 1},
 		"the replica keeps its key": {func(w *world) { w.renews = false },

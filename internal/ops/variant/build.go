@@ -36,7 +36,8 @@ func Open(ctx context.Context, dir, program string, say func(string)) (*Tree, er
 	for _, name := range []string{"go.mod", program} {
 		_, err := os.Stat(filepath.Join(dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%s is not the source: it has no %s; name the folder that git clone has made", dir, name)
+			return nil, fmt.Errorf("%s is not the Prime source tree: it has no %s; pass the directory that git clone created",
+				dir, name)
 		}
 		if err != nil {
 			return nil, err
@@ -98,7 +99,7 @@ func (t *Tree) run(ctx context.Context, args ...string) ([]byte, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case errors.Is(err, exec.ErrNotFound):
-		return nil, errors.New("there is no go command: install Go from https://go.dev/dl, or add its bin folder to PATH")
+		return nil, errors.New("there is no go command: install Go from https://go.dev/dl, or add its bin directory to PATH")
 	}
 	said := progress.complaint()
 	return nil, fmt.Errorf("go %s in %s failed (%w)%s:\n%s", args[0], t.dir, err, remedy(said), said)
@@ -110,7 +111,8 @@ func remedy(said string) string {
 	case strings.Contains(said, "requires go >="):
 		return ": install a newer Go, or set GOTOOLCHAIN=auto, so that it fetches one"
 	case strings.Contains(said, "dial tcp"), strings.Contains(said, "module lookup disabled"):
-		return ": modules are missing that cannot be fetched here; run go mod vendor where they can, and bring the tree"
+		return ": missing modules cannot be downloaded here; run go mod vendor on a machine with network access, and copy " +
+			"the tree"
 	}
 	return ""
 }

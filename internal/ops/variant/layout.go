@@ -59,7 +59,7 @@ func readLayout(path string) (Layout, error) {
 	return l, nil
 }
 
-var errNoGo = errors.New("it is not a program that Go has built")
+var errNoGo = errors.New("it is not a Go binary")
 
 // sections returns the code of a program with its address, and its table of functions.
 func sections(path string) (start uint64, code, table []byte, err error) {

@@ -22,7 +22,7 @@ func readRevision(ctx context.Context, dir string) Revision {
 		return Revision{Why: err.Error()}
 	}
 	if tracked == "" { // an unpacked archive inside of somebody's repository
-		return Revision{Why: "git does not know its go.mod"}
+		return Revision{Why: "its go.mod is not tracked by git"}
 	}
 	hash, err := git(ctx, dir, "rev-parse", "--verify", "HEAD")
 	if err != nil {

@@ -172,7 +172,7 @@ func TestCompare(t *testing.T) {
 func TestUnreadable(t *testing.T) {
 	t.Parallel()
 	text := filepath.Join(t.TempDir(), "notes")
-	write(t, text, "not a program")
+	write(t, text, "not a Go binary")
 	for _, path := range []string{text, filepath.Join(t.TempDir(), "nothing"), t.TempDir()} {
 		if _, err := ReadLayout(path); err == nil || strings.Count(err.Error(), path) != 1 {
 			t.Errorf("%s: %v", path, err)

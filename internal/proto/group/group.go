@@ -38,7 +38,7 @@ func New(f, k int) (Group, error) {
 		return Group{}, fmt.Errorf("f = %d, k = %d: neither may be negative", f, k)
 	}
 	if n := 3*f + 2*k + 1; n > MaxReplicas || f > MaxReplicas || k > MaxReplicas {
-		return Group{}, fmt.Errorf("f = %d, k = %d gives n = %d replicas: the most is %d", f, k, n, MaxReplicas)
+		return Group{}, fmt.Errorf("f = %d, k = %d gives n = %d replicas: the limit is %d", f, k, n, MaxReplicas)
 	}
 	return Group{f: uint8(f), k: uint8(k), made: true}, nil
 }

@@ -39,7 +39,7 @@ func ParsePiece(body []byte) (Piece, error) {
 		return Piece{}, errors.New("a piece of a snapshot has an unknown mark")
 	}
 	if most := MaxPiece; c.Len() > most || p.Mark == Failed && c.Len() > maxText {
-		return Piece{}, fmt.Errorf("a piece of a snapshot has %d bytes, at most %d are allowed, and %d to say why there are none", c.Len(),
+		return Piece{}, fmt.Errorf("a piece of a snapshot has %d bytes; the limit is %d, or %d for an error message", c.Len(),
 			most, maxText)
 	}
 	p.Data = c.Rest()
@@ -68,7 +68,7 @@ func ParseVerdict(body []byte) (Verdict, error) {
 		return Verdict{}, errors.New("an answer must be 0, done, or 2, failed")
 	}
 	if c.Len() > maxText {
-		return Verdict{}, errors.New("an answer has too long a text")
+		return Verdict{}, errors.New("the text of an answer is too long")
 	}
 	v.Text = string(c.Rest())
 	return v, c.Done()

@@ -61,7 +61,7 @@ func (o *owner) introduce() (Attach, error) {
 		return Attach{}, err
 	}
 	if kind != KindAttach {
-		return Attach{}, &Refused{Code: Protocol, Text: "a conversation begins with Attach"}
+		return Attach{}, &Refused{Code: Protocol, Text: "the first frame must be Attach"}
 	}
 	a, err := ParseAttach(body)
 	switch {
@@ -89,7 +89,7 @@ func (o *owner) run() error {
 	<-o.left
 	select {
 	case <-o.server.closed:
-		return &Refused{Code: Stopped, Text: "the replica stops"}
+		return &Refused{Code: Stopped, Text: "the replica is stopping"}
 	default:
 	}
 	if err == nil || errors.As(why, new(*Refused)) {
@@ -220,7 +220,7 @@ func (o *owner) handle(kind byte, body []byte, results [][]byte) ([][]byte, erro
 	case KindAnswer:
 		return results, o.answered(body)
 	}
-	return results, fmt.Errorf("frame of kind %d, which no application sends", kind)
+	return results, fmt.Errorf("unexpected frame of kind %d", kind)
 }
 
 // asks asks for a transfer point.
@@ -229,7 +229,7 @@ func (o *owner) asks() error {
 	way, request := o.server.way, o.server.request
 	o.server.mu.Unlock()
 	if way != app.OwnWay {
-		return errors.New("a request for a transfer point from an application that does not take over state in its own way")
+		return errors.New("a request for a transfer point from an application that does not manage its own state transfer")
 	}
 	request()
 	return nil
@@ -240,7 +240,7 @@ func (o *owner) restored(v Verdict) error {
 	o.server.mu.Lock()
 	defer o.server.mu.Unlock()
 	if !o.restores {
-		return errors.New("a verdict on a snapshot that it was not given")
+		return errors.New("a restore result for a snapshot that was not sent")
 	}
 	o.restores = false
 	o.verdicts <- v // has room: there is one for each snapshot
@@ -254,10 +254,10 @@ func (o *owner) accept(r Results) error {
 	defer s.mu.Unlock()
 	waiting := min(int(o.sent-min(o.sent, s.count)), len(s.rest()))
 	if len(r.Results) > waiting {
-		return fmt.Errorf("%d results for the %d records that wait for one", len(r.Results), waiting)
+		return fmt.Errorf("%d results for %d pending records", len(r.Results), waiting)
 	}
 	if want := PositionOf(&s.rest()[0]); r.First != want {
-		return fmt.Errorf("results from %s on where those from %s on were expected", r.First, want)
+		return fmt.Errorf("results start at %s, expected %s", r.First, want)
 	}
 	for _, result := range r.Results {
 		record := &s.rest()[0]

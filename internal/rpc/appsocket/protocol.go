@@ -167,7 +167,7 @@ func (a *Attach) Append(b []byte) []byte {
 func ParseAttach(body []byte) (Attach, error) {
 	c := frame.Read(body)
 	if string(c.Bytes(len(magic))) != magic {
-		return Attach{}, errors.New("this is not an application of Prime's application socket")
+		return Attach{}, errors.New("the peer does not speak the protocol of Prime's application socket")
 	}
 	a := Attach{Version: c.U16()}
 	if a.Version != Version && !c.Short() {
@@ -177,10 +177,10 @@ func ParseAttach(body []byte) (Attach, error) {
 	resume := c.U8()
 	a.Resume, a.Again, a.After = resume > 0, resume == 2, takePosition(&c)
 	if resume > 2 {
-		return Attach{}, errors.New("the byte that says whether to resume must be 0, 1 or 2")
+		return Attach{}, errors.New("the resume byte must be 0, 1 or 2")
 	}
 	if a.Way = app.Way(c.U8()); a.Way > app.OwnWay {
-		return Attach{}, errors.New("the byte that says how the application comes to state that it lacks must be 0, 1 or 2")
+		return Attach{}, errors.New("the state transfer byte must be 0, 1 or 2")
 	}
 	if c.Len() > 0 {
 		a.Newest = c.U32()
@@ -188,7 +188,7 @@ func ParseAttach(body []byte) (Attach, error) {
 	if c.Len() > 0 {
 		queries := c.U8()
 		if queries > 1 || queries == 0 && c.Len() == 0 {
-			return Attach{}, errors.New("the byte that says that the application answers queries must be 1, or left out")
+			return Attach{}, errors.New("the queries byte must be 1, or omitted")
 		}
 		a.Queries = queries == 1
 	}
@@ -239,7 +239,7 @@ func ParseResults(body []byte, into [][]byte) (Results, error) {
 	r := Results{First: takePosition(&c), Results: into[:0]}
 	n := c.U32()
 	if n == 0 || n > maxRecords || uint64(n)*4 > uint64(c.Len()) {
-		return Results{}, fmt.Errorf("a frame of results must have 1 to %d of them, each with its length before it", maxRecords)
+		return Results{}, fmt.Errorf("a frame must have 1 to %d results, each preceded by its length", maxRecords)
 	}
 	for range n {
 		size := c.U32()
@@ -264,7 +264,7 @@ func ParseRefused(body []byte) (*Refused, error) {
 	c := frame.Read(body)
 	r := &Refused{Code: Code(c.U8()), At: takePosition(&c)}
 	if c.Len() > maxText {
-		return nil, errors.New("a refusal has too long a text")
+		return nil, errors.New("the text of a refusal is too long")
 	}
 	r.Text = string(c.Rest())
 	return r, c.Done()

@@ -102,7 +102,7 @@ func (o *owner) answered(body []byte) error {
 	defer s.mu.Unlock()
 	q := o.question
 	if q == nil || !q.sent || q.answer != nil {
-		return errors.New("an answer to a query that it was not asked")
+		return errors.New("an answer to a query that was not sent")
 	}
 	q.answer = &a
 	s.wake()

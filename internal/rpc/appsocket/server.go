@@ -113,7 +113,7 @@ func (s *Server) Listen(folder, path string) error {
 	default:
 	}
 	s.listener = l
-	s.log.Info("the application is a process of its own: waiting for it to attach", "socket", l.Path())
+	s.log.Info("the application runs in a separate process: waiting for it to attach", "socket", l.Path())
 	s.wg.Go(func() { s.accept(l) })
 	return nil
 }
@@ -193,7 +193,7 @@ func (s *Server) accept(l *unixsock.Listener) {
 		}
 		if err != nil { // such as: no file descriptor is free
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			s.log.Warn("application socket cannot accept", "error", err, "again_in", pause)
+			s.log.Warn("cannot accept a connection on the application socket", "error", err, "again_in", pause)
 			select {
 			case <-time.After(pause):
 				continue
@@ -266,7 +266,7 @@ func (s *Server) attach(o *owner, a Attach) error {
 	}
 	select {
 	case <-s.closed:
-		return &Refused{Code: Stopped, Text: "the replica stops"}
+		return &Refused{Code: Stopped, Text: "the replica is stopping"}
 	default:
 	}
 	if s.owner != nil {
@@ -332,7 +332,7 @@ func (s *Server) resume(o *owner, a *Attach) error {
 		}
 		return &Refused{Code: Gone, At: s.last, Text: fmt.Sprintf(
 			"the application has the records up to %s, but those up to %s were acknowledged and are gone: restore a newer "+
-				"state of its own, or add snapshots to the cluster with a new application version (app.LateSnapshotter)",
+				"copy of its state, or add snapshots to the cluster with a new application version (app.LateSnapshotter)",
 			after, s.last)}
 	}
 	rest := s.rest()
@@ -343,15 +343,15 @@ func (s *Server) resume(o *owner, a *Attach) error {
 	found := after == s.last || end > 0 && PositionOf(&rest[end-1]) == after
 	if !found && (s.info.Replays || s.info.Follower && s.earlier == nil) && end == len(rest) {
 		s.has, s.skip, s.lost = after, after, false
-		s.log.Info("the application has more records than this replica has delivered since its start: it gets those after them",
+		s.log.Info("the application is ahead of this replica's replay; delivery resumes after the application's last record",
 			"application", after.String(), "replica", s.last.String())
 		s.skipKnown()
 		return nil
 	}
 	if !found {
 		return &Refused{Code: Ahead, At: s.last, Text: fmt.Sprintf(
-			"the application says that it has the records up to %s, but this replica delivered none after %s: "+
-				"attach it to the replica that its state is of", after, s.last)}
+			"the application reports that it has the records up to %s, but this replica delivered none after %s: attach it "+
+				"to the replica that its state came from", after, s.last)}
 	}
 	s.has, s.lost, s.way = after, false, a.Way
 	if a.Again && !s.offered.Less(after) { // it has kept the results of one frame, which this server must have sent

@@ -293,13 +293,13 @@ func TestBadApplications(t *testing.T) {
 		raw      []byte
 		says     string
 	}{
-		"results first":     {false, result(Position{Ordinal: 1, Index: 1}, 1), "begins with Attach"},
+		"results first":     {false, result(Position{Ordinal: 1, Index: 1}, 1), "must be Attach"},
 		"other version":     {false, (&Attach{Version: 7}).Append(nil), "version 7"},
-		"other program":     {false, []byte{5, 0, 0, 0, KindAttach, 'x', 'y', 'z', 'w'}, "not an application"},
-		"too many results":  {true, result(Position{Ordinal: 1, Index: 1}, 5), "5 results for the 4"},
+		"other program":     {false, []byte{5, 0, 0, 0, KindAttach, 'x', 'y', 'z', 'w'}, "does not speak the protocol"},
+		"too many results":  {true, result(Position{Ordinal: 1, Index: 1}, 5), "5 results for 4 pending"},
 		"no results":        {true, result(Position{Ordinal: 1, Index: 1}, 0), "must have 1"},
 		"wrong position":    {true, result(Position{Ordinal: 1, Index: 2}, 1), "1.1"},
-		"other frame":       {true, (&Attach{Version: Version}).Append(nil), "which no application sends"},
+		"other frame":       {true, (&Attach{Version: Version}).Append(nil), "unexpected frame of kind"},
 		"oversized frame":   {true, []byte{0, 0, 0, 0x7f, KindResults}, "too long"},
 		"frame of no bytes": {true, make([]byte, 4), "without a kind"},
 	} {
@@ -474,7 +474,8 @@ func TestSlowSnapshot(t *testing.T) {
 	p.next(KindMore)
 	for o := uint64(2); o < 5; o++ {
 		deal(o)
-		if _, err := s.Snapshot(); !errors.Is(err, app.ErrNoSnapshot) || !strings.Contains(err.Error(), "still writes that of 1.2") {
+		if _, err := s.Snapshot(); !errors.Is(err, app.ErrNoSnapshot) ||
+			!strings.Contains(err.Error(), "still writing the snapshot of 1.2") {
 			t.Fatalf("another checkpoint is due: %v", err)
 		}
 	}

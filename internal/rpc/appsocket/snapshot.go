@@ -38,7 +38,7 @@ func (s *Server) Snapshot() (app.Snapshot, error) {
 	}
 	if before := o.snapshot; before != nil {
 		s.mu.Unlock()
-		return nil, fmt.Errorf("%w: the application still writes that of %s", app.ErrNoSnapshot, before.at)
+		return nil, fmt.Errorf("%w: the application is still writing the snapshot of %s", app.ErrNoSnapshot, before.at)
 	}
 	sn := &snapshot{owner: o, at: s.last, pieces: make(chan Piece, 1)}
 	o.snapshot = sn
@@ -97,7 +97,7 @@ func (o *owner) piece(p Piece) error {
 	defer s.mu.Unlock()
 	sn := o.snapshot
 	if sn == nil || !sn.asked {
-		return errors.New("a piece of a snapshot that was not asked for")
+		return errors.New("a piece of a snapshot that was not requested")
 	}
 	sn.asked = false
 	if p.Mark != Done {

@@ -25,8 +25,8 @@ func (j *jump) position() Position {
 }
 
 // errNoneThere says that a checkpoint cannot help an application that relies on it.
-var errNoneThere = errors.New("the other replicas' applications do not write snapshots, but this replica's wants to restore one: run the " +
-	"same application everywhere")
+var errNoneThere = errors.New("this replica's application needs a snapshot to restore, but the applications of the " +
+	"other replicas write none: run the same application on all replicas")
 
 // Attend gives the server the functions by which the application asks for a transfer point, and for the state of the
 // newest checkpoint and what followed it; they must not wait.
@@ -52,7 +52,7 @@ func (s *Server) Way() app.Way {
 
 // String is for people.
 func (s *Server) String() string {
-	return fmt.Sprintf("app.kind = \"socket\" of node.toml, a process of its own whose way to state is %q", s.Way())
+	return fmt.Sprintf("a separate process (app.kind = \"socket\" in node.toml) with state transfer %q", s.Way())
 }
 
 // Lost reports whether the application waits for a transfer point of its own, and is given nothing before.
@@ -108,8 +108,9 @@ func (o *owner) follow() (*jump, error) {
 		s.jumped()
 		return nil, nil
 	case j.at == Position{}:
-		return nil, &Refused{Code: Ahead, Text: fmt.Sprintf("the application has records up to %s that nobody here can "+
-			"vouch for, and the cluster has no checkpoint to put in their place: start it without a state", s.has)}
+		return nil, &Refused{Code: Ahead, Text: fmt.Sprintf("the application has records up to %s that this replica "+
+			"cannot verify, and the cluster has no checkpoint to replace them: start the application with an empty state",
+			s.has)}
 	case s.way == app.OwnWay:
 		s.jumped()
 		s.lose(o)
@@ -121,9 +122,9 @@ func (o *owner) follow() (*jump, error) {
 		s.jumped()
 		return nil, nil
 	}
-	return nil, &Refused{Code: Gone, At: j.at, Text: fmt.Sprintf("the records up to %s are held by no replica any more, and "+
-		"the application has those up to %s and no way to get the state: restore a newer state, or attach one with "+
-		"snapshots if the other replicas have them (app.LateSnapshotter adds them to a cluster)", j.at, s.has)}
+	return nil, &Refused{Code: Gone, At: j.at, Text: fmt.Sprintf("no replica holds the records up to %s any more, and "+
+		"the application has only those up to %s and no state transfer: restore a newer state, or attach an application "+
+		"with snapshots if the other replicas have them (app.LateSnapshotter adds them to a cluster)", j.at, s.has)}
 }
 
 // restore gives the process the snapshot of a jump.
@@ -241,11 +242,13 @@ func (o *owner) taken(v Verdict) error {
 	p := s.point
 	switch {
 	case p == nil || !o.told || v.At != p.At:
-		return fmt.Errorf("an answer to a transfer point at %s, of which it was not told", v.At)
+		return fmt.Errorf("an answer to a transfer point at %s that was not announced", v.At)
 	case v.Mark == Failed && p.Requester != s.info.Replica:
-		return fmt.Errorf("it failed at the transfer point of r%d, and only that has to get a state there: %s", p.Requester, v.Text)
+		return fmt.Errorf("it reported a failure at the transfer point of r%d, where only that replica receives state: %s",
+			p.Requester, v.Text)
 	case v.Mark == Failed:
-		s.log.Warn("the application has not got the state as of its transfer point; it waits for another", "at", p.At.String(), "why", v.Text)
+		s.log.Warn("the application did not receive the state of its transfer point; waiting for another",
+			"at", p.At.String(), "why", v.Text)
 		s.lost = true
 		s.request()
 	default:

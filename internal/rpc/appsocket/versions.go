@@ -29,8 +29,8 @@ func (s *Server) Version(version int, _ uint64) error {
 func (o *owner) act(buf []byte, next *app.Record) ([]byte, error) {
 	s := o.server
 	if s.version > o.newest {
-		return buf, &Refused{Code: Older, At: s.last, Text: fmt.Sprintf("the cluster has version %d of the application, and "+
-			"this program knows versions up to %d: start a newer one", s.version, o.newest)}
+		return buf, &Refused{Code: Older, At: s.last, Text: fmt.Sprintf("the cluster runs version %d of the application, "+
+			"but this process supports versions up to %d: start a newer one", s.version, o.newest)}
 	}
 	if o.newest == 0 || o.acts == s.version+1 {
 		return buf, nil

@@ -105,7 +105,7 @@ const (
 // String is the reason for people.
 func (w Why) String() string {
 	names := [...]string{"", "duplicate", "session expired", "overloaded", "oversized", "closing", "bad signature",
-		"result too large", "the key is no client"}
+		"result too large", "the key is not an admitted client"}
 	if w == 0 || int(w) >= len(names) {
 		return "unknown reason"
 	}

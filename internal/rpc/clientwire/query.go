@@ -44,8 +44,8 @@ func (s Status) Lasting() bool { return s >= NoQuerier }
 
 // String is the status for people.
 func (s Status) String() string {
-	names := [...]string{"no answer", "answered", "no query", "answer too large", "not there yet", "too many queries",
-		"its application answers no queries", "the key is no reader", "query too large"}
+	names := [...]string{"no answer", "answered", "no query", "answer too large", "not caught up yet", "too many queries",
+		"its application does not support queries", "the key is not an admitted reader", "query too large"}
 	if int(s) >= len(names) {
 		return "unknown status"
 	}

@@ -19,13 +19,13 @@ import (
 )
 
 // ErrNotRunning means that no replica serves the folder's control socket.
-var ErrNotRunning = errors.New("no replica runs in this folder")
+var ErrNotRunning = errors.New("no replica runs in this directory")
 
 // ErrCut is the end of a conversation without a last word.
-var ErrCut = errors.New("the replica ended the conversation: it was killed, or this client was too slow")
+var ErrCut = errors.New("the replica closed the connection: it was killed, or this client was too slow")
 
 // errLeft is the end of a conversation that this client has ended.
-var errLeft = errors.New("this client has ended the conversation")
+var errLeft = errors.New("this client closed the connection")
 
 // Client is a conversation with the replica of a folder. It is safe for concurrent use, except Watch, which has the
 // conversation for itself.
@@ -154,7 +154,8 @@ func (c *Client) Send(payload []byte) (<-chan Outcome, error) {
 }
 
 // ErrOlder means that the replica is of an older release, which cannot execute an update once that is submitted twice.
-var ErrOlder = errors.New("the replica runs an older release, which cannot repeat updates: start it with this one")
+var ErrOlder = errors.New("the replica runs an older release, which cannot repeat updates: restart it with this " +
+	"release")
 
 // SendRepeatable is Send for an update that can be submitted again under its number. note is called with that before
 // the update can take effect: if the conversation ends and it was not, the update has not been submitted. seq is 0 the
@@ -271,7 +272,7 @@ func (c *Client) read() {
 		case a.kind == kindFailure:
 			o.Err = &a.failure
 		default:
-			err = fmt.Errorf("the replica sent an answer that nobody asked for (%d)", a.kind)
+			err = fmt.Errorf("the replica sent an unexpected response (%d)", a.kind)
 		}
 		if err != nil {
 			c.fail(err)
@@ -341,7 +342,7 @@ func (c *Client) watch(ctx context.Context, q request, fn func([]app.Record) err
 		case a.kind == kindFailure:
 			return &a.failure
 		case a.kind != kindRecords:
-			return fmt.Errorf("the replica sent an answer that nobody asked for (%d)", a.kind)
+			return fmt.Errorf("the replica sent an unexpected response (%d)", a.kind)
 		}
 		records = a.records
 		if err := fn(records); err != nil {

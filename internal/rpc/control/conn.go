@@ -79,7 +79,7 @@ func (c *conn) greet() error {
 	}
 	q, err := parseRequest(kind, body)
 	if err == nil && q.kind != kindHello {
-		err = errors.New("a conversation begins with Hello")
+		err = errors.New("the first frame must be Hello")
 	}
 	if err == nil && (q.version < oldest || q.version > version) {
 		err = fmt.Errorf("the client speaks version %d of the control socket, the replica version %d: use the same release", q.version, version)
@@ -200,7 +200,7 @@ func (c *conn) noted(number uint64) error {
 		return err
 	}
 	if q, err := parseRequest(kind, body); err != nil || q.kind != kindNoted || q.number != number {
-		return errors.New("the client has not said that it has the number")
+		return errors.New("the client did not acknowledge the update's number")
 	}
 	return nil
 }

@@ -212,7 +212,7 @@ func parseAnswer(kind byte, body []byte, into []app.Record) (answer, error) {
 		a.number = c.U64()
 		a.failure = Failure{Code: Code(c.U8()), Oldest: c.U64()}
 		if c.Len() > maxText {
-			return answer{}, errors.New("failure has too long a text")
+			return answer{}, errors.New("the text of a failure is too long")
 		}
 		a.failure.Text = string(c.Rest())
 	default:

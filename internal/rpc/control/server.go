@@ -104,7 +104,7 @@ func (s *Server) accept() {
 		}
 		if err != nil { // such as: no file descriptor is free
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			s.log.Warn("control socket cannot accept", "error", err, "again_in", pause)
+			s.log.Warn("cannot accept a connection on the control socket", "error", err, "again_in", pause)
 			select {
 			case <-time.After(pause):
 				continue
@@ -133,7 +133,8 @@ func (s *Server) admit(sock *net.UnixConn) {
 	if full {
 		// The socket is new, so the few bytes fit its buffer and nothing waits.
 		_ = sock.SetWriteDeadline(time.Now().Add(flushTimeout))
-		f := Failure{Code: Busy, Text: fmt.Sprintf("the control socket serves %d clients already: end one of them", MaxClients)}
+		f := Failure{Code: Busy, Text: fmt.Sprintf("the control socket serves %d clients already: close one of them",
+			MaxClients)}
 		_, _ = sock.Write(answer{kind: kindFailure, failure: f}.append(nil))
 		_ = sock.Close()
 		return

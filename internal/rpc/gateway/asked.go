@@ -64,7 +64,7 @@ func (a *Asked) serve(raw net.Conn, conn *tls.Conn) {
 	h, evicted := a.conns.Add(raw)
 	defer a.conns.Remove(h)
 	if evicted {
-		a.log.Warn("too many connections of those who ask about the cluster; the oldest gives way",
+		a.log.Warn("too many connections for status and reconfiguration requests; closing the oldest",
 			slog.Int("limit", mostAsking))
 	}
 	select {

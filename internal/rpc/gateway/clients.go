@@ -46,7 +46,8 @@ func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 		}
 		if gone == nil {
 			return nil, &clientwire.Reject{Code: clientwire.TooMany, Version: clientwire.Version,
-				Text: fmt.Sprintf("all %d client connections of this replica are taken: close some, or raise client_conns", c.most)}
+				Text: fmt.Sprintf("all %d client connections of this replica are in use: close some, or raise client_conns",
+					c.most)}
 		}
 	}
 	if gone != nil {

@@ -153,6 +153,6 @@ func (g *Gateway) answer(w waitingUpdate, err error) {
 		w.from.refuse(w.u.Seq, clientwire.Closing)
 	default:
 		w.from.refuse(w.u.Seq, clientwire.Closing)
-		g.log.Warn("the replica did not take a client's update", cause(err))
+		g.log.Warn("the replica refused a client's update", cause(err))
 	}
 }

@@ -31,7 +31,7 @@ import (
 
 // What a Backend answers to an update that it does not take.
 var (
-	ErrOverloaded = errors.New("this replica takes no more updates at present")
+	ErrOverloaded = errors.New("this replica is not accepting updates at present")
 	ErrClosed     = errors.New("this replica is stopping")
 	ErrOversized  = errors.New("the update is larger than the cluster allows")
 	ErrUnsigned   = errors.New("the update lacks signatures")
@@ -134,7 +134,7 @@ func (c *Config) fill() error {
 		}
 	}
 	if c.UpdateBytes < 1 || c.UpdateBytes > clientwire.MaxPayload {
-		return fmt.Errorf("gateway: updates of %d bytes: 1 to %d are possible", c.UpdateBytes, clientwire.MaxPayload)
+		return fmt.Errorf("gateway: update size limit of %d bytes: must be 1 to %d", c.UpdateBytes, clientwire.MaxPayload)
 	}
 	if !c.Group.Has(c.Replica) {
 		return fmt.Errorf("gateway: %s is not a replica of a group of %s", c.Replica, c.Group)
@@ -299,7 +299,7 @@ func (g *Gateway) serve(raw net.Conn) {
 	h, evicted := g.waiting.Add(raw)
 	if evicted {
 		g.stats.evicted.Add(1)
-		g.log.Warn("too many connections without a handshake; the oldest gives way", slog.Int("limit", g.cfg.Handshakes))
+		g.log.Warn("too many connections without a handshake; closing the oldest", slog.Int("limit", g.cfg.Handshakes))
 	}
 	s, err := g.greet(raw, h)
 	g.waiting.Remove(h)

@@ -136,7 +136,7 @@ func (g *Gateway) relieve() {
 		if worst == nil {
 			return
 		}
-		g.log.Warn("replies that clients do not read fill the memory for them; the slowest client is cut off",
+		g.log.Warn("the buffer for unread replies is full; disconnecting the slowest client",
 			slog.Any("client", worst.s.client), slog.Int("bytes", most))
 		worst.cut()
 	}

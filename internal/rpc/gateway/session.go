@@ -24,7 +24,7 @@ import (
 const strangerBytes = 16 << 10
 
 var (
-	errTalkative = errors.New("it sent too much before its handshake was done")
+	errTalkative = errors.New("it sent too much data before completing the handshake")
 	errKind      = errors.New("a frame of this kind is not expected")
 	errStopped   = errors.New("the session was ended")
 )
@@ -95,9 +95,9 @@ func (g *Gateway) greet(raw net.Conn, h *preauth.Conn) (*session, error) {
 		return nil, s.reject(j)
 	}
 	if gone != nil && !gone.writes && gone.client != s.client {
-		gone.end(clientwire.TooMany, "all connections are taken, and one that only reads gives way", g.cfg.Flush)
+		gone.end(clientwire.TooMany, "all connections are in use, so this read-only connection is closed", g.cfg.Flush)
 	} else if gone != nil {
-		gone.end(clientwire.Superseded, "the client opened more connections than it may", g.cfg.Flush)
+		gone.end(clientwire.Superseded, "the client exceeded its limit of connections", g.cfg.Flush)
 	}
 	return s, nil
 }
@@ -136,14 +136,14 @@ func (g *Gateway) judge(s *session) *clientwire.Reject {
 		return bad(clientwire.WrongVersion, "the client speaks version %d of the client protocol, this replica version %d",
 			h.Version, clientwire.Version)
 	case h.Cluster != g.cfg.Cluster:
-		return bad(clientwire.WrongCluster, "the client means cluster %x, this replica belongs to %x", h.Cluster[:8],
+		return bad(clientwire.WrongCluster, "the client expects cluster %x, but this replica belongs to %x", h.Cluster[:8],
 			g.cfg.Cluster[:8])
 	case h.Epoch > g.cfg.Epoch:
 		return bad(clientwire.Stopping, "this replica is behind: it has configuration %d of the cluster, and the client "+
 			"configuration %d; try again, or another replica", g.cfg.Epoch, h.Epoch)
 	case !s.admit():
-		return bad(clientwire.NotAdmitted, "key %s is not a client of this cluster: an operator admits it with "+
-			"prime change --add-client", s.client)
+		return bad(clientwire.NotAdmitted,
+			"key %s is not a client of this cluster: an operator can add it with prime change --add-client", s.client)
 	}
 	s.signed, s.quiet, s.epoch = h.Signed, h.Quiet, g.cfg.Epoch
 	if h.Epoch != 0 { // a client of release 1 takes no other for its cluster
@@ -192,7 +192,7 @@ func (s *session) run() {
 	var bad wire.Malformed
 	if errors.As(err, &bad) || errors.Is(err, errKind) {
 		s.g.stats.malformed.Add(1)
-		s.g.log.Warn("client cut off for a malformed frame", slog.Any("client", s.client), cause(err))
+		s.g.log.Warn("disconnected a client that sent a malformed frame", slog.Any("client", s.client), cause(err))
 		s.end(clientwire.BadFrame, err.Error(), s.g.cfg.Flush)
 	} else {
 		s.out.stop()
@@ -291,9 +291,9 @@ func (s *session) differs(seq uint64) {
 	if !known || !s.g.doubts.add(s.client, r.Ordinal, time.Now()) {
 		return
 	}
-	s.g.cfg.Log.Warn("a client says that replicas return different results for the same update, so that it can believe "+
-		"none: is the application deterministic, and the same in all replicas? This is said once an hour of each client",
-		"client", s.client, "ordinal", r.Ordinal, "index", r.Index)
+	s.g.cfg.Log.Warn("a client reports that replicas returned different results for the same update, so it can accept "+
+		"none: check that the application is deterministic and the same on all replicas. This is logged once an hour "+
+		"per client", "client", s.client, "ordinal", r.Ordinal, "index", r.Index)
 }
 
 // Differ is how many clients have said within the last hour that replicas return different results for one of their

@@ -136,7 +136,7 @@ func (c *Conn) chain(ctx context.Context, after uint32, most int) (chain []*reco
 			return nil, err
 		}
 		if d.Change.Epoch <= after {
-			return nil, fmt.Errorf("the replica answers with epoch %d, and was asked for one after %d", d.Change.Epoch, after)
+			return nil, fmt.Errorf("the replica returned epoch %d, but an epoch after %d was requested", d.Change.Epoch, after)
 		}
 		after = d.Change.Epoch
 		size += len(a.Change)
@@ -159,7 +159,7 @@ func (c *Conn) Find(ctx context.Context, change [32]byte) (*reconfig.Document, e
 	return d, err
 }
 
-var errNoAnswer = errors.New("the replica's answer lacks what it was asked for")
+var errNoAnswer = errors.New("the replica's response lacks the requested data")
 
 // ask sends a question and reads the answer, of at most so many bytes.
 func (c *Conn) ask(ctx context.Context, q *question, limit int) (*answer, error) {
@@ -199,7 +199,7 @@ func (c *Conn) exchange(q *question, limit int) (*answer, error) {
 		return nil, err
 	}
 	if size > limit {
-		return nil, fmt.Errorf("the replica's answer has %d bytes: the most is %d", size, limit)
+		return nil, fmt.Errorf("the replica's response has %d bytes: the limit is %d", size, limit)
 	}
 	text := make([]byte, size)
 	if _, err = io.ReadFull(c.in, text); err != nil {
@@ -207,7 +207,7 @@ func (c *Conn) exchange(q *question, limit int) (*answer, error) {
 	}
 	var a answer
 	if err = textfile.LenientJSON(text, &a); err != nil {
-		return nil, fmt.Errorf("the replica's answer cannot be read: %s", printable(err.Error()))
+		return nil, fmt.Errorf("cannot parse the replica's response: %s", printable(err.Error()))
 	}
 	return &a, nil
 }

@@ -104,8 +104,9 @@ func TestTimes(t *testing.T) {
 func TestBadQuestions(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"": "not a question", "{": "not a question", "[]": "not a question", strings.Repeat("[", 20000): "not a question",
-		`{"ask": 7}`: "not a question", `{"ask": "state", "after": -1}`: "not a question",
+		"": "malformed request", "{": "malformed request", "[]": "malformed request",
+		strings.Repeat("[", 20000): "malformed request",
+		`{"ask": 7}`:               "malformed request", `{"ask": "state", "after": -1}`: "malformed request",
 	} {
 		conn, ended := talk(&member{})
 		if err := say(conn, text); err != nil {
@@ -130,7 +131,7 @@ func TestBadQuestions(t *testing.T) {
 	if _, err := conn.Write(binary.LittleEndian.AppendUint32(nil, operator.MaxFrame+1)); err != nil {
 		t.Error(err)
 	}
-	if got, err := hear(conn); err != nil || !strings.Contains(got, "the most is") {
+	if got, err := hear(conn); err != nil || !strings.Contains(got, "the limit is") {
 		t.Errorf("%v, %s", err, got)
 	}
 	if err := <-ended; err == nil {
@@ -179,14 +180,14 @@ func TestLyingReplica(t *testing.T) {
 	d := document(t, 2)
 	old := string(d.Encode())
 	for answer, want := range map[string]string{
-		"":                           "cannot be read",
-		"null":                       "lacks what it was asked for",
-		`{"state": null}`:            "lacks what it was asked for",
-		`{"signature": "AAAA"}`:      "lacks what it was asked for",
+		"":                           "cannot parse",
+		"null":                       "lacks the requested data",
+		`{"state": null}`:            "lacks the requested data",
+		`{"signature": "AAAA"}`:      "lacks the requested data",
 		`{"unknown": true}`:          operator.ErrOlder.Error(),
 		`{"error": "\u001b[2Jx\ny"}`: " [2Jx y",
 		`{"error": "` + strings.Repeat("x", 60000) + `"}`: "xxx",
-		strings.Repeat(" ", operator.SmallFrame+1):        "the most is",
+		strings.Repeat(" ", operator.SmallFrame+1):        "the limit is",
 	} {
 		c := liar(t, answer)
 		_, err := c.Vote(t.Context(), d)
@@ -195,7 +196,7 @@ func TestLyingReplica(t *testing.T) {
 		}
 	}
 	if _, err := liar(t, `{"change": `+old+`}`).Chain(t.Context(), 0); err == nil ||
-		!strings.Contains(err.Error(), "was asked for one after 2") {
+		!strings.Contains(err.Error(), "an epoch after 2 was requested") {
 		t.Errorf("the same change without end: %v", err)
 	}
 	if _, err := liar(t, `{"change": {}}`).Chain(t.Context(), 0); err == nil {

@@ -59,7 +59,7 @@ type State = peerinfo.Report
 type Digest = peerinfo.Digest
 
 // ErrOlder says that the replica's program does not know what it is asked.
-var ErrOlder = errors.New("the replica's program is too old to change the cluster: upgrade it first")
+var ErrOlder = errors.New("the replica's version is too old for reconfiguration: upgrade it first")
 
 // ErrLater says that the replica will vote, but not yet: ask again.
 var ErrLater = errors.New("it is not ready to vote yet")
@@ -133,7 +133,7 @@ func encode(v any) ([]byte, error) {
 	}
 	size := frame.Len() - headSize
 	if size > maxFrame {
-		return nil, fmt.Errorf("%d bytes are too many to be sent: the most is %d", size, maxFrame)
+		return nil, fmt.Errorf("cannot send %d bytes: the limit is %d", size, maxFrame)
 	}
 	binary.LittleEndian.PutUint32(frame.Bytes(), uint32(size))
 	return frame.Bytes(), nil
@@ -155,7 +155,7 @@ func readSize(r io.Reader) (int, error) {
 	}
 	size := binary.LittleEndian.Uint32(head[:])
 	if size > maxFrame {
-		return 0, fmt.Errorf("the other side announces %d bytes: the most is %d", size, maxFrame)
+		return 0, fmt.Errorf("the peer announced %d bytes: the limit is %d", size, maxFrame)
 	}
 	return int(size), nil
 }

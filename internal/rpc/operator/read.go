@@ -32,7 +32,7 @@ type Readers interface {
 func (c *conversation) admit(q *question, a *answer) error {
 	readers, ok := c.member.(Readers)
 	if a.Unknown = !ok; !ok || q.Digest == nil {
-		return errors.New("this replica serves no readers, or the question lacks the digest of a configuration")
+		return errors.New("this replica serves no readers, or the request lacks a configuration digest")
 	}
 	var admission Admission
 	admission, c.reader = readers.Admit(c.conn, *q.Digest)
@@ -46,7 +46,7 @@ func (c *Conn) Read(ctx context.Context, config [32]byte) (Admission, net.Conn, 
 	a, err := c.ask(ctx, &question{Ask: askRead, Digest: &digest}, smallFrame)
 	switch {
 	case errors.Is(err, ErrOlder):
-		return Admission{}, nil, nil, errors.New("the replica's program is too old to serve readers: upgrade it")
+		return Admission{}, nil, nil, errors.New("the replica's version is too old to serve readers: upgrade it")
 	case err != nil:
 		return Admission{}, nil, nil, err
 	case a.Admission == nil:

@@ -37,7 +37,7 @@ func (c *conversation) renew(q *question, a *answer) (mine bool, err error) {
 		return true, nil
 	case askRenew:
 		if c.challenge == nil {
-			return true, errors.New("ask for a challenge first")
+			return true, errors.New("request a challenge first")
 		}
 		challenge := *c.challenge
 		c.challenge = nil // it serves once

@@ -32,7 +32,7 @@ func (c *conversation) reset(q *question, a *answer) (mine bool, err error) {
 		return false, nil
 	}
 	if q.Reset == nil {
-		return true, errors.New("the question lacks the epoch")
+		return true, errors.New("the request lacks the epoch")
 	}
 	heard, err := q.Reset.Read()
 	if err != nil {

@@ -176,7 +176,7 @@ func (c *conversation) read() (*question, error) {
 	c.server.large.transferring(c.slot, 0)
 	var q question
 	if err = textfile.LenientJSON(text, &q); err != nil {
-		return nil, fmt.Errorf("this is not a question: %w", err)
+		return nil, fmt.Errorf("malformed request: %w", err)
 	}
 	return &q, nil
 }
@@ -222,7 +222,7 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		err = c.admit(q, a)
 	case askFind:
 		if q.Digest == nil {
-			return a, errors.New("the question lacks the digest of a change")
+			return a, errors.New("the request lacks the digest of a change")
 		}
 		err = c.show(c.member.Find(*q.Digest), a)
 	default:
@@ -235,7 +235,7 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		}
 		if !known && !q.attest(c.member, a) {
 			a.Unknown = true
-			err = fmt.Errorf("this replica's program does not know the question %.80q: upgrade it", q.Ask)
+			err = fmt.Errorf("this replica's version does not support the request %.80q: upgrade it", q.Ask)
 		}
 	}
 	return a, err

@@ -46,7 +46,7 @@ func (q *question) survive(ctx context.Context, m Member, a *answer) (mine bool,
 	switch q.Ask {
 	case askSeal:
 		if q.Appeal == nil {
-			return true, errors.New("no operator asks")
+			return true, errors.New("the request lacks an operator's signature")
 		}
 		var sealed Sealed
 		sealed, err = s.Seal(ctx, reconfig.Appeal{Operator: q.Appeal.Operator, Signature: q.Appeal.Signature})
@@ -68,7 +68,7 @@ func (q *question) survive(ctx context.Context, m Member, a *answer) (mine bool,
 func signed(text json.RawMessage, m Member) (*reconfig.Document, error) {
 	operators := m.State().Operators
 	if operators == nil {
-		return nil, fmt.Errorf("this replica has no operators: put %s into its folder and start it again",
+		return nil, fmt.Errorf("this replica has no operators: put %s into its data directory and restart it",
 			reconfig.OperatorsFile)
 	}
 	return reconfig.ParseSigned(text, *operators)

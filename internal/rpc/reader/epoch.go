@@ -107,8 +107,8 @@ func (s *Session) followEpochs() {
 		}
 		if pause == mostAskPause && calm.Err() == nil && !e.told {
 			e.told = true
-			s.o.Log.Warn("a replica says that the cluster has changed, and f+1 do not show how; if that goes on, start "+
-				"again with the "+config.ClusterFile+" that runs", "epoch", e.cluster.Epoch)
+			s.o.Log.Warn("a replica reports a reconfiguration that f+1 replicas have not confirmed; if this persists, "+
+				"restart with the "+config.ClusterFile+" of the running cluster", "epoch", e.cluster.Epoch)
 		}
 		wait(calm, pause)
 		if pause = min(2*pause, mostAskPause); calm.Err() != nil {
@@ -133,7 +133,7 @@ func (s *Session) change(c *reconfig.Change) {
 		s.end(fmt.Errorf("%w: epoch %d begins with an earlier state, or with none", ErrGivenUp, c.Epoch))
 		return
 	}
-	s.o.Log.Info("the cluster has changed, and the reader follows", "epoch", c.Epoch)
+	s.o.Log.Info("switched to the cluster's new configuration", "epoch", c.Epoch)
 	s.enter(c.Next)
 	s.step()
 }

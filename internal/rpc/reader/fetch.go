@@ -89,7 +89,7 @@ type CheckpointOptions struct {
 }
 
 // ErrNoCheckpoint says that a cluster has no stable checkpoint yet.
-var ErrNoCheckpoint = errors.New("the cluster has made no checkpoint yet")
+var ErrNoCheckpoint = errors.New("the cluster has no checkpoint yet")
 
 // progressEvery is how often Progress is told.
 const progressEvery = 200 * time.Millisecond

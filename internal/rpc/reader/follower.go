@@ -170,8 +170,8 @@ func (f *Follower) next() (work func() error) {
 		if f.o.Stateless {
 			version = 0
 		} else if !known && s.o.Cluster.ApplicationVersion != 0 {
-			return fail("nobody here knows as which version the application acted in epoch %d: start with the "+
-				"cluster.toml of that epoch, or give the application snapshots", batch[0].Epoch)
+			return fail("the application version of epoch %d is unknown: start with the cluster.toml of that epoch, or add "+
+				"snapshots to the application", batch[0].Epoch)
 		}
 		return func() error { return f.deliver(batch, version, sum) }
 	}
@@ -181,14 +181,15 @@ func (f *Follower) next() (work func() error) {
 	switch {
 	case lacks && (c.Ordinal == 0 || f.o.Stateless):
 	case s.o.Store == nil && lacks:
-		return fail("%w: the replicas have forgotten ordinal %d, and the application has no snapshots to begin later with",
-			delivery.ErrRecordsGone, f.Applied()+1)
+		return fail("%w: the replicas no longer hold ordinal %d, and the application has no snapshots from which to "+
+			"start later", delivery.ErrRecordsGone, f.Applied()+1)
 	case s.o.Store == nil:
 		return nil
 	case lacks && badVersion != nil:
-		return fail("the follower cannot go on in epoch %d: %w", s.epoch.cluster.Epoch, badVersion)
+		return fail("the follower cannot continue in epoch %d: %w", s.epoch.cluster.Epoch, badVersion)
 	case lacks && !c.Snapshot:
-		return fail("the replicas' application writes no snapshots, and this one wants to restore one: run the same")
+		return fail("this application needs a snapshot to restore, but the replicas' application writes none: run the " +
+			"same application")
 	default:
 		if here, c, then = s.fetch(); here == nil {
 			return nil
@@ -231,7 +232,7 @@ func (f *Follower) jump(c follower.Checkpoint, here *snapshot.Checkpoint) (err e
 	if err != nil || c.Ordinal == 0 {
 		return err
 	}
-	f.Session.o.Log.Info("the follower goes on after a checkpoint", "ordinal", c.Ordinal)
+	f.Session.o.Log.Info("the follower resumes from a checkpoint", "ordinal", c.Ordinal)
 	if f.o.OnJump != nil {
 		f.o.OnJump(c.Ordinal)
 	}

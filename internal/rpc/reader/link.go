@@ -171,4 +171,4 @@ func signal(c chan struct{}) {
 }
 
 // Dialing is Status.Why of a replica whose first dial has neither succeeded nor failed yet.
-const Dialing = "it is being called"
+const Dialing = "connecting"

@@ -62,7 +62,7 @@ func (s *Server) Admit(conn net.Conn, drop func(), key, digest [32]byte) (operat
 		a.Refused = fmt.Sprintf("the replica runs epoch %d, with another configuration than the reader has", a.Epoch)
 	case !s.cluster.AdmitsReader(key):
 		a.Denied = true
-		a.Refused = fmt.Sprintf("key %x may not read: an operator lets it with prime change --add-reader", key)
+		a.Refused = fmt.Sprintf("key %x may not read: an operator can add it with prime change --add-reader", key)
 	}
 	if a.Refused != "" {
 		return a, nil
@@ -94,7 +94,7 @@ func (s *Server) add(c *served) (refused string) {
 	}
 	victim, ok := s.victim(c)
 	if !ok {
-		return fmt.Sprintf("all %d places for readers are taken at this replica", mostConns)
+		return fmt.Sprintf("all %d reader connections of this replica are in use", mostConns)
 	}
 	if victim != nil {
 		victim.end()

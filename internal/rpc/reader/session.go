@@ -26,7 +26,7 @@ var (
 	// ErrNotReader says that f+1 replicas do not let its key read.
 	ErrNotReader = errors.New("the key may not read")
 	// ErrGivenUp says that the cluster has given up something that the reader has.
-	ErrGivenUp = errors.New("the cluster has given up updates that the follower has applied")
+	ErrGivenUp = errors.New("the cluster has rolled back updates that the follower has applied")
 )
 
 // Options are what a Session is made with.
@@ -87,7 +87,7 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 		return nil, err
 	}
 	if o.Cluster.Rules < config.ReaderRules && o.Member != nil {
-		return nil, fmt.Errorf("under rules %d nobody can read: change to rules=%d", o.Cluster.Rules, config.NewestRules)
+		return nil, fmt.Errorf("rules %d do not support reads: change to rules=%d", o.Cluster.Rules, config.NewestRules)
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -197,10 +197,11 @@ func (s *Session) hear(l *link, a *follower.Answer) {
 	s.state.Hear(s.clock.Now(), l.id, a)
 	p := s.state.Progress()
 	for id := range p.Liars.Minus(liars).All() {
-		s.o.Log.Warn("a replica has sent other records than f+1 vouch for, and is not asked for any again", "replica", id)
+		s.o.Log.Warn("a replica sent records that differ from those that f+1 replicas attest to; no longer fetching "+
+			"records from it", "replica", id)
 	}
 	if p.Diverged {
-		s.end(fmt.Errorf("%w, or more than f replicas lie: %s send records that do not follow ordinal %d", ErrGivenUp,
+		s.end(fmt.Errorf("%w, or more than f replicas are faulty: %s send records that do not follow ordinal %d", ErrGivenUp,
 			p.Liars, p.Taken))
 	}
 	if s.step(); a.Topic != follower.Marks {
@@ -242,7 +243,7 @@ func (s *Session) failed(l *link, admission operator.Admission, err error) {
 		}
 	}
 	if denied >= e.group.OneCorrect() {
-		s.end(fmt.Errorf("%w in epoch %d: an operator lets it with prime change --add-reader %x", ErrNotReader,
+		s.end(fmt.Errorf("%w in epoch %d: an operator can add it with prime change --add-reader %x", ErrNotReader,
 			e.cluster.Epoch, s.o.Key.Public()))
 	}
 }

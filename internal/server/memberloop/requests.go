@@ -122,7 +122,7 @@ func request(ctx context.Context, c *operator.Conn, r *membership.Request, sign 
 	case membership.AskReset:
 		a.Notice, a.Err = c.Reset(ctx, r.Epoch, r.Notice)
 	default:
-		a.Err = errors.New("nobody knows this question")
+		a.Err = errors.New("unknown request")
 	}
 	return a
 }

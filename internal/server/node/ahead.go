@@ -75,7 +75,7 @@ func (n *Node) writeAhead() {
 			continue
 		}
 		if s.bytes <= aheadLeft || s.bytes > before/2 {
-			n.log.Info("the state is written ahead, so that updates need not wait for that when the cluster changes",
+			n.log.Info("wrote the state to disk in advance, so that the reconfiguration does not delay updates",
 				"took", time.Since(begun).Round(time.Millisecond))
 			return
 		}
@@ -164,7 +164,7 @@ func (c *checkpoints) Sketch(d *delivery.Due, s app.Snapshot) {
 		if c.wanted != 0 {
 			c.sketch.state = sketchGivenUp
 		} else if err != nil {
-			c.log.Info("the state is not written ahead", "why", err)
+			c.log.Info("cannot write the state to disk in advance of the reconfiguration", "why", err)
 			c.sketch.state = sketchFailed
 		}
 	})

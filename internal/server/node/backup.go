@@ -58,7 +58,7 @@ func StateOf(head []byte) (s *effect.State, snapshot bool, err error) {
 }
 
 // errOtherBlocks says that what was to be put into a store is not the checkpoint that it was said to be.
-var errOtherBlocks = errors.New("the blocks are not those of the checkpoint")
+var errOtherBlocks = errors.New("the blocks do not match the checkpoint")
 
 // Plant puts a checkpoint into the folder of a replica that does not run, unless that has it, or a later one. from has
 // its blocks, one after the other.

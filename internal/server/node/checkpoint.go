@@ -211,22 +211,21 @@ func (c *checkpoints) make(d *delivery.Due, s app.Snapshot) {
 	}
 	c.mu.Unlock()
 	if err == nil {
-		c.log.Debug("checkpoint made", "ordinal", ordinal, "bytes", m.TotalBytes, "took", time.Since(begun))
+		c.log.Debug("checkpoint created", "ordinal", ordinal, "bytes", m.TotalBytes, "took", time.Since(begun))
 		c.events.put(1, func(now clock.Instant) { c.host.CheckpointWritten(now, ordinal, m.Digest()) })
 		return
 	}
 	switch {
 	case c.ctx.Err() != nil:
-		c.log.Info("a checkpoint is not made, because the replica ends", "ordinal", ordinal, "why", err)
+		c.log.Info("checkpoint canceled because the replica is stopping", "ordinal", ordinal, "why", err)
 	case errors.Is(err, errAbandoned):
-		c.log.Info("a checkpoint is given up for a later one that more replicas will have made: they take longer than it "+
-			"takes until the next is due. If this goes on, raise limits.checkpoint_ordinals and limits.checkpoint_bytes, or "+
-			"use a faster disk", "ordinal", ordinal)
+		c.log.Info("checkpoint abandoned for a later one: writing it took longer than the checkpoint interval; if this "+
+			"persists, raise limits.checkpoint_ordinals and limits.checkpoint_bytes, or use a faster disk", "ordinal", ordinal)
 	case errors.Is(err, snapshot.ErrFull):
-		c.log.Warn("a checkpoint is not made, because there is no room for it; this replica goes on without it, and its log grows until one is "+
-			"made: make room on the disk", "ordinal", ordinal, "why", err)
+		c.log.Warn("cannot write a checkpoint: out of space; the replica continues, but its write-ahead log grows until a "+
+			"checkpoint succeeds; free up disk space", "ordinal", ordinal, "why", err)
 	default:
-		c.log.Warn("a checkpoint is not made; this replica goes on without it", "ordinal", ordinal, "why", err)
+		c.log.Warn("cannot write a checkpoint; the replica continues without it", "ordinal", ordinal, "why", err)
 	}
 	c.events.put(1, func(now clock.Instant) { c.host.CheckpointFailed(now, ordinal) })
 }
@@ -248,7 +247,7 @@ func (c *checkpoints) abandon(ordinal uint64) {
 }
 
 // errAbandoned says that a checkpoint is needed no more.
-var errAbandoned = errors.New("it was given up for another")
+var errAbandoned = errors.New("abandoned for a later checkpoint")
 
 // overtaken reports whether the application has come to a later checkpoint that is wanted. An application that cannot
 // have two snapshots at once, as a process of its own, comes to none before it has ended this one: if that were given
@@ -301,7 +300,7 @@ func (c *checkpoints) passed(now clock.Instant, at uint64) {
 }
 
 // errOlder says that a newer checkpoint is here already.
-var errOlder = errors.New("a newer one is here already")
+var errOlder = errors.New("a newer checkpoint already exists")
 
 // write writes a checkpoint, unless it was written before a restart.
 func (c *checkpoints) write(d *delivery.Due, s app.Snapshot) (m merkle.Manifest, err error) {
@@ -346,7 +345,7 @@ func (c *checkpoints) release() {
 // keep has the store remove what is older than a stable checkpoint, and not pinned.
 func (c *checkpoints) keep(stable uint64, pins []uint64) {
 	if err := c.store.Keep(stable, pins...); err != nil {
-		c.log.Warn("an old checkpoint cannot be removed", "why", err)
+		c.log.Warn("cannot remove an old checkpoint", "why", err)
 	}
 }
 
@@ -378,7 +377,7 @@ func (c *checkpoints) stable(s effect.Stable) {
 // note tells people that what others think of the application's states cannot be remembered.
 func (c *checkpoints) note(err error) {
 	if err != nil {
-		c.log.Warn("what other replicas think of the application's state is not remembered", "why", err)
+		c.log.Warn("cannot record whether other replicas confirmed the application's state", "why", err)
 	}
 }
 

@@ -72,7 +72,7 @@ func TestCheckpointOnFullDisk(t *testing.T) {
 	if s := full.Status().Checkpoints; s.Made > 0 || s.Skipped < 2 || full.Err() != nil {
 		t.Errorf("%+v, %v", s, full.Err())
 	}
-	if said := c.logs[3].String(); !strings.Contains(said, "make room on the disk") {
+	if said := c.logs[3].String(); !strings.Contains(said, "free up disk space") {
 		t.Errorf("it does not say what to do: %s", said)
 	}
 	disk.full.Store(false)

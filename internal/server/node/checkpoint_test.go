@@ -286,7 +286,7 @@ func TestOtherApplication(t *testing.T) {
 		}
 		return ""
 	})
-	for _, want := range []string{"app.kind = \"other\"", "make it equal everywhere"} {
+	for _, want := range []string{"app.kind = \"other\"", "with the same [app] section"} {
 		if !strings.Contains(odd.State(), want) {
 			t.Errorf("it says %q, want %q in it", odd.State(), want)
 		}

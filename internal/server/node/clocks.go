@@ -47,8 +47,8 @@ func (c *clocks) compare(leads []ClockLead) {
 		c.told = c.told.Union(far)
 		if !c.own {
 			c.own = true
-			c.log.Warn("the clock of this machine differs by more than a minute from those of other replicas, of which at "+
-				"least one is correct: see to it that it is kept by NTP", "replicas", far.String())
+			c.log.Warn("this machine's clock differs by more than a minute from the clocks of other replicas, at least one "+
+				"of which is correct; synchronize it with NTP", "replicas", far.String())
 		}
 		return
 	default:
@@ -57,8 +57,8 @@ func (c *clocks) compare(leads []ClockLead) {
 	for _, l := range leads {
 		if id := group.ID(l.Peer); far.Has(id) && !c.told.Has(id) {
 			c.told = c.told.With(id)
-			c.log.Warn("the clock of a replica differs from this machine's, with which others agree: see to it that it is "+
-				"kept by NTP", "replica", id.String(), "ahead_s", l.LeadS)
+			c.log.Warn("a peer's clock differs from the clocks of this machine and of other replicas; synchronize the peer "+
+				"with NTP", "replica", id.String(), "ahead_s", l.LeadS)
 		}
 	}
 }
@@ -67,13 +67,13 @@ func (c *clocks) compare(leads []ClockLead) {
 func (n *Node) compareClocks(clock.Instant) {
 	switch lead := n.ages.orderedLead(n.clocks.f).Round(time.Second); {
 	case lead > session.Grace:
-		n.troubles.Begin(health.Clock, fmt.Sprintf("ordered time is %s ahead of this machine's clock: if the clock is "+
-			"wrong, set it by NTP; otherwise clocks were ahead earlier, and until real time catches up records have future "+
-			"times and timeouts in ordered time take longer", lead))
+		n.troubles.Begin(health.Clock, fmt.Sprintf("the cluster's agreed time is %s ahead of this machine's clock: if "+
+			"this clock is wrong, synchronize it with NTP; otherwise clocks were ahead earlier, and until real time catches "+
+			"up, records have future timestamps and timeouts based on agreed time take longer", lead))
 		return // peers state ordered time in place of their clocks
 	case lead < -session.Grace:
-		n.troubles.Begin(health.Clock, fmt.Sprintf("this machine's clock is %s ahead of ordered time: check NTP on all "+
-			"replicas; if this clock is the wrong one, one more wrong clock or faulty replica may move ordered time into "+
+		n.troubles.Begin(health.Clock, fmt.Sprintf("this machine's clock is %s ahead of the cluster's agreed time: check "+
+			"NTP on all replicas; if this clock is wrong, one more wrong clock or faulty replica may move agreed time into "+
 			"the future, which cannot be undone", -lead))
 	default:
 		n.troubles.End(health.Clock)

@@ -26,7 +26,7 @@ func TestClocksDiffer(t *testing.T) {
 			}
 			for _, id := range []int{1, 3, 4} {
 				said := c.logs[id-1].String()
-				if strings.Count(said, "kept by NTP") != want || strings.Count(said, "replica=r2 ahead_s=180") != want {
+				if strings.Count(said, "with NTP") != want || strings.Count(said, "replica=r2 ahead_s=180") != want {
 					t.Errorf("r%d, want %d warnings of r2: %s", id, want, said)
 				}
 			}

@@ -112,13 +112,13 @@ func (n *Node) Drain(ctx context.Context) error {
 	case <-n.loopDone:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("updates that were accepted have not been executed in time: %w", ctx.Err())
+		return fmt.Errorf("accepted updates were not executed in time: %w", ctx.Err())
 	}
 	select {
 	case <-drained:
 	case <-n.loopDone:
 	case <-ctx.Done():
-		return fmt.Errorf("updates that were accepted have not been executed in time: %w", ctx.Err())
+		return fmt.Errorf("accepted updates were not executed in time: %w", ctx.Err())
 	}
 	return nil
 }
@@ -169,8 +169,8 @@ func (n *Node) crashed(p any, stack []byte) {
 	what := fmt.Sprint(p)
 	n.crash.Store(&what)
 	n.loop.submits.close()
-	n.log.Error("this replica found itself to be wrong and stops; the others go on without it. Please report this",
-		"what", what, "last_input", n.loop.lastInput(), "events", n.outlet.history(), "stack", string(stack))
+	n.log.Error("internal error: this replica is stopping, and the other replicas continue without it; please report "+
+		"this bug", "what", what, "last_input", n.loop.lastInput(), "events", n.outlet.history(), "stack", string(stack))
 	func() {
 		defer func() { _ = recover() }() // the machine is broken: so may be its status
 		n.final = n.loop.status()

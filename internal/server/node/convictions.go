@@ -47,7 +47,7 @@ func (o *outlet) recall(faulty group.Set) {
 		}
 		o.convicted[id.Index()] = &conviction{}
 		if id == o.egress.self {
-			o.excluded(proven("it signed two messages that contradict each other"))
+			o.excluded(proven("it signed two conflicting messages"))
 		}
 	}
 }
@@ -56,15 +56,15 @@ func (o *outlet) recall(faulty group.Set) {
 func crime(e *wire.Evidence) string {
 	switch e.First.Kind {
 	case wire.KindPart:
-		return "it signed a RECON with a part of a request that is none"
+		return "it signed a RECON with an invalid erasure-coded fragment"
 	case wire.KindPreorderRequest:
-		return "it signed two requests under one number"
+		return "it signed two requests with the same sequence number"
 	case wire.KindSummary:
-		return "it signed two PO-SUMMARYs that contradict each other"
+		return "it signed two conflicting PO-SUMMARYs"
 	case wire.KindPrePrepare:
-		return "it signed two proposals for one ordinal of one view"
+		return "it signed two proposals for the same ordinal and view"
 	default:
-		return "it signed two " + e.First.Kind.String() + " messages for one view that contradict each other"
+		return "it signed two " + e.First.Kind.String() + " messages that conflict within one view"
 	}
 }
 

@@ -66,7 +66,7 @@ func TestPutBack(t *testing.T) {
 		t.Skip("this file system does not say when a file was made", err)
 	}
 	n := c.open(2, echo, Options{Check: true, Accepted: true})
-	if !strings.Contains(c.logs[1].String(), "this folder is a copy") {
+	if !strings.Contains(c.logs[1].String(), "this data directory is a copy") {
 		t.Errorf("it logged %s", c.logs[1])
 	}
 	c.runAll(5, 1, 2, 3, 4)

@@ -10,33 +10,33 @@ import (
 
 // diverged ends the replica because what it has executed, or its application's state, is not that of correct ones.
 func (n *Node) diverged(d *effect.Divergence) {
-	next := "let it join anew"
+	next := "replace the replica"
 	if n.trust != nil && n.deliver.Standing().Way == app.EnginesWay {
 		news, again, err := n.trust.Contradicted(d, n.deliver.Name())
 		switch {
 		case !news: // it is about what was made before the replica took over the others' state
-			n.log.Info("other replicas contradict a state that has been replaced meanwhile", "ordinal", d.Ordinal)
+			n.log.Info("other replicas contradict a state that has since been replaced", "ordinal", d.Ordinal)
 			return
 		case err != nil:
-			n.log.Error("this replica cannot remember that its state is wrong, and may restore it when it is started again",
+			n.log.Error("cannot record that this replica's state has diverged; a restart may restore the diverged state",
 				"error", err)
 		case again:
-			next = "it had gone on from their state, so the application is wrong, and this replica does not start before " +
-				"that is mended: see " + delivery.DownFile + " in its folder"
+			next = "it diverged again after installing their state, so the application is faulty, and this replica will not " +
+				"start until that is fixed: see " + delivery.DownFile + " in its data directory"
 		default:
-			next = "started again, it takes over their state"
+			next = "after a restart it installs their state"
 		}
 	}
-	what := fmt.Sprintf("its checkpoint of ordinal %d is %s, and f+1 other replicas have %s: %s. Do all replicas run the "+
-		"same application, in one version and with the same [app] in node.toml? This one runs %s: compare it with the "+
-		"others, and make it equal everywhere. Otherwise the application is not deterministic (equal records must give "+
-		"equal snapshots), or this machine is faulty",
-		d.Ordinal, d.Own, d.Others, next, n.deliver.Name())
+	what := fmt.Sprintf("its checkpoint of ordinal %d is %s, but f+1 other replicas have %s: %s. Check that all "+
+		"replicas run the same application and version, with the same [app] section in node.toml; this replica runs %s. "+
+		"If they do, the application is not deterministic (equal records must give equal snapshots), or this machine "+
+		"is faulty", d.Ordinal, d.Own, d.Others, next, n.deliver.Name())
 	if !n.crash.CompareAndSwap(nil, &what) {
 		return
 	}
 	n.loop.submits.close()
-	n.log.Error("this replica's state is wrong, and it stops; the others go on without it", "what", what)
+	n.log.Error("this replica's state has diverged, so it is stopping; the other replicas continue without it",
+		"what", what)
 	go n.CloseNow()
 }
 

@@ -36,7 +36,7 @@ func logOf(epoch uint32) (folder, mark string) {
 // dropFormer removes the logs of earlier epochs: their cores will never be given anything again.
 func (n *Node) dropFormer() {
 	if err := n.former.close(); err != nil {
-		n.log.Warn("the log of the former epoch could not be closed", "error", err)
+		n.log.Warn("cannot close the write-ahead log of the previous epoch", "error", err)
 	}
 	if n.journal == nil {
 		return
@@ -50,13 +50,14 @@ func (n *Node) dropFormer() {
 		err := errors.Join(removeLog(n.cfg.Dir, folder), os.RemoveAll(filepath.Join(n.cfg.Dir, mark)),
 			os.RemoveAll(filepath.Join(n.cfg.Dir, ruleFile(epoch))))
 		if err != nil {
-			n.log.Warn("the log of an earlier epoch cannot be removed, and only takes room", "folder", dir, "error", err)
+			n.log.Warn("cannot remove the write-ahead log of an earlier epoch; it is no longer needed",
+				"folder", dir, "error", err)
 		}
 	}
 }
 
 // ErrStorage says that a durable replica cannot use its log, and stopped rather than forget what it signed.
-var ErrStorage = errors.New("replica's log cannot be used")
+var ErrStorage = errors.New("write-ahead log cannot be used")
 
 func (n *Node) durable() bool { return n.cfg.Node.Storage.Mode == config.StorageDurable }
 
@@ -78,8 +79,8 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 		Owner: n.owner(), MaxBytes: l.Log.MaxBytes, Disk: o.Disk, SegmentBytes: o.SegmentBytes, Prepare: background,
 		Mark: filepath.Join(n.cfg.Dir, mark), Spare: n.former.takeSpare(), Salt: salt(n.shared.Rules().Number),
 		Note: func(cut file.Cut) {
-			n.log.Warn("the end of the log had not been written completely when this replica stopped, and was cut off; "+
-				"nothing that followed from it had left", "file", cut.Path, "offset", cut.Offset, "bytes", cut.Bytes)
+			n.log.Warn("truncated an incomplete write at the end of the write-ahead log; no message that depends on it had "+
+				"been sent", "file", cut.Path, "offset", cut.Offset, "bytes", cut.Bytes)
 		},
 	})
 	if err != nil {
@@ -93,8 +94,8 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 	start := l.Log.Start
 	// A later epoch begins with the state of the one before. Who has none yet has been given nothing.
 	if e := log.Extent(); begun && start.Ordinal == 0 && checkpoints == 0 && n.epoch > n.first && e.Next-e.First > 1 {
-		err = fmt.Errorf("%w that can be used: the checkpoint with which it begins is not in folder %q", ErrNoLog,
-			CheckpointFolder)
+		err = fmt.Errorf("%w that can be used: the checkpoint from which it starts is missing from the directory %q",
+			ErrNoLog, CheckpointFolder)
 	}
 	if err == nil {
 		l.Log.StandardFrom, err = n.recordRule(log.Extent().Next, o)
@@ -106,7 +107,7 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 	if !begun {
 		return nil, nil
 	}
-	n.log.Info("this replica has run before and continues", "log_bytes", log.Extent().Bytes, "from_ordinal", start.Ordinal)
+	n.log.Info("resuming from the write-ahead log", "log_bytes", log.Extent().Bytes, "from_ordinal", start.Ordinal)
 	return &past{timing: l.Timing, part: o.Remains, say: n.log, Past: host.Past{
 		Log: log, Start: start, Limits: n.shared.Wire(), Complete: signer.Complete,
 		Do: n.jobs.do,
@@ -145,17 +146,17 @@ func (n *Node) broke(err error) {
 	}
 	n.unusable.Store(&whole)
 	n.loop.submits.close()
-	n.log.Error("this replica's log cannot be used, and it stops rather than forget what it signs; the others go on without it. "+remedy(err),
-		"error", err)
+	n.log.Error("the write-ahead log cannot be used, so this replica is stopping rather than lose track of what it "+
+		"signs; the other replicas continue without it. "+remedy(err), "error", err)
 	go n.CloseNow()
 }
 
 // remedy is what people can do about it.
 func remedy(err error) string {
 	if errors.Is(err, storage.ErrFull) {
-		return "Make room on the disk, or raise storage.max_bytes in node.toml, and start it again: it continues"
+		return "Free up disk space, or raise storage.max_bytes in node.toml, then restart the replica"
 	}
-	return "Once the cause is mended it can be started again, if the log is whole then"
+	return "Fix the cause and restart the replica; it resumes if the write-ahead log is intact"
 }
 
 // storage is what Status says of the log.
@@ -165,13 +166,13 @@ func (n *Node) storage() Storage {
 	case n.durable() && !n.silent:
 		s.LogBytes, s.MaxBytes, s.Start = n.journal.size(), int64(n.cfg.Node.Storage.MaxBytes), n.loop.started.Load()
 	case n.mode == config.StorageDurable:
-		s.Without = "none until it has its new key"
+		s.Without = "none until it has a new session key"
 	case n.cfg.Cluster.Reset != config.ResetForbidden:
-		s.Without = "none; started again, it waits until its cluster begins anew"
+		s.Without = "none; after a restart it waits for a cluster reset"
 	case n.cfg.Cluster.Rules > config.ReleaseRules:
-		s.Without = `none; before it is started again, set storage.mode = "durable" in node.toml`
+		s.Without = `none; before restarting it, set storage.mode = "durable" in node.toml`
 	default:
-		s.Without = "none, so it cannot be started again"
+		s.Without = "none, so it cannot be restarted"
 	}
 	return s
 }

@@ -372,10 +372,10 @@ func TestWhyThereIsNoLog(t *testing.T) {
 		rules int
 		says  string
 	}{
-		{config.StorageDurable, config.ResetForbidden, config.NewestRules, "until it has its new key"},
-		{config.StorageEphemeral, config.ResetOperator, config.NewestRules, "until its cluster begins anew"},
+		{config.StorageDurable, config.ResetForbidden, config.NewestRules, "until it has a new session key"},
+		{config.StorageEphemeral, config.ResetOperator, config.NewestRules, "waits for a cluster reset"},
 		{config.StorageEphemeral, config.ResetForbidden, config.NewestRules, `set storage.mode = "durable"`},
-		{config.StorageEphemeral, config.ResetForbidden, config.ReleaseRules, "cannot be started again"},
+		{config.StorageEphemeral, config.ResetForbidden, config.ReleaseRules, "cannot be restarted"},
 	} {
 		n := &Node{mode: c.mode, cfg: config.Config{Cluster: config.Cluster{Reset: c.reset, Rules: c.rules}}}
 		n.cfg.Node.Storage.Mode = config.StorageEphemeral

@@ -32,8 +32,8 @@ func readEnding(dir string) (e host.Ended, err error) {
 		err = json.Unmarshal(text, &e)
 	}
 	if err != nil {
-		return e, fmt.Errorf("%w: %s, which says where an epoch ends, cannot be read: %w; put it back from a backup, or let "+
-			"the replica join anew", ErrStorage, path, err)
+		return e, fmt.Errorf("%w: cannot read %s, which records where an epoch ends: %w; restore the file from a backup, "+
+			"or replace the replica", ErrStorage, path, err)
 	}
 	return e, nil
 }
@@ -45,7 +45,7 @@ func (n *Node) keepEnding(e host.Ending) {
 		err = n.folder.Write(EndingFile, append(text, '\n'))
 	}
 	if err != nil {
-		n.broke(fmt.Errorf("how the epoch ends cannot be remembered: %w", err))
+		n.broke(fmt.Errorf("cannot record the end of the epoch: %w", err))
 		return
 	}
 	n.ending.Store(&e)
@@ -55,9 +55,10 @@ func (n *Node) keepEnding(e host.Ending) {
 	switch {
 	case e.Agreed: // and the replica says that
 	case e.Cut == 0:
-		n.log.Info("the cluster has decided to change; the next epoch begins after the next checkpoint", "decided", e.Decided)
+		n.log.Info("reconfiguration ordered; the next epoch begins after the next checkpoint", "decided", e.Decided)
 	default:
-		n.log.Info("this epoch has its last ordinal; the next one begins when a quorum has the checkpoint", "last", e.Cut)
+		n.log.Info("reached the last ordinal of this epoch; the next epoch begins when a quorum has the checkpoint",
+			"last", e.Cut)
 	}
 }
 
@@ -119,17 +120,17 @@ func (n *Node) goOn(now clock.Instant) bool {
 	}
 	from := n.inherited()
 	if from == nil {
-		n.log.Info("this replica does not have the cluster's state, and gets it from the others")
+		n.log.Info("this replica has no state yet; fetching it from its peers")
 		return false
 	}
 	l, err := n.checkpoints.read(from)
 	if err != nil {
-		n.broke(fmt.Errorf("the state with which the epoch began cannot be read: %w", err))
+		n.broke(fmt.Errorf("cannot read the initial state of the epoch: %w", err))
 		return true
 	}
 	m := from.Manifest()
 	newest := transfer.Target{Ordinal: m.Ordinal, Digest: m.Digest()}
-	n.log.Info("this replica goes on in the next epoch", "epoch", n.epoch, "after", newest.Ordinal)
+	n.log.Info("entering the next epoch", "epoch", n.epoch, "after", newest.Ordinal)
 	n.checkpoints.known(newest)
 	n.loop.host.Fetched(now, l.Due.State, newest.Digest)
 	return true

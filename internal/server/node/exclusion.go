@@ -19,22 +19,23 @@ func (n *Node) exclusion() string {
 // result.
 func (n *Node) exclude(why string) {
 	n.excluded.Store(&why)
-	n.log.Error("this replica is excluded, and of no use to its clients: " + why)
+	n.log.Error("this replica is excluded and cannot serve its clients: " + why)
 	n.giveUp(fmt.Errorf("%w: %s", ErrExcluded, why))
 }
 
 // proven is why a replica is excluded that the others know to be faulty, and what to do.
 func proven(crime string) string {
-	return "it is proven faulty: " + crime + ", as happens when a replica's folder is put back from a backup or used on " +
-		"two machines, or its key is stolen. Stop it, run prime recover in its folder, and start it again: it comes back " +
-		"with a new key. If somebody may have read replica.key, put another replica in its place: " +
-		"prime change --replace-replica"
+	return "it is proven faulty: " + crime + ". This happens when a data directory is restored from a backup or used " +
+		"on two machines, or when a key is stolen. Stop the replica, run prime recover in its data directory, and restart " +
+		"it: it rejoins with a new key. If replica.key may have been exposed, replace the replica with prime change " +
+		"--replace-replica"
 }
 
 // oldFolder is why a replica is excluded that does not know what it signed, and what to do.
-const oldFolder = "it does not remember requests that it has sent, so it can send no more: its folder was put back " +
-	"from a backup, or is an old copy. Stop it before it is proven faulty, and start it with its newest folder, if that " +
-	"still exists; or run prime recover in its folder, and start it again: it comes back with a new key"
+const oldFolder = "it has no record of requests that it sent, so it cannot send more: its data directory was " +
+	"restored from a backup, or is an old copy. Stop the replica before it is proven faulty, and restart it with its " +
+	"newest data directory if that still exists; otherwise run prime recover in its data directory and restart it: it " +
+	"rejoins with a new key"
 
 // idle is how long updates have been waiting with none on its way.
 type idle struct {

@@ -102,7 +102,7 @@ func TestConvictedKnows(t *testing.T) {
 	c.open(2, echo, Options{Wrap: func(s WrapContext, m core.Machine) core.Machine {
 		return &contradictor{Machine: m, seat: s}
 	}})
-	const why = "two PO-SUMMARYs that contradict each other"
+	const why = "two conflicting PO-SUMMARYs"
 	c.excludes(2, why)
 	c.nodes[1].CloseNow()
 	c.reopen(2)
@@ -136,5 +136,5 @@ func TestForgetfulKnows(t *testing.T) {
 	c.nodes[1].CloseNow()
 	c.putBack(2, saved)
 	c.open(2, echo, Options{Check: true, Accepted: true})
-	c.excludes(2, "put back from a backup")
+	c.excludes(2, "restored from a backup")
 }

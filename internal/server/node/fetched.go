@@ -17,7 +17,7 @@ import (
 
 // lacks fetches a checkpoint. Only the loop calls it.
 func (c *checkpoints) lacks(s effect.Stable) {
-	c.log.Warn("this replica lacks what no other one holds any more, and takes over the state of a checkpoint", "ordinal", s.Ordinal,
+	c.log.Warn("this replica needs ordinals that its peers no longer hold; fetching a checkpoint", "ordinal", s.Ordinal,
 		"digest", s.Digest.String())
 	c.fetching.Store(max(c.fetching.Load(), s.Ordinal))
 	go c.agent.Fetch(transfer.Target{Ordinal: s.Ordinal, Digest: s.Digest}) // the agent may be reading a disk just now
@@ -58,10 +58,11 @@ func (c *checkpoints) fetched(t transfer.Target, from *snapshot.Checkpoint) {
 		err = errHead
 	}
 	if err != nil { // Q replicas have signed it, so a correct one wrote it
-		c.log.Error("a checkpoint that was fetched cannot be read; are all replicas of one version?", "ordinal", t.Ordinal, "why", err)
+		c.log.Error("cannot read a fetched checkpoint; check that all replicas run the same version",
+			"ordinal", t.Ordinal, "why", err)
 		return
 	}
-	c.log.Info("the state of a checkpoint is here", "ordinal", t.Ordinal, "bytes", from.Manifest().TotalBytes)
+	c.log.Info("checkpoint fetched", "ordinal", t.Ordinal, "bytes", from.Manifest().TotalBytes)
 	lacking := c.fetching.Load() != 0
 	c.mu.Lock()
 	if lacking {
@@ -83,7 +84,7 @@ func (c *checkpoints) fetched(t transfer.Target, from *snapshot.Checkpoint) {
 // or after a while.
 func (c *checkpoints) failed(t transfer.Target, err error) {
 	c.noteRoom(err)
-	c.log.Error("the state of a checkpoint could not be fetched; it is tried again", "ordinal", t.Ordinal, "why", err)
+	c.log.Error("cannot fetch a checkpoint; retrying", "ordinal", t.Ordinal, "why", err)
 }
 
 // read reads the head of a checkpoint of the store.
@@ -130,7 +131,8 @@ func (c *checkpoints) open(ordinal uint64, from *snapshot.Checkpoint) io.ReadClo
 }
 
 // errNoCheckpoint says that a replica that starts again needs a checkpoint that is not in its folder.
-var errNoCheckpoint = errors.New("a checkpoint that the log goes on after is not in folder \"" + CheckpointFolder + "\"")
+var errNoCheckpoint = errors.New("a checkpoint that the write-ahead log depends on is missing from the directory \"" +
+	CheckpointFolder + "\"")
 
 // After is the checkpoint of an ordinal that the core has jumped to, as the stream does next.
 func (c *checkpoints) After(ordinal uint64) (*delivery.Checkpoint, error) {

@@ -14,7 +14,7 @@ import (
 const headVersion = 1
 
 // errHead says that bytes are not the head of a checkpoint.
-var errHead = errors.New("not the head of a checkpoint of this version")
+var errHead = errors.New("invalid checkpoint header, or a header of another version")
 
 // appendHead appends the engine's part of a checkpoint, which all correct replicas have alike: version (u8), what
 // follows the head (u8, a delivery.Content), records delivered (u64), records of the ordinal itself (u32), digest of

@@ -62,7 +62,7 @@ func (h *Heir) Close() error {
 }
 
 // errBusy says that the application did not come to an end.
-var errBusy = errors.New("the application has not returned from Deliver; its goroutine is left")
+var errBusy = errors.New("the application has not returned from Deliver; its goroutine is abandoned")
 
 // inherit takes what goes on from the epoch before, or makes it.
 func (n *Node) inherit(h *Heir, q config.Queues) {

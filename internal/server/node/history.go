@@ -53,12 +53,12 @@ func (n *Node) Outlives(a app.Application) error {
 	}
 	if !n.durable() {
 		return fmt.Errorf("r%d cannot write the last checkpoint of an epoch: it is ephemeral, so it keeps no records, and "+
-			"its application has no snapshots; change the cluster with --absent r%d, and the "+
-			"replica follows", n.self, n.self)
+			"its application has no snapshots; reconfigure the cluster with --absent r%d, and the replica will follow",
+			n.self, n.self)
 	}
 	if n.history == nil {
-		return fmt.Errorf("r%d has to be started again once before it can change with its cluster: its application has no "+
-			"snapshots and so needs all records, which a replica keeps if operators are installed when it starts", n.self)
+		return fmt.Errorf("r%d must be restarted once before a reconfiguration: its application has no snapshots and so "+
+			"needs all records, which a replica keeps only if operators are installed when it starts", n.self)
 	}
 	return nil
 }
@@ -111,12 +111,12 @@ func (n *Node) Began() (t transfer.Target) {
 }
 
 // errElsewhere says that the others do not have a checkpoint that is missing here.
-var errElsewhere = errors.New("the other replicas do not have it either")
+var errElsewhere = errors.New("the other replicas do not have the checkpoint either")
 
 // regain gets the checkpoint with which the epoch began from others, because the file is gone or was damaged.
 func (n *Node) regain(ordinal uint64) (*snapshot.Checkpoint, error) {
-	n.log.Warn("the checkpoint with which the epoch began is not in this replica's folder, or was damaged; it comes from "+
-		"the others", "ordinal", ordinal)
+	n.log.Warn("the initial checkpoint of the epoch is missing or corrupt; fetching it from other replicas",
+		"ordinal", ordinal)
 	ctx, cancel := context.WithCancel(n.checkpoints.ctx)
 	defer cancel()
 	again := time.NewTicker(seekAgain)

@@ -41,8 +41,8 @@ func (n *Node) placeLog(folder string) error {
 	link, err := os.Lstat(dir)
 	if err == nil {
 		if _, gone := os.Stat(dir); link.Mode()&fs.ModeSymlink != 0 && errors.Is(gone, fs.ErrNotExist) {
-			return fmt.Errorf("%s, where the log is, leads to a folder that is not there: mount its disk. If that is lost for "+
-				"good, remove the link: the replica then gets a new key from the others", dir)
+			return fmt.Errorf("the write-ahead log directory %s is a link to a directory that does not exist: mount its "+
+				"disk. If the disk is permanently lost, remove the link: the replica then gets a new key from its peers", dir)
 		}
 		return nil
 	}
@@ -57,9 +57,9 @@ func (n *Node) placeLog(folder string) error {
 		err = fsutil.SyncFolder(n.cfg.Dir)
 	}
 	if err != nil {
-		n.troubles.Begin(health.Journal, fmt.Sprintf("the log of epoch %d is in %s, and not on the disk of %s, because "+
-			"no folder could be made there: %v. The next epoch tries again", n.epoch, dir,
-			filepath.Join(n.cfg.Dir, LogFolder), err))
+		n.troubles.Begin(health.Journal, fmt.Sprintf("the write-ahead log of epoch %d is in %s, not on the disk of %s, "+
+			"because a directory could not be created there: %v. The replica retries in the next epoch",
+			n.epoch, dir, filepath.Join(n.cfg.Dir, LogFolder), err))
 		return nil
 	}
 	n.troubles.End(health.Journal)

@@ -417,7 +417,7 @@ func (l *loop) lastInput() string {
 	case in.Message != nil:
 		return fmt.Sprintf("message kind=%d from %s digest=%s", in.Message.Kind, in.Message.Sender, in.Message.Digest)
 	case len(in.Submit) > 0:
-		return fmt.Sprintf("%d updates of own clients", len(in.Submit))
+		return fmt.Sprintf("%d updates from this replica's clients", len(in.Submit))
 	case in.Done != nil:
 		return fmt.Sprintf("a job done for request %d of %s", in.Done.ID.Seq, in.Done.ID.Origin)
 	}

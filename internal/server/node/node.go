@@ -55,7 +55,7 @@ var (
 	// ErrOversized says that an update is larger than the cluster allows.
 	ErrOversized = errors.New("update is too large")
 	// ErrFalseDecision says that an update looks like a decision to change the cluster, and is none.
-	ErrFalseDecision = errors.New("update is no decision")
+	ErrFalseDecision = errors.New("invalid reconfiguration certificate")
 	// ErrApplication says that this replica's application has failed or is too far behind, so that it cannot answer.
 	ErrApplication = errors.New("application cannot answer")
 	// ErrClosed says that the replica has been closed, is closing, or has crashed.
@@ -196,7 +196,7 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 		return nil, err
 	}
 	if a == nil {
-		return nil, errors.New("the application is nil: give an app.Application, for example an app.Func")
+		return nil, errors.New("the application is nil: pass an app.Application, for example an app.Func")
 	}
 	q := cfg.Node.Queues
 	mode := cfg.Node.Storage.Mode
@@ -405,7 +405,7 @@ func (n *Node) begin() error {
 				return // the next epoch's node closes it
 			}
 			if err := n.journal.close(); err != nil {
-				n.log.Error("the log could not be closed", "error", err)
+				n.log.Error("cannot close the write-ahead log", "error", err)
 			}
 		})
 	}

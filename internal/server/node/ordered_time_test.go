@@ -55,7 +55,7 @@ func TestClockWarning(t *testing.T) {
 		if set(-time.Hour, 4); c.nodes[3].OrderedTime() >= before {
 			t.Error("r4 reports idle time that it has dropped from its floor")
 		}
-		want(4, time.Hour, "clock: ordered time is 59m")
+		want(4, time.Hour, "clock: the cluster's agreed time is 59m")
 		set(time.Hour, 4)
 		want(4, 0, "")
 		for _, n := range c.nodes {

@@ -117,20 +117,20 @@ func (o *outlet) deliver(executed []effect.Delivery) {
 // warn tells people what the host has found out about the log.
 func (o *outlet) warn(out *host.Output) {
 	for by := range out.OverQuota.All() {
-		o.log.Warn("the log is half full, and a replica has sent more than its share of that; nothing is taken from it "+
-			"until the log has been shortened. If nobody else is in the same case, it is faulty", "replica", by.String())
+		o.log.Warn("the write-ahead log is half full and a peer has exceeded its share; dropping its messages until the "+
+			"log is truncated. If no other peer exceeds its share, this peer is faulty", "replica", by.String())
 	}
 	if out.Full {
-		o.log.Warn("the log has reached four fifths of storage.max_bytes; when it is full this replica stops. Raise the " +
-			"limit, if the disk has the room")
+		o.log.Warn("the write-ahead log has reached 80% of storage.max_bytes, and this replica stops when it is full; " +
+			"raise the limit if the disk has space")
 	}
 	if out.ImageSkipped {
-		o.log.Warn("the log is nearly full, so an image of the core is not written: the application's checkpoints are " +
-			"slower than the log grows, or there are none")
+		o.log.Warn("skipped a snapshot of protocol state because the write-ahead log is nearly full: application " +
+			"checkpoints are missing, or too slow for the rate at which the log grows")
 	}
 	if out.ImageFailed != nil {
-		o.log.Error("no image of the core can be taken, so the log is not shortened; please report this",
-			"error", out.ImageFailed)
+		o.log.Error("cannot take a snapshot of protocol state, so the write-ahead log is not truncated; please report "+
+			"this bug", "error", out.ImageFailed)
 	}
 }
 
@@ -163,8 +163,8 @@ func (o *outlet) event(now clock.Instant, e *trace.Event) {
 	case trace.Installed:
 		o.installed.Add(1)
 	case trace.Abstains:
-		o.log.Info("this replica did not end in order, and may have forgotten its last votes; it votes again after an "+
-			"ordinal, or in the next view, by itself", "view", e.View, "ordinal", e.Ordinal)
+		o.log.Info("this replica did not shut down cleanly and may have lost its last votes; it resumes voting "+
+			"automatically after an ordinal, or in the next view", "view", e.View, "ordinal", e.Ordinal)
 	}
 	o.views.note(e)
 	if o.observe != nil {
@@ -185,8 +185,8 @@ func (o *outlet) sayLost(e *trace.Event) {
 		return
 	}
 	o.lost = o.lost.With(e.Peer)
-	o.log.Warn("a replica is so far behind that this one no longer holds what it needs; limits.history says how much is kept",
-		"replica", e.Peer.String(), "needs_ordinal", e.Ordinal)
+	o.log.Warn("a peer is so far behind that this replica no longer holds the ordinals it needs; limits.history sets "+
+		"how many are kept", "replica", e.Peer.String(), "needs_ordinal", e.Ordinal)
 }
 
 // history is the last events, the oldest first, for people.

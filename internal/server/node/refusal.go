@@ -23,7 +23,8 @@ type Overloaded struct {
 func (o *Overloaded) Error() string {
 	text := "%v: %s; try again later, submit to another replica, or raise %s in node.toml"
 	if o.Fixed {
-		text = "%v: %s; try again later, or submit to another replica (the limit, %s, is that of this replica's first start)"
+		text = "%v: %s; try again later, or submit to another replica (the limit, %s, was fixed at this replica's " +
+			"first start)"
 	}
 	return fmt.Sprintf(text, ErrOverloaded, o.What, o.Setting)
 }
@@ -34,14 +35,14 @@ func (o *Overloaded) Unwrap() error { return ErrOverloaded }
 // NotIntroduced is the error of an update for which there was no room among those that wait to be introduced.
 func (n *Node) NotIntroduced() error {
 	return &Overloaded{Setting: "queues.submit_bytes", Fixed: n.durable(),
-		What: fmt.Sprintf("%d bytes of updates wait to be introduced at most", n.submitLimit)}
+		What: fmt.Sprintf("the queue of submitted updates has reached its limit of %d bytes", n.submitLimit)}
 }
 
 // Crowded is the error of an update that was ordered without effect, because this replica has had too many new clients
 // in the last seconds.
 func (n *Node) Crowded() error {
 	return &Overloaded{Setting: "limits.sessions", Fixed: true,
-		What: "too many new clients have come to this replica in the last seconds"}
+		What: "too many new clients have arrived at this replica in the last few seconds"}
 }
 
 // behind is the error of an update whose result the application could not give soon.

@@ -59,12 +59,13 @@ func (l *loop) restore(r *past, stop <-chan struct{}) error {
 		r.at.Store(e.In)
 		if now := time.Now(); now.Sub(said) > restoreNote {
 			said = now
-			r.say.Info("this replica goes through its log", "percent", r.percent(), "ordinal", l.status().Executed)
+			r.say.Info("replaying the write-ahead log", "percent", r.percent(), "ordinal", l.status().Executed)
 		}
 		return l.serveWhileReplaying(stop)
 	})
 	if err != nil && r.part && !errors.Is(err, errStopped) {
-		r.say.Warn("what is left of the log makes sense up to here", "ordinal", l.status().Executed, "why", err)
+		r.say.Warn("the remaining write-ahead log could be replayed only up to this ordinal",
+			"ordinal", l.status().Executed, "why", err)
 		err = nil
 	}
 	if err != nil {
@@ -80,7 +81,7 @@ func (l *loop) restore(r *past, stop <-chan struct{}) error {
 	}
 	took.MS = milliseconds(time.Since(begun))
 	l.started.Store(took)
-	r.say.Info("this replica is where it stopped", "ordinal", l.status().Executed, "inputs", took.Inputs,
+	r.say.Info("finished replaying the write-ahead log", "ordinal", l.status().Executed, "inputs", took.Inputs,
 		"took", time.Since(begun).Round(time.Millisecond))
 	was := l.host.Core().Status()
 	l.before = was.CatchUp
@@ -172,7 +173,7 @@ func (l *loop) restored(stop <-chan struct{}) bool {
 		return true
 	}
 	if !errors.Is(err, errStopped) {
-		l.broke(fmt.Errorf("the log cannot be continued: %w", err))
+		l.broke(fmt.Errorf("cannot replay the write-ahead log: %w", err))
 	}
 	return false
 }

@@ -23,8 +23,9 @@ func openShares(cfg config.Config, g group.Group, scheme threshold.Scheme) (thre
 		return nil, nil
 	}
 	if scheme == nil || scheme.Name() != string(c.Proof) {
-		return nil, fmt.Errorf("proof = %q in %s, but this program has no such threshold signatures: open the replica with "+
-			"prime.WithThreshold and the scheme, or make the cluster with proof = \"list\"", c.Proof, config.ClusterFile)
+		return nil, fmt.Errorf("proof = %q in %s, but this binary does not include that threshold signature scheme: open "+
+			"the replica with prime.WithThreshold and the scheme, or create the cluster with proof = \"list\"",
+			c.Proof, config.ClusterFile)
 	}
 	s := threshold.Setup{Cluster: c.ID, Quorum: g.Quorum(), Self: cfg.Node.ID, Secret: cfg.Share.Secret}
 	for _, r := range c.Replicas {

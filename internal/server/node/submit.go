@@ -20,15 +20,15 @@ var ErrReplicaUpdates = errors.New("replicas may not submit")
 // been accepted.
 func (n *Node) Submit(u wire.Update) error {
 	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) {
-		return fmt.Errorf("%w: this cluster has replicas_submit = false; submit with the key of a client, which "+
-			"prime change --add-client admits", ErrReplicaUpdates)
+		return fmt.Errorf("%w: this cluster has replicas_submit = false; submit with a client key that was added with "+
+			"prime change --add-client", ErrReplicaUpdates)
 	}
 	if limit := n.cfg.Cluster.Limits.UpdateBytes; len(u.Payload) > limit {
 		return fmt.Errorf("%w: it has %d bytes and the cluster's update_bytes is %d", ErrOversized, len(u.Payload), limit)
 	}
 	if n.Ballot().False(&u) {
-		return fmt.Errorf("%w: it says that it ends epoch %d, and not as many replicas as a change needs have signed it; "+
-			"change the cluster with prime change", ErrFalseDecision, n.epoch)
+		return fmt.Errorf("%w: the update claims to end epoch %d, but too few replicas have signed it; reconfigure the "+
+			"cluster with prime change", ErrFalseDecision, n.epoch)
 	}
 	if why := n.exclusion(); why != "" {
 		return fmt.Errorf("%w: %s; submit to another replica", ErrExcluded, why)
@@ -88,4 +88,4 @@ func (n *Node) missed(upTo uint64) {
 }
 
 // errMissed is why nobody here knows what became of an update.
-var errMissed = errors.New("the application goes on after records that it was not given")
+var errMissed = errors.New("the application skipped records by installing a newer state")

@@ -23,7 +23,7 @@ import (
 const sealPoll = 50 * time.Millisecond
 
 // ErrEpochOver says that the replica waits only for others to begin the next epoch.
-var ErrEpochOver = errors.New("its epoch has ended by a change that the cluster has decided")
+var ErrEpochOver = errors.New("its epoch has been ended by a reconfiguration")
 
 // Seal makes a checkpoint of everything that the replica has executed, unless there is one, and returns it.
 func (n *Node) Seal(ctx context.Context) (t transfer.Target, err error) {
@@ -116,7 +116,7 @@ func (n *Node) inherited() *snapshot.Checkpoint {
 	store := n.checkpoints.store
 	if d := n.origin(); d != nil {
 		if err := store.Undo(d.Change.Survivors.Ordinal); err != nil {
-			n.log.Warn("a checkpoint of what survivors have given up cannot be removed", "why", err)
+			n.log.Warn("cannot remove a checkpoint that a forced reconfiguration rolled back", "why", err)
 		}
 		return store.Find(d.Change.Survivors.Digest)
 	}
@@ -157,9 +157,9 @@ func (n *Node) GiveUp(after uint64) (some bool, err error) {
 		text = delivery.AppendText(text, &updates[i])
 	}
 	if err := n.folder.Write(GivenUpFile, text); err != nil {
-		return true, fmt.Errorf("what is given up cannot be written down: %w", err)
+		return true, fmt.Errorf("cannot save the rolled-back updates: %w", err)
 	}
-	n.log.Warn("survivors of the cluster go on without updates that this replica has executed; they are in a file, to be "+
-		"submitted again", "after", after, "updates", len(updates), "complete", all, "file", GivenUpFile)
+	n.log.Warn("a forced reconfiguration rolled back updates that this replica had executed; they are saved in a file "+
+		"for resubmission", "after", after, "updates", len(updates), "complete", all, "file", GivenUpFile)
 	return true, nil
 }

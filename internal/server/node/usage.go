@@ -151,8 +151,9 @@ func (n *Node) admits(way app.Way, since int) error {
 			"= %d, install that at every replica, then run prime change application_version=%[4]d%s", n.self, version,
 			evidence, version+1, hint)
 	}
-	return fmt.Errorf("cannot change how the application of r%d transfers state: its way was %q (%s) and is now %q, so "+
-		"it could not exchange state with its peers; run the previous application%s", n.self, used.Way, evidence, way, hint)
+	return fmt.Errorf("cannot change how the application of r%d transfers state: its method was %q (%s) and is now %q, "+
+		"so it could not exchange state with its peers; run the previous application%s",
+		n.self, used.Way, evidence, way, hint)
 }
 
 // uses records the way of the application that has begun to execute the stream. The deliverer calls it before the first

@@ -52,14 +52,13 @@ func (v *viewLog) note(e *trace.Event) {
 	}
 	switch e.Kind {
 	case trace.Suspected:
-		log.Warn("the leader is slower than a correct one would be, or proven faulty: this replica votes to replace it",
-			"view", e.View, "leader", e.Peer.String())
+		log.Warn("the leader is too slow or proven faulty; voting to replace it", "view", e.View, "leader", e.Peer.String())
 	case trace.Preinstalled:
-		log.Info("a quorum voted to replace the leader; the view is being changed", "view", e.View,
+		log.Info("a quorum voted to replace the leader; view change started", "view", e.View,
 			"leader", v.group.Leader(e.View).String())
 	case trace.Installed:
-		log.Info("the view is installed", "view", e.View, "leader", v.group.Leader(e.View).String(), "from_ordinal", e.Ordinal)
+		log.Info("new view installed", "view", e.View, "leader", v.group.Leader(e.View).String(), "from_ordinal", e.Ordinal)
 	case trace.Stalled:
-		log.Info("this replica stood still; the time is taken out of what it measures of the leader", "ms", e.Seq)
+		log.Info("this replica stalled; the pause is excluded from its measurements of the leader", "ms", e.Seq)
 	}
 }

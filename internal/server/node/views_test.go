@@ -41,7 +41,7 @@ func TestDeadLeader(t *testing.T) {
 	if s.View <= first.View || !s.Installed || s.ViewChanges == 0 || s.Leader == first.Leader {
 		t.Errorf("status %+v after %+v", s, first)
 	}
-	for _, line := range []string{"votes to replace it", "the view is being changed", "the view is installed"} {
+	for _, line := range []string{"voting to replace it", "view change started", "new view installed"} {
 		if text := c.logs[id-1].String(); !strings.Contains(text, line) {
 			t.Errorf("%q is not in the log: %s", line, text)
 		}

@@ -147,8 +147,8 @@ func (n *Node) mark() error {
 		return nil // nothing is signed
 	}
 	if n.folder.Copied() {
-		n.log.Warn("this folder is a copy of the one in which this replica ran last. If the replica has run since the "+
-			"copy was made, it needs a new key; under rules 2 or later its peers can detect that. Never run both copies",
+		n.log.Warn("this data directory is a copy of the one in which the replica last ran. If the replica has run since "+
+			"the copy was made, it needs a new key; under rules 2 or later its peers can detect that. Never run both copies",
 			"folder", n.cfg.Dir)
 	}
 	// A copied or empty directory stays unmarked, so that every start repeats the check until the peers have answered.
@@ -187,7 +187,7 @@ func (n *Node) begun() bool {
 		err = errors.Join(err, n.settle())
 	}
 	if err != nil {
-		n.broke(fmt.Errorf("it cannot be noted that this replica has begun: %w", err))
+		n.broke(fmt.Errorf("cannot record that this replica has started: %w", err))
 		return false
 	}
 	return true

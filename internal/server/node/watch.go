@@ -17,7 +17,7 @@ func (n *Node) calendar(now clock.Instant) {
 	n.ages.orderedAt(l.host.Ordered(), now, wall)
 	if step, moved := l.host.Calendar(now, wall); moved {
 		n.ages.forgetClocks()
-		n.log.Warn("the calendar of this machine has moved, or the machine slept; the replica goes on with the new time",
+		n.log.Warn("the system clock jumped, or the machine was suspended; the replica continues with the new time",
 			"by", step.Round(time.Millisecond), "slept", j.Slept.Round(time.Millisecond))
 	}
 }

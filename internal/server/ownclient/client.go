@@ -92,7 +92,7 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 	}
 	if q.Note != nil {
 		if err := q.Note(seq); err != nil {
-			c.finish(seq, Result{}, fmt.Errorf("the update has not been submitted: its number could not be noted: %w", err))
+			c.finish(seq, Result{}, fmt.Errorf("the update has not been submitted: cannot record its number: %w", err))
 			return
 		}
 		c.noted(seq)
@@ -147,8 +147,8 @@ func (c *Client) enter(ctx context.Context, number uint64, w *waiter) (uint64, e
 		}
 		c.mu.Lock()
 		if ctx.Err() != nil {
-			return 0, fmt.Errorf("the update has not been accepted: %d are under way, the most that a session may have: %w",
-				c.window.Load(), ctx.Err())
+			return 0, fmt.Errorf("the update has not been accepted: %d updates are in flight, which is the limit of a "+
+				"session: %w", c.window.Load(), ctx.Err())
 		}
 	}
 	if c.ended != nil {
@@ -166,9 +166,9 @@ func (c *Client) enterAgain(number uint64, w *waiter) error {
 	case c.ended != nil:
 		return c.ended
 	case number > c.numbers.Last()+clientwire.Ahead:
-		return fmt.Errorf("update %d has not been submitted here: numbers are up to %d", number, c.numbers.Last())
+		return fmt.Errorf("update %d has not been submitted here: the last number is %d", number, c.numbers.Last())
 	case c.waiting[number] != nil:
-		return fmt.Errorf("update %d is under way already", number)
+		return fmt.Errorf("update %d is already in flight", number)
 	}
 	c.waiting[number] = w
 	c.numbers.Reach(number)
@@ -209,8 +209,8 @@ func (c *Client) resolve(r reply.Reply) {
 // it again, so the numbers that follow are put right first.
 func (c *Client) expired(seq uint64) {
 	if c.repeats(seq) {
-		c.finish(seq, Result{}, fmt.Errorf("%w: update %d is not executed any more, and whether it was only the ordered "+
-			"stream can tell", ErrSessionExpired, seq))
+		c.finish(seq, Result{}, fmt.Errorf("%w: update %d can no longer be executed; check the ordered stream to see "+
+			"whether it already was", ErrSessionExpired, seq))
 		return
 	}
 	c.node.Load().Numbers(c.id, func(number uint64) {

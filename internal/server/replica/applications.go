@@ -49,6 +49,6 @@ func (c *comparison) checkApplications() error {
 	if len(peers) <= g.F() || remaining >= g.Quorum() {
 		return nil
 	}
-	return fmt.Errorf("r%d cannot change: %s have another kind of application (warning %s). %s", c.cfg.Node.ID,
+	return fmt.Errorf("r%d cannot be reconfigured: %s have another kind of application (warning %s). %s", c.cfg.Node.ID,
 		strings.Join(peers, ", "), health.PeerApplication, applicationRemedy)
 }

@@ -124,7 +124,7 @@ func (c controlBackend) failure(err error, again bool) error {
 	case errors.Is(err, node.ErrClosed):
 		f.Code = control.Closed
 		self := c.replica.epoch.Load().cfg.Node.ID
-		f.Text = fmt.Sprintf("r%d stops and takes no more updates: submit to another replica", self)
+		f.Text = fmt.Sprintf("r%d is stopping and accepts no more updates: submit to another replica", self)
 	}
 	return f
 }

@@ -190,11 +190,11 @@ func (c *costs) operatorRequests() {
 	c.ask("find", c.field("digest", operator.Digest{}), `{"version":1}`)
 	forged := reconfig.Decision{Epoch: c.cfg.Cluster.Epoch + 1, Until: c.largest.Change.Until,
 		Votes: []reconfig.Vote{{Replica: 1}}}
-	c.ask("decide", c.field("decision", forged.Payload()), "no decision")
-	c.ask("decide", c.field("decision", make([]byte, 6<<20)), "no decision")
+	c.ask("decide", c.field("decision", forged.Payload()), "not a valid reconfiguration certificate")
+	c.ask("decide", c.field("decision", make([]byte, 6<<20)), "not a valid reconfiguration certificate")
 
 	appeal := reconfig.NewAppeal(gatewaytest.Key("operator0"), c.cfg.Cluster)
-	c.ask("seal", c.field("appeal", map[string][]byte{"operator": appeal.Operator}), "no operator")
+	c.ask("seal", c.field("appeal", map[string][]byte{"operator": appeal.Operator}), "not signed by an operator")
 	c.ask("seal", c.field("appeal", map[string][]byte{"operator": appeal.Operator, "signature": appeal.Signature}),
 		`"sealed"`)
 
@@ -214,11 +214,11 @@ func (c *costs) operatorRequests() {
 	altered := strings.Replace(replayed, `"next": "`, `"next": "`+strings.Repeat("#", 4<<20), 1)
 	for _, kind := range []string{"vote", "survive"} {
 		c.ask(kind, replayed, "the change begins epoch")
-		c.ask(kind, altered, "is for something else")
+		c.ask(kind, altered, "does not match this document")
 	}
 	c.ask("renew", altered, "operators have to sign")
 	c.ask("other", c.field("new", strings.Repeat("x", 8<<20)), `"unknown":true`)
-	c.ask("other", `,"new":[`+strings.Repeat("{},", 2<<20)+"0]", "not a question")
+	c.ask("other", `,"new":[`+strings.Repeat("{},", 2<<20)+"0]", "malformed request")
 }
 
 // counted counts the bytes that are read from a connection.

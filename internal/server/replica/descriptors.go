@@ -65,8 +65,8 @@ func (a *admission) exhausted(err error) bool {
 const acceptAgain = 50 * time.Millisecond
 
 func (a *admission) tell() {
-	a.lacks.Begin(health.Descriptors, "connections are refused, because this process has nearly as many files open as "+
-		"it may: allow it more (ulimit -n, LimitNOFILE= of its unit)")
+	a.lacks.Begin(health.Descriptors, "refusing connections because the process is close to its limit of open files: "+
+		"raise the limit (ulimit -n, or LimitNOFILE= in the systemd unit)")
 }
 
 // descriptorLimit is how many files this process may open. Go has raised the soft limit to the hard one, and gives
@@ -109,9 +109,8 @@ func admitted(limit int, cfg *config.Config) (conns, handshakes int) {
 func fewDescriptors(cfg *config.Config) string {
 	limit := descriptorLimit()
 	if conns, _ := admitted(limit, cfg); conns < cfg.Node.Network.ClientConns {
-		return fmt.Sprintf("this process may open %d files, so %d connections of clients are admitted, and not %d as "+
-			"network.client_conns has it: allow it more (ulimit -n, LimitNOFILE= of its unit)", limit, conns,
-			cfg.Node.Network.ClientConns)
+		return fmt.Sprintf("the limit of %d open files allows only %d client connections, but network.client_conns is %d: "+
+			"raise the limit (ulimit -n, or LimitNOFILE= in the systemd unit)", limit, conns, cfg.Node.Network.ClientConns)
 	}
 	clients, _ := room(limit, cfg.Cluster)
 	next, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 0)
@@ -119,8 +118,8 @@ func fewDescriptors(cfg *config.Config) string {
 		_ = unix.Close(next)
 	}
 	if next >= clients || errors.Is(err, unix.EMFILE) {
-		return fmt.Sprintf("this process has %d files open, and may open %d: connections are refused. Allow it more (ulimit "+
-			"-n, LimitNOFILE= of its unit)", next, limit)
+		return fmt.Sprintf("refusing connections because the process has %d files open and its limit is %d: raise the "+
+			"limit (ulimit -n, or LimitNOFILE= in the systemd unit)", next, limit)
 	}
 	return ""
 }

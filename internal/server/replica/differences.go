@@ -241,7 +241,7 @@ func (c *comparison) warn(name, remedy string, difference func(*comparedPeer) st
 	}
 	text := strings.Join(texts, "; ") + ". " + remedy
 	if slices.ContainsFunc(c.opening.lacks.All(), func(t health.Trouble) bool { return t.Name == name }) {
-		c.opening.Log.Warn("trouble changes", "trouble", name, "what", text) // Begin logs only the first text
+		c.opening.Log.Warn("health warning changed", "trouble", name, "what", text) // Begin logs only the first text
 	}
 	c.opening.lacks.Begin(name, text)
 }

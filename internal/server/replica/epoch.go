@@ -85,8 +85,8 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *dirlock.Fo
 		asked.Close()
 	}
 	if errors.Is(err, storage.ErrForeign) {
-		return nil, fmt.Errorf("%w; or %s was changed after the first start, in anything but addresses: put the former one "+
-			"back, which the other replicas have, too", err, config.ClusterFile)
+		return nil, fmt.Errorf("%w; or %s was edited after the first start, in something other than addresses: restore "+
+			"the previous file, which the other replicas also have", err, config.ClusterFile)
 	}
 	if err != nil {
 		return nil, err
@@ -97,7 +97,8 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *dirlock.Fo
 	}
 	if heir == nil && cfg.Node.Storage.Mode == config.StorageDurable {
 		if err := cfg.KeepStarted(); err != nil {
-			o.Log.Warn("a later change of cluster.toml cannot be explained, for want of a copy", "error", err)
+			o.Log.Warn("cannot save a copy of cluster.toml; errors about later edits will not show the differences",
+				"error", err)
 		}
 	}
 	return t, nil
@@ -131,7 +132,7 @@ func (o *opening) remembers(t *epochRuntime, folder *dirlock.Folder, heir *node.
 		}
 		fallthrough
 	case membership.NeedsKey:
-		o.Log.Warn("this replica takes part in nothing until it has a new key, which it gets from the others",
+		o.Log.Warn("this replica takes part in nothing until its peers have certified a new session key",
 			"why", why.Why, "since", why.Since)
 		close(t.stateLost)
 		return membership.NeedsKey, nil
@@ -141,7 +142,7 @@ func (o *opening) remembers(t *epochRuntime, folder *dirlock.Folder, heir *node.
 	// Before the replica asks the others: they may say that it needs another renewal, which begins with the same file.
 	if _, err := os.Lstat(filepath.Join(t.cfg.Dir, RenewalFile)); err == nil {
 		if err := removeRekeyFiles(t.cfg); err != nil {
-			o.Log.Warn("what is left of a renewal cannot be removed", "error", err)
+			o.Log.Warn("cannot remove the files of a finished key rotation", "error", err)
 		}
 	}
 	return way, nil

@@ -184,7 +184,7 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 	switch {
 	case out.Follow != nil:
 		if out.State != membership.Leaving {
-			r.opening.Log.Info("the cluster has changed without this replica, which follows it",
+			r.opening.Log.Info("the cluster was reconfigured without this replica; catching up with the new epoch",
 				"epoch", out.Follow.Change.Epoch)
 		}
 		tell <- out.Follow
@@ -226,14 +226,14 @@ func (r *Replica) forgets(t *epochRuntime, why string) {
 	l, log := t.lifecycle, r.opening.Log
 	l.memory = nil
 	if !l.renewable {
-		log.Error("this replica has forgotten what it signed, and takes part in nothing", "why", why)
-		l.stuck = why + "; set storage.mode to \"durable\" in node.toml and start it again: it then gets a new key"
+		log.Error("this replica has lost its durable state and takes part in nothing", "why", why)
+		l.stuck = why + "; set storage.mode to \"durable\" in node.toml and restart the replica: it then gets a new key"
 		l.Wake()
 		return
 	}
-	log.Warn("this replica has forgotten what it signed, and gets a new key from the others", "why", why)
+	log.Warn("this replica has lost its durable state; requesting a new key from its peers", "why", why)
 	if err := noteLoss(t.cfg, t.node.Write, stateLoss{Why: why, Epoch: t.cfg.Cluster.Epoch}); err != nil {
-		log.Error("it cannot be noted that this replica needs a new key; start it again", "error", err)
+		log.Error("cannot record that this replica needs a new key; restart it", "error", err)
 		return
 	}
 	close(t.stateLost)
@@ -247,12 +247,12 @@ const announceAgain = 2 * time.Second
 func (r *Replica) announce(ctx context.Context, t *epochRuntime, operators reconfig.Operators) {
 	permanent, d, err := introduce(ctx, t.cfg, operators)
 	if err != nil {
-		r.opening.Log.Warn("this replica cannot be renewed yet, and tries again", "why", err)
+		r.opening.Log.Warn("cannot rotate the session key yet; retrying", "why", err)
 	}
 	switch {
 	case errors.Is(err, identity.ErrSilent) && ctx.Err() == nil:
-		r.opening.lacks.Begin(health.Device, fmt.Sprintf("the replica cannot get its new key, because the device with its "+
-			"permanent key is silent (%v): see to the device, or to the program that speaks to it", err))
+		r.opening.lacks.Begin(health.Device, fmt.Sprintf("the replica cannot get a new session key because the device "+
+			"that holds its identity key does not respond (%v): check the device and its helper program", err))
 	case err == nil:
 		r.opening.lacks.End(health.Device)
 	}
@@ -282,7 +282,7 @@ func introduce(ctx context.Context, cfg config.Config, operators reconfig.Operat
 		return nil, nil, err
 	}
 	if f == nil {
-		return nil, nil, errors.New("it is renewed already: start it again")
+		return nil, nil, errors.New("the session key has already been rotated: restart the replica")
 	}
 	session, err := f.key(cfg.Dir)
 	if err != nil {

@@ -69,13 +69,13 @@ func (m member) Vote(d *reconfig.Document) (reconfig.Vote, error) {
 		return vote, err
 	}
 	if d.Change.Survivors != nil {
-		return vote, errors.New("survivors begin this epoch, and nobody votes for it")
+		return vote, errors.New("this is a forced reconfiguration, on which replicas do not vote")
 	}
 	if err := m.ready(); err != nil {
 		return vote, err
 	}
 	if err := delivery.CheckVersion(m.replica.app, d.Change.Next.ApplicationVersion, true); err != nil {
-		return vote, fmt.Errorf("r%d cannot change: %w", m.cfg.Node.ID, err)
+		return vote, fmt.Errorf("r%d cannot be reconfigured: %w", m.cfg.Node.ID, err)
 	}
 	if err := m.ahead(aheadLong); err != nil {
 		return vote, err
@@ -97,7 +97,7 @@ func (m member) ahead(wait time.Duration) error {
 	if m.node.Ahead(wait) {
 		return nil
 	}
-	return fmt.Errorf("%w: it writes its state to the disk first, so that updates need not wait for that",
+	return fmt.Errorf("%w: it is first writing its state to disk, so that the reconfiguration does not delay updates",
 		operator.ErrLater)
 }
 
@@ -108,7 +108,7 @@ func (m member) check(d *reconfig.Document) error {
 	}
 	from, to := m.cfg.Cluster.ApplicationVersion, d.Change.Next.ApplicationVersion
 	if err := delivery.CheckSnapshotsStay(m.replica.app, from, to); err != nil {
-		return fmt.Errorf("r%d cannot change: %w", m.cfg.Node.ID, err)
+		return fmt.Errorf("r%d cannot be reconfigured: %w", m.cfg.Node.ID, err)
 	}
 	return m.tries(d)
 }
@@ -118,7 +118,7 @@ type noOperators struct{ replica int }
 
 // Error implements error.
 func (e *noOperators) Error() string {
-	return fmt.Sprintf("r%d knows no operators: install them with prime operators", e.replica)
+	return fmt.Sprintf("r%d has no operator keys: install them with prime operators", e.replica)
 }
 
 // Unwrap makes errors.Is find fs.ErrNotExist.
@@ -166,11 +166,11 @@ func (m member) ready() error {
 func (m member) canChange() error {
 	switch id := m.cfg.Node.ID; {
 	case resets(m.cfg): // a reset and a decision could both begin the next epoch
-		return fmt.Errorf("r%d cannot change with its cluster: a cluster of ephemeral replicas with reset = %q cannot be "+
-			"reconfigured; create a new cluster", id, m.cfg.Cluster.Reset)
+		return fmt.Errorf("r%d cannot be reconfigured: it belongs to a cluster of ephemeral replicas with reset = %q; "+
+			"create a new cluster", id, m.cfg.Cluster.Reset)
 	case m.replica.opening.Transport != nil:
-		return fmt.Errorf("r%d cannot change with its cluster: it was opened with WithTransport, and that transport serves "+
-			"only the current epoch; open the replicas without WithTransport for the change", id)
+		return fmt.Errorf("r%d cannot be reconfigured: it was opened with WithTransport, and that transport serves only "+
+			"the current epoch; open the replicas without WithTransport for the reconfiguration", id)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (m member) noVotes() string {
 	if why == nil {
 		return ""
 	}
-	return "this replica votes for no reconfiguration and for no peer's new key: " + why.Error()
+	return "this replica cannot vote for a reconfiguration or for a peer's new key: " + why.Error()
 }
 
 // Decide implements operator.Member.
@@ -199,7 +199,7 @@ func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, er
 		return 0, err
 	}
 	if _, ok := ballot.Decides(decision, 0); !ok {
-		return 0, errors.New("it is no decision of this epoch")
+		return 0, errors.New("not a valid reconfiguration certificate for this epoch")
 	}
 	_, err = m.replica.own.Do(ctx, ownclient.Request{Payload: decision})
 	if err != nil && !errors.Is(err, ownclient.ErrReserved) { // a decision is never part of the stream
@@ -208,7 +208,7 @@ func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, er
 	if ending := m.node.Ending(); ending.Decided != 0 {
 		return ending.Decided, nil
 	}
-	return 0, errors.New("the cluster has ordered the decision too late: make the change again")
+	return 0, errors.New("the reconfiguration certificate expired before it was ordered: repeat the change")
 }
 
 // Chain implements operator.Member.

@@ -43,12 +43,12 @@ func (o *opening) follow(cfg config.Config) {
 			m.opened, m.err = openShared(m.to, m.socket.admits)
 		}
 		if m.err != nil {
-			o.Log.Warn("this replica cannot listen at its new address, and stays at the former one: start it again when "+
-				"its machine has the new one, or move its folder to the machine that has it",
+			o.Log.Warn("cannot listen on the new address, so the replica keeps the previous one: restart it when its machine "+
+				"has the new address, or move its data directory to the machine that has it",
 				"for", m.whom, "new", m.to, "former", m.socket.address, "error", m.err)
 			continue
 		}
-		o.Log.Info("this replica listens at a new address", "for", m.whom, "new", m.to, "former", m.socket.address)
+		o.Log.Info("listening on a new address", "for", m.whom, "new", m.to, "former", m.socket.address)
 		m.finish()
 	}
 }

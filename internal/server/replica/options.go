@@ -84,8 +84,8 @@ func (o *opening) listen(cfg config.Config) (err error) {
 }
 
 func listenError(whom, address string, err error) error {
-	return fmt.Errorf("cannot listen for %s on %s: %w; stop whoever has the address, or set listen_%s in node.toml (the other "+
-		"replicas find this one by cluster.toml)", whom, address, err, whom)
+	return fmt.Errorf("cannot listen for %s on %s: %w; stop the process that uses the address, or set listen_%s in "+
+		"node.toml (other replicas use the address in cluster.toml)", whom, address, err, whom)
 }
 
 // direct reports whether a replica has links of its own to the others, and so a port for replicas.

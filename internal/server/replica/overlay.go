@@ -94,13 +94,13 @@ func openMap(cfg config.Config, log *slog.Logger) (*overlayMap, []overlay.Attach
 			_, err = topology.ParseSigned(m.path, text, operators) // it says where in the file
 			return nil, nil, err
 		}
-		log.Warn("the cluster's operators have changed since they signed the topology of the overlay network, which goes "+
-			"on: let those of today sign it", "file", m.path)
+		log.Warn("the cluster's operators have changed since the overlay topology was signed; it remains in use, but the "+
+			"current operators should sign it", "file", m.path)
 	}
 	nodes, err := overlay.NodesFor(m.has, m.replica)
 	if err != nil {
 		return nil, nil, &config.Problem{File: m.path, What: err.Error(),
-			Remedy: "name the replica at the site whose nodes it uses"}
+			Remedy: "list the replica under the site whose nodes it uses"}
 	}
 	return m, nodes, nil
 }
@@ -122,13 +122,13 @@ func (m *overlayMap) renew(text []byte) []overlay.Attachment {
 		nodes, err = overlay.NodesFor(next, m.replica)
 	}
 	if err != nil {
-		m.log.Warn("a node of the overlay network has a topology that this replica does not take", "cause", err)
+		m.log.Warn("rejected the topology of an overlay node", "cause", err)
 		return nil
 	}
 	if err := fsutil.Replace(m.path, next.Encode()); err != nil {
-		m.log.Warn("a newer topology cannot be kept: the replica uses it until it ends", "error", err)
+		m.log.Warn("cannot save a newer topology; the replica uses it until it stops", "error", err)
 	}
-	m.log.Info("a newer topology of the overlay network", "serial", next.Serial)
+	m.log.Info("received a newer overlay topology", "serial", next.Serial)
 	m.has = next
 	return nodes
 }

@@ -44,6 +44,6 @@ func (m member) serve(conn net.Conn, unlisted func(net.Addr) quota.Party) {
 		party = quota.Key(key)
 	}
 	if err := m.ports.operators.Serve(conn, m, party, stranger.Gone); err != nil {
-		m.replica.opening.Log.Debug("a connection of an operator has ended", "address", conn.RemoteAddr(), "why", err)
+		m.replica.opening.Log.Debug("operator connection closed", "address", conn.RemoteAddr(), "why", err)
 	}
 }

@@ -51,11 +51,11 @@ func (o *opening) noteLostLog(cfg config.Config, why error) bool {
 				folder.Release())
 		}
 		if err != nil {
-			o.Log.Error("it cannot be noted that this replica needs a new key", "error", err)
+			o.Log.Error("cannot record that this replica needs a new key", "error", err)
 			return false
 		}
 	} else {
-		o.Log.Warn("what is left of this replica's log is of no use", "why", why)
+		o.Log.Warn("the remaining write-ahead log of this replica is unusable", "why", why)
 	}
 	o.memory = then
 	return true

@@ -59,7 +59,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		return nil, errors.Join(err, o.close())
 	}
 	if o.last, err = lastrun.Begin(cfg.Dir, o.Version); err != nil {
-		o.Log.Warn("prime status will not say how this replica ended", "error", err)
+		o.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
 	}
 	r, err := o.open(cfg, a, folder)
 	if err != nil {

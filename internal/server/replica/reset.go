@@ -19,7 +19,7 @@ import (
 // and hears who else has. The rule by which the next epoch begins is reconfig.Roll's.
 
 // ErrReset is prime.ErrReset.
-var ErrReset = errors.New("the cluster begins anew without its state")
+var ErrReset = errors.New("the cluster is being reset to an empty state")
 
 // resets reports whether a replica's cluster can be reset.
 func resets(cfg config.Config) bool { return cfg.Cluster.Reset != config.ResetForbidden }
@@ -75,5 +75,5 @@ func (m member) Reset(epoch uint32, heard reconfig.Notice) (known reconfig.Notic
 // errReset is the error with which the replica ends so that it is opened again. Its directory records the epochs in
 // which it must not sign again.
 func (t *epochRuntime) errReset() error {
-	return fmt.Errorf("%w; epoch %d is over for this replica: start it again", ErrReset, t.cfg.Cluster.Epoch)
+	return fmt.Errorf("%w; epoch %d has ended for this replica: restart it", ErrReset, t.cfg.Cluster.Epoch)
 }

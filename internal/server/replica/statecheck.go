@@ -92,9 +92,9 @@ func confirmsNew(cfg config.Config, r *membership.Report) bool {
 // checkBlank selects the check for a directory that has a configuration and keys, but is neither new nor used.
 func (o *opening) checkBlank(cfg config.Config) (stateCheck, error) {
 	refuse := func(why, remedy string) (stateCheck, error) {
-		return directoryOnly, fmt.Errorf("%w: nothing in %s shows whether r%d has run before, and %s; if it has never run, "+
-			"create the file %s; if it has, put its whole directory back, or %s", node.ErrStateLoss, cfg.Dir, cfg.Node.ID, why,
-			filepath.Join(cfg.Dir, config.NewFile), remedy)
+		return directoryOnly, fmt.Errorf("%w: nothing in %s shows whether r%d has run before, and %s; if it has never "+
+			"run, create the file %s; if it has, restore its whole data directory, or %s",
+			node.ErrStateLoss, cfg.Dir, cfg.Node.ID, why, filepath.Join(cfg.Dir, config.NewFile), remedy)
 	}
 	switch {
 	case o.asks(cfg):
@@ -154,8 +154,8 @@ func (o *opening) consumeMoved(cfg config.Config, folder *dirlock.Folder) error 
 
 // errNoRotation is the error of a replica with a transport of the program that needs a new key.
 func errNoRotation(cfg config.Config, why string) error {
-	return fmt.Errorf("%w: %s, and with WithTransport r%d cannot get a new key; put its whole directory back, or open "+
-		"the replicas without WithTransport until it has one", node.ErrStateLoss, why, cfg.Node.ID)
+	return fmt.Errorf("%w: %s, and with WithTransport r%d cannot get a new key; restore its whole data directory, or "+
+		"open the replicas without WithTransport until it has a new key", node.ErrStateLoss, why, cfg.Node.ID)
 }
 
 func ifMoved(cfg config.Config) string {

@@ -54,10 +54,10 @@ func readStateLoss(dir string) (*stateLoss, error) {
 		err = json.Unmarshal(text, f)
 	}
 	if key, wrong := hex.DecodeString(f.Session); err == nil && (wrong != nil || len(key) != ed25519.PublicKeySize) {
-		err = fmt.Errorf("session is %.80q, and not a public key", f.Session)
+		err = fmt.Errorf("session is %.80q, which is not a public key", f.Session)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s, which says that this replica needs a new key, cannot be read: %w; run prime recover",
+		return nil, fmt.Errorf("cannot read %s, which records that this replica needs a new key: %w; run prime recover",
 			path, err)
 	}
 	return f, nil
@@ -73,8 +73,8 @@ func (f *stateLoss) key(dir string) (ed25519.PrivateKey, error) {
 		}
 		err = errors.Join(err, wrong)
 	}
-	return nil, errors.Join(fmt.Errorf("no %s in its folder is the new key that %s names: stop the replica, and run "+
-		"prime recover", config.SessionKeys, RenewalFile), err)
+	return nil, errors.Join(fmt.Errorf("no %s in the data directory matches the new key named in %s: stop the replica "+
+		"and run prime recover", config.SessionKeys, RenewalFile), err)
 }
 
 // noteLossInDoubt notes that a replica has forgotten what it signed, which was in doubt in its epoch, if it has no key
@@ -115,13 +115,13 @@ func Forget(cfg config.Config, why string) error {
 // over. The key that the others may be certifying stays, in case they do.
 func (o *opening) withdrawLoss(cfg config.Config, log bool) {
 	if log {
-		o.Log.Info("the log of this replica is there again, and it has forgotten nothing")
+		o.Log.Info("the write-ahead log is available again; this replica has lost no state")
 	} else {
-		o.Log.Info("this replica goes on, because it needs its log no more", "epoch", cfg.Cluster.Epoch)
+		o.Log.Info("this replica resumes because it no longer needs the missing write-ahead log", "epoch", cfg.Cluster.Epoch)
 	}
 	err := errors.Join(os.Remove(filepath.Join(cfg.Dir, RenewalFile)), fsutil.SyncFolder(cfg.Dir))
 	if err != nil {
-		o.Log.Warn("a note that this replica needs a new key cannot be removed", "error", err)
+		o.Log.Warn("cannot remove the file that records that this replica needs a new key", "error", err)
 	}
 }
 

@@ -42,7 +42,7 @@ func (r *Replica) run() {
 		r.former.Wait()
 		// Before the control socket closes: whoever finds nobody there reads how the replica ended.
 		if err := r.opening.last.End(r.Err()); err != nil {
-			r.opening.Log.Warn("prime status will not say how this replica ended", "error", err)
+			r.opening.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
 		}
 		if r.control != nil { // the last: those who wait there have their results
 			_ = r.control.Close()
@@ -78,8 +78,8 @@ func (r *Replica) runEpoch(t *epochRuntime) *reconfig.Document {
 			return d
 		case d := <-r.called:
 			if d.Change.Epoch > t.cfg.Cluster.Epoch {
-				r.opening.Log.Warn("operators have the survivors of this cluster begin the next epoch", "epoch", d.Change.Epoch,
-					"after", d.Change.Survivors.Ordinal)
+				r.opening.Log.Warn("operators forced a reconfiguration; the surviving replicas begin the next epoch",
+					"epoch", d.Change.Epoch, "after", d.Change.Survivors.Ordinal)
 				return d
 			}
 		case <-app: // nobody here gets a result any more, but the replica orders on
@@ -107,7 +107,7 @@ func (r *Replica) abort(t *epochRuntime, err error) {
 			_ = next.write(t.node.Write) // otherwise the next start writes them
 		}
 	} else {
-		r.opening.Log.Error("this replica stops", "error", err)
+		r.opening.Log.Error("this replica is stopping", "error", err)
 	}
 	_ = t.node.CloseNow()
 }
@@ -146,11 +146,11 @@ func (r *Replica) goOn(t *epochRuntime, d *reconfig.Document) bool {
 	r.failed.Store(&err)
 	switch {
 	case errors.Is(err, ErrRemoved):
-		r.opening.Log.Warn("operators have removed this replica from the cluster, and it ends")
+		r.opening.Log.Warn("operators removed this replica from the cluster; it is stopping")
 	case errors.Is(err, ErrGivenUp), errors.Is(err, ErrEpochEnded):
-		r.opening.Log.Warn("this replica has to start again", "why", err)
+		r.opening.Log.Warn("this replica must be restarted", "why", err)
 	default:
-		r.opening.Log.Error("this replica cannot go on in the next epoch; start it again", "error", err)
+		r.opening.Log.Error("this replica cannot enter the next epoch; restart it", "error", err)
 	}
 	return false
 }

@@ -66,8 +66,8 @@ func errorText(err error) string {
 func mountedSettings(dir string) string {
 	for _, name := range []string{config.ClusterFile, reconfig.OperatorsFile} {
 		if other, ok := fsutil.Instead(filepath.Join(dir, name)); ok {
-			return fmt.Sprintf("%s cannot be replaced, because it is a file that is mounted alone, or protected: the cluster's "+
-				"newest one is %s, and is used instead. Copy its text to where the mounted file comes from", name, other)
+			return fmt.Sprintf("cannot replace %s, because it is mounted as a single file or is write-protected: the replica "+
+				"uses the current version, %s, instead. Copy its contents to the source of the mount", name, other)
 		}
 	}
 	return ""
@@ -81,14 +81,15 @@ func disk(cfg *config.Config) (full, forgets string) {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err != nil:
-			full = fmt.Sprintf("nothing can be written to %s (%v): the replica ends when its log needs another file", dir, err)
+			full = fmt.Sprintf("cannot write to %s (%v): the replica will stop when its write-ahead log needs another file",
+				dir, err)
 		case d.Free < littleRoom:
-			full = fmt.Sprintf("the disk of %s has %d MiB left: make room, or the replica ends when its log needs more", dir,
-				d.Free>>20)
+			full = fmt.Sprintf("the disk of %s has %d MiB left: free up space, or the replica will stop when its write-ahead "+
+				"log cannot grow", dir, d.Free>>20)
 		}
 		if d.Forgets && cfg.Node.Storage.Mode == config.StorageDurable {
-			forgets = fmt.Sprintf("%s is in memory (tmpfs), and the replica is to be durable: when the machine starts again, "+
-				"it has forgotten what it signed, and needs a new key from the others. Put the folder on a disk", dir)
+			forgets = fmt.Sprintf("%s is in memory (tmpfs), but the replica is durable: after a reboot it will have lost its "+
+				"state and will need a new key from its peers. Move the data directory to a disk", dir)
 		}
 	}
 	return full, forgets

@@ -18,7 +18,7 @@ import (
 // left begin the next epoch (docs/adr/0031-survivors.md).
 
 // ErrGivenUp is prime.ErrGivenUp.
-var ErrGivenUp = errors.New("survivors of the cluster go on without updates that this replica has executed")
+var ErrGivenUp = errors.New("a forced reconfiguration rolled back updates that this replica had executed")
 
 // Seal implements operator.Survivor.
 func (m member) Seal(ctx context.Context, a reconfig.Appeal) (operator.Sealed, error) {
@@ -44,11 +44,11 @@ func (m member) Seal(ctx context.Context, a reconfig.Appeal) (operator.Sealed, e
 // document of the change that ended it.
 func epochOver(err error, known bool) error {
 	if !known {
-		return fmt.Errorf("%w, but it does not have the document of that change yet; if no other survivor has it "+
-			"either, bring back a replica that voted for it, or restore a backup", err)
+		return fmt.Errorf("%w, but it does not have the document of that reconfiguration yet; if no other surviving "+
+			"replica has it either, bring back a replica that voted for it, or restore a backup", err)
 	}
-	return fmt.Errorf("%w, and it enters the next one once its peers have been unreachable for a minute: give the "+
-		"command again then", err)
+	return fmt.Errorf("%w, and it enters the next epoch once its peers have been unreachable for a minute: repeat the "+
+		"command then", err)
 }
 
 // survives says what keeps the replica from going on without a decision.
@@ -107,7 +107,7 @@ func (t *epochRuntime) rolledBack(d *reconfig.Document) error {
 		return nil
 	}
 	if had := t.node.Status().Executed; had > s.Ordinal {
-		return fmt.Errorf("%w: they went on after ordinal %d, and it had come to %d; start it again",
+		return fmt.Errorf("%w: the cluster resumed after ordinal %d, and this replica had reached %d; restart it",
 			ErrGivenUp, s.Ordinal, had)
 	}
 	return nil

@@ -10,7 +10,8 @@ import (
 // wrongOutline tells whoever catches up links that are none; allies tell the same.
 func wrongOutline() Behaviour {
 	return Behaviour{
-		Name: "wrong-outline", Does: "answers OUTLINE-ASKs with wrong links, the same as its allies, and claims to be far ahead", Apart: true,
+		Name: "wrong-outline", Does: "answers OUTLINE-ASKs with the same wrong hash-chain digests as its allies, and " +
+			"claims to be far ahead", Apart: true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			switch m := s.Msg.(type) {
 			case *wire.Outline:
@@ -31,7 +32,8 @@ func wrongOutline() Behaviour {
 // wrongSegment tells the right links, and something else of what lies between them.
 func wrongSegment() Behaviour {
 	return Behaviour{
-		Name: "wrong-segment", Does: "answers SEGMENT-ASKs with other times, vectors, links, requests and contents than were executed", Apart: true,
+		Name: "wrong-segment",
+		Does: "answers SEGMENT-ASKs with times, vectors, digests, requests and contents that were not executed", Apart: true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			if m, ok := s.Msg.(*wire.Segment); ok {
 				s.Msg = falseSegment(h, m)

@@ -39,7 +39,8 @@ func wrongCheckpoints() Behaviour {
 // twoCheckpoints votes for two states of one ordinal, to each half of the others for one.
 func twoCheckpoints() Behaviour {
 	return Behaviour{
-		Name: "two-checkpoints", Does: "votes for two digests of one checkpoint, to some for this and to others for that", Apart: true,
+		Name: "two-checkpoints", Does: "votes for two digests of one checkpoint, sending each to different replicas",
+		Apart: true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			m := h.ownVote(s)
 			if m == nil {

@@ -11,7 +11,7 @@ import (
 // forgedNames puts words into the mouths of correct origins.
 func forgedNames() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "forged-names", Does: "as leader names requests that their origins have not signed", Leader: true,
+		Name: "forged-names", Does: "as leader inlines requests that their origins have not signed", Leader: true,
 		Wrap: editProposals(func(h *Host, m *wire.PrePrepare) {
 			if len(m.Offers) > 0 && h.Rand.IntN(2) == 0 {
 				genuine := m.Offers[0]
@@ -25,7 +25,8 @@ func forgedNames() Behaviour {
 // staleNames would stop ordered time: its proposals have the rows of the first, and no CLOCKs.
 func staleNames() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "stale-names", Does: "as leader names offers in proposals whose time stands still", Leader: true,
+		Name: "stale-names", Does: "as leader inlines fast-path requests in proposals whose timestamp does not advance",
+		Leader: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			return &editor{host: h, Machine: inner, rewrite: func(h *Host, s effect.Send, put func(effect.Send)) {
 				if m, ok := s.Msg.(*wire.PrePrepare); ok && len(m.Offers) > 0 && h.Rand.IntN(4) == 0 {
@@ -42,7 +43,7 @@ func staleNames() Behaviour {
 // stuffing fills proposals with requests of its own, which others have to pass on and execute.
 func stuffing() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "stuffing", Does: "as leader fills its proposals with offers of its own", Leader: true, Hides: true,
+		Name: "stuffing", Does: "as leader fills its proposals with its own fast-path requests", Leader: true, Hides: true,
 		Wrap: editProposals(func(h *Host, m *wire.PrePrepare) {
 			room := core.NamedBytes(core.OfferRules, h.Group.N(), h.Limits) - m.NamedBytes()
 			for seq := h.nextOwn(m); len(m.Offers) < wire.MaxOffers; seq++ {

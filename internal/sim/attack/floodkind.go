@@ -23,7 +23,8 @@ func floodOf(name string) (Behaviour, bool) {
 	for _, kind := range FloodKinds() {
 		if kind.String() == name {
 			return Behaviour{
-				Name: "flood:" + name, Hides: kind == wire.KindPreorderRequest, Does: "floods well-formed " + name + "s that nobody needs", Noisy: true,
+				Name: "flood:" + name, Hides: kind == wire.KindPreorderRequest,
+				Does: "floods well-formed " + name + "s that are not needed", Noisy: true,
 				Wrap: func(h *Host, inner core.Machine) core.Machine { return h.flooder(inner, kind) },
 			}, true
 		}

@@ -10,7 +10,7 @@ import (
 // floodParts sends parts of requests that do not exist, and of those that do.
 func floodParts() Behaviour {
 	return Behaviour{
-		Name: "flood-parts", Does: "floods RECONs of requests that do not exist, or that everybody has", Noisy: true,
+		Name: "flood-parts", Does: "floods RECONs of requests that do not exist, or that all replicas have", Noisy: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			enough := h.Group.OneCorrect()
 			return &actor{host: h, Machine: inner,

@@ -10,7 +10,8 @@ import (
 // floodSegments asks without end, and answers what nobody asked.
 func floodSegments() Behaviour {
 	return Behaviour{
-		Name: "flood-segments", Does: "floods OUTLINE-ASKs and SEGMENT-ASKs for all that there is, and OUTLINEs and SEGMENTs that nobody asked for",
+		Name:  "flood-segments",
+		Does:  "floods OUTLINE-ASKs and SEGMENT-ASKs for the whole history, and unsolicited OUTLINEs and SEGMENTs",
 		Noisy: true, Apart: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			executed := uint64(1)

@@ -12,7 +12,7 @@ import (
 // falseMeasures lies about round trips, bounds and turnarounds: nothing, or more than anybody can believe.
 func falseMeasures() Behaviour {
 	return Behaviour{
-		Name: "false-measures", Does: "reports round trips, bounds and turnarounds of nothing, or for ever",
+		Name: "false-measures", Does: "reports round trips, bounds and turnaround times of zero or infinity",
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			lies := []uint64{0, 1, 1 << 40, math.MaxInt64, math.MaxInt64 + 1, math.MaxUint64}
 			lie := lies[h.Rand.IntN(len(lies))]

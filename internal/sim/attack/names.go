@@ -12,8 +12,9 @@ import (
 // namesAnother is origin and leader together: what it names is not what a quorum may acknowledge meanwhile.
 func namesAnother() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "names-another", Does: "as leader names other requests of its own than it sends to everybody", Leader: true,
-		Hides: true,
+		Name: "names-another", Does: "as leader inlines requests of its own that differ from those it broadcasts",
+		Leader: true,
+		Hides:  true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			m, ok := s.Msg.(*wire.PrePrepare)
 			if !ok {
@@ -37,8 +38,9 @@ func namesAnother() Behaviour {
 // number. A view change drops the first ordinal and may bind the second. Now and then it only leaves a number out.
 func namesInGaps() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "names-in-gaps", Does: "as leader names requests of its own after numbers that have no content", Leader: true,
-		Hides: true,
+		Name: "names-in-gaps", Does: "as leader inlines its own requests after sequence numbers that have no content",
+		Leader: true,
+		Hides:  true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			m, ok := s.Msg.(*wire.PrePrepare)
 			if !ok || h.Rand.IntN(2) == 0 {

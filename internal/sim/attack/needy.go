@@ -9,7 +9,8 @@ import (
 // needy pretends to miss every request, so that all the others send it their parts of all of them.
 func needy() Behaviour {
 	return Behaviour{
-		Name: "needy", Does: "acknowledges nothing and claims to have preordered nothing, so that it is sent everything in parts",
+		Name: "needy",
+		Does: "acknowledges nothing and claims to have preordered nothing, so that it is sent every request in fragments",
 		Wrap: edit(pretend),
 	}
 }
@@ -32,7 +33,8 @@ func pretend(_ *Host, s effect.Send, put func(effect.Send)) {
 // frameParts is needy, and accuses whoever sends it a part: it has the request, and says that the part is wrong.
 func frameParts() Behaviour {
 	return Behaviour{
-		Name: "frame-parts", Does: "pretends to miss everything, and sends EVIDENCE against those who send it good parts", Noisy: true,
+		Name: "frame-parts", Does: "pretends to miss every request, and sends EVIDENCE against replicas that send it " +
+			"valid fragments", Noisy: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			var requests []*wire.Envelope
 			return &watcher{Machine: &editor{host: h, Machine: inner, rewrite: pretend}, hears: func(env *wire.Envelope, put func(effect.Send)) {

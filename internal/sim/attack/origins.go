@@ -10,7 +10,7 @@ import (
 // ignoreOffers lets origins wait in vain.
 func ignoreOffers() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "ignore-offers", Does: "as leader names no offers, or only some", Leader: true,
+		Name: "ignore-offers", Does: "as leader inlines no fast-path requests, or only some", Leader: true,
 		Wrap: func(h *Host, inner core.Machine) core.Machine { return &deaf{inner, h, 1 + h.Rand.IntN(3)} },
 	})
 }
@@ -35,7 +35,8 @@ func (d *deaf) Step(now clock.Instant, in core.Input, out *effect.Output) {
 // twoOffers has a correct leader name one request while all others acknowledge another under its number.
 func twoOffers() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "two-offers", Does: "offers the leader one PO-REQUEST, and sends all others another under its number",
+		Name:  "two-offers",
+		Does:  "sends the leader one fast-path PO-REQUEST, and all others a different one with the same number",
 		Hides: true,
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			if m, ok := s.Msg.(*wire.PreorderRequest); ok && m.Offered() {

@@ -10,7 +10,8 @@ import (
 // lieInParts sends parts of requests that are none.
 func lieInParts() Behaviour {
 	return Behaviour{
-		Name: "wrong-parts", Does: "sends RECONs with wrong bytes, paths, lengths, digests and proofs, and parts that are another replica's",
+		Name: "wrong-parts",
+		Does: "sends RECONs with wrong bytes, paths, lengths, digests and proofs, and another replica's fragments",
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			m, ok := s.Msg.(*wire.Parts)
 			if !ok {

@@ -13,7 +13,7 @@ import (
 func reconciliation() Behaviour {
 	return Behaviour{
 		Name: "reconciliation", Hides: true,
-		Does: "hides its PO-REQUESTs from f replicas, acknowledges only those of its allies, and helps nobody",
+		Does: "hides its PO-REQUESTs from f replicas, acknowledges only those of its allies, and helps no replica",
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			var victims group.Set
 			for honest := h.Group.Others(h.Self).Minus(h.Allies); victims.Len() < min(h.Group.F(), honest.Len()); {

@@ -9,7 +9,7 @@ import (
 // sharedKey is what an accomplice can do that has an ally's key: it says yes to everything in the names of both, and so does the ally.
 func sharedKey() Behaviour {
 	return Behaviour{
-		Name: "shared-key", Does: "shares its key with its allies, and says yes to everything in all their names",
+		Name: "shared-key", Does: "shares its key with its allies, and votes for everything under all their identities",
 		Wrap: func(h *Host, inner core.Machine) core.Machine {
 			var pending []effect.Send
 			return &actor{host: h, Machine: inner,

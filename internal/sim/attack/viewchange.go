@@ -9,7 +9,7 @@ import (
 // silentChange takes no part in view changes, so that a leader that is one gives no REPLAY and a follower no state.
 func silentChange() Behaviour {
 	return Behaviour{
-		Name: "silent-change", Does: "says nothing in view changes",
+		Name: "silent-change", Does: "sends nothing in view changes",
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			if ofChange(s) {
 				s.To = s.To.Intersect(group.SetOf(h.Self))
@@ -30,7 +30,7 @@ func ofChange(s effect.Send) bool {
 // halfChange shows what it says in view changes to a part of the group only, each time another.
 func halfChange() Behaviour {
 	return Behaviour{
-		Name: "half-change", Does: "says what it says in view changes to some replicas only",
+		Name: "half-change", Does: "sends its view-change messages to some replicas only",
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			if ofChange(s) {
 				s.To = s.To.Intersect(h.some().With(h.Self))

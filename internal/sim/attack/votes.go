@@ -9,7 +9,7 @@ import (
 // falseAcks acknowledges requests that it does not have, under digests of nothing, and claims certificates for them.
 func falseAcks() Behaviour {
 	return Behaviour{
-		Name: "false-acks", Does: "acknowledges what does not exist, and two digests of what does",
+		Name: "false-acks", Does: "acknowledges requests that do not exist, and two digests of those that do",
 		Wrap: edit(func(h *Host, s effect.Send, put func(effect.Send)) {
 			m, ok := s.Msg.(*wire.PreorderAck)
 			put(s)

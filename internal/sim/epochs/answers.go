@@ -103,7 +103,7 @@ func (t *term) votes(d *reconfig.Document, by *site) (v reconfig.Vote, err error
 func (t *term) decides(payload []byte) error {
 	change, ok := t.reign.Shared.Ballot().Decides(payload, 0)
 	if !ok {
-		return errors.New("it is no decision of this epoch")
+		return errors.New("not a valid reconfiguration certificate for this epoch")
 	}
 	if next := t.world.reignWith(change); next != nil && next.payload == nil {
 		next.payload = payload

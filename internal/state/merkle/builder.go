@@ -9,7 +9,7 @@ import (
 )
 
 // ErrTooLarge is a checkpoint of more than MaxBlocks blocks.
-var ErrTooLarge = errors.New("blocks: a checkpoint has too many bytes")
+var ErrTooLarge = errors.New("blocks: checkpoint too large")
 
 // Builder cuts a stream into blocks while it is written, and hashes each as it goes by, so that nothing is read twice. First
 // comes the head, then EndHead, then the application's bytes, then Finish.
@@ -116,7 +116,7 @@ func (b *Builder) put(block []byte) {
 // add counts a block; false if there are too many.
 func (b *Builder) add(leaf wire.Digest, size int) bool {
 	if len(b.leaves) == MaxBlocks {
-		b.err = fmt.Errorf("%w: %d blocks are the most", ErrTooLarge, MaxBlocks)
+		b.err = fmt.Errorf("%w: the limit is %d blocks", ErrTooLarge, MaxBlocks)
 		return false
 	}
 	b.leaves = append(b.leaves, leaf)

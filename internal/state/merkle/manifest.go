@@ -42,9 +42,10 @@ func (m *Manifest) Check() error {
 	size := uint64(m.BlockSize)
 	switch {
 	case size < MinSize || size > MaxSize:
-		return fmt.Errorf("%w: blocks of %d bytes: from %d to %d are possible", ErrManifest, size, MinSize, MaxSize)
+		return fmt.Errorf("%w: block size of %d bytes: must be from %d to %d", ErrManifest, size, MinSize, MaxSize)
 	case m.TotalBytes == 0 || (m.TotalBytes-1)/size >= MaxBlocks:
-		return fmt.Errorf("%w: %d bytes in blocks of %d: from 1 to %d blocks are possible", ErrManifest, m.TotalBytes, size, MaxBlocks)
+		return fmt.Errorf("%w: %d bytes in blocks of %d: there must be from 1 to %d blocks",
+			ErrManifest, m.TotalBytes, size, MaxBlocks)
 	case m.HeadBytes > m.TotalBytes || uint64(m.HeadBlocks())*size > m.TotalBytes:
 		return fmt.Errorf("%w: a head of %d bytes in %d bytes", ErrManifest, m.HeadBytes, m.TotalBytes)
 	}

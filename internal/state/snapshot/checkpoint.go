@@ -82,7 +82,7 @@ func (c *Checkpoint) AppendBlock(b []byte, i int) ([]byte, error) {
 	}
 	if merkle.Leaf(b[n:]) != c.leaves[i] {
 		c.store.drop(c, i)
-		return b[:n], fmt.Errorf("%w: %s: block %d is not as it was written", ErrDamaged, c.path, i)
+		return b[:n], fmt.Errorf("%w: %s: hash mismatch in block %d", ErrDamaged, c.path, i)
 	}
 	c.checks.Lock()
 	c.checked.set(i)

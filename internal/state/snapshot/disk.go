@@ -32,6 +32,6 @@ func large(f file.File, err error) (file.LargeFile, error) {
 	if l, ok := f.(file.LargeFile); ok {
 		return l, nil
 	}
-	err = fmt.Errorf("a disk whose files are %T cannot keep checkpoints: they must be file.LargeFile", f)
+	err = fmt.Errorf("checkpoints cannot be stored in files of type %T: they must implement file.LargeFile", f)
 	return nil, errors.Join(err, f.Close())
 }

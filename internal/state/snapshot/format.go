@@ -50,19 +50,19 @@ func header(owner [32]byte, m *merkle.Manifest) []byte {
 // believed.
 func parseHeader(b []byte, owners ...[32]byte) (m merkle.Manifest, err error) {
 	if len(b) < headerSize || string(b[:len(magic)]) != magic {
-		return m, fmt.Errorf("%w: it does not begin as a checkpoint does", ErrDamaged)
+		return m, fmt.Errorf("%w: invalid checkpoint header", ErrDamaged)
 	}
 	if format := binary.LittleEndian.Uint32(b[len(magic):]); format != Format && format != 0 {
 		return m, fmt.Errorf("%w: it has format %d and this program reads format %d; start the replica with the version of Prime that "+
 			"wrote it", ErrVersion, format, Format)
 	}
 	if crc32.Checksum(b[:headerSize-4], castagnoli) != binary.LittleEndian.Uint32(b[headerSize-4:]) {
-		return m, fmt.Errorf("%w: its first page is not as it was written", ErrDamaged)
+		return m, fmt.Errorf("%w: checksum mismatch in its header", ErrDamaged)
 	}
 	from := len(magic) + 4
 	if !slices.Contains(owners, [32]byte(b[from:])) {
-		return m, fmt.Errorf("%w: it was written by %x and this is %x; every replica of every cluster needs a folder of its own",
-			ErrForeign, b[from:from+8], owners[0][:8])
+		return m, fmt.Errorf("%w: it was written by %x and this is %x; every replica of every cluster needs its own data "+
+			"directory", ErrForeign, b[from:from+8], owners[0][:8])
 	}
 	if m, err = merkle.Decode(b[from+32 : from+32+merkle.ManifestSize]); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -121,7 +121,7 @@ func load(f file.LargeFile, owners ...[32]byte) (m merkle.Manifest, leaves []wir
 		copy(leaves[i][:], b[i*leafSize:])
 	}
 	if merkle.Root(leaves) != m.Root {
-		return m, nil, fmt.Errorf("%w: its leaves are not as they were written", ErrDamaged)
+		return m, nil, fmt.Errorf("%w: its block hashes do not match the Merkle root", ErrDamaged)
 	}
 	return m, leaves, nil
 }

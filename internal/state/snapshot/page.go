@@ -13,7 +13,7 @@ import (
 // no trace in a checkpoint: they only save the work of finding out what a block is.
 
 // errNoPage says that something was taken for a page that is none.
-var errNoPage = errors.New("snapshot: no whole page begins here")
+var errNoPage = errors.New("snapshot: not the start of a whole page")
 
 // WritePage appends a page, whose digest is known unless that is nil, and returns the digest. It returns nil, and has
 // done nothing, if no page can begin here. If load fails, nothing of w is touched after it: it may have ended by then.
@@ -51,8 +51,8 @@ func (w *Writer) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]b
 	digest := [32]byte(w.leaves[i])
 	if known != nil && *known != digest && !w.noted {
 		w.noted = true
-		w.store.o.Note(fmt.Sprintf("a page of the application, in block %d, has other bytes than it had: its files or "+
-			"its memory are damaged, or it has changed a page", i))
+		w.store.o.Note(fmt.Sprintf("a page of the application, in block %d, has changed: its files or its memory are "+
+			"corrupt, or the application modified the page", i))
 	}
 	return &digest, nil
 }

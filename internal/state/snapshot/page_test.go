@@ -225,7 +225,7 @@ func TestPageThatHasChanged(t *testing.T) {
 	b.next()
 	b.numbers[1], b.numbers[2] = 100, 101
 	b.plain(b.next())
-	if len(b.notes) != 1 || !strings.Contains(b.notes[0], "in block 2, has other bytes") {
+	if len(b.notes) != 1 || !strings.Contains(b.notes[0], "in block 2, has changed") {
 		t.Errorf("people are told %q", b.notes)
 	}
 }

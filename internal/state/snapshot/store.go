@@ -30,7 +30,7 @@ const (
 // Errors of a store.
 var (
 	// ErrFull is a disk without room for another checkpoint. Whoever gets it goes on without that checkpoint.
-	ErrFull = errors.New("snapshot: no room for a checkpoint")
+	ErrFull = errors.New("snapshot: no space for a checkpoint")
 	// ErrBusy is a checkpoint that is not made because another one is being made.
 	ErrBusy = errors.New("snapshot: another checkpoint is being written")
 	// ErrMissing is a checkpoint that the store does not have.
@@ -86,14 +86,15 @@ func Open(o Options) (*Store, error) {
 		o.BlockSize = merkle.Size
 	}
 	if o.BlockSize < merkle.MinSize || o.BlockSize > merkle.MaxSize {
-		return nil, fmt.Errorf("snapshot: blocks of %d bytes: from %d to %d are possible", o.BlockSize, merkle.MinSize, merkle.MaxSize)
+		return nil, fmt.Errorf("snapshot: block size of %d bytes: must be from %d to %d",
+			o.BlockSize, merkle.MinSize, merkle.MaxSize)
 	}
 	if o.LeastSpare == 0 {
 		o.LeastSpare = leastSpare
 	}
 	s := &Store{o: o, disk: o.Disk}
 	if err := s.disk.MakeDir(o.Dir); err != nil {
-		return nil, fmt.Errorf("snapshot: %w; the folder around it must be there and writable", err)
+		return nil, fmt.Errorf("snapshot: %w; the parent directory must exist and be writable", err)
 	}
 	names, err := s.disk.List(o.Dir)
 	if err != nil {
@@ -128,7 +129,7 @@ func (s *Store) settle() error {
 		err = errors.Join(f.Close(), s.disk.Remove(path), s.disk.SyncDir(s.o.Dir))
 	}
 	if err != nil {
-		return explain(fmt.Errorf("snapshot: %s cannot be made durable: %w", s.o.Dir, err))
+		return explain(fmt.Errorf("snapshot: cannot sync %s: %w", s.o.Dir, err))
 	}
 	return nil
 }
@@ -158,7 +159,7 @@ func (s *Store) find(name string, names []string) error {
 		return s.find(whole, names)
 	case endComplete, endPartial:
 	default:
-		return fmt.Errorf("snapshot: %s is not a checkpoint; move what does not belong there out of the folder", path)
+		return fmt.Errorf("snapshot: %s is not a checkpoint; move it out of the directory", path)
 	}
 	f, err := large(s.disk.Open(path))
 	if err != nil {
@@ -320,7 +321,7 @@ func (s *Store) drop(c *Checkpoint, block int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if slices.Contains(s.kept, c) {
-		s.o.Note(fmt.Sprintf("removed %s: block %d is not as it was written", c.path, block))
+		s.o.Note(fmt.Sprintf("removed %s: hash mismatch in block %d", c.path, block))
 		if err := s.forget(c); err != nil {
 			s.o.Note(fmt.Sprintf("%s cannot be removed: %v", c.path, err))
 		}

@@ -80,7 +80,7 @@ func (w *Writer) EndHead() error { return explain(w.builder.EndHead()) }
 // Commit makes the checkpoint durable and takes it up. If that fails it is gone.
 func (w *Writer) Commit() (merkle.Manifest, error) {
 	if w.ended {
-		return merkle.Manifest{}, errors.New("snapshot: the checkpoint has ended")
+		return merkle.Manifest{}, errors.New("snapshot: the checkpoint is already committed or aborted")
 	}
 	m, leaves, err := w.builder.Finish()
 	if err == nil && w.length > fileSize(&m) {

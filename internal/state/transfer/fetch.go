@@ -77,7 +77,7 @@ const (
 )
 
 // ErrLies says that more replicas lie than may.
-var ErrLies = errors.New("transfer: more than f replicas have sent something else than what a quorum has signed")
+var ErrLies = errors.New("transfer: more than f replicas sent data that differs from what a quorum signed")
 
 // item is a manifest, chunk or block that has been asked for and has not come.
 type item struct {

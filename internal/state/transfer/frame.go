@@ -45,7 +45,7 @@ func MaxFrame(block int) int {
 }
 
 // errFrame is a frame that no correct replica sends.
-var errFrame = errors.New("transfer: a frame that no correct replica sends")
+var errFrame = errors.New("transfer: invalid frame")
 
 // frame is a decoded frame. What it has of bytes is a part of what was decoded.
 type frame struct {

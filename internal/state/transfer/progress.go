@@ -49,9 +49,10 @@ type HelperProgress struct {
 // String is a line for logs.
 func (p Progress) String() string {
 	if p.Ordinal == 0 {
-		return "nothing is fetched"
+		return "no transfer in progress"
 	}
-	return fmt.Sprintf("checkpoint of ordinal %d: %s, %d of %d blocks, %.1f MB at %.1f MB/s, %d found here, %d lies, %d silences",
+	return fmt.Sprintf("checkpoint of ordinal %d: %s, %d of %d blocks, %.1f MB at %.1f MB/s, %d found locally, %d "+
+		"invalid responses, %d timeouts",
 		p.Ordinal, p.Phase, p.Done, p.Blocks, float64(p.Bytes)/1e6, p.PerS/1e6, p.Copied, p.Lies, p.Silences)
 }
 

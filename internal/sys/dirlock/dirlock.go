@@ -34,9 +34,9 @@ const (
 
 var (
 	// ErrUsed says that a replica has run in the folder before.
-	ErrUsed = errors.New("folder has been used")
+	ErrUsed = errors.New("data directory has been used before")
 	// ErrInUse says that another process holds the folder.
-	ErrInUse = errors.New("folder in use")
+	ErrInUse = errors.New("data directory in use")
 )
 
 // errForgetful is ErrUsed, by a replica that did not remember what it signed.
@@ -134,15 +134,16 @@ func lockFor(dir string, durable bool) (*Folder, error) {
 func lockAs(dir string, check func(*Folder) error) (*Folder, error) {
 	lock, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("cannot lock the replica's folder: %w; give --dir a folder that exists and is writable", err)
+		return nil, fmt.Errorf("cannot lock the data directory: %w; pass --dir a directory that exists and is writable", err)
 	}
 	f := &Folder{dir: dir, lock: lock}
 	if err := flock(lock); err != nil {
 		defer lock.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: %s is held by %s; stop it first", ErrInUse, dir, holder(lock))
+			return nil, fmt.Errorf("%w: %s is locked by %s; stop it first", ErrInUse, dir, holder(lock))
 		}
-		return nil, fmt.Errorf("cannot lock %s: %w; the folder must be on a file system that can lock files", lock.Name(), err)
+		return nil, fmt.Errorf("cannot lock %s: %w; the data directory must be on a file system that supports file locks",
+			lock.Name(), err)
 	}
 	if err := check(f); err != nil {
 		f.Release()
@@ -171,31 +172,30 @@ func (f *Folder) check(durable bool) error {
 	}
 	switch {
 	case readable && info.Format != Format: // what it promises may mean something else
-		return fmt.Errorf("%w: a replica was started in %s %s, and %s is of format %d, which this version of Prime does not know: it knows "+
-			"format %d. Start the replica with the version that wrote it. Do not delete the file", ErrUsed, f.dir, when, path, info.Format, Format)
+		return fmt.Errorf("%w: a replica was started in %s %s, and %s has format %d, but this version of Prime supports "+
+			"only format %d. Start the replica with the version that wrote the file. Do not delete the file",
+			ErrUsed, f.dir, when, path, info.Format, Format)
 	case durable && info.Durable:
 		f.used, f.info = true, info
 		f.copied = info.Born != 0 && now != 0 && info.Born != now
 		return nil
 	case info.Durable:
-		return fmt.Errorf("%w: a replica was started in %s %s and has remembered everything since; let it: set storage.mode to "+
-			"\"durable\" in node.toml", ErrUsed, f.dir, when)
+		return fmt.Errorf("%w: a replica was started in %s %s and has been durable since; set storage.mode to \"durable\" "+
+			"in node.toml", ErrUsed, f.dir, when)
 	case durable:
-		return fmt.Errorf("%w: a replica was started in %s %s and did not remember what it signed, so it cannot begin to "+
-			"do so now: its peers would convict it of equivocation. Put a new replica in its place with `prime change "+
-			"--replace-replica`, or make a new cluster with `prime init`. Do not delete %s", errForgetful,
-			f.dir, when, path)
+		return fmt.Errorf("%w: a replica was started in %s %s and kept no record of what it signed, so it cannot become "+
+			"durable now: it could equivocate, and its peers would prove it faulty. Replace it with `prime change "+
+			"--replace-replica`, or create a new cluster with `prime init`. Do not delete %s", errForgetful, f.dir, when, path)
 	}
 	if readable {
 		f.info = info
 	}
-	return fmt.Errorf("%w: a replica was started in %s %s, and it did not remember what it signed then; if it started "+
-		"again its peers would convict it of equivocation. Set storage.mode to \"durable\" in node.toml: in a cluster "+
-		"with rules 2 it then comes back with a new key. If all replicas have stopped, so that nobody remembers "+
-		"anything, write reset = \"automatic\" into cluster.toml in the folder of each, above [limits], and "+
-		"start them: the cluster begins anew, without any state. In others put a new replica in its place with "+
-		"`prime change --replace-replica`, or make a new cluster with `prime init`. Do not delete %s",
-		ErrUsed, f.dir, when, path)
+	return fmt.Errorf("%w: a replica was started in %s %s and kept no record of what it signed; after a restart it "+
+		"could equivocate, and its peers would prove it faulty. Set storage.mode to \"durable\" in node.toml: in a "+
+		"cluster with rules 2 or later it then rejoins with a new key. If all replicas have stopped and lost their state, "+
+		"add reset = \"automatic\" to each replica's cluster.toml, above [limits], and start them: the cluster is reset "+
+		"to an empty state. Otherwise replace the replica with `prime change --replace-replica`, or create a new cluster "+
+		"with `prime init`. Do not delete %s", ErrUsed, f.dir, when, path)
 }
 
 // read returns a file's content, and when it was made.
@@ -220,7 +220,7 @@ func (f *Folder) Mark(info Info) error {
 		return append(b, '\n'), err
 	})
 	if err != nil {
-		return fmt.Errorf("cannot write the start marker: %w; the replica's folder must be writable and have room", err)
+		return fmt.Errorf("cannot write the start marker: %w; the data directory must be writable and have free space", err)
 	}
 	return nil
 }

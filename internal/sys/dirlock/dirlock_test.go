@@ -175,7 +175,8 @@ func TestOtherFormat(t *testing.T) {
 			if !errors.Is(err, ErrUsed) {
 				t.Fatalf("format %d, %s: %v, want ErrUsed", format, mode, err)
 			}
-			for _, want := range []string{"of format " + strconv.Itoa(format) + ",", "format " + strconv.Itoa(Format) + ".", dir} {
+			for _, want := range []string{"has format " + strconv.Itoa(format) + ",", "format " + strconv.Itoa(Format) + ".",
+				dir} {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("format %d, %s: %q does not say %q", format, mode, err, want)
 				}

@@ -55,7 +55,7 @@ func (f *Fault) Error() string { return f.What }
 // its place and moved there in one step. A folder that exists is refused unless it is empty.
 func NewFolder(dir string, mode fs.FileMode, fill func(tmp string) error) error {
 	dir = filepath.Clean(dir)
-	taken := &Fault{What: "it exists already, and nothing in it was touched"}
+	taken := &Fault{What: "it exists already, and was left unchanged"}
 	entries, err := os.ReadDir(dir)
 	switch {
 	case err == nil && len(entries) > 0:
@@ -65,11 +65,11 @@ func NewFolder(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 	}
 	parent := filepath.Dir(dir)
 	if err := os.MkdirAll(parent, 0o755); err != nil {
-		return &Fault{"its parent folder cannot be made: " + Reason(err), "correct --dir"}
+		return &Fault{"its parent directory cannot be created: " + Reason(err), "correct --dir"}
 	}
 	tmp, err := os.MkdirTemp(parent, "."+filepath.Base(dir)+".new-")
 	if err != nil {
-		return &Fault{"it cannot be made: " + Reason(err), "correct --dir or its parent's permissions"}
+		return &Fault{"it cannot be created: " + Reason(err), "correct --dir or its parent's permissions"}
 	}
 	defer os.RemoveAll(tmp)
 	if err := errors.Join(fill(tmp), os.Chmod(tmp, mode), SyncFolder(tmp)); err != nil {

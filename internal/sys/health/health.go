@@ -44,7 +44,7 @@ func (l *List) Begin(name, text string) {
 	l.now[name] = t
 	l.mu.Unlock()
 	if !known {
-		l.log.Warn("trouble begins", "trouble", name, "what", text)
+		l.log.Warn("health warning raised", "trouble", name, "what", text)
 	}
 }
 
@@ -58,7 +58,7 @@ func (l *List) End(name string) {
 	delete(l.now, name)
 	l.mu.Unlock()
 	if known {
-		l.log.Info("trouble ends", "trouble", name, "after", time.Since(t.Since).Round(time.Millisecond))
+		l.log.Info("health warning cleared", "trouble", name, "after", time.Since(t.Since).Round(time.Millisecond))
 	}
 }
 

@@ -103,7 +103,7 @@ func Read(dir string) (Run, error) {
 	defer func() { _ = f.Close() }()
 	r, err := read(f)
 	if err != nil {
-		return Run{}, fmt.Errorf("%s cannot be read: %w", path, err)
+		return Run{}, fmt.Errorf("cannot read %s: %w", path, err)
 	}
 	if r.Ended.IsZero() {
 		r.Error = crash(dir)
@@ -124,17 +124,17 @@ func (r Run) Text() string {
 	at := func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 	switch {
 	case r.Ended.IsZero() && strings.HasPrefix(r.Error, "SIGABRT"):
-		return fmt.Sprintf("It started at %s, hung, and was ended by SIGABRT, as a service manager's watchdog does",
-			at(r.Started))
+		return fmt.Sprintf("It started at %s, hung, and was terminated by SIGABRT, probably from a service manager's "+
+			"watchdog", at(r.Started))
 	case r.Ended.IsZero() && r.Error != "":
 		return fmt.Sprintf("It started at %s, and crashed: %s", at(r.Started), line(r.Error))
 	case r.Ended.IsZero():
-		return fmt.Sprintf("It started at %s, and could not say why it ended: somebody killed it, the machine had no "+
-			"memory left for it, or lost its power", at(r.Started))
+		return fmt.Sprintf("It started at %s, and stopped without recording why: it was killed, or the machine ran out of "+
+			"memory or lost power", at(r.Started))
 	case r.Error == "":
 		return fmt.Sprintf("It was stopped at %s", at(r.Ended))
 	}
-	return fmt.Sprintf("It ended at %s: %s", at(r.Ended), line(r.Error))
+	return fmt.Sprintf("It stopped at %s: %s", at(r.Ended), line(r.Error))
 }
 
 // line is a text without what would do something to a terminal.

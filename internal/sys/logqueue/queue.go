@@ -86,7 +86,7 @@ func (q *Queue) append(line []byte) {
 // lost is the line that stands for those that nobody will read.
 func lost(lines int) []byte {
 	var b bytes.Buffer
-	slog.New(slog.NewTextHandler(&b, nil)).Warn("lines of log are missing here, because nobody read them in time",
+	slog.New(slog.NewTextHandler(&b, nil)).Warn("log lines were dropped here because standard error was not read in time",
 		"lines", lines)
 	return b.Bytes()
 }
@@ -107,7 +107,7 @@ func (q *Queue) Close() error {
 	case <-q.ended:
 		return nil
 	case <-time.After(farewell):
-		return errors.New("the last lines of log have not been read")
+		return errors.New("the last log lines were not read from standard error")
 	}
 }
 
@@ -145,8 +145,8 @@ func (q *Queue) write(line []byte) {
 		q.telling.Lock()
 		defer q.telling.Unlock()
 		if !done {
-			q.trouble("nobody reads what this process logs: whatever reads its standard error hangs, and what does not " +
-				"fit into memory is dropped. See to the log collector, or to the disk that the log is on")
+			q.trouble("logging is blocked: the reader of standard error hangs, and lines that do not fit in memory are " +
+				"dropped. Check the log collector, or the disk that it writes to")
 		}
 	})
 	end := func() {
@@ -165,8 +165,8 @@ func (q *Queue) write(line []byte) {
 		default:
 			end()
 			q.wrote(size, 1)
-			q.trouble(fmt.Sprintf("what this process logs is lost, because its standard error takes nothing (%v): start it "+
-				"again when its reader is back", err))
+			q.trouble(fmt.Sprintf("log lines are lost because writing to standard error fails (%v): restart the process when "+
+				"the log collector is back", err))
 			return
 		}
 	}

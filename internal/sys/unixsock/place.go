@@ -24,7 +24,7 @@ import (
 const MaxPath = len(syscall.RawSockaddrUnix{}.Path) - 1
 
 // ErrNotRunning means that nobody serves the socket.
-var ErrNotRunning = errors.New("nobody serves the socket")
+var ErrNotRunning = errors.New("no process is listening on the socket")
 
 // place is where a socket is.
 type place struct {
@@ -51,7 +51,7 @@ func locate(folder, name string) (place, error) {
 		return place{}, err
 	}
 	if !info.IsDir() {
-		return place{}, fmt.Errorf("%s is not a folder", abs)
+		return place{}, fmt.Errorf("%s is not a directory", abs)
 	}
 	p := place{link: filepath.Join(abs, name), uid: owner(info)}
 	p.bind = p.link
@@ -80,8 +80,8 @@ func checkDir(dir string, uid uint32) error {
 		return err
 	}
 	if !info.IsDir() || info.Mode().Perm() != 0o700 || !trusted(owner(info), uid) {
-		return fmt.Errorf("%s must be a directory with mode 0700 that belongs to user %d: remove it, or use a folder with a shorter path",
-			dir, uid)
+		return fmt.Errorf("%s must be a directory with mode 0700 that belongs to user %d: remove it, or use a data "+
+			"directory with a shorter path", dir, uid)
 	}
 	return nil
 }

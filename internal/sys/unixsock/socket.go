@@ -42,7 +42,7 @@ func Check(folder, name string) error {
 }
 
 func inTheWay(path string) error {
-	return fmt.Errorf("%s is in the way: it is neither a socket nor a link; move it elsewhere", path)
+	return fmt.Errorf("%s exists and is neither a socket nor a link; move it elsewhere", path)
 }
 
 // Listen serves the socket of this name in folder. A file that a dead process left is replaced; a socket that somebody serves

@@ -118,10 +118,10 @@ func TestFileInTheWay(t *testing.T) {
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Listen(dir, name); err == nil || !strings.Contains(err.Error(), "in the way") {
+	if _, err := Listen(dir, name); err == nil || !strings.Contains(err.Error(), "neither a socket nor a link") {
 		t.Fatalf("got %v", err)
 	}
-	if err := Check(dir, name); err == nil || !strings.Contains(err.Error(), "in the way") {
+	if err := Check(dir, name); err == nil || !strings.Contains(err.Error(), "neither a socket nor a link") {
 		t.Fatalf("Check: %v", err)
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "precious" {

@@ -17,7 +17,7 @@ func Find(name string) (Profile, error) {
 		return p, nil
 	}
 	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
-		return Profile{}, &config.Problem{What: fmt.Sprintf("%.80q is no profile and no file", name),
+		return Profile{}, &config.Problem{What: fmt.Sprintf("%.80q is neither a profile nor a file", name),
 			Remedy: "give a file, or one of " + strings.Join(Presets(), ", ")}
 	}
 	data, err := tomlfile.Read(name, "correct the path")
@@ -203,7 +203,7 @@ func (l *loss) UnmarshalTOML(v any) error {
 	share, hasShare := number(table["share"])
 	length, hasLength := number(table["burst"])
 	if len(table) != 2 || !hasShare || !hasLength {
-		return errors.New("it is no loss; write a probability like 0.01, or { share = 0.02, burst = 5 }")
+		return errors.New("it is not a valid loss; write a probability like 0.01, or { share = 0.02, burst = 5 }")
 	}
 	if !(share >= 0 && share <= 0.9) || !(length >= 1 && length <= 1e6) {
 		return errors.New("it is not possible; write a share from 0 to 0.9 and a burst from 1 to 1_000_000 packets")

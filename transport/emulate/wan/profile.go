@@ -122,7 +122,7 @@ func (e *Event) check(c *checker, field string, n int) {
 		}
 	}
 	if e.Change == nil {
-		c.fault(field, "it changes nothing", "say what the links are like from then on")
+		c.fault(field, "it changes nothing", "specify the new link settings")
 	}
 }
 

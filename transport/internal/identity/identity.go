@@ -21,7 +21,7 @@ type ForeignKey struct{ Got, Want ed25519.PublicKey }
 
 func (e ForeignKey) Error() string {
 	if e.Want == nil {
-		return fmt.Sprintf("it has key %s, which is no replica's", Short(e.Got))
+		return fmt.Sprintf("it has key %s, which belongs to no replica", Short(e.Got))
 	}
 	return fmt.Sprintf("it has key %s, the configuration says %s", Short(e.Got), Short(e.Want))
 }
@@ -92,7 +92,7 @@ func Accept(cert tls.Certificate, protocol string, known func(ed25519.PublicKey)
 func speaks(protocol string) func(tls.ConnectionState) error {
 	return func(s tls.ConnectionState) error {
 		if s.NegotiatedProtocol != protocol {
-			return fmt.Errorf("it does not say that it speaks %s", protocol)
+			return fmt.Errorf("it did not negotiate the protocol %s", protocol)
 		}
 		return nil
 	}

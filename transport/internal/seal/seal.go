@@ -66,8 +66,8 @@ const (
 // Why a packet is not opened.
 var (
 	ErrMalformed = errors.New("seal: not a packet of this protocol")
-	ErrReplayed  = errors.New("seal: a packet that was opened before, or is too old to tell")
-	ErrForged    = errors.New("seal: a packet that its sender did not make")
+	ErrReplayed  = errors.New("seal: replayed packet, or one too old to check")
+	ErrForged    = errors.New("seal: packet failed authentication")
 )
 
 // Lane is what has keys of its own: a class, or the part of it that yields to the rest.

@@ -121,7 +121,7 @@ func (c *cluster) enter(next config.Cluster) {
 	c.Cluster = next
 	c.log.Info("the cluster has changed", slog.Uint64("epoch", uint64(c.Epoch)))
 	if err := fsutil.Replace(c.file, c.Encode()); err != nil {
-		c.log.Error("the node will not know the replicas after its next start: copy cluster.toml into its folder then",
-			slog.String("cause", err.Error()))
+		c.log.Error("cannot save the new cluster configuration: copy cluster.toml into the node's directory before its "+
+			"next start", slog.String("cause", err.Error()))
 	}
 }

@@ -120,8 +120,8 @@ func (o *Options) start(made *overlay.NodeOptions) (*overlay.Node, error) {
 		}
 	}
 	if made.Attach, err = net.Listen("tcp", at); err != nil {
-		return nil, fmt.Errorf("cannot listen for replicas on %s: %w; stop whoever has the address, or choose another one",
-			at, err)
+		return nil, fmt.Errorf("cannot listen for replicas on %s: %w; stop the process that uses the address, or choose "+
+			"another one", at, err)
 	}
 	n, err := overlay.NewNode(*made)
 	if err != nil {
@@ -150,5 +150,5 @@ func nextStart(dir string) (uint64, error) {
 // missingCluster is what is wrong with a folder that does not say who the replicas are.
 func missingCluster(file string) error {
 	return &config.Problem{File: file, What: "it does not exist",
-		Remedy: "copy it from a replica's folder: it says who may attach"}
+		Remedy: "copy it from a replica's data directory: it lists the replicas that may attach"}
 }

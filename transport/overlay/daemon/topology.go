@@ -35,7 +35,7 @@ func successor(ctx context.Context, log *slog.Logger, f *topology.Folder,
 			return nil
 		case next = <-neighbours:
 			if err := f.Keep(next); err != nil {
-				log.Error("a newer topology cannot be kept", slog.String("cause", err.Error()))
+				log.Error("cannot save a newer topology", slog.String("cause", err.Error()))
 				continue
 			}
 		case <-look.C:
@@ -45,13 +45,13 @@ func successor(ctx context.Context, log *slog.Logger, f *topology.Folder,
 			}
 			seen = text
 			if next, err = inFolder(f); err != nil {
-				log.Error("the topology in the folder is not taken", slog.String("cause", err.Error()))
+				log.Error("rejected the topology in the node's directory", slog.String("cause", err.Error()))
 			}
 		}
 		if next == nil {
 			continue
 		}
-		log.Info("a newer topology", slog.Uint64("serial", uint64(next.Serial)))
+		log.Info("switched to a newer topology", slog.Uint64("serial", uint64(next.Serial)))
 		turn := slices.IndexFunc(next.Nodes, func(n topology.Node) bool { return n.ID == f.Self })
 		select {
 		case <-ctx.Done():
@@ -72,7 +72,7 @@ func inFolder(f *topology.Folder) (*topology.Topology, error) {
 		return nil, err
 	}
 	if now.Self != f.Self {
-		return nil, errors.New("the node has another id in it: start it again")
+		return nil, errors.New("it gives this node another id: restart the node")
 	}
 	return now.Topology, nil
 }

@@ -50,7 +50,7 @@ const (
 func Parse(text string, seed uint64) (Behaviour, error) {
 	name, value, given := strings.Cut(text, "=")
 	random := rand.New(rand.NewPCG(seed, 0))
-	usage := fmt.Errorf("a node does not do %.80q; write one of %s", text, Names)
+	usage := fmt.Errorf("unknown node behaviour %.80q; write one of %s", text, Names)
 	switch {
 	case name == "delay" && given:
 		d, err := time.ParseDuration(value)

@@ -37,8 +37,7 @@ func decode(der []byte) (key, error) {
 	private, ok2 := unsized(t.Private)
 	if err != nil || len(rest) > 0 || !ok1 || !ok2 || !t.Type.Equal(loadable) ||
 		t.Parent != int64(uint32(t.Parent)) {
-		return key{}, errors.New("the private key in the file cannot be read: put the file back that prime " +
-			"wrote")
+		return key{}, errors.New("cannot read the private key in the file: restore the file that prime wrote")
 	}
 	return key{tpm2.TPMHandle(t.Parent), public, private}, nil
 }

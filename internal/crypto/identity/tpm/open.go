@@ -42,17 +42,16 @@ func explain(path string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("TPM %s: there is no such device: see ls /dev/tpm*, and whether the firmware has "+
-			"the TPM on", path)
+		return fmt.Errorf("TPM %s: there is no such device: check ls /dev/tpm*, and that the TPM is enabled in the firmware",
+			path)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("TPM %s: this user may not use it: add the user to the group of the device, on "+
-			"most systems tss", path)
+		return fmt.Errorf("TPM %s: permission denied: add the user to the group of the device, on most systems tss", path)
 	case errors.Is(err, linuxtpm.ErrFileIsNotDevice):
 		return fmt.Errorf("TPM %s: it is neither a device nor a Unix socket: the device of most systems is "+
 			"/dev/tpmrm0", path)
 	case errors.Is(err, tpm2.TPMRCIntegrity):
-		remedy = ": another TPM has made this key, or this one was cleared since: put a new replica in its " +
-			"place with prime change --replace-replica"
+		remedy = ": the key was created by another TPM, or this TPM has been cleared: replace the replica with prime " +
+			"change --replace-replica"
 	case errors.Is(err, tpm2.TPMRCInitialize):
 		remedy = ": it was not started: a software TPM needs the flag startup-clear"
 	}
@@ -95,7 +94,7 @@ func exchange(conn net.Conn, command []byte) ([]byte, error) {
 	}
 	size := binary.BigEndian.Uint32(head[2:])
 	if size < 10 || size > most {
-		return nil, fmt.Errorf("its answer has %d bytes: that is no TPM", size)
+		return nil, fmt.Errorf("invalid response of %d bytes: the device is not a TPM", size)
 	}
 	answer := append(head, make([]byte, size-10)...)
 	_, err := io.ReadFull(conn, answer[10:])

@@ -87,7 +87,7 @@ func sign(t transport.TPM, key tpm2.NamedHandle, statement []byte) ([]byte, erro
 	}
 	s, err := signed.Signature.Signature.ECDSA()
 	if err != nil || len(s.SignatureR.Buffer) > 32 || len(s.SignatureS.Buffer) > 32 {
-		return nil, errors.New("its signature is not one of ECDSA with P-256")
+		return nil, errors.New("its signature is not an ECDSA P-256 signature")
 	}
 	b := make([]byte, 64) // a TPM may leave out zeros in front
 	copy(b[32-len(s.SignatureR.Buffer):], s.SignatureR.Buffer)
@@ -103,9 +103,8 @@ func root(t transport.TPM) (parent tpm2.NamedHandle, handle tpm2.TPMHandle, err 
 		errors.Is(err, tpm2.TPMRCAuthFail) {
 		handle = storage
 		if parent, err = parentOf(t, handle); err != nil {
-			return parent, handle, fmt.Errorf("its owner has a password, and there is no storage root key "+
-				"at %#x: "+
-				"have an administrator put one there (%w)", uint32(storage), err)
+			return parent, handle, fmt.Errorf("the owner hierarchy has a password, and there is no storage root key at %#x: "+
+				"ask an administrator to create one (%w)", uint32(storage), err)
 		}
 	}
 	return parent, handle, err
@@ -145,7 +144,7 @@ func publicOf(b *tpm2.TPM2BPublic) (*ecdsa.PublicKey, error) {
 	}
 	key, ok := public.(*ecdsa.PublicKey)
 	if !ok {
-		return nil, errors.New("it has not made the key that it was asked for")
+		return nil, errors.New("it did not create the requested type of key")
 	}
 	return key, nil
 }

@@ -47,7 +47,7 @@ func TestKey(t *testing.T) {
 		t.Errorf("another TPM: %v", err)
 	}
 	if _, err := Sign(t.Context(), path, wrapped[1:], []byte("x")); err == nil ||
-		!strings.Contains(err.Error(), "put the file back") {
+		!strings.Contains(err.Error(), "restore the file") {
 		t.Errorf("a broken file: %v", err)
 	}
 }

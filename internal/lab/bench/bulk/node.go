@@ -317,12 +317,12 @@ func (n *node) fetch(o order) (a answer, err error) {
 	}
 	c := store.Find(o.Digest)
 	if c == nil {
-		return a, errors.New("it is not there")
+		return a, errors.New("the checkpoint is missing")
 	}
 	m := c.Manifest()
 	head := int64(m.HeadBlocks()) * int64(m.BlockSize)
 	if !equal(c.Application(), newSource(int64(m.TotalBytes)-head)) {
-		return a, errors.New("it is not what the others have")
+		return a, errors.New("the checkpoint differs from that of the other replicas")
 	}
 	return a, nil
 }

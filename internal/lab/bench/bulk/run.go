@@ -243,7 +243,7 @@ func (b *bench) killed(s Strategy) error {
 		return err
 	}
 	if !half.Half {
-		return errors.New("bulk: the transfer ended before it could be killed: take more bytes")
+		return errors.New("bulk: the transfer ended before it could be killed: use more bytes")
 	}
 	_ = m.cmd.Process.Kill()
 	_ = m.cmd.Wait()

@@ -77,7 +77,7 @@ func (d *Detector) read(r io.Reader) error {
 	for lines.Scan() {
 		var r report
 		if r.thread, r.Span, err = parse(lines.Text()); err != nil || r.thread < 0 || r.thread >= n {
-			return fmt.Errorf("its report %q makes no sense", lines.Text())
+			return fmt.Errorf("its report %q is malformed", lines.Text())
 		}
 		d.add(r)
 	}
@@ -87,7 +87,7 @@ func (d *Detector) read(r io.Reader) error {
 func parse(line string) (number int, s Span, err error) {
 	words := strings.Fields(line)
 	if len(words) != 3 {
-		return 0, s, errors.New("it has not three words")
+		return 0, s, errors.New("it does not have three words")
 	}
 	var faults [3]error
 	number, faults[0] = strconv.Atoi(words[0])
