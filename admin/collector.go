@@ -72,7 +72,7 @@ func (s *sample) putTimes(times []node.Bucket, nanos int64) {
 // answering is the one metric of a replica that does not answer.
 const (
 	answeringName = "prime_answering"
-	answeringHelp = "Whether the replica says how it is: 1, or 0 and then nothing else is known."
+	answeringHelp = "1 if the replica reports its status; otherwise its other metrics are absent."
 )
 
 var (

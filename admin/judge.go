@@ -25,7 +25,7 @@ func state(s *prime.Status) string {
 // unhealthy says why the process does not work; nothing if it does. One that works may still not be ready.
 func unhealthy(s *prime.Status) []string {
 	if word := state(s); word == node.StateCrashed || word == node.StateClosed {
-		return []string{"the replica has ended: " + s.State}
+		return []string{"the replica has stopped: " + s.State}
 	}
 	return nil
 }
@@ -52,11 +52,12 @@ func readiness(s *prime.Status) []string {
 	a := &s.Ages
 	because(state(s) != node.StateRunning, "the replica's state is %s", s.State)
 	because(s.Excluded != "", "the other replicas exclude this one: %s", s.Excluded)
-	because(s.Connected < a.Quorum, "it is connected to %d replicas, itself included, and needs %d", s.Connected, a.Quorum)
+	because(s.Connected < a.Quorum, "no quorum: connected to %d replicas, itself included, and needs %d",
+		s.Connected, a.Quorum)
 	because(!s.Installed, "view %d is being installed", s.View)
-	because(behind(s) > uint64(a.BehindOrdinals), "it is %d ordinals behind the others", behind(s))
+	because(behind(s) > uint64(a.BehindOrdinals), "%d ordinals behind the other replicas", behind(s))
 	because(s.Application.BacklogBytes > a.DeliverBytes,
-		"its application is behind by %d bytes of records, and updates are refused above %d",
+		"the application is behind by %d bytes of records, and updates are refused above %d",
 		s.Application.BacklogBytes, a.DeliverBytes)
 	return why
 }

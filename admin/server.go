@@ -38,7 +38,7 @@ func Serve(l net.Listener, r Replica, log *slog.Logger) *Server {
 	go func() {
 		defer close(s.served)
 		if err := s.http.Serve(callers); !errors.Is(err, http.ErrServerClosed) {
-			log.Warn("metrics and health are not served any more", "why", err)
+			log.Warn("admin endpoint stopped serving", "why", err)
 		}
 	}()
 	return s

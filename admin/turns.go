@@ -36,7 +36,7 @@ func (t *turns) limit(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		cheap := r.URL.Path == "/healthz" || r.URL.Path == "/readyz"
 		if !t.of(r.RemoteAddr).Allow() || !cheap && !t.work.Allow() {
-			http.Error(w, "too many requests: ask less often", http.StatusTooManyRequests)
+			http.Error(w, "too many requests: reduce the request rate", http.StatusTooManyRequests)
 			return
 		}
 		h.ServeHTTP(w, r)

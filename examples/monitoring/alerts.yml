@@ -1,7 +1,5 @@
-# Alerts for the replicas of Prime. docs/operate/monitoring.md says of each what it means, where its threshold comes
-# from, and
-# what to do.
-# critical: an operator has to act now. warning: today.
+# Prometheus alerts for Prime replicas. docs/operate/monitoring.md explains each alert and how to respond.
+# Severity critical needs immediate action; warning needs action within a day.
 groups:
   - name: prime
     rules:
@@ -10,22 +8,20 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is down or does not answer"
+          summary: "{{ $labels.instance }} is down or not responding"
           runbook: docs/operate/monitoring.md#primedown
       - alert: PrimeNoQuorum
         expr: prime_connected_replicas < prime_quorum_replicas
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: >-
-            {{ $labels.instance }} is connected to {{ $value }} replicas, itself included, which is
-            not enough to order anything
+          summary: "{{ $labels.instance }} has no quorum: it is connected to {{ $value }} replicas, including itself"
           runbook: docs/operate/monitoring.md#primenoquorum
       - alert: PrimeExcluded
         expr: prime_excluded == 1
         labels: {severity: critical}
         annotations:
-          summary: "the others have proof that {{ $labels.instance }} is faulty, and take nothing from it"
+          summary: "{{ $labels.instance }} is excluded: the other replicas refuse to order its updates"
           runbook: docs/operate/monitoring.md#primeexcluded
       - alert: PrimePeerConvicted
         expr: prime_peer_convicted == 1
@@ -45,14 +41,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is not in order; its /readyz says why"
+          summary: "{{ $labels.instance }} is not ready; /readyz lists the reasons"
           runbook: docs/operate/monitoring.md#primenotready
       - alert: PrimeTrouble
         expr: prime_trouble > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} goes on without something of its machine: {{ $labels.trouble }}"
+          summary: "{{ $labels.instance }} reports the health warning {{ $labels.trouble }}"
           runbook: docs/operate/monitoring.md#primetrouble
       - alert: PrimeUpdatesSlow
         expr: >-
@@ -61,14 +57,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "updates of clients take {{ $labels.instance }} {{ $value | humanizeDuration }} on average"
+          summary: >-
+            mean update latency at {{ $labels.instance }} is {{ $value | humanizeDuration }}, above the latency
+            bound
           runbook: docs/operate/monitoring.md#primeupdatesslow
       - alert: PrimeBehind
         expr: prime_behind_ordinals > prime_behind_limit_ordinals
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} ordinals behind the others, and does not catch up"
+          summary: "{{ $labels.instance }} is {{ $value }} ordinals behind and is not catching up"
           runbook: docs/operate/monitoring.md#primebehind
 
       - alert: PrimeLogGrows
@@ -77,7 +75,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            the log of {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of
+            the write-ahead log of {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of
             storage.max_bytes
           runbook: docs/operate/monitoring.md#primeloggrows
       - alert: PrimeLogNearlyFull
@@ -85,22 +83,22 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            the log of {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of
-            storage.max_bytes, at which the replica stops
+            the write-ahead log of {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of
+            storage.max_bytes; the replica stops when it is full
           runbook: docs/operate/monitoring.md#primelognearlyfull
       - alert: PrimeCheckpointOld
         expr: time() - prime_checkpoint_stable_timestamp_seconds > 2.5 * 3600
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has seen no checkpoint become stable for {{ $value | humanizeDuration }}"
+          summary: "the last stable checkpoint of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
           runbook: docs/operate/monitoring.md#primecheckpointold
       - alert: PrimeCheckpointsSkipped
         expr: increase(prime_checkpoints_skipped_total[3h]) > increase(prime_checkpoints_made_total[3h])
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has skipped more checkpoints than it made in three hours"
+          summary: "{{ $labels.instance }} skipped more checkpoints than it created in the last three hours"
           runbook: docs/operate/monitoring.md#primecheckpointsskipped
       - alert: PrimeDiskSlow
         expr: >-
@@ -109,16 +107,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: >-
-            a commit of the log takes the disk of {{ $labels.instance }} {{ $value |
-            humanizeDuration }} on average
+          summary: "write-ahead log commits at {{ $labels.instance }} take {{ $value | humanizeDuration }} on average"
           runbook: docs/operate/monitoring.md#primediskslow
 
       - alert: PrimeLeadersReplaced
         expr: increase(prime_view_changes_total[1h]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has seen {{ $value | humanize }} leaders replaced within an hour"
+          summary: "{{ $labels.instance }} saw {{ $value | humanize }} view changes in the last hour"
           runbook: docs/operate/monitoring.md#primeleadersreplaced
       - alert: PrimeClocksDiffer
         expr: abs(prime_peer_clock_lead_seconds) > 1
@@ -126,17 +122,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            the clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value |
-            humanizeDuration }}
+            the clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}
           runbook: docs/operate/monitoring.md#primeclocksdiffer
       - alert: PrimeMemoryHigh
         expr: process_resident_memory_bytes / prime_memory_limit_bytes > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: >-
-            {{ $labels.instance }} uses {{ $value | humanizePercentage }} of the memory that the
-            system gives it
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
           runbook: docs/operate/monitoring.md#primememoryhigh
 
       - alert: PrimeApplicationBehind
@@ -145,13 +138,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            the application of {{ $labels.instance }} is behind by {{ $value | humanizePercentage }}
-            of what may wait for it
+            the application backlog of {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of
+            queues.deliver_bytes
           runbook: docs/operate/monitoring.md#primeapplicationbehind
       - alert: PrimeApplicationLost
         expr: prime_state{state=~"application-behind|application-failed"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the application of {{ $labels.instance }} has failed or missed records, and answers nobody"
+          summary: "the application of {{ $labels.instance }} has failed or missed records, and returns no results"
           runbook: docs/operate/monitoring.md#primeapplicationlost
