@@ -1,51 +1,41 @@
-// Package prime orders updates of many clients into one stream, the same at every replica, although some replicas may be
-// compromised. It is an implementation of the Prime protocol (Amir, Coan, Kirsch, Lane: "Prime: Byzantine Replication Under
-// Attack", IEEE TDSC 2011; and its extension to crashes and recoveries, SRDS 2014) as a library that a program embeds.
+// Package prime embeds a replica of a Byzantine fault tolerant replicated state machine in a program. The replicas of a
+// cluster deliver client updates to their applications in the same order, even if some replicas are compromised. It
+// implements the Prime protocol (Amir, Coan, Kirsch and Lane, "Prime: Byzantine Replication Under Attack", IEEE TDSC
+// 2011) and its extension to recovery (SRDS 2014).
 //
-// # What it guarantees
+// Load a data directory with [LoadConfig], and pass it to [Open] with an [app.Application]. The example shows a whole
+// cluster, and docs/develop/go.md is the guide.
 //
-// A cluster has n = 3f + 2k + 1 replicas. As long as at most f of them are compromised, and at most k others are crashed or
-// cut off at the same time:
+// # Guarantees
 //
-//   - Agreement: the streams of correct replicas are equal, record by record; one may only be behind another.
-//   - Validity: only updates of admitted clients are ordered. In a cluster of auth = "client" no replica can invent one.
-//   - Exactly once: an update, named by its client and sequence number, has at most one record, however often it is sent.
-//   - Progress: updates of correct replicas are ordered, with a delay that a compromised leader cannot stretch beyond a
-//     constant times that of the network: a leader that is slower than a correct one could be is replaced.
+// A cluster has n = 3f + 2k + 1 replicas. While at most f are Byzantine, and at most k others are down or unreachable:
 //
-// Every ordinal delivers at least one record (a no-op if it orders nothing), so that an application can prove to itself that
-// it missed nothing; Record.Index and Total number the records of an ordinal.
+//   - Agreement: correct replicas deliver the same records in the same order. One may lag behind another.
+//   - Validity: only updates of admitted clients are ordered. With auth = "client", no replica can forge one.
+//   - At most once: an update, identified by its client and sequence number, has at most one record.
+//   - Bounded latency: while the network is stable, the updates of correct replicas are ordered within a known bound.
+//     A leader that is slower than a correct one could be is replaced.
 //
-// A replica keeps a log in its folder and continues after any end (config.StorageDurable, the default). With an application that has
-// snapshots (app.Snapshotter), checkpoints shorten the log, and a start goes on from the last one. A replica that keeps none
-// (config.StorageEphemeral) does not start again once it has run: it would have forgotten what it signed (see ErrFolderUsed).
+// Every ordinal has at least one record, a no-op if it orders nothing, so an application can check that it missed none.
 //
-// # A replica in a program
+// # Restarts
 //
-//	cfg, err := prime.LoadConfig("cluster/r1") // made by `prime init --dir cluster`
-//	if err != nil {
-//		log.Fatal(err)
-//	}
-//	counter := 0
-//	r, err := prime.Open(cfg, app.Func(func(rec app.Record) []byte {
-//		counter++ // runs at every replica, on the same records in the same order
-//		return []byte(strconv.Itoa(counter))
-//	}))
-//	if err != nil {
-//		log.Fatal(err)
-//	}
-//	defer r.Close()
-//	result, err := r.Submit(ctx, []byte("one more"))
-//	fmt.Println(result.Ordinal, result.Index, string(result.Result))
+// By default a replica keeps a write-ahead log (WAL) in its data directory, and recovers from it after a crash. If the
+// application is an [app.Snapshotter], checkpoints truncate the WAL. A restart restores the newest checkpoint for which
+// the WAL also has a snapshot of the protocol state, and delivers the later records again. That is not always the
+// newest checkpoint. An application without snapshots receives all records again.
 //
-// The program that opens a replica is trusted by it, as its application is. Clients that trust no single replica use package
-// client, which accepts a result when f+1 replicas say the same.
+// A replica without a WAL (config.StorageEphemeral) cannot resume after a restart, because it no longer knows what it
+// signed; see [ErrFolderUsed].
 //
-// # Reads
+// # Clients and reads
 //
-// A read need not be ordered. After Replica.Barrier the application has everything that any client was told before, so
-// reading its own data is linearizable. Package follow gives the same to a program outside the cluster, and Query of
-// package client to one that runs no application. Package receipt shows others what the cluster has executed.
+// [Replica.Submit] returns the result of one replica, which the embedding program trusts. Remote clients use package
+// client, which accepts a result when f+1 replicas agree on it.
 //
-// A program that is written against this package goes on to work with later releases; the CHANGELOG says what else is promised.
+// After [Replica.Barrier], a read of the local application's state is linearizable. Package follow offers the same
+// outside the cluster, and client.Client.Query to a program without an application. Package receipt proves results to
+// third parties.
+//
+// Later releases keep this API compatible.
 package prime

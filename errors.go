@@ -8,78 +8,85 @@ import (
 	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
-// The errors that a program may want to tell apart, with errors.Is. What is returned carries details and the remedy.
+// Errors that callers can test for with errors.Is. The returned errors add details and a remedy.
 var (
-	// ErrOverloaded says that a queue is full. The update has not been accepted; try again later. errors.As finds an
-	// Overloaded with the setting that limits the queue.
+	// ErrOverloaded means that a queue is full. The update was not accepted; try again later. Use errors.As with
+	// [*Overloaded] to find the setting that limits the queue.
 	ErrOverloaded = node.ErrOverloaded
-	// ErrOversized says that an update is larger than the cluster allows. It has not been accepted.
+	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster. It was not
+	// accepted.
 	ErrOversized = node.ErrOversized
-	// ErrFalseDecision says that an update looks like a decision to change the cluster, without the votes that this
-	// takes, or has another payload that is reserved for ending an epoch. It has not been executed: operators change a
-	// cluster with prime change.
+	// ErrFalseDecision means that the payload is reserved for ending an epoch, for example because it looks like a
+	// reconfiguration certificate but lacks the votes. It was not executed. Use prime change to reconfigure a cluster.
 	ErrFalseDecision = node.ErrFalseDecision
-	// ErrReplicaUpdates says that the cluster has replicas_submit = false. The update has not been accepted: submit it
-	// with a client's key.
+	// ErrReplicaUpdates means that the cluster has replicas_submit = false. The update was not accepted; submit it with
+	// a client's key.
 	ErrReplicaUpdates = node.ErrReplicaUpdates
-	// ErrApplication says that this replica's application has failed or is too far behind to answer. The update has not been
+	// ErrApplication means that this replica's application has failed or is too far behind. The update was not
 	// accepted; submit it to another replica.
 	ErrApplication = node.ErrApplication
-	// ErrExcluded says that the others order nothing that this replica introduces: it is proven faulty, or has forgotten
-	// what it signed. The update has not been accepted; submit it to another replica.
+	// ErrExcluded means that the peers do not order this replica's requests, because it is proven faulty or has lost
+	// state. The update was not accepted; submit it to another replica.
 	ErrExcluded = node.ErrExcluded
-	// ErrClosed says that the replica has been closed, or is closing.
+	// ErrClosed means that the replica is closed or closing.
 	ErrClosed = node.ErrClosed
-	// ErrOutcomeUnknown says that an update was accepted and that its result did not come in time: it may have been executed,
-	// or may be executed later, but never twice. What the wait ended with is wrapped too (context.DeadlineExceeded, ErrClosed).
+	// ErrOutcomeUnknown means that an update was accepted, but its result did not arrive in time. It may have been
+	// executed, or may be executed later, but never twice. The error also wraps the cause; see [OutcomeUnknownError].
 	ErrOutcomeUnknown = ownclient.ErrOutcomeUnknown
-	// ErrResultLost says that an update was executed before, and that its result is no longer held here.
+	// ErrResultLost means that the update was executed earlier, and this replica no longer has its result.
 	ErrResultLost = ownclient.ErrResultLost
-	// ErrSessionExpired says that the replicas no longer remember the client's session, so that they could not tell whether
-	// the update is new. It is not executed.
+	// ErrSessionExpired means that the replicas no longer remember enough of the client's session to tell whether the
+	// update is new. They do not execute it.
 	ErrSessionExpired = ownclient.ErrSessionExpired
-	// ErrRecordsGone says that records are no longer held; errors.As finds a RecordsGone with the oldest that is.
+	// ErrRecordsGone means that the replica no longer has the requested records. Use errors.As with [*RecordsGone] to
+	// find the oldest available ordinal.
 	ErrRecordsGone = delivery.ErrRecordsGone
-	// ErrFolderUsed says that a replica has run in the folder before and did not remember what it signed, so that it cannot run
-	// there again.
+	// ErrFolderUsed means that a replica has run in this data directory without recording what it signed, so it cannot
+	// run there again.
 	ErrFolderUsed = dirlock.ErrUsed
-	// ErrFolderInUse says that another process has the folder.
+	// ErrFolderInUse means that another process has locked the data directory.
 	ErrFolderInUse = dirlock.ErrInUse
-	// ErrCrashed says that the replica found itself to be wrong, or that its application panicked, and stopped. To the others it has crashed.
+	// ErrCrashed means that the replica stopped because an internal check failed or its application panicked.
 	ErrCrashed = node.ErrCrashed
-	// ErrApplicationDiffers says that a replica does not start, because f+1 others contradicted its application's state
-	// twice.
+	// ErrApplicationDiffers means that the replica refuses to start, because its application's state has twice differed
+	// from that of f+1 peers.
 	ErrApplicationDiffers = delivery.ErrDiffers
-	// ErrStorage says that a durable replica cannot use its log: it does not start, or stopped, rather than forget what it signs.
+	// ErrStorage means that a durable replica cannot use its write-ahead log, and therefore stopped or refuses to
+	// start.
 	ErrStorage = node.ErrStorage
-	// ErrRemoved says that the cluster goes on without this replica: operators have removed it. Its messages are worth
-	// nothing any more.
+	// ErrRemoved means that operators have removed this replica from the cluster.
 	ErrRemoved = replica.ErrRemoved
-	// ErrGivenUp says that the cluster goes on from an earlier state than this replica has. Opened again, with an
-	// application that starts anew, the replica takes over the others' state.
+	// ErrGivenUp means that the cluster has rolled back updates that this replica executed. Open it again with an empty
+	// application; it then fetches its peers' state.
 	ErrGivenUp = replica.ErrGivenUp
-	// ErrEpochEnded says that a replica that was opened with WithTransport has stopped, or does not start,
-	// because its cluster was reconfigured or a key was rotated. Open it again with the configuration that is in its
-	// directory, and a transport for that.
+	// ErrEpochEnded means that a replica opened with [WithTransport] stopped, or refuses to start, because of a
+	// reconfiguration or key rotation. Load its configuration again, and open it with a transport for the new epoch.
 	ErrEpochEnded = replica.ErrEpochEnded
-	// ErrStateLoss says that a replica may have lost state that it had voted with, and can neither rule that out nor get
-	// a new key. It does not start, or stops before it signs anything.
+	// ErrStateLoss means that the replica may have lost state on which its votes were based, and can neither rule that
+	// out nor rotate its key. It refuses to start, or stops before it signs anything.
 	ErrStateLoss = node.ErrStateLoss
-	// ErrNoBarrier says that Barrier cannot reach the client ports of a quorum, which it needs with WithTransport or
+	// ErrNoBarrier means that Barrier cannot reach the client ports of a quorum, which it needs with [WithTransport] or
 	// without direct links.
 	ErrNoBarrier = replica.ErrNoBarrier
-	// ErrReset says that the cluster begins anew, without any state, and that this replica has ended for that
-	// reason. Open it again, with an application that has not been given anything: it goes on in the next epoch.
+	// ErrReset means that the replica stopped because the cluster was reset to an empty state. Open it again with an
+	// empty application; it then continues in the next epoch.
 	ErrReset = replica.ErrReset
 )
 
-// RecordsGone is ErrRecordsGone with the ordinals.
+// RecordsGone adds details to [ErrRecordsGone]. The error is a *RecordsGone, with these fields:
+//
+//	From   uint64 // the requested ordinal
+//	Oldest uint64 // the oldest available ordinal
 type RecordsGone = delivery.RecordsGone
 
-// Overloaded is ErrOverloaded with the setting whose limit was reached.
+// Overloaded adds details to [ErrOverloaded]. The error is an *Overloaded, with these fields:
+//
+//	Setting string // the limit in node.toml, such as queues.deliver_bytes
+//	Fixed   bool   // the limit was fixed at the first start, so raising it does not help
+//	What    string // a description of the full queue
 type Overloaded = node.Overloaded
 
-// OutcomeUnknownError is ErrOutcomeUnknown with what it takes to ask again: see Replica.Resume.
+// OutcomeUnknownError adds to [ErrOutcomeUnknown] the number that [Replica.Resume] needs.
 type OutcomeUnknownError struct {
 	Seq   uint64 // the update's number
 	Cause error  // such as context.DeadlineExceeded or ErrClosed
@@ -88,5 +95,5 @@ type OutcomeUnknownError struct {
 // Error implements error.
 func (e *OutcomeUnknownError) Error() string { return (*ownclient.OutcomeUnknown)(e).Error() }
 
-// Unwrap makes errors.Is find ErrOutcomeUnknown and the cause.
+// Unwrap returns ErrOutcomeUnknown and the cause.
 func (e *OutcomeUnknownError) Unwrap() []error { return []error{ErrOutcomeUnknown, e.Cause} }

@@ -15,7 +15,7 @@ import (
 	"github.com/primebft/prime/config"
 )
 
-// counter is an application: it adds up the numbers that it is given.
+// counter is an application that adds up numbers.
 type counter struct{ total int }
 
 // Deliver is called with the same records in the same order at every replica.
@@ -33,8 +33,8 @@ func (c *counter) Deliver(batch []app.Record) [][]byte {
 	return results
 }
 
-// A program that embeds one replica loads the folder that `prime init` or `prime join` made, and opens it. Here four do so
-// in one process.
+// A program embeds a replica by loading and opening a data directory from prime init or prime join. This example runs
+// four replicas in one process.
 func Example() {
 	dir, err := os.MkdirTemp("", "prime-example")
 	if err != nil {

@@ -12,31 +12,31 @@ import (
 	"github.com/primebft/prime/transport"
 )
 
-// Option changes how a replica is opened.
+// Option is an optional argument of Open.
 type Option func(*options)
 
 type options replica.Options
 
-// WithTransport connects the replica with its peers by t instead of TLS links; the replica starts and closes it. Tests use
-// transport/memory.
+// WithTransport connects the replica to its peers through t instead of the built-in links. The replica starts and
+// closes t. Tests can use package transport/memory.
 //
 // The transport carries only the ordering protocol of one epoch. The replica therefore refuses to vote for a
-// reconfiguration or key rotation, and stops with ErrEpochEnded if the other replicas decide one. Barriers, resets and
-// the check for lost state use the replicas' client ports. With WithoutClients as well, Open refuses with ErrStateLoss
-// a data directory that is a copy, or is neither new nor has a log.
+// reconfiguration or key rotation, and stops with [ErrEpochEnded] if the other replicas decide one. Barriers, resets
+// and the check for lost state use the replicas' client ports. If [WithoutClients] is also given, Open fails with
+// [ErrStateLoss] for a data directory that is a copy, or that is not new and has no write-ahead log.
 func WithTransport(t transport.Transport) Option { return func(o *options) { o.Transport = t } }
 
-// WithWrappedTransport makes the replica use what wrap returns in place of its transport, for example one that emulates other
-// links. If wrap fails, the replica does not start; otherwise what it returns owns what it was given.
+// WithWrappedTransport replaces the replica's transport with the result of wrap, for example to emulate wide-area
+// links. If wrap fails, Open fails. Otherwise the returned transport owns the original one.
 func WithWrappedTransport(wrap func(transport.Transport) (transport.Transport, error)) Option {
 	return func(o *options) { o.WrapLinks = wrap }
 }
 
-// WithLogger makes the replica log to l. The default, and nil, logs nothing.
+// WithLogger makes the replica log to l. By default, or if l is nil, it logs nothing.
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.Log = l } }
 
-// WithListeners gives the replica sockets that already listen, for peers and for clients, instead of the configured
-// addresses. Either may be nil. The replica closes them.
+// WithListeners makes the replica accept peers and clients on existing listeners instead of the configured addresses.
+// Either may be nil. The replica closes them.
 func WithListeners(peers, clients net.Listener) Option {
 	return func(o *options) {
 		if peers != nil {
@@ -48,35 +48,38 @@ func WithListeners(peers, clients net.Listener) Option {
 	}
 }
 
-// WithoutClients opens no port for clients: only the program itself submits. Other replicas ask this one at its port
-// for replicas what they need to know when the cluster changes, or when one has lost its disk. With WithTransport, or
-// on an overlay network without direct links, there is no such port: see WithTransport.
+// WithoutClients opens no client port, so only the embedding program can submit updates at this replica. Peers then use
+// its peer port for requests about reconfigurations and lost state. That port does not exist with [WithTransport], or
+// on an overlay network without direct links.
 func WithoutClients() Option { return func(o *options) { o.NoClients = true } }
 
-// WithControlSocket makes Open fail if the replica cannot serve control.sock in its folder, by which prime status,
-// watch and submit reach it. Without this option a replica serves the socket if it can, and logs why if not.
+// WithControlSocket makes Open fail if the replica cannot serve control.sock in its data directory, which prime status,
+// watch and submit use. By default, the replica only logs such a failure.
 func WithControlSocket() Option { return func(o *options) { o.Control = replica.ControlAlways } }
 
-// WithoutControlSocket opens no socket in the replica's folder. Only the folder's owner and root could use it.
+// WithoutControlSocket disables the control socket. When enabled, it is accessible only to the data directory's owner
+// and root.
 func WithoutControlSocket() Option { return func(o *options) { o.Control = replica.ControlNever } }
 
-// WithTroubles lets the program add what it lacks itself to Status.Troubles: known is asked each time.
+// WithTroubles adds the program's own health warnings to Status.Troubles. The replica calls known for each status.
 func WithTroubles(known func() []Trouble) Option { return func(o *options) { o.Troubles = known } }
 
-// WithThreshold gives the replica the threshold signature scheme of a cluster whose setting proof asks for one, for example
-// bls.Scheme{} of package threshold/bls. In a cluster whose proofs are lists it makes no difference. It is an option, so that
-// programs that do not need such a scheme do not contain it.
+// WithThreshold supplies the threshold signature scheme that the cluster's proof setting names, such as bls.Scheme{}
+// from package threshold/bls. It has no effect with proof = "list". It is an option so that other programs do not link
+// the scheme.
 func WithThreshold(s threshold.Scheme) Option { return func(o *options) { o.Threshold = s } }
 
-// WithChecks verifies the costly invariants of the protocol too, at every step.
+// WithChecks enables expensive checks of the protocol's invariants at every step.
 func WithChecks() Option { return func(o *options) { o.Check = true } }
 
-// WithMachine puts something around the protocol core. It is for this project's own command, which lets replicas misbehave in
-// demonstrations; other programs have no name for what it takes.
+// WithMachine wraps the protocol core, so that the prime command can inject Byzantine behaviour.
+//
+// Deprecated: WithMachine is for this module's own use. Its argument has an internal type, and it voids the replica's
+// guarantees.
 func WithMachine(wrap node.Wrap) Option { return func(o *options) { o.Machine = wrap } }
 
-// WithDisk keeps the replica's log on d instead of the machine's disk: one that is slow, for example, or that fails, as
-// package storage/fault has it.
+// WithDisk stores the write-ahead log on d instead of the real file system, for example to inject faults with package
+// storage/fault.
 func WithDisk(d file.Disk) Option { return func(o *options) { o.Disk = d } }
 
 func newOptions(list []Option) replica.Options {

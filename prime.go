@@ -13,49 +13,100 @@ import (
 	"github.com/primebft/prime/internal/sys/health"
 )
 
-// Config is everything that a replica is started with. Package config has its parts, presets and files.
+// Config is the configuration of one replica. See package config for its fields, presets and files.
 type Config = config.Config
 
-// LoadConfig reads and checks the folder of one replica, as `prime init` and `prime join` make it. The error names every
-// fault: file, line, field and remedy.
+// LoadConfig reads and validates a replica's data directory, as created by prime init or prime join. The error lists
+// every problem with its file, line, field and remedy.
 func LoadConfig(dir string) (Config, error) { return config.Load(dir) }
 
-// LocalConfig are the settings of one replica when all of them are on one machine.
+// LocalConfig returns the default settings for a cluster on one machine.
 func LocalConfig() config.Node { return config.Local() }
 
-// LANConfig are the settings of one replica when all of them are at one site.
+// LANConfig returns the default settings for a cluster at one site.
 func LANConfig() config.Node { return config.LAN() }
 
-// WANConfig are the settings of one replica when they are at several sites.
+// WANConfig returns the default settings for a cluster that spans several sites.
 func WANConfig() config.Node { return config.WAN() }
 
-// Result is the outcome of an update: its place in the order, and what this replica's application returned for it.
+// Result is the position of an update in the order, and the result from this replica's application.
 type Result struct {
 	Epoch   uint32
 	Ordinal uint64
 	Index   uint32
-	Client  [32]byte // who submitted it: here, the replica's own key
+	Client  [32]byte // the submitter's public key, which is this replica's own
 	Seq     uint64
-	Result  []byte // shared: do not change it
+	Result  []byte // shared; do not modify
 }
 
-// Status is where a replica is, for people and scripts.
+// Status describes the state of a replica. prime status --json prints the same data. Its fields are:
+//
+//	Replica      int       // this replica's ID
+//	Version      string    // version of the binary
+//	Revision     string    // source revision, or "unknown"
+//	State        string    // such as "running"; details may follow a colon
+//	Excluded     string    // why peers do not order this replica's requests; empty if they do
+//	View         uint64    // current view
+//	Leader       int       // leader of that view
+//	Installed    bool      // false during a view change
+//	ViewChanges  uint64    // views installed since the start
+//	Cluster      string    // cluster name
+//	Address      string    // this replica's peer address
+//	Epoch        uint32    // current epoch
+//	Ordinal      uint64    // last ordinal in the stream of records
+//	Delivered    uint64    // records since ordinal 1, including no-ops
+//	StreamDigest string    // hash chain over all records up to Ordinal, in hex
+//	Oldest       uint64    // oldest ordinal that Watch can return
+//	Connected    int       // connected replicas, including this one
+//	UptimeS      float64   // seconds since the start
+//	Troubles     []Trouble // current health warnings
+//	Executed     uint64    // last ordinal that the protocol has executed
+//	Ordered      uint64    // last ordinal up to which all are ordered
+//	Proposed     uint64    // highest ordinal with a proposal
+//	Sessions     int       // client sessions
+//	Blacklist    []int     // replicas that are proven faulty
+//
+// The remaining fields are structs, or slices of structs:
+//
+//	Restored    // the backup from which the cluster was restored, or nil
+//	Application // the application's progress and backlog
+//	Peers       // a transport.Peer for each link
+//	Lanes       // preordering progress for each origin
+//	Judgement   // the leader's measured turnaround time and its limits
+//	Storage     // storage mode, WAL size and the last replay
+//	Repair      // recovery of missing requests
+//	CatchUp     // progress in fetching missed ordinals
+//	Checkpoints // checkpoint progress
+//	Transfer    // progress of a state transfer
+//	Queues      // sizes of internal queues
+//	Counters    // counts since the start, including each Drop
+//	Ages        // time since recent events
+//	Updates     // statistics of submitted updates
 type Status = node.Status
 
-// Drop is a line of Status: messages of one peer that were dropped for one reason.
+// Drop counts the messages of one peer that were dropped for one reason. It appears in Status.Counters. Its fields are:
+//
+//	Peer   int
+//	Reason string
+//	Count  uint64
 type Drop = node.Drop
 
-// Trouble is a line of Status: what the replica lacks of the machine around it, while it goes on without.
+// Trouble is a health warning in Status: a non-fatal problem, such as low disk space. Its fields are:
+//
+//	Name  string    // the kind of warning, also used as a metric label
+//	Since time.Time // when it was raised
+//	Text  string    // the problem, its effect and the remedy
 type Trouble = health.Trouble
 
-// Replica is a running replica. Its methods may be called by many goroutines at once.
+// Replica is a running replica. It is safe for concurrent use.
 type Replica struct{ running *replica.Replica }
 
-// Open starts a replica with its application: it takes the folder cfg.Dir, listens for peers and clients, and connects
-// to its peers. The command prime reaches it by a socket in the folder, unless WithoutControlSocket is given. Faults of
-// cfg are *config.Problem, all of them; ErrFolderUsed and ErrFolderInUse say that the folder cannot be used; an address
-// that cannot be listened on is named. A start that fails leaves the folder as it was. If operators have changed the
-// cluster since cfg was read, the replica goes on with the changed one.
+// Open starts a replica with its application. It locks the data directory cfg.Dir, listens for peers and clients, and
+// connects to its peers. It also serves a control socket for the prime command, unless [WithoutControlSocket] is given.
+// If the cluster was reconfigured since cfg was read, the replica uses the new configuration.
+//
+// An invalid cfg yields a *config.Problem for each problem. [ErrFolderUsed] and [ErrFolderInUse] mean that the data
+// directory cannot be used. A failed Open leaves the directory unchanged.
 func Open(cfg Config, a app.Application, options ...Option) (*Replica, error) {
 	r, err := replica.Open(cfg, a, newOptions(options))
 	if err != nil {
@@ -64,18 +115,21 @@ func Open(cfg Config, a app.Application, options ...Option) (*Replica, error) {
 	return &Replica{r}, nil
 }
 
-// Submit hands in an update as this replica's own client and waits for its result. Errors: ErrOverloaded, ErrOversized,
-// ErrReplicaUpdates, ErrApplication, ErrExcluded, ErrClosed and that of ctx if it has not been accepted;
-// ErrOutcomeUnknown if ctx ended after it was; ErrSessionExpired. ctx alone bounds the wait.
+// Submit submits an update under this replica's own key, and waits for its result. Only ctx limits the wait.
+//
+// If the update was not accepted, the error is [ErrOverloaded], [ErrOversized], [ErrReplicaUpdates], [ErrApplication],
+// [ErrExcluded], [ErrClosed] or the error of ctx. If ctx ends after it was accepted, the error is an
+// [*OutcomeUnknownError]. Submit can also fail with [ErrSessionExpired].
 func (r *Replica) Submit(ctx context.Context, payload []byte) (Result, error) {
 	return outcome(r.running.Own().Do(ctx, ownclient.Request{Payload: payload}))
 }
 
-// Resume asks again for an update whose outcome is unknown, also after the replica was started again: it is executed at
-// most once. number and payload must be those of the update; OutcomeUnknownError and SubmitNoted have the number. Do it
-// before this replica's program submits 1,024 others, and after a start before any other: then ErrSessionExpired says
-// that nobody can tell any longer. ErrResultLost says that the update was executed and that only its result is not
-// known here.
+// Resume retries an update whose outcome is unknown, even after a restart. The update is executed at most once. Pass
+// the original payload, and the number from [OutcomeUnknownError] or [Replica.SubmitNoted].
+//
+// Call Resume before the program submits 1,024 other updates, and after a restart, before it submits any. Otherwise it
+// fails with [ErrSessionExpired], and the outcome stays unknown. [ErrResultLost] means that the update was executed,
+// but this replica does not have its result.
 func (r *Replica) Resume(ctx context.Context, number uint64, payload []byte) (Result, error) {
 	if number == 0 {
 		return Result{}, errors.New("update 0 does not exist")
@@ -91,33 +145,32 @@ func outcome(result ownclient.Result, err error) (Result, error) {
 	return Result(result), err
 }
 
-// SubmitAsync is Submit for many updates under way at once: done is called exactly once with the outcome, perhaps before
-// SubmitAsync returns, by a goroutine that it must not block. SubmitAsync itself waits while as many updates are under way as
-// a session may have (Limits.SessionWindow). Updates that one goroutine hands in are introduced in that order.
+// SubmitAsync is like Submit, but allows many updates in flight. It calls done exactly once with the outcome, possibly
+// before it returns; done must not block. SubmitAsync waits while Limits.SessionWindow updates are in flight. The
+// replica introduces the updates of one goroutine in the order of the calls.
 func (r *Replica) SubmitAsync(ctx context.Context, payload []byte, done func(Result, error)) {
 	r.running.Own().Submit(ctx, ownclient.Request{Payload: payload},
 		func(result ownclient.Result, err error) { done(outcome(result, err)) })
 }
 
-// SubmitNoted is SubmitAsync for a program that must not execute an update twice even if it is killed itself: note is
-// called with the update's number before the update can take effect, and may write it down for Resume. If it fails, the
-// update is not submitted. A program that is killed while it writes must not find half a note later: write number and
-// update to another file, sync that, and rename it.
+// SubmitNoted is like SubmitAsync, for a program that must avoid duplicates even if it crashes. It calls note with the
+// update's number before the update can take effect, so that the program can store it for Resume. If note fails, the
+// update is not submitted. Store the number and the update atomically: write a temporary file, sync it, and rename it.
 func (r *Replica) SubmitNoted(ctx context.Context, payload []byte, note func(number uint64) error,
 	done func(Result, error)) {
 	r.running.Own().Submit(ctx, ownclient.Request{Payload: payload, Note: note},
 		func(result ownclient.Result, err error) { done(outcome(result, err)) })
 }
 
-// Records returns the records of one or more whole ordinals from the given one on, and waits until there is one; 0 is the
-// first that is executed after the call. Continue at the last record's ordinal plus one. The records are shared: do not
-// change them. Errors: ErrRecordsGone, ErrClosed, or that of ctx.
+// Records returns the records of one or more complete ordinals, starting at from, and waits until there is one. A from
+// of 0 means the next ordinal to be executed. To continue, pass the last record's ordinal plus one. The records are
+// shared and must not be modified. The error is [ErrRecordsGone], [ErrClosed] or the error of ctx.
 func (r *Replica) Records(ctx context.Context, from uint64) ([]app.Record, error) {
 	return r.running.Records(ctx, from)
 }
 
-// Watch yields the ordered stream record by record from an ordinal on, 0 for from now on, until the caller stops. An error,
-// as of Records, is the last thing that it yields. A watcher holds up nobody: one that is too slow gets ErrRecordsGone.
+// Watch yields the ordered records from an ordinal on, or from now on if from is 0. It ends when the caller stops, or
+// after it yields an error as Records does. A slow watcher does not delay the replica; it gets [ErrRecordsGone].
 func (r *Replica) Watch(ctx context.Context, from uint64) iter.Seq2[app.Record, error] {
 	return func(yield func(app.Record, error) bool) {
 		for {
@@ -136,46 +189,48 @@ func (r *Replica) Watch(ctx context.Context, from uint64) iter.Seq2[app.Record, 
 	}
 }
 
-// Barrier returns when this replica's application has everything that any client was told before the call: then reading
-// its state is linearizable, as far as this replica is trusted. It asks the other replicas, one round trip for all who
-// wait, and orders nothing. It needs rules 4 or later. Errors: ErrClosed, ErrNoBarrier, or that of ctx.
+// Barrier waits until this replica's application has every update that was acknowledged to any client before the call.
+// A read of its state is then linearizable, provided that this replica is correct. Barrier orders nothing, and
+// concurrent calls share one round trip to the peers. It needs rules = 4 or later. The error is [ErrClosed],
+// [ErrNoBarrier] or the error of ctx.
 func (r *Replica) Barrier(ctx context.Context) error { return r.running.Barrier(ctx) }
 
-// DigestAt is the digest of the stream of records up to an ordinal (see app.Chain); false if it is no longer held.
+// DigestAt returns the digest of all records up to an ordinal (see [app.Chain]), or false if the replica no longer has
+// it.
 func (r *Replica) DigestAt(ordinal uint64) ([32]byte, bool) {
 	return r.running.DigestAt(ordinal)
 }
 
-// RequestTransfer has a transfer point ordered for this replica's application, an app.Transferrer: it wants to take over the state of
-// the others although its replica has missed nothing. Two transfer points of one replica are at least ten seconds apart.
+// RequestTransfer requests a transfer point for this replica's [app.Transferrer], so that it can fetch its peers' state
+// although it has missed no records. Transfer points of one replica are at least ten seconds apart.
 func (r *Replica) RequestTransfer() { r.running.RequestTransfer() }
 
-// Status is where the replica is.
+// Status returns the replica's current status.
 func (r *Replica) Status() Status { return r.running.Status() }
 
-// Ready waits until the replica has gone through its log, if it ran before, and is connected to a quorum of replicas, itself included.
+// Ready waits until the replica has replayed its write-ahead log and is connected to a quorum, including itself.
 func (r *Replica) Ready(ctx context.Context) error { return r.running.Ready(ctx) }
 
-// Close refuses new updates, waits until those that were accepted have their results, for Timing.Drain at most, gives clients
-// a moment to read theirs, and ends the replica. An error says what was left undone.
+// Close stops the replica gracefully. It refuses new updates, waits at most Timing.Drain for the results of accepted
+// ones, and gives clients a moment to read them. The error describes any unfinished work.
 func (r *Replica) Close() error { return r.running.Close() }
 
-// CloseNow ends the replica at once. Updates under way get ErrOutcomeUnknown. An application that does not return from
-// Deliver within a second is left behind, and the error says so; see app.Interrupter.
+// CloseNow stops the replica immediately. Updates in flight fail with [ErrOutcomeUnknown]. If the application does not
+// return from Deliver within a second, CloseNow returns an error without waiting for it; see [app.Interrupter].
 func (r *Replica) CloseNow() error { return r.running.CloseNow() }
 
-// Done is closed when the replica has ended, by Close or because it crashed; Err says which.
+// Done returns a channel that is closed when the replica has stopped. Err then returns the reason.
 func (r *Replica) Done() <-chan struct{} { return r.running.Done() }
 
-// Err is nil, or why the replica has ended by itself: ErrCrashed, ErrStorage, ErrRemoved, ErrGivenUp, ErrReset,
-// ErrEpochEnded or ErrStateLoss.
+// Err returns the reason why the replica stopped by itself, or nil: [ErrCrashed], [ErrStorage], [ErrRemoved],
+// [ErrGivenUp], [ErrReset], [ErrEpochEnded] or [ErrStateLoss].
 func (r *Replica) Err() error { return r.running.Err() }
 
-// RenewalFile, in a replica's folder, says that the replica has forgotten what it signed, or that its key may
-// be known, and which key it has once it is renewed. Until then it takes part in nothing.
+// RenewalFile is the file in a data directory that marks a pending session key rotation, after the replica has lost
+// state or its key may have leaked. It names the new key. The replica does not take part in ordering until the rotation
+// is complete.
 const RenewalFile = "renewal.json"
 
-// Forget notes in a replica's folder that the replica must not go on with what it remembers, or with its key.
-// The next start gets it a new key, and the others' state. why is for people. The replica must not run
-// meanwhile.
+// Forget marks a replica's state and session key as untrusted. At its next start, the replica rotates its key and
+// fetches its peers' state. why is a reason for operators to read. The replica must be stopped.
 func Forget(cfg Config, why string) error { return replica.Forget(cfg, why) }

@@ -1,13 +1,8 @@
-// Package admin tells operators, and their programs, how a replica is: metrics for Prometheus at /metrics, whether the
-// process works at /healthz, whether the replica is in order and not behind at /readyz, and a page for people at /.
-// Nothing here changes anything.
+// Package admin serves a replica's read-only admin endpoint: Prometheus metrics at /metrics, liveness at /healthz,
+// readiness at /readyz, and a status page at /.
 //
-// `prime run` serves all of it (admin.listen in node.toml). A program that embeds a replica mounts the Handler where it
-// likes:
-//
-//	http.Handle("/prime/", http.StripPrefix("/prime", admin.Handler(replica)))
-//
-// docs/operate/monitoring.md has the alerts and what to do about each.
+// prime run serves it at admin.listen of node.toml. A program that embeds a replica mounts [Handler] in its own server.
+// docs/operate/monitoring.md describes the metrics and alerts.
 package admin
 
 import (

@@ -1,4 +1,14 @@
-// Package app is what an application sees of Prime: records in one total order, and a place to return a result for each.
+// Package app defines the interface between Prime and a replicated application.
+//
+// An [Application] receives [Record] values in the same order on every replica, and returns a result for each. [Func]
+// adapts a plain function. Optional interfaces add features:
+//
+//   - [Snapshotter] lets replicas truncate their logs and transfer state. Most applications should implement it.
+//   - [Transferrer] is the alternative for applications that transfer state themselves.
+//   - [Querier] answers reads without ordering them.
+//   - [Versioned] supports rolling upgrades of the application's behaviour.
+//
+// See docs/develop/go.md and docs/develop/application-state.md.
 package app
 
 import (
@@ -6,26 +16,26 @@ import (
 	"encoding/binary"
 )
 
-// Application consumes the ordered stream. Deliver is called from one goroutine, with records in order and without a gap,
-// and returns one result per record in the same order (nil is an empty result; only those of updates count). It must be
-// deterministic: from equal records, equal results. A slow Deliver delays this replica's own clients, never the protocol.
-// The batch and its payloads are only valid during the call; the results are copied when it returns.
+// Application consumes the ordered stream. Deliver is called from one goroutine, with records in order and without
+// gaps. It returns one result for each record; nil is an empty result, and only the results of updates are used. It
+// must be deterministic. The batch and its payloads are valid only during the call, and the results are copied when it
+// returns. A slow Deliver delays this replica's clients, but not the protocol.
 //
-// A panic in an application, or a wrong number of results, ends its replica: Replica.Err says what happened. An update at which every
-// replica's application panics ends all of them, and again when they start: check what clients send, and return an error as the result.
+// A panic, or a wrong number of results, stops the replica; Replica.Err returns the reason. An update that causes a
+// panic stops every replica, and does so again at each restart. Validate payloads, and return errors as results.
 type Application interface {
 	Deliver(batch []Record) [][]byte
 }
 
-// Interrupter is an Application whose Deliver may wait for something outside of it, for example another process. Interrupt is
-// called at most once, by another goroutine, when the replica ends: a Deliver under way then returns soon, with whatever it
-// has, because its results no longer matter.
+// Interrupter is an Application whose Deliver may block, for example on another process. Interrupt is called at most
+// once, from another goroutine, when the replica stops. A running Deliver must then return soon; its results are
+// ignored.
 type Interrupter interface {
 	Application
 	Interrupt()
 }
 
-// Func makes an Application of a function of one update.
+// Func adapts a function that handles one update to the Application interface.
 type Func func(Record) []byte
 
 // Deliver calls f for each record that carries an update.
@@ -39,39 +49,39 @@ func (f Func) Deliver(batch []Record) [][]byte {
 	return results
 }
 
-// Record is one event of the ordered stream. Records are ordered by (Epoch, Ordinal, Index). Every ordinal has at least one:
-// an ordinal that orders no update has a no-op, so whoever sees consecutive ordinals with all their indexes missed nothing.
+// Record is one entry of the ordered stream. Records are ordered by (Epoch, Ordinal, Index). Every ordinal has at least
+// one record, a no-op if it orders no update, so a consumer can detect gaps.
 //
 // Time never decreases, and f faulty replicas cannot move it past every correct replica's clock. After more than f
 // clocks were ahead, Time is in the future and advances at half speed until real time catches up
 // (docs/operate/clocks.md).
 type Record struct {
-	Epoch   uint32   // configuration of the group
-	Ordinal uint64   // place in the total order: 1, 2, 3 …
-	Index   uint32   // place inside the ordinal: 1 … Total
-	Total   uint32   // records of this ordinal
+	Epoch   uint32   // version of the cluster configuration
+	Ordinal uint64   // position in the total order, from 1
+	Index   uint32   // position within the ordinal, from 1 to Total
+	Total   uint32   // number of records in this ordinal
 	Origin  int      // replica that introduced the update, 1 … n; 0 for a no-op
 	Client  [32]byte // the client's Ed25519 public key; zero for a no-op and for a transfer point
 	Seq     uint64   // the client's sequence number; 0 for a no-op and for a transfer point
-	Time    int64    // ordered time, Unix nanoseconds; see Record
+	Time    int64    // agreed timestamp, in Unix nanoseconds
 	Payload []byte   // the update; empty for a no-op and for a transfer point
 }
 
-// NoOp reports whether the record only fills an ordinal that orders nothing.
+// NoOp reports whether the record is the placeholder of an ordinal without updates.
 func (r Record) NoOp() bool { return r.Origin == 0 }
 
-// TransferPoint reports whether the record is no client's but marks where the application of replica Origin takes over the state of the
-// others; see Transferrer.
+// TransferPoint reports whether the record marks the position at which the application of replica Origin fetches its
+// peers' state; see [Transferrer].
 func (r Record) TransferPoint() bool { return r.Origin != 0 && r.Client == [32]byte{} }
 
 // Update reports whether the record carries a client's update: it is neither a no-op nor a transfer point.
 func (r Record) Update() bool { return r.Origin != 0 && r.Client != [32]byte{} }
 
-// Position is where the record is.
+// Position returns the record's position in the order.
 func (r Record) Position() Position { return Position{Ordinal: r.Ordinal, Index: r.Index} }
 
-// AppendCanonical appends the one canonical encoding of r, which the stream digest is computed over: little-endian, fields in
-// the order of the struct, the payload last with its length before it.
+// AppendCanonical appends the encoding of r over which the stream digest is computed: the fields in struct order,
+// little-endian, with the payload preceded by its length.
 func (r Record) AppendCanonical(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint32(b, r.Epoch)
 	b = binary.LittleEndian.AppendUint64(b, r.Ordinal)
@@ -85,8 +95,8 @@ func (r Record) AppendCanonical(b []byte) []byte {
 	return append(b, r.Payload...)
 }
 
-// Chain is the digest of a stream of records: each record is hashed together with the digest of all before it. The zero
-// Chain is that of the empty stream. Equal chains at equal ordinals prove equal streams.
+// Chain is a hash chain over a stream of records. The zero value is the digest of the empty stream. Two streams with
+// the same digest are equal.
 type Chain struct {
 	Sum [32]byte // digest up to the last record
 	buf []byte

@@ -9,13 +9,15 @@ import (
 // PageBytes is the size of a Page.
 const PageBytes = 256 << 10
 
-// Page stands for PageBytes of a state that never change. It lets checkpoints and starts cost what has changed: the
-// replica remembers in it what it has hashed, asks for the bytes only if its disk lacks them at that place, and reads
-// only pages that the application lacks. That needs a page to begin at a multiple of PageBytes in the snapshot, and
-// to stay there. Anywhere else, and with other writers and readers than a replica's, it is written and read as usual.
+// Page represents PageBytes of immutable state. With pages, the cost of checkpoints and restarts depends only on the
+// changed state: the replica caches the digest in the Page, loads the bytes only if its checkpoint file lacks them, and
+// reads only the pages that the application lacks.
 //
-// The zero Page is ready. It must stand for the same bytes as long as it is used, and must not be copied. Several
-// goroutines may use it.
+// This requires the page to stay at one offset in the snapshot, which is a multiple of PageBytes. At other offsets, or
+// with a writer or reader that is not the replica's, the page is written and read in full.
+//
+// The zero value is ready to use. A Page must always represent the same bytes, and must not be copied. It is safe for
+// concurrent use.
 type Page struct{ digest atomic.Pointer[[32]byte] }
 
 // pageWriter is the writer of a replica. WritePage takes the next page, whose digest is known unless it is nil, and
@@ -31,8 +33,8 @@ type pageReader interface {
 	SkipPage() error
 }
 
-// Write appends the page to a snapshot: to is what Snapshot.WriteTo was given, without a buffer before it. load returns
-// the page's PageBytes, if they are needed.
+// Write appends the page to a snapshot. to must be the writer that Snapshot.WriteTo received, without a buffer. If the
+// page's bytes are needed, Write calls load, which must return exactly PageBytes.
 func (p *Page) Write(to io.Writer, load func() ([]byte, error)) error {
 	whole := func() ([]byte, error) {
 		b, err := load()
@@ -58,7 +60,7 @@ func (p *Page) Write(to io.Writer, load func() ([]byte, error)) error {
 	return err
 }
 
-// Read reads the page's PageBytes from a snapshot: from is what Restore was given, without a buffer behind it.
+// Read reads the page from a snapshot. from must be the reader that Restore received, without a buffer.
 func (p *Page) Read(from io.Reader, into *[PageBytes]byte) error {
 	if r, ok := from.(pageReader); ok {
 		p.digest.Store(r.NextPage())
@@ -67,7 +69,7 @@ func (p *Page) Read(from io.Reader, into *[PageBytes]byte) error {
 	return err
 }
 
-// Skip is Read for an application that has the very bytes already, for example in a file of its own.
+// Skip replaces Read if the application already has the page's bytes, for example in its own files.
 func (p *Page) Skip(from io.Reader) error {
 	if r, ok := from.(pageReader); ok {
 		if digest := r.NextPage(); digest != nil {

@@ -1,19 +1,19 @@
 package app
 
-// Querier is an Application that answers reads which are not ordered: those of client.Client.Query. Each replica asks
-// its own application, and the client believes f+1 equal answers that are new enough.
+// Querier is an Application that answers the unordered reads of client.Client.Query. Each replica asks its own
+// application, and the client accepts f+1 equal answers that are recent enough.
 type Querier interface {
 	Application
-	// Query answers from the state after the last record of the last Deliver, and changes nothing. ok is false if the
-	// payload is no query: an update that writes, or nonsense.
+	// Query answers from the state after the last Deliver, deterministically and without modifying it. ok is false if
+	// the payload is not a query, for example if it is a write or malformed.
 	//
-	// Deliver must return the same result for an update with this payload, whoever submits it and whenever, and must
-	// not change what later queries and updates get: a client whose answers do not become equal while others write
-	// submits its query as an update. From equal states, equal answers.
+	// If concurrent writes keep the answers from matching, the client submits the query as an update. Deliver must
+	// therefore return the same result as Query for this payload, regardless of the client and the time, and without
+	// affecting later queries or updates.
 	//
-	// It is called by the goroutine that calls Deliver, between batches, and only while the application follows the
-	// stream. Records wait for it, so it should be quick. The payload is only valid during the call; the result is
-	// copied when it returns, and reaches no client if it has more than 1 MiB. A panic counts as no query, and the
-	// first is logged: who may only read cannot end a replica.
+	// Query is called between batches by the goroutine that calls Deliver, and only while the application is following
+	// the stream. It delays delivery, so it should be fast. The payload is valid only during the call. The result is
+	// copied, and is not sent if it exceeds 1 MiB. A panic is treated as ok = false, so that a reader cannot stop a
+	// replica; the first panic is logged.
 	Query(payload []byte) (result []byte, ok bool)
 }

@@ -7,18 +7,19 @@ import (
 	"io"
 )
 
-// Way is how an application comes to the state that it lacks when its replica was away for too long: which of the optional interfaces it
-// implements. It is the same at all replicas of a cluster.
+// Way is the method by which an application obtains state that its replica has missed. It follows from the interfaces
+// that the application implements, and must be the same on all replicas.
 type Way int
 
-// The ways. An application of no way that misses records is not given any more, and its replica orders on for the others.
+// The state transfer methods. With NoWay, an application that misses records receives no more, but its replica
+// continues to vote.
 const (
 	NoWay      Way = iota // neither interface
 	EnginesWay            // Snapshotter: replicas transfer the state
 	OwnWay                // Transferrer: the applications transfer it
 )
 
-// String is the way's name.
+// String returns "none", "engine" or "own".
 func (w Way) String() string {
 	if names := [...]string{"none", "engine", "own"}; w >= 0 && int(w) < len(names) {
 		return names[w]
@@ -26,8 +27,8 @@ func (w Way) String() string {
 	return "unknown"
 }
 
-// WayOf is the way of a. An application that implements both interfaces goes the engine's way, unless it has a method Way() Way that says
-// otherwise.
+// WayOf returns the state transfer method of a. Snapshotter takes precedence over Transferrer. An application can
+// override the result with a method Way() Way.
 func WayOf(a Application) Way {
 	if w, ok := a.(interface{ Way() Way }); ok {
 		return w.Way()
@@ -41,63 +42,65 @@ func WayOf(a Application) Way {
 	return NoWay
 }
 
-// Snapshotter is an Application whose state the replicas transfer: the engine's way. From time to time, at the same ordinal everywhere,
-// Snapshot is called. A digest of the snapshot becomes part of a checkpoint that a quorum of replicas vouches for, and the snapshot is kept
-// on disk. A replica that was away until the others no longer hold what it missed gets such a snapshot from them, block by block, checks
-// it, and gives it to Restore. A durable replica that starts again restores its own.
+// Snapshotter is an Application whose state Prime stores and transfers. All replicas call Snapshot at the same
+// ordinals. The snapshot is stored on disk, and its digest becomes part of a checkpoint that a quorum signs. A replica
+// that is too far behind fetches and verifies such a snapshot, and passes it to Restore. A durable replica restores one
+// of its own snapshots when it restarts.
 //
-// Snapshots must be deterministic: from equal records, equal bytes at every replica. No map may be written in the order in which it is
-// ranged over, no time of the machine, no address. A replica whose snapshots differ cannot vouch for checkpoints, and says so.
+// Snapshots must be deterministic: the same records must yield the same bytes on every replica. Do not write maps in
+// iteration order, local times or addresses. A replica whose snapshot differs from those of f+1 peers stops.
 //
-// To add snapshots to the application of an existing cluster, implement LateSnapshotter.
+// To add snapshots to the application of an existing cluster, implement [LateSnapshotter].
 type Snapshotter interface {
 	Application
-	// Snapshot returns the state right after the last record of the last Deliver; before the first, the initial state. It is called by
-	// the goroutine that calls Deliver, so delivery waits for it: it should only take hold of the state (copy it if it is small, copy on
-	// write if it is large), and write it later. An error fails the application.
+	// Snapshot captures the state after the last Deliver, or the initial state before the first. It is called by the
+	// goroutine that calls Deliver, so it should be fast: copy a small state, use copy-on-write for a large one, and
+	// serialize in WriteTo. An error other than ErrNoSnapshot marks the application as failed.
 	Snapshot() (Snapshot, error)
-	// Restore replaces the whole state by that of a snapshot. It is called by the goroutine that calls Deliver; the next record is the one
-	// right after the snapshot. It has to read from until io.EOF. The bytes are those that a correct replica's Snapshot wrote. An error
-	// fails the application.
+	// Restore replaces the whole state with a snapshot that a correct replica wrote. It must read until io.EOF. It is
+	// called by the goroutine that calls Deliver, and the next record is the first after the snapshot. An error marks
+	// the application as failed.
 	Restore(from io.Reader) error
 }
 
-// Snapshot is a consistent state that is to be written while Deliver goes on, by another goroutine.
+// Snapshot is a consistent view of the state, which another goroutine writes while delivery continues.
 type Snapshot interface {
-	// WriteTo writes the snapshot once, always the same bytes. An error of the writer is returned as it is: then the snapshot is given up.
+	// WriteTo is called at most once, and must write deterministic bytes. It must return the writer's errors unchanged;
+	// the snapshot is then discarded.
 	io.WriterTo
-	// Release is called exactly once, after WriteTo has returned or in place of it: the snapshot is not needed any more.
+	// Release is called exactly once when the snapshot is no longer needed, after WriteTo or instead of it.
 	Release()
 }
 
-// Transferrer is an Application that moves its state between replicas itself, over channels of its own. When its replica has lost records
-// (or it asks with Replica.RequestTransfer) the replica has a transfer point ordered: a record like any other, at the same place at every
-// replica. Helpers take a snapshot right there and send it to the requester, who believes what f+1 of them send alike. Delivery goes on at
-// the requester with exactly the record after it.
+// Transferrer is an Application that transfers its state between replicas over its own channels. When its replica has
+// missed records, or after Replica.RequestTransfer, the replica requests a transfer point: a record that has the same
+// position on every replica. The other applications send their state at that position to the requester, which accepts
+// f+1 equal copies. Its delivery then resumes with the next record.
 //
-// All methods are called by the goroutine that calls Deliver, and it waits for them. The transfer point itself is part of a batch, too,
-// always the last record of it.
+// All methods are called by the goroutine that calls Deliver. The transfer point is also delivered, as the last record
+// of a batch.
 type Transferrer interface {
 	Application
-	// Gap says that the records after one position and before another will never be given to this application: its state cannot be
-	// continued. The replica asks for a transfer point; nothing is delivered before the call of TransferPoint for this replica.
+	// Gap reports that the records between after and next will never be delivered. The replica requests a transfer
+	// point, and delivers nothing until it has called TransferPoint for itself.
 	Gap(after, next Position)
-	// TransferPoint says that everything up to and including at has been delivered, and that the application of replica requester needs
-	// the state as it is now. Called at the requester itself, it returns when the application has the state as of at, however long that
-	// takes, or at once if it misses nothing; records wait meanwhile, and the next is the one after at. An error says that the state
-	// cannot be had, for example because too few helpers have answered in time: the replica has another transfer point ordered, which
-	// supersedes this one, as does one that was ordered meanwhile. At others, an error fails the application.
+	// TransferPoint reports that all records up to and including at were delivered, and that the application of replica
+	// requester needs the current state. On other replicas, an error marks the application as failed.
+	//
+	// On the requester, it must block until the application has the state at that position; delivery then resumes after
+	// at. An error means that the state is unavailable, for example after a timeout, and the replica requests another
+	// transfer point. A later transfer point supersedes an earlier one.
 	TransferPoint(at Position, requester int) error
-	// Reset says that the replica has begun to deliver the stream of an epoch. State of any other epoch is void: discard it. It comes before
-	// everything else, and then either record 1.1 or a Gap.
+	// Reset reports the epoch whose stream the replica starts to deliver. Discard the state of any other epoch. Reset
+	// is the first call, and is followed by record 1.1 or by Gap.
 	Reset(epoch uint32)
 }
 
-// ErrNoSnapshot is what Snapshot may return if the state cannot be had just now: the replica makes no checkpoint this time.
+// ErrNoSnapshot may be returned by Snapshot if the state is temporarily unavailable. The replica skips that checkpoint.
 var ErrNoSnapshot = errors.New("no snapshot available now")
 
-// Position names a record: the Index-th of Ordinal, both from 1. The zero Position is before every record; an Index of 0 is after all
-// records of the ordinal before.
+// Position identifies a record by its ordinal and index, both counted from 1. The zero Position precedes all records.
+// An Index of 0 follows all records of the previous ordinal.
 type Position struct {
 	Ordinal uint64
 	Index   uint32
@@ -108,10 +111,10 @@ func (p Position) Less(q Position) bool {
 	return p.Ordinal < q.Ordinal || p.Ordinal == q.Ordinal && p.Index < q.Index
 }
 
-// String is the form people see: ordinal.index.
+// String formats the position as ordinal.index.
 func (p Position) String() string { return fmt.Sprintf("%d.%d", p.Ordinal, p.Index) }
 
-// Bytes makes a Snapshot of a state that has been written already, for states that are small.
+// Bytes returns a Snapshot of a state that is already serialized. It suits small states.
 func Bytes(state []byte) Snapshot { return written{state} }
 
 type written struct{ state []byte }

@@ -1,29 +1,29 @@
 package app
 
-// Versioned is an Application that knows several versions of its own behaviour. A new program is installed at one
-// replica after the other, and acts like the old one until operators change application_version of cluster.toml. Then
-// all replicas change at the same ordinal, and go on to return equal results for equal records.
+// Versioned is an Application that supports several versions of its behaviour, for rolling upgrades. Operators install
+// the new binary on one replica at a time, where it behaves like the old one. When they change application_version in
+// cluster.toml, all replicas switch at the same ordinal.
 //
-// Versions are numbers, from 0: that of a cluster whose configuration names none, and of every Application that is not
+// Versions start at 0, which is the version of a cluster without that setting, and of an Application that is not
 // Versioned.
 type Versioned interface {
 	Application
-	// NewestVersion is the newest version that this program knows. A replica does not vote for a change to a newer one,
-	// and does not start in a cluster that has a newer one. Any goroutine may call it.
+	// NewestVersion returns the newest version that this binary supports. The replica refuses to vote for a newer
+	// version, or to start in a cluster that has one. It may be called from any goroutine.
 	NewestVersion() int
-	// Version says which version the records from an ordinal on are for. It is called by the goroutine that calls Deliver:
-	// before the first record after a start, after each Restore, and before the first record of another version, or
-	// before a query of a Querier that comes ahead of that record. An error fails the application.
+	// Version sets the version for the records from an ordinal on. It is called by the goroutine that calls Deliver:
+	// before the first record after a start, after each Restore, and before the first record or query of another
+	// version. An error marks the application as failed.
 	Version(version int, from uint64) error
 }
 
 // LateSnapshotter is an application that gained snapshots while its cluster was running. Checkpoints contain the
-// snapshot, so all replicas must begin to take snapshots at the same ordinal: the one at which operators change the
-// application version. Before that, replicas treat the application as one without snapshots, and it can run beside
-// the previous program. See docs/develop/application-state.md.
+// snapshot, so all replicas must start to take snapshots at the same ordinal: the one at which operators change the
+// application version. Until then, replicas treat the application as one without snapshots, so it can run beside the
+// previous binary. See docs/develop/application-state.md.
 //
-// After the change, a replica that starts may still deliver all earlier records again, as the versions that they were
-// ordered for, until the cluster has made a checkpoint with a snapshot. Restore only gets bytes that Snapshot wrote.
+// Until the cluster has a checkpoint with a snapshot, a restarted replica may still deliver all earlier records again,
+// each under its original version. Restore receives only bytes that Snapshot wrote.
 type LateSnapshotter interface {
 	Snapshotter
 	Versioned

@@ -1,16 +1,16 @@
-// Package client submits updates to a Prime cluster and believes a result when f+1 replicas say the same: at least one of
-// them is correct, whatever the others do.
+// Package client submits updates to a Prime cluster. It accepts a result when f+1 replicas return the same one, because
+// at least one of them is correct. See docs/develop/go.md.
 //
-// A client is an Ed25519 key. Its updates are numbered, and each number takes effect at most once, so asking again is always
-// safe; the client does so by itself when a replica does not answer. One Client may be used by any number of goroutines, but
-// one key by one Client at a time: two would give different updates the same number.
+// A client is identified by an Ed25519 key. Its updates are numbered, and each number is executed at most once, so the
+// client can safely retry when a replica does not respond. A [Client] is safe for concurrent use, but only one Client
+// may use a key at a time: two would give different updates the same number.
 //
-// A client whose key is one of the cluster's readers can also read without ordering anything: see Client.Query.
+// A client whose key is one of the cluster's readers can also read without ordering; see [Client.Query].
 //
-// Numbers start at the machine's clock, in microseconds since 1970, and rise by one for each update. A client that restarts
-// goes on above all numbers that it used. If its clock was set back since, or is wrong, replicas refuse an update with
-// ErrSessionExpired and say which numbers they take, so that it is accepted when it is submitted again. A client that
-// cannot submit an update again calls Client.Renumber first.
+// Sequence numbers start at the local clock, in microseconds since 1970, and increase by one for each update, so a
+// restarted client continues above its earlier numbers. If its clock is wrong or was set back, the replicas refuse an
+// update with [ErrSessionExpired] and report the valid range; submitting the update again then succeeds. A program that
+// cannot resubmit calls [Client.Renumber] first.
 package client
 
 import (
@@ -31,7 +31,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// Client is a connection to each replica of a cluster. Make one with Dial.
+// Client holds a connection to each replica of a cluster. Create one with Dial.
 type Client struct {
 	cfg  atomic.Pointer[Config] // of the newest epoch that the client has come to
 	id   wire.ClientID
@@ -63,23 +63,22 @@ type Client struct {
 	running sync.WaitGroup
 }
 
-// Option says how one update is to be submitted.
+// Option modifies how one update is submitted.
 type Option func(*Pending)
 
-// Urgent submits to f+1 replicas at once, so that a correct one has it without waiting for a timeout.
+// Urgent sends the update to f+1 replicas at once, so that a correct replica receives it without a retry timeout.
 func Urgent() Option { return func(p *Pending) { p.urgent = true } }
 
-// Via asks this replica first, instead of the home replica, if it is connected.
+// Via sends the update to the given replica first, if it is connected, instead of the home replica.
 func Via(replica int) Option { return func(p *Pending) { p.via = replica } }
 
-// Noted is for a program that must not execute an update twice even if it is killed itself: note is called with the
-// update's number before anything is sent, and may write it down for Resume. If it fails, the update is not submitted.
-// A program that is killed while it writes must not find half a note later: write number and update to another file,
-// sync that, and rename it.
+// Noted is for a program that must avoid duplicates even if it crashes. The client calls note with the update's number
+// before it sends anything, so that the program can store it for Resume. If note fails, the update is not submitted.
+// Store the number and the update atomically: write a temporary file, sync it, and rename it.
 func Noted(note func(number uint64) error) Option { return func(p *Pending) { p.note = note } }
 
-// Dial connects to the cluster's replicas and returns when f+1 of them, enough to believe a result, are connected. It goes on
-// connecting to the others. The context bounds only Dial itself.
+// Dial connects to the replicas, and returns when f+1 are connected. It keeps connecting to the others in the
+// background. The context applies only to Dial itself.
 func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, err
@@ -197,10 +196,10 @@ func (c *Client) connected(ctx context.Context) error {
 	}
 }
 
-// ID is the client's public key, its name in the cluster.
+// ID returns the client's public key, which identifies it in the cluster.
 func (c *Client) ID() [32]byte { return c.id }
 
-// Replicas is the state of the connection to each replica, the home replica first.
+// Replicas returns the state of the connection to each replica, starting with the home replica.
 func (c *Client) Replicas() []Status {
 	links := c.all()
 	all := make([]Status, len(links))
@@ -219,15 +218,15 @@ func (c *Client) Submit(ctx context.Context, payload []byte, opts ...Option) (Re
 	return p.Result()
 }
 
-// SubmitAsync submits an update and returns at once, unless the session's window or the client's buffer is full: then it
-// waits for an older update's outcome. The context bounds the whole life of the update; without a deadline Config.Timeout
-// does. An error means that nothing was sent.
+// SubmitAsync submits an update without waiting for its result. It blocks only while the session window or the client's
+// buffer is full. The context applies to the whole update; if it has no deadline, Config.Timeout does. An error means
+// that nothing was sent.
 func (c *Client) SubmitAsync(ctx context.Context, payload []byte, opts ...Option) (*Pending, error) {
 	return c.submit(ctx, 0, payload, opts)
 }
 
-// Resume asks again for an update whose outcome is unknown. number and payload must be those of the update: the result of a
-// number is that of the payload it was first executed with.
+// Resume retries an update whose outcome is unknown. Pass the original number and payload: a number that was already
+// executed returns its first result, whatever the payload.
 func (c *Client) Resume(ctx context.Context, number uint64, payload []byte, opts ...Option) (*Pending, error) {
 	if number == 0 {
 		return nil, fmt.Errorf("client: update 0 does not exist")
@@ -347,7 +346,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	}
 }
 
-// Close ends every connection and every update without an outcome, and waits for the client's goroutines.
+// Close closes all connections, fails pending updates with [ErrOutcomeUnknown], and waits for the client's goroutines.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true

@@ -12,51 +12,51 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// Config is what a client is made with. FromCluster fills it from a cluster's configuration. A zero number means the default
-// in brackets.
+// Config configures a client. [FromCluster] and [Load] derive it from a cluster's configuration. A zero number or
+// duration selects the default in parentheses.
 type Config struct {
-	Cluster  [32]byte  // the cluster's id
-	Epoch    uint32    // number of its configuration; 0: whatever the replicas have, and changes are not followed
-	F        int       // how many replicas may lie: F+1 equal results make one that is true
-	Replicas []Replica // all of them; at least F+1
+	Cluster  [32]byte  // cluster ID
+	Epoch    uint32    // epoch of this configuration; 0 accepts any, and does not follow reconfigurations
+	F        int       // number of Byzantine replicas tolerated; a result needs F+1 equal replies
+	Replicas []Replica // all replicas; at least F+1
 	Key      crypto.Signer
 
-	SignedUpdates bool // the cluster wants updates signed by their client (auth = "client")
-	SignedReplies bool // count signatures; otherwise authenticated connections
-	Receipts      bool // count signatures and keep them, in Result.Signed
-	// Quiet is for a program that follows the cluster, sees its updates there, and then cancels their contexts. Replicas
-	// send a result only when they are asked again, after Retry. Those of releases 1 and 2 refuse such a client.
+	SignedUpdates bool // sign each update, as auth = "client" requires
+	SignedReplies bool // require signed replies instead of relying on authenticated connections
+	Receipts      bool // require signed replies, and keep the signatures in Result.Signed
+	// Quiet is for a program that follows the cluster, sees its own updates there, and then cancels their contexts.
+	// Replicas send a result only when the client retries. Replicas of releases 1 and 2 refuse such a client.
 	Quiet bool
 
-	UpdateBytes int           // largest payload (1 MiB)
+	UpdateBytes int           // largest payload (1 MiB); FromCluster sets the cluster's limit, 64 KiB in a new one
 	Window      int           // sequence numbers that a session remembers (1024)
-	Home        int           // replica that is asked first (by the key, so that clients spread)
-	Retry       time.Duration // without an answer, another replica is asked (2 s)
-	Timeout     time.Duration // of an update whose context has no deadline (30 s)
-	Dial        time.Duration // of one attempt to connect (5 s)
-	KeepAlive   time.Duration // between pings when a connection is silent (5 s)
-	BackoffMin  time.Duration // first pause before connecting again (50 ms)
-	BackoffMax  time.Duration // longest (2 s)
-	BufferBytes int           // payloads of updates without a result; more wait (16 MiB)
+	Home        int           // replica to try first (derived from the key, to spread clients)
+	Retry       time.Duration // wait before trying another replica (2 s)
+	Timeout     time.Duration // limit for an update whose context has no deadline (30 s)
+	Dial        time.Duration // limit for one connection attempt (5 s)
+	KeepAlive   time.Duration // interval of pings on an idle connection (5 s)
+	BackoffMin  time.Duration // first pause before reconnecting (50 ms)
+	BackoffMax  time.Duration // longest pause before reconnecting (2 s)
+	BufferBytes int           // total payload of pending updates; further ones wait (16 MiB)
 
-	// OnChange is told the cluster's new configuration when operators have changed it and the client follows: write
-	// Encode into cluster.toml, so that the next start knows it. It may be nil, and must not call Close.
+	// OnChange, if not nil, is called with the new configuration after a reconfiguration. Write its Encode to
+	// cluster.toml for the next start. It must not call Close.
 	OnChange func(config.Cluster)
 
-	Log *slog.Logger // connections that come and go; nil: none
+	Log *slog.Logger // receives connection events; nil disables logging
 
 	source *config.Cluster // what the rest was taken from; nil if it was written by hand
 }
 
-// Replica is where a replica takes clients, and the key that it must have.
+// Replica is the client address and the expected public key of one replica.
 type Replica struct {
 	ID        int // 1..n
 	Address   string
 	PublicKey ed25519.PublicKey
 }
 
-// FromCluster is the configuration of a client of this cluster. Where clients sign their updates, results count by signature;
-// otherwise by connection.
+// FromCluster returns the configuration for a client of cluster c. With auth = "client", updates and replies are
+// signed. Otherwise the connections authenticate them.
 func FromCluster(c config.Cluster, key ed25519.PrivateKey) Config {
 	cfg := Config{Key: key}
 	cfg.enter(c)
@@ -78,7 +78,7 @@ func (c *Config) enter(next config.Cluster) {
 	}
 }
 
-// Load is FromCluster of a cluster.toml and a file with the client's private key (PEM, PKCS #8, mode 0600: as prime keygen and
+// Load calls FromCluster with a cluster.toml and a private key file (PEM, PKCS #8, mode 0600, as prime keygen and
 // openssl write it).
 func Load(clusterFile, keyFile string) (Config, error) {
 	c, err := config.LoadCluster(clusterFile)

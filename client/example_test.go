@@ -10,7 +10,7 @@ import (
 	"github.com/primebft/prime/client"
 )
 
-// A client of the cluster whose configuration is in cluster.toml.
+// This program submits one update to the running cluster that cluster.toml describes.
 func Example() {
 	cfg, err := client.Load("cluster.toml", "client.key")
 	if err != nil {
@@ -28,7 +28,7 @@ func Example() {
 	var unknown *client.OutcomeUnknownError
 	switch {
 	case errors.As(err, &unknown):
-		fmt.Println("ask again with Resume:", unknown.Seq)
+		fmt.Println("outcome unknown; retry with Resume:", unknown.Seq)
 	case err != nil:
 		log.Fatal(err)
 	default:

@@ -23,7 +23,7 @@ type Status struct {
 	ID        int
 	Address   string
 	Connected bool
-	Why       string // why it is not connected, for people
+	Why       string // reason why it is not connected
 }
 
 // status is Status, and whether the replica turned the client away for a reason that time does not mend.

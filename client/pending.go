@@ -8,18 +8,18 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// Result is what f+1 replicas agree that an update led to.
+// Result is the outcome of an update on which f+1 replicas agree.
 type Result struct {
-	Epoch   uint32 // configuration of the group in which it was ordered
-	Ordinal uint64 // its place in the total order …
-	Index   uint32 // … and inside the ordinal, from 1
-	Seq     uint64 // the client's number for it
-	Value   []byte // what the application returned
+	Epoch   uint32 // epoch in which the update was ordered
+	Ordinal uint64 // position in the total order
+	Index   uint32 // position within the ordinal, from 1
+	Seq     uint64 // the client's sequence number
+	Value   []byte // the application's result
 
 	Signed *Signed // the signatures of these replicas; nil without Config.Receipts
 }
 
-// Pending is an update on its way.
+// Pending is an update in flight.
 type Pending struct {
 	c      *Client
 	seq    uint64
@@ -59,10 +59,10 @@ type vote struct {
 	signatures []Signature // with Config.Receipts
 }
 
-// Seq is the update's number. It names the update in this client's session for ever.
+// Seq returns the update's sequence number, which identifies it among this client's updates.
 func (p *Pending) Seq() uint64 { return p.seq }
 
-// Done is closed when the outcome is known, or known to be unknown.
+// Done returns a channel that is closed when Result no longer blocks.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
 // Result waits for the outcome.

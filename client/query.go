@@ -12,19 +12,19 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// Why a query has no answer. Compare with errors.Is.
+// Errors of Query. Test for them with errors.Is.
 var (
-	// ErrNoQuery means that the application does not take the payload for a query. Nothing was executed.
+	// ErrNoQuery means that the application does not recognize the payload as a query. Nothing was executed.
 	ErrNoQuery = errors.New("client: the application does not accept the payload as a query: submit it as an update")
-	// ErrQueriesUnsupported means that too few replicas answer queries: their programs are older than queries, or their
-	// application is no app.Querier, or Config.Replicas does not have all of them. The error says which.
+	// ErrQueriesUnsupported means that too few replicas answer queries: their version is too old, their application is
+	// not an app.Querier, or Config.Replicas is incomplete. The error names the cause.
 	ErrQueriesUnsupported = errors.New("client: the cluster does not support queries")
-	// ErrNotReader means that the cluster's operators do not let this key read.
+	// ErrNotReader means that the key is not one of the cluster's readers.
 	ErrNotReader = errors.New("client: the key may not read: ask an operator to add it to the cluster's readers")
-	// ErrAnswerTooLarge means that the application's answer has more than 1 MiB.
+	// ErrAnswerTooLarge means that the application's answer exceeds 1 MiB.
 	ErrAnswerTooLarge = errors.New("client: the answer to the query is too large to be sent")
-	// ErrAnswersDiffer comes with the context's error if replicas answered, and no f+1 of them alike: others change what
-	// is read all the time, and the key may not order its query, or the application is not deterministic.
+	// ErrAnswersDiffer accompanies the context's error if no f+1 answers were equal. Either the data changes constantly
+	// and the key may not submit the query as an update, or the application is not deterministic.
 	ErrAnswersDiffer = errors.New("client: the answers to the query did not converge")
 )
 
@@ -34,26 +34,24 @@ var (
 	errUnequal = errors.New("the answers do not converge")
 )
 
-// Answer is what f+1 replicas agree that their application says to a query.
+// Answer is the response to a query on which f+1 replicas agree.
 type Answer struct {
-	Epoch   uint32 // configuration of the group that answered
-	Ordinal uint64 // the answer is of the state after this ordinal, or after a later one
-	Ordered bool   // the query was submitted as an update, and is in that ordinal
-	Value   []byte // what the application returned
+	Epoch   uint32 // epoch of the replicas that answered
+	Ordinal uint64 // the answer reflects the state after this ordinal or a later one
+	Ordered bool   // the query was submitted as an update, and executed at Ordinal
+	Value   []byte // the application's answer
 }
 
-// Query reads without ordering anything, from an application that is an app.Querier. The read is linearizable: it sees
-// every update and everything read that any client was told of before the call. It takes one round trip, or two, to a
-// quorum of 2f+k+1 replicas, and the key has to be one of the cluster's readers. Answers count by connection, whatever
-// Config.SignedReplies says.
+// Query reads from an app.Querier without ordering anything. The read is linearizable. It takes one or two round trips
+// to a quorum of 2f+k+1 replicas, and the key must be one of the cluster's readers. Answers are authenticated by their
+// connection, regardless of Config.SignedReplies.
 //
-// While others change what is read, the replicas' answers may not become equal. Then the query is submitted as an
-// update, and may fail as one. A key that may only read goes on asking instead, and has ErrAnswersDiffer when its time
-// is over.
+// Concurrent writes can keep the replicas' answers from matching. Query then submits the payload as an update, and can
+// fail like Submit. With a read-only key, it retries instead, and returns [ErrAnswersDiffer] when it times out.
 //
-// Without a deadline of the context, Config.Timeout bounds the call. Errors: ErrNoQuery, ErrQueriesUnsupported,
-// ErrNotReader, ErrOversized, ErrAnswerTooLarge, ErrClosed, or the context's with what each replica said last. It is
-// always safe to ask again.
+// If the context has no deadline, Config.Timeout applies. The error is [ErrNoQuery], [ErrQueriesUnsupported],
+// [ErrNotReader], [ErrOversized], [ErrAnswerTooLarge], [ErrClosed], or the context's error with each replica's last
+// response. Retrying is always safe.
 func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 	if most := c.config().UpdateBytes; len(payload) > most {
 		return Answer{}, fmt.Errorf("%w: a query of %d bytes; the cluster's limit is %d", ErrOversized, len(payload), most)

@@ -6,20 +6,20 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// Signed is what shows others that f+1 replicas have said a Result. Package receipt makes a file of both.
+// Signed holds the signatures of f+1 replicas on a Result. Package receipt stores both in a file.
 type Signed struct {
 	Cluster    [32]byte    // the cluster's id
-	Client     [32]byte    // whose update it was
+	Client     [32]byte    // the client's public key
 	Signatures []Signature // of f+1 replicas
 
-	// Configuration has the keys that signed: it is the client's when the result came, and of the result's epoch or a
-	// later one. Results share it, so it must not be changed. It is nil if the client's Config is not from FromCluster
-	// or Load, and the client has followed no change since.
+	// Configuration contains the signing keys. It is the client's configuration when the result arrived, from the
+	// result's epoch or a later one. It is shared and must not be modified. It is nil if the Config did not come from
+	// FromCluster or Load, and the client has not followed a reconfiguration since.
 	Configuration *config.Cluster
 }
 
-// Signature is one replica's, under a batch of replies, with the way from one reply to what was signed
-// (docs/spec/client-protocol.md, "Signed replies").
+// Signature is one replica's signature on a batch of replies, with the Merkle path from one reply to the signed root
+// (docs/spec/client-protocol.md).
 type Signature struct {
 	Replica   int        // 1..n
 	Count     uint16     // replies in the batch

@@ -1,15 +1,9 @@
-// Package follow runs a cluster's application beside its clients, without a vote. A follower believes no single
-// replica: it applies what f+1 vouch for. After Barrier, reading the application's own data is linearizable, and
-// nothing is ordered for it.
+// Package follow runs a read-only copy of a cluster's application outside the cluster. A follower does not vote, and
+// trusts no single replica: it applies only records that f+1 replicas confirm. After [Follower.Barrier], a read of the
+// application's state is linearizable, without ordering anything.
 //
-//	cfg, err := follow.Load("cluster.toml", "reader.key")
-//	f, err := follow.Open(ctx, cfg, store) // store is the app.Application that the replicas run
-//	defer f.Close()
-//	err = f.Barrier(ctx)
-//	value := store.Get("breaker/7")
-//
-// The follower calls Deliver and Restore from one goroutine, while the program reads from others: the application
-// needs a lock of its own. The key has to be one of the cluster's readers. See docs/develop/reads.md.
+// The follower calls Deliver and Restore from its own goroutine, so the application must lock state that the program
+// reads. The follower's key must be one of the cluster's readers. See docs/develop/reads.md.
 package follow
 
 import (
@@ -27,36 +21,37 @@ import (
 	"github.com/primebft/prime/internal/rpc/reader"
 )
 
-// Why a follower ends.
+// Reasons why a follower stops.
 var (
-	// ErrClosed says that it has been closed.
+	// ErrClosed means that the follower was closed.
 	ErrClosed error = reader.ErrClosed
-	// ErrNotReader says that its key is not among the cluster's readers, or not any more.
+	// ErrNotReader means that the key is not, or no longer, one of the cluster's readers.
 	ErrNotReader error = reader.ErrNotReader
-	// ErrGivenUp says that the cluster has begun anew, or that survivors have gone on without updates that the
-	// application has. Open another follower, with an empty application and with Status().Cluster.
+	// ErrGivenUp means that a reset or a forced reconfiguration discarded updates that the application has applied.
+	// Open a new follower with an empty application and with Status().Cluster.
 	ErrGivenUp error = reader.ErrGivenUp
-	// ErrRecordsGone says that the replicas have forgotten records which an application without snapshots needs.
+	// ErrRecordsGone means that the replicas no longer have records that an application without snapshots needs.
 	ErrRecordsGone error = delivery.ErrRecordsGone
 )
 
-// Config is what a follower is made with.
+// Config configures a follower.
 type Config struct {
-	Cluster config.Cluster     // of the epoch that runs, or of an earlier one
-	Key     ed25519.PrivateKey // one of the cluster's readers; for Submit one of its clients, too
-	// Dir is where checkpoints are kept while the follower runs, in a folder of their own; it needs room for three.
-	// Empty: the system's folder for temporary files.
+	Cluster config.Cluster     // configuration of the current epoch or an earlier one
+	Key     ed25519.PrivateKey // a reader's key; for Submit, it must also be an admitted client
+	// Dir is where the follower creates a temporary directory, which needs space for three checkpoints. The default is
+	// the system's temporary directory.
 	Dir string
-	// Stateless is for applications that only look at the stream. They begin after the newest stable checkpoint, are
-	// given no state, and miss records after an absence. Other applications without snapshots begin with ordinal 1.
+	// Stateless is for applications that only observe the stream. They start after the newest stable checkpoint,
+	// receive no state, and skip records that the replicas no longer have. Other applications without snapshots start
+	// at ordinal 1.
 	Stateless bool
 
-	// OnJump is told when the stream goes on after a checkpoint, by the goroutine that calls Deliver. It may be nil.
+	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
 	OnJump func(ordinal uint64)
-	// OnChange is told each later configuration: write Encode into cluster.toml, so that the next start knows it. It
-	// may be nil, and must not call Close.
+	// OnChange, if not nil, is called with each new configuration. Write its Encode to cluster.toml for the next start.
+	// It must not call Close.
 	OnChange func(config.Cluster)
-	Log      *slog.Logger // nil: none
+	Log      *slog.Logger // nil disables logging
 }
 
 // Load reads a cluster.toml, and a file with the reader's private key (PEM, PKCS #8, mode 0600).
@@ -67,7 +62,7 @@ func Load(clusterFile, keyFile string) (cfg Config, err error) {
 	return cfg, err
 }
 
-// Follower is a running follower. Its methods may be called by many goroutines at once.
+// Follower is a running follower. It is safe for concurrent use.
 type Follower struct {
 	running *reader.Follower
 	cfg     Config
@@ -76,8 +71,8 @@ type Follower struct {
 	closed  sync.Once
 }
 
-// Open starts a follower, and returns when the application has everything that any client was told before. The context
-// bounds only Open itself; a large state takes its time.
+// Open starts a follower, and waits until the application has every update that was acknowledged before the call. That
+// can take long for a large state. The context applies only to Open itself.
 func Open(ctx context.Context, cfg Config, a app.Application) (*Follower, error) {
 	f, err := Start(cfg, a)
 	if err != nil {
@@ -89,7 +84,7 @@ func Open(ctx context.Context, cfg Config, a app.Application) (*Follower, error)
 	return f, nil
 }
 
-// Start is Open without the wait, for a program that wants to show progress meanwhile.
+// Start is like Open, but does not wait, so that the program can show progress.
 func Start(cfg Config, a app.Application) (*Follower, error) {
 	if a == nil {
 		return nil, errors.New("follow: the application is nil: pass the app.Application that the replicas run")
@@ -106,12 +101,12 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 	return &Follower{running: running, cfg: cfg, dialing: make(chan struct{}, 1)}, nil
 }
 
-// Barrier returns when the application has everything that any client was told before the call. It takes one round
-// trip to 2f+k+1 replicas, which all who wait share. Errors: that of Err, or of ctx, which alone bounds the wait.
+// Barrier waits until the application has every update that was acknowledged to any client before the call. Concurrent
+// calls share one round trip to 2f+k+1 replicas. Only ctx limits the wait. The error is that of Err or ctx.
 func (f *Follower) Barrier(ctx context.Context) error { return f.running.Barrier(ctx) }
 
-// Submit submits an update as client.Client does, under the follower's key, and returns when f+1 replicas say the same
-// result and the application has the update, too. With a result, an error says that only the second has failed.
+// Submit submits an update under the follower's key, as [client.Client.Submit] does, and also waits until the local
+// application has applied it. If it returns both a result and an error, only that wait failed.
 func (f *Follower) Submit(ctx context.Context, payload []byte, opts ...client.Option) (client.Result, error) {
 	c, err := f.dial(ctx)
 	if err != nil {
@@ -150,20 +145,20 @@ func (f *Follower) dial(ctx context.Context) (c *client.Client, err error) {
 	return f.client, err
 }
 
-// Status is where a follower is.
+// Status describes a follower's progress.
 type Status struct {
-	Cluster  config.Cluster // the newest configuration that it knows
-	Applied  uint64         // the last ordinal whose effect the application has
-	Digest   [32]byte       // of the stream up to it; see app.Chain
-	Known    uint64         // an ordinal that f+1 replicas have vouched for; the cluster may be further
-	Sender   int            // the replica that is asked for records; 0: none is
-	Liars    []int          // replicas that have sent wrong records in this epoch
+	Cluster  config.Cluster // newest known configuration
+	Applied  uint64         // last ordinal that the application has applied
+	Digest   [32]byte       // stream digest up to Applied; see app.Chain
+	Known    uint64         // an ordinal that f+1 replicas have confirmed; the cluster may be further
+	Sender   int            // replica from which records are fetched, or 0
+	Liars    []int          // replicas that have sent false records in this epoch
 	Replicas []client.Status
-	// Fetched of the Blocks of the last checkpoint that was needed are here; both are 0 if none was.
+	// Fetched and Blocks are the received and total blocks of the last checkpoint transfer, or 0 if there was none.
 	Fetched, Blocks int
 }
 
-// Status says where the follower is.
+// Status returns the follower's progress.
 func (f *Follower) Status() Status {
 	r := f.running.Status()
 	s := Status{Cluster: r.Cluster, Known: r.Certified, Sender: int(r.Sender)}
@@ -179,14 +174,14 @@ func (f *Follower) Status() Status {
 	return s
 }
 
-// Done is closed when the follower has ended; Err says why. Close it all the same.
+// Done returns a channel that is closed when the follower has stopped; Err returns the reason. Close is still required.
 func (f *Follower) Done() <-chan struct{} { return f.running.Done() }
 
-// Err is nil while the follower runs. Then it is one of this package's errors, or what the application or the disk
-// failed with.
+// Err returns nil while the follower runs. Afterwards it returns one of this package's errors, or an error of the
+// application or the disk.
 func (f *Follower) Err() error { return f.running.Err() }
 
-// Close ends the follower, waits until the application has returned from its last call, and removes the checkpoints.
+// Close stops the follower, waits for the application's last call to return, and removes the temporary checkpoints.
 func (f *Follower) Close() (err error) {
 	f.closed.Do(func() {
 		err = f.running.Close()

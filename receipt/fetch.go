@@ -16,12 +16,13 @@ import (
 // mostFetched is how many bytes of changes Fetch returns, so that a receipt with them can be read.
 const mostFetched = MaxSize / 2
 
-// Fetch asks the replicas of a configuration for the changes that have led to it, and returns those that f+1 of them
-// tell, the oldest first. They are the same for all receipts of that epoch. The first epoch has none, and nobody is
-// asked.
+// Fetch asks the replicas of c for the reconfigurations that led to c, and returns those on which f+1 agree, oldest
+// first. They are the same for all receipts of that epoch. For the first epoch, it returns nil without contacting a
+// replica.
 //
-// It returns when it has all, when all replicas have answered or failed, or when ctx ends. If some are lacking, the
-// later ones come with an error that says so: replicas drop the oldest, and do not know those from before they joined.
+// It returns when it has all changes, when all replicas have responded or failed, or when ctx ends. If early changes
+// are missing, it returns the later ones with an error: replicas drop their oldest changes, and lack those from before
+// they joined.
 func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
 	if c.Epoch <= 1 {
 		return nil, nil

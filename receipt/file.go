@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	// Version is that of the files which Encode writes. Read takes it and all earlier ones.
+	// Version is the file format that Encode writes. Read accepts it and all earlier formats.
 	Version = 1
-	// MaxSize is the largest file that Read takes, bytes: three times the changes that a replica keeps.
+	// MaxSize is the size in bytes of the largest file that Read accepts: three times the reconfiguration history that
+	// a replica keeps.
 	MaxSize = 96 << 20
 
 	format = "prime-receipt"
 )
 
-// ErrFormat means that a text is no receipt, is damaged, or is of a later version.
+// ErrFormat means that the input is not a receipt, is damaged, or has a newer format.
 var ErrFormat = errors.New("it cannot be read as a receipt")
 
 // heading is what all versions have.
@@ -74,7 +75,7 @@ func unhex(to, text []byte) error {
 	return fmt.Errorf("%.20q is not %d hexadecimal digits", text, 2*len(to))
 }
 
-// Encode is the receipt's file: JSON, indented.
+// Encode returns the receipt's file content, as indented JSON.
 func (r *Receipt) Encode() []byte {
 	t := fileText{heading: heading{format, Version}, Cluster: r.Cluster, Epoch: r.Epoch, Ordinal: r.Ordinal,
 		Index: r.Index, Client: r.Client, Seq: r.Seq, Result: append([]byte{}, r.Result...),
@@ -102,7 +103,8 @@ func (r *Receipt) Encode() []byte {
 	return b.Bytes()
 }
 
-// Read reads a receipt's file, from anybody. It checks no signature. Errors are those of the reader, and ErrFormat.
+// Read parses a receipt file, which may be untrusted. It verifies no signature. The error is [ErrFormat] or that of the
+// reader.
 func Read(from io.Reader) (*Receipt, error) {
 	text, err := io.ReadAll(io.LimitReader(from, MaxSize+1))
 	if err != nil {

@@ -11,18 +11,18 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
-// Basis is why a verifier believes a configuration.
+// Basis is the reason why a verifier trusts a configuration.
 type Basis string
 
 // The ways from a Trust to a configuration.
 const (
-	// Trusted is a configuration that the Trust has, or that one of its changes names.
+	// Trusted means that the Trust contains the configuration, or one of its changes names it.
 	Trusted Basis = "trusted"
-	// Forward is a later one: each change on the way is signed by those whom the one before entitles. That does not
-	// show that the cluster has decided it.
+	// Forward means that the configuration is later than the Trust, and each change in between is signed by keys that
+	// the preceding configuration authorizes. This does not prove that the cluster adopted the changes.
 	Forward Basis = "forward"
-	// Backward is an earlier one: each change on the way names the configuration before it, and is signed by the
-	// trusted operators, or by the replicas whose keys it concerns.
+	// Backward means that the configuration is earlier than the Trust, and each change in between names its predecessor
+	// and is signed by the trusted operators, or by the replicas whose keys it changes.
 	Backward Basis = "backward"
 )
 

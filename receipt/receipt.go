@@ -1,12 +1,12 @@
-// Package receipt keeps what f+1 replicas have signed about an update, and checks it without the cluster: years later,
-// and after members and keys have changed.
+// Package receipt stores the signatures of f+1 replicas on the result of an update, and verifies them offline, even
+// after the cluster's members and keys have changed.
 //
-// A receipt shows that an update, named by its client and number, was executed at a place of the order, and with which
-// result. It does not show the update's payload, a time, or that the update still has an effect. It is as good as the
-// keys that signed it are secret, for as long as somebody believes it. docs/develop/receipts.md has the argument.
+// A receipt proves that the update with a given client and sequence number was executed at a position in the order,
+// with a given result. It does not prove the payload, the time, or that the update is still in effect. It is
+// trustworthy only while the signing keys stay secret. See docs/develop/receipts.md.
 //
-// A client with Config.Receipts gets results of which New makes receipts. Fetch adds the changes of the cluster, and
-// Encode makes the file. Whoever is shown one calls Read, and Verify with a Trust of his own.
+// To create a receipt, submit with client.Config.Receipts, and call [New], [Fetch] and [Receipt.Encode]. To verify one,
+// call [Read], and [Receipt.Verify] with a [Trust] from an independent source.
 package receipt
 
 import (
@@ -18,25 +18,25 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
-// Receipt is a result with its signatures. Nothing in it is to be believed before Verify.
+// Receipt is a result with its signatures. Do not trust any field until Verify succeeds.
 type Receipt struct {
 	Cluster [32]byte // the cluster's id
-	Epoch   uint32   // in which the update was ordered
-	Ordinal uint64   // its place in the total order …
-	Index   uint32   // … and inside the ordinal, from 1
-	Client  [32]byte // public key of its client
-	Seq     uint64   // the client's number for it
-	Result  []byte   // what the application returned
+	Epoch   uint32   // epoch in which the update was ordered
+	Ordinal uint64   // position in the total order
+	Index   uint32   // position within the ordinal, from 1
+	Client  [32]byte // the client's public key
+	Seq     uint64   // the client's sequence number
+	Result  []byte   // the application's result
 
 	Signatures []client.Signature
 
-	// Configuration and Changes lead a verifier from what he trusts to the keys that signed. Nobody signs which of them
-	// are here: they may be left out, and more changes may be added, in any order.
-	Configuration *config.Cluster // with these keys; may be nil
+	// Configuration and Changes link the verifier's Trust to the signing keys. The signatures do not cover them: they
+	// may be omitted, and changes may be added in any order.
+	Configuration *config.Cluster // contains the signing keys; may be nil
 	Changes       []Change
 }
 
-// New is the receipt of a result, without changes. It fails if the client had no Config.Receipts.
+// New returns the receipt for a result, without Changes. It fails unless the client had Config.Receipts set.
 func New(r client.Result) (*Receipt, error) {
 	s := r.Signed
 	if s == nil {
@@ -46,11 +46,11 @@ func New(r client.Result) (*Receipt, error) {
 		Result: slices.Clone(r.Value), Signatures: slices.Clone(s.Signatures), Configuration: s.Configuration}, nil
 }
 
-// Change is the document by which an epoch of a cluster has begun, with the signatures of who wanted it. Its JSON is
-// that of the files in the folder epochs of a replica. The zero Change is ignored.
+// Change is the signed reconfiguration document that started an epoch. Its JSON form is that of the files in a
+// replica's epochs directory. The zero Change is ignored.
 type Change struct{ d *reconfig.Document }
 
-// Epoch is the epoch that the change begins.
+// Epoch returns the epoch that the change starts.
 func (c Change) Epoch() uint32 {
 	if c.d == nil {
 		return 0
@@ -72,8 +72,8 @@ func (c *Change) UnmarshalJSON(text []byte) (err error) {
 	return err
 }
 
-// ReadChanges reads the changes in the folder epochs of dir, the oldest first: dir is a replica's folder, or has a copy
-// of that one. There may be none.
+// ReadChanges reads the changes in the epochs directory below dir, oldest first. dir is a replica's data directory or a
+// copy. The result may be empty.
 func ReadChanges(dir string) ([]Change, error) {
 	chain, err := reconfig.OpenChain(dir)
 	if err != nil {

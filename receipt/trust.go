@@ -11,22 +11,22 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
-// Trust is what a verifier believes without a proof. He has it from somewhere else than the receipt.
+// Trust is the verifier's trust anchor. It must not come from the party that presents the receipt.
 type Trust struct {
 	Cluster config.Cluster // of any epoch
 
-	// Operators are the public keys of who may sign changes in that epoch, and Quorum how many of them have to. Without
-	// them only renewals and automatic resets lead to other epochs.
+	// Operators are the keys that may sign reconfigurations in that epoch, and Quorum is the number of signatures
+	// required. Without them, only key rotations and automatic resets can link to other epochs.
 	Operators []ed25519.PublicKey
 	Quorum    int
 
-	// Changes are known to have begun epochs, such as those of one's own replica. The configurations that they name,
-	// before and after them, are believed like Cluster.
+	// Changes are reconfigurations that are known to have taken effect, such as those on the verifier's own replica.
+	// The configurations before and after each are trusted like Cluster.
 	Changes []Change
 }
 
-// LoadTrust reads a cluster.toml, or the one in a folder, with the operators.toml and the folder epochs beside it, if
-// they are there. A replica's folder has all three.
+// LoadTrust reads a cluster.toml, given its path or directory. It also reads operators.toml and the epochs directory
+// beside it, if they exist. A replica's data directory has all three.
 func LoadTrust(path string) (t Trust, err error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		path = filepath.Join(path, config.ClusterFile)

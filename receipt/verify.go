@@ -12,36 +12,35 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// Why a receipt does not hold. Compare with errors.Is.
+// Errors of Verify. Test for them with errors.Is.
 var (
-	// ErrCluster means that the receipt is of another cluster than the trusted one.
+	// ErrCluster means that the receipt is from a cluster other than the trusted one.
 	ErrCluster = errors.New("it belongs to another cluster")
-	// ErrSignatures means that f+1 replicas have not signed what the receipt says.
+	// ErrSignatures means that fewer than f+1 replicas have signed the receipt's content.
 	ErrSignatures = errors.New("its signatures do not prove it")
-	// ErrChain means that no changes lead from what is trusted to the keys that signed. The receipt may be forged, or
-	// hold with more changes or another Trust.
+	// ErrChain means that no chain of reconfigurations links the Trust to the signing keys. The receipt may be forged,
+	// or may verify with more changes or another Trust.
 	ErrChain = errors.New("its signing keys cannot be traced to the trusted configuration")
-	// ErrUndone means that the update was executed as the receipt says, but that the cluster has given it up since: it
-	// was reset, or survivors went on from an earlier ordinal.
+	// ErrUndone means that the update was executed, but a reset or a forced reconfiguration has since rolled it back.
 	ErrUndone = errors.New("the update was executed, but the cluster has since rolled it back")
 )
 
-// Verdict is on what a receipt rests. What it says is true unless more than F of the replicas' keys of Epoch have been
-// in wrong hands, at any time until now. Where Basis is not Trusted, the keys that signed the changes count, too.
+// Verdict states the assumptions of a verified receipt. The receipt is authentic unless more than F replica keys of
+// Epoch have ever been compromised. If Basis is not Trusted, it also depends on the keys that signed the changes.
 type Verdict struct {
-	Signers []int  // more than F replicas, ascending, by their numbers in Epoch
-	Epoch   uint32 // whose keys they have: that of the receipt, or a later one
-	F       int    // of that epoch
-	Basis   Basis  // why the keys are believed to be those of that epoch
-	Undone  uint32 // the epoch from which on the update has no effect; 0 if no change at hand says that
+	Signers []int  // more than F replica IDs in Epoch, ascending
+	Epoch   uint32 // epoch of the signing keys: the receipt's or a later one
+	F       int    // f in that epoch
+	Basis   Basis  // how the signing keys were derived from the Trust
+	Undone  uint32 // epoch in which the update was rolled back; 0 if no known change did so
 }
 
-// Verify checks a receipt, without the network. It holds if f+1 replicas of one configuration have signed it, which
-// follows from what is trusted, and is of the receipt's epoch or a later one: replicas keep results from one epoch to
-// the next, and sign with the keys that they have when they are asked.
+// Verify checks a receipt offline. It succeeds if f+1 replicas of one configuration have signed the receipt, and that
+// configuration can be derived from t. The configuration may be from the receipt's epoch or a later one, because
+// replicas keep results across epochs and sign with their current keys.
 //
-// Errors are ErrCluster, ErrSignatures, ErrChain and ErrUndone, and those of a Trust that is not valid. Only ErrUndone
-// comes with a Verdict.
+// The error is [ErrCluster], [ErrSignatures], [ErrChain], [ErrUndone], or reports an invalid Trust. Among these, only
+// ErrUndone comes with a Verdict.
 func (r *Receipt) Verify(t Trust) (Verdict, error) {
 	if err := t.Cluster.Validate(); err != nil {
 		return Verdict{}, fmt.Errorf("the trusted configuration: %w", err)

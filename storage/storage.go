@@ -1,8 +1,8 @@
-// Package storage is what a replica remembers when its process or its machine stops: a log of records that only grows at its
-// end and is forgotten from its beginning.
+// Package storage defines a replica's write-ahead log: a sequence of records that is appended at the end and truncated
+// from the beginning.
 //
-// Package file keeps it on disk, package memory does not; package storagetest is the contract of both as a test, and package
-// fault a disk that forgets, tears and fills up, for tests and simulated worlds.
+// Package file implements it on disk, and package memory in memory. Package storagetest is the conformance test suite,
+// and package fault is a simulated disk for fault injection.
 package storage
 
 import "errors"

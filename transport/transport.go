@@ -1,5 +1,5 @@
-// Package transport moves frames between replicas. It knows who is at the other end of a link and how urgent a frame is,
-// and nothing of what is inside.
+// Package transport defines how frames travel between replicas. A [Transport] authenticates peers and prioritizes
+// frames by class, but does not interpret them. Packages mesh, overlay and memory implement it.
 package transport
 
 import (

@@ -1,13 +1,10 @@
-// Package remote lets a program be the application of a Prime replica that runs in another process, over the replica's
-// application socket (docs/spec/application-socket.md). The replica is configured with app.kind = "socket".
+// Package remote runs an application in a separate process from its replica, connected by the application socket
+// (docs/spec/application-socket.md). The replica needs app.kind = "socket".
 //
-//	state := newState()
-//	err := remote.Serve(ctx, "demo/r1/app.sock", app.Func(state.apply), remote.Options{})
-//
-// The replica delivers a record again if the connection broke before the record was acknowledged. Serve recognises such records
-// as long as it runs, and does not give them to the application twice. A program that keeps its state on disk keeps the
-// position of the last record with it and passes it as Options.After when it starts again. One that keeps nothing is an
-// app.Snapshotter, and passes no position. An app.Querier is asked the queries of clients.
+// If the connection breaks before a record is acknowledged, the replica sends the record again. While [Serve] runs, it
+// filters out such duplicates. An application that stores its state on disk must store the position of the last record
+// with it, and pass that as Options.After when it restarts. An application that stores nothing implements
+// app.Snapshotter, and passes no position. An app.Querier also receives clients' queries.
 package remote
 
 import (

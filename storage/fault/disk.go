@@ -1,7 +1,6 @@
-// Package fault is a disk that fails as disks do: it stops in the middle of a write, forgets what was not synced,
-// keeps parts of it in any order, runs full, fails a write or a sync once or for good, takes long, and has its files
-// cut short or replaced by older ones. It is in memory, holds the files of logs and checkpoints, and is deterministic:
-// what happens follows from a source of randomness that it is given.
+// Package fault is an in-memory disk for fault injection. It simulates torn writes, loss and reordering of unsynced
+// data, a full disk, temporary and permanent I/O errors, slow operations, and truncated or stale files. It is
+// deterministic: all faults follow from the random source that it is given.
 package fault
 
 import (

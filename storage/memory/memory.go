@@ -1,4 +1,4 @@
-// Package memory is a storage.Log that forgets everything when its process ends: for tests, and for whoever can do without.
+// Package memory implements storage.Log in memory, for tests and other uses that need no durability.
 package memory
 
 import (

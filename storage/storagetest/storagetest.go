@@ -1,4 +1,4 @@
-// Package storagetest is the contract of storage.Log as a test. Every implementation runs it.
+// Package storagetest is the conformance test suite for implementations of storage.Log. Call [Run] from a test.
 package storagetest
 
 import (

@@ -54,6 +54,7 @@ func (r *resident) open(tb testing.TB) {
 		options = append(options, prime.WithListeners(r.peers, r.clients))
 	}
 	if r.wrap != nil {
+		//lint:ignore SA1019 the option exists for fault injection in this module
 		options = append(options, prime.WithMachine(r.wrap))
 	}
 	r.peers, r.clients, r.ledger = nil, nil, &ledger{}

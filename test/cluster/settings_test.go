@@ -83,8 +83,10 @@ func TestEveryOptionHasAVerdict(t *testing.T) {
 func TestNilOptions(t *testing.T) {
 	t.Parallel()
 	p := newPlan(t, 0, 0, nil)
+	//lint:ignore SA1019 a deprecated option must keep working
+	noMachine := prime.WithMachine(nil)
 	r := p.open(t, 1, echo, nil, prime.WithLogger(nil), prime.WithTransport(nil), prime.WithWrappedTransport(nil),
-		prime.WithListeners(nil, nil), prime.WithTroubles(nil), prime.WithThreshold(nil), prime.WithMachine(nil),
+		prime.WithListeners(nil, nil), prime.WithTroubles(nil), prime.WithThreshold(nil), noMachine,
 		prime.WithDisk(nil))
 	submitAll(t, []*prime.Replica{r}, 1)
 	if executed := r.Status().Executed; executed == 0 {

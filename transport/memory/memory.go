@@ -1,5 +1,5 @@
-// Package memory is a network inside one process, for tests and for programs that run several replicas. It keeps the promises
-// of transport.Transport with the same scheduler as the real one, and links can be cut and healed.
+// Package memory implements transport.Transport within one process, for tests and for programs that run several
+// replicas. It uses the same scheduler as the real transport, and can simulate partitions.
 package memory
 
 import (

@@ -1,4 +1,5 @@
-// Package transporttest is the contract of transport.Transport as a test. Every implementation runs it.
+// Package transporttest is the conformance test suite for implementations of transport.Transport. Call [Run] from a
+// test.
 package transporttest
 
 import (

@@ -45,6 +45,7 @@ func NewReplica(out io.Writer, n int) *Replica {
 // options make a replica one.
 func (p *Replica) options() []prime.Option {
 	wrap := func(seat node.WrapContext, inner core.Machine) core.Machine { return newMachine(p, seat, inner) }
+	//lint:ignore SA1019 the option exists for fault injection in this module
 	return []prime.Option{prime.WithDisk(&p.disk), prime.WithMachine(wrap)}
 }
 

@@ -1,4 +1,3 @@
-// Package daemon runs a node of an overlay network from its folder, as prime topology make makes it, until it is told
-// to end. The node follows the world that it is in: when operators change the topology of the network it starts anew
-// with that, and when the cluster changes whose replicas it serves it learns who they are now.
+// Package daemon runs an overlay node from a directory that prime topology make has created. The node restarts itself
+// when operators change the topology, and follows the reconfigurations of the cluster that it serves.
 package daemon

@@ -1,4 +1,3 @@
-// Package hostile is what compromised nodes of an overlay network do. It stands between a node and its links, so the
-// node itself stays as it is. Tests, worlds in virtual time and prime lab use it; a program that embeds the library
-// does not contain it.
+// Package hostile simulates compromised overlay nodes, by intercepting the frames between an unmodified node and its
+// links. Tests, simulations and prime lab use it. A program that only embeds a replica does not link it.
 package hostile

@@ -1,4 +1,5 @@
-// Package virtual is overlay networks in virtual time: real nodes (internal/net/relay), joined by real links
-// (internal/net/datagram, under the scheduler of all transports) over emulated ones (transport/emulate/wan). What
-// it leaves out is sockets and encryption. Nodes can be stopped, started anew, and compromised.
+// Package virtual simulates an overlay network in virtual time. It runs the real relay, link and scheduler code over
+// emulated links (package wan), without sockets or encryption. Nodes can be stopped, restarted and compromised.
+//
+// Its options have internal types, so only this module can create a Network. Use it through prime lab --virtual.
 package virtual

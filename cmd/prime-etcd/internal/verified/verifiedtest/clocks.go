@@ -13,6 +13,7 @@ import (
 
 // Ahead is an option for replicas whose clocks are ahead by what the function returns for them at the time.
 func Ahead(by func(replica int) time.Duration) prime.Option {
+	//lint:ignore SA1019 the option exists for fault injection in this module
 	return prime.WithMachine(func(c node.WrapContext, m core.Machine) core.Machine {
 		return fast{m, func() time.Duration { return by(int(c.Self)) }}
 	})
