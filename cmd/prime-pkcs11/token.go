@@ -110,7 +110,7 @@ func (t *token) generate() (crypto11.Signer, error) {
 		case err != nil:
 			return nil, fmt.Errorf("the token's keys cannot be listed: %w", err)
 		case len(named) > 0:
-			return nil, fmt.Errorf("object: the token has a key %q with another id: choose another name, or leave out id to "+
+			return nil, fmt.Errorf("object: the token has a key %q with another id: choose another name, or omit id to "+
 				"use that key", label)
 		case len(numbered) > 0:
 			return nil, fmt.Errorf("id: the token has a key with the id %x and another name: choose another id", id)

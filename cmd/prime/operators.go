@@ -55,7 +55,7 @@ func (c *operatorsInstallCmd) Run(g *globals) error {
 			reconfig.Operators
 		}{loaded.Node.ID, operators})
 	}
-	words := []string{"prime", "operators", "--dir", "FOLDER", "--quorum", fmt.Sprint(c.Quorum)}
+	words := []string{"prime", "operators", "--dir", "DIR", "--quorum", fmt.Sprint(c.Quorum)}
 	for _, key := range operators.Keys {
 		words = append(words, hex.EncodeToString(key))
 	}

@@ -33,7 +33,7 @@ func TestFirstOperators(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := must(t, "operators", "--dir", folder, anna)
-		if !strings.Contains(out, "at every other replica: prime operators --dir FOLDER --quorum 1 "+anna) {
+		if !strings.Contains(out, "at every other replica: prime operators --dir DIR --quorum 1 "+anna) {
 			t.Error(out)
 		}
 		if again := must(t, "operators", "--dir", folder, anna); again != out {

@@ -227,7 +227,7 @@ func (c *restoreCmd) left(d *reconfig.Document, folders []*backup.Folder, plante
 	if len(elsewhere(d.Change.Next, folders)) > 0 && (c.OperatorKey != "" || here != 0) {
 		left = append(left, fmt.Sprintf(
 			"copy %s to the other replicas' machines, and the backup to at least one; then run there: %s",
-			c.Signed, shell.Command("prime", "restore", "--dir", "FOLDER", "--signed", shell.Name(c.Signed), "BACKUP")))
+			c.Signed, shell.Command("prime", "restore", "--dir", "DIR", "--signed", shell.Name(c.Signed), "BACKUP")))
 	}
 	if here >= 0 && !planted {
 		left = append(left, "this replica will fetch the state from a replica that was given the backup file")

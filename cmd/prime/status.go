@@ -249,8 +249,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	}
 	row("catching up", "%s", catchUpText(s))
 	row("updates", "%d waiting (%s), %d accepted, %d rejected due to overload",
-		s.Queues.SubmitUpdates, bytesText(s.Queues.SubmitBytes),
-		s.Counters.Submitted, s.Counters.Overloaded)
+		s.Queues.SubmitUpdates, bytesText(s.Queues.SubmitBytes), s.Counters.Submitted, s.Counters.Overloaded)
 	row("queues", "ingress %s, egress %d messages, replies %s", bytesText(s.Queues.IngressBytes), s.Queues.EgressMessages,
 		bytesText(s.Queues.ReplyBytes))
 	row("sessions", "%d", s.Sessions)

@@ -40,7 +40,7 @@ func (p *Node) Attach(o *overlay.NodeOptions) {
 	wrap := o.Wrap
 	o.Wrap = func(below transport.Transport) (transport.Transport, error) {
 		if wrap == nil {
-			return nil, errors.New("--puppet: the links have to be emulated: give --wan topology")
+			return nil, errors.New("--puppet: requires emulated links; add --wan topology")
 		}
 		above, err := wrap(below)
 		if err != nil {

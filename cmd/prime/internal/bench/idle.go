@@ -68,7 +68,7 @@ func printIdle(w io.Writer, r *bench.IdleReport) {
 		fmt.Fprintf(w, "  %-12s %s\n", name, fmt.Sprintf(format, args...))
 	}
 	fmt.Fprintf(w, "%d %s replicas, idle for %.1f s\n", r.Replicas, r.Storage, r.DurationS)
-	row("processor", "%.2f %% of one core, all replicas together", 100*r.CPUShare)
+	row("CPU", "%.2f %% of one core, all replicas together", 100*r.CPUShare)
 	row("log", "%s bytes an hour", byReplica(r.LogBytesPerHour))
 	if len(r.WriteBytesPerHour) > 0 {
 		row("written", "%s bytes an hour, in whole pages", byReplica(r.WriteBytesPerHour))

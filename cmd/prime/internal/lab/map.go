@@ -179,7 +179,7 @@ func printNetwork(out io.Writer, r *scenario.Report) {
 	_ = w.Flush()
 	fmt.Fprintln(out, "(of replicas that were running, correct and connected)")
 	w = tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\nnode\tsite\tprocessor\tstate")
+	fmt.Fprintln(w, "\nnode\tsite\tCPU\tstate")
 	for _, n := range r.Network.Nodes {
 		state := cmp.Or(n.Attack, "correct")
 		if n.Down {
