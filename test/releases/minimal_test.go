@@ -123,31 +123,21 @@ func TestMinimalRefusesOldData(t *testing.T) {
 	}
 }
 
-// TestMinimalRefusesOldBackup: only a frozen core can read the client sessions in a backup of a cluster with protocol
-// version 1. The minimal build neither restores such a backup, nor starts a replica that begins with it.
-func TestMinimalRefusesOldBackup(t *testing.T) {
+// TestMinimalRefusesOldCheckpoint: after a forced reconfiguration from protocol version 1, the epoch starts from a
+// checkpoint whose client sessions only a frozen core can read.
+func TestMinimalRefusesOldCheckpoint(t *testing.T) {
 	needMinimal(t)
-	old := newCluster(t, today)
-	old.set("rules", "1")
-	old.set("checkpoint_ordinals", "64")
-	old.start(today, old.all...)
-	client := old.client(today, 4, 100) // the backup waits for the next checkpoint
-	client.more(20)
-	backup, signed := filepath.Join(old.dir, "backup"), filepath.Join(old.dir, "signed.json")
-	today.prime(t, "backup", "--dir", old.folder(1), "--timeout", patience.String(), backup)
-	client.end()
-	old.stop(old.all...)
-
-	c := newCluster(t, minimal)
-	restore := []string{"restore", "--dir", c.dir, "--operator-key", c.operatorKey(), "--trust", old.folder(1),
-		"--yes", "--signed", signed, backup}
-	check := unchanged(t, c.dir)
-	minimalRefuses(t, "protocol version 1", "prime", restore...)
-	check()
-	today.prime(t, restore...)
+	c := newCluster(t, today)
+	c.set("rules", "1")
+	c.start(today, c.all...)
+	today.prime(t, "submit", "--dir", c.folder(1), "--timeout", patience.String(), "before")
+	c.kill(2, 3, 4)
+	today.prime(t, "change", "--dir", c.folder(1), "--operator-key", c.operatorKey(), "--yes", "--survivors",
+		"--from", "r1", "--remove-replica", "r2,r3,r4", "f=0", fmt.Sprint("rules=", config.NewestRules))
+	today.prime(t, "submit", "--dir", c.folder(1), "--timeout", patience.String(), "after")
+	c.stop(1)
 	defer unchanged(t, c.dir)()
-	minimalRefuses(t, "protocol version 1", "prime", "restore", "--dir", c.folder(1), "--signed", signed)
-	minimalRefuses(t, "protocol version 1", "prime", "run", "--dir", c.folder(1))
+	minimalRefuses(t, "checkpoint of protocol version 1", "prime", "run", "--dir", c.folder(1))
 }
 
 // TestMinimalCluster: replicas of the minimal build order updates beside one of the full build, through a

@@ -11,7 +11,6 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -88,9 +87,6 @@ func ReadFolder(dir string) (*Folder, error) {
 // Fits says why the folder cannot begin with the backup that a change names. It changes nothing.
 func (f *Folder) Fits(d *reconfig.Document) error {
 	if err := d.CheckRestores(f.Cluster, f.Operators); err != nil {
-		return err
-	}
-	if err := rules.CanCarry(d.Change.Survivors.Form.Rules); err != nil {
 		return err
 	}
 	changes, err := reconfig.OpenChain(f.Dir)

@@ -22,7 +22,7 @@ func CheckBuild(cfg config.Config) error {
 	if err != nil {
 		return err
 	}
-	// After a restore or a forced reconfiguration, the epoch starts from a checkpoint of another configuration.
+	// After a forced reconfiguration, the epoch starts from a checkpoint of the previous protocol version.
 	for _, d := range changes.After(max(cfg.Cluster.Epoch, 1) - 1) {
 		if s := d.Change.Survivors; s != nil {
 			if err := rules.CanCarry(s.Form.Rules); err != nil {
