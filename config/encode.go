@@ -6,21 +6,24 @@ import (
 	"strings"
 )
 
-const clusterHeading = `# The configuration that all replicas of this cluster share. This file is the same at every replica: those whose copies
-# differ in anything but addresses refuse to talk to each other.
+const clusterHeading = `# Cluster configuration, identical at every replica. Replicas refuse to connect to each other
+# if their copies differ in any setting other than addresses.
 # Check it with: prime config check --dir DIR
 `
 
-const nodeHeading = `# The configuration of one replica. Only [app] has to be the same at every replica.
-# What is commented out shows the value of the preset, which holds; remove the # to choose your own.
+const nodeHeading = `# Local configuration of one replica. Only [app] must be the same at every replica.
+# A setting that is commented out shows the default of the preset. Remove the # to override it.
 # Check it with: prime config check --dir DIR
 `
 
 // Encode writes c as a commented cluster.toml. ParseCluster reads it back to an equal value if c is valid.
-func (c Cluster) Encode() []byte {
+func (c Cluster) Encode() []byte { return c.encode(clusterHeading, clusterSettings) }
+
+// encode writes c with the given heading, and with the comments of settings. The comments that it adds itself are
+// part of EncodeSigned, and must not change.
+func (c Cluster) encode(heading string, settings []setting[Cluster]) []byte {
 	var b bytes.Buffer
-	b.WriteString(clusterHeading)
-	settings := clusterSettings
+	b.WriteString(heading)
 	for len(settings) > 0 && settings[0].table == "" {
 		writeSetting(&b, &c, settings[0], false)
 		settings = settings[1:]
@@ -97,6 +100,7 @@ func writeReplica(b *bytes.Buffer, r *Replica, settings []setting[Replica]) {
 
 // EncodePublic writes a replica's public file, which it hands to the others: see Join.
 func (r Replica) EncodePublic() []byte {
+	// joinID hashes this text, including its comments. Do not edit them.
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "# The public file of replica r%d: hand it to every machine of the cluster, then run prime join on each.\n", r.ID)
 	b.WriteString("# Nothing in it is secret, but whoever can change it on the way can put another key in its place: compare hashes.\n")
@@ -108,7 +112,8 @@ func (r Replica) EncodePublic() []byte {
 func ParsePublic(file string, data []byte) (Replica, error) {
 	const most = 16 * kib
 	if len(data) > most {
-		return Replica{}, &Problem{File: file, What: "it is larger than " + sizeText(most), Remedy: "is it a public file?"}
+		return Replica{}, &Problem{File: file, What: "it is larger than " + sizeText(most),
+			Remedy: "check that it is a public key file"}
 	}
 	d, err := parse(file, data)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -53,45 +54,45 @@ func clusterTable() string {
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.path(), value, flat(s.doc))
 	}
-	b.WriteString("| `clients` | `\"any\"` on one machine, else `[]` | Public keys of clients, or " +
-		"`\"any\"`; for the replicas' own keys see `replicas_submit`. |\n" +
-		"| `readers` | `[]` | Public keys that may read, or `\"any\"`; the replicas' own keys always may. A reader sees " +
-		"every update. Needs rules 4 or later. |\n" +
-		"| `[[replica]]` | | Each replica, by ascending id: `id`, `peers` and `clients` (the addresses at which others " +
-		"reach it), `public_key`; with `proof = \"bls\"` also `share_key`, the public half of its key share. |\n")
+	b.WriteString("| `clients` | `[]`; `\"any\"` on one machine | Public keys that may submit updates, or " +
+		"`\"any\"`. |\n" +
+		"| `readers` | `[]` | Public keys that may read every update, or `\"any\"`. Replicas always may. " +
+		"Requires rules 4 or later. |\n" +
+		"| `[[replica]]` | | One table per replica, by ascending `id`: its addresses `peers` and `clients`, and its " +
+		"`public_key`. Prime adds `share_key`, `identity` and `device_key` where needed. |\n")
 	return b.String()
 }
 
-// nodeTable has every setting of node.toml, with the values of each preset.
+// nodeTable has every setting of node.toml, with its default, or that of each preset if they differ.
 func nodeTable() string {
 	var b strings.Builder
-	b.WriteString("| setting | local | lan | wan | meaning |\n|---|---|---|---|---|\n")
+	b.WriteString("| setting | default (local, lan, wan) | meaning |\n|---|---|---|\n")
 	for _, s := range nodeSettings {
-		fmt.Fprintf(&b, "| `%s` |", s.path())
+		var values []string
 		for _, p := range Presets() {
 			n, _ := p.Node()
-			value := " `" + s.at(&n).literal() + "`"
-			if s.path() == "id" {
-				value = ""
-			}
-			fmt.Fprintf(&b, "%s |", value)
+			values = append(values, "`"+s.at(&n).literal()+"`")
 		}
-		fmt.Fprintf(&b, " %s |\n", flat(s.doc))
+		switch {
+		case s.required:
+			values = []string{"required"}
+		case len(slices.Compact(slices.Clone(values))) == 1:
+			values = values[:1]
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.path(), strings.Join(values, ", "), flat(s.doc))
 	}
 	return b.String()
 }
 
-// safeTable has the safe range of every setting of node.toml.
+// safeTable has the settings of node.toml that have unsafe values.
 func safeTable() string {
 	var b strings.Builder
 	b.WriteString("| setting | safe range | reason |\n|---|---|---|\n")
 	n := LAN()
 	for _, row := range safeRanges {
-		within := "any"
 		if row.within != nil {
-			within = row.within(&n).text
+			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", row.setting, row.within(&n).text, row.reason)
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", row.setting, within, row.reason)
 	}
 	return b.String()
 }

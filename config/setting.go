@@ -25,69 +25,98 @@ func (s setting[T]) path() string {
 
 // clusterSettings are the settings of cluster.toml but for clients and replicas, which are not single values.
 var clusterSettings = []setting[Cluster]{
-	{"", "name", true, "What people call this cluster.",
+	{"", "name", true,
+		"Human-readable name of the cluster.",
 		func(c *Cluster) value { return text{&c.Name, checkName} }},
-	{"", "id", true, "Random; signatures of one cluster mean nothing in another.", func(c *Cluster) value {
-		return hex32{func() []byte { return c.ID[:] }, func(b []byte) { c.ID = [32]byte(b) }}
-	}},
-	{"", "epoch", true, "Number of this configuration of the cluster, from 1.",
+	{"", "id", true,
+		"Random cluster ID. A signature is valid in one cluster only.",
+		func(c *Cluster) value {
+			return hex32{func() []byte { return c.ID[:] }, func(b []byte) { c.ID = [32]byte(b) }}
+		}},
+	{"", "epoch", true,
+		"Sequence number of this configuration, starting at 1.",
 		func(c *Cluster) value { return epoch{&c.Epoch} }},
-	{"", "rules", false, "Which version of the protocol the replicas follow; without it, that of release 1.",
+	{"", "rules", false,
+		"Protocol version. If omitted, version 1.",
 		func(c *Cluster) value { return rulesNumber{&c.Rules} }},
-	{"", "survivors", false, "The checkpoint from which survivors of the epoch before went on; prime change writes it.",
+	{"", "survivors", false,
+		"Digest of the checkpoint from which a forced reconfiguration continued. Written by prime change.",
 		func(c *Cluster) value { return checkpointDigest{&c.Survivors} }},
-	{"", "application_version", false, "Which version of its behaviour the application has, if it knows several.",
+	{"", "application_version", false,
+		"Behavior version that the application must follow, if it supports several.",
 		func(c *Cluster) value { return applicationVersion{&c.ApplicationVersion} }},
-	{"", "reset", false, "Whether ephemeral replicas that have all stopped begin anew, without any state:\n" +
-		"\"forbidden\", \"operator\" (when one says so) or \"automatic\".",
+	{"", "reset", false,
+		"Whether an ephemeral cluster that has lost its quorum may restart with empty state: \"forbidden\",\n" +
+			"\"operator\" (after operators approve) or \"automatic\".",
 		func(c *Cluster) value { return resetPolicy{&c.Reset} }},
-	{"", "f", true, "How many replicas may be compromised. There are n = 3f + 2k + 1 replicas.",
+	{"", "f", true,
+		"Number of Byzantine replicas to tolerate. The cluster has n = 3f + 2k + 1 replicas.",
 		func(c *Cluster) value { return integer{&c.F, 0, 21} }},
-	{"", "k", true, "How many more may be crashed, cut off or recovering at the same time.",
+	{"", "k", true,
+		"Number of additional replicas that may be down, unreachable or recovering at the same time.",
 		func(c *Cluster) value { return integer{&c.K, 0, 31} }},
-	{"", "auth", true, "Who vouches for an update: \"replica\", the one that introduces it, or \"client\", whose signature\n" +
-		"a quorum of replicas verifies.", func(c *Cluster) value {
-		return text{(*string)(&c.Auth), oneOf(string(AuthReplica), string(AuthClient))}
-	}},
-	{"", "replicas_submit", false, "Whether replicas may submit updates under their own keys. With false,\n" +
-		"auth = \"client\" and a list of clients, no replica can make up an update. Needs rules 4 or later.",
+	{"", "auth", true,
+		"How updates are authenticated: \"replica\" (by the replica that receives them) or \"client\" (by the\n" +
+			"client's signature, which a quorum of replicas verifies).",
+		func(c *Cluster) value {
+			return text{(*string)(&c.Auth), oneOf(string(AuthReplica), string(AuthClient))}
+		}},
+	{"", "replicas_submit", false,
+		"Whether replicas may submit updates under their own keys. With false, auth = \"client\" and a list\n" +
+			"of clients, no replica can fabricate an update. Requires rules 4 or later.",
 		func(c *Cluster) value { return replicasSubmit{&c.NoReplicaUpdates} }},
-	{"", "verification", true, "The rule by which every replica decides whether a signature is valid. This version has one.",
+	{"", "verification", true,
+		"Signature verification rule that all replicas apply. This is the only supported value.",
 		func(c *Cluster) value { return text{&c.Verification, oneOf(VerificationRule)} }},
-	{"", "proof", false, "What challenges a new leader: \"list\", a list of the replicas' signatures, or \"bls\", one threshold signature,\n" +
-		"for which every replica has a key share (share.key in its folder). Shares stay when replicas get new keys:\n" +
-		"where replicas are cleaned, use \"list\".", func(c *Cluster) value {
-		if c.Proof == "" {
-			c.Proof = ProofList
-		}
-		return text{(*string)(&c.Proof), oneOf(string(ProofList), string(ProofBLS))}
-	}},
+	{"", "proof", false,
+		"Form of the view-change proof: \"list\" (individual signatures) or \"bls\" (one threshold signature,\n" +
+			"made with each replica's share.key). Key shares are never rotated, so use \"list\" if you rejuvenate\n" +
+			"replicas.",
+		func(c *Cluster) value {
+			if c.Proof == "" {
+				c.Proof = ProofList
+			}
+			return text{(*string)(&c.Proof), oneOf(string(ProofList), string(ProofBLS))}
+		}},
 
-	{"limits", "update_bytes", false, "Largest update; at most 1MiB.",
+	{"limits", "update_bytes", false,
+		"Maximum size of an update; at most 1MiB.",
 		func(c *Cluster) value { return size{&c.Limits.UpdateBytes, 1, mib} }},
-	{"limits", "request_bytes", false, "Most payload batched into one request; at least update_bytes.",
+	{"limits", "request_bytes", false,
+		"Maximum payload of one request (a batch of updates); at least update_bytes.",
 		func(c *Cluster) value { return size{&c.Limits.RequestBytes, 1, 4 * mib} }},
-	{"limits", "request_updates", false, "Most updates batched into one request.",
+	{"limits", "request_updates", false,
+		"Maximum number of updates in one request.",
 		func(c *Cluster) value { return integer{&c.Limits.RequestUpdates, 1, 8192} }},
-	{"limits", "in_flight", false, "Requests that a replica may have introduced and not yet executed.",
+	{"limits", "in_flight", false,
+		"Maximum number of unexecuted requests per replica.",
 		func(c *Cluster) value { return integer{&c.Limits.InFlight, 1, 4096} }},
-	{"limits", "sessions", false, "Client sessions remembered, in shares of the replicas that introduced them.",
+	{"limits", "sessions", false,
+		"Size of the client session table, which is divided among the replicas.",
 		func(c *Cluster) value { return integer{&c.Limits.Sessions, 1, 1 << 22} }},
-	{"limits", "session_window", false, "Sequence numbers that a session may have under way. This version has one choice.",
+	{"limits", "session_window", false,
+		"Maximum sequence numbers in flight per session. This is the only supported value.",
 		func(c *Cluster) value { return integer{&c.Limits.SessionWindow, 1024, 1024} }},
-	{"limits", "ordinal_window", false, "Ordinals that may be proposed and not yet executed.",
+	{"limits", "ordinal_window", false,
+		"Maximum number of ordinals that are proposed but not yet executed.",
 		func(c *Cluster) value { return integer{&c.Limits.OrdinalWindow, 1, 4096} }},
-	{"limits", "history", false, "Executed ordinals kept for replicas that are behind, if their bytes allow it (queues.history_bytes); at least ordinal_window.",
+	{"limits", "history", false,
+		"Executed ordinals kept for lagging replicas, within queues.history_bytes; at least ordinal_window.",
 		func(c *Cluster) value { return integer{&c.Limits.History, 1, 1 << 20} }},
-	{"limits", "checkpoint_ordinals", false, "Executed ordinals after which a checkpoint is made, if not before; at least ordinal_window. One is made every hour in any case.\n" +
-		"0, and checkpoint_bytes 0: never.",
+	{"limits", "checkpoint_ordinals", false,
+		"Ordinals between checkpoints; at least ordinal_window. A checkpoint is also made every hour.\n" +
+			"Setting both this and checkpoint_bytes to 0 disables checkpoints.",
 		func(c *Cluster) value { return integer{&c.Limits.CheckpointOrdinals, 0, 1 << 30} }},
-	{"limits", "checkpoint_bytes", false, "Bytes of executed requests after which a checkpoint is made, if not before; at least 1MiB. 0: not for that reason.",
+	{"limits", "checkpoint_bytes", false,
+		"Executed request bytes that trigger an earlier checkpoint; at least 1MiB, or 0 to disable.",
 		func(c *Cluster) value { return size{&c.Limits.CheckpointBytes, 0, 1 << 40} }},
-	{"limits", "recon", false, "Replicas send parts of a request to those who lack it, before they ask; false: they ask for all of it.",
+	{"limits", "recon", false,
+		"Send erasure-coded fragments of a request to replicas that lack it. With false, they fetch the\n" +
+			"whole request.",
 		func(c *Cluster) value { return toggle{&c.Limits.Recon} }},
-	{"limits", "named_bytes", false, "Bytes of requests that a proposal may bring, from rules 4 on; 0: 384KiB/(n-1),\n" +
-		"at most 128KiB. Links should carry n-1 times as much within a few milliseconds.",
+	{"limits", "named_bytes", false,
+		"Maximum request bytes inlined in one proposal; at most 256KiB. 0 means 384KiB/(n-1), capped at\n" +
+			"128KiB. Requires rules 4 or later.",
 		func(c *Cluster) value { return namedBytes{size{&c.Limits.NamedBytes, 0, 256 * kib}} }},
 }
 
@@ -112,133 +141,184 @@ var publicSettings = append(slices.Clone(replicaSettings[:len(replicaSettings)-2
 
 // nodeSettings are the settings of node.toml.
 var nodeSettings = []setting[Node]{
-	{"", "preset", false, "The kind of network: \"local\", \"lan\" or \"wan\". Settings below that are commented out have its values.",
+	{"", "preset", false,
+		"Network type that selects the defaults: \"local\", \"lan\" or \"wan\".",
 		func(n *Node) value {
 			return text{(*string)(&n.Preset), oneOf(string(PresetLocal), string(PresetLAN), string(PresetWAN))}
 		}},
-	{"", "id", true, "Which of the replicas in cluster.toml this one is.",
+	{"", "id", true,
+		"ID of this replica in cluster.toml.",
 		func(n *Node) value { return integer{&n.ID, 1, 64} }},
-	{"", "listen_peers", false, "Where to listen for replicas, as \"host:port\", if not at the address in cluster.toml; \"\" for that.",
+	{"", "listen_peers", false,
+		"Listen address for replicas, as \"host:port\". \"\" means the address in cluster.toml.",
 		func(n *Node) value { return text{&n.ListenPeers, checkListen} }},
-	{"", "listen_clients", false, "Where to listen for clients, if not at the address in cluster.toml.",
+	{"", "listen_clients", false,
+		"Listen address for clients. \"\" means the address in cluster.toml.",
 		func(n *Node) value { return text{&n.ListenClients, checkListen} }},
 
-	{"app", "kind", false, "The application: \"echo\" returns each payload, \"digest\" its hash, \"store\" writes it into a large array,\n" +
-		"\"socket\" is a process of yours, \"etcd\" is the store of prime-etcd.",
+	{"app", "kind", false,
+		"Application: \"echo\" (returns the payload), \"digest\" (returns its hash), \"store\" (writes it to a\n" +
+			"large array), \"socket\" (your own process) or \"etcd\" (prime-etcd).",
 		func(n *Node) value { return text{&n.App.Kind, oneOf("echo", "digest", "store", "socket", AppEtcd)} }},
-	{"app", "socket", false, "Path of the Unix socket for that process; \"\" is app.sock in the replica's folder.",
+	{"app", "socket", false,
+		"Path of the application's Unix socket. \"\" means app.sock in the data directory.",
 		func(n *Node) value { return text{&n.App.Socket, nil} }},
 
-	{"app", "store_bytes", false, "Size of the array of \"store\", the same at every replica.",
+	{"app", "store_bytes", false,
+		"Array size of the \"store\" application.",
 		func(n *Node) value { return size{&n.App.StoreBytes, 4 * kib, 64 << 30} }},
 
-	{"timing", "request", false, "Least time between two PO-REQUESTs: own clients' updates. " +
-		"At light load nothing waits, but for 2 ms at most for updates that usually come together.",
+	{"timing", "request", false,
+		"Minimum interval between PO-REQUESTs (batches of updates). At light load, an update waits only for\n" +
+			"others that usually arrive with it, and for at most 2 ms.",
 		func(n *Node) value { return span{&n.Timing.Request, 0, time.Minute} }},
-	{"timing", "ack", false, "Between two PO-ACKs: which requests are here.",
+	{"timing", "ack", false,
+		"Minimum interval between PO-ACKs.",
 		func(n *Node) value { return span{&n.Timing.Ack, 0, time.Minute} }},
-	{"timing", "summary", false, "Between two PO-SUMMARYs: up to where every replica's requests are here.",
+	{"timing", "summary", false,
+		"Minimum interval between PO-SUMMARYs.",
 		func(n *Node) value { return span{&n.Timing.Summary, 0, time.Minute} }},
-	{"timing", "matrix", false, "Between two SUMMARY-MATRIXes: everybody's summaries, to the leader.",
+	{"timing", "matrix", false,
+		"Minimum interval between SUMMARY-MATRIX messages to the leader.",
 		func(n *Node) value { return span{&n.Timing.Matrix, 0, time.Minute} }},
-	{"timing", "propose", false, "Between two PRE-PREPAREs: the leader's proposals.",
+	{"timing", "propose", false,
+		"Minimum interval between the leader's proposals (PRE-PREPAREs).",
 		func(n *Node) value { return span{&n.Timing.Propose, 0, time.Minute} }},
-	{"timing", "retransmit", false, "How long before what nothing has superseded is sent again.",
+	{"timing", "retransmit", false,
+		"Retransmission interval.",
 		func(n *Node) value { return span{&n.Timing.Retransmit, 10 * time.Millisecond, time.Hour} }},
-	{"timing", "fetch", false, "How long before a missing request is asked for, and between askings.",
+	{"timing", "fetch", false,
+		"Delay before fetching a missing request, and between attempts.",
 		func(n *Node) value { return span{&n.Timing.Fetch, time.Millisecond, time.Minute} }},
-	{"timing", "recon", false, "How long before parts of a request are sent to those who have not acknowledged it yet.",
+	{"timing", "recon", false,
+		"Delay before sending fragments of a request to replicas that have not acknowledged it.",
 		func(n *Node) value { return span{&n.Timing.Recon, 0, time.Second} }},
-	{"timing", "drain", false, "How long a stop waits for work that was accepted.",
+	{"timing", "drain", false,
+		"Maximum time that a shutdown waits for accepted updates.",
 		func(n *Node) value { return span{&n.Timing.Drain, 0, time.Hour} }},
 
-	{"suspect", "k_lat", false, "Acceptable variability of the latency of urgent messages: the longest over the shortest.",
+	{"suspect", "k_lat", false,
+		"Tolerated latency variability (K_Lat): the ratio of the longest to the shortest delay.",
 		func(n *Node) value { return number{&n.Suspect.KLat, 1, 100} }},
-	{"suspect", "delta", false, "Longest pause that a correct leader makes between proposals; more than timing.propose and suspect.check together.",
+	{"suspect", "delta", false,
+		"Longest pause between a correct leader's proposals; more than timing.propose + suspect.check.",
 		func(n *Node) value { return span{&n.Suspect.Delta, time.Millisecond, time.Minute} }},
-	{"suspect", "floor", false, "Least turnaround that a correct leader is taken to need. The limit is k_lat times it, or times what is measured, and delta.",
+	{"suspect", "floor", false,
+		"Minimum for the expected turnaround time of a leader. A leader is suspected above k_lat *\n" +
+			"max(floor, expected time) + delta.",
 		func(n *Node) value { return span{&n.Suspect.Floor, time.Millisecond, time.Minute} }},
-	{"suspect", "ping", false, "Between two measurements of round trips.",
+	{"suspect", "ping", false,
+		"Interval between round-trip measurements.",
 		func(n *Node) value { return span{&n.Suspect.Ping, 0, time.Minute} }},
-	{"suspect", "check", false, "How often what the leader owes is looked at; also the shortest standstill of its own that a replica notices.",
+	{"suspect", "check", false,
+		"Interval between checks of the leader; also the shortest local pause that is detected.",
 		func(n *Node) value { return span{&n.Suspect.Check, time.Millisecond, time.Second} }},
-	{"suspect", "window", false, "How long a turnaround of the leader counts at least, and twice as long at most.",
+	{"suspect", "window", false,
+		"Measurement window. A turnaround time counts for one to two windows.",
 		func(n *Node) value { return span{&n.Suspect.Window, 100 * time.Millisecond, time.Hour} }},
-	{"suspect", "max_stall", false, "Own standstill that a replica may take out of its measurements in a window; at most window.",
+	{"suspect", "max_stall", false,
+		"Local pause time that may be excluded from measurements per window; at most window.",
 		func(n *Node) value { return span{&n.Suspect.MaxStall, 0, time.Hour} }},
 	{"suspect", "overdue", false,
-		"How long a leader may be slower in a window than the work of the others needs.",
+		"Time per window for which a leader may be slower than the other replicas' ordering work justifies.",
 		func(n *Node) value { return span{&n.Suspect.Overdue, 0, time.Hour} }},
 
-	{"network", "rate_bits", false, "How fast each link is written, bits per second; 0: as fast as it goes.",
+	{"network", "rate_bits", false,
+		"Send rate of each link in bits per second. 0 means unlimited.",
 		func(n *Node) value { return rate{&n.Network.RateBits} }},
-	{"network", "recon_share", false, "Share of a link with a rate that repair is certain of, and gets no more than; from 0.01 to 1.",
+	{"network", "recon_share", false,
+		"Share of a rate-limited link for reconciliation, both guaranteed and maximum.",
 		func(n *Node) value { return number{&n.Network.ReconShare, 0.01, 1} }},
-	{"network", "budget_bytes", false, "Most that waits to be sent, for each peer and class of traffic.",
+	{"network", "budget_bytes", false,
+		"Send queue size per peer and traffic class.",
 		func(n *Node) value { return size{&n.Network.BudgetBytes, 64 * kib, 1 << 30} }},
-	{"network", "dial_min", false, "Shortest pause before reconnecting.",
+	{"network", "dial_min", false,
+		"Minimum reconnection backoff.",
 		func(n *Node) value { return span{&n.Network.DialMin, time.Millisecond, time.Hour} }},
-	{"network", "dial_max", false, "Longest pause before reconnecting; at least dial_min.",
+	{"network", "dial_max", false,
+		"Maximum reconnection backoff; at least dial_min.",
 		func(n *Node) value { return span{&n.Network.DialMax, time.Millisecond, time.Hour} }},
-	{"network", "handshake", false, "A handshake that takes longer is cut off.",
+	{"network", "handshake", false,
+		"Handshake timeout.",
 		func(n *Node) value { return span{&n.Network.Handshake, 10 * time.Millisecond, 10 * time.Minute} }},
-	{"network", "handshake_rate", false, "Handshakes per second for each peer configured at an address.",
+	{"network", "handshake_rate", false,
+		"Handshakes per second accepted from an address, per peer configured there.",
 		func(n *Node) value { return number{&n.Network.HandshakeRate, 0.1, 10000} }},
-	{"network", "client_conns", false, "Connections that clients may hold, in all.",
+	{"network", "client_conns", false,
+		"Maximum number of client connections.",
 		func(n *Node) value { return integer{&n.Network.ClientConns, 1, 1 << 20} }},
 	{"network", "client_handshake", false,
-		"Client handshakes under way at once: as many as client_conns, so that all may come back together.",
+		"Maximum concurrent client handshakes. Match client_conns so that all clients can reconnect at\n" +
+			"once.",
 		func(n *Node) value { return integer{&n.Network.ClientHandshake, 1, 1 << 16} }},
-	{"network", "dscp", false, "Mark packets with the code point of their class.",
+	{"network", "dscp", false,
+		"Mark packets with the DSCP value of their traffic class.",
 		func(n *Node) value { return toggle{&n.Network.DSCP} }},
-	{"network", "datagrams", false, "How replicas speak to each other: \"auto\", in sealed UDP datagrams where those get through, else over TLS;\n" +
-		"\"off\": over TLS.", func(n *Node) value {
-		return text{(*string)(&n.Network.Datagrams), oneOf(string(DatagramsAuto), string(DatagramsOff))}
-	}},
-	{"network", "overlay", false, "The topology of an overlay network (docs/operate/overlay.md) that carries what\n" +
-		"replicas tell each other: its path from this folder, for example \"topology.toml\"; \"\": there is none.",
+	{"network", "datagrams", false,
+		"\"auto\": use encrypted UDP between replicas where it works, otherwise TLS. \"off\": use only TLS.",
+		func(n *Node) value {
+			return text{(*string)(&n.Network.Datagrams), oneOf(string(DatagramsAuto), string(DatagramsOff))}
+		}},
+	{"network", "overlay", false,
+		"Path of the overlay topology file (docs/operate/overlay.md), relative to the data directory. \"\"\n" +
+			"means no overlay.",
 		func(n *Node) value { return text{&n.Network.Overlay, nil} }},
-	{"network", "direct", false, "With an overlay: direct links are used where they are as good; false: none are.",
+	{"network", "direct", false,
+		"With an overlay, also use direct links where they perform as well.",
 		func(n *Node) value { return toggle{&n.Network.Direct} }},
 
-	{"queues", "submit_bytes", false, "Updates of own clients not yet introduced; when full, clients are told that the replica is overloaded.",
+	{"queues", "submit_bytes", false,
+		"Queue of submitted updates. When it is full, clients get an overload error.",
 		func(n *Node) value { return size{&n.Queues.SubmitBytes, 64 * kib, 1 << 30} }},
-	{"queues", "request_bytes", false, "Payloads of one PO-REQUEST while fewer than 16 are on their way: n-1 copies of it should leave in less than timing.fetch.",
+	{"queues", "request_bytes", false,
+		"Payload of one PO-REQUEST while fewer than 16 are in flight. Sending n-1 copies should take less\n" +
+			"than timing.fetch.",
 		func(n *Node) value { return size{&n.Queues.RequestBytes, kib, 1 << 30} }},
-	{"queues", "deliver_bytes", false, "Records that the application has not taken; when full, likewise.",
+	{"queues", "deliver_bytes", false,
+		"Queue of records for the application. When it is full, clients get an overload error.",
 		func(n *Node) value { return size{&n.Queues.DeliverBytes, mib, 1 << 30} }},
-	{"queues", "ingress_bytes", false, "Messages of one peer that wait to be verified.",
+	{"queues", "ingress_bytes", false,
+		"Queue of unverified messages per peer.",
 		func(n *Node) value { return size{&n.Queues.IngressBytes, 64 * kib, 1 << 30} }},
-	{"queues", "history_bytes", false, "Executed ordinals, with their requests, kept for replicas that are behind.",
+	{"queues", "history_bytes", false,
+		"Memory for executed ordinals and their requests, kept for lagging replicas.",
 		func(n *Node) value { return size{&n.Queues.HistoryBytes, mib, 64 << 30} }},
-	{"queues", "reply_bytes", false, "Results remembered for clients that ask again.",
+	{"queues", "reply_bytes", false,
+		"Cache of results for clients that retry.",
 		func(n *Node) value { return size{&n.Queues.ReplyBytes, 64 * kib, 1 << 30} }},
-	{"queues", "watch_bytes", false, "Records kept for those who watch.",
+	{"queues", "watch_bytes", false,
+		"Buffer of records for watchers.",
 		func(n *Node) value { return size{&n.Queues.WatchBytes, 64 * kib, 1 << 30} }},
 
-	{"crypto", "workers", false, "Threads that verify signatures; 0: one for each processor.",
+	{"crypto", "workers", false,
+		"Signature verification threads. 0 means one per CPU.",
 		func(n *Node) value { return integer{&n.Crypto.Workers, 0, 1024} }},
-	{"crypto", "cache", false, "Verified summaries remembered.",
+	{"crypto", "cache", false,
+		"Entries in the cache of verified summaries.",
 		func(n *Node) value { return integer{&n.Crypto.Cache, 64, 1 << 22} }},
 
-	{"storage", "mode", false, "\"durable\": the replica keeps a log in its folder, and can be killed and started again. \"ephemeral\": it\n" +
-		"keeps none and can be started once; a second start is refused. The first start fixes it.", func(n *Node) value {
-		return text{(*string)(&n.Storage.Mode), oneOf(string(StorageEphemeral), string(StorageDurable))}
-	}},
-	{"storage", "max_bytes", false, "Largest log; a durable replica whose log is full stops. It is shortened at checkpoints if the application has snapshots or a way\n" +
-		"of its own to state that it lacks, or is a process of its own.",
+	{"storage", "mode", false,
+		"\"durable\": keep a write-ahead log (WAL), so that the replica can restart. \"ephemeral\": keep none,\n" +
+			"and refuse a second start. Fixed at the first start.",
+		func(n *Node) value {
+			return text{(*string)(&n.Storage.Mode), oneOf(string(StorageEphemeral), string(StorageDurable))}
+		}},
+	{"storage", "max_bytes", false,
+		"Maximum WAL size. The replica stops if its WAL is full and cannot be truncated.",
 		func(n *Node) value { return size{&n.Storage.MaxBytes, 16 * mib, 1 << 50} }},
 
-	{"transfer", "strategy", false, "Whom a block of a state is asked of. \"bandwidth\": one replica, and others when it fails. \"latency\": f+1 at once, of\n" +
-		"which f are spares. Either way each block is checked by itself, against leaves whose root f+1 replicas signed.",
+	{"transfer", "strategy", false,
+		"State transfer: \"bandwidth\" requests each block from one replica, and from others on failure.\n" +
+			"\"latency\" requests it from f+1 at once. Every block is verified against a signed Merkle root.",
 		func(n *Node) value {
 			return text{(*string)(&n.Transfer.Strategy), oneOf(string(StrategyBandwidth), string(StrategyLatency))}
 		}},
-	{"transfer", "variant", false, "Of \"bandwidth\", when a replica fails: 1, one more is asked for the block; 2, f more are.",
+	{"transfer", "variant", false,
+		"With \"bandwidth\", how many more replicas to ask after a failure: 1 asks one, 2 asks f.",
 		func(n *Node) value { return integer{&n.Transfer.Variant, 1, 2} }},
 
 	{"admin", "listen", false,
-		"Where metrics and health are served to whoever can connect, as \"host:port\"; \"off\": nowhere;\n" +
-			"\"\": at 127.0.0.1, which only this machine reaches, at the port for replicas plus 1000.",
+		"Address of the unauthenticated metrics and health endpoint, as \"host:port\", or \"off\". \"\" means\n" +
+			"127.0.0.1 at the peer port plus 1000.",
 		func(n *Node) value { return text{&n.Admin.Listen, checkAdmin} }},
 }

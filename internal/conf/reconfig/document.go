@@ -83,7 +83,7 @@ func NewDocument(c Change) (*Document, error) {
 	if c.Survivors != nil {
 		c.Next.Survivors = c.Survivors.Digest
 	}
-	d := Document{Change: c, next: string(c.Next.Encode())}
+	d := Document{Change: c, next: string(c.Next.EncodeSigned())}
 	return ParseDocument(d.Encode()) // so that whatever is made can be read
 }
 

@@ -269,7 +269,7 @@ func (r *Roll) Begins() (*Document, bool) {
 	}
 	n, next := r.Notice(), AfterReset(r.running)
 	d := &Document{Change: Change{Cluster: next.ID, Epoch: next.Epoch, Before: r.running.Digest(), Next: next,
-		Until: Forever, Reset: &Reset{n.Resigned}}, next: string(next.Encode()), signatures: n.Consent}
+		Until: Forever, Reset: &Reset{n.Resigned}}, next: string(next.EncodeSigned()), signatures: n.Consent}
 	return d, true
 }
 
