@@ -90,23 +90,24 @@ func CreateWith(dir string, c Cluster, node Node, secrets [][]byte) (Cluster, er
 	if err := errors.Join(c.Validate(), CheckNewKeys(c.PublicKeys(), nil), node.Validate()); err != nil {
 		return Cluster{}, err
 	}
-	err := newFolder(dir, "choose another --dir, or remove the folder if nobody needs its keys", 0o755, func(tmp string) error {
-		for i, r := range c.Replicas {
-			folder := filepath.Join(tmp, fmt.Sprintf("r%d", r.ID))
-			if err := os.Mkdir(folder, 0o700); err != nil {
-				return err
+	err := newFolder(dir, "choose another --dir, or remove the directory if you no longer need its keys", 0o755,
+		func(tmp string) error {
+			for i, r := range c.Replicas {
+				folder := filepath.Join(tmp, fmt.Sprintf("r%d", r.ID))
+				if err := os.Mkdir(folder, 0o700); err != nil {
+					return err
+				}
+				node.ID = r.ID
+				var secret []byte
+				if secrets != nil {
+					secret = secrets[i]
+				}
+				if err := writeReplicaFolder(folder, c, node, keys[i], secret); err != nil {
+					return err
+				}
 			}
-			node.ID = r.ID
-			var secret []byte
-			if secrets != nil {
-				secret = secrets[i]
-			}
-			if err := writeReplicaFolder(folder, c, node, keys[i], secret); err != nil {
-				return err
-			}
-		}
-		return fsutil.WriteNew(filepath.Join(tmp, ClusterFile), c.Encode(), 0o644)
-	})
+			return fsutil.WriteNew(filepath.Join(tmp, ClusterFile), c.Encode(), 0o644)
+		})
 	if err != nil {
 		return Cluster{}, err
 	}
@@ -143,16 +144,17 @@ func KeygenIn(device *Device, dir string, r Replica,
 		return Replica{}, "", join(problems)
 	}
 	name := fmt.Sprintf("r%d.public.toml", r.ID)
-	err = newFolder(dir, "choose another --dir, or remove the folder if nobody needs its key", 0o700, func(tmp string) error {
-		if device != nil {
-			if err := WriteDevice(filepath.Join(tmp, KeyFile), *device, who); err != nil {
-				return err
+	err = newFolder(dir, "choose another --dir, or remove the directory if you no longer need its key", 0o700,
+		func(tmp string) error {
+			if device != nil {
+				if err := WriteDevice(filepath.Join(tmp, KeyFile), *device, who); err != nil {
+					return err
+				}
 			}
-		}
-		return errors.Join(
-			WriteKey(filepath.Join(tmp, own), key, who),
-			fsutil.WriteNew(filepath.Join(tmp, name), r.EncodePublic(), 0o644))
-	})
+			return errors.Join(
+				WriteKey(filepath.Join(tmp, own), key, who),
+				fsutil.WriteNew(filepath.Join(tmp, name), r.EncodePublic(), 0o644))
+		})
 	if err != nil {
 		return Replica{}, "", err
 	}

@@ -21,8 +21,8 @@ func WriteDealing(dir string, id int, dealing []byte) (string, error) {
 		"What it says to one replica only is encrypted; nothing else in it is secret.\n", id)
 	err := fsutil.WriteNew(path, append(text, pem.EncodeToMemory(&pem.Block{Type: pemDealing, Bytes: dealing})...), 0o644)
 	if err != nil {
-		return "", &Problem{File: path, What: "it cannot be made: " + fsutil.Reason(err),
-			Remedy: "if it exists, hand that one to every machine, or remove it everywhere before you make another"}
+		return "", &Problem{File: path, What: "cannot create it: " + fsutil.Reason(err),
+			Remedy: "if it exists, copy it to every machine, or remove it everywhere before you create another"}
 	}
 	return path, fsutil.SyncFolder(dir)
 }

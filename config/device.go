@@ -52,7 +52,7 @@ func point(public []byte) (*ecdsa.PublicKey, bool) {
 func DevicePublic(key *ecdsa.PublicKey) ([]byte, error) {
 	whole, err := key.Bytes()
 	if err != nil || key.Curve != elliptic.P256() {
-		return nil, errors.New("it is not a public key of P-256")
+		return nil, errors.New("not a P-256 public key")
 	}
 	return append([]byte{2 + whole[64]&1}, whole[1:33]...), nil
 }
@@ -84,7 +84,7 @@ func (v deviceKey) check() *Problem {
 		return p
 	}
 	if _, ok := point(*v.p); !ok {
-		return fault("", "put back what prime keygen wrote", "it is not a public key of P-256")
+		return fault("", "restore the value that prime keygen wrote", "not a P-256 public key")
 	}
 	return nil
 }
@@ -93,12 +93,12 @@ func (v deviceKey) check() *Problem {
 func (d Device) Encode(who string) ([]byte, error) {
 	if strings.ContainsFunc(d.At, func(r rune) bool { return r < ' ' || r == 0x7f }) ||
 		strings.TrimSpace(d.At) != d.At {
-		return nil, &Problem{What: fmt.Sprintf("%q cannot name a device", short(d.At)),
+		return nil, &Problem{What: fmt.Sprintf("%q is not a valid device name", short(d.At)),
 			Remedy: "write it on one line"}
 	}
 	key, ok := point(d.Public)
 	if !ok {
-		return nil, &Problem{What: d.At + " has no key of P-256", Remedy: "choose another device"}
+		return nil, &Problem{What: d.At + " has no P-256 key", Remedy: "choose another device"}
 	}
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
@@ -123,12 +123,12 @@ func parseDevice(path string, first *pem.Block, rest []byte) (*Device, error) {
 	}
 	switch {
 	case err != nil || d.Public == nil:
-		return nil, &Problem{File: path, What: "it has no public key of P-256",
-			Remedy: "put the file back that prime wrote"}
+		return nil, &Problem{File: path, What: "no P-256 public key found",
+			Remedy: "restore the original file"}
 	case d.At == "":
 		return nil, &Problem{File: path, Field: pemDevice,
-			What:   "it does not say which device has the private key",
-			Remedy: "put the file back that prime wrote"}
+			What:   "the device that holds the private key is not specified",
+			Remedy: "restore the original file"}
 	}
 	if second, _ := pem.Decode(rest); second != nil && second.Type == pemWrapped {
 		d.Wrapped = second.Bytes

@@ -82,9 +82,9 @@ func TestDeviceFolder(t *testing.T) {
 	}
 	for says, text := range map[string]string{
 		"wrong key: it does not belong to the device_key of r1": string(wrong),
-		"it does not say which device": strings.Replace(string(text), "Device: ",
+		"the device that holds": strings.Replace(string(text), "Device: ",
 			"Drawer: ", 1),
-		"no public key of P-256": strings.Replace(string(text), "MFkw", "MFkx",
+		"no P-256 public key": strings.Replace(string(text), "MFkw", "MFkx",
 			1),
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

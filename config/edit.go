@@ -46,7 +46,7 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 	}
 	if c.Limits.CheckpointOrdinals == 0 {
 		return Cluster{}, fault("limits.checkpoint_ordinals", "write a number of ordinals",
-			"a change begins at a checkpoint: without them, this one would be the last")
+			"reconfiguration requires checkpoints, so no later change would be possible")
 	}
 	if err := cmp.Or(c.Validate(), CheckNewKeys(c.PublicKeys(), before.PublicKeys())); err != nil {
 		return Cluster{}, err
@@ -59,8 +59,8 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 
 // fixedSettings are those that no edit can change, and what there is to do instead.
 var fixedSettings = map[string]string{
-	"id":    "make a new cluster with prime init to have another",
-	"epoch": "leave it out: every change raises it by one",
+	"id":    "create a new cluster with prime init to get another id",
+	"epoch": "omit it: every change increments it",
 
 	"survivors": "leave it out: prime change --survivors sets it",
 	"reset":     "make a new cluster of ephemeral replicas with prime init --reset",
@@ -97,13 +97,13 @@ func (c *Cluster) change(text string) []*Problem {
 		}
 		return nil
 	}
-	remedy := "see prime config show for those of the cluster"
+	remedy := "prime config show lists the cluster settings"
 	if near := textfile.Nearest(name, known); near != "" {
 		remedy = fmt.Sprintf("did you mean %s?", near)
 	} else if slices.ContainsFunc(nodeSettings, func(s setting[Node]) bool { return s.path() == name }) {
-		remedy = "it is each replica's own: change its " + NodeFile
+		remedy = "it is a local setting: edit each replica's " + NodeFile
 	}
-	return []*Problem{fault(short(name), remedy, "there is no such setting of a cluster")}
+	return []*Problem{fault(short(name), remedy, "there is no such cluster setting")}
 }
 
 // move changes an address of a replica: r2.peers or r2.clients.
@@ -150,13 +150,13 @@ func (c *Cluster) editReplicas(e Edits) []*Problem {
 		leave(id, fmt.Sprintf("give each of r1 to r%d at most once", len(c.Replicas)))
 	}
 	for _, r := range e.Replace {
-		leave(r.ID, "add it, instead of replacing one")
+		leave(r.ID, "add the replica instead of replacing it")
 	}
 	fresh := slices.Concat(e.Replace, e.Add)
 	for _, r := range fresh {
 		if _, taken := members[r.ID]; taken {
-			problems = append(problems, fault("replica", "replace it, or make the new one's key with another --id",
-				"there is an r%d already", r.ID))
+			problems = append(problems, fault("replica", "replace it, or generate the new key with another --id",
+				"r%d already exists", r.ID))
 		}
 		r.DealingKey = nil // it is for prime deal
 		members[r.ID] = r
@@ -167,8 +167,8 @@ func (c *Cluster) editReplicas(e Edits) []*Problem {
 	n, ids := len(members), slices.Sorted(maps.Keys(members))
 	for _, r := range fresh {
 		if r.ID > n {
-			problems = append(problems, fault("replica", "make its key with the --id that follows the others'",
-				"there would be %d replicas, so none can be r%d", n, r.ID))
+			problems = append(problems, fault("replica", "generate its key with the next free --id",
+				"the cluster would have %d replicas, so r%d is out of range", n, r.ID))
 		}
 	}
 	c.Replicas = nil
@@ -217,8 +217,8 @@ func (c *Cluster) cutOff() *Problem {
 		return nil
 	}
 	return fault(fmt.Sprintf("r%d.peers", c.Replicas[i].ID),
-		"give the address at which they reach it, to prime keygen as --host",
-		"%s cannot be reached from other machines, where other replicas are", c.Replicas[i].PeerAddress)
+		"pass a reachable address to prime keygen with --host",
+		"%s cannot be reached from the other replicas' machines", c.Replicas[i].PeerAddress)
 }
 
 // keepShares finds key shares that would not fit any more: no cluster makes new ones while it runs.
@@ -235,7 +235,7 @@ func (c *Cluster) keepShares(before Cluster) *Problem {
 		return fault("proof", "leave it at list, or make a new cluster",
 			"%q needs key shares, which only new clusters get", c.Proof)
 	case !same:
-		return fault("proof", "set proof=list, too", "the key shares are for these replicas and this f and k")
+		return fault("proof", "set proof=list, too", "key shares are valid only for the current replicas, f and k")
 	}
 	return nil
 }

@@ -126,31 +126,33 @@ func TestEditsThatCannotBe(t *testing.T) {
 		e    Edits
 		want string
 	}{
-		{set("limits.session=1"), "limits.session: there is no such setting of a cluster; did you mean limits.sessions?"},
-		{set("timing.ack=1ms"), "timing.ack: there is no such setting of a cluster; it is each replica's own: " +
-			"change its node.toml"},
-		{set("moon=1"), "moon: there is no such setting of a cluster; see prime config show for those of the cluster"},
+		{set("limits.session=1"), "limits.session: there is no such cluster setting; did you mean limits.sessions?"},
+		{set("timing.ack=1ms"), "timing.ack: there is no such cluster setting; it is a local setting: " +
+			"edit each replica's node.toml"},
+		{set("moon=1"), "moon: there is no such cluster setting; prime config show lists the cluster settings"},
 		{set("sessions"), `"sessions" is not a setting; write it as name=value, for example limits.sessions=20000`},
 		{set("id=" + strings.Repeat("ab", 32)),
-			"id: it cannot change in a running cluster; make a new cluster with prime init to have another"},
-		{set("epoch=9"), "epoch: it cannot change in a running cluster; leave it out: every change raises it by one"},
+			"id: it cannot change in a running cluster; create a new cluster with prime init to get another id"},
+		{set("epoch=9"), "epoch: it cannot change in a running cluster; omit it: every change increments it"},
 		{set("limits.sessions=many"), `limits.sessions: "many" is not a whole number; write a whole number`},
 		{set("limits.sessions=0"), "limits.sessions: 0 is outside the range; write a value from 1 to 4194304"},
 		{set("limits.update_bytes=64kb"),
 			`limits.update_bytes: "64kb" is not a size; write a size like "64KiB", "16MiB" or a number of bytes`},
-		{set("rules=99"), fmt.Sprintf("rules: this version knows rules 1 to %d, and the cluster has rules 99; "+
+		{set("rules=99"), fmt.Sprintf("rules: this version supports rules 1 to %d, but the cluster has rules 99; "+
 			"run a newer version of Prime", NewestRules)},
-		{set("limits.checkpoint_ordinals=0", "limits.checkpoint_bytes=0"), "limits.checkpoint_ordinals: a change begins " +
-			"at a checkpoint: without them, this one would be the last; write a number of ordinals"},
+		{set("limits.checkpoint_ordinals=0", "limits.checkpoint_bytes=0"),
+			"limits.checkpoint_ordinals: reconfiguration " +
+				"requires checkpoints, so no later change would be possible; write a number of ordinals"},
 		{set("proof=bls"), `proof: "bls" needs key shares, which only new clusters get; ` +
 			`leave it at list, or make a new cluster`},
 		{set("r2.peers=here"), `replica[2].peers: "here" is not an address; ` +
 			`write "host:port", for example "192.0.2.7:7100" or "[2001:db8::7]:7100"`},
 		{set("clients=all"), `clients: "all" is neither; write any or none, and add and remove clients by their keys`},
 		{Edits{Settings: []string{"clients=any"}, AddClients: [][32]byte{{1}}},
-			"clients: any client may submit, whether it is listed or not; set clients=none, too, and add all those that may"},
+			"clients: any client may submit, whether it is listed or not; set clients=none as well, and add each " +
+				"permitted key"},
 		{Edits{RemoveClients: [][32]byte{{0xc3}}}, "clients: c3" + strings.Repeat("0", 62) +
-			" is not one of them; see prime config show for those that are"},
+			" is not listed; prime config show lists the current keys"},
 		{set("f=2"), "replica: f = 2 and k = 0 need 7 replicas, and there would be 4; have 7 replicas, or 4 with f=1 k=0"},
 		{Edits{Add: []Replica{fresh(5)}}, "replica: f = 1 and k = 0 need 4 replicas, and there would be 5; " +
 			"have 4 replicas, or 5 with f=0 k=2, or 6 with f=1 k=1"},
@@ -161,13 +163,14 @@ func TestEditsThatCannotBe(t *testing.T) {
 		{Edits{Remove: []int{5}}, "replica: r5 is not a replica of this cluster; give each of r1 to r4 at most once"},
 		{Edits{Remove: []int{2, 2}}, "replica: r2 is not a replica of this cluster; give each of r1 to r4 at most once"},
 		{Edits{Replace: []Replica{fresh(5)}},
-			"replica: r5 is not a replica of this cluster; add it, instead of replacing one"},
-		{Edits{Replace: []Replica{remote}}, "r1.peers: 127.0.0.1:7100 cannot be reached from other machines, " +
-			"where other replicas are; give the address at which they reach it, to prime keygen as --host"},
+			"replica: r5 is not a replica of this cluster; add the replica instead of replacing it"},
+		{Edits{Replace: []Replica{remote}}, "r1.peers: 127.0.0.1:7100 cannot be reached from the other " +
+			"replicas' machines; pass a reachable address to prime keygen with --host"},
 		{Edits{Add: []Replica{fresh(4)}},
-			"replica: there is an r4 already; replace it, or make the new one's key with another --id"},
+			"replica: r4 already exists; replace it, or generate the new key with another --id"},
 		{Edits{Add: []Replica{fresh(5), fresh(7)}},
-			"replica: there would be 6 replicas, so none can be r7; make its key with the --id that follows the others'"},
+			"replica: the cluster would have 6 replicas, so r7 is out of range; generate its key with the next free " +
+				"--id"},
 	} {
 		if _, err := running(t, 1, 0).Edit(c.e); err == nil || err.Error() != c.want || len(Problems(err)) != 1 {
 			t.Errorf("got  %v\nwant %s", err, c.want)

@@ -24,8 +24,8 @@ func Load(dir string) (Config, error) {
 		return Config{}, p
 	}
 	if _, err := os.Stat(filepath.Join(dir, NodeFile)); errors.Is(err, fs.ErrNotExist) && reachable(filepath.Join(dir, "r1")) == nil {
-		return Config{}, &Problem{File: dir, What: "it is the folder of a cluster, not of a replica",
-			Remedy: "give one of its replicas' folders, for example " + filepath.Join(dir, "r1")}
+		return Config{}, &Problem{File: dir, What: "this is a cluster directory, not a replica directory",
+			Remedy: "specify a replica directory, for example " + filepath.Join(dir, "r1")}
 	}
 	c := Config{Dir: dir}
 	var errs [5]error
@@ -85,7 +85,7 @@ func loadFile[T any](file string, parse func(string, []byte) (T, error)) (T, err
 func readFile(file string) ([]byte, error) {
 	f, err := fsutil.Open(file)
 	if err != nil {
-		return nil, unreadable(file, err, "is the folder one that prime init or prime join made?")
+		return nil, unreadable(file, err, "use a directory created by prime init or prime join")
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
@@ -97,12 +97,12 @@ func readFile(file string) ([]byte, error) {
 
 // unreadable is the fault of a file that cannot be opened or read. remedy is for one that does not exist.
 func unreadable(file string, err error, remedy string) *Problem {
-	p := &Problem{File: file, What: "it cannot be read: " + fsutil.Reason(err), Remedy: "see to the disk and the path"}
+	p := &Problem{File: file, What: "it cannot be read: " + fsutil.Reason(err), Remedy: "check the disk and the path"}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		p.What, p.Remedy = "it does not exist", remedy
 	case errors.Is(err, fs.ErrPermission):
-		p.What, p.Remedy = "this user may not read it", "run as its owner"
+		p.What, p.Remedy = "permission denied", "run as its owner"
 	}
 	return p
 }
@@ -111,10 +111,11 @@ func unreadable(file string, err error, remedy string) *Problem {
 func reachable(dir string) *Problem {
 	info, err := os.Stat(dir)
 	if err != nil {
-		return unreadable(dir, err, "make the folder with prime init or prime join, or correct --dir")
+		return unreadable(dir, err, "create the directory with prime init or prime join, or correct --dir")
 	}
 	if !info.IsDir() {
-		return &Problem{File: dir, What: "it is not a folder", Remedy: "give --dir a folder that prime init or prime join made"}
+		return &Problem{File: dir, What: "not a directory",
+			Remedy: "use a directory created by prime init or prime join"}
 	}
 	return nil
 }
@@ -176,11 +177,12 @@ func Check(dir string) error {
 		}
 		if c.Node.ID != id {
 			errs = append(errs, &Problem{File: filepath.Join(folder, NodeFile), Field: "id",
-				What: fmt.Sprintf("r%d in folder r%d", c.Node.ID, id), Remedy: "rename the folder or correct id"})
+				What: fmt.Sprintf("r%d in directory r%d", c.Node.ID, id), Remedy: "rename the directory or correct id"})
 		}
 		if err == nil && c.Cluster.Digest() != cluster.Digest() {
 			errs = append(errs, &Problem{File: filepath.Join(folder, ClusterFile), Field: cluster.difference(c.Cluster),
-				What: "it differs from " + filepath.Join(dir, ClusterFile), Remedy: "copy that file over it if it is right"})
+				What:   "it differs from " + filepath.Join(dir, ClusterFile),
+				Remedy: "replace it with that file, if that is the correct one"})
 		}
 	}
 	return errors.Join(errs...)

@@ -24,7 +24,8 @@ func ParseHosts(file string, data []byte) ([]Host, error) {
 		problems []*Problem
 	)
 	if len(data) > maxFile {
-		return nil, &Problem{File: file, What: "it is larger than " + sizeText(maxFile), Remedy: "is it the right file?"}
+		return nil, &Problem{File: file, What: "it is larger than " + sizeText(maxFile),
+			Remedy: "check that it is the right file"}
 	}
 	n := 0
 	for line := range strings.Lines(textfile.Words(data)) {
@@ -72,7 +73,7 @@ const hostForm = `write "id ip_address" on a line for each replica, for example 
 // parseHost reads the words of one line.
 func parseHost(words []string) (Host, *Problem) {
 	if len(words) != 2 {
-		return Host{}, fault("", hostForm, "%d words, not 2", len(words))
+		return Host{}, fault("", hostForm, "expected 2 fields, found %d", len(words))
 	}
 	id, err := strconv.Atoi(words[0])
 	if err != nil || id < 1 || id > group.MaxReplicas {
@@ -83,7 +84,8 @@ func parseHost(words []string) (Host, *Problem) {
 		host, port, wrong := address.Split(words[1])
 		p := faulty(wrong)
 		if p == nil && (host == "" || port == 65535) {
-			p = fault("", "leave room for two ports: port for replicas, port+1 for clients", "%q is not enough", short(words[1]))
+			p = fault("", "choose a lower port: replicas use it, and clients use the next one",
+				"%q leaves no port for clients", short(words[1]))
 		}
 		if p != nil {
 			p.Field = "address"
@@ -123,7 +125,7 @@ func Import(base int, hosts, spines []Host, files [2]string) (group.Group, []Rep
 	for _, s := range spines {
 		r := &replicas[s.ID-1]
 		if shared[strings.ToLower(s.Host)] > 1 {
-			notes[s.ID-1] += fmt.Sprintf(" (its Spines daemon at %s was shared: left out)", s.Host)
+			notes[s.ID-1] += fmt.Sprintf(" (its Spines daemon at %s was shared: ignored)", s.Host)
 			continue
 		}
 		_, port, _ := address.Split(r.PeerAddress)

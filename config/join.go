@@ -44,8 +44,9 @@ func JoinWith(dir string, c Cluster, node Node, files []string, shares SharesFun
 	c.Epoch, c.Rules, c.Verification = 1, newRules(c), VerificationRule
 	own := slices.IndexFunc(members, func(r Replica) bool { return r.PublicKey.Equal(key.Public()) })
 	if own < 0 {
-		return Config{}, &Problem{File: filepath.Join(dir, KeyFile), What: "its public key is in none of the public files",
-			Remedy: "give this replica's own public file too"}
+		return Config{}, &Problem{File: filepath.Join(dir, KeyFile),
+			What:   "none of the public key files matches this key",
+			Remedy: "include this replica's own public key file"}
 	}
 	node.ID = members[own].ID
 	joined := Config{Cluster: c, Node: node, Key: key, Dir: dir}
@@ -78,8 +79,8 @@ func JoinRunning(dir string, c Cluster, node Node) (Config, error) {
 	own := slices.IndexFunc(c.Replicas, func(r Replica) bool { return r.PublicKey.Equal(key.Public()) })
 	if own < 0 {
 		return Config{}, &Problem{File: filepath.Join(dir, KeyFile), What: "no replica of the running cluster has this key",
-			Remedy: "let prime change add the replica first, then bring the " + ClusterFile + " that it writes; if it " +
-				"was stopped before that, the same command writes it"}
+			Remedy: "add the replica with prime change first, then use the " + ClusterFile + " that it writes; if it " +
+				"was interrupted, run the same command again"}
 	}
 	node.ID = c.Replicas[own].ID
 	joined := Config{Cluster: c, Node: node, Key: key, Dir: dir}
@@ -96,13 +97,13 @@ func JoinRunning(dir string, c Cluster, node Node) (Config, error) {
 // unjoined is the key of a replica that has not joined a cluster.
 func unjoined(dir string) (ed25519.PrivateKey, error) {
 	if p := reachable(dir); p != nil {
-		p.Remedy = "make the folder with prime keygen first"
+		p.Remedy = "create the directory with prime keygen first"
 		return nil, p
 	}
 	for _, name := range []string{ClusterFile, NodeFile, ShareFile} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
 			return nil, &Problem{File: filepath.Join(dir, name), What: "it exists already: this replica has joined a cluster",
-				Remedy: "nothing was touched; make a new folder with prime keygen to join another"}
+				Remedy: "nothing was changed; to join another, create a new directory with prime keygen"}
 		}
 	}
 	return FirstKey(dir)
@@ -120,7 +121,8 @@ func (c *Config) makeShares(shares SharesFunc) error {
 		return err
 	}
 	if shares == nil {
-		return fault("proof", "use prime join, or set it to \"list\"", "%q needs key shares, and nothing is given that makes them", c.Cluster.Proof)
+		return fault("proof", "use prime join, or set it to \"list\"",
+			"%q needs key shares, but no key share generator was provided", c.Cluster.Proof)
 	}
 	public, secret, err := shares(g.Quorum(), c.Cluster.Replicas, c.Node.ID, c.Key)
 	if err != nil {
@@ -164,8 +166,8 @@ func (c Config) store() error {
 // unwritable is the fault of a file that cannot be made.
 func unwritable(file string, err error) error {
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrExist) {
-		return &Problem{File: file, What: "it cannot be made: " + fsutil.Reason(err),
-			Remedy: "run as the owner of the folder"}
+		return &Problem{File: file, What: "cannot create it: " + fsutil.Reason(err),
+			Remedy: "run as the owner of the directory"}
 	}
 	return fmt.Errorf("%s: %w", file, err)
 }
@@ -194,7 +196,7 @@ func ReadMembers(files []string) ([]Replica, error) {
 		claim(file, "id", fmt.Sprintf("r%d", r.ID), fmt.Sprintf("id %d", r.ID))
 		claim(file, "public_key", "its key", "key "+string(r.PublicKey))
 		if len(r.DeviceKey) > 0 {
-			claim(file, "device_key", "its key in a device", "key "+string(r.DeviceKey))
+			claim(file, "device_key", "its hardware-backed key", "key "+string(r.DeviceKey))
 		}
 		claim(file, "peers", r.PeerAddress, "at "+address.Same(r.PeerAddress))
 		claim(file, "clients", r.ClientAddress, "at "+address.Same(r.ClientAddress))
@@ -213,7 +215,7 @@ func mixedLoopback(files []string, members []Replica) error {
 	for i, r := range members {
 		if address.Loopback(r.PeerAddress) {
 			problems = append(problems, &Problem{File: files[i], Field: "peers",
-				What:   fmt.Sprintf("%s cannot be reached from other machines, where other replicas are", r.PeerAddress),
+				What:   fmt.Sprintf("%s cannot be reached from the other replicas' machines", r.PeerAddress),
 				Remedy: fmt.Sprintf("run prime keygen for r%d with --host", r.ID)})
 		}
 	}
@@ -242,7 +244,8 @@ func ReadClients(file string) ([][32]byte, error) { return loadFile(file, parseC
 func parseClients(file string, data []byte) ([][32]byte, error) {
 	clients := [][32]byte{}
 	if len(data) > maxFile {
-		return nil, &Problem{File: file, What: "it is larger than " + sizeText(maxFile), Remedy: "is it the right file?"}
+		return nil, &Problem{File: file, What: "it is larger than " + sizeText(maxFile),
+			Remedy: "check that it is the right file"}
 	}
 	n := 0
 	for line := range strings.Lines(textfile.Words(data)) {

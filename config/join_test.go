@@ -113,10 +113,16 @@ type spoiled struct {
 }
 
 var spoiledJoins = map[string]spoiled{
-	"a file missing":  {func(t *testing.T, _ string, f []string, _ *Cluster) []string { return f[:3] }, "3 replicas are listed, but f = 1 and k = 0 need 4"},
-	"own file absent": {func(t *testing.T, _ string, f []string, _ *Cluster) []string { return f[1:] }, "its public key is in none of the public files"},
-	"no such file":    {func(t *testing.T, _ string, f []string, _ *Cluster) []string { return append(f, "/nowhere/r5") }, "/nowhere/r5: it does not exist"},
-	"a file twice":    {func(t *testing.T, _ string, f []string, _ *Cluster) []string { return append(f, f[2]) }, "r3 is in "},
+	"a file missing": {func(t *testing.T, _ string, f []string, _ *Cluster) []string { return f[:3] },
+		"3 replicas are listed, but f = 1 and k = 0 need 4"},
+	"own file absent": {func(t *testing.T, _ string, f []string, _ *Cluster) []string { return f[1:] },
+		"none of the public key files matches this key"},
+	"no such file": {func(t *testing.T, _ string, f []string, _ *Cluster) []string {
+		return append(f,
+			"/nowhere/r5")
+	}, "/nowhere/r5: it does not exist"},
+	"a file twice": {func(t *testing.T, _ string, f []string, _ *Cluster) []string { return append(f, f[2]) },
+		"r3 is in "},
 	"one id twice": {func(t *testing.T, _ string, f []string, _ *Cluster) []string {
 		edit(t, f[3], "id = 4", "id = 3")
 		return f
@@ -207,14 +213,14 @@ func TestHosts(t *testing.T) {
 		"0 192.0.2.1":               `"0" is not a replica id`,
 		"65 192.0.2.1":              `"65" is not a replica id`,
 		"one 192.0.2.1":             `"one" is not a replica id`,
-		"1":                         "a:1: 1 words, not 2",
-		"1 192.0.2.1 x":             "a:1: 3 words, not 2",
+		"1":                         "a:1: expected 2 fields, found 1",
+		"1 192.0.2.1 x":             "a:1: expected 2 fields, found 3",
 		"1 192.0.2.1:0":             `"0" is not a port`,
-		"1 192.0.2.1:65535":         "leave room for two ports",
+		"1 192.0.2.1:65535":         "leaves no port for clients",
 		"1 192.0.2.256":             "a:1: address: ",
 		"1 :7100":                   "a:1: address: ",
 		"1 http://x":                "a:1: address: ",
-		strings.Repeat("x\n", 1000): "a:1: 1 words",
+		strings.Repeat("x\n", 1000): "a:1: expected 2 fields",
 	} {
 		if _, err := ParseHosts("a", []byte(text)); err == nil || !strings.Contains(err.Error(), says) || len(Problems(err)) > 64 {
 			t.Errorf("%q: %v", short(text), err)
@@ -284,7 +290,8 @@ func TestJoinRunning(t *testing.T) {
 	t.Parallel()
 	was := running(t, 1, 0)
 	dir, file := keygen(t, 2, "127.0.0.1")
-	if _, err := JoinRunning(dir, was, LAN()); err == nil || !strings.Contains(err.Error(), "let prime change add") {
+	if _, err := JoinRunning(dir, was, LAN()); err == nil || !strings.Contains(err.Error(),
+		"add the replica with prime change") {
 		t.Errorf("joined a cluster that does not know it: %v", err)
 	}
 	members, err := ReadMembers([]string{file})

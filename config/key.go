@@ -49,7 +49,7 @@ func ReadKey(path string) (ed25519.PrivateKey, error) {
 	p, err := readKey(path, "correct the path; prime operators keygen makes the key of an operator, prime keygen "+
 		"that of a replica, and openssl genpkey -algorithm ed25519 that of a client")
 	if err == nil && p.Device != nil {
-		return nil, &Problem{File: path, What: "its private half is in a device, " + p.Device.At,
+		return nil, &Problem{File: path, What: "the private key is held by the device " + p.Device.At,
 			Remedy: "give the file of an Ed25519 private key"}
 	}
 	return p.Key, err
@@ -83,7 +83,8 @@ func readKey(path, remedy string) (none Permanent, err error) {
 	if exposed != nil {
 		return none, exposed
 	}
-	bad := &Problem{File: path, What: "it is not an Ed25519 private key (PEM, PKCS #8)", Remedy: "put the file back that prime wrote"}
+	bad := &Problem{File: path, What: "it is not an Ed25519 private key (PEM, PKCS #8)",
+		Remedy: "restore the original file"}
 	if block == nil || block.Type != pemType {
 		return none, bad
 	}
@@ -106,7 +107,7 @@ func private(path string, f *os.File) *Problem {
 		return unreadable(path, err, "")
 	case exposes(info):
 		return &Problem{File: path, What: fmt.Sprintf("a private key with mode %04o: others can get at it", info.Mode().Perm()),
-			Remedy: shell.Command("chmod", "600", shell.Name(path)) + ", and make a new key if somebody may have read it"}
+			Remedy: shell.Command("chmod", "600", shell.Name(path)) + ", and replace the key if it may have been read"}
 	}
 	return nil
 }

@@ -30,15 +30,16 @@ type document struct {
 func parse(file string, data []byte) (*document, error) {
 	d := &document{file: file}
 	if len(data) > maxFile {
-		return nil, &Problem{File: file, What: fmt.Sprintf("it is larger than %s", sizeText(maxFile)), Remedy: "is it the right file?"}
+		return nil, &Problem{File: file, What: fmt.Sprintf("it is larger than %s", sizeText(maxFile)),
+			Remedy: "check that it is the right file"}
 	}
 	data = textfile.Settings(data)
 	if line := textfile.TooComplex(data); line > 0 {
 		return nil, &Problem{File: file, Line: line, What: "tables or lists nest too deep, or have too many entries",
-			Remedy: "no setting needs that"}
+			Remedy: "simplify the file"}
 	}
 	if err := toml.Unmarshal(data, &d.tree); err != nil {
-		p := &Problem{File: file, What: short(err.Error()), Remedy: "mend the syntax; see https://toml.io"}
+		p := &Problem{File: file, What: short(err.Error()), Remedy: "fix the syntax; see https://toml.io"}
 		if at, ok := errors.AsType[toml.ParseError](err); ok {
 			p.Line, p.Field, p.What = at.Position.Line, short(at.LastKey), short(at.Message)
 		}

@@ -58,9 +58,9 @@ func CheckNewKeys(next, before []PublicKey) error {
 		switch {
 		case had[key] == 0 && !again && !possible(k.Key):
 			problems = append(problems, fault(k.Field, "write the public key that prime keygen printed",
-				"nobody can have this key"))
+				"not a valid public key"))
 		case count[key] > max(1, had[key]):
-			problems = append(problems, fault(k.Field, "make a key of its own for each",
+			problems = append(problems, fault(k.Field, "generate a separate key for each",
 				"it is the same key as %s", first))
 		}
 		if len(problems) == maxProblems {
@@ -92,4 +92,4 @@ func checkWeak(field string, key []byte) []*Problem {
 }
 
 // WeakKeyFault is what is wrong with a key that is a WeakKey, for people.
-const WeakKeyFault = "it is a point of low order, for which anybody can sign"
+const WeakKeyFault = "it is a point of low order, for which signatures can be forged"

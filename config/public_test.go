@@ -56,8 +56,9 @@ func TestNewKeys(t *testing.T) {
 		"a renewed replica": {change: func(c *Cluster) {
 			c.Replicas[0].Identity, c.Replicas[0].PublicKey = c.Replicas[0].PublicKey, somebodys(0x44)
 		}},
-		"no point":     {func(c *Cluster) { c.Clients = append(c.Clients, [32]byte(nobodys)) }, "clients[3]: nobody"},
-		"a weak point": {func(c *Cluster) { c.Clients[0] = [32]byte{1} }, "clients[1]: nobody"},
+		"no point": {func(c *Cluster) { c.Clients = append(c.Clients, [32]byte(nobodys)) },
+			"clients[3]: not a valid"},
+		"a weak point": {func(c *Cluster) { c.Clients[0] = [32]byte{1} }, "clients[1]: not a valid"},
 		"a client's session key": {func(c *Cluster) { c.Replicas[2].PublicKey = c.Clients[1][:] },
 			"replica[3].public_key: it is the same key as clients[2]"},
 		"a replica as a client": {func(c *Cluster) { c.Clients[0] = [32]byte(c.Replicas[3].PublicKey) },

@@ -57,7 +57,7 @@ func (c Cluster) checkReset() []*Problem {
 		return nil
 	}
 	return []*Problem{fault("reset", fmt.Sprintf("write rules = %d, or reset = %q", NewestRules, forbidden),
-		"clusters can begin anew from rules 2 on, and this one has those of release 1")}
+		"resets require rules 2 or later, but the cluster has rules 1")}
 }
 
 // checkMemory finds that the replica remembers what a reset would take away.
@@ -67,5 +67,5 @@ func (c Config) checkMemory() []*Problem {
 	}
 	return []*Problem{fault("storage.mode",
 		`write "ephemeral" at every replica, or reset = "forbidden" in `+ClusterFile,
-		"a replica that remembers everything cannot be in a cluster that begins anew")}
+		"a cluster that allows resets cannot have durable replicas")}
 }

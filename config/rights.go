@@ -39,10 +39,10 @@ func (c Cluster) checkReaders() []*Problem {
 	case !c.HasReaders():
 	case newRules(c) < ReaderRules:
 		return []*Problem{fault("readers", fmt.Sprintf("leave them out, or write rules = %d", NewestRules),
-			"under rules %d nobody can read", c.Rules)}
+			"rules %d does not support readers", c.Rules)}
 	case c.Limits.CheckpointOrdinals == 0:
-		return []*Problem{fault("readers", "leave them out, or give limits.checkpoint_ordinals a number",
-			"a follower begins with a checkpoint, and this cluster makes none")}
+		return []*Problem{fault("readers", "remove them, or set limits.checkpoint_ordinals above 0",
+			"followers start from a checkpoint, but checkpoints are disabled")}
 	}
 	return c.readers().check()
 }
@@ -122,14 +122,14 @@ func (r right) set(written string) []*Problem {
 // edit gives the right to keys, and takes it from others.
 func (r right) edit(add, remove [][32]byte) (problems []*Problem) {
 	if *r.anyKey && len(add)+len(remove) > 0 {
-		return []*Problem{fault(r.name, "set "+r.name+"=none, too, and add all those that may",
+		return []*Problem{fault(r.name, "set "+r.name+"=none as well, and add each permitted key",
 			"any client may %s, whether it is listed or not", r.may)}
 	}
 	for _, key := range remove {
 		i := slices.Index(*r.keys, key)
 		if i < 0 {
-			problems = append(problems, fault(r.name, "see prime config show for those that are",
-				"%x is not one of them", key))
+			problems = append(problems, fault(r.name, "prime config show lists the current keys",
+				"%x is not listed", key))
 			continue
 		}
 		*r.keys = slices.Delete(*r.keys, i, i+1)

@@ -43,7 +43,7 @@ func TestReaders(t *testing.T) {
 		t.Errorf("a reader cannot be a client, too: %v", err)
 	}
 	next.Rules = ReaderRules - 1
-	if err := next.Validate(); err == nil || !strings.Contains(err.Error(), "under rules 3 nobody can read") {
+	if err := next.Validate(); err == nil || !strings.Contains(err.Error(), "3 does not support readers") {
 		t.Errorf("readers under rules 3: %v", err)
 	}
 }

@@ -35,10 +35,10 @@ func (v rulesNumber) set(raw any) *Problem {
 func (v rulesNumber) check() *Problem {
 	switch {
 	case *v.p < 0:
-		return fault("", "write 1 for the rules of release 1, or a larger number", "there are no rules %d", *v.p)
+		return fault("", "write 1 or a larger number", "%d is not a protocol version", *v.p)
 	case *v.p > NewestRules:
 		return fault("", "run a newer version of Prime",
-			"this version knows rules 1 to %d, and the cluster has rules %d", NewestRules, *v.p)
+			"this version supports rules 1 to %d, but the cluster has rules %d", NewestRules, *v.p)
 	}
 	return nil
 }
@@ -63,5 +63,5 @@ func (c Cluster) checkNamed() []*Problem {
 		return nil
 	}
 	return []*Problem{fault("limits.named_bytes", "leave it out, or write rules = "+strconv.Itoa(NewestRules),
-		"under rules %d proposals bring no requests", c.Rules)}
+		"rules %d does not support requests inlined in proposals", c.Rules)}
 }

@@ -63,9 +63,9 @@ func FindKey(dir string, of Replica) (p Permanent, path string, err error) {
 		return Permanent{}, path, err
 	}
 	if !p.Of(of) {
-		return Permanent{}, path, &Problem{File: path, What: "it is not the permanent key that " + ClusterFile +
-			" has for this replica", Remedy: "put that back from your copy, or put a new replica in its " +
-			"place: prime change --replace-replica"}
+		return Permanent{}, path, &Problem{File: path, What: "not the identity key that " + ClusterFile +
+			" has for this replica", Remedy: "restore the key from your backup, or replace the " +
+			"replica with prime change --replace-replica"}
 	}
 	return p, path, nil
 }

@@ -68,8 +68,9 @@ func ReadShare(path string) (Share, error) {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return Share{}, unreadable(path, err, "put the key share back that prime init or prime join wrote there; without it, make the "+
-			"cluster again")
+		return Share{}, unreadable(path, err,
+			"restore the key share that prime init or prime join wrote; if it is lost, create the "+
+				"cluster again")
 	}
 	defer f.Close()
 	if p := private(path, f); p != nil {
@@ -86,11 +87,12 @@ func ReadShare(path string) (Share, error) {
 func parseShare(path string, data []byte) (Share, error) {
 	block, _ := pem.Decode(textfile.Text(data))
 	if block == nil || block.Type != pemShare || len(block.Bytes) != secretShare {
-		return Share{}, &Problem{File: path, What: "it is not a key share", Remedy: "put the file back that prime wrote"}
+		return Share{}, &Problem{File: path, What: "it is not a key share", Remedy: "restore the original file"}
 	}
 	public, err := hex.DecodeString(block.Headers[pemPublic])
 	if err != nil || len(public) != publicShare {
-		return Share{}, &Problem{File: path, What: "it does not say which key share it is", Remedy: "put the file back that prime wrote"}
+		return Share{}, &Problem{File: path, What: "the public key share is missing",
+			Remedy: "restore the original file"}
 	}
 	return Share{Public: public, Secret: block.Bytes}, nil
 }
@@ -106,12 +108,13 @@ func (c Cluster) checkShares() []*Problem {
 		key, at := c.Replicas[i].ShareKey, element("replica", i+1)+".share_key"
 		switch {
 		case c.threshold() && len(key) == 0:
-			problems = append(problems, fault(at, "take cluster.toml as prime wrote it, or set proof = \"list\" at every replica",
+			problems = append(problems, fault(at,
+				"restore the original cluster.toml, or set proof = \"list\" at every replica",
 				"it is missing, and proof = %q needs one", c.Proof))
 		case !c.threshold() && len(key) > 0:
 			problems = append(problems, fault(at, "remove it, or set proof = \"bls\" at every replica", "proof = \"list\" has no key shares"))
 		}
-		problems = append(problems, repeated(seen, string(key), at, "take cluster.toml as prime wrote it")...)
+		problems = append(problems, repeated(seen, string(key), at, "restore the original cluster.toml")...)
 	}
 	return problems
 }
@@ -123,11 +126,11 @@ func (c Config) checkShare(self Replica) []*Problem {
 		return nil
 	case len(c.Share.Secret) != secretShare:
 		return []*Problem{{File: ShareFile, What: fmt.Sprintf("there is no key share, and proof = %q needs one", c.Cluster.Proof),
-			Remedy: "put the replica's own share.key into its folder"}}
+			Remedy: "put the replica's own share.key into its directory"}}
 	case len(self.ShareKey) > 0 && !bytes.Equal(c.Share.Public, self.ShareKey):
 		return []*Problem{{File: ShareFile,
 			What:   fmt.Sprintf("wrong key share: it does not belong to the share_key of r%d in %s, but to another replica or cluster", self.ID, ClusterFile),
-			Remedy: "put the replica's own share.key into its folder"}}
+			Remedy: "put the replica's own share.key into its directory"}}
 	}
 	return nil
 }

@@ -113,7 +113,10 @@ func TestSharesRefused(t *testing.T) {
 		{"others can get at it", func() { write(0o644, good) }},
 		{"it is not a key share", func() { write(0o600, []byte("hello")) }},
 		{"it is not a key share", func() { write(0o600, bytes.Replace(good, []byte("SHARE-----"), []byte("PART-----"), 2)) }},
-		{"it does not say which", func() { write(0o600, bytes.Replace(good, []byte("Share-Key: 0"), []byte("Share-Key: x"), 1)) }},
+		{"the public key share is missing", func() {
+			write(0o600, bytes.Replace(good, []byte("Share-Key: 0"),
+				[]byte("Share-Key: x"), 1))
+		}},
 		{"does not belong to the share_key of r1", func() { write(0o600, others) }},
 		{"it is not a file", func() { os.Remove(path); os.Mkdir(path, 0o700) }},
 	} {
@@ -136,11 +139,11 @@ func TestSharedClustersRefused(t *testing.T) {
 	t.Parallel()
 	_, made := createShared(t)
 	for says, spoil := range map[string]func(*Cluster){
-		"it is missing, and proof": func(c *Cluster) { c.Replicas[1].ShareKey = nil },
-		"has no key shares":        func(c *Cluster) { c.Proof = ProofList },
-		"it is the same as":        func(c *Cluster) { c.Replicas[1].ShareKey = c.Replicas[0].ShareKey },
-		"it is 3 bytes long":       func(c *Cluster) { c.Replicas[1].ShareKey = []byte{1, 2, 3} },
-		"\"rsa\" is not known":     func(c *Cluster) { c.Proof = "rsa" },
+		"it is missing, and proof":      func(c *Cluster) { c.Replicas[1].ShareKey = nil },
+		"has no key shares":             func(c *Cluster) { c.Proof = ProofList },
+		"it is the same as":             func(c *Cluster) { c.Replicas[1].ShareKey = c.Replicas[0].ShareKey },
+		"it is 3 bytes long":            func(c *Cluster) { c.Replicas[1].ShareKey = []byte{1, 2, 3} },
+		"\"rsa\" is not a valid choice": func(c *Cluster) { c.Proof = "rsa" },
 	} {
 		c := made
 		c.Replicas = append([]Replica(nil), made.Replicas...)

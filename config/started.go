@@ -34,10 +34,10 @@ func (c Config) CheckStarted() error {
 	}
 	now := filepath.Join(c.Dir, ClusterFile)
 	p := &Problem{File: now, Field: before.difference(c.Cluster),
-		What: fmt.Sprintf("it has changed since this replica first started, and its log belongs to what it was (%s)",
+		What: fmt.Sprintf("it has changed since this replica first started, but the WAL requires the original (%s)",
 			StartedFile),
-		Remedy: "put the former one back: " + shell.Command("cp", shell.Name(was), shell.Name(now)) +
-			"; prime change gives a running cluster other settings"}
+		Remedy: "restore the original: " + shell.Command("cp", shell.Name(was), shell.Name(now)) +
+			"; use prime change to reconfigure a running cluster"}
 	p.Line = lineOf(p)
 	return p
 }

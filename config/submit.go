@@ -32,12 +32,13 @@ func (c Cluster) checkSubmit() []*Problem {
 		if slices.ContainsFunc(c.Clients, func(key [32]byte) bool {
 			return bytes.Equal(key[:], r.PublicKey) || bytes.Equal(key[:], r.Identity)
 		}) {
-			return []*Problem{fault("clients", "take it out", "a key of r%d is listed, but replicas_submit is false", r.ID)}
+			return []*Problem{fault("clients", "remove it", "a key of r%d is listed, but replicas_submit is false",
+				r.ID)}
 		}
 	}
 	if newRules(c) >= ReaderRules {
 		return nil
 	}
 	return []*Problem{fault("replicas_submit", fmt.Sprintf("leave it out, or write rules = %d", NewestRules),
-		"under rules %d replicas can always submit", c.Rules)}
+		"rules %d always allows replicas to submit", c.Rules)}
 }

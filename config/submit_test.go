@@ -40,7 +40,7 @@ func TestReplicasSubmit(t *testing.T) {
 	if problems := listed.checkSubmit(); len(problems) != 1 || !strings.Contains(problems[0].Error(), "a key of r2") {
 		t.Errorf("a replica among the clients: %v", problems)
 	}
-	for setting, want := range map[string]string{"rules=3": "under rules 3", "replicas_submit=no": "true or false"} {
+	for setting, want := range map[string]string{"rules=3": "rules 3 always", "replicas_submit=no": "true or false"} {
 		if _, err := next.Edit(Edits{Settings: []string{setting}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", setting, err)
 		}

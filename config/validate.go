@@ -57,11 +57,11 @@ func (c Config) crossCheck() []*Problem {
 	peers, clients := c.Node.listen(self)
 	if address.Same(peers) == address.Same(clients) {
 		problems = append(problems, named(NodeFile, []*Problem{fault("listen_clients", "use another port",
-			"replicas and clients are both to be served at %s", peers)})...)
+			"replicas and clients would both be served at %s", peers)})...)
 	}
 	if admin := address.Same(c.ListenAdmin()); admin == address.Same(peers) || admin == address.Same(clients) {
 		problems = append(problems, named(NodeFile, []*Problem{fault("admin.listen", "use another port",
-			"replicas or clients are to be served at %s, too", admin)})...)
+			"%s is also the address for replicas or clients", admin)})...)
 	}
 	problems = append(problems, named(NodeFile, slices.Concat(c.checkRoom(), c.checkMemory()))...)
 	problems = append(problems, c.checkShare(self)...)
@@ -106,7 +106,7 @@ func (c Config) checkRoom() []*Problem {
 	} {
 		if q.bytes < q.need {
 			problems = append(problems, fault(q.field, "make it at least "+sizeText(q.need)+", or lower the limits in "+ClusterFile,
-				"%s has no room for %s of this cluster", sizeText(q.bytes), q.what))
+				"%s is too small for %s of this cluster", sizeText(q.bytes), q.what))
 		}
 	}
 	return problems
@@ -193,7 +193,7 @@ func (n Node) checkSuspect() []*Problem {
 		"less than suspect.check, "+spanText(s.Check))
 	least("window", s.Window, s.Window >= s.Ping, "make it at least suspect.ping", "less than suspect.ping, "+spanText(s.Ping))
 	least("max_stall", s.MaxStall, s.MaxStall <= s.Window, "make it at most suspect.window",
-		"more than suspect.window, "+spanText(s.Window)+": a standstill could be without end")
+		"more than suspect.window, "+spanText(s.Window)+": a replica could discount pauses without limit")
 	return problems
 }
 
@@ -229,7 +229,7 @@ func (c Cluster) Validate() error {
 		problems = append(problems, fault("limits.checkpoint_bytes", "make it at least 1MiB, or 0", "%s is less than 1MiB", sizeText(b)))
 	} else if b != 0 && c.Limits.CheckpointOrdinals == 0 {
 		problems = append(problems, fault("limits.checkpoint_ordinals", "write a number of ordinals, or checkpoint_bytes = 0",
-			"checkpoints by bytes alone can be too many ordinals apart to be kept in memory"))
+			"with only a byte limit, the ordinals between checkpoints may not fit in memory"))
 	}
 	problems = append(problems, c.clients().check()...)
 	problems = append(problems, c.checkReaders()...)
@@ -269,13 +269,13 @@ func (c Cluster) checkReplicas() []*Problem {
 		problems = append(problems, checkWeak(at+".public_key", r.PublicKey)...)
 		problems = append(problems, checkWeak(at+".identity", r.Identity)...)
 		problems = append(problems, repeated(keys, string(r.Identity), at+".identity",
-			"put back the file that prime wrote")...)
+			"restore the original file")...)
 		problems = append(problems, repeated(keys, string(r.DeviceKey), at+".device_key",
-			"make a key of its own for each replica")...)
+			"generate a separate key for each replica")...)
 		if len(r.DeviceKey) > 0 && c.Rules <= ReleaseRules {
 			problems = append(problems, fault(at+".device_key",
 				fmt.Sprintf("change the cluster's rules first: prime change rules=%d", NewestRules),
-				"release 1 does not know keys in devices"))
+				"rules 1 does not support hardware-backed keys"))
 		}
 		problems = append(problems, repeated(addresses, address.Same(r.PeerAddress), at+".peers", "use another port")...)
 		problems = append(problems, repeated(addresses, address.Same(r.ClientAddress), at+".clients", "use another port")...)

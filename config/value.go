@@ -36,7 +36,7 @@ func (v text) set(raw any) *Problem {
 
 func (v text) check() *Problem {
 	if !utf8.ValidString(*v.p) || strings.ContainsFunc(*v.p, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return fault("", "use printable characters only", "%q has characters that do not print", short(*v.p))
+		return fault("", "use printable characters only", "%q has unprintable characters", short(*v.p))
 	}
 	if len(*v.p) > 4096 {
 		return fault("", "use at most 4096 bytes", "it is %d bytes long", len(*v.p))
@@ -60,7 +60,7 @@ func oneOf(words ...string) func(string) *Problem {
 		if slices.Contains(words, s) {
 			return nil
 		}
-		return fault("", "write one of "+strings.Join(words, ", "), "%q is not known", short(s))
+		return fault("", "write one of "+strings.Join(words, ", "), "%q is not a valid choice", short(s))
 	}
 }
 
@@ -304,7 +304,7 @@ func wrongType(raw any, want string) *Problem {
 // outside says that a value is not within its range.
 func outside(got, min, max string) *Problem {
 	if min == max {
-		return fault("", "write "+min, "%s is not what this version knows", got)
+		return fault("", "write "+min, "%s is not supported by this version", got)
 	}
 	return fault("", fmt.Sprintf("write a value from %s to %s", min, max), "%s is outside the range", got)
 }

@@ -105,7 +105,7 @@ func TestDealRefuses(t *testing.T) {
 	if err := os.WriteFile(other, []byte("hello"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused("if it exists, hand that one", append([]string{"deal", "--dir", m.dir("1")}, m.files...)...)
+	refused("if it exists, copy it", append([]string{"deal", "--dir", m.dir("1")}, m.files...)...)
 	refused("need those of r1 to r4", append([]string{"deal", "--dir", m.dir("1")}, m.files[:3]...)...)
 	refused("need those of r1 to r6", append([]string{"deal", "--k", "1", "--dir", m.dir("1")}, m.files...)...)
 	refused("has no dealing_key", append([]string{"deal", "--dir", plain.dir("1")}, plain.files...)...)

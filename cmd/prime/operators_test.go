@@ -46,7 +46,7 @@ func TestFirstOperators(t *testing.T) {
 		says string
 	}{
 		{[]string{"--quorum", "2", anna}, "quorum: a quorum of 2 is impossible with 1 operators"},
-		{[]string{"--dir", dir, anna}, "it is the folder of a cluster, not of a replica"},
+		{[]string{"--dir", dir, anna}, "this is a cluster directory, not a replica directory"},
 		{[]string{made.OperatorKey}, "is not a public key"},
 	} {
 		r := command(append([]string{"operators", "--dir", filepath.Join(dir, "r3")}, c.args...)...)

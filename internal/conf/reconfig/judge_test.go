@@ -93,7 +93,7 @@ func TestVotesForKeys(t *testing.T) {
 		}, "next.replica[3].public_key: it is the same key as operators.keys[2]"},
 		"a client that nobody can be": {func(c *reconfig.Change) {
 			c.Next.Clients = append(c.Next.Clients[:2:2], impossible)
-		}, "next.clients[3]: nobody can have this key"},
+		}, "next.clients[3]: not a valid public key"},
 	} {
 		c := next(running)
 		c.Operators = who
