@@ -12,7 +12,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Catching up, and partitions: docs/spec/ordering.md, "Coming back".
+// Catching up, and partitions: docs/spec/ordering.md, "Catching up".
 
 // apart is a world in which a replica is cut off from all others.
 func apart(t *testing.T, who string, group string, lines ...string) *claim {

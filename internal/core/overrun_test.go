@@ -146,7 +146,7 @@ func (c *claim) overrun(hold bool, updates int, wait time.Duration) (took []time
 
 // TestLeaderThatOverrunsAWindow: every message takes 1 ms and none is lost. The Byzantine leader makes r4 drop an
 // ordinal again and again, and withholds the COMMIT that would make up for r4's. r4 requests the ordinal again, so
-// each update is executed well within the bound of docs/spec/ordering.md, which is 170 ms here.
+// each update is executed well within the bound of docs/spec/latency-bound.md, which is 170 ms here.
 func TestLeaderThatOverrunsAWindow(t *testing.T) {
 	t.Parallel()
 	const updates, bound = 3, 25 * time.Millisecond

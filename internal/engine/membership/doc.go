@@ -7,5 +7,5 @@
 // is a function of that, and names the questions whose answers it lacks. The owner asks them, and brings the answers.
 // Package operator does that over TLS, package sim in virtual time: what is simulated is what ships.
 //
-// The rules, and why they are sound, are in docs/spec/ordering.md.
+// The rules, and why they are sound, are in docs/spec/reconfiguration.md.
 package membership

@@ -8,7 +8,7 @@ import (
 	"github.com/primebft/prime/internal/lab/bench/stall"
 )
 
-// BoundTerms is what the bound is computed from, in milliseconds (docs/spec/ordering.md, "Bounded delay"). Delays are
+// BoundTerms is what the bound is computed from, in milliseconds (docs/spec/latency-bound.md). Delays are
 // the longest that
 // were measured between correct replicas that were not away, by probes in which the machine did not stand still, from the step
 // that sent a message to the step that got it.

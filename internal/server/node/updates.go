@@ -160,7 +160,7 @@ func (u *updates) status(cfg *config.Config, j *Judgement) Updates {
 }
 
 // bound is how long an update takes at most while neither view nor epoch changes, in milliseconds: that of
-// docs/spec/ordering.md, "Bounded delay", with what this replica has measured. For the way of a message, and the disk
+// docs/spec/latency-bound.md, with what this replica has measured. For the way of a message, and the disk
 // before it, stands what a correct leader is granted for the way there and back, which is more. Nil: that is not known
 // yet, or leaders are not judged.
 func bound(cfg *config.Config, j *Judgement) *float64 {

@@ -9,7 +9,7 @@ import (
 )
 
 // Allowance is how long an update may take where messages need so long, and commits of a log: the terms of
-// docs/spec/ordering.md, "Bounded delay". A message that promises something waits for the commit under way, for
+// docs/spec/latency-bound.md. A message that promises something waits for the commit under way, for
 // the pause after that, and for its own.
 func Allowance(g group.Group, t *core.Timing, latency, commit time.Duration) time.Duration {
 	step := latency + 2*commit + 5*time.Millisecond

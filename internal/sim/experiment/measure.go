@@ -66,8 +66,8 @@ func (t *trial) analysis(hidden, requests float64) float64 {
 	return hidden * float64(g.Quorum()*g.F()) / float64(g.OneCorrect()) * each / float64(g.N())
 }
 
-// boundMS is the bound of docs/spec/ordering.md on the latency of an update, without queues: the paper's six ways and
-// the turnaround that a
+// boundMS is the bound of docs/spec/latency-bound.md on the latency of an update, without queues: the paper's six
+// ways and the turnaround that a
 // leader may have (TDSC 2011, section 6), what offers add, and what replicas aggregate.
 func (t *trial) boundMS() float64 {
 	way, timing, s := t.plan.WAN.Slowest(len(t.servers)), &t.plan.Node.Timing, &t.plan.Node.Suspect

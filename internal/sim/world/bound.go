@@ -14,9 +14,9 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// terms are what the bound on the delay of an update is made of, all in the world's time: docs/spec/ordering.md,
-// "Bounded
-// delay", has the derivation and the same names. Everything follows from the plan, but for how long messages waited
+// terms are what the bound on the delay of an update is made of, all in the world's time:
+// docs/spec/latency-bound.md has the derivation and the same names. Everything follows from the plan, but
+// for how long messages waited
 // to be signed, jobs for their end, and answers to PINGs for disks: that is measured.
 type terms struct {
 	bounded, timely time.Duration // L_bounded, L_timely: the way, and signing and verifying

@@ -24,7 +24,7 @@ const (
 	winding                 // nothing is demanded any more, but safety
 )
 
-// calm is what is demanded of a world whose storm is over (docs/spec/ordering.md, "Bounded delay").
+// calm is what is demanded of a world whose storm is over (docs/spec/latency-bound.md).
 type calm struct {
 	stage   stage
 	until   clock.Instant // when the stage has to be over

@@ -113,7 +113,7 @@ func (l *ledger) heardView(hearer group.ID, env *wire.Envelope) {
 }
 
 // compute recomputes the bindings of a resolution from the reports of its members, by the rules of
-// docs/spec/ordering.md and not
+// docs/spec/view-change.md and not
 // by the code under test. A member that lies may have signed several reports; only one choice can give the digest. It is
 // false if none does.
 func (l *ledger) compute(v *replayVariant) bool {
