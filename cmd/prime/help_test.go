@@ -72,7 +72,7 @@ func TestCLIReference(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join("..", "..", "docs", "reference", "cli.md")
+	file := filepath.FromSlash("../../docs/reference/cli.md")
 	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

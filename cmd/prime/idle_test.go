@@ -15,7 +15,7 @@ func TestBenchIdle(t *testing.T) {
 	}
 	t.Setenv("TMPDIR", t.TempDir())
 	r := command("bench", "--idle", "--settle", "10ms", "--duration", "100ms", "--json")
-	if r.code != exitDone || !strings.Contains(r.err, "left alone") {
+	if r.code != exitDone || !strings.Contains(r.err, "stays idle for") {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	report := decode[bench.IdleReport](t, r.out)
