@@ -53,6 +53,7 @@ type stream struct {
 	skips     int    // times that the replica went on without what was next
 	err       error  // why it ended
 	measuring bool
+	until     int64         // the end of the measurement
 	last      int64         // when something was delivered last, while measuring
 	gap       time.Duration // longest so far, while measuring
 }
@@ -140,6 +141,7 @@ func (s *stream) take(records []app.Record) error {
 	}
 	s.log = append(s.log, Delivery{now, s.ordinal})
 	if s.measuring {
+		now = min(now, s.until) // the load has ended, so a later pause is not the cluster's
 		s.gap = max(s.gap, time.Duration(now-s.last))
 		s.last = now
 	}
@@ -159,11 +161,11 @@ func (s *stream) history() []Delivery {
 	return slices.Clone(s.log)
 }
 
-// begin starts the measurement of gaps between deliveries.
-func (s *stream) begin(now int64) {
+// begin starts the measurement of gaps between deliveries, which lasts until the given time.
+func (s *stream) begin(now, until int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.measuring, s.last, s.gap = true, now, 0
+	s.measuring, s.last, s.until, s.gap = true, now, until, 0
 }
 
 // end ends it and returns the longest.

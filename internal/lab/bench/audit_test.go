@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"math"
 	"strings"
 	"sync"
 	"testing"
@@ -204,19 +205,25 @@ func TestGap(t *testing.T) {
 	t.Parallel()
 	s := &stream{clock: stall.NewClock(), delivered: updateSet{}}
 	start := s.clock.Now()
-	s.begin(start - int64(time.Hour))
+	s.begin(start-int64(time.Hour), math.MaxInt64)
 	_ = s.take([]app.Record{{Ordinal: 1, Origin: 1}})
 	if gap := s.end(s.clock.Now()); gap < time.Hour || gap > time.Hour+time.Minute {
 		t.Errorf("gap before the first delivery %v, want an hour", gap)
 	}
-	s.begin(s.clock.Now())
+	s.begin(s.clock.Now(), math.MaxInt64)
 	_ = s.take([]app.Record{{Ordinal: 2, Origin: 1}})
 	if gap := s.end(s.clock.Now() + int64(time.Hour)); gap < time.Hour || gap > time.Hour+time.Minute {
 		t.Errorf("gap after the last delivery %v, want an hour", gap)
 	}
-	s.begin(s.clock.Now())
+	s.begin(s.clock.Now(), math.MaxInt64)
 	if gap := s.end(s.clock.Now()); gap > time.Minute {
 		t.Errorf("an old gap was remembered: %v", gap)
+	}
+	until := start - int64(time.Hour)
+	s.begin(until-int64(time.Second), until)
+	_ = s.take([]app.Record{{Ordinal: 3, Origin: 1}})
+	if gap := s.end(until); gap != time.Second {
+		t.Errorf("a measurement of one second found a gap of %v", gap)
 	}
 }
 

@@ -371,7 +371,7 @@ func (s *Session) measure(ctx context.Context, window stall.Span) (*Leg, error) 
 	leg := &Leg{Duration: stall.Total([]stall.Span{window}), RSS: map[int]int64{}, Sent: map[int]classBytes{}}
 	wait(ctx, time.Duration(window.From-s.clock.Now()))
 	for _, f := range s.streams {
-		f.begin(s.clock.Now())
+		f.begin(s.clock.Now(), window.To)
 	}
 	before, err := s.account(ctx)
 	if err != nil {
