@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
+
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // Digest is a hash over what replicas must agree on: name, id, epoch, rules, survivors, sizes, authentication, the
@@ -44,7 +46,7 @@ func (c Cluster) Digest() [32]byte {
 			str(string(r.ShareKey))
 		}
 	}
-	if c.Rules > ReleaseRules {
+	if feature.VersionSetting.In(c.Rules) {
 		str("rules")
 		u64(c.Rules)
 	}

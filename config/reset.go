@@ -1,6 +1,10 @@
 package config
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/primebft/prime/internal/proto/feature"
+)
 
 // ResetPolicy says what becomes of a cluster that has forgotten everything, because more of its replicas have
 // stopped than it can do without, and none of them remembers what it signed (docs/adr/0040-resets.md).
@@ -53,7 +57,7 @@ func (v resetPolicy) implied() bool { return *v.p == ResetForbidden }
 
 // checkReset finds that a cluster could not begin anew as it is configured.
 func (c Cluster) checkReset() []*Problem {
-	if c.Reset == ResetForbidden || c.Rules > ReleaseRules {
+	if c.Reset == ResetForbidden || feature.Resets.In(c.Rules) {
 		return nil
 	}
 	return []*Problem{fault("reset", fmt.Sprintf("write rules = %d, or reset = %q", NewestRules, forbidden),

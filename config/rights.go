@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // right is who may do something: any key, or those of a list.
@@ -37,7 +39,7 @@ func (c Cluster) AdmitsReader(key [32]byte) bool {
 func (c Cluster) checkReaders() []*Problem {
 	switch {
 	case !c.HasReaders():
-	case newRules(c) < ReaderRules:
+	case !feature.Readers.In(newRules(c)):
 		return []*Problem{fault("readers", fmt.Sprintf("leave them out, or write rules = %d", NewestRules),
 			"rules %d does not support readers", c.Rules)}
 	case c.Limits.CheckpointOrdinals == 0:

@@ -1,13 +1,17 @@
 package config
 
-import "strconv"
+import (
+	"strconv"
+
+	"github.com/primebft/prime/internal/proto/feature"
+)
 
 // The rules by which a cluster's replicas act. All have to act by the same ones, so they are a setting of the cluster
 // and not of the program.
 const (
-	ReleaseRules = 1 // of release 1, whose clusters do not say which they have
-	NewestRules  = 6 // of this version, for new clusters
-	ReaderRules  = 4 // the first under which there are readers, and barriers
+	ReleaseRules = 1              // of release 1, whose clusters do not say which they have
+	NewestRules  = feature.Newest // of this version, for new clusters
+	ReaderRules  = 4              // the first under which there are readers, and barriers
 )
 
 // newRules is which rules a new cluster has: the newest, if whoever makes it has not chosen.
@@ -46,10 +50,7 @@ func (v rulesNumber) check() *Problem {
 func (v rulesNumber) literal() string { return strconv.Itoa(max(*v.p, ReleaseRules)) }
 
 // implied reports that the setting has to be left out: release 1, which may take part, does not know it.
-func (v rulesNumber) implied() bool { return *v.p <= ReleaseRules }
-
-// offerRules are the first under which proposals bring requests.
-const offerRules = 4
+func (v rulesNumber) implied() bool { return !feature.VersionSetting.In(*v.p) }
 
 // namedBytes is the setting of Limits.NamedBytes.
 type namedBytes struct{ size }
@@ -59,7 +60,7 @@ func (v namedBytes) implied() bool { return *v.p == 0 }
 
 // checkNamed refuses a limit that the cluster's rules do not know.
 func (c Cluster) checkNamed() []*Problem {
-	if c.Limits.NamedBytes == 0 || newRules(c) >= offerRules {
+	if c.Limits.NamedBytes == 0 || feature.Offers.In(newRules(c)) {
 		return nil
 	}
 	return []*Problem{fault("limits.named_bytes", "leave it out, or write rules = "+strconv.Itoa(NewestRules),

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // With f+k replicas down, ordering and the view change need every remaining replica, so the slowest or most lenient
@@ -186,7 +188,7 @@ func (c Config) Safe() (Config, []*Problem) {
 	c.Node, problems = c.Node.Safe()
 	// Rules 1 ignore this setting, and programs that were written for release 1 leave it 0.
 	return c, slices.DeleteFunc(problems, func(p *Problem) bool {
-		return p.Field == "suspect.overdue" && c.Cluster.Rules <= ReleaseRules
+		return p.Field == "suspect.overdue" && !feature.OverdueLeaders.In(c.Cluster.Rules)
 	})
 }
 

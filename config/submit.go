@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // replicasSubmit is the setting replicas_submit, the opposite of Cluster.NoReplicaUpdates.
@@ -36,7 +38,7 @@ func (c Cluster) checkSubmit() []*Problem {
 				r.ID)}
 		}
 	}
-	if newRules(c) >= ReaderRules {
+	if feature.NoReplicaUpdates.In(newRules(c)) {
 		return nil
 	}
 	return []*Problem{fault("replicas_submit", fmt.Sprintf("leave it out, or write rules = %d", NewestRules),

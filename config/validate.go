@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/address"
 )
@@ -89,7 +90,7 @@ func (c Config) checkRoom() []*Problem {
 	message = max(message, (max(2*limits.OrdinalWindow, limits.OrdinalWindow+16)+2)*(n+1)*384) // a report carries as many certificates of n signers each
 
 	// Evidence may carry two proposals.
-	if c.Cluster.Rules >= offerRules {
+	if feature.Offers.In(c.Cluster.Rules) {
 		message = max(message, 2*(cmp.Or(limits.NamedBytes, 128*kib)+2*(n+1)*384))
 	}
 	var problems []*Problem
@@ -272,7 +273,7 @@ func (c Cluster) checkReplicas() []*Problem {
 			"restore the original file")...)
 		problems = append(problems, repeated(keys, string(r.DeviceKey), at+".device_key",
 			"generate a separate key for each replica")...)
-		if len(r.DeviceKey) > 0 && c.Rules <= ReleaseRules {
+		if len(r.DeviceKey) > 0 && !feature.DeviceKeys.In(c.Rules) {
 			problems = append(problems, fault(at+".device_key",
 				fmt.Sprintf("change the cluster's rules first: prime change rules=%d", NewestRules),
 				"rules 1 does not support hardware-backed keys"))

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // fleet is the replicas of a cluster and what they run on, as an operator reaches them.
@@ -81,7 +82,7 @@ func (w *fleet) look(ctx context.Context) (rejuvenate.Cluster, error) {
 	if err != nil {
 		return rejuvenate.Cluster{}, unanswered(running, err)
 	}
-	if running.Rules <= config.ReleaseRules {
+	if !feature.KeyRotation.In(running.Rules) {
 		return rejuvenate.Cluster{}, usageError(fmt.Errorf("session key rotation requires protocol version 2 or later, but "+
 			"this cluster has rules = 1; run prime change rules=%d", config.NewestRules))
 	}

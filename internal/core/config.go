@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/core/recon"
 	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -24,21 +25,13 @@ type Config struct {
 	Seed         [32]byte // of the jitter
 	Check        bool     // verify costly invariants too
 	Pacing       Pacing   // zero: the usual one
-	Rules        int      // of the cluster, by number; those below OfferRules are all alike here
+	Rules        int      // protocol version of the cluster; see package feature
 }
-
-// The rules from which on a core does more.
-const (
-	OfferRules = 4 // proposals name offers (docs/adr/0047-offered-requests.md), and idle replicas are quiet
-	EarlyRules = 5 // proposals and PREPAREs do not wait for the disk (docs/adr/0048-early-votes.md)
-	// ZeroTimeRules limit transfer points also while ordered time is 0.
-	ZeroTimeRules = 6
-)
 
 // NamedBytes is how many bytes of offers a proposal may bring in a group of n; 0 if the rules know none. Unless the
 // limits say otherwise, all its copies take a link of 1 Gbit/s for about 3 ms.
 func NamedBytes(rules, n int, l Limits) int {
-	if rules < OfferRules {
+	if !feature.Offers.In(rules) {
 		return 0
 	}
 	return cmp.Or(l.NamedBytes, 384<<10/max(3, n-1))

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/core/section"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -21,7 +22,7 @@ import (
 // is taken, the proposal is the next input, and the view is installed. A start from that image reaches the same state.
 func TestAwaitedProposalRightAfterAnImage(t *testing.T) {
 	t.Parallel()
-	for number := 2; number <= core.OfferRules; number++ { // later rules fetch the proposal before the REPLAY
+	for number := 2; number <= feature.Offers.Since(); number++ { // later rules fetch the proposal before the REPLAY
 		c := newClaim(t, fmt.Sprint("group f=1 rules=", number), "drop")
 		proposal, window := c.awaitProposal()
 		running := c.machines[2]

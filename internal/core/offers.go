@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -29,7 +30,7 @@ func (t *Timing) OfferWait() time.Duration {
 
 // followLeader tells preordering whom to offer requests to, and that leader what time it is.
 func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
-	if r.cfg.Rules < OfferRules {
+	if !feature.Offers.In(r.cfg.Rules) {
 		return
 	}
 	leader := preorder.Leader{Accepted: r.order.Accepted()[r.cfg.Self.Index()].Seq, Longest: r.cfg.Timing.OfferWait()}
@@ -55,7 +56,7 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 
 // clockDeadline is when the next CLOCK is sent. The leader needs none of its own: f+1 others are correct.
 func (r *Replica) clockDeadline() clock.Instant {
-	if r.cfg.Rules < OfferRules || r.order.Leader() == r.cfg.Self {
+	if !feature.Offers.In(r.cfg.Rules) || r.order.Leader() == r.cfg.Self {
 		return clock.Never
 	}
 	return r.clockAt

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -277,7 +278,7 @@ func TestIdleReplicasAreQuiet(t *testing.T) {
 			}
 		}
 		c.said = nil
-		if rules < core.OfferRules {
+		if !feature.Offers.In(rules) {
 			if c.do("advance 1s"); len(logged) == 0 {
 				t.Error("under rules 3 idle replicas report no turnaround")
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/core/viewchange"
 	"github.com/primebft/prime/internal/core/window"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -163,7 +164,7 @@ func (r *Replica) orderConfig() order.Config {
 		Self: c.Self, Group: c.Group, Membership: c.membership(), OrdinalWindow: c.Limits.OrdinalWindow,
 		Ahead: ViewWindow(c.Limits), Matrix: c.Timing.Matrix, Propose: c.Timing.Propose, Patience: c.Timing.Patience(),
 		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
-		FloodBytes: cmp.Or(c.Pacing.Flood, FloodBytes), Early: c.Rules >= EarlyRules,
+		FloodBytes: cmp.Or(c.Pacing.Flood, FloodBytes), Early: feature.EarlyVotes.In(c.Rules),
 		Needed: func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
 	}
 }
@@ -175,7 +176,7 @@ func (r *Replica) changeConfig() viewchange.Config {
 	c := &r.cfg
 	change := viewchange.Config{Self: c.Self, Group: c.Group, Epoch: c.Epoch, Membership: c.membership(),
 		Window: uint64(ViewWindow(c.Limits))}
-	if c.Rules >= EarlyRules {
+	if feature.EarlyVotes.In(c.Rules) {
 		change.Backs = func(ordinal uint64, proposal wire.Digest) bool { return r.order.Backs(ordinal, proposal) }
 	}
 	return change
@@ -190,7 +191,8 @@ func suspectConfig(cfg *Config) suspect.Config {
 	s := &cfg.Timing.Suspect
 	return suspect.Config{
 		Self: cfg.Self, Group: cfg.Group, KLat: s.KLat, Delta: s.Delta, Floor: s.Floor, Ping: s.Ping, Check: s.Check,
-		Window: s.Window, MaxStall: s.MaxStall, Pace: s.Pace, Overdue: s.Overdue, Rests: cfg.Rules >= OfferRules,
+		Window: s.Window, MaxStall: s.MaxStall, Pace: s.Pace, Overdue: s.Overdue,
+		Rests:      feature.IdleReplicas.In(cfg.Rules),
 		Retransmit: cfg.Timing.Retransmit,
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -110,7 +111,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.PreorderAck:
 		r.preorder.OnAck(now, env, out)
 	case *wire.Summary:
-		out.Known = r.cfg.Rules >= OfferRules && r.preorder.HasRow(env)
+		out.Known = feature.Offers.In(r.cfg.Rules) && r.preorder.HasRow(env)
 		r.preorder.OnSummary(env, out)
 	case *wire.Fetch:
 		r.onFetch(now, env, out)

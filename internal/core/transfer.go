@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -20,8 +21,8 @@ const transferRetry = time.Second
 type transfers struct {
 	// last is when the last one of each origin was ordered, Unix nanoseconds; 0 if there was none. It is replicated state.
 	last []int64
-	// earliest is the lowest time that last records. From ZeroTimeRules on it is 1, so that a transfer point at ordered
-	// time 0 is not taken for none.
+	// earliest is the lowest time that last records. From feature.TransfersAtTimeZero on it is 1, so that a transfer
+	// point at ordered time 0 is not taken for none.
 	earliest int64
 	wanted   bool          // the own application waits for one
 	underway bool          // it has been introduced, or is about to be, and not been executed yet
@@ -31,7 +32,7 @@ type transfers struct {
 // newTransfers returns the state of a replica that has executed no transfer point.
 func newTransfers(cfg *Config) transfers {
 	t := transfers{last: make([]int64, cfg.Group.N())}
-	if cfg.Rules >= ZeroTimeRules {
+	if feature.TransfersAtTimeZero.In(cfg.Rules) {
 		t.earliest = 1
 	}
 	return t

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -48,7 +49,7 @@ func (r *Replica) leaderIsBad() bool {
 // viewIsDead reports whether nothing may be ordered in the view because of replicas that have ended without order: its
 // leader has given it up, or too few can vote. Such a view is ended also where leaders are no longer judged.
 func (r *Replica) viewIsDead(now clock.Instant) bool {
-	return r.cfg.Rules >= EarlyRules && (r.order.Resigned() || r.election.Resigns() || r.suspect.Deadlocked(now))
+	return feature.EarlyVotes.In(r.cfg.Rules) && (r.order.Resigned() || r.election.Resigns() || r.suspect.Deadlocked(now))
 }
 
 // elect moves to the view that a proof is of, if there is one.
@@ -235,7 +236,7 @@ func (r *Replica) recall(now clock.Instant, out *effect.Output) {
 		r.recalled = slices.DeleteFunc(r.recalled, func(d wire.Digest) bool { return !slices.Contains(missing, d) })
 		missing = slices.DeleteFunc(missing, func(d wire.Digest) bool { return slices.Contains(r.recalled, d) })
 	}
-	if r.cfg.Rules < EarlyRules { // otherwise a liar's report could put what nobody has before the rest
+	if !feature.EarlyVotes.In(r.cfg.Rules) { // otherwise a liar's report could put what nobody has before the rest
 		missing = missing[:min(len(missing), MaxRecalls)]
 	}
 	r.recalled = append(r.recalled, missing...)

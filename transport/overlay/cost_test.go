@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/net/relay"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
@@ -244,7 +245,7 @@ func TestTinyMessagesAreFew(t *testing.T) {
 // when the connection's buffer is reused.
 func TestFramesDoNotShareThePacket(t *testing.T) {
 	t.Parallel()
-	e := connectedEnd(t, sequenceRules)
+	e := connectedEnd(t, feature.SequencedReports.Since())
 	packet := framesFor(e, 1)
 	e.receive(0, 2, packet)
 	clear(packet)
@@ -287,7 +288,7 @@ func FuzzStreamFromNode(f *testing.F) {
 	forged := framesFor(&end{other: &partner{}}, 1)[:headerSize+parcelSize+tagSize+5]
 	f.Add(append(appendTopology(appendBusy(appendPresent(nil, 6), true), []byte("x")), fromNode(forged)...))
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		e := connectedEnd(t, sequenceRules)
+		e := connectedEnd(t, feature.SequencedReports.Since())
 		_ = e.nodes[0].readLoop(reading(stream))
 		e.say(t, clock.Instant(idleEvery))
 		for i := range e.other.in {

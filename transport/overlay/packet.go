@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -16,16 +17,13 @@ import (
 // and each has a row with what is for it alone and a proof of who sent it.
 const (
 	packetFrames    = 1
-	packetControl   = 2 // a report, before sequenceRules
-	packetSequenced = 3 // a report with a sequence number, from sequenceRules on
+	packetControl   = 2 // a report, before feature.SequencedReports
+	packetSequenced = 3 // a report with a sequence number, from feature.SequencedReports on
 )
-
-// sequenceRules is the first protocol version in which reports have sequence numbers.
-const sequenceRules = 6
 
 // reportKind is the kind of the reports of a protocol version. No other is sent or accepted.
 func reportKind(rules int) byte {
-	if rules >= sequenceRules {
+	if feature.SequencedReports.In(rules) {
 		return packetSequenced
 	}
 	return packetControl

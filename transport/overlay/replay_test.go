@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/transport"
@@ -88,7 +89,7 @@ func newDialogue(t testing.TB, rules int) *dialogue {
 
 // inBothFormats runs a test without and with sequence numbers in reports.
 func inBothFormats(t *testing.T, test func(t *testing.T, d *dialogue)) {
-	for _, rules := range []int{sequenceRules - 1, sequenceRules} {
+	for _, rules := range []int{feature.SequencedReports.Since() - 1, feature.SequencedReports.Since()} {
 		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) { test(t, newDialogue(t, rules)) })
 	}
 }
@@ -208,7 +209,7 @@ func TestReplayDoesNotBlockHandshake(t *testing.T) {
 // keep a crashed replica connected.
 func TestReplayedReportIsIgnored(t *testing.T) {
 	t.Parallel()
-	d := newDialogue(t, sequenceRules)
+	d := newDialogue(t, feature.SequencedReports.Since())
 	d.talk(3 * time.Second)
 	d.now = d.now.Add(silence)
 	d.r2.other.news = false
@@ -261,10 +262,10 @@ func TestReportFormatFollowsRules(t *testing.T) {
 // TestTagsBindClusterID: the same two keys share another secret under another ClusterID.
 func TestTagsBindClusterID(t *testing.T) {
 	t.Parallel()
-	o := endOptions(2, sequenceRules)
+	o := endOptions(2, feature.SequencedReports.Since())
 	o.ClusterID[31] = 1
 	r2 := newEnd(t, o)
-	if r2.hear(0, newEnd(t, endOptions(1, sequenceRules)).say(t, 0)...); r2.other.refused != 1 {
+	if r2.hear(0, newEnd(t, endOptions(1, feature.SequencedReports.Since())).say(t, 0)...); r2.other.refused != 1 {
 		t.Errorf("%d packets were refused, want 1", r2.other.refused)
 	}
 }

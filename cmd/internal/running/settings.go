@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -59,7 +60,7 @@ func (f settingsFlag) link(dir string) error {
 // nobody to ask.
 func (f settingsFlag) lost(cfg config.Config) error {
 	_, err := os.Lstat(filepath.Join(cfg.Dir, dirlock.MarkerFile))
-	told := cfg.Cluster.Rules > config.ReleaseRules && len(cfg.Cluster.Replicas) > 1
+	told := feature.StateLossCheck.In(cfg.Cluster.Rules) && len(cfg.Cluster.Replicas) > 1
 	if f.Settings == "" || told || cfg.New() || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

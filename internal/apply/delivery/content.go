@@ -13,6 +13,10 @@ import (
 type Content uint8
 
 // The kinds of content.
+//
+// With feature.CheckpointContent, the head of a checkpoint has the values from Snapshot on, and an application without
+// snapshots has Recent records in its checkpoints. Replicas compare the digests of their checkpoints, so under earlier
+// protocol versions these stay as release 3 writes them.
 const (
 	Nothing    Content = 0
 	Unlabelled Content = 1 // a snapshot or a history; checkpoints made under rules 5 and earlier do not say which
@@ -20,11 +24,6 @@ const (
 	History    Content = 3 // all records of the stream, in the format of package history
 	Recent     Content = 4 // the most recent records, in the same format
 )
-
-// ContentRules is the protocol version from which the head of a checkpoint has the values from Snapshot on, and from
-// which an application without snapshots has Recent records in its checkpoints. Replicas compare the digests of their
-// checkpoints, so under earlier versions these stay as release 3 writes them.
-const ContentRules = 6
 
 // Identify tells whether unlabelled data is a Snapshot or a History. sum is the digest of the stream at the checkpoint.
 //

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
@@ -91,12 +92,14 @@ func TestUnknownResult(t *testing.T) {
 	}
 }
 
-// besideProcess is a stepper under ContentRules whose application is a gauge at a socket. The gauge has the records up
-// to an ordinal. If it is refused, the socket is closed and the error is sent on the channel.
+// besideProcess is a stepper under feature.CheckpointContent whose application is a gauge at a socket. The gauge has
+// the records up to an ordinal. If it is refused, the socket is closed and the error is sent on the channel.
 func besideProcess(t *testing.T, has uint64) (*stepper, <-chan error) {
 	info := appsocket.Info{Replica: 1, Epoch: 1, Replays: true}
 	server, dir := appsocket.New(info, slog.New(slog.DiscardHandler)), t.TempDir()
-	s := newStepper(server, func(o *Options) { o.Rules, o.Records = ContentRules, NewRecords(1, 1, 1<<20, 1<<30) })
+	s := newStepper(server, func(o *Options) {
+		o.Rules, o.Records = feature.CheckpointContent.Since(), NewRecords(1, 1, 1<<20, 1<<30)
+	})
 	if err := server.Listen(dir, ""); err != nil {
 		t.Fatal(err)
 	}

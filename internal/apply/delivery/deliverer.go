@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -74,7 +75,7 @@ type Deliverer struct {
 	has        app.Position    // last record whose effect the application has
 	recent     *history.Window // of an application without snapshots
 	outgrown   atomic.Bool     // see measure
-	unrecorded uint64          // records up to this ordinal are from before ContentRules, and stay out of recent
+	unrecorded uint64          // records up to here predate feature.CheckpointContent, and stay out of recent
 	reported   bool            // Options.Uses has been called
 
 	// State of RecordStep.
@@ -130,8 +131,9 @@ func (d *Deliverer) Succeed(o Options) *Deliverer {
 	}
 	next := newDeliverer(o, calls)
 	next.worked, next.versions, next.has = d.worked, d.versions, d.has
-	// Before ContentRules, the replicas of a process that restarted at different times have different windows.
-	if !IsProcess(o.App) || d.o.Rules >= ContentRules {
+	// Before feature.CheckpointContent, the replicas of a process that restarted at different times have different
+	// windows.
+	if !IsProcess(o.App) || feature.CheckpointContent.In(d.o.Rules) {
 		next.recent, next.unrecorded = d.recent, d.unrecorded
 	} else {
 		next.unrecorded = o.Records.Position().Ordinal

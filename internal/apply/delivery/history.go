@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // An application without snapshots comes to its state only by records.
@@ -15,8 +16,9 @@ import (
 // of earlier epochs are the history in the checkpoint with which the epoch began.
 //
 // As a separate process it keeps its state itself, and its replica keeps neither the whole log nor the history. Under
-// ContentRules every checkpoint contains the most recent records instead, so that the process can follow its replica
-// to a checkpoint, such as the end of an epoch. Both kinds write these, and so have equal checkpoints within an epoch.
+// feature.CheckpointContent every checkpoint contains the most recent records instead, so that the process can follow
+// its replica to a checkpoint, such as the end of an epoch. Both kinds write these, and so have equal checkpoints
+// within an epoch.
 
 // recentBytes is the size of the most recent records in a checkpoint. All replicas must use the same value.
 const recentBytes = 16 << 20
@@ -55,7 +57,7 @@ func (d *Deliverer) keep(batch []app.Record, version int) error {
 	switch {
 	case d.declared() && d.calls.way() != app.NoWay:
 		d.recent.Reset()
-	case !IsProcess(d.o.App) || d.o.Rules >= ContentRules && batch[0].Ordinal > d.unrecorded:
+	case !IsProcess(d.o.App) || feature.CheckpointContent.In(d.o.Rules) && batch[0].Ordinal > d.unrecorded:
 		d.recent.Add(batch, version, before)
 	}
 	return nil
@@ -71,11 +73,11 @@ func (d *Deliverer) records(due *Due) (app.Snapshot, Content, error) {
 	switch {
 	case last && d.o.History != nil:
 		return &whole{d.o.History, d.o.Version, due.Digest, d.o.Checkpoints}, History, nil
-	case last && d.o.Rules >= ContentRules && d.recent.Complete():
+	case last && feature.CheckpointContent.In(d.o.Rules) && d.recent.Complete():
 		return d.recent.Snapshot(), History, nil
 	case last && !IsProcess(d.o.App):
 		return nil, Nothing, errNoHistory
-	case d.o.Rules >= ContentRules:
+	case feature.CheckpointContent.In(d.o.Rules):
 		return d.recent.Snapshot(), Recent, nil
 	}
 	return nil, Nothing, nil

@@ -1,6 +1,9 @@
 package delivery
 
-import "github.com/primebft/prime/app"
+import (
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/feature"
+)
 
 // Kind is what decides an application's part of the checkpoints. Replicas report it to each other.
 type Kind string
@@ -51,7 +54,7 @@ func (d *Deliverer) Conflicts(other Kind) bool {
 		return false
 	}
 	plain := func(k Kind) bool { return k == PlainEmbedded || k == PlainProcess }
-	return !plain(own) || !plain(other) || d.o.Rules < ContentRules || d.outgrown.Load()
+	return !plain(own) || !plain(other) || !feature.CheckpointContent.In(d.o.Rules) || d.outgrown.Load()
 }
 
 // measure notes whether the history may no longer fit into the recent records when the epoch ends. Half of their size

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // Renewal is how a replica that has lost its memory, or whose key may be known, gets a new key: the running epoch ends,
@@ -173,7 +174,7 @@ func (d *Document) checkRenewal(running config.Cluster, operators Operators) err
 			func(x config.Replica) bool { return x.ID == r.ID })].DeviceKey = now.DeviceKey
 	}
 	switch {
-	case running.Rules <= config.ReleaseRules:
+	case !feature.KeyRotation.In(running.Rules):
 		return fault("renewal", "change the cluster to rules 2: prime change rules=2",
 			"key rotation needs rules 2 or later, but this cluster has rules 1")
 	case r.PublicKey.Equal(now.PublicKey) || bytes.Equal(r.Permanent(), now.PublicKey):

@@ -6,6 +6,7 @@ import (
 	"github.com/primebft/prime/internal/core/order"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -42,7 +43,7 @@ func (e *early) lets(m wire.Message) bool {
 // reserves reports whether anything may leave early with this log, in any life. Where leaders are not judged, or
 // there is no other, no view can be ended.
 func (j *journal) reserves() bool {
-	return j != nil && j.rules.Number >= core.EarlyRules && j.began.Timing.Suspect.Ping > 0 && !j.early.alone
+	return j != nil && feature.EarlyVotes.In(j.rules.Number) && j.began.Timing.Suspect.Ping > 0 && !j.early.alone
 }
 
 // reserve lets a commit that begins now reserve what follows on the core as it is; w may be nil.

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage"
@@ -148,7 +149,7 @@ func (l *life) expect(when string, kind wire.Kind, want ...uint64) {
 // Later ones wait, COMMITs do, and under rules 4 all do.
 func TestWhatLeavesEarly(t *testing.T) {
 	t.Parallel()
-	for number, early := range map[int][]uint64{core.OfferRules: nil, core.EarlyRules: {2, 3, 4}} {
+	for number, early := range map[int][]uint64{feature.Offers.Since(): nil, feature.EarlyVotes.Since(): {2, 3, 4}} {
 		l := firstLife(t, number, 2)
 		vote := l.propose(1, 1)
 		l.expect("before the first commit", wire.KindPrepare)
@@ -171,7 +172,7 @@ func TestWhatLeavesEarly(t *testing.T) {
 // TestProposalsLeaveEarly: a leader's proposal does not wait for the disk, and its own request does.
 func TestProposalsLeaveEarly(t *testing.T) {
 	t.Parallel()
-	for number, early := range map[int][]uint64{core.OfferRules: nil, core.EarlyRules: {1}} {
+	for number, early := range map[int][]uint64{feature.Offers.Since(): nil, feature.EarlyVotes.Since(): {1}} {
 		l := firstLife(t, number, 1)
 		submit(l.Host, l.now, 1)
 		l.sync().left = nil

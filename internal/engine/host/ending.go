@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -63,7 +64,7 @@ func (h *Host) Ending() Ending { return h.end.Ending }
 // ordinal can stay prepared for ever. And once the end of the epoch is known, the next one may have ordered more.
 func (h *Host) Mark() (mark uint64, ok bool) {
 	c, ok := h.core.(*core.Replica)
-	if !ok || h.cfg.Core.Rules < core.OfferRules || h.end.Cut != 0 {
+	if !ok || !feature.Offers.In(h.cfg.Core.Rules) || h.end.Cut != 0 {
 		return 0, false
 	}
 	return c.Mark(), true

@@ -6,6 +6,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -51,7 +52,7 @@ func (h *Host) remember(in core.Input, b before, by group.ID, own *effect.Draft)
 // promised reports whether a step has led to a message that waits for a commit with that step. Where idle replicas are
 // quiet, a PONG waits for none of its own.
 func (h *Host) promised(b before) bool {
-	quiet := h.cfg.Rules.Number >= core.OfferRules
+	quiet := feature.IdleReplicas.In(h.cfg.Rules.Number)
 	return slices.ContainsFunc(h.out.Sends[b.sends:], func(s effect.Send) bool {
 		return s.Msg != nil && wal.Binding(s.Msg.Kind()) && !(quiet && s.Msg.Kind() == wire.KindPong)
 	})

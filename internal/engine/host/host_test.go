@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/storage"
@@ -337,7 +338,7 @@ func TestRoomToShorten(t *testing.T) {
 // that.
 func TestLastRoom(t *testing.T) {
 	t.Parallel()
-	lastRoom(t, core.OfferRules-1, 4<<20)
+	lastRoom(t, feature.Offers.Since()-1, 4<<20)
 	lastRoom(t, rules.Newest, 8<<20) // an image has each named request twice: in its lane and in its proposal
 }
 

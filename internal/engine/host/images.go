@@ -3,10 +3,10 @@ package host
 import (
 	"slices"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/storage"
 )
@@ -90,7 +90,7 @@ func (h *Host) image(ordinal uint64) {
 
 // refers reports whether images name the large requests that the log has instead of having them again. Release 1 does
 // not know such images.
-func (j *journal) refers() bool { return j.keeps() && j.rules.Number > config.ReleaseRules }
+func (j *journal) refers() bool { return j.keeps() && feature.ImageReferences.In(j.rules.Number) }
 
 // back is how many bytes of the log before an image may be needed because the image names what is in them. With
 // four times its size the whole history of a busy replica is there. A log without room becomes as short as it can.

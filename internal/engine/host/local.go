@@ -3,6 +3,7 @@ package host
 import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -66,7 +67,7 @@ func suspectOf(n config.Node, c config.Cluster) core.Suspect {
 		KLat: int(s.KLat * 1000), Delta: s.Delta, Floor: s.Floor, Ping: s.Ping, Check: s.Check, Window: s.Window,
 		MaxStall: s.MaxStall,
 	}
-	if c.Rules > config.ReleaseRules {
+	if feature.OverdueLeaders.In(c.Rules) {
 		suspect.Pace, suspect.Overdue = n.Timing.Propose, s.Overdue
 	}
 	return suspect

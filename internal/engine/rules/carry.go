@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/session"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/build"
@@ -55,10 +56,8 @@ func CanCarry(from int) error {
 // ErrSessions says that the next epoch cannot take over the sessions of clients.
 var ErrSessions = errors.New("client sessions cannot be carried over")
 
-// agingRules are the first under which a change forgets only runs of clients' numbers that are old. Those of the next
-// epoch decide, because whoever makes its first state runs under them.
-const agingRules = 3
-
+// carrySessions converts the sessions for the next epoch. That epoch's version decides about feature.SessionAging,
+// because the replicas that compute its first state run under it.
 func carrySessions(s *effect.State, from, to Epoch) ([]byte, error) {
 	limits := to.Limits.SessionLimits(to.Group.N())
 	old, next := max(from.Rules, 1), max(to.Rules, 1)
@@ -76,7 +75,7 @@ func carrySessions(s *effect.State, from, to Epoch) ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrSessions, err)
 		}
-		if next < agingRules {
+		if !feature.SessionAging.In(next) {
 			return session.Remember(floor, clients, limits, s.Time).AppendState(nil), nil
 		}
 		return session.RememberRecent(floor, clients, limits, s.Time).AppendState(nil), nil
@@ -85,7 +84,7 @@ func carrySessions(s *effect.State, from, to Epoch) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSessions, err)
 	}
-	if next < agingRules {
+	if !feature.SessionAging.In(next) {
 		return table.Carry(limits).AppendState(nil), nil
 	}
 	return table.CarryRecent(limits, s.Time).AppendState(nil), nil

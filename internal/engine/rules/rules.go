@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/compat/image"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/build"
@@ -85,7 +85,7 @@ func (r *Rules) Reading(behaviour uint32) *Rules {
 }
 
 // Newest is the number of the rules that new clusters have.
-const Newest = config.NewestRules
+const Newest = feature.Newest
 
 // all are the rules, by number from 1. An entry is nil if the minimal build leaves it out.
 var all = [Newest]*Rules{release1Rules(), sinceRelease2(currentRules(2)), currentRules(3), currentRules(4),
@@ -107,10 +107,9 @@ func Of(number int) (*Rules, error) {
 
 // Plain reports whether replicas sign only what others are shown, and believe the rest because of the link that
 // brought it.
-func Plain(number int) bool { return number > config.ReleaseRules }
+func Plain(number int) bool { return feature.UnsignedMessages.In(number) }
 
-// currentRules are those of today's core. Rules 3 differ from 2 in what a change makes of clients' sessions: see Carry.
-// For later ones see core.OfferRules.
+// currentRules returns a protocol version of the current core. Package feature lists how the versions differ.
 func currentRules(number int) *Rules {
 	return &Rules{
 		Number: number, Behaviour: Facts, Facts: true,

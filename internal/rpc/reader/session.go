@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/state/snapshot"
@@ -86,7 +87,7 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Cluster.Rules < config.ReaderRules && o.Member != nil {
+	if !feature.Readers.In(o.Cluster.Rules) && o.Member != nil {
 		return nil, fmt.Errorf("rules %d do not support reads: change to rules=%d", o.Cluster.Rules, config.NewestRules)
 	}
 	if o.Log == nil {

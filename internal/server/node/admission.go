@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -52,5 +53,5 @@ func (a *Admission) Capacity() int {
 // limited reports whether the cluster has flow control. The core of rules 1 has none.
 func (a *Admission) limited() bool {
 	c := &a.node.cfg.Cluster
-	return c.Auth == config.AuthClient && c.Rules > config.ReleaseRules
+	return c.Auth == config.AuthClient && feature.FlowControl.In(c.Rules)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
@@ -114,7 +115,7 @@ func (n *Node) openCheckpoints(g group.Group, store *snapshot.Store) {
 	}
 	c := &checkpoints{
 		n: g.N(), store: store, host: n.loop.host, events: n.loop.events, log: n.log, tasks: newMailbox[func()](),
-		news: make(chan struct{}, 1), labels: n.cfg.Cluster.Rules >= delivery.ContentRules, began: n.began,
+		news: make(chan struct{}, 1), labels: feature.CheckpointContent.In(n.cfg.Cluster.Rules), began: n.began,
 		jumps: map[uint64]*delivery.Checkpoint{}, held: map[uint64]int{},
 		trust: n.trust, newest: n.trust.Right(), origin: n.origin,
 		follow: func(ordinal uint64) { n.records.KeepFrom(ordinal, n.keptForReaders()) },

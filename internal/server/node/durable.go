@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -116,7 +117,7 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 
 // salt is what nobody else knows of a log. Clusters of release 1 have none, so that they can go back to it.
 func salt(rules int) uint32 {
-	if rules == config.ReleaseRules {
+	if !feature.SaltedLogs.In(rules) {
 		return 0
 	}
 	var b [4]byte
@@ -169,7 +170,7 @@ func (n *Node) storage() Storage {
 		s.Without = "none until it has a new session key"
 	case n.cfg.Cluster.Reset != config.ResetForbidden:
 		s.Without = "none; after a restart it waits for a cluster reset"
-	case n.cfg.Cluster.Rules > config.ReleaseRules:
+	case feature.KeyRotation.In(n.cfg.Cluster.Rules):
 		s.Without = `none; before restarting it, set storage.mode = "durable" in node.toml`
 	default:
 		s.Without = "none, so it cannot be restarted"

@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/dirlock"
 )
@@ -40,7 +41,7 @@ func (n *Node) Leave() (*Heir, error) {
 	return &Heir{
 		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
 		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
-		late: n.cfg.Cluster.Rules <= config.ReleaseRules && !n.silent && !n.sawEnd(), restored: n.restored,
+		late: !feature.StateLossCheck.In(n.cfg.Cluster.Rules) && !n.silent && !n.sawEnd(), restored: n.restored,
 	}, err
 }
 

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // Up to release 3, a durable replica that was opened with its own transport executed updates by another rule than all
@@ -14,8 +16,6 @@ import (
 // that, so a file beside the log does (docs/adr/0053-one-constructor.md). Earlier releases ignore the file.
 
 const (
-	// lastLegacyRules is the highest protocol version of release 3. The logs of later versions have only one rule.
-	lastLegacyRules = 5
 	// standardRule is the name of the execution rule of all current replicas.
 	standardRule = "standard"
 	// firstStep is the number of the first record of a log that can contain a step.
@@ -38,7 +38,7 @@ func ruleFile(epoch uint32) string {
 // durable before the log gets another step. next is the number of the log's next record. The options decide only if no
 // earlier start has recorded the rule.
 func (n *Node) recordRule(next uint64, o Options) (from uint64, err error) {
-	if n.shared.Rules().Number > lastLegacyRules {
+	if feature.OneExecutionRule.In(n.shared.Rules().Number) {
 		return firstStep, nil
 	}
 	recorded, err := readRule(filepath.Join(n.cfg.Dir, ruleFile(n.epoch)))

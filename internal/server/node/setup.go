@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -94,6 +94,6 @@ func MaxFrame(c config.Cluster) func(transport.Class) int {
 
 // MaxTimelyWithoutOffers is the largest TIMELY frame that brings no requests.
 func MaxTimelyWithoutOffers(c config.Cluster) int {
-	c.Rules = min(c.Rules, core.OfferRules-1)
+	c.Rules = min(c.Rules, feature.Offers.Since()-1)
 	return MaxFrame(c)(transport.Timely)
 }

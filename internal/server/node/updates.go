@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -170,12 +171,12 @@ func bound(cfg *config.Config, j *Judgement) *float64 {
 	t := &cfg.Node.Timing
 	aggregation := preorder.Gathers(t.Request) + t.Ack + max(t.Summary, clock.Patience) + t.Matrix + cfg.Node.Suspect.Check
 	parts := t.Recon
-	if cfg.Cluster.Rules >= core.OfferRules {
+	if feature.Offers.In(cfg.Cluster.Rules) {
 		parts = max(parts, core.MostGather)
 	}
 	ms := 5**j.AcceptableMS + max(*j.AcceptableMS, milliseconds(max(t.Ack, parts))) + *j.LimitMS
 	ms += milliseconds(aggregation)
-	if cfg.Cluster.Rules >= core.OfferRules { // an offer is left out, and a proposal has to be asked for
+	if feature.Offers.In(cfg.Cluster.Rules) { // an offer is left out, and a proposal has to be asked for
 		gathers := max(0, core.MostGather-preorder.Gathers(t.Request))
 		ms += 9**j.AcceptableMS + milliseconds(gathers+cfg.Node.Suspect.Floor+t.Ack)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
@@ -131,7 +132,7 @@ func (n *Node) admits(way app.Way, since int) error {
 	case used.Way != "":
 	case stored == nil || (stored.content == delivery.Snapshot) == has:
 		return nil
-	case has && since > 0 && stored.hasRecords() && n.cfg.Cluster.Rules >= delivery.ContentRules:
+	case has && since > 0 && stored.hasRecords() && feature.CheckpointContent.In(n.cfg.Cluster.Rules):
 		return nil // release 3 has not run this epoch: the operator has removed ApplicationFile
 	default:
 		had, evidence = !has, fmt.Sprintf("checkpoint %d", stored.ordinal)

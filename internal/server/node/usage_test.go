@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/transport/memory"
 )
 
@@ -33,10 +34,10 @@ func TestUsageIsRecordedAtTheStart(t *testing.T) {
 func TestFirstEpochWithSnapshots(t *testing.T) {
 	t.Parallel()
 	for _, content := range []delivery.Content{delivery.History, delivery.Recent} {
-		for _, rules := range []int{delivery.ContentRules - 1, delivery.ContentRules} {
+		for _, rules := range []int{feature.CheckpointContent.Since() - 1, feature.CheckpointContent.Since()} {
 			n := &Node{}
 			n.cfg.Cluster.Rules, n.app.stored = rules, &stored{1, content}
-			if err := n.admits(app.EnginesWay, 1); (err == nil) != (rules == delivery.ContentRules) {
+			if err := n.admits(app.EnginesWay, 1); (err == nil) != (rules == feature.CheckpointContent.Since()) {
 				t.Errorf("content %v under rules %d: %v", content, rules, err)
 			}
 		}

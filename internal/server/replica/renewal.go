@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/storage"
@@ -22,7 +23,7 @@ func (o *opening) asks(cfg config.Config) bool { return o.answers(cfg) && hasWit
 
 // hasWitnesses reports whether the cluster has other replicas that count what they have heard of this one.
 func hasWitnesses(cfg config.Config) bool {
-	return cfg.Cluster.Rules > config.ReleaseRules && len(cfg.Cluster.Replicas) > 1
+	return feature.StateLossCheck.In(cfg.Cluster.Rules) && len(cfg.Cluster.Replicas) > 1
 }
 
 // noteEphemeralRun records that a replica whose last run was ephemeral needs a new key. cfg must be that of the newest

@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -99,7 +100,7 @@ func (o *opening) checkBlank(cfg config.Config) (stateCheck, error) {
 	switch {
 	case o.asks(cfg):
 		return askPeers, nil
-	case cfg.Cluster.Rules > config.ReleaseRules && len(cfg.Cluster.Replicas) == 1:
+	case feature.StateLossCheck.In(cfg.Cluster.Rules) && len(cfg.Cluster.Replicas) == 1:
 		return refuse("it has no peer to ask", "restore a backup")
 	case !o.answers(cfg):
 		return refuse("it cannot ask its peers: "+o.noPort(), "open the replicas with their own links or client ports")

@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -16,7 +17,8 @@ import (
 // falseAbstention has others time every ordinal, and helps to order none.
 func falseAbstention() Behaviour {
 	return ofOffers(Behaviour{
-		Name: "false-abstention", Does: "says that it abstains from all ordinals, and votes for none", Rules: core.EarlyRules,
+		Name: "false-abstention", Does: "says that it abstains from all ordinals, and votes for none",
+		Rules: feature.EarlyVotes.Since(),
 		Wrap: edit(func(_ *Host, s effect.Send, put func(effect.Send)) {
 			switch m := s.Msg.(type) {
 			case *wire.Prepare, *wire.Commit:
@@ -33,7 +35,7 @@ func falseAbstention() Behaviour {
 func hoardsProposals() Behaviour {
 	return ofOffers(Behaviour{
 		Name: "hoard-proposals", Does: "sends each PRE-PREPARE once at most and no COMMIT, and reports their certificates",
-		Leader: true, Rules: core.EarlyRules,
+		Leader: true, Rules: feature.EarlyVotes.Since(),
 		Wrap: edit(func(_ *Host, s effect.Send, put func(effect.Send)) {
 			if s.Signed != nil && s.Signed.Kind == wire.KindPrePrepare ||
 				s.Msg != nil && (s.Msg.Kind() == wire.KindCommit || s.Msg.Kind() == wire.KindCertificate) {
@@ -48,7 +50,7 @@ func hoardsProposals() Behaviour {
 func secondProposal() Behaviour {
 	return ofOffers(Behaviour{
 		Name: "second-proposal", Does: "as leader sends replicas that start again other PRE-PREPAREs for recent ordinals",
-		Leader: true, Rules: core.EarlyRules,
+		Leader: true, Rules: feature.EarlyVotes.Since(),
 		Wrap: func(h *Host, inner core.Machine) core.Machine { return &secondProposer{Machine: inner, host: h} },
 	})
 }

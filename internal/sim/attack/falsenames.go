@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -45,7 +46,7 @@ func stuffing() Behaviour {
 	return ofOffers(Behaviour{
 		Name: "stuffing", Does: "as leader fills its proposals with its own fast-path requests", Leader: true, Hides: true,
 		Wrap: editProposals(func(h *Host, m *wire.PrePrepare) {
-			room := core.NamedBytes(core.OfferRules, h.Group.N(), h.Limits) - m.NamedBytes()
+			room := core.NamedBytes(feature.Offers.Since(), h.Group.N(), h.Limits) - m.NamedBytes()
 			for seq := h.nextOwn(m); len(m.Offers) < wire.MaxOffers; seq++ {
 				offer := h.ownOffer(seq)
 				if room -= len(offer.Raw); room < 0 {

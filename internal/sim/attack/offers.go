@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/order"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -17,7 +18,7 @@ const longAgo = math.MinInt64
 
 // ofOffers makes a behaviour one that only worlds with offers draw.
 func ofOffers(b Behaviour) Behaviour {
-	b.Apart, b.Rules = true, max(b.Rules, core.OfferRules)
+	b.Apart, b.Rules = true, max(b.Rules, feature.Offers.Since())
 	return b
 }
 

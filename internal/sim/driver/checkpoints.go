@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -77,7 +78,7 @@ func (r *Driver) Make(d *delivery.Due, s app.Snapshot) {
 	c.stream.State = &effect.State{Ordinal: c.Ordinal}
 	if s != nil {
 		defer s.Release()
-		if r.Setup.Rules.Number < delivery.ContentRules {
+		if !feature.CheckpointContent.In(r.Setup.Rules.Number) {
 			c.stream.Content = delivery.Unlabelled
 		}
 		b := bytes.NewBuffer([]byte{})

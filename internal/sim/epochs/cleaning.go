@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
@@ -99,7 +100,7 @@ func (y *dynasty) takeAway(s *site) {
 // clean gives a compromised machine back to its owner, whose permanent key certifies a new session key. Until
 // the next epoch begins somebody goes on to lie with the old one.
 func (y *dynasty) clean(s *site) {
-	if s.cleaned || s.gone || y.newest.id(s) == 0 || y.newest.Cluster.Rules <= config.ReleaseRules {
+	if s.cleaned || s.gone || y.newest.id(s) == 0 || !feature.KeyRotation.In(y.newest.Cluster.Rules) {
 		return
 	}
 	y.note("%s, which is compromised, is cleaned", s)

@@ -5,9 +5,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
@@ -85,7 +85,7 @@ func (r *reader) look() {
 		r.enter(next)
 	}
 	for i, s := range r.reign.sites {
-		there := y.now >= r.away && r.reign.Cluster.Rules >= config.ReaderRules &&
+		there := y.now >= r.away && feature.Readers.In(r.reign.Cluster.Rules) &&
 			(s.lied(r.reign) || s.term != nil && s.term.reign == r.reign)
 		switch l, id := r.links[i], group.FromIndex(i); {
 		case l != nil && (!there || l.term != nil && l.term.Ended || y.storm() && rng.IntN(100) == 0):
@@ -214,7 +214,7 @@ const readsTime = 10 * time.Second
 // lastReads lets every follower read once more when all is well, and ends when all have what the cluster has.
 func (rs *readers) lastReads() {
 	y := rs.y
-	if y.newest.Cluster.Rules < config.ReaderRules {
+	if !feature.Readers.In(y.newest.Cluster.Rules) {
 		return
 	}
 	rs.finished = true

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
@@ -144,7 +145,7 @@ func (y *dynasty) scheme() {
 	y.after(kernel.Span(y.rng, 0, 4*y.plan.trouble), y.scheme)
 	r := y.newest
 	s := r.liar()
-	if s == nil || s.cleaned || r.Cluster.Rules <= 1 {
+	if s == nil || s.cleaned || !feature.KeyRotation.In(r.Cluster.Rules) {
 		return
 	}
 	public := y.coveted(r, s)

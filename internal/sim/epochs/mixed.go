@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -19,7 +20,7 @@ import (
 func (y *dynasty) mix() {
 	y.mixture = rand.New(rand.NewPCG(y.options.Seed, 50))
 	c := &y.plan.first
-	c.NoReplicaUpdates = y.mixture.IntN(2) == 0 && c.Rules >= config.ReaderRules
+	c.NoReplicaUpdates = y.mixture.IntN(2) == 0 && feature.NoReplicaUpdates.In(c.Rules)
 }
 
 // drawNode returns the node.toml of a new machine. Its timers stay within what the latency bound allows for.

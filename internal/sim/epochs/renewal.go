@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/storage/fault"
 )
@@ -57,7 +58,7 @@ func (r *reign) sick() (count int) {
 // mayLose reports whether the cluster can do without one more replica, also if what its operators want is
 // decided.
 func (y *dynasty) mayLose(s *site) bool {
-	if s.liar() || s.isIll() || s.running != y.newest || y.newest.Cluster.Rules <= config.ReleaseRules {
+	if s.liar() || s.isIll() || s.running != y.newest || !feature.KeyRotation.In(y.newest.Cluster.Rules) {
 		return false
 	}
 	for _, other := range y.sites {

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -45,7 +45,7 @@ func (y *dynasty) withdraws() {
 // disaster destroys more machines than the cluster can do without, if those that are left know its state.
 func (y *dynasty) disaster(rng *rand.Rand) {
 	r := y.newest
-	if r.Cluster.Rules <= config.ReleaseRules || r.sick() > r.Group.F() || r.next != nil || r.Group.N() == 1 ||
+	if !feature.KeyRotation.In(r.Cluster.Rules) || r.sick() > r.Group.F() || r.next != nil || r.Group.N() == 1 ||
 		y.plan.off != 0 { // who has a wrong clock does not go on by the operators' word
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -52,7 +53,7 @@ func (p *plan) terms(signing, working, disks time.Duration) terms {
 		t.summary, t.matrix = max(t.summary, r.timing.Summary, clock.Patience), max(t.matrix, r.timing.Matrix)
 		t.parts = max(t.parts, r.timing.Recon)
 	}
-	if p.rules >= core.OfferRules {
+	if feature.Offers.In(p.rules) {
 		t.request, t.parts = max(t.request, core.MostGather), max(t.parts, core.MostGather)
 	}
 	for _, d := range []*time.Duration{&t.request, &t.ack, &t.summary, &t.matrix} {
@@ -63,11 +64,11 @@ func (p *plan) terms(signing, working, disks time.Duration) terms {
 		t.parts = 0
 	}
 	t.pace = p.pace(2*t.bounded + t.ordered())
-	if p.rules >= core.OfferRules {
+	if feature.Offers.In(p.rules) {
 		t.offer = p.stretch(p.replicas[0].timing.OfferWait()) + t.ack + 5*t.bounded
 		t.asking, t.room = 4*t.bounded, 2*t.bounded
 	}
-	if p.rules >= core.EarlyRules {
+	if feature.EarlyVotes.In(p.rules) {
 		t.backed = 4 * t.bounded
 	}
 	if !p.judged {

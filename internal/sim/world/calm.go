@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sim/check"
@@ -235,7 +236,7 @@ func (w *world) silence() {
 		if status := w.pacing(n).Status; status > 0 {
 			most += int(w.now.Sub(w.calm.since)/status) + 2
 		}
-		if w.plan.rules >= core.OfferRules {
+		if feature.Offers.In(w.plan.rules) {
 			most += int(w.now.Sub(w.calm.since)/core.ClockEvery) + 2
 		}
 		for _, other := range w.nodes { // a PING, a PONG and a measurement for each peer, and what they amount to

@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/check"
@@ -88,7 +89,7 @@ func (w *world) build() error {
 		w.history.table = &sessions1{most: uint64(p.limits.Sessions), window: uint64(p.limits.SessionWindow)}
 	}
 	w.history.honest, w.history.certificates = p.correct, p.certificates
-	if p.rules >= core.ZeroTimeRules {
+	if feature.TransfersAtTimeZero.In(p.rules) {
 		w.history.earliestMark = 1
 	}
 	for i := 0; p.noReplicaUpdates && i < len(w.keys); i++ {

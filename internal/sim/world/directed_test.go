@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -71,7 +72,7 @@ func (w *world) goesWell(t *testing.T, restarts int) Report {
 // the same ordinal, whatever it has learnt since.
 func TestFallsBeforeItSigns(t *testing.T) {
 	t.Parallel()
-	w := directedUnder(t, core.OfferRules-1, 1, 0) // under the newest, a leader that falls gives up its view
+	w := directedUnder(t, feature.Offers.Since()-1, 1, 0) // under the newest, a leader that falls gives up its view
 	leader := w.nodes[0]
 	var heard, proposed []uint64 // how many summaries of each replica it has, now and when it decided on its last proposal
 	var commit *host.Write
@@ -127,7 +128,7 @@ func TestFallsBetweenViews(t *testing.T) {
 	})
 	// r3 hears of the change to view 2 late, and has messages of that view by then.
 	t.Run("early", func(t *testing.T) {
-		w := directedUnder(t, core.OfferRules-1, 4, crash) // replicas have twins
+		w := directedUnder(t, feature.Offers.Since()-1, 4, crash) // replicas have twins
 		for _, kind := range []wire.Kind{wire.KindNewLeader, wire.KindNewLeaderProof} {
 			w.plan.net.Targets = append(w.plan.net.Targets, kernel.Target{Kind: kind, To: group.SetOf(3), Chance: 1,
 				Until: changed})

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/driver"
@@ -51,12 +51,12 @@ func drawMixture(rng *rand.Rand, p *plan, o *Options) {
 		r := &p.replicas[i]
 		r.app, r.slowApp = kernel.Choose(rng, withSnapshots, withTransfers, withoutState), rng.IntN(3) == 0
 		// Kinds of application can be mixed only where they give equal checkpoints.
-		alike := r.app != withSnapshots && usual != withSnapshots && p.rules < delivery.ContentRules
+		alike := r.app != withSnapshots && usual != withSnapshots && !feature.CheckpointContent.In(p.rules)
 		if p.limits.CheckpointOrdinals > 0 && !alike {
 			r.app = usual
 		}
 	}
-	p.noReplicaUpdates = rng.IntN(2) == 0 && p.rules >= config.ReaderRules
+	p.noReplicaUpdates = rng.IntN(2) == 0 && feature.NoReplicaUpdates.In(p.rules)
 	p.drawSpecialUpdates(rng, o.RealSignatures)
 }
 

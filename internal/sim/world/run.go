@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sim/check"
 	"github.com/primebft/prime/transport/emulate/wan"
 )
@@ -38,7 +39,7 @@ func Run(o Options) Report {
 	if o.Generated {
 		p = drawTolerant(o.Seed)
 	}
-	if p.rules = cmp.Or(o.rules(), rules.Newest); p.rules >= core.OfferRules {
+	if p.rules = cmp.Or(o.rules(), rules.Newest); feature.Offers.In(p.rules) {
 		drawOffers(rand.New(rand.NewPCG(o.Seed, 20)), p)
 	}
 	if o.Generated {
@@ -56,7 +57,7 @@ func run(o *Options, p *plan, machine func(core.Config) (core.Machine, error)) R
 	}
 	if o.Disks {
 		drawDisks(rand.New(rand.NewPCG(o.Seed, 3)), p)
-		if p.rules >= core.EarlyRules {
+		if feature.EarlyVotes.In(p.rules) {
 			drawAmbushes(rand.New(rand.NewPCG(o.Seed, 21)), p)
 		}
 	}

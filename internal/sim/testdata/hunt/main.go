@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/sim"
 )
 
@@ -113,7 +113,7 @@ func world(o sim.Options, attacks string, trace bool) sim.Report {
 	}
 	r := sim.Run(o)
 	if r.Violation == nil && o.Rules == 0 && o.Upgrade != sim.UpgradeRelease2 { // there all updates go the way of six
-		o.Rules = core.OfferRules - 1
+		o.Rules = feature.Offers.Since() - 1
 		if earlier := sim.Run(o); earlier.Violation != nil {
 			earlier.World += fmt.Sprintf(", rules %d", o.Rules)
 			return earlier

@@ -1,0 +1,87 @@
+// Package feature is the table of protocol features. The setting `rules` in cluster.toml is the protocol version of a
+// cluster, and each feature is active from one version on. Code asks for a feature by name:
+//
+//	if feature.Offers.In(cluster.Rules) { ... }
+//
+// Versions 1 to 5 are released, so their rows never change. A release adds at most one version, which has all of that
+// release's new features. docs/adr/0026-rules-of-a-cluster.md gives the reasons.
+package feature
+
+// Feature is a behaviour that all replicas of a cluster must switch on together. Its value is the first protocol
+// version that has it, so two features of one version compare equal.
+type Feature int
+
+// Newest is the highest protocol version that this program implements. New clusters use it.
+const Newest = 6
+
+// Version 1 is the protocol of release 1 and has none of these features. Its replicas run the frozen core in
+// internal/compat/release1, and their files must stay readable by release 1.
+
+// Features of version 2.
+const (
+	// VersionSetting: cluster.toml and the configuration digest contain the protocol version.
+	VersionSetting Feature = 2
+	// UnsignedMessages: messages that are never shown to a third party are authenticated only by their link.
+	UnsignedMessages Feature = 2
+	// FlowControl: the core limits the updates that a replica has in progress.
+	FlowControl Feature = 2
+	// OverdueLeaders: a leader that is often late is suspected (setting suspect.overdue).
+	OverdueLeaders Feature = 2
+	// StateLossCheck: a replica can ask its peers whether it has lost state.
+	StateLossCheck Feature = 2
+	// KeyRotation: a replica can replace its session key.
+	KeyRotation Feature = 2
+	// DeviceKeys: a replica's permanent key can be in a TPM or a token.
+	DeviceKeys Feature = 2
+	// Resets: a cluster that has lost its state can start again in a new epoch (setting reset).
+	Resets Feature = 2
+	// SaltedLogs: the checksums of the write-ahead log have a random salt.
+	SaltedLogs Feature = 2
+	// ImageReferences: an image refers to large requests in the write-ahead log instead of repeating them.
+	ImageReferences Feature = 2
+)
+
+// Features of version 3.
+const (
+	// SessionAging: a reconfiguration forgets only old ranges of clients' sequence numbers.
+	SessionAging Feature = 3
+)
+
+// Features of version 4.
+const (
+	// Offers: a proposal names and carries requests that were offered to the leader
+	// (docs/adr/0047-offered-requests.md).
+	Offers Feature = 4
+	// IdleReplicas: a replica that has nothing to order sends fewer messages.
+	IdleReplicas Feature = 4
+	// Readers: followers can read the ordered stream, and replicas answer read barriers.
+	Readers Feature = 4
+	// NoReplicaUpdates: a cluster can refuse updates that replicas submit (setting replicas_submit).
+	NoReplicaUpdates Feature = 4
+)
+
+// Features of version 5.
+const (
+	// EarlyVotes: proposals and PREPAREs do not wait for the disk (docs/adr/0048-early-votes.md).
+	EarlyVotes Feature = 5
+)
+
+// Features of version 6.
+const (
+	// CheckpointContent: a checkpoint says what it contains, and has the most recent records of an application without
+	// snapshots.
+	CheckpointContent Feature = 6
+	// TransfersAtTimeZero: the limit on the rate of transfer points also applies while the ordered time is 0.
+	TransfersAtTimeZero Feature = 6
+	// SequencedReports: the reports that replicas exchange over an overlay network have sequence numbers.
+	SequencedReports Feature = 6
+	// OneExecutionRule: all logs follow the standard execution rule, so no file records which one applies
+	// (docs/adr/0053-one-constructor.md).
+	OneExecutionRule Feature = 6
+)
+
+// In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.
+func (f Feature) In(rules int) bool { return rules >= int(f) }
+
+// Since returns the first protocol version that has the feature.
+func (f Feature) Since() int { return int(f) }
