@@ -1,3 +1,3 @@
-// Package lint is the rules of the house as tests: sizes, who may import whom, what the deterministic core must not use, and
-// words that must not appear. CONTRIBUTING.md gives the rules with their reasons.
+// Package lint checks the rules of docs/CONTRIBUTING.md: sizes of files and functions, imports between packages, the
+// determinism of the core, and the agreement of the documentation with the code. It has only tests.
 package lint

@@ -1,0 +1,5 @@
+// Package lab is the group for experiments with real processes. Only commands and tests may import it.
+//
+// Start at procs, which runs a cluster as processes on one machine. Package bench generates load and measures it,
+// scenario parses and evaluates the fault scripts of prime lab, and chart draws figures. See docs/internals/lab.md.
+package lab
