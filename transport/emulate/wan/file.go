@@ -81,7 +81,7 @@ type rateSettings struct {
 // Parse reads a profile from a file's text; file is its name in messages. It is strict: what it does not know is a fault.
 func Parse(file string, data []byte) (Profile, error) {
 	var d document
-	f, err := tomlfile.Decode(file, "docs/internals/testing.md", data, &d)
+	f, err := tomlfile.Decode(file, "docs/internals/lab.md", data, &d)
 	if err != nil {
 		return Profile{}, err
 	}

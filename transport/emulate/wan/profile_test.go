@@ -131,19 +131,19 @@ func TestFile(t *testing.T) {
 	}
 }
 
-// TestDocumentedFile: the example of docs/internals/testing.md is what it says.
+// TestDocumentedFile: the example of docs/internals/lab.md is what it says.
 func TestDocumentedFile(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/internals/testing.md")
+	page, err := os.ReadFile("../../../docs/internals/lab.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, example, found := strings.Cut(string(page), "\n    name = ")
-	example, _, ended := strings.Cut(example, "\n\nThe emulator")
+	_, example, found := strings.Cut(string(page), "\n```toml\n")
+	example, _, ended := strings.Cut(example, "\n```\n")
 	if !found || !ended {
 		t.Fatal("the example is not where it was")
 	}
-	p, err := Parse("example", []byte("name = "+strings.ReplaceAll(example, "\n    ", "\n")))
+	p, err := Parse("example", []byte(example))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestFaults(t *testing.T) {
 		{"[[event]]\nfrom = [7]\ndown = true", "event[1]", "from 1 to 4"},
 		{"[[event]]\nloss = 7", "event.loss", "probability"},
 		{"preset = \"moon\"", "preset", "us-wide"},
-		{"[link", "", "docs/internals/testing.md"},
+		{"[link", "", "docs/internals/lab.md"},
 		{strings.Repeat("#", 1<<20+1), "", "right file"},
 		{"x = " + strings.Repeat("[", 1e6), "", "right file"},
 	} {
