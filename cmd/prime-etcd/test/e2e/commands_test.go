@@ -97,7 +97,8 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-// TestLocal: the two commands of the README. What was put is there at the next start, and nothing runs in between.
+// TestLocal: the commands of docs/etcd/getting-started.md.
+// What was put is there at the next start, and nothing runs in between.
 func TestLocal(t *testing.T) {
 	t.Parallel()
 	top, port := t.TempDir(), must(ports.Reserve(9))
@@ -133,7 +134,7 @@ func buildPrime(t *testing.T) func(args ...string) *exec.Cmd {
 }
 
 // TestWithPrime: prime shows, changes and backs up such a cluster, and runs none of its replicas. A front is added as
-// the README says, and is taken away again.
+// docs/etcd/getting-started.md says, and is taken away again.
 func TestWithPrime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
