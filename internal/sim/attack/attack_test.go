@@ -109,7 +109,9 @@ func TestParse(t *testing.T) {
 		t.Errorf("delay patient: %v", err)
 	}
 	for text, says := range map[string]string{
-		"": "silent-change", "mute+": "no attack is named", "mute+x": "there are", "delay patient hold=1s": "delay does not know", "dalay": "there are", "mute x": "alone", "mute=1": "alone", "delay 5": "share=", "delay share=x": "share=",
+		"": "silent-change", "mute+": "no attack is named", "mute+x": "use one of",
+		"delay patient hold=1s": "unknown delay option", "dalay": "use one of", "mute x": "alone", "mute=1": "alone",
+		"delay 5": "share=", "delay share=x": "share=",
 		"delay share=-1": "share=", "delay hold=-1s": "hold=", "delay=x": "hold=", "delay hold=2h": "at most",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), says) {

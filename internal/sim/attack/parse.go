@@ -27,13 +27,13 @@ func Parse(text string) (Behaviour, error) {
 func parseOne(text string) (Behaviour, error) {
 	words := strings.Fields(text)
 	if len(words) == 0 {
-		return Behaviour{}, fmt.Errorf("no attack is named; there are %s", strings.Join(names(), ", "))
+		return Behaviour{}, fmt.Errorf("no attack is named; use one of %s", strings.Join(names(), ", "))
 	}
 	name, value, short := strings.Cut(words[0], "=")
 	b, ok := Named(name)
 	switch {
 	case !ok:
-		return b, fmt.Errorf("there is no attack %.40q; there are %s", name, strings.Join(names(), ", "))
+		return b, fmt.Errorf("unknown attack %.40q; use one of %s", name, strings.Join(names(), ", "))
 	case name == "delay" && short:
 		return parseDelay(b, append([]string{"hold=" + value}, words[1:]...))
 	case name == "delay":

@@ -29,17 +29,18 @@ func parseDelay(b Behaviour, words []string) (Behaviour, error) {
 		case "share":
 			n, err := strconv.Atoi(value)
 			if err != nil || n < 0 || n > maxShare {
-				return b, fmt.Errorf("delay %.40q is not possible; write share=1200 for 1.2 times what it gets away with, at most %d", word, maxShare)
+				return b, fmt.Errorf("invalid delay %.40q; write share=1200 for 1.2 times the leader's margin, at most %d",
+					word, maxShare)
 			}
 			share = time.Duration(n)
 		case "hold":
 			d, err := time.ParseDuration(value)
 			if err != nil || d < 0 || d > maxHold {
-				return b, fmt.Errorf("delay %.40q is not possible; write for example hold=400ms, at most %s", word, maxHold)
+				return b, fmt.Errorf("invalid delay %.40q; write for example hold=400ms, at most %s", word, maxHold)
 			}
 			hold = d
 		default:
-			return b, fmt.Errorf("delay does not know %.40q; write delay, delay patient, delay share=1200 or delay hold=400ms", word)
+			return b, fmt.Errorf("unknown delay option %.40q; use patient, share=1200 or hold=400ms, or none", word)
 		}
 	}
 	b.Wrap = func(h *Host, inner core.Machine) core.Machine {

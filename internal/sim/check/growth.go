@@ -259,7 +259,7 @@ func WithinLimits(m core.Machine, g *Gauge, s Sizes) error {
 	for path, size := range g.most {
 		limit, ok := growths[path]
 		if !ok {
-			return fmt.Errorf("there is no limit for %s: see growths", path)
+			return fmt.Errorf("%s has no limit; add one to growths in internal/sim/check", path)
 		} else if most := limit(s); size > most {
 			return fmt.Errorf("%s has %d entries, the limits allow %d", path, size, most)
 		}

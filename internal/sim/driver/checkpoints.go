@@ -213,14 +213,14 @@ func (r *Driver) Miss(d *delivery.Due) {
 
 // Sketch implements delivery.Checkpoints. The driver never asks for a sketch.
 func (r *Driver) Sketch(*delivery.Due, app.Snapshot) {
-	r.env.Fail("%s writes its state ahead of a checkpoint without a request", r.ID)
+	r.env.Fail("%s writes its state in advance of a checkpoint without being asked to", r.ID)
 }
 
 // Await implements delivery.Checkpoints. A simulated application never lags by as much as its queue holds, so it never
 // waits for a checkpoint of its own.
 func (r *Driver) Await(is bool) <-chan struct{} {
 	if is && !r.byzantine {
-		r.env.Fail("the application of %s has lost its place in the stream", r.ID)
+		r.env.Fail("the application of %s has lost its position in the stream", r.ID)
 	}
 	return nil
 }

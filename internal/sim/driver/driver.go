@@ -144,7 +144,7 @@ func (r *Driver) Apply(input func(now clock.Instant)) {
 	input(r.Local())
 	out := *r.Host.Flush(r.Local())
 	if out.ImageFailed != nil {
-		r.env.Fail("no image of %s can be taken: %v", r.ID, out.ImageFailed)
+		r.env.Fail("cannot take a protocol snapshot of %s: %v", r.ID, out.ImageFailed)
 		return
 	}
 	if !r.env.Observe(&out) {

@@ -89,7 +89,7 @@ func (t *term) votes(d *reconfig.Document, by *site) (v reconfig.Vote, err error
 	}
 	next, err := y.reignOf(d)
 	if err != nil {
-		y.fail("%s votes for a change with which nobody can go on: %v", t, err)
+		y.fail("%s votes for a reconfiguration that no replica can apply: %v", t, err)
 		return v, err
 	}
 	if !slices.Contains(s.wants, next) && !y.writes(s, func() { s.wants = append(s.wants, next) }) {

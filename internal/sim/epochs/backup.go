@@ -62,7 +62,7 @@ func (y *dynasty) putBack(s *site, long time.Duration) {
 	if !y.mayLose(s) || b.keys != len(s.keys) {
 		return
 	}
-	y.note("%s is put back from a copy", s)
+	y.note("%s is restored from an older copy of its disk", s)
 	y.report.Restored++
 	y.end(s)
 	y.wipe(s)
@@ -77,7 +77,7 @@ func (y *dynasty) mislays(s *site, long time.Duration) {
 	if t := s.term; t == nil || t.waits || s.ephemeral() || !y.mayLose(s) {
 		return
 	}
-	y.note("%s starts without the disk of its log, which is there after %v", s, long)
+	y.note("%s starts without its log disk, which appears after %v", s, long)
 	y.report.Mislaid++
 	log := journalOf(s.running)
 	y.end(s)

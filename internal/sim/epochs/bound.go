@@ -43,7 +43,7 @@ func (c *court) works() bool {
 	}
 	for key, p := range c.held {
 		if took := y.now.Sub(p.at); took > c.allows() {
-			y.fail("%s has accepted update %d, and not executed it for %v; %v are allowed", p.by, key.Seq, took,
+			y.fail("%s has accepted update %d but not executed it for %v; the bound is %v", p.by, key.Seq, took,
 				c.allows())
 			break
 		}
@@ -69,7 +69,7 @@ func (c *court) meets(t *term, key check.UpdateKey, p *pledge) {
 		c.redeemed(key, took)
 	}
 	if took > bound {
-		c.y.fail("%s executes an update after %v; %v are allowed", t, took, bound)
+		c.y.fail("%s executes an update after %v; the bound is %v", t, took, bound)
 	}
 	if r.Held++; r.Bound == 0 || float64(took)/float64(bound) > float64(r.Took)/float64(r.Bound) {
 		r.Took, r.Bound = took, bound

@@ -103,7 +103,7 @@ func (y *dynasty) clean(s *site) {
 	if s.cleaned || s.gone || y.newest.id(s) == 0 || !feature.KeyRotation.In(y.newest.Cluster.Rules) {
 		return
 	}
-	y.note("%s, which is compromised, is cleaned", s)
+	y.note("%s, which is compromised, is rejuvenated", s)
 	s.cleaned, s.keys = true, append(s.keys, s.seeded(len(s.keys)))
 	y.ails(s)
 	y.insist(s)
@@ -147,7 +147,7 @@ func (y *dynasty) intrude(s *site) {
 	s.attacks = y.lies()
 	y.note("%s is compromised: %s", s, s.attacks)
 	if err := y.open(s, from, true); err != nil {
-		y.fail("%s cannot lie: %v", s, err)
+		y.fail("%s cannot start its attack: %v", s, err)
 	}
 }
 

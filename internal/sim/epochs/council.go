@@ -37,10 +37,11 @@ func (y *dynasty) propose() {
 	}
 	next, err := y.draft(r)
 	if err != nil {
-		y.fail("a change cannot be made: %v", err)
+		y.fail("cannot create a reconfiguration: %v", err)
 		return
 	}
-	y.note("operators want epoch %d with n=%d, rules %d, until %v", next.Cluster.Epoch, next.Group.N(), next.Cluster.Rules,
+	y.note("operators propose epoch %d with n=%d, rules %d, valid until %v", next.Cluster.Epoch, next.Group.N(),
+		next.Cluster.Rules,
 		time.Duration(next.document.Change.Until.UnixNano()-kernel.Calendar))
 	for _, s := range next.sites {
 		if r.id(s) == 0 {
@@ -91,7 +92,7 @@ func (y *dynasty) decide(next *reign) {
 	}
 	decision, err := reconfig.NewDecision(r.Cluster, next.document, next.votes)
 	if err != nil {
-		y.fail("no decision, in spite of the votes of %s: %v", next.voters, err)
+		y.fail("no reconfiguration certificate despite the votes of %s: %v", next.voters, err)
 		return
 	}
 	next.payload = decision.Payload()
@@ -190,9 +191,9 @@ func (y *dynasty) began(r *reign) {
 	}
 	switch survivors := r.document.Change.Survivors != nil; {
 	case survivors && !r.called:
-		y.fail("epoch %d begins by the operators' word, which they have taken back", r.Cluster.Epoch)
+		y.fail("epoch %d begins by a forced reconfiguration that the operators have withdrawn", r.Cluster.Epoch)
 	case !survivors && r.payload == nil:
-		y.fail("epoch %d begins by a change that nobody has decided", r.Cluster.Epoch)
+		y.fail("epoch %d begins by a reconfiguration that was never decided", r.Cluster.Epoch)
 	}
 	r.before.next, y.newest = r, r
 	y.renewed(r)
@@ -225,7 +226,7 @@ func (y *dynasty) follow(s *site, r *reign) {
 			y.end(s)
 			s.running = r
 			if err := y.open(s, c, true); err != nil {
-				y.fail("%s cannot lie in epoch %d: %v", s, r.Cluster.Epoch, err)
+				y.fail("%s cannot start its attack in epoch %d: %v", s, r.Cluster.Epoch, err)
 			}
 			return
 		}

@@ -23,7 +23,7 @@ func (y *dynasty) writes(s *site, put func()) bool {
 	if late {
 		put()
 	}
-	y.note("%s falls %s", s, map[bool]string{true: "after it has written", false: "before it writes"}[late])
+	y.note("%s crashes %s", s, map[bool]string{true: "after a write", false: "before a write"}[late])
 	y.away(s, kernel.Span(y.rng, 0, y.plan.trouble))
 	return false
 }
@@ -171,16 +171,16 @@ func (y *dynasty) trouble() {
 		y.note("%s is killed", s)
 		y.away(s, long/4)
 	case 2:
-		y.note("%s is away", s)
+		y.note("%s is down", s)
 		y.away(s, time.Duration(y.plan.storm)/2)
 	case 3:
-		y.note("all lose power")
+		y.note("all replicas lose power")
 		for _, other := range y.sites {
 			y.away(other, kernel.Span(y.rng, 0, 50*time.Millisecond))
 		}
 	case 4, 5:
 		c := y.cut(s, long)
-		y.note("%s are cut off for %v", c.Side, long)
+		y.note("%s are partitioned from the others for %v", c.Side, long)
 		y.plan.net.Cuts = append(slices.DeleteFunc(y.plan.net.Cuts, func(c kernel.Cut) bool { return c.Until < y.now }), c)
 	case 6:
 		y.loses(s, long/4)
@@ -188,7 +188,7 @@ func (y *dynasty) trouble() {
 		y.mislays(s, long)
 	case 8:
 		c := y.cut(s, long)
-		y.note("%s cannot be asked for %v", c.Side, long)
+		y.note("%s does not answer requests for %v", c.Side, long)
 		y.deaf = append(slices.DeleteFunc(y.deaf, func(c kernel.Cut) bool { return c.Until < y.now }), c)
 	default:
 		y.forge()
@@ -212,7 +212,7 @@ func (y *dynasty) quieten() {
 		y.anew.quieten()
 		return
 	}
-	y.note("the storm ends")
+	y.note("the fault phase ends")
 	y.court.moved = y.now
 	for _, s := range y.sites {
 		if s.running != nil {

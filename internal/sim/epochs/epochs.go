@@ -193,7 +193,7 @@ func newDynasty(o *Options, p *epochsPlan) *dynasty {
 		y.mix()
 	}
 	if err := y.found(); err != nil {
-		y.fail("no cluster: %v", err)
+		y.fail("cannot create the cluster: %v", err)
 	}
 	return y
 }
@@ -239,7 +239,7 @@ func (y *dynasty) found() error {
 			y.report.Cluster += fmt.Sprintf(", %s ephemeral", s)
 		}
 	}
-	y.note("%s; the storm ends at %v", y.report.Cluster, time.Duration(y.plan.storm))
+	y.note("%s; the fault phase ends at %v", y.report.Cluster, time.Duration(y.plan.storm))
 	for _, s := range y.sites {
 		s.running = y.newest
 		if err := y.open(s, nil, true); err != nil {
@@ -285,11 +285,11 @@ func (y *dynasty) run() {
 	for turns := 0; !y.over && y.report.Violation == nil; turns++ {
 		e, ok := y.queue.Pop()
 		if !ok {
-			y.fail("the cluster has come to a standstill")
+			y.fail("the simulation is stuck: no event is pending")
 			return
 		}
 		if y.options.Timeout > 0 && turns%4096 == 0 && time.Since(began) > y.options.Timeout {
-			y.fail("it does not end")
+			y.fail("the simulation does not end")
 			return
 		}
 		y.now = e.At

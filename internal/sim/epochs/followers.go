@@ -114,7 +114,7 @@ func (r *reader) next() *reign {
 func (r *reader) enter(next *reign) {
 	y := r.rs.y
 	if !r.state.Enter(&next.document.Change, next.Group) {
-		y.note("%s begins anew in epoch %d", r.name, next.Cluster.Epoch)
+		y.note("%s starts over in epoch %d", r.name, next.Cluster.Epoch)
 		y.report.Anew++
 		r.open(next)
 		return
@@ -133,11 +133,11 @@ func (r *reader) step() {
 		r.judge(r.reads[0])
 	}
 	if p := r.state.Progress(); p.Diverged {
-		y.fail("%s has another stream than the replicas, after ordinal %d", r.name, p.Taken)
+		y.fail("the stream of %s differs from that of the replicas after ordinal %d", r.name, p.Taken)
 	} else {
 		for id := range p.Liars.All() {
 			if !r.reign.sites[id.Index()].lied(r.reign) {
-				y.fail("%s takes %s for a liar, which is correct", r.name, id)
+				y.fail("%s treats the correct replica %s as faulty", r.name, id)
 			}
 		}
 	}
@@ -190,10 +190,10 @@ func (r *reader) judge(read read) {
 	switch {
 	case givenUp(read.in, r.reign): // the read may be before that, or after
 	case givenUp(r.reign, read.in):
-		y.fail("%s reads in epoch %d, and a client was told of epoch %d before, which began anew", r.name,
+		y.fail("%s reads in epoch %d after a client got a result from epoch %d, which began with a reset", r.name,
 			r.reign.Cluster.Epoch, read.in.Cluster.Epoch)
 	case r.has.at(read.told.ordinal) != read.told:
-		y.fail("%s reads as of ordinal %d in epoch %d, without ordinal %d of epoch %d, which a client was told before",
+		y.fail("%s reads at ordinal %d in epoch %d, and misses the acknowledged ordinal %d of epoch %d",
 			r.name, r.has.ordinal, r.reign.Cluster.Epoch, read.told.ordinal, read.in.Cluster.Epoch)
 	}
 }
@@ -226,13 +226,13 @@ func (rs *readers) lastReads() {
 			}
 			e, _ := y.queue.Pop() // followers look for ever
 			if y.now = e.At; y.now > end {
-				y.fail("a read at %s waits for ever: %+v", r.name, r.state.Progress())
+				y.fail("a read at %s never completes: %+v", r.name, r.state.Progress())
 			}
 			e.Do()
 		}
 		if o := r.has.ordinal; y.anew == nil && o > 0 &&
 			(o > uint64(len(y.court.ordinals)) || y.court.ordinals[o-1].chain != r.has.chain) {
-			y.fail("%s reads ordinal %d, which survivors have given up", r.name, o)
+			y.fail("%s reads ordinal %d, which a forced reconfiguration has discarded", r.name, o)
 		}
 	}
 }

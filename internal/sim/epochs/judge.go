@@ -49,13 +49,13 @@ func (c *court) seen(t *term, out *host.Output) {
 	for i := range out.Refused {
 		r := &out.Refused[i]
 		if r.Why == effect.Expired && y.clients.awaits(check.UpdateKey{Client: r.Client, Seq: r.Seq}) {
-			y.fail("%s refuses an update that nobody has executed: its session has expired", t)
+			y.fail("%s rejects an update as expired that no replica has executed", t)
 		}
 	}
 	for i := range out.Evidence {
 		culprit := t.reign.sites[out.Evidence[i].First.Sender.Index()]
 		if !culprit.lied(t.reign) && culprit.forgetful != t.reign {
-			y.fail("%s convicts %s, which is correct, by two %s", t, culprit, out.Evidence[i].First.Kind)
+			y.fail("%s blacklists the correct replica %s because of two %s", t, culprit, out.Evidence[i].First.Kind)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (c *court) ends(t *term, e host.Ending) {
 	if known.Decided == 0 {
 		next := c.y.decided(e.Change)
 		if next == nil || next.before != r {
-			c.y.fail("%s ends by what a quorum has not voted for", t)
+			c.y.fail("%s ends its epoch by a reconfiguration without a quorum of votes", t)
 			return
 		}
 		c.y.note("%s: %s ends: change %x is decided by ordinal %d", t.site, t, e.Change[:4], e.Decided)
@@ -109,14 +109,14 @@ func (c *court) executes(t *term, e *effect.Delivery) {
 		case v.reign != r:
 			y.fail("%s executes ordinal %d, which is of epoch %d", t, e.Ordinal, v.reign.Cluster.Epoch)
 		case v.chain != t.site.app.Chain:
-			y.fail("%s has executed something else up to ordinal %d than another correct replica", t, e.Ordinal)
+			y.fail("%s disagrees with another correct replica about the history up to ordinal %d", t, e.Ordinal)
 		}
 		return
 	}
 	c.ordinals = append(c.ordinals, verdict{t.site.app.Chain, r})
 	if d := r.ended.Decided; d == e.Ordinal {
 		if next := y.decided(r.ended.Change); next != nil && e.Time > next.document.Change.Until.UnixNano() {
-			y.fail("%s ends by a decision that was ordered too late", t)
+			y.fail("%s ends its epoch by a reconfiguration certificate that was ordered too late", t)
 		}
 	}
 	for i := range e.Updates {
@@ -141,7 +141,7 @@ func (c *court) takes(t *term, ordinal uint64, u *wire.Update) {
 	own := t.reign.Cluster.NoReplicaUpdates &&
 		slices.ContainsFunc(t.reign.sites, func(s *site) bool { return s.permanent() == u.Client })
 	if string(u.Payload) == host.Filler || change || own {
-		c.y.fail("%s lets the stream have what is only for replicas, in ordinal %d", t, ordinal)
+		c.y.fail("%s delivers a replica-internal update to the application in ordinal %d", t, ordinal)
 	}
 	c.y.clients.executed(key)
 }
@@ -154,7 +154,7 @@ func (c *court) jumped(t *term) {
 	}
 	switch app := &t.site.app; {
 	case app.Ordinal > uint64(len(c.ordinals)) || c.ordinals[app.Ordinal-1].chain != app.Chain:
-		c.y.fail("%s goes on with a state of ordinal %d that no correct replica had", t, app.Ordinal)
+		c.y.fail("%s resumes with a state of ordinal %d that no correct replica had", t, app.Ordinal)
 	case app.Previous.Ordinal > app.Ordinal:
 		c.y.fail("%s goes back from ordinal %d to %d", t, app.Previous.Ordinal, app.Ordinal)
 	}
@@ -177,7 +177,7 @@ func (y *dynasty) look() {
 	c := &y.court
 	took := y.now.Sub(c.moved)
 	if took > settles {
-		y.fail("%v after the storm: %s", took, y.missing())
+		y.fail("%v after the fault phase: %s", took, y.missing())
 		return
 	}
 	y.after(50*time.Millisecond, y.look)
@@ -187,7 +187,7 @@ func (y *dynasty) look() {
 	}
 	if y.turns.taken {
 		y.turns.taken = false
-		y.note("the cluster is whole again")
+		y.note("the cluster has recovered")
 	}
 	if !y.content() || c.held == nil && y.missing() != "" || !c.works() {
 		return
@@ -219,7 +219,7 @@ func (y *dynasty) missing() string {
 	}
 	for _, s := range y.newest.sites {
 		if !s.liar() && !s.gone && s.app.Ordinal != uint64(len(y.court.ordinals)) {
-			return s.standing() + " lacks what others have executed"
+			return s.standing() + " lacks ordinals that others have executed"
 		}
 	}
 	if n := y.clients.waiting(); n > 0 {

@@ -55,7 +55,7 @@ func (y *dynasty) bare(d *reconfig.Document) *reconfig.Document {
 	}
 	unsigned, err := reconfig.NewDocument(d.Change)
 	if err != nil {
-		y.fail("a change cannot be written without its signatures: %v", err)
+		y.fail("cannot encode a reconfiguration without its signatures: %v", err)
 		return d
 	}
 	return unsigned

@@ -88,12 +88,12 @@ func (t *term) live() {
 		y.anew.ends(t)
 	case t.doubts && !t.forgot && out.Memory != host.Undecided:
 		if out.Memory == host.Forgotten {
-			y.note("%s: %s knows more of %s than that", t.site, out.By, t)
+			y.note("%s: %s has evidence that %s has lost state", t.site, out.By, t)
 		}
 		t.concludes(out.Memory)
 	case out.Fetch.Ordinal > 0:
 		if c := t.find(out.Fetch.Ordinal, out.Fetch.Digest); c != nil {
-			y.note("%s: %s goes on with the state of ordinal %d", t.site, t, c.Ordinal)
+			y.note("%s: %s resumes with the state of ordinal %d", t.site, t, c.Ordinal)
 			t.take(c)
 		}
 	case out.Announce != nil:
@@ -125,11 +125,11 @@ func (t *term) follow(d *reconfig.Document) {
 	y := t.world
 	next, err := y.reignOf(d)
 	if err != nil {
-		y.fail("%s follows a change with which nobody can go on: %v", t, err)
+		y.fail("%s follows a reconfiguration that no replica can apply: %v", t, err)
 		return
 	}
 	if t.state != membership.Leaving {
-		y.note("%s: %s hears that epoch %d has begun", t.site, t, next.Cluster.Epoch)
+		y.note("%s: %s learns that epoch %d has begun", t.site, t, next.Cluster.Epoch)
 		y.report.Followed++
 	}
 	t.leave(next)
@@ -172,11 +172,11 @@ func (t *term) announce(operators reconfig.Operators) {
 	session := s.keys[s.promise.key]
 	d, err := reconfig.NewRenewal(r.Cluster, operators, int(t.ID), session.Public().(ed25519.PublicKey), s.certify)
 	if err != nil {
-		t.world.fail("%s cannot be renewed: %v", s, err)
+		t.world.fail("%s cannot rotate its key: %v", s, err)
 		return
 	}
 	d.Introduce(r.Cluster, session)
-	t.world.note("%s wants a new key after epoch %d", s, r.Cluster.Epoch)
+	t.world.note("%s requests a new key after epoch %d", s, r.Cluster.Epoch)
 	t.member.Announced(d, nil)
 	t.lives()
 }

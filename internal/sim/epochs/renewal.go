@@ -158,7 +158,7 @@ func (y *dynasty) wantKey(s *site, r *reign) {
 	public := session.Public().(ed25519.PublicKey)
 	d, err := reconfig.NewRenewal(r.Cluster, y.council.operators(), int(r.id(s)), public, s.certify)
 	if err != nil {
-		y.fail("%s cannot be renewed: %v", s, err)
+		y.fail("%s cannot rotate its key: %v", s, err)
 		return
 	}
 	d.Introduce(r.Cluster, session)
@@ -169,11 +169,11 @@ func (y *dynasty) wantKey(s *site, r *reign) {
 	}
 	next, err := y.newReign(d.Change.Next, d)
 	if err != nil {
-		y.fail("%s cannot be renewed: %v", s, err)
+		y.fail("%s cannot rotate its key: %v", s, err)
 		return
 	}
 	next.before = r
-	y.note("%s wants a new key after epoch %d", s, r.Cluster.Epoch)
+	y.note("%s requests a new key after epoch %d", s, r.Cluster.Epoch)
 	y.decide(next)
 }
 

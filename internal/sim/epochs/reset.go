@@ -101,12 +101,12 @@ func (o *oblivion) began(r *reign) {
 	}
 	was := o.stream(before)
 	if k := before.Group.K(); was.stopped.Len() <= k {
-		y.fail("epoch %d begins anew, although only %d replicas have stopped, and it can do without %d",
+		y.fail("epoch %d begins with a reset, although only %d replicas have stopped and the cluster tolerates %d",
 			r.Cluster.Epoch, was.stopped.Len(), k)
 	}
 	before.next, y.newest, was.over = r, r, y.now
 	y.report.Epochs++
-	y.note("epoch %d begins anew; %s had stopped", r.Cluster.Epoch, was.stopped)
+	y.note("epoch %d begins with a reset; %s had stopped", r.Cluster.Epoch, was.stopped)
 	for _, s := range r.sites {
 		if s.liar() && y.rng.IntN(4) > 0 {
 			y.after(kernel.Span(y.rng, 0, 300*time.Millisecond), func() {
@@ -188,7 +188,7 @@ func (o *oblivion) executes(t *term, e *effect.Delivery) {
 	y, had := o.y, o.stream(t.reign)
 	if e.Ordinal <= uint64(len(had.chains)) {
 		if had.chains[e.Ordinal-1] != t.site.app.Chain {
-			y.fail("%s has executed something else up to ordinal %d than another correct replica", t, e.Ordinal)
+			y.fail("%s disagrees with another correct replica about the history up to ordinal %d", t, e.Ordinal)
 		}
 		return
 	}
@@ -200,7 +200,7 @@ func (o *oblivion) executes(t *term, e *effect.Delivery) {
 			y.fail("%s executes update %d of a client twice", t, key.Seq)
 		}
 		if had.over != 0 && o.born[key] > had.over {
-			y.fail("%s executes what was submitted after the next epoch had begun: two go on", t)
+			y.fail("%s executes an update that was submitted after the next epoch began: two epochs are running", t)
 		}
 		had.executed[key] = true
 		y.clients.executed(key)
@@ -210,7 +210,7 @@ func (o *oblivion) executes(t *term, e *effect.Delivery) {
 // quieten has all lose power once more when the storm ends, and waits until they order again.
 func (o *oblivion) quieten() {
 	y := o.y
-	y.note("the storm ends")
+	y.note("the fault phase ends")
 	y.court.moved = y.now
 	o.wipe()
 	o.await()
@@ -219,7 +219,7 @@ func (o *oblivion) quieten() {
 // wipe has all machines lose power, and starts them again.
 func (o *oblivion) wipe() {
 	y := o.y
-	y.note("all lose power")
+	y.note("all replicas lose power")
 	o.restart, o.last = y.now, nil
 	for _, s := range y.sites {
 		y.away(s, kernel.Span(y.rng, 0, 50*time.Millisecond))
@@ -240,7 +240,7 @@ func (o *oblivion) await() {
 		y.report.Slowest, y.over = took, true
 		return
 	case took > settles:
-		y.fail("%v after the storm: %s", took, wrong)
+		y.fail("%v after the fault phase: %s", took, wrong)
 		return
 	}
 	if y.now.Sub(o.restart) > stuck {
@@ -268,7 +268,7 @@ func (o *oblivion) wrong() string {
 		case t == nil || t.reign != o.y.newest || t.silent:
 			return s.standing() + " is not in the last epoch"
 		case s.app.Ordinal != uint64(len(had.chains)):
-			return s.standing() + " lacks what others have executed"
+			return s.standing() + " lacks ordinals that others have executed"
 		}
 	}
 	if slices.ContainsFunc(o.last, func(key check.UpdateKey) bool { return !had.executed[key] }) {
@@ -281,6 +281,6 @@ func (o *oblivion) wrong() string {
 func (o *oblivion) jumped(t *term) {
 	had, app := o.stream(t.reign), &t.site.app
 	if app.Ordinal > uint64(len(had.chains)) || had.chains[app.Ordinal-1] != app.Chain {
-		o.y.fail("%s goes on with a state of ordinal %d that no correct replica had", t, app.Ordinal)
+		o.y.fail("%s resumes with a state of ordinal %d that no correct replica had", t, app.Ordinal)
 	}
 }

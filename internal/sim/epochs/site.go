@@ -47,7 +47,7 @@ func (y *dynasty) newReign(c config.Cluster, d *reconfig.Document) (*reign, erro
 	for _, member := range c.Replicas {
 		s := y.owner(member.PublicKey)
 		if s == nil {
-			return nil, fmt.Errorf("nobody has the key of r%d", member.ID)
+			return nil, fmt.Errorf("no machine has the key of r%d", member.ID)
 		}
 		r.sites = append(r.sites, s)
 	}
@@ -208,13 +208,13 @@ func (s *site) standing() string {
 	case s.running == nil:
 		return fmt.Sprintf("%s has never run", s)
 	case t == nil:
-		return fmt.Sprintf("%s does not run; epoch %d", s, s.running.Cluster.Epoch)
+		return fmt.Sprintf("%s is not running; epoch %d", s, s.running.Cluster.Epoch)
 	case t.silent || t.forgot:
-		return fmt.Sprintf("%s: %s has forgotten what it signed: %s", s, t, t.why)
+		return fmt.Sprintf("%s: %s has lost the record of its signed messages: %s", s, t, t.why)
 	case t.doubts:
-		return fmt.Sprintf("%s: %s may have forgotten something: %s", s, t, t.why)
+		return fmt.Sprintf("%s: %s may have lost state: %s", s, t, t.why)
 	case s.liar():
-		return fmt.Sprintf("%s is a liar: %s", t, s.attacks)
+		return fmt.Sprintf("%s is Byzantine: %s", t, s.attacks)
 	}
 	c := t.Host.Core().Status()
 	return fmt.Sprintf("%s: %s; waits for a state %v; view %d, installed %v; ordinal %d executed, %d ordered, "+

@@ -64,7 +64,7 @@ func (p *spy) hears(t *term, env *wire.Envelope) {
 func (p *spy) haunt(y *dynasty, r *reign, s *site) {
 	for _, o := range p.heard {
 		if o.by.reign != r && r.Accepts(o.env.Sender, o.env) {
-			y.fail("what %s has said counts again in epoch %d", o.by, r.Cluster.Epoch)
+			y.fail("an old message of %s is accepted in epoch %d", o.by, r.Cluster.Epoch)
 		}
 	}
 	for _, key := range s.keys {
@@ -88,7 +88,7 @@ func (p *spy) speak(y *dynasty, r *reign, s *site, key ed25519.PrivateKey) {
 	m.Replicas[id.Index()] = key.Public().(ed25519.PublicKey)
 	keyring, err := sign.NewKeyring(m)
 	if err != nil {
-		y.fail("no keyring of an intruder: %v", err)
+		y.fail("cannot create the intruder's keyring: %v", err)
 		return
 	}
 	signer, err := sign.NewSigner(keyring, kernel.Checksum{}, id, key)
@@ -99,10 +99,10 @@ func (p *spy) speak(y *dynasty, r *reign, s *site, key ed25519.PrivateKey) {
 	env := wire.NewEnvelope(keyring.Header(id), signer.Complete(&wire.NewLeader{View: 2}))
 	signer.Sign([]*wire.Envelope{env})
 	if r.Accepts(id, env) {
-		y.fail("%s of epoch %d is believed to have signed with a key that it had before", id, r.Cluster.Epoch)
+		y.fail("a signature of %s of epoch %d with a former key is accepted", id, r.Cluster.Epoch)
 	}
 	if reconfig.NewVote(key, r.Cluster, int(id), r.document).Check(r.Cluster, r.document) == nil {
-		y.fail("%s of epoch %d votes with a key that it had before", id, r.Cluster.Epoch)
+		y.fail("%s of epoch %d votes with a former key", id, r.Cluster.Epoch)
 	}
 }
 
@@ -111,19 +111,19 @@ func (p *spy) speak(y *dynasty, r *reign, s *site, key ed25519.PrivateKey) {
 func (p *spy) announce(y *dynasty, r *reign, s *site) {
 	operators := y.council.operators()
 	if r.document.Check(r.Cluster, operators) == nil {
-		y.fail("the change that began epoch %d can be wanted again there", r.Cluster.Epoch)
+		y.fail("the reconfiguration that began epoch %d can be proposed again in that epoch", r.Cluster.Epoch)
 	}
 	if d := p.wanted; d != nil && r.before != nil {
 		_, err := reconfig.ParseRenewal(d.Encode(), r.before.Cluster, [32]byte{1}, p.proof)
 		if err == nil {
-			y.fail("a replica can be renewed by what its permanent key has signed for somebody else")
+			y.fail("a key rotation is accepted with a signature that the identity key made for another party")
 		}
 	}
 	id := int(r.id(s))
 	wants := func(session ed25519.PublicKey, certify func([]byte) ([]byte, error)) {
 		d, err := reconfig.NewRenewal(r.Cluster, operators, id, session, certify)
 		if err == nil && d.Check(r.Cluster, operators) == nil {
-			y.fail("%s of epoch %d can get a key that its permanent one has not certified for it", group.ID(id),
+			y.fail("%s of epoch %d can get a key that its identity key has not certified", group.ID(id),
 				r.Cluster.Epoch)
 		}
 	}
@@ -138,9 +138,9 @@ func (p *spy) announce(y *dynasty, r *reign, s *site) {
 	p.before[s] = former{s.keyIn(r).Public().(ed25519.PublicKey), r.document.Change.Renewal.Certificate}
 	ballot, err := reconfig.NewBallot(r.Cluster)
 	if err != nil {
-		y.fail("no ballot: %v", err)
+		y.fail("cannot create a ballot: %v", err)
 	} else if _, ok := ballot.Decides(r.payload, 0); ok {
-		y.fail("the decision that began epoch %d ends it, too", r.Cluster.Epoch)
+		y.fail("the reconfiguration certificate that began epoch %d also ends it", r.Cluster.Epoch)
 	}
 }
 
@@ -168,7 +168,7 @@ func (p *spy) grasp(y *dynasty, r *reign) {
 	id, stolen := int(r.id(s)), s.seeded(1000).Public().(ed25519.PublicKey)
 	next, err := reconfig.Renewed(r.Cluster, id, stolen)
 	if err != nil {
-		y.fail("no configuration of an intruder: %v", err)
+		y.fail("cannot create the intruder's configuration: %v", err)
 		return
 	}
 	next.Replicas[id%len(next.Replicas)].PublicKey = s.seeded(1001).Public().(ed25519.PublicKey)

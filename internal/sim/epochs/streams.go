@@ -95,7 +95,8 @@ func (rs *readers) ended(in, later *reign) {
 		}
 	}
 	if marks >= in.Group.Quorum() {
-		rs.y.fail("%d replicas give marks of epoch %d, and epoch %d executes", marks, in.Cluster.Epoch, later.Cluster.Epoch)
+		rs.y.fail("%d replicas report read indexes of epoch %d while epoch %d is executing", marks, in.Cluster.Epoch,
+			later.Cluster.Epoch)
 	}
 }
 
@@ -126,11 +127,11 @@ func (r *reader) restore(c follower.Checkpoint) {
 	y, state := r.rs.y, r.rs.streams[c.Digest]
 	switch {
 	case state == nil || state.ordinal != c.Ordinal:
-		y.fail("%s goes on with a state of ordinal %d that no correct replica had", r.name, c.Ordinal)
+		y.fail("%s resumes with a state of ordinal %d that no correct replica had", r.name, c.Ordinal)
 	case state.ordinal < r.has.ordinal:
 		y.fail("%s goes back from ordinal %d to %d", r.name, r.has.ordinal, state.ordinal)
 	case state.ordinal > 0:
-		y.note("%s goes on after the checkpoint of ordinal %d", r.name, c.Ordinal)
+		y.note("%s resumes from the checkpoint of ordinal %d", r.name, c.Ordinal)
 		y.report.Jumps++
 		r.has = state
 	}

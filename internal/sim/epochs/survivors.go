@@ -35,7 +35,7 @@ func (y *dynasty) withdraws() {
 	for _, s := range y.newest.sites {
 		if t := s.term; t != nil && !s.liar() && t.reign == y.newest && t.newest() != nil {
 			if _, err := y.emergency(y.newest, []*site{s}, t.newest(), t.newest().Ordinal); err == nil {
-				y.note("operators sign that survivors go on after ordinal %d, and withdraw it", t.newest().Ordinal)
+				y.note("operators sign a forced reconfiguration after ordinal %d, and withdraw it", t.newest().Ordinal)
 			}
 			return
 		}
@@ -73,7 +73,7 @@ func (y *dynasty) disaster(rng *rand.Rand) {
 		s.gone = true
 	}
 	y.report.Disasters++
-	y.note("%v are lost for good", lost)
+	y.note("%v are lost permanently", lost)
 	y.after(kernel.Span(rng, 0, 500*time.Millisecond), func() { y.rescue(r, left, rng) })
 }
 
@@ -110,7 +110,7 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 				r, y.rescued = t.reign, y.now // the others follow
 			}
 			if t != nil && t.reign.Cluster.Epoch < r.Cluster.Epoch && y.now.Sub(y.rescued) > lateSurvivor {
-				y.note("%s has not come to epoch %d, and counts as lost", s, r.Cluster.Epoch)
+				y.note("%s has not reached epoch %d, and counts as lost", s, r.Cluster.Epoch)
 				y.end(s)
 				s.gone = true
 			}
@@ -125,11 +125,11 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 	}
 	next, err := y.emergency(r, left, from, newest)
 	if err != nil {
-		y.fail("survivors cannot go on: %v", err)
+		y.fail("the forced reconfiguration fails: %v", err)
 		return
 	}
 	next.called = true
-	y.note("operators have %v go on after ordinal %d in epoch %d", left, from.Ordinal, next.Cluster.Epoch)
+	y.note("operators force %v to continue after ordinal %d in epoch %d", left, from.Ordinal, next.Cluster.Epoch)
 	y.court.givesUp(from.Ordinal)
 	y.call(next, left, rng)
 }
@@ -207,7 +207,7 @@ func (y *dynasty) call(next *reign, left []*site, rng *rand.Rand) {
 		if t := s.term; t != nil && t.reign == next.before {
 			if rng.IntN(3) > 0 {
 				if err := t.survive(next); err != nil && !errors.Is(err, errFallen) {
-					y.fail("%s does not go on: %v", t, err)
+					y.fail("%s does not continue: %v", t, err)
 				}
 			}
 		}

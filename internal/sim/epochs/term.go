@@ -75,7 +75,7 @@ func (t *term) begin() {
 		return
 	}
 	t.waits = true
-	t.world.note("%s: %s waits for the state of others", s, t)
+	t.world.note("%s: %s waits for a state transfer", s, t)
 }
 
 // inherited is the checkpoint with which the epoch begins; nil if this machine does not have it.

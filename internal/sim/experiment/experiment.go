@@ -109,7 +109,8 @@ func (e *Experiment) sizes() (group.Group, error) {
 	case e.Group == group.Group{}:
 		return group.ForSize(e.Replicas)
 	case e.Group.N() != e.Replicas:
-		return group.Group{}, fmt.Errorf("a group of %d for %d replicas", e.Group.N(), e.Replicas)
+		return group.Group{}, fmt.Errorf("invalid experiment: Group has %d replicas, but Replicas is %d", e.Group.N(),
+			e.Replicas)
 	}
 	return e.Group, nil
 }
@@ -125,9 +126,9 @@ func (e Experiment) Run() (Measurement, error) {
 	case e.Clients < 1:
 		return Measurement{}, errors.New("an experiment needs at least one client")
 	case e.Payload < 0 || e.Payload > e.Limits.UpdateBytes:
-		return Measurement{}, fmt.Errorf("updates of %d bytes: from 0 to %d are possible", e.Payload, e.Limits.UpdateBytes)
+		return Measurement{}, fmt.Errorf("invalid update size of %d bytes; use 0 to %d", e.Payload, e.Limits.UpdateBytes)
 	case e.WarmUp < 0 || e.Measure <= 0:
-		return Measurement{}, errors.New("an experiment needs a time to measure")
+		return Measurement{}, errors.New("an experiment needs a measurement time above 0 and a warm-up of at least 0")
 	}
 	t, err := newTrial(&e, sizes)
 	if err != nil {

@@ -287,7 +287,7 @@ func (t *trial) executed(s *server, d *effect.Delivery) {
 			t.stream = append(t.stream, what)
 		}
 		if t.stream[s.executed] != what {
-			t.err = fmt.Errorf("%s executes something else at place %d than others", s.id, s.executed)
+			t.err = fmt.Errorf("%s disagrees with other replicas about the update at position %d", s.id, s.executed)
 			return
 		}
 		s.executed++

@@ -112,7 +112,7 @@ func (j *judge) waits(more time.Duration) (is bool) {
 		}
 		is = true
 		if d.lacking += more; d.lacking > 4*l.plan.limits.CheckpointTime+momentOfGrace {
-			l.fail("%s lacks what nobody holds any more, and has got no state for %v", d.ID, d.lacking)
+			l.fail("%s is too far behind for catch-up, and has received no checkpoint for %v", d.ID, d.lacking)
 		}
 	}
 	return is
@@ -140,7 +140,7 @@ func (j *judge) executed(d *dweller, e *effect.Delivery) {
 			l.clients.executed(&e.Updates[i])
 		}
 	} else if j.ordinals[e.Ordinal-1] != d.state.Chain {
-		l.fail("%s has executed something else up to ordinal %d than another correct replica", d.ID, e.Ordinal)
+		l.fail("%s disagrees with another correct replica about the history up to ordinal %d", d.ID, e.Ordinal)
 		return
 	}
 	j.count()
@@ -159,7 +159,7 @@ func (j *judge) executed(d *dweller, e *effect.Delivery) {
 		delete(d.pending, key)
 		j.held++
 		if took := j.served - u.served; took > u.allowed {
-			l.fail("%s executes an update after %v; %v are allowed", d.ID, took, u.allowed)
+			l.fail("%s executes an update after %v; the bound is %v", d.ID, took, u.allowed)
 		} else if ratio := float64(took) / float64(u.allowed); ratio > j.ratio {
 			j.ratio, j.slowest, j.bound = ratio, took, u.allowed
 		}
@@ -197,14 +197,14 @@ func (j *judge) seen(d *dweller, out *host.Output) {
 		delete(d.pending, key)
 		switch r.Why {
 		case effect.Expired:
-			l.fail("%s refuses an update of a client whose clock is right: its session has expired", d.ID)
+			l.fail("%s rejects an update as expired although the client's clock is right", d.ID)
 		case effect.Crowded:
-			l.fail("%s has no room for a client, although few came to it", d.ID)
+			l.fail("%s has no free session for a client, although it has few clients", d.ID)
 		}
 	}
 	for i := range out.Evidence {
 		if culprit := out.Evidence[i].First.Sender; l.plan.liars[culprit] == nil {
-			l.fail("%s convicts %s, which is correct, by two %s", d.ID, culprit, out.Evidence[i].First.Kind)
+			l.fail("%s blacklists the correct replica %s because of two %s", d.ID, culprit, out.Evidence[i].First.Kind)
 		}
 	}
 	for i := range out.Events {
@@ -227,7 +227,8 @@ func (j *judge) look() {
 	l := j.l
 	j.count()
 	if j.views > j.allowed() {
-		l.fail("view %d after %d troubles, which explain %d: correct leaders are replaced", j.views, j.troubles, j.allowed())
+		l.fail("view %d after %d faults, which justify %d: correct leaders are being replaced", j.views, j.troubles,
+			j.allowed())
 	}
 	measured := l.now >= j.measureAt
 	if measured {
@@ -240,7 +241,7 @@ func (j *judge) look() {
 		j.largest = max(j.largest, d.Log.Extent().Bytes)
 		for key, u := range d.pending {
 			if took := j.served - u.served; took > u.allowed {
-				l.fail("%s has accepted update %d and not executed it for %v; %v are allowed", d.ID, key.Seq, took, u.allowed)
+				l.fail("%s has accepted update %d but not executed it for %v; the bound is %v", d.ID, key.Seq, took, u.allowed)
 				return
 			}
 		}
@@ -276,7 +277,7 @@ func (j *judge) holds(d *dweller) {
 	if d.held != 0 {
 		more := l.now.Sub(d.held)
 		if d.holding += more; d.holding > longestHold && !d.liar() {
-			l.fail("%s has taken nothing new for %v: its log has %d bytes", d.ID, d.holding, d.Log.Extent().Bytes)
+			l.fail("%s has accepted no new input for %v: its log has %d bytes", d.ID, d.holding, d.Log.Extent().Bytes)
 		}
 		for _, other := range l.lives {
 			for _, u := range other.pending {

@@ -252,7 +252,7 @@ func (l *life) start(d *dweller, power bool) {
 	d.disk.Restart()
 	d.disk.Room = -1
 	if err := l.open(d, d.ID); err != nil {
-		l.fail("%s cannot start again: %v", d.ID, err)
+		l.fail("%s cannot restart: %v", d.ID, err)
 		return
 	}
 	l.judge.changed()

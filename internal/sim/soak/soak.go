@@ -129,7 +129,8 @@ func Run(o Options) Report {
 	p := drawLife(&o)
 	l, err := newLife(&o, p)
 	if err != nil {
-		return Report{Seed: o.Seed, Violation: &check.Violation{Seed: o.Seed, What: "no replica: " + err.Error()}}
+		return Report{Seed: o.Seed,
+			Violation: &check.Violation{Seed: o.Seed, What: "cannot create the replicas: " + err.Error()}}
 	}
 	l.run()
 	return l.report()
@@ -206,11 +207,11 @@ func (l *life) run() {
 	for turns := 0; !l.over && l.failed == nil; turns++ {
 		e, ok := l.queue.Pop()
 		if !ok {
-			l.fail("the life has come to a standstill")
+			l.fail("the simulation is stuck: no event is pending")
 			return
 		}
 		if l.options.Timeout > 0 && turns%4096 == 0 && time.Since(began) > l.options.Timeout {
-			l.fail("the life does not end: %v of its time", time.Duration(l.now))
+			l.fail("the simulation does not end: %v of virtual time", time.Duration(l.now))
 			return
 		}
 		l.now = e.At
@@ -238,11 +239,11 @@ func (l *life) fail(format string, args ...any) {
 // standing is where a replica is, for people.
 func (l *life) standing(d *dweller) string {
 	if d.liar() || !d.up {
-		return fmt.Sprintf("%s: liar %v, up %v", d.ID, d.liar(), d.up)
+		return fmt.Sprintf("%s: Byzantine %v, up %v", d.ID, d.liar(), d.up)
 	}
 	s := d.Host.Core().Status()
 	return fmt.Sprintf("%s: view %d, installed %v; ordinal %d executed, %d ordered, %d proposed, %d the target; stable "+
-		"%d, lacks a state %v; the log has %d bytes; sleeps %v; takes nothing new %v; judges the leader by %+v", d.ID,
+		"%d, lacks a state %v; log %d bytes; suspended %v; input blocked %v; leader monitoring %+v", d.ID,
 		s.View, s.Installed, s.Executed, s.Ordered, s.Proposed, s.Target, s.Stable, d.Lacks != nil, d.Log.Extent().Bytes,
 		d.asleep > l.now, d.Host.Congested(), s.Judgement)
 }

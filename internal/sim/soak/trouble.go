@@ -27,7 +27,7 @@ func (l *life) second() {
 	}
 	if l.over = l.aged(); !l.over && time.Duration(l.now) > 6*time.Hour {
 		r := l.report()
-		l.fail("after six hours it has gone through its limits too seldom: checkpoints %d, log %d, sessions %d, history %d",
+		l.fail("limits reached too rarely in six hours: checkpoints %d, log %d, sessions %d, history %d",
 			r.Checkpoints, r.Shortened, r.Sessions, r.History)
 	}
 }
@@ -59,7 +59,7 @@ func (l *life) trouble() {
 		l.note("%s is killed", d.ID)
 		l.away(d, kernel.Span(l.rng, 0, 2*time.Second))
 	case 6:
-		l.note("everybody loses power")
+		l.note("all replicas lose power")
 		for _, other := range l.lives {
 			l.away(other, kernel.Span(l.rng, 0, 2*time.Second))
 		}
@@ -149,7 +149,7 @@ func (l *life) blackout(long time.Duration) {
 
 // sleep lets a machine sleep: its processes stand still, and so does their clock, but not the calendar.
 func (l *life) sleep(long time.Duration, all ...*dweller) {
-	l.note("%d machines sleep for %v", len(all), long)
+	l.note("%d machines are suspended for %v", len(all), long)
 	for _, d := range all {
 		if d.asleep > l.now {
 			continue
@@ -174,7 +174,7 @@ func (l *life) sleep(long time.Duration, all ...*dweller) {
 func (l *life) mishap(d *dweller, long time.Duration) {
 	if l.rng.IntN(2) == 0 {
 		d.skew = kernel.Choose(l.rng, -24*time.Hour, -11*time.Minute, 2*time.Second, 11*time.Minute, time.Hour)
-		l.note("the calendar of %s is off by %v for %v", d.ID, d.skew, long)
+		l.note("the wall clock of %s is off by %v for %v", d.ID, d.skew, long)
 		l.after(long, func() { d.skew = 0 })
 		return
 	}

@@ -114,10 +114,11 @@ func (w *world) returned() {
 	took := w.now.Sub(a.since)
 	if w.history.at[a.who.Index()] >= uint64(a.goal) {
 		a.took = max(took, 1)
-		w.note(w.now, "is back", a.who, 0, nil)
+		w.note(w.now, "returns from its outage", a.who, 0, nil)
 		return
 	}
 	if most := w.plan.back(); took > most && w.plan.disks == nil && took > most+w.restDelay() {
-		w.fail("%s was away and has executed %d of %d ordinals %v after it came back", a.who, w.history.at[a.who.Index()], a.goal, most)
+		w.fail("%s has executed only %d of %d ordinals %v after its outage ended", a.who, w.history.at[a.who.Index()],
+			a.goal, most)
 	}
 }

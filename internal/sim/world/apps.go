@@ -42,7 +42,7 @@ type transferApp struct {
 // Deliver implements app.Application.
 func (a *transferApp) Deliver(batch []app.Record) [][]byte {
 	if a.lost {
-		a.node.Fail("the application of %s is given ordinal %d between a gap and its transfer point", a.node.ID,
+		a.node.Fail("the application of %s receives ordinal %d between a gap and its transfer point", a.node.ID,
 			batch[0].Ordinal)
 	}
 	return a.state.Deliver(batch)

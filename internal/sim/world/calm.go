@@ -154,7 +154,8 @@ func (w *world) inspect() {
 		w.lingering()
 		switch {
 		case late:
-			w.fail("%d updates are not executed everywhere %v after the last", len(w.calm.held.waiting), convergeRounds*w.plan.round())
+			w.fail("%d updates are not executed by all replicas %v after the last one was submitted",
+				len(w.calm.held.waiting), convergeRounds*w.plan.round())
 		case len(w.calm.held.waiting) > 0:
 		case w.calm.stage == probing:
 			w.nextProbe()
@@ -203,7 +204,7 @@ func (w *world) rest(late bool) {
 	}
 	w.over = false
 	if w.now >= w.calm.end || !w.leftovers() && !w.onlyMarks() {
-		w.fail("ordinal %d orders something although there is nothing to order", len(w.history.ordinals))
+		w.fail("ordinal %d is ordered although the cluster is idle", len(w.history.ordinals))
 	}
 	w.calm.ordinals, w.calm.until = len(w.history.ordinals), w.now.Add(restRounds*w.plan.round())
 }
@@ -245,7 +246,7 @@ func (w *world) silence() {
 			}
 		}
 		if sent := w.calm.sends[n.ID.Index()]; sent > most {
-			w.fail("%s sends %d messages in %d intervals of retransmission, although nothing happens", n.ID, sent, intervals)
+			w.fail("%s sends %d messages in %d retransmission intervals although the cluster is idle", n.ID, sent, intervals)
 		}
 	}
 }
@@ -264,7 +265,7 @@ func (w *world) apart() string {
 			return why
 		}
 		if missing := w.unsettled(n); missing > 0 {
-			return fmt.Sprintf("%d updates that %s took are not ordered", missing, n.ID)
+			return fmt.Sprintf("%d updates that %s accepted are not ordered", missing, n.ID)
 		}
 		if why := w.behind(n); why != "" {
 			return why
@@ -290,13 +291,13 @@ func (w *world) behind(n *node) string {
 		}
 	}
 	if has, _ := w.history.table.remembered(); s.Lanes != nil && s.Sessions != has {
-		return fmt.Sprintf("%s remembers %d sessions instead of %d", n.ID, s.Sessions, has)
+		return fmt.Sprintf("%s holds %d sessions instead of %d", n.ID, s.Sessions, has)
 	}
 	if r, ok := n.core().(interface{ SessionDigest() [32]byte }); ok {
 		if digest := r.SessionDigest(); w.calm.sessions == ([32]byte{}) {
 			w.calm.sessions = digest
 		} else if digest != w.calm.sessions {
-			return fmt.Sprintf("%s remembers other things of its sessions than another replica", n.ID)
+			return fmt.Sprintf("the session table of %s differs from that of another replica", n.ID)
 		}
 	}
 	return ""
@@ -316,7 +317,7 @@ func (w *world) unsettled(n *node) (count int) {
 
 // converged begins the probes: one update at every live correct replica, one after the other.
 func (w *world) converged() {
-	w.note(w.now, "world has converged", 0, 0, nil)
+	w.note(w.now, "the cluster has converged", 0, 0, nil)
 	for _, n := range w.nodes {
 		if n.live() {
 			w.calm.probes = append(w.calm.probes, n.ID)

@@ -71,11 +71,11 @@ func (l *ledger) vouched(who group.ID, ordinal uint64) bool {
 // a certificate, and it holds all its requests. From then on it may say that it has preordered them. It is nil if that is not so.
 func (h *history) learned(who group.ID, d *effect.Delivery) *decided {
 	if d.Ordinal > uint64(len(h.ordinals)) {
-		h.fail("%s executes ordinal %d, which nobody has a certificate of", who, d.Ordinal)
+		h.fail("%s executes ordinal %d, for which no replica has a certificate", who, d.Ordinal)
 		return nil
 	}
 	if !h.vouched(who, d.Ordinal) {
-		h.fail("%s executes ordinal %d without a certificate, and f+1 replicas did not vouch for it", who, d.Ordinal)
+		h.fail("%s executes ordinal %d with neither a certificate nor f+1 attestations", who, d.Ordinal)
 		return nil
 	}
 	before, _ := h.lineAt(d.Ordinal - 1)

@@ -65,7 +65,7 @@ func (n *node) Completes(c *driver.Checkpoint) bool {
 	case !ok:
 		w.checkpoints.made[c.Ordinal] = c.Digest
 	case known != c.Digest:
-		w.fail("%s makes another checkpoint of ordinal %d than another correct replica", n.ID, c.Ordinal)
+		w.fail("%s's checkpoint of ordinal %d differs from that of another correct replica", n.ID, c.Ordinal)
 	}
 	return true
 }
@@ -82,7 +82,7 @@ func (w *world) stabilised(n *node, out *effect.Output) {
 	}
 	last := &w.checkpoints.stable[n.ID.Index()]
 	if s.Ordinal <= *last {
-		w.fail("%s says that checkpoint %d is stable, after %d", n.ID, s.Ordinal, *last)
+		w.fail("%s reports checkpoint %d as stable after checkpoint %d", n.ID, s.Ordinal, *last)
 	}
 	*last = s.Ordinal
 	w.proven(n, s, w.plan.group.Quorum())
@@ -94,16 +94,16 @@ func (w *world) proven(n *node, s *effect.Stable, least int) {
 	for _, v := range s.Proof.Votes {
 		m, ok := v.Msg.(*wire.Checkpoint)
 		if !ok || m.Ordinal != s.Ordinal || m.Digest != s.Digest || w.setup.Verifier.Verify(v) != nil {
-			w.fail("%s believes a checkpoint of ordinal %d by a vote of %s that is none", n.ID, s.Ordinal, v.Sender)
+			w.fail("%s accepts a checkpoint of ordinal %d with an invalid vote of %s", n.ID, s.Ordinal, v.Sender)
 			return
 		}
 		signers = signers.With(v.Sender)
 	}
 	if signers.Len() < least {
-		w.fail("%s believes a checkpoint of ordinal %d by the votes of %s", n.ID, s.Ordinal, signers)
+		w.fail("%s accepts a checkpoint of ordinal %d with too few votes: %s", n.ID, s.Ordinal, signers)
 	}
 	if made, ok := w.checkpoints.made[s.Ordinal]; !ok || made != s.Digest {
-		w.fail("%s believes a checkpoint of ordinal %d that no correct replica made", n.ID, s.Ordinal)
+		w.fail("%s accepts a checkpoint of ordinal %d that no correct replica made", n.ID, s.Ordinal)
 	}
 }
 
@@ -122,21 +122,21 @@ func (n *node) Source(lacks *effect.Stable) (c *driver.Checkpoint, retry bool) {
 		return nil, true
 	}
 	w.checkpoints.transfers++
-	w.note(w.now, fmt.Sprintf("is given the state of ordinal %d", c.Ordinal), n.ID, peer.ID, nil)
+	w.note(w.now, fmt.Sprintf("receives the state of ordinal %d", c.Ordinal), n.ID, peer.ID, nil)
 	return c, false
 }
 
 // jump checks a jump, and moves what the checkers know of the node.
 func (w *world) jump(n *node, d *effect.Delivery) {
 	if d.Ordinal <= n.at || d.Jump.Ordinal != d.Ordinal || len(d.Updates) > 0 {
-		w.fail("%s goes on after ordinal %d, it has executed %d", n.ID, d.Ordinal, n.at)
+		w.fail("%s installs the checkpoint of ordinal %d, but has executed %d", n.ID, d.Ordinal, n.at)
 		return
 	}
 	n.at = d.Ordinal
 	if d.Ordinal <= w.history.at[n.ID.Index()] {
 		return // in an earlier life
 	}
-	w.note(w.now, fmt.Sprintf("goes on after ordinal %d", d.Ordinal), n.ID, 0, nil)
+	w.note(w.now, fmt.Sprintf("resumes after ordinal %d", d.Ordinal), n.ID, 0, nil)
 	if line := w.history.jump(n.ID, d); line != nil {
 		w.ownExecuted(n, line[n.ID.Index()].Seq)
 		w.passed(n, d.Ordinal)
@@ -156,7 +156,7 @@ func (w *world) passed(n *node, ordinal uint64) {
 // was eligible.
 func (h *history) jump(who group.ID, d *effect.Delivery) wire.Vector {
 	if d.Ordinal > uint64(len(h.ordinals)) {
-		h.fail("%s goes on after ordinal %d, which nobody has executed", who, d.Ordinal)
+		h.fail("%s resumes after ordinal %d, which no replica has executed", who, d.Ordinal)
 		return nil
 	}
 	h.state(who, d.Jump)
@@ -171,14 +171,14 @@ func (h *history) jump(who group.ID, d *effect.Delivery) wire.Vector {
 func (h *history) state(who group.ID, s *effect.State) {
 	o := &h.ordinals[s.Ordinal-1]
 	if !o.line.Covers(s.Vector) || !s.Vector.Covers(o.line) || s.Time != o.delivery.Time {
-		h.fail("the state of %s after ordinal %d is not that of the history", who, s.Ordinal)
+		h.fail("the state of %s after ordinal %d does not match the agreed history", who, s.Ordinal)
 		return
 	}
 	b := s.Append(nil)
 	if o.state == nil {
 		o.state = b
 	} else if !bytes.Equal(o.state, b) {
-		h.fail("%s has another state after ordinal %d than another correct replica", who, s.Ordinal)
+		h.fail("the state of %s after ordinal %d differs from that of another correct replica", who, s.Ordinal)
 	}
 }
 

@@ -255,7 +255,7 @@ func (w *world) reported(n *node, out *effect.Output) {
 	}
 	for i := range out.Evidence {
 		if e := &out.Evidence[i]; w.plan.correct(e.First.Sender) {
-			w.fail("%s convicts %s, which is correct, by two %s", n.ID, e.First.Sender, e.First.Kind)
+			w.fail("%s blacklists the correct replica %s because of two %s", n.ID, e.First.Sender, e.First.Kind)
 		}
 	}
 }
@@ -290,7 +290,7 @@ func (w *world) signed(n *node, sends []effect.Send, signed []*wire.Envelope) cl
 func (w *world) vouch(n *node, env *wire.Envelope) {
 	w.promises.signed(env)
 	if m, ok := env.Msg.(*wire.Summary); ok && m.Time > latest(w.plan, w.now) {
-		w.fail("%s states a time that no correct clock has shown yet", env.Sender)
+		w.fail("%s reports a time that is ahead of every correct clock", env.Sender)
 	}
 	if m, ok := env.Msg.(*wire.PreorderRequest); ok {
 		w.introducing(n, m)
@@ -300,7 +300,7 @@ func (w *world) vouch(n *node, env *wire.Envelope) {
 // transmit puts an envelope on its ways.
 func (w *world) transmit(n *node, s *effect.Send, env *wire.Envelope, departs clock.Instant) {
 	if s.Class < wire.Timely || s.Class > wire.Classes || s.To.Minus(w.plan.group.All()) != 0 || (s.Msg == nil) == (s.Signed == nil) {
-		w.fail("%s sends to %s in class %d: no such thing", n.ID, s.To, s.Class)
+		w.fail("%s sends to %s in class %d: invalid receiver or class", n.ID, s.To, s.Class)
 		return
 	}
 	if !n.correct() || w.plan.roundTrip {

@@ -145,7 +145,7 @@ func (l *links) land(at clock.Instant, to int, p parcel) {
 		sent[tag] = nil
 	})
 	if err != nil {
-		l.world.fail("the links of %s and %s accuse each other: %v", p.from, self, err)
+		l.world.fail("the datagram link between %s and %s reports a protocol violation: %v", p.from, self, err)
 	}
 	l.heard = l.heard.With(self)
 }
@@ -177,5 +177,6 @@ func (l *links) traffic() (sum traffic) {
 }
 
 func (t traffic) String() string {
-	return fmt.Sprintf("%d segments, %d sent twice, %d lost, %d repaired, %d messages given up", t.sent, t.copies, t.lost, t.repaired, t.expired)
+	return fmt.Sprintf("%d segments, %d sent twice, %d lost, %d repaired, %d messages expired", t.sent, t.copies, t.lost,
+		t.repaired, t.expired)
 }

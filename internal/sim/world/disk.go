@@ -189,7 +189,7 @@ func (w *world) fallen(n *node) {
 	d.owed, d.fresh = nil, nil
 	n.End()
 	w.checkpoints.stable[n.ID.Index()] = 0 // it may not remember; rise asks
-	w.note(w.now, "falls", n.ID, 0, nil)
+	w.note(w.now, "crashes, and will restart", n.ID, 0, nil)
 }
 
 // rise starts a replica again with what its disk remembers.
@@ -204,7 +204,7 @@ func (w *world) rise(n *node, f *fall) {
 	}
 	d.fault.Restart()
 	w.fuse(n)
-	w.note(w.now, "starts again", n.ID, 0, nil)
+	w.note(w.now, "restarts", n.ID, 0, nil)
 	r, err := w.newDriver(n, n.ID)
 	if err == nil {
 		err = w.open(n, r)
@@ -243,7 +243,7 @@ func (w *world) replay(n *node) error {
 	}
 	step := d.replay.step
 	if step < len(d.done) {
-		return fmt.Errorf("%d of the %d inputs whose consequences were seen are not remembered", len(d.done)-step, len(d.done))
+		return fmt.Errorf("its log lacks %d of the %d inputs whose effects were visible", len(d.done)-step, len(d.done))
 	}
 	maps.DeleteFunc(n.accepted, func(key check.UpdateKey, _ bool) bool { return !d.replay.kept[key] })
 	d.steps, d.unseen = step, nil
@@ -273,7 +273,7 @@ func (n *node) Replayed(e *wal.Entry, out *effect.Output) error {
 	}
 	hash, step := said(n.Header(), out), d.replay.step
 	if step < len(d.done) && d.done[step] != hash {
-		return fmt.Errorf("step %d is not what it was", step+1)
+		return fmt.Errorf("replayed step %d differs from the original", step+1)
 	}
 	w.relive(n, out, step >= len(d.done))
 	if d.replay.step++; step == len(d.done) {
@@ -287,7 +287,7 @@ func (w *world) fromImage(n *node) error {
 	d, ordinal := n.disk, n.Settings.Log.Start.Ordinal
 	k := d.images[ordinal]
 	if k == nil {
-		return fmt.Errorf("its log has an image of ordinal %d that the checker did not see it take", ordinal)
+		return fmt.Errorf("its log has a protocol snapshot of ordinal %d that the checker never saw", ordinal)
 	}
 	n.at, d.replay.step = ordinal, k.step
 	maps.Copy(d.replay.kept, k.accepted)
@@ -295,12 +295,12 @@ func (w *world) fromImage(n *node) error {
 	// taken is not executed again, and the checkers see it now.
 	for len(d.done) < k.step {
 		if len(d.unseen) == 0 {
-			return fmt.Errorf("its image has seen %d inputs, more than it was given", k.step)
+			return fmt.Errorf("its protocol snapshot covers %d inputs, more than it received", k.step)
 		}
 		w.relive(n, &d.unseen[0].out, true)
 		d.done, d.unseen = append(d.done, d.unseen[0].hash), d.unseen[1:]
 	}
-	w.note(w.now, fmt.Sprintf("goes on after ordinal %d", n.at), n.ID, 0, nil)
+	w.note(w.now, fmt.Sprintf("resumes after ordinal %d", n.at), n.ID, 0, nil)
 	w.reborn++
 	return nil
 }

@@ -30,7 +30,8 @@ func CheckAttacks(names []string) error {
 		for _, b := range attack.Behaviours() {
 			known = append(known, b.Name)
 		}
-		return fmt.Errorf("there is no attack %.40q; there are %s, and flood:KIND for every kind of message, as in flood:RTT-PING", name,
+		return fmt.Errorf("unknown attack %.40q; use one of %s, or flood:KIND with a message kind, as in flood:RTT-PING",
+			name,
 			strings.Join(known, ", "))
 	}
 	return nil

@@ -142,7 +142,7 @@ func (s *staged) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	crashed := s.Crashed()
 	if s.Adversary.Step(now, in, out); s.Crashed() != crashed {
 		s.world.plan.generated.crashes++
-		s.world.note(s.world.now, "loses its core", s.world.stepping, 0, nil)
+		s.world.note(s.world.now, "loses its protocol core", s.world.stepping, 0, nil)
 	}
 }
 

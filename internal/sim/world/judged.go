@@ -239,7 +239,8 @@ func (w *world) begin(view, before uint64) {
 	// Whoever led when the storm ended was measured in it.
 	stormy := max(1, h.first)
 	if view > stormy+1+most && w.demands() && !w.calm.starved && !w.plan.uneven {
-		w.fail("view %d begins; when the storm was over it was %d, and at most %d changes are allowed", view, stormy, most+1)
+		w.fail("view %d begins, but the fault phase ended in view %d and at most %d view changes are allowed", view,
+			stormy, most+1)
 	}
 	if h.from == 0 {
 		return
@@ -254,7 +255,8 @@ func (w *world) begin(view, before uint64) {
 		h.view = view // what counts begins now
 	}
 	if view-h.view > most && w.bounded() {
-		w.fail("view %d begins; it was %d when the world had settled, and at most %d changes are allowed", view, h.view, most)
+		w.fail("view %d begins, but the cluster stabilized in view %d and at most %d view changes are allowed", view,
+			h.view, most)
 	}
 }
 

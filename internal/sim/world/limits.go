@@ -12,7 +12,7 @@ func (w *world) limits(n *node) {
 	s, l := n.status(), n.Limits()
 	for id := range s.Blacklist.All() {
 		if w.plan.correct(id) {
-			w.fail("%s has %s, which is correct, on its blacklist", n.ID, id)
+			w.fail("%s has blacklisted the correct replica %s", n.ID, id)
 		}
 	}
 	if _, most := w.history.table.remembered(); s.Sessions > most || s.Bytes > l.PendingBytes {
@@ -25,11 +25,11 @@ func (w *world) limits(n *node) {
 	for i, lane := range s.Lanes {
 		if lane.Executed > lane.Preordered || lane.Preordered > lane.Held ||
 			lane.Held-lane.Executed > uint64(core.LaneWindow(l)) {
-			w.fail("%s's lane of %s: held %d, preordered %d, executed %d with a window of %d", n.ID, group.FromIndex(i),
+			w.fail("%s's requests from %s: held %d, preordered %d, executed %d with a window of %d", n.ID, group.FromIndex(i),
 				lane.Held, lane.Preordered, lane.Executed, l.InFlight)
 		}
 		if most := check.RingLimit((core.Kept(l) + 2) * core.LaneWindow(l)); lane.Slots > most {
-			w.fail("%s's lane of %s takes %d slots, the limits allow %d", n.ID, group.FromIndex(i), lane.Slots, most)
+			w.fail("%s's requests from %s take %d slots, the limits allow %d", n.ID, group.FromIndex(i), lane.Slots, most)
 		}
 	}
 	if most := check.RingLimit(core.Kept(l) + 1 + core.ViewWindow(l)); s.OrdinalSlots > most {

@@ -16,7 +16,7 @@ func (w *world) marksHold() {
 		}
 	}
 	if below >= g.Quorum() {
-		w.fail("a barrier may miss ordinal %d, which a correct replica has executed: %d marks can be below it", executed,
+		w.fail("a read barrier may miss the executed ordinal %d: %d read indexes can be below it", executed,
 			below)
 	}
 }

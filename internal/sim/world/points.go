@@ -35,7 +35,7 @@ func (w *world) reached(n *node, before bool) bool {
 		if p.when != nil && !before && p.when() || p.input == number && p.before == before {
 			p.input, p.when = 0, nil // once
 			if p.written && n.Writing != nil && n.Commit() != nil {
-				w.fail("%s cannot write its log before it falls", n.ID)
+				w.fail("%s cannot write its log before its crash", n.ID)
 			}
 			w.fallen(n)
 			n.disk.fault.PowerOff()

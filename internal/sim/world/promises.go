@@ -100,7 +100,7 @@ func (p *promises) ack(env *wire.Envelope, m *wire.PreorderAck) {
 	}
 	for _, part := range m.Parts {
 		if !p.counts(part) {
-			p.fail("%s acknowledges a request of nobody: origin %d, incarnation %d", env.Sender, part.ID.Origin,
+			p.fail("%s acknowledges a request of an unknown origin %d, incarnation %d", env.Sender, part.ID.Origin,
 				part.ID.Incarnation)
 			return
 		}
@@ -196,7 +196,7 @@ func (p *promises) prePrepare(env *wire.Envelope, m *wire.PrePrepare) {
 	} else if v.eligible.Covers(m.Base) && m.Base.Covers(v.eligible) {
 		p.fail("%s proposes ordinal %d, which orders nothing", env.Sender, m.Ordinal)
 	} else if len(v.named) < len(m.Offers) {
-		p.fail("%s proposes ordinal %d with an offer that does not count", env.Sender, m.Ordinal)
+		p.fail("%s proposes ordinal %d with an invalid offer", env.Sender, m.Ordinal)
 	}
 }
 
@@ -250,9 +250,9 @@ func (p *promises) prepare(env *wire.Envelope, m *wire.Prepare) {
 	case !p.follows(by, v.msg):
 		p.fail("%s prepares ordinal %d, whose base does not follow from ordinal %d", by, m.Ordinal, m.Ordinal-1)
 	case len(v.named) < len(v.msg.Offers):
-		p.fail("%s prepares ordinal %d, which has an offer that does not count", by, m.Ordinal)
+		p.fail("%s prepares ordinal %d, which has an invalid offer", by, m.Ordinal)
 	case v.msg.NamedBytes() <= p.floodBytes && everybody.Minus(v.flooded[by.Index()]) != 0:
-		p.fail("%s prepares ordinal %d without having passed the proposal on to %s", by, m.Ordinal,
+		p.fail("%s prepares ordinal %d without having forwarded the proposal to %s", by, m.Ordinal,
 			everybody.Minus(v.flooded[by.Index()]))
 	}
 }

@@ -90,7 +90,7 @@ func (w *world) joined(n *node, done *effect.Done) {
 	if request := done.Joined; request != nil && n.correct() {
 		v := w.ledger.request(requestKey{request.Sender, request.Msg.(*wire.PreorderRequest).Seq}, request.Digest)
 		if from := v.parts[n.ID.Index()]; from.Len() < w.plan.group.OneCorrect() || v.msg == nil {
-			w.fail("%s puts request %d of %s together from parts of %s only", n.ID, done.ID.Seq, done.ID.Origin, from)
+			w.fail("%s reconstructs request %d of %s with fragments only from %s", n.ID, done.ID.Seq, done.ID.Origin, from)
 		}
 		w.ledger.heard(n.ID, request)
 	}
@@ -117,12 +117,12 @@ func (l *ledger) parted(m *wire.Parts, f func(*requestVariant)) {
 func (p *promises) part(env *wire.Envelope, m *wire.Part) {
 	v := p.partOf(m)
 	if v == nil || !p.preordered(env.Sender, v) {
-		p.fail("%s sends a part of %s %d, for which it has no certificate", env.Sender, m.ID.Origin, m.ID.Seq)
+		p.fail("%s sends a fragment of %s %d, for which it has no certificate", env.Sender, m.ID.Origin, m.ID.Seq)
 		return
 	}
 	if code, err := erasure.New(p.group); err != nil || m.Root != code.Root(p.content(m.ID, v)) ||
 		m.Root != wire.PartRoot(env.Sender.Index(), m.Length, m.Bytes, m.Path) {
-		p.fail("%s sends a wrong part of %s %d (%v)", env.Sender, m.ID.Origin, m.ID.Seq, err)
+		p.fail("%s sends a wrong fragment of %s %d (%v)", env.Sender, m.ID.Origin, m.ID.Seq, err)
 	}
 }
 
@@ -148,7 +148,7 @@ func (p *promises) parted(by group.ID, send *effect.Send, m *wire.Part) {
 		return // part says so
 	}
 	if again := v.parted[by.Index()].With(m.ID.Origin).With(by).Intersect(send.To); again != 0 {
-		p.fail("%s sends its part of %s %d to %s, which has it", by, m.ID.Origin, m.ID.Seq, again)
+		p.fail("%s sends its fragment of %s %d to %s, which already has it", by, m.ID.Origin, m.ID.Seq, again)
 	}
 	v.parted[by.Index()] = v.parted[by.Index()].Union(send.To)
 }

@@ -98,7 +98,7 @@ func (p *plan) String() string {
 		s += ", durable"
 	}
 	if a := p.absence.who; a != 0 {
-		s += fmt.Sprintf(", %s is away", a)
+		s += fmt.Sprintf(", %s has an outage", a)
 	}
 	if p.threshold {
 		s += ", threshold proofs"
@@ -107,7 +107,7 @@ func (p *plan) String() string {
 		s += fmt.Sprintf(", checkpoints every %d", p.limits.CheckpointOrdinals)
 	}
 	if !p.judged {
-		s += ", leaders are not judged"
+		s += ", no leader monitoring"
 	}
 	return s
 }

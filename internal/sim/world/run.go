@@ -68,9 +68,9 @@ func run(o *Options, p *plan, machine func(core.Config) (core.Machine, error)) R
 	w, err := newWorld(o, p, machine)
 	if err != nil {
 		return Report{Seed: o.Seed, World: p.String(),
-			Violation: &check.Violation{Seed: o.Seed, What: "no replica: " + err.Error()}}
+			Violation: &check.Violation{Seed: o.Seed, What: "cannot create the replicas: " + err.Error()}}
 	}
-	w.print("world %d: %s\n", o.Seed, p)
+	w.print("seed %d: %s\n", o.Seed, p)
 	w.run()
 	return w.report()
 }

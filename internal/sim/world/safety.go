@@ -149,11 +149,11 @@ func (h *history) decide(v *proposalVariant, normal bool, d *effect.Delivery, la
 		return false
 	}
 	if want := h.orderedTime(v); d.Time != want {
-		h.fail("ordinal %d has ordered time %d, its rows give %d", d.Ordinal, d.Time, want)
+		h.fail("ordinal %d has the timestamp %d, but its rows give %d", d.Ordinal, d.Time, want)
 		return false
 	}
 	if d.Time > latest {
-		h.fail("ordered time of ordinal %d is %d ns ahead of every correct clock", d.Ordinal, d.Time-latest)
+		h.fail("the timestamp of ordinal %d is %d ns ahead of every correct clock", d.Ordinal, d.Time-latest)
 		return false
 	}
 	want := effect.Delivery{Ordinal: d.Ordinal, Time: d.Time}
@@ -222,7 +222,7 @@ func (h *history) name(offers []*wire.Envelope) (named []*requestVariant, ok boo
 		key := requestKey{e.Sender, e.Msg.(*wire.PreorderRequest).Seq}
 		v := h.request(key, e.Digest)
 		if v.msg == nil {
-			h.fail("request %d of %s is ordered by name, and its origin has never made it", key.seq, key.origin)
+			h.fail("request %d of %s is ordered on the fast path, but its origin never sent it", key.seq, key.origin)
 			return nil, false
 		}
 		h.requestAt(key).named, named = v, append(named, v)
@@ -289,7 +289,7 @@ func (h *history) mark(want *effect.Delivery, origin group.ID, u *wire.Update) {
 // compare checks a delivery against the history.
 func (h *history) compare(who group.ID, got, want *effect.Delivery) {
 	if got.Time != want.Time {
-		h.fail("ordinal %d: %s has ordered time %d, another replica %d", got.Ordinal, who, got.Time, want.Time)
+		h.fail("ordinal %d: %s has the timestamp %d, another replica has %d", got.Ordinal, who, got.Time, want.Time)
 		return
 	}
 	if len(got.Updates) != len(want.Updates) || len(got.Origins) != len(want.Origins) || len(got.Dropped) != len(want.Dropped) {
@@ -300,13 +300,15 @@ func (h *history) compare(who group.ID, got, want *effect.Delivery) {
 	for i := range want.Updates {
 		g, w := &got.Updates[i], &want.Updates[i]
 		if g.Client != w.Client || g.Seq != w.Seq || !bytes.Equal(g.Payload, w.Payload) || got.Origins[i] != want.Origins[i] {
-			h.fail("ordinal %d: %s delivers another update at place %d than the requests have", got.Ordinal, who, i+1)
+			h.fail("ordinal %d: the update that %s delivers at index %d does not match the ordered requests", got.Ordinal,
+				who, i+1)
 			return
 		}
 	}
 	for i := range want.Dropped {
 		if got.Dropped[i] != want.Dropped[i] {
-			h.fail("ordinal %d: %s drops %v, the rules of sessions say %v", got.Ordinal, who, got.Dropped[i], want.Dropped[i])
+			h.fail("ordinal %d: %s drops %v, but the session rules require %v", got.Ordinal, who, got.Dropped[i],
+				want.Dropped[i])
 			return
 		}
 	}
@@ -342,7 +344,8 @@ func (h *history) applied(who group.ID, o *decided, replies *reply.Store) {
 		case o.results[i] == nil:
 			o.results[i] = append([]byte{}, got.Result...)
 		case !bytes.Equal(got.Result, o.results[i]):
-			h.fail("the applications of two replicas answer ordinal %d, index %d differently; %s is one", r.Ordinal, r.Index,
+			h.fail("application is not deterministic: two replicas answer ordinal %d, index %d differently; one is %s",
+				r.Ordinal, r.Index,
 				who)
 		}
 	}

@@ -180,7 +180,7 @@ func (w *world) introducing(n *node, m *wire.PreorderRequest) {
 		h.since = max(h.submitted, min(w.now, n.room(m.Seq, w.plan.eager()))) // a full request waits for no other
 		t := w.terms()
 		if late := w.now.Sub(h.since); w.bounded() && late > t.request && !w.unsteady(n.ID, h.since, w.now) {
-			w.fail("%s introduces an update %v after it may; %v are allowed", n.ID, late, t.request)
+			w.fail("%s introduces an update %v after it had capacity; the limit is %v", n.ID, late, t.request)
 		}
 	}
 }
@@ -241,7 +241,8 @@ func (w *world) hold(h *watch, at group.ID) {
 	}
 	s.closest[kind] = max(s.closest[kind], float64(took)/float64(allowed))
 	if took > allowed {
-		w.fail("an update of %s takes %v to its execution at %s, and may take %v: %s", h.origin, took, at, allowed, w.explain(h.since))
+		w.fail("an update of %s takes %v until %s executes it; the bound is %v: %s", h.origin, took, at, allowed,
+			w.explain(h.since))
 	}
 }
 
@@ -310,7 +311,7 @@ func (w *world) overlapping(since clock.Instant) (n int) {
 
 // explain says what an update was allowed to take.
 func (w *world) explain(since clock.Instant) string {
-	return fmt.Sprintf("the leader is correct: %v, changes of views: %d; %s", w.fair(since),
+	return fmt.Sprintf("correct leader: %v, view changes: %d; %s", w.fair(since),
 		w.overlapping(since), w.terms())
 }
 
@@ -357,7 +358,7 @@ func (w *world) overdue() {
 		if room := n.room(w.history.introduced[n.ID.Index()]+1, w.plan.eager()); h.since == clock.Never && w.bounded() &&
 			room != clock.Never && !w.unsteady(n.ID, h.submitted, w.now) {
 			if late, t := w.now.Sub(max(room, h.submitted)), w.terms(); late > t.request {
-				w.fail("%s has not introduced an update %v after it may", n.ID, late)
+				w.fail("%s has not introduced an update %v after it had capacity", n.ID, late)
 			}
 		}
 	}
@@ -431,7 +432,7 @@ func (w *world) freeze(f *frost) {
 	s := pause{w.now, w.now.Add(most * time.Duration(f.share) / 1000)}
 	n.plan.pauses = append(n.plan.pauses, s)
 	w.calm.held.frozen = append(w.calm.held.frozen, s)
-	w.note(w.now, "stands still", n.ID, 0, nil)
+	w.note(w.now, "pauses", n.ID, 0, nil)
 }
 
 // settle ends the changes of views that are over.
@@ -467,7 +468,7 @@ func (w *world) changed(c *change) {
 	}
 	w.calm.held.closest[3] = max(w.calm.held.closest[3], float64(took)/float64(t.install()))
 	if took > t.install() {
-		w.fail("the change to view %d takes %v, and may take %v: %s", c.view, took, t.install(), t)
+		w.fail("the change to view %d takes %v; the bound is %v: %s", c.view, took, t.install(), t)
 	}
 }
 

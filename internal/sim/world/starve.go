@@ -31,7 +31,7 @@ func (w *world) starve() bool {
 	}
 	w.calm.starved, w.calm.held.from = true, 0 // no bound holds for anybody any more
 	leader.crashed = w.now
-	w.note(w.now, "crashes, and others starve", leader.ID, 0, nil)
+	w.note(w.now, "crashes while the others are starved of CPU time", leader.ID, 0, nil)
 	t, s := w.terms(), &p.replicas[0].timing.Suspect
 	spell := t.role / starvedSpell
 	still := spell * (starvedParts - 1) / starvedParts
@@ -59,7 +59,7 @@ func (w *world) starve() bool {
 func (w *world) starving() {
 	if w.views.highest() == w.calm.starvedView {
 		if w.now > w.calm.starvedUntil {
-			w.fail("starved replicas have not replaced a dead leader after %v", w.now.Sub(w.calm.starvedFrom))
+			w.fail("replicas starved of CPU time have not replaced a crashed leader after %v", w.now.Sub(w.calm.starvedFrom))
 		}
 		return
 	}

@@ -125,7 +125,7 @@ func (n *node) Delivered(d *effect.Delivery) {
 		return
 	}
 	if at.Digest != w.history.ordinals[d.Ordinal-1].chain {
-		w.fail("the stream of %s up to ordinal %d is not that of the history", n.ID, d.Ordinal)
+		w.fail("the stream of %s up to ordinal %d does not match the agreed history", n.ID, d.Ordinal)
 	}
 	w.results(n)
 }
@@ -257,7 +257,7 @@ func (n *node) Committed(what *host.Write, err error, input func(clock.Instant))
 		w.fail("%s cannot write its log: %v", n.ID, err)
 	default:
 		if what.Drop > 0 {
-			w.note(w.now, "drops the beginning of its log", n.ID, 0, nil)
+			w.note(w.now, "truncates its log", n.ID, 0, nil)
 			w.drops++
 		}
 		n.Apply(input)

@@ -78,7 +78,7 @@ func (t tally) Combine(ids []int, shares []threshold.Signature) (s threshold.Sig
 	for i := range shares {
 		for _, other := range ids[:i] {
 			if other == ids[i] {
-				return s, errors.New("a share twice")
+				return s, errors.New("duplicate share")
 			}
 		}
 		if i == 0 {

@@ -62,13 +62,13 @@ func (w *world) live(n *node, s *wal.Step) {
 		}
 		err := t.steps.Parse(r.Data, func(e wal.Entry) error { return t.replay(&e) })
 		if err != nil {
-			w.fail("the log of %s says what cannot be: %v", n.ID, err)
+			w.fail("the log of %s cannot be replayed: %v", n.ID, err)
 			return
 		}
 	}
 	if t.given++; (t.given%compareEvery == 0 || w.options.compareAlways) && w.violation == nil {
 		if err := w.setup.Rules.Same(n.core().(*core.Replica), t.core); err != nil {
-			w.fail("the log of %s gives a replica that does not remember the same: %v", n.ID, err)
+			w.fail("replaying the log of %s gives a different state: %v", n.ID, err)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func CheckUpgrade(name string) error {
 	if name == "" || slices.Contains(Upgrades(), name) {
 		return nil
 	}
-	return fmt.Errorf("there is no %q: choose one of %s", name, strings.Join(Upgrades(), ", "))
+	return fmt.Errorf("unknown upgrade %q; use one of %s", name, strings.Join(Upgrades(), ", "))
 }
 
 // rules is the number of those that a world has; 0: the newest. Release 2 knows no later ones than 2.

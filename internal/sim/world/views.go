@@ -52,7 +52,7 @@ func (c *views) installed(who group.ID, view, start uint64) {
 	case v == nil:
 		c.fail("%s installs view %d without a quorum of REPLAY-COMMITs", who, view)
 	case !c.compute(v):
-		c.fail("view %d begins with something that does not follow from any reports of %s", view, v.resolution.Members)
+		c.fail("view %d begins with bindings that do not follow from any reports of %s", view, v.resolution.Members)
 	case v.resolution.Start != start:
 		c.fail("%s begins view %d at ordinal %d instead of %d", who, view, start, v.resolution.Start)
 	}
@@ -145,10 +145,10 @@ func (c *views) report(env *wire.Envelope, m *wire.Report) {
 		carried = m.Carried.Resolution.View
 	}
 	if carried < at.committed {
-		c.fail("%s reports for view %d and leaves out that it committed to the replay of view %d", by, m.View, at.committed)
+		c.fail("%s's report for view %d omits that it committed to the replay of view %d", by, m.View, at.committed)
 	}
 	if !c.valid(m) {
-		c.fail("%s signs a report for view %d that proves less than it says", by, m.View)
+		c.fail("%s signs a report for view %d that does not prove its claims", by, m.View)
 	}
 	has := map[uint64]wire.Vote{}
 	for i := range m.Prepared {
@@ -166,7 +166,7 @@ func (c *views) report(env *wire.Envelope, m *wire.Report) {
 		if v.View == vote.View && v.Proposal == vote.Proposal || v.View > vote.View || carried > vote.View || at.installed > vote.View {
 			continue
 		}
-		c.fail("%s reports for view %d and leaves out that it committed ordinal %d in view %d", by, m.View, vote.Ordinal, vote.View)
+		c.fail("%s's report for view %d omits that it committed ordinal %d in view %d", by, m.View, vote.Ordinal, vote.View)
 	}
 	at.commits = kept
 }
@@ -192,12 +192,12 @@ func (c *views) signed(env *wire.Envelope) {
 		}
 	case *wire.StateList:
 		if m.Members.Len() < c.group.Quorum() {
-			c.fail("%s lists %s, which is no quorum", by, m.Members)
+			c.fail("%s lists %s, which is not a quorum", by, m.Members)
 		}
 	case *wire.StateShare:
 		current(m.Resolution.View)
 		if v := c.resolved(&m.Resolution); m.Resolution.Members.Len() < c.group.Quorum() || !c.compute(v) {
-			c.fail("%s signs what does not follow from any reports of %s", by, m.Resolution.Members)
+			c.fail("%s signs a share that does not follow from any reports of %s", by, m.Resolution.Members)
 		}
 	case *wire.ReplayPrepare:
 		current(m.View)
@@ -221,20 +221,21 @@ func (c *views) repeats(env *wire.Envelope, m *wire.Report) bool {
 // REPLAY has been passed on to everybody.
 func (c *views) answer(by group.ID, last *uint64, vote wire.ReplayVote) {
 	if vote.View <= *last {
-		c.fail("%s answers two replays for view %d, or goes back from view %d", by, vote.View, *last)
+		c.fail("%s votes for two replays of view %d, or goes back from view %d", by, vote.View, *last)
 	}
 	*last = vote.View
 	v := c.replay(vote.View, vote.Replay)
 	if v.resolution == nil || !v.holders.Has(by) || !c.compute(v) {
-		c.fail("%s answers a REPLAY for view %d that it does not have", by, vote.View)
+		c.fail("%s votes for a REPLAY of view %d that it does not have", by, vote.View)
 		return
 	}
 	leader := c.group.Leader(vote.View)
 	if missing := c.group.Others(by).Without(leader).Minus(v.flooded[by.Index()]); by != leader && missing != 0 {
-		c.fail("%s answers the REPLAY of view %d without having passed it on to %s", by, vote.View, missing)
+		c.fail("%s votes for the REPLAY of view %d without having forwarded it to %s", by, vote.View, missing)
 	}
 	if v.resolution.Base > c.by[by.Index()].delivered {
-		c.fail("%s answers a REPLAY from ordinal %d on, and has executed %d", by, v.resolution.Base, c.by[by.Index()].delivered)
+		c.fail("%s votes for a REPLAY that starts at ordinal %d, but has executed %d", by, v.resolution.Base,
+			c.by[by.Index()].delivered)
 	}
 }
 

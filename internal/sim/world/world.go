@@ -133,11 +133,11 @@ func (w *world) run() {
 	for turns := 0; !w.over && w.violation == nil; turns++ {
 		e, ok := w.queue.Pop()
 		if !ok {
-			w.fail("the world has come to a standstill")
+			w.fail("the simulation is stuck: no event is pending")
 			return
 		}
 		if turns == most || turns%4096 == 4095 && !deadline.IsZero() && time.Now().After(deadline) {
-			w.fail("the world does not end: %d events, %v of its time", w.events, time.Duration(w.now))
+			w.fail("the simulation does not end: %d events, %v of virtual time", w.events, time.Duration(w.now))
 			return
 		}
 		w.now = e.At
@@ -189,7 +189,7 @@ func (w *world) handle(e *kernel.Event) {
 	case kernel.Quieten:
 		w.storm = false
 		w.returns()
-		w.note(w.now, "storm ends", 0, 0, nil)
+		w.note(w.now, "fault phase ends", 0, 0, nil)
 		w.calmDown()
 	case kernel.Inspect:
 		w.inspect()
@@ -277,7 +277,7 @@ func (w *world) wake(n *node) {
 		n.idle = 0
 	}
 	if n.idle > mostIdle {
-		w.fail("%s wants to be woken again and again, and does nothing about it", n.ID)
+		w.fail("%s sets its timer repeatedly without making progress", n.ID)
 	}
 }
 

@@ -44,7 +44,7 @@ func TestSimTrace(t *testing.T) {
 	if r.Code != commandline.ExitDone {
 		t.Fatalf("exit code %d: %s", r.Code, r.Err)
 	}
-	for _, want := range []string{"world 5: n=", "PO-REQUEST", "PRE-PREPARE", "storm ends"} {
+	for _, want := range []string{"seed 5: n=", "PO-REQUEST", "PRE-PREPARE", "fault phase ends"} {
 		if !strings.Contains(r.Err, want) {
 			t.Errorf("the trace does not have %q", want)
 		}
