@@ -129,7 +129,8 @@ func (r *Replica) Submit(ctx context.Context, payload []byte) (Result, error) {
 //
 // Call Resume before the program submits 1,024 other updates, and after a restart, before it submits any. Otherwise it
 // fails with [ErrSessionExpired], and the outcome stays unknown. [ErrResultLost] means that the update was executed,
-// but this replica does not have its result.
+// but this replica does not have its result. [ErrOverloaded] refers only to this attempt: call Resume again, because a
+// new Submit could execute the update twice.
 func (r *Replica) Resume(ctx context.Context, number uint64, payload []byte) (Result, error) {
 	if number == 0 {
 		return Result{}, errors.New("update 0 does not exist")

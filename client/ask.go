@@ -89,10 +89,10 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 }
 
 // overloaded reports whether every replica that can be asked has refused, and everybody who was asked each time: then no
-// correct replica has the update.
+// correct replica has the update. That is never known of a resumed update, whose first copy may still be in flight.
 func (c *Client) overloaded(p *Pending) bool {
 	busy := p.busy()
-	if busy.Len() < c.enough() || p.unsure.Union(p.held) != 0 || p.before {
+	if busy.Len() < c.enough() || p.unsure.Union(p.held) != 0 || p.before || p.again {
 		return false
 	}
 	for _, l := range c.links {

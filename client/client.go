@@ -53,7 +53,7 @@ type Client struct {
 	change      chan struct{} // if Dial waits: a token when a link's state changed
 	due         chan struct{} // a token when the queue has become non-empty
 
-	// turn is held by the first of the calls that wait for capacity. The others queue for it, so that the end of an
+	// turn is held by the first of the calls that wait for the window. The others queue for it, so that the end of an
 	// update wakes one goroutine, however many are waiting.
 	turn chan struct{}
 

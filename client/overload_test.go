@@ -109,3 +109,45 @@ func TestWaitForTheWindowEnds(t *testing.T) {
 		}
 	})
 }
+
+// TestResumeIsNeverOverloaded checks that refusals of a resumed update do not end it with ErrOverloaded, which would
+// tell the program to submit an update again that a replica may still execute.
+func TestResumeIsNeverOverloaded(t *testing.T) {
+	t.Parallel()
+	c := unconnected(t, 8)
+	first, err := c.SubmitAsync(t.Context(), nil) // r1 accepts it
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.resolve(first, &OutcomeUnknownError{first.seq, context.DeadlineExceeded})
+	resumed, err := c.Resume(t.Context(), first.seq, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	refuseAsOverloaded(c, resumed, 1, 2, 3, 4)
+	c.review(resumed.expires)
+	if !errors.Is(resumed.err, ErrOutcomeUnknown) || errors.Is(resumed.err, ErrOverloaded) {
+		t.Errorf("r1 has the first copy, and the outcome is %v", resumed.err)
+	}
+}
+
+// TestSmallUpdateBehindLargeOne checks that an update that waits for buffer space does not hold up one that fits.
+func TestSmallUpdateBehindLargeOne(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		c.config().UpdateBytes, c.config().BufferBytes = 10, 10
+		entered := make(chan *Pending, 4)
+		for _, size := range []int{5, 5, 10, 1} {
+			go func() {
+				p, _ := c.SubmitAsync(t.Context(), make([]byte, size))
+				entered <- p
+			}()
+			synctest.Wait()
+		}
+		refuseAsOverloaded(c, <-entered, 1, 2, 3, 4)
+		if synctest.Wait(); len(entered) != 2 {
+			t.Error("an update of 1 byte waits although 5 bytes are free")
+		}
+	})
+}

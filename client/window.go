@@ -17,13 +17,15 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 		ctx, cancel = context.WithDeadline(ctx, p.expires)
 		defer cancel()
 	}
-	c.mu.Unlock()
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
+	if p.seq == 0 && !c.windowOpen() { // a call that waits only for buffer space must not hold up smaller updates
+		c.mu.Unlock()
+		select {
+		case c.turn <- struct{}{}:
+			defer func() { <-c.turn }()
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
 	}
-	c.mu.Lock()
 	for {
 		if err := c.refusal(ctx); err != nil || c.fits(p) {
 			return err
@@ -88,6 +90,11 @@ func (c *Client) fits(p *Pending) bool {
 	if p.seq != 0 {
 		return len(c.open) < 2*c.config().Window
 	}
+	return c.windowOpen()
+}
+
+// windowOpen reports whether the next number is within the session window of the oldest pending update.
+func (c *Client) windowOpen() bool {
 	next := c.numbers.Last() + 1
 	return c.queue.first == nil || next < c.queue.first.seq || next-c.queue.first.seq < uint64(c.config().Window)
 }
