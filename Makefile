@@ -217,12 +217,14 @@ cross: ## Check that prime builds for every supported platform
 	done
 
 # The usual linter, in the version that go.mod names, on all code and its tests: of all modules, so each has to build.
-# The packages that the minimal build changes are checked again with its tag. Their tests need the full build.
+# The packages that the minimal build changes are checked again with its tag. Their tests need the full build,
+# and without the tests some helpers look unused (U1000).
+MINIMALCHECK := -tags prime_minimal -tests=false -checks inherit,-U1000
 MINIMAL = $(sort $(dir $(shell find ./cmd/prime ./cmd/internal ./internal -name '*_minimal.go')))
 lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 	$(GO) tool staticcheck ./...
-	$(GO) tool staticcheck -tags prime_minimal -tests=false $(MINIMAL)
-	tool=$$($(GO) tool -n staticcheck) && cd cmd/prime-etcd && $$tool -tags prime_minimal -tests=false .
+	$(GO) tool staticcheck $(MINIMALCHECK) $(MINIMAL)
+	tool=$$($(GO) tool -n staticcheck) && cd cmd/prime-etcd && $$tool $(MINIMALCHECK) .
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 

@@ -267,5 +267,6 @@ func mayLink(s source, p string) bool {
 	case "internal/lab/chart":
 		return strings.HasPrefix(s.dir, "cmd/prime") || s.dir == "test/peers"
 	}
-	return !slices.Contains(experiments, p) || s.path == "cmd/prime/main.go"
+	return !slices.Contains(experiments, p) || s.path == "cmd/prime/main.go" ||
+		s.path == "cmd/prime/commands_full.go"
 }
