@@ -37,7 +37,7 @@ var metrics = []metric{
 				s.put(*limit / 1e3)
 			}
 		}},
-	{"prime_standstill_seconds_total", "Time for which this replica was stalled.", counter, nil,
+	{"prime_standstill_seconds_total", "Time for which this replica's process was paused.", counter, nil,
 		func(s *sample) { s.put(s.Judgement.StalledMS / 1e3) }},
 
 	{"prime_epoch", "Current epoch (configuration number).", gauge, nil,
@@ -142,7 +142,7 @@ var metrics = []metric{
 		}},
 	{"prime_ordered_time_lead_seconds", "Ordered time minus the local clock; near 0 if they agree.", gauge, nil,
 		func(s *sample) { s.put(s.Ages.OrderedLeadS) }},
-	{"prime_peer_round_trip_seconds", "Round-trip time of urgent datagrams; absent if unknown.", gauge, peerLabel,
+	{"prime_peer_round_trip_seconds", "Round-trip time of high-priority UDP; absent if unknown.", gauge, peerLabel,
 		eachPeer(func(s *sample, i int, name string) {
 			if ms := s.Peers[i].RoundTrip; ms > 0 {
 				s.put(ms/1e3, name)

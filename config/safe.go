@@ -67,13 +67,13 @@ var safeRanges = []safeRange{
 	{"suspect.floor", func(n *Node) interval {
 		most := time.Duration(float64(maxGrace) / n.Suspect.KLat).Truncate(time.Millisecond)
 		return spans(&n.Suspect.Floor, time.Millisecond, most)
-	}, "the view change waits suspect.k_lat times this long for this replica's vote, which must not exceed 5s"},
+	}, "this replica delays a view change by suspect.k_lat times this value, and that product must not exceed 5s"},
 	// A replica answers 16 pings of a peer in each of its own intervals, so no two intervals may differ by that factor.
 	{"suspect.ping", func(n *Node) interval { return spans(&n.Suspect.Ping, 100*time.Millisecond, time.Second) },
 		"without pings this replica never votes against a dead leader, and replicas with very different intervals " +
 			"drop each other's pings"},
 	{"suspect.check", func(n *Node) interval { return spans(&n.Suspect.Check, time.Millisecond, n.Suspect.Ping) },
-		"the view change waits this long for this replica's vote, which must not exceed suspect.ping"},
+		"this replica delays a view change by this interval, which must not exceed suspect.ping"},
 	{"suspect.delta", func(n *Node) interval {
 		return spans(&n.Suspect.Delta, n.Timing.Propose+n.Suspect.Check+time.Millisecond, maxGrace)
 	}, "the view change waits this long for this replica's vote, and a correct leader needs more than " +
@@ -115,8 +115,8 @@ var safeRanges = []safeRange{
 	{"queues.deliver_bytes", nil, "a full queue pauses this replica until its application has caught up"},
 	{"queues.ingress_bytes", nil, "a full queue pauses the reading of one peer, and an empty one takes any message"},
 	{"queues.history_bytes", func(n *Node) interval { return sizes(&n.Queues.HistoryBytes, MinHistoryBytes, 64<<30) },
-		"a replica that is behind needs f+1 peers that still hold what it missed (a log that was begun under rules 1 " +
-			"or by release 2 keeps a smaller value until the next epoch)"},
+		"a replica that is behind needs f+1 peers that still hold what it missed (a write-ahead log from rules 1 " +
+			"or release 2 keeps a smaller value until the next epoch)"},
 	{"queues.reply_bytes", nil, ownClients},
 	{"queues.watch_bytes", nil, ownClients},
 	{"crypto.workers", nil, "one thread serves all peers in turn, and additional threads stay idle"},

@@ -62,8 +62,8 @@ var clusterSettings = []setting[Cluster]{
 			return text{(*string)(&c.Auth), oneOf(string(AuthReplica), string(AuthClient))}
 		}},
 	{"", "replicas_submit", false,
-		"Whether replicas may submit updates under their own keys. With false, auth = \"client\" and a list\n" +
-			"of clients, no replica can fabricate an update. Requires rules 4 or later.",
+		"Whether replicas may submit updates under their own keys. To stop replicas from forging updates,\n" +
+			"set this to false, set auth to \"client\", and list the clients. Requires rules 4 or later.",
 		func(c *Cluster) value { return replicasSubmit{&c.NoReplicaUpdates} }},
 	{"", "verification", true,
 		"Signature verification rule that all replicas apply. This is the only supported value.",
@@ -115,8 +115,8 @@ var clusterSettings = []setting[Cluster]{
 			"whole request.",
 		func(c *Cluster) value { return toggle{&c.Limits.Recon} }},
 	{"limits", "named_bytes", false,
-		"Maximum request bytes inlined in one proposal; at most 256KiB. 0 means 384KiB/(n-1), capped at\n" +
-			"128KiB. Requires rules 4 or later.",
+		"Maximum total size of the fast-path requests in one proposal; at most 256KiB. 0 selects the smaller\n" +
+			"of 128KiB and 384KiB/(n-1). Requires rules 4 or later.",
 		func(c *Cluster) value { return namedBytes{size{&c.Limits.NamedBytes, 0, 256 * kib}} }},
 }
 
@@ -169,17 +169,17 @@ var nodeSettings = []setting[Node]{
 		func(n *Node) value { return size{&n.App.StoreBytes, 4 * kib, 64 << 30} }},
 
 	{"timing", "request", false,
-		"Minimum interval between PO-REQUESTs (batches of updates). At light load, an update waits only for\n" +
-			"others that usually arrive with it, and for at most 2 ms.",
+		"Minimum interval between requests (batches of updates, PO-REQUEST). At light load, a replica sends\n" +
+			"at once, or waits up to 2 ms if updates usually arrive in groups.",
 		func(n *Node) value { return span{&n.Timing.Request, 0, time.Minute} }},
 	{"timing", "ack", false,
-		"Minimum interval between PO-ACKs.",
+		"Minimum interval between acknowledgements of requests (PO-ACK).",
 		func(n *Node) value { return span{&n.Timing.Ack, 0, time.Minute} }},
 	{"timing", "summary", false,
-		"Minimum interval between PO-SUMMARYs.",
+		"Minimum interval between summaries of acknowledged requests (PO-SUMMARY).",
 		func(n *Node) value { return span{&n.Timing.Summary, 0, time.Minute} }},
 	{"timing", "matrix", false,
-		"Minimum interval between SUMMARY-MATRIX messages to the leader.",
+		"Minimum interval between reports of all replicas' summaries to the leader (SUMMARY-MATRIX).",
 		func(n *Node) value { return span{&n.Timing.Matrix, 0, time.Minute} }},
 	{"timing", "propose", false,
 		"Minimum interval between the leader's proposals (PRE-PREPAREs).",
@@ -217,17 +217,20 @@ var nodeSettings = []setting[Node]{
 		"Measurement window. A turnaround time counts for one to two windows.",
 		func(n *Node) value { return span{&n.Suspect.Window, 100 * time.Millisecond, time.Hour} }},
 	{"suspect", "max_stall", false,
-		"Local pause time that may be excluded from measurements per window; at most window.",
+		"Total time per window that a replica may deduct from measurements for its own pauses; at most\n" +
+			"suspect.window.",
 		func(n *Node) value { return span{&n.Suspect.MaxStall, 0, time.Hour} }},
 	{"suspect", "overdue", false,
-		"Time per window for which a leader may be slower than the other replicas' ordering work justifies.",
+		"Total time per window that a leader may be late, judged by how fast the replicas order proposals.\n" +
+			"Any excess is added to its turnaround time.",
 		func(n *Node) value { return span{&n.Suspect.Overdue, 0, time.Hour} }},
 
 	{"network", "rate_bits", false,
 		"Send rate of each link in bits per second. 0 means unlimited.",
 		func(n *Node) value { return rate{&n.Network.RateBits} }},
 	{"network", "recon_share", false,
-		"Share of a rate-limited link for reconciliation, both guaranteed and maximum.",
+		"Share of a rate-limited link for reconciliation (resending missing requests). Reconciliation is\n" +
+			"guaranteed this share, and cannot exceed it.",
 		func(n *Node) value { return number{&n.Network.ReconShare, 0.01, 1} }},
 	{"network", "budget_bytes", false,
 		"Send queue size per peer and traffic class.",
@@ -242,7 +245,7 @@ var nodeSettings = []setting[Node]{
 		"Handshake timeout.",
 		func(n *Node) value { return span{&n.Network.Handshake, 10 * time.Millisecond, 10 * time.Minute} }},
 	{"network", "handshake_rate", false,
-		"Handshakes per second accepted from an address, per peer configured there.",
+		"Handshakes per second accepted from one address, for each replica that has this address.",
 		func(n *Node) value { return number{&n.Network.HandshakeRate, 0.1, 10000} }},
 	{"network", "client_conns", false,
 		"Maximum number of client connections.",
@@ -271,8 +274,8 @@ var nodeSettings = []setting[Node]{
 		"Queue of submitted updates. When it is full, clients get an overload error.",
 		func(n *Node) value { return size{&n.Queues.SubmitBytes, 64 * kib, 1 << 30} }},
 	{"queues", "request_bytes", false,
-		"Payload of one PO-REQUEST while fewer than 16 are in flight. Sending n-1 copies should take less\n" +
-			"than timing.fetch.",
+		"Maximum payload of a request while this replica has fewer than 16 requests in flight. Sending one\n" +
+			"such request to all peers should take less than timing.fetch.",
 		func(n *Node) value { return size{&n.Queues.RequestBytes, kib, 1 << 30} }},
 	{"queues", "deliver_bytes", false,
 		"Queue of records for the application. When it is full, clients get an overload error.",

@@ -114,7 +114,7 @@ type configImportCmd struct {
 	Dir      string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
 	Name     string `default:"prime" help:"Name of the cluster."`
 	F        *int   `help:"Number of Byzantine replicas to tolerate. Default: as many as possible."`
-	K        *int   `help:"Number of additional unavailable replicas to tolerate. Default: as many as f allows."`
+	K        *int   `help:"Number of additional unavailable replicas to tolerate. Default: the largest k with 3f+2k+1 <= n."`
 	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for clients on the next port."`
 	Preset   string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
 	JSON     bool   `name:"json" help:"Print the result as JSON."`

@@ -22,7 +22,7 @@ import (
 
 // attackFlag is an attack that a benchmark compares with none.
 type attackFlag struct {
-	Attack []string `sep:"none" placeholder:"WHO WHAT" help:"Alternate runs with and without an attack, for example \"leader delay+reconciliation; r2 reconciliation\"."`
+	Attack []string `sep:"none" placeholder:"WHO WHAT" help:"Alternate runs with and without an attack. Name each attacker and its attacks, for example \"leader delay+reconciliation; r2 reconciliation\"."`
 }
 
 // attackWarmUp is before the measurement of each leg over emulated links, as in the simulator: an attacker feels its way.

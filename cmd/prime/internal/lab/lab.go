@@ -30,7 +30,7 @@ type Command struct {
 	Event      []string             `sep:"none" placeholder:"EVENT" help:"An event, such as \"at 5s kill leader\". Repeatable; separate several events with semicolons."`
 	Script     string               `placeholder:"FILE" help:"Read events from a file, one per line. # starts a comment."`
 	Plot       string               `placeholder:"FILE" help:"Plot latency, throughput and leader turnaround time to this .svg or .png file."`
-	Storage    string               `enum:"auto,ephemeral,durable" default:"auto" help:"durable, ephemeral or auto. auto is durable if the script restarts a replica, except for compromised replicas."`
+	Storage    string               `enum:"auto,ephemeral,durable" default:"auto" help:"durable, ephemeral or auto. With auto, the correct replicas are durable if the script restarts a replica."`
 	History    int                  `placeholder:"N" help:"Number of executed ordinals that replicas keep for catch-up. Default: 32,768."`
 	Checkpoint int                  `placeholder:"N" help:"Number of ordinals between checkpoints. Default: 2,000, or 64 MiB of updates."`
 	App        string               `enum:"echo,digest,store" default:"echo" help:"Application: echo or digest (almost no state), or store (--state bytes)."`

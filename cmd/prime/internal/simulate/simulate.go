@@ -32,14 +32,14 @@ type Command struct {
 	Seeds          string        `placeholder:"A-B" help:"Seeds to run: one seed, or an inclusive range."`
 	RealSignatures bool          `help:"Use Ed25519 and BLS signatures instead of checksums. Slower; the results should not change."`
 	Disks          bool          `help:"Make correct replicas durable, and inject kills, power loss, torn writes and full disks."`
-	Mixed          bool          `help:"Draw the local settings of each replica separately: durable or ephemeral, timers, queue sizes, kind of application. Also with --disks, --epochs and --resets."`
-	Upgrade        string        `placeholder:"HOW" help:"With --disks: restart as another version: pacing (other timing), deciding (casts votes that its predecessor omitted) or release2 (start as release 2)."`
+	Mixed          bool          `help:"Give each replica different random local settings: durable or ephemeral, timers, queue sizes, kind of application. Can be combined with --disks, --epochs and --resets."`
+	Upgrade        string        `placeholder:"HOW" help:"With --disks: upgrade replicas when they restart. pacing: the new version has different timing. deciding: it casts votes that the old version omitted. release2: the old version is release 2."`
 	Rules          int           `placeholder:"N" help:"Protocol version, as rules in cluster.toml. Default: the newest."`
 	SeedTimeout    time.Duration `default:"10m" help:"Real-time limit per simulation (default 10m); exceeding it is a violation. 0: no limit."`
 	For            time.Duration `help:"Start no new simulation after this time. Default: run all seeds."`
 	Trace          bool          `help:"Print every event on standard error, one simulation at a time."`
 	Attack         []string      `placeholder:"NAME" help:"Use this attack in every simulation instead of random ones. Repeatable. An unknown name lists all attacks."`
-	Generated      bool          `help:"Let f replicas send generated messages with extreme values, and ignore windows."`
+	Generated      bool          `help:"Let f replicas send generated messages with extreme values, and ignore flow control."`
 	JSON           bool          `name:"json" help:"Print the final report as JSON."`
 	inject.WANFlag
 	experimentFlags
