@@ -218,8 +218,8 @@ cross: ## Check that prime builds for every supported platform
 
 # The usual linter, in the version that go.mod names, on all code and its tests: of all modules, so each has to build.
 # The packages that the minimal build changes are checked again with its tag. Their tests need the full build,
-# and without the tests some helpers look unused (U1000).
-MINIMALCHECK := -tags prime_minimal -tests=false -checks inherit,-U1000
+# and some code looks unused without the tests (U1000) or before a call that only panics (SA4006).
+MINIMALCHECK := -tags prime_minimal -tests=false -checks inherit,-U1000,-SA4006
 MINIMAL = $(sort $(dir $(shell find ./cmd/prime ./cmd/internal ./internal -name '*_minimal.go')))
 lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 	$(GO) tool staticcheck ./...
