@@ -1,5 +1,5 @@
 #!/bin/sh
-# Every row of "Back in order, in real processes" in docs/reference/performance.md, on this machine: how long a replica
+# Runs the catch-up scenarios of docs/internals/benchmarks.md on this machine: how long a replica
 # that was away takes to be back, by
 # what, and what that costs. About ten minutes; PRIME is the program. Rows want a machine that does nothing else.
 set -eu
