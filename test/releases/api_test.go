@@ -1,7 +1,9 @@
 package releases
 
 import (
+	"bytes"
 	"encoding/json"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,8 +13,51 @@ import (
 
 // accepted is what the comparison of the public packages calls incompatible, and no program can notice.
 var accepted = map[string]string{
-	"- RecordsGone: changed from github.com/primebft/prime/internal/node.RecordsGone to " +
+	"- RecordsGone: changed from github.com/primebft/prime/internal/server/node.RecordsGone to " +
 		"github.com/primebft/prime/internal/apply/delivery.RecordsGone": "only its internal package differs",
+}
+
+// moved maps the internal packages whose types appear in the public API of release 1 to their current directories.
+var moved = map[string]string{
+	"internal/clock": "internal/proto/clock",
+	"internal/group": "internal/proto/group",
+	"internal/node":  "internal/server/node",
+	"internal/wire":  "internal/proto/wire",
+}
+
+// withMovedPackages returns a copy of a source tree in which the packages in moved have their current import paths.
+// apidiff identifies a type by its import path, but no program outside the module can name an internal path.
+func withMovedPackages(t *testing.T, source string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(source)); err != nil {
+		t.Fatal(err)
+	}
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(path) != ".go" {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		for from, to := range moved {
+			text = bytes.ReplaceAll(text, []byte(`"`+module+from+`"`), []byte(`"`+module+to+`"`))
+		}
+		return os.WriteFile(path, text, 0o600)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for from, to := range moved {
+		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(to)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
 }
 
 // TestAPI: whatever compiles with the public packages of release 1 compiles with those of today.
@@ -28,8 +73,8 @@ func TestAPI(t *testing.T) {
 	}
 	tool, dir := strings.TrimSpace(string(path)), t.TempDir()
 	files := []string{filepath.Join(dir, "old"), filepath.Join(dir, "today")}
-	for i, r := range []*release{release1, today} {
-		if err := run(r.source, tool, "-m", "-w", files[i], "github.com/primebft/prime"); err != nil {
+	for i, source := range []string{withMovedPackages(t, release1.source), today.source} {
+		if err := run(source, tool, "-m", "-w", files[i], "github.com/primebft/prime"); err != nil {
 			t.Fatal(err)
 		}
 	}
