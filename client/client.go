@@ -45,6 +45,7 @@ type Client struct {
 	numbers     clientwire.Sequence
 	gave        bool // a number to a new update
 	renumbering renumbering
+	throttle    throttle
 	open        map[uint64]*Pending
 	queue       queue // the same by number
 	bytes       int   // payloads in it
@@ -398,6 +399,9 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	result := Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq, Value: bytes.Clone(r.Result)}
 	if cfg.Receipts {
 		result.Signed = &Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: v.signatures, Configuration: cfg.source}
+	}
+	if p.refusals[clientwire.Overloaded].Len() < c.enough() {
+		c.throttle.adjust(1)
 	}
 	c.end(p, result, nil)
 }

@@ -11,7 +11,8 @@ var (
 	// agreed on a result. It may have been executed, or may be executed later. To retry without a duplicate, call
 	// Resume with the number in [OutcomeUnknownError].
 	ErrOutcomeUnknown = errors.New("client: outcome unknown")
-	// ErrOverloaded means that every connected replica refused the update. No correct replica has introduced it.
+	// ErrOverloaded means that every connected replica refused the update, or that they have just refused another and
+	// the client has not sent this one. No correct replica has introduced it.
 	ErrOverloaded = errors.New("client: every replica is overloaded")
 	// ErrSessionExpired means that the update's number is older than the session that the cluster remembers. The update
 	// can no longer be executed, but may have been executed earlier. The next update gets a valid number.

@@ -151,3 +151,56 @@ func TestSmallUpdateBehindLargeOne(t *testing.T) {
 		}
 	})
 }
+
+// succeed gives p the replies of f+1 replicas.
+func succeed(c *Client, p *Pending) {
+	for _, l := range c.links[2:] {
+		c.reply(l, &clientwire.Reply{Seq: p.seq}, [32]byte{})
+	}
+}
+
+// submitAll submits updates until the client refuses one or count are pending, and returns the pending ones.
+func submitAll(t *testing.T, c *Client, count int) (accepted []*Pending) {
+	t.Helper()
+	for len(c.open) < count {
+		p, err := c.SubmitAsync(t.Context(), nil)
+		if errors.Is(err, ErrOverloaded) {
+			break
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		accepted = append(accepted, p)
+	}
+	return accepted
+}
+
+// TestThrottle checks that a client limits its pending updates only after every replica has refused one, that only
+// refusals by f+1 replicas lower the limit, and that the limit ends.
+func TestThrottle(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 100)
+		check := func(after string, want int) {
+			t.Helper()
+			if submitAll(t, c, 20); len(c.open) != want {
+				t.Fatalf("after %s, %d updates are pending, want %d", after, len(c.open), want)
+			}
+		}
+		p := submitAll(t, c, 10)
+		refuseAsOverloaded(c, p[0], 1, 2, 3)
+		check("three of four refusals", 20)
+		for c.queue.last != p[9] {
+			succeed(c, c.queue.last)
+		}
+		refuseAsOverloaded(c, p[0], 4)
+		check("four refusals", 9)
+		refuseAsOverloaded(c, p[1], 1)
+		succeed(c, p[1])
+		check("a success despite f refusals", 10)
+		refuseAsOverloaded(c, p[2], 1, 2)
+		succeed(c, p[2])
+		check("a success after f+1 refusals", 9)
+		<-time.After(c.config().Retry) // virtual time
+		check("a period without overload", 20)
+	})
+}

@@ -60,6 +60,9 @@ func (c *Client) refusal(ctx context.Context) error {
 func (c *Client) enter(ctx context.Context, p *Pending) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if p.seq == 0 && c.refusal(ctx) == nil && c.throttle.refuses(len(c.open), c.config().Retry) {
+		return ErrOverloaded
+	}
 	if err := c.awaitCapacity(ctx, p); err != nil {
 		return err
 	}
