@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -32,6 +33,9 @@ type Sample struct {
 
 // openLimit is the most updates under way of one client with a fixed rate. Those beyond it wait, and their waiting counts.
 const openLimit = 4096
+
+// burst is how many updates a client with a fixed rate submits before it lets other goroutines run.
+const burst = 16
 
 // busyPause is how long a client waits that was refused because a queue is full.
 const busyPause = 2 * time.Millisecond
@@ -170,7 +174,7 @@ func (l Load) open(ctx context.Context, client int, c Submitter, r *recorder, at
 	room := make(chan struct{}, openLimit)
 	var running sync.WaitGroup
 	defer running.Wait()
-	for ; at < end; at += interval {
+	for sent := 0; at < end; at += interval {
 		wait(ctx, time.Duration(at-r.clock.Now()))
 		select {
 		case room <- struct{}{}:
@@ -186,6 +190,9 @@ func (l Load) open(ctx context.Context, client int, c Submitter, r *recorder, at
 			ack, err := outcome()
 			r.done(client, intended, ack, err)
 		})
+		if sent++; sent%burst == 0 {
+			runtime.Gosched() // a client that is behind its schedule never blocks, and would delay readers by seconds
+		}
 	}
 	for ; at < end; at += interval {
 		r.unsent(at)

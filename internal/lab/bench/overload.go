@@ -14,15 +14,19 @@ const (
 	LeastShare     = 0.7
 )
 
+// leastSubmitted is the share of the offered updates that must be submitted for the run to count as an overload.
+const leastSubmitted = 0.9
+
 // memorySamples is how often the replicas' memory is measured during an overload.
 const memorySamples = 6
 
 // OverloadReport is the result of prime bench --overload for one cluster.
 type OverloadReport struct {
-	Replicas    int     `json:"replicas"`
-	PeakPerS    float64 `json:"peak_per_s"`    // the best closed-loop throughput, in unstalled time
-	OfferedPerS float64 `json:"offered_per_s"` // the rate at which updates were due
-	Share       float64 `json:"share_of_peak"` // throughput under overload, in unstalled time
+	Replicas      int     `json:"replicas"`
+	PeakPerS      float64 `json:"peak_per_s"`      // the best closed-loop throughput, in unstalled time
+	OfferedPerS   float64 `json:"offered_per_s"`   // the rate at which updates were due
+	SubmittedPerS float64 `json:"submitted_per_s"` // the rate at which they were given to the clients
+	Share         float64 `json:"share_of_peak"`   // throughput under overload, in unstalled time
 	// RSSMiB is the largest resident memory of any replica, at equal intervals during the overload.
 	RSSMiB   []float64 `json:"rss_mib"`
 	Overload *Report   `json:"overload"`
@@ -31,6 +35,10 @@ type OverloadReport struct {
 // Err reports whether the cluster has not degraded gracefully.
 func (r *OverloadReport) Err() error {
 	var all []error
+	if r.SubmittedPerS < leastSubmitted*r.OfferedPerS {
+		all = append(all, fmt.Errorf("%d replicas under overload: only %.0f of %.0f updates/s were submitted; use a "+
+			"machine with more idle CPUs", r.Replicas, r.SubmittedPerS, r.OfferedPerS))
+	}
 	if r.Share < LeastShare {
 		all = append(all, fmt.Errorf("%d replicas under overload: %.1f %% of the peak throughput is left, and %.0f %% "+
 			"is required", r.Replicas, 100*r.Share, 100*LeastShare))

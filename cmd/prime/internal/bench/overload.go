@@ -98,6 +98,7 @@ func (c *Command) overloadCluster(on *commandline.Invocation) (*bench.OverloadRe
 	report.Fill(leg)
 	report.Settle(outcome)
 	r.Overload, r.RSSMiB, r.Share = &report, memory, bench.Round(bench.Unstalled(leg)/r.PeakPerS, 3)
+	r.SubmittedPerS = bench.Round(r.OfferedPerS-float64(leg.Late)/c.Duration.Seconds(), 0)
 	return r, outcome.Why, nil
 }
 
@@ -130,6 +131,7 @@ func warn(on *commandline.Invocation, leg *bench.Leg) {
 
 func printOverload(w io.Writer, r *bench.OverloadReport) {
 	load.Print(w, r.Overload)
+	fmt.Fprintf(w, "  %-12s %s updates/s\n", "submitted", figures.Thousands(r.SubmittedPerS))
 	fmt.Fprintf(w, "  %-12s %v MiB at the largest replica, at equal intervals\n", "memory", r.RSSMiB)
 	fmt.Fprintf(w, "  %-12s %.0f %% of the peak of %s updates/s is left at %d times that load\n", "overload", 100*r.Share,
 		figures.Thousands(r.PeakPerS), bench.OverloadFactor)
