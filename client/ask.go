@@ -75,14 +75,8 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 	case clientwire.Duplicate, clientwire.ResultLost: // it was executed: the others' replies are on their way
 	case clientwire.Overloaded, clientwire.Closing:
 		p.unsure = p.unsure.Without(from)
-		byCorrect := f.Why == clientwire.Overloaded && p.refusals[f.Why].Len() >= c.enough()
-		if byCorrect {
-			c.throttle.adjust(-1)
-		}
-		if c.overloaded(p) {
-			if byCorrect {
-				c.throttle.start(len(c.open)-1, c.config().Retry)
-			}
+		fails := c.overloaded(p)
+		if c.throttleRefusal(p, fails); fails {
 			c.end(p, Result{}, ErrOverloaded)
 			return
 		}

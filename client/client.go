@@ -257,6 +257,9 @@ func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts
 	if err := c.enter(ctx, p); err != nil {
 		return nil, err
 	}
+	if p.seq == 0 { // it was shed
+		return p, nil
+	}
 	if p.note != nil {
 		if err := p.note(p.seq); err != nil {
 			err = fmt.Errorf("client: not submitted: cannot record the update's number: %w", err)
@@ -333,6 +336,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 	if c.open[p.seq] != p {
 		return
 	}
+	c.throttleEnd(p)
 	delete(c.open, p.seq)
 	c.queue.remove(p)
 	c.bytes -= p.size
@@ -399,9 +403,6 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	result := Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq, Value: bytes.Clone(r.Result)}
 	if cfg.Receipts {
 		result.Signed = &Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: v.signatures, Configuration: cfg.source}
-	}
-	if p.refusals[clientwire.Overloaded].Len() < c.enough() {
-		c.throttle.adjust(1)
 	}
 	c.end(p, result, nil)
 }

@@ -164,10 +164,14 @@ func submitAll(t *testing.T, c *Client, count int) (accepted []*Pending) {
 	t.Helper()
 	for len(c.open) < count {
 		p, err := c.SubmitAsync(t.Context(), nil)
-		if errors.Is(err, ErrOverloaded) {
-			break
-		} else if err != nil {
+		if err != nil {
 			t.Fatal(err)
+		}
+		if began := time.Now(); p.Seq() == 0 {
+			if _, err := p.Result(); !errors.Is(err, ErrOverloaded) || time.Since(began) != c.config().Retry/shedShare {
+				t.Fatalf("an update over the limit ends after %v with %v", time.Since(began), err)
+			}
+			break
 		}
 		accepted = append(accepted, p)
 	}
@@ -175,7 +179,7 @@ func submitAll(t *testing.T, c *Client, count int) (accepted []*Pending) {
 }
 
 // TestThrottle checks that a client limits its pending updates only after every replica has refused one, that only
-// refusals by f+1 replicas lower the limit, and that the limit ends.
+// refusals by f+2 replicas lower the limit, and that it ends although the program keeps exceeding it.
 func TestThrottle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -194,13 +198,16 @@ func TestThrottle(t *testing.T) {
 		}
 		refuseAsOverloaded(c, p[0], 4)
 		check("four refusals", 9)
-		refuseAsOverloaded(c, p[1], 1)
+		refuseAsOverloaded(c, p[1], 1, 2)
 		succeed(c, p[1])
-		check("a success despite f refusals", 10)
-		refuseAsOverloaded(c, p[2], 1, 2)
-		succeed(c, p[2])
-		check("a success after f+1 refusals", 9)
-		<-time.After(c.config().Retry) // virtual time
-		check("a period without overload", 20)
+		check("a success despite f+1 refusals", 10)
+		c.resolve(p[2], context.Canceled)
+		check("a cancellation", 11)
+		refuseAsOverloaded(c, p[3], 1, 2, 3)
+		succeed(c, p[3])
+		for range shedShare {
+			check("a success after f+2 refusals", 10)
+		}
+		check("a period without refusals", 20)
 	})
 }

@@ -60,6 +60,7 @@ type vote struct {
 }
 
 // Seq returns the update's sequence number, which identifies it among this client's updates.
+// It is 0 for an update that fails with [ErrOverloaded] without having been sent.
 func (p *Pending) Seq() uint64 { return p.seq }
 
 // Done returns a channel that is closed when Result no longer blocks.

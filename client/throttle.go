@@ -1,44 +1,61 @@
 package client
 
-import "time"
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// shedShare is the fraction of Config.Retry after which an update over the limit fails. The delay keeps a program that
+// retries without a pause from spinning.
+const shedShare = 20
 
 // throttle limits the pending updates of a client that has found every replica overloaded. Without it, each excess
 // update would be signed, sent to every replica and refused by each, which takes CPU time from the other updates.
 //
-// The limit falls when a correct replica refuses an update, and rises when an update succeeds without such a refusal.
-// Byzantine replicas alone can therefore neither start the throttle nor keep the limit low.
+// The limit falls when a second correct replica refuses an update, and rises when an update ends without that. So f
+// Byzantine replicas and one overloaded replica can neither start the throttle nor keep it going.
 type throttle struct {
 	limit int       // of pending updates
 	until time.Time // when the limit ends; zero if there is none
 }
 
-// start begins or prolongs the limit after all replicas have refused an update.
-func (t *throttle) start(pending int, period time.Duration) {
-	now := time.Now()
-	if !now.Before(t.until) {
-		t.limit = max(1, pending)
+// active reports whether there is a limit.
+func (t *throttle) active() bool {
+	if !t.until.IsZero() && !time.Now().Before(t.until) {
+		*t = throttle{}
 	}
-	t.until = now.Add(period)
+	return !t.until.IsZero()
 }
 
-// adjust changes the limit, but not below 1.
-func (t *throttle) adjust(by int) {
-	if !t.until.IsZero() {
-		t.limit = max(1, t.limit+by)
+// congested reports whether two correct replicas, or all of a smaller cluster, have refused p as overloaded.
+func (c *Client) congested(p *Pending) bool {
+	return p.refusals[clientwire.Overloaded].Len() >= min(c.enough()+1, len(c.links))
+}
+
+// throttleRefusal lowers and prolongs the limit after a refusal of p, or starts it if p fails with this refusal.
+func (c *Client) throttleRefusal(p *Pending, fails bool) {
+	if c.congested(p) && (c.throttle.active() || fails) {
+		if !c.throttle.active() {
+			c.throttle.limit = len(c.open)
+		}
+		c.throttle = throttle{max(1, c.throttle.limit-1), time.Now().Add(c.config().Retry)}
 	}
 }
 
-// refuses reports whether a new update exceeds the limit. The limit ends when it has refused nothing for a period.
-func (t *throttle) refuses(pending int, period time.Duration) bool {
-	if t.until.IsZero() {
+// throttleEnd raises the limit if p ends without a sign of overload.
+func (c *Client) throttleEnd(p *Pending) {
+	if c.throttle.active() && !c.congested(p) {
+		c.throttle.limit++
+	}
+}
+
+// shed fails a new update that exceeds the limit, without numbering or sending it, and reports whether it does.
+func (c *Client) shed(p *Pending) bool {
+	if p.seq != 0 || !c.throttle.active() || len(c.open) < c.throttle.limit {
 		return false
 	}
-	switch now := time.Now(); {
-	case !now.Before(t.until):
-		*t = throttle{}
-	case pending >= t.limit:
-		t.until = now.Add(period)
-		return true
-	}
-	return false
+	p.err = ErrOverloaded
+	time.AfterFunc(c.config().Retry/shedShare, func() { close(p.done) })
+	return true
 }

@@ -9,25 +9,32 @@ import (
 
 // awaitCapacity waits until p fits, but not beyond its deadline. The caller holds c.mu, which is released meanwhile.
 func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
-	if err := c.refusal(ctx); err != nil || c.fits(p) {
-		return err
+	if c.fits(p) {
+		return nil
 	}
 	if !p.expires.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, p.expires)
 		defer cancel()
 	}
-	if p.seq == 0 && !c.windowOpen() { // a call that waits only for buffer space must not hold up smaller updates
+	if p.seq == 0 && !c.windowOpen() {
 		c.mu.Unlock()
 		select {
 		case c.turn <- struct{}{}:
-			defer func() { <-c.turn }()
+			c.mu.Lock()
+			_ = c.await(ctx, c.windowOpen) // the next call returns the same error
+			<-c.turn                       // a call that waits only for buffer space must not hold up smaller updates
 		case <-ctx.Done():
+			c.mu.Lock()
 		}
-		c.mu.Lock()
 	}
+	return c.await(ctx, func() bool { return c.fits(p) })
+}
+
+// await waits until ready returns true, or no update can be submitted. It releases c.mu meanwhile.
+func (c *Client) await(ctx context.Context, ready func() bool) error {
 	for {
-		if err := c.refusal(ctx); err != nil || c.fits(p) {
+		if err := c.refusal(ctx); err != nil || ready() {
 			return err
 		}
 		if c.room == nil {
@@ -56,12 +63,12 @@ func (c *Client) refusal(ctx context.Context) error {
 	return nil
 }
 
-// enter waits for capacity, numbers the update and adds it to the pending ones.
+// enter waits for capacity, numbers the update and adds it to the pending ones, unless the throttle sheds it.
 func (c *Client) enter(ctx context.Context, p *Pending) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p.seq == 0 && c.refusal(ctx) == nil && c.throttle.refuses(len(c.open), c.config().Retry) {
-		return ErrOverloaded
+	if err := c.refusal(ctx); err != nil || c.shed(p) {
+		return err
 	}
 	if err := c.awaitCapacity(ctx, p); err != nil {
 		return err
