@@ -168,3 +168,25 @@ func TestOriginCannotDisplaceCertificate(t *testing.T) {
 		t.Errorf("%d verifications, want those of the origin's three signatures: %v", scheme.verified.Load(), err)
 	}
 }
+
+// TestLeaderHasQuantumForProposals checks how much of a peer's TIMELY messages is verified in a round while requests
+// wait: more of the leader's, whose proposals hold a summary of every replica, but still a bounded amount.
+func TestLeaderHasQuantumForProposals(t *testing.T) {
+	t.Parallel()
+	for leader, want := range map[group.ID]int{1: leaderQuantum * 4, 2: quanta[0]} {
+		c, _ := signingClients(t)
+		p := c.idlePool(c.verifier())
+		p.Leader(leader)
+		p.nextRound()
+		p.Offer(3, wire.Bounded, c.one(3, c.fullRequest(1)).Raw)
+		for seq := range uint64(100) {
+			p.Offer(1, wire.Timely, c.one(1, &wire.Ping{View: 1, Seq: seq + 1}).Raw)
+		}
+		for p.class[requestLanes].lanes[2].next == 0 {
+			p.serveOne()
+		}
+		if got := len(p.Take(nil, wire.Timely, 100)); got != want {
+			t.Errorf("with leader %s, %d messages of r1 are verified before a request, want %d", leader, got, want)
+		}
+	}
+}

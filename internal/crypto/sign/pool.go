@@ -30,6 +30,7 @@ type Pool struct {
 	proven   atomic.Uint64 // highest view for which a threshold signature was found good
 
 	executed, ordered, farthest atomic.Uint64 // see Progress
+	leader                      atomic.Uint32 // a group.ID; 0 if unknown
 	// told is, by peer, the last ordinal beyond the window of which it has brought a message that was passed on.
 	told []atomic.Uint64
 
@@ -59,6 +60,11 @@ type classLanes struct {
 
 // quanta is what a lane of each class may spend in a round, in signature verifications.
 var quanta = [wire.Classes + 1]int{16, 16, 4, 4, requestLanes: 16}
+
+// leaderQuantum is the quantum of the leader's TIMELY lane, for each replica. A proposal has a summary of every replica
+// and overtakes the original summaries, so with an ordinary quantum a correct leader's proposals and PONGs would queue
+// up at a busy replica, which would then suspect it.
+const leaderQuantum = 8
 
 // slice is how many signatures a worker verifies for one message before others get their turn. Only updates and the
 // certificates of a REPORT are cut into slices: everything else that a message can hold is bounded by the size of the group.
@@ -178,6 +184,9 @@ func (p *Pool) Progress(executed, ordered, farthest uint64) {
 	p.farthest.Store(farthest)
 }
 
+// Leader names the leader of the consumer's view; see leaderQuantum.
+func (p *Pool) Leader(id group.ID) { p.leader.Store(uint32(id)) }
+
 // Ready has a token when there may be something to take.
 func (p *Pool) Ready() <-chan struct{} { return p.token }
 
@@ -277,8 +286,11 @@ func (p *Pool) nextRound() {
 	for i := range p.class {
 		c := &p.class[i]
 		for j := range c.lanes {
-			l := &c.lanes[j]
-			if l.credit = min(l.credit, 0) + quanta[i]; l.credit > 0 {
+			l, quantum := &c.lanes[j], quanta[i]
+			if i == int(wire.Timely)-1 && group.FromIndex(j) == group.ID(p.leader.Load()) {
+				quantum = max(quantum, leaderQuantum*len(c.lanes))
+			}
+			if l.credit = min(l.credit, 0) + quantum; l.credit > 0 {
 				c.funded = c.funded.With(group.FromIndex(j))
 			}
 		}

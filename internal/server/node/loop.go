@@ -30,6 +30,8 @@ type inbox interface {
 	Ready() <-chan struct{}
 	// Progress says how far the loop is; see sign.Pool.
 	Progress(executed, ordered, farthest uint64)
+	// Leader names the current leader; see sign.Pool.
+	Leader(group.ID)
 }
 
 // loop is the one goroutine that owns the host, and with it the protocol core. Its fields belong to that goroutine, but
@@ -334,6 +336,7 @@ func (l *loop) flush() {
 	l.pending.Store(int64(bytes))
 	if c, ok := l.host.Core().(*core.Replica); ok {
 		l.window.Store(int64(c.Window()))
+		l.inbox.Leader(c.Leader())
 	}
 }
 
