@@ -57,6 +57,8 @@ type Client struct {
 	// turn is held by the first of the calls that wait for the window. The others queue for it, so that the end of an
 	// update wakes one goroutine, however many are waiting.
 	turn chan struct{}
+	// shedding has a token for each update that the throttle is about to fail.
+	shedding chan struct{}
 
 	readings readings
 
@@ -97,6 +99,8 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 		due:     make(chan struct{}, 1),
 		news:    make(chan struct{}, 1),
 		turn:    make(chan struct{}, 1),
+
+		shedding: make(chan struct{}, maxShedding),
 	}
 	c.cfg.Store(&cfg)
 	c.mu.Lock()
@@ -257,7 +261,8 @@ func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts
 	if err := c.enter(ctx, p); err != nil {
 		return nil, err
 	}
-	if p.seq == 0 { // it was shed
+	if p.seq == 0 { // it exceeds the throttle
+		c.shed(p)
 		return p, nil
 	}
 	if p.note != nil {

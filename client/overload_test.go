@@ -18,7 +18,7 @@ func unconnected(t *testing.T, window int) *Client {
 	cfg := &Config{F: 1, Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), Window: window, UpdateBytes: 1,
 		BufferBytes: 1 << 20, Retry: 2 * time.Second, Timeout: 30 * time.Second}
 	c := &Client{life: t.Context(), stop: func() {}, numbers: clientwire.NewSequence(time.Now()),
-		open: map[uint64]*Pending{}, turn: make(chan struct{}, 1)}
+		open: map[uint64]*Pending{}, turn: make(chan struct{}, 1), shedding: make(chan struct{}, maxShedding)}
 	c.cfg.Store(cfg)
 	for id := range 4 {
 		l, _ := newLink(c, Replica{ID: id + 1})
@@ -135,7 +135,7 @@ func TestResumeIsNeverOverloaded(t *testing.T) {
 func TestSmallUpdateBehindLargeOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, 8)
+		c := unconnected(t, 2)
 		c.config().UpdateBytes, c.config().BufferBytes = 10, 10
 		entered := make(chan *Pending, 4)
 		for _, size := range []int{5, 5, 10, 1} {
@@ -209,5 +209,26 @@ func TestThrottle(t *testing.T) {
 			check("a success after f+2 refusals", 10)
 		}
 		check("a period without refusals", 20)
+	})
+}
+
+// TestThrottleBlocksAndSparesUrgentUpdates checks that a throttled client still sends urgent updates, and still slows
+// down a program that never waits for results.
+func TestThrottleBlocksAndSparesUrgentUpdates(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, began := unconnected(t, 100), time.Now()
+		refuseAsOverloaded(c, submitAll(t, c, 2)[0], 1, 2, 3, 4)
+		if p, err := c.SubmitAsync(t.Context(), nil, Urgent()); err != nil || p.asked.Len() != c.enough() {
+			t.Fatalf("an urgent update was not sent: %v", err)
+		}
+		var last *Pending
+		for range maxShedding + 1 {
+			last, _ = c.SubmitAsync(t.Context(), nil)
+		}
+		waited := time.Since(began)
+		if _, err := last.Result(); !errors.Is(err, ErrOverloaded) || waited != c.config().Retry/shedShare {
+			t.Errorf("the calls took %v, and the last update ended with %v", waited, err)
+		}
 	})
 }

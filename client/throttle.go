@@ -10,6 +10,9 @@ import (
 // retries without a pause from spinning.
 const shedShare = 20
 
+// maxShedding is how many updates may wait for that delay. SubmitAsync blocks beyond it, as it does at a full window.
+const maxShedding = 1024
+
 // throttle limits the pending updates of a client that has found every replica overloaded. Without it, each excess
 // update would be signed, sent to every replica and refused by each, which takes CPU time from the other updates.
 //
@@ -50,12 +53,18 @@ func (c *Client) throttleEnd(p *Pending) {
 	}
 }
 
-// shed fails a new update that exceeds the limit, without numbering or sending it, and reports whether it does.
-func (c *Client) shed(p *Pending) bool {
-	if p.seq != 0 || !c.throttle.active() || len(c.open) < c.throttle.limit {
-		return false
-	}
+// exceedsThrottle reports whether p is a new update that must not be sent. Urgent updates, such as the lease renewals
+// of prime-etcd, are always sent.
+func (c *Client) exceedsThrottle(p *Pending) bool {
+	return p.seq == 0 && !p.urgent && c.throttle.active() && len(c.open) >= c.throttle.limit
+}
+
+// shed fails an update that was neither numbered nor sent. The caller does not hold c.mu.
+func (c *Client) shed(p *Pending) {
+	c.shedding <- struct{}{}
 	p.err = ErrOverloaded
-	time.AfterFunc(c.config().Retry/shedShare, func() { close(p.done) })
-	return true
+	time.AfterFunc(c.config().Retry/shedShare, func() {
+		<-c.shedding
+		close(p.done)
+	})
 }

@@ -63,11 +63,11 @@ func (c *Client) refusal(ctx context.Context) error {
 	return nil
 }
 
-// enter waits for capacity, numbers the update and adds it to the pending ones, unless the throttle sheds it.
+// enter waits for capacity, numbers the update and adds it to the pending ones, unless it exceeds the throttle.
 func (c *Client) enter(ctx context.Context, p *Pending) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.refusal(ctx); err != nil || c.shed(p) {
+	if err := c.refusal(ctx); err != nil || c.exceedsThrottle(p) {
 		return err
 	}
 	if err := c.awaitCapacity(ctx, p); err != nil {

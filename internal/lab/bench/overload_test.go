@@ -35,7 +35,8 @@ func TestOverloadVerdict(t *testing.T) {
 		sent    float64
 		good    bool
 	}{{0.7, 0, 90, true}, {0.69, 0, 100, false}, {1, 1, 100, false}, {1, 0, 89, false}} {
-		r := OverloadReport{Share: c.share, OfferedPerS: 100, SubmittedPerS: c.sent, Overload: &Report{ViewChanges: c.changes}}
+		r := OverloadReport{Share: c.share, OfferedPerS: 100, SubmittedPerS: c.sent,
+			Overload: &Report{ViewChanges: c.changes}}
 		if err := r.Err(); (err == nil) != c.good {
 			t.Errorf("%+v: %v", c, err)
 		}
