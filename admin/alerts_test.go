@@ -154,7 +154,7 @@ func updates(s *prime.Status, minute int, took time.Duration) {
 func TestAlerts(t *testing.T) {
 	t.Parallel()
 	tool := promtool(t)
-	healthy := start(t)[0].Status()
+	healthy := readyStatus(t)
 	rules, err := filepath.Abs(filepath.Join(monitoring, "alerts.yml"))
 	if err != nil {
 		t.Fatal(err)

@@ -46,7 +46,7 @@ func browser(t *testing.T) string {
 // troubled is a replica with which much is wrong, as others put it who mean no good.
 func troubled(t *testing.T) prime.Status {
 	t.Helper()
-	s := start(t)[0].Status()
+	s := readyStatus(t)
 	s.Cluster = `plant <script>document.title = "taken"</script>`
 	for i := range s.Peers {
 		s.Peers[i].Address = []string{"127.0.0.1:7102", "127.0.0.1:7104",

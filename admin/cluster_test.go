@@ -58,6 +58,25 @@ func start(tb testing.TB) []*prime.Replica {
 	return all
 }
 
+// readyStatus starts a cluster and returns a status in which its first replica is ready. On a busy machine, the replica
+// can be in a view change at any given moment.
+func readyStatus(tb testing.TB) prime.Status {
+	tb.Helper()
+	r, deadline := start(tb)[0], time.After(time.Minute)
+	for tick := time.Tick(10 * time.Millisecond); ; {
+		s := r.Status()
+		why := readiness(&s)
+		if len(why) == 0 {
+			return s
+		}
+		select {
+		case <-tick:
+		case <-deadline:
+			tb.Fatalf("the replica is not ready: %v", why)
+		}
+	}
+}
+
 // stub is a replica that says what a test wants.
 type stub func() prime.Status
 
