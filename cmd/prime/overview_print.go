@@ -57,7 +57,8 @@ func (s *standing) word() string {
 // cells are the replica's row in a table of so many members.
 func (s *standing) cells(members int) []string {
 	if !s.Answers {
-		return []string{s.name(), s.word()}
+		// The empty cells keep the rows below this one aligned.
+		return append([]string{s.name(), s.word()}, make([]string, len(columns)-2)...)
 	}
 	cells := []string{s.name(), s.word(), printable(s.Version), fmt.Sprint(s.Epoch), "", "", fmt.Sprint(s.Ordinal),
 		fmt.Sprint(s.Behind), fmt.Sprintf("%d of %d", s.Connected, members), "", ""}

@@ -148,3 +148,17 @@ func (u *untilLines) Write(b []byte) (int, error) {
 	}
 	return len(b), nil
 }
+
+// TestOverviewStaysAligned checks that a replica that does not respond does not shift the columns of later rows.
+func TestOverviewStaysAligned(t *testing.T) {
+	t.Parallel()
+	o := overview{Replicas: make([]standing, 3)}
+	for i := range o.Replicas {
+		s := &o.Replicas[i]
+		s.Replica, s.Answers, s.Version, s.Ordinal = i+1, i != 1, "1.4.0", 777
+	}
+	rows := o.table()[2:]
+	if want := strings.Index(rows[0], "ordinal"); strings.Index(rows[3], "777") != want {
+		t.Errorf("the last row is not aligned:\n%s", strings.Join(rows, "\n"))
+	}
+}
