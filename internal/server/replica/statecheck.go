@@ -22,7 +22,7 @@ import (
 )
 
 // A replica that has lost state must not sign again with the same key in the same epoch. This file decides how a
-// starting replica rules that out. docs/reference/data-directory.md has the table.
+// starting replica rules that out. docs/internals/operational-details.md has the table.
 
 // movedFile, in a copied data directory, is the operator's statement that the copy is complete and that the replica has
 // not run since it was made. It counts where the replica cannot rely on asking its peers. A start removes it.
