@@ -312,6 +312,8 @@ func TestSignedUpdates(t *testing.T) {
 	if r := p.reply(); r.Seq != 2 || !r.Signed {
 		t.Fatalf("%+v", r)
 	}
+	// The reply can overtake the counter.
+	eventually(t, "the update is counted", func() bool { return c.Replicas[0].Stats().Submitted > 0 })
 	if s := c.Replicas[0].Stats(); s.Submitted != 1 || s.QueuedBytes != 0 {
 		t.Fatalf("%+v", s)
 	}
