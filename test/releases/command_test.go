@@ -16,6 +16,8 @@ import (
 var (
 	commandLine = regexp.MustCompile(`(?m)^  ([a-z]+(?: [a-z]+)?)  +[A-Z]`)
 	flagLine    = regexp.MustCompile(`(?m)^ +(?:-\w, )?--([a-z-]+(?:=\S+)?)`)
+	// placeholder is help text that stands for a value without a default. Defaults are quoted or numeric.
+	placeholder = regexp.MustCompile(`=[A-Z]+$`)
 )
 
 // TestFlags: prime has every command and flag of release 1, with the same default.
@@ -44,7 +46,7 @@ func TestFlags(t *testing.T) {
 func flags(help string) map[string]bool {
 	found := map[string]bool{}
 	for _, m := range flagLine.FindAllStringSubmatch(help, -1) {
-		found[m[1]] = true
+		found[placeholder.ReplaceAllString(m[1], "=VALUE")] = true
 	}
 	return found
 }
