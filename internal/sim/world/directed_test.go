@@ -72,7 +72,15 @@ func (w *world) goesWell(t *testing.T, restarts int) Report {
 // the same ordinal, whatever it has learnt since.
 func TestFallsBeforeItSigns(t *testing.T) {
 	t.Parallel()
-	w := directedUnder(t, feature.Offers.Since()-1, 1, 0) // under the newest, a leader that falls gives up its view
+	// Whether the leader has a reason to propose again before its own proposal returns depends on the timing.
+	for seed := range uint64(6) {
+		crashBeforeSigning(t, seed+1)
+	}
+}
+
+// crashBeforeSigning runs the scenario of TestFallsBeforeItSigns with one seed.
+func crashBeforeSigning(t *testing.T, seed uint64) {
+	w := directedUnder(t, feature.Offers.Since()-1, seed, 0) // under the newest, a leader that falls gives up its view
 	leader := w.nodes[0]
 	var heard, proposed []uint64 // how many summaries of each replica it has, now and when it decided on its last proposal
 	var commit *host.Write
