@@ -84,7 +84,7 @@ var ageings = []ageing{
 	{name: "it is convicted itself", alerts: []string{"PrimeExcluded", "PrimeNotReady"},
 		age: changed(func(s *prime.Status) { s.Excluded = "it lied" })},
 	{name: "nobody reads its log", alerts: []string{"PrimeTrouble"}, age: changed(func(s *prime.Status) {
-		s.Troubles = []prime.Trouble{{Name: health.LogReader, Text: "nobody reads"}}
+		s.Troubles = []prime.Trouble{{Name: health.LogReader, Text: "the log is not being read"}}
 	})},
 	{name: "updates wait", alerts: []string{"PrimeUpdatesSlow"}, age: func(minute int, s *prime.Status) {
 		updates(s, minute, 2*time.Second)

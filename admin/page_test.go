@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the table of docs/operate/monitoring.md anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the table of docs/operate/monitoring.md")
 
 // TestMetricsPage keeps the table of metrics true: it is made of the metrics themselves.
 func TestMetricsPage(t *testing.T) {

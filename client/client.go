@@ -70,6 +70,7 @@ type Client struct {
 type Option func(*Pending)
 
 // Urgent sends the update to f+1 replicas at once, so that a correct replica receives it without a retry timeout.
+// The client sends an urgent update even while it sheds load.
 func Urgent() Option { return func(p *Pending) { p.urgent = true } }
 
 // Via sends the update to the given replica first, if it is connected, instead of the home replica.
@@ -224,8 +225,9 @@ func (c *Client) Submit(ctx context.Context, payload []byte, opts ...Option) (Re
 }
 
 // SubmitAsync submits an update without waiting for its result. It blocks only while the session window or the client's
-// buffer is full. The context applies to the whole update; if it has no deadline, Config.Timeout does. An error means
-// that nothing was sent.
+// buffer is full, or while 1,024 updates are about to fail with [ErrOverloaded] without being sent. The context does
+// not end that last wait. Otherwise it applies to the whole update; if it has no deadline, Config.Timeout does. An
+// error means that nothing was sent.
 func (c *Client) SubmitAsync(ctx context.Context, payload []byte, opts ...Option) (*Pending, error) {
 	return c.submit(ctx, 0, payload, opts)
 }

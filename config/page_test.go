@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write docs/reference/configuration.md anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate docs/reference/configuration.md")
 
 // TestConfigurationPage keeps docs/reference/configuration.md true: its tables are made of the settings themselves.
 func TestConfigurationPage(t *testing.T) {

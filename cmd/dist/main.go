@@ -35,10 +35,10 @@ type file struct {
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("dist: ")
-	source := flag.String("source", "../..", "the project's folder, a clone")
-	programs := flag.String("programs", "../../dist/programs", "folder with SYSTEM-ARCHITECTURE/prime for each system")
+	source := flag.String("source", "../..", "root directory of a clone")
+	programs := flag.String("programs", "../../dist/programs", "directory with SYSTEM-ARCHITECTURE/prime for each system")
 	native := flag.String("native", "../../bin/prime", "the program for this machine, which writes its manual pages")
-	out := flag.String("out", "../../dist", "folder to write to")
+	out := flag.String("out", "../../dist", "output directory")
 	flag.Parse()
 	if err := run(*source, *programs, *native, *out); err != nil {
 		log.Fatal(err)

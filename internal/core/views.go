@@ -236,7 +236,7 @@ func (r *Replica) recall(now clock.Instant, out *effect.Output) {
 		r.recalled = slices.DeleteFunc(r.recalled, func(d wire.Digest) bool { return !slices.Contains(missing, d) })
 		missing = slices.DeleteFunc(missing, func(d wire.Digest) bool { return slices.Contains(r.recalled, d) })
 	}
-	if !feature.EarlyVotes.In(r.cfg.Rules) { // otherwise a liar's report could put what nobody has before the rest
+	if !feature.EarlyVotes.In(r.cfg.Rules) { // otherwise a false report could give priority to a missing proposal
 		missing = missing[:min(len(missing), MaxRecalls)]
 	}
 	r.recalled = append(r.recalled, missing...)

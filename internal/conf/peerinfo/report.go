@@ -79,7 +79,7 @@ type Position struct {
 	Prepared  uint64   `json:"prepared"`         // highest ordinal that it has committed to, or for which it has seen a quorum commit
 	Ordered   uint64   `json:"ordered"`          // last ordinal for which it has seen a quorum commit, or that it has executed
 	Held      []uint64 `json:"held"`             // requests that it holds without a gap, by origin
-	// What it remembers without a gap: proposals that it has accepted, and what Prepared is of. Nobody else needs to know.
+	// The ordinals up to which the replica holds all accepted proposals, and all prepare certificates. Never sent.
 	Accepted  uint64 `json:"-"`
 	Certified uint64 `json:"-"`
 }

@@ -42,5 +42,5 @@ func SetEnding(r *Report, e host.Ending) {
 	}
 }
 
-// standingOf is where the replica is, for whoever wants to leave an epoch.
+// standingOf returns the epochs that a report names, which a peer needs before it leaves an epoch.
 func standingOf(r *Report) host.Standing { return host.Standing{Epoch: r.Epoch, Newest: r.Newest} }

@@ -97,16 +97,16 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 	if len(all) == 1 && all[0].Digest() == d.Digest() && f.Cluster.Epoch <= d.Change.Epoch {
 		return nil // it was stopped on the way, or the replica lacks the checkpoint
 	}
-	const anew = "create a new cluster with prime init, or with prime keygen and prime join, and do not start it"
+	const remedy = "create a new cluster with prime init, or with prime keygen and prime join, and do not start it"
 	_, unmarked := os.Lstat(filepath.Join(f.Dir, dirlock.MarkerFile))
 	switch {
 	case len(all) == 1 && all[0].Restored() != nil:
 		return &config.Problem{File: f.Dir, What: "another backup, or the same with other settings, has been restored here",
-			Remedy: anew}
+			Remedy: remedy}
 	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && (unmarked == nil || !f.cfg.New()):
 		return &config.Problem{File: f.Dir,
 			What:   "its cluster has already run, and a backup does not overwrite existing state",
-			Remedy: anew}
+			Remedy: remedy}
 	case f.Replica != 0 && f.cfg.Node.Storage.Mode != config.StorageDurable:
 		return &config.Problem{File: filepath.Join(f.Dir, config.NodeFile), Field: "storage.mode",
 			What: "an ephemeral replica cannot start from a backup", Remedy: `write "durable"`}

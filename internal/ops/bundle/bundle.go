@@ -1,5 +1,5 @@
-// Package bundle packs what whoever helps with a cluster needs to know: how its replicas are, their settings, the end
-// of their logs, and what their machines are like. Keys and updates stay where they are.
+// Package bundle creates support bundles: the replicas' status and settings, the end of their logs, and facts about
+// their machines. A bundle contains no keys and no updates.
 package bundle
 
 import (

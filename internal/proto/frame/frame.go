@@ -1,5 +1,5 @@
-// Package frame is the form of what travels over the sockets in a replica's folder: frames of a kind and a body, with
-// their length before them, and inside a body integers in little-endian order.
+// Package frame encodes the frames of the sockets in a replica's data directory. A frame is a length, a kind and a
+// body. Integers in a body are little-endian.
 //
 // Nothing here believes a length: a frame longer than the reader's limit ends the conversation, memory is taken as bytes
 // arrive and not as they are announced, and a Cursor gives zero values and remembers the fault when a body is too short.

@@ -1,6 +1,6 @@
-// Package control is the control socket of a replica: control.sock in its folder, by which the owner of the folder submits
-// updates, watches the ordered stream and asks for the replica's status. It is never the application's socket (package
-// appsocket): a watcher that is slow or dies disturbs nobody.
+// Package control is the control socket of a replica: control.sock in its data directory. The directory's owner uses it
+// to submit updates, watch the ordered stream and read the replica's status. It is separate from the application's
+// socket (package appsocket), so a watcher that is slow or exits does not affect the application.
 //
 // The conversation: both sides begin with a Hello that names the protocol's version; a client then either sends any
 // number of Submit and Status requests, whose answers carry the request's number and come in any order, or one Watch or

@@ -17,8 +17,8 @@ func PrivateKey(name string, real bool) ed25519.PrivateKey {
 	return append(seed, seed...) // a private key ends with the public one
 }
 
-// Checksum is a signature scheme for worlds in which nobody tries to break signatures: it tells who signed what, and
-// costs nearly nothing. It is as exact as a real one, and as useless against forgery as it looks.
+// Checksum is a signature scheme for simulations in which no replica forges signatures. It identifies the signer and
+// the message as a real scheme does, and costs almost nothing, but it offers no protection against forgery.
 type Checksum struct{}
 
 // Rule implements sign.Scheme.

@@ -23,7 +23,7 @@ import (
 	"github.com/primebft/prime/storage/memory"
 )
 
-var rewriteStored = flag.Bool("rewrite-stored", false, "write ../testdata/stored.json.gz anew")
+var rewriteStored = flag.Bool("rewrite-stored", false, "regenerate ../testdata/stored.json.gz")
 
 // storedLog is the log of a replica as some version of the program wrote it, and what the replica remembered then.
 type storedLog struct {

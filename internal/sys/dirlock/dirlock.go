@@ -1,9 +1,9 @@
-// Package dirlock makes the start of a replica safe. It keeps two files in the replica's folder: a lock that
+// Package dirlock makes the start of a replica safe. It keeps two files in the replica's data directory: a lock that
 // one process holds while it runs, and a start marker that is durable before the replica's first signature.
 //
-// A replica that starts again without remembering what it signed would reuse sequence numbers, and its peers
-// would convict it of equivocation, rightly. So a folder with a marker is not started again, unless the marker
-// says that the replica has remembered everything since its first start.
+// A replica that restarts without a record of what it signed would reuse sequence numbers, and its peers would prove
+// that it equivocated. A replica therefore does not start in a directory with a marker, unless the marker says that the
+// replica has kept its state since its first start.
 package dirlock
 
 import (
