@@ -30,6 +30,8 @@ type cli struct {
 	Import  importCmd  `cmd:"" help:"Import an etcd snapshot into an empty store."`
 	Quota   quotaCmd   `cmd:"" help:"Set the storage quota."`
 	Version versionCmd `cmd:"" help:"Show the versions of prime-etcd and of the etcd code in it."`
+
+	Manpages manpagesCmd `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`
 }
 
 func main() {

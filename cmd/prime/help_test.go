@@ -10,7 +10,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/primebft/prime/cmd/prime/internal/manual"
+	"github.com/primebft/prime/cmd/internal/manual"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate docs/reference/cli.md")

@@ -1,0 +1,13 @@
+package main
+
+import (
+	"github.com/alecthomas/kong"
+
+	"github.com/primebft/prime/cmd/internal/manual"
+)
+
+// manpagesCmd is prime-etcd manpages, which make dist runs.
+type manpagesCmd struct{ manual.Files }
+
+// Run writes the manual pages and the completion scripts.
+func (c *manpagesCmd) Run(k *kong.Kong) error { return c.Write(k.Model.Node) }
