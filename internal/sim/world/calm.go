@@ -278,8 +278,8 @@ func (w *world) apart() string {
 // that differs.
 func (w *world) behind(n *node) string {
 	s := n.status()
-	if s.Proposed > s.Executed {
-		return fmt.Sprintf("%s has a proposal for ordinal %d and executed %d", n.ID, s.Proposed, s.Executed)
+	if proposed := w.pendingOrdinal(n); proposed > s.Executed {
+		return fmt.Sprintf("%s has a proposal for ordinal %d and executed %d", n.ID, proposed, s.Executed)
 	}
 	if r, ok := n.core().(*core.Replica); ok && r.Abstains() != 0 {
 		return fmt.Sprintf("%s abstains up to ordinal %d", n.ID, r.Abstains())
@@ -301,6 +301,20 @@ func (w *world) behind(n *node) string {
 		}
 	}
 	return ""
+}
+
+// pendingOrdinal returns the highest ordinal that a node must execute because it holds a proposal. A Byzantine leader
+// may send a proposal that follows a gap, or that no replica can accept. No update waits for such a proposal, so only
+// the accepted proposals of that leader count.
+func (w *world) pendingOrdinal(n *node) uint64 {
+	s := n.status()
+	if w.nodes[w.plan.group.Leader(s.View).Index()].correct() {
+		return s.Proposed
+	}
+	if r, ok := n.core().(*core.Replica); ok {
+		return r.Votes().Accepted
+	}
+	return s.Proposed
 }
 
 // unsettled is how many updates a node accepted that have not been ordered.

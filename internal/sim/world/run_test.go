@@ -83,6 +83,7 @@ func TestRegressions(t *testing.T) {
 	for line := range strings.Lines(string(text)) {
 		line, disks := strings.CutPrefix(strings.TrimSpace(line), "disks ")
 		line, mixed := strings.CutPrefix(line, "mixed ")
+		line, generated := strings.CutPrefix(line, "generated ")
 		rules := 0
 		if rest, ok := strings.CutPrefix(line, "rules "); ok {
 			number, rest, _ := strings.Cut(rest, " ")
@@ -100,7 +101,8 @@ func TestRegressions(t *testing.T) {
 			t.Fatalf("%q does not begin with a seed", line)
 		}
 		worlds++
-		if r := Run(Options{Seed: seed, Disks: disks, Mixed: mixed, Rules: rules}); r.Violation != nil {
+		o := Options{Seed: seed, Disks: disks, Mixed: mixed, Generated: generated, Rules: rules}
+		if r := Run(o); r.Violation != nil {
 			t.Errorf("seed %d, which once failed because %s: %s", seed, why, r.Violation.What)
 		}
 	}
