@@ -45,6 +45,7 @@ type State struct {
 	pinged     uint64        // number of the last ping
 	answered   uint64        // number of the last ping that counts as answered by the leader
 	unanswered clock.Instant // when the oldest ping was sent that the leader has not answered; Never if it has answered all
+	accepted   uint64        // last ordinal whose proposal was accepted
 
 	longest  time.Duration // turnaround in the current window
 	previous time.Duration // and in the one before, with its excess

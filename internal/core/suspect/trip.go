@@ -23,6 +23,16 @@ func (s *State) sendPing(now clock.Instant, out *effect.Output) {
 	out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Timely, Msg: &wire.Ping{View: s.view, Seq: s.pinged}})
 }
 
+// leaderProposed counts a newly accepted proposal as the leader's answer to all pings so far. Pings only detect a
+// silent leader while no challenge does. A PONG waits for the leader's disk and a proposal need not, so late PONGs of
+// a leader that keeps proposing delay no update.
+func (s *State) leaderProposed(accepted uint64) {
+	if accepted > s.accepted {
+		s.answered, s.unanswered = s.pinged, clock.Never
+	}
+	s.accepted = accepted
+}
+
 // mostPongs is how many pings of one peer are answered in a Ping interval: a correct one pings once in its own, and once more when
 // a view begins.
 const mostPongs = 16

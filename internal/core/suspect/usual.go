@@ -35,6 +35,7 @@ func (o *ordering) note(took time.Duration) {
 // Ordering says up to which ordinal proposals are accepted, and up to which they are ordered.
 func (s *State) Ordering(now clock.Instant, accepted, ordered uint64) {
 	s.stuck.follow(now, accepted, ordered)
+	s.leaderProposed(accepted)
 	o := &s.ordering
 	if o.ordinal != 0 && ordered >= o.ordinal {
 		took := now.Sub(o.since)
