@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -139,7 +140,7 @@ func (c *initCmd) plan() (plan config.Cluster, node config.Node, err error) {
 		preset = config.Preset(c.Preset)
 	}
 	plan = config.Cluster{Name: c.Name, F: c.F, K: c.K, Auth: config.AuthClient, NoReplicaUpdates: true,
-		Limits: config.DefaultLimits()}
+		Limits: config.DefaultLimits(), ApplicationVersion: store.NewestVersion}
 	plan.Limits.UpdateBytes, plan.Limits.RequestBytes = updateBytes, updateBytes
 	if preset == config.PresetWAN {
 		plan.Limits.NamedBytes = config.WANNamedBytes

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/build"
 )
@@ -30,6 +31,7 @@ type versionView struct {
 	Revision string `json:"revision"`
 	Modified bool   `json:"modified"` // built from a tree that differs from the revision
 	Etcd     string `json:"etcd"`
+	Store    int    `json:"store"` // the newest store version
 	Wire     int    `json:"wire"`
 	Go       string `json:"go"`
 	OS       string `json:"os"`
@@ -49,7 +51,7 @@ func buildVersion() versionView {
 	known := build.Known()
 	return versionView{Version: known.Version, Revision: known.Revision, Modified: known.Modified,
 		Etcd: version.Version, Wire: wire.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH,
-		Minimal: build.Minimal}
+		Store: store.NewestVersion, Minimal: build.Minimal}
 }
 
 func (v versionView) print(out io.Writer) error {
@@ -57,8 +59,8 @@ func (v versionView) print(out io.Writer) error {
 	if v.Modified {
 		changed = " (modified)"
 	}
-	_, err := fmt.Fprintf(out, "%s %s\nrevision %s%s\nstore and API of etcd %s\nwire version %d\n%s %s/%s\n",
-		name, v.Version, v.Revision, changed, v.Etcd, v.Wire, v.Go, v.OS, v.Arch)
+	_, err := fmt.Fprintf(out, "%s %s\nrevision %s%s\nstore and API of etcd %s\nstore versions 0 to %d\n"+
+		"wire version %d\n%s %s/%s\n", name, v.Version, v.Revision, changed, v.Etcd, v.Store, v.Wire, v.Go, v.OS, v.Arch)
 	if err == nil && v.Minimal {
 		_, err = fmt.Fprintln(out, "minimal build")
 	}

@@ -11,23 +11,16 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/primebft/prime/config"
 )
 
-// Limits of requests. They are part of the state machine: all replicas must have the same.
+// Limits of requests besides Limits. They are part of the state machine: all replicas must have the same.
 const (
-	// RequestBytes is the largest request, as with etcd.
-	RequestBytes = 1536 << 10
-	// TxnOps is the most compares, or operations of one branch, as with etcd. A nested transaction has what is left.
-	TxnOps = 128
-
-	txnTotal  = 4096       // compares and operations in all branches together
-	txnRanges = 3 * TxnOps // of those, with a range of keys: each may walk the whole index
-	nameBytes = 32 << 10   // of a user or a role: a longer one is no key for bbolt, so no snapshot could be saved
+	txnTotal  = 4096     // compares and operations in all branches together, unless Limits.TxnOps needs more
+	txnDepth  = 128      // of nested transactions
+	nameBytes = 32 << 10 // of a user or a role: a longer one is no key for bbolt, so no snapshot could be saved
 )
 
 var (
@@ -49,22 +42,24 @@ func CheckCluster(c config.Cluster, file string) error {
 	need(c.Auth == config.AuthClient, "auth", "any replica could invent requests", `set it to "client"`)
 	need(c.NoReplicaUpdates, "replicas_submit", "any replica could write under its own key", "set it to false")
 	need(!c.AnyClient, "clients", "any key could write as root", "list the keys of the frontends")
-	need(c.HasReaders(), "readers", "no front could read", "list the keys of the frontends")
 	need(c.Reset == config.ResetForbidden, "reset", "a replica could replay old requests after a reset", "set it to "+
 		"\"forbidden\"")
 	return errors.Join(faults...)
 }
 
-// Check says what is wrong with a request, whatever the state is. Fronts call it to spare the cluster; the state
-// machine calls it again, since etcd's packages trust whoever calls them.
-func Check(r *pb.InternalRaftRequest) error {
-	if proto.Size(r) > RequestBytes {
+// Check is Limits.Check with the default limits.
+func Check(r *pb.InternalRaftRequest) error { return DefaultLimits().Check(r) }
+
+// Check says what is wrong with a request, whatever keys and users there are. Frontends call it to spare the cluster;
+// the state machine calls it again, since etcd's packages trust their caller.
+func (l Limits) Check(r *pb.InternalRaftRequest) error {
+	if proto.Size(r) > l.RequestBytes {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}
-	return check(r)
+	return l.check(r)
 }
 
-func check(r *pb.InternalRaftRequest) error {
+func (l Limits) check(r *pb.InternalRaftRequest) error {
 	switch {
 	case r.Range != nil:
 		return checkRange(r.Range)
@@ -73,9 +68,9 @@ func check(r *pb.InternalRaftRequest) error {
 	case r.DeleteRange != nil:
 		return checkKey(r.DeleteRange.Key)
 	case r.Txn != nil:
-		return checkTxn(r.Txn)
+		return checkTxn(r.Txn, l.TxnOps)
 	case r.Alarm != nil:
-		if !known(r.Alarm.Action) || !known(r.Alarm.Alarm) {
+		if !upTo(r.Alarm.Action, pb.AlarmRequest_DEACTIVATE) || !upTo(r.Alarm.Alarm, pb.AlarmType_CORRUPT) {
 			return errAlarm
 		}
 	case r.AuthUserAdd.GetPassword() != "", r.AuthUserChangePassword.GetPassword() != "":
@@ -89,25 +84,8 @@ func check(r *pb.InternalRaftRequest) error {
 	return nil
 }
 
-var requestFields = (&pb.InternalRaftRequest{}).ProtoReflect().Descriptor().Fields()
-
-// operations counts those that an encoded request has. With several, etcd might execute another than was checked.
-func operations(encoded []byte) (n int) {
-	for len(encoded) > 0 {
-		number, kind, size := protowire.ConsumeField(encoded)
-		if size < 0 {
-			return 0
-		}
-		field := requestFields.ByNumber(number)
-		if field != nil && kind == protowire.BytesType && field.Message() != nil && field.Name() != "header" {
-			n++
-		}
-		encoded = encoded[size:]
-	}
-	return n
-}
-
-func known(e protoreflect.Enum) bool { return e.Descriptor().Values().ByNumber(e.Number()) != nil }
+// upTo reports whether an enumeration has one of its values in etcd 3.7. Later values need a new store version.
+func upTo[E ~int32](value, last E) bool { return value >= 0 && value <= last }
 
 func checkKey(key []byte) error {
 	if len(key) == 0 {
@@ -117,7 +95,7 @@ func checkKey(key []byte) error {
 }
 
 func checkRange(r *pb.RangeRequest) error {
-	if len(r.GetKey()) > 0 && !(known(r.SortOrder) && known(r.SortTarget)) {
+	if len(r.GetKey()) > 0 && !(upTo(r.SortOrder, pb.RangeRequest_DESCEND) && upTo(r.SortTarget, pb.RangeRequest_VALUE)) {
 		return rpctypes.ErrGRPCInvalidSortOption
 	}
 	return checkKey(r.GetKey())
@@ -135,12 +113,12 @@ func checkPut(r *pb.PutRequest) error {
 	return nil
 }
 
-func checkTxn(r *pb.TxnRequest) error {
+func checkTxn(r *pb.TxnRequest, ops int) error {
 	var t tally
-	if err := t.txn(r, TxnOps); err != nil {
+	if err := t.txn(r, ops, 0); err != nil {
 		return err
 	}
-	if t.total > txnTotal || t.ranges > txnRanges {
+	if t.total > max(txnTotal, 3*ops) || t.ranges > 3*ops || t.nested > txnDepth*txnTotal {
 		return rpctypes.ErrGRPCTooManyOps
 	}
 	_, err := txnWrites(r)
@@ -148,12 +126,16 @@ func checkTxn(r *pb.TxnRequest) error {
 }
 
 // tally counts what a transaction has, while it checks each part.
-type tally struct{ total, ranges int }
+type tally struct {
+	total, ranges int
+	nested        int // the sum of the operations' depths: txnWrites sorts a write again at each level
+}
 
-func (t *tally) txn(r *pb.TxnRequest, room int) error {
-	if room -= max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure())); room < 0 {
+func (t *tally) txn(r *pb.TxnRequest, room, depth int) error {
+	if room -= max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure())); room < 0 || depth > txnDepth {
 		return rpctypes.ErrGRPCTooManyOps
 	}
+	t.nested += depth * (len(r.GetSuccess()) + len(r.GetFailure()))
 	for _, c := range r.GetCompare() {
 		if err := t.key(c.GetKey(), c.GetRangeEnd()); err != nil {
 			return err
@@ -170,7 +152,7 @@ func (t *tally) txn(r *pb.TxnRequest, room int) error {
 			err = t.key(op.RequestDeleteRange.GetKey(), op.RequestDeleteRange.GetRangeEnd())
 		case *pb.RequestOp_RequestTxn:
 			t.total++
-			err = t.txn(op.RequestTxn, room)
+			err = t.txn(op.RequestTxn, room, depth+1)
 		default:
 			err = rpctypes.ErrGRPCKeyNotFound
 		}

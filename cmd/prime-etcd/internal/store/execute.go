@@ -54,7 +54,14 @@ func (s *Store) execute(c call, request Request) Outcome {
 		return Outcome{Err: errNoRequest}
 	}
 	kind, r := request[0], codec.NewReader(request[1:])
+	handle := s.handler(kind)
 	switch {
+	case handle != nil && s.CurrentVersion() == 0:
+		return Outcome{Err: ErrVersion}
+	case handle != nil:
+		return handle(c, r)
+	case kind == beginKind && s.CurrentVersion() > 0 && !isOneNumber(request[1:]):
+		return Outcome{Err: errNoRequest}
 	case kind == partKind:
 		return s.part(c, r)
 	case kind == beginKind, kind == loadKind, kind == endKind:
@@ -83,6 +90,12 @@ func (s *Store) execute(c call, request Request) Outcome {
 	return Outcome{Err: errNoRequest}
 }
 
+func isOneNumber(encoded []byte) bool {
+	r := codec.NewReader(encoded)
+	r.Int()
+	return r.End() == nil
+}
+
 // user is who a front says that somebody is, with the rights that he has now.
 func (v *View) user(name string) *auth.AuthInfo {
 	if name == "" {
@@ -108,16 +121,10 @@ func (v *View) renew(c call, who *auth.AuthInfo, id int64) Outcome {
 	return Outcome{&pb.LeaseKeepAliveResponse{ID: id, TTL: ttl}, err}
 }
 
-// decoding takes no field that this build does not know, and is deep enough for any transaction that Check passes.
-var decoding = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 2*TxnOps + 8}
-
 // etcd executes one of etcd's requests.
 func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
-	r := &pb.InternalRaftRequest{}
-	if len(encoded) > RequestBytes || operations(encoded) != 1 || decoding.Unmarshal(encoded, r) != nil || r.Range != nil {
-		return Outcome{Err: errNoRequest}
-	}
-	if err := check(r); err != nil {
+	r, err := decodeRequest(encoded, s.CurrentVersion(), s.limits.get())
+	if err != nil {
 		return Outcome{Err: err}
 	}
 	if v := s.View(); r.Compaction != nil && v.KV != nil {

@@ -21,12 +21,13 @@ type group struct {
 	replicas []*Store
 	now      time.Time
 	outcome  Outcome
+	version  int // of the next record
 }
 
 var frontKey = [32]byte{1}
 
 func newGroup(t testing.TB, replicas int) *group {
-	g := &group{t: t, now: time.Unix(1_800_000_000, 0)}
+	g := &group{t: t, now: time.Unix(1_800_000_000, 0), version: NewestVersion}
 	g.front = open(t, Options{Waiting: func([32]byte, uint64) func(Outcome) {
 		return func(o Outcome) { g.outcome = o }
 	}})
@@ -52,6 +53,9 @@ func open(t testing.TB, o Options) *Store {
 func (g *group) deliver(payload []byte) Outcome {
 	g.outcome = Outcome{}
 	for _, s := range append([]*Store{g.front}, g.replicas...) {
+		if err := s.Version(g.version, 0); err != nil {
+			g.t.Fatal(err)
+		}
 		s.Deliver([]app.Record{{Origin: 1, Client: frontKey, Seq: 1, Time: g.now.UnixNano(), Payload: payload}})
 	}
 	return g.outcome

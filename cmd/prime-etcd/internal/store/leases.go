@@ -68,6 +68,7 @@ type lessor struct {
 	needsKeys  func() bool // Lookup has to show them
 	start      int64       // when leases begin that are granted or renewed now
 	withoutAny *lease.Lease
+	counts     *leaseCounters
 
 	mu    sync.Mutex
 	byID  map[int64]*held
@@ -185,6 +186,7 @@ func (l *lessor) Grant(id lease.LeaseID, ttl int64) (*lease.Lease, error) {
 	}
 	ttl = max(ttl, leastTTL)
 	l.add(grant{int64(id), ttl, l.start + ttl*second})
+	l.counts.granted.Add(1)
 	return lease.NewLease(id, ttl), nil
 }
 
@@ -197,6 +199,7 @@ func (l *lessor) Renew(id lease.LeaseID) (ttl int64, err error) {
 	}
 	h.deadline = max(h.deadline, l.start+h.ttl*second)
 	heap.Fix(&l.queue, h.index)
+	l.counts.renewed.Add(1)
 	return h.ttl, nil
 }
 
@@ -214,6 +217,7 @@ func (l *lessor) Revoke(id lease.LeaseID) error {
 	l.drop(found.ID)
 	l.mu.Unlock()
 	deletion.End()
+	l.counts.revoked.Add(1)
 	return nil
 }
 

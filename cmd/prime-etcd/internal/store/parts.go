@@ -14,7 +14,7 @@ const (
 	// have started again.
 	PartsAtOnce = 8
 
-	wholeBytes = 8 << 20     // of one; only the end of an import has more than RequestBytes
+	wholeBytes = 8 << 20     // of one in version 0; only the end of an import has more than RequestBytes
 	abandoned  = 60 * second // without a further part, or step of an import, what has come is dropped
 )
 
@@ -29,8 +29,8 @@ type partial struct {
 // part takes a part, and executes the request after its last.
 func (s *Store) part(c call, r *codec.Reader) Outcome {
 	id, length, offset, bytes := r.Int(), r.Int(), r.Int(), r.Bytes()
-	if r.End() != nil || length > wholeBytes || len(bytes) == 0 || offset < 0 || offset > length-int64(len(bytes)) ||
-		length < 0 {
+	if r.End() != nil || length > s.largestWhole() || len(bytes) == 0 || offset < 0 ||
+		offset > length-int64(len(bytes)) || length < 0 {
 		return Outcome{Err: errNoRequest}
 	}
 	i := slices.IndexFunc(s.parts, func(p *partial) bool { return p.front == c.front && p.id == id })
@@ -49,6 +49,12 @@ func (s *Store) part(c call, r *codec.Reader) Outcome {
 		return Outcome{Err: errNoRequest}
 	}
 	return s.execute(c, p.bytes)
+}
+
+// largestWhole is the size of the largest request that may come in parts.
+func (s *Store) largestWhole() int64 {
+	const overhead = 1 << 10 // of an import's entry
+	return int64(max(wholeBytes, s.limits.get().RequestBytes+overhead))
 }
 
 func (s *Store) makeRoomForPart(front [32]byte) {

@@ -55,6 +55,7 @@ func (s *Store) Snapshot() (app.Snapshot, error) {
 		w.Int(s.imported.last)
 		taken.revisions = s.imported.revisions
 	}
+	s.encodeTrailer(w)
 	return taken, nil
 }
 
@@ -79,7 +80,8 @@ func (s *Store) Restore(from io.Reader) error {
 	if r.Bool() {
 		under = &imported{id: r.Int(), last: r.Int(), revisions: revisions}
 	}
-	if err := r.End(); err != nil {
+	t, err := s.decodeTrailer(r)
+	if err != nil {
 		return fmt.Errorf("snapshot of the store: %w", err)
 	}
 	s.files.Sweep(revisions)
@@ -89,5 +91,5 @@ func (s *Store) Restore(from io.Reader) error {
 	s.time.Store(now)
 	s.quota.Store(quota)
 	s.install(revisions, &m)
-	return nil
+	return s.restoreTrailer(t)
 }

@@ -13,7 +13,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"go.etcd.io/etcd/server/v3/lease"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -62,6 +61,11 @@ type Store struct {
 	quota atomic.Int64
 	time  atomic.Int64 // a copy of now, for Time
 
+	version atomic.Int64 // of the last record
+	limits  liveLimits
+
+	leaseCounts leaseCounters
+
 	mu       sync.Mutex // held while the state changes
 	now      int64      // ordered time
 	parts    []*partial // in the order in which they began
@@ -70,7 +74,7 @@ type Store struct {
 
 var _ app.Snapshotter = (*Store)(nil)
 
-// Open makes an empty store.
+// Open makes an empty store, at version 0.
 func Open(o Options) (*Store, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	files, err := segments.OpenFiles(o.Dir, o.Keep, o.Log)
@@ -79,6 +83,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s := &Store{o: o, files: files}
 	s.quota.Store(DefaultQuota)
+	s.resetSections()
 	s.install(&segments.State{}, &metadata{compacted: neverCompacted})
 	return s, nil
 }
@@ -150,16 +155,11 @@ func (s *Store) advance(to int64) {
 		s.giveUpImport()
 	}
 	for {
-		leases := s.View().leases
-		g, count := leases.first()
+		g, count := s.View().leases.first()
 		if count == 0 || g.deadline > to {
 			return
 		}
-		if !s.guarded(func() { _ = leases.Revoke(lease.LeaseID(g.id)) }) {
-			leases = s.View().leases
-			leases.start = to
-			_, _ = leases.Renew(lease.LeaseID(g.id)) // it stays with its keys, or time could never pass its deadline
-		}
+		s.expire(g.id)
 	}
 }
 

@@ -348,7 +348,7 @@ func TestParts(t *testing.T) {
 
 func TestCheckCluster(t *testing.T) {
 	err := CheckCluster(config.Cluster{Auth: config.AuthReplica, AnyClient: true, Reset: "operator"}, "cluster.toml")
-	for _, field := range []string{"auth", "replicas_submit", "clients", "readers", "reset"} {
+	for _, field := range []string{"auth", "replicas_submit", "clients", "reset"} {
 		if err == nil || !strings.Contains(err.Error(), "cluster.toml: "+field+": ") {
 			t.Errorf("%s is not named: %v", field, err)
 		}

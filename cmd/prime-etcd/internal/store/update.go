@@ -74,12 +74,28 @@ func decodeUpdate(payload []byte) (clock int64, items []Item, err error) {
 	return clock, items, r.End()
 }
 
-// Etcd is the request for one of etcd's, whose Header names the user.
-func Etcd(r *pb.InternalRaftRequest) (Request, error) {
-	if err := Check(r); err != nil {
+// Etcd is Limits.Etcd with the default limits.
+func Etcd(r *pb.InternalRaftRequest) (Request, error) { return DefaultLimits().Etcd(r) }
+
+// Etcd is the request for one of etcd's, whose Header names the user. It leaves out fields that the store does not
+// know, which a newer client may have sent.
+func (l Limits) Etcd(r *pb.InternalRaftRequest) (Request, error) {
+	if err := l.Check(r); err != nil {
 		return nil, err
 	}
-	return proto.MarshalOptions{}.MarshalAppend([]byte{etcdKind}, r)
+	request, err := proto.MarshalOptions{}.MarshalAppend([]byte{etcdKind}, r)
+	if err != nil {
+		return nil, err
+	}
+	s, ok := strip(request[1:])
+	if !ok || !s.unknown {
+		return request, nil
+	}
+	known := &pb.InternalRaftRequest{} // encoded again, because strip pads lengths
+	if err := decoding.Unmarshal(s.encoded, known); err != nil {
+		return nil, err
+	}
+	return proto.MarshalOptions{}.MarshalAppend(request[:1], known)
 }
 
 // Renew is the request that gives a lease its time again. Its response is a pb.LeaseKeepAliveResponse.

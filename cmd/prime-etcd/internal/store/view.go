@@ -5,7 +5,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -41,7 +40,7 @@ type View struct {
 	leases   *lessor
 	alarms   *v3alarm.AlarmStore
 	applier  apply.UberApplier
-	quota    *atomic.Int64
+	store    *Store
 	hashes   hashes
 }
 
@@ -50,8 +49,8 @@ const compactionBatch = 1 << 16
 
 // newView builds etcd's index and caches.
 func (s *Store) newView(b *segments.Backend, grants []grant) *View {
-	v := &View{replaced: make(chan struct{}), backend: b, leases: newLessor(grants), quota: &s.quota}
-	v.Replaced = v.replaced
+	v := &View{replaced: make(chan struct{}), backend: b, leases: newLessor(grants), store: s}
+	v.Replaced, v.leases.counts = v.replaced, &s.leaseCounts
 	settings := mvcc.StoreConfig{CompactionBatchLimit: compactionBatch, CompactionSleepInterval: time.Nanosecond}
 	b.Index(func() {
 		if s.o.Waiting == nil {
@@ -140,7 +139,7 @@ func (v *View) Alarms() []*pb.AlarmMember { return v.alarms.Get(pb.AlarmType_NON
 // Size is the bytes that revisions and leases take, and that they may take.
 func (v *View) Size() (stored, quota int64) {
 	_, leases := v.leases.first()
-	return v.backend.Size() + int64(leases)*leaseBytes, v.quota.Load()
+	return v.backend.Size() + int64(leases)*leaseBytes, v.store.quota.Load()
 }
 
 // HashKV is etcd's hash of the revisions up to one, and the current revision.

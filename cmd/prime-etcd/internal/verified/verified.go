@@ -126,7 +126,7 @@ func (s *Store) Close() (err error) {
 // Do has a request ordered, and returns what the copy made of it. Errors are etcd's, or that of ctx. With that one and
 // with etcd's ErrTimeout the outcome is unknown.
 func (s *Store) Do(ctx context.Context, r *pb.InternalRaftRequest) (proto.Message, error) {
-	request, err := store.Etcd(r)
+	request, err := s.View().Limits().Etcd(r)
 	if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func Start(t testing.TB, fronts int) []*verified.Store {
 func Replicas(t TB, fronts int, forClients func() net.Listener, options ...prime.Option) []follow.Config {
 	t.Helper()
 	c := config.Cluster{Name: "test", F: 1, Auth: config.AuthClient, NoReplicaUpdates: true,
-		Limits: config.DefaultLimits()}
+		Limits: config.DefaultLimits(), ApplicationVersion: store.NewestVersion}
 	var keys []ed25519.PrivateKey
 	for range fronts {
 		public, key, err := ed25519.GenerateKey(nil)

@@ -1,0 +1,139 @@
+package store
+
+import (
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
+)
+
+// NewestVersion is the newest store version that this build executes, and the version of new clusters. A released
+// version never changes: TestRecordedHistories pins each (docs/adr/0061-store-versions.md).
+const NewestVersion = 1
+
+// ErrVersion is the outcome of a request that exists only from version 1 on, in a cluster at version 0.
+var ErrVersion = status.Error(codes.FailedPrecondition, "prime-etcd: this request needs store version 1; upgrade all "+
+	"replicas and frontends, then run prime change application_version=1")
+
+var _ app.Versioned = (*Store)(nil)
+
+// Request kinds from version 1 on.
+const (
+	limitsKind = endKind + 1 + iota // user, request bytes, transaction operations
+	expireKind                      // any number of: lease, deadline
+)
+
+// handler returns the function that executes a request kind of version 1, or nil for any other kind. A handler must
+// call End on its reader, and refuse the request if that fails, before it changes anything.
+func (s *Store) handler(kind byte) func(call, *codec.Reader) Outcome {
+	switch kind {
+	case limitsKind:
+		return s.setLimits
+	}
+	return nil
+}
+
+// section is a part of the state that exists from version 1 on. All methods are called with Store.mu held.
+type section interface {
+	// encode writes the section into a snapshot. Equal states must give equal bytes.
+	encode(*codec.Writer)
+	// decode replaces the section by what encode wrote. The keys and values have been restored before.
+	decode(*codec.Reader)
+	// reset returns the section to its initial state, which it keeps during version 0.
+	reset()
+}
+
+// sections lists the sections in the order of the snapshot.
+func (s *Store) sections() []section {
+	return []section{
+		&s.limits,
+	}
+}
+
+// NewestVersion implements app.Versioned.
+func (*Store) NewestVersion() int { return NewestVersion }
+
+// Version implements app.Versioned. A return to version 0 discards the state that only later versions have.
+func (s *Store) Version(version int, from uint64) error {
+	if err := checkVersion(int64(version)); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	previous := int(s.version.Swap(int64(version)))
+	if previous == version {
+		return nil
+	}
+	s.o.Log.Info("store version changed", "version", version, "from_ordinal", from)
+	if version == 0 {
+		s.resetSections()
+	}
+	return nil
+}
+
+// CurrentVersion is the version under which the store executed its last record.
+func (s *Store) CurrentVersion() int { return int(s.version.Load()) }
+
+func checkVersion(version int64) error {
+	if version < 0 || version > NewestVersion {
+		return fmt.Errorf("store version %d is unknown: this prime-etcd supports versions up to %d; install a newer one",
+			version, NewestVersion)
+	}
+	return nil
+}
+
+func (s *Store) resetSections() {
+	for _, section := range s.sections() {
+		section.reset()
+	}
+}
+
+// trailer is the end of a snapshot: the version and its sections. Version 0 has none.
+type trailer struct {
+	version  int64
+	sections [][]byte
+}
+
+func (s *Store) encodeTrailer(w *codec.Writer) {
+	if s.CurrentVersion() == 0 {
+		return
+	}
+	w.Int(s.version.Load())
+	for _, section := range s.sections() {
+		var encoded codec.Writer
+		section.encode(&encoded)
+		w.Bytes(encoded)
+	}
+}
+
+// decodeTrailer reads the rest of a snapshot.
+func (s *Store) decodeTrailer(r *codec.Reader) (t trailer, err error) {
+	if !r.More() {
+		return t, r.End()
+	}
+	t.version = r.Int()
+	if err := checkVersion(t.version); err != nil {
+		return t, err
+	}
+	for range s.sections() {
+		t.sections = append(t.sections, r.Bytes())
+	}
+	return t, r.End()
+}
+
+func (s *Store) restoreTrailer(t trailer) error {
+	if s.version.Store(t.version); t.version == 0 {
+		s.resetSections()
+		return nil
+	}
+	for i, section := range s.sections() {
+		r := codec.NewReader(t.sections[i])
+		if section.decode(r); r.End() != nil {
+			return fmt.Errorf("snapshot of the store: section %d: %w", i, r.End())
+		}
+	}
+	return nil
+}
