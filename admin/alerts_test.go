@@ -165,35 +165,41 @@ func TestAlerts(t *testing.T) {
 			if a.minutes == 0 {
 				a.minutes = 30
 			}
-			type sample struct {
-				Labels string `json:"labels"`
-				Value  int    `json:"value"`
-			}
-			firing := []sample{}
-			for _, name := range a.alerts {
-				firing = append(firing, sample{fmt.Sprintf("{alertname=%q}", name), 1})
-			}
-			file, err := json.Marshal(map[string]any{ // which is YAML, too
-				"rule_files": []string{rules}, "evaluation_interval": "1m",
-				"tests": []any{map[string]any{
-					"interval": "1m", "input_series": a.series(t, healthy),
-					"promql_expr_test": []any{map[string]any{
-						"expr": `group by (alertname) (last_over_time(ALERTS{alertstate="firing"}[1d]))`, "eval_time": fmt.Sprintf("%dm",
-							a.minutes), "exp_samples": firing,
-					}},
-				}},
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			path := filepath.Join(t.TempDir(), "test.yml")
-			if err := os.WriteFile(path, file, 0o600); err != nil {
-				t.Fatal(err)
-			}
-			if out, err := exec.Command(tool, "test", "rules", path).CombinedOutput(); err != nil {
-				t.Errorf("%v\n%s", err, out)
-			}
+			firesExactly(t, tool, rules, a.series(t, healthy), a.minutes, a.alerts)
 		})
+	}
+}
+
+// firesExactly checks which alerts have fired after some minutes of the series.
+func firesExactly(t *testing.T, tool, rules string, series []map[string]string, minutes int, alerts []string) {
+	t.Helper()
+	type sample struct {
+		Labels string `json:"labels"`
+		Value  int    `json:"value"`
+	}
+	firing := []sample{}
+	for _, name := range alerts {
+		firing = append(firing, sample{fmt.Sprintf("{alertname=%q}", name), 1})
+	}
+	file, err := json.Marshal(map[string]any{ // which is YAML, too
+		"rule_files": []string{rules}, "evaluation_interval": "1m",
+		"tests": []any{map[string]any{
+			"interval": "1m", "input_series": series,
+			"promql_expr_test": []any{map[string]any{
+				"expr":      `group by (alertname) (last_over_time(ALERTS{alertstate="firing"}[1d]))`,
+				"eval_time": fmt.Sprintf("%dm", minutes), "exp_samples": firing,
+			}},
+		}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "test.yml")
+	if err := os.WriteFile(path, file, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command(tool, "test", "rules", path).CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
 	}
 }
 
@@ -303,7 +309,8 @@ func TestEveryAlert(t *testing.T) {
 	}
 	for _, m := range names {
 		name := string(m[1])
-		if !slices.ContainsFunc(ageings, func(a ageing) bool { return slices.Contains(a.alerts, name) }) {
+		if !slices.ContainsFunc(ageings, func(a ageing) bool { return slices.Contains(a.alerts, name) }) &&
+			!slices.ContainsFunc(frontendFaults, func(f frontendFault) bool { return f.alert == name }) {
 			t.Errorf("nothing that ages fires %s", name)
 		}
 		if !bytes.Contains(page, []byte("\n### "+name+"\n")) || !bytes.Contains(rules,

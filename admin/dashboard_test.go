@@ -39,13 +39,13 @@ func TestDashboard(t *testing.T) {
 		return strings.Contains(has, "\nprime_leader_turnaround_limit_seconds ")
 	})
 	named := regexp.MustCompile(`\b(prime|process|go)_\w+`)
-	variables := strings.NewReplacer("$__rate_interval", "1m", "$instance", ".*")
+	variables := strings.NewReplacer("$__rate_interval", "1m", "$instance", ".*", "$frontend", ".*")
 	var rules []map[string]string
 	for _, p := range dashboard.Panels {
 		for _, target := range p.Targets {
 			for _, name := range named.FindAllString(target.Expr, -1) {
 				if !strings.Contains(has, "\n"+name+"{") && !strings.Contains(has, "\n"+name+" ") &&
-					name != clockLeadName && name != troubleName {
+					name != clockLeadName && name != troubleName && !strings.HasPrefix(name, frontendPrefix) {
 					t.Errorf("panel %q asks for %s, which no replica has", p.Title, name)
 				}
 			}
@@ -75,3 +75,6 @@ const (
 	clockLeadName = "prime_peer_clock_lead_seconds"
 	troubleName   = "prime_trouble"
 )
+
+// frontendPrefix begins the metrics of etcd frontends. TestComposeEtcd in cmd/dist checks that a frontend has them.
+const frontendPrefix = "prime_etcd_"

@@ -1,4 +1,4 @@
-# Prometheus alerts for Prime replicas. docs/operate/monitoring.md explains each alert and how to respond.
+# Prometheus alerts for replicas and etcd frontends. docs/operate/monitoring.md says how to respond to each.
 # Severity critical needs immediate action; warning needs action within a day.
 groups:
   - name: prime
@@ -148,3 +148,63 @@ groups:
         annotations:
           summary: "the application of {{ $labels.instance }} has failed or missed records, and returns no results"
           runbook: docs/operate/monitoring.md#primeapplicationlost
+
+  - name: prime-etcd
+    rules:
+      - alert: PrimeEtcdFrontendDown
+        expr: up{job="prime-etcd"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "frontend {{ $labels.instance }} is down or not responding"
+          runbook: docs/operate/monitoring.md#primeetcdfrontenddown
+      - alert: PrimeEtcdNoQuorum
+        expr: etcd_server_has_leader{job="prime-etcd"} == 0 and prime_etcd_serving == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "frontend {{ $labels.instance }} does not reach a quorum of replicas"
+          runbook: docs/operate/monitoring.md#primeetcdnoquorum
+      - alert: PrimeEtcdFrontendBehind
+        expr: prime_etcd_serving == 0 or prime_etcd_known_ordinal - prime_etcd_applied_ordinal > 128
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "frontend {{ $labels.instance }} has not caught up with the replicas"
+          runbook: docs/operate/monitoring.md#primeetcdfrontendbehind
+      - alert: PrimeEtcdRequestsFailing
+        expr: >-
+          sum by (job, instance) (rate(grpc_server_handled_total{job="prime-etcd", grpc_type="unary",
+          grpc_code=~"Unknown|DeadlineExceeded|ResourceExhausted|Internal|Unavailable|DataLoss"}[5m]))
+          / sum by (job, instance) (rate(grpc_server_handled_total{job="prime-etcd", grpc_type="unary"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to frontend {{ $labels.instance }} fail"
+          runbook: docs/operate/monitoring.md#primeetcdrequestsfailing
+      - alert: PrimeEtcdQuotaHigh
+        expr: prime_etcd_stored_bytes / etcd_server_quota_backend_bytes > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the store at {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
+          runbook: docs/operate/monitoring.md#primeetcdquotahigh
+      - alert: PrimeEtcdAlarm
+        expr: etcd_debugging_server_alarms{job="prime-etcd"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "the store at {{ $labels.instance }} has the alarm {{ $labels.alarm_type }}, and refuses writes"
+          runbook: docs/operate/monitoring.md#primeetcdalarm
+      - alert: PrimeEtcdByzantineReplica
+        expr: prime_etcd_liar == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "replica {{ $labels.replica }} sent false records to frontend {{ $labels.instance }}"
+          runbook: docs/operate/monitoring.md#primeetcdbyzantinereplica
+      - alert: PrimeEtcdCertificateExpiring
+        expr: prime_etcd_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the TLS certificate of frontend {{ $labels.instance }} has less than 14 days left"
+          runbook: docs/operate/monitoring.md#primeetcdcertificateexpiring

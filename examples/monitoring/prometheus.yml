@@ -1,4 +1,4 @@
-# Prometheus configuration for a Prime cluster. The alerts require the job name prime.
+# Prometheus configuration for a Prime cluster. The alerts require the job names prime and prime-etcd.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -9,3 +9,8 @@ scrape_configs:
       # The four replicas of `prime init --dir demo` on one machine. For several machines, set admin.listen in each
       # node.toml and list the addresses here.
       - targets: ["127.0.0.1:8100", "127.0.0.1:8102", "127.0.0.1:8104", "127.0.0.1:8106"]
+  - job_name: prime-etcd
+    static_configs:
+      # For prime-etcd, list each frontend's metrics address (--listen-metrics), such as "127.0.0.1:2381". Its replicas
+      # belong to the job prime.
+      - targets: []
