@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/primebft/prime/internal/sim/simtest"
@@ -33,23 +34,27 @@ func TestExplore(t *testing.T) {
 	if os.Getenv(exploreVariable) != "" {
 		all = fullBounds
 	}
-	var total exploration
+	var runs, states atomic.Int64
 	for _, b := range all {
-		for _, start := range startStates {
-			t.Run(fmt.Sprintf("d=%d/%s", b.deviations, start.name), func(t *testing.T) {
-				x := exploreFrom(start, b)
-				total.runs, total.states = total.runs+x.runs, total.states+x.states
-				if t.Logf("%d runs, %d states", x.runs, x.states); x.violation == "" {
-					return
-				}
-				var trace strings.Builder
-				runSchedule(start, x.path, &trace)
-				_, since, _ := strings.Cut(trace.String(), startMark)
-				t.Errorf("%s%s\nfrom the start state on:\n%s", violationMark, x.violation, since)
-			})
-		}
+		t.Run(fmt.Sprintf("d=%d", b.deviations), func(t *testing.T) {
+			for _, start := range startStates {
+				t.Run(start.name, func(t *testing.T) {
+					t.Parallel()
+					x := exploreFrom(start, b)
+					runs.Add(int64(x.runs))
+					states.Add(int64(x.states))
+					if t.Logf("%d runs, %d states", x.runs, x.states); x.violation == "" {
+						return
+					}
+					var trace strings.Builder
+					runSchedule(start, x.path, &trace)
+					_, since, _ := strings.Cut(trace.String(), startMark)
+					t.Errorf("%s%s\nfrom the start state on:\n%s", violationMark, x.violation, since)
+				})
+			}
+		})
 	}
-	t.Logf("in all %d runs, %d states", total.runs, total.states)
+	t.Logf("in all %d runs, %d states", runs.Load(), states.Load())
 }
 
 // violationMark begins the report of a violation.
