@@ -225,9 +225,9 @@ func (c *Client) Submit(ctx context.Context, payload []byte, opts ...Option) (Re
 }
 
 // SubmitAsync submits an update without waiting for its result. It blocks only while the session window or the client's
-// buffer is full, or while 1,024 updates are about to fail with [ErrOverloaded] without being sent. The context does
-// not end that last wait. Otherwise it applies to the whole update; if it has no deadline, Config.Timeout does. An
-// error means that nothing was sent.
+// buffer is full, or while 1,024 updates are about to fail with [ErrOverloaded] without being sent. The context
+// applies to these waits and to the whole update; if it has no deadline, Config.Timeout does. An error means that
+// nothing was sent.
 func (c *Client) SubmitAsync(ctx context.Context, payload []byte, opts ...Option) (*Pending, error) {
 	return c.submit(ctx, 0, payload, opts)
 }
@@ -264,7 +264,9 @@ func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts
 		return nil, err
 	}
 	if p.seq == 0 { // it exceeds the throttle
-		c.shed(p)
+		if err := c.shed(ctx, p); err != nil {
+			return nil, err
+		}
 		return p, nil
 	}
 	if p.note != nil {

@@ -232,3 +232,31 @@ func TestThrottleBlocksAndSparesUrgentUpdates(t *testing.T) {
 		}
 	})
 }
+
+// TestShedUpdateStopsWaiting checks that the wait behind maxShedding updates ends like any other wait of SubmitAsync.
+func TestShedUpdateStopsWaiting(t *testing.T) {
+	t.Parallel()
+	for _, want := range []error{context.Canceled, context.DeadlineExceeded, ErrClosed} {
+		synctest.Test(t, func(t *testing.T) {
+			c := unconnected(t, 100)
+			c.life, c.stop = context.WithCancel(t.Context())
+			refuseAsOverloaded(c, submitAll(t, c, 2)[0], 1, 2, 3, 4)
+			for len(c.shedding) < maxShedding {
+				_, _ = c.SubmitAsync(t.Context(), nil)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			switch want {
+			case context.Canceled:
+				time.AfterFunc(time.Millisecond, cancel)
+			case context.DeadlineExceeded:
+				c.config().Timeout = time.Millisecond
+			default:
+				time.AfterFunc(time.Millisecond, func() { c.Close() })
+			}
+			if _, err := c.SubmitAsync(ctx, nil); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		})
+	}
+}

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"fmt"
 	"time"
 
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -59,12 +61,26 @@ func (c *Client) exceedsThrottle(p *Pending) bool {
 	return p.seq == 0 && !p.urgent && c.throttle.active() && len(c.open) >= c.throttle.limit
 }
 
-// shed fails an update that was neither numbered nor sent. The caller does not hold c.mu.
-func (c *Client) shed(p *Pending) {
-	c.shedding <- struct{}{}
+// shed fails an update that was neither numbered nor sent. It returns an error if the context, the update's deadline
+// or Close ends the wait for a place among the maxShedding updates. The caller does not hold c.mu.
+func (c *Client) shed(ctx context.Context, p *Pending) error {
+	var expired <-chan time.Time
+	if !p.expires.IsZero() {
+		expired = time.After(time.Until(p.expires))
+	}
+	select {
+	case c.shedding <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("client: not submitted: %w", ctx.Err())
+	case <-expired:
+		return fmt.Errorf("client: not submitted: %w", context.DeadlineExceeded)
+	case <-c.life.Done():
+		return ErrClosed
+	}
 	p.err = ErrOverloaded
 	time.AfterFunc(c.config().Retry/shedShare, func() {
 		<-c.shedding
 		close(p.done)
 	})
+	return nil
 }
