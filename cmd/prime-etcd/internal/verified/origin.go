@@ -2,8 +2,11 @@ package verified
 
 import (
 	"cmp"
+	"errors"
 	"sync"
 	"time"
+
+	"github.com/primebft/prime/client"
 )
 
 const (
@@ -50,6 +53,20 @@ func (o *origins) choose(now time.Time, n int) int {
 		o.replicas[next].tryAt, o.turn = now.Add(patience), false // one try at a time
 	}
 	return next + 1
+}
+
+// ended records the outcome of an update. One that failed as overloaded says nothing about its replica, which the
+// client may not even have asked, so a trial of that replica is due again.
+func (o *origins) ended(id int, begun, now time.Time, err error) {
+	if !errors.Is(err, client.ErrOverloaded) {
+		o.took(id, begun, now)
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if id <= len(o.replicas) && o.replicas[id-1].tryAt.Equal(begun.Add(patience)) { // as choose postponed it
+		o.replicas[id-1].tryAt = now
+	}
 }
 
 // took notes the end of an update.

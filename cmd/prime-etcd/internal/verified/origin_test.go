@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/client"
 )
 
 // mean is what one update after the other takes in two minutes. Each takes up to twice as long as its replica does.
@@ -74,5 +76,21 @@ func TestUndecidedTrialStarvesNobody(t *testing.T) {
 	})
 	if took > 7*time.Millisecond {
 		t.Errorf("updates take %v, and could take 6 ms", took)
+	}
+}
+
+func TestShedTrialIsRepeated(t *testing.T) {
+	var o origins
+	now := time.Unix(1e9, 0)
+	update := func(err error) int {
+		via, begun := o.choose(now, 2), now
+		now = now.Add(time.Millisecond)
+		o.ended(via, begun, now, err)
+		return via
+	}
+	for round := range 3 {
+		if chosen, tried := update(nil), update(client.ErrOverloaded); chosen != 1 || tried != 2 {
+			t.Fatalf("round %d went through r%d and r%d, want r1 and then a trial of r2", round, chosen, tried)
+		}
 	}
 }

@@ -245,9 +245,7 @@ func (d *sender) send(calls []*call) error {
 	}
 	via := d.origins.choose(begun, int(d.members.Load()))
 	err := d.order(d.s.life, items, client.Via(via))
-	if !errors.Is(err, client.ErrOverloaded) { // the client may have refused it without asking that replica
-		d.origins.took(via, begun, time.Now())
-	}
+	d.origins.ended(via, begun, time.Now(), err)
 	return err
 }
 
