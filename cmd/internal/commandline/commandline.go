@@ -65,7 +65,7 @@ func (on *Invocation) Run(commands any, args []string, others ...any) int {
 	if len(args) == 0 || args[0] == "help" { // people try it
 		args = append(slices.Clone(args[min(1, len(args)):]), "--help")
 	}
-	command, err := parser.Parse(args)
+	command, err := parser.Parse(gatherArguments(parser, args))
 	if errors.Is(err, ErrShown) {
 		return ExitDone
 	}
