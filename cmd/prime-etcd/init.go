@@ -10,7 +10,6 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
-	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -18,9 +17,6 @@ import (
 
 // mostFronts is how many fronts init makes at most; more come by keygen.
 const mostFronts = 100
-
-// updateBytes is the largest update, and so the part in which larger requests travel.
-const updateBytes = 1 << 20
 
 // initCmd is prime-etcd init.
 type initCmd struct {
@@ -40,7 +36,7 @@ func (*initCmd) Help() string {
 	return `Creates DIR/cluster.toml, a directory for each replica (DIR/r1 and so on) and one for each frontend
 (DIR/front1 and so on). Each contains a private key, so copy it to its machine over a confidential channel. A
 frontend's key gives full access to the store, and DIR/operator.key signs reconfigurations (prime change). Do not
-store either on a replica's machine.
+store either on a replica's machine. To create each key on its own machine instead, see docs/etcd/install.md.
 
 Example:
   prime-etcd init --dir plant --hosts hosts.txt --fronts 3`
@@ -56,6 +52,8 @@ type made struct {
 	OperatorKey string        `json:"operator_key"`
 	Replicas    []madeReplica `json:"replicas"`
 	Fronts      []madeFront   `json:"fronts"`
+
+	cluster config.Cluster
 }
 
 type madeReplica struct {
@@ -66,8 +64,10 @@ type madeReplica struct {
 }
 
 type madeFront struct {
-	Dir       string `json:"dir"`
-	PublicKey string `json:"public_key"`
+	Dir        string `json:"dir"`
+	PublicKey  string `json:"public_key"`
+	Name       string `json:"name"`
+	PublicFile string `json:"public_file"`
 }
 
 // Run makes the cluster.
@@ -76,6 +76,7 @@ func (c *initCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
+	newcluster.Warn(on.Err, m.cluster, c.Hosts != "")
 	if c.JSON {
 		return on.PrintJSON(m)
 	}
@@ -94,15 +95,19 @@ func (c *initCmd) create() (made, error) {
 		return made{}, err
 	}
 	keys := make([]ed25519.PrivateKey, c.Fronts)
+	names := make([]newcluster.Frontend, c.Fronts)
 	for i := range keys {
 		keys[i] = newKey()
-		plan.Clients, plan.Readers = append(plan.Clients, public(keys[i])), append(plan.Readers, public(keys[i]))
+		names[i] = newcluster.Frontend{Key: public(keys[i]), Name: frontFolder("", i+1)}
+		plan.Clients = append(plan.Clients, public(keys[i]))
 	}
+	newcluster.ForEtcd(&plan)
 	cluster, err := config.Create(c.Dir, plan, node)
 	if err != nil {
 		return made{}, err
 	}
-	m := made{Dir: c.Dir, Name: cluster.Name, ID: hex.EncodeToString(cluster.ID[:]), F: cluster.F, K: cluster.K}
+	m := made{Dir: c.Dir, Name: cluster.Name, ID: hex.EncodeToString(cluster.ID[:]), F: cluster.F, K: cluster.K,
+		cluster: cluster}
 	if m.OperatorKey, err = newcluster.FirstOperator(c.Dir, cluster); err != nil {
 		return made{}, err
 	}
@@ -110,11 +115,14 @@ func (c *initCmd) create() (made, error) {
 		m.Replicas = append(m.Replicas, madeReplica{r.ID, replicaFolder(c.Dir, r.ID), r.PeerAddress, r.ClientAddress})
 	}
 	for i, key := range keys {
-		front, err := makeFront(frontFolder(c.Dir, i+1), cluster, key)
+		front, err := makeFront(frontFolder(c.Dir, i+1), names[i].Name, &cluster, key)
 		if err != nil {
 			return made{}, errors.Join(err, os.RemoveAll(c.Dir))
 		}
 		m.Fronts = append(m.Fronts, front)
+	}
+	if err := newcluster.SaveFrontends(c.Dir, names); err != nil {
+		return made{}, errors.Join(err, os.RemoveAll(c.Dir))
 	}
 	return m, nil
 }
@@ -139,9 +147,7 @@ func (c *initCmd) plan() (plan config.Cluster, node config.Node, err error) {
 	if c.Preset != "" {
 		preset = config.Preset(c.Preset)
 	}
-	plan = config.Cluster{Name: c.Name, F: c.F, K: c.K, Auth: config.AuthClient, NoReplicaUpdates: true,
-		Limits: config.DefaultLimits(), ApplicationVersion: store.NewestVersion}
-	plan.Limits.UpdateBytes, plan.Limits.RequestBytes = updateBytes, updateBytes
+	plan = config.Cluster{Name: c.Name, F: c.F, K: c.K, Limits: config.DefaultLimits()}
 	if preset == config.PresetWAN {
 		plan.Limits.NamedBytes = config.WANNamedBytes
 	}

@@ -8,55 +8,81 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
+// publicFile, in a frontend's directory, has its public key and name for the operator.
+const publicFile = "front.pub"
+
 // keygenCmd is prime-etcd keygen.
 type keygenCmd struct {
 	Dir     string `required:"" placeholder:"DIR" help:"Frontend directory to create. It must not exist."`
-	Cluster string `required:"" placeholder:"FILE" help:"The cluster's cluster.toml."`
+	Cluster string `placeholder:"FILE" help:"The cluster's cluster.toml, if the cluster exists already."`
+	Name    string `help:"Name by which operators list and revoke the frontend. Default: the name of its directory."`
 	JSON    bool   `name:"json" help:"Print the result as JSON."`
 }
 
 // Help is shown below the flags.
 func (*keygenCmd) Help() string {
-	return `Writes the private key DIR/front.key, which stays on this machine, and DIR/cluster.toml. The frontend can
-serve once an operator has authorized its public key. The output includes the command for that.
+	return `Writes the private key DIR/front.key, which stays on this machine, and the public key file DIR/front.pub,
+which you give to an operator. The frontend can serve once the operator has authorized that key and DIR has a copy
+of cluster.toml. The output includes the commands.
 
-Example:
+Examples:
+  prime-etcd keygen --dir web1
   prime-etcd keygen --dir front2 --cluster demo/cluster.toml`
 }
 
-// Run makes the folder.
+// Run creates the directory.
 func (c *keygenCmd) Run(on *commandline.Invocation) error {
-	cluster, err := config.LoadCluster(c.Cluster)
-	if err == nil {
-		err = store.CheckCluster(cluster, c.Cluster)
+	if base := filepath.Base(c.Dir); c.Name == "" && newcluster.ValidName(base) {
+		c.Name = base
+	} else if c.Name != "" && !newcluster.ValidName(c.Name) {
+		return usage("--name %q: must be %s", c.Name, newcluster.NameRule)
 	}
-	if err != nil {
-		return err
+	var cluster *config.Cluster
+	if c.Cluster != "" {
+		loaded, err := config.LoadCluster(c.Cluster)
+		if err == nil {
+			err = store.CheckCluster(loaded, c.Cluster)
+		}
+		if err != nil {
+			return err
+		}
+		cluster = &loaded
 	}
-	front, err := makeFront(c.Dir, cluster, newKey())
+	front, err := makeFront(c.Dir, c.Name, cluster, newKey())
 	if err != nil {
 		return err
 	}
 	if c.JSON {
 		return on.PrintJSON(front)
 	}
-	_, err = fmt.Fprintf(on.Out, "created %s\nan operator authorizes the frontend with: %s\nthen start it with: %s\n",
-		c.Dir,
-		admitCommand(front.PublicKey), serveCommand(c.Dir))
+	fmt.Fprintf(on.Out, "created %s with the public key %s\ngive %s to an operator, who authorizes it with: %s\n",
+		c.Dir, front.PublicKey, front.PublicFile,
+		shell.Command("prime", "change", "--dir", "CLUSTER", "--operator-key", "KEY", "--add-frontend", publicFile))
+	if cluster == nil {
+		fmt.Fprintf(on.Out, "for a new cluster, the operator adds it to the file for prime join --app etcd --clients\n"+
+			"copy the cluster's %s into %s\n", config.ClusterFile, c.Dir)
+	}
+	_, err = fmt.Fprintln(on.Out, "then start the frontend with:", serveCommand(c.Dir))
 	return err
 }
 
-// makeFront makes the folder of a front.
-func makeFront(dir string, cluster config.Cluster, key ed25519.PrivateKey) (madeFront, error) {
+// makeFront creates the directory of a frontend. cluster is nil if the cluster does not exist yet.
+func makeFront(dir, frontName string, cluster *config.Cluster, key ed25519.PrivateKey) (madeFront, error) {
 	err := fsutil.NewFolder(dir, 0o700, func(tmp string) error {
-		return errors.Join(config.WriteKey(filepath.Join(tmp, keyFile), key, "a front of "+name),
-			fsutil.WriteNew(filepath.Join(tmp, config.ClusterFile), cluster.Encode(), 0o644))
+		line := newcluster.EncodeFrontends(newcluster.Frontend{Key: public(key), Name: frontName})
+		err := errors.Join(config.WriteKey(filepath.Join(tmp, keyFile), key, "a front of "+name),
+			fsutil.WriteNew(filepath.Join(tmp, publicFile), line, 0o644))
+		if err != nil || cluster == nil {
+			return err
+		}
+		return fsutil.WriteNew(filepath.Join(tmp, config.ClusterFile), cluster.Encode(), 0o644)
 	})
 	if fault, ok := errors.AsType[*fsutil.Fault](err); ok {
 		if fault.Remedy == "" {
@@ -64,7 +90,8 @@ func makeFront(dir string, cluster config.Cluster, key ed25519.PrivateKey) (made
 		}
 		err = &config.Problem{File: dir, What: fault.What, Remedy: fault.Remedy}
 	}
-	return madeFront{Dir: dir, PublicKey: publicText(key)}, err
+	return madeFront{Dir: dir, PublicKey: publicText(key), Name: frontName,
+		PublicFile: filepath.Join(dir, publicFile)}, err
 }
 
 func newKey() ed25519.PrivateKey {

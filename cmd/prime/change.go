@@ -65,6 +65,7 @@ type changeMakeCmd struct {
 	DryRun         bool          `help:"Show what would change, without changing anything."`
 	Survivors      bool          `help:"Force a reconfiguration with the surviving replicas after permanent quorum loss."`
 	From           string        `placeholder:"rN" help:"With --survivors: continue from this replica's state, even if too few others confirm it."`
+	frontendFlags
 }
 
 // Help is shown below the flags.
@@ -105,6 +106,9 @@ func (c *changeMakeCmd) Run(g *globals) error {
 	if err := p.find(); err != nil {
 		return err
 	}
+	if err := c.editFrontends(p, &edits); err != nil {
+		return err
+	}
 	if c.Survivors && p.running.Reset != config.ResetForbidden {
 		return c.resetMake(p, key)
 	}
@@ -114,7 +118,7 @@ func (c *changeMakeCmd) Run(g *globals) error {
 	if p.next, err = p.running.Edit(p.running.without(edits)); err != nil {
 		return err
 	}
-	if err := p.returning(); err != nil {
+	if err := cmp.Or(p.returning(), p.keepsReader()); err != nil {
 		return err
 	}
 	if p.then, err = c.operators(p.running.operators); err != nil {

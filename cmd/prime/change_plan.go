@@ -259,7 +259,7 @@ func (p *plan) write(file string) error {
 	var left []string
 	for _, r := range p.running.fresh(p.next) {
 		left = append(left, fmt.Sprintf(
-			"r%d is new: copy %s to its machine, and run prime join --running and then prime run there",
+			"r%d is new: copy %s to its machine, and run prime join --running there, which prints the start command",
 			r.ID, file))
 	}
 	return p.result("written", fmt.Sprintf("signed and written to %s, valid until %s; nothing has changed yet",
@@ -284,6 +284,9 @@ func (p *plan) submit(voters []member, limit time.Duration) error {
 	file, err := p.keep(p.next, p.then)
 	if err != nil {
 		p.say("prime: cannot update the local copy of the configuration: %v", err)
+	}
+	if err := p.forgetRevoked(); err != nil {
+		p.say("prime: cannot update the list of frontends: %v", err)
 	}
 	return p.result("running", fmt.Sprintf("epoch %d is running", p.next.Epoch), p.left(file)...)
 }

@@ -244,7 +244,7 @@ func (p *plan) left(file string) []string {
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
 		default:
 			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
-				"--running and then prime run there", m.ID, file, reconfig.OperatorsFile))
+				"--running there, which prints the start command", m.ID, file, reconfig.OperatorsFile))
 		}
 	}
 	for _, r := range p.known.Replicas {

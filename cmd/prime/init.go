@@ -134,7 +134,11 @@ func (c *initCmd) Run(g *globals) error {
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}
-	return create(g, c.Dir, cluster, c.node(preset), c.JSON, nil)
+	if err := create(g, c.Dir, cluster, c.node(preset), c.JSON, nil); err != nil {
+		return err
+	}
+	newcluster.Warn(g.err, cluster, hosts != nil)
+	return nil
 }
 
 // create makes a cluster folder and tells what it made; notes are shown in text.

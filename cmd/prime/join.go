@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ type joinCmd struct {
 	K       int    `default:"0" help:"Number of additional unavailable replicas to tolerate."`
 	Preset  string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
 	JSON    bool   `name:"json" help:"Print the result as JSON."`
+	App     string `enum:"echo,digest,store,socket,etcd," default:"" help:"Application (app.kind in node.toml). etcd also applies the cluster settings of prime-etcd. Default: etcd if --running has those settings, otherwise echo."`
 	Running string `placeholder:"FILE" help:"Join a running cluster, given its new cluster.toml or the change file that adds this replica. Omit the public key files."`
 
 	Operator []string `sep:"none" placeholder:"KEY|FILE" help:"Public key of an operator, or a file with one key per line. Operators sign reconfigurations."`
@@ -41,8 +43,11 @@ writes this replica's key share to DIR/share.key.
 Use --operator to allow later reconfiguration (prime operators keygen creates operator keys), and --clients to allow
 clients to submit updates. Without --clients, no external client is allowed, whatever the preset.
 
-Example:
-  prime join --dir /var/lib/prime/r2 --operator operators.txt --clients clients.txt public/*.public.toml`
+For prime-etcd, use --app etcd, and list the frontends' public keys in the file for --clients.
+
+Examples:
+  prime join --dir /var/lib/prime/r2 --operator operators.txt --clients clients.txt public/*.public.toml
+  prime join --dir r2 --app etcd --operator operators.txt --clients frontends.txt public/*.public.toml`
 }
 
 // Run joins.
@@ -58,6 +63,11 @@ func (c *joinCmd) Run(g *globals) error {
 	}
 	if err != nil {
 		return err
+	}
+	newcluster.Warn(g.err, joined.Cluster, false)
+	if c.App == "" && joined.Node.App.Kind == config.AppEtcd {
+		fmt.Fprintln(g.err, `the cluster has the settings of prime-etcd, so node.toml has app.kind = "etcd"; `+
+			"edit it if the cluster runs another application")
 	}
 	view := describe(c.Dir, joined.Cluster)
 	if c.JSON {
@@ -127,12 +137,17 @@ func (c *joinCmd) running() (config.Cluster, error) {
 // join writes the replica's folder.
 func (c *joinCmd) join() (config.Config, error) {
 	preset := config.Preset(c.Preset)
+	node := c.node(preset)
+	node.App.Kind = cmp.Or(c.App, node.App.Kind)
 	if c.Running != "" {
 		cluster, err := c.running()
 		if err != nil {
 			return config.Config{}, err
 		}
-		return config.JoinRunning(c.Dir, cluster, c.node(preset))
+		if c.App == "" && newcluster.LooksLikeEtcd(cluster) {
+			node.App.Kind = config.AppEtcd
+		}
+		return config.JoinRunning(c.Dir, cluster, node)
 	}
 	if len(c.Files) == 0 {
 		return config.Config{}, usageError(errors.New(
@@ -145,10 +160,17 @@ func (c *joinCmd) join() (config.Config, error) {
 	if err := c.apply(&cluster, preset); err != nil {
 		return config.Config{}, err
 	}
+	if c.App == config.AppEtcd {
+		if cluster.AnyClient || cluster.AnyReader || node.Storage.Mode != config.StorageDurable {
+			return config.Config{}, usageError(errors.New("--app etcd: requires durable storage and listed keys; " +
+				"omit --storage, and pass files of public keys to --clients and --readers"))
+		}
+		newcluster.ForEtcd(&cluster)
+	}
 	public, dealt := dealings(c.Files)
 	if cluster.Proof != config.ProofBLS && len(dealt) > 0 {
 		return config.Config{}, usageError(fmt.Errorf(
 			"%s: dealings require --proof bls; add that flag on every machine, or omit the dealings", dealt[0]))
 	}
-	return config.JoinWith(c.Dir, cluster, c.node(preset), public, finishing(dealt))
+	return config.JoinWith(c.Dir, cluster, node, public, finishing(dealt))
 }

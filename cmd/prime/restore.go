@@ -24,6 +24,8 @@ type restoreCmd struct {
 	trustFlag
 	askFlags
 	File string `arg:"" optional:"" help:"File created by prime backup. If omitted, the replica fetches the state from one that was given the file."`
+
+	etcd bool // the cluster is prime-etcd's
 }
 
 // Help is shown below the flags.
@@ -31,7 +33,8 @@ func (*restoreCmd) Help() string {
 	return `Create the new cluster as usual, with any number of replicas, but do not start it. It takes the state,
 clients, readers and limits from the backup, and continues with the next epoch and the next ordinal. It has a new
 cluster ID and new keys, so it cannot be confused with the cluster that was backed up. Give clients the cluster.toml
-that this command writes.
+that this command writes. With a backup of prime-etcd, the new cluster's frontends are authorized in addition to the
+old cluster's (docs/etcd/recovery.md).
 
 Example, on one machine:
   prime init --dir again
@@ -55,6 +58,8 @@ type restoreView struct {
 	Differences []config.Difference `json:"differences"` // from the cluster as it was made
 	Replicas    []int               `json:"replicas"`    // whose folders are ready
 	Left        []string            `json:"left"`        // what is left to do
+
+	Frontends []string `json:"frontends,omitempty"` // directories of prime-etcd that are ready
 }
 
 // Run restores.
@@ -80,6 +85,9 @@ func (c *restoreCmd) Run(g *globals) error {
 		}
 		defer from.Close()
 	}
+	if c.etcd, err = isEtcd(g, folders, from); err != nil {
+		return err
+	}
 	var d *reconfig.Document
 	if c.OperatorKey != "" {
 		d, err = c.sign(g, folders, from)
@@ -104,7 +112,13 @@ func (c *restoreCmd) Run(g *globals) error {
 			v.Replicas = append(v.Replicas, f.Replica)
 		}
 	}
-	v.Left = c.left(d, folders, from != nil)
+	last := []string{"give clients and readers the updated " + filepath.Join(c.Dir, config.ClusterFile) + ", as it is now"}
+	if c.etcd {
+		if last, err = c.finishEtcd(g, d, &v); err != nil {
+			return err
+		}
+	}
+	v.Left = append(c.left(d, folders, from != nil), last...)
 	return c.result(g, &v)
 }
 
@@ -150,7 +164,11 @@ func (c *restoreCmd) sign(g *globals, folders []*backup.Folder, from *backup.Fil
 	if err := maySign(&made.Operators, key); err != nil {
 		return nil, err
 	}
-	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings)
+	frontends, err := c.frontendKeys(made.Cluster, from)
+	if err != nil {
+		return nil, err
+	}
+	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, frontends)
 	if err != nil {
 		return nil, err
 	}
@@ -232,11 +250,16 @@ func (c *restoreCmd) left(d *reconfig.Document, folders []*backup.Folder, plante
 	if here >= 0 && !planted {
 		left = append(left, "this replica will fetch the state from a replica that was given the backup file")
 	}
-	if here >= 0 {
-		left = append(left, "configure the backup's application in node.toml, then start each replica: "+
+	switch {
+	case here < 0:
+		return left
+	case !c.etcd:
+		return append(left, "configure the backup's application in node.toml, then start each replica: "+
 			runCommand(folders[here].Dir))
+	case !runsEtcd(folders[here].Dir):
+		left = append(left, `the backup is of prime-etcd: set app.kind = "etcd" in each replica's node.toml`)
 	}
-	return append(left, "give clients and readers the updated "+filepath.Join(c.Dir, config.ClusterFile)+", as it is now")
+	return append(left, "start each replica: "+etcdCommand(folders[here].Dir))
 }
 
 // result ends the command.

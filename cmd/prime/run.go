@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
@@ -39,12 +40,19 @@ func (c *runCmd) Run(on *commandline.Invocation) error {
 
 // hasApplication refuses a replica whose application is in another program.
 func hasApplication(cfg config.Config) error {
-	if cfg.Node.App.Kind != config.AppEtcd {
+	p := &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind"}
+	switch kind := cfg.Node.App.Kind; {
+	case kind == config.AppEtcd:
+		p.What = fmt.Sprintf("%q is not built into this binary", kind)
+		p.Remedy = "start the replica with " + etcdCommand(cfg.Dir)
+	case kind != "socket" && cfg.Cluster.ApplicationVersion > 0 && newcluster.LooksLikeEtcd(cfg.Cluster):
+		// The built-in applications have only version 0, so this replica could not start anyway.
+		p.What = fmt.Sprintf("it is %q, but the cluster has the settings of prime-etcd", kind)
+		p.Remedy = fmt.Sprintf("set it to %q, and start the replica with %s", config.AppEtcd, etcdCommand(cfg.Dir))
+	default:
 		return nil
 	}
-	return &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind",
-		What:   fmt.Sprintf("%q is not built into this binary", config.AppEtcd),
-		Remedy: "start the replica with " + runCommand(cfg.Dir)}
+	return p
 }
 
 // openApplication makes the application that node.toml names.
@@ -60,10 +68,23 @@ func openApplication(cfg config.Config, log *slog.Logger) (running.Application, 
 
 // runCommand is the command that starts the replica of a folder.
 func runCommand(dir string) string {
-	if text, err := os.ReadFile(filepath.Join(dir, config.NodeFile)); err == nil {
-		if node, err := config.ParseNode(config.NodeFile, text); err == nil && node.App.Kind == config.AppEtcd {
-			return shell.Command("prime-etcd", "replica", "--dir", shell.Name(dir))
-		}
+	if runsEtcd(dir) {
+		return etcdCommand(dir)
 	}
 	return shell.Command("prime", "run", "--dir", shell.Name(dir))
+}
+
+// etcdCommand is the command that starts a replica of prime-etcd.
+func etcdCommand(dir string) string {
+	return shell.Command("prime-etcd", "replica", "--dir", shell.Name(dir))
+}
+
+// runsEtcd reports whether a directory is configured as a replica of prime-etcd.
+func runsEtcd(dir string) bool {
+	text, err := os.ReadFile(filepath.Join(dir, config.NodeFile))
+	if err != nil {
+		return false
+	}
+	node, err := config.ParseNode(config.NodeFile, text)
+	return err == nil && node.App.Kind == config.AppEtcd
 }

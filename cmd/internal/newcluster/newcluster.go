@@ -1,4 +1,5 @@
-// Package newcluster makes what a new cluster has besides its configuration: its first operator, and key shares.
+// Package newcluster has the parts of creating a cluster that prime and prime-etcd share: the first operator, key
+// shares, warnings, and the settings and frontend names of prime-etcd.
 package newcluster
 
 import (

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -16,21 +17,28 @@ import (
 	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
+const createCluster = "create a new cluster with prime init or prime-etcd init, or with prime keygen and prime join"
+
 // Change is the one by which a cluster that has never run begins with the backup. Nobody has signed it yet. The same
 // arguments give the same change.
 //
 // The cluster keeps its name, id, replicas and rules. Its epoch is the one after the backup's, so that applications see
-// no record go back. All else is as in the backup; with ownSettings only the version of the application is.
-func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSettings bool) (*reconfig.Document, error) {
+// no record go back. All else is as in the backup; with ownSettings only the version of the application is. The edits
+// are applied to the result.
+func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSettings bool,
+	edits ...func(*config.Cluster)) (*reconfig.Document, error) {
 	if made.ID == f.Cluster.ID {
 		return nil, &config.Problem{What: "the backup is of this same cluster, which may have advanced since",
-			Remedy: "create a new cluster with prime init, or with prime keygen and prime join, and restore the backup there"}
+			Remedy: createCluster + ", and restore the backup there"}
 	}
 	next := made
 	if !ownSettings {
 		next = f.Cluster
 		next.Name, next.ID, next.Rules, next.Reset = made.Name, made.ID, made.Rules, made.Reset
 		next.F, next.K, next.Replicas, next.Proof = made.F, made.K, made.Replicas, made.Proof
+	}
+	for _, edit := range edits {
+		edit(&next)
 	}
 	next.Epoch, next.ApplicationVersion = f.Cluster.Epoch+1, f.Cluster.ApplicationVersion
 	d, err := reconfig.NewDocument(reconfig.Change{
@@ -46,6 +54,13 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 		return nil, fmt.Errorf("the new cluster cannot start from this backup: %w", err)
 	}
 	return d, nil
+}
+
+// Application returns a reader of the application's snapshot.
+func (f *File) Application(ctx context.Context) (io.Reader, error) {
+	blocks := f.blocks(ctx)
+	_, err := io.CopyN(io.Discard, blocks, int64(f.Manifest.HeadBytes))
+	return blocks, err
 }
 
 // Names reports whether a change names the backup.
@@ -97,7 +112,7 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 	if len(all) == 1 && all[0].Digest() == d.Digest() && f.Cluster.Epoch <= d.Change.Epoch {
 		return nil // it was stopped on the way, or the replica lacks the checkpoint
 	}
-	const remedy = "create a new cluster with prime init, or with prime keygen and prime join, and do not start it"
+	const remedy = createCluster + ", and do not start it"
 	_, unmarked := os.Lstat(filepath.Join(f.Dir, dirlock.MarkerFile))
 	switch {
 	case len(all) == 1 && all[0].Restored() != nil:

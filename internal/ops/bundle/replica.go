@@ -105,16 +105,16 @@ func logOf(ctx context.Context, r *Replica) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	unit := "prime@" + filepath.Base(r.Dir)
+	unit, etcdUnit := "prime@"+filepath.Base(r.Dir), "prime-etcd-replica@"+filepath.Base(r.Dir)
 	text, err := exec.CommandContext(ctx, "journalctl", "--quiet", "--no-pager", "--output=short-iso-precise",
-		"--lines="+logLines, "--unit="+unit).Output()
+		"--lines="+logLines, "--unit="+unit, "--unit="+etcdUnit).Output()
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
 		return nil, errors.New("this machine has no systemd journal: pass the log file with --log")
 	case err != nil:
 		return nil, fmt.Errorf("journalctl: %w: pass the log file with --log", err)
 	case len(bytes.TrimSpace(text)) == 0:
-		return nil, fmt.Errorf("the journal has no entries for %s: pass the log file with --log", unit)
+		return nil, fmt.Errorf("the journal has no entries for %s or %s: pass the log file with --log", unit, etcdUnit)
 	}
 	return text, nil
 }

@@ -11,6 +11,7 @@ import (
 	"maps"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -31,6 +32,16 @@ func New(cfg config.Config, log *slog.Logger) (app.Application, *appsocket.Serve
 		return newStore(int64(cfg.Node.App.StoreBytes)), nil
 	}
 	return echo{}, nil
+}
+
+// ownSnapshot refuses a snapshot of prime-etcd, and otherwise returns a reader of the whole snapshot.
+func ownSnapshot(from io.Reader) (io.Reader, error) {
+	etcd, whole, err := newcluster.IsEtcdSnapshot(from)
+	if etcd {
+		err = errors.New(`the cluster runs prime-etcd; stop this replica, set app.kind = "etcd" in its node.toml, and ` +
+			"start it with prime-etcd replica")
+	}
+	return whole, err
 }
 
 // echo is an application whose result is the update. It has no state.
@@ -55,6 +66,10 @@ func (echo) Snapshot() (app.Snapshot, error) { return app.Bytes(nil), nil }
 
 // Restore implements app.Snapshotter.
 func (echo) Restore(from io.Reader) error {
+	from, err := ownSnapshot(from)
+	if err != nil {
+		return err
+	}
 	if n, err := io.Copy(io.Discard, from); err != nil || n > 0 {
 		return errors.Join(err, fmt.Errorf(
 			"snapshot has %d bytes, but echo has no state; run the same application on all replicas", n))
@@ -87,7 +102,11 @@ func (d *Digest) Snapshot() (app.Snapshot, error) {
 
 // Restore implements app.Snapshotter.
 func (d *Digest) Restore(from io.Reader) error {
-	_, err := io.ReadFull(from, d.chain.Sum[:])
+	from, err := ownSnapshot(from)
+	if err != nil {
+		return err
+	}
+	_, err = io.ReadFull(from, d.chain.Sum[:])
 	return err
 }
 
@@ -188,6 +207,10 @@ func (s *stored) WriteTo(w io.Writer) (written int64, err error) {
 
 // Restore implements app.Snapshotter.
 func (s *store) Restore(from io.Reader) error {
+	from, err := ownSnapshot(from)
+	if err != nil {
+		return err
+	}
 	r := bufio.NewReaderSize(from, 1<<20)
 	var head [16]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

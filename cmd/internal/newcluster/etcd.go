@@ -1,0 +1,54 @@
+package newcluster
+
+import (
+	"bytes"
+	"io"
+
+	"github.com/primebft/prime/config"
+)
+
+// EtcdVersion is the store version of a new prime-etcd cluster: the newest.
+const EtcdVersion = 1
+
+// EtcdName is the default name of a prime-etcd cluster.
+const EtcdName = "prime-etcd"
+
+// etcdUpdateBytes is the largest update of prime-etcd. Larger requests are sent in parts of this size.
+const etcdUpdateBytes = 1 << 20
+
+// etcdSnapshot is the prefix of the store's snapshots in every store version.
+const etcdSnapshot = "prime-etcd snapshot "
+
+// ForEtcd applies the settings of prime-etcd to a new cluster. Its clients are frontends, so they also become readers.
+func ForEtcd(c *config.Cluster) {
+	c.Auth, c.NoReplicaUpdates, c.ApplicationVersion = config.AuthClient, true, EtcdVersion
+	c.Limits.UpdateBytes, c.Limits.RequestBytes = etcdUpdateBytes, etcdUpdateBytes
+	c.Readers = Union(c.Clients, c.Readers)
+}
+
+// LooksLikeEtcd reports whether a cluster has the settings that ForEtcd gives it. cluster.toml does not name the
+// application, so this is a guess: use it for defaults and advice only.
+func LooksLikeEtcd(c config.Cluster) bool {
+	return c.Auth == config.AuthClient && c.NoReplicaUpdates && !c.AnyClient && c.Reset == config.ResetForbidden &&
+		len(Union(c.Readers, c.Clients)) == len(c.Readers) &&
+		(c.Name == EtcdName || c.Limits.UpdateBytes == etcdUpdateBytes && c.Limits.RequestBytes == etcdUpdateBytes)
+}
+
+// IsEtcdSnapshot reports whether an application snapshot is prime-etcd's. whole yields the entire snapshot again.
+func IsEtcdSnapshot(snapshot io.Reader) (is bool, whole io.Reader, err error) {
+	prefix, err := io.ReadAll(io.LimitReader(snapshot, int64(len(etcdSnapshot))))
+	return string(prefix) == etcdSnapshot, io.MultiReader(bytes.NewReader(prefix), snapshot), err
+}
+
+// Union returns the keys of both lists in order, without duplicates.
+func Union(a, b [][32]byte) (all [][32]byte) {
+	seen := map[[32]byte]bool{}
+	for _, list := range [][][32]byte{a, b} {
+		for _, key := range list {
+			if !seen[key] {
+				seen[key], all = true, append(all, key)
+			}
+		}
+	}
+	return all
+}

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"crypto/ed25519"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/internal/newcluster"
+	"github.com/primebft/prime/cmd/prime/internal/apps"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// wantResult checks a command's exit code, and that its output contains each phrase.
+func wantResult(t *testing.T, r result, code int, phrases ...string) {
+	t.Helper()
+	for _, phrase := range append(phrases, "") {
+		if r.code != code || !strings.Contains(r.out+r.err, phrase) {
+			t.Fatalf("want exit %d and %q, got exit %d\n%s%s", code, phrase, r.code, r.out, r.err)
+		}
+	}
+}
+
+// frontendFile writes the public key file of a new frontend.
+func frontendFile(t *testing.T, name string) (file string, key [32]byte) {
+	t.Helper()
+	public, _, _ := ed25519.GenerateKey(nil)
+	file, key = filepath.Join(t.TempDir(), "front.pub"), [32]byte(public)
+	if err := os.WriteFile(file, newcluster.EncodeFrontends(newcluster.Frontend{Key: key, Name: name}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file, key
+}
+
+// TestJoinEtcd checks that prime join configures a replica of prime-etcd and names the program that runs it.
+func TestJoinEtcd(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	in := func(names ...string) string { return filepath.Join(append([]string{dir}, names...)...) }
+	var public []string
+	for _, id := range []string{"1", "2", "3", "4"} {
+		must(t, "keygen", "--dir", in("r"+id), "--id", id, "--host", "192.0.2."+min(id, "3"))
+		public = append(public, in("r"+id, "r"+id+".public.toml"))
+	}
+	frontends, key := frontendFile(t, "web1")
+	operator := strings.TrimSpace(must(t, "operators", "keygen", in("operator.key")))
+	join := func(clients string) result { // flags separate the files
+		return command("join", public[0], "--dir", in("r1"), public[1], public[2], "--app=etcd", "--operator", operator,
+			public[3], "--clients", clients)
+	}
+	wantResult(t, join("any"), exitUsage, "--app etcd: requires")
+	wantResult(t, join(frontends), exitDone, "then: prime-etcd replica --dir", "warning: r3, r4 are on the same host")
+	cfg, err := config.Load(in("r1"))
+	if err != nil || !newcluster.LooksLikeEtcd(cfg.Cluster) || !slices.Equal(cfg.Cluster.Readers, [][32]byte{key}) {
+		t.Fatalf("%v: %+v", err, cfg.Cluster)
+	}
+	running := in("r1", config.ClusterFile)
+	wantResult(t, command("join", "--dir", in("r2"), "--running", running), exitDone, "then: prime-etcd replica --dir")
+	wantResult(t, command("run", "--dir", in("r2")), exitUsage, "prime-etcd replica --dir")
+	wantResult(t, command("join", "--dir", in("r3"), "--running", running, "--app", "socket"), exitDone, "then: prime run")
+
+	cfg.Cluster.ApplicationVersion = 1
+	for _, cfg.Node.App.Kind = range []string{"echo", "digest", "store"} {
+		application, _ := apps.New(cfg, nil)
+		restore := application.(app.Snapshotter).Restore(strings.NewReader("prime-etcd snapshot 1\n" + operator))
+		for _, err := range []error{restore, hasApplication(cfg)} {
+			if !strings.Contains(fmt.Sprint(err), "prime-etcd replica") {
+				t.Errorf("%s in a cluster of prime-etcd: %v", cfg.Node.App.Kind, err)
+			}
+		}
+	}
+}
+
+// TestInitWarnsWithoutTolerance checks the warnings about clusters that one compromised machine can subvert.
+func TestInitWarnsWithoutTolerance(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ hosts, flags, want string }{
+		{"1 a\n2 b\n3 c\n", "--f 0 --k 1", "warning: with f = 0"},
+		{"1 a\n2 b\n3 c\n4 A.\n", "", "warning: r1, r4 are on the same host, a:"},
+		{"1 a\n2 b\n3 c\n4 d\n", "", ""},
+	} {
+		hosts := filepath.Join(t.TempDir(), "hosts")
+		if err := os.WriteFile(hosts, []byte(c.hosts), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r := command(append([]string{"init", "--dir", hosts + ".d", "--hosts", hosts}, strings.Fields(c.flags)...)...)
+		if wantResult(t, r, exitDone, c.want); c.want == "" && r.err != "" {
+			t.Errorf("four hosts: %s", r.err)
+		}
+	}
+}
+
+// TestFrontendsByName adds, replaces and revokes frontends.
+func TestFrontendsByName(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	want := func(frontends ...newcluster.Frontend) {
+		t.Helper()
+		var keys [][32]byte
+		for _, f := range frontends {
+			keys = append(keys, f.Key)
+		}
+		known, err := newcluster.KnownFrontends(c.dir)
+		if now := c.now(); err != nil || !slices.Equal(known, frontends) || !slices.Equal(now.Clients, keys) ||
+			!slices.Equal(now.Readers, keys) {
+			t.Fatalf("want %x, got names %x (%v), clients %x, readers %x", frontends, known, err, now.Clients, now.Readers)
+		}
+	}
+	first, firstKey := frontendFile(t, "web")
+	second, secondKey := frontendFile(t, "web")
+	rules := fmt.Sprint("rules=", config.NewestRules)
+	wantResult(t, c.change(rules, "--add-frontend", first, "--dry-run"), exitDone)
+	want()
+	wantResult(t, c.change(rules, "--add-frontend", first, "limits.sessions=20000"), exitDone)
+	wantResult(t, c.change("--add-frontend", second), exitUsage, "another frontend is named web")
+	wantResult(t, c.change("--remove-frontend", "db"), exitUsage, "is not a name")
+	wantResult(t, c.change("--remove-frontend", second), exitUsage, "is not authorized")
+	want(newcluster.Frontend{Key: firstKey, Name: "web"})
+	for range 2 {
+		wantResult(t, c.change("--add-frontend", second, "--remove-frontend", "web"), exitDone)
+		want(newcluster.Frontend{Key: secondKey, Name: "web"})
+	}
+	wantResult(t, c.change("--remove-frontend", "web"), exitDone)
+	want()
+}
+
+// TestLastFrontend checks that only store version 0 needs a frontend.
+func TestLastFrontend(t *testing.T) {
+	t.Parallel()
+	cluster := config.Cluster{Clients: [][32]byte{{1}}}
+	newcluster.ForEtcd(&cluster)
+	p := plan{running: &runningCluster{Cluster: cluster}}
+	for p.next.ApplicationVersion = range 2 {
+		if err := p.keepsReader(); (err != nil) != (p.next.ApplicationVersion == 0) {
+			t.Errorf("version %d: %v", p.next.ApplicationVersion, err)
+		}
+	}
+}

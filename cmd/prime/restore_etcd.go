@@ -1,0 +1,130 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/primebft/prime/cmd/internal/newcluster"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
+)
+
+// isEtcd reports whether the cluster that is restored is prime-etcd's. from may be nil.
+func isEtcd(g *globals, folders []*backup.Folder, from *backup.File) (bool, error) {
+	if from == nil {
+		return slices.ContainsFunc(folders, func(f *backup.Folder) bool { return runsEtcd(f.Dir) }), nil
+	}
+	snapshot, err := from.Application(g.ctx)
+	if err != nil {
+		return false, err
+	}
+	is, _, err := newcluster.IsEtcdSnapshot(snapshot)
+	return is, err
+}
+
+// frontendKeys returns the edit that authorizes the frontends of both the old and the new cluster. If the trusted
+// configuration is newer than the backup, its lists apply, so that the restore undoes no revocation.
+func (c *restoreCmd) frontendKeys(made config.Cluster, from *backup.File) (func(*config.Cluster), error) {
+	if !c.etcd || c.OwnSettings {
+		return func(*config.Cluster) {}, nil
+	}
+	old := from.Cluster
+	if c.Trust != "" {
+		trusted, err := config.LoadCluster(changeFlags{Dir: c.Trust}.clusterFile())
+		if err != nil {
+			return nil, err
+		}
+		if trusted.Epoch > old.Epoch {
+			old = trusted
+		}
+	}
+	if !newcluster.LooksLikeEtcd(made) { // its clients were not meant to get root access to the store
+		made = config.Cluster{}
+	}
+	return func(next *config.Cluster) {
+		next.Clients = newcluster.Union(made.Clients, old.Clients)
+		if next.AnyReader, next.Readers = old.AnyReader, nil; !old.AnyReader {
+			next.Readers = newcluster.Union(made.Readers, old.Readers)
+		}
+	}, nil
+}
+
+// updateFrontends gives the restored configuration to the new cluster's frontends that are in its directory.
+func (c *restoreCmd) updateFrontends(next config.Cluster) (dirs []string, err error) {
+	entries, err := os.ReadDir(c.Dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		dir := filepath.Join(c.Dir, e.Name())
+		file := filepath.Join(dir, config.ClusterFile)
+		_, noKey := os.Stat(filepath.Join(dir, newcluster.FrontendKeyFile))
+		has, noCluster := config.LoadCluster(file)
+		if errors.Join(noKey, noCluster) != nil || has.ID != next.ID || has.Epoch > next.Epoch {
+			continue
+		}
+		if err := fsutil.Replace(file, next.Encode()); err != nil {
+			return nil, err
+		}
+		dirs = append(dirs, dir)
+	}
+	return dirs, nil
+}
+
+// keepNames copies the names of the old cluster's frontends that stay authorized into the operator's new directory.
+func (c *restoreCmd) keepNames(next config.Cluster) error {
+	if c.Trust == "" {
+		return nil
+	}
+	old, err := newcluster.KnownFrontends(filepath.Dir(changeFlags{Dir: c.Trust}.clusterFile()))
+	if err != nil || len(old) == 0 {
+		return err
+	}
+	known, err := newcluster.KnownFrontends(c.Dir)
+	if err != nil {
+		return err
+	}
+	for _, f := range old {
+		sameKey := func(k newcluster.Frontend) bool { return k.Key == f.Key }
+		if !slices.Contains(next.Readers, f.Key) || slices.ContainsFunc(known, sameKey) {
+			continue
+		}
+		for f.Name != "" && slices.ContainsFunc(known, func(k newcluster.Frontend) bool { return k.Name == f.Name }) {
+			f.Name = "old-" + f.Name
+		}
+		known = append(known, f)
+	}
+	return newcluster.SaveFrontends(c.Dir, known)
+}
+
+// finishEtcd prepares the frontends of a restored prime-etcd cluster, and returns the operator's remaining steps.
+func (c *restoreCmd) finishEtcd(g *globals, d *reconfig.Document, v *restoreView) (left []string, err error) {
+	next := d.Change.Next
+	if v.Frontends, err = c.updateFrontends(next); err != nil {
+		return nil, err
+	}
+	if err := c.keepNames(next); err != nil {
+		fmt.Fprintln(g.err, "warning: the frontends' names were not copied:", err)
+	}
+	if len(v.Frontends) > 0 {
+		left = append(left, "the frontends in this directory are ready; start each with: "+
+			shell.Command("prime-etcd", "serve", "--dir", shell.Name(v.Frontends[0])))
+	}
+	left = append(left, fmt.Sprintf("copy the updated %s into the directory of every other frontend, and restart it; "+
+		"review the authorized keys with: %s", filepath.Join(c.Dir, config.ClusterFile),
+		shell.Command("prime-etcd", "frontends", "--dir", shell.Name(c.Dir))))
+	if next.ApplicationVersion > 0 {
+		return append(left, "before it serves, the first frontend raises the revision and marks it compacted, "+
+			"so that watchers list again"), nil
+	}
+	return append(left, fmt.Sprintf("warning: a backup of store version 0 keeps its revisions and history, so watchers "+
+		"that saw later revisions miss writes; to raise the revision, start the replicas and, before any frontend, run "+
+		"%s and then %s", shell.Command("prime", "change", "--dir", "CLUSTER", "--operator-key", "KEY",
+		"application_version=1"), shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND"))), nil
+}
