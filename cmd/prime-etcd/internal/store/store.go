@@ -64,6 +64,9 @@ type Store struct {
 	version atomic.Int64 // of the last record
 	limits  liveLimits
 
+	tokens    Tokens
+	frontends frontendList
+
 	leaseCounts leaseCounters
 
 	mu       sync.Mutex // held while the state changes

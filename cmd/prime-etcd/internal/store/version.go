@@ -22,8 +22,10 @@ var _ app.Versioned = (*Store)(nil)
 
 // Request kinds from version 1 on.
 const (
-	limitsKind = endKind + 1 + iota // user, request bytes, transaction operations
-	expireKind                      // any number of: lease, deadline
+	limitsKind   = endKind + 1 + iota // user, request bytes, transaction operations
+	expireKind                        // any number of: lease, deadline
+	tokensKind                        // wall clock, uses of tokens
+	frontendKind                      // running; if so: name, host, URLs
 )
 
 // handler returns the function that executes a request kind of version 1, or nil for any other kind. A handler must
@@ -32,6 +34,10 @@ func (s *Store) handler(kind byte) func(call, *codec.Reader) Outcome {
 	switch kind {
 	case limitsKind:
 		return s.setLimits
+	case tokensKind:
+		return s.extendTokens
+	case frontendKind:
+		return s.announce
 	}
 	return nil
 }
@@ -50,6 +56,8 @@ type section interface {
 func (s *Store) sections() []section {
 	return []section{
 		&s.limits,
+		&s.tokens,
+		&s.frontends,
 	}
 }
 

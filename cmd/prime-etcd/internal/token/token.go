@@ -4,6 +4,7 @@ package token
 
 import (
 	"crypto/ed25519"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
 	"slices"
@@ -27,18 +28,32 @@ const fixed = 32 + 32 + 8 + 8
 // Claims is what a token says.
 type Claims struct {
 	User     string
-	Stamp    [32]byte // stands for the user's password
-	Revision uint64   // of the users and roles, when the password was checked
-	Expires  time.Time
-	Signer   [32]byte // set by Check, ignored by Sign
+	Stamp    [32]byte  // stands for the user's password
+	Revision uint64    // of the users and roles, when the password was checked
+	Expires  time.Time // unless the token is used before then
+	Signer   [32]byte  // set by Check, ignored by Sign
+}
+
+// ID identifies a token that Check has accepted, however its text is spelled. The first 8 bytes depend only on the
+// user. The token cannot be derived from it.
+func (c Claims) ID() (id [24]byte) {
+	user, whole := sha256.Sum256([]byte(c.User)), sha256.Sum256(c.encode())
+	copy(id[:8], user[:])
+	copy(id[8:], whole[:])
+	return id
+}
+
+func (c Claims) encode() []byte {
+	body := append(append(make([]byte, 0, fixed+len(c.User)), c.Signer[:]...), c.Stamp[:]...)
+	body = binary.BigEndian.AppendUint64(body, c.Revision)
+	body = binary.BigEndian.AppendUint64(body, uint64(c.Expires.UnixMilli()))
+	return append(body, c.User...)
 }
 
 // Sign makes a token that counts in one cluster.
 func Sign(key ed25519.PrivateKey, cluster [32]byte, c Claims) string {
-	body := slices.Concat([]byte(key.Public().(ed25519.PublicKey)), c.Stamp[:])
-	body = binary.BigEndian.AppendUint64(body, c.Revision)
-	body = binary.BigEndian.AppendUint64(body, uint64(c.Expires.UnixMilli()))
-	body = append(body, c.User...)
+	c.Signer = [32]byte(key.Public().(ed25519.PublicKey))
+	body := c.encode()
 	return base64.RawURLEncoding.EncodeToString(append(body, ed25519.Sign(key, signed(cluster, body))...))
 }
 
