@@ -123,6 +123,7 @@ func newServer(o Options, l limits) (*Server, error) {
 			return watch.Source{KV: v.KV, History: v.History, Replaced: v.Replaced}
 		},
 		Barrier: s.barrier, Permit: s.permitWatch, Header: s.header,
+		Refused: func(context.Context, error) {}, SendTimeout: 10 * time.Minute,
 		Progress: o.ProgressInterval, FragmentBytes: messageBytes, OfStream: l.watchesOfStream, InAll: l.watches,
 	})
 	s.grpc = s.newGRPC()

@@ -35,6 +35,7 @@ type segment struct {
 	pages   []app.Page
 	checked atomic.Bool // the values are known to be those that the header names
 	path    string      // of a file that an earlier process wrote
+	byKey   KeyIndex    // for watches
 }
 
 // build lays entries out.

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/types"
+	"go.etcd.io/etcd/pkg/v3/traceutil"
 	"go.etcd.io/etcd/server/v3/auth"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3alarm"
@@ -21,6 +22,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/watch"
 )
 
 // quiet is the log of etcd's packages. They would end the process by it, and note whatever clients get wrong.
@@ -28,8 +30,8 @@ var quiet = zap.NewNop().WithOptions(zap.WithFatalHook(zapcore.WriteThenPanic))
 
 // View is etcd's store, for fronts to read while the state machine writes. Any goroutine may use it.
 type View struct {
-	KV   mvcc.WatchableKV // nil at replicas; nobody but the state machine may write
-	Auth auth.AuthStore   // likewise
+	KV   *watch.Feed    // nil at replicas; nobody but the state machine may write
+	Auth auth.AuthStore // likewise
 	// Replaced is closed when the store goes on with another view: after a checkpoint, an import or a panic. This one
 	// can still be read, and its watchers get no more.
 	Replaced <-chan struct{}
@@ -56,7 +58,8 @@ func (s *Store) newView(b *segments.Backend, grants []grant) *View {
 		if s.o.Waiting == nil {
 			v.kv = &guardedKV{KV: mvcc.NewStore(quiet, b, v.leases, settings)}
 		} else {
-			v.KV = mvcc.New(quiet, b, v.leases, settings)
+			v.KV = watch.NewFeed(mvcc.New(quiet, b, v.leases, settings))
+			v.leases.SetRangeDeleter(func() lease.TxnDelete { return v.KV.Write(traceutil.TODO()) })
 			v.kv = &guardedKV{KV: v.KV}
 		}
 	})

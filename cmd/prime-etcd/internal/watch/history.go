@@ -1,8 +1,7 @@
 package watch
 
 import (
-	"bytes"
-	"slices"
+	"container/list"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/pkg/v3/traceutil"
@@ -11,85 +10,93 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
 
-// mvcc lets a watch catch up by decoding all later history under the lock that writes need, and again for every
-// thousand revisions. So it gets only watches that are about current. The stream reads history for the others itself.
+// A watch that is behind reads history in steps, without any lock that writes need. A step ends with the revision in
+// which it reaches one of these limits.
 const (
-	// near is how many revisions a watch may be behind in mvcc.
-	near = 256
-	// One step of catching up ends with the revision in which it reaches one of these.
-	stepEntries   = 50_000 // looked at
-	stepRevisions = 1000   // reported, as in etcd
+	stepSpan      = 50_000 // revisions looked at
+	stepRevisions = 1000   // revisions reported, as in etcd
 	stepBytes     = 64 << 20
 )
 
-// resume lets a watch go on at w.next.
-func (st *stream) resume(w *watch) {
-	if w.next <= st.KV.Rev() {
-		st.behind = append(st.behind, w)
-	} else {
-		_ = st.attach(w) // its range was checked
+// backlog is the watches of a stream that catch up from history, in turn.
+type backlog struct{ list.List }
+
+func (b *backlog) add(w *watch) {
+	w.live, w.turn = false, b.PushBack(w)
+	behindGauge.Inc()
+}
+
+func (b *backlog) remove(w *watch) {
+	if w.turn != nil {
+		b.Remove(w.turn)
+		w.turn = nil
+		behindGauge.Dec()
 	}
 }
 
-// catchUp takes one step for the watch whose turn it is.
+// resume lets a watch that is not subscribed continue at w.next.
+func (st *stream) resume(w *watch) {
+	if w.live = st.KV.subscribe(w, st.queue) < w.next; !w.live {
+		// Notices that it has received since are dropped: each is for a revision that history has, too.
+		st.KV.unsubscribe(w)
+		st.behind.add(w)
+	}
+}
+
+// catchUp takes one step for the watch whose turn it is. A watch that reaches the end of history subscribes, and then
+// reads the revisions that were written meanwhile, so it becomes current under any rate of writes.
 func (st *stream) catchUp() error {
-	w := st.behind[0]
-	if st.behind = st.behind[1:]; st.byID[w.id] != w {
+	w := st.behind.Front().Value.(*watch)
+	st.behind.remove(w)
+	now := st.KV.Rev()
+	if err := st.step(w, now); err != nil || w.over {
+		return err
+	}
+	if w.next <= now || st.KV.Rev()-now > stepRevisions {
+		st.behind.add(w)
 		return nil
 	}
-	read := st.KV.Read(mvcc.ConcurrentReadTxMode, traceutil.Get(st.client.Context())) // no compaction begins meanwhile
-	first, now, history := read.FirstRev(), read.Rev(), st.History()
-	read.End()
-	if w.next < first {
-		return st.report(w, mvcc.WatchResponse{CompactRevision: first})
-	}
-	events, next := w.step(history, now)
-	if len(events) > 0 {
-		if err := st.report(w, mvcc.WatchResponse{Events: events, Revision: now}); err != nil {
+	for now = st.KV.subscribe(w, st.queue); w.next <= now; {
+		if err := st.step(w, now); err != nil || w.over || st.isReplaced() {
 			return err
 		}
 	}
-	if st.isReplaced() { // the events may not have been sent
-		return nil
-	}
-	if w.next = next; next > now && st.KV.Rev()-now < near {
-		_ = st.attach(w) // its range was checked
-	} else {
-		st.behind = append(st.behind, w)
-	}
+	w.live = true
 	return nil
 }
 
-// step is the next events of whole revisions up to one, and the first revision after those that it has looked at.
-func (w *watch) step(history *segments.State, to int64) (events []*mvccpb.Event, next int64) {
-	var entries, revisions, size int
-	var at, reported int64
-	for e := range history.Since(w.next) {
-		if e.Main > to {
-			break
-		}
-		if e.Main != at && (entries >= stepEntries || revisions >= stepRevisions || size >= stepBytes) {
-			return events, e.Main
-		}
-		if at, entries = e.Main, entries+1; !w.covers(e.Key) {
-			continue
-		}
-		event := eventOf(e.Owned())
-		if slices.ContainsFunc(w.filters, func(drops mvcc.FilterFunc) bool { return drops(event) }) {
-			continue
-		}
-		if events, size = append(events, event), size+e.Size(); reported != at {
-			reported, revisions = at, revisions+1
-		}
+// step sends the next events of a watch, up to a revision.
+func (st *stream) step(w *watch, to int64) error {
+	read := st.KV.Read(mvcc.ConcurrentReadTxMode, traceutil.Get(st.client.Context())) // no compaction begins meanwhile
+	first, history := read.FirstRev(), st.History()
+	read.End()
+	if w.next < first {
+		return st.reportCompacted(w, first)
 	}
-	return events, to + 1
+	visited := 0
+	events, next := w.read(history, min(to, w.next+stepSpan), &visited)
+	st.s.visited.Add(int64(visited))
+	sent, err := st.report(w, events, to)
+	if sent {
+		w.next = max(w.next, next)
+	}
+	return err
 }
 
-func (w *watch) covers(key []byte) bool {
-	if w.end == nil {
-		return bytes.Equal(key, w.key)
+// read returns the next events of whole revisions up to one, and the first revision that it has not looked at.
+func (w *watch) read(history *segments.State, to int64, visited *int) (events []*mvccpb.Event, next int64) {
+	var revisions, size int
+	var at int64
+	for e := range history.Select(&w.Filter, w.next, to, visited) {
+		if e.Main != at {
+			if revisions >= stepRevisions || size >= stepBytes {
+				return events, e.Main
+			}
+			at, revisions = e.Main, revisions+1
+		}
+		events, size = append(events, eventOf(e.Owned())), size+e.Size()
 	}
-	return bytes.Compare(key, w.key) >= 0 && (len(w.end) == 0 || bytes.Compare(key, w.end) < 0)
+	return events, to + 1
 }
 
 func eventOf(e segments.Entry) *mvccpb.Event {
@@ -98,44 +105,4 @@ func eventOf(e segments.Entry) *mvccpb.Event {
 	}
 	return &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: e.Key, Value: e.Value, CreateRevision: e.Create, ModRevision: e.Main,
 		Version: e.Version, Lease: e.Lease}}
-}
-
-// take forwards a response of the store. If the client is so slow that the store has set watches aside, and they are
-// far behind by now, all catch up from history instead.
-func (st *stream) take(r mvcc.WatchResponse) error {
-	waiting := st.changes.Chan()
-	if len(waiting) >= cap(waiting)-1 && len(r.Events) > 0 && st.KV.Rev()-r.Revision > near {
-		mvcc.ReportEventReceived(len(r.Events))
-		return st.move()
-	}
-	return st.forward(r)
-}
-
-// drain forwards the responses that wait.
-func (st *stream) drain() error {
-	for changes, n := st.changes, len(st.changes.Chan()); n > 0 && changes == st.changes; n-- {
-		if err := st.take(<-changes.Chan()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// noteProgress finds out how far quiet watches are, without telling the client. If they have to go on from history,
-// that is then short, and seldom compacted.
-func (st *stream) noteProgress() error {
-	if err := st.drain(); err != nil || st.noted == st.KV.Rev() || len(st.changes.Chan()) > 0 {
-		return err
-	}
-	st.noted, st.silent = st.KV.Rev(), true
-	defer func() { st.silent = false }()
-	st.requestProgress()
-	return st.drain()
-}
-
-// requestProgress has the store say where all watches are, if all are current.
-func (st *stream) requestProgress() {
-	if len(st.behind) == 0 {
-		st.changes.RequestProgressAll()
-	}
 }

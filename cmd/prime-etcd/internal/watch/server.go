@@ -12,7 +12,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.etcd.io/etcd/server/v3/storage/mvcc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
@@ -20,12 +21,13 @@ import (
 // noWatch is the id in responses that concern no watch, or all of the stream.
 const noWatch = -1
 
-// noteEvery is how often a stream finds out how far its quiet watches are.
-const noteEvery = 5 * time.Second
+// errStalled ends a stream whose client does not read. Clients resume their watches after Unavailable.
+var errStalled = status.Error(codes.Unavailable, "prime-etcd: watch stream closed: the client stopped reading its "+
+	"responses; resume the watches on a new stream")
 
 // Source is a store.
 type Source struct {
-	KV       mvcc.WatchableKV
+	KV       *Feed
 	History  func() *segments.State // of that store, as it is now
 	Replaced <-chan struct{}        // closed when it is not current any more
 }
@@ -38,8 +40,11 @@ type Options struct {
 	// Permit says why the caller may not read a range. Its error's text is the reason of the watch's cancellation.
 	Permit func(ctx context.Context, key, end []byte) error
 	Header func(revision int64) *pb.ResponseHeader
+	// Refused is told when a watch exceeds a limit.
+	Refused func(context.Context, error)
 
 	Progress      time.Duration // between notifications to a watch that asked for them and had no event
+	SendTimeout   time.Duration // for one response, after which the stream ends
 	FragmentBytes int           // at which a response is divided, for a watch that allows it
 	// OfStream and InAll limit watches. A watch counts once more for each KiB of its keys.
 	OfStream, InAll int
@@ -48,8 +53,9 @@ type Options struct {
 // Server serves watches.
 type Server struct {
 	pb.UnimplementedWatchServer
-	o      Options
-	weight atomic.Int64 // of all watches
+	o       Options
+	weight  atomic.Int64 // of all watches
+	visited atomic.Int64 // entries of history that watches have looked at
 }
 
 // New makes a Server.
@@ -61,9 +67,24 @@ type request struct {
 	refusal error
 }
 
-// Watch serves one stream. One goroutine owns its watches and sends. While that waits for a slow client, the store
-// sets these watches aside, and they later read what they have missed from its history.
+// Watch serves one stream. One goroutine owns its watches and sends. While that waits for a slow client, the watches
+// overflow their queue, and later read what they have missed from history.
 func (s *Server) Watch(client pb.Watch_WatchServer) error {
+	stalled, done := time.NewTimer(s.o.SendTimeout), make(chan error, 1)
+	stalled.Stop()
+	go func() { done <- s.serve(client, stalled) }()
+	select {
+	case err := <-done:
+		if errors.Is(err, context.Canceled) {
+			return rpctypes.ErrGRPCWatchCanceled
+		}
+		return err
+	case <-stalled.C: // only the end of the call interrupts Send
+		return errStalled
+	}
+}
+
+func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err error) {
 	ctx, end := context.WithCancelCause(client.Context())
 	defer end(nil)
 	requests := make(chan request)
@@ -72,43 +93,34 @@ func (s *Server) Watch(client pb.Watch_WatchServer) error {
 			end(err)
 		}
 	}()
-	st := newStream(s, client)
+	st := newStream(s, client, stalled)
 	defer st.close()
 	// Clients that started together are not all notified together.
 	notify := time.NewTicker(s.o.Progress + rand.N(s.o.Progress/10+1))
 	defer notify.Stop()
-	note := time.NewTicker(noteEvery)
-	defer note.Stop()
 	always := make(chan struct{})
 	close(always)
-	for {
-		var err error
+	for err == nil {
 		var behind <-chan struct{}
-		if len(st.behind) > 0 {
+		if st.behind.Len() > 0 && !st.isReplaced() {
 			behind = always
 		}
 		select {
 		case <-behind:
 			err = st.catchUp()
-		case <-note.C:
-			err = st.noteProgress()
-		case r := <-st.changes.Chan():
-			err = st.take(r)
+		case <-st.queue.ready:
+			_, err = st.drain()
 		case r := <-requests:
 			err = st.handle(r)
 		case <-notify.C:
-			st.notifyQuiet()
+			err = st.notifyQuiet()
 		case <-st.Replaced:
 			err = st.move()
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}
-		if errors.Is(err, context.Canceled) {
-			return rpctypes.ErrGRPCWatchCanceled
-		} else if err != nil {
-			return err
-		}
 	}
+	return err
 }
 
 // receive does what a request may have to wait for, so that the stream's other watches go on meanwhile.

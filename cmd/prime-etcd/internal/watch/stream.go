@@ -2,92 +2,124 @@ package watch
 
 import (
 	"bytes"
+	"container/list"
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
 
 // watch is one of a client's watches.
 type watch struct {
-	id       int64        // the client's name for it
-	inner    mvcc.WatchID // the store's, which is never used twice: what a cancelled watch left in the channel is known
-	key, end []byte       // as the store takes them
-	rangeEnd []byte       // as the client has said it
-	filters  []mvcc.FilterFunc
-	next     int64 // the first revision that it has not reported
-	start    int64 // as the client asked for it
+	segments.Filter
+	subscription
 
-	previous, fragments, notified bool
-	busy                          bool // it has had events since the last round of notifications
-	compacted                     bool // it is over; as in etcd, it keeps its id until the client cancels it
+	id       int64         // the client's name for it
+	rangeEnd []byte        // as the client has sent it
+	start    int64         // as the client asked for it
+	next     int64         // no event before this revision is left to report
+	turn     *list.Element // its place in the backlog, or nil
+
+	previous, fragments, wantsProgress bool
+
+	live bool // its notices have all events that it has not reported
+	busy bool // it has had events since the last round of notifications
+	over bool // cancelled or compacted; as in etcd, a compacted watch keeps its id until the client cancels it
 }
 
-func (w *watch) weight() int { return 1 + (len(w.key)+len(w.end))>>10 }
+func (w *watch) weight() int { return 1 + (len(w.Key)+len(w.End))>>10 }
 
 // stream is the watches of one call.
 type stream struct {
-	s      *Server
-	client pb.Watch_WatchServer
+	s       *Server
+	client  pb.Watch_WatchServer
+	stalled *time.Timer // runs while a response is being sent
 
 	Source
-	changes mvcc.WatchStream
-	behind  []*watch // that the store does not have: they catch up from history, in turn
-	noted   int64    // the revision at the last noteProgress
-	silent  bool     // progress is not passed on
+	queue  *queue
+	behind backlog
 
-	byID    map[int64]*watch
-	byInner map[mvcc.WatchID]*watch
-	nextID  int64
-	inner   mvcc.WatchID // the last that was given
-	weight  int
+	byID   map[int64]*watch
+	nextID int64
+	weight int
 }
 
-func newStream(s *Server, client pb.Watch_WatchServer) *stream {
-	st := &stream{s: s, client: client, byID: map[int64]*watch{}, byInner: map[mvcc.WatchID]*watch{}}
-	st.Source = s.o.Store()
-	st.changes = st.KV.NewWatchStream()
-	return st
+func newStream(s *Server, client pb.Watch_WatchServer, stalled *time.Timer) *stream {
+	streamsGauge.Inc()
+	return &stream{s: s, client: client, stalled: stalled, Source: s.o.Store(), byID: map[int64]*watch{},
+		queue: &queue{ready: make(chan struct{}, 1)}}
 }
 
 func (st *stream) close() {
-	st.leave()
-	st.s.weight.Add(-int64(st.weight))
-}
-
-func (st *stream) leave() {
-	st.changes.Close()
-	for r := range st.changes.Chan() {
-		mvcc.ReportEventReceived(len(r.Events))
-	}
-}
-
-// move goes on in the current store. If that is another one, it may have other users: an import brings some.
-func (st *stream) move() error {
-	replaced := st.isReplaced()
-	st.leave()
-	st.Source = st.s.o.Store()
-	st.changes = st.KV.NewWatchStream()
-	clear(st.byInner)
-	st.behind = nil
 	for _, w := range st.byID {
-		if w.inner = 0; w.compacted {
+		st.remove(w)
+	}
+	streamsGauge.Dec()
+}
+
+// send sends a response, within Options.SendTimeout.
+func (st *stream) send(r *pb.WatchResponse) error {
+	st.stalled.Reset(st.s.o.SendTimeout)
+	defer st.stalled.Stop()
+	return st.client.Send(r)
+}
+
+// drain sends the events that are queued, and returns how far that has brought the live watches.
+func (st *stream) drain() (position, error) {
+	notices, at := st.KV.take(st.queue)
+	for i, n := range notices {
+		notices[i] = notice{} // releases the events
+		w := n.watch
+		if !w.live || n.revision < w.next {
 			continue
 		}
-		var refusal error
-		if replaced {
-			refusal = st.s.o.Permit(st.client.Context(), w.key, w.rangeEnd)
+		if w.next = n.revision; n.commit != nil {
+			sent, err := st.report(w, n.commit.selected(&w.Filter), n.revision)
+			if err != nil {
+				return at, err
+			}
+			if sent {
+				w.next++
+				continue
+			}
 		}
+		st.KV.unsubscribe(w)
+		st.behind.add(w)
+	}
+	return at, nil
+}
+
+// move continues in the store that has replaced this one. That may have other users: an import brings some.
+func (st *stream) move() error {
+	at, err := st.drain()
+	if err != nil {
+		return err
+	}
+	for _, w := range st.byID {
+		if w.live {
+			w.next = max(w.next, at.revision+1)
+		}
+		st.detach(w)
+	}
+	st.Source, st.queue = st.s.o.Store(), &queue{ready: make(chan struct{}, 1)}
+	for _, w := range st.byID {
+		if w.over {
+			continue
+		}
+		refusal := st.s.o.Permit(st.client.Context(), w.Key, w.rangeEnd)
 		if refusal == nil {
 			st.resume(w)
 			continue
 		}
 		st.remove(w)
-		if err := st.client.Send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true,
+		if err := st.send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true,
 			CancelReason: refusal.Error()}); err != nil {
 			return err
 		}
@@ -104,46 +136,29 @@ func (st *stream) isReplaced() bool {
 	}
 }
 
-// attach has the store report to w from w.next on.
-func (st *stream) attach(w *watch) error {
-	// The store tells no progress to a watch that names a revision to come. So one that is up to date names none,
-	// unless a write gets in between.
-	if w.start < w.next && w.next == st.KV.Rev()+1 {
-		if err := st.attachAt(w, 0); err != nil || w.next == st.KV.Rev()+1 {
-			return err
-		}
-		st.detach(w)
-	}
-	return st.attachAt(w, w.next)
-}
-
-func (st *stream) attachAt(w *watch, revision int64) error {
-	st.inner++
-	if _, err := st.changes.Watch(context.Background(), st.inner, w.key, w.end, revision, w.filters...); err != nil {
-		return err
-	}
-	w.inner, st.byInner[st.inner] = st.inner, w
-	return nil
-}
-
+// detach stops the events of a watch.
 func (st *stream) detach(w *watch) {
-	_ = st.changes.Cancel(w.inner) // fails only for a watch that it does not have
-	delete(st.byInner, w.inner)
+	w.live = false
+	st.KV.unsubscribe(w)
+	st.behind.remove(w)
 }
 
 func (st *stream) remove(w *watch) {
+	w.over = true
 	st.detach(w)
 	delete(st.byID, w.id)
 	st.weight -= w.weight()
 	st.s.weight.Add(-int64(w.weight()))
+	watchesGauge.Dec()
 }
 
 func (st *stream) handle(r request) error {
-	// What waits was true of the watches that there were. A progress report for all must not reach a new one.
-	err := st.drain()
-	if err == nil && st.isReplaced() {
-		err = st.move()
+	if st.isReplaced() {
+		if err := st.move(); err != nil {
+			return err
+		}
 	}
+	at, err := st.drain()
 	if err != nil {
 		return err
 	}
@@ -158,14 +173,14 @@ func (st *stream) handle(r request) error {
 		if err != nil {
 			answer.WatchId, answer.Canceled, answer.CancelReason = noWatch, true, err.Error()
 		}
-		return st.client.Send(answer)
+		return st.send(answer)
 	case r.GetCancelRequest() != nil:
 		if w := st.byID[r.GetCancelRequest().WatchId]; w != nil {
 			st.remove(w)
-			return st.client.Send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true})
+			return st.send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true})
 		}
-	case r.GetProgressRequest() != nil:
-		st.requestProgress()
+	case r.GetProgressRequest() != nil && at.begun && st.behind.Len() == 0: // as in etcd, only if all are current
+		return st.send(&pb.WatchResponse{Header: st.s.o.Header(at.revision), WatchId: noWatch})
 	}
 	return nil
 }
@@ -175,15 +190,15 @@ func (st *stream) create(r *pb.WatchCreateRequest, now int64) (id int64, err err
 	if w.id != 0 && st.byID[w.id] != nil {
 		return 0, mvcc.ErrWatcherDuplicateID
 	}
-	if len(w.end) > 0 && bytes.Compare(w.key, w.end) >= 0 {
+	if len(w.End) > 0 && bytes.Compare(w.Key, w.End) >= 0 {
 		return 0, mvcc.ErrEmptyWatcherRange
 	}
 	if st.weight+w.weight() > st.s.o.OfStream {
-		return 0, fmt.Errorf("prime-etcd: too many watches: a stream has at most %d", st.s.o.OfStream)
+		return 0, st.tooMany("a stream has at most %d; open another stream", st.s.o.OfStream)
 	}
 	if st.s.weight.Add(int64(w.weight())) > int64(st.s.o.InAll) {
 		st.s.weight.Add(-int64(w.weight()))
-		return 0, fmt.Errorf("prime-etcd: too many watches: a frontend has at most %d", st.s.o.InAll)
+		return 0, st.tooMany("a frontend has at most %d; use another frontend", st.s.o.InAll)
 	}
 	st.resume(w)
 	if w.id == 0 {
@@ -195,82 +210,74 @@ func (st *stream) create(r *pb.WatchCreateRequest, now int64) (id int64, err err
 	}
 	st.weight += w.weight()
 	st.byID[w.id] = w
+	watchesGauge.Inc()
 	return w.id, nil
 }
 
+func (st *stream) tooMany(format string, limit int) error {
+	err := fmt.Errorf("prime-etcd: too many watches: "+format, limit)
+	st.s.o.Refused(st.client.Context(), err)
+	return err
+}
+
 func newWatch(r *pb.WatchCreateRequest, now int64) *watch {
-	w := &watch{id: r.WatchId, key: r.Key, end: r.RangeEnd, rangeEnd: r.RangeEnd, start: r.StartRevision,
-		next: r.StartRevision, previous: r.PrevKv, fragments: r.Fragment, notified: r.ProgressNotify}
+	w := &watch{id: r.WatchId, rangeEnd: r.RangeEnd, start: r.StartRevision, next: r.StartRevision,
+		previous: r.PrevKv, fragments: r.Fragment, wantsProgress: r.ProgressNotify}
+	w.Filter = segments.Filter{Key: r.Key, End: r.RangeEnd,
+		NoPuts:      slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
+		NoDeletions: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE)}
 	if w.start == 0 {
 		w.next = now + 1
 	}
-	switch string(w.end) { // to the store, nil is one key, and empty is all from the key on
+	switch string(w.End) { // to the store, nil is one key, and empty is all from the key on
 	case "":
-		w.end = nil
+		w.End = nil
 	case "\x00":
-		w.end = []byte{}
-	}
-	if slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT) {
-		w.filters = append(w.filters, func(e *mvccpb.Event) bool { return e.Type == mvccpb.Event_PUT })
-	}
-	if slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE) {
-		w.filters = append(w.filters, func(e *mvccpb.Event) bool { return e.Type == mvccpb.Event_DELETE })
+		w.End = []byte{}
 	}
 	return w
 }
 
-func (st *stream) notifyQuiet() {
+// notifyQuiet tells the current revision to the watches that have asked for it and have had no event.
+func (st *stream) notifyQuiet() error {
+	at, err := st.drain()
 	for _, w := range st.byID {
-		if w.notified && !w.busy && !st.isReplaced() {
-			st.changes.RequestProgress(w.inner)
+		if err == nil && w.wantsProgress && !w.busy && w.live && w.start <= at.revision {
+			err = st.send(&pb.WatchResponse{Header: st.s.o.Header(at.revision), WatchId: w.id})
 		}
 		w.busy = false
 	}
+	return err
 }
 
-// forward sends what the store has reported.
-func (st *stream) forward(r mvcc.WatchResponse) error {
-	mvcc.ReportEventReceived(len(r.Events))
-	return st.report(st.byInner[r.WatchID], r)
+// report sends the events of a watch, if there are any. It does not send them if the store has been replaced: previous
+// values may be missing, and the new store reports the events again.
+func (st *stream) report(w *watch, events []*mvccpb.Event, revision int64) (sent bool, err error) {
+	if w.previous && !st.isReplaced() {
+		events = st.withPrevious(events)
+	}
+	if replaced := st.isReplaced(); replaced || len(events) == 0 {
+		return !replaced, nil
+	}
+	w.busy = true
+	pendingGauge.Add(float64(len(events)))
+	defer mvcc.ReportEventReceived(len(events))
+	answer := &pb.WatchResponse{Header: st.s.o.Header(revision), WatchId: w.id, Events: events}
+	if w.fragments {
+		return true, st.sendInFragments(answer)
+	}
+	return true, st.send(answer)
 }
 
-// report sends a response for a watch, which is nil if there is none any more or if the response is for all.
-func (st *stream) report(w *watch, r mvcc.WatchResponse) error {
-	if w != nil && w.previous && !st.isReplaced() {
-		r.Events = st.withPrevious(r.Events)
-	}
-	if st.isReplaced() { // previous values may be missing; the new store reports all this again
-		return nil
-	}
-	answer := &pb.WatchResponse{Header: st.s.o.Header(r.Revision), WatchId: noWatch, Events: r.Events}
-	switch {
-	case r.WatchID == noWatch:
-		for _, w := range st.byID {
-			w.next = max(w.next, r.Revision+1)
-		}
-		if st.silent {
-			return nil
-		}
-		return st.client.Send(answer)
-	case w == nil:
-		return nil
-	case r.CompactRevision != 0:
-		answer.CompactRevision, answer.Canceled, w.compacted = r.CompactRevision, true, true
-		st.detach(w)
-	case len(r.Events) == 0:
-		w.next = max(w.next, r.Revision+1)
-	default:
-		w.next, w.busy = r.Events[len(r.Events)-1].Kv.ModRevision+1, true
-	}
-	if answer.WatchId = w.id; w.fragments {
-		return st.sendInFragments(answer)
-	}
-	return st.client.Send(answer)
+// reportCompacted ends a watch whose next revision is gone.
+func (st *stream) reportCompacted(w *watch, first int64) error {
+	w.over = true
+	st.detach(w)
+	return st.send(&pb.WatchResponse{Header: st.s.o.Header(0), WatchId: w.id, CompactRevision: first, Canceled: true})
 }
 
-// withPrevious makes copies, since all watches of a key are given the same events.
+// withPrevious replaces events by copies with the previous values: all watches of a key share the originals.
 func (st *stream) withPrevious(events []*mvccpb.Event) []*mvccpb.Event {
-	events = slices.Clone(events)
 	for i, e := range events {
 		if e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision {
 			continue
@@ -291,7 +298,7 @@ func (st *stream) sendInFragments(last *pb.WatchResponse) error {
 		more := proto.Size(e) + framing
 		if i > first && size+more >= st.s.o.FragmentBytes {
 			part := &pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Events: all[first:i], Fragment: true}
-			if err := st.client.Send(part); err != nil {
+			if err := st.send(part); err != nil {
 				return err
 			}
 			first, size = i, empty
@@ -299,5 +306,5 @@ func (st *stream) sendInFragments(last *pb.WatchResponse) error {
 		size += more
 	}
 	last.Events = all[first:]
-	return st.client.Send(last)
+	return st.send(last)
 }

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"context"
+	"log/slog"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,7 +24,7 @@ type world struct {
 	*Server
 	t        *testing.T
 	mu       sync.Mutex
-	kv       mvcc.WatchableKV
+	kv       withHistory
 	replaced chan struct{}
 }
 
@@ -35,33 +36,39 @@ func newWorld(t *testing.T) *world {
 		Store: func() Source {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			return Source{w.kv, w.kv.(withHistory).history, w.replaced}
+			return Source{w.kv.Feed, w.kv.history, w.replaced}
 		},
-		Barrier:  func(context.Context) error { return nil },
-		Permit:   func(context.Context, []byte, []byte) error { return nil },
-		Header:   func(revision int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: revision} },
+		Barrier: func(context.Context) error { return nil },
+		Permit:  func(context.Context, []byte, []byte) error { return nil },
+		Header:  func(revision int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: revision} },
+		Refused: func(context.Context, error) {}, SendTimeout: time.Hour,
 		Progress: time.Hour, FragmentBytes: 250, OfStream: 3, InAll: 4,
 	})
 	return w
 }
 
 // storeWith makes a store in which the key k has had some values.
-func (w *world) storeWith(values ...string) mvcc.WatchableKV {
-	b := segments.NewBackend(segments.Contents{Revisions: &segments.State{}}, nil)
-	kv := mvcc.New(zap.NewNop(), b, &lease.FakeLessor{}, mvcc.StoreConfig{})
+func (w *world) storeWith(values ...string) withHistory {
+	files, err := segments.OpenFiles(w.t.TempDir(), false, slog.New(slog.DiscardHandler))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	b := segments.NewBackend(segments.Contents{Revisions: &segments.State{}}, files)
+	kv := NewFeed(mvcc.New(zap.NewNop(), b, &lease.FakeLessor{}, mvcc.StoreConfig{}))
 	w.t.Cleanup(func() { kv.Close() })
 	for _, v := range values {
 		kv.Put([]byte("k"), []byte(v), 0)
 	}
-	return withHistory{kv, b.Revisions}
+	return withHistory{kv, b.Revisions, b.Settle}
 }
 
 type withHistory struct {
-	mvcc.WatchableKV
+	*Feed
 	history func() *segments.State
+	seal    func()
 }
 
-func (w *world) replace(kv mvcc.WatchableKV) {
+func (w *world) replace(kv withHistory) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	close(w.replaced)
@@ -206,7 +213,7 @@ func TestSlowWatcherHoldsNobodyUp(t *testing.T) {
 	slow.create(&pb.WatchCreateRequest{})
 	quick.create(&pb.WatchCreateRequest{PrevKv: true})
 	var want []string
-	for i := range 3 * mvcc.ChanBufLen() {
+	for i := range 3 * queueNotices {
 		w.put(strconv.Itoa(i))
 		quick.changes(1)
 		want = append(want, ">"+strconv.Itoa(i)) // without the previous values that the other has asked for
@@ -279,31 +286,8 @@ func TestWatchesAreLimited(t *testing.T) {
 	}
 }
 
-// unread is a store that must not be asked for a watch that is far behind.
-type unread struct {
-	mvcc.WatchStream
-	w *world
-}
-
-func (u unread) Watch(ctx context.Context, id mvcc.WatchID, key, end []byte, from int64, filters ...mvcc.FilterFunc) (
-	mvcc.WatchID, error) {
-	if now := u.w.kv.Rev(); from != 0 && now-from > near {
-		u.w.t.Errorf("at revision %d, mvcc is given a watch from %d", now, from)
-	}
-	return u.WatchStream.Watch(ctx, id, key, end, from, filters...)
-}
-
-type spied struct {
-	mvcc.WatchableKV
-	w *world
-}
-
-func (s spied) NewWatchStream() mvcc.WatchStream { return unread{s.WatchableKV.NewWatchStream(), s.w} }
-
 func TestOldWatchesReadHistoryThemselves(t *testing.T) {
 	w := newWorld(t)
-	plain := w.kv.(withHistory)
-	w.kv = withHistory{spied{plain.WatchableKV, w}, plain.history}
 	for i := range 2500 {
 		w.put(strconv.Itoa(i))
 		w.kv.Put([]byte("other"), nil, 0)
