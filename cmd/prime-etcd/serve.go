@@ -29,8 +29,9 @@ type serveCmd struct {
 	Advertise     []string `name:"advertise-client-urls" placeholder:"URL" help:"Client URLs to advertise for this frontend. Default: the listen addresses."`
 	Name          string   `help:"Name of the frontend in the member list. Default: the name of its directory."`
 	tlsFlags
+	apiFlags
 	Progress   time.Duration `name:"watch-progress-notify-interval" default:"10m" help:"Interval between progress notifications to watches that request them."`
-	TokenTTL   uint32        `name:"auth-token-ttl" default:"300" help:"Lifetime of an authentication token, in seconds."`
+	TokenTTL   uint32        `name:"auth-token-ttl" default:"300" help:"Seconds for which an authentication token stays valid after its last use."`
 	BcryptCost int           `default:"10" help:"bcrypt cost for new passwords, from 4 to 31."`
 	commandline.Profiling
 }
@@ -52,9 +53,14 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 	if err := c.check(); err != nil {
 		return err
 	}
+	compaction, err := c.compaction()
+	if err != nil {
+		return err
+	}
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
 		o := front.Options{Name: c.name(), ClientCertAuth: c.ClientCertAuth, ProgressInterval: c.Progress,
-			TokenTTL: time.Duration(c.TokenTTL) * time.Second, BcryptCost: c.BcryptCost, Log: on.Log}
+			TokenTTL: time.Duration(c.TokenTTL) * time.Second, BcryptCost: c.BcryptCost, Log: on.Log,
+			Compaction: compaction, ListOnlySelf: c.MemberList == "self"}
 		var err error
 		if o.TLS, err = c.tlsFlags.config(on.Log); err != nil {
 			return err

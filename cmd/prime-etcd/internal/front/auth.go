@@ -8,9 +8,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/auth"
 	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/token"
 )
+
+// highestCost limits the bcrypt cost of a stored hash that is checked. A check cannot be interrupted, and takes
+// seconds at this cost and days at the highest that a client can store.
+const highestCost = 17
 
 type authService struct {
 	pb.UnimplementedAuthServer
@@ -27,10 +33,14 @@ func (a authService) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, auth.ErrAuthNotEnabled
 	}
 	c := token.Claims{User: r.Name}
-	err := s.passwords.do(ctx, func() (err error) {
+	err := s.inTurn(ctx, s.passwords, func() (err error) {
 		for ctx.Err() == nil {
 			v := s.store.View()
 			c.Stamp = stamp(v, r.Name)
+			if cost, _ := bcrypt.Cost(v.Password(r.Name)); cost > max(highestCost, s.o.BcryptCost) {
+				return status.Errorf(codes.FailedPrecondition, "prime-etcd: cannot check the password: its hash has "+
+					"bcrypt cost %d; set the password again, or raise --bcrypt-cost to that value", cost)
+			}
 			c.Revision, err = v.Auth.CheckPassword(r.Name, r.Password)
 			if c.Stamp == stamp(s.store.View(), r.Name) { // so it is that of the password which was checked
 				return err
@@ -50,7 +60,7 @@ func (a authService) hash(ctx context.Context, password string) (hashed string, 
 	if err := a.s.read(ctx, linearizable, rootOnly, nil); err != nil {
 		return "", err
 	}
-	err = a.s.passwords.do(ctx, func() error {
+	err = a.s.inTurn(ctx, a.s.passwords, func() error {
 		raw, err := bcrypt.GenerateFromPassword([]byte(password), a.s.o.BcryptCost)
 		hashed = base64.StdEncoding.EncodeToString(raw)
 		return err

@@ -31,9 +31,10 @@ func (s *Server) storeHasEnded() bool {
 type arrivalKey struct{}
 
 // arrives limits calls whose message has not come, in number and in time: gRPC reads it before any interceptor runs.
-func (s *Server) arrives(ctx context.Context, _ *tap.Info) (context.Context, error) {
+func (s *Server) arrives(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if s.arriving.Add(1) > int64(s.limits.calls) {
 		s.arriving.Add(-1)
+		s.logRefusal(ctx, info.FullMethodName, rpctypes.ErrGRPCRequestTooManyRequests)
 		return nil, rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	ctx, cancel := context.WithCancel(ctx) // gRPC ends the parent with the call
@@ -78,6 +79,7 @@ func (s *Server) aroundCall(
 		response, err = serve(ctx, request)
 	}
 	err = outward(err)
+	s.logRefusal(ctx, info.FullMethod, err)
 	m.end(err, began)
 	return response, err
 }
@@ -101,6 +103,7 @@ func (s *Server) aroundStream(
 		}
 	}
 	err = outward(err)
+	s.logRefusal(ctx, info.FullMethod, err)
 	m.end(err, began)
 	return err
 }

@@ -45,9 +45,12 @@ type Options struct {
 	ClientCertAuth bool        // the common name of a certificate that TLS has verified is the user
 
 	ProgressInterval time.Duration // between notifications to quiet watches; 0: 10 minutes; at least 100 ms
-	TokenTTL         time.Duration // how long a token counts; 0: 5 minutes
+	TokenTTL         time.Duration // how long a token is valid after its last use; 0: 5 minutes
 	BcryptCost       int           // of new passwords; 0: 10
 	Log              *slog.Logger  // nil: none
+
+	Compaction   Compaction // automatic; the zero value: none
+	ListOnlySelf bool       // the member list omits other frontends
 }
 
 // Server is a front.
@@ -66,6 +69,8 @@ type Server struct {
 	calls     atomic.Int64 // that are being served
 	arriving  atomic.Int64 // calls whose message has not come
 	metrics   *metrics
+	upkeep    upkeep
+	refusals  refusals
 
 	port    *oneport.Switch
 	grpc    *grpc.Server
@@ -122,9 +127,9 @@ func newServer(o Options, l limits) (*Server, error) {
 			v := s.store.View()
 			return watch.Source{KV: v.KV, History: v.History, Replaced: v.Replaced}
 		},
-		Barrier: s.barrier, Permit: s.permitWatch, Header: s.header,
-		Refused: func(context.Context, error) {}, SendTimeout: 10 * time.Minute,
-		Progress: o.ProgressInterval, FragmentBytes: messageBytes, OfStream: l.watchesOfStream, InAll: l.watches,
+		Barrier: s.userBarrier, Permit: s.permitWatch, Header: s.header, Refused: s.logWatchRefusal,
+		SendTimeout: watchSendTimeout,
+		Progress:    o.ProgressInterval, FragmentBytes: messageBytes, OfStream: l.watchesOfStream, InAll: l.watches,
 	})
 	s.grpc = s.newGRPC()
 	s.metrics = newMetrics(s)
@@ -139,6 +144,7 @@ func newServer(o Options, l limits) (*Server, error) {
 	s.running.Go(func() { _ = s.grpc.Serve(s.port.GRPC) })
 	s.running.Go(func() { _ = s.http.Serve(s.port.HTTP) })
 	s.running.Go(s.probeQuorum)
+	s.startUpkeep()
 	return s, nil
 }
 
@@ -187,6 +193,7 @@ func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	s.listening = append(s.listening, scheme+"://"+l.Addr().String())
 	s.mu.Unlock()
+	s.upkeep.serve()
 	return s.port.Serve(l)
 }
 

@@ -69,7 +69,7 @@ func (k kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 }
 
 func (k kvService) Range(ctx context.Context, r *pb.RangeRequest) (answer *pb.RangeResponse, err error) {
-	if err := store.Check(&pb.InternalRaftRequest{Range: r}); err != nil {
+	if err := k.s.store.View().Limits().Check(&pb.InternalRaftRequest{Range: r}); err != nil {
 		return nil, err
 	}
 	err = k.s.read(ctx, !r.Serializable, mayRead(r.Key, r.RangeEnd), func(v *store.View) (err error) {
@@ -88,7 +88,7 @@ func (k kvService) Txn(ctx context.Context, r *pb.TxnRequest) (answer *pb.TxnRes
 	if !txn.IsTxnReadonly(r) {
 		return submit[*pb.TxnResponse](ctx, k.s, request)
 	}
-	if err := store.Check(request); err != nil {
+	if err := k.s.store.View().Limits().Check(request); err != nil {
 		return nil, err
 	}
 	// etcd takes a transaction of compares alone for serializable, though nobody has asked for that.
@@ -108,7 +108,7 @@ func (k kvService) Txn(ctx context.Context, r *pb.TxnRequest) (answer *pb.TxnRes
 // RangeStream sends a range in parts of about the size of the largest request, all of one revision. The last has the
 // header and the count.
 func (k kvService) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServer) error {
-	switch err := store.Check(&pb.InternalRaftRequest{Range: r}); {
+	switch err := k.s.store.View().Limits().Check(&pb.InternalRaftRequest{Range: r}); {
 	case err != nil:
 		return err
 	case !txn.IsDefaultOrdering(r.SortTarget, r.SortOrder):
@@ -138,7 +138,8 @@ func (k kvService) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 		if last {
 			part.Header = k.s.header(p.revision)
 		}
-		if err := client.Send(&pb.RangeStreamResponse{RangeResponse: part}); err != nil || last {
+		err = sendWithin(k.s.upkeep.sendTimeout, client.Send, &pb.RangeStreamResponse{RangeResponse: part})
+		if err != nil || last {
 			return err
 		}
 	}

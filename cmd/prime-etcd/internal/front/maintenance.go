@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -20,6 +21,9 @@ var storageVersion = version.Cluster(version.Version) + ".0"
 // blobBytes is the size of the parts of a snapshot.
 const blobBytes = 32 << 10
 
+// slowestSnapshot is the average rate, in bytes per second, that a client must reach to keep its snapshot slot.
+const slowestSnapshot = 128 << 10
+
 type maintenanceService struct {
 	pb.UnimplementedMaintenanceServer
 	s *Server
@@ -32,6 +36,7 @@ func (m maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (an
 	err = s.read(ctx, serializable, anyUser, func(v *store.View) error {
 		now := s.standing.now()
 		stored, quota := v.Size()
+		stored = max(stored, 1) // etcd never reports 0, and etcdctl divides by the size
 		answer = &pb.StatusResponse{
 			Header: s.header(v.KV.Rev()), Version: version.Version, StorageVersion: storageVersion,
 			DbSize: stored, DbSizeInUse: stored, DbSizeQuota: quota, DowngradeInfo: &pb.DowngradeInfo{},
@@ -76,19 +81,23 @@ func (m maintenanceService) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 
 func (m maintenanceService) Hash(ctx context.Context, _ *pb.HashRequest) (answer *pb.HashResponse, err error) {
 	err = m.s.read(ctx, linearizable, rootOnly, func(v *store.View) error {
-		hash, revision, err := v.Hash()
-		answer = &pb.HashResponse{Header: m.s.header(revision), Hash: hash}
-		return err
+		return m.s.inTurn(ctx, m.s.upkeep.hashes, func() error {
+			hash, revision, err := v.Hash()
+			answer = &pb.HashResponse{Header: m.s.header(revision), Hash: hash}
+			return err
+		})
 	})
 	return answer, err
 }
 
 func (m maintenanceService) HashKV(ctx context.Context, r *pb.HashKVRequest) (answer *pb.HashKVResponse, err error) {
 	err = m.s.read(ctx, linearizable, rootOnly, func(v *store.View) error {
-		h, revision, err := v.HashKV(r.Revision)
-		answer = &pb.HashKVResponse{Header: m.s.header(revision), Hash: h.Hash, HashRevision: h.Revision,
-			CompactRevision: h.CompactRevision}
-		return err
+		return m.s.inTurn(ctx, m.s.upkeep.hashes, func() error {
+			h, revision, err := v.HashKV(r.Revision)
+			answer = &pb.HashKVResponse{Header: m.s.header(revision), Hash: h.Hash, HashRevision: h.Revision,
+				CompactRevision: h.CompactRevision}
+			return err
+		})
 	})
 	return answer, err
 }
@@ -108,11 +117,12 @@ func (m maintenanceService) Snapshot(_ *pb.SnapshotRequest, client pb.Maintenanc
 		if err := m.s.store.Export(path); err != nil {
 			return err
 		}
-		return sendFile(path, client)
+		return sendFile(path, m.s.upkeep.sendTimeout, client)
 	})
 }
 
-func sendFile(path string, client pb.Maintenance_SnapshotServer) error {
+// sendFile ends the call if the client stops reading for the timeout, or falls that far behind the slowest rate.
+func sendFile(path string, timeout time.Duration, client pb.Maintenance_SnapshotServer) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -122,7 +132,11 @@ func sendFile(path string, client pb.Maintenance_SnapshotServer) error {
 	if err != nil {
 		return err
 	}
-	sum := sha256.New()
+	sum, due := sha256.New(), time.Now().Add(timeout)
+	send := func(r *pb.SnapshotResponse) error {
+		due = due.Add(time.Second * blobBytes / slowestSnapshot)
+		return sendWithin(min(timeout, time.Until(due)), client.Send, r)
+	}
 	for left := info.Size(); left > 0; {
 		blob := make([]byte, min(left, blobBytes))
 		if _, err := io.ReadFull(f, blob); err != nil {
@@ -130,12 +144,12 @@ func sendFile(path string, client pb.Maintenance_SnapshotServer) error {
 		}
 		sum.Write(blob)
 		left -= int64(len(blob))
-		err := client.Send(&pb.SnapshotResponse{RemainingBytes: uint64(left), Blob: blob, Version: storageVersion})
+		err := send(&pb.SnapshotResponse{RemainingBytes: uint64(left), Blob: blob, Version: storageVersion})
 		if err != nil {
 			return err
 		}
 	}
-	return client.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: storageVersion})
+	return send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: storageVersion})
 }
 
 func (maintenanceService) MoveLeader(context.Context, *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {

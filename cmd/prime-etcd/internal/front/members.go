@@ -3,7 +3,6 @@ package front
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -16,21 +15,19 @@ type clusterService struct {
 	s *Server
 }
 
-// MemberList names this front and the replicas. Only the front has client URLs, since clients dial all that they
-// find. Of other fronts the cluster knows only keys.
+// MemberList names this frontend, the other running frontends, and the replicas. Replicas have no client URLs, since
+// clients dial all that they find.
 func (c clusterService) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
 	s := c.s
 	if err := s.read(ctx, r.Linearizable, anyUser, nil); err != nil {
 		return nil, err
 	}
-	urls := s.o.Advertise
-	if len(urls) == 0 {
-		s.mu.Lock()
-		urls = slices.Clone(s.listening)
-		s.mu.Unlock()
+	self, cluster := s.self(), s.standing.now().Cluster
+	members := []*pb.Member{{ID: s.memberID, Name: self.Name, ClientURLs: self.URLs}}
+	if !s.o.ListOnlySelf {
+		members = append(members, otherFrontends(self, s.o.TLS != nil, s.store.Frontends(), cluster.Clients)...)
 	}
-	members := []*pb.Member{{ID: s.memberID, Name: s.o.Name, ClientURLs: urls}}
-	for _, replica := range s.standing.now().Cluster.Replicas {
+	for _, replica := range cluster.Replicas {
 		members = append(members, &pb.Member{ID: uint64(replica.ID), Name: fmt.Sprintf("r%d", replica.ID),
 			PeerURLs: []string{"prime://" + replica.PeerAddress}})
 	}

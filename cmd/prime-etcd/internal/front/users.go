@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -17,7 +18,10 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 )
 
-type beganKey struct{}
+type (
+	beganKey    struct{} // a time.Time
+	acceptedKey struct{} // an *atomic.Bool: the token had not expired when the call began
+)
 
 // lasting marks a call that may outlive its token. A client cannot change the token of an open stream, so expiry is
 // judged as of the call's beginning. A new password ends the token all the same.
@@ -25,7 +29,7 @@ func lasting(ctx context.Context) context.Context {
 	if ctx.Value(beganKey{}) != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, beganKey{}, time.Now())
+	return context.WithValue(context.WithValue(ctx, beganKey{}, time.Now()), acceptedKey{}, new(atomic.Bool))
 }
 
 func tokenOf(ctx context.Context) string {
@@ -56,15 +60,18 @@ func (s *Server) user(ctx context.Context, v *store.View) (string, error) {
 	if text == "" || !v.Auth.IsAuthEnabled() {
 		return s.certified(ctx), nil
 	}
-	now, ok := ctx.Value(beganKey{}).(time.Time)
-	if !ok {
-		now = time.Now()
-	}
 	c, ok := s.tokens.Check(text)
-	if !ok || now.After(c.Expires) || c.Stamp != stamp(v, c.User) {
+	if !ok || c.Stamp != stamp(v, c.User) || !s.useToken(ctx, c) {
 		return "", auth.ErrInvalidAuthToken
 	}
 	return c.User, nil
+}
+
+// userBarrier is barrier for a call that may have a token. The call extends the token first, so that the token of a
+// client that keeps trying does not expire while the cluster has no quorum.
+func (s *Server) userBarrier(ctx context.Context) error {
+	_, _ = s.user(ctx, s.store.View()) // the check that counts follows the barrier
+	return s.barrier(ctx)
 }
 
 // writer says in whose name a request is submitted. The state machine knows no tokens, so that of a password which
@@ -73,7 +80,7 @@ func (s *Server) writer(ctx context.Context) (string, error) {
 	if tokenOf(ctx) == "" {
 		return s.certified(ctx), nil
 	}
-	if err := s.barrier(ctx); err != nil {
+	if err := s.userBarrier(ctx); err != nil {
 		return "", err
 	}
 	return s.user(ctx, s.store.View())
@@ -121,7 +128,7 @@ const (
 // meanwhile, it does so again.
 func (s *Server) read(ctx context.Context, fresh bool, may rule, get func(*store.View) error) error {
 	if fresh {
-		if err := s.barrier(ctx); err != nil {
+		if err := s.userBarrier(ctx); err != nil {
 			return err
 		}
 	}
@@ -129,7 +136,7 @@ func (s *Server) read(ctx context.Context, fresh bool, may rule, get func(*store
 		v := s.store.View()
 		enabled, revision := v.Auth.IsAuthEnabled(), v.Auth.Revision()
 		err := s.check(ctx, v, may)
-		if !fresh && errors.Is(err, auth.ErrInvalidAuthToken) && s.isFromLater(ctx, revision) {
+		if !fresh && errors.Is(err, auth.ErrInvalidAuthToken) && s.mayBeValid(ctx, v, revision) {
 			return s.read(ctx, linearizable, may, get)
 		}
 		if err == nil && get != nil {
@@ -142,14 +149,17 @@ func (s *Server) read(ctx context.Context, fresh bool, may rule, get func(*store
 	return context.Cause(ctx)
 }
 
-// isFromLater reports whether the caller's token comes from a front that knew of later users than this one does.
-func (s *Server) isFromLater(ctx context.Context, revision uint64) bool {
+// mayBeValid reports whether a barrier could make the caller's token valid: its signer knew a later revision of the
+// users, or another frontend may have extended it.
+func (s *Server) mayBeValid(ctx context.Context, v *store.View, revision uint64) bool {
 	c, ok := s.tokens.Check(tokenOf(ctx))
-	return ok && c.Revision > revision
+	return ok && (c.Revision > revision || s.shares() && c.Stamp == stamp(v, c.User))
 }
 
 func (s *Server) permitWatch(ctx context.Context, key, end []byte) error {
-	return outward(s.read(ctx, serializable, mayRead(key, end), nil))
+	err := outward(s.read(ctx, serializable, mayRead(key, end), nil))
+	s.logWatchRefusal(ctx, err)
+	return err
 }
 
 // stamp stands for a user's password in a token. Its hash has a salt, so the stamp changes whenever the password is
