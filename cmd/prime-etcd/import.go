@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // rootFlags are those of commands that act on the store with a front's key.
@@ -18,6 +20,8 @@ type rootFlags struct {
 	frontFlag
 	Timeout time.Duration `help:"Time limit for the whole command. Default: none."`
 	JSON    bool          `name:"json" help:"Print the result as JSON."`
+
+	keepRevisions bool // see verified.Store.KeepRevisions
 }
 
 // act does something with a copy of the store that has caught up.
@@ -38,6 +42,9 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 	}
 	defer folder.close()
 	return folder.follow(func(s *verified.Store) error {
+		if f.keepRevisions {
+			s.KeepRevisions()
+		}
 		err := folder.catchUp(ctx, s)
 		if err == nil {
 			err = do(ctx, s)
@@ -53,7 +60,7 @@ func (f rootFlags) act(on *commandline.Invocation, do func(context.Context, *ver
 
 // importCmd is prime-etcd import.
 type importCmd struct {
-	Snapshot string `arg:"" help:"File created by etcdctl snapshot save."`
+	Snapshot string `arg:"" help:"File created by etcdctl snapshot save, or the data directory or member/snap/db of a stopped etcd."`
 	rootFlags
 }
 
@@ -61,10 +68,14 @@ type importCmd struct {
 func (*importCmd) Help() string {
 	return `Imports keys with their revisions, leases, users and roles. The replicas must be running, the store must be
 empty, and no frontend may be running in this directory. To restart an interrupted import, repeat the command.
+The request size limit is raised if an imported value needs that.
 
-Example:
+If etcd has lost its quorum, stop a surviving member and import its database (docs/etcd/recovery.md).
+
+Examples:
   etcdctl --endpoints old:2379 snapshot save old.db
-  prime-etcd import old.db --dir demo/front1`
+  prime-etcd import old.db --dir demo/front1
+  prime-etcd import /var/lib/etcd/member/snap/db --dir demo/front1`
 }
 
 // imported is the result as scripts see it.
@@ -73,17 +84,25 @@ type imported struct {
 	Keys     int64 `json:"keys"`
 	Leases   int64 `json:"leases"`
 	Users    int64 `json:"users"`
+
+	MaxRequestBytes int `json:"max_request_bytes"`
 }
 
 // Run imports.
 func (c *importCmd) Run(on *commandline.Invocation) error {
-	if info, err := os.Stat(c.Snapshot); err != nil {
-		return usage("%s: %s; specify a file created by etcdctl snapshot save", c.Snapshot, fsutil.Reason(err))
-	} else if info.IsDir() {
-		return usage("%s is a directory; specify a file created by etcdctl snapshot save", c.Snapshot)
+	info, err := os.Stat(c.Snapshot)
+	if err == nil && info.IsDir() {
+		c.Snapshot = filepath.Join(c.Snapshot, "member", "snap", "db")
+		_, err = os.Stat(c.Snapshot)
+	}
+	if err != nil {
+		return usage("%s: %s; specify a file created by etcdctl snapshot save, or etcd's data directory", c.Snapshot,
+			fsutil.Reason(err))
 	}
 	var result store.Imported
-	err := c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
+	var before, after store.Limits
+	err = c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
+		before = s.View().Limits()
 		noted := time.Now()
 		result, err = s.Import(ctx, c.Snapshot, func(done, total int64) {
 			if total > 0 && time.Since(noted) >= commandline.NoteEvery {
@@ -91,13 +110,22 @@ func (c *importCmd) Run(on *commandline.Invocation) error {
 				on.Log.Info("import in progress", "done", fmt.Sprintf("%d %%", 100*done/total))
 			}
 		})
+		after = s.View().Limits()
 		return err
 	})
 	if err != nil {
 		return err
 	}
+	if result.Unhashed {
+		fmt.Fprintln(on.Err, "warning: the file has no checksum, and a member's database may lack the newest writes; "+
+			"so that watchers list again, run this before you start a frontend:",
+			shell.Command(name, "bump-revision", "--dir", shell.Name(c.Dir)))
+	}
 	if c.JSON {
-		return on.PrintJSON(imported{result.Revision, result.Keys, result.Leases, result.Users})
+		return on.PrintJSON(imported{result.Revision, result.Keys, result.Leases, result.Users, after.RequestBytes})
+	}
+	if after != before {
+		fmt.Fprintf(on.Out, "raised the request size limit to %d MiB, to fit the largest value\n", after.RequestBytes>>20)
 	}
 	_, err = fmt.Fprintf(on.Out, "imported up to revision %d; keys: %d, leases: %d, users: %d\n", result.Revision,
 		result.Keys, result.Leases, result.Users)

@@ -49,7 +49,8 @@ func checkReplica(cfg config.Config) error {
 // openStore opens the store under the folder's lock: a second process must not touch the files of one that runs.
 func openStore(cfg config.Config, log *slog.Logger) (a running.Application, err error) {
 	err = dirlock.Aside(cfg.Dir, func() error {
-		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, storeFolder), Keep: true, Log: log})
+		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, storeFolder), Keep: true, Log: log,
+			Cluster: cfg.Cluster.ID})
 		if err == nil {
 			a = running.Application{Application: s, Close: s.Close}
 		}

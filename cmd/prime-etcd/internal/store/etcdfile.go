@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"runtime/debug"
 	"time"
 
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/server/v3/lease/leasepb"
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/schema"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // storageVersion is what an exported file says of itself. etcd 3.6 and 3.7 both take it.
@@ -106,58 +107,74 @@ type Imported struct {
 	Keys     int64 `json:"keys"` // that exist at that revision
 	Leases   int64 `json:"leases"`
 	Users    int64 `json:"users"`
+	// Unhashed means that the file had no checksum: it is a member's database, which may lack the newest writes.
+	Unhashed bool `json:"unhashed,omitempty"`
 }
 
-// ReadSnapshot makes the requests that import what etcdctl snapshot save wrote. It gives each to execute, in turn and
-// with the number of revisions that have been read and that there are. Loads have about size bytes.
+// ReadSnapshot makes the requests that import a snapshot of etcd, or the database of a stopped member. It passes each to
+// execute, with the number of revisions read so far and in total. Loads have about size bytes.
 func ReadSnapshot(path string, id uint64, size int, execute func(r Request, done, total int64) error) (
 	result Imported, err error) {
-	if err := checkSum(path); err != nil {
+	fileSize, hashed, err := checkSum(path)
+	if err != nil {
 		return result, err
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer asError(&err, path+" is not an etcd database")
+	defer asError(&err, path+" is damaged, or not an etcd database")
 	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
-	if err != nil {
-		return result, fmt.Errorf("%s is not an etcd database: %w", path, err)
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		return result, fmt.Errorf("%s is in use; stop the etcd member first", path)
+	} else if err != nil {
+		return result, fmt.Errorf("%w (%w)", errTruncated(path), err)
 	}
 	defer db.Close()
 	err = db.View(func(tx *bbolt.Tx) error {
-		i := importer{id: int64(id), size: size, execute: execute, live: map[string]struct{}{}}
+		if tx.Size() > fileSize {
+			return errTruncated(path)
+		}
+		i := importer{id: int64(id), size: size, hashed: hashed, execute: execute, live: map[string]struct{}{}}
 		result, err = i.run(tx)
 		return err
 	})
 	return result, err
 }
 
-// checkSum checks the SHA-256 with which a snapshot ends.
-func checkSum(path string) error {
-	file, err := os.Open(path)
+// checkSum checks the SHA-256 at the end of a snapshot. A member's own database has none: it ends with a whole page.
+func checkSum(path string) (size int64, found bool, err error) {
+	file, err := fsutil.Open(path)
 	if err != nil {
-		return err
+		return 0, false, err
 	}
 	defer file.Close()
 	info, err := file.Stat()
 	if err != nil {
-		return err
+		return 0, false, err
 	}
-	if !info.Mode().IsRegular() || info.Size()%512 != sha256.Size {
-		return fmt.Errorf(
-			"%s does not end with a checksum, so it is truncated or not a snapshot; create one with etcdctl snapshot save", path)
+	switch size = info.Size(); {
+	case size > 0 && size%512 == 0:
+		return size, false, nil
+	case size%512 != sha256.Size:
+		return 0, false, errTruncated(path)
 	}
 	h := sha256.New()
-	if _, err := io.CopyN(h, file, info.Size()-sha256.Size); err != nil {
-		return err
+	if _, err := io.CopyN(h, file, size-sha256.Size); err != nil {
+		return 0, false, err
 	}
 	if sum, err := io.ReadAll(file); err != nil || !bytes.Equal(sum, h.Sum(nil)) {
-		return errors.Join(err, fmt.Errorf("%s does not match its checksum: copy or save it again", path))
+		return 0, false, errors.Join(err, fmt.Errorf("%s does not match its checksum: copy or save it again", path))
 	}
-	return nil
+	return size, true, nil
+}
+
+func errTruncated(path string) error {
+	return fmt.Errorf("%s is truncated, or not an etcd database; use a file from etcdctl snapshot save, or "+
+		"member/snap/db of a stopped member", path)
 }
 
 type importer struct {
 	id          int64
 	size        int
+	hashed      bool // the file has a valid checksum
 	execute     func(r Request, done, total int64) error
 	done, total int64
 	live        map[string]struct{}
@@ -184,7 +201,7 @@ func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	if err := i.send(i.request(beginKind)); err != nil {
 		return result, err
 	}
-	last, err := i.loads(revisions)
+	last, err := i.loads(revisions, m.compacted)
 	if err != nil {
 		return result, err
 	}
@@ -192,16 +209,23 @@ func (i *importer) run(tx *bbolt.Tx) (result Imported, err error) {
 	if m.encode(&end); len(end) > wholeBytes {
 		return result, fmt.Errorf("its %d leases, with users and roles, take more than 8 MiB", len(m.leases))
 	}
-	return Imported{max(last, m.compacted, 1), int64(len(i.live)), int64(len(m.leases)), int64(len(m.users))}, i.send(end)
+	return Imported{Revision: max(last, m.compacted, 1), Keys: int64(len(i.live)), Leases: int64(len(m.leases)),
+		Users: int64(len(m.users)), Unhashed: !i.hashed}, i.send(end)
 }
 
 // loads sends all revisions, and returns the last.
-func (i *importer) loads(revisions *bbolt.Bucket) (last int64, err error) {
+func (i *importer) loads(revisions *bbolt.Bucket, compacted int64) (last int64, err error) {
 	load := i.request(loadKind)
 	err = revisions.ForEach(func(key, value []byte) error {
 		e, err := segments.ParseEntry(key, value)
 		if err != nil {
 			return fmt.Errorf("revision %x: %w", key, err)
+		}
+		if next := max(last, compacted, 1) + 1; !i.hashed && e.Main > next {
+			return fmt.Errorf("the database is damaged: revision %d is missing; use that of another member", next)
+		}
+		if len(e.Key)+len(e.Value) > MaxRequestBytes {
+			return errEntrySize(e)
 		}
 		if len(load)+e.Size()+32 > i.size {
 			if err := i.send(load); err != nil {

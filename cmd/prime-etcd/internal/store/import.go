@@ -63,8 +63,14 @@ func (s *Store) load(r *codec.Reader) (err error) {
 	revisions := s.imported.revisions
 	for r.More() {
 		e := segments.DecodeEntry(r)
-		if e.Main < 2 || e.Size() > 2*RequestBytes {
-			return fmt.Errorf("revision %d of key %.100q is none of etcd's, or has more than 3 MiB", e.Main, e.Key)
+		switch {
+		case e.Main < 2:
+			return fmt.Errorf("key %.100q has the invalid revision %d", e.Key, e.Main)
+		case s.CurrentVersion() == 0 && e.Size() > 2*RequestBytes:
+			return fmt.Errorf("key %.100q has more than 3 MiB, the limit of store version 0; run prime change "+
+				"application_version=1, and import again", e.Key)
+		case len(e.Key)+len(e.Value) > MaxRequestBytes:
+			return errEntrySize(e)
 		}
 		if revisions, err = revisions.Append(e.Owned()); err != nil {
 			return err
@@ -98,8 +104,33 @@ func (s *Store) endImport(r *codec.Reader) error {
 		return err
 	}
 	m.alarms, s.imported = nil, nil // they were about other machines
-	s.install(revisions, &m)
+	if s.CurrentVersion() == 0 {
+		s.install(revisions, &m)
+		return nil
+	}
+	s.fitRequestLimit(revisions)
+	s.installCompacted(revisions, &m)
 	return nil
+}
+
+func errEntrySize(e segments.Entry) error {
+	return fmt.Errorf("revision %d of key %.100q has more than %d MiB, the largest request; delete the key in etcd, "+
+		"compact, and save another snapshot", e.Main, e.Key, MaxRequestBytes>>20)
+}
+
+// fitRequestLimit raises the request limit, to whole mebibytes, if an imported value could not be written again.
+func (s *Store) fitRequestLimit(revisions *segments.State) {
+	const (
+		put   = 64       // bytes of a put request besides its key and value
+		spare = 64 << 10 // for a transaction around the put
+	)
+	largest, limits := 0, s.limits.get()
+	for e := range revisions.Since(0) {
+		largest = max(largest, len(e.Key)+len(e.Value))
+	}
+	if largest+put > limits.RequestBytes {
+		s.limits.set(int64(min(((largest+spare)>>20+1)<<20, MaxRequestBytes)), int64(limits.TxnOps))
+	}
 }
 
 // check refuses what etcd's packages would panic at, or take long for.

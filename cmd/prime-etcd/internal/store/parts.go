@@ -54,6 +54,9 @@ func (s *Store) part(c call, r *codec.Reader) Outcome {
 // largestWhole is the size of the largest request that may come in parts.
 func (s *Store) largestWhole() int64 {
 	const overhead = 1 << 10 // of an import's entry
+	if s.imported != nil && s.CurrentVersion() > 0 {
+		return MaxRequestBytes + overhead
+	}
 	return int64(max(wholeBytes, s.limits.get().RequestBytes+overhead))
 }
 

@@ -48,6 +48,9 @@ type Options struct {
 	Keep bool   // the files outlive the process, and make the next Restore short: for replicas
 	Log  *slog.Logger
 
+	// Cluster is the ID of the cluster. It enters the state, so replicas and frontends must pass the same value.
+	Cluster [32]byte
+
 	// Waiting makes it the store of a front, which has watchers and responses. It is asked for each item, by the
 	// goroutine that calls Deliver, and returns who is told the outcome; nil if nobody waits for it here.
 	Waiting func(front [32]byte, id uint64) func(Outcome)
@@ -63,6 +66,7 @@ type Store struct {
 
 	version atomic.Int64 // of the last record
 	limits  liveLimits
+	origin  origin
 
 	tokens    Tokens
 	frontends frontendList
@@ -120,6 +124,7 @@ func (s *Store) Deliver(batch []app.Record) [][]byte {
 	defer s.mu.Unlock()
 	for i := range batch {
 		r := &batch[i]
+		s.noteOrigin(r.Epoch)
 		s.advance(r.Time / 1e6)
 		if !r.Update() {
 			continue

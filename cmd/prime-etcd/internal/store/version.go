@@ -26,6 +26,7 @@ const (
 	expireKind                        // any number of: lease, deadline
 	tokensKind                        // wall clock, uses of tokens
 	frontendKind                      // running; if so: name, host, URLs
+	raiseKind                         // mode, forced epoch, wall clock
 )
 
 // handler returns the function that executes a request kind of version 1, or nil for any other kind. A handler must
@@ -38,6 +39,8 @@ func (s *Store) handler(kind byte) func(call, *codec.Reader) Outcome {
 		return s.extendTokens
 	case frontendKind:
 		return s.announce
+	case raiseKind:
+		return s.raise
 	}
 	return nil
 }
@@ -58,6 +61,7 @@ func (s *Store) sections() []section {
 		&s.limits,
 		&s.tokens,
 		&s.frontends,
+		&s.origin,
 	}
 }
 

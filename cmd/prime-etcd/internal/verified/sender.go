@@ -305,7 +305,7 @@ func (d *sender) lost(calls []*call) {
 	}
 	ctx, cancel := context.WithTimeout(d.s.life, patience)
 	defer cancel()
-	_ = d.s.Barrier(ctx) // with it or without, there is nothing more to wait for
+	_ = d.s.follower.Barrier(ctx) // with it or without, there is nothing more to wait for
 	for _, c := range waiting {
 		c.tell(store.Outcome{Err: etcderrors.ErrTimeout})
 	}

@@ -31,6 +31,7 @@ type Store struct {
 	follower *follow.Follower
 	sender   *sender
 	clock    *calendar
+	rollback rollback
 	large    chan struct{} // a token for each request that is under way in parts
 
 	life    context.Context
@@ -58,7 +59,9 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	s := &Store{cfg: cfg, dir: dir, large: make(chan struct{}, store.PartsAtOnce/2)}
 	s.life, s.end = context.WithCancelCause(context.Background())
 	s.sender = newSender(s)
-	if s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Waiting: s.sender.waiting}); err != nil {
+	s.rollback.note(cfg.Cluster)
+	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting})
+	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	s.clock = &calendar{wall: wall, ordered: s.store.Time, monotonic: clock.NewReal()}
@@ -81,6 +84,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 // changed ends the copy if operators have let replicas write: its clients could no longer believe it.
 func (s *Store) changed(c config.Cluster) {
 	s.sender.follow(c)
+	s.noteRollback(c)
 	if s.cfg.OnChange != nil {
 		s.cfg.OnChange(c)
 	}
@@ -92,8 +96,14 @@ func (s *Store) changed(c config.Cluster) {
 // View is the store as it is now. Take it anew for each request, after the barrier.
 func (s *Store) View() *store.View { return s.store.View() }
 
-// Barrier returns when the copy has everything that any client was told before the call.
-func (s *Store) Barrier(ctx context.Context) error { return s.follower.Barrier(ctx) }
+// Barrier returns when the copy has everything that any client was told before the call. After a restore, it also
+// raises the revision first.
+func (s *Store) Barrier(ctx context.Context) error {
+	if err := s.follower.Barrier(ctx); err != nil {
+		return err
+	}
+	return s.raiseIfRolledBack(ctx)
+}
 
 // Status is where the follower is.
 func (s *Store) Status() follow.Status { return s.follower.Status() }

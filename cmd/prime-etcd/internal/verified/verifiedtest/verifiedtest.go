@@ -86,7 +86,7 @@ func Replicas(t TB, fronts int, forClients func() net.Listener, options ...prime
 	for i, l := range listeners {
 		cfg, err := prime.LoadConfig(filepath.Join(dir, fmt.Sprintf("r%d", i+1)))
 		must(t, err)
-		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, "store")})
+		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, "store"), Cluster: c.ID})
 		must(t, err)
 		r, err := prime.Open(cfg, s, append(options, prime.WithListeners(l[0], l[1]), prime.WithoutControlSocket())...)
 		must(t, err)

@@ -1,0 +1,127 @@
+package store
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+)
+
+// RaiseMode selects what a Raise request does (docs/adr/0064-raised-revisions.md).
+type RaiseMode int64
+
+// The modes.
+const (
+	RaiseIfRolledBack RaiseMode = iota // raise the revision if RolledBack is true
+	RaiseAlways                        // raise the revision in any case
+	RaiseNever                         // keep revisions and history, and make RolledBack false
+)
+
+// fallbackStep is added to a revision that is already ahead of the clock.
+const fallbackStep = 1_000_000_000
+
+var errRevisionLimit = status.Error(codes.OutOfRange, "prime-etcd: the revision is too high to be raised")
+
+// Raise is the request that raises the revision to the clock in Unix microseconds, and marks it compacted. No store
+// writes a million revisions per second, so the result is above every revision that an earlier restore of the same
+// backup has served. forced is as for RolledBack.
+func Raise(mode RaiseMode, forced uint32, clock time.Time) Request {
+	w := codec.Writer{raiseKind}
+	w.Int(int64(mode))
+	w.Int(int64(forced))
+	w.Int(clock.UnixMicro())
+	return Request(w)
+}
+
+// origin is the section that tells whether the state has been rolled back since the revision was last raised.
+type origin struct {
+	state atomic.Pointer[originState]
+	epoch uint32 // of the record that is being executed; not part of the state
+}
+
+type originState struct {
+	cluster [32]byte // the cluster whose clients know these revisions; zero before the first record of version 1
+	raised  uint32   // the epoch of the last Raise request
+}
+
+func (o *origin) reset() { o.state.Store(&originState{}) }
+
+func (o *origin) encode(w *codec.Writer) {
+	state := o.state.Load()
+	w.Bytes(state.cluster[:])
+	w.Int(int64(state.raised))
+}
+
+func (o *origin) decode(r *codec.Reader) {
+	var state originState
+	copy(state.cluster[:], r.Bytes())
+	state.raised = uint32(r.Int())
+	o.state.Store(&state)
+}
+
+// noteOrigin is called before each record.
+func (s *Store) noteOrigin(epoch uint32) {
+	s.origin.epoch = epoch
+	if state := s.origin.state.Load(); state.cluster == [32]byte{} && s.CurrentVersion() > 0 {
+		s.origin.state.Store(&originState{s.o.Cluster, state.raised})
+	}
+}
+
+// RolledBack reports whether clients may have seen revisions that the store has lost: its state comes from the backup
+// of another cluster, or the revision has not been raised since the epoch forced. That is the newest epoch that began
+// with a checkpoint chosen by operators, or 0. Any goroutine may call it.
+func (s *Store) RolledBack(forced uint32) bool {
+	state := s.origin.state.Load()
+	return state.cluster != [32]byte{} && state.cluster != s.o.Cluster || state.raised < forced
+}
+
+func (s *Store) raise(c call, r *codec.Reader) Outcome {
+	mode, forced, clock := RaiseMode(r.Int()), r.Int(), r.Int()
+	switch {
+	case r.End() != nil, mode < 0, mode > RaiseNever, forced < 0, forced > int64(s.origin.epoch):
+		return Outcome{Err: errNoRequest}
+	case mode == RaiseIfRolledBack && !s.RolledBack(uint32(forced)):
+		return Outcome{} // another frontend was first
+	case mode == RaiseAlways && s.imported != nil:
+		return Outcome{Err: errImporting}
+	}
+	// An import in progress has an empty store, and replaces its revision.
+	if mode != RaiseNever && s.imported == nil {
+		// c.start has been checked against ordered time. It is later than the clock if ordered time is ahead.
+		if err := s.raiseTo(min(clock, (c.start+1)*1000)); err != nil {
+			return Outcome{Err: err}
+		}
+	}
+	s.origin.state.Store(&originState{s.o.Cluster, s.origin.epoch})
+	return Outcome{}
+}
+
+// raiseTo replaces the view, so that open watches find their revisions compacted.
+func (s *Store) raiseTo(revision int64) error {
+	v := s.View()
+	m, err := v.metadata()
+	if err != nil {
+		return err
+	}
+	old := v.kv.Rev()
+	if revision <= old+1 { // a watcher that has seen old resumes at old+1, which must be compacted
+		revision = old + fallbackStep
+	}
+	if revision > math.MaxInt64/4 {
+		return errRevisionLimit
+	}
+	m.compacted = revision
+	s.installCompacted(v.backend.Revisions(), &m)
+	s.o.Log.Info("raised the revision and marked it compacted, so that watchers list again", "from", old, "to", revision)
+	return nil
+}
+
+// installCompacted is install for revisions that may still include compacted entries.
+func (s *Store) installCompacted(revisions *segments.State, m *metadata) {
+	s.install(revisions, m)
+}
