@@ -72,8 +72,7 @@ func (l leaseService) LeaseTimeToLive(
 		if !ok {
 			return nil
 		}
-		// The deadline is in ordered time, which may differ a little from this clock.
-		left := found.Deadline.Sub(l.s.store.Now())
+		left := l.s.store.Remaining(found) // an estimate, which may be a little outside the TTL
 		answer.GrantedTTL, answer.TTL = found.TTL, min(max(int64(left.Seconds()), 0), found.TTL)
 		for _, key := range found.Keys {
 			answer.Keys = append(answer.Keys, []byte(key))

@@ -74,9 +74,13 @@ func (m maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (answ
 	return answer, err
 }
 
-// Defragment has nothing to do: compaction gives space back.
+// Defragment only waits for the compaction in progress, which gives space back.
 func (m maintenanceService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	return &pb.DefragmentResponse{Header: m.s.fill(nil)}, m.s.read(ctx, serializable, rootOnly, nil)
+	err := m.s.read(ctx, serializable, rootOnly, nil)
+	if err == nil {
+		err = m.s.store.AwaitCompaction(ctx)
+	}
+	return &pb.DefragmentResponse{Header: m.s.fill(nil)}, err
 }
 
 func (m maintenanceService) Hash(ctx context.Context, _ *pb.HashRequest) (answer *pb.HashResponse, err error) {

@@ -2,19 +2,29 @@ package segments
 
 import (
 	"bytes"
+	"cmp"
 	"hash/crc32"
-	"slices"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
+	"k8s.io/utils/third_party/forked/golang/btree"
 )
 
 // Contents is what a Backend has at one moment. It never changes.
 type Contents struct {
 	Revisions *State
-	buckets   [bucketIDs][]pair // all others, each in the order of its keys
+	buckets   buckets
+}
+
+// buckets are all but that of revisions. A tree never changes once it is here; nil is an empty one.
+type buckets [bucketIDs]*btree.BTree[pair]
+
+var emptyBucket = btree.New(degree, func(a, b pair) bool { return bytes.Compare(a.key, b.key) < 0 })
+
+func (b *buckets) get(bucket backend.Bucket) *btree.BTree[pair] {
+	return cmp.Or(b[bucket.ID()], emptyBucket)
 }
 
 // bucketIDs is above those of all buckets that etcd's store uses.
@@ -29,8 +39,8 @@ type Backend struct {
 
 	files     *Files
 	revisions atomic.Pointer[State]
-	buckets   atomic.Pointer[[bucketIDs][]pair]
-	doomed    []mvcc.Revision // what a compaction has deleted since Settle
+	buckets   atomic.Pointer[buckets]
+	census    *census // nil before Index
 	indexing  bool
 }
 
@@ -48,25 +58,40 @@ func (b *Backend) Contents() Contents { return Contents{b.revisions.Load(), *b.b
 // Revisions is those that there are.
 func (b *Backend) Revisions() *State { return b.revisions.Load() }
 
-// Index calls open, which makes etcd's store and with it the index. That needs no values, and is given none.
-func (b *Backend) Index(open func()) {
-	b.indexing = true
-	open()
+// Index calls open, which makes etcd's mvcc store on the backend that it is given, and with it the index. That needs no
+// values, and is given none.
+func (b *Backend) Index(open func(backend.Backend)) {
+	b.census, b.indexing = newCensus(b.Revisions()), true
+	open(forIndex{b})
 	b.indexing = false
 }
 
-// Settle ends a request: what it has compacted goes, and what it has added may become a segment.
-func (b *Backend) Settle() {
-	s := b.revisions.Load()
-	if len(b.doomed) > 0 {
-		s, b.doomed = s.without(b.doomed, b.files), nil
-		b.files.Sweep(s)
+// forIndex is the backend of etcd's mvcc store. That store compacts in a goroutine of its own, at a different time on
+// each replica, so it may trim its index and nothing else: it finds no entries to delete, and cannot write metadata.
+type forIndex struct{ *Backend }
+
+func (b forIndex) BatchTx() backend.BatchTx { return indexWriter{writer{reader{b.Backend}}} }
+
+type indexWriter struct{ writer }
+
+func (w indexWriter) UnsafeRange(bucket backend.Bucket, key, end []byte, limit int64) (keys, values [][]byte) {
+	if bucket.ID() == schema.Key.ID() && len(end) > 0 {
+		return nil, nil
 	}
-	b.revisions.Store(s.Seal(b.files))
+	return w.writer.UnsafeRange(bucket, key, end, limit)
 }
 
+func (w indexWriter) UnsafePut(bucket backend.Bucket, key, value []byte) {
+	if bucket.ID() != schema.Meta.ID() {
+		w.writer.UnsafePut(bucket, key, value)
+	}
+}
+
+// Settle ends a request: what it has added may become a segment.
+func (b *Backend) Settle() { b.revisions.Store(b.revisions.Load().Seal(b.files)) }
+
 // Count is the number of keys in a bucket other than that of revisions.
-func (b *Backend) Count(bucket backend.Bucket) int { return len(b.buckets.Load()[bucket.ID()]) }
+func (b *Backend) Count(bucket backend.Bucket) int { return b.buckets.Load().get(bucket).Len() }
 
 // These implement backend.Backend.
 func (b *Backend) ReadTx() backend.ReadTx           { return reader{b} }
@@ -103,17 +128,17 @@ func (r reader) UnsafeRange(bucket backend.Bucket, key, end []byte, limit int64)
 	if bucket.ID() == schema.Key.ID() {
 		return r.revisions(key, end, limit, !r.b.indexing)
 	}
-	pairs := r.b.buckets.Load()[bucket.ID()]
-	first, found := search(pairs, key)
-	if len(end) == 0 && found {
-		return [][]byte{pairs[first].key}, [][]byte{pairs[first].value}
-	}
-	for _, p := range pairs[first:] {
-		if bytes.Compare(p.key, end) >= 0 || limit > 0 && int64(len(keys)) == limit {
-			break
+	pairs := r.b.buckets.Load().get(bucket)
+	if len(end) == 0 {
+		if p, found := pairs.Get(pair{key: key}); found {
+			return [][]byte{p.key}, [][]byte{p.value}
 		}
-		keys, values = append(keys, p.key), append(values, p.value)
+		return nil, nil
 	}
+	pairs.AscendRange(pair{key: key}, pair{key: end}, func(p pair) bool {
+		keys, values = append(keys, p.key), append(values, p.value)
+		return int64(len(keys)) != limit
+	})
 	return keys, values
 }
 
@@ -137,7 +162,7 @@ func (r reader) revisions(key, end []byte, limit int64, withValues bool) (keys, 
 	return keys, values
 }
 
-// bound reads a revision at which a range begins or ends. A compaction leaves out the separator, or all that follows.
+// bound reads a revision at which a range begins or ends. The separator, or all that follows, may be left out.
 func bound(key []byte) mvcc.Revision {
 	whole := mvcc.NewRevBytes()
 	copy(whole, key)
@@ -145,7 +170,7 @@ func bound(key []byte) mvcc.Revision {
 	return mvcc.BytesToRev(whole)
 }
 
-func (r reader) UnsafeForEach(bucket backend.Bucket, visit func(key, value []byte) error) error {
+func (r reader) UnsafeForEach(bucket backend.Bucket, visit func(key, value []byte) error) (err error) {
 	if bucket.ID() == schema.Key.ID() {
 		for e := range r.b.revisions.Load().entries(mvcc.Revision{}, true) {
 			if err := visit(e.bucketKey(), e.bucketValue()); err != nil {
@@ -153,16 +178,11 @@ func (r reader) UnsafeForEach(bucket backend.Bucket, visit func(key, value []byt
 			}
 		}
 	}
-	for _, p := range r.b.buckets.Load()[bucket.ID()] {
-		if err := visit(p.key, p.value); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func search(pairs []pair, key []byte) (int, bool) {
-	return slices.BinarySearchFunc(pairs, key, func(p pair, key []byte) int { return bytes.Compare(p.key, key) })
+	r.b.buckets.Load().get(bucket).Ascend(func(p pair) bool {
+		err = visit(p.key, p.value)
+		return err == nil
+	})
+	return err
 }
 
 // writer implements backend.BatchTx.
@@ -177,16 +197,7 @@ func (writer) CommitAndStop()                    {}
 func (writer) UnsafeCreateBucket(backend.Bucket) {}
 
 func (w writer) UnsafeDeleteBucket(bucket backend.Bucket) {
-	w.change(bucket, func([]pair) []pair { return nil })
-}
-
-// UnsafeRange gives no values for a range of revisions. Only a compaction asks for one, and it would read every value
-// there is for a hash, while requests wait: see CompactionHash.
-func (w writer) UnsafeRange(bucket backend.Bucket, key, end []byte, limit int64) (keys, values [][]byte) {
-	if bucket.ID() == schema.Key.ID() && len(end) > 0 {
-		return w.revisions(key, end, limit, false)
-	}
-	return w.reader.UnsafeRange(bucket, key, end, limit)
+	w.change(bucket, func(pairs *btree.BTree[pair]) { pairs.Clear(false) })
 }
 
 func (w writer) UnsafeSeqPut(bucket backend.Bucket, key, value []byte) {
@@ -195,12 +206,8 @@ func (w writer) UnsafeSeqPut(bucket backend.Bucket, key, value []byte) {
 
 func (w writer) UnsafePut(bucket backend.Bucket, key, value []byte) {
 	if bucket.ID() != schema.Key.ID() {
-		w.change(bucket, func(pairs []pair) []pair {
-			i, found := search(pairs, key)
-			if found {
-				pairs = slices.Delete(pairs, i, i+1)
-			}
-			return slices.Insert(pairs, i, pair{bytes.Clone(key), bytes.Clone(value)})
+		w.change(bucket, func(pairs *btree.BTree[pair]) {
+			pairs.ReplaceOrInsert(pair{bytes.Clone(key), bytes.Clone(value)})
 		})
 		return
 	}
@@ -213,21 +220,19 @@ func (w writer) UnsafePut(bucket backend.Bucket, key, value []byte) {
 		panic(err)
 	}
 	w.b.revisions.Store(next)
+	w.b.census.add(&e)
 }
 
+// UnsafeDelete is not for revisions: see Compaction.
 func (w writer) UnsafeDelete(bucket backend.Bucket, key []byte) {
-	if bucket.ID() == schema.Key.ID() {
-		w.b.doomed = append(w.b.doomed, mvcc.BytesToRev(key))
-		return
-	}
-	w.change(bucket, func(pairs []pair) []pair {
-		return slices.DeleteFunc(pairs, func(p pair) bool { return bytes.Equal(p.key, key) })
-	})
+	w.change(bucket, func(pairs *btree.BTree[pair]) { pairs.Delete(pair{key: key}) })
 }
 
-// change lets a bucket be what edit makes of a copy.
-func (w writer) change(bucket backend.Bucket, edit func([]pair) []pair) {
-	buckets := *w.b.buckets.Load()
-	buckets[bucket.ID()] = edit(slices.Clone(buckets[bucket.ID()]))
-	w.b.buckets.Store(&buckets)
+// change edits a copy-on-write clone of a bucket, and publishes it.
+func (w writer) change(bucket backend.Bucket, edit func(*btree.BTree[pair])) {
+	next := *w.b.buckets.Load()
+	shared := *next.get(bucket) // Clone writes to its receiver, which other backends may be cloning, too
+	next[bucket.ID()] = shared.Clone()
+	edit(next[bucket.ID()])
+	w.b.buckets.Store(&next)
 }

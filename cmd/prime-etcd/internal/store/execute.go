@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"log/slog"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/auth"
@@ -108,13 +109,9 @@ func (v *View) user(name string) *auth.AuthInfo {
 func (v *View) renew(c call, who *auth.AuthInfo, id int64) Outcome {
 	if err := v.Auth.IsAdminPermitted(who); errors.Is(err, auth.ErrUserEmpty) {
 		return Outcome{Err: err}
-	} else if err != nil {
-		found, _ := v.Lease(id, true)
-		for _, key := range found.Keys {
-			if err := v.Auth.IsPutPermitted(who, []byte(key)); err != nil {
-				return Outcome{Err: err}
-			}
-		}
+	}
+	if err := v.mayUseLease(unlimited(), who, id); err != nil {
+		return Outcome{Err: err}
 	}
 	v.leases.start = c.start
 	ttl, err := v.leases.Renew(lease.LeaseID(id))
@@ -127,8 +124,8 @@ func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
 	if err != nil {
 		return Outcome{Err: err}
 	}
-	if v := s.View(); r.Compaction != nil && v.KV != nil {
-		defer v.beforeCompaction()()
+	if r.Compaction != nil {
+		defer s.beginCompaction()
 	}
 	if s.guarded(func() { outcome = s.View().apply(c, r) }) {
 		return outcome
@@ -155,9 +152,6 @@ func (v *View) apply(c call, r *pb.InternalRaftRequest) Outcome {
 	skipRanges := !c.wanted && r.Txn != nil
 	result := v.applier.Apply(&apply.InternalRaftRequestWrapper{InternalRaftRequest: r, SkipRangeExecution: skipRanges},
 		membership.ApplyBoth)
-	if result.Physc != nil {
-		<-result.Physc
-	}
 	switch {
 	case result.Err != nil:
 		return Outcome{Err: result.Err}
@@ -195,6 +189,8 @@ func (v *View) admit(c call, who *auth.AuthInfo, r *pb.InternalRaftRequest) erro
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{op}}
 	case r.LeaseGrant != nil:
 		return v.makeRoom(c, leaseBytes)
+	case r.LeaseRevoke != nil && len(v.alarms.Get(pb.AlarmType_CORRUPT)) == 0: // etcd refuses for that alarm first
+		return v.mayUseLease(unlimited(), who, r.LeaseRevoke.ID)
 	case r.Compaction != nil:
 		return v.Auth.IsAdminPermitted(who)
 	case r.Alarm != nil && r.Alarm.Action != pb.AlarmRequest_GET:
@@ -210,17 +206,34 @@ func (v *View) admit(c call, who *auth.AuthInfo, r *pb.InternalRaftRequest) erro
 		if authSize(v.backend)+proto.Size(r) > authBytes {
 			return errAuthFull
 		}
+		return v.checkGrant(r)
 	}
 	if txn == nil {
 		return nil
 	}
-	if err := apply.CheckTxnAuth(v.Auth, who, v.leases, txn); err != nil {
+	return v.admitTxn(c, who, txn)
+}
+
+// admitTxn checks a transaction's permissions, its work and the quota, before it changes anything.
+func (v *View) admitTxn(c call, who *auth.AuthInfo, txn *pb.TxnRequest) error {
+	b := unlimited()
+	if v.store.CurrentVersion() > 0 {
+		b = v.newBudget()
+	}
+	if err := v.checkPermissions(b, who, txn); err != nil {
 		return err
 	}
-	if err := v.checkCompares(txn); err != nil {
+	if err := v.chargeRanges(b, txn); err != nil {
 		return err
 	}
-	return v.makeRoom(c, v.cost(txn))
+	if err := v.checkCompares(b, txn); err != nil {
+		return err
+	}
+	kept, err := v.keptValues(b, txn)
+	if err != nil {
+		return err
+	}
+	return v.makeRoom(c, cost(txn, kept))
 }
 
 func authSize(b backend.Backend) (n int) {
@@ -234,7 +247,7 @@ func authSize(b backend.Backend) (n int) {
 }
 
 // checkCompares refuses a transaction whose compares would read too much.
-func (v *View) checkCompares(txn *pb.TxnRequest) error {
+func (v *View) checkCompares(b *budget, txn *pb.TxnRequest) error {
 	var compares []*pb.Compare
 	ranges := false
 	eachTxn(txn, func(t *pb.TxnRequest) {
@@ -242,18 +255,17 @@ func (v *View) checkCompares(txn *pb.TxnRequest) error {
 			compares, ranges = append(compares, c), ranges || len(c.RangeEnd) > 0
 		}
 	})
-	if !ranges && len(compares) < compareBytes/RequestBytes {
+	largest := MaxRequestBytes // a stored value may be larger than the current limit
+	if v.store.CurrentVersion() == 0 {
+		largest = RequestBytes
+	}
+	if !ranges && len(compares) < compareBytes/largest {
 		return nil
 	}
 	const atOnce = 32
 	read := 0
 	for _, c := range compares {
-		key, end := c.Key, c.RangeEnd
-		if openEnded(end) {
-			end = []byte{}
-		} else if len(end) == 0 {
-			end = nil
-		}
+		key, end := c.Key, rangeEnd(c.RangeEnd)
 		for {
 			found, err := v.kv.Range(context.Background(), key, end, mvcc.RangeOptions{Limit: atOnce})
 			if err != nil {
@@ -268,25 +280,45 @@ func (v *View) checkCompares(txn *pb.TxnRequest) error {
 			key = append(found.KVs[atOnce-1].Key, 0)
 		}
 	}
-	return nil
+	return b.spend(int64(read / bytesPerUnit))
 }
 
-// cost is the most that a transaction's puts add.
-func (v *View) cost(txn *pb.TxnRequest) (most int64) {
+// keptValues returns the sizes of the keys whose value or lease a put keeps, and which it therefore reads.
+func (v *View) keptValues(b *budget, txn *pb.TxnRequest) (sizes map[string]int64, err error) {
+	eachOp(txn, func(op *pb.RequestOp) {
+		put := op.GetRequestPut()
+		if err != nil || !put.GetIgnoreValue() && !(put.GetIgnoreLease() && b.limited()) {
+			return
+		}
+		if _, known := sizes[string(put.Key)]; known {
+			return
+		}
+		var size int64
+		if kept, err := v.kv.Range(context.Background(), put.Key, nil, mvcc.RangeOptions{}); err == nil {
+			size = int64(bytesOf(kept))
+		}
+		if sizes == nil {
+			sizes = map[string]int64{}
+		}
+		sizes[string(put.Key)], err = size, b.spend(size/bytesPerUnit)
+	})
+	return sizes, err
+}
+
+// cost is the most that a transaction's puts add to the store. kept is the result of keptValues.
+func cost(txn *pb.TxnRequest, kept map[string]int64) (most int64) {
 	for _, branch := range [][]*pb.RequestOp{txn.GetSuccess(), txn.GetFailure()} {
 		var sum int64
 		for _, op := range branch {
 			if nested := op.GetRequestTxn(); nested != nil {
-				sum += v.cost(nested)
+				sum += cost(nested, kept)
 			}
 			put := op.GetRequestPut()
 			if put == nil {
 				continue
 			}
 			if sum += int64(putOverhead + len(put.Key) + len(put.Value)); put.IgnoreValue {
-				if kept, err := v.kv.Range(context.Background(), put.Key, nil, mvcc.RangeOptions{}); err == nil {
-					sum += int64(bytesOf(kept))
-				}
+				sum += kept[string(put.Key)]
 			}
 		}
 		most = max(most, sum)
@@ -307,9 +339,21 @@ func (v *View) makeRoom(c call, bytes int64) error {
 		return nil
 	}
 	if len(v.alarms.Get(pb.AlarmType_NOSPACE)) == 0 {
+		v.logNoSpace()
 		alarm := &pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE,
 			MemberID: MemberID(c.front), Alarm: pb.AlarmType_NOSPACE}}
 		v.applier.Apply(&apply.InternalRaftRequestWrapper{InternalRaftRequest: alarm}, membership.ApplyBoth)
 	}
 	return etcderrors.ErrNoSpace
+}
+
+// logNoSpace logs the alarm at a replica. A frontend logs the alarms of its copy itself.
+func (v *View) logNoSpace() {
+	if v.KV != nil {
+		return
+	}
+	stored, quota := v.Size()
+	v.store.warnings.Warn("the store has reached its quota and refuses writes (alarm NOSPACE); delete keys and run etcdctl "+
+		"compact, or raise the quota with prime-etcd quota; then run etcdctl alarm disarm",
+		slog.Int64("stored_bytes", stored), slog.Int64("quota_bytes", quota))
 }

@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/etcd/server/v3/lease"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 )
 
 // expire revokes a lease whose time has passed.
@@ -31,4 +33,55 @@ func (v *View) LeaseCounts() LeaseCounts {
 	c := &v.store.leaseCounts
 	_, active := v.leases.first()
 	return LeaseCounts{c.granted.Load(), c.renewed.Load(), c.expired.Load(), c.revoked.Load(), active}
+}
+
+// LeaseTimer is a lease's timing, without its keys.
+type LeaseTimer struct {
+	ID       int64
+	TTL      int64  // in seconds
+	Deadline int64  // in Unix milliseconds of ordered time
+	Renewals uint64 // in this View; a renewal need not change the deadline
+}
+
+// LeaseTimers returns the timers of all leases, in no particular order.
+func (v *View) LeaseTimers() []LeaseTimer {
+	l := v.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := make([]LeaseTimer, len(l.queue))
+	for i, h := range l.queue {
+		all[i] = LeaseTimer{h.id, h.ttl, h.deadline, h.renewals}
+	}
+	return all
+}
+
+// Began reports whether the lease's current period began before an ordered time. Any renewal that is executed at that
+// time or later changes the deadline.
+func (t LeaseTimer) Began(ordered int64) bool { return t.Deadline-t.TTL*second < ordered }
+
+// Expire is the request that ends leases before their deadlines, because a frontend has seen their TTL pass in real
+// time. A lease whose deadline has changed since is left alone. It needs version 1.
+func Expire(leases []LeaseTimer) Request {
+	w := codec.Writer{expireKind}
+	for _, t := range leases {
+		w.Int(t.ID)
+		w.Int(t.Deadline)
+	}
+	return Request(w)
+}
+
+func (s *Store) expireEarly(_ call, r *codec.Reader) Outcome {
+	var leases []LeaseTimer
+	for r.More() {
+		leases = append(leases, LeaseTimer{ID: r.Int(), Deadline: r.Int()})
+	}
+	if r.End() != nil {
+		return Outcome{Err: errNoRequest}
+	}
+	for _, t := range leases {
+		if found, ok := s.View().Lease(t.ID, false); ok && found.Deadline.UnixMilli() == t.Deadline {
+			s.expire(t.ID)
+		}
+	}
+	return Outcome{}
 }

@@ -5,8 +5,6 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
-
-	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
 )
 
 // rememberedHashes is of how many compactions etcd knows the hash: that which their revision had before them.
@@ -23,22 +21,15 @@ type hashes struct {
 type compactionHash struct {
 	revision int64
 	begun    bool
-	get      func() mvcc.KeyValueHash // holds on to two states until it is called
+	get      func() mvcc.KeyValueHash // holds on to a state until it is called
 }
 
-// beforeCompaction returns what is to be called when one has been done.
-func (v *View) beforeCompaction() (done func()) {
-	before, previous := v.backend.Revisions(), v.kv.FirstRev()
-	return func() {
-		after, revision := v.backend.Revisions(), v.kv.FirstRev()
-		if revision == previous { // it was refused
-			return
-		}
-		v.hashes.add(compactionHash{revision: revision, get: sync.OnceValue(func() mvcc.KeyValueHash {
-			return mvcc.KeyValueHash{Hash: segments.CompactionHash(before, after, previous, revision),
-				CompactRevision: previous, Revision: revision}
-		})})
-	}
+// rememberHash is called when the store is compacted at a revision. previous is the revision of the compaction before.
+func (v *View) rememberHash(previous, revision int64) {
+	before := v.backend.Revisions()
+	v.hashes.add(compactionHash{revision: revision, get: sync.OnceValue(func() mvcc.KeyValueHash {
+		return mvcc.KeyValueHash{Hash: before.Hash(previous, revision, true), CompactRevision: previous, Revision: revision}
+	})})
 }
 
 func (h *hashes) add(c compactionHash) {

@@ -3,12 +3,12 @@ package store
 import (
 	"cmp"
 	"container/heap"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/lease"
+	"k8s.io/utils/third_party/forked/golang/btree"
 )
 
 // Times of the state machine are milliseconds: the longest lease that etcd takes would overflow nanoseconds.
@@ -34,9 +34,9 @@ type grant struct{ id, ttl, deadline int64 }
 
 type held struct {
 	grant
-	keys  map[string]struct{}
-	shown *lease.Lease // with the keys, for etcd's check of rights; nil after one has gone
-	index int          // in the queue
+	keys     *btree.BTree[string] // nil until it has one
+	index    int                  // in the queue
+	renewals uint64               // that this lessor has executed; not part of the state
 }
 
 // queue is a heap of leases in the order in which they expire.
@@ -65,8 +65,7 @@ type lessor struct {
 	lease.Lessor // nil: neither mvcc nor apply calls the rest
 
 	deleter    lease.RangeDeleter
-	needsKeys  func() bool // Lookup has to show them
-	start      int64       // when leases begin that are granted or renewed now
+	start      int64 // when leases begin that are granted or renewed now
 	withoutAny *lease.Lease
 	counts     *leaseCounters
 
@@ -74,12 +73,13 @@ type lessor struct {
 	byID  map[int64]*held
 	byKey map[string]*held
 	queue queue
-	ttls  map[int64]int // how many have each
+	ttls  map[int64]int           // how many have each
+	nodes *btree.FreeList[string] // shared by the leases' trees
 }
 
 func newLessor(grants []grant) *lessor {
 	l := &lessor{byID: map[int64]*held{}, byKey: map[string]*held{}, ttls: map[int64]int{},
-		withoutAny: lease.NewLease(0, 0)}
+		withoutAny: lease.NewLease(0, 0), nodes: btree.NewFreeList[string](btree.DefaultFreeListSize)}
 	for _, g := range grants {
 		l.add(g)
 	}
@@ -88,7 +88,7 @@ func newLessor(grants []grant) *lessor {
 
 // add takes a lease up. The caller holds mu, as for drop.
 func (l *lessor) add(g grant) {
-	h := &held{grant: g, keys: map[string]struct{}{}}
+	h := &held{grant: g}
 	l.byID[g.id] = h
 	l.ttls[g.ttl]++
 	heap.Push(&l.queue, h)
@@ -134,10 +134,26 @@ func (l *lessor) lease(id int64, keys bool) (Lease, bool) {
 		return Lease{}, false
 	}
 	found := Lease{ID: id, TTL: h.ttl, Deadline: time.UnixMilli(h.deadline)}
-	if keys {
-		found.Keys = slices.Sorted(maps.Keys(h.keys))
+	if keys && h.keys != nil {
+		h.keys.Ascend(func(key string) bool {
+			found.Keys = append(found.Keys, key)
+			return true
+		})
 	}
 	return found, true
+}
+
+// keyFrom is the first key of a lease that is not before from.
+func (l *lessor) keyFrom(id int64, from string) (key string, found bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h := l.byID[id]; h != nil && h.keys != nil {
+		h.keys.AscendGreaterOrEqual(from, func(first string) bool {
+			key, found = first, true
+			return false
+		})
+	}
+	return key, found
 }
 
 // shortest is the least time that a lease was granted for, in milliseconds; 0 if there is none.
@@ -198,6 +214,7 @@ func (l *lessor) Renew(id lease.LeaseID) (ttl int64, err error) {
 		return 0, lease.ErrLeaseNotFound
 	}
 	h.deadline = max(h.deadline, l.start+h.ttl*second)
+	h.renewals++
 	heap.Fix(&l.queue, h.index)
 	l.counts.renewed.Add(1)
 	return h.ttl, nil
@@ -221,23 +238,14 @@ func (l *lessor) Revoke(id lease.LeaseID) error {
 	return nil
 }
 
+// Lookup shows no keys. etcd would check the permission for each of them at each put; View.mayUseLease does it instead.
 func (l *lessor) Lookup(id lease.LeaseID) *lease.Lease {
-	needsKeys := l.needsKeys()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := l.byID[int64(id)]
-	switch {
-	case h == nil:
+	if l.byID[int64(id)] == nil {
 		return nil
-	case !needsKeys:
-		return l.withoutAny
-	case h.shown == nil:
-		h.shown = lease.NewLease(id, h.ttl)
-		for key := range h.keys {
-			h.shown.SetLeaseItem(lease.LeaseItem{Key: key})
-		}
 	}
-	return h.shown
+	return l.withoutAny
 }
 
 func (l *lessor) Attach(id lease.LeaseID, items []lease.LeaseItem) error {
@@ -247,10 +255,13 @@ func (l *lessor) Attach(id lease.LeaseID, items []lease.LeaseItem) error {
 	if h == nil {
 		return lease.ErrLeaseNotFound
 	}
+	if h.keys == nil {
+		const degree = 16
+		h.keys = btree.NewWithFreeList(degree, cmp.Less[string], l.nodes)
+	}
 	for _, item := range items {
-		if h.keys[item.Key], l.byKey[item.Key] = struct{}{}, h; h.shown != nil {
-			h.shown.SetLeaseItem(item)
-		}
+		h.keys.ReplaceOrInsert(item.Key)
+		l.byKey[item.Key] = h
 	}
 	return nil
 }
@@ -263,10 +274,9 @@ func (l *lessor) Detach(id lease.LeaseID, items []lease.LeaseItem) error {
 		return lease.ErrLeaseNotFound
 	}
 	for _, item := range items {
-		delete(h.keys, item.Key)
+		h.keys.Delete(item.Key) // mvcc detaches only what GetLease has found
 		delete(l.byKey, item.Key)
 	}
-	h.shown = nil
 	return nil
 }
 

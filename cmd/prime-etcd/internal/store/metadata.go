@@ -16,6 +16,7 @@ import (
 // metadata is what etcd stores besides revisions.
 type metadata struct {
 	compacted    int64 // neverCompacted, which etcd tells from 0, or the revision
+	compacting   bool  // not all compacted entries have been removed; encode leaves this out
 	leases       []grant
 	alarms       []*pb.AlarmMember
 	authEnabled  bool
@@ -50,6 +51,8 @@ func readMetadata(b backend.Backend) (m metadata, err error) {
 func (m *metadata) write(b backend.Backend) {
 	if m.compacted != neverCompacted {
 		mvcc.SetScheduledCompact(b.BatchTx(), m.compacted)
+	}
+	if m.compacted != neverCompacted && !m.compacting { // otherwise etcd trims the index that it builds
 		mvcc.SetFinishedCompact(b.BatchTx(), m.compacted)
 	}
 	for _, alarm := range m.alarms {

@@ -123,5 +123,9 @@ func (s *Store) raiseTo(revision int64) error {
 
 // installCompacted is install for revisions that may still include compacted entries.
 func (s *Store) installCompacted(revisions *segments.State, m *metadata) {
+	m.compacting = m.compacted > 0
 	s.install(revisions, m)
+	s.compactor.reset()
+	s.compactor.running.Store(m.compacting)
+	s.beginCompaction()
 }

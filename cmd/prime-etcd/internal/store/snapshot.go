@@ -90,6 +90,7 @@ func (s *Store) Restore(from io.Reader) error {
 	}
 	s.time.Store(now)
 	s.quota.Store(quota)
+	m.compacting = t.compacting()
 	s.install(revisions, &m)
 	return s.restoreTrailer(t)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/internal/sys/throttle"
 )
 
 // DefaultQuota is that of a new store, in bytes, as with etcd.
@@ -64,14 +65,16 @@ type Store struct {
 	quota atomic.Int64
 	time  atomic.Int64 // a copy of now, for Time
 
-	version atomic.Int64 // of the last record
-	limits  liveLimits
-	origin  origin
+	version   atomic.Int64 // of the last record
+	limits    liveLimits
+	origin    origin
+	compactor compactor
 
 	tokens    Tokens
 	frontends frontendList
 
 	leaseCounts leaseCounters
+	warnings    *throttle.Log
 
 	mu       sync.Mutex // held while the state changes
 	now      int64      // ordered time
@@ -88,8 +91,9 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("directory for keys and values: %w", err)
 	}
-	s := &Store{o: o, files: files}
+	s := &Store{o: o, files: files, warnings: throttle.New(o.Log)}
 	s.quota.Store(DefaultQuota)
+	s.compactor.store, s.compactor.began = s, make(chan struct{}, 1)
 	s.resetSections()
 	s.install(&segments.State{}, &metadata{compacted: neverCompacted})
 	return s, nil
@@ -146,6 +150,7 @@ func (s *Store) Deliver(batch []app.Record) [][]byte {
 				tell(outcome)
 			}
 		}
+		s.compactor.afterUpdate()
 	}
 	return make([][]byte, len(batch))
 }

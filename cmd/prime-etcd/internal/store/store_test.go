@@ -254,6 +254,8 @@ func TestCountsAreLimited(t *testing.T) {
 	count := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{
 		RequestRange: &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true}}}
 	counts := txnOp(slices.Repeat(ops(count), 120), nil)
+	g.refuses(txn(counts, counts, counts), errBudget)
+	g.version = 0
 	g.refuses(txn(counts, counts, counts), errResponse)
 	g.refuses(txn(counts, counts, counts, counts), rpctypes.ErrGRPCTooManyOps)
 }

@@ -35,6 +35,8 @@ func (s *Store) handler(kind byte) func(call, *codec.Reader) Outcome {
 	switch kind {
 	case limitsKind:
 		return s.setLimits
+	case expireKind:
+		return s.expireEarly
 	case tokensKind:
 		return s.extendTokens
 	case frontendKind:
@@ -58,6 +60,7 @@ type section interface {
 // sections lists the sections in the order of the snapshot.
 func (s *Store) sections() []section {
 	return []section{
+		&s.compactor, // first: see trailer.compacting
 		&s.limits,
 		&s.tokens,
 		&s.frontends,
@@ -81,6 +84,7 @@ func (s *Store) Version(version int, from uint64) error {
 	}
 	s.o.Log.Info("store version changed", "version", version, "from_ordinal", from)
 	if version == 0 {
+		s.compactor.finish()
 		s.resetSections()
 	}
 	return nil
@@ -108,6 +112,9 @@ type trailer struct {
 	version  int64
 	sections [][]byte
 }
+
+// compacting reports whether the snapshot was taken during a compaction.
+func (t trailer) compacting() bool { return len(t.sections) > 0 && len(t.sections[0]) > 0 }
 
 func (s *Store) encodeTrailer(w *codec.Writer) {
 	if s.CurrentVersion() == 0 {

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/apply"
 	etcdtxn "go.etcd.io/etcd/server/v3/etcdserver/txn"
 	"go.etcd.io/etcd/server/v3/lease"
+	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.uber.org/zap"
@@ -36,32 +37,36 @@ type View struct {
 	// can still be read, and its watchers get no more.
 	Replaced <-chan struct{}
 
-	replaced chan struct{}
-	backend  *segments.Backend
-	kv       *guardedKV
-	leases   *lessor
-	alarms   *v3alarm.AlarmStore
-	applier  apply.UberApplier
-	store    *Store
-	hashes   hashes
+	replaced    chan struct{}
+	backend     *segments.Backend
+	kv          *guardedKV
+	compacted   *compactedKV
+	permissions permissionCache
+	leases      *lessor
+	alarms      *v3alarm.AlarmStore
+	applier     apply.UberApplier
+	store       *Store
+	hashes      hashes
 }
-
-// compactionBatch is how many entries a compaction looks at at once. It takes no rest between them: requests wait.
-const compactionBatch = 1 << 16
 
 // newView builds etcd's index and caches.
 func (s *Store) newView(b *segments.Backend, grants []grant) *View {
 	v := &View{replaced: make(chan struct{}), backend: b, leases: newLessor(grants), store: s}
 	v.Replaced, v.leases.counts = v.replaced, &s.leaseCounts
-	settings := mvcc.StoreConfig{CompactionBatchLimit: compactionBatch, CompactionSleepInterval: time.Nanosecond}
-	b.Index(func() {
+	b.Index(func(b backend.Backend) {
 		if s.o.Waiting == nil {
-			v.kv = &guardedKV{KV: mvcc.NewStore(quiet, b, v.leases, settings)}
-		} else {
-			v.KV = watch.NewFeed(mvcc.New(quiet, b, v.leases, settings))
-			v.leases.SetRangeDeleter(func() lease.TxnDelete { return v.KV.Write(traceutil.TODO()) })
-			v.kv = &guardedKV{KV: v.KV}
+			v.compacted = newCompactedKV(v, mvcc.NewStore(quiet, b, v.leases, mvcc.StoreConfig{}))
+			v.kv = &guardedKV{KV: v.compacted}
+			return
 		}
+		watchable := mvcc.New(quiet, b, v.leases, mvcc.StoreConfig{})
+		v.compacted = newCompactedKV(v, watchable)
+		v.KV = watch.NewFeed(struct {
+			mvcc.KV
+			mvcc.Watchable
+		}{v.compacted, watchable})
+		v.leases.SetRangeDeleter(func() lease.TxnDelete { return v.KV.Write(traceutil.TODO()) })
+		v.kv = &guardedKV{KV: v.KV}
 	})
 	// mvcc remembers the hashes of the ten newest compactions, which here have seen no values. These keep them out.
 	for i := range int64(rememberedHashes) {
@@ -69,7 +74,6 @@ func (s *Store) newView(b *segments.Backend, grants []grant) *View {
 	}
 	tokens, _ := auth.NewTokenProvider(quiet, "", nil, 0) // none: fronts make tokens
 	v.Auth = auth.NewAuthStore(quiet, schema.NewAuthBackend(quiet, b), tokens, 0)
-	v.leases.needsKeys = v.Auth.IsAuthEnabled
 	v.alarms, _ = v3alarm.NewAlarmStore(quiet, schema.NewAlarmBackend(quiet, b)) // it reads what it has written
 	v.applier = apply.NewUberApplier(apply.ApplierOptions{
 		Logger: quiet, KV: v.kv, AlarmStore: v.alarms, AuthStore: v.Auth, Lessor: v.leases, Backend: b,
@@ -115,7 +119,11 @@ func (v *View) History() *segments.State { return v.backend.Revisions() }
 
 // ReadTxn executes a transaction that only reads, within the limits of one that is ordered.
 func (v *View) ReadTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	if err := v.checkCompares(r); err != nil {
+	b := v.newBudget()
+	if err := v.chargeRanges(b, r); err != nil {
+		return nil, err
+	}
+	if err := v.checkCompares(b, r); err != nil {
 		return nil, err
 	}
 	kv := &guardedKV{KV: v.kv.KV}
@@ -153,7 +161,17 @@ func (v *View) HashKV(revision int64) (mvcc.KeyValueHash, int64, error) {
 	if get := v.hashes.of(revision); get != nil {
 		return get(), v.kv.Rev(), nil
 	}
-	return v.kv.HashStorage().HashByRev(revision)
+	if !v.store.Compacting() {
+		return v.kv.HashStorage().HashByRev(revision)
+	}
+	read := v.kv.Read(mvcc.ConcurrentReadTxMode, traceutil.TODO())
+	compacted, current, history := read.FirstRev(), read.Rev(), v.History()
+	read.End()
+	if revision = cmp.Or(revision, current); revision < compacted {
+		return mvcc.KeyValueHash{}, 0, mvcc.ErrCompacted
+	}
+	hash := history.Hash(compacted, revision, false)
+	return mvcc.KeyValueHash{Hash: hash, CompactRevision: compacted, Revision: revision}, current, nil
 }
 
 // Hash is a hash of all that is stored but for leases, and the current revision.

@@ -34,6 +34,8 @@ type Store struct {
 	rollback rollback
 	large    chan struct{} // a token for each request that is under way in parts
 
+	stopwatches stopwatches
+
 	life    context.Context
 	end     context.CancelCauseFunc
 	running sync.WaitGroup
@@ -71,6 +73,8 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	}
 	s.running.Go(s.sender.run)
 	s.running.Go(s.keepTime)
+	s.running.Go(s.measureLeases)
+	s.running.Go(s.driveCompactions)
 	s.running.Go(func() {
 		select {
 		case <-s.follower.Done():

@@ -1,0 +1,185 @@
+package store
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/auth"
+	"go.etcd.io/etcd/server/v3/etcdserver/apply"
+	"go.etcd.io/etcd/server/v3/storage/schema"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+var errGrants = status.Errorf(codes.ResourceExhausted, "prime-etcd: all users together may have %d permissions "+
+	"through their roles: revoke some, or grant ranges instead of single keys", budgetUnits/permissionUnits)
+
+// interval is the keys from one up to another. An empty end means no end.
+type interval struct{ from, end string }
+
+// userPermissions is what the cost of a user's permission checks depends on.
+type userPermissions struct {
+	check    int64      // units of one check
+	count    int64      // of permissions; the check of a range may visit all of them
+	writable []interval // sorted and disjoint
+}
+
+// permissionCache has the userPermissions of one auth revision. Only the state machine uses it.
+type permissionCache struct {
+	revision uint64
+	users    map[string]*userPermissions
+}
+
+func (v *View) permissionsOf(name string) *userPermissions {
+	c := &v.permissions
+	if c.users == nil || c.revision != v.Auth.Revision() {
+		*c = permissionCache{v.Auth.Revision(), map[string]*userPermissions{}}
+	}
+	if p := c.users[name]; p != nil {
+		return p
+	}
+	tx := schema.NewAuthBackend(quiet, v.backend).ReadTx()
+	user := tx.UnsafeGetUser(name)
+	if user == nil {
+		return &userPermissions{check: checkUnits}
+	}
+	// etcd decodes the user for each check.
+	p := &userPermissions{check: checkUnits + int64(len(user.Name)+len(user.Password))/bytesPerUnit}
+	for _, role := range user.Roles {
+		p.check += 1 + int64(len(role))/bytesPerUnit
+		for _, granted := range tx.UnsafeGetRole(role).GetKeyPermission() {
+			p.add(granted)
+		}
+	}
+	p.merge()
+	c.users[name] = p
+	return p
+}
+
+func (p *userPermissions) add(granted *authpb.Permission) {
+	p.count++
+	i := interval{string(granted.Key), string(rangeEnd(granted.RangeEnd))}
+	if len(granted.RangeEnd) == 0 {
+		i.end = i.from + "\x00"
+	}
+	writes := granted.PermType == authpb.Permission_WRITE || granted.PermType == authpb.Permission_READWRITE
+	if writes && i.from != "" && (i.end == "" || i.from < i.end) {
+		p.writable = append(p.writable, i)
+	}
+}
+
+func (p *userPermissions) merge() {
+	slices.SortFunc(p.writable, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
+	merged := p.writable[:0]
+	for _, i := range p.writable {
+		switch n := len(merged) - 1; {
+		case n < 0 || merged[n].end != "" && merged[n].end < i.from:
+			merged = append(merged, i)
+		case merged[n].end != "" && (i.end == "" || i.end > merged[n].end):
+			merged[n].end = i.end
+		}
+	}
+	p.writable = merged
+}
+
+// writableAround is the writable interval that contains a key.
+func (p *userPermissions) writableAround(key string) (interval, bool) {
+	n := sort.Search(len(p.writable), func(i int) bool { return p.writable[i].from > key }) - 1
+	if n < 0 || p.writable[n].end != "" && p.writable[n].end <= key {
+		return interval{}, false
+	}
+	return p.writable[n], true
+}
+
+// mayUseLease checks that a user may write every key of a lease, which etcd requires to attach a key to it, to renew
+// it and to revoke it. It visits one key for each of the user's intervals, however many keys the lease has.
+func (v *View) mayUseLease(b *budget, who *auth.AuthInfo, id int64) error {
+	key, more := v.leases.keyFrom(id, "")
+	if !more || v.Auth.IsAdminPermitted(who) == nil {
+		return nil
+	}
+	if err := v.Auth.IsPutPermitted(who, []byte(key)); err != nil { // also refuses an unknown or missing user
+		return err
+	}
+	for p := v.permissionsOf(who.Username); more; {
+		around, permitted := p.writableAround(key)
+		if !permitted {
+			return auth.ErrPermissionDenied
+		}
+		if err := b.spend(checkUnits); err != nil || around.end == "" {
+			return err
+		}
+		key, more = v.leases.keyFrom(id, around.end)
+	}
+	return nil
+}
+
+// checkPermissions charges for a transaction's permission checks, and makes them.
+func (v *View) checkPermissions(b *budget, who *auth.AuthInfo, txn *pb.TxnRequest) (err error) {
+	if !v.Auth.IsAuthEnabled() {
+		return nil
+	}
+	var leases []int64
+	checks, ranges := int64(0), int64(0)
+	eachOp(txn, func(op *pb.RequestOp) {
+		if put := op.GetRequestPut(); put != nil {
+			checks, leases = checks+1, append(leases, put.Lease)
+		}
+	})
+	for _, a := range accesses(txn) {
+		if checks++; len(a.end) > 0 {
+			ranges++
+		}
+	}
+	p := v.permissionsOf(who.Username)
+	if err := b.spend(checks*p.check + ranges*p.count); err != nil {
+		return err
+	}
+	if err := apply.CheckTxnAuth(v.Auth, who, v.leases, txn); err != nil {
+		return err
+	}
+	slices.Sort(leases)
+	for _, id := range slices.Compact(leases) {
+		if err := v.mayUseLease(b, who, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkGrant refuses a grant after which each change of users or roles would exceed the budget. At each such change,
+// etcd expands the roles of every user.
+func (v *View) checkGrant(r *pb.InternalRaftRequest) error {
+	role, permission := r.AuthUserGrantRole, r.AuthRoleGrantPermission
+	if v.store.CurrentVersion() == 0 || role == nil && permission == nil {
+		return nil
+	}
+	units := func(p *authpb.Permission) int64 {
+		return permissionUnits + int64(len(p.GetKey())+len(p.GetRangeEnd()))/bytesPerUnit
+	}
+	tx := schema.NewAuthBackend(quiet, v.backend).ReadTx()
+	roles := map[string]int64{}
+	for _, role := range tx.UnsafeGetAllRoles() {
+		for _, p := range role.KeyPermission {
+			roles[string(role.Name)] += units(p)
+		}
+	}
+	var total int64
+	if permission != nil {
+		roles[permission.Name] += units(permission.Perm)
+	} else {
+		total = roles[role.Role]
+	}
+	for _, user := range tx.UnsafeGetAllUsers() {
+		for _, name := range user.Roles {
+			total += roles[name]
+		}
+	}
+	if total > budgetUnits {
+		return errGrants
+	}
+	return nil
+}
