@@ -1,0 +1,137 @@
+// Package certs builds the TLS configuration of a frontend from files, and reloads them for each new connection. Its
+// errors name the flags of prime-etcd serve.
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/sys/fsutil"
+)
+
+// Options are the settings of TLS. Only CertFile and KeyFile are required.
+type Options struct {
+	CertFile, KeyFile string
+	CAFile            string // clients need a certificate from one of these authorities
+
+	// These restrict client certificates further, and need CAFile.
+	CRLFile                string
+	Hostnames, CommonNames []string
+
+	CipherSuites           []uint16
+	MinVersion, MaxVersion uint16 // 0: TLS 1.2, and the highest
+}
+
+// Files follows the files of TLS. It compares their text, because a file that is swapped may have any timestamp.
+type Files struct {
+	o       Options
+	log     *slog.Logger
+	revoked revocations
+
+	mu     sync.Mutex
+	texts  [][]byte    // from which config was made
+	config *tls.Config // the last that was valid
+	fault  string      // that was logged last
+}
+
+// Load reads and checks the files.
+func Load(o Options, log *slog.Logger) (*Files, error) {
+	f := &Files{o: o, log: log, revoked: revocations{file: o.CRLFile}}
+	if err := f.reload(); err != nil {
+		return nil, err
+	}
+	return f, f.revoked.check(nil)
+}
+
+// Config returns the configuration of a server.
+func (f *Files) Config() *tls.Config {
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return f.current(), nil }}
+}
+
+// Expiry returns the time at which the certificate for new connections expires.
+func (f *Files) Expiry() time.Time { return f.current().Certificates[0].Leaf.NotAfter }
+
+// current is for a new connection. While files are half replaced, the last valid ones stay in use.
+func (f *Files) current() *tls.Config {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.reload(); err == nil {
+		f.fault = ""
+	} else if err.Error() != f.fault {
+		f.fault = err.Error()
+		f.log.Warn("cannot reload the certificates; keeping the previous ones", "why", err)
+	}
+	return f.config
+}
+
+func read(flag, file string) ([]byte, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %s; specify a file that this user can read", flag, file, fsutil.Reason(err))
+	}
+	return text, nil
+}
+
+// reload reads the files, and takes them if they have changed and are valid.
+func (f *Files) reload() error {
+	files := [][2]string{{"--cert-file", f.o.CertFile}, {"--key-file", f.o.KeyFile}}
+	if f.o.CAFile != "" {
+		files = append(files, [2]string{"--trusted-ca-file", f.o.CAFile})
+	}
+	var texts [][]byte
+	for _, file := range files {
+		text, err := read(file[0], file[1])
+		if err != nil {
+			return err
+		}
+		texts = append(texts, text)
+	}
+	if slices.EqualFunc(texts, f.texts, bytes.Equal) {
+		return nil
+	}
+	pair, err := tls.X509KeyPair(texts[0], texts[1])
+	if err == nil {
+		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
+	}
+	if err != nil {
+		return fmt.Errorf("--cert-file, --key-file: %w; specify a certificate and its private key in PEM format", err)
+	}
+	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: max(f.o.MinVersion, tls.VersionTLS12),
+		MaxVersion: f.o.MaxVersion, CipherSuites: f.o.CipherSuites}
+	if f.o.CAFile != "" {
+		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
+		config.VerifyConnection = f.verifyClient // unlike VerifyPeerCertificate, it also sees resumed sessions
+		if !config.ClientCAs.AppendCertsFromPEM(texts[2]) {
+			return fmt.Errorf("--trusted-ca-file %s: no certificate found; specify CA certificates in PEM format", f.o.CAFile)
+		}
+	}
+	if f.config != nil {
+		f.log.Info("reloaded the certificates for new connections")
+	}
+	f.texts, f.config = texts, config
+	return nil
+}
+
+// verifyClient applies the rules that a certificate from a trusted authority must also meet.
+func (f *Files) verifyClient(state tls.ConnectionState) error {
+	if len(state.PeerCertificates) == 0 {
+		return errors.New("the client has no certificate")
+	}
+	leaf := state.PeerCertificates[0]
+	if names := f.o.CommonNames; len(names) > 0 && !slices.Contains(names, leaf.Subject.CommonName) {
+		return fmt.Errorf("the common name %q is not in --client-cert-allowed-cn", leaf.Subject.CommonName)
+	}
+	valid := func(host string) bool { return leaf.VerifyHostname(host) == nil }
+	if len(f.o.Hostnames) > 0 && !slices.ContainsFunc(f.o.Hostnames, valid) {
+		return fmt.Errorf("the certificate of %q has no name in --client-cert-allowed-hostname", leaf.Subject)
+	}
+	return f.revoked.check(state.PeerCertificates)
+}

@@ -1,0 +1,99 @@
+package settings
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"sigs.k8s.io/yaml"
+
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/textfile"
+)
+
+// sections are the nested parts of a configuration file, with the prefix that makes a key in them a flag.
+var sections = map[string]string{
+	"client-transport-security": "", "peer-transport-security": "peer-", "socket-options": "socket-",
+}
+
+// renamed are the keys whose flags have other names.
+var renamed = map[string]string{
+	"allowed-cn": "client-cert-allowed-cn", "allowed-hostname": "client-cert-allowed-hostname",
+	"peer-allowed-cn": "peer-cert-allowed-cn", "peer-allowed-hostname": "peer-cert-allowed-hostname",
+}
+
+// fileReader collects the settings of a configuration file.
+type fileReader struct {
+	settings []given
+	problems []error
+}
+
+// readFile reads a configuration file in etcd's YAML format. Unlike etcd, it refuses unknown keys, because one may be
+// a misspelled security setting.
+func readFile(path string) ([]given, []error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, []error{fmt.Errorf("--config-file %s: %s; specify a file that this user can read", path,
+			fsutil.Reason(err))}
+	}
+	var keys map[string]any
+	if text, err = yaml.YAMLToJSONStrict(textfile.Text(text)); err == nil {
+		d := json.NewDecoder(bytes.NewReader(text))
+		d.UseNumber()
+		err = d.Decode(&keys)
+	}
+	if err != nil {
+		return nil, []error{fmt.Errorf("--config-file %s: %s; specify a YAML file with lines such as \"name: front1\"",
+			path, strings.Join(strings.Fields(err.Error()), " "))}
+	}
+	var f fileReader
+	f.read(keys, path+": ", "")
+	return f.settings, f.problems
+}
+
+func (f *fileReader) read(keys map[string]any, place, flagPrefix string) {
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		inner, isMap := keys[key].(map[string]any)
+		if innerPrefix, isSection := sections[key]; isSection && isMap {
+			f.read(inner, place+key+".", innerPrefix)
+			continue
+		}
+		s, known := find(cmp.Or(renamed[flagPrefix+key], flagPrefix+key))
+		value := flagValue(keys[key], s.duration)
+		switch {
+		case value == "":
+		case !known || s.Flag == configFile:
+			f.problems = append(f.problems, fmt.Errorf("%s%s: unknown setting; see docs/etcd/configuration.md", place, key))
+		case isMap && s.Instead == "":
+			f.problems = append(f.problems, fmt.Errorf("%s%s: has nested keys; specify a value or a list", place, key))
+		case slices.ContainsFunc(f.settings, func(g given) bool { return g.Flag == s.Flag }):
+			f.problems = append(f.problems, fmt.Errorf("%s%s: is set twice; remove one", place, key))
+		default:
+			f.settings = append(f.settings, newGiven(s, value, place+key))
+		}
+	}
+}
+
+// flagValue returns a value of the file as the command line has it.
+func flagValue(value any, duration bool) string {
+	switch v := value.(type) {
+	case nil:
+		return ""
+	case json.Number:
+		if duration {
+			return v.String() + "ns"
+		}
+	case []any:
+		var items []string
+		for _, item := range v {
+			items = append(items, flagValue(item, false))
+		}
+		return strings.Join(items, ",")
+	}
+	return fmt.Sprint(value)
+}

@@ -1,0 +1,165 @@
+// Package settings reads etcd's flags, ETCD_* variables and configuration file, with etcd's precedence. It turns the
+// settings that prime-etcd has into flags of its command line, and refuses the others with their equivalent.
+package settings
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// prefix begins the names of etcd's environment variables.
+const prefix = "ETCD_"
+
+// serviceVariable matches the variables that Kubernetes injects for a service whose name begins with "etcd".
+var serviceVariable = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_.+)?)?)$`)
+
+// Result is a command line that includes the settings from other sources.
+type Result struct {
+	Args     []string
+	Sources  []string // the variables, or the file, that settings were taken from
+	Warnings []string
+	LogLevel string // empty if it is not set
+}
+
+// given is a setting with its value.
+type given struct {
+	Setting
+	value  string
+	source string   // as messages name it
+	args   []string // that set it
+}
+
+func newGiven(s Setting, value, source string) given {
+	return given{s, value, source, []string{"--" + s.Flag + "=" + value}}
+}
+
+// Resolve applies etcd's settings to a command line of prime-etcd. The environment is in the form of os.Environ.
+// Commands that start no server are returned unchanged. The error has one line for each setting that is refused.
+func Resolve(args, environ []string) (Result, error) {
+	command := commandOf(args)
+	if !slices.Contains([]string{"serve", "replica", "local"}, command) ||
+		slices.Contains(args, "--help") || slices.Contains(args, "-h") {
+		return Result{Args: args}, nil
+	}
+	var r Result
+	flags, variables := r.readFlags(args), r.readVariables(environ)
+	var problems []error
+	for _, v := range variables {
+		if slices.ContainsFunc(flags, func(f given) bool { return f.Flag == v.Flag }) {
+			problems = append(problems, fmt.Errorf("%s: conflicts with --%s; set only one of them", v.source, v.Flag))
+		}
+	}
+	chosen := slices.Concat(flags, variables)
+	if i := slices.IndexFunc(chosen, func(g given) bool { return g.Flag == configFile && g.value != "" }); i >= 0 &&
+		command == "serve" {
+		chosen, problems = r.overrideWithFile(chosen[i].value, chosen)
+	} else {
+		for _, v := range variables {
+			r.Sources = append(r.Sources, v.source)
+		}
+	}
+	for _, g := range chosen {
+		problems = append(problems, r.apply(command, g))
+	}
+	return r, errors.Join(problems...)
+}
+
+// commandOf returns the first argument that is neither a flag nor the value of one.
+func commandOf(args []string) string {
+	for i, arg := range args {
+		if !strings.HasPrefix(arg, "-") && (i == 0 || strings.TrimLeft(args[i-1], "-") != logLevel) {
+			return arg
+		}
+	}
+	return ""
+}
+
+// readFlags returns etcd's flags, which may have one dash or two. It keeps all other arguments in r.Args.
+func (r *Result) readFlags(args []string) (flags []given) {
+	for i := 0; i < len(args); i++ {
+		text := strings.TrimPrefix(strings.TrimPrefix(args[i], "-"), "-")
+		name, value, hasValue := strings.Cut(text, "=")
+		s, known := find(name)
+		if !known || text == args[i] {
+			r.Args = append(r.Args, args[i])
+			continue
+		}
+		g := given{s, value, "--" + name, []string{"--" + text}}
+		if !hasValue && i+1 < len(args) && !strings.HasPrefix(args[i+1], "-") {
+			i++
+			g = newGiven(s, args[i], g.source)
+		} else if !hasValue {
+			g.value = "true"
+		}
+		flags = append(flags, g)
+	}
+	return flags
+}
+
+// readVariables returns etcd's variables that are not empty, and warns of unknown ones.
+func (r *Result) readVariables(environ []string) (variables []given) {
+	all := All()
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		if !strings.HasPrefix(name, prefix) || value == "" {
+			continue
+		}
+		if i := slices.IndexFunc(all, func(s Setting) bool { return s.Variable() == name }); i >= 0 {
+			variables = append(variables, newGiven(all[i], value, name))
+		} else if !serviceVariable.MatchString(name) {
+			r.Warnings = append(r.Warnings, "unrecognized environment variable "+name)
+		}
+	}
+	return variables
+}
+
+// overrideWithFile returns the settings of a configuration file. As in etcd, they replace all flags and variables. A
+// security setting is never dropped that way, and neither is one that has to be refused.
+func (r *Result) overrideWithFile(path string, others []given) (chosen []given, problems []error) {
+	chosen, problems = readFile(path)
+	if len(problems) > 0 {
+		return chosen, problems
+	}
+	r.Sources = []string{path}
+	for _, g := range others {
+		switch {
+		case g.Flag == configFile:
+		case g.Instead != "":
+			chosen = append(chosen, g)
+		case slices.ContainsFunc(chosen, func(f given) bool { return f.Flag == g.Flag && f.value == g.value }):
+		case g.security:
+			problems = append(problems, fmt.Errorf("%s: a configuration file replaces all flags and variables, but a "+
+				"security setting cannot be ignored; move it into %s", g.source, path))
+		default:
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s is ignored, because %s replaces all flags and variables",
+				g.source, path))
+		}
+	}
+	return chosen, problems
+}
+
+// apply adds a setting to the command line, or returns why it is refused.
+func (r *Result) apply(command string, g given) error {
+	switch on, notBool := strconv.ParseBool(g.value); {
+	case g.Instead != "":
+		off := notBool == nil && !on && g.value != "0" // a limit of 0 is not the absence of a limit
+		if g.value != "" && !off && !slices.Contains(g.Accepts, g.value) {
+			return fmt.Errorf("%s: not supported: %s", g.source, g.Instead)
+		}
+	case g.Flag == logLevel:
+		if g.value == "panic" || g.value == "fatal" {
+			g = newGiven(g.Setting, "error", g.source)
+		}
+		r.LogLevel, r.Args = g.value, append(r.Args, g.args...)
+	case command != "serve":
+		return fmt.Errorf("%s: prime-etcd %s does not take the settings of a frontend; remove it, and pass it to "+
+			"prime-etcd serve", g.source, command)
+	default:
+		r.Args = append(r.Args, g.args...)
+	}
+	return nil
+}

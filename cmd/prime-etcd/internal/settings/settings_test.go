@@ -1,0 +1,136 @@
+package settings
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/server/v3/embed"
+)
+
+func TestTableHasEveryFlagOfEtcd(t *testing.T) {
+	flags := flag.NewFlagSet("etcd", flag.ContinueOnError)
+	embed.NewConfig().AddFlags(flags)
+	var names []string
+	flags.VisitAll(func(f *flag.Flag) { names = append(names, f.Name) })
+	if !testing.Short() { // etcd's command adds some flags that no exported function lists
+		dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "go.etcd.io/etcd/server/v3").Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		source, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "etcdmain", "config.go"))
+		added := regexp.MustCompile(`fs\.\w*Var\([^"\n]*"([a-z0-9-]+)"`).FindAllSubmatch(source, -1)
+		if len(added) == 0 {
+			t.Fatal("no flag found in etcdmain:", err)
+		}
+		for _, m := range added {
+			names = append(names, string(m[1]))
+		}
+	}
+	for field := range reflect.TypeFor[embed.Config]().Fields() { // the keys of the configuration file
+		key := field.Tag.Get("json")
+		if _, isSection := sections[key]; len(key) > 1 && !isSection && key != "grpc-additional-server-options" {
+			names = append(names, key)
+		}
+	}
+	for _, name := range names {
+		if _, known := find(name); !known && name != "version" {
+			t.Errorf("etcd has --%s: add it to the table", name)
+		}
+	}
+}
+
+func TestManualNamesEverySetting(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/etcd/configuration.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	quoted := regexp.MustCompile("`--([a-z0-9-]+\\*?)").FindAllStringSubmatch(string(page), -1)
+	seen := map[string]bool{}
+	for _, s := range All() {
+		named := false
+		for _, m := range quoted {
+			matches, _ := filepath.Match(m[1], s.Flag)
+			named = named || matches
+		}
+		if !named || seen[s.Flag] {
+			t.Errorf("--%s is not in the manual, or is in the table twice", s.Flag)
+		}
+		seen[s.Flag] = true
+	}
+}
+
+func TestResolve(t *testing.T) {
+	const kubernetes = "ETCD_SERVICE_HOST=10.0.0.1 ETCD_SERVICE_PORT=2379 ETCD_SERVICE_PORT_CLIENT=2379 " +
+		"ETCD_PORT=tcp://10.0.0.1:2379 ETCD_PORT_2379_TCP=x ETCD_PORT_2379_TCP_ADDR=x ETCD_METRICS_PORT=x"
+	t.Chdir(t.TempDir())
+	for _, test := range []struct{ args, environ, file, want, warning, refusal string }{
+		{args: "serve --dir d", environ: kubernetes + " ETCD_NAME= ETCDCTL_KEY=k", want: "serve --dir d"},
+		{args: "replica", environ: kubernetes + " ETCD_LOG_LEVEL=fatal", want: "replica --log-level=error"},
+		{args: "--log-level debug serve -name a --client-cert-auth --dir d",
+			environ: "ETCD_CERT_FILE=c ETCD_SOCKET_REUSE_PORT=true",
+			want:    "serve --dir d --log-level=debug --name=a --client-cert-auth --cert-file=c --socket-reuse-port=true"},
+		{args: "serve --auth-token simple --peer-auto-tls=false --metrics=extensive", want: "serve"},
+		{args: "init --name a", environ: "ETCD_CERT_FILE=c", want: "init --name a"},
+		{args: "serve --help", environ: "ETCD_WAL_DIR=w", want: "serve --help"},
+		{args: "serve", environ: "ETCD_CERTFILE=secret", want: "serve", warning: "variable ETCD_CERTFILE"},
+		{args: "serve --name a", environ: "ETCD_NAME=b", refusal: "ETCD_NAME: conflicts with --name"},
+		{args: "serve --max-txn-ops 0", refusal: "prime-etcd limits --max-txn-ops"},
+		{args: "serve --force-new-cluster --dir d", refusal: "--force-new-cluster: not supported"},
+		{args: "serve --auth-token=jwt,pub-key=p", refusal: "--auth-token: not supported"},
+		{args: "replica", environ: "ETCD_QUOTA_BACKEND_BYTES=1", refusal: "prime-etcd quota"},
+		{args: "replica", environ: "ETCD_PEER_CERT_FILE=c", refusal: "ETCD_PEER_CERT_FILE: not supported"},
+		{args: "replica --config-file f", refusal: "prime-etcd serve"},
+		{args: "local", environ: "ETCD_ENABLE_GRPC_GATEWAY=false", refusal: "ETCD_ENABLE_GRPC_GATEWAY: prime-etcd local"},
+
+		{args: "serve --dir d --name a --key-file k", environ: "ETCD_CONFIG_FILE=f", warning: "--name is ignored",
+			file: "{name: b, wal-dir: , grpc-keepalive-timeout: 5000000000, cipher-suites: [A, B], " +
+				"socket-options: {reuse-port: true}, peer-transport-security: {cert-file: , auto-tls: false}, " +
+				"client-transport-security: {key-file: k, allowed-cn: [ada]}}",
+			want: "serve --dir d --cipher-suites=A,B --client-cert-allowed-cn=ada --key-file=k " +
+				"--grpc-keepalive-timeout=5000000000ns --name=b --socket-reuse-port=true"},
+		{args: "serve --config-file f", environ: "ETCD_CERT_FILE=c", file: "name: b", refusal: "move it into f"},
+		{args: "serve --config-file f --max-txn-ops 9", file: "name: b", refusal: "prime-etcd limits"},
+		{args: "serve --config-file f", file: "max-request-bytes: 9", refusal: "f: max-request-bytes: not supported"},
+		{args: "serve --config-file f", file: "client-transport-security: {certfile: c}",
+			refusal: "f: client-transport-security.certfile: unknown"},
+		{args: "serve --config-file f", file: "client-transport-security: on", refusal: "unknown"},
+		{args: "serve --config-file f", file: "peer-transport-security: {allowed-cn: [a]}", refusal: "cluster.toml"},
+		{args: "serve --config-file f", file: "{key-file: a, client-transport-security: {key-file: b}}", refusal: "twice"},
+		{args: "serve --config-file f", file: "name: {a: b}", refusal: "nested"},
+		{args: "serve --config-file f", file: "name: a\nname: b", refusal: "specify a YAML file"},
+		{args: "serve --config-file f", file: "text", refusal: "specify a YAML file"},
+		{args: "serve --config-file none", refusal: "specify a file that this user can read"},
+	} {
+		if err := os.WriteFile("f", []byte(test.file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r, err := Resolve(strings.Fields(test.args), strings.Fields(test.environ))
+		warnings := strings.Join(r.Warnings, "\n")
+		if test.refusal != "" {
+			if err == nil || !strings.Contains(err.Error(), test.refusal) || strings.Contains(err.Error(), "\n") {
+				t.Errorf("%+v: %v", test, err)
+			}
+		} else if err != nil || strings.Join(r.Args, " ") != test.want || (warnings == "") != (test.warning == "") ||
+			!strings.HasSuffix(warnings, test.warning) && !strings.HasPrefix(warnings, test.warning) {
+			t.Errorf("%+v:\n%+v, %v", test, r, err)
+		}
+	}
+}
+
+// No setting is dropped silently: each one reaches the command line or is refused, on every command.
+func TestNoSettingIsIgnored(t *testing.T) {
+	for _, command := range []string{"serve", "replica", "local"} {
+		for _, s := range All() {
+			r, err := Resolve([]string{command}, []string{s.Variable() + "=missing"})
+			if err == nil && r.Args[len(r.Args)-1] != "--"+s.Flag+"=missing" {
+				t.Errorf("%s ignores %s", command, s.Variable())
+			}
+		}
+	}
+}

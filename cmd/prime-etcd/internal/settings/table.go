@@ -1,0 +1,110 @@
+package settings
+
+import "strings"
+
+// Setting is one of etcd's flags, and what prime-etcd does with it.
+type Setting struct {
+	Flag string // without dashes
+	// Instead names the equivalent of a setting that is refused. It is empty if prime-etcd serve has the flag.
+	Instead string
+	// Accepts are the values of a refused setting that describe what prime-etcd does anyway. "false" always does.
+	Accepts []string
+
+	security bool // it is an error, not a warning, if a configuration file overrides it
+	duration bool // a number in a configuration file is in nanoseconds
+}
+
+// Variable is the name of the setting's environment variable.
+func (s Setting) Variable() string {
+	return prefix + strings.ToUpper(strings.ReplaceAll(s.Flag, "-", "_"))
+}
+
+// Flags that this package interprets.
+const (
+	configFile = "config-file"
+	logLevel   = "log-level"
+)
+
+// table has every flag of etcd 3.7, and the keys of its configuration file that have no flag. Each row lists flags
+// that are treated alike. docs/etcd/configuration.md describes them.
+var table = []struct {
+	flags string
+	Setting
+}{
+	{`name data-dir config-file log-level log-format advertise-client-urls max-concurrent-streams socket-reuse-port
+		socket-reuse-address auto-compaction-mode auto-compaction-retention enable-pprof self-signed-cert-validity`,
+		Setting{}},
+	{`grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout watch-progress-notify-interval`,
+		Setting{duration: true}},
+	{`listen-client-urls listen-client-http-urls listen-metrics-urls cert-file key-file auto-tls trusted-ca-file
+		client-cert-auth client-crl-file client-cert-allowed-hostname client-cert-allowed-cn cipher-suites
+		tls-min-version tls-max-version cors host-whitelist enable-grpc-gateway auth-token-ttl bcrypt-cost`,
+		Setting{security: true}},
+
+	{"quota-backend-bytes", Setting{Instead: "the quota is a cluster setting; use prime-etcd quota"}},
+	{"max-request-bytes", Setting{Instead: "it is a cluster setting; use prime-etcd limits --max-request-bytes"}},
+	{"max-txn-ops", Setting{Instead: "it is a cluster setting; use prime-etcd limits --max-txn-ops"}},
+
+	{"auth-token", Setting{Accepts: []string{"simple"},
+		Instead: "frontends sign tokens with their own keys, and accept no others; use --auth-token-ttl"}},
+	{"ca-file", Setting{Instead: "etcd has removed it; use --trusted-ca-file"}},
+	{"client-cert-file client-key-file skip-client-san-verification",
+		Setting{Instead: "a frontend opens no TLS connection to itself and checks no client's address; remove it"}},
+	{`peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-client-cert-auth peer-trusted-ca-file
+		peer-ca-file peer-auto-tls peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname
+		peer-skip-client-san-verification`,
+		Setting{Instead: "replicas and frontends authenticate each other with the keys in cluster.toml; remove it"}},
+
+	{"listen-peer-urls", Setting{Instead: "only replicas have peers; set listen_peers in a replica's node.toml"}},
+	{`initial-advertise-peer-urls initial-cluster initial-cluster-state initial-cluster-token discovery-endpoints
+		discovery-token discovery-dial-timeout discovery-request-timeout discovery-keepalive-time
+		discovery-keepalive-timeout discovery-insecure-transport discovery-insecure-skip-tls-verify discovery-cert
+		discovery-key discovery-cacert discovery-user discovery-password discovery-srv discovery-srv-name
+		discovery-fallback discovery-config max-learners`,
+		Setting{Instead: "cluster.toml lists the replicas; create it with prime-etcd init, and use prime change later"}},
+	{"strict-reconfig-check", Setting{Accepts: []string{"true"}, Instead: "prime change always checks; remove it"}},
+	{"force-new-cluster", Setting{Instead: "see docs/etcd/recovery.md to recover from the loss of a quorum"}},
+	{`heartbeat-interval election-timeout initial-election-tick-advance pre-vote raft-read-timeout raft-write-timeout`,
+		Setting{Instead: "replicas measure their leader instead; set preset or [suspect] in a replica's node.toml"}},
+
+	{"snapshot-count", Setting{Instead: "use limits.checkpoint_ordinals in cluster.toml"}},
+	{"snapshot-catchup-entries", Setting{Instead: "use limits.history in cluster.toml"}},
+	{"wal-dir max-wals max-snapshots unsafe-no-fsync",
+		Setting{Instead: "only replicas have a WAL, in their --dir; see [storage] in a replica's node.toml"}},
+	{`backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bootstrap-defrag-threshold-megabytes
+		memory-mlock`, Setting{Instead: "the store does not use bbolt; remove it"}},
+	{"compaction-batch-limit compaction-sleep-interval",
+		Setting{Instead: "all replicas compact in the same small steps; remove it"}},
+	{"corrupt-check-time compact-hash-check-time",
+		Setting{Instead: "replicas and frontends compare their state at every checkpoint; remove it"}},
+	{"feature-gates downgrade-check-time v2-deprecation",
+		Setting{Instead: "application_version in cluster.toml selects the store's behavior; remove it"}},
+
+	{"logger", Setting{Accepts: []string{"zap"}, Instead: "use --log-format"}},
+	{"log-outputs enable-log-rotation log-rotation-config-json", Setting{Accepts: []string{"default", "stderr"},
+		Instead: "logs go to standard error; let the service manager store and rotate them"}},
+	{"metrics", Setting{Accepts: []string{"basic", "extensive"}, Instead: "all metrics are always served; remove it"}},
+	{`warning-apply-duration warning-unary-request-duration enable-distributed-tracing distributed-tracing-address
+		distributed-tracing-service-name distributed-tracing-instance-id distributed-tracing-sampling-rate`,
+		Setting{Instead: "use the metric grpc_server_handling_seconds to find slow calls"}},
+}
+
+// All returns every setting.
+func All() (all []Setting) {
+	for _, row := range table {
+		for _, row.Flag = range strings.Fields(row.flags) {
+			all = append(all, row.Setting)
+		}
+	}
+	return all
+}
+
+// find returns the setting of a flag.
+func find(flag string) (Setting, bool) {
+	for _, s := range All() {
+		if s.Flag == flag {
+			return s, true
+		}
+	}
+	return Setting{}, false
+}
