@@ -46,5 +46,5 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	on := commandline.New(ctx, in, out, errOut)
 	on.Program = commandline.Program{Name: name, Description: "An etcd-compatible store that stays correct when one " +
 		"member is compromised. Use prime to monitor, reconfigure and back up its clusters."}
-	return on.Run(new(cli), args)
+	return runWithSettings(on, args)
 }

@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
-	"net/url"
 	"path/filepath"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/certs"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/follow"
@@ -24,10 +26,11 @@ import (
 // serveCmd is prime-etcd serve.
 type serveCmd struct {
 	frontFlag
-	Listen        []string `default:"127.0.0.1:2379" placeholder:"HOST:PORT" help:"Address to listen on for etcd clients. Default: 127.0.0.1:2379."`
-	ListenMetrics string   `placeholder:"HOST:PORT" help:"Also serve /metrics, /health, /livez and /readyz at this address, without TLS, even while catching up."`
-	Advertise     []string `name:"advertise-client-urls" placeholder:"URL" help:"Client URLs to advertise for this frontend. Default: the listen addresses."`
-	Name          string   `help:"Name of the frontend in the member list. Default: the name of its directory."`
+	ConfigFile string `placeholder:"FILE" help:"Read etcd's settings from this YAML file, instead of from flags and ETCD_* variables."`
+	Name       string `help:"Name of the frontend in the member list. Default: the name of its directory."`
+	LogFormat  string `enum:"console,json" default:"console" help:"Log format: console or json."`
+	listenFlags
+	transportFlags
 	tlsFlags
 	apiFlags
 	Progress   time.Duration `name:"watch-progress-notify-interval" default:"10m" help:"Interval between progress notifications to watches that request them."`
@@ -42,6 +45,8 @@ func (*serveCmd) Help() string {
 it, so run it on their machine and not on a replica's. It fetches the store at each start, prints the line "ready"
 on standard error when it has caught up, and runs until SIGINT or SIGTERM. It follows reconfigurations, and starts
 over if the cluster discards state that the frontend has already applied.
+
+Flags with etcd's names can also be set as ETCD_* variables or in --config-file (docs/etcd/configuration.md).
 
 Example:
   prime-etcd serve --dir demo/front1
@@ -58,11 +63,15 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 		return err
 	}
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
+		silenceGRPC()
+		if c.LogFormat == "json" {
+			logAsJSON(on)
+		}
 		o := front.Options{Name: c.name(), ClientCertAuth: c.ClientCertAuth, ProgressInterval: c.Progress,
 			TokenTTL: time.Duration(c.TokenTTL) * time.Second, BcryptCost: c.BcryptCost, Log: on.Log,
 			Compaction: compaction, ListOnlySelf: c.MemberList == "self"}
-		var err error
-		if o.TLS, err = c.tlsFlags.config(on.Log); err != nil {
+		endpoints, err := c.configureNetwork(&o)
+		if err != nil {
 			return err
 		}
 		folder, err := c.open(on.Log)
@@ -78,7 +87,7 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 		for {
 			err := folder.follow(func(s *verified.Store) error {
 				o.Store = s
-				return c.serve(on, folder, o)
+				return c.serve(on, folder, endpoints, o)
 			})
 			if on.Context.Err() != nil {
 				return nil
@@ -94,11 +103,9 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 	})
 }
 
-// check finds what is wrong with the flags, but for those of TLS.
+// check finds what is wrong with the flags, except for those that configureNetwork checks.
 func (c *serveCmd) check() error {
 	switch {
-	case len(c.Listen) == 0:
-		return usage("--listen: specify HOST:PORT, such as 127.0.0.1:2379")
 	case c.Progress <= 0:
 		return usage("--watch-progress-notify-interval: must be a positive duration, such as 5s")
 	case c.TokenTTL == 0:
@@ -106,20 +113,36 @@ func (c *serveCmd) check() error {
 	case c.BcryptCost < bcrypt.MinCost || c.BcryptCost > bcrypt.MaxCost:
 		return usage("--bcrypt-cost %d: must be from %d to %d", c.BcryptCost, bcrypt.MinCost, bcrypt.MaxCost)
 	}
-	for _, text := range c.Advertise {
-		if u, err := url.Parse(text); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" {
-			return usage("--advertise-client-urls %q: must be a URL such as https://192.0.2.7:2379", text)
+	return nil
+}
+
+// configureNetwork checks the flags of listeners, gRPC, HTTP and TLS, and reads the certificates. It sets them in o,
+// and returns the addresses to listen on.
+func (c *serveCmd) configureNetwork(o *front.Options) (all []endpoint, err error) {
+	if o.Transport, err = c.transport(); err != nil {
+		return nil, err
+	}
+	files, err := c.tlsFlags.options()
+	if err != nil {
+		return nil, err
+	}
+	if all, err = c.endpoints(c.secure()); err != nil || !c.secure() {
+		return all, err
+	}
+	if err := c.checkEndpoints(o.Log, all); err != nil {
+		return nil, err
+	}
+	if c.AutoTLS {
+		if files.CertFile, files.KeyFile, err = c.selfSigned(c.Dir, all); err != nil {
+			return nil, err
 		}
 	}
-	for _, address := range c.Listen {
-		if err := checkAddress("--listen", address); err != nil {
-			return err
-		}
+	loaded, err := certs.Load(files, o.Log)
+	if err != nil {
+		return nil, commandline.UsageError(err)
 	}
-	if c.ListenMetrics == "" {
-		return nil
-	}
-	return checkAddress("--listen-metrics", c.ListenMetrics)
+	o.TLS, o.CertificateExpiry = loaded.Config(), loaded.Expiry
+	return all, nil
 }
 
 // name is what the front is called.
@@ -131,19 +154,20 @@ func (c *serveCmd) name() string {
 	return filepath.Base(dir)
 }
 
-// serve serves clients from one copy of the store, until that ends or the process is told to.
-func (c *serveCmd) serve(on *commandline.Invocation, folder *folder, o front.Options) error {
-	// The ports first: whoever has chosen one that is taken wants to hear it before a large store is fetched.
-	ports, err := c.listen(on.Log, o.TLS != nil)
+// serve serves clients from one copy of the store, until that ends or the process is told to stop.
+func (c *serveCmd) serve(on *commandline.Invocation, folder *folder, endpoints []endpoint, o front.Options) error {
+	// Open the ports first, so that one that is taken is reported before a large store is fetched.
+	ports, err := c.listen(on.Log, endpoints)
 	if err != nil {
 		return err
 	}
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	defer ports.close()
-	if o.Advertise = c.Advertise; len(o.Advertise) == 0 {
-		o.Advertise = ports.urls
-	}
+	o.Advertise = advertised(on.Log, c.Advertise, ports.urls(), func() string {
+		return ownAddress(o.Store.Status().Cluster)
+	})
+	o.CatchingUp = true // an empty copy has no keys, and no users who could be asked for a password
 	server, err := front.New(o)
 	if err != nil {
 		return err
@@ -151,29 +175,35 @@ func (c *serveCmd) serve(on *commandline.Invocation, folder *folder, o front.Opt
 	defer func() { _ = server.Close() }() // why it ends is known
 	life, end := context.WithCancelCause(on.Context)
 	defer end(nil)
-	if ports.metrics != nil {
-		probes := &http.Server{Handler: server.Probes(), ReadHeaderTimeout: probePatience, IdleTimeout: probePatience}
-		defer func() { _ = probes.Close() }()
-		serving.Go(func() { end(probes.Serve(ports.metrics)) })
+	probes := &http.Server{Handler: server.Probes(), ReadHeaderTimeout: probePatience, IdleTimeout: probePatience,
+		ErrorLog: slog.NewLogLogger(on.Log.Handler(), slog.LevelDebug)}
+	defer func() { _ = probes.Close() }()
+	for _, e := range ports {
+		switch {
+		case e.forClients():
+			serving.Go(func() { end(errors.Join(net.ErrClosed, server.ServePort(e.listener, e.Port))) })
+		case e.TLS:
+			serving.Go(func() { end(probes.Serve(tls.NewListener(e.listener, o.TLS))) })
+		default:
+			serving.Go(func() { end(probes.Serve(e.listener)) })
+		}
 	}
 	systemd := running.NewSupervisor(on.Log)
 	systemd.Tell("READY=1") // a machine's boot must not wait for the other machines: STATUS says how far this one is
 	defer systemd.Inform(func() string { return oneLine(o.Store.Status()) })()
-	// Nobody is served before: an empty copy has no keys, and no users who could be asked for a password.
 	if err := folder.catchUp(life, o.Store); err != nil {
 		return commandline.Cause(life, err)
 	}
-	for _, l := range ports.clients {
-		serving.Go(func() { end(errors.Join(net.ErrClosed, server.Serve(l))) })
-	}
-	on.Log.Info("serving etcd clients", "at", ports.urls)
+	server.Ready()
+	on.Log.Info("serving etcd clients", "at", ports.urls())
 	fmt.Fprintln(on.Err, "ready")
 	select {
 	case <-o.Store.Done():
 		return o.Store.Err()
 	case <-life.Done():
 		systemd.Tell("STOPPING=1")
-		return context.Cause(life)
+		on.Log.Info("draining: answering the calls in flight")
+		return errors.Join(context.Cause(life), server.Shutdown())
 	}
 }
 

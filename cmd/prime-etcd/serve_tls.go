@@ -1,101 +1,116 @@
 package main
 
 import (
-	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"log/slog"
-	"os"
+	"path/filepath"
 	"slices"
-	"sync"
 
-	"github.com/primebft/prime/internal/sys/fsutil"
+	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"go.uber.org/zap"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/certs"
 )
 
 // tlsFlags are named as etcd's, and mean the same.
 type tlsFlags struct {
-	CertFile       string `placeholder:"FILE" help:"Serve TLS with this certificate (PEM). Changed files are reloaded for new connections."`
-	KeyFile        string `placeholder:"FILE" help:"The certificate's private key (PEM)."`
-	TrustedCAFile  string `name:"trusted-ca-file" placeholder:"FILE" help:"Accept only clients with a certificate from one of these CAs (PEM)."`
-	ClientCertAuth bool   `help:"Use the common name of a client's certificate as its user name."`
+	CertFile         string   `placeholder:"FILE" help:"Serve TLS with this certificate (PEM). Changed files are reloaded for new connections."`
+	KeyFile          string   `placeholder:"FILE" help:"The certificate's private key (PEM)."`
+	AutoTLS          bool     `name:"auto-tls" help:"Serve TLS with a self-signed certificate, kept in fixtures/client in the data directory."`
+	AutoTLSYears     uint     `name:"self-signed-cert-validity" default:"1" help:"Validity of that certificate, in years."`
+	TrustedCAFile    string   `name:"trusted-ca-file" placeholder:"FILE" help:"Accept only clients with a certificate from one of these CAs (PEM)."`
+	ClientCertAuth   bool     `help:"Use the common name of a client's certificate as its user name."`
+	CRLFile          string   `name:"client-crl-file" placeholder:"FILE" help:"Refuse the client certificates in this revocation list (DER or PEM)."`
+	AllowedHostnames []string `name:"client-cert-allowed-hostname" placeholder:"HOST" help:"Accept only client certificates for one of these host names or addresses."`
+	AllowedCNs       []string `name:"client-cert-allowed-cn" placeholder:"NAME" help:"Accept only client certificates with one of these common names."`
+	CipherSuites     []string `placeholder:"NAME" help:"Cipher suites for TLS 1.2. Default: Go's."`
+	MinVersion       string   `name:"tls-min-version" placeholder:"VERSION" help:"Lowest TLS version: TLS1.2 (default) or TLS1.3."`
+	MaxVersion       string   `name:"tls-max-version" placeholder:"VERSION" help:"Highest TLS version: TLS1.2 or TLS1.3 (default)."`
 }
 
-// config is TLS as the flags say; nil if they ask for none.
-func (f tlsFlags) config(log *slog.Logger) (*tls.Config, error) {
+// secure reports whether the frontend has a certificate.
+func (f tlsFlags) secure() bool { return f.CertFile != "" || f.KeyFile != "" || f.AutoTLS }
+
+// clientRule returns the first flag that is set and that restricts clients by their certificates.
+func (f tlsFlags) clientRule() string {
 	switch {
-	case f == tlsFlags{}:
-		return nil, nil
-	case f.CertFile == "" || f.KeyFile == "":
-		return nil, usage("--cert-file, --key-file: TLS requires both")
-	case f.ClientCertAuth && f.TrustedCAFile == "":
-		return nil, usage("--client-cert-auth: requires --trusted-ca-file")
+	case f.ClientCertAuth:
+		return "--client-cert-auth"
+	case f.CRLFile != "":
+		return "--client-crl-file"
+	case len(f.AllowedHostnames) > 0:
+		return "--client-cert-allowed-hostname"
+	case len(f.AllowedCNs) > 0:
+		return "--client-cert-allowed-cn"
+	case f.TrustedCAFile != "":
+		return "--trusted-ca-file"
 	}
-	c := &certificates{flags: f, log: log}
-	if err := c.reload(); err != nil {
-		return nil, err
-	}
-	outer := c.config.Clone()
-	outer.GetConfigForClient = c.current
-	return outer, nil
+	return ""
 }
 
-// certificates follows the files of TLS. It compares their text, because times say nothing of files that are swapped.
-type certificates struct {
-	flags tlsFlags
-	log   *slog.Logger
-
-	mu     sync.Mutex
-	texts  [][]byte    // from which config was made
-	config *tls.Config // the last that was right
-	fault  string      // that was logged last
+// options checks the flags, and refuses any that would have no effect. It reads no file.
+func (f tlsFlags) options() (o certs.Options, err error) {
+	o = certs.Options{CertFile: f.CertFile, KeyFile: f.KeyFile, CAFile: f.TrustedCAFile, CRLFile: f.CRLFile,
+		Hostnames: f.AllowedHostnames, CommonNames: f.AllowedCNs}
+	wanted := f.secure() || f.clientRule() != "" || len(f.CipherSuites) > 0 || f.MinVersion+f.MaxVersion != ""
+	switch {
+	case f.AutoTLS && f.CertFile+f.KeyFile != "":
+		return o, usage("--auto-tls, --cert-file: specify only one of them")
+	case f.AutoTLS && (f.AutoTLSYears < 1 || f.AutoTLSYears > 100):
+		return o, usage("--self-signed-cert-validity: must be from 1 to 100 years")
+	case wanted && !f.AutoTLS && (f.CertFile == "" || f.KeyFile == ""):
+		return o, usage("--cert-file, --key-file: TLS requires both; specify them, or remove the other TLS settings")
+	case f.clientRule() != "" && f.TrustedCAFile == "":
+		return o, usage("%s: requires --trusted-ca-file", f.clientRule())
+	}
+	if o.MinVersion, err = tlsutil.GetTLSVersion(f.MinVersion); err != nil {
+		return o, usage("--tls-min-version %q: must be TLS1.2 or TLS1.3", f.MinVersion)
+	}
+	if o.MaxVersion, err = tlsutil.GetTLSVersion(f.MaxVersion); err != nil {
+		return o, usage("--tls-max-version %q: must be TLS1.2 or TLS1.3", f.MaxVersion)
+	}
+	if o.MaxVersion != 0 && o.MinVersion > o.MaxVersion {
+		return o, usage("--tls-min-version: must not be higher than --tls-max-version")
+	}
+	if len(f.CipherSuites) == 0 {
+		return o, nil
+	}
+	if o.MinVersion == tls.VersionTLS13 {
+		return o, usage("--cipher-suites: the suites of TLS 1.3 cannot be chosen; remove it, or allow TLS1.2")
+	}
+	if o.CipherSuites, err = tlsutil.GetCipherSuites(trimmed(f.CipherSuites)); err != nil {
+		return o, usage("--cipher-suites: %v; use names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", err)
+	}
+	return o, nil
 }
 
-// current is for a new connection. While files are half replaced, the last right ones go on.
-func (c *certificates) current(*tls.ClientHelloInfo) (*tls.Config, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := c.reload(); err == nil {
-		c.fault = ""
-	} else if err.Error() != c.fault {
-		c.fault = err.Error()
-		c.log.Warn("cannot reload the certificates; keeping the previous ones", "why", err)
+// checkEndpoints refuses TLS settings that no endpoint would use, and warns of each client endpoint without them.
+func (f tlsFlags) checkEndpoints(log *slog.Logger, all []endpoint) error {
+	used := func(e endpoint) bool { return e.TLS && (e.forClients() || f.clientRule() == "") }
+	if f.secure() && !slices.ContainsFunc(all, used) {
+		return usage("--listen-client-urls: no URL uses TLS, so the TLS settings would be ignored; use https:// or " +
+			"unixs://, or remove the settings")
 	}
-	return c.config, nil
-}
-
-// reload reads the files, and takes them if they have changed and are right.
-func (c *certificates) reload() error {
-	var texts [][]byte
-	for _, file := range [][2]string{{"--cert-file", c.flags.CertFile}, {"--key-file", c.flags.KeyFile},
-		{"--trusted-ca-file", c.flags.TrustedCAFile}} {
-		if file[1] == "" {
-			continue
-		}
-		text, err := os.ReadFile(file[1])
-		if err != nil {
-			return usage("%s %s: %s; specify a file that this user can read", file[0], file[1], fsutil.Reason(err))
-		}
-		texts = append(texts, text)
-	}
-	if slices.EqualFunc(texts, c.texts, bytes.Equal) {
-		return nil
-	}
-	pair, err := tls.X509KeyPair(texts[0], texts[1])
-	if err != nil {
-		return usage("--cert-file, --key-file: %v; specify a certificate and its private key in PEM format", err)
-	}
-	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12,
-		NextProtos: []string{"h2", "http/1.1"}}
-	if c.flags.TrustedCAFile != "" {
-		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
-		if !config.ClientCAs.AppendCertsFromPEM(texts[2]) {
-			return usage("--trusted-ca-file %s: no certificate found; specify CA certificates in PEM format",
-				c.flags.TrustedCAFile)
+	for _, e := range all {
+		if f.secure() && e.forClients() && e.Plain {
+			log.Warn("this address accepts clients without TLS and without a certificate", "at", e.address)
 		}
 	}
-	if c.config != nil {
-		c.log.Info("reloaded the certificates for new connections")
-	}
-	c.texts, c.config = texts, config
 	return nil
+}
+
+// selfSigned returns the files of --auto-tls, which it creates if they do not exist.
+func (f tlsFlags) selfSigned(dataDir string, all []endpoint) (certFile, keyFile string, err error) {
+	var hosts []string
+	for _, e := range all {
+		if e.TLS && e.network == "tcp" {
+			hosts = append(hosts, e.address)
+		}
+	}
+	info, err := transport.SelfCert(zap.NewNop(), filepath.Join(dataDir, "fixtures", "client"), hosts, f.AutoTLSYears)
+	if err != nil {
+		return "", "", usage("--auto-tls: %v; make the data directory writable, or use --cert-file", err)
+	}
+	return info.CertFile, info.KeyFile, nil
 }

@@ -2,13 +2,17 @@ package front
 
 import (
 	"context"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
+	"google.golang.org/protobuf/proto"
 )
 
 // sent is the first value of one name in a call's metadata.
@@ -52,7 +56,7 @@ func (s *Server) arrives(ctx context.Context, info *tap.Info) (context.Context, 
 }
 
 // admit counts a call as being served, also if it refuses it.
-func (s *Server) admit(ctx context.Context) (needsLeader bool, err error) {
+func (s *Server) admit(ctx context.Context, method string) (needsLeader bool, err error) {
 	if arrived, ok := ctx.Value(arrivalKey{}).(func()); ok {
 		arrived()
 	}
@@ -62,6 +66,8 @@ func (s *Server) admit(ctx context.Context) (needsLeader bool, err error) {
 		err = rpctypes.ErrGRPCRequestTooManyRequests
 	case s.storeHasEnded():
 		err = rpctypes.ErrGRPCStopped
+	case !s.caughtUp.Load() && !strings.HasPrefix(method, healthService):
+		err = errCatchingUp
 	case !utf8.ValidString(sent(ctx, rpctypes.MetadataClientAPIVersionKey)):
 		err = rpctypes.ErrGRPCInvalidClientAPIVersion
 	case needsLeader && !s.standing.hasLeader():
@@ -75,8 +81,15 @@ func (s *Server) aroundCall(
 ) (response any, err error) {
 	m, began := s.metrics.begin(ctx, "unary", info.FullMethod), time.Now()
 	defer s.calls.Add(-1)
-	if _, err = s.admit(ctx); err == nil {
+	m.received.Inc()
+	if _, err = s.admit(ctx, info.FullMethod); err == nil {
+		err = s.checkSize(request)
+	}
+	if err == nil {
 		response, err = serve(ctx, request)
+	}
+	if err == nil {
+		m.sent.Inc()
 	}
 	err = outward(err)
 	s.logRefusal(ctx, info.FullMethod, err)
@@ -90,16 +103,21 @@ func (s *Server) aroundStream(
 	m, began := s.metrics.begin(stream.Context(), "stream", info.FullMethod), time.Now()
 	defer s.calls.Add(-1)
 	ctx := lasting(stream.Context())
-	needsLeader, err := s.admit(ctx)
+	needsLeader, err := s.admit(ctx, info.FullMethod)
 	if err == nil {
 		if needsLeader {
 			var release func()
 			ctx, release = s.standing.whileLeader(ctx)
 			defer release()
 		}
-		err = serve(service, streamWith{stream, ctx})
-		if context.Cause(ctx) == rpctypes.ErrGRPCNoLeader {
-			err = rpctypes.ErrGRPCNoLeader
+		if isEndless(info) {
+			var release func()
+			ctx, release = s.untilDrain(ctx)
+			defer release()
+		}
+		err = serve(service, streamWith{stream, ctx, s, m})
+		if cause := context.Cause(ctx); cause == rpctypes.ErrGRPCNoLeader || cause == rpctypes.ErrGRPCStopped {
+			err = cause
 		}
 	}
 	err = outward(err)
@@ -108,9 +126,41 @@ func (s *Server) aroundStream(
 	return err
 }
 
+// streamWith is a stream with another context, whose messages are counted and limited.
 type streamWith struct {
 	grpc.ServerStream
-	ctx context.Context
+	ctx     context.Context
+	server  *Server
+	metrics *methodMetrics
 }
 
 func (s streamWith) Context() context.Context { return s.ctx }
+
+func (s streamWith) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	if body, ok := s.ctx.Value(pacedKey{}).(*pacedBody); ok {
+		body.allowMessage()
+	}
+	s.metrics.received.Inc()
+	return s.server.checkSize(m)
+}
+
+func (s streamWith) SendMsg(m any) error {
+	err := s.ServerStream.SendMsg(m)
+	if err == nil {
+		s.metrics.sent.Inc()
+	}
+	return err
+}
+
+// checkSize applies the cluster's current limit to a message. gRPC's own limit cannot change while it serves, so it
+// is the largest that the cluster can choose. The error is the one that gRPC returns.
+func (s *Server) checkSize(message any) error {
+	m, _ := message.(proto.Message)
+	if size, limit := proto.Size(m), s.messageLimit(); size > limit {
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
+	}
+	return nil
+}

@@ -11,22 +11,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
-	"net"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"golang.org/x/crypto/bcrypt"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/health"
-	"google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/keepalive"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/oneport"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
@@ -51,6 +42,10 @@ type Options struct {
 
 	Compaction   Compaction // automatic; the zero value: none
 	ListOnlySelf bool       // the member list omits other frontends
+
+	Transport
+	// CatchingUp makes the Server refuse calls until Ready. Probes and metrics are served meanwhile.
+	CatchingUp bool
 }
 
 // Server is a front.
@@ -73,10 +68,9 @@ type Server struct {
 	refusals  refusals
 
 	port    *oneport.Switch
-	grpc    *grpc.Server
 	watches *watch.Server
-	http    *http.Server
-	inner   *grpc.ClientConn // the gateway's
+	servers
+	lifecycle
 
 	life    context.Context
 	end     context.CancelFunc
@@ -131,83 +125,13 @@ func newServer(o Options, l limits) (*Server, error) {
 		SendTimeout: watchSendTimeout,
 		Progress:    o.ProgressInterval, FragmentBytes: messageBytes, OfStream: l.watchesOfStream, InAll: l.watches,
 	})
-	s.grpc = s.newGRPC()
-	s.metrics = newMetrics(s)
-	s.port = oneport.New(oneport.Options{TLS: o.TLS, Connections: l.connections, Greeting: l.greeting,
-		Refused: s.metrics.refused.Inc})
-	if s.http, err = s.newHTTP(); err != nil {
+	if err := s.startServers(); err != nil {
 		s.end()
-		s.grpc.Stop()
 		return nil, err
 	}
-	// Both end only with Close: their listeners have no other errors.
-	s.running.Go(func() { _ = s.grpc.Serve(s.port.GRPC) })
-	s.running.Go(func() { _ = s.http.Serve(s.port.HTTP) })
 	s.running.Go(s.probeQuorum)
 	s.startUpkeep()
 	return s, nil
-}
-
-func (s *Server) newGRPC() *grpc.Server {
-	g := grpc.NewServer(
-		grpc.Creds(oneport.Credentials{}),
-		grpc.InTapHandle(s.arrives),
-		grpc.UnaryInterceptor(s.aroundCall),
-		grpc.StreamInterceptor(s.aroundStream),
-		grpc.UnknownServiceHandler(refuseUnknown),
-		grpc.MaxRecvMsgSize(messageBytes),
-		grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.MaxHeaderListSize(headerBytes),
-		grpc.MaxConcurrentStreams(uint32(s.limits.callsOfConnection)),
-		grpc.ConnectionTimeout(s.limits.greeting),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
-		grpc.WaitForHandlers(true), // the store may be closed after Close
-		// Windows that adapt cost a ping for each lone request, and a new goroutine has to grow its stack.
-		grpc.StaticStreamWindowSize(256<<10),
-		grpc.StaticConnWindowSize(4<<20),
-		grpc.NumStreamWorkers(128),
-	)
-	pb.RegisterKVServer(g, kvService{s: s})
-	pb.RegisterWatchServer(g, s.watches)
-	pb.RegisterLeaseServer(g, leaseService{s: s})
-	pb.RegisterMaintenanceServer(g, maintenanceService{s: s})
-	pb.RegisterClusterServer(g, clusterService{s: s})
-	pb.RegisterAuthServer(g, authService{s: s})
-	v3lockpb.RegisterLockServer(g, lockService{s: s})
-	v3electionpb.RegisterElectionServer(g, electionService{s: s})
-	grpc_health_v1.RegisterHealthServer(g, health.NewServer())
-	return g
-}
-
-// Serve serves gRPC and HTTP on a listener, which it closes. It may be called for several at once. It returns nil
-// after Close, and otherwise what the listener failed with.
-func (s *Server) Serve(l net.Listener) error {
-	scheme := "http"
-	if l.Addr().Network() == "unix" {
-		scheme = "unix"
-	}
-	if s.o.TLS != nil {
-		scheme += "s"
-	}
-	s.mu.Lock()
-	s.listening = append(s.listening, scheme+"://"+l.Addr().String())
-	s.mu.Unlock()
-	s.upkeep.serve()
-	return s.port.Serve(l)
-}
-
-// Close ends all connections, and waits until no call uses the store. Clients see what they see of a member that has
-// stopped, and go on at another front.
-func (s *Server) Close() error {
-	s.port.Close()
-	s.end()
-	// The listeners are closed already, which is all that these could complain of.
-	_ = s.http.Close()
-	_ = s.inner.Close()
-	s.grpc.Stop()
-	s.running.Wait()
-	return nil
 }
 
 // header is that of a response at a revision.

@@ -25,7 +25,6 @@ func TestGateway(t *testing.T) {
 	says(t, f.fetch(t, nil, "/v3/lease/keepalive", `{"ID":7}`), 200, `"7"`)
 	says(t, f.fetch(t, nil, "/v3/cluster/member/remove", `{}`), 501, "prime change")
 	says(t, f.fetch(t, nil, "/v3/kv/put", ada, "Sec-Fetch-Site", "cross-site"), 403)
-	says(t, f.fetch(t, nil, "/v3/watch", "", "Upgrade", "websocket"), 501, "WebSocket")
 	says(t, f.fetch(t, nil, "/v2/keys", ""), 404, "has no /v2/keys")
 
 	enableAuth(ctx, f.client(t))

@@ -36,7 +36,9 @@ func submit[R response](ctx context.Context, s *Server, r *pb.InternalRaftReques
 	r.Header = &pb.RequestHeader{Username: user}
 	limited, cancel := context.WithTimeout(ctx, s.limits.request)
 	defer cancel()
+	s.metrics.pendingWrites.Inc()
 	got, err := s.store.Do(limited, r)
+	s.metrics.writeEnded(limited, err)
 	if err != nil {
 		return answer, whoseTimeout(ctx, limited, err)
 	}

@@ -12,14 +12,22 @@ import (
 )
 
 const (
-	// messageBytes is the largest gRPC message that is read. As in etcd it is above the largest request, so that one
-	// that is a little too large is told so in etcd's words.
-	messageBytes = store.RequestBytes + 512<<10
-	// bodyBytes is the largest body of an HTTP request: a message in base64, and room for names.
-	bodyBytes = 2 * messageBytes
+	// messageOverhead is how much larger than the largest request a gRPC message may be. As in etcd, a request that is
+	// a little too large is then refused with etcd's error.
+	messageOverhead = 512 << 10
+	// largestMessage is the highest value that messageLimit can have.
+	largestMessage = store.MaxRequestBytes + messageOverhead
+	// messageBytes is messageLimit with the cluster's default settings.
+	messageBytes = store.RequestBytes + messageOverhead
 	// headerBytes is the most that the headers of a request may have.
 	headerBytes = 64 << 10
 )
+
+// messageLimit is the largest gRPC message that is accepted now.
+func (s *Server) messageLimit() int { return s.store.View().Limits().RequestBytes + messageOverhead }
+
+// bodyLimit is the largest JSON message that is accepted now: base64, and space for names.
+func (s *Server) bodyLimit() int64 { return 2 * int64(s.messageLimit()) }
 
 // limits are what clients can take of a front. docs/etcd/api.md says what happens at each.
 type limits struct {
@@ -39,7 +47,7 @@ type limits struct {
 func usualLimits() limits {
 	return limits{
 		connections: 16384,
-		calls:       65536, callsOfConnection: 8192,
+		calls:       65536, callsOfConnection: 65536,
 		watches: 262144, watchesOfStream: 65536,
 		renewalsOfStream: 256,
 		// Hashing leaves processors to the follower.

@@ -28,7 +28,7 @@ func TestSizesAreLimited(t *testing.T) {
 	if _, err := c.Put(ctx, "k", strings.Repeat("v", messageBytes)); status.Code(err) != codes.ResourceExhausted {
 		t.Error(err)
 	}
-	says(t, f.fetch(t, nil, "/v3/kv/put", strings.Repeat(" ", bodyBytes+1)), 413)
+	says(t, f.fetch(t, nil, "/v3/kv/put", strings.Repeat(" ", 2*messageBytes+1)), 413)
 	says(t, f.fetch(t, nil, "/health", "", "Long", strings.Repeat("v", 2*headerBytes)), 431)
 	if _, err := c.Get(bearing(ctx, strings.Repeat("v", headerBytes)), "k"); status.Code(err) != codes.Internal {
 		t.Error(err)

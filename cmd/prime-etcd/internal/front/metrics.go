@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,44 +25,83 @@ import (
 var borrowed = []string{"go_", "process_", "etcd_mvcc_", "etcd_debugging_mvcc_", "etcd_debugging_auth_",
 	"etcd_server_range_duration_seconds"}
 
+// latencyBuckets are etcd's, those of earlier releases, and the threshold of the usual alert on slow calls.
+var latencyBuckets = slices.Sorted(slices.Values(slices.Concat(
+	prometheus.DefBuckets, prometheus.ExponentialBuckets(0.00025, 4, 9), []float64{0.15})))
+
 type metrics struct {
 	registry *prometheus.Registry
 	methods  map[string]*methodMetrics // by full name; "" is for all that the front does not have
-	refused  prometheus.Counter
-	requests *prometheus.CounterVec // by type and the client's version
+	requests *prometheus.CounterVec    // by type and the client's version
 
-	healthy, ill prometheus.Counter // answers of /health
+	refused, failedHandshakes prometheus.Counter // connections
+	sentBytes, receivedBytes  prometheus.Counter // of gRPC messages
+	pendingWrites             prometheus.Gauge
+	failedWrites              prometheus.Counter
+
+	healthy, ill prometheus.Counter     // answers of /health
+	lastCheck    *prometheus.GaugeVec   // of /livez and /readyz
+	checks       *prometheus.CounterVec // likewise
+
+	hadLeader atomic.Bool  // at the last scrape
+	leaders   atomic.Int64 // scrapes that found a quorum after one that did not
 }
 
 // methodMetrics are those of one gRPC method, found beforehand: finding one by its labels costs more than counting.
 type methodMetrics struct {
 	started, succeeded prometheus.Counter
+	received, sent     prometheus.Counter     // messages
 	handled            *prometheus.CounterVec // by code
 	seconds            prometheus.Observer    // nil for a stream
 }
 
 func newMetrics(s *Server) *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(), methods: map[string]*methodMetrics{}}
+	m.refused = m.counter("prime_etcd_connections_refused_total",
+		"Connections that were closed because there were too many.")
+	m.failedHandshakes = m.counter("prime_etcd_tls_handshake_failures_total", "TLS handshakes that failed.")
+	m.sentBytes = m.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of gRPC messages sent to clients.")
+	m.receivedBytes = m.counter("etcd_network_client_grpc_received_bytes_total",
+		"Bytes of gRPC messages received from clients.")
+	m.failedWrites = m.counter("etcd_server_proposals_failed_total", "Writes whose outcome did not arrive in time.")
+	m.pendingWrites = prometheus.NewGauge(prometheus.GaugeOpts{Name: "etcd_server_proposals_pending",
+		Help: "Writes that were submitted and are not yet answered."})
+	m.requests = m.counters("etcd_server_client_requests_total", "Client requests, by client API version.",
+		"type", "client_api_version")
+	m.healthy = m.counter("etcd_server_health_success", "Requests for /health that have found the frontend healthy.")
+	m.ill = m.counter("etcd_server_health_failures", "Requests for /health that have found the frontend unhealthy.")
+	m.checks = m.counters("etcd_server_healthchecks_total", "Checks of /livez and /readyz, by result.",
+		"type", "name", "status")
+	m.lastCheck = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "etcd_server_healthcheck",
+		Help: "1 if the check of /livez or /readyz passed the last time."}, []string{"type", "name"})
+	m.registry.MustRegister(m.pendingWrites, m.lastCheck, standingCollector{s}, etcdCollector{s})
+	return m
+}
+
+func (m *metrics) counter(name, help string) prometheus.Counter {
+	return m.counters(name, help).WithLabelValues()
+}
+
+func (m *metrics) counters(name, help string, labels ...string) *prometheus.CounterVec {
+	c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
+	m.registry.MustRegister(c)
+	return c
+}
+
+// addMethods creates the series of all methods of a server.
+func (m *metrics) addMethods(g *grpc.Server) {
 	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
-	started := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_started_total",
-		Help: "RPCs started."}, labels)
-	handled := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_handled_total",
-		Help: "RPCs completed, by status code."}, append(labels, "grpc_code"))
-	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "prime_etcd_connections_refused_total",
-		Help: "Connections that were closed because there were too many."})
-	m.requests = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_client_requests_total",
-		Help: "Client requests, by client API version."}, []string{"type", "client_api_version"})
-	m.healthy = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success",
-		Help: "Requests for /health that have found the frontend healthy."})
-	m.ill = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures",
-		Help: "Requests for /health that have found the frontend unhealthy."})
-	m.registry.MustRegister(started, handled, m.refused, m.requests, m.healthy, m.ill, standingCollector{s})
+	started := m.counters("grpc_server_started_total", "RPCs started.", labels...)
+	received := m.counters("grpc_server_msg_received_total", "gRPC messages received.", labels...)
+	sent := m.counters("grpc_server_msg_sent_total", "gRPC messages sent.", labels...)
+	handled := m.counters("grpc_server_handled_total", "RPCs completed, by status code.", append(labels, "grpc_code")...)
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "grpc_server_handling_seconds",
-		Help: "Latency of unary RPCs, in seconds.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, labels)
+		Help: "Latency of unary RPCs, in seconds.", Buckets: latencyBuckets}, labels)
 	m.registry.MustRegister(seconds)
 	add := func(name, kind, service, method string) {
 		of := prometheus.Labels{"grpc_type": kind, "grpc_service": service, "grpc_method": method}
-		one := &methodMetrics{started: started.With(of), handled: handled.MustCurryWith(of)}
+		one := &methodMetrics{started: started.With(of), received: received.With(of), sent: sent.With(of),
+			handled: handled.MustCurryWith(of)}
 		one.succeeded = one.handled.WithLabelValues(codes.OK.String())
 		for code := range codes.Unauthenticated + 1 { // an alert on a rate misses the step from no series to 1
 			one.handled.WithLabelValues(code.String())
@@ -72,12 +112,29 @@ func newMetrics(s *Server) *metrics {
 		m.methods[name] = one
 	}
 	add("", "bidi_stream", "unknown", "unknown")
-	for service, info := range s.grpc.GetServiceInfo() {
+	for service, info := range g.GetServiceInfo() {
 		for _, method := range info.Methods {
 			add("/"+service+"/"+method.Name, kindOf(method), service, method.Name)
 		}
 	}
-	return m
+}
+
+// writeEnded records the end of a write. As in etcd, it has failed if its context ended first.
+func (m *metrics) writeEnded(ctx context.Context, err error) {
+	m.pendingWrites.Dec()
+	if err != nil && ctx.Err() != nil {
+		m.failedWrites.Inc()
+	}
+}
+
+// checked records the result of one check of /livez or /readyz.
+func (m *metrics) checked(kind, name string, err error) {
+	value, result := 1.0, "success"
+	if err != nil {
+		value, result = 0, "error"
+	}
+	m.lastCheck.WithLabelValues(kind, name).Set(value)
+	m.checks.WithLabelValues(kind, name, result).Inc()
 }
 
 func kindOf(m grpc.MethodInfo) string {

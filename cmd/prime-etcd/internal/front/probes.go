@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
+	"google.golang.org/grpc/status"
 )
 
 // Probes serves /health, /livez, /readyz and /metrics alone, for a port that asks for no certificate.
@@ -32,12 +33,12 @@ func (s *Server) handleProbes(mux *http.ServeMux) {
 	reads := probe{"serializable_read", s.readOwnCopy}
 	for path, probes := range map[string][]probe{
 		"/livez": {reads},
-		"/readyz": {{"data_corruption", s.noCorruption}, reads, {"linearizable_read", s.barrier},
+		"/readyz": {{"data_corruption", s.noCorruption}, reads, {"linearizable_read", s.readLatest},
 			{"non_learner", func(context.Context) error { return nil }}},
 	} {
-		mux.Handle(path, serveProbes(probes...))
+		mux.Handle(path, s.serveProbes(path[1:], probes...))
 		for _, p := range probes {
-			mux.Handle(path+"/"+p.name, serveProbes(p))
+			mux.Handle(path+"/"+p.name, s.serveProbes(path[1:], p))
 		}
 	}
 }
@@ -61,6 +62,14 @@ func (s *Server) readOwnCopy(ctx context.Context) error {
 	return err
 }
 
+// readLatest fails at once while the frontend is catching up or draining, so that load balancers avoid it.
+func (s *Server) readLatest(ctx context.Context) error {
+	if err := s.notServing(); err != nil {
+		return errors.New(status.Convert(err).Message())
+	}
+	return s.barrier(ctx)
+}
+
 func (s *Server) noCorruption(context.Context) error {
 	for _, a := range s.store.View().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT {
@@ -70,7 +79,7 @@ func (s *Server) noCorruption(context.Context) error {
 	return nil
 }
 
-func serveProbes(probes ...probe) http.Handler {
+func (s *Server) serveProbes(kind string, probes ...probe) http.Handler {
 	return onlyGet(func(w http.ResponseWriter, r *http.Request) {
 		var report strings.Builder
 		failed := false
@@ -78,7 +87,9 @@ func serveProbes(probes ...probe) http.Handler {
 			if slices.Contains(r.URL.Query()["exclude"], p.name) {
 				continue
 			}
-			if err := p.run(r.Context()); err != nil {
+			err := p.run(r.Context())
+			s.metrics.checked(kind, p.name, err)
+			if err != nil {
 				failed = true
 				fmt.Fprintf(&report, "[-]%s failed: %v\n", p.name, err)
 			} else {
@@ -93,6 +104,7 @@ func serveProbes(probes ...probe) http.Handler {
 			report.Reset()
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
 		fmt.Fprintf(w, "%sok\n", &report)
 	})
 }
@@ -122,7 +134,7 @@ func (s *Server) illness(ctx context.Context, excused []string, fresh bool) stri
 	}
 	read := s.readOwnCopy
 	if fresh {
-		if read = s.barrier; !s.standing.hasLeader() {
+		if read = s.readLatest; !s.standing.hasLeader() {
 			return "RAFT NO LEADER"
 		}
 	}

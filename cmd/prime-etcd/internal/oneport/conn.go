@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"sync"
 
@@ -27,7 +28,24 @@ func (c *counted) Close() error {
 type conn struct {
 	net.Conn
 	first []byte
-	state *tls.ConnectionState
+	info  Info
+}
+
+// Info describes a connection that came from a Switch.
+type Info struct {
+	Port Port
+	TLS  *tls.ConnectionState // nil: there was no handshake
+}
+
+// peek returns the first n bytes of the connection. Read returns them again.
+func (c *conn) peek(n int) ([]byte, error) {
+	if have := len(c.first); have < n {
+		c.first = append(c.first, make([]byte, n-have)...)
+		if _, err := io.ReadFull(c.Conn, c.first[have:]); err != nil {
+			return nil, err
+		}
+	}
+	return c.first[:n], nil
 }
 
 func (c *conn) Read(p []byte) (int, error) {
@@ -51,12 +69,12 @@ func (c *conn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// State is the outcome of the TLS handshake of a connection that came from a Switch; nil if there was none.
-func State(c net.Conn) *tls.ConnectionState {
+// Describe returns the zero Info for a connection that did not come from a Switch.
+func Describe(c net.Conn) Info {
 	if c, ok := c.(*conn); ok {
-		return c.state
+		return c.info
 	}
-	return nil
+	return Info{}
 }
 
 // queue is a listener of connections that were accepted elsewhere.
@@ -89,7 +107,7 @@ type Credentials struct{}
 
 // ServerHandshake reads and writes nothing.
 func (Credentials) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	state := State(c)
+	state := Describe(c).TLS
 	if state == nil {
 		return c, nil, nil
 	}

@@ -1,9 +1,8 @@
-// Package oneport lets a gRPC server and an HTTP server share ports, with or without TLS. Each gets whole connections,
-// so that gRPC runs on its own transport, which is faster than that of net/http.
+// Package oneport lets gRPC servers and HTTP servers share ports, with or without TLS. Each gets whole connections, so
+// that gRPC can run on its own transport, which is faster than that of net/http.
 package oneport
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -14,19 +13,34 @@ import (
 
 // Options are what a Switch is made with.
 type Options struct {
-	TLS         *tls.Config   // nil: plain
+	TLS         *tls.Config   // for ports with TLS
 	Connections int           // open at once; further ones are closed
 	Greeting    time.Duration // for the handshake and the first bytes
-	Refused     func()        // is told of each connection beyond the limit
+
+	// Ready reports whether gRPC is served. If it is not, connections of gRPC clients are closed: their load balancers
+	// avoid an endpoint that they cannot connect to, but not one that fails calls.
+	Ready           func() bool
+	Refused         func(from net.Addr)            // is called for each connection beyond the limit
+	HandshakeFailed func(from net.Addr, err error) // is called for each failed TLS handshake
+}
+
+// Port says what a listener accepts.
+type Port struct {
+	Plain, TLS bool // at least one is set
+	GRPC, HTTP bool // likewise
 }
 
 // Switch accepts connections, and hands each to the listener of its protocol.
 type Switch struct {
-	GRPC, HTTP net.Listener // of connections that begin as HTTP/2 does, and of all others
+	GRPC net.Listener // HTTP/2 at a port without TLS, or at one that serves only gRPC
+	// SharedGRPC has the connections of grpc-go clients at a TLS port that also serves HTTP.
+	SharedGRPC net.Listener
+	HTTP1      net.Listener
+	HTTP2      net.Listener // may carry both gRPC calls and other requests; TLS is already removed
 
-	o          Options
-	grpc, http *queue
-	greeting   sync.WaitGroup
+	o                          Options
+	grpc, shared, http1, http2 *queue
+	greeting                   sync.WaitGroup
 
 	mu        sync.Mutex
 	closed    chan struct{}
@@ -37,33 +51,20 @@ type Switch struct {
 // New makes a Switch that has no port yet.
 func New(o Options) *Switch {
 	if o.TLS != nil {
-		o.TLS = preferHTTP1(o.TLS)
+		o.TLS = negotiating(o.TLS)
 	}
-	s := &Switch{o: o, grpc: newQueue(), http: newQueue(), closed: make(chan struct{}),
-		listeners: map[net.Listener]struct{}{}, open: map[*counted]struct{}{}}
-	s.GRPC, s.HTTP = s.grpc, s.http
+	s := &Switch{o: o, grpc: newQueue(), shared: newQueue(), http1: newQueue(), http2: newQueue(),
+		closed: make(chan struct{}), listeners: map[net.Listener]struct{}{}, open: map[*counted]struct{}{}}
+	s.GRPC, s.SharedGRPC, s.HTTP1, s.HTTP2 = s.grpc, s.shared, s.http1, s.http2
 	return s
 }
 
-// preferHTTP1 leaves HTTP/2 to clients that offer nothing else, as those of gRPC do. Browsers and curl offer both.
-func preferHTTP1(c *tls.Config) *tls.Config {
-	c = c.Clone()
-	c.NextProtos = []string{"http/1.1", "h2"}
-	if choose := c.GetConfigForClient; choose != nil {
-		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			chosen, err := choose(hello)
-			if chosen == nil || err != nil {
-				return nil, err
-			}
-			return preferHTTP1(chosen), nil
-		}
-	}
-	return c
-}
-
-// Serve accepts from l until it fails, or until Close, after which it returns nil. It closes l.
-func (s *Switch) Serve(l net.Listener) error {
+// Serve accepts from l until it fails, or until StopAccepting or Close, after which it returns nil. It closes l.
+func (s *Switch) Serve(l net.Listener, p Port) error {
 	defer l.Close()
+	if p.TLS && s.o.TLS == nil {
+		return errors.New("a port with TLS needs a certificate")
+	}
 	s.mu.Lock()
 	s.listeners[l] = struct{}{}
 	s.mu.Unlock()
@@ -72,7 +73,7 @@ func (s *Switch) Serve(l net.Listener) error {
 		var passing interface{ Temporary() bool }
 		switch {
 		case err == nil:
-			s.admit(c)
+			s.admit(c, p)
 		case s.isClosed():
 		case errors.As(err, &passing) && passing.Temporary(): // out of descriptors, say
 			select {
@@ -95,12 +96,12 @@ func (s *Switch) isClosed() bool {
 	}
 }
 
-func (s *Switch) admit(raw net.Conn) {
+func (s *Switch) admit(raw net.Conn, p Port) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isClosed() || len(s.open) >= s.o.Connections {
-		if s.o.Refused != nil {
-			s.o.Refused()
+		if !s.isClosed() {
+			s.o.Refused(raw.RemoteAddr())
 		}
 		raw.Close()
 		return
@@ -108,39 +109,10 @@ func (s *Switch) admit(raw net.Conn) {
 	c := &counted{Conn: raw, s: s}
 	s.open[c] = struct{}{}
 	s.greeting.Go(func() {
-		if !s.greet(c) {
+		if !s.greet(c, p) {
 			c.Close()
 		}
 	})
-}
-
-// greet finds out what a connection speaks, and reports whether a server has taken it.
-func (s *Switch) greet(raw net.Conn) bool {
-	if raw.SetDeadline(time.Now().Add(s.o.Greeting)) != nil {
-		return false
-	}
-	c := &conn{Conn: raw, first: make([]byte, 4)}
-	if s.o.TLS != nil {
-		secure := tls.Server(raw, s.o.TLS)
-		if secure.HandshakeContext(context.Background()) != nil {
-			return false
-		}
-		state := secure.ConnectionState()
-		c.Conn, c.state = secure, &state
-	}
-	if _, err := io.ReadFull(c.Conn, c.first); err != nil || raw.SetDeadline(time.Time{}) != nil {
-		return false
-	}
-	to := s.http
-	if string(c.first) == "PRI " {
-		to = s.grpc
-	}
-	select {
-	case to.conns <- c:
-		return true
-	case <-to.closed:
-		return false
-	}
 }
 
 // Open is the number of connections.
@@ -150,16 +122,23 @@ func (s *Switch) Open() int {
 	return len(s.open)
 }
 
-// Close closes all listeners and connections.
-func (s *Switch) Close() {
-	all := []io.Closer{s.grpc, s.http}
+// StopAccepting closes all ports, and leaves the connections open.
+func (s *Switch) StopAccepting() {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if !s.isClosed() {
 		close(s.closed)
 	}
 	for l := range s.listeners {
-		all = append(all, l)
+		l.Close()
 	}
+}
+
+// Close closes all listeners and connections.
+func (s *Switch) Close() {
+	s.StopAccepting()
+	all := []io.Closer{s.grpc, s.shared, s.http1, s.http2}
+	s.mu.Lock()
 	for c := range s.open {
 		all = append(all, c)
 	}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"bytes"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/settings"
+)
+
+func TestServeHasTheFlagsOfTheTable(t *testing.T) {
+	var help bytes.Buffer
+	run(t.Context(), []string{"serve", "--help"}, nil, &help, &help)
+	for _, s := range settings.All() {
+		has := strings.Contains(help.String(), "  --"+s.Flag+"=") || strings.Contains(help.String(), "  --"+s.Flag+" ")
+		if has != (s.Instead == "") {
+			t.Errorf("--%s: in the help of serve: %v; refused in the table: %q", s.Flag, has, s.Instead)
+		}
+	}
+}
+
+func TestServeRefusesSettingsWithoutEffect(t *testing.T) {
+	const cert = "--cert-file c --key-file k "
+	for flags, words := range map[string]string{
+		"--tls-min-version TLS1.3":                                  "TLS requires both",
+		"--cipher-suites TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256":     "TLS requires both",
+		"--listen-client-urls https://127.0.0.1:0":                  "TLS requires --cert-file",
+		"--listen-client-urls 127.0.0.1:0":                          "must be a URL",
+		"--listen 127.0.0.1:0 --listen-client-urls http://[::1]:0":  "only one",
+		"--cors example.com":                                        "an origin",
+		"--grpc-keepalive-timeout=-1s":                              "negative",
+		cert + "--auto-tls":                                         "only one",
+		cert + "--client-crl-file r":                                "requires --trusted-ca-file",
+		cert + "--client-cert-allowed-hostname h":                   "requires --trusted-ca-file",
+		cert + "--listen-client-urls http://127.0.0.1:0":            "would be ignored",
+		cert + "--tls-min-version TLS1.1":                           "must be TLS1.2 or TLS1.3",
+		cert + "--tls-min-version TLS1.3 --tls-max-version TLS1.2":  "higher",
+		cert + "--tls-min-version TLS1.3 --cipher-suites TLS_OTHER": "cannot be chosen",
+		cert + "--cipher-suites TLS_OTHER":                          "TLS_OTHER",
+	} {
+		var out bytes.Buffer
+		code := run(t.Context(), strings.Fields("serve --dir none "+flags), nil, &out, &out)
+		if code != 2 || !strings.Contains(out.String(), words) {
+			t.Errorf("%s: exit %d, %s; want %q", flags, code, &out, words)
+		}
+	}
+}
+
+func TestAdvertisedURLsAreReachable(t *testing.T) {
+	for _, test := range []struct{ given, listening, want string }{
+		{"", "http://[::]:1 https://0.0.0.0:2", "http://192.0.2.7:1 https://192.0.2.7:2"},
+		{"", "http://127.0.0.1:1 unix:///s https://192.0.2.8:1", "https://192.0.2.8:1"},
+		{"", "http://127.0.0.1:1 unix:///s", "http://127.0.0.1:1"},
+		{"", "unix:///s", "unix:///s"},
+		{"http://0.0.0.0:1 http://:2 https://front:3", "http://[::]:1",
+			"http://192.0.2.7:1 http://192.0.2.7:2 https://front:3"},
+	} {
+		got := advertised(slog.New(slog.DiscardHandler), strings.Fields(test.given), strings.Fields(test.listening),
+			func() string { return "192.0.2.7" })
+		if strings.Join(got, " ") != test.want {
+			t.Errorf("%+v: %v", test, got)
+		}
+	}
+}
+
+func TestOnlyAStaleSocketIsReplaced(t *testing.T) {
+	t.Chdir(t.TempDir())
+	open := func(path string) (net.Listener, error) {
+		return listenFlags{}.bind(endpoint{network: "unix", address: path})
+	}
+	if err := os.WriteFile("file", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	first, err := open("socket")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"file", "socket"} {
+		if _, err := open(path); err == nil {
+			t.Errorf("the %s in use is replaced", path)
+		}
+	}
+	first.(*net.UnixListener).SetUnlinkOnClose(false) // as when the process is killed
+	first.Close()
+	second, err := open("socket")
+	if err != nil {
+		t.Fatal(err)
+	}
+	second.Close()
+}
