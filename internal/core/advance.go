@@ -59,6 +59,9 @@ func (r *Replica) rest(now clock.Instant) {
 	}
 }
 
+// Idle reports whether the replica has had nothing to order for so long that it pings only every suspect.IdlePing.
+func (r *Replica) Idle() bool { return r.suspect.Idle() }
+
 // proceed executes what can be, and lets go on what waits for that.
 func (r *Replica) proceed(now clock.Instant, out *effect.Output) {
 	r.change.Backed(out)

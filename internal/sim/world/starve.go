@@ -3,6 +3,8 @@ package world
 import (
 	"time"
 
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/suspect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -38,6 +40,12 @@ func (w *world) starve() bool {
 	var ping time.Duration
 	for i := range p.replicas {
 		ping = max(ping, p.stretch(p.replicas[i].timing.Suspect.Ping))
+		if !w.nodes[i].live() {
+			continue
+		}
+		if r, ok := w.nodes[i].core().(*core.Replica); ok && r.Idle() {
+			ping = max(ping, p.stretch(suspect.IdlePing))
+		}
 	}
 	// Until the leader has been pinged, taken too long, been reported and been voted out; what is discounted comes on top.
 	need := ping + t.role + t.notice + 8*(t.bounded+still) + s.MaxStall
