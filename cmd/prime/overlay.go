@@ -50,6 +50,7 @@ func (c *overlayCmd) Run(g *globals, on *commandline.Invocation) error {
 		return usageError(fmt.Errorf("--paths %d: must be from 0 to %d", c.Paths, daemon.MaxPaths))
 	}
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
+		running.RestoreKeyModes(c.Dir, on.Log)
 		return c.serve(globalsOf(on))
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/identity"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -39,6 +40,7 @@ Example with a TPM:
 
 // Run notes it in the folder.
 func (c *recoverCmd) Run(g *globals) error {
+	running.RestoreKeyModes(c.Dir, g.log)
 	cfg, err := config.Load(c.Dir)
 	if err != nil {
 		return err

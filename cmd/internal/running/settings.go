@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 
@@ -68,4 +69,12 @@ func (f settingsFlag) lost(cfg config.Config) error {
 	return fmt.Errorf("%s: cannot determine whether this replica has run before, from its directory or from other "+
 		"replicas; if it has run, mount its data disk; if it is new, run: %s", cfg.Dir,
 		shell.Command("touch", shell.Name(filepath.Join(cfg.Dir, config.NewFile))))
+}
+
+// RestoreKeyModes undoes what Kubernetes' fsGroup does to the private keys in a directory, and logs that. Call it
+// before the keys are read.
+func RestoreKeyModes(dir string, log *slog.Logger) {
+	for _, file := range fsutil.RestoreKeyModes(dir) {
+		log.Warn("restored mode 0600 of a private key that its group could read and write", "file", file)
+	}
 }

@@ -51,16 +51,17 @@ type Fault struct{ What, Remedy string }
 
 func (f *Fault) Error() string { return f.What }
 
+// errTaken refuses a directory that has content.
+var errTaken = &Fault{What: "it exists already, and was left unchanged"}
+
 // NewFolder makes dir with what fill puts into it, or leaves everything as it was: the folder is built beside
-// its place and moved there in one step. A folder that exists is refused unless it is empty.
+// its place and moved there in one step. A directory that exists is filled in place if it is empty, because it may be
+// a mount point, and is refused otherwise.
 func NewFolder(dir string, mode fs.FileMode, fill func(tmp string) error) error {
 	dir = filepath.Clean(dir)
-	taken := &Fault{What: "it exists already, and was left unchanged"}
-	entries, err := os.ReadDir(dir)
-	switch {
-	case err == nil && len(entries) > 0:
-		return taken
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+	if _, err := os.ReadDir(dir); err == nil {
+		return fillEmpty(dir, mode, fill)
+	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	parent := filepath.Dir(dir)
@@ -75,12 +76,9 @@ func NewFolder(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 	if err := errors.Join(fill(tmp), os.Chmod(tmp, mode), SyncFolder(tmp)); err != nil {
 		return err
 	}
-	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return taken // somebody put something there meanwhile
-	}
 	if err := os.Rename(tmp, dir); err != nil {
 		if _, statErr := os.Lstat(dir); statErr == nil {
-			return taken
+			return errTaken
 		}
 		return fmt.Errorf("%s: %w", dir, err)
 	}
