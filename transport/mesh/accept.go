@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/netip"
 	"time"
 
 	"github.com/primebft/prime/internal/sys/throttle"
@@ -79,6 +78,7 @@ func (m *Mesh) acceptLoop() {
 		v := m.gate.admit(raw)
 		if v == nil {
 			m.strangers.Add(1)
+			m.resolver.hurry()
 			m.warn(0, "connection from an address at which no peer is configured", slog.String("address", raw.RemoteAddr().String()))
 			_ = raw.Close()
 			continue
@@ -205,59 +205,5 @@ func linger(raw net.Conn) {
 	if tcp, ok := raw.(*net.TCPConn); ok && tcp.CloseWrite() == nil {
 		_ = raw.SetReadDeadline(time.Now().Add(time.Second))
 		_, _ = io.CopyN(io.Discard, raw, greetingSize)
-	}
-}
-
-// watchAddresses tells the gate where peers are, now and, if any has a name instead of an address, again and again.
-func (m *Mesh) watchAddresses() {
-	fixed, names := map[netip.Addr]int{}, []string(nil)
-	for _, id := range m.names() {
-		host, _, err := net.SplitHostPort(m.peers[id].Address)
-		if err != nil {
-			continue // checked by New
-		}
-		if addr, err := netip.ParseAddr(host); err == nil {
-			fixed[addr.Unmap().WithZone("")]++
-		} else {
-			names = append(names, host)
-		}
-	}
-	m.gate.configure(fixed, m.o.Network.HandshakeRate)
-	if len(names) > 0 {
-		m.wg.Go(func() { m.resolveLoop(fixed, names) })
-	}
-}
-
-// resolvePause is how long resolved names are believed.
-const resolvePause = 30 * time.Second
-
-func (m *Mesh) resolveLoop(fixed map[netip.Addr]int, names []string) {
-	resolved := map[string][]netip.Addr{}
-	for m.ctx.Err() == nil {
-		for _, name := range names {
-			ctx, cancel := context.WithTimeout(m.ctx, resolvePause)
-			addrs, err := m.lookup(ctx, "ip", name)
-			cancel()
-			if err == nil {
-				resolved[name] = addrs
-			} else {
-				m.warn(0, "cannot resolve the address of a peer", slog.String("host", name),
-					slog.String("cause", throttle.Clip(err.Error())))
-			}
-		}
-		all := map[netip.Addr]int{}
-		for addr, n := range fixed {
-			all[addr] = n
-		}
-		for _, name := range names {
-			for _, addr := range resolved[name] {
-				all[addr.Unmap().WithZone("")]++
-			}
-		}
-		m.gate.configure(all, m.o.Network.HandshakeRate)
-		select {
-		case <-time.After(resolvePause):
-		case <-m.ctx.Done():
-		}
 	}
 }

@@ -41,6 +41,7 @@ type Mesh struct {
 	peers     [group.MaxReplicas + 1]*peer // by id; nil: not a peer
 	byKey     map[[ed25519.PublicKeySize]byte]int
 	gate      *gate
+	resolver  resolver
 	log       *throttle.Log
 	clock     *clock.Real
 	handler   transport.Handler

@@ -146,6 +146,7 @@ func (m *Mesh) receiveLoop(conn *net.UDPConn) {
 func (m *Mesh) receive(packet []byte, from netip.AddrPort, body []byte) {
 	if !m.gate.knows(from.Addr().Unmap().WithZone("")) {
 		m.discards.strangers.Add(1)
+		m.resolver.hurry()
 		return
 	}
 	h, err := seal.Parse(packet)

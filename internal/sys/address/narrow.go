@@ -36,7 +36,7 @@ var stalled = struct {
 
 // Dial opens a TCP connection.
 func Dial(ctx context.Context, to string) (net.Conn, error) {
-	return dialer(nil).DialContext(ctx, "tcp", to)
+	return redial(ctx, to, dialer(nil).DialContext)
 }
 
 func dialer(from net.Addr) *net.Dialer { return &net.Dialer{LocalAddr: from, Control: fit} }

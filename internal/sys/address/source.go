@@ -50,7 +50,7 @@ func (s *Source) Addresses(ctx context.Context) []netip.Addr {
 // where the system likes.
 func (s *Source) Connect(ctx context.Context, to string) (net.Conn, error) {
 	for _, from := range s.Addresses(ctx) {
-		raw, err := dialer(&net.TCPAddr{IP: from.AsSlice(), Zone: from.Zone()}).DialContext(ctx, "tcp", to)
+		raw, err := redial(ctx, to, dialer(&net.TCPAddr{IP: from.AsSlice(), Zone: from.Zone()}).DialContext)
 		if err == nil || errors.Is(err, syscall.ECONNREFUSED) || ctx.Err() != nil {
 			return raw, err
 		}

@@ -1,0 +1,104 @@
+package mesh
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/sys/throttle"
+)
+
+// The gate admits only the addresses of peers. A peer that is configured by name can come back at another address, so
+// traffic from an unknown address makes the replica resolve the names again.
+
+const (
+	// resolvePause is the longest time for which a resolved name is used.
+	resolvePause = 30 * time.Second
+	// resolveLeast is the shortest time between two lookups of one name, whatever unauthenticated peers send.
+	resolveLeast = time.Second
+)
+
+// resolver has the addresses of the peers.
+type resolver struct {
+	fixed map[netip.Addr]int // number of peers that are configured at each IP address
+	names []*peerName
+	mu    sync.Mutex // of the names' addresses
+}
+
+// peerName is the host name of one peer.
+type peerName struct {
+	host  string
+	stale chan struct{} // has a token if the addresses may have changed
+	addrs []netip.Addr  // from the last lookup that succeeded
+}
+
+// hurry has all names resolved soon. It does not block.
+func (r *resolver) hurry() {
+	for _, n := range r.names {
+		signal(n.stale)
+	}
+}
+
+// watchAddresses tells the gate where the peers are, and keeps that up to date for peers that have a host name.
+func (m *Mesh) watchAddresses() {
+	r := &m.resolver
+	r.fixed = map[netip.Addr]int{}
+	for _, id := range m.names() {
+		host, _, err := net.SplitHostPort(m.peers[id].Address)
+		if err != nil {
+			continue // checked by New
+		}
+		if addr, err := netip.ParseAddr(host); err == nil {
+			r.fixed[addr.Unmap().WithZone("")]++
+		} else {
+			r.names = append(r.names, &peerName{host: host, stale: make(chan struct{}, 1)})
+		}
+	}
+	m.gate.configure(r.fixed, m.o.Network.HandshakeRate)
+	for _, n := range r.names { // one goroutine each: a slow lookup must not delay the other peers
+		m.wg.Go(func() { m.resolveLoop(n) })
+	}
+}
+
+// resolveLoop resolves one name until the mesh is closed.
+func (m *Mesh) resolveLoop(n *peerName) {
+	for m.ctx.Err() == nil {
+		m.resolve(n)
+		select {
+		case <-time.After(resolveLeast):
+		case <-m.ctx.Done():
+		}
+		select {
+		case <-n.stale:
+		case <-time.After(resolvePause - resolveLeast):
+		case <-m.ctx.Done():
+		}
+	}
+}
+
+// resolve looks one name up and updates the gate. After a failure, the previous addresses stay in use.
+func (m *Mesh) resolve(n *peerName) {
+	ctx, cancel := context.WithTimeout(m.ctx, resolvePause)
+	defer cancel()
+	addrs, err := m.lookup(ctx, "ip", n.host)
+	if err != nil {
+		m.warn(0, "cannot resolve the address of a peer", slog.String("host", n.host),
+			slog.String("cause", throttle.Clip(err.Error())))
+		return
+	}
+	r := &m.resolver
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n.addrs = addrs
+	all := maps.Clone(r.fixed)
+	for _, name := range r.names {
+		for _, addr := range name.addrs {
+			all[addr.Unmap().WithZone("")]++
+		}
+	}
+	m.gate.configure(all, m.o.Network.HandshakeRate)
+}

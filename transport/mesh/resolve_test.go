@@ -1,0 +1,52 @@
+package mesh
+
+import (
+	"context"
+	"crypto/ed25519"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestPeerAtNewAddress: packets from an unknown address have the peers' names resolved again, at a bounded rate, and a
+// lookup that hangs delays no other. Time is virtual.
+func TestPeerAtNewAddress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := &Mesh{gate: newGate([]int{1, 2}, 5), byKey: map[[ed25519.PublicKeySize]byte]int{{1}: 1, {2}: 2}}
+		m.peers[1], m.peers[2] = &peer{Peer: Peer{Address: "hangs:1"}}, &peer{Peer: Peer{Address: "moves:1"}}
+		m.ctx, m.cancel = context.WithCancel(t.Context())
+		defer m.cancel()
+		before, after := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+		var lookups atomic.Int32
+		m.lookup = func(_ context.Context, _, host string) ([]netip.Addr, error) {
+			switch {
+			case host == "hangs":
+				<-m.ctx.Done()
+				return nil, nil
+			case lookups.Add(1) == 1:
+				return []netip.Addr{before}, nil
+			}
+			return []netip.Addr{after}, nil
+		}
+		m.watchAddresses()
+		<-time.After(10 * time.Second)
+		if !m.gate.knows(before) || lookups.Load() != 1 {
+			t.Fatalf("%d lookups without a reason", lookups.Load())
+		}
+		m.receive(nil, netip.AddrPortFrom(after, 1), nil)
+		synctest.Wait()
+		if !m.gate.knows(after) || m.gate.knows(before) {
+			t.Fatal("the gate does not have the peer's new address")
+		}
+		for range 1000 {
+			m.receive(nil, netip.MustParseAddrPort("192.0.2.99:1"), nil)
+			<-time.After(9500 * time.Microsecond)
+		}
+		if got := lookups.Load() - 2; got != 9 {
+			t.Errorf("%d lookups in a flood of 9.5 s, want 9", got)
+		}
+	})
+}
