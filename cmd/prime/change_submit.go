@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/address"
 )
 
 const (
@@ -44,6 +45,23 @@ func (c *transition) say(format string, args ...any) { fmt.Fprintf(c.g.err, form
 
 // submit has the change decided, and returns when a quorum runs the next epoch.
 func (c *transition) submit(limit time.Duration) error {
+	err := c.commit()
+	if err != nil && c.g.ctx.Err() == nil && !errors.Is(err, errOvertaken) {
+		switch ours, lost := c.outcome(); {
+		case lost != nil:
+			return lost
+		case ours: // another operator has submitted the same change
+			c.stage, err = isDecided, nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.begin(limit)
+}
+
+// commit collects the votes and has the change ordered.
+func (c *transition) commit() error {
 	votes, err := c.collect()
 	if err = cmp.Or(err, c.g.ctx.Err()); err != nil {
 		return err
@@ -52,10 +70,7 @@ func (c *transition) submit(limit time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if err := c.decide(decision.Payload()); err != nil {
-		return err
-	}
-	return c.begin(limit)
+	return c.decide(decision.Payload())
 }
 
 // collect asks the voters for their votes, and needs all of them.
@@ -146,6 +161,9 @@ func (c *transition) decide(payload []byte) error {
 		case c.g.ctx.Err() != nil:
 			return err
 		}
+		if _, lost := c.outcome(); lost != nil {
+			return lost
+		}
 		c.say("r%d failed to commit the change: %v", m.ID, err)
 	}
 	return fmt.Errorf("no replica committed the change; check with prime status that the cluster is making progress; "+
@@ -166,6 +184,9 @@ func (c *transition) begin(limit time.Duration) error {
 		c.say("r%d is running epoch %d", m.ID, m.state.Epoch)
 		return true
 	})
+	if _, lost := c.compare(); lost != nil {
+		return lost
+	}
 	if err != nil {
 		return fmt.Errorf("the change is committed, but only %d replicas are running epoch %d, which needs %d: %w",
 			len(said), next.Epoch, sizes.Quorum(), err)
@@ -175,7 +196,7 @@ func (c *transition) begin(limit time.Duration) error {
 		return m.state.Config == digest || m.state.Epoch > next.Epoch
 	})
 	if len(others) >= sizes.OneCorrect() {
-		return fmt.Errorf("another change was committed first and started epoch %d; create this change again", next.Epoch)
+		return c.overtaken()
 	}
 	var rest []config.Replica
 	for _, m := range c.voters {
@@ -230,7 +251,6 @@ func (c *transition) await(replicas []config.Replica, least int, limit time.Dura
 func (p *plan) left(file string) []string {
 	next := p.next
 	todo := []string{}
-	taken := map[string]bool{} // addresses at which replicas of the next epoch run
 	for _, m := range survey(p.g.ctx, next.Replicas) {
 		was := placeOf(m.Replica, p.known)
 		there := m.err == nil && m.state.Epoch >= next.Epoch
@@ -239,7 +259,6 @@ func (p *plan) left(file string) []string {
 		}
 		switch {
 		case there:
-			taken[m.PeerAddress] = true
 		case was > 0:
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
 		default:
@@ -248,11 +267,25 @@ func (p *plan) left(file string) []string {
 		}
 	}
 	for _, r := range p.known.Replicas {
-		if placeOf(r, next) == 0 && !taken[r.PeerAddress] {
-			todo = append(todo, fmt.Sprintf("r%d at %s was removed: stop it", r.ID, r.PeerAddress))
+		if placeOf(r, next) == 0 {
+			todo = append(todo, p.stopRemoved(r)...)
 		}
 	}
 	return todo
+}
+
+// stopRemoved tells the operator to stop a removed replica. If the next epoch uses its address, the process there may
+// be the replacement, so the advice is given only if the removed replica still answers with its own key.
+func (p *plan) stopRemoved(r config.Replica) []string {
+	at := address.Same(r.PeerAddress)
+	if !slices.ContainsFunc(p.next.Replicas, func(n config.Replica) bool { return address.Same(n.PeerAddress) == at }) {
+		return []string{fmt.Sprintf("r%d at %s was removed: stop it", r.ID, r.PeerAddress)}
+	}
+	if survey(p.g.ctx, []config.Replica{r})[0].err != nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("the previous r%d still runs at %s: stop it before you start its replacement there",
+		r.ID, r.PeerAddress)}
 }
 
 // placeOf is the id that a replica of one epoch has in another; 0 if it is not there. It may have a new session key.
