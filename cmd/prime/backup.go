@@ -16,6 +16,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/transfer"
 )
@@ -43,9 +44,9 @@ cluster.toml and the signatures of at least f+1 replicas. It contains no private
 application state. The file is created atomically. While the command runs, it needs free space of twice the backup's
 size.
 
-The backup includes every update that was acknowledged before the command started. The command therefore waits for
-the next checkpoint, unless nothing was ordered since the last one. The cluster takes a checkpoint every
-limits.checkpoint_ordinals ordinals, or within an hour under light load. --newest does not wait.
+The backup includes every update that was acknowledged before the command started. The command has the replicas
+take a checkpoint for this, which they do at most every 5 seconds. A cluster with rules 5 or lower takes none on
+request, so the command waits for the next one: up to an hour under light load. --newest does not wait.
 
 Example:
   prime backup --dir plant-7 --key reader.key monday.backup
@@ -63,7 +64,8 @@ func (c *backupTakeCmd) Run(g *globals) error {
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, c.Timeout)
 	defer cancel()
-	p := &backupProgress{out: g.err, limits: o.Cluster.Limits, fresh: o.Fresh}
+	p := &backupProgress{out: g.err, limits: o.Cluster.Limits, fresh: o.Fresh,
+		requests: feature.RequestedCheckpoints.In(o.Cluster.Rules)}
 	o.Progress = p.note
 	stop := p.begin()
 	err = backup.Take(ctx, c.File, o)
@@ -157,6 +159,8 @@ type backupProgress struct {
 	out    io.Writer
 	limits config.Limits
 	fresh  bool
+	// requests says that the cluster takes checkpoints on request.
+	requests bool
 
 	mu sync.Mutex
 	at transfer.Progress
@@ -180,10 +184,13 @@ func (p *backupProgress) text() string {
 	case at.Blocks > 0:
 		return fmt.Sprintf("checkpoint of ordinal %d: %d of %d blocks, %s at %s/s", at.Ordinal, at.Done, at.Blocks,
 			bytesText(int(at.Bytes)), bytesText(int(at.PerS)))
+	case p.fresh && p.requests:
+		return "waiting for the replicas to write a checkpoint that includes all updates so far"
 	case p.fresh:
 		return fmt.Sprintf("waiting for a checkpoint that includes all updates so far: "+
-			"the cluster takes one every %d ordinals, or within an hour; use --newest for the latest existing checkpoint",
-			p.limits.CheckpointOrdinals)
+			"the cluster takes one every %d ordinals, or within an hour; use --newest for the latest existing checkpoint; "+
+			"after prime change rules=%d, backups do not wait", p.limits.CheckpointOrdinals,
+			feature.RequestedCheckpoints.Since())
 	}
 	return "waiting for f+1 replicas to report their newest checkpoint"
 }

@@ -184,7 +184,7 @@ func (r *Replica) ends(d *effect.Delivery) bool {
 // due at the same ordinals everywhere.
 func (r *Replica) checkpoint(d *effect.Delivery) *effect.State {
 	l := &r.cfg.Limits
-	overdue := r.overdue() || r.ends(d)
+	overdue := r.overdue() || r.ends(d) || r.requested(d)
 	if !overdue && (l.CheckpointOrdinals == 0 || r.since.ordinals < l.CheckpointOrdinals) &&
 		(l.CheckpointBytes == 0 || r.since.bytes < l.CheckpointBytes) {
 		return nil

@@ -88,8 +88,9 @@ type Replica struct {
 
 	past *past // of the step of an earlier life that the replica is being reminded of; nil while it lives
 
-	decides func(u *wire.Update, ordered int64) bool `image:"-"` // see EndBy; nil: nothing ends the epoch
-	meant   func(payload []byte) bool                `image:"-"` // see Meant
+	decides  func(u *wire.Update, ordered int64) bool `image:"-"` // see EndBy; nil: nothing ends the epoch
+	meant    func(payload []byte) bool                `image:"-"` // see Meant
+	requests func(u *wire.Update) bool                `image:"-"` // see CheckpointOn; nil: no update does
 }
 
 // past is what is left of the facts of a step.

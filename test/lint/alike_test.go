@@ -27,7 +27,7 @@ var alike = map[string][]string{
 	"internal/core/effect":     {"Append", "Link", "stateVersion", "firstVersion"},
 	"internal/core": {"deliver", "take", "checkpoint", "overdue", "transfers.execute", "TransferPause", "Culprit",
 		"follows", "fits", "ahead", "ViewWindow", "LaneWindow", "maxAhead", "next", "needsFreshTime", "NamedBytes",
-		"newTransfers"},
+		"newTransfers", "requested", "RequestPause"},
 	"internal/crypto/erasure": {"New", "Cut", "Join", "Root", "shards"},
 }
 

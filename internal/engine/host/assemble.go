@@ -17,7 +17,7 @@ func (s *Shared) NewHost(l Local) (*Host, error) {
 		return nil, fmt.Errorf("%s is not a replica of this cluster", l.Self)
 	}
 	return assemble(assembly{
-		Rules: s.rules, Core: s.CoreConfig(l), Header: s.Header(l.Self), Silent: s.silent,
+		Rules: s.rules, Core: s.CoreConfig(l), Header: s.Header(l.Self), Silent: s.silent, Requesters: s.requesters,
 		Next: &inheritance{s.ballot, l.Changes, s.epoch}, Log: l.Log, Ending: l.Ending, Began: l.Began,
 	})
 }

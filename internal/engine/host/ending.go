@@ -88,6 +88,7 @@ func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 		if d.Jump != nil {
 			continue
 		}
+		h.dropRequests(d)
 		for k := range d.Updates {
 			if h.end.Decided != 0 {
 				break

@@ -23,6 +23,8 @@ type assembly struct {
 	Began  uint64      // ordinal after which it began; 0: with nothing, or nobody here knows
 
 	Silent map[wire.ClientID]bool // see silentKeys
+
+	Requesters requesters
 }
 
 // Host is one replica. Make one with Shared.NewHost.
@@ -101,6 +103,7 @@ func (h *Host) use(c rules.Core) {
 	case *core.Replica:
 		c.Meant(func(payload []byte) bool { return !h.legacy && h.cfg.Next.Meant(payload) })
 		c.EndBy(ends)
+		c.CheckpointOn(h.cfg.Requesters.requests)
 	case interface {
 		EndBy(func([]byte, int64) bool)
 	}: // the core of release 2, which only replays logs

@@ -31,6 +31,8 @@ type checkpointScheduler struct {
 	quietOrdinal uint64        // ordinal of the last such one: it may be made although it was given up
 	steady       uint64        // ordinal of the last that has become stable
 	least        int           // lower ranks are left out
+	requested    uint64        // the last ordinal at which one was due with a request for it
+	newest       uint64        // ordinal of the last that was made, and not quiet
 	failedRanks  []int         // ranks of those that were made since one became stable, or since least was raised
 }
 
@@ -47,10 +49,17 @@ func (c *checkpointScheduler) due(now clock.Instant, ordinal uint64) (make bool,
 	if c.long > 0 && now.Sub(c.at) >= c.long {
 		c.least = 0
 	}
-	c.last, c.at = ordinal, now
+	if ordinal != c.requested { // requests come often, and must not keep least from being reset
+		c.at = now
+	} else if c.making.ordinal == 0 && c.newest <= c.steady { // no vote is pending that this one could displace
+		c.last, c.at, c.making, c.quiet = ordinal, now, p, false
+		return true, 0
+	}
+	c.last = ordinal
 	if c.making.ordinal != 0 && p.rank <= c.making.rank || p.rank < c.least {
 		return false, 0
 	}
+	c.at = now
 	abandoned, c.making, c.quiet = c.making.ordinal, p, false
 	return true, abandoned
 }
@@ -76,6 +85,7 @@ func (c *checkpointScheduler) made(ordinal uint64) (quiet bool) {
 		return ordinal == c.quietOrdinal
 	}
 	if quiet = c.quiet; !quiet {
+		c.newest = ordinal
 		if c.failedRanks = append(c.failedRanks, c.making.rank); len(c.failedRanks) == checkpoint.Kept {
 			c.least, c.failedRanks = slices.Min(c.failedRanks)+1, c.failedRanks[:0]
 		}

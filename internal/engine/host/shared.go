@@ -30,6 +30,7 @@ type Shared struct {
 	epoch        rules.Epoch
 	ballot       *reconfig.Ballot
 	silent       map[wire.ClientID]bool
+	requesters   requesters
 }
 
 // checkpointTime is the ordered time after which a checkpoint is due although little was executed. The messages of an
@@ -38,7 +39,7 @@ const checkpointTime = time.Hour
 
 // NewShared derives the shared settings from a cluster's configuration. It does not validate the configuration.
 func NewShared(c config.Cluster) (*Shared, error) {
-	s := &Shared{cluster: c, silent: silentKeys(c)}
+	s := &Shared{cluster: c, silent: silentKeys(c), requesters: requestersOf(c)}
 	var err error
 	if s.rules, err = rules.Of(c.Rules); err != nil {
 		return nil, fmt.Errorf("%s: %w", config.ClusterFile, err)

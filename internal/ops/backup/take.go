@@ -144,14 +144,16 @@ func (o *Options) repeat(ctx context.Context, once func(least uint64) (ordinal u
 // fetchOnce is one try of fetch. There is no description if too few replicas have signed.
 func (o *Options) fetchOnce(ctx context.Context, store *snapshot.Store,
 	least uint64) (*snapshot.Checkpoint, *description, error) {
-	early := &early{o: *o}
+	early, requests := &early{o: *o}, newRequester(ctx, o)
 	c, running, err := reader.Checkpoint(ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key, Store: store,
-		Fresh: o.Fresh && least == 0, Least: least, Log: o.Log, Progress: func(p transfer.Progress) {
+		Fresh: o.Fresh && least == 0, Least: least, Log: o.Log, Behind: requests.ask,
+		Progress: func(p transfer.Progress) {
 			early.ask(ctx, p.Ordinal)
 			if o.Progress != nil {
 				o.Progress(p)
 			}
 		}})
+	requests.stop()
 	said := early.answers()
 	if err != nil {
 		return nil, nil, err

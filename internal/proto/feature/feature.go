@@ -78,6 +78,8 @@ const (
 	// OneExecutionRule: all logs follow the standard execution rule, so no file records which one applies
 	// (docs/adr/0053-one-constructor.md).
 	OneExecutionRule Feature = 6
+	// RequestedCheckpoints: a replica can make a checkpoint due, for a backup (docs/adr/0051-backups.md).
+	RequestedCheckpoints Feature = 6
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

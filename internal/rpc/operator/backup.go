@@ -3,6 +3,8 @@ package operator
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
+	"net"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
@@ -48,4 +50,28 @@ func (c *Conn) Attest(ctx context.Context, ordinal uint64) (Attested, error) {
 		return Attested{}, errNoAnswer
 	}
 	return *a.Attested, nil
+}
+
+// askCheckpoint is asked by a reader that waits for a checkpoint with all updates so far.
+const askCheckpoint = "checkpoint"
+
+// Checkpointer is a Member that makes checkpoints on request.
+type Checkpointer interface {
+	// RequestCheckpoint has a checkpoint made if the peer of conn is a reader, and the replica's limits allow one now.
+	// It does not wait.
+	RequestCheckpoint(conn net.Conn) error
+}
+
+func (c *conversation) requestCheckpoint(a *answer) error {
+	m, ok := c.member.(Checkpointer)
+	if a.Unknown = !ok; !ok {
+		return errors.New("this replica makes no checkpoints on request")
+	}
+	return m.RequestCheckpoint(c.conn)
+}
+
+// RequestCheckpoint asks the replica to have a checkpoint made. Success does not mean that one will be: ask again.
+func (c *Conn) RequestCheckpoint(ctx context.Context) error {
+	_, err := c.ask(ctx, &question{Ask: askCheckpoint}, smallFrame)
+	return err
 }

@@ -201,7 +201,7 @@ func (c *conversation) releaseSlot() {
 
 func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, err error) {
 	a = &answer{}
-	if q.Ask == askVote || q.Ask == askRenew || q.Ask == askSeal || q.Ask == askSurvive {
+	if q.Ask == askVote || q.Ask == askRenew || q.Ask == askSeal || q.Ask == askSurvive || q.Ask == askCheckpoint {
 		c.server.work.Charge(c.party, c.server.configCost)
 	}
 	switch q.Ask {
@@ -220,6 +220,8 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		}
 	case askRead:
 		err = c.admit(q, a)
+	case askCheckpoint:
+		err = c.requestCheckpoint(a)
 	case askFind:
 		if q.Digest == nil {
 			return a, errors.New("the request lacks the digest of a change")

@@ -85,7 +85,10 @@ type CheckpointOptions struct {
 	Fresh    bool
 	Least    uint64                  // it waits for one of this ordinal, or a later one
 	Progress func(transfer.Progress) // is told now and then while blocks come; may be nil
-	Log      *slog.Logger            // nil: none
+	// Behind is called now and then while Fresh waits for a newer checkpoint, with the configuration that runs. It must
+	// not block, and may be nil.
+	Behind func(config.Cluster)
+	Log    *slog.Logger // nil: none
 }
 
 // ErrNoCheckpoint says that a cluster has no stable checkpoint yet.
@@ -124,12 +127,22 @@ func Checkpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkpoint,
 			if p := s.Status().Transfer; o.Progress != nil && p.Ordinal != 0 {
 				o.Progress(p)
 			}
+			if o.Behind != nil && s.behind(ticket, newest.Load()) {
+				o.Behind(cluster)
+			}
 		case <-s.Done():
 			return nil, cluster, s.Err()
 		case <-ctx.Done():
 			return nil, cluster, fmt.Errorf("the newest checkpoint is %s: %w", s.standing(), ctx.Err())
 		}
 	}
+}
+
+// behind reports whether the checkpoint of an ordinal is not known to have what the read of a ticket waits for.
+func (s *Session) behind(ticket follower.Ticket, ordinal uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state.Passed(ordinal) < ticket
 }
 
 // newest goes on with fetching the newest checkpoint, once that has what the read of a ticket waits for.

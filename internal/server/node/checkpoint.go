@@ -75,6 +75,7 @@ type checkpoints struct {
 	held   map[uint64]int                  // checkpoints that the application is restored from, by ordinal
 	sketch sketch                          // the last state that was written ahead
 	stats  Checkpoints
+	pace   requestPace
 }
 
 // Checkpoints is what became of the checkpoints of a replica since its start.
@@ -204,6 +205,7 @@ func (c *checkpoints) make(d *delivery.Due, s app.Snapshot) {
 	if c.wanted == ordinal {
 		c.wanted, c.begun = 0, false
 	}
+	c.pace.written(begun, time.Now())
 	if err == nil {
 		c.stats.Made++
 		c.stats.Last, c.stats.Bytes, c.stats.LastMS = m.Ordinal, m.TotalBytes, time.Since(begun).Milliseconds()

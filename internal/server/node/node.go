@@ -136,6 +136,7 @@ type Node struct {
 	ending   atomic.Pointer[host.Ending]
 	over     chan struct{} // closed when the replica may leave the epoch
 	leaving  atomic.Bool   // … and does: something goes on in the next one
+	removed  atomic.Bool   // it is not a member of the next epoch
 	onFill   atomic.Pointer[func()]
 	onEnding atomic.Pointer[func()] // is told when more is known of how the epoch ends; nil: nobody is
 
@@ -400,7 +401,7 @@ func (n *Node) begin() error {
 	n.workers.Go(n.dropFormer)
 	if n.journal != nil {
 		n.workers.Go(func() {
-			n.journal.run()
+			n.journal.run(n.broke)
 			if n.leaving.Load() {
 				return // the next epoch's node closes it
 			}

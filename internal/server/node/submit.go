@@ -14,12 +14,27 @@ import (
 // ErrReplicaUpdates says that the cluster takes no updates under the keys of replicas.
 var ErrReplicaUpdates = errors.New("replicas may not submit")
 
+// ErrRemoved is prime.ErrRemoved.
+var ErrRemoved = errors.New("replica has been removed from its cluster")
+
+// errRemovedClosed is the answer to updates at a removed replica that is still running.
+var errRemovedClosed = fmt.Errorf("%w: %w; submit to another replica", ErrClosed, ErrRemoved)
+
+// Remove makes the replica refuse updates, and ends those in flight: the next epoch has begun without it.
+func (n *Node) Remove(why string) {
+	if !n.removed.Swap(true) {
+		n.log.Warn("this replica accepts no more updates: " + why)
+		n.giveUp(errRemovedClosed)
+	}
+}
+
 // Submit queues an update of one of this replica's clients to be introduced. The caller has checked that its client is
 // admitted and, in a cluster where clients sign, its signature. The outcome goes to Replies. Errors: an Overloaded,
 // ErrReplicaUpdates, ErrOversized, ErrFalseDecision, ErrApplication, ErrExcluded, ErrClosed; the update has then not
 // been accepted.
 func (n *Node) Submit(u wire.Update) error {
-	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) {
+	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) &&
+		!n.IsCheckpointRequest(u.Payload) {
 		return fmt.Errorf("%w: this cluster has replicas_submit = false; submit with a client key that was added with "+
 			"prime change --add-client", ErrReplicaUpdates)
 	}
@@ -29,6 +44,9 @@ func (n *Node) Submit(u wire.Update) error {
 	if n.Ballot().False(&u) {
 		return fmt.Errorf("%w: the update claims to end epoch %d, but too few replicas have signed it; reconfigure the "+
 			"cluster with prime change", ErrFalseDecision, n.epoch)
+	}
+	if n.removed.Load() {
+		return errRemovedClosed
 	}
 	if why := n.exclusion(); why != "" {
 		return fmt.Errorf("%w: %s; submit to another replica", ErrExcluded, why)

@@ -82,6 +82,10 @@ func (c *Client) NumberFrom(now time.Time) {
 // Submit hands an update in and calls done exactly once.
 func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)) {
 	payload := q.Payload
+	if c.node.Load().IsCheckpointRequest(payload) { // under the replica's key it would take effect
+		done(Result{}, ErrReserved)
+		return
+	}
 	if !q.Given {
 		payload = append([]byte(nil), payload...)
 	}
@@ -178,8 +182,8 @@ func (c *Client) enterAgain(number uint64, w *waiter) error {
 
 // ErrReserved says that an update was ordered and then left out of the stream, as every reconfiguration certificate and
 // filler is. It wraps node.ErrFalseDecision.
-var ErrReserved = fmt.Errorf("%w: its payload is reserved for ending an epoch, so it was not executed; submit another "+
-	"payload", node.ErrFalseDecision)
+var ErrReserved = fmt.Errorf("%w: its payload is reserved for ending an epoch or requesting a checkpoint, so it was "+
+	"not executed; submit another payload", node.ErrFalseDecision)
 
 // resolve is called by the store of replies with everything about this client.
 func (c *Client) resolve(r reply.Reply) {

@@ -45,11 +45,17 @@ func (c *Client) hand(u wire.Update) error {
 }
 
 // Fill submits an update that only helps an epoch to end. It does not wait.
-func (c *Client) Fill() {
+func (c *Client) Fill() { c.post(host.Filler) }
+
+// RequestCheckpoint submits an update that makes a checkpoint due. It does not wait.
+func (c *Client) RequestCheckpoint() { c.post(host.CheckpointRequest) }
+
+// post submits an update that has no result.
+func (c *Client) post(payload string) {
 	c.mu.Lock()
 	seq := c.numbers.Give()
 	c.mu.Unlock()
-	_ = c.hand(c.update(seq, []byte(host.Filler))) // another one follows if it is refused
+	_ = c.hand(c.update(seq, []byte(payload))) // another one follows if it is refused
 }
 
 // noted says that whoever wants to know the number of an update does.

@@ -1,9 +1,13 @@
 package replica
 
 import (
+	"errors"
+	"net"
 	"slices"
 	"sync"
 
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
@@ -52,3 +56,21 @@ func (m member) Attest(ordinal uint64) operator.Attested {
 		return said
 	})
 }
+
+// RequestCheckpoint implements operator.Checkpointer.
+func (m member) RequestCheckpoint(conn net.Conn) error {
+	stranger, ok := conn.(*gateway.Stranger)
+	if !ok {
+		return errNotReader
+	}
+	if key, err := clientwire.PeerKey(stranger.ConnectionState()); err != nil || !m.cfg.Cluster.AdmitsReader(key) {
+		return errNotReader
+	}
+	if m.node.MayRequestCheckpoint() {
+		m.replica.own.RequestCheckpoint()
+	}
+	return nil
+}
+
+var errNotReader = errors.New(
+	"only a reader may request a checkpoint; authorize the key with prime change --add-reader")

@@ -183,6 +183,7 @@ func (c *costs) operatorRequests() {
 	c.ask("challenge", "", `"challenge"`)
 	c.ask("attest", c.field("ordinal", stable.Ordinal), `"signature"`)
 	c.ask("attest", c.field("ordinal", 1<<40), `"snapshots":true}`)
+	c.ask("checkpoint", "", "only a reader")
 	c.ask("chain", c.field("after", 0), `"change"`)
 	c.ask("chain", c.field("after", c.largest.Change.Epoch-1), `"change"`)
 	c.ask("chain", c.field("after", 1<<31), `{"version":1}`)
