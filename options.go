@@ -64,6 +64,13 @@ func WithoutControlSocket() Option { return func(o *options) { o.Control = repli
 // WithTroubles adds the program's own health warnings to Status.Troubles. The replica calls known for each status.
 func WithTroubles(known func() []Trouble) Option { return func(o *options) { o.Troubles = known } }
 
+// WithConfigCheck adds the program's own requirements to those that a configuration must meet. Open fails if check
+// returns an error, and the replica refuses to vote for a reconfiguration whose result fails it, because the program
+// could not start afterwards. check may be called concurrently.
+func WithConfigCheck(check func(Config) error) Option {
+	return func(o *options) { o.ConfigCheck = check }
+}
+
 // WithThreshold supplies the threshold signature scheme that the cluster's proof setting names, such as bls.Scheme{}
 // from package threshold/bls. It has no effect with proof = "list". It is an option so that other programs do not link
 // the scheme.

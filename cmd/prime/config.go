@@ -18,7 +18,7 @@ type configCmd struct {
 
 // configCheckCmd is prime config check.
 type configCheckCmd struct {
-	Dir  string `required:"" placeholder:"DIR" help:"Cluster or replica directory."`
+	Dir  string `required:"" placeholder:"DIR" help:"Cluster, replica or prime-etcd frontend directory."`
 	JSON bool   `name:"json" help:"Print the problems as a JSON list."`
 }
 
@@ -26,7 +26,8 @@ type configCheckCmd struct {
 func (*configCheckCmd) Help() string {
 	return `Reports the file, line, field and remedy of each problem, including unknown settings. Exits with 2 if there
 is a problem, and with 0 otherwise. A value outside its safe range is also reported, together with the value that
-the replica uses instead.
+the replica uses instead. Reads the files that a start reads, except the write-ahead log, checkpoints and the
+application's data. The replica may be running.
 
 Example:
   prime config check --dir demo
@@ -35,7 +36,7 @@ Example:
 
 // Run checks.
 func (c *configCheckCmd) Run(g *globals) error {
-	err := errors.Join(config.Check(c.Dir), checkShares(c.Dir))
+	err := checkDirectory(c.Dir)
 	if !c.JSON {
 		if err == nil {
 			_, err = fmt.Fprintf(g.out, "%s: no fault\n", c.Dir)

@@ -2,16 +2,13 @@ package main
 
 import (
 	"crypto/ed25519"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/threshold"
 	"github.com/primebft/prime/threshold/bls"
 )
 
@@ -119,31 +116,4 @@ func dealings(files []string) (public, dealt []string) {
 		}
 	}
 	return public, dealt
-}
-
-// checkShares finds key shares that are not what they seem, in folders in which nothing else is wrong.
-func checkShares(dir string) error {
-	folders := []string{dir}
-	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err != nil {
-		folders, _ = filepath.Glob(filepath.Join(dir, "r*"))
-	}
-	var errs []error
-	for _, folder := range folders {
-		cfg, err := config.Load(folder)
-		if err != nil || cfg.Cluster.Proof != config.ProofBLS {
-			continue // config.Check has said what is wrong; what is not a folder of a replica is none of ours
-		}
-		sizes, err := cfg.Cluster.Group()
-		if err != nil {
-			continue
-		}
-		setup := threshold.Setup{Cluster: cfg.Cluster.ID, Quorum: sizes.Quorum(), Self: cfg.Node.ID, Secret: cfg.Share.Secret}
-		for _, r := range cfg.Cluster.Replicas {
-			setup.Keys = append(setup.Keys, r.ShareKey)
-		}
-		if _, err := (bls.Scheme{}).Open(setup); err != nil {
-			errs = append(errs, &config.Problem{File: filepath.Join(folder, config.ShareFile), What: err.Error()})
-		}
-	}
-	return errors.Join(errs...)
 }

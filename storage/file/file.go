@@ -17,6 +17,7 @@ package file
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -77,6 +78,7 @@ type Log struct {
 
 	// Of whoever commits.
 	file   File
+	opened fs.FileInfo // of file, for Check; nil if the disk does not provide it
 	mark   *mark
 	tail   tail
 	failed error
@@ -172,6 +174,7 @@ func (l *Log) reopen(content []byte) (err error) {
 // goesOn is told what a segment has when commits to it begin, and whether it was made ready.
 func (l *Log) goesOn(f File, content []byte, zeros bool) {
 	l.tail.begin(content, zeros)
+	l.opened = identify(f)
 	if p, ok := f.(PageFile); ok && zeros {
 		p.Direct()
 	}
@@ -290,8 +293,11 @@ func (l *Log) Commit(records []storage.Record) error {
 	if limit := l.opts.MaxBytes; limit > 0 && l.bytes+int64(headerSize+saltSize+size) > limit {
 		return fmt.Errorf("%w: %s is limited to %d bytes", storage.ErrFull, l.dir, limit)
 	}
-	if err := l.write(records, size); err != nil {
+	err := l.write(records, size)
+	if l.failed = l.Check(); l.failed == nil && err != nil {
 		l.failed = l.explain(err)
+	}
+	if l.failed != nil {
 		return l.failed
 	}
 	next := l.next + uint64(len(records))

@@ -119,6 +119,7 @@ func TestMinimalRefusesOldData(t *testing.T) {
 			t.Errorf("%s: exit code %d, want 2, which systemd does not restart", name, code)
 		}
 		minimalRefuses(t, missing, "replica", s.folder(1))
+		minimalRefuses(t, missing, "prime", "recover", "--dir", s.folder(1))
 		check()
 	}
 }

@@ -31,7 +31,7 @@ type Flags struct {
 
 // Program is what differs between the programs that run replicas.
 type Program struct {
-	// Check refuses a folder that is not for this program.
+	// Check refuses a configuration that this program cannot run, at the start and before a vote for a change.
 	Check func(config.Config) error
 	// Open makes the application, for each start of the replica.
 	Open func(config.Config, *slog.Logger) (Application, error)
@@ -75,6 +75,7 @@ func Replica(on *commandline.Invocation, f Flags, p Program) error {
 		if err := c.settingsFlag.link(c.Dir); err != nil {
 			return err
 		}
+		RestoreKeyModes(c.Dir, on.Log)
 		cfg, err := c.load()
 		if err == nil {
 			if err := node.CheckBuild(cfg); err != nil {
@@ -152,7 +153,7 @@ func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults i
 		on.Log.Warn("the links to other replicas are emulated", "profile", c.WAN)
 	}
 	options = append(options, prime.WithLogger(on.Log), prime.WithThreshold(bls.Scheme{}), prime.WithControlSocket(),
-		prime.WithTroubles(c.known))
+		prime.WithTroubles(c.known), prime.WithConfigCheck(c.program.Check))
 	r, err := prime.Open(cfg, application.Application, options...)
 	if err != nil {
 		return err

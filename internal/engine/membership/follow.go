@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -222,6 +224,28 @@ func (m *Member) leaves() {
 	}
 	if m.isSpared(host.Ended{Epoch: m.cfg.Cluster.Epoch, Ending: m.self.Ending}, &d.Change.Next) {
 		m.out.Follow = d
+	}
+	m.reportRemoval(d)
+}
+
+// reportRemoval says why the replica is still running if a change that has ended its epoch removes it. d may be nil.
+func (m *Member) reportRemoval(d *reconfig.Document) {
+	self, _ := m.cfg.Cluster.Replica(m.cfg.Self)
+	if d == nil || slices.ContainsFunc(d.Change.Next.Replicas, func(r config.Replica) bool {
+		return bytes.Equal(r.Permanent(), self.Permanent())
+	}) {
+		return
+	}
+	var missing []string
+	for i, p := range PeersOf(&d.Change.Next) {
+		if !m.arrived[p] {
+			missing = append(missing, "r"+strconv.Itoa(i+1))
+		}
+	}
+	m.out.State, m.out.Removed = Leaving, true
+	m.out.Why = "it was removed from the cluster, and stops when all remaining replicas have the state"
+	if len(missing) > 0 {
+		m.out.Why += " (waiting for " + strings.Join(missing, ", ") + ")"
 	}
 }
 

@@ -85,6 +85,8 @@ type Output struct {
 	// again, because its cluster begins anew or will. After either the owner needs this Member no more.
 	Follow *reconfig.Document
 	Reset  bool
+	// Removed says that the replica is not a member of the next epoch, and stays only to supply its state.
+	Removed bool
 	// Memory is whether a replica that doubted that has forgotten something. By shows it.
 	Memory host.Verdict
 	By     group.ID
@@ -205,9 +207,11 @@ func (m *Member) next() *reconfig.Document {
 			return d
 		}
 	}
-	if d := m.leftBehind(); d != nil && m.isReplaced(d) {
+	d := m.leftBehind()
+	if d != nil && m.isReplaced(d) {
 		return d
 	}
+	m.reportRemoval(d)
 	return nil
 }
 

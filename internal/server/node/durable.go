@@ -104,7 +104,7 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrStorage, err), log.Close())
 	}
-	n.journal = newJournal(timed{log, &n.ages.commits}, log.Spare)
+	n.journal = newJournal(timed{log, &n.ages.commits}, log.Spare, log.Check)
 	if !begun {
 		return nil, nil
 	}
@@ -156,6 +156,10 @@ func (n *Node) broke(err error) {
 func remedy(err error) string {
 	if errors.Is(err, storage.ErrFull) {
 		return "Free up disk space, or raise storage.max_bytes in node.toml, then restart the replica"
+	}
+	if errors.Is(err, file.ErrGone) {
+		return "If the data directory was only moved, move it back. Otherwise restore its configuration and replica.key. " +
+			"Then restart the replica"
 	}
 	return "Fix the cause and restart the replica; it resumes if the write-ahead log is intact"
 }

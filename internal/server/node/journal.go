@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/storage"
@@ -13,6 +15,7 @@ type journal struct {
 	written *mailbox[written] // to the loop
 	writer  wal.Writer
 	spare   func() string // gives up a part of the log's folder that another log can begin with; see file.Log.Spare
+	check   func() error  // see file.Log.Check
 }
 
 // written is how a write ended.
@@ -21,15 +24,31 @@ type written struct {
 	err    error
 }
 
-func newJournal(log storage.Log, spare func() string) *journal {
-	return &journal{log: log, spare: spare, writes: make(chan *host.Write, 1), written: newMailbox[written]()}
+func newJournal(log storage.Log, spare func() string, check func() error) *journal {
+	return &journal{log: log, spare: spare, check: check, writes: make(chan *host.Write, 1),
+		written: newMailbox[written]()}
 }
 
-// run writes until there is no more to write.
-func (j *journal) run() {
-	for w := range j.writes {
-		err := j.write(w)
-		j.written.put(1, written{j.log.Extent(), err})
+// checkEvery is how often a replica that writes nothing checks that its log still exists.
+const checkEvery = 5 * time.Second
+
+// run writes until there is no more to write. It calls gone if check fails between two writes.
+func (j *journal) run(gone func(error)) {
+	tick := time.NewTicker(checkEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case w, open := <-j.writes:
+			if !open {
+				return
+			}
+			err := j.write(w)
+			j.written.put(1, written{j.log.Extent(), err})
+		case <-tick.C:
+			if err := j.check(); err != nil {
+				gone(err)
+			}
+		}
 	}
 }
 

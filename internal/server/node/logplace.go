@@ -38,19 +38,15 @@ func apart(dir string) bool {
 // there is already is missing.
 func (n *Node) placeLog(folder string) error {
 	dir := filepath.Join(n.cfg.Dir, folder)
-	link, err := os.Lstat(dir)
-	if err == nil {
-		if _, gone := os.Stat(dir); link.Mode()&fs.ModeSymlink != 0 && errors.Is(gone, fs.ErrNotExist) {
-			return fmt.Errorf("the write-ahead log directory %s is a link to a directory that does not exist: mount its "+
-				"disk. If the disk is permanently lost, remove the link: the replica then gets a new key from its peers", dir)
-		}
-		return nil
+	if _, err := os.Lstat(dir); err == nil {
+		return checkLogLink(dir)
 	}
 	if folder == LogFolder || !apart(n.cfg.Dir) {
 		return nil
 	}
 	there := filepath.Join(LogFolder, folder)
-	if err = (file.System{}).MakeDir(filepath.Join(n.cfg.Dir, there)); err == nil {
+	err := (file.System{}).MakeDir(filepath.Join(n.cfg.Dir, there))
+	if err == nil {
 		err = os.Symlink(there, dir)
 	}
 	if err == nil {
@@ -63,6 +59,16 @@ func (n *Node) placeLog(folder string) error {
 		return nil
 	}
 	n.troubles.End(health.Journal)
+	return nil
+}
+
+// checkLogLink refuses a log directory that is a dangling link.
+func checkLogLink(dir string) error {
+	link, err := os.Lstat(dir)
+	if _, gone := os.Stat(dir); err == nil && link.Mode()&fs.ModeSymlink != 0 && errors.Is(gone, fs.ErrNotExist) {
+		return fmt.Errorf("the write-ahead log directory %s is a link to a directory that does not exist: mount its "+
+			"disk. If the disk is permanently lost, remove the link: the replica then gets a new key from its peers", dir)
+	}
 	return nil
 }
 

@@ -22,13 +22,19 @@ func CheckBuild(cfg config.Config) error {
 	if err != nil {
 		return err
 	}
-	// After a forced reconfiguration, the epoch starts from a checkpoint of the previous protocol version.
 	for _, d := range changes.After(max(cfg.Cluster.Epoch, 1) - 1) {
-		if s := d.Change.Survivors; s != nil {
-			if err := rules.CanCarry(s.Form.Rules); err != nil {
-				return &config.Problem{File: cfg.Dir, What: err.Error()}
-			}
+		if err := CheckBuildFor(d); err != nil {
+			return &config.Problem{File: cfg.Dir, What: err.Error()}
 		}
+	}
+	return nil
+}
+
+// CheckBuildFor returns an error if this build cannot read the state with which the epoch of a change begins. After a
+// forced reconfiguration, that is a checkpoint of the previous protocol version.
+func CheckBuildFor(d *reconfig.Document) error {
+	if s := d.Change.Survivors; s != nil {
+		return rules.CanCarry(s.Form.Rules)
 	}
 	return nil
 }

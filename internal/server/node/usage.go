@@ -75,21 +75,29 @@ func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Optio
 	return err
 }
 
+// readUsageFile reads ApplicationFile; the result is zero if there is none.
+func readUsageFile(dir string) (u usage, err error) {
+	path := filepath.Join(dir, ApplicationFile)
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, &u)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return u, fmt.Errorf("%w: cannot read %s: %w; remove it and start the application that ran here last", ErrStorage,
+			path, err)
+	}
+	return u, nil
+}
+
 // readUsage finds out which kind of application has used the data directory.
 func (n *Node) readUsage(store *snapshot.Store, process bool) error {
 	if !n.durable() {
 		return nil
 	}
-	var u usage
-	path := filepath.Join(n.cfg.Dir, ApplicationFile)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, &u)
-	}
+	u, err := readUsageFile(n.cfg.Dir)
 	switch {
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%w: cannot read %s: %w; remove it and start the application that ran here last", ErrStorage,
-			path, err)
+	case err != nil:
+		return err
 	case u.First == n.first && u.Version == n.cfg.Cluster.ApplicationVersion:
 		if n.app.used = u; u.Older {
 			n.app.stored = n.newestStored(store, process)

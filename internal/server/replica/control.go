@@ -121,6 +121,9 @@ func (c controlBackend) failure(err error, again bool) error {
 		if !again {
 			f.Text += "; submit it again"
 		}
+	case errors.Is(err, ErrRemoved):
+		f.Code = control.Closed
+		f.Text = "this replica was removed from the cluster and accepts no more updates: submit to another replica"
 	case errors.Is(err, node.ErrClosed):
 		f.Code = control.Closed
 		self := c.replica.epoch.Load().cfg.Node.ID

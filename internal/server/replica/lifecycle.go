@@ -180,6 +180,9 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 	if l.stuck != "" {
 		out.State, out.Why = membership.Rekeying, l.stuck
 	}
+	if out.Removed && out.Follow == nil {
+		t.node.Remove(out.Why)
+	}
 	t.node.Lives(out.State, out.Why)
 	switch {
 	case out.Follow != nil:

@@ -178,10 +178,11 @@ func (m member) canChange() error {
 // noVotes warns that the replica would refuse its vote, in a cluster whose operators can ask for one; empty if it would
 // not. Otherwise that shows only when a peer has lost its disk and needs the vote for its new key.
 func (m member) noVotes() string {
-	if _, err := reconfig.ReadOperators(m.cfg.Dir); err != nil || resets(m.cfg) {
+	_, err := reconfig.ReadOperators(m.cfg.Dir)
+	if errors.Is(err, fs.ErrNotExist) || resets(m.cfg) {
 		return ""
 	}
-	why := m.canChange()
+	why := cmp.Or(err, m.canChange())
 	outlives := delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion)
 	if why == nil && m.cfg.Node.Storage.Mode == config.StorageEphemeral && !outlives {
 		why = m.node.Outlives(m.replica.app)
@@ -198,14 +199,17 @@ func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, er
 	if err != nil {
 		return 0, err
 	}
-	if _, ok := ballot.Decides(decision, 0); !ok {
+	change, ok := ballot.Decides(decision, 0)
+	if !ok {
 		return 0, errors.New("not a valid reconfiguration certificate for this epoch")
 	}
 	_, err = m.replica.own.Do(ctx, ownclient.Request{Payload: decision})
 	if err != nil && !errors.Is(err, ownclient.ErrReserved) { // a decision is never part of the stream
 		return 0, err
 	}
-	if ending := m.node.Ending(); ending.Decided != 0 {
+	if ending := m.node.Ending(); ending.Decided != 0 && ending.Change != change {
+		return 0, errors.New("another change was committed first")
+	} else if ending.Decided != 0 {
 		return ending.Decided, nil
 	}
 	return 0, errors.New("the reconfiguration certificate expired before it was ordered: repeat the change")

@@ -37,6 +37,8 @@ type Options struct {
 	Renewals  time.Duration           // between two of one replica; 0 is membership.RenewalPause
 	Survey    time.Duration           // for one round of answers in Open; 0 is surveyTime
 	Troubles  func() []health.Trouble // that the program has itself; nil: it says none
+
+	ConfigCheck func(config.Config) error // the program's own requirements; nil: it has none
 }
 
 // opening is how a replica was opened, and what it has in all epochs.

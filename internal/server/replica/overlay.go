@@ -24,7 +24,7 @@ func (o *opening) beside(cfg config.Config, direct transport.Transport) (transpo
 	if cfg.Node.Network.Overlay == "" {
 		return direct, nil
 	}
-	over, err := o.overlay(cfg)
+	over, err := newOverlay(cfg, installedOperators(cfg), o.Log)
 	if err != nil {
 		return nil, errors.Join(err, direct.Close())
 	}
@@ -34,16 +34,26 @@ func (o *opening) beside(cfg config.Config, direct transport.Transport) (transpo
 	return over, direct.Close()
 }
 
-// overlay makes the transport over the overlay network.
-func (o *opening) overlay(cfg config.Config) (transport.Transport, error) {
-	m, nodes, err := openMap(cfg, o.Log)
+// installedOperators returns a function that reads the operators from the replica's directory.
+func installedOperators(cfg config.Config) func() (reconfig.Operators, error) {
+	return func() (reconfig.Operators, error) { return reconfig.ReadOperators(cfg.Dir) }
+}
+
+// newOverlay makes the transport over the overlay network, whose topology the given operators must have signed.
+func newOverlay(cfg config.Config, signers func() (reconfig.Operators, error),
+	log *slog.Logger) (transport.Transport, error) {
+	operators, err := signers()
+	if err != nil {
+		return nil, err
+	}
+	m, nodes, err := openMap(cfg, operators, log)
 	if err != nil {
 		return nil, err
 	}
 	c := cfg.Cluster
 	options := overlay.Options{
 		Self: cfg.Node.ID, Peers: map[int]ed25519.PublicKey{}, Key: cfg.Key, ClusterID: overlayID(c), Nodes: nodes,
-		BudgetBytes: cfg.Node.Network.BudgetBytes, MaxFrame: node.MaxFrame(c), Contract: timelyContract(cfg), Logger: o.Log,
+		BudgetBytes: cfg.Node.Network.BudgetBytes, MaxFrame: node.MaxFrame(c), Contract: timelyContract(cfg), Logger: log,
 		Renew: m.renew, Rules: c.Rules,
 	}
 	for _, r := range c.Replicas {
@@ -73,14 +83,11 @@ type overlayMap struct {
 }
 
 // openMap reads the topology that node.toml names, and finds the replica's nodes in it.
-func openMap(cfg config.Config, log *slog.Logger) (*overlayMap, []overlay.Attachment, error) {
+func openMap(cfg config.Config, operators reconfig.Operators,
+	log *slog.Logger) (*overlayMap, []overlay.Attachment, error) {
 	m := &overlayMap{replica: cfg.Node.ID, dir: cfg.Dir, path: cfg.Node.Network.Overlay, log: log}
 	if !filepath.IsAbs(m.path) {
 		m.path = filepath.Join(cfg.Dir, m.path)
-	}
-	operators, err := reconfig.ReadOperators(cfg.Dir)
-	if err != nil {
-		return nil, nil, err
 	}
 	text, err := tomlfile.Read(m.path, "copy the overlay's topology there, or correct network.overlay in node.toml")
 	if err != nil {

@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err := cfg.Validate(); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
-	if err := node.CheckBuild(cfg); err != nil {
+	if err := cmp.Or(node.CheckBuild(cfg), o.checkProgram(cfg)); err != nil {
 		return nil, errors.Join(err, o.close())
 	}
 	cfg = o.safeSettings(cfg)

@@ -104,6 +104,9 @@ func pendingRekey(cfg config.Config) (*stateLoss, error) {
 
 // Forget is prime.Forget.
 func Forget(cfg config.Config, why string) error {
+	if err := node.CheckBuild(cfg); err != nil {
+		return err
+	}
 	folder, err := node.Lock(cfg)
 	if err != nil {
 		return err

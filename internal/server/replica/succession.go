@@ -16,7 +16,7 @@ import (
 )
 
 // ErrRemoved is prime.ErrRemoved.
-var ErrRemoved = errors.New("replica has been removed from its cluster")
+var ErrRemoved = node.ErrRemoved
 
 // ErrEpochEnded is prime.ErrEpochEnded.
 var ErrEpochEnded = errors.New("the epoch that the replica's transport serves has ended")

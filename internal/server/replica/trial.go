@@ -1,11 +1,14 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport/mesh"
@@ -50,23 +53,52 @@ func (m member) tries(d *reconfig.Document) error {
 			return err
 		}
 	}
-	return m.trials.of(d.Digest(), func() error { return m.try(d) })
-}
-
-func (m member) try(d *reconfig.Document) error {
-	next := m.cfg
+	next, o := m.cfg, m.replica.opening
 	next.Cluster = d.Change.Next
-	if !next.FindSelf() {
-		return nil // it is no member then
+	stays := next.FindSelf()
+	// A replica that leaves checks what does not depend on itself, because a change may replace all replicas.
+	err := o.checkProgram(next)
+	if err == nil && stays {
+		err = cmp.Or(node.CheckBuildFor(d), delivery.CheckVersion(m.replica.app, next.Cluster.ApplicationVersion, false))
 	}
-	err := node.Try(next, m.replica.opening.Threshold)
-	if err == nil {
-		err = m.replica.opening.tryLinks(next)
+	if err == nil && stays {
+		err = m.trials.of(d.Digest(), func() error { return o.try(next) })
+	}
+	if err == nil && stays && d.Change.Renewal == nil { // not remembered: the operator can correct the topology
+		err = o.tryOverlay(next, func() (reconfig.Operators, error) { return d.Change.Operators, nil })
 	}
 	if err != nil {
 		return fmt.Errorf("r%d could not run epoch %d: %w", m.cfg.Node.ID, next.Cluster.Epoch, err)
 	}
 	return nil
+}
+
+// checkProgram applies the requirements of the program that has opened the replica.
+func (o *opening) checkProgram(cfg config.Config) error {
+	if o.ConfigCheck == nil {
+		return nil
+	}
+	return o.ConfigCheck(cfg)
+}
+
+// try builds the keys, the core and the links of a configuration, and discards them.
+func (o *opening) try(cfg config.Config) error {
+	if err := node.Try(cfg, o.Threshold); err != nil {
+		return err
+	}
+	return o.tryLinks(cfg)
+}
+
+// tryOverlay builds the transport over the overlay network, if the replica uses one, and discards it.
+func (o *opening) tryOverlay(cfg config.Config, operators func() (reconfig.Operators, error)) error {
+	if cfg.Node.Network.Overlay == "" {
+		return nil
+	}
+	over, err := newOverlay(cfg, operators, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	return over.Close()
 }
 
 // tryLinks says why there could be no links to the other replicas.

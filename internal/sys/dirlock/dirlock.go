@@ -198,6 +198,19 @@ func (f *Folder) check(durable bool) error {
 		"with `prime init`. Do not delete %s", ErrUsed, f.dir, when, path)
 }
 
+// CheckMarker returns the error of a start marker that prevents every start with a storage mode, without locking the
+// directory. The marker of an ephemeral run is accepted: that replica may be running, or may get a new key.
+func CheckMarker(dir string, durable bool) error {
+	f := &Folder{dir: dir}
+	if err := f.check(true); err != nil && !errors.Is(err, errForgetful) {
+		return err
+	}
+	if f.used {
+		return f.check(durable)
+	}
+	return nil
+}
+
 // read returns a file's content, and when it was made.
 func read(path string) (b []byte, made int64, err error) {
 	f, err := os.Open(path)

@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"slices"
 	"sort"
 
@@ -32,20 +31,7 @@ var (
 
 // CheckCluster says whether a cluster's settings keep a compromised replica from writing. Its errors are
 // config.Problems of the file that they come from.
-func CheckCluster(c config.Cluster, file string) error {
-	var faults []error
-	need := func(holds bool, field, what, remedy string) {
-		if !holds {
-			faults = append(faults, &config.Problem{File: file, Field: field, What: what, Remedy: remedy})
-		}
-	}
-	need(c.Auth == config.AuthClient, "auth", "any replica could invent requests", `set it to "client"`)
-	need(c.NoReplicaUpdates, "replicas_submit", "any replica could write under its own key", "set it to false")
-	need(!c.AnyClient, "clients", "any key could write as root", "list the keys of the frontends")
-	need(c.Reset == config.ResetForbidden, "reset", "a replica could replay old requests after a reset", "set it to "+
-		"\"forbidden\"")
-	return errors.Join(faults...)
-}
+func CheckCluster(c config.Cluster, file string) error { return c.CheckEtcd(file) }
 
 // Check is Limits.Check with the default limits.
 func Check(r *pb.InternalRaftRequest) error { return DefaultLimits().Check(r) }

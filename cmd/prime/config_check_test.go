@@ -1,0 +1,74 @@
+package main
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/config"
+)
+
+// TestConfigCheckReadsWhatAStartReads: a damaged file is reported once, for the replica's and the cluster's directory.
+func TestConfigCheckReadsWhatAStartReads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	must(t, "init", "--dir", dir)
+	r1 := filepath.Join(dir, "r1")
+	node, err := os.ReadFile(filepath.Join(r1, config.NodeFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	edit := func(old, now string) string { return strings.Replace(string(node), old, now, 1) }
+	for _, c := range []struct{ file, text, names string }{
+		{"operators.toml", "this is = not [ toml", "operators.toml"},
+		{"operators.toml", "quorum = 3\nkeys = []", "operators.toml"},
+		{"renewal.json", "{", "renewal.json"},
+		{"ending.json", "{", "ending.json"},
+		{"application.json", "{", "application.json"},
+		{"started", `{"format": 99, "started": "2026-01-01T00:00:00Z"}`, "format 99"},
+		{"control.sock", "not a socket", "control.sock"},
+		{"node.toml", edit("\n[network]\n", "\n[network]\noverlay = \"topology.toml\"\n"), "topology.toml"},
+	} {
+		path := filepath.Join(r1, c.file)
+		before, missing := os.ReadFile(path)
+		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, checked := range []string{r1, dir} {
+			r := command("config", "check", "--dir", checked, "--json")
+			if r.code != exitUsage || !strings.Contains(r.out, c.names) || len(decode[[]config.Problem](t, r.out)) != 1 {
+				t.Errorf("%s: %+v", c.file, r)
+			}
+		}
+		if err := os.Remove(path); err != nil || missing == nil && os.WriteFile(path, before, 0o600) != nil {
+			t.Fatalf("cannot restore %s: %v", path, err)
+		}
+	}
+	must(t, "config", "check", "--dir", dir)
+}
+
+// TestConfigCheckOfFrontend: a frontend's key is read, and its cluster must be fit for prime-etcd.
+func TestConfigCheckOfFrontend(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	must(t, "init", "--dir", dir)
+	frontend := filepath.Join(dir, "front1")
+	key := filepath.Join(frontend, config.FrontendKeyFile)
+	_, private, err := ed25519.GenerateKey(nil)
+	if err = errors.Join(err, os.Mkdir(frontend, 0o700), config.WriteKey(key, private, "front1"), os.Chmod(key, 0o644),
+		os.Link(filepath.Join(dir, config.ClusterFile), filepath.Join(frontend, config.ClusterFile))); err != nil {
+		t.Fatal(err)
+	}
+	for _, checked := range []string{frontend, dir} {
+		if r := command("config", "check", "--dir", checked); r.code != exitUsage || !strings.Contains(r.err, key) ||
+			!strings.Contains(r.err, "replicas_submit") {
+			t.Errorf("%+v", r)
+		}
+	}
+}
