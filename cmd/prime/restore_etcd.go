@@ -20,11 +20,7 @@ func isEtcd(g *globals, folders []*backup.Folder, from *backup.File) (bool, erro
 	if from == nil {
 		return slices.ContainsFunc(folders, func(f *backup.Folder) bool { return runsEtcd(f.Dir) }), nil
 	}
-	snapshot, err := from.Application(g.ctx)
-	if err != nil {
-		return false, err
-	}
-	is, _, err := newcluster.IsEtcdSnapshot(snapshot)
+	is, _, err := newcluster.IsEtcdSnapshot(from.Application(g.ctx))
 	return is, err
 }
 

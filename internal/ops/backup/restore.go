@@ -57,10 +57,8 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 }
 
 // Application returns a reader of the application's snapshot.
-func (f *File) Application(ctx context.Context) (io.Reader, error) {
-	blocks := f.blocks(ctx)
-	_, err := io.CopyN(io.Discard, blocks, int64(f.Manifest.HeadBytes))
-	return blocks, err
+func (f *File) Application(ctx context.Context) io.Reader {
+	return &stream{ctx: ctx, f: f, next: f.Manifest.HeadBlocks(), block: make([]byte, f.Manifest.BlockSize)}
 }
 
 // Names reports whether a change names the backup.
