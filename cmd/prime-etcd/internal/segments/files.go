@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // Damage is a file whose values are not those that were written. It is this machine's fault, and no request's.
@@ -20,8 +21,8 @@ type Damage struct{ Path string }
 
 // Error implements error.
 func (d *Damage) Error() string {
-	return fmt.Sprintf(
-		"%s was damaged and has been removed; restart the replica to restore the contents from its checkpoint", d.Path)
+	return fmt.Sprintf("%s was damaged and has been removed; check the disk, and restart to restore the contents from a "+
+		"checkpoint", d.Path)
 }
 
 func damaged(path string) error {
@@ -29,7 +30,7 @@ func damaged(path string) error {
 	return &Damage{path}
 }
 
-// unsynced ends the name of a file that a loss of power may damage.
+// unsynced ends the name of a file that no checkpoint has used yet, and that a loss of power may damage.
 const unsynced = ".new"
 
 // Files keeps segments out of the heap, in one folder. They are a cache: a segment that cannot be written stays in
@@ -39,9 +40,13 @@ type Files struct {
 	keep bool
 	log  *slog.Logger
 
-	mu      sync.Mutex
-	synced  map[name]bool // has every file
-	failing bool
+	verify func(file *os.File, written []byte) error // syncs a file and reads it back
+	turns  chan struct{}                             // has a token for each segment that is settling
+
+	mu       sync.Mutex
+	synced   map[name]bool          // has every file; true if it has its final name
+	settling map[name]chan struct{} // files that are not verified yet; closed when that has ended
+	failing  bool
 }
 
 // OpenFiles takes a folder. With keep, files outlive the process; otherwise they have no name.
@@ -53,7 +58,8 @@ func OpenFiles(dir string, keep bool, log *slog.Logger) (*Files, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &Files{dir: dir, keep: keep, log: log, synced: map[name]bool{}}
+	f := &Files{dir: dir, keep: keep, log: log, synced: map[name]bool{}, settling: map[name]chan struct{}{},
+		verify: fsutil.SyncAndCompare, turns: make(chan struct{}, mostSettling)}
 	for _, file := range found {
 		id, err := hex.DecodeString(file.Name())
 		if err == nil && len(id) == len(name{}) {
@@ -72,29 +78,6 @@ func (f *Files) path(id name, synced bool) string {
 	return f.path(id, true) + unsynced
 }
 
-// adopt makes a segment of bytes that are known to be right.
-func (f *Files) adopt(id name, data []byte) *segment {
-	s := &segment{name: id, data: data, pages: make([]app.Page, len(data)/app.PageBytes)}
-	s.checked.Store(true)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.remove(id) // it may be mapped, so it is not written over
-	path := f.path(id, false)
-	err := os.WriteFile(path, data, 0o600)
-	if err == nil {
-		err = s.mapFile(path)
-	}
-	if err != nil && !f.failing {
-		f.log.Warn("cannot write keys and values to disk; keeping them in memory", "error", err)
-	}
-	if f.failing = err != nil; f.failing || !f.keep {
-		_ = os.Remove(path) // the next start does, if this fails
-	} else {
-		f.synced[id] = false
-	}
-	return s
-}
-
 // mapFile lets the segment have a file's bytes for as long as anybody has the segment.
 func (s *segment) mapFile(path string) error {
 	file, err := os.Open(path)
@@ -110,9 +93,14 @@ func (s *segment) mapFile(path string) error {
 	if err != nil {
 		return err
 	}
-	s.data = data
-	runtime.AddCleanup(s, func(data []byte) { _ = syscall.Munmap(data) }, data)
+	s.use(data)
 	return nil
+}
+
+// use gives the segment a mapping, which ends with it.
+func (s *segment) use(mapping []byte) {
+	s.data = mapping
+	runtime.AddCleanup(s, func(data []byte) { _ = syscall.Munmap(data) }, mapping)
 }
 
 // find is a segment that an earlier process has left; nil if there is none.
@@ -124,34 +112,6 @@ func (f *Files) find(id name, pages int) *segment {
 		return nil
 	}
 	return s
-}
-
-// sync lets a segment's file outlive the process. Nothing is lost if that fails.
-func (f *Files) sync(id name) {
-	pending := func() bool {
-		synced, has := f.synced[id]
-		return has && !synced
-	}
-	f.mu.Lock()
-	var file *os.File
-	if pending() {
-		file, _ = os.Open(f.path(id, false))
-	}
-	f.mu.Unlock()
-	if file == nil {
-		return
-	}
-	defer file.Close()
-	synced, err := file.Stat()
-	if err != nil || file.Sync() != nil {
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	named, _ := os.Stat(f.path(id, false)) // a Restore may have written it anew meanwhile
-	if pending() && os.SameFile(synced, named) && os.Rename(f.path(id, false), f.path(id, true)) == nil {
-		f.synced[id] = true
-	}
 }
 
 // Sweep removes the files of all segments but those of a state.
@@ -179,4 +139,5 @@ func (f *Files) remove(id name) {
 		f.log.Warn("a file that is no longer needed cannot be removed", "error", err)
 	}
 	delete(f.synced, id)
+	delete(f.settling, id)
 }

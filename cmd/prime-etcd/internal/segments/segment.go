@@ -30,12 +30,12 @@ type name [sha256.Size]byte
 // segment is entries in the order of their revisions. Its data may be a mapped file, so whoever uses that, or an entry
 // of it, has to keep the segment alive.
 type segment struct {
-	name    name
-	data    []byte
-	pages   []app.Page
-	checked atomic.Bool // the values are known to be those that the header names
-	path    string      // of a file that an earlier process wrote
-	byKey   KeyIndex    // for watches
+	name  name
+	data  []byte
+	pages []app.Page
+	sums  atomic.Pointer[[]uint32] // of the entries; nil until the values are known to be those that the header names
+	path  string                   // of its file
+	byKey KeyIndex                 // for watches
 }
 
 // build lays entries out.
@@ -81,13 +81,13 @@ func (s *segment) values() int { return s.keys() + int(little.Uint32(s.data[4:])
 
 // check is a Damage if the values are not those that were written.
 func (s *segment) check() error {
-	if s.checked.Load() {
+	if s.sums.Load() != nil {
 		return nil
 	}
 	if sha256.Sum256(s.data[s.values():]) != [sha256.Size]byte(s.data[8:]) {
 		return damaged(s.path)
 	}
-	s.checked.Store(true)
+	s.trust()
 	return nil
 }
 
@@ -101,7 +101,7 @@ func (s *segment) search(from mvcc.Revision) int {
 	return sort.Search(s.count(), func(i int) bool { return compare(s.revision(i), from) >= 0 })
 }
 
-// entry is the i-th. Its value must not be read before check.
+// entry is the i-th. Its value must not be read: see checkedEntry.
 func (s *segment) entry(i int) Entry {
 	at := headerBytes + rowBytes*i
 	row, key, value := s.data[at:], uint32(s.keys()), uint32(s.values())

@@ -116,7 +116,7 @@ func (s *State) Select(f *Filter, first, last int64, visited *int) iter.Seq[Entr
 				if p.isDead(i) {
 					continue
 				}
-				if p.mustCheck(); !yield(p.entry(i)) {
+				if !yield(p.checkedEntry(i)) {
 					return
 				}
 			}

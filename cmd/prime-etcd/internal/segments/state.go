@@ -56,11 +56,12 @@ func (s *State) entries(from mvcc.Revision, values bool) iter.Seq[Entry] {
 			return yield(e)
 		}
 		for _, p := range s.sealed[s.locate(from):] {
+			read := p.entry
 			if values {
-				p.mustCheck()
+				read = p.checkedEntry
 			}
 			for i := p.search(from); i < p.count(); i++ {
-				if !p.isDead(i) && !give(p.entry(i)) {
+				if !p.isDead(i) && !give(read(i)) {
 					return
 				}
 			}
@@ -78,12 +79,6 @@ func (s *State) entries(from mvcc.Revision, values bool) iter.Seq[Entry] {
 // an earlier process: there it reads no value that the caller does not.
 func (s *State) Since(revision int64) iter.Seq[Entry] {
 	return s.entries(mvcc.Revision{Main: revision}, true)
-}
-
-func (s *segment) mustCheck() {
-	if err := s.check(); err != nil {
-		panic(err)
-	}
 }
 
 // Append is the state with one more entry, which it keeps. Only one successor may be made of a state, unless that is
@@ -225,8 +220,7 @@ func merge(sparse []placed, files *Files) (merged []placed) {
 			if p.isDead(i) {
 				continue
 			}
-			p.mustCheck()
-			e := p.entry(i)
+			e := p.checkedEntry(i)
 			if size+e.Size() > segmentBytes {
 				flush()
 			}
