@@ -2,8 +2,11 @@
 // trusts no single replica: it applies only records that f+1 replicas confirm. After [Follower.Barrier], a read of the
 // application's state is linearizable, without ordering anything.
 //
-// The follower calls Deliver and Restore from its own goroutine, so the application must lock state that the program
-// reads. The follower's key must be one of the cluster's readers. See docs/develop/reads.md.
+// A follower compares the application's snapshots with the cluster's checkpoints, and stops if they differ. With
+// Config.DataDir, it resumes from its own copy after a restart.
+//
+// The follower calls Deliver, Snapshot and Restore from its own goroutine, so the application must lock state that the
+// program reads. The follower's key must be one of the cluster's readers. See docs/develop/reads.md.
 package follow
 
 import (
@@ -30,6 +33,10 @@ var (
 	// ErrGivenUp means that a reset or a forced reconfiguration discarded updates that the application has applied.
 	// Open a new follower with an empty application and with Status().Cluster.
 	ErrGivenUp error = reader.ErrGivenUp
+	// ErrDiverged means that the application's snapshot differs from a checkpoint that f+1 replicas attest to, so reads
+	// since the previous checkpoint may have been wrong. An application that keeps another form of the state, such as
+	// an index, should return app.ErrNoSnapshot from Snapshot; it is then not compared.
+	ErrDiverged error = reader.ErrDiverged
 	// ErrRecordsGone means that the replicas no longer have records that an application without snapshots needs.
 	ErrRecordsGone error = delivery.ErrRecordsGone
 )
@@ -39,12 +46,19 @@ type Config struct {
 	Cluster config.Cluster     // configuration of the current epoch or an earlier one
 	Key     ed25519.PrivateKey // a reader's key; for Submit, it must also be an admitted client
 	// Dir is where the follower creates a temporary directory, which needs space for three checkpoints. The default is
-	// the system's temporary directory.
+	// the system's temporary directory. Each start removes the directories that crashed followers have left there.
 	Dir string
+	// DataDir, if not empty, is where the follower keeps its last checkpoint and the records after it between runs,
+	// instead of in a temporary directory. The next start verifies them against f+1 replicas, and fetches only the rest.
+	// One follower at a time may use it. It has no effect on an application without snapshots, or with Stateless.
+	DataDir string
 	// Stateless is for applications that only observe the stream. They start after the newest stable checkpoint,
 	// receive no state, and skip records that the replicas no longer have. Other applications without snapshots start
 	// at ordinal 1.
 	Stateless bool
+	// Strict says that the application is the replicas' own, so that every difference from a checkpoint is ErrDiverged.
+	// Otherwise, an application is not compared if its snapshot is empty or differs from the one that it has just restored.
+	Strict bool
 
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
 	OnJump func(ordinal uint64)
@@ -93,7 +107,7 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 		return nil, errors.New("follow: no key: an Ed25519 key is needed")
 	}
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
-		OnJump:  cfg.OnJump,
+		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump,
 		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log}})
 	if err != nil {
 		return nil, fmt.Errorf("follow: %w", err)
@@ -151,19 +165,22 @@ type Status struct {
 	Applied  uint64         // last ordinal that the application has applied
 	Digest   [32]byte       // stream digest up to Applied; see app.Chain
 	Known    uint64         // an ordinal that f+1 replicas have confirmed; the cluster may be further
+	Verified uint64         // last checkpoint with which the application's state was compared and found equal, or 0
 	Sender   int            // replica from which records are fetched, or 0
 	Liars    []int          // replicas that have sent false records in this epoch
 	Replicas []client.Status
 	// Fetched and Blocks are the received and total blocks of the last checkpoint transfer, or 0 if there was none.
 	Fetched, Blocks int
+	// Received counts the bytes of records and checkpoints that came from replicas, and not from the follower's disk.
+	Received uint64
 }
 
 // Status returns the follower's progress.
 func (f *Follower) Status() Status {
 	r := f.running.Status()
-	s := Status{Cluster: r.Cluster, Known: r.Certified, Sender: int(r.Sender)}
+	s := Status{Cluster: r.Cluster, Known: r.Certified, Sender: int(r.Sender), Verified: f.running.Verified()}
 	s.Applied, s.Digest = f.running.Position()
-	s.Fetched, s.Blocks = r.Transfer.Done, r.Transfer.Blocks
+	s.Fetched, s.Blocks, s.Received = r.Transfer.Done, r.Transfer.Blocks, r.Received
 	for id := range r.Liars.All() {
 		s.Liars = append(s.Liars, int(id))
 	}

@@ -26,6 +26,7 @@ type followCmd struct {
 	App     string               `enum:"none,echo,digest,store,socket" default:"none" help:"Application to run, as in the replicas' app.kind: none, echo, digest, store or socket."`
 	State   commandline.ByteSize `placeholder:"SIZE" help:"With --app store: the replicas' app.store_bytes."`
 	Dir     string               `placeholder:"DIR" help:"Directory for checkpoints and app.sock. Default: the system's temporary directory."`
+	DataDir string               `placeholder:"DIR" help:"With --app: keep the follower's copy in this directory, so that the next start fetches only what it missed."`
 	Once    bool                 `help:"Exit after catching up with all acknowledged updates."`
 	Timeout time.Duration        `help:"Time limit for catching up. Default: none."`
 	JSON    bool                 `name:"json" help:"Print JSON, in the record format of prime watch."`
@@ -36,7 +37,7 @@ func (*followCmd) Help() string {
 	return `Follows a cluster as a non-voting reader, and accepts only data that f+1 replicas attest to. Without --app,
 it prints the ordered stream like prime watch, starting at the newest checkpoint. With --app, it loads that
 checkpoint into the application, applies the stream, and prints its position on exit. An external application
-connects to DIR/app.sock.
+connects to DIR/app.sock. The command fails if the application's state differs from one of the cluster's checkpoints.
 
 The command prints the line "ready" on standard error when it has caught up. It follows reconfigurations, and starts
 over if the cluster is reset. See docs/develop/reads.md.
@@ -59,6 +60,8 @@ func (c *followCmd) Run(g *globals) error {
 	switch {
 	case c.App == "socket" && c.Dir == "":
 		return usageError(errors.New("--dir: required with --app socket, as the directory for app.sock"))
+	case c.App == "none" && c.DataDir != "":
+		return usageError(errors.New("--data-dir: there is no state to keep without an application; also pass --app"))
 	case c.Timeout < 0:
 		return usageError(errors.New("--timeout: must be a positive duration, such as 30s"))
 	}
@@ -67,7 +70,7 @@ func (c *followCmd) Run(g *globals) error {
 		return err
 	}
 	defer notifyBrokenPipe()()
-	cfg.Dir, cfg.Log, cfg.Stateless = c.Dir, g.log, c.App == "none"
+	cfg.Dir, cfg.DataDir, cfg.Log, cfg.Stateless = c.Dir, c.DataDir, g.log, c.App == "none"
 	for {
 		cfg.Cluster, err = c.follow(g, cfg)
 		switch {

@@ -13,7 +13,7 @@ import (
 )
 
 // planForReader is a cluster with frequent checkpoints that one key may read, and what follows it with that key.
-func planForReader(t *testing.T, f int) (*plan, follow.Config) {
+func planForReader(t *testing.T, f int, changes ...func(*config.Cluster)) (*plan, follow.Config) {
 	public, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -21,6 +21,9 @@ func planForReader(t *testing.T, f int) (*plan, follow.Config) {
 	p := newPlan(t, f, 0, func(c *config.Cluster, n *config.Node) {
 		quick(c, n)
 		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals, c.Readers = 8, 8, [][32]byte{[32]byte(public)}
+		for _, change := range changes {
+			change(c)
+		}
 	})
 	return p, follow.Config{Cluster: p.config(t, 1).Cluster, Key: key, Dir: t.TempDir()}
 }

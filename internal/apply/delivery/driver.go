@@ -107,3 +107,22 @@ func (d *Driver) Deliver(batch []app.Record, version int) (dealt bool, err error
 	}
 	return false, fmt.Errorf("at ordinal %d: %w", ordinal, err)
 }
+
+// Snapshot captures the state of an application that acts as a version of itself. The error is app.ErrNoSnapshot if
+// checkpoints of that version have no snapshot. WriteTo returns within Grace after stop is closed.
+func (d *Driver) Snapshot(version int, stop <-chan struct{}) (taken app.Snapshot, err error) {
+	a, ok := d.app.(interface{ Snapshot() (app.Snapshot, error) })
+	if !ok || WayAt(d.app, version) != app.EnginesWay {
+		return nil, app.ErrNoSnapshot
+	}
+	err = Guarded(func() (err error) {
+		if taken, err = a.Snapshot(); err == nil && taken == nil {
+			return app.ErrNoSnapshot
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &snapshot{Snapshot: taken, stop: stop}, nil
+}

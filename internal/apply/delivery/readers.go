@@ -24,6 +24,17 @@ func (r *Records) Digests(ctx context.Context, from uint64) ([]follower.Digest, 
 	return digests, nil
 }
 
+// FlagDue sets follower.DueBit in those digests, of the ordinals from the given one on, that a checkpoint follows.
+func (r *Records) FlagDue(from uint64, digests []follower.Digest) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range digests {
+		if o := from + uint64(i); o >= r.oldest() && o <= r.last && r.entries[r.head+int(o-r.oldest())].due != nil {
+			digests[i].Bytes |= follower.DueBit
+		}
+	}
+}
+
 // KeepFrom keeps the records after a stable checkpoint for followers that begin with it, as long as all that is held
 // takes no more than so many bytes. 0 bytes: nothing is kept for them.
 func (r *Records) KeepFrom(checkpoint uint64, bytes int) {

@@ -82,6 +82,7 @@ func (s *State) Jump(c Checkpoint) bool {
 	}
 	s.stream.begun = true
 	s.stream.jump(c.Ordinal, c.Sum)
+	clear(s.schedule.flagged)
 	return true
 }
 

@@ -36,7 +36,7 @@ type Question struct {
 	Topic   Topic
 	Number  uint64 // which the answer has, too; that of a later question is higher
 	Ordinal uint64 // Digests, Records: the first that is wanted
-	Index   uint32 // Records: the first of that ordinal
+	Index   uint32 // Records: the first of that ordinal. Digests: 0 or AskDue
 }
 
 // Digest names the stream up to an ordinal.

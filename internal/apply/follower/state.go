@@ -33,6 +33,8 @@ type State struct {
 	barriers    barriers
 	stream      stream
 	checkpoints checkpoints
+	schedule    schedule
+	replaying   bool // see Replay
 }
 
 // New returns a follower that has nothing, and is connected to nobody.
@@ -48,6 +50,7 @@ func (s *State) begin(g group.Group) {
 	s.group, s.connected = g, 0
 	s.barriers.begin()
 	s.stream.begin(g)
+	s.schedule.begin()
 	s.checkpoints = checkpoints{named: make([][]Checkpoint, g.N())}
 }
 
@@ -83,11 +86,15 @@ func (s *State) Hear(now clock.Instant, from group.ID, a *Answer) {
 	case Marks:
 		s.barriers.hear(now, s.group, from, a)
 	case Digests:
+		s.hearFlags(from, a)
 		s.stream.hearDigests(now, from, a)
 	case Records:
 		s.stream.hearRecords(now, from, a)
 	case Checkpoints:
-		s.checkpoints.hear(s.group, from, a.Checkpoint)
+		before := s.checkpoints.certified
+		if s.checkpoints.hear(s.group, from, a.Checkpoint); s.checkpoints.certified != before {
+			s.schedule.certified(*s.checkpoints.certified)
+		}
 	}
 }
 
@@ -98,9 +105,14 @@ func (s *State) Advance(now clock.Instant) (questions []Question, due clock.Inst
 	due = s.askMarks(now)
 	if s.lacksState() {
 		due = min(due, s.askCheckpoints(now))
+	} else if s.schedule.on {
+		due = min(due, s.poll(now))
 	}
 	if s.stream.begun {
-		due = min(due, s.askDigests(now), s.askRecords(now))
+		due = min(due, s.askDigests(now))
+	}
+	if s.stream.begun && !s.replaying {
+		due = min(due, s.askRecords(now))
 	}
 	return s.questions, due
 }
@@ -108,7 +120,9 @@ func (s *State) Advance(now clock.Instant) (questions []Question, due clock.Inst
 // ask asks replicas, as far as they are connected, and returns the question's number.
 func (s *State) ask(to group.Set, q Question) uint64 {
 	s.number++
-	q.Number = s.number
+	if q.Number = s.number; q.Topic == Digests && s.schedule.on {
+		q.Index = AskDue
+	}
 	for i := range s.group.N() {
 		if q.To = group.FromIndex(i); to.Has(q.To) && s.connected.Has(q.To) {
 			s.questions = append(s.questions, q)

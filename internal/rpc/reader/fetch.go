@@ -26,13 +26,15 @@ func (s *Session) newAgent(e *epoch) *transfer.Agent {
 		Serve: transfer.ServerOptions{N: e.group.N(), Store: s.none},
 		Send:  func(to group.ID, frame []byte) { e.links[to.Index()].send(blocksFrame(frame)) },
 		Done: func(_ transfer.Target, c *snapshot.Checkpoint) {
+			s.received.Add(e.agent.Progress().Bytes)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			e.fetched = c
 			signal(s.news)
 		},
 		Failed: func(t transfer.Target, err error) {
-			if errors.Is(err, snapshot.ErrBusy) { // the agent of the epoch before is about to let go of it
+			freed := s.o.cache && errors.Is(err, snapshot.ErrFull) && len(s.o.Store.List()) > 0 && s.o.Store.Only(0) == nil
+			if freed || errors.Is(err, snapshot.ErrBusy) { // the agent of the epoch before is about to let go of it
 				s.mu.Lock()
 				defer s.mu.Unlock()
 				e.wanted = nil

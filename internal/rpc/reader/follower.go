@@ -1,13 +1,16 @@
 package reader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
@@ -20,6 +23,8 @@ type FollowerOptions struct {
 	Options
 	App       app.Application
 	Dir       string               // in which a folder for checkpoints is made; empty: the system's for temporary files
+	DataDir   string               // in which the copy is kept between runs, instead; empty: it is not kept
+	Strict    bool                 // an application whose snapshots have another form has diverged, too
 	Stateless bool                 // the application is given no state, and misses what is before a checkpoint
 	OnJump    func(ordinal uint64) // is told when the stream goes on after a checkpoint; may be nil
 }
@@ -29,11 +34,16 @@ type Follower struct {
 	*Session
 	o         FollowerOptions
 	driver    *delivery.Driver
-	dir       string // of the store; empty: there is none
+	dir       *directory // nil if the application is given no checkpoints
 	applied   atomic.Uint64
 	restarted atomic.Bool // the application has started again without a state
 	ended     chan struct{}
 	closing   sync.Once
+
+	comparer
+	resumption
+	verified     atomic.Uint64 // see Verified
+	incomparable atomic.Bool   // the application's snapshots have another form than the replicas'
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when applied has risen; nil: nobody waits
@@ -42,6 +52,7 @@ type Follower struct {
 
 // Follow starts a follower, and returns at once.
 func Follow(o FollowerOptions) (*Follower, error) {
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	f := &Follower{o: o, ended: make(chan struct{})}
 	news := make(chan struct{}, 1)
 	f.driver = delivery.NewDriver(o.App, func() {
@@ -49,6 +60,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 		signal(news)
 	})
 	o.Wants, o.Applied = follower.FromCheckpoint, f.Applied
+	if o.Dir != "" || o.DataDir == "" {
+		removeAbandoned(o.Dir, o.Log)
+	}
 	var err error
 	switch {
 	case o.Stateless:
@@ -58,21 +72,27 @@ func Follow(o FollowerOptions) (*Follower, error) {
 		if !delivery.IsProcess(o.App) && delivery.WayAt(o.App, o.Cluster.ApplicationVersion) == app.NoWay {
 			o.Wants = follower.FromBeginningOrSnapshot // its snapshots begin with a later version
 		}
-		if f.dir, err = os.MkdirTemp(o.Dir, "prime-follower-"); err == nil {
-			o.Store, err = snapshot.Open(snapshot.Options{Dir: f.dir, Owner: o.Cluster.ID})
+		if f.dir, err = openDirectory(&o); err != nil {
+			return nil, err
 		}
+		o.Store, o.cache = f.dir.store, true
 	}
-	if err == nil {
-		f.Session, err = newSession(o.Options, news)
-	}
-	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(f.dir))
+	if f.Session, err = newSession(o.Options, news); err != nil {
+		return nil, errors.Join(err, f.closeDirectory())
 	}
 	go func() {
 		defer close(f.ended)
 		f.end(f.run())
+		f.abandon()
 	}()
 	return f, nil
+}
+
+func (f *Follower) closeDirectory() error {
+	if f.dir == nil {
+		return nil
+	}
+	return f.dir.close()
 }
 
 // Applied is the last ordinal whose effect the application has.
@@ -118,7 +138,7 @@ func (f *Follower) Reach(ctx context.Context, epoch uint32, ordinal uint64) erro
 	}
 }
 
-// Close ends the follower, waits for the application's last call, and removes what was fetched.
+// Close ends the follower, waits for the application's last call, and removes its temporary directory.
 func (f *Follower) Close() (err error) {
 	f.closing.Do(func() {
 		f.Session.Close()
@@ -126,16 +146,17 @@ func (f *Follower) Close() (err error) {
 			a.Interrupt()
 		}
 		<-f.ended
-		if store := f.Session.o.Store; store != nil {
-			err = errors.Join(store.Undo(0), os.RemoveAll(f.dir))
-		}
+		err = f.closeDirectory()
 	})
 	return err
 }
 
 // run gives the application what there is, until the session ends or the application fails.
 func (f *Follower) run() error {
+	expiry := time.NewTicker(time.Minute) // of snapshots, even if no replica answers
+	defer expiry.Stop()
 	for f.Err() == nil {
+		f.tend()
 		work := f.next()
 		if work != nil {
 			if err := work(); err != nil {
@@ -145,6 +166,7 @@ func (f *Follower) run() error {
 		}
 		select {
 		case <-f.news:
+		case <-expiry.C:
 		case <-f.Done():
 		}
 	}
@@ -163,8 +185,22 @@ func (f *Follower) next() (work func() error) {
 		f.applied.Store(0)
 		f.restarted.Store(false)
 		s.state.Rewind()
+		f.replaying, f.lastEpoch = false, 0
 	}
-	if batch := s.state.Take(); batch != nil {
+	e := s.epoch
+	if f.dir != nil {
+		s.state.Compare(e.cluster.Limits.CheckpointOrdinals, e.cluster.Limits.CheckpointBytes, len(f.held) > 0)
+		if f.most = mostSnapshots + e.group.F(); delivery.IsProcess(f.o.App) {
+			f.most = 1 // the application socket has one snapshot at a time
+		}
+	}
+	if c, ok := s.state.Stable(f.Applied()); ok {
+		return func() error { f.stable(c, e); return nil }
+	}
+	if f.replaying && len(f.own) == 0 {
+		return f.readJournal
+	}
+	if batch, journalled := f.take(); len(batch) > 0 {
 		version, known := s.versions[batch[0].Epoch]
 		sum := s.state.Progress().Sum
 		if f.o.Stateless {
@@ -173,7 +209,13 @@ func (f *Follower) next() (work func() error) {
 			return fail("the application version of epoch %d is unknown: start with the cluster.toml of that epoch, or add "+
 				"snapshots to the application", batch[0].Epoch)
 		}
-		return func() error { return f.deliver(batch, version, sum) }
+		due := s.state.Due(batch)
+		return func() error {
+			if !journalled && f.dir != nil && f.dir.journal != nil {
+				f.dir.journal.append(batch)
+			}
+			return f.deliver(batch, due, version, sum)
+		}
 	}
 	var here *snapshot.Checkpoint
 	c, lacks := s.state.Lacks()
@@ -195,10 +237,7 @@ func (f *Follower) next() (work func() error) {
 			return nil
 		}
 	}
-	if !s.state.Jump(c) {
-		return func() error { return nil }
-	}
-	return func() error { return f.jump(c, here) }
+	return func() error { return f.install(e, c, here) }
 }
 
 // fail is work that ends the follower.
@@ -206,13 +245,30 @@ func fail(format string, args ...any) func() error {
 	return func() error { return fmt.Errorf(format, args...) }
 }
 
-func (f *Follower) deliver(batch []app.Record, version int, sum [32]byte) error {
-	last := batch[len(batch)-1].Ordinal // the application may change the batch
-	dealt, err := f.driver.Deliver(batch, version)
-	if dealt {
-		f.has(last, sum)
+// deliver gives the application a batch, and takes a snapshot after each ordinal that is due.
+func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [32]byte) error {
+	last, epoch := batch[len(batch)-1].Ordinal, batch[0].Epoch // the application may change the batch
+	if epoch != f.lastEpoch {
+		f.capture(f.applied.Load()) // every epoch ends with a checkpoint
 	}
-	return err
+	f.lastEpoch, f.lastVersion = epoch, version
+	for len(batch) > 0 {
+		end := len(batch)
+		if len(due) > 0 && due[0] != last {
+			end = slices.IndexFunc(batch, func(r app.Record) bool { return r.Ordinal > due[0] })
+		}
+		if dealt, err := f.driver.Deliver(batch[:end:end], version); !dealt {
+			return err
+		}
+		if batch = batch[end:]; len(batch) == 0 {
+			f.has(last, sum)
+		}
+		if len(due) > 0 {
+			f.capture(due[0])
+			due = due[1:]
+		}
+	}
+	return nil
 }
 
 // jump lets the application go on after a checkpoint; here is nil if it needs no state of it.
@@ -223,11 +279,11 @@ func (f *Follower) jump(c follower.Checkpoint, here *snapshot.Checkpoint) (err e
 		var has delivery.Position
 		has.Ordinal, has.Digest = f.Position()
 		err = f.driver.Install(has, at, c.Sum, func() io.ReadCloser { return here.Application() })
-		if err == nil { // its blocks need not come again with the next one
-			err = f.Session.o.Store.Keep(c.Ordinal)
-		}
 	case c.Ordinal == 0:
 		err = f.driver.Restore(at, nil)
+	}
+	if err == nil && f.dir != nil { // its blocks need not come again with the next one
+		err = f.dir.store.Only(c.Ordinal)
 	}
 	if err != nil || c.Ordinal == 0 {
 		return err

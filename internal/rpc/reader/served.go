@@ -117,7 +117,9 @@ func (c *served) answer(next <-chan asked) {
 		}
 		a, err := follower.Answer{Topic: q.Topic, Number: q.Number}, error(nil)
 		if q.Topic == follower.Digests {
-			a.Digests, err = records.Digests(q.ctx, q.Ordinal)
+			if a.Digests, err = records.Digests(q.ctx, q.Ordinal); q.Index == follower.AskDue {
+				records.FlagDue(q.Ordinal, a.Digests)
+			}
 		} else {
 			a.Records, err = records.Next(q.ctx, q.Ordinal)
 			c.server.bytes.Charge(c.party, min(len(a.Records)*recordCost, follower.BatchBytes))

@@ -18,7 +18,7 @@ import (
 
 // What readers can cost a replica. Package quota shares the rates between them.
 const (
-	mostConns     = 64        // of readers that are no replicas
+	mostConns     = 128       // of readers that are no replicas; prime-etcd init creates up to 100 frontends
 	mostPerKey    = 8         // the oldest gives way
 	questionRate  = 50_000    // a second
 	questionBytes = 256       // a longer frame counts as several questions

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -41,6 +42,8 @@ type Options struct {
 	OnChange func(config.Cluster) // is told each later configuration; may be nil
 	Member   *Member              // nil: the reader is no replica
 	Log      *slog.Logger         // nil: none
+
+	cache bool // the checkpoints in Store may be removed to make space for another one
 }
 
 // Member is a reader that is a replica of the cluster. It has a Session for each of its epochs.
@@ -60,6 +63,8 @@ type Session struct {
 	none    *snapshot.Store // has no checkpoint
 	news    chan struct{}   // has a token when there may be records or a checkpoint for the owner
 	later   chan struct{}   // … when a replica says that it runs a later epoch
+
+	received atomic.Uint64 // see Status.Received
 
 	mu       sync.Mutex
 	state    *follower.State
@@ -255,6 +260,7 @@ type Status struct {
 	Cluster  config.Cluster
 	Why      []string // by replica: why it is not connected; empty if it is
 	Transfer transfer.Progress
+	Received uint64 // bytes of the records and complete checkpoint transfers that were accepted from replicas
 }
 
 // Status says where the reader is.
@@ -268,7 +274,7 @@ func (s *Session) Status() Status {
 		}
 	}
 	s.mu.Unlock()
-	if e.agent != nil {
+	if status.Received = s.received.Load(); e.agent != nil {
 		status.Transfer = e.agent.Progress()
 	}
 	return status

@@ -112,6 +112,8 @@ type Fetcher struct {
 	givers  group.Set     // who has given something useful of it
 	started uint64        // sessions before it were about another target
 
+	outline chan<- Outline // gets the leaves of a transfer that ends with them; nil for a transfer of blocks
+
 	manifest merkle.Manifest
 	leaves   []wire.Digest
 	missing  int    // chunks of leaves that have not come
@@ -143,6 +145,7 @@ func NewFetcher(o Options) *Fetcher {
 
 // Start begins to fetch a checkpoint. If one is being fetched it is brought to an end first, unless nobody has it any more.
 func (f *Fetcher) Start(now clock.Instant, t Target) {
+	f.endOutline()
 	switch f.phase {
 	case idle, failed:
 		f.begin(now, t)
@@ -187,6 +190,10 @@ func (f *Fetcher) begin(now clock.Instant, t Target) {
 		f.helpers[i].away = 0
 	}
 	f.started = f.session - uint64(f.o.N) + 1
+	if f.outline != nil {
+		f.enter(manifests, 1)
+		return
+	}
 	if f.o.Store.Find(t.Digest) != nil {
 		f.phase = complete
 		return
@@ -349,6 +356,9 @@ func (f *Fetcher) advance() {
 	switch {
 	case f.phase == manifests:
 		f.enter(leaves, f.missing)
+	case f.phase == leaves && f.missing == 0 && f.outline != nil:
+		f.outline <- Outline{f.manifest, f.leaves}
+		f.endOutline()
 	case f.phase == leaves && f.missing == 0:
 		in, err := f.o.Store.Incoming(f.manifest, f.leaves)
 		if err != nil {

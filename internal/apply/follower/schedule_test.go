@@ -1,0 +1,107 @@
+package follower
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// history is ordinals of one update each, and their digests.
+func history(count, payload int) (records []app.Record, digests []Digest) {
+	var chain app.Chain
+	for o := range count {
+		r := app.Record{Ordinal: uint64(o + 1), Index: 1, Total: 1, Origin: 1, Time: int64(o+1) * int64(time.Second),
+			Payload: make([]byte, payload)}
+		chain.Add(r)
+		records, digests = append(records, r), append(digests, Digest{chain.Sum, Size([]app.Record{r})})
+	}
+	return records, digests
+}
+
+func name(s *State, c Checkpoint, by ...group.ID) {
+	for _, id := range by {
+		s.Hear(0, id, &Answer{Topic: Checkpoints, Checkpoint: c})
+	}
+}
+
+// TestByzantineFlags checks that a replica can neither hide a checkpoint, nor cause a snapshot after every ordinal, nor
+// have a checkpoint of its own compared.
+func TestByzantineFlags(t *testing.T) {
+	t.Parallel()
+	records, digests := history(20, 1)
+	for _, flagsAll := range []bool{true, false} {
+		s := connected(FromBeginning)
+		s.Compare(0, 0, false)
+		s.Replay(true)
+		questions := asked(s, 0, Digests)
+		byzantine, correct := slices.Clone(digests), slices.Clone(digests)
+		for i := 0; flagsAll && i < len(byzantine); i++ {
+			byzantine[i].Bytes |= DueBit
+		}
+		correct[9].Bytes |= DueBit
+		s.Hear(0, 1, &Answer{Topic: Digests, Number: questions[1].Number, Digests: byzantine})
+		s.Hear(0, 2, &Answer{Topic: Digests, Number: questions[2].Number, Digests: correct})
+		want := []uint64{10}
+		if flagsAll {
+			want = []uint64{1, 10}
+		}
+		count, _ := s.TakeOwn(records)
+		if due := s.Due(records[:count]); questions[1].Index != AskDue || !slices.Equal(due, want) {
+			t.Errorf("snapshots after %v, want %v; question %+v", due, want, questions[1])
+		}
+		name(s, Checkpoint{Ordinal: 11}, 1, 1)
+		name(s, Checkpoint{Ordinal: 10}, 2, 3)
+		first, _ := s.Stable(20)
+		if _, more := s.Stable(20); first.Ordinal != 10 || more || len(s.schedule.flagged) > 0 {
+			t.Errorf("stable: %+v, and more: %v; %d flags are left", first, more, len(s.schedule.flagged))
+		}
+	}
+}
+
+// TestForecast checks that a follower expects the checkpoints of replicas that flag none.
+func TestForecast(t *testing.T) {
+	t.Parallel()
+	records, _ := history(4000, 1000)
+	for rule, c := range map[string]struct {
+		ordinals, bytes int
+		before, after   []uint64 // the follower learns of a checkpoint at ordinal 1400
+	}{
+		"ordinals": {1000, 0, []uint64{1000}, []uint64{2400, 3400}},
+		"bytes":    {0, 1200 * (1000 + updateOverhead), []uint64{1200}, []uint64{2600, 3800}},
+		"time":     {0, 0, nil, nil},
+	} {
+		s := connected(FromBeginning)
+		s.Compare(c.ordinals, c.bytes, false)
+		before := s.Due(records[:1500])
+		name(s, Checkpoint{Ordinal: 1400}, 1, 2)
+		if after := s.Due(records[1500:]); !slices.Equal(before, c.before) || !slices.Equal(after, c.after) {
+			t.Errorf("by %s: %v and %v, want %v and %v", rule, before, after, c.before, c.after)
+		}
+	}
+	s := connected(FromBeginning)
+	if s.Compare(0, 0, false); !slices.Equal(s.Due(records), []uint64{3601}) {
+		t.Error("no checkpoint is expected after an hour")
+	}
+}
+
+// TestOwnRecordsNeedCertifiedDigests checks that records from the disk count only as far as f+1 replicas confirm them.
+func TestOwnRecordsNeedCertifiedDigests(t *testing.T) {
+	t.Parallel()
+	records, digests := history(5, 1)
+	records[3].Payload = []byte{1}
+	s := connected(FromBeginning)
+	s.Replay(true)
+	questions := asked(s, 0, Digests)
+	for id, want := range []int{0, 3} {
+		s.Hear(0, group.ID(id+1), &Answer{Topic: Digests, Number: questions[group.ID(id+1)].Number, Digests: digests})
+		if count, wrong := s.TakeOwn(records); count != want || wrong != (want > 0) || len(asked(s, 0, Records)) > 0 {
+			t.Fatalf("after %d answers, %d records are taken, wrong: %v", id+1, count, wrong)
+		}
+	}
+	if s.Replay(false); asked(s, 0, Records)[1].Ordinal != 4 {
+		t.Error("the follower does not fetch from the damaged record on")
+	}
+}

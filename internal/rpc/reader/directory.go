@@ -1,0 +1,135 @@
+package reader
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/dirlock"
+)
+
+// Names of a follower's directories.
+const (
+	temporaryPrefix = "prime-follower-" // in FollowerOptions.Dir
+	keptName        = "follower"        // in FollowerOptions.DataDir
+	checkpointsName = "checkpoints"     // in either
+	journalName     = "records"         // in the latter
+)
+
+// directory is the locked directory of a follower that can restore checkpoints.
+type directory struct {
+	path      string
+	temporary bool
+	lock      *dirlock.Folder
+	store     *snapshot.Store
+	journal   *journal // nil if the directory is temporary
+}
+
+// openDirectory creates a temporary directory, or opens the one in o.DataDir. It discards a copy that cannot be opened,
+// such as one of another cluster.
+func openDirectory(o *FollowerOptions) (d *directory, err error) {
+	d = &directory{path: filepath.Join(o.DataDir, keptName), temporary: o.DataDir == ""}
+	if d.temporary {
+		d.path, err = os.MkdirTemp(o.Dir, temporaryPrefix)
+	} else {
+		err = os.MkdirAll(d.path, 0o700)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot create the follower's directory: %w; choose a writable directory", err)
+	}
+	if d.lock, err = dirlock.Lock(d.path); err == nil {
+		if err = d.open(o); err != nil {
+			o.Log.Warn("discarding the follower's saved copy; the state is fetched from the replicas", "why", err)
+			err = errors.Join(os.RemoveAll(filepath.Join(d.path, checkpointsName)),
+				os.RemoveAll(filepath.Join(d.path, journalName)), d.open(o))
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.close())
+	}
+	return d, nil
+}
+
+func (d *directory) open(o *FollowerOptions) (err error) {
+	if !d.temporary {
+		limit := max(leastJournalBytes, 4*int64(o.Cluster.Limits.CheckpointBytes))
+		if d.journal, err = openJournal(filepath.Join(d.path, journalName), limit, o.Log); err != nil {
+			return err
+		}
+	}
+	log := o.Log
+	d.store, err = snapshot.Open(snapshot.Options{Dir: filepath.Join(d.path, checkpointsName), Owner: o.Cluster.ID,
+		Note: func(what string) { log.Warn("checkpoints: " + what) }})
+	return err
+}
+
+// close unlocks the directory, and removes it if it is temporary.
+func (d *directory) close() (err error) {
+	if d.store != nil {
+		d.store.Close()
+	}
+	if d.journal != nil {
+		d.journal.close()
+	}
+	if d.temporary {
+		err = os.RemoveAll(d.path)
+	}
+	if d.lock != nil {
+		err = errors.Join(err, d.lock.Release())
+	}
+	return err
+}
+
+// removeAbandoned removes the temporary directories that this user's dead followers have left in parent.
+func removeAbandoned(parent string, log *slog.Logger) {
+	parent = cmp.Or(parent, os.TempDir())
+	entries, _ := os.ReadDir(parent) // creating a directory there reports the error
+	for _, e := range entries {
+		number, named := strings.CutPrefix(e.Name(), temporaryPrefix)
+		if !named || number == "" || strings.Trim(number, "0123456789") != "" || !e.IsDir() {
+			continue
+		}
+		if info, err := e.Info(); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+			continue
+		}
+		path := filepath.Join(parent, e.Name())
+		remove := func() error {
+			log.Info("removing the files of a follower that has crashed", "directory", path)
+			return os.RemoveAll(path)
+		}
+		var err error
+		if lock, missing := os.Stat(filepath.Join(path, dirlock.LockFile)); missing == nil && lock.Size() > 0 {
+			err = dirlock.Aside(path, remove) // a follower writes its process ID only after it has the lock
+		} else if allClosed(path) {
+			err = remove()
+		}
+		if _, gone := os.Lstat(path); err != nil && gone == nil && !errors.Is(err, dirlock.ErrInUse) {
+			log.Warn("cannot remove the files of a follower that has crashed", "directory", path, "error", err)
+		}
+	}
+}
+
+// allClosed reports whether a directory has checkpoints or transfers, and no process has any of them open. A follower
+// of release 3 takes no lock, but keeps these files open while it runs. An empty directory may be that of a running
+// follower, and so may one that changes meanwhile.
+func allClosed(dir string) bool {
+	list := func() []string {
+		entries, _ := os.ReadDir(dir)
+		var names []string
+		for _, e := range entries {
+			if filepath.Ext(e.Name()) != ".have" { // the journal of an interrupted transfer is closed
+				names = append(names, filepath.Join(dir, e.Name()))
+			}
+		}
+		return names
+	}
+	files := list()
+	return len(files) > 0 && !slices.ContainsFunc(files, mayBeOpen) && slices.Equal(files, list())
+}

@@ -1,0 +1,82 @@
+package reader
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+
+	"github.com/primebft/prime/app"
+)
+
+var discard = slog.New(slog.DiscardHandler)
+
+// TestAbandonedDirectories checks that the directories of dead followers are removed, and no others.
+func TestAbandonedDirectories(t *testing.T) {
+	parent := t.TempDir()
+	o := &FollowerOptions{Dir: parent, Options: Options{Log: discard}}
+	current := func(dead bool) string {
+		d, err := openDirectory(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if t.Cleanup(func() { _ = d.close() }); dead {
+			_ = d.lock.Release()
+		}
+		return d.path
+	}
+	unlocked := func(name string, dead bool, files ...string) string {
+		dir := filepath.Join(parent, name)
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for i, name := range files {
+			f, err := os.Create(filepath.Join(dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if t.Cleanup(func() { f.Close() }); dead || i > 0 {
+				f.Close()
+			}
+		}
+		return dir
+	}
+	stays := map[string]bool{
+		current(false): true,
+		current(true):  false,
+		unlocked("prime-follower-1", false, "1.part", "1.have", "0.ckpt"): true,
+		unlocked("prime-follower-2", true, "1.part", "1.have", "0.ckpt"):  runtime.GOOS != "linux",
+		unlocked("prime-follower-3", false):                               true, // has no checkpoint yet
+		unlocked("prime-follower-4", false, "lock"):                       true, // is about to take its lock
+		unlocked("prime-follower-notes", true, "0.ckpt"):                  true,
+	}
+	removeAbandoned(parent, discard)
+	for dir, want := range stays {
+		if _, err := os.Stat(dir); (err == nil) != want {
+			t.Errorf("%s: %v, but it should exist: %v", dir, err, want)
+		}
+	}
+}
+
+// TestJournalIsBounded checks that the journal stops at its limit, and continues after a stable checkpoint.
+func TestJournalIsBounded(t *testing.T) {
+	dir := t.TempDir()
+	j, err := openJournal(dir, 2*journalFileBytes, discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer j.close()
+	payload := make([]byte, journalFileBytes)
+	add := func(ordinal uint64) { j.append([]app.Record{{Ordinal: ordinal, Index: 1, Total: 1, Payload: payload}}) }
+	for ordinal := range uint64(4) {
+		add(ordinal + 1)
+	}
+	if files, _ := os.ReadDir(dir); len(files) != 2 || len(j.read(2)) != 1 || j.read(3) != nil {
+		t.Fatalf("the journal has %v", files)
+	}
+	j.trim(4)
+	if add(5); j.read(1) != nil || len(j.read(5)) != 1 {
+		t.Errorf("after a checkpoint, the journal has %v", j.files)
+	}
+}

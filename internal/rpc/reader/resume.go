@@ -1,0 +1,94 @@
+package reader
+
+import (
+	"fmt"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/state/snapshot"
+)
+
+// mostDamaged is how many checkpoints in a row may be unreadable before the follower stops.
+const mostDamaged = 3
+
+// resumption is the part of a Follower that continues from its own disk. Only the goroutine of run uses it.
+type resumption struct {
+	replaying bool         // the next records may be in the journal
+	own       []app.Record // read from it, and not yet verified
+	damaged   int          // unreadable checkpoints in a row
+}
+
+// install continues after a checkpoint that was named in an epoch; here is nil if the application needs no state.
+func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint) error {
+	f.abandon()
+	kept := f.dir != nil && !f.dir.temporary
+	if kept && here != nil {
+		if err := f.verify(here); err != nil {
+			if f.damaged++; f.damaged >= mostDamaged {
+				return fmt.Errorf("cannot read the checkpoint of ordinal %d: %w; check the disk", c.Ordinal, err)
+			}
+			f.o.Log.Warn("the follower's saved checkpoint is damaged; fetching it again", "why", err)
+			return f.dir.store.Undo(0)
+		}
+		f.damaged = 0
+	}
+	s := f.Session
+	s.mu.Lock()
+	jumped := s.epoch == e && s.state.Jump(c)
+	if jumped {
+		s.state.Replay(kept)
+		f.replaying, f.own, f.lastEpoch = kept, nil, 0
+		s.step()
+	}
+	s.mu.Unlock()
+	if !jumped {
+		return nil
+	}
+	err := f.jump(c, here)
+	if err == nil && here != nil && !f.o.Strict && !f.incomparable.Load() {
+		f.calibrate(e, here, c.Sum)
+	}
+	return err
+}
+
+// verify hashes all blocks of a checkpoint that an earlier process may have written, so that the application is never
+// given a part of a damaged one.
+func (f *Follower) verify(c *snapshot.Checkpoint) (err error) {
+	var block []byte
+	m := c.Manifest()
+	for i := 0; i < m.Count() && err == nil && f.Err() == nil; i++ {
+		block, err = c.AppendBlock(block[:0], i)
+	}
+	return err
+}
+
+// take returns the next certified records, from the journal as long as it has them. The caller holds the session's
+// lock.
+func (f *Follower) take() (batch []app.Record, journalled bool) {
+	state := f.Session.state
+	if !f.replaying {
+		batch = state.Take()
+		f.received.Add(follower.Size(batch))
+		return batch, false
+	}
+	count, wrong := state.TakeOwn(f.own)
+	batch, f.own = f.own[:count:count], f.own[count:]
+	if wrong {
+		f.o.Log.Warn("the follower's saved records differ from the cluster's; fetching the rest from the replicas",
+			"ordinal", state.Progress().Taken+1)
+		f.replaying, f.own = false, nil
+		state.Replay(false)
+	}
+	return batch, true
+}
+
+// readJournal reads the records that follow those of the application, or ends the replay.
+func (f *Follower) readJournal() error {
+	if f.own = f.dir.journal.read(f.applied.Load() + 1); len(f.own) == 0 {
+		f.Session.mu.Lock()
+		defer f.Session.mu.Unlock()
+		f.replaying = false
+		f.Session.state.Replay(false)
+	}
+	return nil
+}

@@ -1,0 +1,257 @@
+package cluster
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/follow"
+)
+
+// tape is an application whose state is all payloads in a row.
+type tape struct {
+	mu    sync.Mutex
+	bytes []byte
+}
+
+func (a *tape) Deliver(batch []app.Record) [][]byte {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range batch {
+		a.bytes = append(a.bytes, batch[i].Payload...)
+	}
+	return make([][]byte, len(batch))
+}
+
+func (a *tape) state() []byte {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return bytes.Clone(a.bytes)
+}
+
+func (a *tape) Snapshot() (app.Snapshot, error) { return app.Bytes(a.state()), nil }
+
+func (a *tape) Restore(from io.Reader) (err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.bytes, err = io.ReadAll(from)
+	return err
+}
+
+// taped is a replica with a tape, and the configuration of its followers.
+type taped struct {
+	*prime.Replica
+	tape *tape
+	cfg  follow.Config
+	last uint64 // ordinal of the last update
+}
+
+// tapedUpdate is the size of each update. A checkpoint is due after eight ordinals.
+const tapedUpdate = app.PageBytes
+
+func newTaped(t *testing.T) *taped {
+	p, cfg := planForReader(t, 0, func(c *config.Cluster) { c.Limits.UpdateBytes = tapedUpdate })
+	c := &taped{tape: &tape{}, cfg: cfg}
+	c.Replica, c.cfg.DataDir = p.open(t, 1, c.tape), t.TempDir()
+	return c
+}
+
+// submit orders one update, whose bytes no other update has.
+func (c *taped) submit(t *testing.T) uint64 {
+	t.Helper()
+	sum := sha256.Sum256(fmt.Append(nil, c.cfg.Cluster.ID, c.last))
+	result, err := c.Submit(within(t), bytes.Repeat(sum[:], tapedUpdate/len(sum)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.last = result.Ordinal
+	return c.last
+}
+
+// until takes barriers until a condition holds, or the follower has stopped.
+func until(t *testing.T, f *follow.Follower, holds func() bool) error {
+	for ctx := within(t); !holds(); {
+		if err := f.Barrier(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkpoint orders updates up to the next checkpoint, waits until that is stable, and returns its ordinal.
+func (c *taped) checkpoint(t *testing.T) uint64 {
+	t.Helper()
+	next := c.last/8*8 + 8
+	for c.submit(t) < next {
+	}
+	for ctx := within(t); c.Status().Checkpoints.Stable < next; {
+		if err := c.Barrier(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return next
+}
+
+// resume runs a follower until it has the replica's state, and returns how many updates' worth of bytes it received.
+func (c *taped) resume(t *testing.T) int {
+	t.Helper()
+	own := &tape{}
+	f := openFollower(t, c.cfg, own)
+	if !bytes.Equal(own.state(), c.tape.state()) {
+		t.Fatalf("the follower has %d bytes, which differ from the replica's %d", len(own.state()), len(c.tape.state()))
+	}
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return int(f.Status().Received / tapedUpdate)
+}
+
+// flip changes a byte in the middle of the last file that matches a pattern in the follower's copy.
+func (c *taped) flip(t *testing.T, pattern string) {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(c.cfg.DataDir, "follower", pattern))
+	if len(files) == 0 {
+		t.Fatalf("the follower has no %s", pattern)
+	}
+	data, err := os.ReadFile(files[len(files)-1])
+	if data[len(data)/2] ^= 1; errors.Join(err, os.WriteFile(files[len(files)-1], data, 0o600)) != nil {
+		t.Fatal("cannot damage", files)
+	}
+}
+
+// TestFollowerResumes counts what a follower fetches after a restart, also with damaged and foreign files.
+func TestFollowerResumes(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newTaped(t)
+	want := func(after string, least, most int) {
+		t.Helper()
+		if got := c.resume(t); got < least || got > most {
+			t.Errorf("after %s, the follower fetched %d updates' worth of bytes, want %d to %d", after, got, least, most)
+		}
+	}
+	c.submit(t)
+	c.submit(t)
+	want("the first start", 2, 2)
+	c.submit(t)
+	want("one missed update before any checkpoint", 1, 1)
+
+	f := openFollower(t, c.cfg, &tape{})
+	if _, err := follow.Start(c.cfg, &tape{}); err == nil {
+		t.Error("two followers share a data directory")
+	}
+	c.checkpoint(t)
+	last := c.checkpoint(t)
+	c.submit(t)
+	c.submit(t)
+	c.submit(t)
+	if err := errors.Join(until(t, f, func() bool { return f.Status().Verified == last }), f.Barrier(within(t))); err != nil {
+		t.Fatal(err)
+	}
+	crashed := t.TempDir() // what kill -9 would leave
+	if err := errors.Join(os.CopyFS(crashed, os.DirFS(c.cfg.DataDir)), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	want("a clean stop", 1, 1) // the head of the checkpoint
+	want("another one", 0, 0)
+	c.flip(t, "checkpoints/*.ckpt")
+	want("damage in a fetched checkpoint", 2, 17)
+	c.cfg.DataDir = crashed
+	c.flip(t, "checkpoints/*.ckpt")
+	want("a crash, with one damaged block", 2, 2)
+	c.submit(t)
+	c.submit(t)
+	want("two missed updates", 2, 2)
+	c.flip(t, "records/*")
+	want("a damaged record", 1, 2)
+	want("its repair", 0, 0)
+	c.checkpoint(t)
+	want("a missed checkpoint", 1, 9)
+
+	other := newTaped(t)
+	other.cfg.DataDir = c.cfg.DataDir
+	other.submit(t)
+	other.resume(t)
+	if stale, _ := filepath.Glob(filepath.Join(crashed, "follower", "checkpoints", "*")); len(stale) > 0 {
+		t.Errorf("the checkpoints of another cluster are left: %v", stale)
+	}
+}
+
+// TestFollowerDropsDiscardedHistory checks that a copy with updates that survivors have discarded does not bring them
+// back.
+func TestFollowerDropsDiscardedHistory(t *testing.T) {
+	often(t)
+	t.Parallel()
+	p, cfg := planForReader(t, 0)
+	cfg.DataDir = t.TempDir()
+	o, r := p.newOperators(t), p.residents(t)[0]
+	submitRounds(t, r, "kept", 1)
+	from := o.seal(t, cfg.Cluster, 1)
+	submitRounds(t, r, "discarded", 2)
+	f := openFollower(t, cfg, &ledger{})
+	d := o.emergency(t, cfg.Cluster, from, r.Status().Executed+4, config.Edits{})
+	if err := errors.Join(f.Close(), o.survive(t, cfg.Cluster, 1, d)); err != nil {
+		t.Fatal(err)
+	}
+	<-r.Done()
+	r.open(t)
+	submitRounds(t, r, "new", 1)
+	read := &ledger{}
+	openFollower(t, cfg, read)
+	read.has(t, 2)
+}
+
+// indexed keeps the state of a tape, but has snapshots of its own.
+type indexed struct {
+	tape
+	snapshot func() (app.Snapshot, error)
+}
+
+func (a *indexed) Snapshot() (app.Snapshot, error) { return a.snapshot() }
+
+// TestFollowerComparesItsState checks that one wrong bit stops a follower at the next checkpoint, even if the stream
+// has continued, and that applications with other snapshots keep running unless the follower is strict.
+func TestFollowerComparesItsState(t *testing.T) {
+	often(t)
+	t.Parallel()
+	c := newTaped(t)
+	c.cfg.DataDir = ""
+	stub := openFollower(t, c.cfg, &indexed{snapshot: func() (app.Snapshot, error) { return app.Bytes(nil), nil }})
+	c.checkpoint(t)
+	own := func() (app.Snapshot, error) { return app.Bytes([]byte("index")), nil }
+	tolerated := []*follow.Follower{stub, openFollower(t, c.cfg, &indexed{snapshot: own}),
+		openFollower(t, c.cfg, &indexed{snapshot: func() (app.Snapshot, error) { panic("not implemented") }})}
+	wrong := &tape{}
+	right, diverged := openFollower(t, c.cfg, &tape{}), openFollower(t, c.cfg, wrong)
+	c.cfg.Strict = true
+	strict := openFollower(t, c.cfg, &indexed{snapshot: own})
+	c.submit(t)
+	if err := diverged.Barrier(within(t)); err != nil {
+		t.Fatal(err)
+	}
+	wrong.mu.Lock()
+	wrong.bytes[5] ^= 1
+	wrong.mu.Unlock()
+	c.checkpoint(t)
+	c.submit(t)
+	wantEnd(t, diverged, follow.ErrDiverged)
+	wantEnd(t, strict, follow.ErrDiverged)
+	last := c.checkpoint(t)
+	if err := until(t, right, func() bool { return right.Status().Verified == last }); err != nil {
+		t.Fatal(err)
+	}
+	for i, f := range tolerated {
+		if err := f.Barrier(within(t)); err != nil || f.Status().Verified != 0 {
+			t.Errorf("follower %d with other snapshots: %v, verified %d", i, err, f.Status().Verified)
+		}
+	}
+}
