@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
-	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
@@ -26,15 +25,16 @@ const (
 
 // frontFlag names the folder of a front.
 type frontFlag struct {
-	Dir string `required:"" placeholder:"DIR" help:"Frontend directory, for example demo/front1."`
+	Dir     string `required:"" placeholder:"DIR" help:"Frontend directory, for example demo/front1."`
+	DataDir string `placeholder:"DIR" help:"Directory for the frontend's copy of the store and its current cluster.toml, so that --dir can be read-only. Default: --dir."`
 }
 
 // folder is that of a front, which this process has to itself: two with one key would take each other's numbers.
 type folder struct {
-	dir  string
-	cfg  follow.Config
-	lock *dirlock.Folder
-	log  *slog.Logger
+	dir   string
+	cfg   follow.Config
+	close func() // releases the locks
+	log   *slog.Logger
 }
 
 // open reads and locks the folder.
@@ -51,26 +51,30 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	lock, err := dirlock.Lock(f.Dir)
+	release, err := f.lock()
 	if err != nil {
 		return nil, err
 	}
-	cfg.Dir, cfg.Log = filepath.Join(f.Dir, copyFolder), log
+	data, separate := f.dataDir()
+	if clusterFile = filepath.Join(data, config.ClusterFile); separate {
+		if cfg.Cluster, err = newerCluster(cfg.Cluster, clusterFile); err != nil {
+			release()
+			return nil, err
+		}
+	}
+	cfg.Dir, cfg.DataDir, cfg.Log = filepath.Join(data, copyFolder), data, log
 	cfg.OnChange = func(c config.Cluster) {
 		if err := fsutil.Replace(clusterFile, c.Encode()); err != nil {
 			log.Warn("cannot save the new cluster configuration; the next start will use the old one",
 				"file", clusterFile, "error", err)
 		}
 	}
-	return &folder{dir: f.Dir, cfg: cfg, lock: lock, log: log}, nil
+	return &folder{dir: f.Dir, cfg: cfg, close: release, log: log}, nil
 }
 
-// close gives the folder back.
-func (f *folder) close() { _ = f.lock.Release() } // the end of the process would, too
-
-// follow runs use with a copy of the store, which begins empty.
+// follow runs use with a copy of the store, which resumes from the data directory.
 func (f *folder) follow(use func(*verified.Store) error) error {
-	// A process that was killed has left its copy, which nobody vouches for.
+	// A process that was killed has left its temporary files.
 	if err := errors.Join(os.RemoveAll(f.cfg.Dir), os.Mkdir(f.cfg.Dir, 0o700)); err != nil {
 		return err
 	}

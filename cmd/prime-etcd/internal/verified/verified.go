@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -31,6 +32,7 @@ type Store struct {
 	follower *follow.Follower
 	sender   *sender
 	clock    *calendar
+	draining atomic.Bool // see StopServing
 	rollback rollback
 	large    chan struct{} // a token for each request that is under way in parts
 
@@ -42,7 +44,8 @@ type Store struct {
 	closing sync.Once
 }
 
-// Start starts a copy and returns at once. It keeps files in a folder that it makes in cfg.Dir.
+// Start starts a copy and returns at once. It keeps temporary files in a directory that it creates in cfg.Dir, and
+// resumes from cfg.DataDir.
 func Start(cfg follow.Config) (*Store, error) { return start(cfg, time.Now) }
 
 // start is Start with a wall clock.
@@ -67,14 +70,14 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	s.clock = &calendar{wall: wall, ordered: s.store.Time, monotonic: clock.NewReal()}
-	cfg.Dir, cfg.OnChange = dir, s.changed
+	cfg.Dir, cfg.OnChange, cfg.Strict = dir, s.changed, true
 	if s.follower, err = follow.Start(cfg, s.store); err != nil {
 		return nil, errors.Join(err, s.store.Close(), os.RemoveAll(dir))
 	}
 	s.running.Go(s.sender.run)
-	s.running.Go(s.keepTime)
 	s.running.Go(s.measureLeases)
 	s.running.Go(s.driveCompactions)
+	s.running.Go(func() { s.keepTime(s.Serving, s.sender.tick) })
 	s.running.Go(func() {
 		select {
 		case <-s.follower.Done():
@@ -127,7 +130,7 @@ func (s *Store) Done() <-chan struct{} { return s.life.Done() }
 // Err is nil while the copy runs. Then it is mostly one of package follow's.
 func (s *Store) Err() error { return context.Cause(s.life) }
 
-// Close ends the copy and removes its files. The outcome of requests under way is unknown.
+// Close ends the copy and removes its temporary files. The outcome of requests under way is unknown.
 func (s *Store) Close() (err error) {
 	s.closing.Do(func() {
 		s.end(follow.ErrClosed)
@@ -202,38 +205,4 @@ func (s *Store) execute(ctx context.Context, request store.Request, by way) (res
 		}
 	}
 	return response, nil
-}
-
-const (
-	// look is how often a front looks whether time has to be carried forward.
-	look = 500 * time.Millisecond
-	// overdue is how long after a lease's deadline it does that: ordered time is a little behind the clocks.
-	overdue = 150 * time.Millisecond
-)
-
-// keepTime carries ordered time forward while there are leases. Replicas cannot: they do not write. It does so as
-// seldom as the leases allow, because each update keeps idle replicas awake for a second.
-func (s *Store) keepTime() {
-	timer := time.NewTimer(look)
-	defer timer.Stop()
-	for warned := false; ; {
-		select {
-		case <-timer.C:
-		case <-s.life.Done():
-			return
-		}
-		warned = s.logClock(warned)
-		v, wait := s.View(), look
-		if deadline, some := v.NextDeadline(); some {
-			// The last fifth of a step is for the way, and for ordered time being behind.
-			due := v.LongestStep()/5*4 - time.Since(*s.sender.fresh.Load())
-			ends := deadline.Sub(s.Now()) + overdue
-			if min(due, ends) <= 0 {
-				s.running.Go(func() { s.sender.tick(s.life) })
-				due, ends = look, max(overdue, -ends/4) // ever more seldom: this clock may be ahead
-			}
-			wait = min(look, due, ends)
-		}
-		timer.Reset(wait)
-	}
 }

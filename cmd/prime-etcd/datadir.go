@@ -1,0 +1,108 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/dirlock"
+)
+
+// followerDirectory is what package follow keeps in a data directory. It also marks the directory as a frontend's.
+const followerDirectory = "follower"
+
+// dataDir returns the directory that the frontend writes to, and whether that is another one than Dir.
+func (f frontFlag) dataDir() (dir string, separate bool) {
+	if f.DataDir == "" {
+		return f.Dir, false
+	}
+	own, _ := os.Stat(f.Dir)
+	data, _ := os.Stat(f.DataDir)
+	return f.DataDir, !os.SameFile(own, data)
+}
+
+// claimDataDir creates a frontend's data directory. It refuses one with other data, such as etcd's or a replica's.
+func claimDataDir(dir string) error {
+	entries, _ := os.ReadDir(dir) // MkdirAll reports an error
+	marked := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == followerDirectory })
+	for _, e := range entries {
+		if !marked && e.Name() != "lost+found" {
+			return usage("--data-dir: %s contains %s and is not a frontend's data directory; specify an empty or new "+
+				"directory (%s import loads etcd's data)", dir, e.Name(), name)
+		}
+	}
+	if err := os.MkdirAll(filepath.Join(dir, followerDirectory), 0o700); err != nil {
+		return fmt.Errorf("cannot create the data directory: %w; pass --data-dir a writable directory", err)
+	}
+	return nil
+}
+
+// lock takes the data directory and the key for this process. It returns the function that releases them.
+func (f frontFlag) lock() (release func(), err error) {
+	data, separate := f.dataDir()
+	if separate {
+		if err := claimDataDir(data); err != nil {
+			return nil, err
+		}
+		if err := removeOldCopy(f.Dir); err != nil {
+			return nil, err
+		}
+	}
+	locked, err := dirlock.Lock(data)
+	if cause, is := errors.AsType[*fs.PathError](err); is && !separate {
+		return nil, fmt.Errorf("cannot write to %s: %w; pass --data-dir a writable directory for the frontend's copy",
+			f.Dir, cause.Err)
+	} else if err != nil {
+		return nil, err
+	}
+	// Two processes with one key and two data directories would take each other's update numbers. A file can be locked
+	// on a read-only file system, too.
+	key, err := os.Open(filepath.Join(f.Dir, keyFile))
+	if err != nil {
+		return nil, errors.Join(err, locked.Release())
+	}
+	release = func() { _, _ = key.Close(), locked.Release() } // the end of the process would, too
+	if errors.Is(syscall.Flock(int(key.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		release()
+		return nil, fmt.Errorf("%s is in use by another process; stop it, or give this frontend its own key", key.Name())
+	}
+	return release, nil
+}
+
+// removeOldCopy removes the copy that a frontend has left in its directory before it was given a data directory. It
+// fails only if that frontend is still running.
+func removeOldCopy(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, dirlock.LockFile)); err != nil {
+		return nil
+	}
+	err := dirlock.Aside(dir, func() error {
+		return errors.Join(os.RemoveAll(filepath.Join(dir, copyFolder)), os.RemoveAll(filepath.Join(dir, followerDirectory)))
+	})
+	if errors.Is(err, dirlock.ErrInUse) {
+		return err
+	}
+	return nil
+}
+
+// newerCluster returns the configuration that was saved in a file if that is a later epoch of the provided one's
+// cluster, and otherwise the provided one. A damaged file is an error, because an older epoch may trust retired keys.
+func newerCluster(provided config.Cluster, file string) (config.Cluster, error) {
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		return provided, nil
+	}
+	saved, err := config.LoadCluster(file)
+	if err != nil {
+		return provided, fmt.Errorf("%w\nthe frontend saved this file; remove it to start from the %s in --dir", err,
+			config.ClusterFile)
+	}
+	if saved.ID != provided.ID || saved.Epoch <= provided.Epoch {
+		return provided, nil
+	}
+	return saved, store.CheckCluster(saved, file)
+}

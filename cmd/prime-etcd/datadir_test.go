@@ -1,0 +1,76 @@
+package main
+
+import (
+	"crypto/ed25519"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+)
+
+// frontendDirectory creates the configuration directory of a frontend of a new cluster.
+func frontendDirectory(t *testing.T) string {
+	public, _, _ := ed25519.GenerateKey(nil)
+	keys, root := [][32]byte{[32]byte(public)}, filepath.Join(t.TempDir(), "c")
+	c := config.Cluster{Name: "test", Auth: config.AuthClient, NoReplicaUpdates: true, Limits: config.DefaultLimits(),
+		Clients: keys, Readers: keys,
+		Replicas: []config.Replica{{ID: 1, PeerAddress: "127.0.0.1:1", ClientAddress: "127.0.0.1:2"}}}
+	c, err := config.Create(root, c, prime.LocalConfig())
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	if err := os.Rename(filepath.Join(root, "r1", config.KeyFile), filepath.Join(dir, keyFile)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, config.ClusterFile), c.Encode(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func TestDataDirectory(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	flags := frontFlag{Dir: frontendDirectory(t), DataDir: filepath.Join(t.TempDir(), "new", "data")}
+	open := func() *folder {
+		t.Helper()
+		f, err := flags.open(log)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return f
+	}
+	refused := func(flags frontFlag, want string) {
+		t.Helper()
+		if _, err := flags.open(log); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	f := open()
+	refused(flags, "in use")
+	refused(frontFlag{Dir: flags.Dir, DataDir: t.TempDir()}, "its own key")
+	refused(frontFlag{Dir: flags.Dir, DataDir: frontendDirectory(t)}, "not a frontend's data directory")
+	next := f.cfg.Cluster
+	next.Epoch++
+	f.cfg.OnChange(next)
+	f.close()
+
+	f = open()
+	f.close()
+	provided, err := config.LoadCluster(filepath.Join(flags.Dir, config.ClusterFile))
+	files, _ := os.ReadDir(flags.Dir)
+	if f.cfg.Cluster.Epoch != 2 || err != nil || provided.Epoch != 1 || len(files) != 2 {
+		t.Errorf("the frontend restarts in epoch %d; --dir has epoch %d and %v: %v", f.cfg.Cluster.Epoch, provided.Epoch,
+			files, err)
+	}
+
+	flags.Dir = frontendDirectory(t) // as after a restore
+	f = open()
+	if f.close(); f.cfg.Cluster.ID == next.ID {
+		t.Error("the saved configuration of another cluster is used")
+	}
+}
