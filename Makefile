@@ -33,20 +33,24 @@ build: ## Build bin/prime (the default target; TAGS=prime_minimal for the minima
 etcd: ## Build bin/prime-etcd
 	cd cmd/prime-etcd && $(BUILD) -tags '$(TAGS)' -o ../../bin/prime-etcd .
 
+# $(call programs,NAME,SYSTEMS) builds cmd/NAME into dist/programs for each system, and for Linux its minimal build too.
+programs = set -e; cd cmd/$1; for system in $2; do \
+	export GOOS=$${system%-*} GOARCH=$${system\#*-}; out=../../dist/programs/$$system/$1; \
+	$(BUILD) -o $$out .; \
+	[ $$GOOS != linux ] || $(BUILD) -tags prime_minimal -o $$out-minimal .; \
+	done
+
 # What people install, into dist/: archives, packages and images, for Linux and macOS. The same revision gives the same
 # bytes everywhere, because cmd/dist/go.mod names the toolchain.
 SYSTEMS := linux-amd64 linux-arm64 darwin-amd64 darwin-arm64
+# The systems whose files also get prime-etcd. A release needs all; CI names one, as etcd takes minutes to compile.
+ETCD_SYSTEMS := $(SYSTEMS)
 dist: export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' cmd/dist/go.mod)
-dist: override TAGS := # bin/prime writes the manual pages of the full build
-dist: build ## Build release archives, packages and images into dist/
+dist: override TAGS := # the programs in bin/ write the manual pages of the full build
+dist: build etcd ## Build release archives, packages and images into dist/
 	rm -rf dist
-	set -e; for system in $(SYSTEMS); do \
-		GOOS=$${system%-*} GOARCH=$${system#*-} $(BUILD) -o dist/programs/$$system/prime ./cmd/prime; \
-	done
-	set -e; for system in $(filter linux-%,$(SYSTEMS)); do \
-		GOOS=linux GOARCH=$${system#*-} $(BUILD) -tags prime_minimal -o dist/programs/$$system/prime-minimal \
-			./cmd/prime; \
-	done
+	$(call programs,prime,$(SYSTEMS))
+	$(call programs,prime-etcd,$(filter $(ETCD_SYSTEMS),$(SYSTEMS)))
 	cd cmd/dist && CGO_ENABLED=0 GOFLAGS=-trimpath $(GO) run -buildvcs=false .
 
 # What people install is opened, installed, upgraded and removed, on a Debian that is booted for it. With
@@ -211,10 +215,10 @@ sim: build ## Run simulations with Byzantine faults (SIMSEEDS=1-2000 SIMTIME=300
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed --epochs
 
 # Everything must build for the systems that we promise, without cgo.
-cross: ## Check that prime builds for every supported platform
-	set -e; for system in $(SYSTEMS); do \
-		CGO_ENABLED=0 GOOS=$${system%-*} GOARCH=$${system#*-} $(GO) build -o /dev/null ./cmd/prime; \
-	done
+cross: ## Check that prime and prime-etcd build for every supported platform
+	set -e; for system in $(SYSTEMS); do for program in prime prime-etcd; do \
+		CGO_ENABLED=0 GOOS=$${system%-*} GOARCH=$${system#*-} $(GO) -C cmd/$$program build -o /dev/null .; \
+	done; done
 
 # The usual linter, in the version that go.mod names, on all code and its tests: of all modules, so each has to build.
 # The packages that the minimal build changes are checked again with its tag. Their tests need the full build,

@@ -15,15 +15,11 @@ import (
 	"time"
 )
 
-// archive writes the program and what belongs to it as one folder.
-func (r *release) archive(name, folder, program string) error {
-	files := append([]file{{program, "prime", 0o755}}, r.shared...)
-	return create(filepath.Join(r.out, name), func(w io.Writer) error {
-		packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
-		if err != nil {
-			return err
-		}
-		return errors.Join(writeTar(packed, folder, files, r.date), packed.Close())
+// archive writes NAME.tar.gz, which has the programs and the shared files in the directory NAME.
+func (r *release) archive(name string, programs []file) error {
+	return create(filepath.Join(r.out, name+".tar.gz"), func(w io.Writer) error {
+		packed := gzip.NewWriter(w)
+		return errors.Join(writeTar(packed, name, slices.Concat(programs, r.shared), r.date), packed.Close())
 	})
 }
 
@@ -71,6 +67,10 @@ func writeFolders(t *tar.Writer, name string, known map[string]bool, date time.T
 }
 
 func writeFile(t *tar.Writer, name string, f file, date time.Time) error {
+	if f.mode&os.ModeSticky != 0 { // a directory that all users share, such as /tmp
+		return t.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: 0o1000 | int64(f.mode.Perm()),
+			ModTime: date})
+	}
 	if f.mode.IsDir() { // an empty one, for whoever runs in the container
 		return t.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: int64(f.mode.Perm()), Uid: user,
 			Gid: user, ModTime: date})

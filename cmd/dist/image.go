@@ -22,14 +22,14 @@ import (
 // user is who runs in a container: nobody that a machine knows.
 const user = 65532
 
-// image writes an image with nothing in it but the program, for docker load, podman load and skopeo.
-func (r *release) image(name, program, arch string) error {
+// image writes an image with nothing in it but the programs, for docker load, podman load and skopeo.
+func (r *release) image(name string, programs []file, arch string) error {
 	work, err := os.MkdirTemp("", "prime-image-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
-	image, err := r.container(program, arch)
+	image, err := r.container(programs, arch)
 	if err != nil {
 		return err
 	}
@@ -63,10 +63,13 @@ func (r *release) image(name, program, arch string) error {
 }
 
 // container is the image itself.
-func (r *release) container(program, arch string) (v1.Image, error) {
+func (r *release) container(programs []file, arch string) (v1.Image, error) {
+	files := []file{{"", "tmp", os.ModeDir | os.ModeSticky | 0o777}, {"", "var/lib/prime", os.ModeDir | 0o700}}
+	for _, p := range programs {
+		files = append(files, file{p.from, "usr/bin/" + p.to, p.mode})
+	}
 	var content bytes.Buffer
-	if err := writeTar(&content, "", []file{{program, "usr/bin/prime", 0o755},
-		{"", "var/lib/prime", os.ModeDir | 0o700}}, r.date); err != nil {
+	if err := writeTar(&content, "", files, r.date); err != nil {
 		return nil, err
 	}
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) {

@@ -5,8 +5,10 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
+	"io/fs"
 	"log"
 	"os"
 	"os/exec"
@@ -20,10 +22,14 @@ import (
 type release struct {
 	source  string // the project's folder
 	out     string
+	work    string // temporary directory for generated files
 	version string
 	date    time.Time // of the revision; everything in the packages has it
-	shared  []file    // what every system gets beside the program
+	shared  []file    // what every system gets beside the programs
 }
+
+// programNames are the programs of a release. Each is built in the directory of that name in cmd.
+var programNames = []string{"prime", "prime-etcd"}
 
 // file is one file of a package.
 type file struct {
@@ -36,8 +42,9 @@ func main() {
 	log.SetFlags(0)
 	log.SetPrefix("dist: ")
 	source := flag.String("source", "../..", "root directory of a clone")
-	programs := flag.String("programs", "../../dist/programs", "directory with SYSTEM-ARCHITECTURE/prime for each system")
-	native := flag.String("native", "../../bin/prime", "the program for this machine, which writes its manual pages")
+	programs := flag.String("programs", "../../dist/programs", "directory with the programs in SYSTEM-ARCHITECTURE/")
+	native := flag.String("native", "../../bin/prime",
+		"prime for this machine, with prime-etcd in the same directory; they write their manual pages")
 	out := flag.String("out", "../../dist", "output directory")
 	flag.Parse()
 	if err := run(*source, *programs, *native, *out); err != nil {
@@ -59,17 +66,18 @@ func run(source, programs, native, out string) error {
 	if err != nil {
 		return err
 	}
-	if err := r.gather(native, work); err != nil {
+	r.work = work
+	if err := r.gather(filepath.Dir(native)); err != nil {
 		return err
 	}
-	if err := r.licences(built, filepath.Join(work, licences)); err != nil {
+	if err := r.licences(programs, filepath.Join(work, licences)); err != nil {
 		return err
 	}
 	r.shared = append(r.shared, file{filepath.Join(work, licences), licences, 0o644})
 	var names []string
 	for _, program := range built {
 		system, arch, _ := strings.Cut(filepath.Base(filepath.Dir(program)), "-")
-		made, err := r.forSystem(program, system, arch)
+		made, err := r.forSystem(filepath.Dir(program), system, arch)
 		if err != nil {
 			return fmt.Errorf("%s-%s: %w", system, arch, err)
 		}
@@ -78,27 +86,36 @@ func run(source, programs, native, out string) error {
 	return r.sums(names)
 }
 
-// forSystem makes all files for one system, and returns their names.
-func (r *release) forSystem(program, system, arch string) ([]string, error) {
+// forSystem makes all files for one system from the programs in dir, and returns their names.
+func (r *release) forSystem(dir, system, arch string) ([]string, error) {
+	var full, minimal []file
+	for _, name := range programNames {
+		program := filepath.Join(dir, name)
+		if _, err := os.Stat(program); errors.Is(err, fs.ErrNotExist) {
+			log.Printf("the files for %s-%s lack %s: do not publish them", system, arch, name)
+			continue
+		}
+		full, minimal = append(full, file{program, name, 0o755}), append(minimal, file{program + "-minimal", name, 0o755})
+	}
 	name := fmt.Sprintf("prime-%s-%s-%s", r.version, system, arch)
 	names := []string{name + ".tar.gz"}
-	if err := r.archive(names[0], name, program); err != nil {
+	if err := r.archive(name, full); err != nil {
 		return nil, err
 	}
 	if system != "linux" {
 		return names, nil
 	}
-	minimal := fmt.Sprintf("prime-minimal-%s-%s-%s", r.version, system, arch)
-	names = append(names, minimal+".tar.gz")
-	if err := r.archive(minimal+".tar.gz", minimal, program+"-minimal"); err != nil {
+	name = fmt.Sprintf("prime-minimal-%s-%s-%s", r.version, system, arch)
+	names = append(names, name+".tar.gz")
+	if err := r.archive(name, minimal); err != nil {
 		return nil, err
 	}
-	packages, err := r.packages(program, arch)
+	packages, err := r.packages(full, arch)
 	if err != nil {
 		return nil, err
 	}
 	image := fmt.Sprintf("prime-%s-image-%s.tar", r.version, arch)
-	return append(append(names, packages...), image), r.image(image, program, arch)
+	return append(append(names, packages...), image), r.image(image, full, arch)
 }
 
 // describe asks the program for its version, and the clone for the date.
@@ -137,12 +154,8 @@ func output(c *exec.Cmd) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// gather lists what every system gets beside the program: the manual, examples, manual pages, completion, licences.
-func (r *release) gather(native, work string) error {
-	if _, err := output(exec.Command(native, "manpages", "--out", work, "--date",
-		strconv.FormatInt(r.date.Unix(), 10))); err != nil {
-		return err
-	}
+// gather lists the manual, the examples, and the manual pages and completion scripts of the programs in bin.
+func (r *release) gather(bin string) error {
 	// What git does not know may lie around.
 	known, err := output(exec.Command("git", "-C", r.source, "ls-files", "--stage", "--", "docs", "examples", "README.md",
 		"CHANGELOG.md", "LICENSE"))
@@ -157,14 +170,37 @@ func (r *release) gather(native, work string) error {
 		}
 		r.shared = append(r.shared, file{filepath.Join(r.source, path), path, mode})
 	}
-	for _, pattern := range []string{"man1/*", "completion/*"} {
-		made, err := filepath.Glob(filepath.Join(work, pattern))
-		if err != nil || len(made) == 0 {
-			return fmt.Errorf("nothing was made for %s: %v", pattern, err)
-		}
-		for _, from := range made {
-			r.shared = append(r.shared, file{from, filepath.Join(filepath.Dir(pattern), filepath.Base(from)), 0o644})
+	for _, name := range programNames {
+		if err := r.generate(filepath.Join(bin, name), name); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// generate has a program write its manual pages and completion scripts, and lists them.
+func (r *release) generate(program, name string) error {
+	out := filepath.Join(r.work, name)
+	date := strconv.FormatInt(r.date.Unix(), 10)
+	if _, err := output(exec.Command(program, "manpages", "--out", out, "--date", date)); err != nil {
+		return err
+	}
+	for _, dir := range [][2]string{{"man1", "man1"}, {"completion", completionDir(name)}} {
+		made, err := filepath.Glob(filepath.Join(out, dir[0], "*"))
+		if err != nil || len(made) == 0 {
+			return fmt.Errorf("%s wrote nothing to %s: %v", program, dir[0], err)
+		}
+		for _, from := range made {
+			r.shared = append(r.shared, file{from, dir[1] + "/" + filepath.Base(from), 0o644})
+		}
+	}
+	return nil
+}
+
+// completionDir is where an archive has a program's completion scripts, each named after its shell.
+func completionDir(program string) string {
+	if program == "prime" {
+		return "completion"
+	}
+	return "completion/" + program
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -15,18 +14,30 @@ import (
 // documents is where packages put what is to be read.
 const documents = "/usr/share/doc/prime"
 
+// manualPages is where packages put the sections of the manual pages.
+const manualPages = "/usr/share/man/"
+
+const maintainer = "The Prime project <https://github.com/primebft/prime>"
+
+// units are the systemd units in the packages.
+var units = []string{"prime@.service", "prime-etcd-replica@.service", "prime-etcd-frontend@.service"}
+
 // packageEpoch makes package managers sort 1.x after release 3, which was numbered 2.0.0. It must never be removed.
 const packageEpoch = "1"
 
 // packages makes the .deb and the .rpm for one architecture, and returns their names.
-func (r *release) packages(program, arch string) ([]string, error) {
+func (r *release) packages(programs []file, arch string) ([]string, error) {
 	var names []string
 	for _, format := range []string{"deb", "rpm"} {
 		packager, err := nfpm.Get(format)
 		if err != nil {
 			return nil, err
 		}
-		info := nfpm.WithDefaults(r.info(program, arch, format))
+		contents, err := r.contents(programs, format)
+		if err != nil {
+			return nil, err
+		}
+		info := nfpm.WithDefaults(r.info(contents, arch, format))
 		if err := nfpm.PrepareForPackager(info, format); err != nil {
 			return nil, err
 		}
@@ -41,48 +52,85 @@ func (r *release) packages(program, arch string) ([]string, error) {
 }
 
 // info says what a package is and has.
-func (r *release) info(program, arch, format string) *nfpm.Info {
-	own := func(name string) string { return filepath.Join(r.source, "cmd", "dist", "files", name) }
+func (r *release) info(contents files.Contents, arch, format string) *nfpm.Info {
 	info := &nfpm.Info{
 		Name: "prime", Arch: arch, Platform: "linux", Epoch: packageEpoch, Version: r.version, Release: "1",
 		Section: "net", Priority: "optional",
-		Maintainer: "The Prime project <https://github.com/primebft/prime>", Homepage: "https://github.com/primebft/prime",
+		Maintainer: maintainer, Homepage: "https://github.com/primebft/prime",
 		License: "Apache-2.0", MTime: r.date, DisableGlobbing: true,
 		Description: "Byzantine replication with bounded delay, even while under attack\n" +
-			"Prime replicates a service over machines some of which may be compromised.",
+			"Prime replicates a service over machines some of which may be compromised.\n" +
+			"The package includes prime-etcd, an etcd-compatible store built on Prime.",
 		Overridables: nfpm.Overridables{
-			Scripts: nfpm.Scripts{PostInstall: own("postinstall.sh"), PreRemove: own("preremove.sh"),
-				PostRemove: own("postremove.sh")},
+			Contents: contents,
+			Scripts: nfpm.Scripts{PostInstall: r.own("postinstall.sh"), PreRemove: r.own("preremove.sh"),
+				PostRemove: r.own("postremove.sh")},
 			Depends: []string{"passwd"},
 			RPM:     nfpm.RPM{BuildHost: "localhost", Summary: "Byzantine replication with bounded delay", Group: "Unspecified"},
 		},
 	}
-	add := func(from, to string, mode os.FileMode, kind string) {
-		info.Contents = append(info.Contents, &files.Content{Source: from, Destination: to, Type: kind,
-			FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode, MTime: r.date}})
-	}
-	add(program, "/usr/bin/prime", 0o755, files.TypeFile)
-	add(own("prime@.service"), "/usr/lib/systemd/system/prime@.service", 0o644, files.TypeFile)
-	add(own("tpm.conf"), documents+"/examples/prime@.service.d/tpm.conf", 0o644, files.TypeFile)
-	completion := map[string]string{"completion/bash": "/usr/share/bash-completion/completions/prime",
-		"completion/fish": "/usr/share/fish/vendor_completions.d/prime.fish",
-		"completion/zsh":  "/usr/share/zsh/site-functions/_prime"}
-	if format == "deb" {
-		completion["completion/zsh"] = "/usr/share/zsh/vendor-completions/_prime"
-		add(own("needrestart.conf"), "/etc/needrestart/conf.d/prime.conf", 0o644, files.TypeConfigNoReplace)
-	} else {
-		info.Depends = []string{"/usr/sbin/useradd"}
-	}
-	for _, f := range r.shared {
-		to := documents + "/" + f.to
-		if page, ok := strings.CutPrefix(f.to, "man1/"); ok {
-			to = "/usr/share/man/man1/" + page
-		} else if place, ok := completion[f.to]; ok {
-			to = place
-		} else if f.to == "LICENSE" && format == "deb" {
-			to = documents + "/copyright"
-		}
-		add(f.from, to, f.mode, files.TypeFile)
+	if format == "rpm" {
+		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"}
 	}
 	return info
+}
+
+// own is the path of a file that only the packages use.
+func (r *release) own(name string) string {
+	return filepath.Join(r.source, "cmd", "dist", "files", name)
+}
+
+// contents lists the files of a package.
+func (r *release) contents(programs []file, format string) (files.Contents, error) {
+	var contents files.Contents
+	add := func(f file, kind string) {
+		contents = append(contents, &files.Content{Source: f.from, Destination: f.to, Type: kind,
+			FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: f.mode, MTime: r.date}})
+	}
+	list := []file{{r.own("tpm.conf"), documents + "/examples/prime@.service.d/tpm.conf", 0o644}}
+	for _, p := range programs {
+		list = append(list, file{p.from, "/usr/bin/" + p.to, p.mode})
+	}
+	for _, unit := range units {
+		list = append(list, file{r.own(unit), "/usr/lib/systemd/system/" + unit, 0o644})
+	}
+	for _, f := range r.shared {
+		list = append(list, file{f.from, installed(f.to, format), f.mode})
+	}
+	if format == "deb" {
+		add(file{r.own("needrestart.conf"), "/etc/needrestart/conf.d/prime.conf", 0o644}, files.TypeConfigNoReplace)
+		var err error
+		if list, err = r.forDebian(list); err != nil {
+			return nil, err
+		}
+	}
+	for _, f := range list {
+		add(f, files.TypeFile)
+	}
+	return contents, nil
+}
+
+// installed is the path at which a package installs the shared file with this path in the archives.
+func installed(name, format string) string {
+	zsh := "/usr/share/zsh/site-functions/_"
+	if format == "deb" {
+		zsh = "/usr/share/zsh/vendor-completions/_"
+	}
+	for _, program := range programNames {
+		switch strings.TrimPrefix(name, completionDir(program)) {
+		case "/bash":
+			return "/usr/share/bash-completion/completions/" + program
+		case "/fish":
+			return "/usr/share/fish/vendor_completions.d/" + program + ".fish"
+		case "/zsh":
+			return zsh + program
+		}
+	}
+	switch {
+	case strings.HasPrefix(name, "man1/"):
+		return manualPages + name
+	case name == "LICENSE" && format == "deb":
+		return documents + "/copyright"
+	}
+	return documents + "/" + name
 }

@@ -10,10 +10,7 @@ import (
 	"testing"
 )
 
-const (
-	module      = "github.com/primebft/prime"
-	testVersion = "1.999.0"
-)
+const testVersion = "1.999.0"
 
 // releaseClone is a temporary clone of HEAD. Tests create tags only there.
 type releaseClone struct {
@@ -68,8 +65,9 @@ func (c releaseClone) refuses(reason string) {
 }
 
 // user returns a function that runs commands outside any checkout, with an empty module cache. The go command gets
-// Prime from the clone, and all other modules from this machine's module cache. It cannot reach the network.
-func (c releaseClone) user() (run func(args ...string) string, bin string) {
+// Prime from the directory proxy, or from the clone if proxy is empty, and all other modules from this machine's module
+// cache. It cannot reach the network.
+func (c releaseClone) user(proxy string) (run func(args ...string) string, bin string) {
 	home := c.t.TempDir()
 	bin = filepath.Join(home, "bin")
 	cache := strings.TrimSpace(must(c.t, "go", "env", "GOMODCACHE"))
@@ -77,6 +75,9 @@ func (c releaseClone) user() (run func(args ...string) string, bin string) {
 		"GOFLAGS=-modcacherw -trimpath", "GOPROXY=file://"+cache+"/cache/download", "GONOPROXY=github.com/primebft",
 		"GOSUMDB=off", "GOWORK=off", "GOTOOLCHAIN=local", "GIT_ALLOW_PROTOCOL=file", "GIT_CONFIG_COUNT=1",
 		"GIT_CONFIG_KEY_0=url.file://"+c.dir+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+module)
+	if proxy != "" {
+		env = append(env, "GOPROXY=file://"+proxy+",file://"+cache+"/cache/download", "GONOPROXY=none")
+	}
 	return func(args ...string) string {
 		c.t.Helper()
 		command := exec.CommandContext(c.t.Context(), args[0], args[1:]...)
@@ -109,7 +110,7 @@ func TestTags(t *testing.T) {
 	if c.git("rev-parse", "HEAD") != head || c.git("rev-parse", "v"+testVersion+"^{commit}") != head {
 		t.Errorf("HEAD and the tag must stay at %s", head)
 	}
-	run, _ := c.user()
+	run, _ := c.user("")
 	for _, nested := range []string{"", "/cmd/prime-etcd", "/cmd/prime-pkcs11"} {
 		if got := run("go", "list", "-m", "-f", "{{.Version}}", module+nested+"@latest"); got != "v"+testVersion {
 			t.Errorf("the latest version of %s is %s", module+nested, got)
@@ -129,7 +130,7 @@ func TestTags(t *testing.T) {
 	}
 }
 
-// TestGoInstall: after `make tags`, `go install` outside the checkout builds that release, and it runs a cluster.
+// TestGoInstall: after `make tags`, `go install` builds that release from a local module proxy, and it runs a cluster.
 func TestGoInstall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make packages runs it")
@@ -138,7 +139,10 @@ func TestGoInstall(t *testing.T) {
 	c.setVersion(testVersion, testVersion)
 	must(t, "make", "-C", c.dir, "tags")
 	c.setVersion("1.1000.0-dev", "1.1000.0-dev") // @latest must prefer the tag to a later commit
-	run, bin := c.user()
+	// A module proxy fetches the tags with the go command, and serves the directory that this creates.
+	fetch, _ := c.user("")
+	fetch("go", "mod", "download", module+"@latest", module+"/cmd/prime-etcd@latest")
+	run, bin := c.user(filepath.Join(fetch("go", "env", "GOMODCACHE"), "cache", "download"))
 	for program, dir := range map[string]string{"prime": "../..", "prime-etcd": "../prime-etcd"} {
 		must(t, "go", "-C", dir, "mod", "download")
 		run("go", "install", module+"/cmd/"+program+"@latest")

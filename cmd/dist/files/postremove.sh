@@ -1,7 +1,8 @@
 #!/bin/sh
 set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
+wants=/etc/systemd/system/multi-user.target.wants
 case $1 in
-remove | 0) echo "Replicas' folders stay in /var/lib/prime, and so does the user prime, who owns them." ;;
-purge) rm -f /etc/systemd/system/multi-user.target.wants/prime@*.service ;;
+remove | 0) echo "The data in /var/lib/prime and /var/lib/prime-etcd is kept, as are the users that own it." ;;
+purge) rm -f "$wants"/prime@*.service "$wants"/prime-etcd-*@*.service ;;
 esac
