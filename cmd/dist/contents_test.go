@@ -43,7 +43,10 @@ func TestRPM(t *testing.T) {
 	listed := strings.Fields(must(t, "rpm", "-qlp", path))
 	for _, want := range []string{"/usr/bin/prime", "/usr/lib/systemd/system/prime@.service",
 		"/usr/share/man/man1/prime-run.1", "/usr/share/zsh/site-functions/_prime", "/usr/share/doc/prime/LICENSE",
-		"/usr/share/doc/prime/LICENSES.libraries", "/usr/share/doc/prime/docs/pictures/replica.svg"} {
+		"/usr/share/doc/prime/LICENSES.libraries", "/usr/share/doc/prime/docs/pictures/replica.svg",
+		"/usr/bin/prime-etcd", "/usr/lib/systemd/system/prime-etcd-replica@.service",
+		"/usr/lib/systemd/system/prime-etcd-frontend@.service", "/usr/share/man/man1/prime-etcd-serve.1",
+		"/usr/share/zsh/site-functions/_prime-etcd"} {
 		if !slices.Contains(listed, want) {
 			t.Errorf("the package lacks %s", want)
 		}
@@ -55,6 +58,7 @@ func TestRPM(t *testing.T) {
 	must(t, "sh", "-c", `cd "$1" && rpm2cpio "$2" | cpio -idm --quiet`, "sh", dir, path)
 	if runtime.GOARCH == "amd64" {
 		sayVersion(t, exec.Command(filepath.Join(dir, "usr/bin/prime"), "version", "--json"), path)
+		sayVersion(t, exec.Command(filepath.Join(dir, "usr/bin/prime-etcd"), "version", "--json"), path)
 	}
 }
 
@@ -76,19 +80,25 @@ func TestMinimalArchive(t *testing.T) {
 	for pattern, want := range map[string]bool{"prime-minimal-*": true, "prime-[0-9]*": false} {
 		path, dir := made(t, pattern+"-linux-amd64.tar.gz"), t.TempDir()
 		must(t, "tar", "-xzf", path, "-C", dir, "--strip-components=1")
-		info, err := buildinfo.ReadFile(filepath.Join(dir, "prime"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if slices.Contains(info.Settings, debug.BuildSetting{Key: "-tags", Value: "prime_minimal"}) != want {
-			t.Errorf("%s was built with %v", path, info.Settings)
+		for _, program := range programNames {
+			info, err := buildinfo.ReadFile(filepath.Join(dir, program))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if slices.Contains(info.Settings, debug.BuildSetting{Key: "-tags", Value: "prime_minimal"}) != want {
+				t.Errorf("%s in %s was built with %v", program, path, info.Settings)
+			}
 		}
 	}
 }
 
 // TestImages: the tools of containers take the images, and the program in them runs as nobody that the machine knows.
 func TestImages(t *testing.T) {
-	for _, arch := range []string{"amd64", "arm64"} {
+	for _, system := range systemsWith(t, "prime") {
+		arch, linux := strings.CutPrefix(system, "linux-")
+		if !linux {
+			continue
+		}
 		path := made(t, "prime-*-image-"+arch+".tar")
 		tool(t, "skopeo", "umoci")
 		for _, format := range []string{"oci-archive:", "docker-archive:"} {
@@ -133,8 +143,10 @@ func TestImages(t *testing.T) {
 			return c
 		}
 		sayVersion(t, inside("version", "--json"), path)
-		if text, err := inside("init", "--f", "0", "--dir", "/var/lib/prime/c").CombinedOutput(); err != nil {
-			t.Errorf("the container's user cannot write to its volume: %v\n%s", err, text)
+		for _, writable := range []string{"/var/lib/prime", "/tmp"} {
+			if text, err := inside("init", "--f", "0", "--dir", writable+"/c").CombinedOutput(); err != nil {
+				t.Errorf("the container's user cannot write to %s: %v\n%s", writable, err, text)
+			}
 		}
 	}
 }
@@ -142,13 +154,15 @@ func TestImages(t *testing.T) {
 // TestUnit: the service sees little of its machine, as systemd itself judges.
 func TestUnit(t *testing.T) {
 	tool(t, "systemd-analyze")
-	text := must(t, "systemd-analyze", "security", "--offline=yes", "--no-pager", "files/prime@.service")
-	level := regexp.MustCompile(`Overall exposure level for \S+ (\d+\.\d+)`).FindStringSubmatch(text)
-	if level == nil {
-		t.Fatalf("systemd-analyze says\n%s", text)
-	}
-	if exposure, err := strconv.ParseFloat(level[1], 64); err != nil || exposure >= 3 {
-		t.Errorf("the service is exposed: %s, and it has to be below 3\n%s", level[1], text)
+	for _, unit := range units {
+		text := must(t, "systemd-analyze", "security", "--offline=yes", "--no-pager", "files/"+unit)
+		level := regexp.MustCompile(`Overall exposure level for \S+ (\d+\.\d+)`).FindStringSubmatch(text)
+		if level == nil {
+			t.Fatalf("systemd-analyze says\n%s", text)
+		}
+		if exposure, err := strconv.ParseFloat(level[1], 64); err != nil || exposure >= 3 {
+			t.Errorf("%s is exposed: %s, and it has to be below 3\n%s", unit, level[1], text)
+		}
 	}
 }
 
@@ -162,18 +176,12 @@ func TestSameBytes(t *testing.T) {
 	must(t, "git", "clone", "-q", "../..", other)
 	must(t, "git", "-C", other, "-c", "user.name=test", "-c", "user.email=test@example.org",
 		"tag", "-a", "-m", "a tag", "v1.2.3")
-	var systems []string
-	programs, err := os.ReadDir(filepath.Join(filepath.Dir(sums), "programs"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, p := range programs {
-		systems = append(systems, p.Name())
-	}
+	systems := systemsWith(t, "prime")
 	if testing.Short() {
 		systems = []string{"linux-amd64"}
 	}
-	must(t, "make", "-C", other, "dist", "SYSTEMS="+strings.Join(systems, " "))
+	must(t, "make", "-C", other, "dist", "SYSTEMS="+strings.Join(systems, " "),
+		"ETCD_SYSTEMS="+strings.Join(systemsWith(t, "prime-etcd"), " "))
 	first, err := os.ReadFile(sums)
 	if err != nil {
 		t.Fatal(err)

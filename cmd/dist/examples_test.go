@@ -52,6 +52,9 @@ func TestKubernetes(t *testing.T) {
 	mounts := map[string]bool{}
 	for _, v := range pod.Volumes {
 		mounts[v.Name] = true
+		if v.Projected == nil {
+			continue
+		}
 		for _, s := range v.Projected.Sources {
 			if s.Secret != nil && !strings.HasPrefix(s.Secret.Name, set.Name+"-") {
 				t.Errorf("the secret %s is not named after the replica %s", s.Secret.Name, set.Name)
@@ -74,10 +77,13 @@ func TestKubernetes(t *testing.T) {
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	tool(t, "docker-compose")
-	c := exec.Command("docker-compose", "-f", "../../examples/compose/compose.yaml", "config", "--quiet")
-	c.Env = append(os.Environ(), "PRIME_USER=1000:1000")
-	if text, err := c.CombinedOutput(); err != nil || len(text) > 0 {
-		t.Errorf("%v\n%s", err, text)
+	for _, file := range []string{"compose.yaml", "etcd/compose.yaml"} {
+		c := exec.Command("docker-compose", "-f", "../../examples/compose/"+file, "config", "--quiet")
+		c.Env = append(os.Environ(), "PRIME_USER=1000:1000")
+		text, err := c.CombinedOutput()
+		if err != nil || len(text) > 0 {
+			t.Errorf("%s: %v\n%s", file, err, text)
+		}
 	}
 }
 
@@ -90,7 +96,9 @@ func TestExamplesVersion(t *testing.T) {
 	}
 	version := regexp.MustCompile(`const Version = "(.*)"`).FindSubmatch(source)
 	for _, name := range []string{"examples/compose/compose.yaml", "examples/compose/README.md",
-		"examples/kubernetes-replicas/replica.yaml", "examples/kubernetes-replicas/README.md"} {
+		"examples/kubernetes-replicas/replica.yaml", "examples/kubernetes-replicas/README.md",
+		"examples/compose/etcd/compose.yaml", "examples/kubernetes-replicas/etcd/replica.yaml",
+		"examples/kubernetes-replicas/etcd/frontend.yaml"} {
 		text, err := os.ReadFile(filepath.Join("..", "..", name))
 		if err != nil {
 			t.Fatal(err)

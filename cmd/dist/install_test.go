@@ -32,6 +32,8 @@ func TestDebian(t *testing.T) {
 	m.hangs()
 	m.losesItsJournal()
 	m.refusesSettings()
+	m.installsEtcd()
+	m.supervisesEtcd()
 	m.upgrades(deb)
 	m.removes(deb)
 }
@@ -39,8 +41,9 @@ func TestDebian(t *testing.T) {
 func (m *machine) install(deb string) {
 	m.t.Helper()
 	m.here("cp", deb, m.root+"/prime.deb")
+	m.run("groupadd", "prime") // the package must use a group that exists, and create prime-etcd
 	m.run("dpkg", "-i", "/prime.deb")
-	if units := m.run("systemctl", "list-units", "--plain", "--no-legend", "prime@*"); units != "" {
+	if units := m.run("systemctl", "list-units", "--plain", "--no-legend", "prime*"); units != "" {
 		m.t.Errorf("the package has started something: %s", units)
 	}
 	m.run("prime", "init", "--dir", "/srv/c")
@@ -124,13 +127,18 @@ func (m *machine) upgrades(deb string) {
 	m.here("dpkg-deb", "--raw-extract", deb, work+"/new")
 	m.here("sed", "-i", "s/^Version: .*/Version: 1:99.0.0-1/", work+"/new/DEBIAN/control")
 	m.here("dpkg-deb", "-Znone", "--build", work+"/new", m.root+"/new.deb")
-	before := m.show("r1", "MainPID")
-	said := m.run("dpkg", "-i", "/new.deb")
-	if after := m.show("r1", "MainPID"); after != before {
-		m.t.Errorf("the upgrade restarted r1: process %s, now %s", before, after)
+	before := map[string]string{}
+	for _, unit := range []string{"prime@r1", etcdUnits[0], frontendUnit} {
+		before[unit] = m.property(unit, "MainPID")
 	}
-	if !strings.Contains(said, "\n  systemctl restart prime@r1.service\n") {
-		m.t.Errorf("the upgrade does not say how to restart r1:\n%s", said)
+	said := m.run("dpkg", "-i", "/new.deb")
+	for unit, process := range before {
+		if after := m.property(unit, "MainPID"); after != process {
+			m.t.Errorf("the upgrade restarted %s: process %s, now %s", unit, process, after)
+		}
+		if !strings.Contains(said+"\n", "\n  systemctl restart "+unit+".service\n") {
+			m.t.Errorf("the upgrade does not say how to restart %s:\n%s", unit, said)
+		}
 	}
 	m.run("systemctl", "restart", "prime@r1")
 	m.works("r1")
@@ -141,7 +149,7 @@ func (m *machine) removes(deb string) {
 	m.t.Helper()
 	ordinal := m.status("r1").Ordinal
 	m.run("dpkg", "-r", "prime")
-	if running := m.run("systemctl", "list-units", "--plain", "--no-legend", "--state=active", "prime@*"); running != "" {
+	if running := m.run("systemctl", "list-units", "--plain", "--no-legend", "--state=active", "prime*"); running != "" {
 		m.t.Errorf("these run without their program:\n%s", running)
 	}
 	files := m.run("sh", "-c", "cd /var/lib/prime && find . -type f -exec sha256sum {} + | sort")
@@ -150,8 +158,13 @@ func (m *machine) removes(deb string) {
 		!strings.Contains(now, "./r1/replica.key") {
 		m.t.Errorf("removing the package changed the data: before\n%s\nnow\n%s", files, now)
 	}
+	if links := m.run("find", "/etc/systemd/system", "-type", "l", "-name", "prime*"); links != "" {
+		m.t.Errorf("these units are still enabled:\n%s", links)
+	}
 	m.here("cp", deb, m.root+"/prime.deb")
 	m.run("dpkg", "-i", "/prime.deb")
+	m.run(append([]string{"systemctl", "enable", "--now"}, etcdUnits...)...)
+	m.hasGreeting()
 	m.run("systemctl", "enable", "--now", "prime@r1", "prime@r2", "prime@r3", "prime@r4")
 	m.works("r1", "r2", "r3", "r4")
 	if now := m.status("r1").Ordinal; now <= ordinal {

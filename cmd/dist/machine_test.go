@@ -152,7 +152,13 @@ func (m *machine) until(what string, done func() bool) {
 // show is a property of a replica's unit.
 func (m *machine) show(replica, property string) string {
 	m.t.Helper()
-	return m.run("systemctl", "show", "-p", property, "--value", "prime@"+replica)
+	return m.property("prime@"+replica, property)
+}
+
+// property is a property of any unit.
+func (m *machine) property(unit, name string) string {
+	m.t.Helper()
+	return m.run("systemctl", "show", "-p", name, "--value", unit)
 }
 
 func (m *machine) restarts(replica string) int {

@@ -5,12 +5,14 @@ x-replica: &replica
   restart: unless-stopped
   stop_grace_period: 30s
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   healthcheck:
     test: [CMD, /usr/bin/prime, status, --dir, /var/lib/prime]
     interval: 30s
     timeout: 10s
+    start_period: 1h # replaying a long write-ahead log takes time
 
 services:
   r1:

@@ -41,9 +41,13 @@ spec:
             - {name: datagrams, containerPort: 7100, protocol: UDP}
             - {name: clients, containerPort: 7101, protocol: TCP}
             - {name: admin, containerPort: 8100, protocol: TCP}
+          startupProbe: # allows an hour for loading a large state, before the liveness probe starts
+            httpGet: {path: /healthz, port: admin}
+            periodSeconds: 5
+            timeoutSeconds: 6
+            failureThreshold: 720
           livenessProbe: # the process works; it need not have found the others
             httpGet: {path: /healthz, port: admin}
-            initialDelaySeconds: 30
             periodSeconds: 10
             timeoutSeconds: 6
             failureThreshold: 3
@@ -61,7 +65,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: settings, mountPath: /settings, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: settings
           projected:
             defaultMode: 0440
