@@ -123,7 +123,7 @@ func newServer(o Options, l limits) (*Server, error) {
 		},
 		Barrier: s.userBarrier, Permit: s.permitWatch, Header: s.header, Refused: s.logWatchRefusal,
 		SendTimeout: watchSendTimeout,
-		Progress:    o.ProgressInterval, FragmentBytes: messageBytes, OfStream: l.watchesOfStream, InAll: l.watches,
+		Progress:    o.ProgressInterval, FragmentBytes: s.messageLimit, OfStream: l.watchesOfStream, InAll: l.watches,
 	})
 	if err := s.startServers(); err != nil {
 		s.end()

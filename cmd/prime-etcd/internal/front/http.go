@@ -40,7 +40,9 @@ func (s *Server) newHTTP(handler http.Handler) (http1, http2 *http.Server) {
 	http1.IdleTimeout = 5 * time.Minute
 	http2.Protocols.SetUnencryptedHTTP2(true) // the port has removed TLS
 	http2.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: int(s.streamsPerConnection()),
-		SendPingTimeout: cmp.Or(s.o.PingInterval, 2*time.Hour), PingTimeout: cmp.Or(s.o.PingTimeout, 20*time.Second)}
+		SendPingTimeout: cmp.Or(s.o.PingInterval, 2*time.Hour), PingTimeout: cmp.Or(s.o.PingTimeout, 20*time.Second),
+		// As in gRPC's own transport, a stream that is not read must not use up the window of a proxy's connection.
+		MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: 1 << 30}
 	return http1, http2
 }
 

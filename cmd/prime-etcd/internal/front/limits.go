@@ -17,8 +17,8 @@ const (
 	messageOverhead = 512 << 10
 	// largestMessage is the highest value that messageLimit can have.
 	largestMessage = store.MaxRequestBytes + messageOverhead
-	// messageBytes is messageLimit with the cluster's default settings.
-	messageBytes = store.RequestBytes + messageOverhead
+	// streamWindow is the most that a client can send on a stream before the frontend reads it.
+	streamWindow = 256 << 10
 	// headerBytes is the most that the headers of a request may have.
 	headerBytes = 64 << 10
 )

@@ -20,6 +20,9 @@ import (
 	"github.com/primebft/prime/follow"
 )
 
+// messageBytes is the limit on gRPC messages with the cluster's default settings.
+const messageBytes = store.RequestBytes + messageOverhead
+
 func TestSizesAreLimited(t *testing.T) {
 	f, ctx := start(t)
 	c := f.client(t)

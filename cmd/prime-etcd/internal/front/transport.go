@@ -117,7 +117,7 @@ func (s *Server) newGRPC(options ...grpc.ServerOption) *grpc.Server {
 		grpc.ConnectionTimeout(s.limits.greeting),
 		grpc.WaitForHandlers(true), // the store may be closed after Close
 		// Windows that adapt cost a ping for each lone request.
-		grpc.StaticStreamWindowSize(256<<10),
+		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(4<<20),
 	)...)
 	pb.RegisterKVServer(g, kvService{s: s})

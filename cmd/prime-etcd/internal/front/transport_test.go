@@ -92,6 +92,26 @@ func TestOneConnectionCarriesGRPCAndHTTP(t *testing.T) {
 	}
 }
 
+// Streams and large messages pass through net/http, too.
+func TestStreamsBehindAProxy(t *testing.T) {
+	s, ctx := longStore(t)
+	c := authority()("front")
+	conn := serve(t, Options{Store: s, TLS: c}).connect(t, offering(c, "h2", "http/1.1"))
+	w := must(pb.NewWatchClient(conn).Watch(ctx))
+	for range 2 * messagesAhead {
+		is(t, w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
+			CreateRequest: &pb.WatchCreateRequest{Key: []byte("other")}}}), nil)
+		must(w.Recv())
+	}
+	for size, want := range map[int]codes.Code{2 * streamWindow: codes.OK, messageBytes: codes.ResourceExhausted,
+		largestMessage: codes.ResourceExhausted} {
+		_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)})
+		if status.Code(err) != want {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}
+
 // ping sends pings on an HTTP/2 connection without calls. It returns the number of answers before any GOAWAY, and
 // the server's settings.
 func ping(c net.Conn, pings int) (answered int, settings []byte) {

@@ -45,7 +45,7 @@ type Options struct {
 
 	Progress      time.Duration // between notifications to a watch that asked for them and had no event
 	SendTimeout   time.Duration // for one response, after which the stream ends
-	FragmentBytes int           // at which a response is divided, for a watch that allows it
+	FragmentBytes func() int    // at which a response is divided, for a watch that allows it
 	// OfStream and InAll limit watches. A watch counts once more for each KiB of its keys.
 	OfStream, InAll int
 }

@@ -296,7 +296,7 @@ func (st *stream) sendInFragments(last *pb.WatchResponse) error {
 	all, first, size := last.Events, 0, empty
 	for i, e := range all {
 		more := proto.Size(e) + framing
-		if i > first && size+more >= st.s.o.FragmentBytes {
+		if i > first && size+more >= st.s.o.FragmentBytes() {
 			part := &pb.WatchResponse{Header: last.Header, WatchId: last.WatchId, Events: all[first:i], Fragment: true}
 			if err := st.send(part); err != nil {
 				return err

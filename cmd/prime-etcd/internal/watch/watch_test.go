@@ -42,7 +42,7 @@ func newWorld(t *testing.T) *world {
 		Permit:  func(context.Context, []byte, []byte) error { return nil },
 		Header:  func(revision int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: revision} },
 		Refused: func(context.Context, error) {}, SendTimeout: time.Hour,
-		Progress: time.Hour, FragmentBytes: 250, OfStream: 3, InAll: 4,
+		Progress: time.Hour, FragmentBytes: func() int { return 250 }, OfStream: 3, InAll: 4,
 	})
 	return w
 }
