@@ -44,6 +44,9 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 		return nil, usage("--dir: %s has no %s; specify a frontend directory, such as demo/front1, created by %s init or "+
 			"%[3]s keygen", f.Dir, keyFile, name)
 	}
+	if _, err := os.Stat(clusterFile); errors.Is(err, fs.ErrNotExist) {
+		return nil, usage("--dir: %s has no %s; copy it there from the operator's directory", f.Dir, config.ClusterFile)
+	}
 	cfg, err := follow.Load(clusterFile, key)
 	if err == nil {
 		err = store.CheckCluster(cfg.Cluster, clusterFile)

@@ -20,7 +20,7 @@ const mostFronts = 100
 
 // initCmd is prime-etcd init.
 type initCmd struct {
-	Dir      string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
+	Dir      string `required:"" placeholder:"DIR" help:"Directory to create. It must be empty or not exist."`
 	Name     string `default:"prime-etcd" help:"Name of the cluster."`
 	F        int    `default:"1" help:"Number of Byzantine replicas to tolerate."`
 	K        int    `default:"0" help:"Number of additional unavailable replicas to tolerate."`

@@ -20,7 +20,7 @@ const publicFile = "front.pub"
 
 // keygenCmd is prime-etcd keygen.
 type keygenCmd struct {
-	Dir     string `required:"" placeholder:"DIR" help:"Frontend directory to create. It must not exist."`
+	Dir     string `required:"" placeholder:"DIR" help:"Frontend directory to create. It must be empty or not exist."`
 	Cluster string `placeholder:"FILE" help:"The cluster's cluster.toml, if the cluster exists already."`
 	Name    string `help:"Name by which operators list and revoke the frontend. Default: the name of its directory."`
 	JSON    bool   `name:"json" help:"Print the result as JSON."`
@@ -33,7 +33,7 @@ which you give to an operator. The frontend can serve once the operator has auth
 of cluster.toml. The output includes the commands.
 
 Examples:
-  prime-etcd keygen --dir web1
+  prime-etcd keygen --dir front1
   prime-etcd keygen --dir front2 --cluster demo/cluster.toml`
 }
 

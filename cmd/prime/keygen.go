@@ -13,7 +13,7 @@ import (
 
 // keygenCmd is prime keygen.
 type keygenCmd struct {
-	Dir      string `required:"" placeholder:"DIR" help:"Replica directory to create. It must not exist."`
+	Dir      string `required:"" placeholder:"DIR" help:"Replica directory to create. It must be empty or not exist."`
 	ID       int    `name:"id" required:"" help:"Replica ID, from 1 to n."`
 	Host     string `default:"127.0.0.1" help:"Host name or address at which the other machines reach this one."`
 	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for clients on the next port."`
