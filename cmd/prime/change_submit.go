@@ -271,7 +271,7 @@ func (p *plan) left(file string) []string {
 			todo = append(todo, p.stopRemoved(r)...)
 		}
 	}
-	return todo
+	return append(todo, p.etcdRollback()...)
 }
 
 // stopRemoved tells the operator to stop a removed replica. If the next epoch uses its address, the process there may

@@ -124,3 +124,17 @@ func (c *restoreCmd) finishEtcd(g *globals, d *reconfig.Document, v *restoreView
 		"%s and then %s", shell.Command("prime", "change", "--dir", "CLUSTER", "--operator-key", "KEY",
 		"application_version=1"), shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND"))), nil
 }
+
+// etcdRollback is the step that follows a forced reconfiguration of prime-etcd, which may have discarded writes.
+func (p *plan) etcdRollback() []string {
+	if p.next.Survivors == [32]byte{} || !newcluster.LooksLikeEtcd(p.next) {
+		return nil
+	}
+	bump := shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND")
+	if p.next.ApplicationVersion == 0 {
+		return []string{"watchers of prime-etcd may miss writes: restart them, or change to application_version=1 and " +
+			"run " + bump}
+	}
+	return []string{"a running frontend of prime-etcd now raises the revision, so that watchers list again; if none is " +
+		"running, start one before the next change, or run " + bump}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 
@@ -39,7 +40,7 @@ func (s *Store) noteRollback(c config.Cluster) {
 	}
 }
 
-// raiseIfRolledBack follows each barrier.
+// raiseIfRolledBack follows each barrier, and precedes each etcd request.
 func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 	for s.store.RolledBack(s.rollback.forced.Load()) {
 		mode := store.RaiseIfRolledBack
@@ -63,6 +64,10 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 }
 
 func (s *Store) raise(ctx context.Context, mode store.RaiseMode) error {
+	if lead := s.OrderedLead(); lead > clockTolerance && mode != store.RaiseNever {
+		s.cfg.Log.Warn("raising the revision to a clock that is behind ordered time; if this clock is wrong, correct it "+
+			"and run prime-etcd bump-revision", "behind", lead.Round(time.Second))
+	}
 	_, err := s.execute(ctx, store.Raise(mode, s.rollback.forced.Load(), s.clock.wall()), ordinary)
 	return err
 }

@@ -147,6 +147,9 @@ func (s *Store) Do(ctx context.Context, r *pb.InternalRaftRequest) (proto.Messag
 	if err != nil {
 		return nil, err
 	}
+	if err := s.raiseIfRolledBack(ctx); err != nil {
+		return nil, err
+	}
 	if r.LeaseGrant != nil {
 		return s.execute(ctx, request, forLeases)
 	}
