@@ -86,7 +86,10 @@ func (s *Server) aroundCall(
 		err = s.checkSize(request)
 	}
 	if err == nil {
-		response, err = serve(ctx, request)
+		err = s.store.Guard(func() (err error) {
+			response, err = serve(ctx, request)
+			return err
+		})
 	}
 	if err == nil {
 		m.sent.Inc()
@@ -115,7 +118,7 @@ func (s *Server) aroundStream(
 			ctx, release = s.untilDrain(ctx)
 			defer release()
 		}
-		err = serve(service, streamWith{stream, ctx, s, m})
+		err = s.store.Guard(func() error { return serve(service, streamWith{stream, ctx, s, m}) })
 		if cause := context.Cause(ctx); cause == rpctypes.ErrGRPCNoLeader || cause == rpctypes.ErrGRPCStopped {
 			err = cause
 		}

@@ -78,6 +78,7 @@ func (l *lifecycle) untilDrain(parent context.Context) (ctx context.Context, rel
 func (s *Server) Shutdown() error {
 	ctx, cancel := context.WithTimeout(s.life, s.limits.request)
 	defer cancel()
+	s.store.StopServing()
 	s.withdraw()
 	s.health.Shutdown()
 	s.port.StopAccepting()

@@ -211,6 +211,9 @@ func (c standingCollector) Collect(to chan<- prometheus.Metric) {
 	gauge("prime_etcd_epoch", "The number of the cluster's configuration.", int64(now.Cluster.Epoch))
 	gauge("prime_etcd_applied_ordinal", "Last ordinal applied to the frontend's store.", int64(now.Applied))
 	gauge("prime_etcd_known_ordinal", "An ordinal that f+1 replicas have attested to.", int64(now.Known))
+	gauge("prime_etcd_verified_ordinal", "Last checkpoint that the frontend's store was equal to.", int64(now.Verified))
+	to <- prometheus.MustNewConstMetric(prometheus.NewDesc("prime_etcd_received_bytes_total",
+		"Bytes of records and checkpoints fetched from replicas.", nil, nil), prometheus.CounterValue, float64(now.Received))
 	gauge("prime_etcd_replicas", "Replicas of the cluster.", int64(len(now.Cluster.Replicas)))
 	gauge("prime_etcd_replicas_connected", "Replicas that the frontend is connected to.", int64(now.connected))
 	gauge("prime_etcd_liars", "Replicas that have sent wrong records in this epoch.", int64(len(now.Liars)))

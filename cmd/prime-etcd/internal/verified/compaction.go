@@ -23,7 +23,7 @@ func (s *Store) driveCompactions() {
 			if !s.pause(s.life, store.CompactionPause) {
 				return
 			}
-			if s.store.Time() == before && s.Barrier(s.life) == nil && s.store.Compacting() {
+			if s.store.Time() == before && s.Serving(s.life) && s.store.Compacting() {
 				s.sender.tick(s.life)
 			}
 		}

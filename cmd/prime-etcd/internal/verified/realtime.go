@@ -103,8 +103,8 @@ func (s *Store) measureLeases() {
 		if wait = look; ahead() || s.stopwatches.running() {
 			wait = measureEvery
 		}
-		// The barrier keeps the time of catching up from counting: clients cannot renew here meanwhile.
-		if wait == look || !leases && !s.stopwatches.running() || s.Barrier(s.life) != nil ||
+		// The time of catching up or draining does not count: clients cannot renew here meanwhile.
+		if wait == look || !leases && !s.stopwatches.running() || !s.Serving(s.life) ||
 			s.store.CurrentVersion() == 0 {
 			continue
 		}
