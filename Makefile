@@ -15,6 +15,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: help tags explore vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
+.PHONY: etcd-upgrade etcd-compaction
 
 .DEFAULT_GOAL := build
 
@@ -168,6 +169,14 @@ etcd-speed: ## Compare latency and throughput of prime-etcd and etcd (ROUNDS=9)
 STATE ?= 1GiB
 etcd-large: ## Measure time and memory of prime-etcd with a large state (STATE=1GiB)
 	PRIME_ETCD_LARGE=$(STATE) $(ETCDLONG) TestLargeState
+
+# Both build release 3 from the repository's history.
+etcd-upgrade: ## Check histories during a rolling upgrade of prime-etcd from release 3
+	PRIME_ETCD_UPGRADE=1 $(ETCDLONG) TestUpgradeFromRelease3
+
+KEYS ?= 1000000
+etcd-compaction: ## Measure a compaction in prime-etcd and in its release 3 (KEYS=1000000)
+	PRIME_ETCD_COMPACTION=$(KEYS) $(ETCDLONG) TestCompactionCost
 
 # From etcd to prime-etcd and back, with so many changes in each.
 CHANGES ?= 10000

@@ -30,6 +30,7 @@ type cli struct {
 	Frontends frontendsCmd `cmd:"" help:"List the authorized frontends by name."`
 	Import    importCmd    `cmd:"" help:"Import an etcd snapshot into an empty store."`
 	Quota     quotaCmd     `cmd:"" help:"Set the storage quota."`
+	Limits    limitsCmd    `cmd:"" help:"Show or set the limits of requests and transactions."`
 	Version   versionCmd   `cmd:"" help:"Show the versions of prime-etcd and of the etcd code in it."`
 
 	Manpages manpagesCmd `cmd:"" hidden:"" help:"Write manual pages and shell completion, for packages."`

@@ -86,6 +86,7 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 		defer stop()
 		for {
 			err := folder.follow(func(s *verified.Store) error {
+				defer folder.serveSettings(s)()
 				o.Store = s
 				return c.serve(on, folder, endpoints, o)
 			})

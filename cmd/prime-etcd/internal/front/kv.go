@@ -67,7 +67,11 @@ func (k kvService) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 }
 
 func (k kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	return submit[*pb.CompactionResponse](ctx, k.s, &pb.InternalRaftRequest{Compaction: r})
+	answer, err := submit[*pb.CompactionResponse](ctx, k.s, &pb.InternalRaftRequest{Compaction: r})
+	if err == nil && r.Physical {
+		err = k.s.store.AwaitCompaction(ctx)
+	}
+	return answer, err
 }
 
 func (k kvService) Range(ctx context.Context, r *pb.RangeRequest) (answer *pb.RangeResponse, err error) {

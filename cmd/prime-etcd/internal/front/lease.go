@@ -39,14 +39,7 @@ func (l leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 }
 
 func mayReadEach(keys []string) rule {
-	return func(v *store.View, who *auth.AuthInfo) error {
-		for _, key := range keys {
-			if err := v.Auth.IsRangePermitted(who, []byte(key), nil); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
+	return func(v *store.View, who *auth.AuthInfo) error { return v.KeyReader(who)(keys) }
 }
 
 // mayListLeases is for users who may read every key that has a lease.
@@ -54,9 +47,10 @@ func mayListLeases(v *store.View, who *auth.AuthInfo) error {
 	if err := anyUser(v, who); err != nil || rootOnly(v, who) == nil {
 		return err
 	}
+	mayRead := v.KeyReader(who)
 	for _, id := range v.Leases() {
 		found, _ := v.Lease(id, true)
-		if err := mayReadEach(found.Keys)(v, who); err != nil {
+		if err := mayRead(found.Keys); err != nil {
 			return err
 		}
 	}

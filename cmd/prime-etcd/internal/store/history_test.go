@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 )
 
 // group is a front's store and replicas' stores, which all get the same records.
@@ -21,7 +22,8 @@ type group struct {
 	replicas []*Store
 	now      time.Time
 	outcome  Outcome
-	version  int // of the next record
+	version  int          // of the next record
+	recorded codec.Writer // for TestRecord: the version, time and payload of each record
 }
 
 var frontKey = [32]byte{1}
@@ -52,6 +54,11 @@ func open(t testing.TB, o Options) *Store {
 
 func (g *group) deliver(payload []byte) Outcome {
 	g.outcome = Outcome{}
+	if g.recorded != nil {
+		g.recorded.Count(g.version)
+		g.recorded.Int(g.now.UnixNano())
+		g.recorded.Bytes(payload)
+	}
 	for _, s := range append([]*Store{g.front}, g.replicas...) {
 		if err := s.Version(g.version, 0); err != nil {
 			g.t.Fatal(err)

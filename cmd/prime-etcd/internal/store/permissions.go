@@ -22,9 +22,9 @@ type interval struct{ from, end string }
 
 // userPermissions is what the cost of a user's permission checks depends on.
 type userPermissions struct {
-	check    int64      // units of one check
-	count    int64      // of permissions; the check of a range may visit all of them
-	writable []interval // sorted and disjoint
+	check     int64      // units of one check
+	count     int64      // of permissions; the check of a range may visit all of them
+	intervals []interval // of one type of access; sorted and disjoint
 }
 
 // permissionCache has the userPermissions of one auth revision. Only the state machine uses it.
@@ -41,40 +41,48 @@ func (v *View) permissionsOf(name string) *userPermissions {
 	if p := c.users[name]; p != nil {
 		return p
 	}
+	p, exists := v.loadPermissions(name, authpb.Permission_WRITE)
+	if exists {
+		c.users[name] = p
+	}
+	return p
+}
+
+// loadPermissions reads a user's permissions, with the intervals for one type of access.
+func (v *View) loadPermissions(name string, access authpb.Permission_Type) (_ *userPermissions, exists bool) {
 	tx := schema.NewAuthBackend(quiet, v.backend).ReadTx()
 	user := tx.UnsafeGetUser(name)
 	if user == nil {
-		return &userPermissions{check: checkUnits}
+		return &userPermissions{check: checkUnits}, false
 	}
 	// etcd decodes the user for each check.
 	p := &userPermissions{check: checkUnits + int64(len(user.Name)+len(user.Password))/bytesPerUnit}
 	for _, role := range user.Roles {
 		p.check += 1 + int64(len(role))/bytesPerUnit
 		for _, granted := range tx.UnsafeGetRole(role).GetKeyPermission() {
-			p.add(granted)
+			p.add(granted, access)
 		}
 	}
 	p.merge()
-	c.users[name] = p
-	return p
+	return p, true
 }
 
-func (p *userPermissions) add(granted *authpb.Permission) {
+func (p *userPermissions) add(granted *authpb.Permission, access authpb.Permission_Type) {
 	p.count++
 	i := interval{string(granted.Key), string(rangeEnd(granted.RangeEnd))}
 	if len(granted.RangeEnd) == 0 {
 		i.end = i.from + "\x00"
 	}
-	writes := granted.PermType == authpb.Permission_WRITE || granted.PermType == authpb.Permission_READWRITE
-	if writes && i.from != "" && (i.end == "" || i.from < i.end) {
-		p.writable = append(p.writable, i)
+	applies := granted.PermType == access || granted.PermType == authpb.Permission_READWRITE
+	if applies && i.from != "" && (i.end == "" || i.from < i.end) {
+		p.intervals = append(p.intervals, i)
 	}
 }
 
 func (p *userPermissions) merge() {
-	slices.SortFunc(p.writable, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
-	merged := p.writable[:0]
-	for _, i := range p.writable {
+	slices.SortFunc(p.intervals, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
+	merged := p.intervals[:0]
+	for _, i := range p.intervals {
 		switch n := len(merged) - 1; {
 		case n < 0 || merged[n].end != "" && merged[n].end < i.from:
 			merged = append(merged, i)
@@ -82,16 +90,16 @@ func (p *userPermissions) merge() {
 			merged[n].end = i.end
 		}
 	}
-	p.writable = merged
+	p.intervals = merged
 }
 
-// writableAround is the writable interval that contains a key.
-func (p *userPermissions) writableAround(key string) (interval, bool) {
-	n := sort.Search(len(p.writable), func(i int) bool { return p.writable[i].from > key }) - 1
-	if n < 0 || p.writable[n].end != "" && p.writable[n].end <= key {
+// around is the permitted interval that contains a key.
+func (p *userPermissions) around(key string) (interval, bool) {
+	n := sort.Search(len(p.intervals), func(i int) bool { return p.intervals[i].from > key }) - 1
+	if n < 0 || p.intervals[n].end != "" && p.intervals[n].end <= key {
 		return interval{}, false
 	}
-	return p.writable[n], true
+	return p.intervals[n], true
 }
 
 // mayUseLease checks that a user may write every key of a lease, which etcd requires to attach a key to it, to renew
@@ -105,7 +113,7 @@ func (v *View) mayUseLease(b *budget, who *auth.AuthInfo, id int64) error {
 		return err
 	}
 	for p := v.permissionsOf(who.Username); more; {
-		around, permitted := p.writableAround(key)
+		around, permitted := p.around(key)
 		if !permitted {
 			return auth.ErrPermissionDenied
 		}
@@ -115,6 +123,31 @@ func (v *View) mayUseLease(b *budget, who *auth.AuthInfo, id int64) error {
 		key, more = v.leases.keyFrom(id, around.end)
 	}
 	return nil
+}
+
+// KeyReader returns a function that checks that a user may read keys. Its cost for a key does not depend on the number
+// of the user's roles. Any goroutine may call KeyReader.
+func (v *View) KeyReader(who *auth.AuthInfo) func(keys []string) error {
+	if v.Auth.IsAdminPermitted(who) == nil {
+		return func([]string) error { return nil }
+	}
+	var p *userPermissions
+	return func(keys []string) error {
+		for _, key := range keys {
+			if p != nil {
+				if _, permitted := p.around(key); permitted {
+					continue
+				}
+			}
+			if err := v.Auth.IsRangePermitted(who, []byte(key), nil); err != nil {
+				return err
+			}
+			if p == nil {
+				p, _ = v.loadPermissions(who.Username, authpb.Permission_READ)
+			}
+		}
+		return nil
+	}
 }
 
 // checkPermissions charges for a transaction's permission checks, and makes them.

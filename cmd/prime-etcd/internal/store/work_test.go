@@ -204,7 +204,7 @@ func TestWorkOfSharedRoles(t *testing.T) {
 	g.refuses(permit("shared", authpb.Permission_READ, "more", ""), errGrants)
 }
 
-// mayUseLease agrees with etcd's check of each key.
+// mayUseLease and KeyReader agree with etcd's check of each key.
 func TestLeasePermissionsAreEtcds(t *testing.T) {
 	d := rand.New(rand.NewPCG(1, 2))
 	key := func() string { return string(rune('a'+d.IntN(8))) + []string{"", "", "\x00", "m"}[d.IntN(4)] }
@@ -226,8 +226,14 @@ func TestLeasePermissionsAreEtcds(t *testing.T) {
 				return v.Auth.IsPutPermitted(v.user("app"), []byte(key)) != nil
 			})
 			outcomes[denied]++
+			hidden := slices.ContainsFunc(found.Keys, func(key string) bool {
+				return v.Auth.IsRangePermitted(v.user("app"), []byte(key), nil) != nil
+			})
+			if err := v.KeyReader(v.user("app"))(found.Keys); (err != nil) != hidden {
+				t.Fatalf("reading keys %q: %v", found.Keys, err)
+			}
 			if err := g.execute(Renew("app", id+1)).Err; errors.Is(err, auth.ErrPermissionDenied) != denied {
-				t.Fatalf("keys %q, intervals %q: %v", found.Keys, v.permissionsOf("app").writable, err)
+				t.Fatalf("keys %q, intervals %q: %v", found.Keys, v.permissionsOf("app").intervals, err)
 			}
 		}
 	}

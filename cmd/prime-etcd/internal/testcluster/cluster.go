@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -33,6 +34,7 @@ type Options struct {
 	Unserved   bool                 // the fronts have folders, and are not started
 	Puppets    bool                 // replicas can be cut off and made to lie, which costs a little speed
 	Limits     func(*config.Limits) // changes the cluster's limits; it may be nil
+	Program    string               // the path of another build of prime-etcd; empty for this one
 }
 
 // Process is a replica, a front or a member of etcd.
@@ -75,7 +77,10 @@ type Cluster struct {
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	for tries := 1; ; tries++ {
-		c := &Cluster{Dir: filepath.Join(t.TempDir(), "c"), program: PrimeEtcd.Path(t)}
+		c := &Cluster{Dir: filepath.Join(t.TempDir(), "c"), program: o.Program}
+		if c.program == "" {
+			c.program = PrimeEtcd.Path(t)
+		}
 		t.Cleanup(func() {
 			c.Stop()
 			for _, p := range c.Processes() {
@@ -110,8 +115,10 @@ func (c *Cluster) start(t testing.TB, o Options) error {
 	if err != nil {
 		return err
 	}
-	PrimeEtcd.Must(t, "init", "--dir", c.Dir, "--k", strconv.Itoa(o.K), "--fronts", strconv.Itoa(fronts),
-		"--base-port", strconv.Itoa(base))
+	if _, err := Output(exec.CommandContext(t.Context(), c.program, "init", "--dir", c.Dir, "--k", strconv.Itoa(o.K),
+		"--fronts", strconv.Itoa(fronts), "--base-port", strconv.Itoa(base))); err != nil {
+		return err
+	}
 	if err := c.change(o.Limits); err != nil {
 		return err
 	}

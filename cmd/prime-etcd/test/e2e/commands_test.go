@@ -116,7 +116,8 @@ func TestLocal(t *testing.T) {
 	etcdctl("put", "greeting", "hello")
 	refused(t, 1, "stop it first", args...)
 	refused(t, 1, "stop it first", "replica", "--dir", filepath.Join(dir, "r1"))
-	refused(t, 1, "stop it first", "quota", "1GiB", "--dir", filepath.Join(dir, "front1"))
+	refused(t, 1, "stop it first", "serve", "--dir", filepath.Join(dir, "front1"), "--listen", "127.0.0.1:0")
+	testcluster.PrimeEtcd.Must(t, "quota", "1GiB", "--dir", filepath.Join(dir, "front1"))
 	local.Stop()
 	check(t, local.Again(testcluster.Within(t)))
 	if got := etcdctl("get", "greeting"); got != "greeting\nhello\n" {
