@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -63,7 +62,7 @@ func (change storeSettings) apply(ctx context.Context, s *verified.Store) (now s
 
 // changeSettings changes the settings through the directory's frontend if that is running, and otherwise with its key.
 func (f rootFlags) changeSettings(on *commandline.Invocation, change storeSettings) (now storeSettings, err error) {
-	data := f.Dir
+	data, _ := f.dataDir()
 	conn, dialing := unixsock.Dial(on.Context, data, settingsSocket)
 	if dialing != nil || f.Timeout < 0 { // act reports what is wrong with the flags or the directory
 		err = f.act(on, func(ctx context.Context, s *verified.Store) (err error) {
@@ -89,7 +88,7 @@ func (f rootFlags) changeSettings(on *commandline.Invocation, change storeSettin
 
 // serveSettings answers the commands that change settings, until stop is called.
 func (f *folder) serveSettings(s *verified.Store) (stop func()) {
-	l, err := unixsock.Listen(filepath.Dir(f.cfg.Dir), settingsSocket)
+	l, err := unixsock.Listen(f.cfg.DataDir, settingsSocket)
 	if err != nil {
 		f.log.Warn("cannot listen for prime-etcd limits and quota; run them in the directory of another frontend, or "+
 			"while this one is stopped", "error", err)

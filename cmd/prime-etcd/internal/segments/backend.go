@@ -40,13 +40,13 @@ type Backend struct {
 	files     *Files
 	revisions atomic.Pointer[State]
 	buckets   atomic.Pointer[buckets]
-	census    *census // nil before Index
+	census    *census // Index counts the entries that the backend began with
 	indexing  bool
 }
 
 // NewBackend goes on from contents, which others may have gone on from, too.
 func NewBackend(c Contents, files *Files) *Backend {
-	b := &Backend{files: files}
+	b := &Backend{files: files, census: newCensus(&State{})}
 	b.revisions.Store(c.Revisions.Branch())
 	b.buckets.Store(&c.buckets)
 	return b

@@ -30,7 +30,12 @@ var errBudget = status.Error(codes.InvalidArgument, "prime-etcd: nothing was wri
 // of a transaction, and from the replicated state only. Replicas and frontends therefore refuse the same requests.
 type budget struct{ left int64 }
 
-func (v *View) newBudget() *budget { return &budget{budgetUnits + v.backend.Entries()} }
+func (v *View) newBudget() *budget {
+	if v.store.CurrentVersion() == 0 {
+		return unlimited()
+	}
+	return &budget{budgetUnits + v.backend.Entries()}
+}
 
 // unlimited is the budget in version 0, and of requests that must never be refused for their work.
 func unlimited() *budget { return &budget{math.MaxInt64} }

@@ -216,10 +216,7 @@ func (v *View) admit(c call, who *auth.AuthInfo, r *pb.InternalRaftRequest) erro
 
 // admitTxn checks a transaction's permissions, its work and the quota, before it changes anything.
 func (v *View) admitTxn(c call, who *auth.AuthInfo, txn *pb.TxnRequest) error {
-	b := unlimited()
-	if v.store.CurrentVersion() > 0 {
-		b = v.newBudget()
-	}
+	b := v.newBudget()
 	if err := v.checkPermissions(b, who, txn); err != nil {
 		return err
 	}

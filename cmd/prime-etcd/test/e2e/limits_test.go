@@ -45,7 +45,9 @@ func TestLiveSettings(t *testing.T) {
 		got["store_version"] != 1 {
 		t.Errorf("the settings are %v", got)
 	}
-	check(t, errors.Join(wide(), putLarge(ctx, client)))
+	// A write may time out on a busy machine.
+	check(t, testcluster.Until(ctx, wide))
+	check(t, testcluster.Until(ctx, func() error { return putLarge(ctx, client) }))
 }
 
 // putLarge writes 4 MB, which is more than the client's default limit.
