@@ -242,10 +242,9 @@ func (m *Member) reportRemoval(d *reconfig.Document) {
 			missing = append(missing, "r"+strconv.Itoa(i+1))
 		}
 	}
-	m.out.State, m.out.Removed = Leaving, true
-	m.out.Why = "it was removed from the cluster, and stops when all remaining replicas have the state"
+	m.out.Removed = "it was removed from the cluster, and stops when all remaining replicas have the state"
 	if len(missing) > 0 {
-		m.out.Why += " (waiting for " + strings.Join(missing, ", ") + ")"
+		m.out.Removed += " (waiting for " + strings.Join(missing, ", ") + ")"
 	}
 }
 

@@ -85,8 +85,8 @@ type Output struct {
 	// again, because its cluster begins anew or will. After either the owner needs this Member no more.
 	Follow *reconfig.Document
 	Reset  bool
-	// Removed says that the replica is not a member of the next epoch, and stays only to supply its state.
-	Removed bool
+	// Removed is not empty if the replica is not a member of the next epoch, and says what it still waits for.
+	Removed string
 	// Memory is whether a replica that doubted that has forgotten something. By shows it.
 	Memory host.Verdict
 	By     group.ID

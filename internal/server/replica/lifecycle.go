@@ -180,10 +180,12 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 	if l.stuck != "" {
 		out.State, out.Why = membership.Rekeying, l.stuck
 	}
-	if out.Removed && out.Follow == nil {
-		t.node.Remove(out.Why)
+	if out.Removed != "" && out.Follow == nil {
+		t.node.Remove(out.Removed)
+		t.node.Lives(membership.Leaving, out.Removed)
+	} else {
+		t.node.Lives(out.State, out.Why)
 	}
-	t.node.Lives(out.State, out.Why)
 	switch {
 	case out.Follow != nil:
 		if out.State != membership.Leaving {
