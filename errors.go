@@ -16,7 +16,7 @@ var (
 	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster. It was not
 	// accepted.
 	ErrOversized = node.ErrOversized
-	// ErrFalseDecision means that the payload is reserved for ending an epoch, for example because it looks like a
+	// ErrFalseDecision means that the payload is reserved for the protocol, for example because it looks like a
 	// reconfiguration certificate but lacks the votes. It was not executed. Use prime change to reconfigure a cluster.
 	ErrFalseDecision = node.ErrFalseDecision
 	// ErrReplicaUpdates means that the cluster has replicas_submit = false. The update was not accepted; submit it with
