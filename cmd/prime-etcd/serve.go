@@ -70,15 +70,19 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 		o := front.Options{Name: c.name(), ClientCertAuth: c.ClientCertAuth, ProgressInterval: c.Progress,
 			TokenTTL: time.Duration(c.TokenTTL) * time.Second, BcryptCost: c.BcryptCost, Log: on.Log,
 			Compaction: compaction, ListOnlySelf: c.MemberList == "self"}
-		endpoints, err := c.configureNetwork(&o)
+		endpoints, files, err := c.checkNetwork(&o)
 		if err != nil {
 			return err
 		}
+		running.RestoreKeyModes(c.Dir, on.Log)
 		folder, err := c.open(on.Log)
 		if err != nil {
 			return err
 		}
 		defer folder.close()
+		if err := c.loadCertificates(&o, files, endpoints); err != nil {
+			return err
+		}
 		stop, err := c.StartProfile()
 		if err != nil {
 			return err
@@ -104,7 +108,7 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 	})
 }
 
-// check finds what is wrong with the flags, except for those that configureNetwork checks.
+// check finds what is wrong with the flags, except for those that checkNetwork checks.
 func (c *serveCmd) check() error {
 	switch {
 	case c.Progress <= 0:
@@ -117,33 +121,38 @@ func (c *serveCmd) check() error {
 	return nil
 }
 
-// configureNetwork checks the flags of listeners, gRPC, HTTP and TLS, and reads the certificates. It sets them in o,
-// and returns the addresses to listen on.
-func (c *serveCmd) configureNetwork(o *front.Options) (all []endpoint, err error) {
-	if o.Transport, err = c.transport(); err != nil {
-		return nil, err
+// checkNetwork checks the flags of listeners, gRPC, HTTP and TLS. It sets o.Transport, and returns the addresses to
+// listen on and the settings of TLS.
+func (c *serveCmd) checkNetwork(o *front.Options) (all []endpoint, files certs.Options, err error) {
+	if o.Transport, err = c.transport(); err == nil {
+		files, err = c.tlsFlags.options()
 	}
-	files, err := c.tlsFlags.options()
-	if err != nil {
-		return nil, err
+	if err == nil {
+		all, err = c.endpoints(c.secure())
 	}
-	if all, err = c.endpoints(c.secure()); err != nil || !c.secure() {
-		return all, err
+	if err == nil {
+		err = c.checkEndpoints(o.Log, all)
 	}
-	if err := c.checkEndpoints(o.Log, all); err != nil {
-		return nil, err
+	return all, files, err
+}
+
+// loadCertificates sets TLS in o, if the flags ask for it. The data directory must be locked: --auto-tls writes there.
+func (c *serveCmd) loadCertificates(o *front.Options, files certs.Options, all []endpoint) (err error) {
+	if !c.secure() {
+		return nil
 	}
 	if c.AutoTLS {
-		if files.CertFile, files.KeyFile, err = c.selfSigned(c.Dir, all); err != nil {
-			return nil, err
+		data, _ := c.dataDir()
+		if files.CertFile, files.KeyFile, err = c.selfSigned(data, all); err != nil {
+			return err
 		}
 	}
 	loaded, err := certs.Load(files, o.Log)
 	if err != nil {
-		return nil, commandline.UsageError(err)
+		return commandline.UsageError(err)
 	}
 	o.TLS, o.CertificateExpiry = loaded.Config(), loaded.Expiry
-	return all, nil
+	return nil
 }
 
 // name is what the front is called.

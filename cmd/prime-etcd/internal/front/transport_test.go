@@ -340,6 +340,9 @@ func TestShutdownAnswersCallsInFlight(t *testing.T) {
 		t.Error("the port is still open")
 	}
 	release()
+	if s.Serving(ctx) {
+		t.Error("a draining frontend still expires leases")
+	}
 	for _, w := range watches {
 		is(t, rpctypes.Error(errorOf(w.Recv())), rpctypes.Error(rpctypes.ErrGRPCStopped))
 	}

@@ -65,8 +65,8 @@ func TestEtcdSettings(t *testing.T) {
 		t.Error(log)
 	}
 
-	check(t, os.WriteFile(file, []byte("listen-client-urls: "+url+"\nclient-transport-security:\n  auto-tls: true\n"),
-		0o600))
+	check(t, os.WriteFile(file, []byte("listen-client-urls: "+url+"\ndata-dir: "+filepath.Join(dir, "data")+
+		"\nclient-transport-security:\n  auto-tls: true\n"), 0o600))
 	restart("ETCD_CONFIG_FILE=" + file)
 	state := get(url+"/health", &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}).TLS
 	check(t, state.PeerCertificates[0].VerifyHostname("127.0.0.1"))
