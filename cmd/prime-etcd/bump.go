@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
+)
+
+// bumpCmd is prime-etcd bump-revision.
+type bumpCmd struct {
+	rootFlags
+	Skip bool `help:"Keep the revisions and history of a restored backup instead. Run this before any frontend starts."`
+}
+
+// Help is shown below the flags.
+func (*bumpCmd) Help() string {
+	return `Raises the revision to the current time in microseconds and marks it compacted, like etcdutl snapshot restore
+--bump-revision --mark-compacted. Keys and values are unchanged, the history is discarded, and every watcher lists
+again. Use it after restoring a backup of store version 0, or after importing a database that lacks recent writes.
+After the restore of a newer backup, the first frontend does this automatically.
+
+The cluster must have store version 1 or later. The replicas must be running, and no frontend may be running in this
+directory.
+
+Example:
+  prime-etcd bump-revision --dir demo/front1`
+}
+
+// bumped is the JSON output.
+type bumped struct {
+	Revision  int64 `json:"revision"`
+	Compacted int64 `json:"compact_revision"`
+}
+
+// Run raises the revision.
+func (c *bumpCmd) Run(on *commandline.Invocation) error {
+	var result bumped
+	c.keepRevisions = c.Skip
+	err := c.act(on, func(ctx context.Context, s *verified.Store) (err error) {
+		if !c.Skip {
+			err = s.BumpRevision(ctx)
+		}
+		kv := s.View().KV
+		result = bumped{kv.Rev(), max(0, kv.FirstRev())}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		return on.PrintJSON(result)
+	}
+	_, err = fmt.Fprintf(on.Out, "the revision is %d, and the history is compacted up to revision %d\n",
+		result.Revision, result.Compacted)
+	return err
+}
