@@ -132,3 +132,11 @@ func (s *State) Select(f *Filter, first, last int64, visited *int) iter.Seq[Entr
 		}
 	}
 }
+
+// At returns a copy of the entry with a revision, unless it has been removed.
+func (s *State) At(r mvcc.Revision) (Entry, bool) {
+	for e := range s.entries(r, true) {
+		return e.Owned(), e.Revision == r
+	}
+	return Entry{}, false
+}

@@ -1,10 +1,12 @@
 package watch
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/pkg/v3/traceutil"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
 )
 
 func roomy(t *testing.T) *world {
@@ -147,6 +150,44 @@ func TestRandomWatchesGetTheirEvents(t *testing.T) {
 		if !slices.Equal(got[int64(id)], want) {
 			t.Fatalf("%v: got %v, want %v", r, got[int64(id)], want)
 		}
+	}
+}
+
+// rangeCounter is a store that counts reads through its index.
+type rangeCounter struct {
+	mvcc.WatchableKV
+	ranges *atomic.Int64
+}
+
+func (c rangeCounter) Range(ctx context.Context, key, end []byte, o mvcc.RangeOptions) (*mvcc.RangeResult, error) {
+	c.ranges.Add(1)
+	return c.WatchableKV.Range(ctx, key, end, o)
+}
+
+// The index passes over all later revisions of a key for each previous value that it is asked for.
+func TestOldWatchFindsPreviousValuesInHistory(t *testing.T) {
+	w, ranges := roomy(t), new(atomic.Int64)
+	w.kv.WatchableKV = rangeCounter{w.kv.WatchableKV, ranges}
+	w.put("first")
+	var puts, deletions []string
+	for i, previous := 0, "first"; i < 1500; i++ {
+		value := fmt.Sprint(i)
+		w.put(value)
+		if puts, previous = append(puts, previous+">"+value), value; i%5 == 4 {
+			w.kv.DeleteRange([]byte("k"), nil)
+			deletions, previous = append(deletions, value+">"), ""
+		}
+	}
+	for filter, want := range [][]string{pb.WatchCreateRequest_NOPUT: deletions, pb.WatchCreateRequest_NODELETE: puts} {
+		c := w.connect()
+		c.create(&pb.WatchCreateRequest{StartRevision: 3, PrevKv: true,
+			Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_FilterType(filter)}})
+		if got := c.changes(len(want)); got != strings.Join(want, " ") {
+			t.Errorf("filter %d: %.200s", filter, got)
+		}
+	}
+	if ranges.Load() != 1 {
+		t.Errorf("%d reads through the index, want one for the value before the start", ranges.Load())
 	}
 }
 

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"container/list"
+	"crypto/sha256"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/pkg/v3/traceutil"
@@ -17,6 +18,9 @@ const (
 	stepRevisions = 1000   // revisions reported, as in etcd
 	stepBytes     = 64 << 20
 )
+
+// recentKeys is the number of keys whose last put a watch remembers while it reads history.
+const recentKeys = 4096
 
 // backlog is the watches of a stream that catch up from history, in turn.
 type backlog struct{ list.List }
@@ -61,7 +65,7 @@ func (st *stream) catchUp() error {
 			return err
 		}
 	}
-	w.live = true
+	w.live, w.recent = true, nil
 	return nil
 }
 
@@ -74,7 +78,7 @@ func (st *stream) step(w *watch, to int64) error {
 		return st.reportCompacted(w, first)
 	}
 	visited := 0
-	events, next := w.read(history, min(to, w.next+stepSpan), &visited)
+	events, next := w.read(history, first, min(to, w.next+stepSpan), &visited)
 	st.s.visited.Add(int64(visited))
 	sent, err := st.report(w, events, to)
 	if sent {
@@ -83,20 +87,54 @@ func (st *stream) step(w *watch, to int64) error {
 	return err
 }
 
-// read returns the next events of whole revisions up to one, and the first revision that it has not looked at.
-func (w *watch) read(history *segments.State, to int64, visited *int) (events []*mvccpb.Event, next int64) {
+// read returns the next events of whole revisions up to one, and the first revision that it has not looked at. The
+// store is compacted at first.
+func (w *watch) read(history *segments.State, first, to int64, visited *int) (events []*mvccpb.Event, next int64) {
 	var revisions, size int
 	var at int64
-	for e := range history.Select(&w.Filter, w.next, to, visited) {
-		if e.Main != at {
+	filter := w.Filter
+	if w.previous { // previousOf needs every change
+		filter.NoPuts, filter.NoDeletions = false, false
+	}
+	for e := range history.Select(&filter, w.next, to, visited) {
+		reported := !w.Drops(e.Tombstone)
+		if reported && e.Main != at {
 			if revisions >= stepRevisions || size >= stepBytes {
 				return events, e.Main
 			}
 			at, revisions = e.Main, revisions+1
 		}
-		events, size = append(events, eventOf(e.Owned())), size+e.Size()
+		var before mvcc.Revision
+		if w.previous {
+			before = w.previousOf(e)
+		}
+		if !reported {
+			continue
+		}
+		event := eventOf(e.Owned())
+		if before.Main > 0 && before.Main < e.Main && e.Main > first {
+			if old, ok := history.At(before); ok {
+				event.PrevKv, size = eventOf(old).Kv, size+old.Size()
+			}
+		}
+		events, size = append(events, event), size+e.Size()
 	}
 	return events, to + 1
+}
+
+// previousOf records a change, and returns the revision of the put that it replaces; zero if that is not known. The
+// store's index finds an old value by passing over all later revisions of the key, so asking it for each event would
+// cost the square of the history.
+func (w *watch) previousOf(e segments.Entry) mvcc.Revision {
+	key := sha256.Sum256(e.Key) // keys may be long
+	before := w.recent[key]
+	if w.recent == nil || len(w.recent) >= recentKeys {
+		w.recent = map[[sha256.Size]byte]mvcc.Revision{}
+	}
+	if w.recent[key] = e.Revision; e.Tombstone {
+		delete(w.recent, key)
+	}
+	return before
 }
 
 func eventOf(e segments.Entry) *mvccpb.Event {

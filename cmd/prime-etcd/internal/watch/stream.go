@@ -27,6 +27,8 @@ type watch struct {
 	next     int64         // no event before this revision is left to report
 	turn     *list.Element // its place in the backlog, or nil
 
+	recent map[[32]byte]mvcc.Revision // last puts by the hash of their key, while it reads history with previous values
+
 	previous, fragments, wantsProgress bool
 
 	live bool // its notices have all events that it has not reported
@@ -138,7 +140,7 @@ func (st *stream) isReplaced() bool {
 
 // detach stops the events of a watch.
 func (st *stream) detach(w *watch) {
-	w.live = false
+	w.live, w.recent = false, nil
 	st.KV.unsubscribe(w)
 	st.behind.remove(w)
 }
@@ -279,7 +281,7 @@ func (st *stream) reportCompacted(w *watch, first int64) error {
 // withPrevious replaces events by copies with the previous values: all watches of a key share the originals.
 func (st *stream) withPrevious(events []*mvccpb.Event) []*mvccpb.Event {
 	for i, e := range events {
-		if e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision {
+		if e.PrevKv != nil || e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision {
 			continue
 		}
 		before, err := st.KV.Range(context.Background(), e.Kv.Key, nil, mvcc.RangeOptions{Rev: e.Kv.ModRevision - 1})
