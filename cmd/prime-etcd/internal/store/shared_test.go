@@ -29,12 +29,14 @@ func TestTokenUsesAreReplicated(t *testing.T) {
 		}
 		g.same()
 	}
-	report(hour, TokenUse{tokenOf(1, 0), hour, 2 * hour}) // from a clock that is ahead
+	report(hour, TokenUse{tokenOf(3, 0), hour, 2 * hour}) // the clock of the later reports is an hour behind
+	report(0, TokenUse{tokenOf(1, 0), math.MaxInt64, math.MaxInt64}, TokenUse{tokenOf(1, 1), -1000 * hour, math.MaxInt64})
 	for i := range int64(100) {
 		report(i, TokenUse{tokenOf(2, int(i)), i, i + 20})
 	}
 	all := g.replicas[1].Tokens().All()
-	if len(all) < 20 || len(all) > 30 || all[0].ID[0] != 2 || all[len(all)-1].Expires != 119 {
+	if len(all) < 20 || len(all) > 30 || all[0].ID[0] != 2 || all[len(all)-2].Expires != 119 ||
+		all[len(all)-1].ID[0] != 3 {
 		t.Errorf("want the last 20 to 30 uses, have %v", all)
 	}
 	for _, bad := range []Request{ExtendTokens(0, make([]TokenUse, TokensPerRequest+1)), append(ExtendTokens(0, nil), 0),

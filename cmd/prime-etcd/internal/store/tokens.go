@@ -19,6 +19,8 @@ const (
 	TokensPerRequest = 1 << 10
 	// tokenSkew is how far in the future a use may be. A later one comes from a clock that is or was wrong.
 	tokenSkew = time.Minute
+	// tokenAge is how long a use is kept at most, whatever expiry time a frontend has given it.
+	tokenAge = 30 * 24 * time.Hour
 )
 
 // TokenID identifies a token: 8 bytes of a hash of its user, and 16 of a hash of the token. It cannot be used to
@@ -54,11 +56,16 @@ func (t *Tokens) Get(id TokenID) TokenUse {
 
 // Put records a use. It removes the entries that are not valid at now in sweeps, each paid for by the calls since the
 // last one.
-func (t *Tokens) Put(now int64, use TokenUse) {
+func (t *Tokens) Put(now int64, use TokenUse) { t.put(now, now, use) }
+
+// put is Put for a time that is known only to lie between two others.
+func (t *Tokens) put(earliest, latest int64, use TokenUse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.writes++; t.writes >= int64(len(t.uses)/4) || len(t.uses) >= MaxTokens {
-		valid := slices.DeleteFunc(slices.Collect(maps.Values(t.uses)), func(u TokenUse) bool { return !u.ValidAt(now) })
+		valid := slices.DeleteFunc(slices.Collect(maps.Values(t.uses)), func(u TokenUse) bool {
+			return u.Expires < earliest || u.Used < earliest-tokenAge.Milliseconds() || u.Used > latest+tokenSkew.Milliseconds()
+		})
 		if len(t.uses) >= MaxTokens {
 			valid = fairShare(valid, MaxTokens/4*3)
 		}
@@ -156,15 +163,15 @@ func ExtendTokens(now int64, uses []TokenUse) Request {
 // Tokens returns the uses that frontends have reported. Only the state machine may change them.
 func (s *Store) Tokens() *Tokens { return &s.tokens }
 
-// extendTokens executes ExtendTokens. Expiry is judged by the frontend's clock, because ordered time can be far ahead
-// of all clocks.
+// extendTokens executes ExtendTokens. Ordered time can be far ahead of all clocks, and the frontend's clock can be
+// behind the others, so an entry is removed only if it is invalid at every time between the two.
 func (s *Store) extendTokens(_ call, r *codec.Reader) Outcome {
 	now, uses := r.Int(), decodeUses(r, TokensPerRequest)
 	if r.End() != nil {
 		return Outcome{Err: errNoRequest}
 	}
 	for _, use := range uses {
-		s.tokens.Put(now, use)
+		s.tokens.put(min(now, s.Time()), max(now, s.Time()), use)
 	}
 	return Outcome{}
 }
