@@ -99,7 +99,9 @@ func (k kvService) Txn(ctx context.Context, r *pb.TxnRequest) (answer *pb.TxnRes
 	}
 	// etcd takes a transaction of compares alone for serializable, though nobody has asked for that.
 	fresh := !txn.IsTxnSerializable(r) || len(r.Success)+len(r.Failure) == 0
-	may := func(v *store.View, who *auth.AuthInfo) error { return apply.CheckTxnAuth(v.Auth, who, v.Lessor(), r) }
+	may := func(v *store.View, who *auth.AuthInfo) error {
+		return apply.CheckTxnAuth(v.ReadAuth(), who, v.Lessor(), r)
+	}
 	err = k.s.read(ctx, fresh, may, func(v *store.View) (err error) {
 		answer, err = v.ReadTxn(ctx, r)
 		return err
