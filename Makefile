@@ -14,7 +14,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: help tags explore vet test-all test-race sizes bench-table peers hosts
-.PHONY: etcd etcd-test etcd-histories etcd-speed etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
+.PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 .PHONY: etcd-upgrade etcd-compaction
 
 .DEFAULT_GOAL := build
@@ -164,6 +164,11 @@ etcd-histories: ## Check histories and watches of prime-etcd under faults (HISTO
 ROUNDS ?= 9
 etcd-speed: ## Compare latency and throughput of prime-etcd and etcd (ROUNDS=9)
 	PRIME_ETCD_SPEED=$(ROUNDS) $(ETCDLONG) TestSpeed
+
+# Leases, watches, transactions and compaction at their usual size and at FACTOR times that size, beside etcd.
+FACTOR ?= 10
+etcd-scale: ## Compare how the costs of prime-etcd and etcd grow with size (FACTOR=10)
+	PRIME_ETCD_SCALE=$(FACTOR) $(ETCDLONG) TestScale
 
 # Time and memory of starts, checkpoints, a new replica and a new front. It needs about 20 times STATE of disk.
 STATE ?= 1GiB
