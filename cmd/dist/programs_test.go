@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestDebianContents checks that the package has what belongs to each program, in the form that Debian's policy requires.
+// TestDebianContents checks that the package has each program's files, in the form that Debian requires.
 func TestDebianContents(t *testing.T) {
 	deb, dir := made(t, "prime_*_amd64.deb"), t.TempDir()
 	tool(t, "dpkg-deb", "man")
@@ -24,8 +24,8 @@ func TestDebianContents(t *testing.T) {
 	if plain, _ := filepath.Glob(dir + manualPages + "man1/*.1"); len(plain) > 0 {
 		t.Errorf("these manual pages are not compressed: %q", plain)
 	}
-	for page, want := range map[string]string{"prime-run": "--dir", "prime-etcd": "serve", "prime-etcd-serve": "--cert-file",
-		"prime-etcd-replica": "--dir"} {
+	for page, want := range map[string]string{"prime-run": "--dir", "prime-etcd": "serve",
+		"prime-etcd-serve": "--cert-file", "prime-etcd-replica": "--dir"} {
 		text := must(t, "env", "LC_ALL=C.UTF-8", "man", "--warnings", "-M", dir+manualPages, page)
 		if !strings.Contains(text, want) || regexp.MustCompile(`(?m)^troff:`).MatchString(text) {
 			t.Errorf("man %s lacks %s, or has warnings:\n%s", page, want, text)
