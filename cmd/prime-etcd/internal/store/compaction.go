@@ -49,7 +49,7 @@ func (c *compactedKV) Read(mode mvcc.ReadTxMode, trace *traceutil.Trace) mvcc.Tx
 }
 
 func (c *compactedKV) Range(ctx context.Context, key, end []byte, o mvcc.RangeOptions) (*mvcc.RangeResult, error) {
-	read := c.Read(mvcc.ConcurrentReadTxMode, traceutil.TODO())
+	read := c.Read(mvcc.ConcurrentReadTxMode, traceutil.Get(context.Background()))
 	defer read.End()
 	return read.Range(ctx, key, end, o)
 }
@@ -79,7 +79,7 @@ func (c *compactedKV) trim(revision int64) {
 		<-c.trimmed
 	}
 	if revision > c.KV.FirstRev() {
-		c.trimmed, _ = c.KV.Compact(traceutil.TODO(), revision) // the revision is valid
+		c.trimmed, _ = c.KV.Compact(traceutil.Get(context.Background()), revision) // the revision is valid
 	}
 }
 

@@ -108,7 +108,9 @@ func TestExportDuringACompaction(t *testing.T) {
 	if !from.front.Compacting() {
 		t.Fatal("the compaction is complete")
 	}
-	_, err := ReadSnapshot(export(t, from.front), 5, 600_000, func(r Request, _, _ int64) error { return to.execute(r).Err })
+	_, err := ReadSnapshot(export(t, from.front), 5, 600_000, func(r Request, _, _ int64) error {
+		return to.execute(r).Err
+	})
 	if err != nil || to.hash(0) != from.hash(0) {
 		t.Fatalf("%v; hash %v, want %v", err, to.hash(0), from.hash(0))
 	}

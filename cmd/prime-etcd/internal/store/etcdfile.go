@@ -111,8 +111,8 @@ type Imported struct {
 	Unhashed bool `json:"unhashed,omitempty"`
 }
 
-// ReadSnapshot makes the requests that import a snapshot of etcd, or the database of a stopped member. It passes each to
-// execute, with the number of revisions read so far and in total. Loads have about size bytes.
+// ReadSnapshot makes the requests that import a snapshot of etcd, or the database of a stopped member. It passes each
+// to execute, with the number of revisions read so far and in total. Loads have about size bytes.
 func ReadSnapshot(path string, id uint64, size int, execute func(r Request, done, total int64) error) (
 	result Imported, err error) {
 	fileSize, hashed, err := checkSum(path)

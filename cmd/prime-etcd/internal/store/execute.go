@@ -350,7 +350,7 @@ func (v *View) logNoSpace() {
 		return
 	}
 	stored, quota := v.Size()
-	v.store.warnings.Warn("the store has reached its quota and refuses writes (alarm NOSPACE); delete keys and run etcdctl "+
-		"compact, or raise the quota with prime-etcd quota; then run etcdctl alarm disarm",
+	v.store.warnings.Warn("the store has reached its quota and refuses writes (alarm NOSPACE); delete keys and run "+
+		"etcdctl compact, or raise the quota with prime-etcd quota; then run etcdctl alarm disarm",
 		slog.Int64("stored_bytes", stored), slog.Int64("quota_bytes", quota))
 }

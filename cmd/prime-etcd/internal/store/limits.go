@@ -22,8 +22,8 @@ const (
 	MinTxnOps, MaxTxnOps = 1, 32768
 )
 
-var errLimits = status.Errorf(codes.InvalidArgument, "prime-etcd: the request size limit must be from %d KiB to %d MiB, "+
-	"and the transaction limit from %d to %d", MinRequestBytes>>10, MaxRequestBytes>>20, MinTxnOps, MaxTxnOps)
+var errLimits = status.Errorf(codes.InvalidArgument, "prime-etcd: the request size limit must be from %d KiB to "+
+	"%d MiB, and the transaction limit from %d to %d", MinRequestBytes>>10, MaxRequestBytes>>20, MinTxnOps, MaxTxnOps)
 
 // Limits are the cluster settings that bound a request. They are part of the replicated state.
 type Limits struct {

@@ -8,9 +8,9 @@ import (
 // directChecks is the number of permission checks of one read that go to etcd's code without preparation.
 const directChecks = 8
 
-// ReadAuth returns v.Auth for the permission checks of one user in one transaction, at a frontend. Each of etcd's checks
-// decodes the user with all role names, and the check of a range may visit each permission. After a few checks, this
-// merges the user's permissions once, so that the cost is not operations times permissions.
+// ReadAuth returns v.Auth for the permission checks of one user in one transaction, at a frontend. Each of etcd's
+// checks decodes the user with all role names, and the check of a range may visit each permission. After a few checks,
+// this merges the user's permissions once, so that the cost is not operations times permissions.
 func (v *View) ReadAuth() auth.AuthStore { return &readAuth{AuthStore: v.Auth, view: v} }
 
 type readAuth struct {

@@ -52,8 +52,8 @@ func TestSwitchOfVersions(t *testing.T) {
 	}
 }
 
-func withField(r *pb.InternalRaftRequest, in protoreflect.ProtoMessage, number protowire.Number) *pb.InternalRaftRequest {
-	in.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, number, protowire.VarintType), 1))
+func withField(r *pb.InternalRaftRequest, in protoreflect.ProtoMessage, n protowire.Number) *pb.InternalRaftRequest {
+	in.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, n, protowire.VarintType), 1))
 	return r
 }
 

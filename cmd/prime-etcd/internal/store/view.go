@@ -65,7 +65,7 @@ func (s *Store) newView(b *segments.Backend, grants []grant) *View {
 			mvcc.KV
 			mvcc.Watchable
 		}{v.compacted, watchable})
-		v.leases.SetRangeDeleter(func() lease.TxnDelete { return v.KV.Write(traceutil.TODO()) })
+		v.leases.SetRangeDeleter(func() lease.TxnDelete { return v.KV.Write(traceutil.Get(context.Background())) })
 		v.kv = &guardedKV{KV: v.KV}
 	})
 	// mvcc remembers the hashes of the ten newest compactions, which here have seen no values. These keep them out.
@@ -164,7 +164,7 @@ func (v *View) HashKV(revision int64) (mvcc.KeyValueHash, int64, error) {
 	if !v.store.Compacting() {
 		return v.kv.HashStorage().HashByRev(revision)
 	}
-	read := v.kv.Read(mvcc.ConcurrentReadTxMode, traceutil.TODO())
+	read := v.kv.Read(mvcc.ConcurrentReadTxMode, traceutil.Get(context.Background()))
 	compacted, current, history := read.FirstRev(), read.Rev(), v.History()
 	read.End()
 	if revision = cmp.Or(revision, current); revision < compacted {

@@ -76,7 +76,7 @@ func (s *Store) ClockWarning() string {
 	switch lead := s.OrderedLead(); {
 	case lead > clockTolerance:
 		return fmt.Sprintf("prime-etcd: ordered time is %s ahead of this frontend's clock: if the clock is wrong, set it "+
-			"by NTP; otherwise the replicas' clocks are or were ahead, and leases last longer until real time catches up",
+			"by NTP; otherwise the replicas' clocks are or were ahead, and in store version 0 leases last longer",
 			lead.Round(time.Second))
 	case lead < -clockTolerance:
 		return fmt.Sprintf("prime-etcd: this frontend's clock is %s ahead of ordered time, so its writes are rejected: "+

@@ -27,7 +27,7 @@ func numbered(i int) []byte { return fmt.Appendf(nil, "key%06d", i) }
 
 // fill puts keys in one revision.
 func (w *world) fill(keys int) {
-	txn := w.kv.Write(traceutil.TODO())
+	txn := w.kv.Write(traceutil.Get(context.Background()))
 	for i := range keys {
 		txn.Put(numbered(i), nil, 0)
 	}

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"context"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -48,14 +49,14 @@ func (f *Feed) Write(trace *traceutil.Trace) mvcc.TxnWrite {
 
 // Put implements mvcc.KV.
 func (f *Feed) Put(key, value []byte, id lease.LeaseID) (revision int64) {
-	txn := f.Write(traceutil.TODO())
+	txn := f.Write(traceutil.Get(context.Background()))
 	defer txn.End()
 	return txn.Put(key, value, id)
 }
 
 // DeleteRange implements mvcc.KV.
 func (f *Feed) DeleteRange(key, end []byte) (n, revision int64) {
-	txn := f.Write(traceutil.TODO())
+	txn := f.Write(traceutil.Get(context.Background()))
 	defer txn.End()
 	return txn.DeleteRange(key, end)
 }

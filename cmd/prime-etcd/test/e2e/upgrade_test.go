@@ -118,7 +118,7 @@ func TestUpgradeFromRelease3(t *testing.T) {
 	case <-forgotten.Ended():
 	case <-testcluster.Within(t).Done():
 	}
-	if want := "supports versions up to 0, not version 1"; !strings.Contains(forgotten.LastWords(), want) {
+	if want := "knows versions up to 0, and not version 1"; !strings.Contains(forgotten.LastWords(), want) {
 		t.Errorf("the frontend of release 3 did not stop with %q", want)
 	}
 	for _, p := range c.Processes() {
