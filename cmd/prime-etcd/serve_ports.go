@@ -107,6 +107,9 @@ func (f listenFlags) endpoints(secure bool) (all []endpoint, err error) {
 		}
 	}
 	for _, text := range trimmed(f.Advertise) {
+		if u, err := url.Parse(text); err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Port() != "" {
+			continue // it may have a path
+		}
 		if _, err := parseURL("--advertise-client-urls", text); err != nil {
 			return nil, err
 		}

@@ -91,7 +91,7 @@ func flagValue(value any, duration bool) string {
 	case []any:
 		var items []string
 		for _, item := range v {
-			items = append(items, flagValue(item, false))
+			items = append(items, strings.ReplaceAll(flagValue(item, false), ",", `\,`))
 		}
 		return strings.Join(items, ",")
 	}

@@ -155,6 +155,10 @@ func (r *Result) apply(command string, g given) error {
 			g = newGiven(g.Setting, "error", g.source)
 		}
 		r.LogLevel, r.Args = g.value, append(r.Args, g.args...)
+	case command != "serve" && g.source == g.Variable() && !g.security && g.Flag != configFile:
+		if command == "replica" { // the frontend of local inherits the variable
+			r.Warnings = append(r.Warnings, g.source+" has no effect on a replica; set it for prime-etcd serve")
+		}
 	case command != "serve":
 		return fmt.Errorf("%s: prime-etcd %s does not take the settings of a frontend; remove it, and pass it to "+
 			"prime-etcd serve", g.source, command)

@@ -85,14 +85,17 @@ func TestResolve(t *testing.T) {
 		{args: "serve --auth-token=jwt,pub-key=p", refusal: "--auth-token: not supported"},
 		{args: "replica", environ: "ETCD_QUOTA_BACKEND_BYTES=1", refusal: "prime-etcd quota"},
 		{args: "replica", environ: "ETCD_PEER_CERT_FILE=c", refusal: "ETCD_PEER_CERT_FILE: not supported"},
+		{args: "replica", environ: "ETCD_NAME=a", want: "replica", warning: "ETCD_NAME has no effect"},
+		{args: "replica --name a", refusal: "prime-etcd serve"},
+		{args: "replica", environ: "ETCD_CONFIG_FILE=f", refusal: "prime-etcd serve"},
 		{args: "replica --config-file f", refusal: "prime-etcd serve"},
 		{args: "local", environ: "ETCD_ENABLE_GRPC_GATEWAY=false", refusal: "ETCD_ENABLE_GRPC_GATEWAY: prime-etcd local"},
 
 		{args: "serve --dir d --name a --key-file k", environ: "ETCD_CONFIG_FILE=f", warning: "--name is ignored",
 			file: "{name: b, wal-dir: , grpc-keepalive-timeout: 5000000000, cipher-suites: [A, B], " +
 				"socket-options: {reuse-port: true}, peer-transport-security: {cert-file: , auto-tls: false}, " +
-				"client-transport-security: {key-file: k, allowed-cn: [ada]}}",
-			want: "serve --dir d --cipher-suites=A,B --client-cert-allowed-cn=ada --key-file=k " +
+				"client-transport-security: {key-file: k, allowed-cn: ['a,da']}}",
+			want: "serve --dir d --cipher-suites=A,B --client-cert-allowed-cn=a\\,da --key-file=k " +
 				"--grpc-keepalive-timeout=5000000000ns --name=b --socket-reuse-port=true"},
 		{args: "serve --config-file f", environ: "ETCD_CERT_FILE=c", file: "name: b", refusal: "move it into f"},
 		{args: "serve --config-file f --max-txn-ops 9", file: "name: b", refusal: "prime-etcd limits"},
@@ -123,12 +126,13 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// No setting is dropped silently: each one reaches the command line or is refused, on every command.
+// No setting is dropped silently: each reaches a frontend, is refused, or causes a warning if it is not for security.
 func TestNoSettingIsIgnored(t *testing.T) {
 	for _, command := range []string{"serve", "replica", "local"} {
 		for _, s := range All() {
 			r, err := Resolve([]string{command}, []string{s.Variable() + "=missing"})
-			if err == nil && r.Args[len(r.Args)-1] != "--"+s.Flag+"=missing" {
+			harmless := !s.security && s.Instead == "" && (command == "local" || len(r.Warnings) > 0)
+			if err == nil && !harmless && r.Args[len(r.Args)-1] != "--"+s.Flag+"=missing" {
 				t.Errorf("%s ignores %s", command, s.Variable())
 			}
 		}

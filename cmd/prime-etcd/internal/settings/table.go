@@ -10,7 +10,7 @@ type Setting struct {
 	// Accepts are the values of a refused setting that describe what prime-etcd does anyway. "false" always does.
 	Accepts []string
 
-	security bool // it is an error, not a warning, if a configuration file overrides it
+	security bool // it is an error, not a warning, if it would be ignored
 	duration bool // a number in a configuration file is in nanoseconds
 }
 
