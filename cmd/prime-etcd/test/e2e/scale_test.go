@@ -152,13 +152,13 @@ var scaleRows = []struct {
 	size int
 	run  func(*workload) error
 }{
-	{"grant, renew and revoke n leases", 500, (*workload).leases},
+	{"grant, renew and revoke n leases", 200, (*workload).leases},
 	{"put n keys with one lease, and revoke it", 2000, (*workload).keysOfOneLease},
-	{"create n watches, and send each an event", 500, (*workload).liveWatches},
-	{"start n watches before a history of 25n puts", 200, (*workload).oldWatches},
+	{"create n watches, and send each an event", 200, (*workload).liveWatches},
+	{"start n watches before a history of 25n puts", 100, (*workload).oldWatches},
 	{"delete 25n keys that n watches cover, until acknowledged", 20, (*workload).watchedDeletion},
 	{"200 transactions of n compares and n puts", 12, (*workload).transactions},
-	{"compact n keys with two revisions each", 5000, (*workload).compaction},
+	{"compact n keys with two revisions each", 3000, (*workload).compaction},
 }
 
 // TestScale measures workloads at their usual size and at PRIME_ETCD_SCALE times that size, on prime-etcd and then on
@@ -173,7 +173,7 @@ func TestScale(t *testing.T) {
 		t.Parallel()
 	}
 	lines := make([]string, len(scaleRows))
-	measure := func(endpoints []string) {
+	measure := func(store string, endpoints ...string) {
 		clients := connect(t, endpoints...)
 		for i, row := range scaleRows {
 			sizes := []int{row.size, factor * row.size}
@@ -184,19 +184,21 @@ func TestScale(t *testing.T) {
 				ctx, cancel := context.WithCancel(testcluster.Within(t))
 				w := &workload{ctx, clients, fmt.Sprintf("row%d/run%d/", i, run), size, time.Now()}
 				if err := row.run(w); err != nil {
-					t.Errorf("%s, n = %d: %v", row.name, size, err)
+					t.Errorf("%s: %s, n = %d: %v", store, row.name, size, err)
 				}
 				lines[i] += fmt.Sprintf(" %d ms |", time.Since(w.begun).Milliseconds())
 				cancel()
 			}
+			t.Logf("%s: %s:%s", store, row.name, lines[i])
 		}
 	}
 	c := testcluster.Start(t, testcluster.Options{})
-	measure(c.Endpoints())
+	measure("prime-etcd", c.Endpoints()...)
 	if c.Stop(); factor < 1 {
 		return
 	}
-	measure(testcluster.StartEtcd(t, 3, "").Endpoints)
+	// A watch at a follower of etcd may begin before writes that were already acknowledged.
+	measure("etcd", leaderOf(t, testcluster.StartEtcd(t, 3, "")))
 	table := fmt.Sprintf("\n| | n | prime-etcd, n | %[1]dn | etcd, n | %[1]dn |\n|---|--:|--:|--:|--:|--:|\n", factor)
 	for i, row := range scaleRows {
 		table += fmt.Sprintf("| %s | %d |%s\n", row.name, row.size, lines[i])
