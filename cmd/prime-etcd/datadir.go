@@ -32,7 +32,7 @@ func claimDataDir(dir string) error {
 	entries, _ := os.ReadDir(dir) // MkdirAll reports an error
 	marked := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == followerDirectory })
 	for _, e := range entries {
-		if !marked && e.Name() != "lost+found" {
+		if !marked && e.Name() != "lost+found" || e.Name() == keyFile {
 			return usage("--data-dir: %s contains %s and is not a frontend's data directory; specify an empty or new "+
 				"directory (%s import loads etcd's data)", dir, e.Name(), name)
 		}
@@ -93,8 +93,16 @@ func removeOldCopy(dir string) error {
 // newerCluster returns the configuration that was saved in a file if that is a later epoch of the provided one's
 // cluster, and otherwise the provided one. A damaged file is an error, because an older epoch may trust retired keys.
 func newerCluster(provided config.Cluster, file string) (config.Cluster, error) {
-	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+	info, err := os.Lstat(file)
+	if errors.Is(err, fs.ErrNotExist) {
 		return provided, nil
+	}
+	if err == nil {
+		owner := int(info.Sys().(*syscall.Stat_t).Uid)
+		if owner != os.Geteuid() && owner != 0 {
+			return provided, fmt.Errorf("%s names the replicas to trust, and belongs to another user; check it "+
+				"and correct its owner, or remove it", file)
+		}
 	}
 	saved, err := config.LoadCluster(file)
 	if err != nil {

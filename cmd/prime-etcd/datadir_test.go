@@ -53,7 +53,12 @@ func TestDataDirectory(t *testing.T) {
 	f := open()
 	refused(flags, "in use")
 	refused(frontFlag{Dir: flags.Dir, DataDir: t.TempDir()}, "its own key")
-	refused(frontFlag{Dir: flags.Dir, DataDir: frontendDirectory(t)}, "not a frontend's data directory")
+	other := frontendDirectory(t)
+	refused(frontFlag{Dir: flags.Dir, DataDir: other}, "not a frontend's data directory")
+	if err := os.Mkdir(filepath.Join(other, followerDirectory), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	refused(frontFlag{Dir: flags.Dir, DataDir: other}, keyFile)
 	next := f.cfg.Cluster
 	next.Epoch++
 	f.cfg.OnChange(next)
@@ -66,6 +71,11 @@ func TestDataDirectory(t *testing.T) {
 	if f.cfg.Cluster.Epoch != 2 || err != nil || provided.Epoch != 1 || len(files) != 2 {
 		t.Errorf("the frontend restarts in epoch %d; --dir has epoch %d and %v: %v", f.cfg.Cluster.Epoch, provided.Epoch,
 			files, err)
+	}
+
+	if saved := filepath.Join(flags.DataDir, config.ClusterFile); os.Geteuid() == 0 && os.Chown(saved, 4711, 0) == nil {
+		refused(flags, "another user")
+		_ = os.Chown(saved, 0, 0) // the next start fails otherwise
 	}
 
 	flags.Dir = frontendDirectory(t) // as after a restore

@@ -226,9 +226,12 @@ func TestFollowerComparesItsState(t *testing.T) {
 	c := newTaped(t)
 	c.cfg.DataDir = ""
 	stub := openFollower(t, c.cfg, &indexed{snapshot: func() (app.Snapshot, error) { return app.Bytes(nil), nil }})
-	c.checkpoint(t)
 	own := func() (app.Snapshot, error) { return app.Bytes([]byte("index")), nil }
-	tolerated := []*follow.Follower{stub, openFollower(t, c.cfg, &indexed{snapshot: own}),
+	early := openFollower(t, c.cfg, &indexed{snapshot: own}) // before any checkpoint, like the next one
+	wrongAtOnce := openFollower(t, c.cfg, &tape{bytes: []byte("wrong")})
+	c.checkpoint(t)
+	wantEnd(t, wrongAtOnce, follow.ErrDiverged)
+	tolerated := []*follow.Follower{stub, early, openFollower(t, c.cfg, &indexed{snapshot: own}),
 		openFollower(t, c.cfg, &indexed{snapshot: func() (app.Snapshot, error) { panic("not implemented") }})}
 	wrong := &tape{}
 	right, diverged := openFollower(t, c.cfg, &tape{}), openFollower(t, c.cfg, wrong)

@@ -21,8 +21,9 @@ const (
 type forecast struct {
 	mostOrdinals, mostBytes int // between two checkpoints; 0: no limit
 
-	last uint64     // ordinal
-	past []executed // the ordinals up to last
+	update int        // bytes of the last one
+	last   uint64     // ordinal
+	past   []executed // the ordinals up to last
 
 	// Since the last checkpoint.
 	ordinals, bytes int
@@ -35,12 +36,13 @@ type executed struct {
 	time  int64
 }
 
-// requestBytes estimates a record's share of the request that contained it.
-func requestBytes(r *app.Record) int {
-	if r.NoOp() {
-		return 0
+// requestBytes estimates a record's share of the request that contained it. An ordinal without updates usually had
+// only a duplicate of the update before it.
+func (f *forecast) requestBytes(r *app.Record) int {
+	if !r.NoOp() {
+		f.update = updateOverhead + len(r.Payload)
 	}
-	return updateOverhead + len(r.Payload)
+	return f.update
 }
 
 // add counts an ordinal, and reports whether a checkpoint is expected after it. A gap means that the follower has

@@ -89,7 +89,7 @@ func (s *State) Due(batch []app.Record) (due []uint64) {
 	c, bytes := &s.schedule, 0
 	for i := 0; c.on && i < len(batch); i++ {
 		r := &batch[i]
-		if bytes += requestBytes(r); r.Index != r.Total {
+		if bytes += c.forecast.requestBytes(r); r.Index != r.Total {
 			continue
 		}
 		by := c.flagged[r.Ordinal]

@@ -97,11 +97,8 @@ func (f *Follower) snapshot(ordinal uint64, version int) *held {
 
 // calibrate checks that the application writes the snapshot that it has just restored. One that does not keeps another
 // form of the state, such as an index, and cannot be compared.
-func (f *Follower) calibrate(e *epoch, restored *snapshot.Checkpoint, sum [32]byte) {
+func (f *Follower) calibrate(e *epoch, restored *snapshot.Checkpoint) {
 	o := &transfer.Outline{Manifest: restored.Manifest()}
-	if content, _ := delivery.Identify(restored.Application(), sum); content != delivery.Snapshot {
-		return
-	}
 	for i := range merkle.Chunks(o.Manifest.Count()) {
 		leaves, _ := restored.Chunk(i)
 		o.Leaves = append(o.Leaves, leaves...)
@@ -218,21 +215,36 @@ func (f *Follower) compare(h *held, theirs *transfer.Outline, restored bool) {
 		return
 	}
 	switch equal := slices.Equal(own, theirs.Leaves[theirs.Manifest.HeadBlocks():]); {
-	case !equal && !f.o.Strict && (restored || own == nil):
+	case !equal && !f.o.Strict && (restored || own == nil && !f.comparable.Load()):
 		f.incomparable.Store(true)
+		f.suspect.Store(0)
 		f.o.Log.Warn("not comparing the follower's state with checkpoints: the application does not write snapshots as "+
 			"the replicas' application does", "ordinal", h.ordinal)
+	case !equal && !f.o.Strict && !f.comparable.Load():
+		// Either the state or the form of the snapshots differs. Barriers wait until a checkpoint is restored, and the
+		// calibration after that tells which.
+		f.suspect.Store(h.ordinal)
+		f.restarted.Store(true)
 	case !equal:
-		f.end(fmt.Errorf("%w: the checkpoint of ordinal %d, which f+1 replicas attest to, has another state; run the "+
-			"same application build as the replicas and check this machine's disk and memory, then restart to load the "+
-			"cluster's state", ErrDiverged, h.ordinal))
-	case !restored:
+		f.end(diverged(h.ordinal))
+	case restored && f.suspect.Load() != 0:
+		f.end(diverged(f.suspect.Load()))
+	case restored:
+		f.comparable.Store(true)
+	default:
+		f.comparable.Store(true)
 		if err := to.commit(); err != nil {
 			f.o.Log.Warn("cannot save a checkpoint; the follower continues, and fetches more at its next start",
 				"ordinal", h.ordinal, "error", err)
 		}
 		f.verified.Store(h.ordinal)
 	}
+}
+
+func diverged(ordinal uint64) error {
+	return fmt.Errorf("%w: the checkpoint of ordinal %d, which f+1 replicas attest to, has another state; run the same "+
+		"application build as the replicas and check this machine's disk and memory, then restart to load the cluster's "+
+		"state", ErrDiverged, ordinal)
 }
 
 // Verified is the ordinal of the last checkpoint that the application's state was found equal to; 0 if there is none.

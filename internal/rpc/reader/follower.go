@@ -36,13 +36,15 @@ type Follower struct {
 	driver    *delivery.Driver
 	dir       *directory // nil if the application is given no checkpoints
 	applied   atomic.Uint64
-	restarted atomic.Bool // the application has started again without a state
+	restarted atomic.Bool // the application has started again without a state, or its state is suspect
 	ended     chan struct{}
 	closing   sync.Once
 
 	comparer
 	resumption
 	verified     atomic.Uint64 // see Verified
+	comparable   atomic.Bool   // a snapshot of the application was equal to a checkpoint
+	suspect      atomic.Uint64 // ordinal of a checkpoint that differed before that was known; 0 if there is none
 	incomparable atomic.Bool   // the application's snapshots have another form than the replicas'
 
 	mu      sync.Mutex

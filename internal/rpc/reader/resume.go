@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/state/snapshot"
 )
@@ -32,6 +33,14 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 		}
 		f.damaged = 0
 	}
+	calibrate := false
+	if here != nil && !f.o.Strict && !f.incomparable.Load() && !f.comparable.Load() {
+		content, _ := delivery.Identify(here.Application(), c.Sum)
+		calibrate = content == delivery.Snapshot
+	}
+	if suspect := f.suspect.Load(); suspect != 0 && !calibrate { // only a snapshot can replace the application's state
+		return diverged(suspect)
+	}
 	s := f.Session
 	s.mu.Lock()
 	jumped := s.epoch == e && s.state.Jump(c)
@@ -45,8 +54,8 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 		return nil
 	}
 	err := f.jump(c, here)
-	if err == nil && here != nil && !f.o.Strict && !f.incomparable.Load() {
-		f.calibrate(e, here, c.Sum)
+	if err == nil && calibrate {
+		f.calibrate(e, here)
 	}
 	return err
 }
