@@ -235,3 +235,10 @@ const RenewalFile = "renewal.json"
 // Forget marks a replica's state and session key as untrusted. At its next start, the replica rotates its key and
 // fetches its peers' state. why is a reason for operators to read. The replica must be stopped.
 func Forget(cfg Config, why string) error { return replica.Forget(cfg, why) }
+
+// CheckDirectory reads the files that [Open] would read with the same options, except the write-ahead log and
+// checkpoints, and returns one error for each fault. It takes no lock and opens no socket, so the replica may be
+// running.
+func CheckDirectory(cfg Config, options ...Option) []error {
+	return replica.Check(cfg, newOptions(options))
+}

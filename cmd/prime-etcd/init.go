@@ -5,13 +5,13 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -117,12 +117,12 @@ func (c *initCmd) create() (made, error) {
 	for i, key := range keys {
 		front, err := makeFront(frontFolder(c.Dir, i+1), names[i].Name, &cluster, key)
 		if err != nil {
-			return made{}, errors.Join(err, os.RemoveAll(c.Dir))
+			return made{}, errors.Join(err, fsutil.DiscardFolder(c.Dir))
 		}
 		m.Fronts = append(m.Fronts, front)
 	}
 	if err := newcluster.SaveFrontends(c.Dir, names); err != nil {
-		return made{}, errors.Join(err, os.RemoveAll(c.Dir))
+		return made{}, errors.Join(err, fsutil.DiscardFolder(c.Dir))
 	}
 	return m, nil
 }

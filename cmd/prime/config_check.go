@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/appsocket"
-	"github.com/primebft/prime/internal/server/replica"
 	"github.com/primebft/prime/threshold/bls"
 )
 
@@ -79,8 +79,8 @@ func checkReplica(dir string) error {
 		return errors.Join(err, checkOperators(dir))
 	}
 	var errs []error
-	for _, err := range replica.Check(cfg, replica.Options{Threshold: bls.Scheme{}, Control: replica.ControlAlways,
-		ConfigCheck: checkApplication}) {
+	for _, err := range prime.CheckDirectory(cfg, prime.WithThreshold(bls.Scheme{}), prime.WithControlSocket(),
+		prime.WithConfigCheck(checkApplication)) {
 		errs = append(errs, asProblem(dir, err))
 	}
 	return errors.Join(errs...)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/tomlfile"
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -138,7 +138,7 @@ func (f *networkFlags) create(g *globals, t *topology.Topology, keys map[int]ed2
 		err = topology.Introduce(f.Dir, t, f.Cluster)
 	}
 	if err != nil { // a new network is made whole or not at all
-		return errors.Join(err, os.RemoveAll(f.Dir))
+		return errors.Join(err, fsutil.DiscardFolder(f.Dir))
 	}
 	if f.JSON {
 		view := viewTopology(f.Dir, t)

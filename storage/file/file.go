@@ -62,6 +62,8 @@ type Log struct {
 	dir  string
 	opts Options
 	disk Disk
+	// absolute is dir when the log was opened, for Check; empty if the working directory was unknown.
+	absolute string
 
 	mu       sync.Mutex // of what follows; not held while the disk works, but for Close
 	segments []segment
@@ -107,6 +109,7 @@ func Open(dir string, o Options) (*Log, error) {
 		o.Note = func(Cut) {}
 	}
 	l := &Log{dir: dir, opts: o, disk: o.Disk, next: 1}
+	l.absolute, _ = filepath.Abs(dir)
 	if err := l.disk.MakeDir(dir); err != nil {
 		return nil, fmt.Errorf("log: %w; the parent directory must exist and be writable", err)
 	}

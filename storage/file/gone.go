@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 )
 
@@ -25,10 +26,10 @@ func identify(f File) fs.FileInfo {
 // Check returns ErrGone if the path of the newest segment no longer leads to the open file. Commit checks this after
 // every sync. Check must not be called concurrently with Commit.
 func (l *Log) Check() error {
-	if l.opened == nil {
+	if l.opened == nil || l.absolute == "" {
 		return nil
 	}
-	path := l.last().path
+	path := filepath.Join(l.absolute, filepath.Base(l.last().path))
 	now, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && !os.SameFile(now, l.opened) {
 		return fmt.Errorf("%s: %w", path, ErrGone)

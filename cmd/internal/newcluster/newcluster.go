@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -33,7 +32,7 @@ func FirstOperator(dir string, cluster config.Cluster) (string, error) {
 	file := filepath.Join(dir, "operator.key")
 	err = errors.Join(append(errs, config.WriteOperatorKey(file, key))...)
 	if err != nil { // a new cluster is made whole or not at all
-		return "", errors.Join(err, os.RemoveAll(dir))
+		return "", errors.Join(err, fsutil.DiscardFolder(dir))
 	}
 	return file, nil
 }

@@ -12,6 +12,9 @@ import (
 // stagingDir is where the content of an existing directory is prepared, inside that directory.
 const stagingDir = ".prime-new"
 
+// lostFound belongs to the file system of a volume.
+const lostFound = "lost+found"
+
 // fillEmpty is NewFolder for a directory that exists. The lost+found of a new file system does not count as content,
 // and neither does the staging directory of an interrupted call.
 func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error {
@@ -27,7 +30,10 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(names, func(name string) bool { return name != "lost+found" && name != stagingDir }) {
+	if slices.ContainsFunc(names, func(name string) bool { return name != lostFound && name != stagingDir }) {
+		if slices.Contains(names, stagingDir) {
+			return &Fault{"its creation was interrupted", "remove its content, including " + stagingDir + ", and try again"}
+		}
 		return errTaken
 	}
 	tmp := filepath.Join(dir, stagingDir)
@@ -43,6 +49,18 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 	}
 	_ = d.Chmod(mode) // a volume may belong to another user; private files have their own mode
 	return errors.Join(os.Remove(tmp), d.Sync())
+}
+
+// DiscardFolder undoes NewFolder. It leaves a mount point and its lost+found in place.
+func DiscardFolder(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if e.Name() != lostFound {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+	_ = syscall.Rmdir(dir) // fails for a volume, which is empty again
+	return err
 }
 
 // moveEntries moves all entries of one directory into another. If that fails, it removes those that it has moved.

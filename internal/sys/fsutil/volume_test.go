@@ -43,6 +43,16 @@ func TestEmptyVolume(t *testing.T) {
 	if after, err := os.Stat(dir); err != nil || !os.SameFile(before, after) || after.Mode().Perm() != 0o700 {
 		t.Errorf("the directory was replaced, or has another mode: %v, %v", after, err)
 	}
+	if err := os.Mkdir(filepath.Join(dir, stagingDir), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := NewFolder(dir, 0o700, fill); err == nil || errors.Is(err, errTaken) {
+		t.Errorf("after an interruption between two renames: %v", err)
+	}
+	if err := DiscardFolder(dir); err != nil {
+		t.Error(err)
+	}
+	has("lost+found")
 }
 
 // TestRestoreKeyModes: only the effect of a recursive chmod g+rw on the directory's own keys is undone.
