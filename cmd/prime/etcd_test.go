@@ -31,7 +31,8 @@ func frontendFile(t *testing.T, name string) (file string, key [32]byte) {
 	t.Helper()
 	public, _, _ := ed25519.GenerateKey(nil)
 	file, key = filepath.Join(t.TempDir(), "front.pub"), [32]byte(public)
-	if err := os.WriteFile(file, newcluster.EncodeFrontends(newcluster.Frontend{Key: key, Name: name}), 0o600); err != nil {
+	line := newcluster.EncodeFrontends(newcluster.Frontend{Key: key, Name: name})
+	if err := os.WriteFile(file, line, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return file, key
@@ -127,6 +128,20 @@ func TestFrontendsByName(t *testing.T) {
 	}
 	wantResult(t, c.change("--remove-frontend", "web"), exitDone)
 	want()
+}
+
+// TestRestoreChecksEtcdSettings checks that a backup of prime-etcd needs a cluster in which its replicas start.
+func TestRestoreChecksEtcdSettings(t *testing.T) {
+	t.Parallel()
+	var cluster config.Cluster
+	restore := restoreCmd{etcd: true}
+	if restore.checkEtcd(cluster) == nil {
+		t.Error("a cluster in which replicas may write is accepted")
+	}
+	newcluster.ForEtcd(&cluster)
+	if err := restore.checkEtcd(cluster); err != nil {
+		t.Error(err)
+	}
 }
 
 // TestLastFrontend checks that only store version 0 needs a frontend.

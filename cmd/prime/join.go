@@ -43,11 +43,12 @@ writes this replica's key share to DIR/share.key.
 Use --operator to allow later reconfiguration (prime operators keygen creates operator keys), and --clients to allow
 clients to submit updates. Without --clients, no external client is allowed, whatever the preset.
 
-For prime-etcd, use --app etcd, and list the frontends' public keys in the file for --clients.
+For prime-etcd, use --app etcd, and concatenate the frontends' front.pub files for --clients. Every key in that
+file gets full access to the store.
 
 Examples:
   prime join --dir /var/lib/prime/r2 --operator operators.txt --clients clients.txt public/*.public.toml
-  prime join --dir r2 --app etcd --operator operators.txt --clients frontends.txt public/*.public.toml`
+  prime join --dir r2 --app etcd --operator operators.txt --clients public/frontends.txt public/*.public.toml`
 }
 
 // Run joins.

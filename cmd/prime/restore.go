@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -172,7 +173,7 @@ func (c *restoreCmd) sign(g *globals, folders []*backup.Folder, from *backup.Fil
 	if err != nil {
 		return nil, err
 	}
-	if err := fitsAll(folders, d); err != nil {
+	if err := cmp.Or(fitsAll(folders, d), c.checkEtcd(d.Change.Next)); err != nil {
 		return nil, err
 	}
 	if c.Signed == "" && (made.Operators.Quorum > 1 || len(elsewhere(made.Cluster, folders)) > 0) {
@@ -190,6 +191,10 @@ func (c *restoreCmd) sign(g *globals, folders []*backup.Folder, from *backup.Fil
 	}
 	fmt.Fprintln(g.err, "later updates of the original cluster are not in the backup; "+
 		"if that cluster is still running, the two will diverge")
+	if c.etcd && !c.OwnSettings {
+		fmt.Fprintln(g.err, "frontends that were revoked after the backup have access again, unless --trust is a "+
+			"configuration from after the revocation; review the keys above, or use --own-settings")
+	}
 	if err := c.confirm(g, "authorize the new cluster to start from this backup?"); err != nil {
 		return nil, err
 	}

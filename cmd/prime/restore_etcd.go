@@ -138,3 +138,12 @@ func (p *plan) etcdRollback() []string {
 	return []string{"a running frontend of prime-etcd now raises the revision, so that watchers list again; if none is " +
 		"running, start one before the next change, or run " + bump}
 }
+
+// checkEtcd refuses to restore a backup of prime-etcd with settings under which its replicas would not start.
+func (c *restoreCmd) checkEtcd(next config.Cluster) error {
+	if !c.etcd || next.CheckEtcd(config.ClusterFile) == nil {
+		return nil
+	}
+	return usageError(errors.New("the backup is of prime-etcd, which does not run with the new cluster's settings; " +
+		"create the cluster with prime-etcd init, or with prime join --app etcd"))
+}

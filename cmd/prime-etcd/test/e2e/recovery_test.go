@@ -185,7 +185,8 @@ func (s *site) loseQuorum(dir string, seen int64) int64 {
 	return r.CompactRevision
 }
 
-// TestInstallToRestore follows docs/etcd/install.md, operations.md and recovery.md, with TLS and authentication.
+// TestInstallToRestore follows docs/etcd/install.md, docs/etcd/operations.md and docs/etcd/recovery.md, with TLS and
+// authentication.
 func TestInstallToRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -234,9 +235,16 @@ func TestInstallToRestore(t *testing.T) {
 	s.destroy(s.replicas[3]) // the next write needs the new r2
 	seen := must(root.Put(ctx, "app/0", "lost")).Header.Revision
 
+	check(t, root.Close())
+	s.restoreTwice(web1, want, seen)
+}
+
+// restoreTwice destroys the cluster, and restores monday.backup into two new clusters in turn.
+func (s *site) restoreTwice(web1 testcluster.Process, want map[string]string, seen int64) {
+	t := s.t
 	// The directory of web1 survives, with its copy of the later state.
 	s.destroy(s.replicas[:3]...)
-	check(t, errors.Join(web1.Kill(), root.Close()))
+	check(t, web1.Kill())
 	s.install("plant-2", "")
 	s.run("prime restore --dir plant-2 --operator-key operator.key --signed restore.json --trust plant --yes " +
 		"monday.backup")
