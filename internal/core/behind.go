@@ -130,10 +130,8 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 	if collected := r.order.Collected(); m.Executed < collected || m.Executed+uint64(r.cfg.Limits.OrdinalWindow) < r.executed() {
 		r.checkpoints.Lift(now, env.Sender, m, collected, out) // perhaps nobody can tell it what it lacks
 	}
-	if !m.Help {
-		return
-	}
-	if far && !stuck {
+	// Catch-up needs f+1 peers, but a view change may wait for ordinals that only this correct replica has executed.
+	if leftToCatchUp := !m.Help || far && !stuck; leftToCatchUp && !changing {
 		return
 	}
 	r.preorder.Help(env.Sender, m.Preorders, out)

@@ -1,0 +1,43 @@
+package core_test
+
+import (
+	"testing"
+
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// A view change waits until a quorum has executed what the reports claim. If only one correct replica has executed
+// those ordinals, catch-up cannot deliver them, so that replica answers the first STATUS of the view change with
+// certificates, however far behind the sender is. Outside a view change, it leaves such a peer to catch-up.
+func TestViewChangeHelpsPeerThatIsFarBehind(t *testing.T) {
+	t.Parallel()
+	const executed, behind = 80, agedWindow/4 + 8
+	a := newAged(t, executed)
+	certificates := func(from group.ID, view uint64, help bool) (count int) {
+		a.hear(a.sign(from, &wire.Status{View: view, Installed: 1, Executed: executed - behind, Oldest: 1, Help: help,
+			Preorders: a.base, Held: a.base}))
+		for _, s := range a.out.Sends {
+			if _, ok := s.Msg.(*wire.Certificate); ok && s.To == group.SetOf(from) {
+				count++
+			}
+		}
+		return count
+	}
+	for _, from := range []group.ID{1, 2} {
+		if got := certificates(from, 1, true); got != 0 {
+			t.Errorf("%s gets %d certificates outside a view change, want none", from, got)
+		}
+	}
+	for _, id := range []group.ID{1, 2, 4} {
+		a.hear(a.sign(id, &wire.NewLeader{View: 2}))
+	}
+	for from, help := range map[group.ID]bool{4: true, 2: false} { // r2 is catching up, and asks for no help
+		if got := certificates(from, 2, help); got != behind {
+			t.Errorf("%s gets %d certificates for its first STATUS of the view change, want %d", from, got, behind)
+		}
+		if got := certificates(from, 2, help); got != 0 {
+			t.Errorf("%s gets %d certificates for a STATUS that it repeats at once, want none", from, got)
+		}
+	}
+}
