@@ -57,7 +57,8 @@ type Config struct {
 	// at ordinal 1.
 	Stateless bool
 	// Strict says that the application is the replicas' own, so that every difference from a checkpoint is ErrDiverged.
-	// Otherwise, an application is not compared if its snapshot is empty or differs from the one that it has just restored.
+	// Otherwise, an application is not compared if its snapshot is empty or differs from the one that it has just
+	// restored.
 	Strict bool
 
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.

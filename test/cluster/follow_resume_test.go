@@ -154,7 +154,8 @@ func TestFollowerResumes(t *testing.T) {
 	c.submit(t)
 	c.submit(t)
 	c.submit(t)
-	if err := errors.Join(until(t, f, func() bool { return f.Status().Verified == last }), f.Barrier(within(t))); err != nil {
+	saved := func() bool { return f.Status().Verified == last }
+	if err := errors.Join(until(t, f, saved), f.Barrier(within(t))); err != nil {
 		t.Fatal(err)
 	}
 	crashed := t.TempDir() // what kill -9 would leave
