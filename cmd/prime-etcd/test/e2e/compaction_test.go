@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
@@ -17,6 +19,7 @@ import (
 // window is what happened during a period with a light load.
 type window struct {
 	slowest, took time.Duration // of the requests, and of the action
+	lasted        time.Duration // the whole period
 	cpu           time.Duration // of all replicas and the frontend
 }
 
@@ -61,12 +64,13 @@ func measureCompaction(t *testing.T, program string, keys int) (slowest, cpu tim
 	observe(t, c, client, 3*time.Second, nothing) // the replicas finish the load
 	revision := must(client.Put(ctx, "probe", "")).Header.Revision
 	during := observe(t, c, client, 8*time.Second, func() {
-		if _, err := client.Compact(ctx, revision, clientv3.WithCompactPhysical()); err != nil {
+		_, err := client.Compact(ctx, revision, clientv3.WithCompactPhysical())
+		if err != nil && (program == "" || !errors.Is(err, rpctypes.ErrTimeout)) { // release 3 may block for too long
 			t.Error(err)
 		}
 	})
 	after := observe(t, c, client, 4*time.Second, nothing)
-	cpu = during.cpu - time.Duration(float64(after.cpu)*max(8*time.Second, during.took).Seconds()/4)
+	cpu = during.cpu - time.Duration(float64(after.cpu)*during.lasted.Seconds()/after.lasted.Seconds())
 	t.Logf("%d keys: the compaction took %v and %v of CPU time; the slowest request took %v, and %v without it", keys,
 		during.took.Round(time.Millisecond), cpu.Round(time.Millisecond), during.slowest.Round(time.Millisecond),
 		after.slowest.Round(time.Millisecond))
@@ -93,11 +97,16 @@ func observe(t *testing.T, c *testcluster.Cluster, kv clientv3.KV, least time.Du
 	defer next.Stop()
 	for i := 0; acting.Err() == nil || time.Since(begun) < least; i++ {
 		<-next.C
-		call := time.Now()
-		must(kv.Do(t.Context(), []clientv3.Op{clientv3.OpPut("probe", ""), clientv3.OpGet("probe")}[i%2]))
+		call, op := time.Now(), []clientv3.Op{clientv3.OpPut("probe", ""), clientv3.OpGet("probe")}[i%2]
+		for _, err := kv.Do(t.Context(), op); err != nil; _, err = kv.Do(t.Context(), op) {
+			if t.Logf("a request failed after %v: %v", time.Since(call), err); time.Since(call) > time.Minute {
+				t.FailNow()
+			}
+			<-next.C
+		}
 		w.slowest = max(w.slowest, time.Since(call))
 	}
 	running.Wait()
-	w.cpu = cpu() - before
+	w.cpu, w.lasted = cpu()-before, time.Since(begun)
 	return w
 }
