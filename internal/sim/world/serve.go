@@ -349,6 +349,9 @@ func (w *world) overdue() {
 			if n.live() && h.remaining == 0 && w.bounded() && h.since != clock.Never {
 				s.count++
 			}
+			if refused && !w.history.settled[h.key] { // a Byzantine replica may introduce it again at any time
+				delete(s.watched, h.key)
+			}
 			continue
 		}
 		kept = append(kept, h)
