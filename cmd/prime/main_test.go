@@ -35,6 +35,15 @@ func must(t *testing.T, args ...string) string {
 	return r.out
 }
 
+// mustWithoutTolerance runs a command line that creates a cluster with f = 0. It has to succeed with one warning.
+func mustWithoutTolerance(t *testing.T, args ...string) {
+	t.Helper()
+	r := command(args...)
+	if r.code != exitDone || !strings.HasPrefix(r.err, "warning: with f = 0") || strings.Count(r.err, "\n") != 1 {
+		t.Fatalf("prime %s: exit %d\n%s%s", strings.Join(args, " "), r.code, r.out, r.err)
+	}
+}
+
 func decode[T any](t *testing.T, text string) T {
 	t.Helper()
 	return commandtest.Decode[T](t, text)

@@ -94,7 +94,7 @@ func TestJoinWithOperators(t *testing.T) {
 			t.Errorf("%v: exit %d\n%s", args, r.code, r.err)
 		}
 	}
-	must(t, "join", "--dir", dir, "--f", "0", "--operator", anna, public)
+	mustWithoutTolerance(t, "join", "--dir", dir, "--f", "0", "--operator", anna, public)
 	if o, err := reconfig.ReadOperators(dir); err != nil || o.Quorum != 1 || len(o.Keys) != 1 {
 		t.Errorf("%+v, %v", o, err)
 	}

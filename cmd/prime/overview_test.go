@@ -97,7 +97,7 @@ func TestOverview(t *testing.T) {
 func TestOverviewFromElsewhere(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "demo")
-	must(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
 	away := filepath.Join(filepath.Dir(dir), "r1")
 	if err := os.Rename(filepath.Join(dir, "r1"), away); err != nil {
 		t.Fatal(err)
@@ -116,7 +116,7 @@ func TestOverviewFromElsewhere(t *testing.T) {
 func TestTopInAPipe(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "demo")
-	must(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
 	openReplica(t, filepath.Join(dir, "r1"))
 	ctx, stop := context.WithCancel(t.Context())
 	out := &untilLines{want: 4, enough: stop}

@@ -136,7 +136,7 @@ func TestEmbedded(t *testing.T) {
 	}
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "plant 7")
-	must(t, "init", "--dir", dir, "--f", "0")
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0")
 	dir = filepath.Join(dir, "r1")
 	open := func(options ...prime.Option) *prime.Replica {
 		t.Helper()

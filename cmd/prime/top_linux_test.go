@@ -77,7 +77,7 @@ func (x *terminal) resize(t *testing.T, rows, columns uint16) {
 func TestTopInATerminal(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "demo")
-	must(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
+	mustWithoutTolerance(t, "init", "--dir", dir, "--f", "0", "--base-port", strconv.Itoa(freePorts(t, 2)))
 	for _, key := range []string{"xq", "\x03"} {
 		x := openTerminal(t)
 		x.resize(t, 24, 100)
