@@ -2,12 +2,14 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/rpc/reader"
 )
 
 // requestEvery is the time after which the next replica is asked for a checkpoint.
@@ -55,4 +57,24 @@ func (r *requester) ask(cluster config.Cluster) {
 func (r *requester) stop() {
 	r.cancel()
 	r.asking.Wait()
+}
+
+// Checkpoint requests a checkpoint, and returns its ordinal when it is stable and has every update that was
+// acknowledged before the call. It uses the Cluster, Key and Log of the options.
+func Checkpoint(ctx context.Context, o Options) (uint64, error) {
+	if err := o.enabled(); err != nil {
+		return 0, err
+	}
+	requests := newRequester(ctx, &o)
+	defer requests.stop()
+	return reader.CheckpointOrdinal(ctx, reader.CheckpointOptions{Cluster: o.Cluster, Key: o.Key, Fresh: true,
+		Log: o.Log, Behind: requests.ask})
+}
+
+// enabled refuses a cluster that takes no checkpoints.
+func (o *Options) enabled() error {
+	if l := o.Cluster.Limits; l.CheckpointOrdinals == 0 && l.CheckpointBytes == 0 {
+		return errors.New("a backup needs a checkpoint, but checkpoints are disabled: limits.checkpoint_ordinals is 0")
+	}
+	return nil
 }

@@ -73,8 +73,8 @@ func (o *Options) possible(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if l := o.Cluster.Limits; l.CheckpointOrdinals == 0 && l.CheckpointBytes == 0 {
-		return errors.New("a backup needs a checkpoint, but checkpoints are disabled: limits.checkpoint_ordinals is 0")
+	if err := o.enabled(); err != nil {
+		return err
 	}
 	able, older, without := 0, 0, 0
 	for _, s := range o.attest(ctx, 0) {

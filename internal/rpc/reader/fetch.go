@@ -102,12 +102,25 @@ const progressEvery = 200 * time.Millisecond
 // Checkpoint fetches the newest stable checkpoint that f+1 replicas name, and returns it with the configuration of the
 // epoch in which they do.
 func Checkpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkpoint, config.Cluster, error) {
+	here, _, cluster, err := awaitCheckpoint(ctx, o)
+	return here, cluster, err
+}
+
+// CheckpointOrdinal is like Checkpoint, but fetches nothing and returns the checkpoint's ordinal. It needs no Store.
+func CheckpointOrdinal(ctx context.Context, o CheckpointOptions) (uint64, error) {
+	o.Store = nil
+	_, ordinal, _, err := awaitCheckpoint(ctx, o)
+	return ordinal, err
+}
+
+// awaitCheckpoint waits for a checkpoint, and fetches it if there is a Store.
+func awaitCheckpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkpoint, uint64, config.Cluster, error) {
 	var newest atomic.Uint64 // stands for the application: the barrier passes when a checkpoint reaches it
 	newest.Store(o.Least)
 	s, err := Open(Options{Cluster: o.Cluster, Key: o.Key, Wants: follower.OnlyCheckpoint, Applied: newest.Load,
 		Store: o.Store, Log: o.Log})
 	if err != nil {
-		return nil, o.Cluster, err
+		return nil, 0, o.Cluster, err
 	}
 	defer s.Close()
 	s.mu.Lock()
@@ -119,9 +132,9 @@ func Checkpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkpoint,
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
 	for {
-		here, cluster, err := s.newest(ticket, &newest)
-		if here != nil || err != nil {
-			return here, cluster, err
+		here, done, cluster, err := s.newest(ticket, &newest)
+		if done || err != nil {
+			return here, newest.Load(), cluster, err
 		}
 		select {
 		case <-s.news:
@@ -133,9 +146,9 @@ func Checkpoint(ctx context.Context, o CheckpointOptions) (*snapshot.Checkpoint,
 				o.Behind(cluster)
 			}
 		case <-s.Done():
-			return nil, cluster, s.Err()
+			return nil, 0, cluster, s.Err()
 		case <-ctx.Done():
-			return nil, cluster, fmt.Errorf("the newest checkpoint is %s: %w", s.standing(), ctx.Err())
+			return nil, 0, cluster, fmt.Errorf("the newest checkpoint is %s: %w", s.standing(), ctx.Err())
 		}
 	}
 }
@@ -148,7 +161,8 @@ func (s *Session) behind(ticket follower.Ticket, ordinal uint64) bool {
 }
 
 // newest goes on with fetching the newest checkpoint, once that has what the read of a ticket waits for.
-func (s *Session) newest(ticket follower.Ticket, ordinal *atomic.Uint64) (*snapshot.Checkpoint, config.Cluster, error) {
+func (s *Session) newest(ticket follower.Ticket, ordinal *atomic.Uint64) (here *snapshot.Checkpoint, done bool,
+	cluster config.Cluster, err error) {
 	s.mu.Lock()
 	cluster, then := s.epoch.cluster, func() {}
 	defer func() { then() }()
@@ -158,12 +172,14 @@ func (s *Session) newest(ticket follower.Ticket, ordinal *atomic.Uint64) (*snaps
 		ordinal.Store(c.Ordinal)
 	}
 	if !known || s.state.Passed(ordinal.Load()) < ticket || c.Ordinal < ordinal.Load() {
-		return nil, cluster, nil
+		return nil, false, cluster, nil
 	}
 	if c.Ordinal == 0 {
-		return nil, cluster, ErrNoCheckpoint
+		return nil, false, cluster, ErrNoCheckpoint
 	}
-	var here *snapshot.Checkpoint
+	if s.o.Store == nil {
+		return nil, true, cluster, nil
+	}
 	here, _, then = s.fetch()
-	return here, cluster, nil
+	return here, here != nil, cluster, nil
 }

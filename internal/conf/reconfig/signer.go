@@ -1,0 +1,71 @@
+package reconfig
+
+import (
+	"crypto"
+	"crypto/ed25519"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/config"
+)
+
+// Signer is an operator's Ed25519 key, which may be held by a device or a service.
+type Signer struct {
+	Public ed25519.PublicKey
+	key    crypto.Signer
+}
+
+// NewSigner checks the type of a key.
+func NewSigner(key crypto.Signer) (Signer, error) {
+	if private, plain := key.(ed25519.PrivateKey); key == nil || plain && len(private) != ed25519.PrivateKeySize {
+		return Signer{}, errors.New("the key is missing or incomplete; use an Ed25519 private key")
+	}
+	found := key.Public()
+	public, ok := found.(ed25519.PublicKey)
+	if !ok || len(public) != ed25519.PublicKeySize {
+		return Signer{}, fmt.Errorf("the public key is not a valid Ed25519 key (type %T); use an Ed25519 key", found)
+	}
+	return Signer{slices.Clone(public), key}, nil
+}
+
+// sign verifies the signature that the key returns: an invalid one would invalidate the document for all operators.
+func (s Signer) sign(statement []byte) (signature, error) {
+	signed, err := s.key.Sign(rand.Reader, slices.Clone(statement), crypto.Hash(0))
+	if err != nil {
+		return signature{}, fmt.Errorf("cannot sign with the key of operator %x: %w", []byte(s.Public[:8]), err)
+	}
+	if !ed25519.Verify(s.Public, statement, signed) {
+		return signature{}, fmt.Errorf("the key of operator %x returned an invalid signature; it must sign the whole "+
+			"message with Ed25519", []byte(s.Public[:8]))
+	}
+	return signature{s.Public, slices.Clone(signed)}, nil
+}
+
+// Sign adds the operator's signature to a document, unless it is there.
+func (s Signer) Sign(d *Document) error {
+	if slices.ContainsFunc(d.signatures, func(one signature) bool { return one.operator.Equal(s.Public) }) {
+		return nil
+	}
+	one, err := s.sign(d.statement())
+	if err == nil {
+		d.signatures = append(d.signatures, one)
+	}
+	return err
+}
+
+// Appeal is like NewAppeal.
+func (s Signer) Appeal(running config.Cluster) (Appeal, error) {
+	one, err := s.sign(appealStatement(running))
+	return Appeal{one.operator, one.signature}, err
+}
+
+// Consent is like the function Consent.
+func (s Signer) Consent(running config.Cluster) (Notice, error) {
+	one, err := s.sign(ofEpoch(domainConsents, running))
+	if err != nil {
+		return Notice{}, err
+	}
+	return Notice{Consent: Signatures{one}}, nil
+}
