@@ -9,9 +9,9 @@ import (
 	"text/tabwriter"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 )
 
 // frontendsCmd is prime-etcd frontends.
@@ -44,7 +44,7 @@ func (c *frontendsCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
-	known, err := newcluster.KnownFrontends(c.Dir)
+	known, err := etcdconf.KnownFrontends(c.Dir)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *frontendsCmd) Run(on *commandline.Invocation) error {
 		names[f.Key], named = f.Name, append(named, f.Key)
 	}
 	all := []listedFrontend{}
-	for _, key := range newcluster.Union(named, newcluster.Union(cluster.Clients, cluster.Readers)) {
+	for _, key := range etcdconf.Union(named, etcdconf.Union(cluster.Clients, cluster.Readers)) {
 		all = append(all, listedFrontend{names[key], access(cluster, key), fmt.Sprintf("%x", store.MemberID(key)),
 			hex.EncodeToString(key[:])})
 	}

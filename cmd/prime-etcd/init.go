@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -95,13 +96,13 @@ func (c *initCmd) create() (made, error) {
 		return made{}, err
 	}
 	keys := make([]ed25519.PrivateKey, c.Fronts)
-	names := make([]newcluster.Frontend, c.Fronts)
+	names := make([]etcdconf.Frontend, c.Fronts)
 	for i := range keys {
 		keys[i] = newKey()
-		names[i] = newcluster.Frontend{Key: public(keys[i]), Name: frontFolder("", i+1)}
+		names[i] = etcdconf.Frontend{Key: public(keys[i]), Name: frontFolder("", i+1)}
 		plan.Clients = append(plan.Clients, public(keys[i]))
 	}
-	newcluster.ForEtcd(&plan)
+	etcdconf.ForEtcd(&plan)
 	cluster, err := config.Create(c.Dir, plan, node)
 	if err != nil {
 		return made{}, err
@@ -121,7 +122,7 @@ func (c *initCmd) create() (made, error) {
 		}
 		m.Fronts = append(m.Fronts, front)
 	}
-	if err := newcluster.SaveFrontends(c.Dir, names); err != nil {
+	if err := etcdconf.SaveFrontends(c.Dir, names); err != nil {
 		return made{}, errors.Join(err, fsutil.DiscardFolder(c.Dir))
 	}
 	return m, nil

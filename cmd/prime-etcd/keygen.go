@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
@@ -39,10 +39,10 @@ Examples:
 
 // Run creates the directory.
 func (c *keygenCmd) Run(on *commandline.Invocation) error {
-	if base := filepath.Base(c.Dir); c.Name == "" && newcluster.ValidName(base) {
+	if base := filepath.Base(c.Dir); c.Name == "" && etcdconf.ValidName(base) {
 		c.Name = base
-	} else if c.Name != "" && !newcluster.ValidName(c.Name) {
-		return usage("--name %q: must be %s", c.Name, newcluster.NameRule)
+	} else if c.Name != "" && !etcdconf.ValidName(c.Name) {
+		return usage("--name %q: must be %s", c.Name, etcdconf.NameRule)
 	}
 	var cluster *config.Cluster
 	if c.Cluster != "" {
@@ -76,7 +76,7 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 // makeFront creates the directory of a frontend. cluster is nil if the cluster does not exist yet.
 func makeFront(dir, frontName string, cluster *config.Cluster, key ed25519.PrivateKey) (madeFront, error) {
 	err := fsutil.NewFolder(dir, 0o700, func(tmp string) error {
-		line := newcluster.EncodeFrontends(newcluster.Frontend{Key: public(key), Name: frontName})
+		line := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: public(key), Name: frontName})
 		err := errors.Join(config.WriteKey(filepath.Join(tmp, keyFile), key, "a front of "+name),
 			fsutil.WriteNew(filepath.Join(tmp, publicFile), line, 0o644))
 		if err != nil || cluster == nil {

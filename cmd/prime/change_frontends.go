@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 )
 
 // frontendFlags add and remove frontends of prime-etcd: keys that are both clients and readers, and have names.
@@ -25,7 +25,7 @@ func (c frontendFlags) editFrontends(p *plan, e *config.Edits) error {
 		return nil
 	}
 	dir := filepath.Dir(p.clusterFile())
-	known, err := newcluster.KnownFrontends(dir)
+	known, err := etcdconf.KnownFrontends(dir)
 	if err != nil {
 		return err
 	}
@@ -45,9 +45,9 @@ func (c frontendFlags) editFrontends(p *plan, e *config.Edits) error {
 		return slices.Contains(e.AddReaders, key) ||
 			slices.Contains(p.running.Readers, key) && !slices.Contains(e.RemoveReaders, key)
 	}
-	for _, f := range slices.DeleteFunc(added, func(f newcluster.Frontend) bool { return f.Name == "" }) {
-		known = slices.DeleteFunc(known, func(k newcluster.Frontend) bool { return k.Key == f.Key })
-		if slices.ContainsFunc(known, func(k newcluster.Frontend) bool { return k.Name == f.Name && stays(k.Key) }) {
+	for _, f := range slices.DeleteFunc(added, func(f etcdconf.Frontend) bool { return f.Name == "" }) {
+		known = slices.DeleteFunc(known, func(k etcdconf.Frontend) bool { return k.Key == f.Key })
+		if slices.ContainsFunc(known, func(k etcdconf.Frontend) bool { return k.Name == f.Name && stays(k.Key) }) {
 			return usageError(fmt.Errorf("--add-frontend: another frontend is named %s; change the name after the # in "+
 				"the public key file, or add --remove-frontend %[1]s to replace that frontend", f.Name))
 		}
@@ -56,19 +56,19 @@ func (c frontendFlags) editFrontends(p *plan, e *config.Edits) error {
 	if p.looks || len(c.AddFrontend) == 0 {
 		return nil
 	}
-	return newcluster.SaveFrontends(dir, known)
+	return etcdconf.SaveFrontends(dir, known)
 }
 
 // added reads the frontends that --add-frontend names.
-func (c frontendFlags) added() (all []newcluster.Frontend, err error) {
+func (c frontendFlags) added() (all []etcdconf.Frontend, err error) {
 	for _, word := range c.AddFrontend {
 		keys, err := publicKeys("--add-frontend", []string{word})
 		if err != nil {
 			return nil, err
 		}
-		listed := []newcluster.Frontend{{Key: keys[0]}}
+		listed := []etcdconf.Frontend{{Key: keys[0]}}
 		if !isKey(word) {
-			if listed, err = newcluster.ReadFrontends(word); err != nil {
+			if listed, err = etcdconf.ReadFrontends(word); err != nil {
 				return nil, err
 			}
 		}
@@ -84,7 +84,7 @@ func isKey(word string) bool {
 }
 
 // removeFrontend adds to the edits the removal of each right that a frontend has.
-func removeFrontend(running config.Cluster, known []newcluster.Frontend, word string, e *config.Edits) (err error) {
+func removeFrontend(running config.Cluster, known []etcdconf.Frontend, word string, e *config.Edits) (err error) {
 	var keys [][32]byte
 	for _, f := range known {
 		if f.Name == word && word != "" {
@@ -95,7 +95,7 @@ func removeFrontend(running config.Cluster, known []newcluster.Frontend, word st
 	if !named {
 		if info, err := os.Stat(word); !isKey(word) && (err != nil || info.IsDir()) {
 			return usageError(fmt.Errorf("--remove-frontend: %q is not a name in %s, a public key or a file; "+
-				"prime-etcd frontends lists the names and keys", word, newcluster.FrontendsFile))
+				"prime-etcd frontends lists the names and keys", word, etcdconf.FrontendsFile))
 		}
 		if keys, err = publicKeys("--remove-frontend", []string{word}); err != nil {
 			return err
@@ -110,10 +110,10 @@ func removeFrontend(running config.Cluster, known []newcluster.Frontend, word st
 			return usageError(fmt.Errorf("--remove-frontend: %x is not authorized; prime-etcd frontends lists the keys", key))
 		}
 		if client {
-			e.RemoveClients = newcluster.Union(e.RemoveClients, [][32]byte{key})
+			e.RemoveClients = etcdconf.Union(e.RemoveClients, [][32]byte{key})
 		}
 		if reader {
-			e.RemoveReaders = newcluster.Union(e.RemoveReaders, [][32]byte{key})
+			e.RemoveReaders = etcdconf.Union(e.RemoveReaders, [][32]byte{key})
 		}
 	}
 	return nil
@@ -123,24 +123,24 @@ func removeFrontend(running config.Cluster, known []newcluster.Frontend, word st
 // pass to prime join --clients.
 func (p *plan) forgetRevoked() error {
 	dir := filepath.Dir(p.clusterFile())
-	known, err := newcluster.KnownFrontends(dir)
+	known, err := etcdconf.KnownFrontends(dir)
 	if err != nil {
 		return err
 	}
-	left := slices.DeleteFunc(slices.Clone(known), func(f newcluster.Frontend) bool {
+	left := slices.DeleteFunc(slices.Clone(known), func(f etcdconf.Frontend) bool {
 		return slices.Contains(p.known.Readers, f.Key) && !slices.Contains(p.next.Readers, f.Key)
 	})
 	if len(left) == len(known) {
 		return nil
 	}
-	return newcluster.SaveFrontends(dir, left)
+	return etcdconf.SaveFrontends(dir, left)
 }
 
 // keepsReader refuses to remove the last frontend while the cluster may have replicas that cannot start without one:
 // those that know only store version 0.
 func (p *plan) keepsReader() error {
 	if p.next.HasReaders() || !p.running.HasReaders() || p.next.ApplicationVersion > 0 ||
-		!newcluster.LooksLikeEtcd(p.running.Cluster) {
+		!etcdconf.LooksLikeEtcd(p.running.Cluster) {
 		return nil
 	}
 	return usageError(errors.New("cannot remove the last frontend at store version 0: older replicas of prime-etcd do " +

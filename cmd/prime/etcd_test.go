@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -31,7 +31,7 @@ func frontendFile(t *testing.T, name string) (file string, key [32]byte) {
 	t.Helper()
 	public, _, _ := ed25519.GenerateKey(nil)
 	file, key = filepath.Join(t.TempDir(), "front.pub"), [32]byte(public)
-	line := newcluster.EncodeFrontends(newcluster.Frontend{Key: key, Name: name})
+	line := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: key, Name: name})
 	if err := os.WriteFile(file, line, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestJoinEtcd(t *testing.T) {
 	wantResult(t, join("any"), exitUsage, "--app etcd: requires")
 	wantResult(t, join(frontends), exitDone, "then: prime-etcd replica --dir", "warning: r3, r4 are on the same host")
 	cfg, err := config.Load(in("r1"))
-	if err != nil || !newcluster.LooksLikeEtcd(cfg.Cluster) || !slices.Equal(cfg.Cluster.Readers, [][32]byte{key}) {
+	if err != nil || !etcdconf.LooksLikeEtcd(cfg.Cluster) || !slices.Equal(cfg.Cluster.Readers, [][32]byte{key}) {
 		t.Fatalf("%v: %+v", err, cfg.Cluster)
 	}
 	running := in("r1", config.ClusterFile)
@@ -100,13 +100,13 @@ func TestInitWarnsWithoutTolerance(t *testing.T) {
 func TestFrontendsByName(t *testing.T) {
 	t.Parallel()
 	c := serveChangeable(t, group.MustNew(1, 0))
-	want := func(frontends ...newcluster.Frontend) {
+	want := func(frontends ...etcdconf.Frontend) {
 		t.Helper()
 		var keys [][32]byte
 		for _, f := range frontends {
 			keys = append(keys, f.Key)
 		}
-		known, err := newcluster.KnownFrontends(c.dir)
+		known, err := etcdconf.KnownFrontends(c.dir)
 		if now := c.now(); err != nil || !slices.Equal(known, frontends) || !slices.Equal(now.Clients, keys) ||
 			!slices.Equal(now.Readers, keys) {
 			t.Fatalf("want %x, got names %x (%v), clients %x, readers %x", frontends, known, err, now.Clients, now.Readers)
@@ -121,10 +121,10 @@ func TestFrontendsByName(t *testing.T) {
 	wantResult(t, c.change("--add-frontend", second), exitUsage, "another frontend is named web")
 	wantResult(t, c.change("--remove-frontend", "db"), exitUsage, "is not a name")
 	wantResult(t, c.change("--remove-frontend", second), exitUsage, "is not authorized")
-	want(newcluster.Frontend{Key: firstKey, Name: "web"})
+	want(etcdconf.Frontend{Key: firstKey, Name: "web"})
 	for range 2 {
 		wantResult(t, c.change("--add-frontend", second, "--remove-frontend", "web"), exitDone)
-		want(newcluster.Frontend{Key: secondKey, Name: "web"})
+		want(etcdconf.Frontend{Key: secondKey, Name: "web"})
 	}
 	wantResult(t, c.change("--remove-frontend", "web"), exitDone)
 	want()
@@ -138,7 +138,7 @@ func TestRestoreChecksEtcdSettings(t *testing.T) {
 	if restore.checkEtcd(cluster) == nil {
 		t.Error("a cluster in which replicas may write is accepted")
 	}
-	newcluster.ForEtcd(&cluster)
+	etcdconf.ForEtcd(&cluster)
 	if err := restore.checkEtcd(cluster); err != nil {
 		t.Error(err)
 	}
@@ -148,7 +148,7 @@ func TestRestoreChecksEtcdSettings(t *testing.T) {
 func TestLastFrontend(t *testing.T) {
 	t.Parallel()
 	cluster := config.Cluster{Clients: [][32]byte{{1}}}
-	newcluster.ForEtcd(&cluster)
+	etcdconf.ForEtcd(&cluster)
 	p := plan{running: &runningCluster{Cluster: cluster}}
 	for p.next.ApplicationVersion = range 2 {
 		if err := p.keepsReader(); (err != nil) != (p.next.ApplicationVersion == 0) {

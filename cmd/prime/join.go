@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 )
 
 // joinCmd is prime join.
@@ -145,7 +146,7 @@ func (c *joinCmd) join() (config.Config, error) {
 		if err != nil {
 			return config.Config{}, err
 		}
-		if c.App == "" && newcluster.LooksLikeEtcd(cluster) {
+		if c.App == "" && etcdconf.LooksLikeEtcd(cluster) {
 			node.App.Kind = config.AppEtcd
 		}
 		return config.JoinRunning(c.Dir, cluster, node)
@@ -166,7 +167,7 @@ func (c *joinCmd) join() (config.Config, error) {
 			return config.Config{}, usageError(errors.New("--app etcd: requires durable storage and listed keys; " +
 				"omit --storage, and pass files of public keys to --clients and --readers"))
 		}
-		newcluster.ForEtcd(&cluster)
+		etcdconf.ForEtcd(&cluster)
 	}
 	public, dealt := dealings(c.Files)
 	if cluster.Proof != config.ProofBLS && len(dealt) > 0 {

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
@@ -20,7 +20,7 @@ func isEtcd(g *globals, folders []*backup.Folder, from *backup.File) (bool, erro
 	if from == nil {
 		return slices.ContainsFunc(folders, func(f *backup.Folder) bool { return runsEtcd(f.Dir) }), nil
 	}
-	is, _, err := newcluster.IsEtcdSnapshot(from.Application(g.ctx))
+	is, _, err := etcdconf.IsEtcdSnapshot(from.Application(g.ctx))
 	return is, err
 }
 
@@ -40,13 +40,13 @@ func (c *restoreCmd) frontendKeys(made config.Cluster, from *backup.File) (func(
 			old = trusted
 		}
 	}
-	if !newcluster.LooksLikeEtcd(made) { // its clients were not meant to get root access to the store
+	if !etcdconf.LooksLikeEtcd(made) { // its clients were not meant to get root access to the store
 		made = config.Cluster{}
 	}
 	return func(next *config.Cluster) {
-		next.Clients = newcluster.Union(made.Clients, old.Clients)
+		next.Clients = etcdconf.Union(made.Clients, old.Clients)
 		if next.AnyReader, next.Readers = old.AnyReader, nil; !old.AnyReader {
-			next.Readers = newcluster.Union(made.Readers, old.Readers)
+			next.Readers = etcdconf.Union(made.Readers, old.Readers)
 		}
 	}, nil
 }
@@ -60,7 +60,7 @@ func (c *restoreCmd) updateFrontends(next config.Cluster) (dirs []string, err er
 	for _, e := range entries {
 		dir := filepath.Join(c.Dir, e.Name())
 		file := filepath.Join(dir, config.ClusterFile)
-		_, noKey := os.Stat(filepath.Join(dir, newcluster.FrontendKeyFile))
+		_, noKey := os.Stat(filepath.Join(dir, etcdconf.FrontendKeyFile))
 		has, noCluster := config.LoadCluster(file)
 		if errors.Join(noKey, noCluster) != nil || has.ID != next.ID || has.Epoch > next.Epoch {
 			continue
@@ -78,25 +78,25 @@ func (c *restoreCmd) keepNames(next config.Cluster) error {
 	if c.Trust == "" {
 		return nil
 	}
-	old, err := newcluster.KnownFrontends(filepath.Dir(changeFlags{Dir: c.Trust}.clusterFile()))
+	old, err := etcdconf.KnownFrontends(filepath.Dir(changeFlags{Dir: c.Trust}.clusterFile()))
 	if err != nil || len(old) == 0 {
 		return err
 	}
-	known, err := newcluster.KnownFrontends(c.Dir)
+	known, err := etcdconf.KnownFrontends(c.Dir)
 	if err != nil {
 		return err
 	}
 	for _, f := range old {
-		sameKey := func(k newcluster.Frontend) bool { return k.Key == f.Key }
+		sameKey := func(k etcdconf.Frontend) bool { return k.Key == f.Key }
 		if !slices.Contains(next.Readers, f.Key) || slices.ContainsFunc(known, sameKey) {
 			continue
 		}
-		for f.Name != "" && slices.ContainsFunc(known, func(k newcluster.Frontend) bool { return k.Name == f.Name }) {
+		for f.Name != "" && slices.ContainsFunc(known, func(k etcdconf.Frontend) bool { return k.Name == f.Name }) {
 			f.Name = "old-" + f.Name
 		}
 		known = append(known, f)
 	}
-	return newcluster.SaveFrontends(c.Dir, known)
+	return etcdconf.SaveFrontends(c.Dir, known)
 }
 
 // finishEtcd prepares the frontends of a restored prime-etcd cluster, and returns the operator's remaining steps.
@@ -127,7 +127,7 @@ func (c *restoreCmd) finishEtcd(g *globals, d *reconfig.Document, v *restoreView
 
 // etcdRollback is the step that follows a forced reconfiguration of prime-etcd, which may have discarded writes.
 func (p *plan) etcdRollback() []string {
-	if p.next.Survivors == [32]byte{} || !newcluster.LooksLikeEtcd(p.next) {
+	if p.next.Survivors == [32]byte{} || !etcdconf.LooksLikeEtcd(p.next) {
 		return nil
 	}
 	bump := shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND")

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/shell"
 )
@@ -45,7 +45,7 @@ func hasApplication(cfg config.Config) error {
 	case kind == config.AppEtcd:
 		p.What = fmt.Sprintf("%q is not built into this binary", kind)
 		p.Remedy = "start the replica with " + etcdCommand(cfg.Dir)
-	case kind != "socket" && cfg.Cluster.ApplicationVersion > 0 && newcluster.LooksLikeEtcd(cfg.Cluster):
+	case kind != "socket" && cfg.Cluster.ApplicationVersion > 0 && etcdconf.LooksLikeEtcd(cfg.Cluster):
 		// The built-in applications have only version 0, so this replica could not start anyway.
 		p.What = fmt.Sprintf("it is %q, but the cluster has the settings of prime-etcd", kind)
 		p.Remedy = fmt.Sprintf("set it to %q, and start the replica with %s", config.AppEtcd, etcdCommand(cfg.Dir))

@@ -14,8 +14,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/running"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
 )

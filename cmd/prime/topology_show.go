@@ -9,8 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // topologyShowCmd is prime topology show.

@@ -14,6 +14,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Exit codes, of every command.
@@ -98,6 +99,9 @@ func (on *Invocation) report(err error) int {
 	}](err); ok {
 		return code.ExitCode()
 	}
+	if IsUsageError(err) {
+		return ExitUsage
+	}
 	return ExitFailed
 }
 
@@ -131,7 +135,7 @@ func UsageError(err error) error { return usageError{err} }
 // IsUsageError reports whether an error is one of the command line or the configuration.
 func IsUsageError(err error) bool {
 	_, is := errors.AsType[usageError](err)
-	return is
+	return is || errors.Is(err, errkind.ErrInvalid)
 }
 
 type usageError struct{ error }

@@ -1,5 +1,5 @@
 // Package newcluster has the parts of creating a cluster that prime and prime-etcd share: the first operator, key
-// shares, warnings, and the settings and frontend names of prime-etcd.
+// shares and warnings.
 package newcluster
 
 import (

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/schema"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/cmd/internal/newcluster"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 )
 
 // inCluster returns a group with a cluster ID that starts from a backup, or empty if that is nil.
@@ -201,8 +201,8 @@ func TestImportLargeValues(t *testing.T) {
 
 // TestWhatPrimeKnowsOfTheStore checks the facts that prime join and prime restore rely on without linking the store.
 func TestWhatPrimeKnowsOfTheStore(t *testing.T) {
-	is, _, err := newcluster.IsEtcdSnapshot(bytes.NewReader(saved(t, newGroup(t, 0).front)))
-	if !is || err != nil || newcluster.EtcdVersion != NewestVersion {
-		t.Errorf("snapshot recognized: %t, %v; new clusters get version %d", is, err, newcluster.EtcdVersion)
+	is, _, err := etcdconf.IsEtcdSnapshot(bytes.NewReader(saved(t, newGroup(t, 0).front)))
+	if !is || err != nil || etcdconf.EtcdVersion != NewestVersion {
+		t.Errorf("snapshot recognized: %t, %v; new clusters get version %d", is, err, etcdconf.EtcdVersion)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"maps"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/cmd/internal/newcluster"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // New is what runs on top of the replica; the socket is not nil if that is another process.
@@ -36,7 +36,7 @@ func New(cfg config.Config, log *slog.Logger) (app.Application, *appsocket.Serve
 
 // ownSnapshot refuses a snapshot of prime-etcd, and otherwise returns a reader of the whole snapshot.
 func ownSnapshot(from io.Reader) (io.Reader, error) {
-	etcd, whole, err := newcluster.IsEtcdSnapshot(from)
+	etcd, whole, err := etcdconf.IsEtcdSnapshot(from)
 	if etcd {
 		err = errors.New(`the cluster runs prime-etcd; stop this replica, set app.kind = "etcd" in its node.toml, and ` +
 			"start it with prime-etcd replica")

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/bench"
@@ -18,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/lab/scenario"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // attackFlag is an attack that a benchmark compares with none.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // idleFlags are those of prime bench for a cluster that nobody uses.

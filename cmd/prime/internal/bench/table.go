@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // tableDuration is how long each leg of the table takes unless it is told.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/lab/chart"
 	"github.com/primebft/prime/internal/lab/scenario"
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/overlay"
 )

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/cmd/prime/internal/load"
 	"github.com/primebft/prime/internal/lab/scenario"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // printReport shows a report to people.

@@ -13,12 +13,12 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/cmd/internal/newcluster"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/bench"
 	"github.com/primebft/prime/internal/lab/bench/stall"
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // Flags are the flags that prime demo and prime bench share.

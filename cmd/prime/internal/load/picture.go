@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // Picture is the live picture of the demo: progress, throughput, latency, who leads, who is down, how far each replica

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/lab/chart"
 	"github.com/primebft/prime/internal/ops/planner"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // Command is prime model.

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"text/tabwriter"
 
-	"github.com/primebft/prime/cmd/prime/internal/figures"
 	"github.com/primebft/prime/internal/ops/planner"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // Rates and strengths that tables and pictures have. The rates are those of the paper's figures.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
-	"github.com/primebft/prime/cmd/prime/internal/figures"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/sim"
 )
 

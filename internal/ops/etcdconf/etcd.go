@@ -1,4 +1,6 @@
-package newcluster
+// Package etcdconf has what the operator's tools know about prime-etcd: its cluster settings, and the names of its
+// frontends.
+package etcdconf
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package newcluster
+package etcdconf
 
 import (
 	"encoding/hex"

@@ -1,0 +1,34 @@
+// Package errkind classifies errors for errors.Is without changing their text.
+package errkind
+
+import "errors"
+
+// ErrInvalid is the kind of an error in an argument or a configuration. Commands exit with 2 for it.
+var ErrInvalid = errors.New("invalid argument or configuration")
+
+// Mark returns an error with the text of err that also matches each of the kinds. It returns nil if err is nil.
+func Mark(err error, kinds ...error) error {
+	if err == nil {
+		return nil
+	}
+	return &marked{err, kinds}
+}
+
+// Invalid marks err as ErrInvalid, and as the other kinds.
+func Invalid(err error, kinds ...error) error { return Mark(err, append(kinds, ErrInvalid)...) }
+
+type marked struct {
+	error
+	kinds []error
+}
+
+func (m *marked) Unwrap() error { return m.error }
+
+func (m *marked) Is(target error) bool {
+	for _, kind := range m.kinds {
+		if errors.Is(kind, target) {
+			return true
+		}
+	}
+	return false
+}
