@@ -8,7 +8,10 @@
 //   - [Querier] answers reads without ordering them.
 //   - [Versioned] supports rolling upgrades of the application's behaviour.
 //
-// See docs/develop/go.md and docs/develop/application-state.md.
+// [Pages] holds a large state in memory, and implements the snapshots for it. An application that keeps its state in
+// its own database implements [Database] instead of Application.
+//
+// See docs/develop/go.md, docs/develop/application-state.md and docs/develop/database.md.
 package app
 
 import (

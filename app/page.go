@@ -11,7 +11,7 @@ const PageBytes = 256 << 10
 
 // Page represents PageBytes of immutable state. With pages, the cost of checkpoints and restarts depends only on the
 // changed state: the replica caches the digest in the Page, loads the bytes only if its checkpoint file lacks them, and
-// reads only the pages that the application lacks.
+// reads only the pages that the application lacks. [Pages] manages them for a state in memory.
 //
 // This requires the page to stay at one offset in the snapshot, which is a multiple of PageBytes. At other offsets, or
 // with a writer or reader that is not the replica's, the page is written and read in full.

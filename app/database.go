@@ -1,0 +1,146 @@
+package app
+
+import (
+	"fmt"
+	"io"
+)
+
+// Database is an application that keeps its state in its own database. Pass Durable(db) wherever an [Application] is
+// expected. After a restart, the database is given only the records that it has not stored, and Restore is not called.
+//
+// The database stores a position beside its state: a value of at most 128 bytes that Prime encodes, and that identifies
+// the cluster and the last record. The position is not part of the state, so Snapshot must not write it.
+//
+// All methods are called by one goroutine at a time. An error from any of them, except [ErrNoSnapshot], stops the
+// replica or follower, whose Err method then wraps that error. Return errors only for local faults, such as a full
+// disk. An invalid update must get an error result instead, or it would stop every replica.
+//
+// A Database may also have the methods that [Querier], [Versioned] and [Interrupter] add to Application. See
+// docs/develop/database.md for an example with bbolt.
+type Database interface {
+	// Position returns the position of the last Apply that was committed, or nothing if there was none.
+	Position() ([]byte, error)
+	// Apply executes the batch and stores the position, both in one atomic transaction. It is otherwise like
+	// [Application]'s Deliver: it must be deterministic, and returns one result for each record, including records for
+	// which [Record.Update] is false. The batch may be empty; the position must be stored all the same.
+	Apply(batch []Record, position []byte) (results [][]byte, err error)
+	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply continues
+	// while the snapshot is written. The same records must yield the same bytes on every replica, so write the keys and
+	// values in order, and not the database's file. See [Snapshotter].
+	Snapshot() (Snapshot, error)
+	// Clear returns the database to its initial state. It is called before the first record and before each Restore.
+	Clear() error
+	// Restore loads a snapshot into the cleared database, and must read until io.EOF. It is called only if the records
+	// that the database lacks are no longer available, or if its state has diverged from that of the other replicas.
+	//
+	// Clear and Restore may use many transactions. Prime invalidates the position before them and stores a new one
+	// afterwards, so it starts over after a crash.
+	Restore(from io.Reader) error
+}
+
+// Durable returns the Application for a database. It can be passed to prime.Open, follow.Open and remote.Serve. It is a
+// [Snapshotter] with the database's snapshots, so it can share a cluster with an in-memory application that writes the
+// same bytes.
+//
+// To add behaviour, wrap the Database and not the result of Durable. Prime does not recognize a wrapped result, and
+// rebuilds its database at each start.
+func Durable(db Database) Snapshotter {
+	d := &durable{db: db}
+	if q, ok := db.(querier); ok {
+		return &durableQuerier{d, q}
+	}
+	return d
+}
+
+// DatabaseOf returns the database of an application that [Durable] returned, and nil for any other application.
+func DatabaseOf(a Application) Database {
+	switch d := a.(type) {
+	case *durable:
+		return d.db
+	case *durableQuerier:
+		return d.db
+	}
+	return nil
+}
+
+type querier interface {
+	Query(payload []byte) (result []byte, ok bool)
+}
+
+type versioned interface {
+	NewestVersion() int
+	Version(version int, from uint64) error
+}
+
+type durableQuerier struct {
+	*durable
+	querier
+}
+
+// durable adapts a Database. Replicas and followers call the database directly. Deliver and Restore serve callers that
+// know nothing of positions: for them, the database starts empty, like a state in memory.
+type durable struct {
+	db      Database
+	cleared bool
+}
+
+// noPosition is the position of a database whose state must not be resumed. Package internal/apply/database reads it.
+func noPosition() []byte { return []byte{0} }
+
+func (d *durable) clear() error {
+	if _, err := d.db.Apply(nil, noPosition()); err != nil {
+		return err
+	}
+	err := d.db.Clear()
+	d.cleared = err == nil
+	return err
+}
+
+func (d *durable) Deliver(batch []Record) [][]byte {
+	if !d.cleared {
+		if err := d.clear(); err != nil {
+			panic(err)
+		}
+	}
+	results, err := d.db.Apply(batch, noPosition())
+	if err != nil {
+		panic(err)
+	}
+	return results
+}
+
+func (d *durable) Restore(from io.Reader) error {
+	if err := d.clear(); err != nil {
+		return err
+	}
+	return d.db.Restore(from)
+}
+
+func (d *durable) Snapshot() (Snapshot, error) { return d.db.Snapshot() }
+
+func (d *durable) NewestVersion() int {
+	if v, ok := d.db.(versioned); ok {
+		return v.NewestVersion()
+	}
+	return 0
+}
+
+func (d *durable) Version(version int, from uint64) error {
+	if v, ok := d.db.(versioned); ok {
+		return v.Version(version, from)
+	}
+	return nil
+}
+
+func (d *durable) Interrupt() {
+	if i, ok := d.db.(interface{ Interrupt() }); ok {
+		i.Interrupt()
+	}
+}
+
+func (d *durable) String() string {
+	if s, ok := d.db.(fmt.Stringer); ok {
+		return s.String()
+	}
+	return fmt.Sprintf("%T", d.db)
+}
