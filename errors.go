@@ -6,9 +6,11 @@ import (
 	"github.com/primebft/prime/internal/server/ownclient"
 	"github.com/primebft/prime/internal/server/replica"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-// Errors that callers can test for with errors.Is. The returned errors add details and a remedy.
+// Errors that callers can test for with errors.Is, which also matches the errors of the same name in the packages api,
+// client and follow. The returned errors add details and a remedy.
 var (
 	// ErrOverloaded means that a queue is full. The update was not accepted; try again later. Use errors.As with
 	// [*Overloaded] to find the setting that limits the queue.
@@ -97,3 +99,6 @@ func (e *OutcomeUnknownError) Error() string { return (*ownclient.OutcomeUnknown
 
 // Unwrap returns ErrOutcomeUnknown and the cause.
 func (e *OutcomeUnknownError) Unwrap() []error { return []error{ErrOutcomeUnknown, e.Cause} }
+
+// As lets errors.As find the error as the OutcomeUnknownError of package api or client.
+func (e *OutcomeUnknownError) As(target any) bool { return errkind.As(e, target) }

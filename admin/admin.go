@@ -1,7 +1,9 @@
 // Package admin serves a replica's read-only admin endpoint: Prometheus metrics at /metrics, liveness at /healthz,
 // readiness at /readyz, and a status page at /.
 //
-// prime run serves it at admin.listen of node.toml. A program that embeds a replica mounts [Handler] in its own server.
+// prime run serves it at admin.listen of node.toml. A program that embeds a replica mounts [Handler] in its own server,
+// and one that runs a follower mounts [FollowerHandler].
+//
 // docs/operate/monitoring.md describes the metrics and alerts.
 package admin
 
@@ -28,12 +30,18 @@ func Handler(r Replica) http.Handler {
 	return newHandler(newSource(r))
 }
 
-func newHandler(s *source) http.Handler {
+// metricsMux serves the metrics of a collector and of the process.
+func metricsMux(c prometheus.Collector) *http.ServeMux {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector{s}, collectors.NewGoCollector(),
+	registry.MustRegister(c, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}))
+	return mux
+}
+
+func newHandler(s *source) http.Handler {
+	mux := metricsMux(collector{s})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, unhealthy) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, readiness) })
 	mux.HandleFunc("GET /{$}", s.page)

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -39,8 +40,12 @@ type Config struct {
 	BackoffMax  time.Duration // longest pause before reconnecting (2 s)
 	BufferBytes int           // total payload of pending updates; further ones wait (16 MiB)
 
-	// OnChange, if not nil, is called with the new configuration after a reconfiguration. Write its Encode to
-	// cluster.toml for the next start. It must not call Close.
+	// ClusterFile, which Load sets, is replaced atomically after each reconfiguration, so that the next start finds the
+	// cluster. Several processes may share it. If it cannot be written, the client logs a warning and continues. The
+	// cluster.toml in a replica's or an operator's directory is never written. Empty means that nothing is saved.
+	ClusterFile string
+	// OnChange, if not nil, is called with the new configuration after a reconfiguration, when ClusterFile has been
+	// written. It must not call Close.
 	OnChange func(config.Cluster)
 
 	Log *slog.Logger // receives connection events; nil disables logging
@@ -78,8 +83,8 @@ func (c *Config) enter(next config.Cluster) {
 	}
 }
 
-// Load calls FromCluster with a cluster.toml and a private key file (PEM, PKCS #8, mode 0600, as prime keygen and
-// openssl write it).
+// Load calls FromCluster with a cluster.toml and a private key file (PEM, PKCS #8, mode 0600, as [CreateKey] and
+// openssl write it). The client keeps the cluster.toml current; see Config.ClusterFile.
 func Load(clusterFile, keyFile string) (Config, error) {
 	c, err := config.LoadCluster(clusterFile)
 	if err != nil {
@@ -89,7 +94,9 @@ func Load(clusterFile, keyFile string) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
-	return FromCluster(c, key), nil
+	cfg := FromCluster(c, key)
+	cfg.ClusterFile, err = filepath.Abs(clusterFile)
+	return cfg, err
 }
 
 func (c *Config) fill() error {

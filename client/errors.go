@@ -3,24 +3,27 @@ package client
 import (
 	"errors"
 	"fmt"
+
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-// Errors of an update that has no result. Test for them with errors.Is.
+// Errors of an update that has no result. Test for them with errors.Is, which also matches the errors of the same name
+// in the packages api, prime and follow.
 var (
 	// ErrOutcomeUnknown means that the update timed out, was cancelled, or the client was closed before f+1 replicas
 	// agreed on a result. It may have been executed, or may be executed later. To retry without a duplicate, call
 	// Resume with the number in [OutcomeUnknownError].
-	ErrOutcomeUnknown = errors.New("client: outcome unknown")
+	ErrOutcomeUnknown = errkind.OutcomeUnknown.New("client: outcome unknown")
 	// ErrOverloaded means that every connected replica refused the update, or that they have just refused another and
 	// the client has not sent this one. No correct replica has introduced it.
-	ErrOverloaded = errors.New("client: every replica is overloaded")
+	ErrOverloaded = errkind.Overloaded.New("client: every replica is overloaded")
 	// ErrSessionExpired means that the update's number is older than the session that the cluster remembers. The update
 	// can no longer be executed, but may have been executed earlier. The next update gets a valid number.
-	ErrSessionExpired = errors.New("client: session expired")
+	ErrSessionExpired = errkind.SessionExpired.New("client: session expired")
 	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster.
-	ErrOversized = errors.New("client: update too large")
+	ErrOversized = errkind.Oversized.New("client: update too large")
 	// ErrResultLost means that the update was executed, but its result is no longer cached or is too large to send.
-	ErrResultLost = errors.New("client: update executed, but its result is not available")
+	ErrResultLost = errkind.ResultLost.New("client: update executed, but its result is not available")
 	// ErrResultsDiffer means that the update was executed, but correct replicas returned different results: the
 	// application is not deterministic, or differs between replicas. It is the Cause of an [OutcomeUnknownError].
 	ErrResultsDiffer = errors.New("the replicas' results differ")
@@ -32,7 +35,7 @@ var (
 	// flight, it is the Cause of an [OutcomeUnknownError].
 	ErrNotAdmitted = errors.New("client: the cluster does not admit this client: ask an operator to add its public key")
 	// ErrClosed means that the client is closed.
-	ErrClosed = errors.New("client: closed")
+	ErrClosed = errkind.Closed.New("client: closed")
 )
 
 // OutcomeUnknownError adds to [ErrOutcomeUnknown] the number that [Client.Resume] needs.
@@ -52,3 +55,6 @@ func (e *OutcomeUnknownError) Error() string {
 
 // Unwrap returns ErrOutcomeUnknown and the cause.
 func (e *OutcomeUnknownError) Unwrap() []error { return []error{ErrOutcomeUnknown, e.Cause} }
+
+// As lets errors.As find the error as the OutcomeUnknownError of package api or prime.
+func (e *OutcomeUnknownError) As(target any) bool { return errkind.As(e, target) }

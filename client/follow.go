@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
@@ -71,6 +72,7 @@ func (c *Client) advance(life context.Context) bool {
 		cfg.Log.Warn("cannot switch to the cluster's new configuration", "epoch", next.Epoch, "why", err)
 		return false
 	}
+	reconfig.KeepCurrent(cfg.ClusterFile, next, cfg.Log)
 	if cfg.OnChange != nil {
 		cfg.OnChange(next)
 	}

@@ -10,17 +10,20 @@ import (
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Errors of Query. Test for them with errors.Is.
 var (
 	// ErrNoQuery means that the application does not recognize the payload as a query. Nothing was executed.
-	ErrNoQuery = errors.New("client: the application does not accept the payload as a query: submit it as an update")
+	ErrNoQuery = errkind.NoQuery.New(
+		"client: the application does not accept the payload as a query: submit it as an update")
 	// ErrQueriesUnsupported means that too few replicas answer queries: their version is too old, their application is
 	// not an app.Querier, or Config.Replicas is incomplete. The error names the cause.
-	ErrQueriesUnsupported = errors.New("client: the cluster does not support queries")
+	ErrQueriesUnsupported = errkind.QueriesUnsupported.New("client: the cluster does not support queries")
 	// ErrNotReader means that the key is not one of the cluster's readers.
-	ErrNotReader = errors.New("client: the key may not read: ask an operator to add it to the cluster's readers")
+	ErrNotReader = errkind.NotReader.New(
+		"client: the key may not read: ask an operator to add it to the cluster's readers")
 	// ErrAnswerTooLarge means that the application's answer exceeds 1 MiB.
 	ErrAnswerTooLarge = errors.New("client: the answer to the query is too large to be sent")
 	// ErrAnswersDiffer accompanies the context's error if no f+1 answers were equal. Either the data changes constantly

@@ -1,12 +1,12 @@
 // Package follow runs a read-only copy of a cluster's application outside the cluster. A follower does not vote, and
-// trusts no single replica: it applies only records that f+1 replicas confirm. After [Follower.Barrier], a read of the
-// application's state is linearizable, without ordering anything.
+// trusts no single replica: it applies only records that f+1 replicas confirm. [Follower.Query] is a linearizable read
+// that orders nothing, and so is a direct read of the application's state after [Follower.Barrier].
 //
 // A follower compares the application's snapshots with the cluster's checkpoints, and stops if they differ. With
 // Config.DataDir, it resumes from its own copy after a restart.
 //
-// The follower calls Deliver, Snapshot and Restore from its own goroutine, so the application must lock state that the
-// program reads. The follower's key must be one of the cluster's readers. See docs/develop/reads.md.
+// The follower calls the application from its own goroutine, so the application must lock state that the program reads
+// directly. The follower's key must be one of the cluster's readers. See docs/develop/reads.md.
 package follow
 
 import (
@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
 
 	"github.com/primebft/prime/app"
@@ -24,7 +25,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/reader"
 )
 
-// Reasons why a follower stops.
+// Reasons why a follower stops. errors.Is also matches the errors of the same name in api, prime and client.
 var (
 	// ErrClosed means that the follower was closed.
 	ErrClosed error = reader.ErrClosed
@@ -60,19 +61,28 @@ type Config struct {
 	// Otherwise, an application is not compared if its snapshot is empty or differs from the one that it has just
 	// restored.
 	Strict bool
+	// Receipts keeps the replicas' signatures in the results of Submit and Resume, for receipt.Get.
+	Receipts bool
+	// ClusterFile, which Load sets, is kept current like the file of that name in [client.Config]. An application
+	// without snapshots starts at ordinal 1, so its file is not advanced to an application version other than 0.
+	ClusterFile string
 
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
 	OnJump func(ordinal uint64)
-	// OnChange, if not nil, is called with each new configuration. Write its Encode to cluster.toml for the next start.
-	// It must not call Close.
+	// OnChange, if not nil, is called with each new configuration, when ClusterFile has been written. It must not call
+	// Close.
 	OnChange func(config.Cluster)
 	Log      *slog.Logger // nil disables logging
 }
 
-// Load reads a cluster.toml, and a file with the reader's private key (PEM, PKCS #8, mode 0600).
+// Load reads a cluster.toml, and a file with the reader's private key, such as one from [client.CreateKey]. The
+// follower keeps the cluster.toml current; see Config.ClusterFile.
 func Load(clusterFile, keyFile string) (cfg Config, err error) {
 	if cfg.Cluster, err = config.LoadCluster(clusterFile); err == nil {
 		cfg.Key, err = config.ReadKey(keyFile)
+	}
+	if err == nil {
+		cfg.ClusterFile, err = filepath.Abs(clusterFile)
 	}
 	return cfg, err
 }
@@ -108,7 +118,7 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 		return nil, errors.New("follow: no key: an Ed25519 key is needed")
 	}
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
-		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump,
+		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump, ClusterFile: cfg.ClusterFile,
 		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log}})
 	if err != nil {
 		return nil, fmt.Errorf("follow: %w", err)
@@ -155,7 +165,7 @@ func (f *Follower) dial(ctx context.Context) (c *client.Client, err error) {
 		}
 	}()
 	cfg := client.FromCluster(f.running.Status().Cluster, f.cfg.Key)
-	cfg.Log = f.cfg.Log
+	cfg.Log, cfg.Receipts = f.cfg.Log, f.cfg.Receipts
 	f.client, err = client.Dial(ctx, cfg)
 	return f.client, err
 }

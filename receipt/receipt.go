@@ -5,8 +5,8 @@
 // with a given result. It does not prove the payload, the time, or that the update is still in effect. It is
 // trustworthy only while the signing keys stay secret. See docs/develop/receipts.md.
 //
-// To create a receipt, submit with client.Config.Receipts, and call [New], [Fetch] and [Receipt.Encode]. To verify one,
-// call [Read], and [Receipt.Verify] with a [Trust] from an independent source.
+// To create a receipt, submit with client.Config.Receipts, pass the result to [Get], and store [Receipt.Encode]. To
+// verify one, call [Read], and [Receipt.Verify] with a [Trust] from an independent source.
 package receipt
 
 import (

@@ -15,7 +15,7 @@ import (
 var layers = [][]string{
 	{"app", "storage", "threshold"},
 	{"internal/sys", "internal/proto"},
-	{"config", "transport"},
+	{"api", "config", "transport"},
 	{"internal/core", "internal/crypto", "internal/conf", "internal/state"},
 	{"internal/compat", "internal/apply", "internal/net"},
 	{"internal/engine"},
@@ -36,7 +36,7 @@ var (
 )
 
 // maxClientPackages is how many packages of the module a program may link if it imports only package client.
-const maxClientPackages = 20
+const maxClientPackages = 21
 
 // within reports whether a package is one of the directories, or below one.
 func within(pkg string, dirs ...string) bool {

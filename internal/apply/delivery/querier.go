@@ -25,7 +25,7 @@ type askable interface {
 // does not wait, and any goroutine may call it.
 func (d *Deliverer) Query(q Query) {
 	switch standing := d.Standing(); {
-	case d.mute():
+	case mute(d.o.App):
 		q.Then(Answer{Outcome: NoQuerier})
 	case !standing.Answers(): // the client needs this replica's mark all the more
 		q.Then(Answer{Outcome: NotYet})
@@ -35,11 +35,11 @@ func (d *Deliverer) Query(q Query) {
 }
 
 // mute reports whether the application is known to answer no queries.
-func (d *Deliverer) mute() bool {
-	if a, ok := d.o.App.(askable); ok {
+func mute(application app.Application) bool {
+	if a, ok := application.(askable); ok {
 		return a.Mute()
 	}
-	_, answers := d.o.App.(app.Querier)
+	_, answers := application.(app.Querier)
 	return !answers
 }
 
@@ -91,26 +91,32 @@ func (d *Deliverer) prepare(asOf uint64) error {
 
 // ask is one call of the application's Query.
 func (d *Deliverer) ask(payload []byte, asOf uint64) Answer {
-	var result []byte
-	ok, asked := false, true
-	err := Guarded(func() error {
-		if a, is := d.o.App.(askable); is {
-			result, ok, asked = a.Ask(payload)
-		} else {
-			result, ok = d.o.App.(app.Querier).Query(payload)
-		}
-		return nil
-	})
-	if defect := (*Defect)(nil); errors.As(err, &defect) && !d.panicked {
+	a, defect := ask(d.o.App, payload, asOf)
+	if defect != nil && !d.panicked {
 		d.panicked = true
 		d.o.Log.Error("the application panicked in a query, which is left unanswered; this is logged once per epoch",
 			"error", defect.What, "stack", string(defect.Stack))
 	}
+	return a
+}
+
+// ask calls an application that is not mute. The defect is nil unless it panicked.
+func ask(application app.Application, payload []byte, asOf uint64) (Answer, *Defect) {
+	var result []byte
+	ok, asked := false, true
+	defect, _ := errors.AsType[*Defect](Guarded(func() error {
+		if a, is := application.(askable); is {
+			result, ok, asked = a.Ask(payload)
+		} else {
+			result, ok = application.(app.Querier).Query(payload)
+		}
+		return nil
+	}))
 	switch {
 	case !asked:
-		return Answer{Outcome: NotYet}
+		return Answer{Outcome: NotYet}, defect
 	case !ok:
-		return Answer{Outcome: NoQuery, AsOf: asOf}
+		return Answer{Outcome: NoQuery, AsOf: asOf}, defect
 	}
-	return Answer{Outcome: Answered, AsOf: asOf, Result: result}
+	return Answer{Outcome: Answered, AsOf: asOf, Result: result}, defect
 }

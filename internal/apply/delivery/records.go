@@ -11,13 +11,14 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 var (
 	// ErrRecordsGone says that records are no longer held; errors.As finds a RecordsGone with the oldest that is.
 	ErrRecordsGone = errors.New("records no longer held")
 	// ErrClosed says that the replica has been closed, is closing, or has crashed.
-	ErrClosed = errors.New("replica is closed")
+	ErrClosed = errkind.Closed.New("replica is closed")
 )
 
 // RecordsGone is ErrRecordsGone with the ordinals.

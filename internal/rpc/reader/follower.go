@@ -27,6 +27,8 @@ type FollowerOptions struct {
 	Strict    bool                 // an application whose snapshots have another form has diverged, too
 	Stateless bool                 // the application is given no state, and misses what is before a checkpoint
 	OnJump    func(ordinal uint64) // is told when the stream goes on after a checkpoint; may be nil
+
+	ClusterFile string // receives each later configuration; may be empty
 }
 
 // Follower runs an application with the stream that f+1 replicas vouch for.
@@ -39,6 +41,10 @@ type Follower struct {
 	restarted atomic.Bool // the application has started again without a state, or its state is suspect
 	ended     chan struct{}
 	closing   sync.Once
+
+	queries  chan query // to the goroutine of run; unbuffered, so waiting queries are held by their callers
+	rewinds  uint64     // how often the application has started over; under the session's lock
+	panicked bool       // in a query; only the goroutine of run uses it
 
 	comparer
 	resumption
@@ -55,7 +61,8 @@ type Follower struct {
 // Follow starts a follower, and returns at once.
 func Follow(o FollowerOptions) (*Follower, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	f := &Follower{o: o, ended: make(chan struct{})}
+	o.OnChange = saving(o)
+	f := &Follower{o: o, ended: make(chan struct{}), queries: make(chan query)}
 	news := make(chan struct{}, 1)
 	f.driver = delivery.NewDriver(o.App, func() {
 		f.restarted.Store(true)
@@ -120,6 +127,15 @@ func (f *Follower) Reach(ctx context.Context, epoch uint32, ordinal uint64) erro
 	if !same { // ordinals may have begun anew in between
 		return f.Barrier(ctx)
 	}
+	return f.await(ctx, ordinal)
+}
+
+// Wait returns when the application has an ordinal. It fails if the follower has stopped, whatever it has applied.
+func (f *Follower) Wait(ctx context.Context, ordinal uint64) error {
+	return cmp.Or(f.await(ctx, ordinal), f.Err())
+}
+
+func (f *Follower) await(ctx context.Context, ordinal uint64) error {
 	for {
 		f.mu.Lock()
 		if f.changed == nil {
@@ -164,9 +180,16 @@ func (f *Follower) run() error {
 			if err := work(); err != nil {
 				return err
 			}
+			if err := f.answerWaiting(); err != nil {
+				return err
+			}
 			continue
 		}
 		select {
+		case q := <-f.queries:
+			if err := f.answer(q); err != nil {
+				return err
+			}
 		case <-f.news:
 		case <-expiry.C:
 		case <-f.Done():
@@ -187,6 +210,7 @@ func (f *Follower) next() (work func() error) {
 		f.applied.Store(0)
 		f.restarted.Store(false)
 		s.state.Rewind()
+		f.rewinds++
 		f.replaying, f.lastEpoch = false, 0
 	}
 	e := s.epoch

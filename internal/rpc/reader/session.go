@@ -3,7 +3,6 @@ package reader
 import (
 	"context"
 	"crypto"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -19,16 +18,17 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Why a reader ends.
 var (
 	// ErrClosed says that it has been closed.
-	ErrClosed = errors.New("the reader is closed")
+	ErrClosed = errkind.Closed.New("the reader is closed")
 	// ErrNotReader says that f+1 replicas do not let its key read.
-	ErrNotReader = errors.New("the key may not read")
+	ErrNotReader = errkind.NotReader.New("the key may not read")
 	// ErrGivenUp says that the cluster has given up something that the reader has.
-	ErrGivenUp = errors.New("the cluster has rolled back updates that the follower has applied")
+	ErrGivenUp = errkind.GivenUp.New("the cluster has rolled back updates that the follower has applied")
 )
 
 // Options are what a Session is made with.

@@ -42,6 +42,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/storage/file"
 	"github.com/primebft/prime/threshold"
@@ -51,9 +52,9 @@ import (
 // Errors that callers tell apart; texts carry details and remedies.
 var (
 	// ErrOverloaded says that a queue is full: try again later.
-	ErrOverloaded = errors.New("replica is overloaded")
+	ErrOverloaded = errkind.Overloaded.New("replica is overloaded")
 	// ErrOversized says that an update is larger than the cluster allows.
-	ErrOversized = errors.New("update is too large")
+	ErrOversized = errkind.Oversized.New("update is too large")
 	// ErrFalseDecision says that an update looks like a decision to change the cluster, and is none.
 	ErrFalseDecision = errors.New("invalid reconfiguration certificate")
 	// ErrApplication says that this replica's application has failed or is too far behind, so that it cannot answer.

@@ -1,8 +1,9 @@
 package ownclient
 
 import (
-	"errors"
 	"fmt"
+
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Result is the outcome of an update. It has the fields of prime.Result, in their order.
@@ -17,9 +18,9 @@ type Result struct {
 
 // The errors of updates, which package prime describes.
 var (
-	ErrOutcomeUnknown = errors.New("outcome unknown")
-	ErrResultLost     = errors.New("executed before, and its result is no longer held")
-	ErrSessionExpired = errors.New("session expired")
+	ErrOutcomeUnknown = errkind.OutcomeUnknown.New("outcome unknown")
+	ErrResultLost     = errkind.ResultLost.New("executed before, and its result is no longer held")
+	ErrSessionExpired = errkind.SessionExpired.New("session expired")
 )
 
 // OutcomeUnknown is ErrOutcomeUnknown with the number of the update, and why nobody knows. It has the fields of

@@ -12,13 +12,14 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // What a replica does when its cluster has lost too many others to decide anything, and operators let those that are
 // left begin the next epoch (docs/adr/0031-survivors.md).
 
 // ErrGivenUp is prime.ErrGivenUp.
-var ErrGivenUp = errors.New("a forced reconfiguration rolled back updates that this replica had executed")
+var ErrGivenUp = errkind.GivenUp.New("a forced reconfiguration rolled back updates that this replica had executed")
 
 // Seal implements operator.Survivor.
 func (m member) Seal(ctx context.Context, a reconfig.Appeal) (operator.Sealed, error) {

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"fmt"
+
+	"github.com/primebft/prime/internal/sys/errkind"
+)
+
+// Errors of a [Conn]. Test for them with errors.Is, not with ==. The packages prime, client and follow have further
+// errors that only their own Conn returns.
+var (
+	// ErrOutcomeUnknown means that an update has no result yet, but may have been executed or may be executed later.
+	// Use errors.As with [*OutcomeUnknownError] to get the number for Resume.
+	ErrOutcomeUnknown = errkind.OutcomeUnknown.New("outcome unknown")
+	// ErrOverloaded means that this attempt was refused because a queue is full. Pause, and repeat the same call.
+	ErrOverloaded = errkind.Overloaded.New("overloaded")
+	// ErrOversized means that the payload exceeds limits.update_bytes, which is 64 KiB in a new cluster.
+	ErrOversized = errkind.Oversized.New("payload is too large")
+	// ErrResultLost means that the update was executed, but its result is no longer available.
+	ErrResultLost = errkind.ResultLost.New("update executed, but its result is not available")
+	// ErrSessionExpired means that the replicas refuse the update's sequence number. After Submit, the update was not
+	// executed: submit it again. After Resume, the outcome stays unknown.
+	ErrSessionExpired = errkind.SessionExpired.New("session expired")
+	// ErrNoQuery means that the application's Query method returned false for the payload, or panicked.
+	ErrNoQuery = errkind.NoQuery.New("the application does not accept the payload as a query: submit it as an update")
+	// ErrQueriesUnsupported means that no application can answer queries, usually because it is not an app.Querier.
+	ErrQueriesUnsupported = errkind.QueriesUnsupported.New("queries are not supported")
+	// ErrNotReader means that the key of a client or follower is not one of the cluster's readers.
+	ErrNotReader = errkind.NotReader.New("the key may not read")
+	// ErrClosed means that the replica, follower or client is closed.
+	ErrClosed = errkind.Closed.New("closed")
+)
+
+// OutcomeUnknownError adds to [ErrOutcomeUnknown] the number that Resume needs. Find it with errors.As.
+type OutcomeUnknownError struct {
+	Seq   uint64 // the update's number
+	Cause error  // such as context.DeadlineExceeded or ErrClosed
+}
+
+// Error implements error.
+func (e *OutcomeUnknownError) Error() string {
+	return fmt.Sprintf("%v: update %d: %v", ErrOutcomeUnknown, e.Seq, e.Cause)
+}
+
+// Unwrap returns ErrOutcomeUnknown and the cause.
+func (e *OutcomeUnknownError) Unwrap() []error { return []error{ErrOutcomeUnknown, e.Cause} }
+
+// As lets errors.As find the error as the OutcomeUnknownError of package prime or client.
+func (e *OutcomeUnknownError) As(target any) bool { return errkind.As(e, target) }

@@ -1,0 +1,49 @@
+package delivery
+
+import (
+	"fmt"
+
+	"github.com/primebft/prime/api"
+)
+
+// CheckQuery refuses a local query that exceeds the cluster's limit for updates, as a remote client does.
+func CheckQuery(payload []byte, limit int) error {
+	if len(payload) > limit {
+		return fmt.Errorf("%w: a query of %d bytes; the cluster's limit is %d", api.ErrOversized, len(payload), limit)
+	}
+	return nil
+}
+
+// Final reports whether repeating the query would not help.
+func (a Answer) Final() bool { return a.Outcome != NotYet && a.Outcome != Crowded }
+
+// Public converts a final answer to what the Query method of a replica or follower returns.
+func (a Answer) Public(epoch uint32) (api.Answer, error) {
+	switch a.Outcome {
+	case Answered:
+		return api.Answer{Epoch: epoch, Ordinal: a.AsOf, Value: a.Result}, nil
+	case NoQuery:
+		return api.Answer{}, api.ErrNoQuery
+	}
+	return api.Answer{}, fmt.Errorf("%w: the application has no Query method; implement app.Querier",
+		api.ErrQueriesUnsupported)
+}
+
+// Query asks the application, whose state is as of an ordinal, as the version that would execute the next record. An
+// error means that the application has failed. The defect is that of a panic in Query, which is not a failure.
+func (d *Driver) Query(payload []byte, asOf uint64, version int) (Answer, *Defect, error) {
+	if mute(d.app) {
+		return Answer{Outcome: NoQuerier}, nil, nil
+	}
+	err := Guarded(func() error {
+		if err := CheckVersion(d.app, version, false); err != nil {
+			return err
+		}
+		return d.versions.act(d.app, version, asOf+1)
+	})
+	if err != nil {
+		return Answer{Outcome: NotYet}, nil, err
+	}
+	a, defect := ask(d.app, payload, asOf)
+	return a, defect, nil
+}

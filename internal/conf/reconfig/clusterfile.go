@@ -1,0 +1,108 @@
+package reconfig
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/fsutil"
+)
+
+// lockWait is how long a process waits for another one that is updating a file in the same directory.
+const lockWait = 2 * time.Second
+
+// managers are the files that mark the cluster.toml beside them as managed by a replica, by operators, or by an overlay
+// node. These replace it together with other files, and only on the operators' signatures.
+var managers = []string{config.NodeFile, OperatorsFile, "topology.toml"}
+
+// KeepCurrent saves a configuration that a client or follower has accepted in the file from which it was loaded, unless
+// file is empty. A failure is only logged, because the process can continue.
+func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
+	if file == "" {
+		return
+	}
+	if err := saveCluster(file, next, lockWait); err != nil {
+		log.Warn("cannot save the new cluster configuration; the next start will use the old one",
+			"file", file, "epoch", next.Epoch, "error", err)
+	}
+}
+
+// saveCluster atomically replaces a file that has an earlier epoch of the same cluster, or creates a missing one.
+func saveCluster(file string, next config.Cluster, wait time.Duration) error {
+	if managed(file) {
+		return nil
+	}
+	if target, err := filepath.EvalSymlinks(file); err == nil {
+		file = target
+	} else if _, missing := os.Lstat(file); missing == nil {
+		return err // a dangling link
+	}
+	if managed(file) {
+		return nil
+	}
+	dir, err := os.Open(filepath.Dir(file))
+	if err != nil {
+		return err
+	}
+	defer dir.Close() // releases the lock
+	if !lockDirectory(dir, wait) {
+		return fmt.Errorf("another process has locked %s", dir.Name())
+	}
+	old, err := os.Stat(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case !old.Mode().IsRegular():
+		return errors.New("it is not a regular file")
+	default:
+		saved, err := config.LoadCluster(file)
+		if err == nil && saved.ID != next.ID {
+			err = errors.New("it now describes another cluster, and was left unchanged")
+		}
+		if err != nil || saved.Epoch >= next.Epoch {
+			return err
+		}
+	}
+	if err := replaceLike(file, next.Encode(), old); err != nil {
+		return err
+	}
+	return fsutil.SyncFolder(dir.Name())
+}
+
+// managed reports whether a file is the cluster.toml of a directory with one of the managers.
+func managed(file string) bool {
+	if filepath.Base(file) != config.ClusterFile {
+		return false
+	}
+	for _, name := range managers {
+		if _, err := os.Lstat(filepath.Join(filepath.Dir(file), name)); err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// replaceLike replaces a file with one that has the mode and, if permitted, the owner of old, which may be nil.
+func replaceLike(file string, text []byte, old fs.FileInfo) error {
+	tmp, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".new-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(tmp.Name())
+	mode := fs.FileMode(0o644)
+	if old != nil {
+		mode = old.Mode().Perm()
+		copyOwner(tmp, old)
+	}
+	_, err = tmp.Write(text)
+	if err = errors.Join(err, tmp.Chmod(mode), tmp.Sync(), tmp.Close()); err != nil {
+		return err
+	}
+	return fsutil.Move(tmp.Name(), file)
+}
