@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/net/relay"
 	"github.com/primebft/prime/internal/net/topology"
 )
@@ -15,7 +15,7 @@ import (
 // goroutine that has the frame, so that many are at once; the relay only looks up what came of it.
 type checks struct {
 	relay.Ed25519
-	keys map[string]func() *sign.Key // of all nodes
+	keys map[string]func() *edtable.Key // of all nodes
 	mu   sync.Mutex
 	good map[[sha256.Size]byte]bool // verified, and not yet asked for
 }
@@ -24,10 +24,10 @@ type checks struct {
 const mostChecks = 4096
 
 func newChecks(t *topology.Topology) *checks {
-	c := &checks{keys: map[string]func() *sign.Key{}, good: map[[sha256.Size]byte]bool{}}
+	c := &checks{keys: map[string]func() *edtable.Key{}, good: map[[sha256.Size]byte]bool{}}
 	for _, n := range t.Nodes {
 		key := ed25519.PublicKey(n.PublicKey)
-		c.keys[string(key)] = sync.OnceValue(func() *sign.Key { return sign.NewKey(key) })
+		c.keys[string(key)] = sync.OnceValue(func() *edtable.Key { return edtable.NewKey(key) })
 	}
 	return c
 }

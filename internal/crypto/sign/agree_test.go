@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"filippo.io/edwards25519"
+
+	"github.com/primebft/prime/internal/crypto/edtable"
 )
 
 // TestTablesAgreeAtTheEdges compares tables with the standard library: keys and R with every component of small order,
@@ -56,7 +58,7 @@ func TestTablesAgreeAtTheEdges(t *testing.T) {
 	}
 	cases, good := 0, 0
 	for _, key := range all {
-		tabled := NewKey(key.bytes)
+		tabled := edtable.NewKey(key.bytes)
 		for _, r := range all {
 			for n := range 4 {
 				message := []byte{byte(n)}

@@ -3,17 +3,34 @@ package sign
 import (
 	"crypto/ed25519"
 
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Key verifies Ed25519 signatures of one key that signs often: three times as fast as the standard library does, and
-// by the same rule. It keeps 165 KB for that. Many goroutines may use it at once.
-type Key struct{ key publicKey }
+// publicKey verifies signatures of one key that signs often. Many goroutines use it at once.
+type publicKey interface {
+	verify(message []byte, sig *wire.Signature) bool
+}
 
-// NewKey takes about as long as 20 verifications.
-func NewKey(key ed25519.PublicKey) *Key { return &Key{newPublicKey(Ed25519{}, key)} }
+// newPublicKey returns a key with a table if the scheme is exactly Ed25519, and otherwise one that asks the scheme.
+func newPublicKey(s Scheme, key ed25519.PublicKey) publicKey {
+	if _, exactly := s.(Ed25519); !exactly {
+		return plainKey{s, key}
+	}
+	return tabledKey{edtable.NewKey(key)}
+}
 
-// Verify reports whether a signature is that of the key under a message.
-func (k *Key) Verify(message, signature []byte) bool {
-	return len(signature) == ed25519.SignatureSize && k.key.verify(message, (*wire.Signature)(signature))
+type plainKey struct {
+	scheme Scheme
+	key    ed25519.PublicKey
+}
+
+func (k plainKey) verify(message []byte, sig *wire.Signature) bool {
+	return k.scheme.Verify(k.key, message, sig)
+}
+
+type tabledKey struct{ key *edtable.Key }
+
+func (k tabledKey) verify(message []byte, sig *wire.Signature) bool {
+	return k.key.Verify(message, sig[:])
 }

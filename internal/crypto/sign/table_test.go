@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -90,12 +91,12 @@ func TestKnownKeysFollowTheRule(t *testing.T) {
 func TestKeyOfOthers(t *testing.T) {
 	t.Parallel()
 	key := testKey(1)
-	k, sig := NewKey(key.Public().(ed25519.PublicKey)), ed25519.Sign(key, []byte("yes"))
+	k, sig := edtable.NewKey(key.Public().(ed25519.PublicKey)), ed25519.Sign(key, []byte("yes"))
 	if !k.Verify([]byte("yes"), sig) {
 		t.Error("a signature is refused")
 	}
 	if k.Verify([]byte("no"), sig) || k.Verify([]byte("yes"), sig[:63]) || k.Verify([]byte("yes"), nil) ||
-		NewKey(nil).Verify([]byte("yes"), sig) {
+		edtable.NewKey(nil).Verify([]byte("yes"), sig) {
 		t.Error("what is no signature is believed")
 	}
 }

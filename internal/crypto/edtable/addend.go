@@ -1,4 +1,4 @@
-package sign
+package edtable
 
 import (
 	"sync"

@@ -1,14 +1,9 @@
-package sign
+package edtable
 
 import (
-	"crypto/ed25519"
-	"crypto/sha512"
-	"slices"
 	"sync"
 
 	"filippo.io/edwards25519"
-
-	"github.com/primebft/prime/internal/proto/wire"
 )
 
 const (
@@ -85,54 +80,3 @@ func (m *multiple) addTo(to *sum) {
 
 // generator is the table of the point that all keys are multiples of.
 var generator = sync.OnceValue(func() *table { return newTable(edwards25519.NewGeneratorPoint()) })
-
-// publicKey verifies signatures of one key that signs often. Many goroutines use it at once.
-type publicKey interface {
-	verify(message []byte, sig *wire.Signature) bool
-}
-
-// newPublicKey returns a key with a table if the scheme is exactly Ed25519, and otherwise one that asks the scheme.
-func newPublicKey(s Scheme, key ed25519.PublicKey) publicKey {
-	point, err := new(edwards25519.Point).SetBytes(key)
-	if _, exactly := s.(Ed25519); !exactly || err != nil { // a key that is no point has no valid signatures
-		return plainKey{s, key}
-	}
-	return &tabledKey{slices.Clone(key), newTable(point.Negate(point))}
-}
-
-type plainKey struct {
-	scheme Scheme
-	key    ed25519.PublicKey
-}
-
-func (k plainKey) verify(message []byte, sig *wire.Signature) bool {
-	return k.scheme.Verify(k.key, message, sig)
-}
-
-// tabledKey verifies signatures of one key by the rule of Ed25519.
-type tabledKey struct {
-	key     ed25519.PublicKey
-	negated *table // of the negated key
-}
-
-func (k *tabledKey) verify(message []byte, sig *wire.Signature) bool {
-	s, err := new(edwards25519.Scalar).SetCanonicalBytes(sig[32:])
-	if err != nil {
-		return false
-	}
-	h := sha512.New()
-	h.Write(sig[:32])
-	h.Write(k.key)
-	h.Write(message)
-	challenge, err := new(edwards25519.Scalar).SetUniformBytes(h.Sum(make([]byte, 0, sha512.Size)))
-	if err != nil {
-		return false
-	}
-	r := newSum()
-	var first, second multiple
-	first.take(generator(), s)
-	second.take(k.negated, challenge)
-	first.addTo(r)
-	second.addTo(r)
-	return r.encode() == [32]byte(sig[:32])
-}

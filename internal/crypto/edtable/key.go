@@ -1,0 +1,53 @@
+// Package edtable verifies Ed25519 signatures with precomputed tables, in less than half the time of crypto/ed25519.
+// It accepts exactly the signatures that crypto/ed25519 accepts (docs/adr/0007-signatures.md).
+package edtable
+
+import (
+	"crypto/ed25519"
+	"crypto/sha512"
+	"slices"
+
+	"filippo.io/edwards25519"
+)
+
+// Key is a public key with its table, which takes 165 KB. It is safe for concurrent use.
+type Key struct {
+	key     ed25519.PublicKey
+	negated *table // of the negated key; nil if the key is not a point
+}
+
+// NewKey builds the table of a key, which takes as long as 10 to 20 verifications by crypto/ed25519. If the bytes do
+// not encode a point, the Key rejects all signatures.
+func NewKey(key ed25519.PublicKey) *Key {
+	point, err := new(edwards25519.Point).SetBytes(key)
+	if err != nil {
+		return &Key{}
+	}
+	return &Key{slices.Clone(key), newTable(point.Negate(point))}
+}
+
+// Verify reports whether sig is the key's signature of message. Any bytes are allowed.
+func (k *Key) Verify(message, sig []byte) bool {
+	if k.negated == nil || len(sig) != ed25519.SignatureSize {
+		return false
+	}
+	s, err := new(edwards25519.Scalar).SetCanonicalBytes(sig[32:])
+	if err != nil {
+		return false
+	}
+	h := sha512.New()
+	h.Write(sig[:32])
+	h.Write(k.key)
+	h.Write(message)
+	challenge, err := new(edwards25519.Scalar).SetUniformBytes(h.Sum(make([]byte, 0, sha512.Size)))
+	if err != nil {
+		return false
+	}
+	r := newSum()
+	var first, second multiple
+	first.take(generator(), s)
+	second.take(k.negated, challenge)
+	first.addTo(r)
+	second.addTo(r)
+	return r.encode() == [32]byte(sig[:32])
+}
