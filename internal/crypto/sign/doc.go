@@ -21,7 +21,7 @@
 // Prime.
 //
 // A Byzantine key holder can make Ed25519 signatures that some verifiers accept and others refuse. If correct replicas
-// disagreed on one, they would be split. So the rule is part of the cluster's configuration, the tables of replicas'
-// keys follow the same one, and signatures are never verified as a batch (crypto/ed25519 has no batch mode, and the
+// disagreed on one, they would be split. So the rule is part of the cluster's configuration, the tables of package
+// edtable follow the same one, and signatures are never verified as a batch (crypto/ed25519 has no batch mode, and the
 // usual one is cofactored).
 package sign

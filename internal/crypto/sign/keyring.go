@@ -117,14 +117,6 @@ func (k *Keyring) Admits(client *wire.ClientID, introducer group.ID) bool {
 	return listed
 }
 
-// clientKey is what a client signs with.
-func (k *Keyring) clientKey(client *wire.ClientID) []byte {
-	if owner, ok := k.owners[*client]; ok {
-		return k.m.Replicas[owner.Index()]
-	}
-	return client[:]
-}
-
 // appendStatement appends what signer signs for a batch of count messages with this root.
 func (k *Keyring) appendStatement(b []byte, signer group.ID, count uint8, root *wire.Digest) []byte {
 	b = append(b, k.prefix...)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/crypto/erasure"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -16,9 +17,9 @@ type Verifier struct {
 	keyring   *Keyring
 	scheme    Scheme
 	quorum    int
-	code      *erasure.Code                      // nil: the group has none
-	signers   []signer                           // by group.ID.Index
-	clients   map[wire.ClientID]func() publicKey // of a cluster with few, made when they first sign
+	code      *erasure.Code // nil: the group has none
+	signers   []signer      // by group.ID.Index
+	clients   edtable.Cache // tables of the busiest clients' keys
 	updates   updates
 	proofs    known     // threshold signatures
 	inspector sync.Pool // of *inspection
@@ -34,9 +35,6 @@ type signer struct {
 	shares    known     // of threshold signatures
 }
 
-// tabledClients is the longest list of clients whose keys get tables, as those of replicas do.
-const tabledClients = 16
-
 // NewVerifier returns a verifier that remembers about cache verified summaries, an equal part for each signer.
 func NewVerifier(k *Keyring, s Scheme, cache int) *Verifier {
 	n := k.m.Group.N()
@@ -50,12 +48,6 @@ func NewVerifier(k *Keyring, s Scheme, cache int) *Verifier {
 			w.requests = new(requests)
 		}
 		w.summaries.slots = make([]summarySlot, max(1, cache/n))
-	}
-	if len(k.clients) <= tabledClients {
-		v.clients = make(map[wire.ClientID]func() publicKey, len(k.clients))
-		for id := range k.clients {
-			v.clients[id] = sync.OnceValue(func() publicKey { return newPublicKey(s, k.clientKey(&id)) })
-		}
 	}
 	v.inspector.New = func() any { return v.newInspection() }
 	return v
@@ -332,18 +324,22 @@ func (i *inspection) update(introducer group.ID, u *wire.Update) Reason {
 		return 0
 	}
 	i.cost++
-	if !i.v.clientKey(&u.Client).verify(i.statement, &u.Sig) {
+	if !i.v.signedBy(&u.Client, i.statement, &u.Sig) {
 		return BadUpdate
 	}
 	i.v.updates.add(&key)
 	return 0
 }
 
-func (v *Verifier) clientKey(client *wire.ClientID) publicKey {
-	if tabled := v.clients[*client]; tabled != nil {
-		return tabled()
+// signedBy reports whether a client has signed a statement. A replica signs as a client with its current key.
+func (v *Verifier) signedBy(client *wire.ClientID, statement []byte, sig *wire.Signature) bool {
+	if owner, ok := v.keyring.owners[*client]; ok {
+		return v.signers[owner.Index()].key.verify(statement, sig)
 	}
-	return plainKey{v.scheme, v.keyring.clientKey(client)}
+	if _, exactly := v.scheme.(Ed25519); exactly {
+		return v.clients.Verify(client[:], statement, sig[:])
+	}
+	return v.scheme.Verify(client[:], statement, sig)
 }
 
 // rows checks that row r is empty or a summary of replica r.

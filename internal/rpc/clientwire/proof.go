@@ -7,6 +7,7 @@ import (
 	"hash"
 	"math/bits"
 
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -139,6 +140,9 @@ func AppendStatement(b []byte, cluster [32]byte, replica group.ID, count uint16,
 	return append(b, root[:]...)
 }
 
+// replicaKeys is shared by all Verifiers, so that a process with many clients has one table for each replica.
+var replicaKeys edtable.Cache
+
 // Verifier checks the replies of one replica. It remembers the last batch, so that a batch costs one verification however
 // many of its replies arrive one after the other. It is not for concurrent use.
 type Verifier struct {
@@ -174,7 +178,7 @@ func (v *Verifier) Verify(content []byte, p *Proof) bool {
 	if p.Sig == v.lastSig && string(v.known) == string(v.statement) {
 		return true
 	}
-	if len(v.Key) != ed25519.PublicKeySize || !ed25519.Verify(v.Key, v.statement, p.Sig[:]) {
+	if !replicaKeys.Verify(v.Key, v.statement, p.Sig[:]) {
 		return false
 	}
 	v.known, v.lastSig = append(v.known[:0], v.statement...), p.Sig

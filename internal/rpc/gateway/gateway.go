@@ -8,7 +8,6 @@ package gateway
 
 import (
 	"crypto"
-	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -21,6 +20,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -128,9 +128,9 @@ func (c *Config) fill() error {
 		c.Capacity = func() int { return math.MaxInt }
 	}
 	if c.Verify == nil {
-		cluster := c.Cluster
+		cluster, keys := c.Cluster, new(edtable.Cache)
 		c.Verify = func(u *wire.Update) bool {
-			return ed25519.Verify(u.Client[:], wire.UpdateStatement(cluster, u), u.Sig[:])
+			return keys.Verify(u.Client[:], wire.UpdateStatement(cluster, u), u.Sig[:])
 		}
 	}
 	if c.UpdateBytes < 1 || c.UpdateBytes > clientwire.MaxPayload {

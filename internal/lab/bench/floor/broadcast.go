@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport"
@@ -22,7 +23,8 @@ type broadcast struct {
 	n       *node
 	number  uint32
 	batches []prepared
-	window  uint64 // batches that may be on their way
+	window  uint64        // batches that may be on their way
+	keys    edtable.Cache // as in a replica
 
 	taken [65]uint64    // batches taken from each peer; each is written by that peer's reader alone
 	mu    sync.Mutex    // of acked
@@ -90,7 +92,7 @@ func (b *broadcast) take(raw []byte) bool {
 	return true
 }
 
-// verify checks every signature by itself. There is no cache: the updates repeat, but stand for different ones.
+// verify checks every signature by itself. Results are not cached: updates repeat, but stand for different ones.
 func (b *broadcast) verify(updates []wire.Update) bool {
 	if !b.n.limits.SignedUpdates {
 		return true
@@ -99,7 +101,7 @@ func (b *broadcast) verify(updates []wire.Update) bool {
 	for i := range updates {
 		u := &updates[i]
 		statement = wire.AppendUpdateStatement(statement[:0], b.n.cfg.Cluster.ID, u)
-		if !b.n.scheme.Verify(u.Client[:], statement, &u.Sig) {
+		if !b.keys.Verify(u.Client[:], statement, u.Sig[:]) {
 			return false
 		}
 	}

@@ -1,0 +1,34 @@
+package sign
+
+import (
+	"testing"
+
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// TestBusyClientsGetTables: whether its updates come from the client port or in a peer's request, a busy client's key
+// gets a table, and forged updates are still refused. A replica's own key has a table already.
+func TestBusyClientsGetTables(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 0, Ed25519{}, func(m *Membership) { m.ClientAuth = true })
+	for name, check := range map[string]func(*Verifier, wire.Update) error{
+		"client port": func(v *Verifier, u wire.Update) error { return v.VerifyUpdate(2, &u) },
+		"request": func(v *Verifier, u wire.Update) error {
+			return v.Verify(c.one(2, &wire.PreorderRequest{Seq: u.Seq, Updates: []wire.Update{u}}))
+		},
+	} {
+		v := c.verifier()
+		for tables, seed := range []uint64{1, 1000} { // r2's key, then a client's
+			for seq := uint64(1); seq <= 40; seq++ {
+				if err := check(v, c.update(testKey(seed), seq)); err != nil {
+					t.Fatalf("%s, key %d, update %d: %v", name, seed, seq, err)
+				}
+			}
+			forged := c.update(testKey(seed), 41)
+			forged.Seq++
+			if err := check(v, forged); err == nil || v.clients.Len() != tables {
+				t.Errorf("%s, key %d: %d tables, want %d; forged update: %v", name, seed, v.clients.Len(), tables, err)
+			}
+		}
+	}
+}
