@@ -2,9 +2,10 @@
 // (docs/spec/application-socket.md). The replica needs app.kind = "socket".
 //
 // If the connection breaks before a record is acknowledged, the replica sends the record again. While [Serve] runs, it
-// filters out such duplicates. An application that stores its state on disk must store the position of the last record
-// with it, and pass that as Options.After when it restarts. An application that stores nothing implements
-// app.Snapshotter, and passes no position. An app.Querier also receives clients' queries.
+// filters out such duplicates. An application that stores its state on disk implements app.Database, as it would in the
+// replica's process. Otherwise it must store the position of the last record with its state, and pass that as
+// Options.After when it restarts. An application that stores nothing implements app.Snapshotter, and passes no
+// position. An app.Querier also receives clients' queries.
 package remote
 
 import (
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
@@ -76,6 +78,9 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &session{app: a, options: o, last: o.After}
+	if err := s.openDatabase(); err != nil {
+		return err
+	}
 	folder, name := filepath.Split(socket)
 	folder = filepath.Clean(folder)
 	for pause := firstPause; ; {
@@ -124,6 +129,9 @@ type session struct {
 	forgot   bool               // it was asked for a result that it has not kept
 	kept     []kept             // results that may have to be sent again: those of the last frame
 	frames   uint64             // frames of records dealt with
+
+	db    *database.Store // nil unless the application is an app.Database
+	epoch uint32          // of the last record in db, at least
 
 	records []app.Record
 	results [][]byte
@@ -254,6 +262,9 @@ func (s *session) welcome(conn *wire, body []byte) error {
 		s.options.Cluster, s.options.Epoch = w.Cluster, w.Epoch
 		s.attached, s.anywhere = true, s.options.AnyPosition
 	}
+	if s.db != nil {
+		s.db.Attach(w.Cluster)
+	}
 	conn.replica = w.Replica
 	s.options.Log.Info("attached to the replica", "replica", w.Replica, "after", w.After.String())
 	return nil
@@ -284,7 +295,10 @@ func (s *session) deliver(w *wire, body []byte) error {
 			return fmt.Errorf("%w: %s came after %s", ErrGone, at, s.last)
 		}
 		s.anywhere = false
-		results := s.app.Deliver(fresh)
+		results, err := s.apply(w, fresh)
+		if err != nil {
+			return err
+		}
 		if len(results) != len(fresh) {
 			return fmt.Errorf("%w: %d results for %d records; there must be one for each", ErrResults, len(results), len(fresh))
 		}

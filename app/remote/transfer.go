@@ -19,6 +19,7 @@ type wire struct {
 	mu      sync.Mutex
 	replica int
 	writing *writing // the snapshot that is being written; nil if none is
+	applied bool     // a database has received records or a snapshot on this connection
 }
 
 func (w *wire) write(frame []byte) error {
@@ -113,10 +114,7 @@ func (s *session) restore(w *wire, a app.Snapshotter, body []byte) error {
 	}
 	s.blank = true // until it is complete
 	from := &pieces{frames: w.frames}
-	err = a.Restore(from)
-	if err == nil {
-		_, err = io.Copy(io.Discard, from) // what is left belongs to it
-	}
+	err = s.load(w, a, at.At, from)
 	if from.broken != nil {
 		return from.broken
 	}
@@ -174,6 +172,9 @@ type writing struct {
 	end   chan struct{} // closed when no more is wanted
 	ended chan struct{} // closed when the snapshot is released
 	buf   []byte
+
+	yielded  chan struct{} // closed by yield
+	yielding sync.Once
 }
 
 // errEnough ends a snapshot that is not wanted any more.
@@ -182,7 +183,7 @@ var errEnough = errors.New("the replica canceled the snapshot")
 // newWriting takes hold of the state.
 func newWriting(w *wire, a app.Snapshotter) *writing {
 	t := &writing{wire: w, more: make(chan struct{}, 1), end: make(chan struct{}), ended: make(chan struct{}),
-		buf: make([]byte, 0, appsocket.MaxPiece)}
+		buf: make([]byte, 0, appsocket.MaxPiece), yielded: make(chan struct{})}
 	snapshot, err := a.Snapshot()
 	go func() {
 		defer close(t.ended)
@@ -217,8 +218,14 @@ func (t *writing) Write(b []byte) (int, error) {
 
 // send sends a piece once it was asked for.
 func (t *writing) send(mark appsocket.Mark, data []byte) error {
+	yielded := t.yielded
+	if mark != appsocket.Done { // the snapshot has been released
+		yielded = nil
+	}
 	select {
 	case <-t.more:
+	case <-yielded:
+		return errYielded
 	case <-t.end:
 		return errEnough
 	}

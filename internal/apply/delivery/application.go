@@ -120,6 +120,11 @@ func (r *restorable) lost() bool                                   { return fals
 func (r *restorable) attend(_, _ func())                           {}
 
 func (r *restorable) jump(at app.Position, open func() (io.ReadCloser, error)) error {
+	return restore(at, open, r.app.Restore)
+}
+
+// restore passes the snapshot of a checkpoint to load.
+func restore(at app.Position, open func() (io.ReadCloser, error), load func(io.Reader) error) error {
 	if open == nil {
 		return errors.New("this replica's application needs a snapshot to restore, but the applications of the other " +
 			"replicas write none: run the same application on all replicas")
@@ -129,7 +134,7 @@ func (r *restorable) jump(at app.Position, open func() (io.ReadCloser, error)) e
 		return fmt.Errorf("snapshot as of %s: %w", at, err)
 	}
 	defer func() { _ = from.Close() }()
-	if err := r.app.Restore(from); err != nil {
+	if err := load(from); err != nil {
 		return fmt.Errorf("the application cannot restore the snapshot as of %s: %w", at, err)
 	}
 	return nil

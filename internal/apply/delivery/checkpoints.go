@@ -61,6 +61,8 @@ type jump struct {
 	open    func() (io.ReadCloser, error) // a snapshot or history as of it; nil if there is none
 	content Content                       // of open, as far as the head says
 	sum     [32]byte                      // digest of the stream up to it
+	time    int64                         // agreed timestamp there
+	begins  uint32                        // epoch that begins after it; 0 if none does
 }
 
 // jump is what an application that goes on after c has to follow.
@@ -69,5 +71,5 @@ func (c *Checkpoint) jump() *jump {
 	if content == Unlabelled && c.Due.State.Begins == 0 { // only the last checkpoint of an epoch can have a history
 		content = Snapshot
 	}
-	return &jump{c.Due.At(), c.Open, content, c.Due.Digest}
+	return &jump{c.Due.At(), c.Open, content, c.Due.Digest, c.Due.State.Time, c.Due.State.Begins}
 }

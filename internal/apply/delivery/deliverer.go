@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
@@ -18,6 +19,7 @@ import (
 // Options are what a Deliverer is given. None of the functions may wait.
 type Options struct {
 	App         app.Application
+	Cluster     [32]byte // its ID
 	Self        group.ID
 	Epoch       uint32 // in which the stream began
 	Running     uint32 // the epoch that runs
@@ -44,8 +46,10 @@ type Options struct {
 	Admits func(way app.Way, since int) error
 	Uses   func(way app.Way)
 
-	// Wrong says that a process of its own which is the application may have a state that f+1 others have contradicted.
+	// Wrong says that a separate process or a database may have a state that f+1 other replicas have contradicted.
 	Wrong bool
+	// LostState says that the replica has no state of its own from an earlier run, so a database is not resumed either.
+	LostState bool
 
 	// Asks reports whether a client may ask this replica for its results.
 	Asks func(client [32]byte) bool
@@ -78,6 +82,10 @@ type Deliverer struct {
 	unrecorded uint64          // records up to here predate feature.CheckpointContent, and stay out of recent
 	reported   bool            // Options.Uses has been called
 
+	db        *database.Store // nil unless the application is an app.Database
+	unopened  error           // see Err
+	overtaken atomic.Uint64   // ordinal of the last checkpoint that was due while db was ahead
+
 	// State of RecordStep.
 	executed []effect.Delivery // spare memory
 	// missing is a checkpoint that the stream must install and that is not here. A replica that replays its log has only
@@ -109,6 +117,9 @@ func newDeliverer(o Options, calls application) *Deliverer {
 // calls RecordStep and DeliverStep itself.
 func New(o Options) *Deliverer {
 	d := newDeliverer(o, newApplication(&o))
+	if d.db, d.unopened = openDatabase(o.App, o.Cluster); d.unopened == nil {
+		d.unopened = d.enterDatabase()
+	}
 	o.Records.mu.Lock()
 	defer o.Records.mu.Unlock()
 	switch d.calls.(type) {
@@ -141,6 +152,10 @@ func (d *Deliverer) Succeed(o Options) *Deliverer {
 	next.measure()
 	next.versions.before = d.o.Version
 	next.failure.Store(d.failure.Load())
+	next.db = d.db
+	if next.unopened = next.enterDatabase(); next.db.Ahead() { // the epoch's first checkpoint decides whether it resumes
+		o.Records.abandon()
+	}
 	if o.History != nil { // the stream is at the end of the previous epoch, or about to jump there
 		before := int64(0)
 		if d.o.History != nil {
@@ -222,7 +237,12 @@ func (d *Deliverer) skipTo(to *jump) error {
 	d.has = to.at
 	d.o.Missed(to.at.Ordinal)
 	d.worked = false
-	if err := d.calls.jump(to.at, to.open); err != nil {
+	if d.db != nil {
+		c := database.Point{At: to.at, Epoch: max(d.o.Running, to.begins), Time: to.time, Sum: to.sum}
+		if restored, err := installDatabase(d.db, c, to.open); !restored {
+			return err
+		}
+	} else if err := d.calls.jump(to.at, to.open); err != nil {
 		return err
 	}
 	if d.calls.lost() {
@@ -276,6 +296,8 @@ func (d *Deliverer) snapshot(due *Due) (taken app.Snapshot, err error) {
 		err = fmt.Errorf("%w: no process has attached yet", app.ErrNoSnapshot)
 	case d.calls.way() == app.NoWay:
 		taken, content, err = d.records(due)
+	case d.db != nil:
+		taken, err = d.databaseSnapshot(due)
 	default:
 		taken, err = d.calls.snapshot(due)
 	}
@@ -300,16 +322,22 @@ func (d *Deliverer) report() {
 }
 
 // fail stops calling the application, for good: it has not seen what follows, so it can no longer answer correctly. A
-// defect ends the replica, so that whoever runs it notices.
+// defect or a failed database ends the replica, so that its supervisor notices.
 func (d *Deliverer) fail(err error) Step {
 	why, delivered := err.Error(), d.o.Records.app().taken
 	d.failure.Store(&why)
 	var defect *Defect
-	if errors.As(err, &defect) && !ended(d.stop) { // an epoch that is ending passes the failure on to the next
+	running := !ended(d.stop) // an epoch that is ending passes the failure on to the next
+	switch {
+	case running && errors.As(err, &defect):
 		d.o.Log.Error("the application has a bug, so this replica is stopping; the other replicas continue without it",
 			"delivered_up_to", delivered, "error", why, "stack", string(defect.Stack))
 		d.o.Crash(err)
-	} else {
+	case running && d.db != nil:
+		d.o.Log.Error("the application has failed, so this replica is stopping; the other replicas continue without it",
+			"delivered_up_to", delivered, "error", why)
+		d.o.Crash(err)
+	default:
 		d.o.Log.Error("the application has failed; this replica continues to take part in ordering, but refuses clients",
 			"delivered_up_to", delivered, "error", why)
 	}

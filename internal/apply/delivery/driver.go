@@ -1,12 +1,14 @@
 package delivery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/history"
 )
 
@@ -15,6 +17,12 @@ type Driver struct {
 	app      app.Application
 	process  process // the same, if it is a process of its own
 	versions versions
+
+	db      *database.Store // nil unless the application is an app.Database
+	held    heldSnapshots   // of db
+	epoch   uint32          // see Enter
+	resumed bool            // see Resumed
+	failure error           // of a snapshot of db
 }
 
 // NewDriver returns the driver of an application. restart is called, by any goroutine, when that is a process of its
@@ -41,7 +49,7 @@ func (d *Driver) Install(has Position, at app.Position, sum [32]byte, open func(
 		return fmt.Errorf("%w of ordinal %d: %w", errUnread, at.Ordinal, err)
 	}
 	if content == Snapshot {
-		return d.Restore(at, func() (io.ReadCloser, error) { return open(), nil })
+		return d.restore(at, sum, func() (io.ReadCloser, error) { return open(), nil })
 	}
 	if has.Ordinal == 0 {
 		err = d.Restore(app.Position{}, nil)
@@ -69,9 +77,19 @@ func (d *Driver) Install(has Position, at app.Position, sum [32]byte, open func(
 // Restore gives the application a snapshot as of a record; open is nil at the beginning of the stream. What a process
 // has from before counts for nothing: the cluster may have given it up since.
 func (d *Driver) Restore(at app.Position, open func() (io.ReadCloser, error)) error {
+	return d.restore(at, [32]byte{}, open)
+}
+
+// restore is Restore with the digest of the stream up to the record.
+func (d *Driver) restore(at app.Position, sum [32]byte, open func() (io.ReadCloser, error)) error {
 	d.versions.told = false
 	return Guarded(func() error {
 		switch {
+		case d.db != nil:
+			c := database.Point{At: at, Epoch: d.epoch, Time: database.UnknownTime, Sum: sum}
+			restored, err := installDatabase(d.db, c, open)
+			d.resumed = !restored
+			return err
 		case d.process != nil:
 			if err := d.process.Replace(at, open); err != nil || !d.process.Lost() {
 				return err
@@ -88,7 +106,11 @@ func (d *Driver) Restore(at app.Position, open func() (io.ReadCloser, error)) er
 func (d *Driver) Deliver(batch []app.Record, version int) (dealt bool, err error) {
 	ordinal := batch[0].Ordinal
 	err = Guarded(func() error {
-		if err := CheckVersion(d.app, version, false); err != nil {
+		if err := cmp.Or(d.failure, CheckVersion(d.app, version, false)); err != nil {
+			return err
+		}
+		if d.db != nil {
+			_, err := d.versions.applyDatabase(d.app, d.db, batch, version)
 			return err
 		}
 		if err := d.versions.act(d.app, version, ordinal); err != nil {
@@ -115,8 +137,12 @@ func (d *Driver) Snapshot(version int, stop <-chan struct{}) (taken app.Snapshot
 	if !ok || WayAt(d.app, version) != app.EnginesWay {
 		return nil, app.ErrNoSnapshot
 	}
+	capture := a.Snapshot
+	if d.db != nil {
+		capture = d.databaseSnapshot
+	}
 	err = Guarded(func() (err error) {
-		if taken, err = a.Snapshot(); err == nil && taken == nil {
+		if taken, err = capture(); err == nil && taken == nil {
 			return app.ErrNoSnapshot
 		}
 		return err

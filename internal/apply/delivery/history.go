@@ -131,13 +131,7 @@ func (d *Deliverer) replay(to *jump) error {
 		if d.interrupted.Load() {
 			return errEnding
 		}
-		if err := d.versions.act(d.o.App, r.Version(), batch[0].Ordinal); err != nil {
-			return err
-		}
-		if _, ok := d.calls.(*plain); ok {
-			d.recent.Add(batch, r.Version(), d.has.Index)
-		}
-		results, err := d.calls.deliver(batch)
+		results, err := d.replayBatch(batch, r.Version())
 		if err == nil {
 			d.replies = d.reply(d.replies[:0], batch, results, nil)
 		}
@@ -147,6 +141,20 @@ func (d *Deliverer) replay(to *jump) error {
 		d.o.History.Follow(to.at.Ordinal, r.Bytes())
 	}
 	return err
+}
+
+// replayBatch gives the application a batch of a history.
+func (d *Deliverer) replayBatch(batch []app.Record, version int) ([][]byte, error) {
+	if d.db != nil {
+		return d.versions.applyDatabase(d.o.App, d.db, batch, version)
+	}
+	if err := d.versions.act(d.o.App, version, batch[0].Ordinal); err != nil {
+		return nil, err
+	}
+	if _, ok := d.calls.(*plain); ok {
+		d.recent.Add(batch, version, d.has.Index)
+	}
+	return d.calls.deliver(batch)
 }
 
 // replayToProcess gives a separate process those records of a checkpoint that it lacks. The socket refuses a process

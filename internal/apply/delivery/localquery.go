@@ -35,6 +35,9 @@ func (d *Driver) Query(payload []byte, asOf uint64, version int) (Answer, *Defec
 	if mute(d.app) {
 		return Answer{Outcome: NoQuerier}, nil, nil
 	}
+	if d.Ahead() {
+		return Answer{Outcome: NotYet}, nil, nil
+	}
 	err := Guarded(func() error {
 		if err := CheckVersion(d.app, version, false); err != nil {
 			return err

@@ -59,7 +59,7 @@ func (d *Deliverer) answer() (answered bool, err error) {
 		return false, nil
 	}
 	asOf, ok := d.o.Records.settled()
-	if !ok || d.calls.lost() {
+	if !ok || d.calls.lost() || d.db.Ahead() {
 		return false, nil
 	}
 	began := d.o.Clock.Now()

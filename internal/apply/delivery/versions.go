@@ -50,6 +50,10 @@ func (d *Deliverer) deliver(batch []app.Record) ([][]byte, error) {
 	if batch[0].Epoch < d.o.Running {
 		version = d.versions.before
 	}
+	if d.db != nil {
+		d.has = batch[len(batch)-1].Position()
+		return d.versions.applyDatabase(d.o.App, d.db, batch, version)
+	}
 	if err := d.versions.act(d.o.App, version, batch[0].Ordinal); err != nil {
 		return nil, err
 	}

@@ -68,6 +68,12 @@ func Follow(o FollowerOptions) (*Follower, error) {
 		f.restarted.Store(true)
 		signal(news)
 	})
+	if o.Stateless && app.DatabaseOf(o.App) != nil {
+		return nil, errors.New("an app.Database needs every record, so it cannot be used with Stateless; unset Stateless")
+	}
+	if err := f.driver.OpenDatabase(o.Cluster.ID); err != nil {
+		return nil, err
+	}
 	o.Wants, o.Applied = follower.FromCheckpoint, f.Applied
 	if o.Dir != "" || o.DataDir == "" {
 		removeAbandoned(o.Dir, o.Log)
@@ -93,6 +99,7 @@ func Follow(o FollowerOptions) (*Follower, error) {
 		defer close(f.ended)
 		f.end(f.run())
 		f.abandon()
+		f.invalidateDiverged()
 	}()
 	return f, nil
 }
@@ -106,7 +113,7 @@ func (f *Follower) closeDirectory() error {
 
 // Applied is the last ordinal whose effect the application has.
 func (f *Follower) Applied() uint64 {
-	if f.restarted.Load() {
+	if f.restarted.Load() || f.driver.Ahead() {
 		return 0
 	}
 	return f.applied.Load()

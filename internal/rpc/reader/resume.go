@@ -1,6 +1,7 @@
 package reader
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/primebft/prime/app"
@@ -53,11 +54,22 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 	if !jumped {
 		return nil
 	}
+	f.driver.Enter(e.cluster.Epoch)
 	err := f.jump(c, here)
-	if err == nil && calibrate {
+	if err == nil && calibrate && !f.driver.Resumed() {
 		f.calibrate(e, here)
 	}
 	return err
+}
+
+// invalidateDiverged keeps the next start from resuming a database whose state was found to be wrong.
+func (f *Follower) invalidateDiverged() {
+	if !errors.Is(f.Err(), ErrDiverged) && f.suspect.Load() == 0 {
+		return
+	}
+	if err := f.driver.Invalidate(); err != nil {
+		f.o.Log.Error("cannot invalidate the diverged database; remove it before the next start", "error", err)
+	}
 }
 
 // verify hashes all blocks of a checkpoint that an earlier process may have written, so that the application is never

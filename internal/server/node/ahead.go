@@ -153,7 +153,7 @@ func (c *checkpoints) sketched() (s sketch) {
 
 // Sketch writes the state ahead. It does not wait.
 func (c *checkpoints) Sketch(d *delivery.Due, s app.Snapshot) {
-	c.tasks.put(1, func() {
+	c.withSnapshot(s, func() {
 		bytes, err := c.lay(d, s)
 		if s != nil {
 			s.Release()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -160,8 +161,19 @@ func (c *checkpoints) run(stop <-chan struct{}) {
 		select {
 		case <-c.tasks.ready:
 		case <-stop:
-			return
+			c.tasks.close()
+			if waiting, _ := c.tasks.load(); waiting == 0 {
+				return
+			}
 		}
+	}
+}
+
+// withSnapshot queues a task that releases a snapshot, which may be nil. If the worker has ended, it releases the
+// snapshot itself: an application may be unable to close its database before that.
+func (c *checkpoints) withSnapshot(s app.Snapshot, task func()) {
+	if added, _ := c.tasks.offer(task, 1, math.MaxInt); !added && s != nil {
+		s.Release()
 	}
 }
 
@@ -172,7 +184,7 @@ func (c *checkpoints) Make(d *delivery.Due, s app.Snapshot) {
 	c.begun = c.begun || begun
 	c.mu.Unlock()
 	if begun {
-		c.tasks.put(1, func() { c.make(d, s) })
+		c.withSnapshot(s, func() { c.make(d, s) })
 	} else if s != nil {
 		s.Release()
 	}

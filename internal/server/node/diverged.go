@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/primebft/prime/app"
@@ -40,11 +41,15 @@ func (n *Node) diverged(d *effect.Divergence) {
 	go n.CloseNow()
 }
 
-// defective ends the replica because its application broke its contract.
+// defective ends the replica because its application broke its contract, or its database failed.
 func (n *Node) defective(err error) {
 	what := firstLine(err.Error())
 	if !n.crash.CompareAndSwap(nil, &what) {
 		return
+	}
+	if defect := (*delivery.Defect)(nil); !errors.As(err, &defect) { // the program may look for its own error
+		whole := fmt.Errorf("%w: %w", ErrCrashed, err)
+		n.unusable.Store(&whole)
 	}
 	n.loop.submits.close()
 	go n.CloseNow()

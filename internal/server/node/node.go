@@ -167,7 +167,7 @@ type Node struct {
 	closeErr  error
 	crash     atomic.Pointer[string]
 	onGivenUp atomic.Pointer[func(why error)]
-	unusable  atomic.Pointer[error]  // why the log is, if that is why it crashed
+	unusable  atomic.Pointer[error]  // the error of the log or application that made it crash
 	excluded  atomic.Pointer[string] // why the others exclude this replica; nil: they do not, as far as it knows
 	done      chan struct{}          // closed when everything has ended
 }
@@ -319,11 +319,21 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 		Request: n.RequestTransfer, Asks: n.asks, Replaying: n.loop.restoring.Load, Broke: n.broke, Crash: n.defective,
 		Wrong: n.trust.Wrong(from), History: n.history, Later: n.epoch > n.first && (!n.silent || o.Remains),
 		Rules: n.cfg.Cluster.Rules, Admits: n.admits, Uses: n.uses,
+		Cluster: n.cfg.Cluster.ID, LostState: n.blank() || !n.durable(),
 	}
-	if o.Heir != nil {
-		n.deliver = o.Heir.deliver.Succeed(deliver)
+	return n.openDelivery(deliver, o.Heir)
+}
+
+// openDelivery creates the deliverer. If that cannot open the application's database, it closes the log.
+func (n *Node) openDelivery(o delivery.Options, heir *Heir) error {
+	if heir != nil {
+		n.deliver = heir.deliver.Succeed(o)
 	} else {
-		n.deliver = delivery.New(deliver)
+		n.deliver = delivery.New(o)
+	}
+	if err := n.deliver.Err(); err != nil {
+		n.checkpoints.end()
+		return errors.Join(err, n.journal.close())
 	}
 	return nil
 }

@@ -59,6 +59,10 @@ func (n *Node) seal(ctx context.Context) (t transfer.Target, here bool, err erro
 			answer <- sealed{t: transfer.Target{Ordinal: executed, Digest: c.Digest()}, here: true}
 			return
 		}
+		if err := n.deliver.CannotSnapshot(executed); err != nil {
+			answer <- sealed{err: err}
+			return
+		}
 		switch seal() {
 		case host.SealNothing:
 			answer <- sealed{err: errors.New("it has executed nothing")}

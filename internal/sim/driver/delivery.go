@@ -41,7 +41,7 @@ func (r *Driver) Attach(a *Application) {
 	o := delivery.Options{
 		App: a.app, Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
 		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r, Clock: &a.clock,
-		Log: slog.New(slog.DiscardHandler),
+		Cluster: c.ID, Log: slog.New(slog.DiscardHandler),
 		Take: func([]effect.Delivery) (all []effect.Delivery) {
 			all, a.executed = a.executed, nil
 			return all

@@ -1,0 +1,79 @@
+package remote
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
+)
+
+// openDatabase takes the position from the application's database, if it has one.
+func (s *session) openDatabase() (err error) {
+	db := app.DatabaseOf(s.app)
+	if db == nil {
+		return nil
+	}
+	o := &s.options
+	if o.After != (Position{}) || o.AnyPosition || o.Epoch != 0 {
+		return errors.New("remote: an app.Database reports its own position; do not set Options.After, AnyPosition or Epoch")
+	}
+	if s.db, err = database.Open(db, o.Cluster); err != nil {
+		return fmt.Errorf("%w: %w", ErrState, err)
+	}
+	cluster, stored := s.db.Stored()
+	o.Cluster, o.Epoch, s.last, s.epoch = cluster, stored.Epoch, stored.At, stored.Epoch
+	return nil
+}
+
+// apply gives the application records that it has not seen.
+func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
+	if s.db == nil {
+		return s.app.Deliver(records), nil
+	}
+	// The socket has no digests. If the epoch changed at the very record after which the replica resumed the stream, a
+	// forced reconfiguration may have replaced records that the replica skipped.
+	if !w.applied && s.last != (Position{}) && records[0].Epoch > s.epoch {
+		if err := s.db.Discard(); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrState, err)
+		}
+		s.blank, s.forgot = true, true
+		return nil, &lostError{fmt.Errorf("the database is of epoch %d, and needs a snapshot of epoch %d", s.epoch,
+			records[0].Epoch)}
+	}
+	w.applied, s.epoch, s.db.Stalled = true, records[len(records)-1].Epoch, w.writing.yield
+	results, err := s.db.Apply(records)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrState, err)
+	}
+	return results, nil
+}
+
+// load replaces the application's state with a snapshot.
+func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) error {
+	whole := func(restore func(io.Reader) error) error {
+		if err := restore(from); err != nil {
+			return err
+		}
+		_, err := io.Copy(io.Discard, from) // the rest of the snapshot
+		return err
+	}
+	if s.db == nil {
+		return whole(a.Restore)
+	}
+	w.applied, s.epoch, s.db.Stalled = true, max(s.epoch, s.options.Epoch), w.writing.yield
+	_, err := s.db.Install(database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}, whole)
+	return err
+}
+
+// errYielded ends a snapshot for which the database may be waiting.
+var errYielded = errors.New("the snapshot was canceled because it may have blocked a write to the database")
+
+// yield cancels the snapshot. The goroutine that writes to the database also reads the requests for pieces, so a write
+// that waits for the snapshot would never return.
+func (t *writing) yield() {
+	if t != nil {
+		t.yielding.Do(func() { close(t.yielded) })
+	}
+}

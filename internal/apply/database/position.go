@@ -1,0 +1,55 @@
+package database
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"math"
+
+	"github.com/primebft/prime/app"
+)
+
+// UnknownTime is the time of a checkpoint whose agreed timestamp the caller does not know.
+const UnknownTime = math.MaxInt64
+
+// Point is a place in a stream of records.
+type Point struct {
+	At    app.Position // the last record
+	Epoch uint32       // of that record; for a checkpoint, the epoch of the next one
+	Time  int64        // agreed timestamp of that record, or UnknownTime
+	Sum   [32]byte     // digest of the stream up to that record; zero if unknown, as on the application socket
+}
+
+// position is the value that a database stores. Its encoding is stored data: later versions must still read it.
+type position struct {
+	Format  uint8
+	Cluster [32]byte
+	Point
+}
+
+const (
+	formatInvalid = 0 // the whole value; package app writes it too
+	formatFirst   = 1 // the fields of position in order, little-endian, followed by their CRC-32 (IEEE)
+)
+
+func invalid() []byte { return []byte{formatInvalid} }
+
+func isInvalid(b []byte) bool { return len(b) == 0 || bytes.Equal(b, invalid()) }
+
+func encode(cluster [32]byte, p Point) []byte {
+	b, err := binary.Append(nil, binary.LittleEndian, position{formatFirst, cluster, p})
+	if err != nil {
+		panic(err) // the type has a fixed size
+	}
+	return binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
+}
+
+func decode(b []byte) (p position, err error) {
+	_, err = binary.Decode(b, binary.LittleEndian, &p)
+	if err != nil || !bytes.Equal(b, encode(p.Cluster, p.Point)) {
+		return p, errors.New("its position is damaged, or was not written by this version of Prime; check that Position " +
+			"returns a copy of the bytes that Apply received, or " + moveAside)
+	}
+	return p, nil
+}

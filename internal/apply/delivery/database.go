@@ -1,0 +1,192 @@
+package delivery
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
+)
+
+// openDatabase opens the database of an application; the result is nil if it has none.
+func openDatabase(a app.Application, cluster [32]byte) (s *database.Store, err error) {
+	db := app.DatabaseOf(a)
+	if db == nil {
+		return nil, nil
+	}
+	err = Guarded(func() (err error) {
+		s, err = database.Open(db, cluster)
+		return err
+	})
+	return s, err
+}
+
+// enterDatabase prepares the database for the epoch, and clears it if it must not be resumed.
+func (d *Deliverer) enterDatabase() error {
+	if !d.db.Ahead() {
+		return nil
+	}
+	_, stored := d.db.Stored()
+	var why string
+	switch {
+	case d.o.Wrong:
+		why = "its state has diverged from that of the other replicas"
+	case d.o.LostState:
+		why = "the replica is ephemeral or has lost its own state"
+	case stored.Epoch < d.o.Epoch:
+		why = "the cluster has been reset"
+	default:
+		d.o.Log.Info("the application's database resumes", "after", stored.At.String())
+		return nil
+	}
+	d.o.Log.Warn("clearing the application's database to rebuild it from the cluster", "why", why,
+		"had", stored.At.String())
+	return Guarded(d.db.Discard)
+}
+
+// Err returns the reason why New or Succeed could not open the application's database. The first DeliverStep then
+// fails.
+func (d *Deliverer) Err() error { return d.unopened }
+
+// CannotSnapshot returns an error if the checkpoint of an ordinal was skipped because the application's database has
+// later records, and still has. Any goroutine may call it.
+func (d *Deliverer) CannotSnapshot(ordinal uint64) error {
+	if !d.db.Ahead() || ordinal == 0 || d.overtaken.Load() != ordinal {
+		return nil
+	}
+	return fmt.Errorf("its application's database has records after ordinal %d, where its write-ahead log ends; stop the "+
+		"replica, move the database aside and restart, so that the database is rebuilt without them", ordinal)
+}
+
+// databaseSnapshot is the database's part of a checkpoint.
+func (d *Deliverer) databaseSnapshot(due *Due) (app.Snapshot, error) {
+	if d.db.Ahead() {
+		d.overtaken.Store(due.State.Ordinal)
+	}
+	return d.db.Snapshot()
+}
+
+// installDatabase continues a database's stream after a checkpoint. open is nil if the checkpoint has no snapshot.
+func installDatabase(db *database.Store, c database.Point, open func() (io.ReadCloser, error)) (bool, error) {
+	return db.Install(c, func(load func(io.Reader) error) error { return restore(c.At, open, load) })
+}
+
+// applyDatabase gives a database those records of a batch that it lacks, as a version of the application a. The results
+// of the others are unknown.
+func (v *versions) applyDatabase(a app.Application, db *database.Store, batch []app.Record,
+	version int) ([][]byte, error) {
+	skipped, err := db.Skip(batch)
+	if err != nil {
+		return nil, err
+	}
+	results, rest := slices.Repeat([][]byte{unknown}, skipped), batch[skipped:]
+	switch {
+	case db.Ahead():
+		return results, nil
+	case len(rest) == 0: // a snapshot may be next, and its format may depend on the version
+		return results, v.act(a, version, batch[skipped-1].Ordinal+1)
+	}
+	if err := v.act(a, version, rest[0].Ordinal); err != nil {
+		return nil, err
+	}
+	applied, err := db.Apply(rest)
+	return append(results, applied...), err
+}
+
+// errYielded says that a follower's snapshot was released before it was written.
+var errYielded = errors.New("the snapshot was released because it may have blocked a write to the database")
+
+// heldSnapshots are the snapshots of a follower's database that wait for their checkpoints. The goroutine that writes
+// to the database normally releases them, so a write that waits for them would never return.
+type heldSnapshots struct {
+	mu   sync.Mutex
+	idle map[*heldSnapshot]bool
+}
+
+type heldSnapshot struct {
+	app.Snapshot
+	all     *heldSnapshots
+	written bool // WriteTo has claimed it
+}
+
+func (h *heldSnapshots) add(s app.Snapshot) app.Snapshot {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	held := &heldSnapshot{Snapshot: s, all: h}
+	h.idle[held] = true
+	return held
+}
+
+// claim reports whether the snapshot was idle. It is then the caller's to release.
+func (h *heldSnapshots) claim(s *heldSnapshot) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	idle := h.idle[s]
+	delete(h.idle, s)
+	return idle
+}
+
+// yield releases all snapshots that are not being written.
+func (h *heldSnapshots) yield() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for s := range h.idle {
+		_ = Guarded(func() error { s.Snapshot.Release(); return nil }) // a follower runs without snapshots, too
+	}
+	clear(h.idle)
+}
+
+func (s *heldSnapshot) WriteTo(to io.Writer) (int64, error) {
+	if s.written = s.all.claim(s); !s.written {
+		return 0, errYielded
+	}
+	return s.Snapshot.WriteTo(to)
+}
+
+func (s *heldSnapshot) Release() {
+	if s.written || s.all.claim(s) {
+		s.Snapshot.Release()
+	}
+}
+
+// OpenDatabase opens the application's database, if it has one. It precedes all other calls.
+func (d *Driver) OpenDatabase(cluster [32]byte) (err error) {
+	if d.db, err = openDatabase(d.app, cluster); err == nil && d.db != nil {
+		d.held.idle = map[*heldSnapshot]bool{}
+		d.db.Stalled = d.held.yield
+	}
+	return err
+}
+
+// Enter sets the epoch in which the replicas named the checkpoint that is installed next.
+func (d *Driver) Enter(epoch uint32) { d.epoch = epoch }
+
+// Ahead reports whether the application's database has records that the stream has yet to confirm. Any goroutine may
+// call it.
+func (d *Driver) Ahead() bool { return d.db.Ahead() }
+
+// Resumed reports whether the application's database kept its own state at the last checkpoint, without a Restore.
+func (d *Driver) Resumed() bool { return d.resumed }
+
+// Invalidate makes the next start rebuild the application's database, if it has one.
+func (d *Driver) Invalidate() error {
+	if d.db == nil {
+		return nil
+	}
+	return Guarded(d.db.Invalidate)
+}
+
+// databaseSnapshot captures the database's state. A failure is also kept for the next Deliver.
+func (d *Driver) databaseSnapshot() (app.Snapshot, error) {
+	taken, err := d.db.Snapshot()
+	if err != nil || taken == nil {
+		if !errors.Is(err, app.ErrNoSnapshot) {
+			d.failure = err
+		}
+		return nil, err
+	}
+	return d.held.add(taken), nil
+}
