@@ -69,7 +69,7 @@ PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./storage/file ./threshold/..
 	./internal/apply/follower ./internal/compat/release1/... ./internal/conf/reconfig ./internal/core/... \
 	./internal/engine/host ./internal/engine/rules ./internal/lab/bench/bulk ./internal/lab/chart \
 	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire \
-	./internal/sim $(addprefix ./internal/sim/,check epochs experiment soak world)
+	./apptest ./internal/sim $(addprefix ./internal/sim/,check epochs experiment soak world)
 
 # Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
 # marked //make:test-race also run with it.

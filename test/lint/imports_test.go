@@ -28,7 +28,7 @@ var layers = [][]string{
 
 var (
 	// testTools are the directories of the simulator and the lab.
-	testTools = []string{"sim", "internal/sim", "internal/lab"}
+	testTools = []string{"apptest", "sim", "internal/sim", "internal/lab"}
 	// clientPackages are the public packages for programs that run outside a replica.
 	clientPackages = []string{"client", "follow", "receipt", "app/remote"}
 	// coreShared are the packages of the core that every sub-protocol may import.
