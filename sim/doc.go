@@ -6,7 +6,8 @@
 //
 // Set [Options.App] to run your own application on every correct replica, and [Options.Payload] to generate updates
 // that it understands. The simulator reports a violation if two replicas return different results for the same update,
-// which detects an application that is not deterministic. The package example shows how.
+// which detects an application that is not deterministic. The package example shows how. Run package apptest first: it
+// finds more kinds of defect in an application, and names their cause.
 //
 // # Kinds of simulation
 //

@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -58,7 +60,16 @@ type Options struct {
 type Shares func(random io.Reader, n, quorum int) ([]threshold.Group, error)
 
 // Run simulates the cluster that the seed selects, until the run ends or a check fails.
-func Run(o Options) Report { return reportOf(world.Run(o.internal())) }
+func Run(o Options) Report {
+	r := reportOf(world.Run(o.internal()))
+	r.custom = o.App != nil || o.Payload != nil
+	if v := r.Violation; v != nil && o.App != nil && strings.Contains(v.What, "application") {
+		v.What += "; " + checkerAdvice
+	}
+	return r
+}
+
+const checkerAdvice = "to find the cause of a defect in the application, call Check in package apptest"
 
 // Violation describes a failed check: an invariant or a guarantee of the protocol did not hold.
 type Violation struct {
@@ -117,12 +128,21 @@ type Report struct {
 	Repair Repair // traffic that delivered requests to replicas that lacked them
 	Forged uint64 // messages of attackers that their receivers rejected
 	Hash   uint64 // hash of all events in order; equal options give an equal hash
+
+	custom bool // the run had an application or payloads that no command can supply
 }
 
-// Replay returns the command that repeats the run of r.Seed with a trace. Add the flags for any other options.
-func (r *Report) Replay() string { return Replay(r.Seed, false) }
+// Replay returns the command that repeats the run of r.Seed with a trace. Add the flags for any other options. No
+// command can repeat a run with [Options.App] or [Options.Payload], so Replay then returns instructions instead.
+func (r *Report) Replay() string {
+	if r.custom {
+		return fmt.Sprintf("call sim.Run again with the same Options, including Seed: %d, and with Trace: os.Stderr; %s",
+			r.Seed, checkerAdvice)
+	}
+	return Replay(r.Seed, false)
+}
 
-// Replay returns the command that repeats the run of a seed with a trace.
+// Replay returns the command that repeats the run of a seed with a trace, using a built-in application.
 func Replay(seed uint64, realSignatures bool) string { return world.Replay(seed, realSignatures) }
 
 // Repair counts the traffic that correct replicas sent to deliver requests to replicas that lacked them. Sizes are
