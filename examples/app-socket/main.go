@@ -21,6 +21,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/primebft/prime/app"
@@ -79,8 +80,9 @@ func (w *words) Deliver(batch []app.Record) [][]byte {
 		if !r.Update() {
 			continue
 		}
-		w.Count[string(r.Payload)]++
-		results[i] = strconv.AppendInt(nil, int64(w.Count[string(r.Payload)]), 10)
+		word := strings.ToValidUTF8(string(r.Payload), "?") // JSON would alter any other key
+		w.Count[word]++
+		results[i] = strconv.AppendInt(nil, int64(w.Count[word]), 10)
 	}
 	last := batch[len(batch)-1]
 	w.After = remote.Position{Ordinal: last.Ordinal, Index: last.Index}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -62,8 +63,9 @@ func (w *words) Deliver(batch []app.Record) [][]byte {
 	results := make([][]byte, len(batch))
 	for i, r := range batch {
 		if r.Update() {
-			w.count[string(r.Payload)]++
-			results[i] = strconv.AppendInt(nil, int64(w.count[string(r.Payload)]), 10)
+			word := strings.ToValidUTF8(string(r.Payload), "?") // JSON would alter any other key
+			w.count[word]++
+			results[i] = strconv.AppendInt(nil, int64(w.count[word]), 10)
 		}
 	}
 	return results
