@@ -1,20 +1,19 @@
 package main
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
-	"slices"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/core/session"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/manage"
 )
 
 // changeCmd is prime change.
@@ -24,12 +23,6 @@ type changeCmd struct {
 	Submit changeSubmitCmd `cmd:"" help:"Submit a change file that enough operators have signed."`
 	Log    changeLogCmd    `cmd:"" help:"Show the history of reconfigurations."`
 }
-
-// How long a change can be decided, unless the operator says it.
-const (
-	validNow  = 15 * time.Minute
-	validFile = 72 * time.Hour // if other operators have to sign
-)
 
 // changeFlags is what every form of prime change needs.
 type changeFlags struct {
@@ -85,11 +78,7 @@ func (c *changeMakeCmd) Run(g *globals) error {
 	if c.Valid < 0 || c.Timeout <= 0 {
 		return usageError(errors.New("--valid, --timeout: must be a positive duration, such as 30m"))
 	}
-	edits, err := c.edits()
-	if err != nil {
-		return err
-	}
-	absent, err := replicaIDs("--absent", c.Absent)
+	change, err := c.change()
 	if err != nil {
 		return err
 	}
@@ -99,94 +88,31 @@ func (c *changeMakeCmd) Run(g *globals) error {
 			return err
 		}
 	}
-	if c.From != "" && !c.Survivors {
-		return usageError(errors.New("--from: requires --survivors"))
-	}
-	p := &plan{changeFlags: c.changeFlags, g: g, emergency: c.Survivors, looks: c.DryRun}
-	if err := p.find(); err != nil {
-		return err
-	}
-	if err := c.editFrontends(p, &edits); err != nil {
-		return err
-	}
-	if c.Survivors && p.running.Reset != config.ResetForbidden {
-		return c.resetMake(p, key)
-	}
-	if c.Survivors {
-		return c.surviveMake(p, edits, key)
-	}
-	if p.next, err = p.running.Edit(p.running.without(edits)); err != nil {
-		return err
-	}
-	if err := cmp.Or(p.returning(), p.keepsReader()); err != nil {
-		return err
-	}
-	if p.then, err = c.operators(p.running.operators); err != nil {
-		return err
-	}
-	if len(p.differences()) == 0 {
-		return p.already("unchanged", "nothing to change: the cluster already has this configuration")
-	}
-	p.next.Epoch++
-	p.show()
-	if c.DryRun {
-		return p.result("planned", "nothing has changed")
-	}
-	return c.carryOut(p, absent, key)
+	return c.reconfigure(g, change, key)
 }
 
-// carryOut signs the change and submits it, or writes it to a file.
-func (c *changeMakeCmd) carryOut(p *plan, absent []int, key ed25519.PrivateKey) error {
-	if err := c.maySignAlone(p, key); err != nil {
-		return err
+// reconfigure carries out a change together with the flags for frontends, and prints the result.
+func (c *changeMakeCmd) reconfigure(g *globals, change manage.Change, key ed25519.PrivateKey) error {
+	frontends := &frontendEdit{frontendFlags: c.frontendFlags, g: g, dir: filepath.Dir(clusterdir.File(c.Dir))}
+	change.Adjust = frontends.adjust
+	r, err := c.cluster(g, c.Timeout).Reconfigure(g.ctx, change, key)
+	switch {
+	case errors.Is(err, manage.ErrPending):
+		frontends.saveNames(false)
+	case err == nil && !c.DryRun:
+		frontends.saveNames(r.Outcome != manage.OutcomeWritten)
 	}
-	voters, absent, err := p.running.voters(p.g.ctx, p.next, absent, c.Out != "")
 	if err != nil {
 		return err
 	}
-	if lead := time.Until(p.running.now()).Round(time.Second); lead > session.Grace {
-		p.say("the cluster's agreed time is %s ahead of the local clock; the change expires by the agreed time", lead)
-	}
-	if err := p.confirm(p.g, "sign this change?"); err != nil {
-		return err
-	}
-	until := c.until(p.running.now())
-	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
-		Before: p.running.Digest(), Next: p.next, Until: until, Absent: absent, Operators: *p.then})
-	if err != nil {
-		return err
-	}
-	p.document.Sign(key)
-	if c.Out != "" {
-		return p.write(c.Out)
-	}
-	return p.submit(voters, c.Timeout)
+	return c.print(g, r, r.Survivors)
 }
 
-// maySignAlone refuses the key of somebody who is not an operator, or whose signature is not enough for what is asked.
-func (c *changeMakeCmd) maySignAlone(p *plan, key ed25519.PrivateKey) error {
-	if err := maySign(p.running.operators, key); err != nil {
-		return err
-	}
-	if needed := p.running.operators.Quorum; needed > 1 && c.Out == "" {
-		return usageError(fmt.Errorf("--out: %d operators have to sign; write the change to a file with --out, and have "+
-			"the others run prime change sign", needed))
-	}
-	return nil
-}
-
-// until is the deadline of a change that is made at now.
-func (c *changeMakeCmd) until(now time.Time) time.Time {
-	if c.Out != "" {
-		return now.Add(cmp.Or(c.Valid, validFile))
-	}
-	return now.Add(cmp.Or(c.Valid, validNow))
-}
-
-// edits reads what the command line wants to be different.
-func (c *changeMakeCmd) edits() (e config.Edits, err error) {
+// change reads the change from the command line.
+func (c *changeMakeCmd) change() (manage.Change, error) {
+	e := manage.Change{Quorum: c.Quorum, Out: c.Out, Valid: c.Valid, DryRun: c.DryRun, Survivors: c.Survivors}
 	e.Settings = c.Settings
-	var errs [7]error
+	var errs [11]error
 	e.AddClients, errs[0] = publicKeys("--add-client", c.AddClient)
 	e.RemoveClients, errs[1] = publicKeys("--remove-client", c.RemoveClient)
 	e.Add, errs[2] = config.ReadMembers(c.AddReplica)
@@ -194,36 +120,25 @@ func (c *changeMakeCmd) edits() (e config.Edits, err error) {
 	e.Remove, errs[4] = replicaIDs("--remove-replica", c.RemoveReplica)
 	e.AddReaders, errs[5] = publicKeys("--add-reader", c.AddReader)
 	e.RemoveReaders, errs[6] = publicKeys("--remove-reader", c.RemoveReader)
+	e.Absent, errs[7] = replicaIDs("--absent", c.Absent)
+	e.AddOperators, errs[8] = operatorKeys("--add-operator", c.AddOperator)
+	e.RemoveOperators, errs[9] = operatorKeys("--remove-operator", c.RemoveOperator)
+	if c.From != "" {
+		var ids []int
+		if ids, errs[10] = replicaIDs("--from", []string{c.From}); len(ids) > 0 {
+			e.From = ids[0]
+		}
+	}
 	return e, errors.Join(errs[:]...)
 }
 
-// operators are those after the change.
-func (c *changeMakeCmd) operators(now *reconfig.Operators) (*reconfig.Operators, error) {
-	added, err := publicKeys("--add-operator", c.AddOperator)
-	if err != nil {
-		return nil, err
+// operatorKeys is publicKeys for operators.
+func operatorKeys(flag string, words []string) (keys []ed25519.PublicKey, err error) {
+	all, err := publicKeys(flag, words)
+	for _, key := range all {
+		keys = append(keys, key[:])
 	}
-	removed, err := publicKeys("--remove-operator", c.RemoveOperator)
-	if err != nil || now == nil {
-		return now, err
-	}
-	then := reconfig.Operators{Quorum: cmp.Or(c.Quorum, now.Quorum)}
-	for _, key := range now.Keys {
-		if i := slices.Index(removed, [32]byte(key)); i >= 0 {
-			removed = slices.Delete(removed, i, i+1)
-			continue
-		}
-		then.Keys = append(then.Keys, key)
-	}
-	if len(removed) > 0 {
-		return nil, usageError(fmt.Errorf("--remove-operator: %x is not an operator of this cluster", removed[0]))
-	}
-	for _, key := range added {
-		if !slices.ContainsFunc(then.Keys, func(k ed25519.PublicKey) bool { return [32]byte(k) == key }) {
-			then.Keys = append(then.Keys, key[:])
-		}
-	}
-	return &then, then.Validate()
+	return keys, err
 }
 
 // publicKeys reads public keys: each word is one, or the name of a file that has one a line.

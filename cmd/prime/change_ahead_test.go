@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -32,7 +33,7 @@ func TestReplicasThatJoinAhead(t *testing.T) {
 		Replica int `json:"replica"`
 		clusterView
 	}](t, must(t, "join", "--dir", folder, "--running", file, "--json"))
-	d, err := readChange(file)
+	d, err := clusterdir.ReadChange(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +51,7 @@ func TestChangeAfterChange(t *testing.T) {
 	if r := c.change("rules=2", "--out", file); r.code != exitDone {
 		t.Fatalf("exit %d\n%s", r.code, r.err)
 	}
-	first, err := readChange(file)
+	first, err := clusterdir.ReadChange(file)
 	if err != nil {
 		t.Fatal(err)
 	}

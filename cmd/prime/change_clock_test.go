@@ -19,6 +19,7 @@ func (c *changeable) report(ordered time.Time, replicas int) {
 
 func (c *changeable) wantDeadline(t *testing.T, r result, from time.Time) {
 	t.Helper()
+	const validNow = 15 * time.Minute // the default of --valid
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if r.code != exitDone {

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
@@ -72,7 +72,7 @@ func serveChangeable(t *testing.T, sizes group.Group) *changeable {
 	for _, s := range c.seats {
 		s.runs, s.operators = cluster, &operators
 	}
-	if err := errors.Join(cluster.Validate(), newcluster.Install(c.dir, operators),
+	if err := errors.Join(cluster.Validate(), clusterdir.Install(c.dir, operators),
 		config.WriteOperatorKey(c.path("operator.key"), key),
 		os.WriteFile(c.path(config.ClusterFile), cluster.Encode(), 0o600)); err != nil {
 		t.Fatal(err)

@@ -2,11 +2,10 @@ package main
 
 import (
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/etcdconf"
@@ -18,14 +17,21 @@ type frontendFlags struct {
 	RemoveFrontend []string `sep:"none" placeholder:"NAME|KEY|FILE" help:"Revoke all access of a prime-etcd frontend."`
 }
 
-// editFrontends adds the frontends' keys to the edits. It records the names of new frontends at once, so that the names
-// also exist when the change is submitted later from a file.
-func (c frontendFlags) editFrontends(p *plan, e *config.Edits) error {
+// frontendEdit applies the flags to a change, and records the names of new frontends when it has succeeded.
+type frontendEdit struct {
+	frontendFlags
+	g   *globals
+	dir string // the operator's
+
+	named []etcdconf.Frontend // the new frontends that have names; pending unless they are readers already
+}
+
+// adjust adds the frontends' keys to the edits.
+func (c *frontendEdit) adjust(running config.Cluster, e *config.Edits) error {
 	if len(c.AddFrontend)+len(c.RemoveFrontend) == 0 {
 		return nil
 	}
-	dir := filepath.Dir(p.clusterFile())
-	known, err := etcdconf.KnownFrontends(dir)
+	known, err := etcdconf.KnownFrontends(c.dir)
 	if err != nil {
 		return err
 	}
@@ -37,30 +43,53 @@ func (c frontendFlags) editFrontends(p *plan, e *config.Edits) error {
 		e.AddClients, e.AddReaders = append(e.AddClients, f.Key), append(e.AddReaders, f.Key)
 	}
 	for _, word := range c.RemoveFrontend {
-		if err := removeFrontend(p.running.Cluster, known, word, e); err != nil {
+		if err := c.remove(running, known, word, e); err != nil {
 			return err
 		}
 	}
 	stays := func(key [32]byte) bool {
 		return slices.Contains(e.AddReaders, key) ||
-			slices.Contains(p.running.Readers, key) && !slices.Contains(e.RemoveReaders, key)
+			slices.Contains(running.Readers, key) && !slices.Contains(e.RemoveReaders, key)
 	}
 	for _, f := range slices.DeleteFunc(added, func(f etcdconf.Frontend) bool { return f.Name == "" }) {
-		known = slices.DeleteFunc(known, func(k etcdconf.Frontend) bool { return k.Key == f.Key })
-		if slices.ContainsFunc(known, func(k etcdconf.Frontend) bool { return k.Name == f.Name && stays(k.Key) }) {
+		known = withFrontend(known, f)
+		if slices.ContainsFunc(known, func(k etcdconf.Frontend) bool {
+			return k.Name == f.Name && k.Key != f.Key && stays(k.Key)
+		}) {
 			return usageError(fmt.Errorf("--add-frontend: another frontend is named %s; change the name after the # in "+
 				"the public key file, or add --remove-frontend %[1]s to replace that frontend", f.Name))
 		}
-		known = append(known, f)
+		f.Pending = !slices.Contains(running.Readers, f.Key)
+		c.named = append(c.named, f)
 	}
-	if p.looks || len(c.AddFrontend) == 0 {
-		return nil
+	return nil
+}
+
+// withFrontend adds a frontend to a list, in place of any entry with the same key.
+func withFrontend(all []etcdconf.Frontend, f etcdconf.Frontend) []etcdconf.Frontend {
+	return append(slices.DeleteFunc(all, func(k etcdconf.Frontend) bool { return k.Key == f.Key }), f)
+}
+
+// saveNames records the names of the new frontends. They are pending unless the change is in effect.
+func (c *frontendEdit) saveNames(inEffect bool) {
+	if len(c.named) == 0 {
+		return
 	}
-	return etcdconf.SaveFrontends(dir, known)
+	known, err := etcdconf.KnownFrontends(c.dir)
+	if err == nil {
+		for _, f := range c.named {
+			f.Pending = f.Pending && !inEffect
+			known = withFrontend(known, f)
+		}
+		err = etcdconf.SaveFrontends(c.dir, known)
+	}
+	if err != nil {
+		fmt.Fprintln(c.g.err, "prime: cannot update the list of frontends:", err)
+	}
 }
 
 // added reads the frontends that --add-frontend names.
-func (c frontendFlags) added() (all []etcdconf.Frontend, err error) {
+func (c *frontendEdit) added() (all []etcdconf.Frontend, err error) {
 	for _, word := range c.AddFrontend {
 		keys, err := publicKeys("--add-frontend", []string{word})
 		if err != nil {
@@ -72,9 +101,31 @@ func (c frontendFlags) added() (all []etcdconf.Frontend, err error) {
 				return nil, err
 			}
 		}
+		if err := c.announce(word, listed); err != nil {
+			return nil, err
+		}
 		all = append(all, listed...)
 	}
 	return all, nil
+}
+
+// announce lists the frontends of a file that has several. Each needs a name: otherwise its key would stay authorized
+// unnoticed when the others are removed by name.
+func (c *frontendEdit) announce(file string, listed []etcdconf.Frontend) error {
+	if len(listed) < 2 {
+		return nil
+	}
+	var all []string
+	for _, f := range listed {
+		if f.Name == "" {
+			return usageError(fmt.Errorf("--add-frontend: %s lists %d keys, and %x has no name; remove that key, or "+
+				"write \"KEY # name\" to authorize it as a separate frontend", file, len(listed), f.Key))
+		}
+		all = append(all, f.Name)
+	}
+	fmt.Fprintf(c.g.err, "warning: %s lists %d frontends, and each gets full access to the store: %s\n", file,
+		len(listed), strings.Join(all, ", "))
+	return nil
 }
 
 // isKey reports whether a word is a public key in hexadecimal.
@@ -83,8 +134,9 @@ func isKey(word string) bool {
 	return err == nil && len(b) == 32
 }
 
-// removeFrontend adds to the edits the removal of each right that a frontend has.
-func removeFrontend(running config.Cluster, known []etcdconf.Frontend, word string, e *config.Edits) (err error) {
+// remove adds to the edits the removal of each right that a frontend has.
+func (c *frontendEdit) remove(running config.Cluster, known []etcdconf.Frontend, word string,
+	e *config.Edits) (err error) {
 	var keys [][32]byte
 	for _, f := range known {
 		if f.Name == word && word != "" {
@@ -100,6 +152,13 @@ func removeFrontend(running config.Cluster, known []etcdconf.Frontend, word stri
 		if keys, err = publicKeys("--remove-frontend", []string{word}); err != nil {
 			return err
 		}
+	}
+	hasAccess := func(key [32]byte) bool {
+		return slices.Contains(running.Clients, key) || slices.Contains(running.Readers, key)
+	}
+	if named && !slices.ContainsFunc(keys, hasAccess) {
+		fmt.Fprintf(c.g.err, "warning: --remove-frontend: the key of %s in %s is not authorized, so no access is revoked; "+
+			"prime-etcd frontends lists the authorized keys\n", word, etcdconf.FrontendsFile)
 	}
 	for _, key := range keys {
 		client, reader := slices.Contains(running.Clients, key), slices.Contains(running.Readers, key)
@@ -117,32 +176,4 @@ func removeFrontend(running config.Cluster, known []etcdconf.Frontend, word stri
 		}
 	}
 	return nil
-}
-
-// forgetRevoked deletes the frontends that a completed change has revoked from the list of names, which operators may
-// pass to prime join --clients.
-func (p *plan) forgetRevoked() error {
-	dir := filepath.Dir(p.clusterFile())
-	known, err := etcdconf.KnownFrontends(dir)
-	if err != nil {
-		return err
-	}
-	left := slices.DeleteFunc(slices.Clone(known), func(f etcdconf.Frontend) bool {
-		return slices.Contains(p.known.Readers, f.Key) && !slices.Contains(p.next.Readers, f.Key)
-	})
-	if len(left) == len(known) {
-		return nil
-	}
-	return etcdconf.SaveFrontends(dir, left)
-}
-
-// keepsReader refuses to remove the last frontend while the cluster may have replicas that cannot start without one:
-// those that know only store version 0.
-func (p *plan) keepsReader() error {
-	if p.next.HasReaders() || !p.running.HasReaders() || p.next.ApplicationVersion > 0 ||
-		!etcdconf.LooksLikeEtcd(p.running.Cluster) {
-		return nil
-	}
-	return usageError(errors.New("cannot remove the last frontend at store version 0: older replicas of prime-etcd do " +
-		"not start without one; add another key with --add-frontend, or application_version=1, in the same change"))
 }

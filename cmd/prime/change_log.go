@@ -1,7 +1,6 @@
 package main
 
 import (
-	"crypto/ed25519"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -12,6 +11,8 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/survey"
 )
 
 // changeLogCmd is prime change log.
@@ -64,7 +65,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 		}
 		if all[i].Known = known; known {
 			all[i].Changed = append(all[i].Changed, was.Differences(d.Change.Next)...)
-			all[i].Changed = append(all[i].Changed, operatorDifferences(operators, &d.Change.Operators)...)
+			all[i].Changed = append(all[i].Changed, clusterdir.OperatorDifferences(operators, &d.Change.Operators)...)
 		}
 	}
 	if c.JSON {
@@ -96,22 +97,17 @@ func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, error) {
 		}
 		return known.After(0), nil
 	}
-	file := changeFlags{Dir: c.Dir}.clusterFile()
-	known, err := config.LoadCluster(file)
+	known, operators, err := clusterdir.Load(clusterdir.File(c.Dir))
 	if err != nil {
 		return nil, err
 	}
-	operators, err := readOperatorsOf(file)
-	if err != nil {
-		return nil, err
-	}
-	running, err := find(g.ctx, known, operators)
+	running, err := survey.Find(g.ctx, known, operators)
 	if err != nil {
 		return nil, err
 	}
 	err = errors.New("no replica returned the reconfiguration history; set --dir to a replica directory")
-	for _, m := range running.members {
-		chain, asked := running.told(g.ctx, m)
+	for _, m := range running.Members {
+		chain, asked := running.History(g.ctx, m)
 		if asked == nil {
 			return chain, nil
 		}
@@ -122,7 +118,7 @@ func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, error) {
 
 // former finds the configuration with this digest beside the running one, where prime change leaves it.
 func (c *changeLogCmd) former(digest [32]byte) (config.Cluster, bool) {
-	files, _ := filepath.Glob(changeFlags{Dir: c.Dir}.clusterFile() + "*")
+	files, _ := filepath.Glob(clusterdir.File(c.Dir) + "*")
 	files = append(files, reconfig.Former(c.Dir))
 	for _, file := range files {
 		if was, err := config.LoadCluster(file); err == nil && was.Digest() == digest {
@@ -178,34 +174,4 @@ func (l *loggedChange) title() string {
 		who[i] = key[:16]
 	}
 	return text + ", signed by " + strings.Join(who, ", ")
-}
-
-// operatorDifferences is in what the operators of two epochs differ; nothing if either are not known.
-func operatorDifferences(was, is *reconfig.Operators) (found []config.Difference) {
-	if was == nil || is == nil || len(was.Keys) == 0 || len(is.Keys) == 0 {
-		return nil
-	}
-	if was.Quorum != is.Quorum {
-		found = append(found, config.Difference{Setting: "operators.quorum", From: fmt.Sprint(was.Quorum),
-			To: fmt.Sprint(is.Quorum)})
-	}
-	lacks := func(o *reconfig.Operators, key ed25519.PublicKey) bool {
-		for _, k := range o.Keys {
-			if k.Equal(key) {
-				return false
-			}
-		}
-		return true
-	}
-	for _, key := range was.Keys {
-		if lacks(is, key) {
-			found = append(found, config.Difference{Setting: "operators", From: hex.EncodeToString(key)})
-		}
-	}
-	for _, key := range is.Keys {
-		if lacks(was, key) {
-			found = append(found, config.Difference{Setting: "operators", To: hex.EncodeToString(key)})
-		}
-	}
-	return found
 }

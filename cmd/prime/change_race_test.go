@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/ed25519"
 	"errors"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -68,14 +69,20 @@ func TestTwoChangesAtOnce(t *testing.T) {
 // TestReplacementAtTheSameAddress: the operator is not told to stop what listens at the replacement's address.
 func TestReplacementAtTheSameAddress(t *testing.T) {
 	t.Parallel()
-	c := serveChangeable(t, group.MustNew(1, 0))
-	old := c.public(1)
-	p := &plan{g: &globals{ctx: t.Context()}, next: c.now()}
-	if got := p.stopRemoved(old); len(got) != 1 || !strings.Contains(got[0], "the previous r2 still runs") {
-		t.Errorf("the removed replica answers: %q", got)
-	}
-	old.PublicKey = gatewaytest.Key("lost").Public().(ed25519.PublicKey)
-	if got := p.stopRemoved(old); got != nil {
-		t.Errorf("the replacement answers: %q", got)
+	for _, answers := range []bool{true, false} {
+		c := serveChangeable(t, group.MustNew(1, 1))
+		file, replacement := c.path("r2.public.toml"), c.public(4)
+		replacement.ID, replacement.PeerAddress = 2, c.public(1).PeerAddress
+		if err := os.WriteFile(file, replacement.EncodePublic(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if !answers {
+			c.away(2)
+		}
+		r := c.change("--replace-replica", file)
+		if r.code != exitDone || strings.Contains(r.out, "the previous r2 still runs") != answers ||
+			strings.Contains(r.out, "was removed: stop it") {
+			t.Errorf("the removed replica answers: %v; exit %d\n%s%s", answers, r.code, r.out, r.err)
+		}
 	}
 }

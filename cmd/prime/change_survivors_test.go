@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
@@ -104,8 +105,8 @@ func TestSurvivorsThatDiffer(t *testing.T) {
 		!strings.Contains(r.out, "survivors continue after ordinal: 120\n") {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
-	first, err := readChange(c.path("first.json"))
-	second, other := readChange(c.path("second.json"))
+	first, err := clusterdir.ReadChange(c.path("first.json"))
+	second, other := clusterdir.ReadChange(c.path("second.json"))
 	if err = errors.Join(err, other); err != nil {
 		t.Fatal(err)
 	}

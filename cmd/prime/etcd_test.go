@@ -3,17 +3,20 @@ package main
 import (
 	"crypto/ed25519"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/manage"
 )
 
 // wantResult checks a command's exit code, and that its output contains each phrase.
@@ -134,12 +137,11 @@ func TestFrontendsByName(t *testing.T) {
 func TestRestoreChecksEtcdSettings(t *testing.T) {
 	t.Parallel()
 	var cluster config.Cluster
-	restore := restoreCmd{etcd: true}
-	if restore.checkEtcd(cluster) == nil {
+	if etcdconf.CheckRestore(cluster) == nil {
 		t.Error("a cluster in which replicas may write is accepted")
 	}
 	etcdconf.ForEtcd(&cluster)
-	if err := restore.checkEtcd(cluster); err != nil {
+	if err := etcdconf.CheckRestore(cluster); err != nil {
 		t.Error(err)
 	}
 }
@@ -149,10 +151,57 @@ func TestLastFrontend(t *testing.T) {
 	t.Parallel()
 	cluster := config.Cluster{Clients: [][32]byte{{1}}}
 	etcdconf.ForEtcd(&cluster)
-	p := plan{running: &runningCluster{Cluster: cluster}}
-	for p.next.ApplicationVersion = range 2 {
-		if err := p.keepsReader(); (err != nil) != (p.next.ApplicationVersion == 0) {
-			t.Errorf("version %d: %v", p.next.ApplicationVersion, err)
+	var next config.Cluster
+	for next.ApplicationVersion = range 2 {
+		if err := etcdconf.CheckLastFrontend(cluster, next); (err != nil) != (next.ApplicationVersion == 0) {
+			t.Errorf("version %d: %v", next.ApplicationVersion, err)
 		}
 	}
+}
+
+// TestFrontendsFile checks that frontends.txt lists a key only while a change has authorized it, and the warnings.
+func TestFrontendsFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	want := func(names int, keys ...[32]byte) {
+		t.Helper()
+		known, err := etcdconf.KnownFrontends(c.dir)
+		listed, _ := config.ReadClients(c.path(etcdconf.FrontendsFile)) // as prime join --clients does; it may be missing
+		if err != nil || len(known) != names || !slices.Equal(listed, keys) {
+			t.Fatalf("want %d names and keys %x, got %v (%v) and %x", names, keys, known, err, listed)
+		}
+	}
+	web, key := frontendFile(t, "web")
+	_, other := frontendFile(t, "")
+	rules := fmt.Sprint("rules=", config.NewestRules)
+	for name, code := range map[string]int{"": exitUsage, "db": exitDone} {
+		both := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: key, Name: "web"}, etcdconf.Frontend{Key: other, Name: name})
+		if err := os.WriteFile(c.path("both.pub"), both, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		says := map[string]string{"": "has no name", "db": "full access to the store: web, db"}[name]
+		wantResult(t, c.change(rules, "--add-frontend", c.path("both.pub"), "--dry-run"), code, says)
+	}
+
+	declining := changeMakeCmd{changeFlags: changeFlags{Dir: c.dir}, Timeout: time.Minute}
+	declining.AddFrontend = []string{web}
+	operator, err := config.ReadKey(c.path("operator.key"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = declining.reconfigure(&globals{ctx: t.Context(), in: strings.NewReader("n\n"), out: io.Discard, err: io.Discard},
+		manage.Change{Edits: config.Edits{Settings: []string{rules}}}, operator)
+	if !strings.Contains(fmt.Sprint(err), "not confirmed") {
+		t.Fatalf("declined: %v", err)
+	}
+	want(0)
+
+	wantResult(t, c.change(rules, "--add-frontend", web, "--out", c.path("add.json")), exitDone)
+	want(1)
+	wantResult(t, c.change("--remove-frontend", "web"), exitDone, "warning: --remove-frontend: the key of web")
+	wantResult(t, command("change", "submit", "--dir", c.dir, "--yes", c.path("add.json")), exitDone)
+	want(1, key)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -170,7 +171,7 @@ func create(g *globals, dir string, cluster config.Cluster, node config.Node, as
 		dir, cluster.Name, len(cluster.Replicas), cluster.F, cluster.K, node.Preset)
 	fmt.Fprintln(g.out, whoMaySubmit(cluster))
 	fmt.Fprintf(g.out, "%s authorizes changes to the cluster: do not store it on the replicas' machines\n", key)
-	fmt.Fprintln(g.out, "start each replica with:", runCommand(made.Replicas[0].Dir))
+	fmt.Fprintln(g.out, "start each replica with:", clusterdir.RunCommand(made.Replicas[0].Dir))
 	return nil
 }
 

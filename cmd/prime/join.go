@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 )
 
@@ -61,7 +62,7 @@ func (c *joinCmd) Run(g *globals) error {
 	}
 	joined, err := c.join()
 	if err == nil && operators != nil {
-		err = newcluster.Install(c.Dir, *operators)
+		err = clusterdir.Install(c.Dir, *operators)
 	}
 	if err != nil {
 		return err
@@ -89,7 +90,7 @@ func (c *joinCmd) Run(g *globals) error {
 			"keygen and install its public key with prime operators at every replica, or join again with --operator")
 	}
 	fmt.Fprintf(g.out, "digest %s\ncompare it on every machine, then: %s\n", hex.EncodeToString(digest[:]),
-		runCommand(c.Dir))
+		clusterdir.RunCommand(c.Dir))
 	return nil
 }
 
@@ -123,7 +124,7 @@ func (c *joinCmd) readRunning() {
 	if c.Running == "" {
 		return
 	}
-	if d, err := readChange(c.Running); err == nil {
+	if d, err := clusterdir.ReadChange(c.Running); err == nil {
 		c.change = &d.Change
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/manage"
 )
 
 // operatorsCmd is prime operators.
@@ -46,7 +46,7 @@ func (c *operatorsInstallCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
-	if err := newcluster.Install(c.Dir, operators); err != nil {
+	if err := manage.InstallOperators(c.Dir, manage.Operators(operators)); err != nil {
 		return err
 	}
 	if c.JSON {
@@ -67,14 +67,10 @@ func (c *operatorsInstallCmd) Run(g *globals) error {
 
 // readOperators reads who may sign changes from a command line.
 func readOperators(flag string, quorum int, words []string) (o reconfig.Operators, err error) {
-	keys, err := publicKeys(flag, words)
-	if err != nil {
+	if o.Keys, err = operatorKeys(flag, words); err != nil {
 		return o, err
 	}
 	o.Quorum = quorum
-	for _, key := range keys {
-		o.Keys = append(o.Keys, key[:])
-	}
 	return o, cmp.Or(o.Validate(), o.CheckNew())
 }
 

@@ -8,19 +8,20 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/lastrun"
 )
 
@@ -70,41 +71,20 @@ type place struct {
 	fault  error          // of that folder
 }
 
-// memberFolder is what the folders of a cluster's replicas are called.
-var memberFolder = regexp.MustCompile(`^r[1-9][0-9]?$`)
-
 // isCluster reports whether a folder is that of a cluster, and not of a replica.
 func isCluster(dir string) bool {
 	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
 		return false
 	}
 	_, err := os.Stat(filepath.Join(dir, config.ClusterFile))
-	return err == nil || len(memberFolders(dir)) > 0
-}
-
-// memberFolders are the folders of replicas in that of their cluster, or the folder itself if it is a replica's.
-func memberFolders(dir string) (all []string) {
-	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
-		return []string{dir}
-	}
-	entries, _ := os.ReadDir(dir) // whoever needs something that is in there says what is wrong
-	for _, e := range entries {
-		folder := filepath.Join(dir, e.Name())
-		if !memberFolder.MatchString(e.Name()) {
-			continue
-		}
-		if _, err := os.Stat(filepath.Join(folder, config.NodeFile)); err == nil {
-			all = append(all, folder)
-		}
-	}
-	return all
+	return err == nil || len(clusterdir.Members(dir)) > 0
 }
 
 // places finds the newest configuration in a cluster's folder, and where each replica can be asked. The replicas' own
 // copies follow changes; the one beside them does not.
 func places(dir string) (newest config.Cluster, all []place, err error) {
 	newest, err = config.LoadCluster(filepath.Join(dir, config.ClusterFile))
-	folders := memberFolders(dir)
+	folders := clusterdir.Members(dir)
 	for _, folder := range folders {
 		own, failed := config.LoadCluster(filepath.Join(folder, config.ClusterFile))
 		if failed == nil && (err != nil || own.ID == newest.ID && own.Epoch > newest.Epoch) {
@@ -203,7 +183,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	var there error
 	if p.member.ID != 0 {
 		var state operator.State
-		if state, there = ask(ctx, p.member, limit, (*operator.Conn).State); there == nil {
+		if state, there = survey.Ask(ctx, p.member, limit, (*operator.Conn).State); there == nil {
 			s.Answers, s.State, s.Version, s.Epoch, s.Leader = true, state.Doing, state.Version, state.Epoch, state.Leader
 			s.Ordinal, s.Connected = state.Executed, len(state.Connected)+1
 			return s
@@ -264,7 +244,7 @@ func wrongs(s *prime.Status) (notes []string) {
 		notes = append(notes, "EXCLUDED by the others: "+s.Excluded)
 	}
 	if len(s.Blacklist) > 0 {
-		notes = append(notes, "has proof that these replicas are faulty: "+strings.Join(names(s.Blacklist), " "))
+		notes = append(notes, "has proof that these replicas are faulty: "+strings.Join(figures.Replicas(s.Blacklist), " "))
 	}
 	if s.Application.MissedFrom > 0 {
 		notes = append(notes, fmt.Sprintf("its application MISSED everything from ordinal %d on", s.Application.MissedFrom))
@@ -285,14 +265,4 @@ func lastWords(dir string) string {
 		return err.Error()
 	}
 	return run.Text()
-}
-
-// printable is text of others, fit for a terminal.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, text)
 }

@@ -7,6 +7,9 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // lines is the overview for people: a heading, the table, and what is wrong.
@@ -22,7 +25,7 @@ func (o *overview) lines() []string {
 func (o *overview) table() []string {
 	var text bytes.Buffer
 	fmt.Fprintf(&text, "cluster %s, epoch %d: %d of %d replicas respond, %d are needed\n\n",
-		printable(o.Cluster), o.Epoch, o.Answering, o.members, o.Quorum)
+		figures.Printable(o.Cluster), o.Epoch, o.Answering, o.members, o.Quorum)
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, strings.Join(columns, "\t"))
 	for i := range o.Replicas {
@@ -43,7 +46,7 @@ var columns = []string{"replica", "state", "version", "epoch", "view", "leader",
 // name is what the replica is called: as in the newest configuration, or as its folder.
 func (s *standing) name() string {
 	if s.Replica == 0 {
-		return printable(s.Dir)
+		return figures.Printable(s.Dir)
 	}
 	return fmt.Sprintf("r%d", s.Replica)
 }
@@ -51,7 +54,7 @@ func (s *standing) name() string {
 // word is the state without its details.
 func (s *standing) word() string {
 	word, _, _ := strings.Cut(s.State, ":")
-	return cmp.Or(printable(word), "answers") // release 2 does not tell others what it does
+	return cmp.Or(figures.Printable(word), "answers") // release 2 does not tell others what it does
 }
 
 // cells are the replica's row in a table of so many members.
@@ -60,7 +63,7 @@ func (s *standing) cells(members int) []string {
 		// The empty cells keep the rows below this one aligned.
 		return append([]string{s.name(), s.word()}, make([]string, len(columns)-2)...)
 	}
-	cells := []string{s.name(), s.word(), printable(s.Version), fmt.Sprint(s.Epoch), "", "", fmt.Sprint(s.Ordinal),
+	cells := []string{s.name(), s.word(), figures.Printable(s.Version), fmt.Sprint(s.Epoch), "", "", fmt.Sprint(s.Ordinal),
 		fmt.Sprint(s.Behind), fmt.Sprintf("%d of %d", s.Connected, members), "", ""}
 	if s.View > 0 {
 		cells[4] = fmt.Sprint(s.View)
@@ -82,7 +85,7 @@ func (o *overview) notes() (lines []string) {
 	for i := range o.Replicas {
 		s := &o.Replicas[i]
 		add := func(format string, args ...any) {
-			lines = append(lines, s.name()+": "+printable(fmt.Sprintf(format, args...)))
+			lines = append(lines, s.name()+": "+figures.Printable(fmt.Sprintf(format, args...)))
 		}
 		if _, why, more := strings.Cut(s.State, ":"); more {
 			add("%s", strings.TrimSpace(why))
@@ -91,7 +94,7 @@ func (o *overview) notes() (lines []string) {
 			add("%s", s.Why)
 		}
 		if s.State == stateStopped && s.Replica != 0 {
-			add("start it with %s", runCommand(s.Dir))
+			add("start it with %s", clusterdir.RunCommand(s.Dir))
 		}
 		if s.Replica == 0 {
 			add("it was removed from the cluster")

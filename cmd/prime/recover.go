@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/identity"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -65,7 +66,7 @@ func (c *recoverCmd) Run(g *globals) error {
 	}
 	fmt.Fprintf(g.out, "r%d will rotate its session key and fetch the state from the other replicas at its "+
 		"next start: %s\n", cfg.Node.ID,
-		runCommand(c.Dir))
+		clusterdir.RunCommand(c.Dir))
 	if cfg.Cluster.Proof == config.ProofBLS {
 		fmt.Fprintf(g.out, "its key share does not change, so an attacker who has read it can still use it; "+
 			"if you rejuvenate replicas, switch the cluster to signature lists with %s\n",

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/ops/survey"
 )
 
 // rejuvenateCmd is prime rejuvenate.
@@ -135,7 +136,7 @@ func (c *rejuvenateCmd) look(g *globals, w *fleet) error {
 	if err != nil {
 		return err
 	}
-	w.memory, w.patience = memory, askTimeout // it asks only once
+	w.memory, w.patience = memory, survey.Timeout // it asks only once
 	if err := w.remember(); err != nil {
 		return err
 	}

@@ -15,7 +15,9 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/feature"
 )
 
@@ -31,22 +33,19 @@ type fleet struct {
 }
 
 // answerSoon is how long a replica has for an answer at first. One that changes epochs lets callers wait, so it
-// is better to ask it anew. Each time that all is not well it has longer, up to askTimeout, because it may be
+// is better to ask it anew. Each time that all is not well it has longer, up to survey.Timeout, because it may be
 // slow.
 const answerSoon = 500 * time.Millisecond
 
 // find reads the operator's copy of the configuration.
 func (w *fleet) find(dir string) (err error) {
-	file := changeFlags{Dir: dir}.clusterFile()
+	file := clusterdir.File(dir)
 	w.dir = filepath.Dir(file)
 	return w.read(file)
 }
 
 func (w *fleet) read(file string) (err error) {
-	if w.known, err = config.LoadCluster(file); err != nil {
-		return err
-	}
-	w.operators, err = readOperatorsOf(file)
+	w.known, w.operators, err = clusterdir.Load(file)
 	return err
 }
 
@@ -71,14 +70,14 @@ func (w *fleet) remember() error {
 func (w *fleet) Look(ctx context.Context) (rejuvenate.Cluster, error) {
 	w.patience = max(w.patience, answerSoon)
 	now, err := w.look(ctx)
-	if w.patience = min(2*w.patience, askTimeout); err == nil && now.Trouble() == "" {
+	if w.patience = min(2*w.patience, survey.Timeout); err == nil && now.Trouble() == "" {
 		w.patience = answerSoon
 	}
 	return now, err
 }
 
 func (w *fleet) look(ctx context.Context) (rejuvenate.Cluster, error) {
-	running, err := findFor(ctx, w.known, w.operators, w.patience)
+	running, err := survey.FindWithin(ctx, w.known, w.operators, w.patience)
 	if err != nil {
 		return rejuvenate.Cluster{}, unanswered(running, err)
 	}
@@ -91,12 +90,12 @@ func (w *fleet) look(ctx context.Context) (rejuvenate.Cluster, error) {
 			"cannot rejuvenate the only replica of a cluster: no other replica has its state"))
 	}
 	if running.Epoch > w.known.Epoch {
-		w.known, w.operators = running.Cluster, running.operators
+		w.known, w.operators = running.Cluster, running.Operators
 		w.keep()
 	}
-	said := make([]rejuvenate.Answer, len(running.members))
-	for i, m := range running.members {
-		said[i] = rejuvenate.Answer{State: m.state, Err: m.err}
+	said := make([]rejuvenate.Answer, len(running.Members))
+	for i, m := range running.Members {
+		said[i] = rejuvenate.Answer{State: m.State, Err: m.Err}
 	}
 	return rejuvenate.Judge(running.Cluster, said)
 }
@@ -114,17 +113,17 @@ func (w *fleet) keep() {
 
 // unanswered is why nobody knows how a cluster is, with what each replica has said if too few have said
 // anything.
-func unanswered(c *runningCluster, err error) error {
+func unanswered(c *survey.Running, err error) error {
 	if c == nil || lasting(err) {
 		return err
 	}
 	var silent []string
-	for _, m := range c.members {
-		if m.err != nil {
-			silent = append(silent, fmt.Sprintf("r%d: %v", m.ID, m.err))
+	for _, m := range c.Members {
+		if m.Err != nil {
+			silent = append(silent, fmt.Sprintf("r%d: %v", m.ID, m.Err))
 		}
 	}
-	if len(c.members)-len(silent) > c.F {
+	if len(c.Members)-len(silent) > c.F {
 		return err
 	}
 	return fmt.Errorf("too few replicas reported the current configuration: %s", strings.Join(silent, "; "))

@@ -17,7 +17,9 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/bundle"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -85,7 +87,7 @@ func (c *reportCmd) Run(g *globals) error {
 // options finds what there is to be packed.
 func (c *reportCmd) options(g *globals) (*bundle.Options, error) {
 	o := &bundle.Options{Version: build.Known().Version, Dirs: []string{c.Dir}, Clients: c.Clients}
-	folders := memberFolders(c.Dir)
+	folders := clusterdir.Members(c.Dir)
 	if len(folders) == 0 && !isCluster(c.Dir) {
 		return nil, usageError(fmt.Errorf("--dir: %s is neither a replica directory nor a cluster directory", c.Dir))
 	}
@@ -186,7 +188,7 @@ func printPacked(out io.Writer, name string, contents *bundle.Contents) error {
 		return err
 	}
 	for _, m := range contents.Missing {
-		fmt.Fprintln(out, "not included:", printable(m))
+		fmt.Fprintln(out, "not included:", figures.Printable(m))
 	}
 	_, err := fmt.Fprintf(out, "\ncreated %s, without keys or payloads. Review it before you share it: %s\n", name,
 		shell.Command("tar", "xzf", shell.Name(name)))

@@ -3,16 +3,15 @@ package main
 import (
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/rpc/appsocket"
-	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // runCmd is prime run.
@@ -44,11 +43,11 @@ func hasApplication(cfg config.Config) error {
 	switch kind := cfg.Node.App.Kind; {
 	case kind == config.AppEtcd:
 		p.What = fmt.Sprintf("%q is not built into this binary", kind)
-		p.Remedy = "start the replica with " + etcdCommand(cfg.Dir)
+		p.Remedy = "start the replica with " + clusterdir.EtcdCommand(cfg.Dir)
 	case kind != "socket" && cfg.Cluster.ApplicationVersion > 0 && etcdconf.LooksLikeEtcd(cfg.Cluster):
 		// The built-in applications have only version 0, so this replica could not start anyway.
 		p.What = fmt.Sprintf("it is %q, but the cluster has the settings of prime-etcd", kind)
-		p.Remedy = fmt.Sprintf("set it to %q, and start the replica with %s", config.AppEtcd, etcdCommand(cfg.Dir))
+		p.Remedy = fmt.Sprintf("set it to %q, and start the replica with %s", config.AppEtcd, clusterdir.EtcdCommand(cfg.Dir))
 	default:
 		return nil
 	}
@@ -64,27 +63,4 @@ func openApplication(cfg config.Config, log *slog.Logger) (running.Application, 
 	listen := func() error { return socket.Listen(cfg.Dir, cfg.Node.App.Socket) }
 	// Found now, a fault leaves the folder unused.
 	return running.Application{Application: application, Opened: listen}, appsocket.Check(cfg.Dir, cfg.Node.App.Socket)
-}
-
-// runCommand is the command that starts the replica of a folder.
-func runCommand(dir string) string {
-	if runsEtcd(dir) {
-		return etcdCommand(dir)
-	}
-	return shell.Command("prime", "run", "--dir", shell.Name(dir))
-}
-
-// etcdCommand is the command that starts a replica of prime-etcd.
-func etcdCommand(dir string) string {
-	return shell.Command("prime-etcd", "replica", "--dir", shell.Name(dir))
-}
-
-// runsEtcd reports whether a directory is configured as a replica of prime-etcd.
-func runsEtcd(dir string) bool {
-	text, err := os.ReadFile(filepath.Join(dir, config.NodeFile))
-	if err != nil {
-		return false
-	}
-	node, err := config.ParseNode(config.NodeFile, text)
-	return err == nil && node.App.Kind == config.AppEtcd
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
@@ -86,7 +86,7 @@ func (c *statusCmd) cluster(g *globals) error {
 	} else {
 		lines := o.lines()
 		if restored != nil {
-			lines = slices.Insert(lines, 1, "restored "+restoredText(restored))
+			lines = slices.Insert(lines, 1, "restored "+backup.RestoredText(restored))
 		}
 		_, err = fmt.Fprintln(g.out, strings.Join(lines, "\n"))
 	}
@@ -109,12 +109,6 @@ func restoredIn(dir string, o *overview) *reconfig.Restored {
 		}
 	}
 	return nil
-}
-
-// restoredText says from when the state is with which a cluster began.
-func restoredText(r *reconfig.Restored) string {
-	return fmt.Sprintf("from a backup as of %s: ordinal %d, epoch %d of cluster %.16s", momentText(r.Time), r.Ordinal,
-		r.Epoch, printable(r.Cluster))
 }
 
 // troubleLabel is the word before a health warning.
@@ -221,7 +215,7 @@ func printApplication(row func(name, format string, args ...any), s *prime.Statu
 		row("", "%s", differText(s))
 	}
 	if s.Restored != nil {
-		row("restored", "%s", restoredText(s.Restored))
+		row("restored", "%s", backup.RestoredText(s.Restored))
 	}
 }
 
@@ -254,7 +248,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 		bytesText(s.Queues.ReplyBytes))
 	row("sessions", "%d", s.Sessions)
 	if len(s.Blacklist) > 0 {
-		row("proven faulty", "%s", strings.Join(names(s.Blacklist), " "))
+		row("proven faulty", "%s", strings.Join(figures.Replicas(s.Blacklist), " "))
 	}
 	row("connected", "%d of %d replicas", s.Connected, len(s.Peers)+1)
 	if err := w.Flush(); err != nil {
@@ -295,14 +289,6 @@ func printStatus(out io.Writer, s *prime.Status) error {
 		}
 	}
 	return nil
-}
-
-func names(ids []int) []string {
-	out := make([]string, len(ids))
-	for i, id := range ids {
-		out[i] = "r" + strconv.Itoa(id)
-	}
-	return out
 }
 
 // bytesText is a size for people.

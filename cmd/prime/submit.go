@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/shell"
 )
@@ -284,7 +285,7 @@ func dial(ctx context.Context, dir string, timeout time.Duration) (*control.Clie
 	}
 	switch {
 	case errors.Is(err, control.ErrNotRunning):
-		err = fmt.Errorf("%w: start it with %s", err, runCommand(dir))
+		err = fmt.Errorf("%w: start it with %s", err, clusterdir.RunCommand(dir))
 		if last := lastWords(dir); last != "" {
 			err = fmt.Errorf("%s; %w", last, err) // one line, with what to type at its end
 		}

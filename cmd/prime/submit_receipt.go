@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -60,7 +61,7 @@ func (c *submitCmd) outsider() (none client.Config, err error) {
 		return none, usageError(fmt.Errorf("--number: r%d assigned this number to an update of its built-in client, which "+
 			"cannot get a receipt; nothing was submitted", c.Number.replica))
 	}
-	cluster, err := config.LoadCluster(changeFlags{Dir: c.Dir}.clusterFile())
+	cluster, err := config.LoadCluster(clusterdir.File(c.Dir))
 	if err != nil {
 		return none, err
 	}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // topCmd is prime top.
@@ -102,7 +104,7 @@ func printSeen(ctx context.Context, out io.Writer, news <-chan seen) error {
 		}
 		notes := []string{}
 		if s.err != nil {
-			notes = append(notes, printable(s.err.Error()))
+			notes = append(notes, figures.Printable(s.err.Error()))
 		} else {
 			for i := range s.all.Replicas {
 				fmt.Fprintln(w, at+"\t"+strings.Join(s.all.Replicas[i].cells(s.all.members), "\t"))
@@ -227,7 +229,7 @@ func (s *screen) draw(now *seen) error {
 // lines is the page. The table is cut where the window ends, and what is wrong is folded.
 func (s *seen) lines(width int) []string {
 	if s.err != nil {
-		return fold(printable(s.err.Error()), width)
+		return fold(figures.Printable(s.err.Error()), width)
 	}
 	lines := s.all.table()
 	for i, note := range s.all.notes() {

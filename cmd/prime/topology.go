@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/tomlfile"
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
@@ -189,7 +190,7 @@ func (f *networkFlags) operators() (reconfig.Operators, ed25519.PrivateKey, erro
 			"--cluster: there is no %s in %s; specify a cluster or replica directory", reconfig.OperatorsFile, f.Cluster))
 	}
 	if err == nil {
-		err = maySign(&operators, key)
+		err = clusterdir.MaySign(&operators, key.Public())
 	}
 	return operators, key, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
@@ -41,7 +42,7 @@ func (c *topologySignCmd) Run(g *globals) error {
 	if err != nil {
 		return usageError(fmt.Errorf("--dir: not a directory created by prime topology make: %w", err))
 	}
-	if err := maySign(&operators, key); err != nil {
+	if err := clusterdir.MaySign(&operators, key.Public()); err != nil {
 		return err
 	}
 	file := filepath.Join(c.Dir, topology.FileName)

@@ -3,16 +3,15 @@
 package newcluster
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/threshold/bls"
 )
@@ -25,9 +24,9 @@ func FirstOperator(dir string, cluster config.Cluster) (string, error) {
 		return "", err
 	}
 	operators := reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{public}}
-	errs := []error{Install(dir, operators)}
+	errs := []error{clusterdir.Install(dir, operators)}
 	for _, r := range cluster.Replicas {
-		errs = append(errs, Install(filepath.Join(dir, fmt.Sprintf("r%d", r.ID)), operators))
+		errs = append(errs, clusterdir.Install(filepath.Join(dir, fmt.Sprintf("r%d", r.ID)), operators))
 	}
 	file := filepath.Join(dir, "operator.key")
 	err = errors.Join(append(errs, config.WriteOperatorKey(file, key))...)
@@ -35,22 +34,6 @@ func FirstOperator(dir string, cluster config.Cluster) (string, error) {
 		return "", errors.Join(err, fsutil.DiscardFolder(dir))
 	}
 	return file, nil
-}
-
-// Install writes operators into a folder that has none. Those that are there may stay as they are.
-func Install(dir string, operators reconfig.Operators) error {
-	path := filepath.Join(dir, reconfig.OperatorsFile)
-	there, err := reconfig.ReadOperators(dir)
-	switch {
-	case err == nil && bytes.Equal(there.Encode(), operators.Encode()):
-		return nil
-	case err == nil:
-		return &config.Problem{File: path, What: "other operators are already installed, and were not modified",
-			Remedy: "replace them with prime change --add-operator and --remove-operator"}
-	case !errors.Is(err, fs.ErrNotExist):
-		return err
-	}
-	return fsutil.Replace(path, operators.Encode())
 }
 
 // Shares makes the key shares of a cluster whose other private keys are all made here too; nil if it has none.

@@ -4,9 +4,11 @@ package etcdconf
 
 import (
 	"bytes"
+	"errors"
 	"io"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // EtcdVersion is the store version of a new prime-etcd cluster: the newest.
@@ -53,4 +55,23 @@ func Union(a, b [][32]byte) (all [][32]byte) {
 		}
 	}
 	return all
+}
+
+// CheckRestore refuses to restore a backup of prime-etcd with settings under which its replicas would not start.
+func CheckRestore(next config.Cluster) error {
+	if next.CheckEtcd(config.ClusterFile) == nil {
+		return nil
+	}
+	return errkind.Invalid(errors.New("the backup is of prime-etcd, which does not run with the new cluster's settings; " +
+		"create the cluster with prime-etcd init, or with prime join --app etcd"))
+}
+
+// CheckLastFrontend refuses to remove the last frontend while the cluster may have replicas that cannot start without
+// one: those that know only store version 0.
+func CheckLastFrontend(running, next config.Cluster) error {
+	if next.HasReaders() || !running.HasReaders() || next.ApplicationVersion > 0 || !LooksLikeEtcd(running) {
+		return nil
+	}
+	return errkind.Invalid(errors.New("cannot remove the last frontend at store version 0: older replicas of prime-etcd " +
+		"do not start without one; add another key with --add-frontend, or application_version=1, in the same change"))
 }

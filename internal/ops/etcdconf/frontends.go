@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/primebft/prime/config"
@@ -34,11 +35,19 @@ func ValidName(name string) bool { return frontendName.MatchString(name) }
 type Frontend struct {
 	Key  [32]byte
 	Name string
+	// Pending means that the change that authorizes the key is signed, but not known to be in effect.
+	Pending bool
 }
+
+// pendingPrefix makes the line of a pending frontend a comment, so that a list of clients made from the file omits it.
+const pendingPrefix = "# pending "
 
 // EncodeFrontends writes a line "KEY # name" for each frontend, a format that config.ReadClients also reads.
 func EncodeFrontends(all ...Frontend) (text []byte) {
 	for _, f := range all {
+		if f.Pending {
+			text = append(text, pendingPrefix...)
+		}
 		if text = hex.AppendEncode(text, f.Key[:]); f.Name != "" {
 			text = fmt.Appendf(text, " # %s", f.Name)
 		}
@@ -66,21 +75,55 @@ func ReadFrontends(file string) ([]Frontend, error) {
 	}
 	var all []Frontend
 	for _, key := range Union(keys, nil) {
-		all = append(all, Frontend{key, names[hex.EncodeToString(key[:])]})
+		all = append(all, Frontend{Key: key, Name: names[hex.EncodeToString(key[:])]})
 	}
 	return all, nil
 }
 
-// KnownFrontends reads the FrontendsFile of a directory. A directory without that file has no names.
+// KnownFrontends reads the FrontendsFile of a directory, including pending frontends. The file need not exist.
 func KnownFrontends(dir string) ([]Frontend, error) {
 	file := filepath.Join(dir, FrontendsFile)
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	return ReadFrontends(file)
+	all, err := ReadFrontends(file)
+	if err != nil {
+		return nil, err
+	}
+	text, err := fsutil.Read(file)
+	for line := range strings.Lines(string(textfile.Text(text))) {
+		rest, pending := strings.CutPrefix(line, pendingPrefix)
+		digits, name, _ := strings.Cut(strings.TrimSpace(rest), " # ")
+		key, malformed := hex.DecodeString(digits)
+		if pending && malformed == nil && len(key) == 32 && ValidName(name) &&
+			!slices.ContainsFunc(all, func(f Frontend) bool { return f.Key == [32]byte(key) }) {
+			all = append(all, Frontend{Key: [32]byte(key), Name: name, Pending: true})
+		}
+	}
+	return all, err
 }
 
 // SaveFrontends replaces the FrontendsFile of a directory.
 func SaveFrontends(dir string, all []Frontend) error {
 	return fsutil.Replace(filepath.Join(dir, FrontendsFile), EncodeFrontends(all...))
+}
+
+// UpdateFrontends adapts the FrontendsFile of a directory to a change that is in effect. It deletes the frontends that
+// the change revoked, because operators may pass the file to prime join --clients, and confirms those it authorized.
+func UpdateFrontends(dir string, before, now config.Cluster) error {
+	known, err := KnownFrontends(dir)
+	if err != nil {
+		return err
+	}
+	var left []Frontend
+	for _, f := range known {
+		reads := slices.Contains(now.Readers, f.Key)
+		if f.Pending = f.Pending && !reads; reads || !slices.Contains(before.Readers, f.Key) {
+			left = append(left, f)
+		}
+	}
+	if slices.Equal(left, known) {
+		return nil
+	}
+	return SaveFrontends(dir, left)
 }

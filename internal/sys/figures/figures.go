@@ -1,9 +1,12 @@
-// Package figures writes numbers for people.
+// Package figures formats numbers, times and names for people.
 package figures
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
+	"unicode"
 )
 
 // Thousands is a whole number: 12,345.
@@ -30,3 +33,25 @@ func Bytes(n int) string {
 
 // Milliseconds is a time, as a number of them.
 func Milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// Replicas returns the names of replicas: r1, r3.
+func Replicas(ids []int) []string {
+	out := make([]string, len(ids))
+	for i, id := range ids {
+		out[i] = "r" + strconv.Itoa(id)
+	}
+	return out
+}
+
+// Moment is a time with its zone, for text that is read on another machine.
+func Moment(t time.Time) string { return t.Local().Format(time.DateTime + " MST") }
+
+// Printable replaces the characters of untrusted text that could control a terminal.
+func Printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, text)
+}

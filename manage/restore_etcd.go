@@ -1,4 +1,4 @@
-package main
+package manage
 
 import (
 	"errors"
@@ -10,35 +10,30 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // isEtcd reports whether the cluster that is restored is prime-etcd's. from may be nil.
-func isEtcd(g *globals, folders []*backup.Folder, from *backup.File) (bool, error) {
+func (c *restorer) isEtcd(folders []*backup.Folder, from *backup.File) (bool, error) {
 	if from == nil {
-		return slices.ContainsFunc(folders, func(f *backup.Folder) bool { return runsEtcd(f.Dir) }), nil
+		return slices.ContainsFunc(folders, func(f *backup.Folder) bool { return clusterdir.RunsEtcd(f.Dir) }), nil
 	}
-	is, _, err := etcdconf.IsEtcdSnapshot(from.Application(g.ctx))
+	is, _, err := etcdconf.IsEtcdSnapshot(from.Application(c.ctx))
 	return is, err
 }
 
 // frontendKeys returns the edit that authorizes the frontends of both the old and the new cluster. If the trusted
 // configuration is newer than the backup, its lists apply, so that the restore undoes no revocation.
-func (c *restoreCmd) frontendKeys(made config.Cluster, from *backup.File) (func(*config.Cluster), error) {
+func (c *restorer) frontendKeys(made config.Cluster, from *backup.File) func(*config.Cluster) {
 	if !c.etcd || c.OwnSettings {
-		return func(*config.Cluster) {}, nil
+		return func(*config.Cluster) {}
 	}
 	old := from.Cluster
-	if c.Trust != "" {
-		trusted, err := config.LoadCluster(changeFlags{Dir: c.Trust}.clusterFile())
-		if err != nil {
-			return nil, err
-		}
-		if trusted.Epoch > old.Epoch {
-			old = trusted
-		}
+	if c.trusted.Epoch > old.Epoch {
+		old = c.trusted
 	}
 	if !etcdconf.LooksLikeEtcd(made) { // its clients were not meant to get root access to the store
 		made = config.Cluster{}
@@ -48,17 +43,17 @@ func (c *restoreCmd) frontendKeys(made config.Cluster, from *backup.File) (func(
 		if next.AnyReader, next.Readers = old.AnyReader, nil; !old.AnyReader {
 			next.Readers = etcdconf.Union(made.Readers, old.Readers)
 		}
-	}, nil
+	}
 }
 
 // updateFrontends gives the restored configuration to the new cluster's frontends that are in its directory.
-func (c *restoreCmd) updateFrontends(next config.Cluster) (dirs []string, err error) {
-	entries, err := os.ReadDir(c.Dir)
+func (c *restorer) updateFrontends(next config.Cluster) (dirs []string, err error) {
+	entries, err := os.ReadDir(c.options.Dir)
 	if err != nil {
 		return nil, err
 	}
 	for _, e := range entries {
-		dir := filepath.Join(c.Dir, e.Name())
+		dir := filepath.Join(c.options.Dir, e.Name())
 		file := filepath.Join(dir, config.ClusterFile)
 		_, noKey := os.Stat(filepath.Join(dir, etcdconf.FrontendKeyFile))
 		has, noCluster := config.LoadCluster(file)
@@ -74,15 +69,15 @@ func (c *restoreCmd) updateFrontends(next config.Cluster) (dirs []string, err er
 }
 
 // keepNames copies the names of the old cluster's frontends that stay authorized into the operator's new directory.
-func (c *restoreCmd) keepNames(next config.Cluster) error {
+func (c *restorer) keepNames(next config.Cluster) error {
 	if c.Trust == "" {
 		return nil
 	}
-	old, err := etcdconf.KnownFrontends(filepath.Dir(changeFlags{Dir: c.Trust}.clusterFile()))
+	old, err := etcdconf.KnownFrontends(filepath.Dir(clusterdir.File(c.Trust)))
 	if err != nil || len(old) == 0 {
 		return err
 	}
-	known, err := etcdconf.KnownFrontends(c.Dir)
+	known, err := etcdconf.KnownFrontends(c.options.Dir)
 	if err != nil {
 		return err
 	}
@@ -94,27 +89,28 @@ func (c *restoreCmd) keepNames(next config.Cluster) error {
 		for f.Name != "" && slices.ContainsFunc(known, func(k etcdconf.Frontend) bool { return k.Name == f.Name }) {
 			f.Name = "old-" + f.Name
 		}
+		f.Pending = false
 		known = append(known, f)
 	}
-	return etcdconf.SaveFrontends(c.Dir, known)
+	return etcdconf.SaveFrontends(c.options.Dir, known)
 }
 
 // finishEtcd prepares the frontends of a restored prime-etcd cluster, and returns the operator's remaining steps.
-func (c *restoreCmd) finishEtcd(g *globals, d *reconfig.Document, v *restoreView) (left []string, err error) {
+func (c *restorer) finishEtcd(d *reconfig.Document, v *Restored) (left []string, err error) {
 	next := d.Change.Next
 	if v.Frontends, err = c.updateFrontends(next); err != nil {
 		return nil, err
 	}
 	if err := c.keepNames(next); err != nil {
-		fmt.Fprintln(g.err, "warning: the frontends' names were not copied:", err)
+		c.warn("the frontends' names were not copied: %v", err)
 	}
 	if len(v.Frontends) > 0 {
 		left = append(left, "the frontends in this directory are ready; start each with: "+
 			shell.Command("prime-etcd", "serve", "--dir", shell.Name(v.Frontends[0])))
 	}
 	left = append(left, fmt.Sprintf("copy the updated %s into the directory of every other frontend, and restart it; "+
-		"review the authorized keys with: %s", filepath.Join(c.Dir, config.ClusterFile),
-		shell.Command("prime-etcd", "frontends", "--dir", shell.Name(c.Dir))))
+		"review the authorized keys with: %s", filepath.Join(c.options.Dir, config.ClusterFile),
+		shell.Command("prime-etcd", "frontends", "--dir", shell.Name(c.options.Dir))))
 	if next.ApplicationVersion > 0 {
 		return append(left, "before it serves, the first frontend raises the revision and marks it compacted, "+
 			"so that watchers list again"), nil
@@ -125,25 +121,10 @@ func (c *restoreCmd) finishEtcd(g *globals, d *reconfig.Document, v *restoreView
 		"application_version=1"), shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND"))), nil
 }
 
-// etcdRollback is the step that follows a forced reconfiguration of prime-etcd, which may have discarded writes.
-func (p *plan) etcdRollback() []string {
-	if p.next.Survivors == [32]byte{} || !etcdconf.LooksLikeEtcd(p.next) {
+// checkEtcd refuses to restore prime-etcd with settings under which its replicas would not start.
+func (c *restorer) checkEtcd(next config.Cluster) error {
+	if !c.etcd {
 		return nil
 	}
-	bump := shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND")
-	if p.next.ApplicationVersion == 0 {
-		return []string{"watchers of prime-etcd may miss writes: restart them, or change to application_version=1 and " +
-			"run " + bump}
-	}
-	return []string{"a running frontend of prime-etcd now raises the revision, so that watchers list again; if none is " +
-		"running, start one before the next change, or run " + bump}
-}
-
-// checkEtcd refuses to restore a backup of prime-etcd with settings under which its replicas would not start.
-func (c *restoreCmd) checkEtcd(next config.Cluster) error {
-	if !c.etcd || next.CheckEtcd(config.ClusterFile) == nil {
-		return nil
-	}
-	return usageError(errors.New("the backup is of prime-etcd, which does not run with the new cluster's settings; " +
-		"create the cluster with prime-etcd init, or with prime join --app etcd"))
+	return etcdconf.CheckRestore(next)
 }

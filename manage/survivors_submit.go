@@ -1,17 +1,16 @@
-package main
+package manage
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
@@ -22,20 +21,20 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 	if c == nil || c.Digest() != known.Digest() {
 		return errors.New("the surviving replicas are in a later epoch; copy cluster.toml from the directory of one of them")
 	}
-	for i := range c.members {
-		m := &c.members[i]
+	for i := range c.Members {
+		m := &c.Members[i]
 		switch {
-		case m.err != nil:
-		case m.state.Config == known.Digest() || p.document != nil && m.state.Config == p.next.Digest():
+		case m.Err != nil:
+		case m.State.Config == known.Digest() || p.document != nil && m.State.Config == p.next.Digest():
 			if operators == nil {
-				operators = m.state.Operators
+				operators = m.State.Operators
 			}
 		default:
-			m.err = fmt.Errorf("it is in epoch %d, with a different configuration (%x)", m.state.Epoch, m.state.Config[:8])
+			m.Err = fmt.Errorf("it is in epoch %d, with a different configuration (%x)", m.State.Epoch, m.State.Config[:8])
 		}
 	}
-	if c.operators = operators; operators == nil {
-		return errNoOperators
+	if c.Operators = operators; operators == nil {
+		return clusterdir.ErrNoOperators
 	}
 	return nil
 }
@@ -45,12 +44,9 @@ func (p *plan) survives() bool {
 	return p.emergency || p.document != nil && p.document.Change.Survivors != nil
 }
 
-// say tells people something that is no result.
-func (p *plan) say(format string, args ...any) { fmt.Fprintf(p.g.err, format+"\n", args...) }
-
 // submitSurvivors gives the signed change to all survivors, and waits until they have begun the next epoch.
-func (p *plan) submitSurvivors(limit time.Duration) error {
-	c := &transition{runningCluster: p.running, g: p.g, document: p.document}
+func (p *plan) submitSurvivors() (*Result, error) {
+	c := &transition{runningCluster: p.running, call: p.call, document: p.document}
 	var (
 		mu       sync.Mutex
 		all      sync.WaitGroup
@@ -58,8 +54,8 @@ func (p *plan) submitSurvivors(limit time.Duration) error {
 		begins   []config.Replica // those that go on at once
 	)
 	ordinal := p.document.Change.Survivors.Ordinal
-	for _, m := range p.running.members {
-		if m.err != nil {
+	for _, m := range p.running.Members {
+		if m.Err != nil {
 			continue
 		}
 		all.Go(func() {
@@ -70,7 +66,7 @@ func (p *plan) submitSurvivors(limit time.Duration) error {
 			case err != nil:
 				refusals = append(refusals, fmt.Sprintf("r%d: %v", m.ID, err))
 			case !goesOn(m.Replica, p.next):
-			case m.state.Executed > ordinal && m.state.Epoch < p.next.Epoch:
+			case m.State.Executed > ordinal && m.State.Epoch < p.next.Epoch:
 				p.say("r%d discarded the updates that it executed after ordinal %d: restart it", m.ID, ordinal)
 			default:
 				begins = append(begins, m.Replica)
@@ -79,30 +75,33 @@ func (p *plan) submitSurvivors(limit time.Duration) error {
 	}
 	all.Wait()
 	if len(refusals) > 0 {
-		return p.stopped(beingDecided, fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refusals, "; ")))
+		return p.pending(beingDecided,
+			fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refusals, "; ")))
 	}
-	_, err := c.await(begins, len(begins), limit, func(m member) bool {
-		if m.state.Epoch < p.next.Epoch {
+	_, err := c.await(begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
+		if m.State.Epoch < p.next.Epoch {
 			return false
 		}
-		p.say("r%d has started epoch %d", m.ID, m.state.Epoch)
+		p.say("r%d has started epoch %d", m.ID, m.State.Epoch)
 		return true
 	})
 	if err != nil {
-		return p.stopped(isDecided, fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w",
-			p.next.Epoch, err))
+		return p.pending(isDecided,
+			fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w",
+				p.next.Epoch, err))
 	}
 	file, err := p.keep(p.next, p.then)
 	if err != nil {
-		p.say("prime: cannot update the local copy of the configuration: %v", err)
+		p.warn("cannot update the local copy of the configuration: %v", err)
 	}
-	return p.result("running", p.begun(), p.left(file)...)
+	p.updateNames()
+	return p.result(OutcomeRunning, p.begun(), p.left(file)...)
 }
 
 // excluded is why survivors cannot begin an epoch by this change any more. The replicas know by which one it has begun.
 func (p *plan) excluded() error {
-	for _, m := range p.running.members {
-		if m.err != nil {
+	for _, m := range p.running.Members {
+		if m.Err != nil {
 			continue
 		}
 		if err := p.give(m); err != nil {
@@ -113,8 +112,8 @@ func (p *plan) excluded() error {
 }
 
 // give gives the signed change to a survivor.
-func (p *plan) give(m member) error {
-	_, err := ask(p.g.ctx, m.Replica, voteTimeout, func(o *operator.Conn, ctx context.Context) (struct{}, error) {
+func (p *plan) give(m survey.Member) error {
+	_, err := survey.Ask(p.ctx, m.Replica, voteTimeout, func(o *operator.Conn, ctx context.Context) (struct{}, error) {
 		return struct{}{}, o.Survive(ctx, p.document)
 	})
 	return err
@@ -123,8 +122,8 @@ func (p *plan) give(m member) error {
 // begun says whether the next epoch orders already.
 func (p *plan) begun() string {
 	there := 0
-	for _, m := range survey(p.g.ctx, p.next.Replicas) {
-		if m.err == nil && m.state.Epoch >= p.next.Epoch {
+	for _, m := range survey.All(p.ctx, p.next.Replicas) {
+		if m.Err == nil && m.State.Epoch >= p.next.Epoch {
 			there++
 		}
 	}
@@ -134,16 +133,4 @@ func (p *plan) begun() string {
 			p.next.Epoch, missing)
 	}
 	return fmt.Sprintf("epoch %d is running", p.next.Epoch)
-}
-
-// readOperatorsOf are the operators that the folder of a cluster.toml names; nil if it names none.
-func readOperatorsOf(file string) (*reconfig.Operators, error) {
-	o, err := reconfig.ReadOperators(filepath.Dir(file))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &o, nil
 }

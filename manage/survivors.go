@@ -1,9 +1,8 @@
-package main
+package manage
 
 import (
 	"cmp"
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,9 +12,12 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 const (
@@ -25,7 +27,7 @@ const (
 
 // survivor is a replica that is left, with what it has to go on from.
 type survivor struct {
-	member
+	survey.Member
 	sealed operator.Sealed // everything that it has executed; zero before it was asked
 }
 
@@ -35,54 +37,59 @@ type choice struct {
 	by []int // who has it
 }
 
-// survivorsView is what scripts see of a change that survivors begin.
-type survivorsView struct {
-	Ordinal     uint64 `json:"ordinal"`      // the next epoch goes on after it
-	Vouched     []int  `json:"vouched"`      // replicas that have this state
-	GivenUpTo   uint64 `json:"given_up_to"`  // what a survivor has executed after Ordinal, up to this; 0: nothing
-	GivenUpBy   []int  `json:"given_up_by"`  // who has executed that
-	UnknownTo   uint64 `json:"unknown_to"`   // what lost replicas may have executed after that; 0: nothing
-	UnknownMore bool   `json:"unknown_more"` // or what no survivor has heard of
-	Forgetful   []int  `json:"forgetful"`    // survivors that may have executed more than they remember
+// Survivors describes what a forced reconfiguration may lose. A change file records only Ordinal and GivenUpTo.
+type Survivors struct {
+	Ordinal     uint64 // the next epoch continues after this ordinal
+	Vouched     []int  // replicas that have the state of Ordinal
+	GivenUpTo   uint64 // last ordinal that a survivor executed and that is discarded; 0 if there is none
+	GivenUpBy   []int  // survivors that executed ordinals after Ordinal
+	UnknownTo   uint64 // last ordinal that the lost replicas may have executed beyond those; 0 if there is none
+	UnknownMore bool   // the lost replicas may have executed ordinals that no survivor knows of
+	Forgetful   []int  // survivors that lost the end of their write-ahead log
+}
+
+func (v *Survivors) clone() *Survivors {
+	if v == nil {
+		return nil
+	}
+	c := *v
+	c.Vouched, c.GivenUpBy, c.Forgetful = slices.Clone(v.Vouched), slices.Clone(v.GivenUpBy), slices.Clone(v.Forgetful)
+	return &c
 }
 
 // surviveMake makes a change for a cluster that has lost too many replicas to decide one.
-func (c *changeMakeCmd) surviveMake(p *plan, edits config.Edits, key ed25519.PrivateKey) error {
-	if len(c.AddOperator)+len(c.RemoveOperator) > 0 || c.Quorum != 0 {
-		return usageError(errors.New(
+func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error) {
+	if c.changesOperators() {
+		return nil, errkind.Invalid(errors.New(
 			"--survivors: operators cannot be changed in a forced reconfiguration; change them afterwards"))
 	}
-	from, err := replicaIDs("--from", words(c.From))
+	left, edits, err := c.lose(p.running, c.Edits)
 	if err != nil {
-		return err
-	}
-	left, edits, err := c.lose(p.running, edits)
-	if err != nil {
-		return err
+		return nil, err
 	}
 	if p.next, err = p.running.Edit(edits); err != nil {
-		return err
+		return nil, err
 	}
-	p.then = p.running.operators
+	p.then = p.running.Operators
 	p.next.Epoch++
 	p.show()
 	if c.DryRun {
 		for _, m := range left {
-			p.say("r%d has executed up to ordinal %d", m.ID, m.state.Executed)
+			p.say("r%d has executed up to ordinal %d", m.ID, m.State.Executed)
 		}
-		return p.result("planned", "nothing has changed")
+		return p.result(OutcomePlanned, "nothing has changed")
 	}
-	if err := c.maySignAlone(p, key); err != nil {
-		return err
+	if err := c.checkSigners(p, signers); err != nil {
+		return nil, err
 	}
-	chosen, err := p.choose(left, key, from)
+	chosen, err := p.choose(left, signers[0], c.From)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	p.survivors = losses(p.running.Cluster, left, chosen)
 	p.say("%s", strings.Join(p.survivors.lines(), "\n"))
-	if err := p.confirm(p.g, "sign this change and permanently remove the lost replicas?"); err != nil {
-		return err
+	if err := p.confirm("sign this change and permanently remove the lost replicas?"); err != nil {
+		return nil, err
 	}
 	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
 		Before: p.running.Digest(), Next: p.next, Operators: *p.then,
@@ -90,31 +97,21 @@ func (c *changeMakeCmd) surviveMake(p *plan, edits config.Edits, key ed25519.Pri
 		Survivors: &reconfig.Survivors{Ordinal: chosen.Ordinal, Digest: chosen.Digest,
 			Newest: max(chosen.Ordinal, p.survivors.GivenUpTo), Form: reconfig.FormOf(p.running.Cluster)}})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	p.next = p.document.Change.Next
-	p.document.Sign(key)
+	if err := signAll(p.document, signers); err != nil {
+		return nil, err
+	}
 	if c.Out != "" {
 		return p.write(c.Out)
 	}
-	return p.submitSurvivors(c.Timeout)
-}
-
-// words is a flag that may be empty as a list.
-func words(flag string) []string {
-	if flag == "" {
-		return nil
-	}
-	return []string{flag}
+	return p.submitSurvivors()
 }
 
 // lose removes the replicas that do not answer, unless they are to stay as members or are replaced, and finds f and k
 // for those that are left. It refuses if the cluster could still decide a change.
-func (c *changeMakeCmd) lose(running *runningCluster, edits config.Edits) ([]*survivor, config.Edits, error) {
-	stay, err := replicaIDs("--absent", c.Absent)
-	if err != nil {
-		return nil, edits, err
-	}
+func (c *Change) lose(running *runningCluster, edits config.Edits) ([]*survivor, config.Edits, error) {
 	sizes, err := running.Group()
 	if err != nil {
 		return nil, edits, err
@@ -125,12 +122,12 @@ func (c *changeMakeCmd) lose(running *runningCluster, edits config.Edits) ([]*su
 	edits.Remove = slices.Clone(edits.Remove)
 	var left []*survivor
 	var kept []int // members that are away
-	for _, m := range running.members {
+	for _, m := range running.Members {
 		switch {
 		case replaced(m.ID) || slices.Contains(edits.Remove, m.ID):
-		case m.err == nil:
-			left = append(left, &survivor{member: m})
-		case !slices.Contains(stay, m.ID):
+		case m.Err == nil:
+			left = append(left, &survivor{Member: m})
+		case !slices.Contains(c.Absent, m.ID):
 			edits.Remove = append(edits.Remove, m.ID)
 		default:
 			kept = append(kept, m.ID)
@@ -138,16 +135,17 @@ func (c *changeMakeCmd) lose(running *runningCluster, edits config.Edits) ([]*su
 	}
 	switch {
 	case len(left) == 0:
-		return nil, edits, errors.New("no surviving replica was found (see above)")
+		return nil, edits, unavailable("no surviving replica was found (see above)")
 	case len(left)-len(forgetful(left)) >= sizes.Quorum():
 		return nil, edits, fmt.Errorf("%d replicas respond, and %d are enough for a normal change; "+
 			"omit --survivors, or use --remove-replica for replicas that respond but must be treated as lost",
 			len(left), sizes.Quorum())
 	}
 	if doubt := forgetful(left); len(doubt) > 0 && len(kept) > 0 {
-		return nil, edits, usageError(fmt.Errorf("--absent: %s lost part or all of the write-ahead log, and can start the "+
-			"next epoch only if all of its replicas are available; remove or replace %s",
-			strings.Join(names(doubt), " "), strings.Join(names(kept), " ")))
+		return nil, edits, errkind.Invalid(fmt.Errorf(
+			"--absent: %s lost part or all of the write-ahead log, and can start the "+
+				"next epoch only if all of its replicas are available; remove or replace %s",
+			strings.Join(figures.Replicas(doubt), " "), strings.Join(figures.Replicas(kept), " ")))
 	}
 	sized := slices.ContainsFunc(edits.Settings, func(s string) bool {
 		name, _, _ := strings.Cut(s, "=")
@@ -169,7 +167,7 @@ func (c *changeMakeCmd) lose(running *runningCluster, edits config.Edits) ([]*su
 // forgetful are those that are left, but have lost what they signed, or the end of their logs. They can decide nothing.
 func forgetful(left []*survivor) (ids []int) {
 	for _, s := range left {
-		if s.state.Doing == node.StateRenewing {
+		if s.State.Doing == node.StateRenewing {
 			ids = append(ids, s.ID)
 		}
 	}
@@ -178,21 +176,24 @@ func forgetful(left []*survivor) (ids []int) {
 
 // choose has every survivor make a checkpoint of what it has executed, and chooses the newest that f+1 of them have;
 // or that of one replica, if the operator has named it.
-func (p *plan) choose(left []*survivor, key ed25519.PrivateKey, from []int) (choice, error) {
+func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (choice, error) {
 	sizes, err := p.running.Group()
 	if err != nil {
 		return choice{}, err
 	}
-	appeal := reconfig.NewAppeal(key, p.running.Cluster)
+	appeal, err := key.Appeal(p.running.Cluster)
+	if err != nil {
+		return choice{}, err
+	}
 	for limit := time.Now().Add(agreeTime); ; {
 		if err := p.seal(left, appeal); err != nil {
 			return choice{}, err
 		}
 		found := candidates(left)
-		if len(found) == 1 || time.Now().After(limit) || len(from) > 0 {
+		if len(found) == 1 || time.Now().After(limit) || from != 0 {
 			return pick(found, from, sizes.OneCorrect())
 		}
-		if err := pause(p.g.ctx, statePoll); err != nil {
+		if err := pause(p.ctx, statePoll); err != nil {
 			return choice{}, p.stopped(notDecided, err)
 		}
 	}
@@ -204,7 +205,7 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 	var all sync.WaitGroup
 	for i, s := range left {
 		all.Go(func() {
-			sealed, err := ask(p.g.ctx, s.Replica, sealTimeout,
+			sealed, err := survey.Ask(p.ctx, s.Replica, sealTimeout,
 				func(o *operator.Conn, ctx context.Context) (operator.Sealed, error) { return o.Seal(ctx, appeal) })
 			if err != nil {
 				errs[i] = fmt.Errorf("r%d has no state to continue from: %w; if it is lost too, add --remove-replica r%d",
@@ -212,7 +213,7 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 				return
 			}
 			s.sealed = sealed
-			s.state.Executed = max(s.state.Executed, sealed.Ordinal)
+			s.State.Executed = max(s.State.Executed, sealed.Ordinal)
 		})
 	}
 	all.Wait()
@@ -233,31 +234,34 @@ func candidates(left []*survivor) (found []choice) {
 }
 
 // pick takes the newest candidate that so many replicas have, or that of the replica that was named.
-func pick(found []choice, from []int, least int) (choice, error) {
+func pick(found []choice, from int, least int) (choice, error) {
 	var had []string
 	for _, c := range found {
-		if len(from) > 0 && slices.Contains(c.by, from[0]) || len(from) == 0 && len(c.by) >= least {
+		if from != 0 && slices.Contains(c.by, from) || from == 0 && len(c.by) >= least {
 			return c, nil
 		}
-		had = append(had, fmt.Sprintf("%s: up to ordinal %d (%x)", strings.Join(names(c.by), " "), c.Ordinal, c.Digest[:4]))
+		had = append(had, fmt.Sprintf("%s: up to ordinal %d (%x)", strings.Join(figures.Replicas(c.by), " "),
+			c.Ordinal, c.Digest[:4]))
 	}
-	if len(from) > 0 {
-		return choice{}, usageError(fmt.Errorf("--from: r%d is not a survivor; specify one of the survivors (%s)", from[0],
+	if from != 0 {
+		return choice{}, errkind.Invalid(fmt.Errorf(
+			"--from: r%d is not a survivor; specify one of the survivors (%s)", from,
 			strings.Join(had, "; ")))
 	}
-	return choice{}, usageError(fmt.Errorf("--from: no %d replicas have the same state, so no state can be proven "+
-		"correct (%s); specify the replica that you trust", least, strings.Join(had, "; ")))
+	return choice{}, errkind.Invalid(fmt.Errorf(
+		"--from: no %d replicas have the same state, so no state can be proven "+
+			"correct (%s); specify the replica that you trust", least, strings.Join(had, "; ")))
 }
 
 // losses is what may be missing if survivors go on from a choice.
-func losses(running config.Cluster, left []*survivor, chosen choice) *survivorsView {
-	v := &survivorsView{Ordinal: chosen.Ordinal, Vouched: chosen.by, GivenUpBy: []int{},
+func losses(running config.Cluster, left []*survivor, chosen choice) *Survivors {
+	v := &Survivors{Ordinal: chosen.Ordinal, Vouched: chosen.by, GivenUpBy: []int{},
 		Forgetful: append([]int{}, forgetful(left)...)}
 	proposed := uint64(0)
 	for _, s := range left {
-		proposed = max(proposed, s.state.Proposed)
-		if s.state.Executed > chosen.Ordinal {
-			v.GivenUpTo = max(v.GivenUpTo, s.state.Executed)
+		proposed = max(proposed, s.State.Proposed)
+		if s.State.Executed > chosen.Ordinal {
+			v.GivenUpTo = max(v.GivenUpTo, s.State.Executed)
 			v.GivenUpBy = append(v.GivenUpBy, s.ID)
 		}
 	}
@@ -272,20 +276,20 @@ func losses(running config.Cluster, left []*survivor, chosen choice) *survivorsV
 }
 
 // lines tell people.
-func (v *survivorsView) lines() []string {
+func (v *Survivors) lines() []string {
 	lines := []string{fmt.Sprintf("the next epoch continues after ordinal %d, from the state of %s", v.Ordinal,
-		strings.Join(names(v.Vouched), " "))}
+		strings.Join(figures.Replicas(v.Vouched), " "))}
 	from := v.Ordinal + 1
 	if v.GivenUpTo > 0 {
 		lines = append(lines, fmt.Sprintf("updates of ordinals %d to %d, which %s executed, will be lost, and clients may "+
 			"have received their results; each such replica saves them to given-up.json in its directory and must be restarted",
-			from, v.GivenUpTo, strings.Join(names(v.GivenUpBy), " ")))
+			from, v.GivenUpTo, strings.Join(figures.Replicas(v.GivenUpBy), " ")))
 		from = v.GivenUpTo + 1
 	}
 	switch {
 	case v.UnknownMore && len(v.Forgetful) > 0:
 		lines = append(lines, fmt.Sprintf("%s lost the end of the write-ahead log: it is unknown whether ordinals from %d "+
-			"on were executed and acknowledged to clients", strings.Join(names(v.Forgetful), " "), from))
+			"on were executed and acknowledged to clients", strings.Join(figures.Replicas(v.Forgetful), " "), from))
 	case v.UnknownMore:
 		lines = append(lines, fmt.Sprintf(
 			"the lost replicas may have executed ordinals from %d on without the survivors' knowledge", from))

@@ -1,9 +1,10 @@
-package main
+package manage
 
 import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,14 +14,17 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
-	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 const (
-	voteTimeout   = time.Minute      // for a replica to judge a change and to keep it
-	decideTimeout = 30 * time.Second // for a replica to have a decision ordered
-	graceTime     = 3 * time.Second  // for the last ones to begin the next epoch when a quorum has
+	statePoll     = 200 * time.Millisecond // between two requests for the state of a replica
+	voteTimeout   = time.Minute            // for a replica to judge a change and to keep it
+	decideTimeout = 30 * time.Second       // for a replica to have a decision ordered
+	graceTime     = 3 * time.Second        // for the last ones to begin the next epoch when a quorum has
 )
 
 // changeStage is how far a change has come.
@@ -35,18 +39,16 @@ const (
 // transition is a signed change on its way to the next epoch.
 type transition struct {
 	*runningCluster
-	g        *globals
+	*call
 	document *reconfig.Document
-	voters   []member
+	voters   []survey.Member
 	stage    changeStage
 }
-
-func (c *transition) say(format string, args ...any) { fmt.Fprintf(c.g.err, format+"\n", args...) }
 
 // submit has the change decided, and returns when a quorum runs the next epoch.
 func (c *transition) submit(limit time.Duration) error {
 	err := c.commit()
-	if err != nil && c.g.ctx.Err() == nil && !errors.Is(err, errOvertaken) {
+	if err != nil && c.ctx.Err() == nil && !errors.Is(err, errOvertaken) {
 		switch ours, lost := c.outcome(); {
 		case lost != nil:
 			return lost
@@ -63,7 +65,7 @@ func (c *transition) submit(limit time.Duration) error {
 // commit collects the votes and has the change ordered.
 func (c *transition) commit() error {
 	votes, err := c.collect()
-	if err = cmp.Or(err, c.g.ctx.Err()); err != nil {
+	if err = cmp.Or(err, c.ctx.Err()); err != nil {
 		return err
 	}
 	decision, err := reconfig.NewDecision(c.Cluster, c.document, votes)
@@ -107,12 +109,13 @@ func (c *transition) collect() (votes []reconfig.Vote, err error) {
 }
 
 // vote asks a replica for its vote, until it is ready to vote.
-func (c *transition) vote(m member) (v reconfig.Vote, err error) {
+func (c *transition) vote(m survey.Member) (v reconfig.Vote, err error) {
 	for said := false; ; said = true {
-		v, err = ask(c.g.ctx, m.Replica, voteTimeout, func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
-			return o.Vote(ctx, c.document)
-		})
-		if !errors.Is(err, operator.ErrLater) || pause(c.g.ctx, statePoll) != nil {
+		v, err = survey.Ask(c.ctx, m.Replica, voteTimeout,
+			func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
+				return o.Vote(ctx, c.document)
+			})
+		if !errors.Is(err, operator.ErrLater) || pause(c.ctx, statePoll) != nil {
 			return v, err
 		}
 		if !said {
@@ -126,14 +129,11 @@ func refused(by map[string][]int) error {
 	var all []string
 	for why, who := range by {
 		slices.Sort(who)
-		verb := "did not vote"
-		if len(who) == 1 {
-			verb = "did not vote"
-		}
-		all = append(all, fmt.Sprintf("%s %s for the change: %s", strings.Join(names(who), ", "), verb, why))
+		all = append(all, fmt.Sprintf("%s did not vote for the change: %s",
+			strings.Join(figures.Replicas(who), ", "), why))
 	}
 	slices.Sort(all)
-	return errors.New(strings.Join(all, "; "))
+	return unavailable("%s", strings.Join(all, "; "))
 }
 
 // decide has one replica after the other submit the decision, until f+1 say that the epoch ends: the first ones may be
@@ -145,20 +145,20 @@ func (c *transition) decide(payload []byte) error {
 	}
 	c.stage = beingDecided
 	for _, m := range c.voters {
-		_, err = ask(c.g.ctx, m.Replica, decideTimeout, func(o *operator.Conn, ctx context.Context) (uint64, error) {
+		_, err = survey.Ask(c.ctx, m.Replica, decideTimeout, func(o *operator.Conn, ctx context.Context) (uint64, error) {
 			return o.Decide(ctx, payload)
 		})
 		if err == nil {
-			_, err = c.await(c.Replicas, sizes.OneCorrect(), decideTimeout, func(m member) bool {
-				return m.state.Ending > 0 || m.state.Epoch > c.Epoch
+			_, err = c.await(c.Replicas, sizes.OneCorrect(), decideTimeout, func(m survey.Member) bool {
+				return m.State.Ending > 0 || m.State.Epoch > c.Epoch
 			})
 		}
 		switch {
 		case err == nil:
 			c.stage = isDecided
-			c.say("the change is committed: epoch %d ends at its next checkpoint", c.Epoch)
+			c.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", c.Epoch)
 			return nil
-		case c.g.ctx.Err() != nil:
+		case c.ctx.Err() != nil:
 			return err
 		}
 		if _, lost := c.outcome(); lost != nil {
@@ -177,11 +177,11 @@ func (c *transition) begin(limit time.Duration) error {
 	if err != nil {
 		return err
 	}
-	said, err := c.await(next.Replicas, sizes.Quorum(), limit, func(m member) bool {
-		if m.state.Epoch < next.Epoch {
+	said, err := c.await(next.Replicas, sizes.Quorum(), limit, func(m survey.Member) bool {
+		if m.State.Epoch < next.Epoch {
 			return false
 		}
-		c.say("r%d is running epoch %d", m.ID, m.state.Epoch)
+		c.say("r%d is running epoch %d", m.ID, m.State.Epoch)
 		return true
 	})
 	if _, lost := c.compare(); lost != nil {
@@ -192,8 +192,8 @@ func (c *transition) begin(limit time.Duration) error {
 			len(said), next.Epoch, sizes.Quorum(), err)
 	}
 	digest := next.Digest()
-	others := slices.DeleteFunc(said, func(m member) bool {
-		return m.state.Config == digest || m.state.Epoch > next.Epoch
+	others := slices.DeleteFunc(said, func(m survey.Member) bool {
+		return m.State.Config == digest || m.State.Epoch > next.Epoch
 	})
 	if len(others) >= sizes.OneCorrect() {
 		return c.overtaken()
@@ -204,23 +204,24 @@ func (c *transition) begin(limit time.Duration) error {
 			rest = append(rest, m.Replica)
 		}
 	}
-	_, _ = c.await(rest, len(rest), graceTime, func(m member) bool { return m.state.Epoch >= next.Epoch })
+	_, _ = c.await(rest, len(rest), graceTime, func(m survey.Member) bool { return m.State.Epoch >= next.Epoch })
 	return nil
 }
 
 // await asks replicas until so many say what is awaited, and returns these.
 func (c *transition) await(replicas []config.Replica, least int, limit time.Duration,
-	done func(member) bool) (said []member, err error) {
-	ctx, cancel := context.WithTimeoutCause(c.g.ctx, limit, fmt.Errorf("timed out after %s", limit))
-	answers := make(chan member)
+	done func(survey.Member) bool) (said []survey.Member, err error) {
+	ctx, cancel := context.WithTimeoutCause(c.ctx, limit,
+		errkind.Mark(fmt.Errorf("timed out after %s", limit), context.DeadlineExceeded))
+	answers := make(chan survey.Member)
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
 	for _, r := range replicas {
 		all.Go(func() {
 			for {
-				m := member{Replica: r}
-				if m.state, m.err = ask(ctx, r, askTimeout, (*operator.Conn).State); m.err == nil {
+				m := survey.Member{Replica: r}
+				if m.State, m.Err = survey.Ask(ctx, r, survey.Timeout, (*operator.Conn).State); m.Err == nil {
 					select {
 					case answers <- m:
 					case <-ctx.Done():
@@ -235,7 +236,7 @@ func (c *transition) await(replicas []config.Replica, least int, limit time.Dura
 	for len(said) < least {
 		select {
 		case m := <-answers:
-			known := slices.ContainsFunc(said, func(s member) bool { return s.ID == m.ID })
+			known := slices.ContainsFunc(said, func(s survey.Member) bool { return s.ID == m.ID })
 			if !known && done(m) {
 				said = append(said, m)
 			}
@@ -246,54 +247,55 @@ func (c *transition) await(replicas []config.Replica, least int, limit time.Dura
 	return said, nil
 }
 
-// left is what people still have to do or to know when the next epoch runs, if what they know is their copy of
-// cluster.toml as it was when the command began. file is the copy now.
-func (p *plan) left(file string) []string {
-	next := p.next
-	todo := []string{}
-	for _, m := range survey(p.g.ctx, next.Replicas) {
-		was := placeOf(m.Replica, p.known)
-		there := m.err == nil && m.state.Epoch >= next.Epoch
-		if was > 0 && was != m.ID {
-			todo = append(todo, fmt.Sprintf("r%d is now r%d", was, m.ID))
+// Of several changes for one epoch, only the first that is ordered takes effect. The others can fail at any step, so
+// the transition asks which change has begun the next epoch, instead of interpreting the error.
+
+// errOvertaken means that the change can no longer be committed.
+var errOvertaken = errkind.Mark(errors.New("another change was committed first"), ErrConflict)
+
+func (c *transition) overtaken() error {
+	return fmt.Errorf("%w and started epoch %d; this change had no effect: create this change again", errOvertaken,
+		c.Epoch+1)
+}
+
+// outcome is compare for an epoch that may not have ended yet. If a change has been committed, it first waits for the
+// next epoch.
+func (c *transition) outcome() (ours bool, lost error) {
+	ended := 0
+	for _, m := range survey.All(c.ctx, c.Replicas) {
+		if m.Err == nil && (m.State.Ending > 0 || m.State.Epoch > c.Epoch) {
+			ended++
 		}
+	}
+	if ended <= c.F {
+		return false, nil
+	}
+	// After a timeout, compare finds nothing.
+	_, _ = c.await(c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool { return m.State.Epoch > c.Epoch })
+	return c.compare()
+}
+
+// compare asks which change has begun the next epoch. ours says that it has the same result as this one, and lost is
+// errOvertaken if it has another. Both are zero if no f+1 replicas give the same answer.
+func (c *transition) compare() (ours bool, lost error) {
+	_, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return false, nil
+	}
+	want := &c.document.Change
+	for _, cluster := range []*config.Cluster{&c.Cluster, &want.Next} {
+		ctx, cancel := context.WithTimeout(c.ctx, survey.Timeout)
+		d := operator.Following(ctx, operator.Replicas(cluster), cluster.F+1, key, c.Epoch)
+		cancel()
 		switch {
-		case there:
-		case was > 0:
-			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
+		case d == nil:
+		// The configuration's digest covers neither addresses nor operators.
+		case bytes.Equal(d.Change.Next.Encode(), want.Next.Encode()) &&
+			bytes.Equal(d.Change.Operators.Encode(), want.Operators.Encode()):
+			return true, nil
 		default:
-			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
-				"--running there, which prints the start command", m.ID, file, reconfig.OperatorsFile))
+			return false, c.overtaken()
 		}
 	}
-	for _, r := range p.known.Replicas {
-		if placeOf(r, next) == 0 {
-			todo = append(todo, p.stopRemoved(r)...)
-		}
-	}
-	return append(todo, p.etcdRollback()...)
-}
-
-// stopRemoved tells the operator to stop a removed replica. If the next epoch uses its address, the process there may
-// be the replacement, so the advice is given only if the removed replica still answers with its own key.
-func (p *plan) stopRemoved(r config.Replica) []string {
-	at := address.Same(r.PeerAddress)
-	if !slices.ContainsFunc(p.next.Replicas, func(n config.Replica) bool { return address.Same(n.PeerAddress) == at }) {
-		return []string{fmt.Sprintf("r%d at %s was removed: stop it", r.ID, r.PeerAddress)}
-	}
-	if survey(p.g.ctx, []config.Replica{r})[0].err != nil {
-		return nil
-	}
-	return []string{fmt.Sprintf("the previous r%d still runs at %s: stop it before you start its replacement there",
-		r.ID, r.PeerAddress)}
-}
-
-// placeOf is the id that a replica of one epoch has in another; 0 if it is not there. It may have a new session key.
-func placeOf(r config.Replica, other config.Cluster) int {
-	for _, o := range other.Replicas {
-		if bytes.Equal(o.Permanent(), r.Permanent()) {
-			return o.ID
-		}
-	}
-	return 0
+	return false, nil
 }

@@ -1,0 +1,103 @@
+// Package clusterdir reads and writes the files with which an operator administers a cluster: the copy of cluster.toml,
+// the operators' public keys, signed changes, and the replicas' directories.
+package clusterdir
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/shell"
+)
+
+// File returns the cluster.toml of a directory, or path itself if it is a file.
+func File(path string) string {
+	if info, err := os.Stat(path); err == nil && !info.IsDir() {
+		return path
+	}
+	return filepath.Join(path, config.ClusterFile)
+}
+
+// Load reads a cluster.toml and the operators next to it, which are nil if the directory has none.
+func Load(file string) (config.Cluster, *reconfig.Operators, error) {
+	cluster, err := config.LoadCluster(file)
+	if err != nil {
+		return cluster, nil, err
+	}
+	operators, err := reconfig.ReadOperators(filepath.Dir(file))
+	if errors.Is(err, fs.ErrNotExist) {
+		return cluster, nil, nil
+	}
+	if err != nil {
+		return cluster, nil, err
+	}
+	return cluster, &operators, nil
+}
+
+// ReadChange reads a signed change.
+func ReadChange(file string) (*reconfig.Document, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, errkind.Invalid(err)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, reconfig.MaxDocument+1))
+	if err != nil {
+		return nil, err
+	}
+	d, err := reconfig.ParseDocument(text)
+	for _, p := range config.Problems(err) {
+		p.File = file
+	}
+	return d, err
+}
+
+// memberName matches the names of replica directories.
+var memberName = regexp.MustCompile(`^r[1-9][0-9]?$`)
+
+// Members returns the replica directories in a cluster directory, or dir itself if it belongs to a replica.
+func Members(dir string) (all []string) {
+	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
+		return []string{dir}
+	}
+	entries, _ := os.ReadDir(dir) // the caller reports an unreadable directory when it opens a file there
+	for _, e := range entries {
+		folder := filepath.Join(dir, e.Name())
+		if !memberName.MatchString(e.Name()) {
+			continue
+		}
+		if _, err := os.Stat(filepath.Join(folder, config.NodeFile)); err == nil {
+			all = append(all, folder)
+		}
+	}
+	return all
+}
+
+// RunCommand is the command that starts the replica of a directory.
+func RunCommand(dir string) string {
+	if RunsEtcd(dir) {
+		return EtcdCommand(dir)
+	}
+	return shell.Command("prime", "run", "--dir", shell.Name(dir))
+}
+
+// EtcdCommand is the command that starts a replica of prime-etcd.
+func EtcdCommand(dir string) string {
+	return shell.Command("prime-etcd", "replica", "--dir", shell.Name(dir))
+}
+
+// RunsEtcd reports whether a directory is configured as a replica of prime-etcd.
+func RunsEtcd(dir string) bool {
+	text, err := os.ReadFile(filepath.Join(dir, config.NodeFile))
+	if err != nil {
+		return false
+	}
+	node, err := config.ParseNode(config.NodeFile, text)
+	return err == nil && node.App.Kind == config.AppEtcd
+}

@@ -1,0 +1,300 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/figures"
+)
+
+// backupTimeout is the default time limit for a backup or a checkpoint.
+const backupTimeout = 3 * time.Hour
+
+// BackupOptions are the flags of prime backup.
+type BackupOptions struct {
+	// Key is the Ed25519 key of a reader. It may be nil if any key may read.
+	Key crypto.Signer
+	// Newest uses the newest existing checkpoint instead of waiting for a new one. Later updates are not included.
+	Newest bool
+}
+
+// Backup describes a backup file whose blocks and signatures have been verified.
+type Backup struct {
+	File    string
+	Bytes   int64          // size of the file
+	Cluster config.Cluster // of the epoch in which the backup was taken
+	Ordinal uint64         // the last one that the backup includes
+	Time    time.Time      // the agreed timestamp of Ordinal
+	Digest  [32]byte       // of the checkpoint
+	Signers []int          // IDs of the replicas that signed it, ascending
+	// Trusted means that the signers were verified against a configuration that the caller named. Otherwise their keys
+	// come from the file itself.
+	Trusted bool
+}
+
+func describeBackup(file string, f *backup.File, trusted bool) *Backup {
+	return &Backup{File: file, Bytes: f.Size(), Cluster: cloneCluster(f.Cluster), Ordinal: f.Manifest.Ordinal,
+		Time: f.Time, Digest: f.Manifest.Digest(), Signers: slices.Sorted(slices.Values(f.Signers)), Trusted: trusted}
+}
+
+// String returns a table of four lines, as prime backup prints it.
+func (b *Backup) String() string {
+	var text strings.Builder
+	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "backup\t%s, %s\n", b.File, figures.Bytes(int(b.Bytes)))
+	fmt.Fprintf(w, "cluster\t%s (%x), epoch %d\n", figures.Printable(b.Cluster.Name), b.Cluster.ID[:8], b.Cluster.Epoch)
+	fmt.Fprintf(w, "as of\t%s, ordinal %d\n", figures.Moment(b.Time), b.Ordinal)
+	fmt.Fprintf(w, "signed by\t%s", strings.Join(figures.Replicas(b.Signers), " "))
+	_ = w.Flush() // a Builder does not fail
+	return text.String()
+}
+
+// Backup writes the state of the running cluster to a new file, atomically. It is prime backup. The backup includes
+// every update that was acknowledged before the call, unless Newest is set. It waits for a checkpoint as Checkpoint
+// does. If the file exists, the error matches fs.ErrExist.
+func (c Cluster) Backup(ctx context.Context, file string, options BackupOptions) (*Backup, error) {
+	return run(ctx, c, func(call *call) (*Backup, error) { return call.backup(file, options) })
+}
+
+func (c *call) backup(file string, options BackupOptions) (*Backup, error) {
+	o, err := c.findAsReader(options.Key)
+	if err != nil {
+		return nil, err
+	}
+	limit := c.timeout(backupTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, limit)
+	defer cancel()
+	p := &backupProgress{call: c, limits: o.Cluster.Limits, fresh: !options.Newest,
+		requests: feature.RequestedCheckpoints.In(o.Cluster.Rules)}
+	o.Fresh, o.Progress = p.fresh, p.note
+	stop := p.begin()
+	err = backup.Take(ctx, file, o)
+	stop()
+	switch {
+	case err == nil:
+	case errors.Is(err, fs.ErrExist):
+		return nil, errkind.Invalid(fmt.Errorf("%s already exists and was not modified; choose another name", file),
+			fs.ErrExist)
+	case errors.Is(err, ErrNoCheckpoint) && options.Newest:
+		return nil, fmt.Errorf("%w; omit --newest to wait for the first checkpoint", err)
+	case errors.Is(err, ErrNoCheckpoint):
+		return nil, errkind.Mark(errors.New("the cluster has ordered nothing yet, so there is nothing to back up"), err)
+	case c.ctx.Err() != nil:
+		return nil, errkind.Mark(errors.New("interrupted: no backup was written"), c.ctx.Err())
+	case ctx.Err() != nil:
+		return nil, errkind.Mark(fmt.Errorf("no backup was written within %s: %s", limit, p.text()), ctx.Err())
+	default:
+		return nil, err
+	}
+	f, err := backup.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return describeBackup(file, f, true), nil
+}
+
+// Checkpoint requests a checkpoint that includes every update acknowledged before the call, and returns its ordinal
+// once f+1 replicas report it as stable. The ordinal is 0 if the cluster has ordered nothing. The key must be that of a
+// reader, and may be nil if any key may read.
+//
+// Replicas take a requested checkpoint at most every 5 seconds. With rules 5 or lower they take none, so Checkpoint
+// waits for the next regular one: up to an hour under light load.
+func (c Cluster) Checkpoint(ctx context.Context, reader crypto.Signer) (ordinal uint64, err error) {
+	return run(ctx, c, func(call *call) (uint64, error) {
+		o, err := call.findAsReader(reader)
+		if err != nil {
+			return 0, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, call.timeout(backupTimeout))
+		defer cancel()
+		ordinal, err := backup.Checkpoint(ctx, o)
+		if errors.Is(err, ErrNoCheckpoint) {
+			return 0, nil
+		}
+		return ordinal, err
+	})
+}
+
+// findAsReader finds the running configuration, and checks that the key may read. A nil key stands for any key.
+func (c *call) findAsReader(given crypto.Signer) (o backup.Options, err error) {
+	known, operators, err := load(clusterdir.File(c.options.Dir))
+	if err != nil {
+		return o, err
+	}
+	key := given
+	if key == nil {
+		if _, key, err = ed25519.GenerateKey(nil); err != nil {
+			return o, err
+		}
+	}
+	signer, err := reconfig.NewSigner(key)
+	if err != nil {
+		return o, errkind.Invalid(fmt.Errorf("reader key: %w", err))
+	}
+	running, err := survey.Find(c.ctx, known, operators)
+	if err != nil {
+		if running != nil {
+			c.sayMembers(running)
+		}
+		return o, err
+	}
+	switch public := [32]byte(signer.Public); {
+	case running.AdmitsReader(public):
+	case given == nil:
+		return o, errkind.Invalid(errors.New(
+			"--key: the private key of a reader is required; authorize a reader with prime change --add-reader"))
+	default:
+		return o, errkind.Invalid(fmt.Errorf(
+			"--key: %x may not read this cluster; authorize it with prime change --add-reader", public))
+	}
+	log := cmp.Or(c.options.Log, slog.New(slog.DiscardHandler))
+	return backup.Options{Cluster: running.Cluster, Since: known.Epoch, Key: key, Log: log}, nil
+}
+
+// A backup reports new progress every progressEvery, and repeats an unchanged message every waitingEvery.
+const (
+	progressEvery = 2 * time.Second
+	waitingEvery  = 5 * time.Minute
+)
+
+// backupProgress tells people how far a backup is.
+type backupProgress struct {
+	call   *call
+	limits config.Limits
+	fresh  bool
+	// requests says that the cluster takes checkpoints on request.
+	requests bool
+
+	mu sync.Mutex
+	at transfer.Progress
+}
+
+func (p *backupProgress) note(at transfer.Progress) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if at.Blocks > 0 {
+		p.at = at
+	}
+}
+
+// text is what the backup waits for.
+func (p *backupProgress) text() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch at := &p.at; {
+	case at.Blocks > 0 && at.Done == at.Blocks:
+		return fmt.Sprintf("checkpoint of ordinal %d: downloaded; writing and verifying it", at.Ordinal)
+	case at.Blocks > 0:
+		return fmt.Sprintf("checkpoint of ordinal %d: %d of %d blocks, %s at %s/s", at.Ordinal, at.Done, at.Blocks,
+			figures.Bytes(int(at.Bytes)), figures.Bytes(int(at.PerS)))
+	case p.fresh && p.requests:
+		return "waiting for the replicas to write a checkpoint that includes all updates so far"
+	case p.fresh:
+		return fmt.Sprintf("waiting for a checkpoint that includes all updates so far: "+
+			"the cluster takes one every %d ordinals, or within an hour; use --newest for the latest existing checkpoint; "+
+			"after prime change rules=%d, backups do not wait", p.limits.CheckpointOrdinals,
+			feature.RequestedCheckpoints.Since())
+	}
+	return "waiting for f+1 replicas to report their newest checkpoint"
+}
+
+// begin tells what is new from time to time, until stop is called.
+func (p *backupProgress) begin() (stop func()) {
+	end := make(chan struct{})
+	var telling sync.WaitGroup
+	telling.Go(func() {
+		tick := time.NewTicker(progressEvery)
+		defer tick.Stop()
+		for last, said := "", (time.Time{}); ; {
+			select {
+			case <-end:
+				return
+			case now := <-tick.C:
+				if text := p.text(); text != last || now.Sub(said) >= waitingEvery {
+					last, said = text, now
+					p.report(text)
+				}
+			}
+		}
+	})
+	return func() {
+		close(end)
+		telling.Wait()
+	}
+}
+
+// report passes a message and the counts of blocks to the caller.
+func (p *backupProgress) report(text string) {
+	p.mu.Lock()
+	at := p.at
+	p.mu.Unlock()
+	p.call.report(Progress{Step: StepBackup, Text: text, Done: at.Done, Total: at.Blocks})
+}
+
+// CheckBackup reads every block of a backup and verifies the signatures. It is prime backup check, and needs no running
+// cluster. trust is a cluster.toml of the cluster from which the backup must come, or its directory. If trust is empty,
+// CheckBackup detects damage, but not a backup that an attacker took from another cluster.
+func CheckBackup(ctx context.Context, file, trust string) (*Backup, error) {
+	return run(ctx, Cluster{}, func(*call) (*Backup, error) {
+		f, _, err := openBackup(ctx, file, trust)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		return describeBackup(file, f, trust != ""), nil
+	})
+}
+
+// openBackup opens a backup and checks all of it. It also returns the trusted configuration, which is zero without one.
+func openBackup(ctx context.Context, file, trust string) (f *backup.File, trusted config.Cluster, err error) {
+	f, err = backup.Open(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errkind.Invalid(fmt.Errorf("%s does not exist; specify a file created by prime backup", file), err)
+	}
+	if err != nil {
+		return nil, trusted, markBadBackup(err)
+	}
+	if trust != "" {
+		var operators *reconfig.Operators
+		if trusted, operators, err = load(clusterdir.File(trust)); err == nil {
+			err = f.Trust(trusted, operators)
+		}
+	}
+	if err == nil {
+		err = markBadBackup(f.Check(ctx))
+	}
+	if err != nil {
+		return nil, trusted, errors.Join(err, f.Close())
+	}
+	return f, trusted, nil
+}
+
+// markBadBackup makes the errors about a file's content match ErrBadBackup.
+func markBadBackup(err error) error {
+	for _, kind := range []error{backup.ErrOther, backup.ErrDamaged, backup.ErrUnproven, backup.ErrNoSnapshots} {
+		if errors.Is(err, kind) {
+			return errkind.Mark(err, ErrBadBackup)
+		}
+	}
+	return err
+}

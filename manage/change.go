@@ -1,0 +1,197 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/core/session"
+	"github.com/primebft/prime/internal/ops/etcdconf"
+	"github.com/primebft/prime/internal/sys/errkind"
+)
+
+// Default times for which a signed change can be committed.
+const (
+	validNow  = 15 * time.Minute
+	validFile = 72 * time.Hour // if other operators have to sign
+)
+
+// Change describes a reconfiguration, like the arguments of prime change.
+type Change struct {
+	// Edits are the changes to settings, replicas, clients and readers.
+	config.Edits
+	// Adjust, if not nil, can extend the edits once the running configuration is known. The change takes effect only in
+	// that configuration, so a decision that depends on it cannot race with another operator.
+	Adjust func(running config.Cluster, edits *config.Edits) error
+
+	AddOperators    []ed25519.PublicKey // may sign later changes
+	RemoveOperators []ed25519.PublicKey
+	Quorum          int // signatures that later changes require; 0 keeps the current number
+
+	// Absent lists the IDs of replicas that need not vote. A replica that is down and stays a member must be listed.
+	Absent []int
+	// Out names a new file. The signed change is written to it for Sign and Submit, instead of being submitted.
+	Out string
+	// Valid is how long the signed change can be committed. The default is 15 minutes, or 72 hours with Out.
+	Valid time.Duration
+	// DryRun only plans the change. It needs no key and writes no file.
+	DryRun bool
+
+	// Survivors forces a reconfiguration after a permanent loss of the quorum, and can discard acknowledged updates.
+	// Replicas that do not respond are removed, unless they are replaced or listed in Absent. A cluster of ephemeral
+	// replicas is reset instead. It requires Cluster.Confirm.
+	Survivors bool
+	// From, with Survivors, is the ID of the replica whose state is kept, even if too few others confirm it.
+	From int
+}
+
+// Reconfigure plans a change, signs it with the keys, submits it, and waits until a quorum runs the next epoch. It is
+// prime change. Without Change.Out, the keys must be those of enough operators.
+//
+// A change that is already in effect succeeds with OutcomeUnchanged, so most calls can be repeated after ErrPending.
+// Removals cannot: check with DryRun whether they took effect, because a replica's ID passes to another replica.
+func (c Cluster) Reconfigure(ctx context.Context, change Change, keys ...crypto.Signer) (*Result, error) {
+	return run(ctx, c, func(call *call) (*Result, error) {
+		return change.make(&plan{call: call, emergency: change.Survivors, dryRun: change.DryRun}, keys)
+	})
+}
+
+// check refuses a change that is invalid in any cluster.
+func (c *Change) check() error {
+	switch {
+	case c.Valid < 0:
+		return errkind.Invalid(errors.New("--valid: must be a positive duration, such as 30m"))
+	case c.From != 0 && !c.Survivors:
+		return errkind.Invalid(errors.New("--from: requires --survivors"))
+	}
+	return nil
+}
+
+// make plans the change and carries it out.
+func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
+	var signers []reconfig.Signer
+	if !c.DryRun {
+		signers, err = newSigners(keys)
+	}
+	if err := cmp.Or(err, c.check(), p.needsConfirm()); err != nil {
+		return nil, err
+	}
+	if err := p.find(); err != nil {
+		return nil, err
+	}
+	if c.Adjust != nil {
+		if err := c.Adjust(cloneCluster(p.running.Cluster), &c.Edits); err != nil {
+			return nil, err
+		}
+	}
+	if c.Survivors && p.running.Reset != config.ResetForbidden {
+		return c.resetMake(p, signers)
+	}
+	if c.Survivors {
+		return c.surviveMake(p, signers)
+	}
+	if p.next, err = p.running.Edit(p.running.without(c.Edits)); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(p.returning(), etcdconf.CheckLastFrontend(p.running.Cluster, p.next)); err != nil {
+		return nil, err
+	}
+	if p.then, err = c.operators(p.running.Operators); err != nil {
+		return nil, err
+	}
+	if len(p.differences()) == 0 {
+		return p.already(OutcomeUnchanged, "nothing to change: the cluster already has this configuration")
+	}
+	p.next.Epoch++
+	p.show()
+	if c.DryRun {
+		return p.result(OutcomePlanned, "nothing has changed")
+	}
+	return c.carryOut(p, signers)
+}
+
+// carryOut signs the change and submits it, or writes it to a file.
+func (c *Change) carryOut(p *plan, signers []reconfig.Signer) (*Result, error) {
+	if err := c.checkSigners(p, signers); err != nil {
+		return nil, err
+	}
+	voters, absent, err := p.running.voters(p.ctx, p.next, c.Absent, c.Out != "")
+	if err != nil {
+		return nil, err
+	}
+	p.absent = absent
+	if lead := time.Until(p.running.Now()).Round(time.Second); lead > session.Grace {
+		p.say("the cluster's agreed time is %s ahead of the local clock; the change expires by the agreed time", lead)
+	}
+	if err := p.confirm("sign this change?"); err != nil {
+		return nil, err
+	}
+	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
+		Before: p.running.Digest(), Next: p.next, Until: c.until(p.running.Now()), Absent: absent, Operators: *p.then})
+	if err != nil {
+		return nil, err
+	}
+	if err := signAll(p.document, signers); err != nil {
+		return nil, err
+	}
+	if c.Out != "" {
+		return p.write(c.Out)
+	}
+	return p.submit(voters)
+}
+
+// checkSigners refuses keys that are not those of operators, or too few to submit the change.
+func (c *Change) checkSigners(p *plan, signers []reconfig.Signer) error {
+	if err := maySign(p.running.Operators, signers); err != nil {
+		return err
+	}
+	if needed := p.running.Operators.Quorum; needed > len(signers) && c.Out == "" {
+		return errkind.Invalid(fmt.Errorf("--out: %d operators have to sign; write the change to a file with --out, "+
+			"and have the others run prime change sign", needed), ErrSignatures)
+	}
+	return nil
+}
+
+// until is the deadline of a change that is made at now.
+func (c *Change) until(now time.Time) time.Time {
+	if c.Out != "" {
+		return now.Add(cmp.Or(c.Valid, validFile))
+	}
+	return now.Add(cmp.Or(c.Valid, validNow))
+}
+
+// changesOperators reports whether the change names operators or their quorum.
+func (c *Change) changesOperators() bool {
+	return len(c.AddOperators)+len(c.RemoveOperators) > 0 || c.Quorum != 0
+}
+
+// operators returns the operators after the change.
+func (c *Change) operators(now *reconfig.Operators) (*reconfig.Operators, error) {
+	if now == nil {
+		return nil, nil
+	}
+	then := reconfig.Operators{Quorum: cmp.Or(c.Quorum, now.Quorum), Keys: slices.Clone(now.Keys)}
+	index := func(key ed25519.PublicKey) int {
+		return slices.IndexFunc(then.Keys, func(k ed25519.PublicKey) bool { return k.Equal(key) })
+	}
+	for _, key := range c.RemoveOperators {
+		i := index(key)
+		if i < 0 {
+			return nil, errkind.Invalid(fmt.Errorf("--remove-operator: %x is not an operator of this cluster", []byte(key)))
+		}
+		then.Keys = slices.Delete(then.Keys, i, i+1)
+	}
+	for _, key := range c.AddOperators {
+		if index(key) < 0 {
+			then.Keys = append(then.Keys, key)
+		}
+	}
+	return &then, then.Validate()
+}

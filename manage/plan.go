@@ -1,0 +1,310 @@
+package manage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/etcdconf"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/figures"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
+)
+
+// plan is a change that is being made, signed or submitted.
+type plan struct {
+	*call
+	file     string         // the operator's copy of cluster.toml
+	dryRun   bool           // nothing is written
+	known    config.Cluster // that copy as it was at first
+	running  *runningCluster
+	next     config.Cluster
+	then     *reconfig.Operators // may sign the change after this one
+	absent   []int               // replicas that need not vote
+	document *reconfig.Document  // nil before it is signed
+
+	emergency bool       // too few replicas are left to commit the change
+	survivors *Survivors // then: what may be lost
+	reset     bool       // the cluster discards its state
+}
+
+// operatorFiles keeps concurrent calls from mixing cluster.toml and operators.toml of different epochs.
+var operatorFiles sync.Mutex
+
+// load reads the operator's copy of the configuration.
+func load(file string) (config.Cluster, *reconfig.Operators, error) {
+	operatorFiles.Lock()
+	defer operatorFiles.Unlock()
+	return clusterdir.Load(file)
+}
+
+// errStopped is the error of an interrupt that left the cluster unchanged.
+var errStopped = errors.New("interrupted before the change was committed: nothing has changed")
+
+// find asks the replicas for the running configuration, and reports their state.
+func (p *plan) find() error {
+	p.file = clusterdir.File(p.options.Dir)
+	known, operators, err := load(p.file)
+	if err != nil {
+		return err
+	}
+	p.known = known
+	var running *survey.Running
+	for told := false; ; told = true {
+		running, err = survey.Find(p.ctx, known, operators)
+		if err != nil || !running.Ending() || p.survives() {
+			break
+		}
+		if !told {
+			p.say("another change has been committed; waiting for epoch %d", running.Epoch+1)
+		}
+		if err = pause(p.ctx, statePoll); err != nil {
+			break
+		}
+	}
+	if running != nil {
+		p.running = &runningCluster{running}
+		p.sayMembers(running)
+	}
+	if err != nil && p.ctx.Err() == nil && p.survives() {
+		err = p.findLeft(known, operators)
+	}
+	if err == nil {
+		p.refresh(operators)
+	}
+	return p.stopped(notDecided, err)
+}
+
+// refresh brings the operator's copy of the configuration up to date if the cluster has changed without it, as when the
+// command that changed it was stopped after the decision. operators are those of the copy; nil if it has none.
+func (p *plan) refresh(operators *reconfig.Operators) {
+	now := p.running.Operators
+	same := now == nil || operators == nil || bytes.Equal(now.Encode(), operators.Encode())
+	if p.dryRun || p.known.Epoch == p.running.Epoch && same {
+		return
+	}
+	file, err := p.keep(p.running.Cluster, now)
+	if err != nil {
+		p.warn("cannot update the local copy of the configuration: %v", err)
+		return
+	}
+	p.say("updated %s to epoch %d", file, p.running.Epoch)
+}
+
+// differences is everything that the change would make different.
+func (p *plan) differences() []config.Difference {
+	return append(p.running.Differences(p.next), clusterdir.OperatorDifferences(p.running.Operators, p.then)...)
+}
+
+// until is when the signed change ends, for people.
+func (p *plan) until() string { return p.document.Change.Until.Local().Format(time.DateTime) }
+
+// describe returns the change as text, one difference per line.
+func (p *plan) describe() string {
+	var lines []string
+	for _, d := range p.differences() {
+		lines = append(lines, d.String())
+	}
+	if p.document == nil {
+		return strings.Join(lines, "\n")
+	}
+	if len(p.absent) > 0 {
+		lines = append(lines, "without the votes of: "+strings.Join(figures.Replicas(p.absent), " "))
+	}
+	if s := p.document.Change.Survivors; s != nil {
+		lines = append(lines, fmt.Sprint("survivors continue after ordinal: ", s.Ordinal))
+		if s.Newest > s.Ordinal {
+			lines = append(lines,
+				fmt.Sprint("discarded although a survivor executed them: updates up to ordinal ", s.Newest))
+		}
+	}
+	return strings.Join(append(lines, "valid until: "+p.until()), "\n")
+}
+
+// show reports the change that is to be signed or submitted.
+func (p *plan) show() { p.step(StepPlanned, "%s", p.describe()) }
+
+// public returns a Plan that shares no memory with the change.
+func (p *plan) public() Plan {
+	out := Plan{Next: cloneCluster(p.next), Operators: cloneOperators(p.then), Differences: p.differences(),
+		Text: p.describe(), Absent: slices.Clone(p.absent), Survivors: p.survivors.clone(), Reset: p.reset}
+	if p.document != nil {
+		out.Until = p.document.Change.Until
+	}
+	return out
+}
+
+// confirm asks the caller whether to proceed.
+func (p *plan) confirm(question string) error {
+	if err := p.needsConfirm(); err != nil {
+		return err
+	}
+	return p.stopped(notDecided, p.ask(question, p.public()))
+}
+
+// needsConfirm refuses a change that can discard updates if the caller would not see what is lost.
+func (p *plan) needsConfirm() error {
+	if p.options.Confirm != nil || p.dryRun || !p.survives() && !p.reset {
+		return nil
+	}
+	return errkind.Invalid(errors.New("a forced reconfiguration can discard acknowledged updates; " +
+		"set Cluster.Confirm to review the plan"))
+}
+
+// result ends a successful call.
+func (p *plan) result(outcome Outcome, summary string, left ...string) (*Result, error) {
+	r := &Result{Plan: p.public(), Outcome: outcome, Summary: summary, Left: left}
+	for _, m := range p.running.Members {
+		r.Replicas = append(r.Replicas, Replica{ID: m.ID, Err: m.Err, Version: m.State.Version, Epoch: m.State.Epoch,
+			Behind: p.running.Behind(m)})
+	}
+	return r, nil
+}
+
+// stopped adds to an error how far the change has come. After an interrupt, that is the whole message.
+func (p *plan) stopped(at changeStage, err error) error {
+	if err == nil {
+		return nil
+	}
+	if interrupt := p.ctx.Err(); interrupt != nil {
+		switch at {
+		case notDecided:
+			err = errStopped
+		case beingDecided:
+			err = errors.New("interrupted while the change was being committed; " +
+				"run prime change --dry-run to see whether it took effect")
+		default:
+			err = errors.New("interrupted after the change was committed: the cluster applies it automatically; " +
+				"repeat the command to list the remaining steps and update your cluster.toml")
+		}
+		err = errkind.Mark(err, interrupt)
+	}
+	return err
+}
+
+// pending ends a call that has failed after it sent signatures to replicas. Any replica that has a signed change can
+// collect the votes and submit it, so only its deadline or another change ends it.
+func (p *plan) pending(at changeStage, err error) (*Result, error) {
+	if errors.Is(err, errOvertaken) {
+		return nil, err
+	}
+	r, _ := p.result(OutcomePending, "the change may still take effect")
+	return r, errkind.Mark(p.stopped(at, err), ErrPending)
+}
+
+// write writes the signed change to a new file.
+func (p *plan) write(file string) (*Result, error) {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	if errors.Is(err, fs.ErrExist) {
+		return nil, errkind.Invalid(fmt.Errorf("--out: %s already exists and was not modified; choose another name", file),
+			fs.ErrExist)
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, err = f.Write(p.document.Encode())
+	if err = errors.Join(err, f.Close()); err != nil {
+		return nil, errors.Join(err, os.Remove(file))
+	}
+	var left []string
+	for _, r := range p.running.fresh(p.next) {
+		left = append(left, fmt.Sprintf(
+			"r%d is new: copy %s to its machine, and run prime join --running there, which prints the start command",
+			r.ID, file))
+	}
+	return p.result(OutcomeWritten, fmt.Sprintf("signed and written to %s, valid until %s; nothing has changed yet",
+		file, p.until()), append(left, p.nextStep(file))...)
+}
+
+// nextStep is what to do with a file that has a signed change.
+func (p *plan) nextStep(file string) string {
+	words := []string{"prime", "change", "submit", "--dir", shell.Name(p.options.Dir)}
+	if p.document.Check(p.running.Cluster, *p.running.Operators) != nil { // others have to sign
+		words = []string{"prime", "change", "sign", "--dir", shell.Name(p.options.Dir), "--operator-key", "KEY"}
+	}
+	return "next: " + shell.Command(append(words, shell.Name(file))...)
+}
+
+// submit has the change decided and waits for the next epoch.
+func (p *plan) submit(voters []survey.Member) (*Result, error) {
+	c := &transition{runningCluster: p.running, call: p.call, document: p.document, voters: voters}
+	if err := c.submit(p.timeout(epochTimeout)); err != nil {
+		return p.pending(c.stage, err)
+	}
+	file, err := p.keep(p.next, p.then)
+	if err != nil {
+		p.warn("cannot update the local copy of the configuration: %v", err)
+	}
+	p.updateNames()
+	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", p.next.Epoch), p.left(file)...)
+}
+
+// already ends the call because the cluster runs what it was to run. That may be the work of a call that was
+// stopped before it could say what is left to do.
+func (p *plan) already(outcome Outcome, text string) (*Result, error) {
+	p.updateNames()
+	switch file := p.file; {
+	case p.known.Epoch == p.running.Epoch:
+		return p.result(outcome, text)
+	case p.dryRun:
+		return p.result(outcome, text, fmt.Sprintf("%s is from epoch %d; repeat the command without --dry-run to update it",
+			file, p.known.Epoch))
+	default:
+		return p.result(outcome, text, p.left(file)...)
+	}
+}
+
+// keep writes a new configuration into the operator's directory, and leaves the former one beside it. A replica updates
+// its own directory. operators may sign the next change; nil if there are none.
+func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file string, err error) {
+	file = p.file
+	dir := filepath.Dir(file)
+	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
+		return file, nil
+	}
+	operatorFiles.Lock()
+	defer operatorFiles.Unlock()
+	copied, err := config.LoadCluster(file)
+	if err != nil || copied.Epoch > now.Epoch { // another call has been faster
+		return file, err
+	}
+	if copied.Epoch != now.Epoch {
+		former, err := fsutil.Read(file)
+		if err != nil {
+			return file, err
+		}
+		if err := errors.Join(fsutil.Replace(fmt.Sprintf("%s.epoch-%d", file, copied.Epoch), former),
+			fsutil.Replace(file, now.Encode())); err != nil {
+			return file, err
+		}
+	}
+	if operators == nil {
+		return file, nil
+	}
+	// Last: where only these are old, the replicas report the current ones.
+	return file, fsutil.Replace(filepath.Join(dir, reconfig.OperatorsFile), operators.Encode())
+}
+
+// updateNames brings the names of prime-etcd's frontends up to date after a change.
+func (p *plan) updateNames() {
+	if p.dryRun {
+		return
+	}
+	operatorFiles.Lock()
+	defer operatorFiles.Unlock()
+	if err := etcdconf.UpdateFrontends(filepath.Dir(p.file), p.known, p.next); err != nil {
+		p.warn("cannot update the list of frontends: %v", err)
+	}
+}

@@ -1,0 +1,80 @@
+package manage
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/etcdconf"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/address"
+	"github.com/primebft/prime/internal/sys/shell"
+)
+
+// left is what people still have to do or to know when the next epoch runs, if what they know is their copy of
+// cluster.toml as it was when the command began. file is the copy now.
+func (p *plan) left(file string) []string {
+	next := p.next
+	todo := []string{}
+	for _, m := range survey.All(p.ctx, next.Replicas) {
+		was := placeOf(m.Replica, p.known)
+		there := m.Err == nil && m.State.Epoch >= next.Epoch
+		if was > 0 && was != m.ID {
+			todo = append(todo, fmt.Sprintf("r%d is now r%d", was, m.ID))
+		}
+		switch {
+		case there:
+		case was > 0:
+			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
+		default:
+			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
+				"--running there, which prints the start command", m.ID, file, reconfig.OperatorsFile))
+		}
+	}
+	for _, r := range p.known.Replicas {
+		if placeOf(r, next) == 0 {
+			todo = append(todo, p.stopRemoved(r)...)
+		}
+	}
+	return append(todo, p.etcdRollback()...)
+}
+
+// stopRemoved tells the operator to stop a removed replica. If the next epoch uses its address, the process there may
+// be the replacement, so the advice is given only if the removed replica still answers with its own key.
+func (p *plan) stopRemoved(r config.Replica) []string {
+	at := address.Same(r.PeerAddress)
+	if !slices.ContainsFunc(p.next.Replicas, func(n config.Replica) bool { return address.Same(n.PeerAddress) == at }) {
+		return []string{fmt.Sprintf("r%d at %s was removed: stop it", r.ID, r.PeerAddress)}
+	}
+	if survey.All(p.ctx, []config.Replica{r})[0].Err != nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("the previous r%d still runs at %s: stop it before you start its replacement there",
+		r.ID, r.PeerAddress)}
+}
+
+// placeOf is the id that a replica of one epoch has in another; 0 if it is not there. It may have a new session key.
+func placeOf(r config.Replica, other config.Cluster) int {
+	for _, o := range other.Replicas {
+		if bytes.Equal(o.Permanent(), r.Permanent()) {
+			return o.ID
+		}
+	}
+	return 0
+}
+
+// etcdRollback is the step that follows a forced reconfiguration of prime-etcd, which may have discarded writes.
+func (p *plan) etcdRollback() []string {
+	if p.next.Survivors == [32]byte{} || !etcdconf.LooksLikeEtcd(p.next) {
+		return nil
+	}
+	bump := shell.Command("prime-etcd", "bump-revision", "--dir", "FRONTEND")
+	if p.next.ApplicationVersion == 0 {
+		return []string{"watchers of prime-etcd may miss writes: restart them, or change to application_version=1 and " +
+			"run " + bump}
+	}
+	return []string{"a running frontend of prime-etcd now raises the revision, so that watchers list again; if none is " +
+		"running, start one before the next change, or run " + bump}
+}

@@ -1,0 +1,308 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/shell"
+)
+
+// RestoreOptions are the flags of prime restore.
+type RestoreOptions struct {
+	// Trust is a cluster.toml of the cluster from which the backup must come, or its directory. If it is empty, a backup
+	// of any cluster is accepted, and signing requires Cluster.Confirm.
+	Trust string
+	// Signed names the authorization file for other operators and machines. With keys, their signatures are added to it,
+	// and it is created if necessary. Without keys, it is only read.
+	Signed string
+	// OwnSettings keeps the new cluster's clients, readers and limits instead of the backup's. It requires keys.
+	OwnSettings bool
+}
+
+// Restored is the result of a restore.
+type Restored struct {
+	Plan
+	Outcome Outcome  // OutcomeRestored, or OutcomeSigned if more operators have to sign
+	Summary string   // the outcome in one line
+	Left    []string // the operator's remaining steps, one per line
+
+	// The source of the state, which is also known without the backup file.
+	SourceID    [32]byte  // ID of the cluster that was backed up
+	SourceEpoch uint32    // epoch in which the backup was taken
+	Ordinal     uint64    // the last one that the backup includes
+	Time        time.Time // the agreed timestamp of Ordinal
+
+	Replicas  []int    // IDs of the replicas whose directories are ready to start
+	Frontends []string // directories of prime-etcd frontends that are ready to start
+}
+
+// Restore initializes a new cluster from a backup file. It is prime restore. Cluster.Dir is the directory of a cluster
+// that has never run, or of one of its replicas, and the keys are those of the new cluster's operators. An interrupted
+// restore can be repeated.
+//
+// On several machines, the operators first sign with RestoreOptions.Signed. Each replica then calls Restore with that
+// file and no keys. At least one needs the backup; the others pass an empty file name and fetch the state from it.
+func (c Cluster) Restore(ctx context.Context, file string, options RestoreOptions,
+	keys ...crypto.Signer) (*Restored, error) {
+	return run(ctx, c, func(call *call) (*Restored, error) {
+		r := &restorer{call: call, RestoreOptions: options, file: file}
+		if err := r.check(keys); err != nil {
+			return nil, err
+		}
+		return r.restore()
+	})
+}
+
+// restorer is a restore in progress.
+type restorer struct {
+	*call
+	RestoreOptions
+	file    string // the backup; may be empty
+	signers []reconfig.Signer
+	trusted config.Cluster // from Trust; zero without it
+	etcd    bool           // the cluster runs prime-etcd
+}
+
+// check validates the arguments, and keeps the keys.
+func (c *restorer) check(keys []crypto.Signer) (err error) {
+	switch signs := len(keys) > 0; {
+	case !signs && c.Signed == "":
+		return errkind.Invalid(errors.New("--operator-key: specify your operator private key for the new cluster, or use " +
+			"--signed with a file that the operators have signed"))
+	case c.file == "" && (signs || c.Trust != ""):
+		return errkind.Invalid(errors.New("specify a file created by prime backup"))
+	case c.OwnSettings && !signs:
+		return errkind.Invalid(errors.New(
+			"--own-settings: requires --operator-key; the signed file already determines the settings"))
+	case signs && c.Trust == "" && c.options.Confirm == nil:
+		return errkind.Invalid(errors.New("the backup could come from any cluster; set RestoreOptions.Trust, or set " +
+			"Cluster.Confirm to review the plan"))
+	case signs:
+		c.signers, err = newSigners(keys)
+	}
+	return err
+}
+
+// restore verifies the backup, signs or reads the authorization, and applies it.
+func (c *restorer) restore() (*Restored, error) {
+	folders, err := c.folders()
+	if err != nil {
+		return nil, err
+	}
+	var from *backup.File
+	if c.file != "" {
+		if from, c.trusted, err = openBackup(c.ctx, c.file, c.Trust); err != nil {
+			return nil, err
+		}
+		defer from.Close()
+	}
+	if c.etcd, err = c.isEtcd(folders, from); err != nil {
+		return nil, err
+	}
+	authorize := c.read
+	if len(c.signers) > 0 {
+		authorize = c.sign
+	}
+	d, err := authorize(folders, from)
+	if err != nil {
+		return nil, err
+	}
+	source := d.Restored()
+	v := &Restored{Plan: c.plan(folders[0].Cluster, d, from), SourceID: d.Change.Survivors.Backup.Cluster,
+		SourceEpoch: source.Epoch, Ordinal: source.Ordinal, Time: source.Time}
+	if d.CheckSigned(folders[0].Operators) != nil {
+		v.Outcome, v.Summary = OutcomeSigned, "signed; nothing is restored yet"
+		v.Left = []string{fmt.Sprintf("%d of %d operators have signed; the next operator runs the "+
+			"same command with %s and their own key", len(d.Signers()), folders[0].Operators.Quorum, c.Signed)}
+		return v, nil
+	}
+	for _, f := range folders {
+		if err := f.Restore(c.ctx, d, from); err != nil {
+			return nil, err
+		}
+		if f.Replica != 0 {
+			v.Replicas = append(v.Replicas, f.Replica)
+		}
+	}
+	dir := c.options.Dir
+	last := []string{"give clients and readers the updated " + filepath.Join(dir, config.ClusterFile) + ", as it is now"}
+	if c.etcd {
+		if last, err = c.finishEtcd(d, v); err != nil {
+			return nil, err
+		}
+	}
+	v.Outcome, v.Left = OutcomeRestored, append(c.left(d, folders, from != nil), last...)
+	v.Summary = fmt.Sprintf("%s starts epoch %d %s", dir, d.Change.Epoch, backup.RestoredText(source))
+	return v, nil
+}
+
+// folders are the one that was named, and those of replicas in it.
+func (c *restorer) folders() (all []*backup.Folder, err error) {
+	for _, dir := range slices.Compact(append([]string{c.options.Dir}, clusterdir.Members(c.options.Dir)...)) {
+		f, err := backup.ReadFolder(dir)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, f)
+	}
+	return all, nil
+}
+
+// fitsAll says why a folder cannot begin by a change, before anything is written to one.
+func fitsAll(folders []*backup.Folder, d *reconfig.Document) error {
+	for _, f := range folders {
+		if err := f.Fits(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// elsewhere are the replicas of a cluster whose folders are not among these.
+func elsewhere(cluster config.Cluster, folders []*backup.Folder) (ids []int) {
+	for _, r := range cluster.Replicas {
+		if !slices.ContainsFunc(folders, func(f *backup.Folder) bool { return f.Replica == r.ID }) {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
+}
+
+// sign makes the change that names the backup, asks the operator, and signs it.
+func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.Document, error) {
+	made := folders[0]
+	if err := maySign(&made.Operators, c.signers); err != nil {
+		return nil, err
+	}
+	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.frontendKeys(made.Cluster, from))
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(fitsAll(folders, d), c.checkEtcd(d.Change.Next)); err != nil {
+		return nil, err
+	}
+	if c.Signed == "" && (made.Operators.Quorum > len(c.signers) || len(elsewhere(made.Cluster, folders)) > 0) {
+		return nil, errkind.Invalid(errors.New(
+			"--signed: other operators or machines need your signature; specify a file to write it to"), ErrSignatures)
+	}
+	if d, err = c.signedSoFar(d); err != nil {
+		return nil, err
+	}
+	if err := c.ask("authorize the new cluster to start from this backup?", c.plan(made.Cluster, d, from)); err != nil {
+		return nil, c.stopped(err)
+	}
+	if err = signAll(d, c.signers); err == nil && c.Signed != "" {
+		err = fsutil.Replace(c.Signed, d.Encode())
+	}
+	return d, err
+}
+
+// stopped replaces the error of an interrupted confirmation.
+func (c *restorer) stopped(err error) error {
+	if c.ctx.Err() != nil {
+		return errkind.Mark(errStopped, c.ctx.Err())
+	}
+	return err
+}
+
+// plan describes the restore to the caller. from may be nil.
+func (c *restorer) plan(made config.Cluster, d *reconfig.Document, from *backup.File) Plan {
+	p := Plan{Next: cloneCluster(d.Change.Next), Operators: cloneOperators(&d.Change.Operators),
+		Differences: restoreDifferences(made, d)}
+	var lines []string
+	if from != nil {
+		p.Backup = describeBackup(c.file, from, c.Trust != "")
+		lines = append(lines, p.Backup.String(), backup.Verdict(p.Backup.Trusted))
+	}
+	for _, difference := range p.Differences {
+		lines = append(lines, difference.String())
+	}
+	lines = append(lines, "later updates of the original cluster are not in the backup; "+
+		"if that cluster is still running, the two will diverge")
+	if c.etcd && !c.OwnSettings {
+		lines = append(lines, "frontends that were revoked after the backup have access again, unless --trust is a "+
+			"configuration from after the revocation; review the keys above, or use --own-settings")
+	}
+	p.Text = strings.Join(lines, "\n")
+	return p
+}
+
+// signedSoFar is a change with the signatures that other operators have given it.
+func (c *restorer) signedSoFar(d *reconfig.Document) (*reconfig.Document, error) {
+	if _, err := os.Lstat(c.Signed); errors.Is(err, fs.ErrNotExist) { // as it is without the flag
+		return d, nil
+	}
+	signed, err := clusterdir.ReadChange(c.Signed)
+	if err == nil && signed.Digest() != d.Digest() {
+		err = errkind.Invalid(fmt.Errorf(
+			"--signed: %s is for a different backup, cluster or settings, and was not modified; "+
+				"use the same arguments as the previous operator, or choose another name", c.Signed))
+	}
+	return signed, err
+}
+
+// read reads the change that operators have signed.
+func (c *restorer) read(folders []*backup.Folder, from *backup.File) (*reconfig.Document, error) {
+	d, err := clusterdir.ReadChange(c.Signed)
+	if err != nil {
+		return nil, err
+	}
+	if err = fitsAll(folders, d); err == nil {
+		err = errkind.Mark(d.CheckSigned(folders[0].Operators), ErrSignatures)
+	}
+	for _, p := range config.Problems(err) {
+		if p.File == "" {
+			p.File = c.Signed
+		}
+	}
+	if err == nil && from != nil && !from.Names(d) {
+		err = errkind.Invalid(fmt.Errorf(
+			"%s is not the backup that the operators authorized; they authorized a restore %s",
+			c.file, backup.RestoredText(d.Restored())))
+	}
+	return d, cmp.Or(err, c.checkEtcd(d.Change.Next))
+}
+
+// restoreDifferences is what a change makes different in a new cluster, but for the checkpoint that it names.
+func restoreDifferences(made config.Cluster, d *reconfig.Document) []config.Difference {
+	made.Survivors = d.Change.Next.Survivors
+	return append([]config.Difference{}, made.Differences(d.Change.Next)...)
+}
+
+// left is what people have to do next.
+func (c *restorer) left(d *reconfig.Document, folders []*backup.Folder, planted bool) (left []string) {
+	here := slices.IndexFunc(folders, func(f *backup.Folder) bool { return f.Replica != 0 })
+	if len(elsewhere(d.Change.Next, folders)) > 0 && (len(c.signers) > 0 || here != 0) {
+		left = append(left, fmt.Sprintf(
+			"copy %s to the other replicas' machines, and the backup to at least one; then run there: %s",
+			c.Signed, shell.Command("prime", "restore", "--dir", "DIR", "--signed", shell.Name(c.Signed), "BACKUP")))
+	}
+	if here >= 0 && !planted {
+		left = append(left, "this replica will fetch the state from a replica that was given the backup file")
+	}
+	switch {
+	case here < 0:
+		return left
+	case !c.etcd:
+		return append(left, "configure the backup's application in node.toml, then start each replica: "+
+			clusterdir.RunCommand(folders[here].Dir))
+	case !clusterdir.RunsEtcd(folders[here].Dir):
+		left = append(left, `the backup is of prime-etcd: set app.kind = "etcd" in each replica's node.toml`)
+	}
+	return append(left, "start each replica: "+clusterdir.EtcdCommand(folders[here].Dir))
+}

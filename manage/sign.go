@@ -1,0 +1,160 @@
+package manage
+
+import (
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/fsutil"
+)
+
+// Sign adds the signatures of the keys to a change file from Change.Out or prime change --out. It is prime change sign.
+// The file may come from an untrusted source, so set Cluster.Confirm to review it: without that, Sign signs any change
+// that fits the running configuration.
+func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (*Result, error) {
+	return run(ctx, c, func(call *call) (*Result, error) {
+		signers, err := newSigners(keys)
+		if err != nil {
+			return nil, err
+		}
+		p, err := call.open(file)
+		if err != nil {
+			return nil, err
+		}
+		if err := errors.Join(p.fits(file), maySign(p.running.Operators, signers)); err != nil {
+			return nil, err
+		}
+		if err := p.confirm("sign this change?"); err != nil {
+			return nil, err
+		}
+		if err := signAll(p.document, signers); err != nil {
+			return nil, err
+		}
+		if err := fsutil.Replace(file, p.document.Encode()); err != nil {
+			return nil, err
+		}
+		return p.result(OutcomeSigned, "signed; nothing has changed yet", p.nextStep(file))
+	})
+}
+
+// Submit submits a change file that enough operators have signed, and waits until a quorum runs the next epoch. It is
+// prime change submit, and needs no key. It succeeds if the change is already in effect, so it can be repeated.
+func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
+	return run(ctx, c, func(call *call) (*Result, error) {
+		p, err := call.open(file)
+		if err != nil {
+			return nil, err
+		}
+		if p.running.Digest() == p.next.Digest() {
+			return p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch))
+		}
+		if err := p.fits(file); err != nil {
+			return nil, err
+		}
+		if err := p.document.Check(p.running.Cluster, *p.running.Operators); err != nil {
+			if p.document.CheckSigned(*p.running.Operators) != nil {
+				err = errkind.Mark(err, ErrSignatures)
+			}
+			return nil, err
+		}
+		var voters []survey.Member
+		if !p.survives() {
+			if voters, _, err = p.running.voters(ctx, p.next, p.absent, false); err != nil {
+				return nil, err
+			}
+		}
+		if err := p.confirm("submit this change?"); err != nil {
+			return nil, err
+		}
+		if p.survives() {
+			return p.submitSurvivors()
+		}
+		return p.submit(voters)
+	})
+}
+
+// open reads a signed change and reports its differences from the running configuration.
+func (c *call) open(file string) (*plan, error) {
+	d, err := clusterdir.ReadChange(file)
+	if err != nil {
+		return nil, err
+	}
+	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: d.Change.Absent,
+		reset: d.Change.Reset != nil}
+	if s := d.Change.Survivors; s != nil {
+		if p.survivors = (&Survivors{Ordinal: s.Ordinal}); s.Newest > s.Ordinal {
+			p.survivors.GivenUpTo = s.Newest
+		}
+	}
+	if err := p.find(); err != nil {
+		return nil, err
+	}
+	if d.Change.Cluster != p.running.ID {
+		return nil, errkind.Invalid(fmt.Errorf("%s is for another cluster; set --dir to that cluster's directory", file))
+	}
+	p.show()
+	return p, nil
+}
+
+// fits refuses a change that the cluster cannot decide any more.
+func (p *plan) fits(file string) error {
+	d := p.document.Change
+	switch {
+	case p.running.Operators == nil:
+		return clusterdir.ErrNoOperators
+	case d.Survivors != nil && p.running.Epoch >= d.Epoch:
+		return errkind.Mark(p.excluded(), ErrConflict)
+	case d.Before != p.running.Digest():
+		return errkind.Invalid(fmt.Errorf(
+			"%s is not based on the configuration of the current epoch %d; create the change again",
+			file, p.running.Epoch), ErrConflict)
+	case time.Now().After(d.Until), d.Survivors == nil && p.running.Now().After(d.Until):
+		return errkind.Invalid(fmt.Errorf("%s expired at %s; create the change again with a longer --valid",
+			file, p.until()), ErrConflict)
+	}
+	return nil
+}
+
+// newSigners checks the operators' keys, and removes duplicates.
+func newSigners(keys []crypto.Signer) (signers []reconfig.Signer, err error) {
+	if len(keys) == 0 {
+		return nil, errkind.Invalid(errors.New("no operator key was given; pass the private key of an operator"))
+	}
+	for _, key := range keys {
+		signer, err := reconfig.NewSigner(key)
+		if err != nil {
+			return nil, errkind.Invalid(fmt.Errorf("operator key: %w", err))
+		}
+		if !slices.ContainsFunc(signers, func(s reconfig.Signer) bool { return s.Public.Equal(signer.Public) }) {
+			signers = append(signers, signer)
+		}
+	}
+	return signers, nil
+}
+
+// maySign refuses keys that are not those of operators.
+func maySign(operators *reconfig.Operators, signers []reconfig.Signer) error {
+	for _, s := range signers {
+		if err := clusterdir.MaySign(operators, s.Public); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// signAll adds the signatures to a change.
+func signAll(d *reconfig.Document, signers []reconfig.Signer) error {
+	for _, s := range signers {
+		if err := s.Sign(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
