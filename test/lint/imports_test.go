@@ -23,7 +23,7 @@ var layers = [][]string{
 	{"transport/", "client follow receipt", "app/remote"}, // a final slash leaves out the directory itself
 	{"internal/server"},
 	{"internal/ops"},
-	{". admin"},
+	{". admin manage"},
 }
 
 var (
