@@ -38,6 +38,7 @@ type Options struct {
 	ProgressInterval time.Duration // between notifications to quiet watches; 0: 10 minutes; at least 100 ms
 	TokenTTL         time.Duration // how long a token is valid after its last use; 0: 5 minutes
 	BcryptCost       int           // of new passwords; 0: 10
+	SlowCall         time.Duration // unary calls that take longer are logged; 0: none
 	Log              *slog.Logger  // nil: none
 
 	Compaction   Compaction // automatic; the zero value: none
@@ -122,8 +123,8 @@ func newServer(o Options, l limits) (*Server, error) {
 			return watch.Source{KV: v.KV, History: v.History, Replaced: v.Replaced}
 		},
 		Barrier: s.userBarrier, Permit: s.permitWatch, Header: s.header, Refused: s.logWatchRefusal,
-		SendTimeout: watchSendTimeout,
-		Progress:    o.ProgressInterval, FragmentBytes: s.messageLimit, OfStream: l.watchesOfStream, InAll: l.watches,
+		SendTimeout: watchSendTimeout, Guard: s.store.Guard,
+		Progress: o.ProgressInterval, FragmentBytes: s.messageLimit, OfStream: l.watchesOfStream, InAll: l.watches,
 	})
 	if err := s.startServers(); err != nil {
 		s.end()

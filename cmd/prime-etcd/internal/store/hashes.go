@@ -27,12 +27,12 @@ type compactionHash struct {
 // rememberHash is called when the store is compacted at a revision. previous is the revision of the compaction before.
 func (v *View) rememberHash(previous, revision int64) {
 	before := v.backend.Revisions()
-	v.hashes.add(compactionHash{revision: revision, get: sync.OnceValue(func() mvcc.KeyValueHash {
+	v.hashes.add(v.store, compactionHash{revision: revision, get: sync.OnceValue(func() mvcc.KeyValueHash {
 		return mvcc.KeyValueHash{Hash: before.Hash(previous, revision, true), CompactRevision: previous, Revision: revision}
 	})})
 }
 
-func (h *hashes) add(c compactionHash) {
+func (h *hashes) add(s *Store, c compactionHash) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.newest = append(h.newest, c); len(h.newest) > rememberedHashes {
@@ -42,7 +42,7 @@ func (h *hashes) add(c compactionHash) {
 		h.working = true
 		go func() {
 			for get := h.next(); get != nil; get = h.next() {
-				get()
+				_ = s.Guard(func() { get() }) // it reports the damage
 			}
 		}()
 	}

@@ -20,6 +20,9 @@ var (
 	errImporting = status.Error(codes.Unavailable, "prime-etcd: nothing was written: an import is under way")
 	errNotEmpty  = errors.New("the store has been written to: import into a new cluster")
 	errNoImport  = errors.New("the import was given up, for another one or after a minute of silence: begin again")
+
+	errImportedGrants = fmt.Errorf("its users together have more than %d permissions through their roles; in etcd, "+
+		"revoke some or grant ranges instead of single keys, and save another snapshot", budgetUnits/permissionUnits)
 )
 
 // imported is what an import has brought so far. etcd's store sees none of it before the end.
@@ -90,6 +93,9 @@ func (s *Store) endImport(r *codec.Reader) error {
 	}
 	if err := m.check(); err != nil {
 		return err
+	}
+	if s.CurrentVersion() > 0 && expandedUnits(m.users, roleUnits(m.roles)) > budgetUnits {
+		return errImportedGrants
 	}
 	granted := map[int64]bool{0: true}
 	for i := range m.leases {

@@ -190,29 +190,42 @@ func (v *View) checkGrant(r *pb.InternalRaftRequest) error {
 	if v.store.CurrentVersion() == 0 || role == nil && permission == nil {
 		return nil
 	}
-	units := func(p *authpb.Permission) int64 {
-		return permissionUnits + int64(len(p.GetKey())+len(p.GetRangeEnd()))/bytesPerUnit
-	}
 	tx := schema.NewAuthBackend(quiet, v.backend).ReadTx()
-	roles := map[string]int64{}
-	for _, role := range tx.UnsafeGetAllRoles() {
+	roles := roleUnits(tx.UnsafeGetAllRoles())
+	var added int64
+	if permission != nil {
+		roles[permission.Name] += grantUnits(permission.Perm)
+	} else {
+		added = roles[role.Role]
+	}
+	if added+expandedUnits(tx.UnsafeGetAllUsers(), roles) > budgetUnits {
+		return errGrants
+	}
+	return nil
+}
+
+// grantUnits is the work of expanding one permission for one user.
+func grantUnits(p *authpb.Permission) int64 {
+	return permissionUnits + int64(len(p.GetKey())+len(p.GetRangeEnd()))/bytesPerUnit
+}
+
+// roleUnits is the work of expanding each role for one user.
+func roleUnits(roles []*authpb.Role) map[string]int64 {
+	units := map[string]int64{}
+	for _, role := range roles {
 		for _, p := range role.KeyPermission {
-			roles[string(role.Name)] += units(p)
+			units[string(role.Name)] += grantUnits(p)
 		}
 	}
-	var total int64
-	if permission != nil {
-		roles[permission.Name] += units(permission.Perm)
-	} else {
-		total = roles[role.Role]
-	}
-	for _, user := range tx.UnsafeGetAllUsers() {
+	return units
+}
+
+// expandedUnits is the work of expanding the roles of all users.
+func expandedUnits(users []*authpb.User, roles map[string]int64) (total int64) {
+	for _, user := range users {
 		for _, name := range user.Roles {
 			total += roles[name]
 		}
 	}
-	if total > budgetUnits {
-		return errGrants
-	}
-	return nil
+	return total
 }

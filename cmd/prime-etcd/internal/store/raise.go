@@ -20,6 +20,7 @@ const (
 	RaiseIfRolledBack RaiseMode = iota // raise the revision if RolledBack is true
 	RaiseAlways                        // raise the revision in any case
 	RaiseNever                         // keep revisions and history, and make RolledBack false
+	RaiseChecked                       // only record that no epoch up to the given one needs a raise
 )
 
 // fallbackStep is added to a revision that is already ahead of the clock.
@@ -46,7 +47,7 @@ type origin struct {
 
 type originState struct {
 	cluster [32]byte // the cluster whose clients know these revisions; zero before the first record of version 1
-	raised  uint32   // the epoch of the last Raise request
+	raised  uint32   // no epoch up to this one needs a raise
 }
 
 func (o *origin) reset() { o.state.Store(&originState{}) }
@@ -68,8 +69,15 @@ func (o *origin) decode(r *codec.Reader) {
 func (s *Store) noteOrigin(epoch uint32) {
 	s.origin.epoch = epoch
 	if state := s.origin.state.Load(); state.cluster == [32]byte{} && s.CurrentVersion() > 0 {
-		s.origin.state.Store(&originState{s.o.Cluster, state.raised})
+		s.origin.state.Store(&originState{s.o.Cluster, max(state.raised, max(epoch, 1)-1)})
 	}
+}
+
+// CheckedEpoch returns the epoch up to which every forced reconfiguration has been followed by a raise. It is false
+// before the first record of version 1, and for the state of another cluster. Any goroutine may call it.
+func (s *Store) CheckedEpoch() (epoch uint32, known bool) {
+	state := s.origin.state.Load()
+	return state.raised, state.cluster == s.o.Cluster
 }
 
 // RolledBack reports whether clients may have seen revisions that the store has lost: its state comes from the backup
@@ -83,8 +91,12 @@ func (s *Store) RolledBack(forced uint32) bool {
 func (s *Store) raise(c call, r *codec.Reader) Outcome {
 	mode, forced, clock := RaiseMode(r.Int()), r.Int(), r.Int()
 	switch {
-	case r.End() != nil, mode < 0, mode > RaiseNever, forced < 0, forced > int64(s.origin.epoch):
+	case r.End() != nil, mode < 0, mode > RaiseChecked, forced < 0, forced > int64(s.origin.epoch):
 		return Outcome{Err: errNoRequest}
+	case mode == RaiseChecked:
+		state := s.origin.state.Load()
+		s.origin.state.Store(&originState{state.cluster, max(state.raised, uint32(forced))})
+		return Outcome{}
 	case mode == RaiseIfRolledBack && !s.RolledBack(uint32(forced)):
 		return Outcome{} // another frontend was first
 	case mode == RaiseAlways && s.imported != nil:

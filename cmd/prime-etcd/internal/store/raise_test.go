@@ -96,7 +96,7 @@ func TestRaiseModes(t *testing.T) {
 	if got := g.raise(RaiseAlways, time.UnixMicro(math.MaxInt64)); got > g.now.Add(time.Second).UnixMicro() {
 		t.Errorf("with a clock that is ahead: %d", got)
 	}
-	for _, r := range []Request{Raise(RaiseNever+1, 0, g.now), Raise(RaiseAlways, 1, g.now), {raiseKind}} {
+	for _, r := range []Request{Raise(RaiseChecked+1, 0, g.now), Raise(RaiseAlways, 1, g.now), {raiseKind}} {
 		if err := g.execute(r).Err; err != errNoRequest {
 			t.Errorf("%x: %v", r, err)
 		}
@@ -108,6 +108,32 @@ func TestRaiseModes(t *testing.T) {
 		if g.revision() != before+fallbackStep || g.front.RolledBack(5) || !g.front.RolledBack(7) {
 			t.Errorf("revision %d after %d", g.revision(), before)
 		}
+	}
+}
+
+func TestCheckedEpoch(t *testing.T) {
+	now := time.Unix(1_800_000_000, 0)
+	s := inCluster(t, 1, now, nil).front
+	if err := s.Version(1, 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, known := s.CheckedEpoch(); known {
+		t.Error("an epoch is checked before the first record")
+	}
+	check := func(s *Store, in, epoch uint32) (uint32, bool) {
+		update := EncodeUpdate(now, []Item{{1, Raise(RaiseChecked, epoch, now)}})
+		s.Deliver([]app.Record{{Epoch: in, Origin: 1, Client: frontKey, Time: now.UnixNano(), Payload: update}})
+		return s.CheckedEpoch()
+	}
+	// Version 1 begins in epoch 5. Requests for a future epoch and for an earlier one have no effect.
+	for _, step := range []struct{ in, epoch, want uint32 }{{5, 6, 4}, {8, 7, 7}, {8, 5, 7}} {
+		if got, known := check(s, step.in, step.epoch); got != step.want || !known || s.View().KV.Rev() != 1 {
+			t.Errorf("%+v: epoch %d, %t, revision %d", step, got, known, s.View().KV.Rev())
+		}
+	}
+	restored := inCluster(t, 2, now, saved(t, s)).front
+	if _, known := check(restored, 9, 9); known || !restored.RolledBack(0) {
+		t.Error("a restore is no longer detected")
 	}
 }
 

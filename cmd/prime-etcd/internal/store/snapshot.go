@@ -14,12 +14,17 @@ import (
 type snapshot struct {
 	revisions *segments.State // during an import, what has come of it: the store itself has none then
 	besides   codec.Writer
-	files     *segments.Files
+	store     *Store
 }
 
-func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
-	return s.revisions.Write(w, s.besides, s.files)
+func (s *snapshot) WriteTo(w io.Writer) (written int64, err error) {
+	err = s.store.guardCall(func() (err error) {
+		written, err = s.revisions.Write(w, s.besides, s.store.files)
+		return err
+	})
+	return written, err
 }
+
 func (s *snapshot) Release() {}
 
 // metadata is that of the view. Nobody may write meanwhile.
@@ -33,7 +38,7 @@ func (v *View) metadata() (metadata, error) {
 func (s *Store) Snapshot() (app.Snapshot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	taken := &snapshot{revisions: s.View().backend.Revisions(), files: s.files}
+	taken := &snapshot{revisions: s.View().backend.Revisions(), store: s}
 	m, err := s.View().metadata()
 	if err != nil {
 		return nil, err
@@ -63,6 +68,10 @@ func (s *Store) Snapshot() (app.Snapshot, error) {
 func (s *Store) Restore(from io.Reader) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.guardCall(func() error { return s.restore(from) })
+}
+
+func (s *Store) restore(from io.Reader) error {
 	revisions, besides, err := s.View().backend.Revisions().Read(from, s.files)
 	if err != nil {
 		return fmt.Errorf("snapshot of the store: %w", err)

@@ -4,10 +4,8 @@ package store
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -55,6 +53,8 @@ type Options struct {
 	// Waiting makes it the store of a front, which has watchers and responses. It is asked for each item, by the
 	// goroutine that calls Deliver, and returns who is told the outcome; nil if nobody waits for it here.
 	Waiting func(front [32]byte, id uint64) func(Outcome)
+	// Damaged, if not nil, is told of a damaged or unreadable file, also of one that is found in the background.
+	Damaged func(error)
 }
 
 // Store is the state machine, an app.Snapshotter. Its results are empty.
@@ -75,6 +75,7 @@ type Store struct {
 
 	leaseCounts leaseCounters
 	warnings    *throttle.Log
+	slow        atomic.Int64 // see WarnAfter
 
 	mu       sync.Mutex // held while the state changes
 	now      int64      // ordered time
@@ -126,6 +127,13 @@ func (s *Store) replace(next *View) {
 func (s *Store) Deliver(batch []app.Record) [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.Guard(func() { s.deliver(batch) }); err != nil {
+		panic(err) // the only way for Deliver to stop a replica
+	}
+	return make([][]byte, len(batch))
+}
+
+func (s *Store) deliver(batch []app.Record) {
 	for i := range batch {
 		r := &batch[i]
 		s.noteOrigin(r.Epoch)
@@ -144,7 +152,7 @@ func (s *Store) Deliver(batch []app.Record) [][]byte {
 			}
 			outcome := Outcome{Err: ErrClock}
 			if clock >= s.now-mostBehind && clock <= s.now+mostAhead {
-				outcome = s.execute(call{r.Client, max(clock, s.now), tell != nil}, item.Request)
+				outcome = s.executeTimed(call{r.Client, max(clock, s.now), tell != nil}, item.Request)
 			}
 			if tell != nil {
 				tell(outcome)
@@ -152,7 +160,6 @@ func (s *Store) Deliver(batch []app.Record) [][]byte {
 		}
 		s.compactor.afterUpdate()
 	}
-	return make([][]byte, len(batch))
 }
 
 // advance lets ordered time go on, and ends what has had its time.
@@ -187,7 +194,7 @@ func (s *Store) guarded(change func()) (done bool) {
 			v.backend.Settle()
 			return
 		}
-		if machineFault(p) {
+		if s.machineFault(p) != nil {
 			panic(p)
 		}
 		s.o.Log.Error("a request caused a panic in the etcd store and was rolled back; please report this", "panic", p,
@@ -196,15 +203,4 @@ func (s *Store) guarded(change func()) (done bool) {
 	}()
 	change()
 	return true
-}
-
-// machineFault reports whether other replicas may not have had this panic.
-func machineFault(p any) bool {
-	err, _ := p.(error)
-	_, damage := errors.AsType[*segments.Damage](err)
-	_, memory := p.(interface {
-		runtime.Error
-		Addr() uintptr
-	})
-	return damage || memory
 }

@@ -202,6 +202,15 @@ func TestWorkOfSharedRoles(t *testing.T) {
 	g.front.install(g.front.View().History(), m)
 	g.refuses(grantRole("0", "shared"), errGrants)
 	g.refuses(permit("shared", authpb.Permission_READ, "more", ""), errGrants)
+
+	if _, err := newGroup(t, 1).importFile(export(t, g.front)); err != nil {
+		t.Errorf("an import at the limit: %v", err)
+	}
+	m.users[0].Roles = []string{"shared"}
+	g.front.install(g.front.View().History(), m)
+	if _, err := newGroup(t, 1).importFile(export(t, g.front)); !errors.Is(err, errImportedGrants) {
+		t.Errorf("an import above the limit: %v", err)
+	}
 }
 
 // mayUseLease and KeyReader agree with etcd's check of each key.

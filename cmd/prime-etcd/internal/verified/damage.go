@@ -1,31 +1,12 @@
 package verified
 
-import (
-	"errors"
-	"fmt"
-	"runtime/debug"
+import etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 
-	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
-
-	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
-)
-
-// Guard calls a function that reads the copy. If it finds a damaged or unreadable file, which etcd's interfaces can
-// report only by a panic, the copy ends with that error and Guard returns ErrStopped.
+// Guard calls a function that reads the copy. If it finds a damaged or unreadable file, the copy ends with that error
+// and Guard returns ErrStopped. Each goroutine that reads keys or values needs its own Guard.
 func (s *Store) Guard(read func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		p := recover()
-		cause, _ := p.(error)
-		if _, fault := p.(interface{ Addr() uintptr }); fault {
-			cause = fmt.Errorf("cannot read a mapped file in %s: %v; check the disk, and restart the frontend", s.dir, p)
-		} else if _, damage := errors.AsType[*segments.Damage](cause); !damage && p != nil {
-			panic(p)
-		}
-		if p != nil {
-			s.end(cause)
-			err = etcderrors.ErrStopped
-		}
-	}()
-	return read()
+	if s.store.Guard(func() { err = read() }) != nil {
+		return etcderrors.ErrStopped
+	}
+	return err
 }

@@ -12,6 +12,7 @@ import (
 	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/segments"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 )
 
 func TestDamageEndsTheCopy(t *testing.T) {
@@ -31,6 +32,10 @@ func TestDamageEndsTheCopy(t *testing.T) {
 	} {
 		s := &Store{}
 		s.life, s.end = context.WithCancelCause(t.Context())
+		if s.store, err = store.Open(store.Options{Dir: t.TempDir(), Damaged: s.end}); err != nil {
+			t.Fatal(err)
+		}
+		defer s.store.Close()
 		if err := s.Guard(read); err != etcderrors.ErrStopped || s.Err() == nil || !strings.Contains(s.Err().Error(), want) {
 			t.Errorf("the call returns %v, and the copy has ended with %v; want %q", err, s.Err(), want)
 		}

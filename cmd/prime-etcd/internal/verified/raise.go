@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -11,33 +12,116 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/rpc/operator"
+)
+
+// Limits of fetching one past reconfiguration.
+const (
+	changeAttempts = 3
+	changeTimeout  = 10 * time.Second
 )
 
 // rollback is what a frontend knows about restores and forced reconfigurations. Both discard revisions that clients
 // may have seen, so the frontend raises the revision before it serves (docs/adr/0064-raised-revisions.md).
 type rollback struct {
 	forced atomic.Uint32 // the newest known epoch that began with a checkpoint chosen by operators
+	newest atomic.Uint32 // the newest epoch that forced accounts for; 0 in store version 0
 	keep   atomic.Bool   // see KeepRevisions
 	served atomic.Bool   // a barrier has completed
+
+	searched chan struct{} // closed when forced also accounts for the epochs before the frontend's first
+	wake     chan struct{} // makes checkEpochs check the newest epoch
 }
 
-// note is called with each configuration, and reports whether it began with a rollback.
-func (r *rollback) note(c config.Cluster) bool {
-	switch {
-	case c.ApplicationVersion == 0: // which cannot raise the revision
+// note is called with the frontend's first configuration, and with each later one.
+func (r *rollback) note(c config.Cluster) {
+	if c.ApplicationVersion == 0 { // which cannot raise the revision
 		r.forced.Store(0)
-	case c.Survivors != [32]byte{}:
-		r.forced.Store(c.Epoch)
-		return true
+		r.newest.Store(0)
+		return
 	}
-	return false
+	if c.Survivors != [32]byte{} {
+		r.forced.Store(c.Epoch)
+	}
+	if r.newest.Store(c.Epoch); r.served.Load() {
+		r.signal()
+	}
 }
 
-// noteRollback raises the revision of a running frontend's store at once: its watchers need no barrier.
-func (s *Store) noteRollback(c config.Cluster) {
-	if s.rollback.note(c) && s.rollback.served.Load() {
-		go func() { _ = s.Barrier(s.life) }() // if it fails, the next barrier tries again
+func (r *rollback) signal() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
 	}
+}
+
+// checkEpochs searches the epochs before the frontend's first for a rollback. It then handles each new epoch at once,
+// because watchers take no barrier, and records the result in the store, so that later starts need not search.
+func (s *Store) checkEpochs() {
+	r := &s.rollback
+	if s.follower.Barrier(s.life) != nil { // the copy has ended
+		return
+	}
+	if checked, known := s.store.CheckedEpoch(); known {
+		forced := lastForced(checked, s.cfg.Cluster.Epoch, s.fetchChange, s.cfg.Log)
+		r.forced.CompareAndSwap(0, forced) // any other value is a later epoch
+	}
+	if s.life.Err() != nil {
+		return
+	}
+	close(r.searched)
+	for {
+		select {
+		case <-r.wake:
+		case <-s.life.Done():
+			return
+		}
+		// After a failure, the next barrier raises the revision, and the next epoch or start records the result.
+		epoch := r.newest.Load()
+		if epoch <= 1 || s.Barrier(s.life) != nil {
+			continue
+		}
+		if checked, _ := s.store.CheckedEpoch(); checked < epoch {
+			_, _ = s.execute(s.life, store.Raise(store.RaiseChecked, epoch, s.clock.wall()), ordinary)
+		}
+	}
+}
+
+// lastForced returns the newest epoch after checked and before first that began with a forced reconfiguration, or 0.
+// An epoch whose reconfiguration cannot be fetched counts as forced.
+func lastForced(checked, first uint32, fetch func(epoch uint32) (*reconfig.Document, error), log *slog.Logger) uint32 {
+	for epoch := max(first, 1) - 1; epoch > max(checked, 1); epoch-- {
+		switch d, err := fetch(epoch); {
+		case err != nil:
+			return epoch
+		case d == nil:
+			log.Warn("assuming that a reconfiguration has discarded writes: no frontend has seen it, and fewer than "+
+				"f+1 replicas provide it; watchers must list again", "epoch", epoch)
+			return epoch
+		case d.Change.Survivors != nil:
+			return epoch
+		}
+	}
+	return 0
+}
+
+// fetchChange returns the reconfiguration that began an epoch, or nil if f+1 replicas do not attest to one although a
+// quorum is reachable. It fails only when the copy has ended.
+func (s *Store) fetchChange(epoch uint32) (*reconfig.Document, error) {
+	for range changeAttempts {
+		running := s.Status().Cluster
+		ctx, cancel := context.WithTimeout(s.life, changeTimeout)
+		d := operator.Following(ctx, operator.Replicas(&running), running.F+1, s.cfg.Key, epoch-1)
+		if cancel(); d != nil {
+			return d, nil
+		}
+		if err := s.follower.Barrier(s.life); err != nil { // waits out a loss of the quorum
+			s.end(err)
+			return nil, err
+		}
+	}
+	return nil, nil
 }
 
 // raiseIfRolledBack follows each barrier, and precedes each etcd request.
@@ -57,8 +141,8 @@ func (s *Store) raiseIfRolledBack(ctx context.Context) error {
 			return fmt.Errorf("cannot raise the revision after a restore: %w", err)
 		}
 	}
-	if !s.rollback.served.Load() {
-		s.rollback.served.Store(true)
+	if !s.rollback.served.Load() && !s.rollback.served.Swap(true) {
+		s.rollback.signal()
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package verified
 
 import (
 	"context"
+	"time"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 )
@@ -11,3 +12,6 @@ func (s *Store) SetLimits(ctx context.Context, user string, l store.Limits) erro
 	_, err := s.execute(ctx, store.SetLimits(user, l), ordinary)
 	return err
 }
+
+// WarnAfter makes the copy log requests whose execution takes longer than d.
+func (s *Store) WarnAfter(d time.Duration) { s.store.WarnAfter(d) }

@@ -64,8 +64,10 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	s := &Store{cfg: cfg, dir: dir, large: make(chan struct{}, store.PartsAtOnce/2)}
 	s.life, s.end = context.WithCancelCause(context.Background())
 	s.sender = newSender(s)
+	s.rollback.searched, s.rollback.wake = make(chan struct{}), make(chan struct{}, 1)
 	s.rollback.note(cfg.Cluster)
-	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting})
+	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting,
+		Damaged: s.end})
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
@@ -75,6 +77,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 		return nil, errors.Join(err, s.store.Close(), os.RemoveAll(dir))
 	}
 	s.running.Go(s.sender.run)
+	s.running.Go(s.checkEpochs)
 	s.running.Go(s.measureLeases)
 	s.running.Go(s.driveCompactions)
 	s.running.Go(func() { s.keepTime(s.Serving, s.sender.tick) })
@@ -91,7 +94,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 // changed ends the copy if operators have let replicas write: its clients could no longer believe it.
 func (s *Store) changed(c config.Cluster) {
 	s.sender.follow(c)
-	s.noteRollback(c)
+	s.rollback.note(c)
 	if s.cfg.OnChange != nil {
 		s.cfg.OnChange(c)
 	}
@@ -109,7 +112,14 @@ func (s *Store) Barrier(ctx context.Context) error {
 	if err := s.follower.Barrier(ctx); err != nil {
 		return err
 	}
-	return s.raiseIfRolledBack(ctx)
+	select {
+	case <-s.rollback.searched:
+		return s.raiseIfRolledBack(ctx)
+	case <-s.life.Done():
+		return s.Err()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // Status is where the follower is.

@@ -42,6 +42,8 @@ type Options struct {
 	Header func(revision int64) *pb.ResponseHeader
 	// Refused is told when a watch exceeds a limit.
 	Refused func(context.Context, error)
+	// Guard runs the goroutine that reads a stream's events, and returns an error if that finds a damaged file.
+	Guard func(read func() error) error
 
 	Progress      time.Duration // between notifications to a watch that asked for them and had no event
 	SendTimeout   time.Duration // for one response, after which the stream ends
@@ -72,7 +74,7 @@ type request struct {
 func (s *Server) Watch(client pb.Watch_WatchServer) error {
 	stalled, done := time.NewTimer(s.o.SendTimeout), make(chan error, 1)
 	stalled.Stop()
-	go func() { done <- s.serve(client, stalled) }()
+	go func() { done <- s.o.Guard(func() error { return s.serve(client, stalled) }) }()
 	select {
 	case err := <-done:
 		if errors.Is(err, context.Canceled) {

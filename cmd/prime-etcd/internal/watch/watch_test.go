@@ -41,6 +41,7 @@ func newWorld(t *testing.T) *world {
 		Barrier: func(context.Context) error { return nil },
 		Permit:  func(context.Context, []byte, []byte) error { return nil },
 		Header:  func(revision int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: revision} },
+		Guard:   func(read func() error) error { return read() },
 		Refused: func(context.Context, error) {}, SendTimeout: time.Hour,
 		Progress: time.Hour, FragmentBytes: func() int { return 250 }, OfStream: 3, InAll: 4,
 	})

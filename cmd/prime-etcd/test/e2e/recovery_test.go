@@ -158,14 +158,9 @@ func (s *site) wantRestored(want map[string]string, seen int64) int64 {
 	return written
 }
 
-// loseQuorum replaces two replicas by force, and checks that an open watch is canceled. It returns the new revision.
-func (s *site) loseQuorum(dir string, seen int64) int64 {
+// forceChange destroys two replicas, and replaces them by force.
+func (s *site) forceChange(dir string) {
 	s.t.Helper()
-	ctx, root := testcluster.Within(s.t), s.client("root", 0)
-	watch := root.Watch(ctx, "app/0", clientv3.WithRev(seen))
-	if r := <-watch; len(r.Events) != 1 {
-		s.t.Fatalf("the watch begins with %+v", r)
-	}
 	s.destroy(s.replicas[2:]...)
 	s.run("prime keygen --dir r3 --id 3 --base-port %d", s.port)
 	s.run("prime keygen --dir r4 --id 4 --base-port %d", s.port)
@@ -174,10 +169,21 @@ func (s *site) loseQuorum(dir string, seen int64) int64 {
 	if !strings.Contains(out, "prime-etcd bump-revision") {
 		s.t.Errorf("the forced reconfiguration does not mention the revision:\n%s", out)
 	}
-	for _, replica := range []string{"r3", "r4"} {
+	for i, replica := range []string{"r3", "r4"} {
 		s.run("prime join --dir %s --preset local --running %s/cluster.toml", replica, dir)
-		s.start("replica", replica, "--admin", "off")
+		s.replicas[2+i] = s.start("replica", replica, "--admin", "off")
 	}
+}
+
+// loseQuorum replaces two replicas by force, and checks that an open watch is canceled. It returns the new revision.
+func (s *site) loseQuorum(dir string, seen int64) int64 {
+	s.t.Helper()
+	ctx, root := testcluster.Within(s.t), s.client("root", 0)
+	watch := root.Watch(ctx, "app/0", clientv3.WithRev(seen))
+	if r := <-watch; len(r.Events) != 1 {
+		s.t.Fatalf("the watch begins with %+v", r)
+	}
+	s.forceChange(dir)
 	r := <-watch
 	if !errors.Is(r.Err(), rpctypes.ErrCompacted) {
 		s.t.Fatalf("after a forced reconfiguration, an open watch gets %+v", r)
@@ -275,5 +281,46 @@ func (s *site) restoreTwice(web1 testcluster.Process, want map[string]string, se
 	check(t, json.Unmarshal([]byte(s.run("prime-etcd bump-revision --json --dir plant-3/front1")), &bumped))
 	if bumped.Revision <= seen+1 {
 		t.Errorf("bump-revision gives revision %d after %d", bumped.Revision, seen)
+	}
+}
+
+// TestForcedEpochThatNoFrontendSaw gives a stopped frontend the cluster.toml of a later epoch. It raises the revision
+// only if one of the epochs in between was forced, and only once.
+func TestForcedEpochThatNoFrontendSaw(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	s := &site{t: t, dir: t.TempDir(), prime: buildPrime(t), port: must(ports.Reserve(10))}
+	s.tls = certify(t, s.path("tls.crt"), s.path("tls.key"))
+	s.run("prime-etcd init --dir c --base-port %d", s.port)
+	s.startReplicas("c/")
+	write := func() int64 {
+		s.concatenate("c/front1/cluster.toml", "c/cluster.toml")
+		defer s.serve("c/front1", 0).Stop()
+		client := s.client("", 0)
+		defer client.Close()
+		return must(client.Put(testcluster.Within(t), "key", "")).Header.Revision
+	}
+	change := func(sessions int) {
+		s.run("prime change --dir c --operator-key c/operator.key --yes limits.sessions=%d", sessions)
+	}
+	before := write()
+	change(5001)
+	change(5002)
+	if got := write(); got != before+1 {
+		t.Fatalf("after ordinary reconfigurations: revision %d after %d", got, before)
+	}
+	s.forceChange("c")
+	for _, r := range s.replicas[2:] {
+		check(t, r.Ready(testcluster.Within(t)))
+	}
+	change(5003)
+	raised := write()
+	if raised < 1e15 {
+		t.Fatalf("after a forced reconfiguration: revision %d", raised)
+	}
+	if got := write(); got != raised+1 {
+		t.Errorf("after a restart: revision %d after %d", got, raised)
 	}
 }
