@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,6 +18,8 @@ import (
 // followerDirectory is what package follow keeps in a data directory. It also marks the directory as a frontend's.
 const followerDirectory = "follower"
 
+var errKeyInUse = errors.New("in use by another process")
+
 // dataDir returns the directory that the frontend writes to, and whether that is another one than Dir.
 func (f frontFlag) dataDir() (dir string, separate bool) {
 	if f.DataDir == "" {
@@ -28,7 +31,7 @@ func (f frontFlag) dataDir() (dir string, separate bool) {
 }
 
 // claimDataDir creates a frontend's data directory. It refuses one with other data, such as etcd's or a replica's.
-func claimDataDir(dir string) error {
+func (f frontFlag) claimDataDir(dir string) error {
 	entries, _ := os.ReadDir(dir) // MkdirAll reports an error
 	marked := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == followerDirectory })
 	for _, e := range entries {
@@ -37,7 +40,18 @@ func claimDataDir(dir string) error {
 				"directory (%s import loads etcd's data)", dir, e.Name(), name)
 		}
 	}
-	if err := os.MkdirAll(filepath.Join(dir, followerDirectory), 0o700); err != nil {
+	var info fs.FileInfo
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil {
+		info, err = os.Stat(dir)
+	}
+	if err == nil {
+		if err := f.checkWriters(dir, info); err != nil {
+			return err
+		}
+		err = os.MkdirAll(filepath.Join(dir, followerDirectory), 0o700)
+	}
+	if err != nil {
 		return fmt.Errorf("cannot create the data directory: %w; pass --data-dir a writable directory", err)
 	}
 	return nil
@@ -47,7 +61,7 @@ func claimDataDir(dir string) error {
 func (f frontFlag) lock() (release func(), err error) {
 	data, separate := f.dataDir()
 	if separate {
-		if err := claimDataDir(data); err != nil {
+		if err := f.claimDataDir(data); err != nil {
 			return nil, err
 		}
 		if err := removeOldCopy(f.Dir); err != nil {
@@ -56,8 +70,8 @@ func (f frontFlag) lock() (release func(), err error) {
 	}
 	locked, err := dirlock.Lock(data)
 	if cause, is := errors.AsType[*fs.PathError](err); is && !separate {
-		return nil, fmt.Errorf("cannot write to %s: %w; pass --data-dir a writable directory for the frontend's copy",
-			f.Dir, cause.Err)
+		return nil, fmt.Errorf("cannot write to %s: %w; pass --data-dir a writable directory for the frontend's copy, "+
+			"the same in all commands", f.Dir, cause.Err)
 	} else if err != nil {
 		return nil, err
 	}
@@ -70,7 +84,7 @@ func (f frontFlag) lock() (release func(), err error) {
 	release = func() { _, _ = key.Close(), locked.Release() } // the end of the process would, too
 	if errors.Is(syscall.Flock(int(key.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
 		release()
-		return nil, fmt.Errorf("%s is in use by another process; stop it, or give this frontend its own key", key.Name())
+		return nil, fmt.Errorf("%s is %w; stop it, or give this frontend its own key", key.Name(), errKeyInUse)
 	}
 	return release, nil
 }
@@ -90,24 +104,59 @@ func removeOldCopy(dir string) error {
 	return nil
 }
 
+// checkWriters refuses the data directory, or the configuration saved in it, if another user could have changed it.
+// Root and the owner of the frontend's key are trusted. So is the group, which Kubernetes' fsGroup makes a writer.
+func (f frontFlag) checkWriters(path string, info fs.FileInfo) error {
+	owner := func(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
+	trusted := []int{0, os.Geteuid()}
+	if key, err := os.Stat(filepath.Join(f.Dir, keyFile)); err == nil {
+		trusted = append(trusted, owner(key))
+	}
+	const why = "--data-dir: %s decides which replicas the frontend trusts, but %s; check its contents and %s, or " +
+		"specify a new directory"
+	switch {
+	case !slices.Contains(trusted, owner(info)):
+		return usage(why, path, "belongs to another user", "correct its owner")
+	case info.Mode()&0o002 != 0:
+		return usage(why, path, "all users can write to it", "run chmod o-w")
+	}
+	return nil
+}
+
+// maxClusterBytes is more than config.ParseCluster accepts.
+const maxClusterBytes = 8 << 20
+
 // newerCluster returns the configuration that was saved in a file if that is a later epoch of the provided one's
 // cluster, and otherwise the provided one. A damaged file is an error, because an older epoch may trust retired keys.
-func newerCluster(provided config.Cluster, file string) (config.Cluster, error) {
-	info, err := os.Lstat(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return provided, nil
-	}
-	if err == nil {
-		owner := int(info.Sys().(*syscall.Stat_t).Uid)
-		if owner != os.Geteuid() && owner != 0 {
-			return provided, fmt.Errorf("%s names the replicas to trust, and belongs to another user; check it "+
-				"and correct its owner, or remove it", file)
-		}
-	}
-	saved, err := config.LoadCluster(file)
-	if err != nil {
+func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cluster, error) {
+	unusable := func(err error) (config.Cluster, error) {
 		return provided, fmt.Errorf("%w\nthe frontend saved this file; remove it to start from the %s in --dir", err,
 			config.ClusterFile)
+	}
+	// The file is checked and read through one descriptor, so that it cannot be replaced in between.
+	opened, err := os.OpenFile(file, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return provided, nil
+	} else if err != nil {
+		return unusable(err)
+	}
+	defer opened.Close()
+	info, err := opened.Stat()
+	if err != nil {
+		return unusable(err)
+	} else if !info.Mode().IsRegular() {
+		return unusable(fmt.Errorf("%s is not a regular file", file))
+	}
+	if err := f.checkWriters(file, info); err != nil {
+		return provided, err
+	}
+	text, err := io.ReadAll(io.LimitReader(opened, maxClusterBytes))
+	if err != nil {
+		return unusable(err)
+	}
+	saved, err := config.ParseCluster(file, text)
+	if err != nil {
+		return unusable(err)
 	}
 	if saved.ID != provided.ID || saved.Epoch <= provided.Epoch {
 		return provided, nil

@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/ed25519"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -77,10 +78,38 @@ func TestDataDirectory(t *testing.T) {
 		refused(flags, "another user")
 		_ = os.Chown(saved, 0, 0) // the next start fails otherwise
 	}
+	saved := filepath.Join(flags.DataDir, config.ClusterFile)
+	for _, path := range []string{flags.DataDir, saved} {
+		if err := os.Chmod(path, 0o777); err != nil {
+			t.Fatal(err)
+		}
+		refused(flags, path+" decides which replicas the frontend trusts, but all users")
+		_ = os.Chmod(path, 0o770) // as with fsGroup; the next start fails otherwise
+	}
+	if err := errors.Join(os.Rename(saved, saved+".real"), os.Symlink(saved+".real", saved)); err != nil {
+		t.Fatal(err)
+	}
+	refused(flags, "remove it")
+	_ = os.Rename(saved+".real", saved) // likewise
 
 	flags.Dir = frontendDirectory(t) // as after a restore
 	f = open()
 	if f.close(); f.cfg.Cluster.ID == next.ID {
 		t.Error("the saved configuration of another cluster is used")
+	}
+}
+
+// A command that lacks the --data-dir of a running frontend names that flag.
+func TestQuotaWithoutTheDataDirectory(t *testing.T) {
+	flags := frontFlag{Dir: frontendDirectory(t), DataDir: filepath.Join(t.TempDir(), "data")}
+	f, err := flags.open(slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.close()
+	var out strings.Builder
+	code := run(t.Context(), []string{"quota", "1GiB", "--dir", flags.Dir}, nil, &out, &out)
+	if code != 1 || !strings.Contains(out.String(), "with the frontend's --data-dir") {
+		t.Errorf("exit %d: %s", code, &out)
 	}
 }

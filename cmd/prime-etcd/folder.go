@@ -60,7 +60,7 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	}
 	data, separate := f.dataDir()
 	if clusterFile = filepath.Join(data, config.ClusterFile); separate {
-		if cfg.Cluster, err = newerCluster(cfg.Cluster, clusterFile); err != nil {
+		if cfg.Cluster, err = f.newerCluster(cfg.Cluster, clusterFile); err != nil {
 			release()
 			return nil, err
 		}

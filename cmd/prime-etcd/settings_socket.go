@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
+	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/unixsock"
 )
 
@@ -69,6 +70,10 @@ func (f rootFlags) changeSettings(on *commandline.Invocation, change storeSettin
 			now, err = change.apply(ctx, s)
 			return err
 		})
+		if errors.Is(err, errKeyInUse) || errors.Is(err, dirlock.ErrInUse) {
+			return now, fmt.Errorf("another process uses the key in %s, and no frontend answers in %s: %w; run the "+
+				"command as the frontend's user, with the frontend's --data-dir if it has one", f.Dir, data, dialing)
+		}
 		return now, err
 	}
 	defer conn.Close()
