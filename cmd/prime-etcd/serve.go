@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -28,11 +29,12 @@ type serveCmd struct {
 	frontFlag
 	ConfigFile string `placeholder:"FILE" help:"Read etcd's settings from this YAML file, instead of from flags and ETCD_* variables."`
 	Name       string `help:"Name of the frontend in the member list. Default: the name of its directory."`
-	LogFormat  string `enum:"console,json" default:"console" help:"Log format: console or json."`
 	listenFlags
 	transportFlags
 	tlsFlags
 	apiFlags
+	logFlags
+	tracingFlags
 	Progress   time.Duration `name:"watch-progress-notify-interval" default:"10m" help:"Interval between progress notifications to watches that request them."`
 	TokenTTL   uint32        `name:"auth-token-ttl" default:"300" help:"Seconds for which an authentication token stays valid after its last use."`
 	BcryptCost int           `default:"10" help:"bcrypt cost for new passwords, from 4 to 31."`
@@ -42,7 +44,7 @@ type serveCmd struct {
 // Help is shown below the flags.
 func (*serveCmd) Help() string {
 	return `A frontend keeps a copy of the store, built only from data that f+1 replicas attest to. Its clients trust
-it, so run it on their machine and not on a replica's. It fetches the store at each start, prints the line "ready"
+it, so run it on their machine and not on a replica's. It resumes from its own copy, prints the line "ready"
 on standard error when it has caught up, and runs until SIGINT or SIGTERM. It follows reconfigurations, and starts
 over if the cluster discards state that the frontend has already applied.
 
@@ -64,48 +66,56 @@ func (c *serveCmd) Run(on *commandline.Invocation) error {
 	}
 	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
 		silenceGRPC()
-		if c.LogFormat == "json" {
-			logAsJSON(on)
-		}
-		o := front.Options{Name: c.name(), ClientCertAuth: c.ClientCertAuth, ProgressInterval: c.Progress,
-			TokenTTL: time.Duration(c.TokenTTL) * time.Second, BcryptCost: c.BcryptCost, Log: on.Log,
-			Compaction: compaction, ListOnlySelf: c.MemberList == "self"}
-		endpoints, files, err := c.checkNetwork(&o)
-		if err != nil {
-			return err
-		}
-		running.RestoreKeyModes(c.Dir, on.Log)
-		folder, err := c.open(on.Log)
-		if err != nil {
-			return err
-		}
-		defer folder.close()
-		if err := c.loadCertificates(&o, files, endpoints); err != nil {
-			return err
-		}
-		stop, err := c.StartProfile()
-		if err != nil {
-			return err
-		}
-		defer stop()
-		for {
-			err := folder.follow(func(s *verified.Store) error {
-				defer folder.serveSettings(s)()
-				o.Store = s
-				return c.serve(on, folder, endpoints, o)
-			})
-			if on.Context.Err() != nil {
-				return nil
-			}
-			if !errors.Is(err, follow.ErrGivenUp) {
-				return err
-			}
-			on.Log.Warn("frontend is starting over: the cluster discarded the state that it had", "why", err)
-			if commandline.Pause(on.Context, time.Second) != nil {
-				return nil
-			}
-		}
+		return c.withLog(on, func() error { return c.run(on, compaction) })
 	})
+}
+
+// run serves until the process is told to stop, and starts over if the cluster discards the frontend's state.
+func (c *serveCmd) run(on *commandline.Invocation, compaction front.Compaction) error {
+	o := front.Options{Name: c.name(), ClientCertAuth: c.ClientCertAuth, ProgressInterval: c.Progress,
+		TokenTTL: time.Duration(c.TokenTTL) * time.Second, BcryptCost: c.BcryptCost, Log: on.Log,
+		Compaction: compaction, ListOnlySelf: c.MemberList == "self", SlowCall: cmp.Or(c.SlowCall, 300*time.Millisecond)}
+	endpoints, files, err := c.checkNetwork(&o)
+	if err != nil {
+		return err
+	}
+	var stopTracing func()
+	if o.Tracing, stopTracing, err = c.startTracing(on.Log); err != nil {
+		return err
+	}
+	defer stopTracing()
+	running.RestoreKeyModes(c.Dir, on.Log)
+	folder, err := c.open(on.Log)
+	if err != nil {
+		return err
+	}
+	defer folder.close()
+	if err := c.loadCertificates(&o, files, endpoints); err != nil {
+		return err
+	}
+	stop, err := c.StartProfile()
+	if err != nil {
+		return err
+	}
+	defer stop()
+	for {
+		err := folder.follow(func(s *verified.Store) error {
+			defer folder.serveSettings(s)()
+			s.WarnAfter(cmp.Or(c.SlowApply, 100*time.Millisecond))
+			o.Store = s
+			return c.serve(on, folder, endpoints, o)
+		})
+		if on.Context.Err() != nil {
+			return nil
+		}
+		if !errors.Is(err, follow.ErrGivenUp) {
+			return err
+		}
+		on.Log.Warn("frontend is starting over: the cluster discarded the state that it had", "why", err)
+		if commandline.Pause(on.Context, time.Second) != nil {
+			return nil
+		}
+	}
 }
 
 // check finds what is wrong with the flags, except for those that checkNetwork checks.
@@ -113,6 +123,8 @@ func (c *serveCmd) check() error {
 	switch {
 	case c.Progress <= 0:
 		return usage("--watch-progress-notify-interval: must be a positive duration, such as 5s")
+	case min(c.SlowCall, c.SlowApply) < 0:
+		return usage("--warning-unary-request-duration, --warning-apply-duration: must not be negative")
 	case c.TokenTTL == 0:
 		return usage("--auth-token-ttl: must be a positive number of seconds")
 	case c.BcryptCost < bcrypt.MinCost || c.BcryptCost > bcrypt.MaxCost:

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"net/url"
 	"os"
@@ -80,13 +79,4 @@ func silenceGRPC() {
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	}
-}
-
-// logAsJSON replaces the invocation's logger with one that writes JSON at the same level.
-func logAsJSON(on *commandline.Invocation) {
-	level := slog.LevelDebug
-	for level < slog.LevelError && !on.Log.Enabled(on.Context, level) {
-		level++
-	}
-	on.Log = slog.New(slog.NewJSONHandler(on.Err, &slog.HandlerOptions{Level: level}))
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ func TestServeHasTheFlagsOfTheTable(t *testing.T) {
 	var help bytes.Buffer
 	run(t.Context(), []string{"serve", "--help"}, nil, &help, &help)
 	for _, s := range settings.All() {
-		has := strings.Contains(help.String(), "  --"+s.Flag+"=") || strings.Contains(help.String(), "  --"+s.Flag+" ")
+		has := regexp.MustCompile("  --" + s.Flag + `[=\s]`).MatchString(help.String())
 		if has != (s.Instead == "") {
 			t.Errorf("--%s: in the help of serve: %v; refused in the table: %q", s.Flag, has, s.Instead)
 		}

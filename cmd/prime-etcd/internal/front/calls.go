@@ -96,6 +96,7 @@ func (s *Server) aroundCall(
 	}
 	err = outward(err)
 	s.logRefusal(ctx, info.FullMethod, err)
+	s.logIfSlow(ctx, info.FullMethod, began, request, response)
 	m.end(err, began)
 	return response, err
 }

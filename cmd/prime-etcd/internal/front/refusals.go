@@ -97,12 +97,16 @@ func (s *Server) logRefusal(ctx context.Context, method string, err error) {
 	default:
 		return
 	}
-	client := ""
-	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
-		client = p.Addr.String()
-	}
 	s.refusals.log(kind, message, "error", fmt.Sprintf("%.400s", st.Message()), "method",
-		fmt.Sprintf("%.100s", method), "client", client)
+		fmt.Sprintf("%.100s", method), "client", clientAddress(ctx))
+}
+
+// clientAddress is where a call comes from, or empty.
+func clientAddress(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		return p.Addr.String()
+	}
+	return ""
 }
 
 // logWatchRefusal logs why a watch was not created. Its stream continues.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/stats"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/oneport"
 )
@@ -37,6 +38,7 @@ type Transport struct {
 	Profiling bool     // serve /debug/pprof/
 
 	CertificateExpiry func() time.Time // of the frontend's certificate, for a metric; may be nil
+	Tracing           stats.Handler    // sees each gRPC call; may be nil
 }
 
 // servers are the gRPC and HTTP servers of a frontend. The three gRPC servers have the same services.
@@ -104,6 +106,9 @@ func (s *Server) newNativeGRPC(pings keepalive.EnforcementPolicy) *grpc.Server {
 }
 
 func (s *Server) newGRPC(options ...grpc.ServerOption) *grpc.Server {
+	if s.o.Tracing != nil {
+		options = append(options, grpc.StatsHandler(s.o.Tracing))
+	}
 	g := grpc.NewServer(append(options,
 		grpc.Creds(oneport.Credentials{}),
 		grpc.InTapHandle(s.arrives),

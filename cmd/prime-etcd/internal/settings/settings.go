@@ -46,13 +46,8 @@ func Resolve(args, environ []string) (Result, error) {
 		return Result{Args: args}, nil
 	}
 	var r Result
-	flags, variables := r.readFlags(args), r.readVariables(environ)
-	var problems []error
-	for _, v := range variables {
-		if slices.ContainsFunc(flags, func(f given) bool { return f.Flag == v.Flag }) {
-			problems = append(problems, fmt.Errorf("%s: conflicts with --%s; set only one of them", v.source, v.Flag))
-		}
-	}
+	flags := r.readFlags(args)
+	variables, problems := r.notOverridden(r.readVariables(environ), flags)
 	chosen := slices.Concat(flags, variables)
 	if i := slices.IndexFunc(chosen, func(g given) bool { return g.Flag == configFile && g.value != "" }); i >= 0 &&
 		command == "serve" {
@@ -66,6 +61,31 @@ func Resolve(args, environ []string) (Result, error) {
 		problems = append(problems, r.apply(command, g))
 	}
 	return r, errors.Join(problems...)
+}
+
+// notOverridden returns the variables whose flags are not given. etcd refuses a flag together with its variable, but
+// command lines from before prime-etcd read variables must keep working. So the flag wins, unless that would ignore a
+// security setting.
+func (r *Result) notOverridden(variables, flags []given) (rest []given, problems []error) {
+	for _, v := range variables {
+		var values []string // a list may be given in several flags
+		for _, f := range flags {
+			if f.Flag == v.Flag {
+				values = append(values, f.value)
+			}
+		}
+		switch {
+		case values == nil || v.Instead != "":
+			rest = append(rest, v)
+		case strings.Join(values, ",") == v.value:
+		case v.security || v.Flag == configFile:
+			problems = append(problems, fmt.Errorf("%s: conflicts with --%s, and a security setting cannot be ignored; "+
+				"set only one of them", v.source, v.Flag))
+		default:
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s is ignored, because --%s overrides it", v.source, v.Flag))
+		}
+	}
+	return rest, problems
 }
 
 // commandOf returns the first argument that is neither a flag nor the value of one.

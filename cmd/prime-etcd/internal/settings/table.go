@@ -32,9 +32,12 @@ var table = []struct {
 	Setting
 }{
 	{`name data-dir config-file log-level log-format advertise-client-urls max-concurrent-streams socket-reuse-port
-		socket-reuse-address auto-compaction-mode auto-compaction-retention enable-pprof self-signed-cert-validity`,
+		socket-reuse-address auto-compaction-mode auto-compaction-retention enable-pprof self-signed-cert-validity
+		log-outputs enable-log-rotation log-rotation-config-json enable-distributed-tracing distributed-tracing-address
+		distributed-tracing-service-name distributed-tracing-instance-id distributed-tracing-sampling-rate`,
 		Setting{}},
-	{`grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout watch-progress-notify-interval`,
+	{`grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout watch-progress-notify-interval
+		warning-apply-duration warning-unary-request-duration`,
 		Setting{duration: true}},
 	{`listen-client-urls listen-client-http-urls listen-metrics-urls cert-file key-file auto-tls trusted-ca-file
 		client-cert-auth client-crl-file client-cert-allowed-hostname client-cert-allowed-cn cipher-suites
@@ -81,12 +84,7 @@ var table = []struct {
 		Setting{Instead: "application_version in cluster.toml selects the store's behavior; remove it"}},
 
 	{"logger", Setting{Accepts: []string{"zap"}, Instead: "use --log-format"}},
-	{"log-outputs enable-log-rotation log-rotation-config-json", Setting{Accepts: []string{"default", "stderr"},
-		Instead: "logs go to standard error; let the service manager store and rotate them"}},
 	{"metrics", Setting{Accepts: []string{"basic", "extensive"}, Instead: "all metrics are always served; remove it"}},
-	{`warning-apply-duration warning-unary-request-duration enable-distributed-tracing distributed-tracing-address
-		distributed-tracing-service-name distributed-tracing-instance-id distributed-tracing-sampling-rate`,
-		Setting{Instead: "use the metric grpc_server_handling_seconds to find slow calls"}},
 }
 
 // All returns every setting.
