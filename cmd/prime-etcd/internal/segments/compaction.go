@@ -13,7 +13,7 @@ import (
 // The work of a step of a compaction, in units of about the time to process a byte. These are part of the state
 // machine: they decide what each step removes.
 const (
-	stepWork    = 2 << 20
+	stepWork    = 512 << 10
 	entryWork   = 64
 	segmentWork = 32 << 10 // to remove or create a file
 )
@@ -30,7 +30,7 @@ type Compaction struct {
 	// Scanned is the oldest entry that the scan has visited. It is zero when the scan is complete.
 	Scanned mvcc.Revision
 
-	seen map[string]struct{}
+	seen *keySet // nil before the scan. Its state has all entries that the scan visits.
 	// What the scan has found and is still to be removed, newest first.
 	obsolete   []mvcc.Revision
 	sizes      []int32
@@ -39,7 +39,7 @@ type Compaction struct {
 
 // NewCompaction returns a compaction that has not begun.
 func NewCompaction(revision int64) *Compaction {
-	return &Compaction{Revision: revision, Scanned: mvcc.Revision{Main: revision + 1}, seen: map[string]struct{}{}}
+	return &Compaction{Revision: revision, Scanned: mvcc.Revision{Main: revision + 1}}
 }
 
 // ResumeCompaction returns the compaction that had these exported fields when the state was saved.
@@ -57,18 +57,20 @@ func (c *Compaction) Done() bool { return !c.scanning() && len(c.obsolete) == 0 
 
 // scan continues the scan down to an entry, or until it has done the given work. It returns the work that is left.
 func (c *Compaction) scan(s *State, to mvcc.Revision, work int) int {
-	for e := range s.before(c.Scanned) {
+	if c.seen == nil {
+		c.seen = newKeySet(s)
+	}
+	for at, e := range c.seen.state.before(c.Scanned) {
 		if work <= 0 || compare(e.Revision, to) < 0 {
 			return 0
 		}
 		work -= entryWork + len(e.Key)/8
 		c.Scanned = e.Revision
-		if _, superseded := c.seen[string(e.Key)]; !superseded {
-			key := string(e.Key)
-			if c.seen[key] = struct{}{}; !e.Tombstone || e.Main == c.Revision {
+		if c.seen.add(e.Key, at) {
+			if !e.Tombstone || e.Main == c.Revision {
 				continue
 			}
-			c.tombstones = append(c.tombstones, deletion{key, e.Revision})
+			c.tombstones = append(c.tombstones, deletion{string(e.Key), e.Revision})
 		}
 		c.obsolete, c.sizes = append(c.obsolete, e.Revision), append(c.sizes, int32(e.Size()))
 	}
@@ -77,18 +79,18 @@ func (c *Compaction) scan(s *State, to mvcc.Revision, work int) int {
 }
 
 // before yields the entries before a revision, newest first. Their values must not be read.
-func (s *State) before(r mvcc.Revision) iter.Seq[Entry] {
-	return func(yield func(Entry) bool) {
+func (s *State) before(r mvcc.Revision) iter.Seq2[position, Entry] {
+	return func(yield func(position, Entry) bool) {
 		defer runtime.KeepAlive(s)
 		end := sort.Search(len(s.tail), func(i int) bool { return compare(s.tail[i].Revision, r) >= 0 })
-		for _, e := range slices.Backward(s.tail[:end]) {
-			if !yield(e) {
+		for i, e := range slices.Backward(s.tail[:end]) {
+			if !yield(position{int32(len(s.sealed)), int32(i)}, e) {
 				return
 			}
 		}
-		for _, p := range slices.Backward(s.sealed[:min(s.locate(r)+1, len(s.sealed))]) {
+		for segment, p := range slices.Backward(s.sealed[:min(s.locate(r)+1, len(s.sealed))]) {
 			for i := p.search(r) - 1; i >= 0; i-- {
-				if !p.isDead(i) && !yield(p.entry(i)) {
+				if !p.isDead(i) && !yield(position{int32(segment), int32(i)}, p.entry(i)) {
 					return
 				}
 			}
@@ -96,8 +98,12 @@ func (s *State) before(r mvcc.Revision) iter.Seq[Entry] {
 	}
 }
 
+// ScanSteps estimates how many steps the scan of all entries takes.
+func (b *Backend) ScanSteps() int64 { return b.Entries() * entryWork / stepWork }
+
 // Step does a bounded part of a compaction, and returns how many entries it removed. Equal states take equal steps.
-func (b *Backend) Step(c *Compaction) (removed int) {
+// It calls beforeRemoval unless it only scans.
+func (b *Backend) Step(c *Compaction, beforeRemoval func()) (removed int) {
 	s, work := b.Revisions(), stepWork
 	if c.scanning() {
 		work = c.scan(s, mvcc.Revision{}, work)
@@ -105,6 +111,7 @@ func (b *Backend) Step(c *Compaction) (removed int) {
 	if c.scanning() {
 		return 0
 	}
+	beforeRemoval()
 	keep := len(c.obsolete)
 	for keep > 0 && work > 0 {
 		i := s.locate(c.obsolete[keep-1])

@@ -4,6 +4,7 @@ package segments
 
 import (
 	"cmp"
+	"encoding/binary"
 
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -73,8 +74,10 @@ func ParseEntry(key, value []byte) (e Entry, err error) {
 }
 
 // bucketKey is the entry's key in etcd's bucket of revisions.
-func (e *Entry) bucketKey() []byte {
-	b := mvcc.RevToBytes(e.Revision, mvcc.NewRevBytes())
+func (e *Entry) bucketKey() []byte { return e.appendBucketKey(mvcc.NewRevBytes()[:0]) }
+
+func (e *Entry) appendBucketKey(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(append(binary.BigEndian.AppendUint64(b, uint64(e.Main)), '_'), uint64(e.Sub))
 	if e.Tombstone {
 		b = append(b, 't')
 	}
@@ -82,8 +85,9 @@ func (e *Entry) bucketKey() []byte {
 }
 
 // bucketValue is the entry's value there, byte for byte as etcd writes it, so that hashes are etcd's, too.
-func (e *Entry) bucketValue() []byte {
-	b := make([]byte, 0, e.Size()+8)
+func (e *Entry) bucketValue() []byte { return e.appendBucketValue(make([]byte, 0, e.Size()+8)) }
+
+func (e *Entry) appendBucketValue(b []byte) []byte {
 	text := func(field protowire.Number, v []byte) {
 		if len(v) > 0 {
 			b = protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), v)

@@ -29,6 +29,7 @@ func (s *State) Hash(compacted, revision int64, compacting bool) uint32 {
 	}
 	h := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	h.Write(schema.Key.Name())
+	var encoded []byte
 	for e := range s.entries(mvcc.Revision{}, true) {
 		if e.Main > revision {
 			break
@@ -38,8 +39,8 @@ func (s *State) Hash(compacted, revision int64, compacting bool) uint32 {
 			obsolete = obsolete[1:]
 		}
 		if e.Main > compacted || !gone && !(e.Tombstone && e.Main == compacted) {
-			h.Write(e.bucketKey())
-			h.Write(e.bucketValue())
+			encoded = e.appendBucketValue(e.appendBucketKey(encoded[:0]))
+			h.Write(encoded)
 		}
 	}
 	return h.Sum32()
@@ -51,5 +52,5 @@ func (s *State) obsolete(revision int64) (entries []mvcc.Revision, kept int) {
 	c := NewCompaction(revision)
 	c.scan(s, mvcc.Revision{}, math.MaxInt)
 	slices.Reverse(c.obsolete)
-	return c.obsolete, len(c.seen) - len(c.tombstones)
+	return c.obsolete, len(c.seen.first) - len(c.tombstones)
 }

@@ -179,6 +179,7 @@ func (s *State) without(doomed []mvcc.Revision, files *Files) *State {
 		next.sealed, sparse = append(append(next.sealed, merge(sparse, files)...), p), nil
 	}
 	next.sealed = append(next.sealed, merge(sparse, files)...)
+	next.tail = make([]Entry, 0, len(s.tail))
 	for _, e := range s.tail {
 		if _, dead := slices.BinarySearchFunc(doomed, e.Revision, compare); !dead {
 			next.tail, next.tailBytes = append(next.tail, e), next.tailBytes+e.Size()
@@ -192,8 +193,12 @@ func (s *State) without(doomed []mvcc.Revision, files *Files) *State {
 func (p *placed) kill(doomed []mvcc.Revision) {
 	dead := make([]byte, (p.count()+7)/8)
 	copy(dead, p.dead)
+	i := p.search(doomed[0])
 	for _, r := range doomed {
-		if i := p.search(r); p.revision(i) == r {
+		for compare(p.revision(i), r) < 0 {
+			i++
+		}
+		if p.revision(i) == r {
 			dead[i/8] |= 1 << (i % 8)
 		}
 	}
@@ -207,8 +212,11 @@ func merge(sparse []placed, files *Files) (merged []placed) {
 	if len(sparse) == 1 && sparse[0].lost < sparse[0].live {
 		return sparse
 	}
-	var entries []Entry
-	size := headerBytes
+	most := 0
+	for _, p := range sparse {
+		most += p.live / rowBytes
+	}
+	entries, size := make([]Entry, 0, min(most, segmentBytes/rowBytes)), headerBytes
 	flush := func() {
 		if len(entries) > 0 {
 			p, _ := cut(entries, files)

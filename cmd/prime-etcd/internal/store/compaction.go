@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -75,12 +76,13 @@ func (c *compactedKV) Compact(_ *traceutil.Trace, revision int64) (<-chan struct
 // trim makes etcd's store refuse reads before a revision, and lets it trim its index in the background. No result
 // depends on how far that has come. Waiting for the previous pass keeps passes from piling up.
 func (c *compactedKV) trim(revision int64) {
+	if revision <= c.KV.FirstRev() {
+		return
+	}
 	if c.trimmed != nil {
 		<-c.trimmed
 	}
-	if revision > c.KV.FirstRev() {
-		c.trimmed, _ = c.KV.Compact(traceutil.Get(context.Background()), revision) // the revision is valid
-	}
+	c.trimmed, _ = c.KV.Compact(traceutil.Get(context.Background()), revision) // the revision is valid
 }
 
 type compactedRead struct {
@@ -105,6 +107,10 @@ type compactor struct {
 	stepped int64                // ordered time of the last step
 	updates int64                // since then
 
+	// untilTrim is the number of steps before etcd trims its index, which occupies a processor for about a second per
+	// million keys. It is random and not part of the state, so that replicas do not all slow down at the same time.
+	untilTrim int64
+
 	// For other goroutines.
 	running  atomic.Bool
 	finished atomic.Int64 // the revision of the last run that this process completed
@@ -126,10 +132,12 @@ func (s *Store) beginCompaction() {
 }
 
 func (c *compactor) start() {
-	kv := c.store.View().compacted
-	c.run = segments.NewCompaction(kv.FirstRev())
-	kv.trim(c.run.Revision)
+	v := c.store.View()
+	c.run, c.untilTrim = segments.NewCompaction(v.compacted.FirstRev()), rand.Int64N(v.backend.ScanSteps()+1)
 }
+
+// trim must precede the removal of entries: it waits for the reads that may still need them.
+func (c *compactor) trim() { c.store.View().compacted.trim(c.run.Revision) }
 
 func (c *compactor) announce() {
 	if c.run != nil {
@@ -151,12 +159,16 @@ func (c *compactor) afterUpdate() {
 
 func (c *compactor) step() {
 	c.stepped, c.updates = c.store.now, 0
-	c.conclude(c.store.View().backend.Step(c.run))
+	if c.untilTrim--; c.untilTrim < 0 {
+		c.trim()
+	}
+	c.conclude(c.store.View().backend.Step(c.run, c.trim))
 }
 
 // finish completes all compactions at once.
 func (c *compactor) finish() {
 	for c.run != nil {
+		c.trim()
 		c.conclude(c.store.View().backend.Finish(c.run))
 	}
 }

@@ -20,6 +20,12 @@ func (g *group) churn(rounds int) {
 	g.must(put("last", nil, 0))
 }
 
+func (g *group) finishCompaction() {
+	for g.front.Compacting() {
+		g.pass(CompactionPause)
+	}
+}
+
 func (g *group) hash(revision int64) mvcc.KeyValueHash {
 	g.t.Helper()
 	h, _, err := g.front.View().HashKV(revision)
@@ -39,7 +45,7 @@ func (g *group) count(revision int64) (int, error) {
 // state, and a second compaction does not restart the first.
 func TestCompactionInSteps(t *testing.T) {
 	long(t)
-	const rounds, keys, mostPerStep = 6, 63 * 64, 45_000
+	const rounds, keys, mostPerStep = 6, 63 * 64, 20_000
 	g := newGroup(t, 1)
 	g.churn(rounds)
 	first, last, b := g.revision()-3, g.revision(), g.front.View().backend

@@ -82,6 +82,7 @@ func TestCheckpointsAndStartsCostWhatHasChanged(t *testing.T) {
 	first := over(t, replica, &checkpoint{})
 	g.fill(1000, 16) // one key or more of every segment
 	g.must(compact(g.revision()))
+	g.finishCompaction()
 	second := over(t, replica, first)
 	if first.pages < 72 || second.pages > 8 {
 		t.Fatalf("%d pages were written at first, and %d after 6 %% had changed", first.pages, second.pages)
@@ -97,6 +98,7 @@ func TestCheckpointsAndStartsCostWhatHasChanged(t *testing.T) {
 	g.must(txn(deleteOp("0000", "0990")))
 	g.must(put("last", nil, 0))
 	g.must(compact(g.revision()))
+	g.finishCompaction()
 	if files, _ := os.ReadDir(replica.o.Dir); len(files) > 2 || len(saved(t, replica)) > 30*app.PageBytes {
 		t.Fatalf("ten keys take %d files, and a snapshot of %d bytes", len(files), len(saved(t, replica)))
 	}

@@ -139,6 +139,7 @@ func TestWorkOfComparesOverDeletedKeys(t *testing.T) {
 	g.must(compares("app/0/1", 96)) // as many ranges, over 64 of the deleted keys
 	g.must(compares("app0", 2))
 	g.must(by("root", compact(g.revision())))
+	g.finishCompaction()
 	g.must(compares("app0", 96))
 }
 
