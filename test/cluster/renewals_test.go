@@ -3,7 +3,6 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,7 +10,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/byzantine"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sim/attack"
 )
@@ -207,10 +206,9 @@ func behaves(tb testing.TB, name string) node.Wrap {
 	if !ok {
 		tb.Fatalf("there is no attack %q", name)
 	}
-	return func(s node.WrapContext, m core.Machine) core.Machine {
-		return b.Wrap(&attack.Host{Self: s.Self, Group: s.Group, Incarnations: s.Incarnations, Limits: s.Limits,
-			Pause: s.Retransmit, Rand: rand.New(rand.NewPCG(1, 2)), Sign: s.Sign, Twin: s.Twin}, m)
-	}
+	var does byzantine.Switch
+	does.Set(b, 0)
+	return does.Wrap
 }
 
 // TestEphemeralReplicaComesBack: a replica that remembered nothing can start again once it is durable, with a

@@ -5,13 +5,12 @@ package inject
 import (
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/byzantine"
 	"github.com/primebft/prime/internal/lab/scenario"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -28,14 +27,8 @@ type Replica struct {
 	Notes *scenario.Notebook
 	links links
 	n     int
-	next  atomic.Pointer[corruption]
+	does  byzantine.Switch
 	disk  slowDisk
-}
-
-// corruption is what a replica is told to become.
-type corruption struct {
-	attack.Behaviour           // without Wrap: correct again
-	allies           group.Set // replicas that are compromised, too
 }
 
 func NewReplica(out io.Writer, n int) *Replica {
@@ -55,18 +48,19 @@ func (p *Replica) Obey(in io.Reader) { scenario.Obey(in, p.carryOut, p.Notes) }
 func (p *Replica) carryOut(c scenario.Command) error {
 	switch c.Verb {
 	case scenario.Attack:
-		var x corruption
+		var b attack.Behaviour
 		ids, what, err := scenario.ParseAttack(c.Rest)
 		if err == nil && what != scenario.NoAttack {
-			x.Behaviour, err = attack.Parse(what)
+			b, err = attack.Parse(what)
 		}
 		if err != nil {
 			return err
 		}
+		var allies group.Set
 		for _, id := range ids {
-			x.allies = x.allies.With(group.ID(id))
+			allies = allies.With(group.ID(id))
 		}
-		p.next.Store(&x)
+		p.does.Set(b, allies)
 		return nil
 	case scenario.Slow:
 		return p.disk.slow(c.Rest)
@@ -86,10 +80,8 @@ const (
 type machine struct {
 	core.Machine
 	injector *Replica
-	inner    core.Machine
+	seat     node.WrapContext
 	status   func() core.Status
-	host     *attack.Host
-	told     *corruption // that it has become
 
 	last, due clock.Instant // of the last step, and what it asked for
 	judgeAt   clock.Instant
@@ -103,27 +95,16 @@ type pong struct {
 }
 
 func newMachine(p *Replica, seat node.WrapContext, inner core.Machine) *machine {
-	m := &machine{Machine: inner, injector: p, inner: inner, due: clock.Never, pongs: make([]pong, seat.Group.N())}
+	m := &machine{Machine: p.does.Wrap(seat, inner), injector: p, seat: seat, due: clock.Never,
+		pongs: make([]pong, seat.Group.N())}
 	if s, ok := inner.(interface{ Status() core.Status }); ok {
 		m.status = s.Status
-	}
-	m.host = &attack.Host{
-		Self: seat.Self, Group: seat.Group, Incarnations: seat.Incarnations, Limits: seat.Limits,
-		Pause: seat.Retransmit/4 + time.Millisecond, Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), Sign: seat.Sign,
-		Twin: seat.Twin,
 	}
 	return m
 }
 
 // Step implements core.Machine.
 func (m *machine) Step(now clock.Instant, in core.Input, out *effect.Output) {
-	if b := m.injector.next.Load(); b != m.told { // also what it was told in an earlier epoch
-		m.Machine, m.told = m.inner, b
-		m.host.Allies = b.allies.Without(m.host.Self)
-		if b.Wrap != nil {
-			m.Machine = b.Wrap(m.host, m.inner)
-		}
-	}
 	if gap := now.Sub(max(m.due, m.last)); m.due != clock.Never && gap > tickGap {
 		m.injector.Notes.Add(scenario.Note{Kind: scenario.Gap, Nanos: int64(gap)})
 	}
@@ -146,9 +127,6 @@ func (m *machine) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	}
 }
 
-// Deadline implements core.Machine: that of the machine at hand.
-func (m *machine) Deadline() clock.Instant { return m.Machine.Deadline() }
-
 // note passes on what people want to know about views.
 func (m *machine) note(e *trace.Event) {
 	switch e.Kind {
@@ -170,7 +148,7 @@ func (m *machine) probe(now clock.Instant, env *wire.Envelope) {
 		return
 	}
 	trip, ok := env.Msg.(*wire.RoundTrip)
-	if !ok || trip.Dest != m.host.Self || !m.host.Group.Has(env.Sender) || env.Sender == m.host.Self {
+	if !ok || trip.Dest != m.seat.Self || !m.seat.Group.Has(env.Sender) || env.Sender == m.seat.Self {
 		return
 	}
 	p := &m.pongs[env.Sender.Index()]
