@@ -8,12 +8,11 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
-	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/primetest"
 )
 
 // TestClients: clients of their own, by TLS, get results that f+1 replicas agree on, in both ways to vouch for updates; a
@@ -85,35 +84,20 @@ func useClient(t *testing.T, shared config.Cluster, number, count int) error {
 // does.
 func TestResultsDiffer(t *testing.T) {
 	t.Parallel()
-	p := newPlan(t, 1, 0, nil)
-	var all []*prime.Replica
-	for i := range 4 {
-		all = append(all, p.open(t, i+1, app.Func(func(app.Record) []byte { return []byte{byte(i)} })))
-	}
-	_, key, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := client.Dial(within(t), client.FromCluster(p.config(t, 1).Cluster, key))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	result, err := c.Submit(within(t), []byte("x"))
+	c := primetest.New(t, func(id int, _ string) (app.Func, error) {
+		return func(app.Record) []byte { return []byte{byte(id)} }, nil
+	}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }))
+	result, err := c.Client().Submit(within(t), []byte("x"))
 	if !errors.Is(err, client.ErrResultsDiffer) {
 		t.Fatalf("%+v, %v", result, err)
 	}
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for ctx, told := within(t), 0; told < 3; { // one may not have replied yet
-		if told = 0; ctx.Err() != nil {
-			t.Fatal("the replicas do not say it")
-		}
-		for _, r := range all {
-			if r.Status().Application.DifferAt > 0 {
+	c.Wait("three replicas to report the difference", func() bool { // one may not have replied yet
+		told := 0
+		for _, id := range c.IDs() {
+			if c.Replica(id).Status().Application.DifferAt > 0 {
 				told++
 			}
 		}
-		<-tick.C
-	}
+		return told >= 3
+	})
 }

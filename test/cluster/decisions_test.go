@@ -5,8 +5,11 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/primetest"
 )
 
 // TestFalseDecisionsAreRefused: what looks like the decision of a change and has not the votes for it is refused where
@@ -16,28 +19,22 @@ func TestFalseDecisionsAreRefused(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	p := newPlan(t, 1, 0, durableReplicas)
-	var all []*prime.Replica
-	for id := 1; id <= 4; id++ {
-		all = append(all, p.open(t, id, echo))
-	}
-	running := p.config(t, 1).Cluster
+	cluster := primetest.New(t, func(int, string) (app.Func, error) { return echo, nil },
+		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }),
+		primetest.WithReplicaOptions(prime.WithChecks()))
+	running, r, c := cluster.Config(), cluster.Replica(2), cluster.Client()
 	untrue := reconfig.Decision{Epoch: running.Epoch + 1, Until: reconfig.Forever,
 		Votes: []reconfig.Vote{{Replica: 1}, {Replica: 2}, {Replica: 3}}}.Payload()
-	if _, err := all[1].Submit(within(t), untrue); !errors.Is(err, prime.ErrFalseDecision) {
+	if _, err := r.Submit(within(t), untrue); !errors.Is(err, prime.ErrFalseDecision) {
 		t.Errorf("a replica says %v", err)
-	}
-	c := newCustomer(t, "hostile")
-	if err := c.dial(t, running); err != nil {
-		t.Fatal(err)
 	}
 	if _, err := c.Submit(within(t), untrue); !errors.Is(err, client.ErrBadSignature) {
 		t.Errorf("a client hears %v", err)
 	}
-	if err := c.submit(within(t)); err != nil {
+	if _, err := c.Submit(within(t), []byte("next")); err != nil {
 		t.Errorf("its next update: %v", err)
 	}
-	if err := submitMany(within(t), all[1], "after", 3); err != nil {
+	if err := submitMany(within(t), r, "after", 3); err != nil {
 		t.Error(err)
 	}
 }

@@ -28,7 +28,7 @@ var layers = [][]string{
 
 var (
 	// testTools are the directories of the simulator and the lab.
-	testTools = []string{"apptest", "sim", "internal/sim", "internal/lab"}
+	testTools = []string{"apptest", "primetest", "sim", "internal/sim", "internal/lab"}
 	// clientPackages are the public packages for programs that run outside a replica.
 	clientPackages = []string{"client", "follow", "receipt", "app/remote"}
 	// coreShared are the packages of the core that every sub-protocol may import.
@@ -138,7 +138,7 @@ var importRules = []struct {
 		return group != "" && within(to, testTools...) || within(from, "sim", "internal/sim") && within(to, "internal/server")
 	},
 	planted: [][2]string{{"internal/server/node", "internal/sim/attack"}, {"admin", "internal/lab/chart"},
-		{"internal/sim/attack", "internal/server/node"}},
+		{"manage", "primetest"}, {"internal/sim/attack", "internal/server/node"}},
 }, {
 	text: "examples import only public packages", // TestExamplesCanBeCopied checks the Example functions
 	forbids: func(from, to string) bool {
@@ -255,7 +255,11 @@ func TestOptionalPackages(t *testing.T) {
 func mayLink(s source, p string) bool {
 	switch p {
 	case "internal/sim/attack":
-		return within(s.dir, "internal/sim") || slices.Contains(attacking, s.dir)
+		return within(s.dir, "internal/sim", "internal/lab/byzantine", "primetest") || slices.Contains(attacking, s.dir)
+	case "internal/lab/byzantine":
+		return s.dir == "primetest" || slices.Contains(attacking, s.dir)
+	case "primetest": // it links package testing and the attacks
+		return false
 	case "internal/sim/attack/generate":
 		return s.dir == "internal/sim/world"
 	case "transport/overlay/hostile":

@@ -1,0 +1,50 @@
+package primetest
+
+import (
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+)
+
+// Option is an optional argument of [New]. Options apply in the order given.
+type Option func(*settings)
+
+type settings struct {
+	cluster config.Cluster
+	node    config.Node
+	replica []prime.Option
+	timeout time.Duration
+}
+
+func newSettings(options []Option) settings {
+	s := settings{node: config.Local(), timeout: time.Minute, cluster: config.Cluster{
+		Name: "primetest", F: 1, Auth: config.AuthClient, AnyClient: true, AnyReader: true, Limits: config.DefaultLimits(),
+	}}
+	for _, set := range options {
+		if set != nil {
+			set(&s)
+		}
+	}
+	return s
+}
+
+// WithSize creates 3f+2k+1 replicas, which tolerate f Byzantine and k unavailable ones. The default is f = 1 and k = 0:
+// four replicas, of which one at a time may be Byzantine, down or isolated.
+func WithSize(f, k int) Option { return func(s *settings) { s.cluster.F, s.cluster.K = f, k } }
+
+// WithConfig edits the settings of the cluster and of every replica before their files are written. The defaults are
+// [config.DefaultLimits], [config.Local] and auth = "client", with any key admitted as a client and as a reader. New
+// fills in the replicas, with their IDs, addresses and keys.
+func WithConfig(edit func(*config.Cluster, *config.Node)) Option {
+	return func(s *settings) { edit(&s.cluster, &s.node) }
+}
+
+// WithReplicaOptions passes options, such as [prime.WithChecks], to every call of [prime.Open]. The cluster supplies
+// the listeners, the transport wrapper and the disk, and overrides options that set these.
+func WithReplicaOptions(options ...prime.Option) Option {
+	return func(s *settings) { s.replica = append(s.replica, options...) }
+}
+
+// WithTimeout sets how long a method may wait before it fails the test. The default is one minute.
+func WithTimeout(d time.Duration) Option { return func(s *settings) { s.timeout = d } }

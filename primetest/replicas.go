@@ -1,0 +1,220 @@
+package primetest
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/byzantine"
+	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/storage/file"
+	"github.com/primebft/prime/transport"
+)
+
+// member is a replica across restarts. Its peer address identifies it, because reconfigurations can change its ID.
+type member struct {
+	peerAddress, clientAddress string
+	dir, appDir                string
+	run                        atomic.Pointer[run] // the current or last one; its replica is nil before the first
+}
+
+// run is a replica from its start until it is killed.
+type run struct {
+	replica   *prime.Replica
+	app       app.Application
+	killed    atomic.Bool
+	attack    atomic.Pointer[attack.Behaviour] // nil: the replica is correct
+	behaviour byzantine.Switch
+}
+
+// up reports whether the replica runs.
+func (r *run) up() bool {
+	if r.replica == nil || r.killed.Load() {
+		return false
+	}
+	select {
+	case <-r.replica.Done():
+		return false
+	default:
+		return true
+	}
+}
+
+func (c *Cluster[A]) addMember(r config.Replica, dir string) {
+	m := &member{peerAddress: r.PeerAddress, clientAddress: r.ClientAddress, dir: dir,
+		appDir: filepath.Join(c.root, fmt.Sprint("app", len(c.all)+1))}
+	m.run.Store(new(run))
+	c.all = append(c.all, m)
+}
+
+// listed returns the members that a configuration lists, by ID.
+func (c *Cluster[A]) listed(cfg config.Cluster) (members []*member) {
+	for _, r := range cfg.Replicas {
+		i := slices.IndexFunc(c.all, func(m *member) bool { return m.peerAddress == r.PeerAddress })
+		members = append(members, c.all[i])
+	}
+	return members
+}
+
+func (c *Cluster[A]) member(id int) *member {
+	c.t.Helper()
+	members := *c.members.Load()
+	if id < 1 || id > len(members) {
+		c.t.Fatalf("primetest: there is no replica %d; use an ID from 1 to %d", id, len(members))
+	}
+	return members[id-1]
+}
+
+// Kill stops a replica like kill -9: it sends nothing more to its peers, and its write-ahead log ends without a clean
+// shutdown. Its application is then closed, if it is an [io.Closer]. Kill has no effect on a replica that is down.
+func (c *Cluster[A]) Kill(id int) {
+	c.t.Helper()
+	c.kill(c.member(id))
+}
+
+func (c *Cluster[A]) kill(m *member) {
+	c.t.Helper()
+	r := m.run.Load()
+	if r.replica == nil || r.killed.Swap(true) {
+		return
+	}
+	_ = r.replica.CloseNow() // it may report the writes that its disk has refused
+	s := r.replica.Status()
+	if r.attack.Load() == nil {
+		c.reached = max(c.reached, s.Ordinal)
+	}
+	c.closeApp(fmt.Sprint("r", s.Replica), r.app)
+}
+
+// Restart starts a replica with its files and a new application, after killing it if it runs. The replica is then no
+// longer Byzantine, but its cut links stay cut. Restart does not wait for it to catch up; [Cluster.WaitConverged] does.
+func (c *Cluster[A]) Restart(id int) {
+	c.t.Helper()
+	c.Kill(id)
+	c.start(c.member(id), id)
+}
+
+// LoseDisk kills a replica, empties its application's directory, and deletes all its files except its configuration and
+// identity key. After [Cluster.Restart], the replica rotates its session key, which starts a new epoch, and fetches the
+// state from its peers. That needs a quorum of other replicas.
+func (c *Cluster[A]) LoseDisk(id int) {
+	c.t.Helper()
+	m := c.member(id)
+	c.Config() // this replica may be the only one that has the newest
+	c.kill(m)
+	files, err := os.ReadDir(m.dir)
+	err = errors.Join(err, os.RemoveAll(m.appDir))
+	kept := []string{config.ClusterFile, config.NodeFile, config.KeyFile, reconfig.OperatorsFile}
+	for _, f := range files {
+		if !slices.Contains(kept, f.Name()) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(m.dir, f.Name())))
+		}
+	}
+	c.check(err, fmt.Sprintf("delete the files of r%d", id))
+}
+
+func (c *Cluster[A]) start(m *member, id int) {
+	c.t.Helper()
+	name := fmt.Sprint("r", id)
+	cfg, err := prime.LoadConfig(m.dir)
+	c.check(err, "start "+name)
+	r := &run{app: c.openApp(id, m.appDir)}
+	peers, clients := c.listen(m.peerAddress), c.listen(m.clientAddress)
+	logger := c.log.loggerUntil(name, &r.killed)
+	options := slices.Concat([]prime.Option{prime.WithLogger(logger), prime.WithoutControlSocket()}, c.settings.replica,
+		[]prime.Option{
+			prime.WithListeners(peers, clients), prime.WithDisk(disk{killed: &r.killed}), withoutRotationPause(),
+			prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
+				return c.network.attach(t, m.peerAddress, &r.killed), nil
+			}),
+			//lint:ignore SA1019 the option exists for fault injection in this module
+			prime.WithMachine(r.behaviour.Wrap),
+		})
+	if r.replica, err = prime.Open(cfg, r.app, options...); err != nil {
+		c.closeApp(name, r.app)
+		c.check(err, "start "+name)
+	}
+	m.run.Store(r)
+}
+
+// listen opens a reserved port. A child process that another test is starting can hold the previous socket briefly.
+func (c *Cluster[A]) listen(address string) net.Listener {
+	c.t.Helper()
+	var l net.Listener
+	var err error
+	c.poll(func() bool {
+		l, err = net.Listen("tcp", address)
+		return !errors.Is(err, syscall.EADDRINUSE)
+	})
+	c.check(err, "listen on "+address)
+	return l
+}
+
+// withoutRotationPause lets a replica lose its disk twice in one test. Peers otherwise enforce ten minutes between two
+// key rotations of a replica. Package prime deliberately has no option for this, hence the reflection.
+func withoutRotationPause() prime.Option {
+	return reflect.MakeFunc(reflect.TypeFor[prime.Option](), func(args []reflect.Value) []reflect.Value {
+		args[0].Elem().FieldByName("Renewals").SetInt(int64(time.Nanosecond))
+		return nil
+	}).Interface().(prime.Option)
+}
+
+var errKilled = errors.New("the test has killed this replica")
+
+// disk is the real file system, on which a killed replica can no longer append to its write-ahead log. It skips
+// the log's syncs, which only a power loss would reveal, so that a busy disk does not slow tests down.
+type disk struct {
+	file.System
+	killed *atomic.Bool
+}
+
+// Create implements file.Disk.
+func (d disk) Create(path string) (file.File, error) { return d.wrap(d.System.Create(path)) }
+
+// Open implements file.Disk.
+func (d disk) Open(path string) (file.File, error) { return d.wrap(d.System.Open(path)) }
+
+// Reserve implements file.Disk.
+func (disk) Reserve(path string, size int64) error {
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		return err
+	}
+	return os.Truncate(path, size)
+}
+
+// SyncDir implements file.Disk.
+func (disk) SyncDir(string) error { return nil }
+
+func (d disk) wrap(f file.File, err error) (file.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return diskFile{f, d.killed}, nil
+}
+
+type diskFile struct {
+	file.File
+	killed *atomic.Bool
+}
+
+// Sync implements file.File.
+func (diskFile) Sync() error { return nil }
+
+// WriteAt implements file.File.
+func (f diskFile) WriteAt(b []byte, offset int64) (int, error) {
+	if f.killed.Load() {
+		return 0, errKilled
+	}
+	return f.File.WriteAt(b, offset)
+}
