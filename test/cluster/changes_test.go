@@ -89,20 +89,13 @@ func (o *operators) change(tb testing.TB, running config.Cluster, edits config.E
 // reach waits until a replica is in an epoch.
 func reach(tb testing.TB, r *prime.Replica, epoch uint32) {
 	tb.Helper()
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for ctx := within(tb); ; {
-		s := r.Status()
-		if s.Epoch >= epoch {
+	for e := range r.Events(within(tb)) {
+		if e.Epoch >= epoch {
 			return
 		}
-		select {
-		case <-again.C:
-		case <-r.Done():
-			tb.Fatalf("ended in epoch %d, not %d: %v", s.Epoch, epoch, r.Err())
-		case <-ctx.Done():
-			tb.Fatalf("%s in epoch %d, not %d", s.State, s.Epoch, epoch)
-		}
+	}
+	if s := r.Status(); s.Epoch < epoch {
+		tb.Fatalf("%s in epoch %d, not %d; error: %v", s.State, s.Epoch, epoch, r.Err())
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/server/events"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -30,6 +31,7 @@ type Replica struct {
 	opening *opening
 	changes *reconfig.Chain // of its cluster, that it knows
 	own     *ownclient.Client
+	events  *events.Feed
 	control *control.Server         // nil if it serves no socket in its folder
 	called  chan *reconfig.Document // a change by which survivors begin the next epoch
 
@@ -162,6 +164,7 @@ func (o *opening) open(cfg config.Config, a app.Application, folder *dirlock.Fol
 		called: make(chan *reconfig.Document, 1), roll: roll}
 	r.renewals.last.Pause = o.Renewals
 	r.epoch.Store(t)
+	r.events = events.New(func() (events.Sample, bool) { return r.epoch.Load().node.Sample() }, r.ended)
 	if err := r.serve(t); err != nil {
 		return nil, errors.Join(err, t.end(), t.node.CloseNow())
 	}
@@ -200,6 +203,9 @@ func (r *Replica) attend(t *epochRuntime) {
 
 // Own is the replica as a client of its own.
 func (r *Replica) Own() *ownclient.Client { return r.own }
+
+// Events is the source of prime.Replica.Events.
+func (r *Replica) Events() *events.Feed { return r.events }
 
 // Records is prime.Replica.Records.
 func (r *Replica) Records(ctx context.Context, from uint64) ([]app.Record, error) {
