@@ -48,7 +48,8 @@ func (f tracingFlags) startTracing(log *slog.Logger) (handler stats.Handler, sto
 	if f.TracingInstance != "" {
 		service = append(service, attribute.String("service.instance.id", f.TracingInstance))
 	}
-	provider := trace.NewTracerProvider(trace.WithBatcher(exporter), trace.WithResource(resource.NewSchemaless(service...)),
+	provider := trace.NewTracerProvider(trace.WithBatcher(exporter),
+		trace.WithResource(resource.NewSchemaless(service...)),
 		trace.WithSampler(trace.ParentBased(trace.TraceIDRatioBased(float64(f.TracingRate)/million))))
 	handler = otelgrpc.NewServerHandler(otelgrpc.WithTracerProvider(provider),
 		otelgrpc.WithPropagators(propagation.TraceContext{}))

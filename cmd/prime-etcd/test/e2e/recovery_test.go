@@ -166,7 +166,7 @@ func (s *site) forceChange(dir string) {
 	s.run("prime keygen --dir r4 --id 4 --base-port %d", s.port)
 	out := s.run("prime change --dir %s --operator-key %[1]s/operator.key --yes --survivors "+
 		"--replace-replica r3/r3.public.toml --replace-replica r4/r4.public.toml", dir)
-	if !strings.Contains(out, "prime-etcd bump-revision") {
+	if !strings.Contains(out, "raises the revision") {
 		s.t.Errorf("the forced reconfiguration does not mention the revision:\n%s", out)
 	}
 	for i, replica := range []string{"r3", "r4"} {
