@@ -158,7 +158,10 @@ func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cl
 	if err != nil {
 		return unusable(err)
 	}
-	if saved.ID != provided.ID || saved.Epoch <= provided.Epoch {
+	if saved.ID != provided.ID { // as after a restore; a follower does not overwrite another cluster's file
+		return provided, os.Rename(file, file+".old")
+	}
+	if saved.Epoch <= provided.Epoch {
 		return provided, nil
 	}
 	return saved, store.CheckCluster(saved, file)

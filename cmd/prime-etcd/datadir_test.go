@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // frontendDirectory creates the configuration directory of a frontend of a new cluster.
@@ -62,7 +63,7 @@ func TestDataDirectory(t *testing.T) {
 	refused(frontFlag{Dir: flags.Dir, DataDir: other}, keyFile)
 	next := f.cfg.Cluster
 	next.Epoch++
-	f.cfg.OnChange(next)
+	reconfig.KeepCurrent(f.cfg.ClusterFile, next, log)
 	f.close()
 
 	f = open()
@@ -96,6 +97,13 @@ func TestDataDirectory(t *testing.T) {
 	f = open()
 	if f.close(); f.cfg.Cluster.ID == next.ID {
 		t.Error("the saved configuration of another cluster is used")
+	}
+	restored := f.cfg.Cluster
+	restored.Epoch++
+	reconfig.KeepCurrent(f.cfg.ClusterFile, restored, log)
+	f = open()
+	if f.close(); f.cfg.Cluster.Digest() != restored.Digest() {
+		t.Error("the restored cluster's next configuration was not saved")
 	}
 }
 

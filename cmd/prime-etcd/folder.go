@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
-	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // What is in a front's folder, besides cluster.toml and the lock.
@@ -59,19 +58,14 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 		return nil, err
 	}
 	data, separate := f.dataDir()
-	if clusterFile = filepath.Join(data, config.ClusterFile); separate {
-		if cfg.Cluster, err = f.newerCluster(cfg.Cluster, clusterFile); err != nil {
+	if separate {
+		cfg.ClusterFile = filepath.Join(data, config.ClusterFile)
+		if cfg.Cluster, err = f.newerCluster(cfg.Cluster, cfg.ClusterFile); err != nil {
 			release()
 			return nil, err
 		}
 	}
 	cfg.Dir, cfg.DataDir, cfg.Log = filepath.Join(data, copyFolder), data, log
-	cfg.OnChange = func(c config.Cluster) {
-		if err := fsutil.Replace(clusterFile, c.Encode()); err != nil {
-			log.Warn("cannot save the new cluster configuration; the next start will use the old one",
-				"file", clusterFile, "error", err)
-		}
-	}
 	return &folder{dir: f.Dir, cfg: cfg, close: release, log: log}, nil
 }
 

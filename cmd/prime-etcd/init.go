@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
@@ -98,9 +99,9 @@ func (c *initCmd) create() (made, error) {
 	keys := make([]ed25519.PrivateKey, c.Fronts)
 	names := make([]etcdconf.Frontend, c.Fronts)
 	for i := range keys {
-		keys[i] = newKey()
-		names[i] = etcdconf.Frontend{Key: public(keys[i]), Name: frontFolder("", i+1)}
-		plan.Clients = append(plan.Clients, public(keys[i]))
+		keys[i] = client.NewKey()
+		names[i] = etcdconf.Frontend{Key: client.PublicKey(keys[i]), Name: frontFolder("", i+1)}
+		plan.Clients = append(plan.Clients, client.PublicKey(keys[i]))
 	}
 	etcdconf.ForEtcd(&plan)
 	cluster, err := config.Create(c.Dir, plan, node)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
@@ -55,7 +56,7 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 		}
 		cluster = &loaded
 	}
-	front, err := makeFront(c.Dir, c.Name, cluster, newKey())
+	front, err := makeFront(c.Dir, c.Name, cluster, client.NewKey())
 	if err != nil {
 		return err
 	}
@@ -76,7 +77,7 @@ func (c *keygenCmd) Run(on *commandline.Invocation) error {
 // makeFront creates the directory of a frontend. cluster is nil if the cluster does not exist yet.
 func makeFront(dir, frontName string, cluster *config.Cluster, key ed25519.PrivateKey) (madeFront, error) {
 	err := fsutil.NewFolder(dir, 0o700, func(tmp string) error {
-		line := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: public(key), Name: frontName})
+		line := etcdconf.EncodeFrontends(etcdconf.Frontend{Key: client.PublicKey(key), Name: frontName})
 		err := errors.Join(config.WriteKey(filepath.Join(tmp, keyFile), key, "a front of "+name),
 			fsutil.WriteNew(filepath.Join(tmp, publicFile), line, 0o644))
 		if err != nil || cluster == nil {
@@ -93,13 +94,6 @@ func makeFront(dir, frontName string, cluster *config.Cluster, key ed25519.Priva
 	return madeFront{Dir: dir, PublicKey: publicText(key), Name: frontName,
 		PublicFile: filepath.Join(dir, publicFile)}, err
 }
-
-func newKey() ed25519.PrivateKey {
-	_, key, _ := ed25519.GenerateKey(nil) // the system's source does not fail
-	return key
-}
-
-func public(key ed25519.PrivateKey) [32]byte { return [32]byte(key.Public().(ed25519.PublicKey)) }
 
 func publicText(key ed25519.PrivateKey) string {
 	return hex.EncodeToString(key.Public().(ed25519.PublicKey))

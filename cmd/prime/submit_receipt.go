@@ -24,12 +24,8 @@ import (
 // A replica's socket has the word of that replica alone, and no other one takes its key as a client's. So an update
 // that is to have a receipt is submitted as any client's, at the ports of all replicas.
 
-const (
-	// fetchTime is how long replicas have to tell the changes of the cluster for a receipt.
-	fetchTime = 10 * time.Second
-	// askNextTime is when another replica is asked. Those that connect after the update is executed say nothing unasked.
-	askNextTime = 300 * time.Millisecond
-)
+// askNextTime is when another replica is asked. Those that connect after the update is executed say nothing unasked.
+const askNextTime = 300 * time.Millisecond
 
 // runForReceipt submits one update as a client from outside, and writes its receipt.
 func (c *submitCmd) runForReceipt(g *globals) error {
@@ -70,7 +66,7 @@ func (c *submitCmd) outsider() (none client.Config, err error) {
 	case c.Key != "":
 		key, err = config.ReadKey(c.Key)
 	case cluster.AnyClient:
-		_, key, err = ed25519.GenerateKey(nil)
+		key = client.NewKey()
 	default:
 		err = usageError(errors.New("--receipt: replicas sign results only for allowed clients; " +
 			"specify a client's private key with --key (create one with openssl genpkey -algorithm ed25519, and allow it with " +
@@ -132,13 +128,13 @@ func (c *submitCmd) submitOutside(ctx context.Context, cfg client.Config) (clien
 
 // writeReceipt writes the file, with as many changes of the cluster as replicas tell.
 func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
-	r, err := receipt.New(result)
-	if err != nil {
+	ctx, cancel := context.WithTimeout(g.ctx, c.Timeout)
+	defer cancel()
+	r, err := receipt.Get(ctx, result)
+	if r == nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(g.ctx, min(c.Timeout, fetchTime))
-	defer cancel()
-	if r.Changes, err = receipt.Fetch(ctx, *r.Configuration); err != nil {
+	if err != nil {
 		fmt.Fprintf(g.err, "prime: %s: %v; a verifier that trusts an earlier epoch needs prime verify --changes\n",
 			c.Receipt, err)
 	}
