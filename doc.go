@@ -33,9 +33,10 @@
 // [Replica.Submit] returns the result of one replica, which the embedding program trusts. Remote clients use package
 // client, which accepts a result when f+1 replicas agree on it.
 //
-// After [Replica.Barrier], a read of the local application's state is linearizable. Package follow offers the same
-// outside the cluster, and client.Client.Query to a program without an application. Package receipt proves results to
-// third parties.
+// [Replica.Query] is a linearizable read, and so is a direct read of the application's state after [Replica.Barrier].
+// Package follow offers the same outside the cluster, and client.Client.Query to a program without an application.
+// [Replica.Conn] returns the interface of package api, which all three share. Package receipt proves results to third
+// parties.
 //
 // Later releases keep this API compatible.
 package prime

@@ -63,8 +63,7 @@ type Config struct {
 	Strict bool
 	// Receipts keeps the replicas' signatures in the results of Submit and Resume, for receipt.Get.
 	Receipts bool
-	// ClusterFile, which Load sets, is kept current like the file of that name in [client.Config]. An application
-	// without snapshots starts at ordinal 1, so its file is not advanced to an application version other than 0.
+	// ClusterFile, which Load sets, is kept current like the file of that name in [client.Config].
 	ClusterFile string
 
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
@@ -118,8 +117,9 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 		return nil, errors.New("follow: no key: an Ed25519 key is needed")
 	}
 	running, err := reader.Follow(reader.FollowerOptions{App: a, Dir: cfg.Dir, Stateless: cfg.Stateless,
-		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump, ClusterFile: cfg.ClusterFile,
-		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log}})
+		DataDir: cfg.DataDir, Strict: cfg.Strict, OnJump: cfg.OnJump,
+		Options: reader.Options{Cluster: cfg.Cluster, Key: cfg.Key, OnChange: cfg.OnChange, Log: cfg.Log,
+			ClusterFile: cfg.ClusterFile}})
 	if err != nil {
 		return nil, fmt.Errorf("follow: %w", err)
 	}

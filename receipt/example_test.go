@@ -1,10 +1,12 @@
 package receipt_test
 
 import (
+	"context"
 	"fmt"
 	"log"
 	"os"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -28,4 +30,30 @@ func Example() {
 		log.Fatal(err)
 	}
 	fmt.Printf("replicas %v signed the result %q\n", verdict.Signers, r.Result)
+}
+
+// This program submits an update to a running cluster, and saves its receipt.
+func ExampleGet() {
+	cfg, err := client.Load("cluster.toml", "client.key")
+	if err != nil {
+		log.Fatal(err)
+	}
+	cfg.Receipts = true
+	ctx := context.Background()
+	c, err := client.Dial(ctx, cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	result, err := c.Submit(ctx, []byte("open breaker 7"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	r, err := receipt.Get(ctx, result)
+	if r == nil {
+		log.Fatal(err)
+	}
+	if err := os.WriteFile("breaker-7.json", r.Encode(), 0o644); err != nil {
+		log.Fatal(err)
+	}
 }

@@ -20,13 +20,18 @@ const lockWait = 2 * time.Second
 // node. These replace it together with other files, and only on the operators' signatures.
 var managers = []string{config.NodeFile, OperatorsFile, "topology.toml"}
 
+var errManaged = errors.New("the file belongs to a replica, an operator or an overlay node; load a copy to have it " +
+	"kept current")
+
 // KeepCurrent saves a configuration that a client or follower has accepted in the file from which it was loaded, unless
 // file is empty. A failure is only logged, because the process can continue.
 func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
 	if file == "" {
 		return
 	}
-	if err := saveCluster(file, next, lockWait); err != nil {
+	if err := saveCluster(file, next, lockWait); errors.Is(err, errManaged) {
+		log.Info("not saving the new cluster configuration", "file", file, "epoch", next.Epoch, "why", err)
+	} else if err != nil {
 		log.Warn("cannot save the new cluster configuration; the next start will use the old one",
 			"file", file, "epoch", next.Epoch, "error", err)
 	}
@@ -35,7 +40,7 @@ func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
 // saveCluster atomically replaces a file that has an earlier epoch of the same cluster, or creates a missing one.
 func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	if managed(file) {
-		return nil
+		return errManaged
 	}
 	if target, err := filepath.EvalSymlinks(file); err == nil {
 		file = target
@@ -43,7 +48,7 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 		return err // a dangling link
 	}
 	if managed(file) {
-		return nil
+		return errManaged
 	}
 	dir, err := os.Open(filepath.Dir(file))
 	if err != nil {
@@ -53,6 +58,7 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	if !lockDirectory(dir, wait) {
 		return fmt.Errorf("another process has locked %s", dir.Name())
 	}
+	var past PastVersions
 	old, err := os.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -68,8 +74,12 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 		if err != nil || saved.Epoch >= next.Epoch {
 			return err
 		}
+		if past, err = readSpans(file); err != nil {
+			return err
+		}
+		past = past.with(&saved, &next)
 	}
-	if err := replaceLike(file, next.Encode(), old); err != nil {
+	if err := replaceLike(file, past.appendTo(next.Encode()), old); err != nil {
 		return err
 	}
 	return fsutil.SyncFolder(dir.Name())

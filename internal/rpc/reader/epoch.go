@@ -121,6 +121,7 @@ func (s *Session) followEpochs() {
 // change goes on in the next epoch, if the cluster has there what the reader has.
 func (s *Session) change(c *reconfig.Change) {
 	g, _ := c.Next.Group() // it was checked when it was read
+	reconfig.KeepCurrent(s.o.ClusterFile, c.Next, s.o.Log)
 	if s.o.OnChange != nil {
 		s.o.OnChange(c.Next)
 	}

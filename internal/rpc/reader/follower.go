@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
@@ -27,8 +28,6 @@ type FollowerOptions struct {
 	Strict    bool                 // an application whose snapshots have another form has diverged, too
 	Stateless bool                 // the application is given no state, and misses what is before a checkpoint
 	OnJump    func(ordinal uint64) // is told when the stream goes on after a checkpoint; may be nil
-
-	ClusterFile string // receives each later configuration; may be empty
 }
 
 // Follower runs an application with the stream that f+1 replicas vouch for.
@@ -41,6 +40,7 @@ type Follower struct {
 	restarted atomic.Bool // the application has started again without a state, or its state is suspect
 	ended     chan struct{}
 	closing   sync.Once
+	past      reconfig.PastVersions // of the epochs before the first configuration
 
 	queries  chan query // to the goroutine of run; unbuffered, so waiting queries are held by their callers
 	rewinds  uint64     // how often the application has started over; under the session's lock
@@ -61,8 +61,8 @@ type Follower struct {
 // Follow starts a follower, and returns at once.
 func Follow(o FollowerOptions) (*Follower, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	o.OnChange = saving(o)
 	f := &Follower{o: o, ended: make(chan struct{}), queries: make(chan query)}
+	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)
 	f.driver = delivery.NewDriver(o.App, func() {
 		f.restarted.Store(true)
@@ -235,10 +235,13 @@ func (f *Follower) next() (work func() error) {
 	}
 	if batch, journalled := f.take(); len(batch) > 0 {
 		version, known := s.versions[batch[0].Epoch]
+		if !known {
+			version, known = f.past.At(batch[0].Epoch, &s.o.Cluster)
+		}
 		sum := s.state.Progress().Sum
 		if f.o.Stateless {
 			version = 0
-		} else if !known && s.o.Cluster.ApplicationVersion != 0 {
+		} else if !known {
 			return fail("the application version of epoch %d is unknown: start with the cluster.toml of that epoch, or add "+
 				"snapshots to the application", batch[0].Epoch)
 		}

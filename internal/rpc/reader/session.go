@@ -43,6 +43,8 @@ type Options struct {
 	Member   *Member              // nil: the reader is no replica
 	Log      *slog.Logger         // nil: none
 
+	ClusterFile string // receives each later configuration; may be empty
+
 	cache bool // the checkpoints in Store may be removed to make space for another one
 }
 

@@ -1,0 +1,65 @@
+package prime_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/api"
+	"github.com/primebft/prime/client"
+)
+
+// Query makes counter an app.Querier. Deliver returns the same for this payload, as that interface requires.
+func (c *counter) Query(payload []byte) ([]byte, bool) {
+	return strconv.AppendInt(nil, int64(c.total), 10), string(payload) == "total"
+}
+
+// The same code submits through an embedded replica and through a remote client. A query at another replica sees each
+// update as soon as it has been acknowledged.
+func ExampleReplica_Conn() {
+	dir, err := os.MkdirTemp("", "prime-example")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+
+	var cfg prime.Config
+	var replicas []*prime.Replica
+	for _, m := range makeCluster(filepath.Join(dir, "cluster")) {
+		if cfg, err = prime.LoadConfig(m.dir); err != nil {
+			log.Fatal(err)
+		}
+		r, err := prime.Open(cfg, new(counter), prime.WithListeners(m.peers, m.clients))
+		if err != nil {
+			log.Fatal(err)
+		}
+		defer r.CloseNow()
+		replicas = append(replicas, r)
+	}
+	remote, err := client.Dial(ctx, client.FromCluster(cfg.Cluster, client.NewKey()))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer remote.Close()
+
+	for _, conn := range []api.Conn{replicas[0].Conn(), remote.Conn()} {
+		if _, err := conn.Submit(ctx, []byte("21")); err != nil {
+			log.Fatal(err)
+		}
+		answer, err := replicas[3].Query(ctx, []byte("total"))
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println("total:", string(answer.Value))
+	}
+	// Output:
+	// total: 21
+	// total: 42
+}
