@@ -200,11 +200,11 @@ func (d disk) wrap(f file.File, err error) (file.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return diskFile{f, d.killed}, nil
+	return diskFile{f.(file.LargeFile), d.killed}, nil
 }
 
 type diskFile struct {
-	file.File
+	file.LargeFile
 	killed *atomic.Bool
 }
 
@@ -216,5 +216,5 @@ func (f diskFile) WriteAt(b []byte, offset int64) (int, error) {
 	if f.killed.Load() {
 		return 0, errKilled
 	}
-	return f.File.WriteAt(b, offset)
+	return f.LargeFile.WriteAt(b, offset)
 }
