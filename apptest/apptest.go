@@ -92,7 +92,7 @@ func run[A app.Application](newApp func(int, string) (A, error), o Options, t te
 		}
 	}
 	o.Count, o.Timeout = max(cmp.Or(o.Count, 200), len(o.Updates)), cmp.Or(o.Timeout, 10*time.Second)
-	root, err := os.MkdirTemp("", "apptest")
+	root, err := os.MkdirTemp(tempDir(), "apptest")
 	if err != nil {
 		return Report{}, fmt.Errorf("apptest: %w", err)
 	}
@@ -106,6 +106,9 @@ func run[A app.Application](newApp func(int, string) (A, error), o Options, t te
 	report.Seed, report.Command = o.Seed, command(t)
 	return report, err
 }
+
+// tempDir returns the parent of the instances' directories.
+var tempDir = os.TempDir
 
 // underRace reports whether the race detector is on.
 var underRace bool

@@ -296,6 +296,27 @@ func TestRealClock(t *testing.T) {
 	}), options)
 }
 
+// TestClockWithLessControl: the wall clock is also named if the checker cannot advance it, or cannot set it at all.
+func TestClockWithLessControl(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the watchdog")
+	}
+	t.Parallel()
+	for _, realClock := range []bool{false, true} {
+		options := workload
+		options.RealClock = realClock
+		report, err := apptest.Run(vary(func(v *variant) {
+			withPipe(v)
+			v.hook = func(app.Record, string) string { return fmt.Sprintf("%020d", time.Since(started)) }
+		}), options)
+		if err != nil || report.Defect == nil || report.Defect.Cause != apptest.WallClock {
+			t.Error(report, err)
+		}
+	}
+}
+
+var started = time.Now()
+
 func TestInvalidArguments(t *testing.T) {
 	t.Parallel()
 	good, updates := vary(func(*variant) {}), []string{"a"}

@@ -164,6 +164,9 @@ func (c *checker) defect(e experiment, cause Cause, in input, f *finding, small 
 	}
 	d := &Defect{Cause: cause, Experiment: e.name, What: f.describe(in), Advice: advice[cause], Stack: g.stack,
 		Shrunk: g.describe(small)}
+	if c.realClock != "" && e.name == repeated.name {
+		d.Advice += " The checker could not control the clock, so it cannot tell the wall clock from other causes."
+	}
 	if n := f.at.records; n > 0 {
 		d.Record = in.entries[n-1].Record
 	}
@@ -190,11 +193,7 @@ func (c *checker) nondeterministic(in input, f *finding, start input) *Defect {
 		return c.defect(repeated, cause, in, f, in.without(f.at.records, len(in.entries)), f)
 	}
 	small, g := c.shrink(start, g, func(in input) *finding { return c.unstable(in, 24) })
-	d := c.defect(repeated, c.infer(small, g), in, f, small, g)
-	if c.realClock != "" {
-		d.Advice += " The cause may also be the wall clock, which the checker could not control."
-	}
-	return d
+	return c.defect(repeated, c.infer(small, g), in, f, small, g)
 }
 
 var address = regexp.MustCompile(`0x[0-9a-f]{8,}`)
@@ -227,6 +226,8 @@ func (c *checker) infer(in input, f *finding) Cause {
 	switch order := counting(samples); {
 	case !reordered && all(samples, address.Match):
 		return Instance
+	case order != nil && c.realClock != "":
+		return WallClock
 	case order != nil && c.countsDeliveries(in, f.at, order):
 		return SharedState
 	case order != nil, len(counts) > 1 && periodic(samples):

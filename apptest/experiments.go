@@ -18,6 +18,7 @@ const (
 	needsSnapshots
 	needsDatabase
 	needsBubble
+	needsPauses
 	needsZone
 )
 
@@ -53,15 +54,15 @@ var (
 // experiments are ordered so that each has only one explanation once the earlier ones have passed.
 var experiments = []experiment{
 	repeated,
-	{name: "wait for the application's goroutines after each batch", cause: Goroutines, needs: needsBubble,
+	{name: "wait for the application's goroutines after each batch", cause: Goroutines, needs: needsPauses,
 		variation: variation{pauses: func(int) time.Duration { return 0 }}},
 	{name: "set the wall clock 11 years ahead", cause: WallClock, needs: needsBubble, also: malformed,
 		variation: variation{clock: 11*year + 47*day + 7*time.Hour + 19*time.Minute + 23456789123}},
 	{name: "set the wall clock 19 years back", cause: WallClock, needs: needsBubble,
 		variation: variation{clock: -19*year - 101*day - 6*time.Hour - 8*time.Minute - 12345678912}},
-	{name: "let a millisecond to a week pass between batches", cause: WallClock, needs: needsBubble,
+	{name: "let a millisecond to a week pass between batches", cause: WallClock, needs: needsPauses,
 		variation: variation{pauses: func(i int) time.Duration { return 1234567 << (i % 30) }}},
-	{name: "let a year pass between batches", cause: WallClock, needs: needsBubble,
+	{name: "let a year pass between batches", cause: WallClock, needs: needsPauses,
 		variation: variation{pauses: func(i int) time.Duration { return (year + 36*day + 1e13) >> (i / 100 * 8) }}},
 	{name: "change the local time zone", cause: TimeZone, needs: needsZone,
 		variation: variation{zone: time.FixedZone("TEST", 14*3600+47*60)}},
@@ -103,7 +104,7 @@ var experiments = []experiment{
 		variation: variation{restore: brokenReader}},
 	{name: "close and reopen the database", cause: NotStored, needs: needsDatabase, also: long,
 		variation: variation{reopen: afterClose}},
-	{name: "reopen the database without closing it", cause: NotStored, needs: needsDatabase | needsBubble,
+	{name: "reopen the database without closing it", cause: NotStored, needs: needsDatabase | needsPauses,
 		variation: variation{reopen: afterKill}},
 }
 
@@ -116,6 +117,7 @@ type checker struct {
 	newApp    func(id int, dir string) (app.Application, error)
 	root      string
 	realClock string // why bubbles are not used, or ""
+	noPauses  bool   // a goroutine of the application keeps the clock of a bubble from advancing
 	fixedZone string // why the time zone is not changed, or ""
 
 	traits       traits
@@ -161,12 +163,12 @@ func (c *checker) skip(format string, args ...any) {
 	}
 }
 
-// check runs all rounds, and starts again on the real clock if the application cannot run in a bubble.
+// check runs all rounds, and starts again if a session demands that.
 func (c *checker) check() (report Report, err error) {
 	defer func() {
 		p := recover()
-		if e, ok := p.(noBubble); ok {
-			c.realClock, c.report = e.reason, Report{}
+		if _, ok := p.(startOver); ok {
+			c.report = Report{}
 			report, err = c.check()
 		} else if p != nil {
 			panic(p)
@@ -256,7 +258,8 @@ func (c *checker) plan(first *trace) int {
 	}
 	c.has = 0
 	for n, met := range map[need]bool{needsQueries: c.traits.queries, needsDatabase: c.traits.database,
-		needsSnapshots: largest >= 0, needsBubble: c.realClock == "", needsZone: c.fixedZone == ""} {
+		needsSnapshots: largest >= 0, needsBubble: c.realClock == "", needsZone: c.fixedZone == "",
+		needsPauses: c.realClock == "" && !c.noPauses} {
 		if met {
 			c.has |= n
 		}
@@ -331,15 +334,22 @@ func (c *checker) noteLimits() {
 	if t.database {
 		c.skip("a crash inside Apply, and power loss: the checker restarts the database only between calls")
 	}
+	if t.database && (c.realClock != "" || c.noPauses) {
+		c.skip("a restart without Close: the checker cannot tell when the application's goroutines are idle")
+	}
 	if t.oldest > 0 {
 		c.skip("application versions before %d: Version returns an error for them", t.oldest)
 	}
 	if t.newest-t.oldest > 5 {
 		c.skip("application versions %d to %d: only the oldest and the five newest are used", t.oldest+1, t.newest-5)
 	}
-	if c.realClock != "" {
+	switch {
+	case c.realClock != "":
 		c.skip("the wall clock, and work that continues after a call: %s", c.realClock)
-	} else if c.longestPause > 0 {
+	case c.noPauses:
+		c.skip("elapsed time, and work that continues after a call: a goroutine of the application waits for I/O or " +
+			"for an event outside the synctest bubble")
+	case c.longestPause > 0:
 		c.skip("pauses of more than %v between batches: the application's timers make them too slow", c.longestPause)
 	}
 	if c.fixedZone != "" {

@@ -191,17 +191,24 @@ func (g *generator) stream(updates, queries []string, batches int) input {
 	update := func(payload string) app.Record {
 		return app.Record{Origin: 1 + r.IntN(4), Client: pick(r, g.Clients), Payload: []byte(payload)}
 	}
-	for done := 0; done < len(updates); {
-		if now = now.Add(pick(r, steps)); r.IntN(60) == 0 {
-			now = now.Add(25 * time.Hour)
+	for done, turn := 0, 0; done < len(updates); turn++ {
+		size := 1
+		if turn%3 != 1 { // Query is compared with Deliver only for single updates at an unchanged time
+			if now = now.Add(pick(r, steps)); r.IntN(40) == 0 {
+				now = now.Add(25 * time.Hour)
+			}
+			size = min(pick(r, []int{1, 2, 2, 4}), len(updates)-done)
 		}
-		size := min(pick(r, []int{1, 1, 2, 4}), len(updates)-done)
 		for _, payload := range updates[done : done+size] {
 			add(update(payload), endOfRecord)
 		}
 		done += size
 		in.entries[len(in.entries)-1].end = endOfOrdinal
-		for i := 0; len(g.Queries) > 0 && i < 3 && r.IntN(5) < 2; i++ {
+		reads := pick(r, []int{0, 0, 0, 1, 2})
+		if turn == 0 || done == len(updates) { // each query meets a small and a large state
+			reads = maxQueries
+		}
+		for range min(reads, len(g.Queries)) {
 			add(update(g.Queries[g.asked%len(g.Queries)]), endOfOrdinal)
 			g.asked++
 		}

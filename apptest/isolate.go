@@ -40,8 +40,9 @@ type activity struct {
 	records int // records that have been delivered when the call returns
 }
 
-// noBubble aborts a check whose application cannot run in a bubble. The check then starts again on the real clock.
-type noBubble struct{ reason string }
+// startOver aborts a check whose application cannot run in a bubble, or keeps its clock from advancing. The check then
+// starts again without the experiments that need that.
+type startOver struct{}
 
 // isolate runs a session on its own goroutine, in a new bubble unless it uses the real clock. A session that hangs is
 // abandoned.
@@ -101,9 +102,13 @@ func (c *checker) abandon(s *session, last *activity, problem any) *trace {
 		return &trace{fault: &finding{cause: Hang, at: point{records: last.records},
 			what: fmt.Sprintf("%s did not return within %v", last.name, c.options.Timeout)}}
 	case problem != nil:
-		panic(noBubble{fmt.Sprint("the application cannot run in a synctest bubble: ", problem)})
+		c.realClock = fmt.Sprint("the application cannot run in a synctest bubble: ", problem)
+	case last.name == pausing:
+		c.noPauses = true
+	default:
+		c.realClock = last.name + " does not return in a synctest bubble"
 	}
-	panic(noBubble{"a goroutine of the application waits for I/O or for an event outside the synctest bubble"})
+	panic(startOver{})
 }
 
 // bubble runs f in a synctest bubble, and reports a deadlock, also one of goroutines that f leaves behind.
