@@ -11,7 +11,7 @@ import (
 // The database stores a position beside its state: a value of at most 128 bytes that Prime encodes, and that identifies
 // the cluster and the last record. The position is not part of the state, so Snapshot must not write it.
 //
-// All methods are called by one goroutine at a time. An error from any of them, except [ErrNoSnapshot], stops the
+// These methods are called by one goroutine at a time. An error from any of them, except [ErrNoSnapshot], stops the
 // replica or follower, whose Err method then wraps that error. Return errors only for local faults, such as a full
 // disk. An invalid update must get an error result instead, or it would stop every replica.
 //
@@ -24,14 +24,14 @@ type Database interface {
 	// [Application]'s Deliver: it must be deterministic, and returns one result for each record, including records for
 	// which [Record.Update] is false. The batch may be empty; the position must be stored all the same.
 	Apply(batch []Record, position []byte) (results [][]byte, err error)
-	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply continues
-	// while the snapshot is written. The same records must yield the same bytes on every replica, so write the keys and
-	// values in order, and not the database's file. See [Snapshotter].
+	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply, Clear and
+	// Restore may run before the snapshot is written, and must not change it. The same records must yield the same
+	// bytes on every replica, so write the keys and values in order, and not the database's file. See [Snapshotter].
 	Snapshot() (Snapshot, error)
 	// Clear returns the database to its initial state. It is called before the first record and before each Restore.
 	Clear() error
 	// Restore loads a snapshot into the cleared database, and must read until io.EOF. It is called only if the records
-	// that the database lacks are no longer available, or if its state has diverged from that of the other replicas.
+	// that the database lacks are no longer available, or if its state has diverged or cannot be trusted.
 	//
 	// Clear and Restore may use many transactions. Prime invalidates the position before them and stores a new one
 	// afterwards, so it starts over after a crash.

@@ -333,7 +333,7 @@ func (d *Deliverer) fail(err error) Step {
 		d.o.Log.Error("the application has a bug, so this replica is stopping; the other replicas continue without it",
 			"delivered_up_to", delivered, "error", why, "stack", string(defect.Stack))
 		d.o.Crash(err)
-	case running && d.db != nil:
+	case running && app.DatabaseOf(d.o.App) != nil:
 		d.o.Log.Error("the application has failed, so this replica is stopping; the other replicas continue without it",
 			"delivered_up_to", delivered, "error", why)
 		d.o.Crash(err)

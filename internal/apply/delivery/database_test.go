@@ -1,0 +1,348 @@
+package delivery
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
+)
+
+// ledger is a database that lists the ordinals that it has applied. Clear and Restore are not atomic.
+type ledger struct {
+	state, position []byte
+	calls           []string
+	writes, failAt  int // the write with this number fails, as if the process had been killed there
+	released        int
+}
+
+var errKilled = errors.New("killed")
+
+func (l *ledger) write(change func()) error {
+	if l.writes++; l.writes == l.failAt {
+		return errKilled
+	}
+	change()
+	return nil
+}
+
+func (l *ledger) Position() ([]byte, error)   { return l.position, nil }
+func (l *ledger) Query([]byte) ([]byte, bool) { return l.state, true }
+func (l *ledger) NewestVersion() int          { return 1 }
+
+func (l *ledger) Version(version int, from uint64) error {
+	l.calls = append(l.calls, fmt.Sprint("version ", version, " from ", from))
+	return nil
+}
+
+func (l *ledger) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	return make([][]byte, len(batch)), l.write(func() {
+		for _, r := range batch {
+			l.state = append(l.state, byte(r.Ordinal))
+		}
+		l.position = position
+	})
+}
+
+type ledgerAt struct {
+	app.Snapshot
+	l *ledger
+}
+
+func (s ledgerAt) Release() { s.l.released++ }
+
+func (l *ledger) Snapshot() (app.Snapshot, error) {
+	return ledgerAt{app.Bytes(bytes.Clone(l.state)), l}, nil
+}
+
+func (l *ledger) Clear() (err error) {
+	l.calls = append(l.calls, "clear")
+	for len(l.state) > 0 && err == nil {
+		err = l.write(func() { l.state = l.state[1:] })
+	}
+	return err
+}
+
+func (l *ledger) Restore(from io.Reader) error {
+	l.calls = append(l.calls, "restore")
+	state, err := io.ReadAll(from)
+	for i := 0; i < len(state) && err == nil; i++ {
+		err = l.write(func() { l.state = append(l.state, state[i]) })
+	}
+	return err
+}
+
+// upTo is the state of a ledger after an ordinal.
+func upTo(last byte) (state []byte) {
+	for o := byte(1); o <= last; o++ {
+		state = append(state, o)
+	}
+	return state
+}
+
+// run is one process of a replica with a database.
+type run struct {
+	*stepper
+	crash error
+}
+
+func startRun(db app.Database, edit func(*Options)) *run {
+	r := new(run)
+	r.stepper = newStepper(app.Durable(db), func(o *Options) {
+		o.Cluster, o.Crash = [32]byte{1}, func(err error) { r.crash = err }
+		if o.Records.Keep(1<<20, 1<<20); edit != nil {
+			edit(o)
+		}
+	})
+	return r
+}
+
+// step executes ordinals one at a time. A checkpoint is due after every fourth.
+func (r *run) step(from, to uint64) *run {
+	for o := from; o <= to && r.crash == nil; o++ {
+		d := delivery(o, 1, 10)
+		if o%4 == 0 {
+			d.State = &effect.State{Ordinal: o, Time: d.Time}
+		}
+		r.executed = append(r.executed, *d)
+		r.settle()
+	}
+	return r
+}
+
+// from continues the stream after a checkpoint.
+func (r *run) from(c *Checkpoint) *run {
+	r.made[c.Due.State.Ordinal] = c
+	r.executed = append(r.executed, effect.Delivery{Ordinal: c.Due.State.Ordinal, Jump: c.Due.State})
+	r.settle()
+	return r
+}
+
+// ledgerUpTo is a database that an earlier process has left after an ordinal.
+func ledgerUpTo(ordinal uint64) *ledger {
+	l := new(ledger)
+	startRun(l, nil).step(1, ordinal)
+	return &ledger{state: l.state, position: l.position}
+}
+
+// checkpointsUpTo12 are the checkpoints of a replica that never restarted.
+func checkpointsUpTo12() map[uint64]*Checkpoint { return startRun(new(ledger), nil).step(1, 12).made }
+
+// TestDatabaseResumes: from every stored position and every start of the stream, a database gets each record once, and
+// a Restore only if it is behind the checkpoint. Its later checkpoints equal those of other replicas.
+func TestDatabaseResumes(t *testing.T) {
+	t.Parallel()
+	theirs := checkpointsUpTo12()
+	for stored := uint64(1); stored <= 10; stored++ {
+		for _, start := range []uint64{0, 4, 8} {
+			l := ledgerUpTo(stored)
+			r := startRun(l, func(o *Options) { o.Version = 1 })
+			if start > 0 {
+				r.from(theirs[start])
+			}
+			r.step(start+1, 12)
+			want := []string{fmt.Sprint("version 1 from ", max(stored, start)+1)}
+			if stored < start {
+				want = append([]string{"clear", "restore"}, want...)
+			}
+			if r.crash != nil || !bytes.Equal(l.state, upTo(12)) || !slices.Equal(l.calls, want) {
+				t.Fatalf("stored %d, start %d: %v, %q, %v", stored, start, l.state, l.calls, r.crash)
+			}
+			for o := start + 1; o <= 12; o++ {
+				_, answered := r.o.Replies.Get(reply.Key{Client: [32]byte{1}, Seq: o})
+				c := r.made[o]
+				if answered != (o > stored) || (c != nil) != (o%4 == 0 && o >= stored) {
+					t.Fatalf("stored %d, start %d: ordinal %d has result %v and checkpoint %v", stored, start, o, answered, c)
+				}
+				if c == nil {
+					continue
+				}
+				data, _ := c.Open()
+				if state, _ := io.ReadAll(data); !bytes.Equal(state, upTo(byte(o))) || c.Due.Digest != theirs[o].Due.Digest {
+					t.Fatalf("stored %d, start %d: checkpoint %d has %v", stored, start, o, state)
+				}
+			}
+		}
+	}
+}
+
+// TestDatabaseKilled stops a replica at each write of a rebuild and of the records after it. The next process starts
+// at the checkpoint, or at ordinal 1 because its log has lost the checkpoint.
+func TestDatabaseKilled(t *testing.T) {
+	t.Parallel()
+	at8 := checkpointsUpTo12()[8]
+	for failAt := 1; failAt <= 17; failAt++ { // invalidation, 3 removals, 8 insertions, position, 4 batches
+		for _, start := range []uint64{0, 8} {
+			l := ledgerUpTo(3)
+			l.failAt = failAt
+			if r := startRun(l, nil).from(at8).step(9, 12); !errors.Is(r.crash, errKilled) {
+				t.Fatalf("write %d: %v", failAt, r.crash)
+			}
+			r := startRun(l, nil)
+			if start > 0 {
+				r.from(at8)
+			}
+			if r.step(start+1, 12); r.crash != nil || !bytes.Equal(l.state, upTo(12)) {
+				t.Fatalf("write %d, start %d: %v, %v", failAt, start, l.state, r.crash)
+			}
+		}
+	}
+}
+
+// TestDatabaseAhead: a database is neither read nor captured until the stream has confirmed its position.
+func TestDatabaseAhead(t *testing.T) {
+	t.Parallel()
+	r := startRun(ledgerUpTo(5), nil).step(1, 4)
+	answer := put(r.Deliverer, 1, "state")
+	r.settle()
+	standing := r.Standing()
+	if applied, _ := r.Applied(); len(answer) > 0 || applied != 0 || !standing.Answers() || r.CannotSnapshot(4) == nil {
+		t.Fatalf("%d answers at ordinal %d: %+v", len(answer), applied, standing)
+	}
+	r.step(5, 5)
+	wantAnswer(t, answer, fmt.Sprintf("answered %q as of 5", upTo(5)))
+	if applied, _ := r.Applied(); applied != 5 || r.CannotSnapshot(4) != nil {
+		t.Fatal(applied, r.CannotSnapshot(4))
+	}
+}
+
+// TestDatabaseIsRebuilt lists the reasons for which a valid position is not resumed.
+func TestDatabaseIsRebuilt(t *testing.T) {
+	t.Parallel()
+	at4 := checkpointsUpTo12()[4]
+	for name, edit := range map[string]func(*Options){
+		"diverged":               func(o *Options) { o.Wrong = true },
+		"lost state":             func(o *Options) { o.LostState = true },
+		"reset":                  func(o *Options) { o.Epoch = 2 },
+		"forced reconfiguration": func(o *Options) { o.Running = 2 },
+	} {
+		l := ledgerUpTo(7)
+		if r := startRun(l, edit).from(at4); r.crash != nil || !bytes.Equal(l.state, upTo(4)) {
+			t.Errorf("%s: %v, %v", name, l.state, r.crash)
+		}
+	}
+	l := ledgerUpTo(4) // an ordinary reconfiguration
+	if startRun(l, func(o *Options) { o.Running = 2 }).from(at4); len(l.calls) > 0 {
+		t.Errorf("at the end of an epoch: %q", l.calls)
+	}
+
+	l = ledgerUpTo(7) // a forced reconfiguration while the process is still skipping
+	r := startRun(l, nil).step(1, 4)
+	r.End()
+	next := r.o
+	next.Running = 2
+	r.Deliverer = r.Succeed(next)
+	if r.from(at4); r.crash != nil || !bytes.Equal(l.state, upTo(4)) {
+		t.Errorf("in the next epoch: %v, %v", l.state, r.crash)
+	}
+}
+
+// TestDatabaseIsRefused: a database that the stream does not lead to stops the replica, and is left as it is.
+func TestDatabaseIsRefused(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change func(*ledger, *Options, *effect.Delivery)
+		last   uint64
+		want   string
+	}{
+		"cluster": {func(_ *ledger, o *Options, _ *effect.Delivery) { o.Cluster[0]++ }, 0, "belongs to cluster"},
+		"damage":  {func(l *ledger, _ *Options, _ *effect.Delivery) { l.position[40]++ }, 0, "is damaged"},
+		"cut":     {func(l *ledger, _ *Options, _ *effect.Delivery) { l.position = l.position[:9] }, 0, "is damaged"},
+		"payload": {func(_ *ledger, _ *Options, d *effect.Delivery) { d.Updates[0].Payload[0]++ }, 7, "cluster at 7.1"},
+		"time":    {func(_ *ledger, _ *Options, d *effect.Delivery) { d.Time = 1e9 }, 1, "cluster at 1.1"},
+	} {
+		l, first := ledgerUpTo(7), delivery(1, 1, 10)
+		r := startRun(l, func(o *Options) { c.change(l, o, first) })
+		r.executed = append(r.executed, *first)
+		r.settle()
+		r.step(2, c.last)
+		if r.crash == nil || !strings.Contains(r.crash.Error(), c.want) || (r.Err() != nil) != (c.last == 0) || l.writes > 0 {
+			t.Errorf("%s: %d writes, %v", name, l.writes, r.crash)
+		}
+	}
+}
+
+// forgetful does not store the position of an empty batch.
+type forgetful struct{ *ledger }
+
+func (f forgetful) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	if len(batch) == 0 {
+		return nil, nil
+	}
+	return f.ledger.Apply(batch, position)
+}
+
+// overeager restores a position with the state.
+type overeager struct{ *ledger }
+
+func (o overeager) Restore(from io.Reader) error {
+	o.position = ledgerUpTo(4).position
+	return o.ledger.Restore(from)
+}
+
+func TestDatabaseBreaksContract(t *testing.T) {
+	t.Parallel()
+	for want, db := range map[string]app.Database{
+		"even if the batch is empty":   forgetful{new(ledger)},
+		"Restore has set the position": overeager{new(ledger)},
+	} {
+		if r := startRun(db, nil).from(checkpointsUpTo12()[4]); !strings.Contains(fmt.Sprint(r.crash), want) {
+			t.Errorf("%T: %v", db, r.crash)
+		}
+	}
+}
+
+// TestDatabaseInsideOrdinal: a position may be inside an ordinal, as after a batch of a history.
+func TestDatabaseInsideOrdinal(t *testing.T) {
+	t.Parallel()
+	all := NewRecords(1, 1, 0, 0).newEntry(delivery(1, 3, 10)).records
+	l := new(ledger)
+	d := NewDriver(app.Durable(l), nil)
+	if err := d.OpenDatabase([32]byte{1}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := d.Deliver(all[:2], 0); err != nil {
+		t.Fatal(err)
+	}
+	var b bytes.Buffer
+	recent := history.NewWindow(recentBytes)
+	recent.Add(all, 0, 0)
+	if _, err := recent.Snapshot().WriteTo(&b); err != nil {
+		t.Fatal(err)
+	}
+	due := &Due{State: &effect.State{Ordinal: 1}, Records: 3, Digest: sumOf(all), Content: History}
+	r := startRun(l, nil).from(&Checkpoint{Due: due, Open: opener(b.Bytes())}).step(2, 2)
+	if r.crash != nil || !bytes.Equal(l.state, []byte{1, 1, 1, 2}) {
+		t.Fatal(l.state, r.crash)
+	}
+}
+
+// TestHeldSnapshotsYield: a stalled write releases a follower's waiting snapshots, each exactly once.
+func TestHeldSnapshotsYield(t *testing.T) {
+	t.Parallel()
+	l := new(ledger)
+	d := NewDriver(app.Durable(l), nil)
+	if err := d.OpenDatabase([32]byte{1}); err != nil {
+		t.Fatal(err)
+	}
+	waiting, _ := d.Snapshot(0, nil)
+	written, _ := d.Snapshot(0, nil)
+	if _, err := written.WriteTo(io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	d.db.Stalled()
+	if _, err := waiting.WriteTo(io.Discard); !errors.Is(err, errYielded) || l.released != 1 {
+		t.Fatalf("%d released: %v", l.released, err)
+	}
+	waiting.Release()
+	if written.Release(); l.released != 2 {
+		t.Fatalf("%d released", l.released)
+	}
+}
