@@ -44,6 +44,9 @@ func TestGoBlocksCompile(t *testing.T) {
 			if strings.Contains(b.text, "/internal/") {
 				t.Errorf("%s:%d: imports an internal package, which readers cannot import", page, b.line)
 			}
+			if strings.Contains(b.text, "go.etcd.io/bbolt") { // the module test/database compiles and runs it
+				continue
+			}
 			dir, source := fmt.Sprint("page", i), fmt.Sprintf("//line %s:%d\n%s", page, b.line+1, b.text)
 			if regexp.MustCompile(`(?m)^package `).MatchString(b.text) {
 				dir += fmt.Sprint("line", b.line)

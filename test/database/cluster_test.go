@@ -1,0 +1,172 @@
+package database
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/primebft/prime/api"
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/test/database/kv"
+)
+
+// patience ends a test that would otherwise hang.
+const patience = 5 * time.Minute
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func within(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// cluster is the files of four replicas, and a client. The database of a replica is beside its data directory.
+type cluster struct {
+	t      *testing.T
+	root   string
+	config config.Cluster
+	client *client.Client
+	sent   atomic.Int64 // updates, each of which appends to a key of its own
+
+	crashing bool // all replicas may be killed at once
+}
+
+// newCluster creates a cluster with a checkpoint every 8 ordinals, unless edit changes that.
+func newCluster(t *testing.T, edit func(*config.Limits)) *cluster {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("runs real replicas")
+	}
+	base, err := ports.Reserve(8)
+	must(t, err)
+	plan := config.Cluster{Name: "database", F: 1, Auth: config.AuthClient, AnyClient: true, AnyReader: true,
+		Limits: config.DefaultLimits()}
+	if plan.Limits.CheckpointOrdinals, plan.Limits.OrdinalWindow = 8, 8; edit != nil {
+		edit(&plan.Limits)
+	}
+	for i := range 4 {
+		plan.Replicas = append(plan.Replicas, config.Replica{ID: i + 1, PeerAddress: fmt.Sprint("127.0.0.1:", base+i),
+			ClientAddress: fmt.Sprint("127.0.0.1:", base+4+i)})
+	}
+	c, node := &cluster{t: t, root: filepath.Join(t.TempDir(), "cluster")}, config.Local()
+	node.Admin.Listen = config.AdminOff
+	c.config, err = config.Create(c.root, plan, node)
+	must(t, err)
+	t.Cleanup(func() {
+		logs, _ := filepath.Glob(filepath.Join(c.root, "*.log"))
+		for i := 0; i < len(logs) && t.Failed(); i++ {
+			text, _ := os.ReadFile(logs[i])
+			t.Logf("the end of %s:\n%s", logs[i], text[max(0, len(text)-3000):])
+		}
+	})
+	return c
+}
+
+func (c *cluster) dir(id int) string { return filepath.Join(c.root, fmt.Sprint("r", id)) }
+
+func (c *cluster) connect() {
+	c.t.Helper()
+	var err error
+	c.client, err = client.Dial(within(c.t), client.FromCluster(c.config, client.NewKey()))
+	must(c.t, err)
+	c.t.Cleanup(func() { _ = c.client.Close() })
+}
+
+// submit starts count updates of a size, four at a time. wait returns when all were executed.
+func (c *cluster) submit(count, size int) (wait func()) {
+	ctx, text := within(c.t), append(bytes.Repeat([]byte{'x'}, size-1), '.')
+	var left atomic.Int64
+	left.Store(int64(count))
+	var clients sync.WaitGroup
+	for range 4 {
+		clients.Go(func() {
+			for left.Add(-1) >= 0 {
+				r, err := c.append(ctx, fmt.Appendf(nil, "%08d", c.sent.Add(1)), text)
+				if !errors.Is(err, client.ErrResultLost) && string(r.Value) != fmt.Sprint(size) {
+					c.t.Errorf("result %q, want %d: %v", r.Value, size, err)
+				}
+			}
+		})
+	}
+	return clients.Wait
+}
+
+// append submits an update. After a crash of all replicas, fewer than f+1 may have its result, so it then reads the
+// key instead, and returns client.ErrResultLost if the update is there.
+func (c *cluster) append(ctx context.Context, key, text []byte) (client.Result, error) {
+	payload := slices.Concat(key, []byte("+"), text)
+	if !c.crashing {
+		return c.client.Submit(ctx, payload)
+	}
+	brief := func() context.Context {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		c.t.Cleanup(cancel)
+		return ctx
+	}
+	r, err := c.client.Submit(brief(), payload)
+	if unknown := new(client.OutcomeUnknownError); errors.As(err, &unknown) {
+		for err != nil && !errors.Is(err, client.ErrResultLost) && ctx.Err() == nil {
+			if a, err := c.client.Query(brief(), key); err == nil && len(a.Value) > 0 {
+				return r, client.ErrResultLost
+			}
+			var again api.Result
+			again, err = c.client.Conn().Resume(brief(), unknown.Seq, payload)
+			r.Value = again.Value
+		}
+	}
+	return r, err
+}
+
+// census counts the keys by how often their update was applied.
+type census struct{ Once, Other, Bytes int64 }
+
+func takeCensus(s kv.Store) (c census) {
+	_ = s.View(func(tx *bolt.Tx) error {
+		return tx.Bucket([]byte("data")).ForEach(func(_, value []byte) error {
+			if c.Bytes += int64(len(value)); bytes.Count(value, []byte(".")) == 1 {
+				c.Once++
+			} else {
+				c.Other++
+			}
+			return nil
+		})
+	})
+	return c
+}
+
+// exactlyOnce checks that a database has the effect of each update once.
+func (c *cluster) exactlyOnce(when string, got census) {
+	c.t.Helper()
+	if got.Once != c.sent.Load() || got.Other != 0 {
+		c.t.Fatalf("%s: %+v after %d updates", when, got, c.sent.Load())
+	}
+}
+
+// TestManual checks that the manual shows the store that these tests run.
+func TestManual(t *testing.T) {
+	page, err := os.ReadFile("../../docs/develop/database.md")
+	must(t, err)
+	source, err := os.ReadFile("kv/kv.go")
+	must(t, err)
+	if !bytes.Contains(page, source) {
+		t.Error("docs/develop/database.md does not contain kv/kv.go")
+	}
+}

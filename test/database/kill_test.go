@@ -1,0 +1,162 @@
+package database
+
+import (
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+)
+
+// killer runs a cluster of processes. Its victim is r4.
+type killer struct {
+	*cluster
+	replicas [5]*process // by ID
+	kills    int
+}
+
+const victim = 4
+
+func (k *killer) start(id int, kill string) { k.replicas[id] = startProcess(k.t, k.dir(id), kill) }
+
+func (k *killer) kill(id int) {
+	k.replicas[id].kill()
+	k.kills++
+}
+
+// killAt restarts the victim so that it kills itself at a point, and submits updates until it has.
+func (k *killer) killAt(point string) {
+	k.t.Helper()
+	k.start(victim, point)
+	for deadline := time.Now().Add(patience); !k.replicas[victim].killed(k.t); k.submit(4, 100)() {
+		if time.Now().After(deadline) || k.t.Failed() {
+			k.t.Fatalf("r%d has not reached %s", victim, point)
+		}
+	}
+	k.kills++
+}
+
+// awaitKill waits until the victim has killed itself at a point.
+func (k *killer) awaitKill(point string) {
+	k.t.Helper()
+	select {
+	case <-k.replicas[victim].ended:
+	case <-within(k.t).Done():
+	}
+	if k.kills++; !k.replicas[victim].killed(k.t) {
+		k.t.Fatalf("r%d has not reached %s", victim, point)
+	}
+}
+
+// resumes checks that a restarted replica has each update once, and has not rebuilt its database.
+func (k *killer) resumes(when string, id int) report {
+	k.t.Helper()
+	r := k.replicas[id].ask(k.t, "census")
+	if k.exactlyOnce(when, r.Census); r.Clears != 0 || r.Restores != 0 {
+		k.t.Fatalf("%s: r%d has rebuilt its database: %+v", when, id, r)
+	}
+	return r
+}
+
+// TestKill kills real replicas with SIGKILL around transactions, in snapshots, at arbitrary moments, all at once, and
+// at each step of a Restore. Every update is applied exactly once, and a restart alone calls no Restore.
+//
+// With PRIME_DATABASE_GIB set, each database has 1 GiB first.
+func TestKill(t *testing.T) {
+	t.Parallel()
+	large := os.Getenv("PRIME_DATABASE_GIB") != ""
+	k := &killer{cluster: newCluster(t, func(l *config.Limits) {
+		if l.History = 1 << 16; large { // however slowly the victim restarts, its peers have the records that it missed
+			l.CheckpointOrdinals, l.CheckpointBytes, l.UpdateBytes, l.RequestBytes = 0, 520<<20, 1<<20, 1<<20
+		}
+	})}
+	for id := 1; id <= 4; id++ {
+		k.start(id, "")
+	}
+	k.connect()
+	k.submit(4, 100)()
+	k.replicas[victim].ask(t, "")
+	k.kill(victim)
+	outdated, err := os.ReadFile(k.dir(victim) + ".db")
+	must(t, err)
+	k.start(victim, "")
+	for i := 0; large && i < 64; i++ {
+		k.submit(64, 256<<10)()
+		k.replicas[victim].ask(t, "")
+	}
+	k.killAroundTransactions(large)
+	k.killAtAnyMoment()
+	k.killInRestore(outdated, large)
+	for id := 1; id <= 4; id++ {
+		k.exactlyOnce(fmt.Sprintf("r%d at the end", id), k.replicas[id].ask(t, "census").Census)
+	}
+	t.Logf("%d kills, %d updates", k.kills, k.sent.Load())
+}
+
+func (k *killer) killAroundTransactions(large bool) {
+	for _, point := range []string{"before-apply:1", "after-apply:1", "after-apply:5", "in-snapshot:3"} {
+		if k.kill(victim); large && point == "in-snapshot:3" { // the next checkpoint is due within 20 MiB
+			k.start(victim, "in-snapshot:2000")
+			k.submit(80, 256<<10)()
+			k.awaitKill(point)
+		} else {
+			k.killAt(point)
+		}
+		k.start(victim, "")
+		k.resumes(point, victim)
+	}
+	k.kill(victim)
+	began := time.Now()
+	k.start(victim, "")
+	k.replicas[victim].ask(k.t, "")
+	took := time.Since(began)
+	r := k.resumes("without new updates", victim)
+	if k.t.Logf("%d MiB: a barrier passed %v after the restart", r.Census.Bytes>>20, took); r.Updates != 0 {
+		k.t.Errorf("%d updates were delivered again", r.Updates)
+	}
+}
+
+// killAtAnyMoment kills single replicas while updates are in flight, and then all of them at once.
+func (k *killer) killAtAnyMoment() {
+	for _, ids := range [][]int{{victim}, {1}, {1, 2, 3, 4}} {
+		k.crashing = len(ids) > 1
+		wait := k.submit(24, 100)
+		k.replicas[ids[0]].ask(k.t, "")
+		for _, id := range ids {
+			_ = k.replicas[id].cmd.Process.Kill()
+		}
+		for _, id := range ids {
+			k.kill(id)
+			k.start(id, "")
+		}
+		wait()
+		k.crashing = false
+		for _, id := range ids {
+			k.resumes(fmt.Sprint("after killing ", ids), id)
+		}
+	}
+}
+
+// killInRestore gives the victim a database from before its checkpoint, and kills it at each step of the rebuild.
+func (k *killer) killInRestore(outdated []byte, large bool) {
+	for k.replicas[victim].ask(k.t, "").Start == 0 { // until its log no longer begins at ordinal 1
+		k.submit(40, 100)()
+		k.kill(victim)
+		k.start(victim, "")
+	}
+	inRestore := "in-restore:5"
+	if large {
+		inRestore = "in-restore:4000"
+	}
+	k.kill(victim)
+	must(k.t, os.WriteFile(k.dir(victim)+".db", outdated, 0o600))
+	for _, point := range []string{"before-invalidation:1", "after-invalidation:1", "after-clear:1", inRestore,
+		"after-restore:1", "after-position:1"} {
+		k.start(victim, point)
+		k.awaitKill(point)
+	}
+	k.start(victim, "")
+	k.submit(8, 100)()
+	k.resumes("after the position of a Restore", victim)
+}

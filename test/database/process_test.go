@@ -1,0 +1,223 @@
+package database
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/test/database/kv"
+)
+
+// The environment of a test binary that runs as a replica.
+const (
+	childDir  = "PRIME_TEST_REPLICA" // its data directory
+	childKill = "PRIME_TEST_KILL"    // "POINT:N" kills the process when it passes a point for the Nth time
+)
+
+func TestMain(m *testing.M) {
+	if dir := os.Getenv(childDir); dir == "" {
+		os.Exit(m.Run())
+	} else if err := child(dir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// probe is a store that counts calls, and reports the points that it passes.
+type probe struct {
+	kv.Store
+	at                        func(point string) error
+	clears, restores, updates atomic.Int64
+	restored                  bool // the last call was Restore
+}
+
+func (p *probe) pass(point string) error {
+	if p.at == nil {
+		return nil
+	}
+	return p.at(point)
+}
+
+func (p *probe) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	before, after := "before-apply", "after-apply"
+	if p.restored {
+		before, after = "after-restore", "after-position"
+	} else if len(batch) == 0 {
+		before, after = "before-invalidation", "after-invalidation"
+	}
+	p.restored = false
+	if err := p.pass(before); err != nil {
+		return nil, err
+	}
+	results, err := p.Store.Apply(batch, position)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range batch {
+		if r.Update() {
+			p.updates.Add(1)
+		}
+	}
+	return results, p.pass(after)
+}
+
+func (p *probe) Clear() error {
+	p.clears.Add(1)
+	if err := p.Store.Clear(); err != nil {
+		return err
+	}
+	return p.pass("after-clear")
+}
+
+func (p *probe) Restore(from io.Reader) error {
+	p.restores.Add(1)
+	p.restored = true
+	return p.Store.Restore(io.TeeReader(from, point{p, "in-restore"}))
+}
+
+func (p *probe) Snapshot() (app.Snapshot, error) {
+	s, err := p.Store.Snapshot()
+	return probed{s, p}, err
+}
+
+type probed struct {
+	app.Snapshot
+	p *probe
+}
+
+func (s probed) WriteTo(to io.Writer) (int64, error) {
+	return s.Snapshot.WriteTo(io.MultiWriter(to, point{s.p, "in-snapshot"}))
+}
+
+// point is a writer that passes a point at each write.
+type point struct {
+	p    *probe
+	name string
+}
+
+func (w point) Write(b []byte) (int, error) { return len(b), w.p.pass(w.name) }
+
+// report is the state of a replica process after a barrier.
+type report struct {
+	Clears, Restores, Updates int64  // calls and applied updates in this process
+	Start                     uint64 // ordinal of the checkpoint from which the process started
+	Census                    census
+}
+
+// child runs a replica, and writes a report for each line of input. It ends with its input.
+func child(dir string) error {
+	store, err := kv.Open(dir + ".db")
+	if err != nil {
+		return err
+	}
+	name, count, _ := strings.Cut(os.Getenv(childKill), ":")
+	nth, _ := strconv.ParseInt(count, 10, 64)
+	var passed atomic.Int64
+	p := &probe{Store: store, at: func(point string) error {
+		if point == name && passed.Add(1) == nth {
+			self, _ := os.FindProcess(os.Getpid())
+			_ = self.Kill()
+			select {}
+		}
+		return nil
+	}}
+	cfg, err := prime.LoadConfig(dir)
+	if err != nil {
+		return err
+	}
+	r, err := prime.Open(cfg, app.Durable(p), prime.WithLogger(slog.Default()))
+	if err != nil {
+		return err
+	}
+	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		if err := r.Barrier(context.Background()); err != nil {
+			return err
+		}
+		out := report{Clears: p.clears.Load(), Restores: p.restores.Load(), Updates: p.updates.Load()}
+		if start := r.Status().Storage.Start; start != nil {
+			out.Start = start.Ordinal
+		}
+		if in.Text() == "census" {
+			out.Census = takeCensus(store)
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// process is a replica in a process of its own.
+type process struct {
+	cmd   *exec.Cmd
+	in    io.Writer
+	out   *os.File
+	ended chan struct{}
+}
+
+// startProcess starts the replica of a data directory. kill is the value of childKill.
+func startProcess(t *testing.T, dir, kill string) *process {
+	t.Helper()
+	p := &process{cmd: exec.Command(os.Args[0]), ended: make(chan struct{})}
+	p.cmd.Env = append(os.Environ(), childDir+"="+dir, childKill+"="+kill)
+	log, err := os.OpenFile(dir+".log", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	must(t, err)
+	defer log.Close()
+	out, theirs, err := os.Pipe()
+	must(t, err)
+	defer theirs.Close()
+	p.out, p.cmd.Stdout, p.cmd.Stderr = out, theirs, log
+	p.in, err = p.cmd.StdinPipe()
+	must(t, err)
+	must(t, p.cmd.Start())
+	go func() {
+		_ = p.cmd.Wait()
+		close(p.ended)
+	}()
+	t.Cleanup(func() {
+		p.kill()
+		_ = out.Close()
+	})
+	return p
+}
+
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill()
+	<-p.ended
+}
+
+// killed reports whether the process has ended, and fails the test unless a signal ended it.
+func (p *process) killed(t *testing.T) bool {
+	t.Helper()
+	select {
+	case <-p.ended:
+		if p.cmd.ProcessState.Exited() {
+			t.Fatalf("the replica has ended by itself: %v", p.cmd.ProcessState)
+		}
+		return true
+	default:
+		return false
+	}
+}
+
+// ask returns the replica's report. The command "census" also reads the whole database.
+func (p *process) ask(t *testing.T, command string) (r report) {
+	t.Helper()
+	_, err := fmt.Fprintln(p.in, command)
+	must(t, err)
+	must(t, p.out.SetReadDeadline(time.Now().Add(patience)))
+	must(t, json.NewDecoder(p.out).Decode(&r))
+	return r
+}
