@@ -65,7 +65,7 @@ tags: ## Create the git tags of a release, also for the nested modules; pushes n
 
 # Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
 # it, and their tests would take ten times as long. `make race` runs it on everything.
-PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./storage/file ./threshold/... ./transport/overlay/virtual \
+PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./manage ./storage/file ./threshold/... ./transport/overlay/virtual \
 	./internal/apply/follower ./internal/compat/release1/... ./internal/conf/reconfig ./internal/core/... \
 	./internal/engine/host ./internal/engine/rules ./internal/lab/bench/bulk ./internal/lab/chart \
 	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire \

@@ -22,6 +22,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/manage"
 )
 
@@ -310,4 +311,34 @@ func TestBackupAndRestore(t *testing.T) {
 		start(t, fresh, n)
 	}
 	wantState(t, first, "b", "ab")
+}
+
+// TestSignedRestoreOfEtcd checks that a replica refuses settings under which prime-etcd would not start, also when the
+// authorization comes from an operator whose tool did not check them.
+func TestSignedRestoreOfEtcd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	key, file := newKey(), filepath.Join(t.TempDir(), "backup")
+	old, fresh := create(t.TempDir(), 0, 1, key), create(t.TempDir(), 0, 1, key)
+	wantState(t, start(t, old, 1), "prime-etcd snapshot 1", "prime-etcd snapshot 1")
+	if _, err := (manage.Cluster{Dir: old.dir}).Backup(t.Context(), file, manage.BackupOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	from, made := must(backup.Open(file)), must(backup.ReadFolder(fresh.dir))
+	defer from.Close()
+	authorization := must(from.Change(made.Cluster, made.Operators, true))
+	authorization.Sign(key)
+	options := manage.RestoreOptions{Signed: file + ".json", Trust: old.dir}
+	if err := os.WriteFile(options.Signed, authorization.Encode(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, err := manage.Cluster{Dir: fresh.dir}.Restore(t.Context(), file, options)
+	if !errors.Is(err, manage.ErrInvalid) || !strings.Contains(err.Error(), "the backup is of prime-etcd") {
+		t.Errorf("restore: %v", err)
+	}
+	if after := must(backup.ReadFolder(fresh.dir)); after.Cluster.Epoch != 1 {
+		t.Errorf("the directory is in epoch %d", after.Cluster.Epoch)
+	}
 }

@@ -75,6 +75,5 @@ func (p *plan) etcdRollback() []string {
 		return []string{"watchers of prime-etcd may miss writes: restart them, or change to application_version=1 and " +
 			"run " + bump}
 	}
-	return []string{"a running frontend of prime-etcd now raises the revision, so that watchers list again; if none is " +
-		"running, start one before the next change, or run " + bump}
+	return []string{"the first frontend of prime-etcd raises the revision before it serves, so that watchers list again"}
 }
