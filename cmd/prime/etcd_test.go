@@ -112,7 +112,7 @@ func TestFrontendsByName(t *testing.T) {
 		known, err := etcdconf.KnownFrontends(c.dir)
 		if now := c.now(); err != nil || !slices.Equal(known, frontends) || !slices.Equal(now.Clients, keys) ||
 			!slices.Equal(now.Readers, keys) {
-			t.Fatalf("want %x, got names %x (%v), clients %x, readers %x", frontends, known, err, now.Clients, now.Readers)
+			t.Fatalf("want %v, got names %v (%v), clients %x, readers %x", frontends, known, err, now.Clients, now.Readers)
 		}
 	}
 	first, firstKey := frontendFile(t, "web")
