@@ -38,5 +38,7 @@
 // [Replica.Conn] returns the interface of package api, which all three share. Package receipt proves results to third
 // parties.
 //
+// Package manage reconfigures, backs up and restores a cluster.
+//
 // Later releases keep this API compatible.
 package prime
