@@ -110,6 +110,25 @@ func TestKillIsUnclean(t *testing.T) {
 	wantOutput(t, output, "totals: 1, 2", "did not shut down cleanly")
 }
 
+// TestWithoutSnapshots checks an application that has only Deliver, whose replica stores all records for it.
+func TestWithoutSnapshots(t *testing.T) {
+	long(t)
+	output, _ := record(func(t testing.TB) {
+		c := primetest.New(t, func(int, string) (app.Func, error) {
+			count := 0
+			return func(app.Record) []byte { count++; return fmt.Append(nil, count) }, nil
+		}, primetest.WithSize(0, 0))
+		conn := c.Client()
+		add(t, conn, 1)
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+		c.Restart(1)
+		c.WaitConverged()
+		t.Logf("the count is %s", add(t, conn, 1))
+		c.Checkpoint()
+	})
+	wantOutput(t, output, "the count is 2", "Checkpoint needs an app.Snapshotter")
+}
+
 func TestCutLinks(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter)

@@ -9,7 +9,9 @@ import (
 	"slices"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/manage"
@@ -21,6 +23,10 @@ import (
 // can take that long.
 func (c *Cluster[A]) Checkpoint() uint64 {
 	c.t.Helper()
+	if app.WayOf(c.App(1)) != app.EnginesWay || !feature.RequestedCheckpoints.In(c.Config().Rules) {
+		c.t.Fatalf("primetest: Checkpoint needs an app.Snapshotter, and rules = %d or later",
+			feature.RequestedCheckpoints.Since())
+	}
 	c.WaitConverged()
 	cfg, err := prime.LoadConfig(c.Dir(c.healthy()[0])) // a replica's key may always read
 	c.check(err, "take a checkpoint")
@@ -46,7 +52,7 @@ func (c *Cluster[A]) attests(ctx context.Context, id int, ordinal uint64) bool {
 	}
 	defer conn.Close()
 	answer, err := conn.Attest(ctx, ordinal)
-	return err == nil && (answer.Signature != nil || !answer.Snapshots)
+	return err == nil && answer.Signature != nil
 }
 
 // Reconfigure changes the cluster as an operator would, and waits until all healthy replicas have converged in the new
