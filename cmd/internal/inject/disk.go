@@ -34,19 +34,19 @@ func (d *slowDisk) opened(f file.File, err error) (file.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slowFile{f, d}, nil
+	return slowFile{f.(file.LargeFile), d}, nil
 }
 
 // slowFile is a file on a slowDisk.
 type slowFile struct {
-	file.File
-	disk *slowDisk
+	file.LargeFile // the history of an application without snapshots needs random access
+	disk           *slowDisk
 }
 
 // Sync implements file.File.
 func (f slowFile) Sync() error {
 	done := time.Now().Add(time.Duration(f.disk.takes.Load()))
-	err := f.File.Sync()
+	err := f.LargeFile.Sync()
 	time.Sleep(time.Until(done))
 	return err
 }
