@@ -28,7 +28,7 @@ const (
 	EventBehind EventKind = "behind"
 	// EventCaughtUp reports that the replica is not behind, as far as it knows. It does not replace [Replica.Barrier].
 	EventCaughtUp EventKind = "caught-up"
-	// EventFaulty reports that Replica, which may be this one, is proven faulty: it has signed conflicting messages.
+	// EventFaulty reports that Replica, which may be this one, is proven faulty by messages that it has signed.
 	EventFaulty EventKind = "faulty"
 	// EventMissed reports that events were dropped because the reader was slow. The current state follows.
 	EventMissed EventKind = "missed"
