@@ -13,7 +13,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 	-X github.com/primebft/prime/internal/sys/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
-.PHONY: help tags explore vet test-all test-race sizes bench-table peers hosts
+.PHONY: attacks help tags explore vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 .PHONY: etcd-upgrade etcd-compaction
 
@@ -73,7 +73,7 @@ PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./manage ./storage/file ./thr
 
 # Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
 # marked //make:test-race also run with it.
-CLUSTERS := ./test/cluster ./internal/server/node
+CLUSTERS := ./primetest ./test/cluster ./internal/server/node
 
 # $(call marked,TARGET) expands to the arguments of `go test` that select the tests with the line //make:TARGET in
 # their doc comment.
@@ -113,6 +113,9 @@ tokens: ## Test prime-pkcs11; needs a C compiler
 gates: ## Run the part of test-all without the race detector: simulations, real processes, reconfigurations
 	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
 	CGO_ENABLED=0 $(GO) test -vet=off $(call marked,gates)
+
+attacks: ## Run every attack in a cluster of real replicas
+	PRIME_EVERY_ATTACK=1 $(GO) test -timeout 60m $(call marked,attacks)
 
 sizes: ## Simulate the cost of attacks, including the largest experiments
 	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m $(call marked,sizes)
@@ -247,6 +250,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 nightly: test test-all race sizes packages bugs explore upgrades cross ## Run both tiers and the checks that take hours
+	$(MAKE) attacks
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000

@@ -40,5 +40,10 @@
 //
 // Package manage reconfigures, backs up and restores a cluster.
 //
+// # Events and tests
+//
+// [Replica.Events] reports changes of the leader, the epoch and the quorum, lag, and faulty peers. Package primetest
+// starts a cluster in a test, and injects crashes, partitions and Byzantine replicas.
+//
 // Later releases keep this API compatible.
 package prime
