@@ -75,11 +75,11 @@ func TestDataDirectory(t *testing.T) {
 			files, err)
 	}
 
-	if saved := filepath.Join(flags.DataDir, config.ClusterFile); os.Geteuid() == 0 && os.Chown(saved, 4711, 0) == nil {
+	saved := filepath.Join(flags.DataDir, config.ClusterFile)
+	if os.Geteuid() == 0 && os.Chown(saved, 4711, 0) == nil {
 		refused(flags, "another user")
 		_ = os.Chown(saved, 0, 0) // the next start fails otherwise
 	}
-	saved := filepath.Join(flags.DataDir, config.ClusterFile)
 	for _, path := range []string{flags.DataDir, saved} {
 		if err := os.Chmod(path, 0o777); err != nil {
 			t.Fatal(err)
@@ -98,11 +98,10 @@ func TestDataDirectory(t *testing.T) {
 	if f.close(); f.cfg.Cluster.ID == next.ID {
 		t.Error("the saved configuration of another cluster is used")
 	}
-	restored := f.cfg.Cluster
-	restored.Epoch++
-	reconfig.KeepCurrent(f.cfg.ClusterFile, restored, log)
+	next.ID, next.Replicas = f.cfg.Cluster.ID, f.cfg.Cluster.Replicas
+	reconfig.KeepCurrent(f.cfg.ClusterFile, next, log)
 	f = open()
-	if f.close(); f.cfg.Cluster.Digest() != restored.Digest() {
+	if f.close(); f.cfg.Cluster.Digest() != next.Digest() {
 		t.Error("the restored cluster's next configuration was not saved")
 	}
 }

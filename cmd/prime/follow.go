@@ -21,7 +21,7 @@ import (
 
 // followCmd is prime follow.
 type followCmd struct {
-	Cluster string               `required:"" placeholder:"FILE" help:"The cluster's cluster.toml."`
+	Cluster string               `required:"" placeholder:"FILE" help:"The cluster's cluster.toml. A copy outside a replica's or operator's directory is updated after each reconfiguration."`
 	Key     string               `required:"" placeholder:"FILE" help:"Private key of an authorized reader."`
 	App     string               `enum:"none,echo,digest,store,socket" default:"none" help:"Application to run, as in the replicas' app.kind: none, echo, digest, store or socket."`
 	State   commandline.ByteSize `placeholder:"SIZE" help:"With --app store: the replicas' app.store_bytes."`
