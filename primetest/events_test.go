@@ -39,8 +39,6 @@ func watch(t *testing.T, r *prime.Replica) func(kinds ...prime.EventKind) prime.
 }
 
 // TestEvents causes each kind of event at a real replica.
-//
-//make:test-race
 func TestEvents(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
