@@ -20,8 +20,7 @@ const lockWait = 2 * time.Second
 // node. These replace it together with other files, and only on the operators' signatures.
 var managers = []string{config.NodeFile, OperatorsFile, "topology.toml"}
 
-var errManaged = errors.New("the file belongs to a replica, an operator or an overlay node; load a copy to have it " +
-	"kept current")
+var errManaged = errors.New("load a copy in another directory to have it kept current")
 
 // KeepCurrent saves a configuration that a client or follower has accepted in the file from which it was loaded, unless
 // file is empty. A failure is only logged, because the process can continue.
@@ -29,26 +28,24 @@ func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
 	if file == "" {
 		return
 	}
-	if err := saveCluster(file, next, lockWait); errors.Is(err, errManaged) {
-		log.Info("not saving the new cluster configuration", "file", file, "epoch", next.Epoch, "why", err)
-	} else if err != nil {
-		log.Warn("cannot save the new cluster configuration; the next start will use the old one",
+	if err := saveCluster(file, next, lockWait); err != nil {
+		log.Warn("cannot save the new cluster configuration; the next start may use the old one",
 			"file", file, "epoch", next.Epoch, "error", err)
 	}
 }
 
 // saveCluster atomically replaces a file that has an earlier epoch of the same cluster, or creates a missing one.
 func saveCluster(file string, next config.Cluster, wait time.Duration) error {
-	if managed(file) {
-		return errManaged
+	if err := managed(file); err != nil {
+		return err
 	}
 	if target, err := filepath.EvalSymlinks(file); err == nil {
 		file = target
 	} else if _, missing := os.Lstat(file); missing == nil {
 		return err // a dangling link
 	}
-	if managed(file) {
-		return errManaged
+	if err := managed(file); err != nil {
+		return err
 	}
 	dir, err := os.Open(filepath.Dir(file))
 	if err != nil {
@@ -85,17 +82,18 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	return fsutil.SyncFolder(dir.Name())
 }
 
-// managed reports whether a file is the cluster.toml of a directory with one of the managers.
-func managed(file string) bool {
+// managed returns an error if a file is the cluster.toml of a directory with one of the managers.
+func managed(file string) error {
 	if filepath.Base(file) != config.ClusterFile {
-		return false
+		return nil
 	}
 	for _, name := range managers {
 		if _, err := os.Lstat(filepath.Join(filepath.Dir(file), name)); err == nil {
-			return true
+			return fmt.Errorf("the %s beside it marks it as that of a replica, an operator or an overlay node; %w", name,
+				errManaged)
 		}
 	}
-	return false
+	return nil
 }
 
 // replaceLike replaces a file with one that has the mode and, if permitted, the owner of old, which may be nil.

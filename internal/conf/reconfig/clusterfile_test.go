@@ -152,6 +152,7 @@ func TestSavedClusterKeepsPastVersions(t *testing.T) {
 		{2, []int{0, 0, 0}, []int{0, 0, 0}, 0},
 		{2, []int{0, 1, 1, 0, 0}, []int{0, 0, 1, 1, 0}, 3},
 		{2, []int{3, 3, 3}, []int{unknown, 3, 3}, 1},
+		{1, []int{0, unsaved, 0}, []int{0, unknown}, 1},
 		{1, []int{1, unsaved, 1, 0}, []int{1, unknown, 1}, 2},
 	} {
 		at := inEpoch(t, c.first)

@@ -10,7 +10,7 @@ import (
 
 // PastVersions are the application versions of the epochs that a saved cluster.toml has passed through, oldest first. A
 // follower that replays from ordinal 1 needs them. They are comments in that file, so that they are replaced with it
-// and earlier releases can read it. There are none as long as every version was 0.
+// and earlier releases can read it. There are none as long as every epoch is known to have had version 0.
 type PastVersions []versionSpan
 
 type versionSpan struct {
@@ -55,7 +55,7 @@ func (p PastVersions) At(epoch uint32, start *config.Cluster) (version int, know
 func (p PastVersions) with(old, next *config.Cluster) PastVersions {
 	span := versionSpan{old.Epoch, old.Epoch, old.ApplicationVersion}
 	switch n := len(p); {
-	case n == 0 && span.version == 0 && next.ApplicationVersion == 0:
+	case n == 0 && span.version == 0 && next.ApplicationVersion == 0 && next.Epoch == old.Epoch+1:
 		return nil
 	case n == 0 && span.version == 0:
 		span.first = 1

@@ -236,7 +236,7 @@ func (f *Follower) next() (work func() error) {
 	if batch, journalled := f.take(); len(batch) > 0 {
 		version, known := s.versions[batch[0].Epoch]
 		if !known {
-			version, known = f.past.At(batch[0].Epoch, &s.o.Cluster)
+			version, known = f.pastVersion(batch[0].Epoch)
 		}
 		sum := s.state.Progress().Sum
 		if f.o.Stateless {
@@ -274,6 +274,13 @@ func (f *Follower) next() (work func() error) {
 		}
 	}
 	return func() error { return f.install(e, c, here) }
+}
+
+// pastVersion returns the application version of an epoch before the follower's first configuration. If a save has
+// failed, the file has a gap. That does not stop an application that only has version 0.
+func (f *Follower) pastVersion(epoch uint32) (version int, known bool) {
+	version, known = f.past.At(epoch, &f.o.Cluster)
+	return version, known || f.o.Cluster.ApplicationVersion == 0 && delivery.CheckVersion(f.o.App, 1, false) != nil
 }
 
 // fail is work that ends the follower.
