@@ -129,15 +129,6 @@ func originsOf(offers []*wire.Envelope) (origins group.Set) {
 // Gather says how long a leader waits for the offers of origins that it has just served.
 func (s *State) Gather(wait time.Duration) { s.naming.gather = wait }
 
-// proposeAt is when the next proposal may be made. What rows make eligible waits for nobody: the leader is judged by
-// it.
-func (s *State) proposeAt() clock.Instant {
-	if c := &s.naming.company; c.missing && s.base().Covers(s.eligible) {
-		return max(s.propose.Next(), c.until)
-	}
-	return s.propose.Next()
-}
-
 // name puts what was chosen into a proposal, and f+1 CLOCKs if these give a later time than its rows.
 func (s *State) name(m *wire.PrePrepare) {
 	g, c := s.cfg.Group, &s.naming

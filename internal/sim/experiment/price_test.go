@@ -57,7 +57,7 @@ func TestPrices(t *testing.T) {
 // too small.
 func TestPricesFindWaste(t *testing.T) {
 	simtest.NotUnderRace(t)
-	const outstanding = 100
+	const outstanding = 1000 // lighter loads take the fast path, which has few acknowledgements and summaries
 	before := readPrices(t)[outstanding]
 	for want, waste := range map[string]func(*server){
 		"allocations": func(s *server) { s.machine = oneByOne{s.machine} },
