@@ -52,7 +52,7 @@ type Pacing struct {
 	Slice      int           // ordinals that one step executes at most
 	Status     time.Duration // how often a replica says where it is
 	Urgent     int           // see urgentWaits
-	Flood      int           // see FloodBytes
+	Flood      int           // bytes of offers in a flooded proposal; usually none at one site, 2 KiB between sites
 	Named      int           // bytes of offers that a leader has under way; see Config.ownNamedBytes
 }
 

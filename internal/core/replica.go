@@ -165,13 +165,10 @@ func (r *Replica) orderConfig() order.Config {
 		Self: c.Self, Group: c.Group, Membership: c.membership(), OrdinalWindow: c.Limits.OrdinalWindow,
 		Ahead: ViewWindow(c.Limits), Matrix: c.Timing.Matrix, Propose: c.Timing.Propose, Patience: c.Timing.Patience(),
 		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
-		FloodBytes: cmp.Or(c.Pacing.Flood, FloodBytes), Early: feature.EarlyVotes.In(c.Rules),
+		FloodBytes: c.Pacing.Flood, Early: feature.EarlyVotes.In(c.Rules),
 		Needed: func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
 	}
 }
-
-// FloodBytes is how many bytes of offers a proposal may have that is passed on unasked.
-const FloodBytes = 2 << 10
 
 func (r *Replica) changeConfig() viewchange.Config {
 	c := &r.cfg

@@ -161,9 +161,19 @@ func (s *State) hasRoom(m *wire.PrePrepare) bool {
 	return bytes <= 2*s.cfg.NamedBytes
 }
 
-// floods reports whether a proposal is passed on to everybody unasked. Of a large one that would be most of all
-// traffic.
-func (s *State) floods(m *wire.PrePrepare) bool { return m.NamedBytes() <= s.cfg.FloodBytes }
+// wideFloodBytes is how many bytes of offers a flooded proposal may have between sites. There, a fetch after a lost
+// proposal costs a long round trip, and ordinals are rare.
+const wideFloodBytes = 2 << 10
+
+// floods reports whether a proposal is forwarded to all replicas unasked. At one site, no proposal with offers is,
+// because its n² copies would be most of the traffic (docs/adr/0068-speed.md).
+func (s *State) floods(m *wire.PrePrepare) bool {
+	limit := s.cfg.FloodBytes
+	if limit == 0 && s.cfg.Propose > clock.Patience {
+		limit = wideFloodBytes
+	}
+	return m.NamedBytes() <= limit
+}
 
 // ask asks a voter for the proposal that it has voted for, which is not the one that is here. Of f+k+1 voters one
 // answers. If there are two proposals, that convicts the leader.

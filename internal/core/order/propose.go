@@ -40,7 +40,7 @@ func (s *State) admit(now clock.Instant, env *wire.Envelope, view, ordinal uint6
 }
 
 // OnPrePrepare handles a PRE-PREPARE of the leader, from it or flooded by others: the first for its view and ordinal is
-// the proposal, and is passed on to everybody once, so that one correct receiver is enough. A second, different one
+// the proposal, and is flooded or fetched by others, so that one correct receiver is enough. A second, different one
 // convicts the leader. One of an earlier view is of use if a view change bound its ordinal to it. It reports whether
 // the rows are of use.
 func (s *State) OnPrePrepare(now clock.Instant, env *wire.Envelope, out *effect.Output) bool {

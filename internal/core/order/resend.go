@@ -27,7 +27,7 @@ func (s *State) Resend(peer group.ID, after, last uint64, credit int, out *effec
 }
 
 // resendRound sends the proposal, if this replica has made or flooded it, and this replica's votes. The receiver of a
-// vote recalls a proposal that is too large to be flooded.
+// vote recalls a proposal that is not flooded.
 func (s *State) resendRound(r *round, to group.Set, out *effect.Output) {
 	if r.proposal == nil {
 		return

@@ -26,7 +26,7 @@ type Config struct {
 	InFlight      int           // numbers of a lane that an ordinal may have with one that it names
 	NamedBytes    int           // of the offers in one proposal; 0: the rules know none
 	OwnNamedBytes int           // of those in this replica's own proposals that are not ordered; at most NamedBytes
-	FloodBytes    int           // of the offers in a proposal that is passed on unasked
+	FloodBytes    int           // of the offers in a proposal that is passed on unasked; 0: see floods
 	Early         bool          // the rules let proposals and PREPAREs leave before they are durable
 	// Needed reports whether a change of views, this one or the next, counts on a proposal being here.
 	Needed func(wire.Digest) bool

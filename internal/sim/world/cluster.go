@@ -1,7 +1,6 @@
 package world
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"math/rand/v2"
 	"slices"
@@ -68,7 +67,7 @@ func (w *world) build() error {
 		w.nodes = append(w.nodes, n)
 	}
 	w.ledger = newLedger(p.group, kernel.FirstEpoch, incarnations)
-	w.ledger.inFlight, w.ledger.floodBytes = uint64(p.limits.InFlight), cmp.Or(p.pacing.Flood, core.FloodBytes)
+	w.ledger.inFlight, w.ledger.floodBytes = uint64(p.limits.InFlight), p.pacing.Flood
 	w.promises = newPromises(w.ledger, w.fail)
 	w.views = w.promises.views
 	w.checkpoints = newCheckpoints(w.options.Seed, p.group.N())

@@ -18,7 +18,7 @@ type ledger struct {
 	byDigest     map[wire.Digest]*proposalVariant // of proposals of leaders
 	topView      uint64                           // the highest of which a replica has heard a commit certificate
 	inFlight     uint64                           // numbers of a lane that an ordinal may have with a named one
-	floodBytes   int                              // of the offers of a proposal that is flooded
+	floodBytes   int                              // of the offers of a proposal that must be flooded
 	changes
 	vouching
 }
