@@ -3,6 +3,7 @@ package sign
 import (
 	"testing"
 
+	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -18,6 +19,10 @@ func TestBusyClientsGetTables(t *testing.T) {
 		},
 	} {
 		v := c.verifier()
+		if v.clients != c.verifier().clients {
+			t.Error("each verifier has its own tables")
+		}
+		v.clients = new(edtable.Cache)                // other tests use the shared one
 		for tables, seed := range []uint64{1, 1000} { // r2's key, then a client's
 			for seq := uint64(1); seq <= 40; seq++ {
 				if err := check(v, c.update(testKey(seed), seq)); err != nil {

@@ -19,7 +19,7 @@ type Verifier struct {
 	quorum    int
 	code      *erasure.Code // nil: the group has none
 	signers   []signer      // by group.ID.Index
-	clients   edtable.Cache // tables of the busiest clients' keys
+	clients   *edtable.Cache
 	updates   updates
 	proofs    known     // threshold signatures
 	inspector sync.Pool // of *inspection
@@ -35,10 +35,14 @@ type signer struct {
 	shares    known     // of threshold signatures
 }
 
+// clientKeys has the tables of the busiest clients. All Verifiers share it, so that a new epoch neither builds them
+// again nor holds a second set.
+var clientKeys edtable.Cache
+
 // NewVerifier returns a verifier that remembers about cache verified summaries, an equal part for each signer.
 func NewVerifier(k *Keyring, s Scheme, cache int) *Verifier {
 	n := k.m.Group.N()
-	v := &Verifier{keyring: k, scheme: s, quorum: k.m.Group.Quorum(), signers: make([]signer, n)}
+	v := &Verifier{keyring: k, scheme: s, quorum: k.m.Group.Quorum(), signers: make([]signer, n), clients: &clientKeys}
 	v.code, _ = erasure.New(k.m.Group)
 	for i := range v.signers {
 		w := &v.signers[i]
