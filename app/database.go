@@ -20,9 +20,9 @@ import (
 type Database interface {
 	// Position returns the position of the last Apply that was committed, or nothing if there was none.
 	Position() ([]byte, error)
-	// Apply executes the batch and stores the position, both in one atomic transaction. It is otherwise like
-	// [Application]'s Deliver: it must be deterministic, and returns one result for each record, including records for
-	// which [Record.Update] is false. The batch may be empty; the position must be stored all the same.
+	// Apply executes the batch and stores the position, both in one atomic transaction. Like [Application]'s Deliver,
+	// it must be deterministic, and returns one result for each record, even if [Record.Update] is false. With an empty
+	// batch, it must only store the position. That is the first call for a new database, before Clear.
 	Apply(batch []Record, position []byte) (results [][]byte, err error)
 	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply, Clear and
 	// Restore may run before the snapshot is written, and must not change it. The same records must yield the same

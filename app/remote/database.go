@@ -19,7 +19,10 @@ func (s *session) openDatabase() (err error) {
 	if o.After != (Position{}) || o.AnyPosition || o.Epoch != 0 {
 		return errors.New("remote: an app.Database reports its own position; do not set Options.After, AnyPosition or Epoch")
 	}
-	if s.db, err = database.Open(db, o.Cluster); err != nil {
+	if s.db, err = database.Open(db, o.Cluster); err == nil && s.db.Ahead() && !s.db.Resuming() {
+		err = s.db.Begin() // the socket treats a process without a position as one with the initial state
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrState, err)
 	}
 	cluster, stored := s.db.Stored()
@@ -35,7 +38,7 @@ func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
 	// The socket has no digests. If the epoch changed at the very record after which the replica resumed the stream, a
 	// forced reconfiguration may have replaced records that the replica skipped.
 	if !w.applied && s.last != (Position{}) && records[0].Epoch > s.epoch {
-		if err := s.db.Discard(); err != nil {
+		if err := s.db.Invalidate(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrState, err)
 		}
 		s.blank, s.forgot = true, true

@@ -133,7 +133,7 @@ func TestDatabaseInLaterEpoch(t *testing.T) {
 // TestDatabaseWaitsForSnapshot: a write that waits for an unfinished snapshot cancels it.
 func TestDatabaseWaitsForSnapshot(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits for database.StallTime")
+		t.Skip("waits for a second")
 	}
 	t.Parallel()
 	s, socket := startReplaying(t)

@@ -19,8 +19,12 @@ import (
 // moveAside is the remedy for a database that cannot be resumed.
 const moveAside = "move the database aside and restart, so that it is rebuilt from the cluster"
 
-// StallTime is how long a write to the database may block before Store.Stalled is called.
-const StallTime = time.Second
+// How long a write to the database may block before Store.Stalled is called. The time doubles with each call, so that a
+// disk that is merely slow does not cancel every snapshot.
+const (
+	firstStall = time.Second
+	lastStall  = time.Minute
+)
 
 // Error is a failure of a database, or a reason why it cannot be resumed.
 type Error struct{ Err error }
@@ -35,7 +39,7 @@ func failure(format string, args ...any) error { return &Error{fmt.Errorf(format
 
 // Store is an open database. One goroutine uses it, but any may call Ahead.
 type Store struct {
-	// Stalled, if not nil, is called by another goroutine when a write has blocked for StallTime. Some databases, such as
+	// Stalled, if not nil, is called by another goroutine when a write has blocked for a while. Some databases, such as
 	// bbolt, cannot grow while a snapshot is open. An owner whose snapshots wait for the writing goroutine releases them.
 	Stalled func()
 
@@ -43,27 +47,30 @@ type Store struct {
 	cluster [32]byte
 	stored  Point // the database's position, while it is ahead
 	ahead   atomic.Bool
+	stale   bool // the state cannot be resumed, and stays until the stream replaces it; ahead is set too
+	stall   time.Duration
 	chain   app.Chain // of the stream so far
 	chained bool      // chain is known
-	partial bool      // a Restore has not finished
+	partial bool      // a Clear or Restore has not finished
 	checked bool      // the position of a batch has been read back
 }
 
-// Open reads the position of a database, and clears the database if it has none. A zero cluster accepts any.
+// Open reads the position of a database, and clears the database if it is new. A zero cluster accepts any.
 func Open(db app.Database, cluster [32]byte) (*Store, error) {
-	s := &Store{db: db, cluster: cluster, chained: true}
+	s := &Store{db: db, cluster: cluster, chained: true, stall: firstStall}
 	b, err := db.Position()
 	if err != nil {
 		return nil, failure("Position: %w", err)
 	}
-	if isInvalid(b) {
-		return s, s.Discard()
-	}
 	p, err := decode(b)
-	if err != nil {
+	switch {
+	case len(b) == 0 || err == nil && p.At == app.Position{}:
+		return s, s.Begin()
+	case isInvalid(b):
+		return s, s.Distrust()
+	case err != nil:
 		return nil, &Error{err}
-	}
-	if cluster != [32]byte{} && p.Cluster != cluster {
+	case cluster != [32]byte{} && p.Cluster != cluster:
 		return nil, failure("it belongs to cluster %x, and this is cluster %x; open the right database, or %s",
 			p.Cluster[:4], cluster[:4], moveAside)
 	}
@@ -72,11 +79,14 @@ func Open(db app.Database, cluster [32]byte) (*Store, error) {
 	return s, nil
 }
 
-// Ahead reports whether the stream has yet to reach the stored position. Until then, the state is not verified, and
-// must be neither read nor captured. It is false for a nil Store.
+// Ahead reports whether the stream has yet to reach the stored position, or to replace a distrusted state. Until then,
+// the state must be neither read nor captured. It is false for a nil Store.
 func (s *Store) Ahead() bool { return s != nil && s.ahead.Load() }
 
-// Stored returns the cluster and position that Open found; the position is zero if the database was cleared since.
+// Resuming reports whether the database is ahead with a state that the stream may confirm. It is false for a nil Store.
+func (s *Store) Resuming() bool { return s.Ahead() && !s.stale }
+
+// Stored returns the cluster and position that Open found. The position is zero if the state is no longer resumed.
 func (s *Store) Stored() (cluster [32]byte, p Point) { return s.cluster, s.stored }
 
 // Attach is for the application socket, where the replica skips the records up to the stored position itself, and sends
@@ -92,23 +102,47 @@ func (s *Store) Invalidate() error {
 	return err
 }
 
-// Discard returns the database to the start of the stream.
-func (s *Store) Discard() error {
+// Distrust has the state replaced by the first checkpoint or record. It is not cleared before, because the cluster may
+// turn out to have no other copy.
+func (s *Store) Distrust() error {
+	s.stored, s.stale = Point{}, true
+	s.ahead.Store(true)
+	return s.Invalidate()
+}
+
+// Begin returns the database to the start of the stream.
+func (s *Store) Begin() error {
+	if err := s.clear(); err != nil {
+		return err
+	}
+	return s.settle(Point{})
+}
+
+// settle stores the position of a state that is complete again.
+func (s *Store) settle(p Point) error {
+	if _, err := s.commit(nil, encode(s.cluster, p), true); err != nil {
+		return err
+	}
+	s.stored, s.chain.Sum, s.partial, s.stale = Point{}, p.Sum, false, false
+	s.ahead.Store(false)
+	return nil
+}
+
+func (s *Store) clear() error {
+	s.partial = true
 	if err := s.Invalidate(); err != nil {
 		return err
 	}
 	if err := s.watch(s.db.Clear); err != nil {
 		return failure("Clear: %w", err)
 	}
-	s.stored, s.chain.Sum, s.partial = Point{}, [32]byte{}, false
-	s.ahead.Store(false)
 	return nil
 }
 
 // Install continues the stream after a checkpoint, or at its start if c.At is zero. It calls restore, which passes the
 // snapshot to its argument, only if the database does not have that state yet.
 func (s *Store) Install(c Point, restore func(load func(io.Reader) error) error) (restored bool, err error) {
-	if s.Ahead() && !s.stored.At.Less(c.At) {
+	if s.Resuming() && !s.stored.At.Less(c.At) {
 		// If a later epoch continues before the stored position, a reset or a forced reconfiguration has discarded it.
 		discarded := c.Epoch > s.stored.Epoch && (c.At != s.stored.At || c.Sum != s.stored.Sum)
 		if !discarded {
@@ -116,21 +150,19 @@ func (s *Store) Install(c Point, restore func(load func(io.Reader) error) error)
 			return false, s.pass(c)
 		}
 	}
-	if err := s.Discard(); err != nil || c.At == (app.Position{}) {
-		return false, err
+	if c.At == (app.Position{}) {
+		return false, s.Begin()
 	}
-	s.partial = true
-	if err := restore(s.load); err != nil {
-		return false, err
+	if err = restore(s.load); err == nil {
+		err = s.settle(c)
 	}
-	if _, err := s.commit(nil, encode(s.cluster, c), true); err != nil {
-		return false, err
-	}
-	s.chain.Sum, s.partial = c.Sum, false
-	return true, nil
+	return err == nil, err
 }
 
 func (s *Store) load(from io.Reader) error {
+	if err := s.clear(); err != nil {
+		return err
+	}
 	if err := s.watch(func() error { return s.db.Restore(from) }); err != nil {
 		return failure("Restore: %w", err)
 	}
@@ -147,6 +179,9 @@ func (s *Store) load(from io.Reader) error {
 
 // Skip returns how many records at the start of a batch the database has already. The caller passes the rest to Apply.
 func (s *Store) Skip(batch []app.Record) (n int, err error) {
+	if s.stale { // no checkpoint was installed, so this is the first record
+		return 0, s.Begin()
+	}
 	for ; n < len(batch) && s.Ahead(); n++ {
 		r := &batch[n]
 		if r.Epoch > s.stored.Epoch && s.stored.Sum != [32]byte{} {
@@ -235,8 +270,14 @@ func (s *Store) Snapshot() (app.Snapshot, error) {
 
 // watch runs a write to the database; see Stalled.
 func (s *Store) watch(write func() error) error {
-	if s.Stalled != nil {
-		defer time.AfterFunc(StallTime, s.Stalled).Stop()
+	if s.Stalled == nil {
+		return write()
 	}
+	timer := time.AfterFunc(s.stall, s.Stalled)
+	defer func() {
+		if !timer.Stop() {
+			s.stall = min(2*s.stall, lastStall)
+		}
+	}()
 	return write()
 }

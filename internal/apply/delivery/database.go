@@ -24,32 +24,31 @@ func openDatabase(a app.Application, cluster [32]byte) (s *database.Store, err e
 	return s, err
 }
 
-// enterDatabase prepares the database for the epoch, and clears it if it must not be resumed.
+// enterDatabase prepares the database for the epoch, and has it rebuilt if it must not be resumed.
 func (d *Deliverer) enterDatabase() error {
-	if !d.db.Ahead() {
+	if !d.db.Resuming() {
 		return nil
 	}
 	_, stored := d.db.Stored()
-	var why string
+	why, rebuild := "", d.db.Distrust
 	switch {
+	case stored.Epoch < d.o.Epoch:
+		why, rebuild = "the cluster has been reset", d.db.Begin
 	case d.o.Wrong:
 		why = "its state has diverged from that of the other replicas"
 	case d.o.LostState:
 		why = "the replica is ephemeral or has lost its own state"
-	case stored.Epoch < d.o.Epoch:
-		why = "the cluster has been reset"
 	default:
 		d.o.Log.Info("the application's database resumes", "after", stored.At.String())
 		return nil
 	}
-	d.o.Log.Warn("clearing the application's database to rebuild it from the cluster", "why", why,
-		"had", stored.At.String())
-	return Guarded(d.db.Discard)
+	d.o.Log.Warn("the application's database will be rebuilt from the cluster", "why", why, "had", stored.At.String())
+	return Guarded(rebuild)
 }
 
-// Err returns the reason why New or Succeed could not open the application's database. The first DeliverStep then
-// fails.
-func (d *Deliverer) Err() error { return d.unopened }
+// Err returns, after New or Succeed, the reason why the application's database cannot be used. The first DeliverStep
+// then fails.
+func (d *Deliverer) Err() error { return d.dbErr }
 
 // CannotSnapshot returns an error if the checkpoint of an ordinal was skipped because the application's database has
 // later records, and still has. Any goroutine may call it.
@@ -167,9 +166,6 @@ func (d *Driver) Enter(epoch uint32) { d.epoch = epoch }
 // Ahead reports whether the application's database has records that the stream has yet to confirm. Any goroutine may
 // call it.
 func (d *Driver) Ahead() bool { return d.db.Ahead() }
-
-// Resumed reports whether the application's database kept its own state at the last checkpoint, without a Restore.
-func (d *Driver) Resumed() bool { return d.resumed }
 
 // Invalidate makes the next start rebuild the application's database, if it has one.
 func (d *Driver) Invalidate() error {

@@ -228,6 +228,18 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, l.state, r.crash)
 		}
 	}
+	for _, lost := range []bool{true, false} { // the state stays, also over a restart, until the stream replaces it
+		l := ledgerUpTo(7)
+		startRun(l, func(o *Options) { o.LostState = true }).settle()
+		r := startRun(l, func(o *Options) { o.LostState = lost })
+		answer := put(r.Deliverer, 0, "state")
+		if r.settle(); !bytes.Equal(l.state, upTo(7)) || len(answer) > 0 {
+			t.Errorf("before the first record: %v, %d answers", l.state, len(answer))
+		}
+		if r.step(1, 2); !bytes.Equal(l.state, upTo(2)) {
+			t.Errorf("after the first records: %v", l.state)
+		}
+	}
 	l := ledgerUpTo(4) // an ordinary reconfiguration
 	if startRun(l, func(o *Options) { o.Running = 2 }).from(at4); len(l.calls) > 0 {
 		t.Errorf("at the end of an epoch: %q", l.calls)
@@ -260,12 +272,37 @@ func TestDatabaseIsRefused(t *testing.T) {
 	} {
 		l, first := ledgerUpTo(7), delivery(1, 1, 10)
 		r := startRun(l, func(o *Options) { c.change(l, o, first) })
+		opened := r.Err() == nil
 		r.executed = append(r.executed, *first)
 		r.settle()
 		r.step(2, c.last)
-		if r.crash == nil || !strings.Contains(r.crash.Error(), c.want) || (r.Err() != nil) != (c.last == 0) || l.writes > 0 {
+		if r.crash == nil || !strings.Contains(r.crash.Error(), c.want) || opened != (c.last > 0) || l.writes > 0 {
 			t.Errorf("%s: %d writes, %v", name, l.writes, r.crash)
 		}
+	}
+}
+
+// TestUnusedDatabaseAnswers: a database that has received no record answers queries, also after a restart.
+func TestUnusedDatabaseAnswers(t *testing.T) {
+	t.Parallel()
+	l := &ledger{state: []byte("without a position")}
+	for range 2 {
+		r := startRun(l, nil)
+		answer := put(r.Deliverer, 0, "state")
+		r.settle()
+		wantAnswer(t, answer, `answered "" as of 0`)
+	}
+}
+
+// TestDatabaseFailsWhileTheEpochEnds: the next epoch does not start with a database that has failed.
+func TestDatabaseFailsWhileTheEpochEnds(t *testing.T) {
+	t.Parallel()
+	l, stop := ledgerUpTo(1), make(chan struct{})
+	r := startRun(l, nil)
+	close(stop)
+	r.stop, l.failAt = stop, 1
+	if err := r.step(1, 2).Succeed(r.o).Err(); !errors.Is(err, errKilled) {
+		t.Fatal(err)
 	}
 }
 

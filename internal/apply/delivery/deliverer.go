@@ -83,7 +83,7 @@ type Deliverer struct {
 	reported   bool            // Options.Uses has been called
 
 	db        *database.Store // nil unless the application is an app.Database
-	unopened  error           // see Err
+	dbErr     error           // see Err
 	overtaken atomic.Uint64   // ordinal of the last checkpoint that was due while db was ahead
 
 	// State of RecordStep.
@@ -117,8 +117,8 @@ func newDeliverer(o Options, calls application) *Deliverer {
 // calls RecordStep and DeliverStep itself.
 func New(o Options) *Deliverer {
 	d := newDeliverer(o, newApplication(&o))
-	if d.db, d.unopened = openDatabase(o.App, o.Cluster); d.unopened == nil {
-		d.unopened = d.enterDatabase()
+	if d.db, d.dbErr = openDatabase(o.App, o.Cluster); d.dbErr == nil {
+		d.dbErr = d.enterDatabase()
 	}
 	o.Records.mu.Lock()
 	defer o.Records.mu.Unlock()
@@ -152,8 +152,10 @@ func (d *Deliverer) Succeed(o Options) *Deliverer {
 	next.measure()
 	next.versions.before = d.o.Version
 	next.failure.Store(d.failure.Load())
-	next.db = d.db
-	if next.unopened = next.enterDatabase(); next.db.Ahead() { // the epoch's first checkpoint decides whether it resumes
+	if next.db, next.dbErr = d.db, d.dbErr; next.dbErr == nil {
+		next.dbErr = next.enterDatabase()
+	}
+	if next.db.Resuming() { // the epoch's first checkpoint decides whether it does
 		o.Records.abandon()
 	}
 	if o.History != nil { // the stream is at the end of the previous epoch, or about to jump there
@@ -326,6 +328,9 @@ func (d *Deliverer) report() {
 func (d *Deliverer) fail(err error) Step {
 	why, delivered := err.Error(), d.o.Records.app().taken
 	d.failure.Store(&why)
+	if app.DatabaseOf(d.o.App) != nil {
+		d.dbErr = err
+	}
 	var defect *Defect
 	running := !ended(d.stop) // an epoch that is ending passes the failure on to the next
 	switch {
@@ -333,7 +338,7 @@ func (d *Deliverer) fail(err error) Step {
 		d.o.Log.Error("the application has a bug, so this replica is stopping; the other replicas continue without it",
 			"delivered_up_to", delivered, "error", why, "stack", string(defect.Stack))
 		d.o.Crash(err)
-	case running && app.DatabaseOf(d.o.App) != nil:
+	case running && d.dbErr != nil:
 		d.o.Log.Error("the application has failed, so this replica is stopping; the other replicas continue without it",
 			"delivered_up_to", delivered, "error", why)
 		d.o.Crash(err)

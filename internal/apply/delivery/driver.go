@@ -21,7 +21,6 @@ type Driver struct {
 	db      *database.Store // nil unless the application is an app.Database
 	held    heldSnapshots   // of db
 	epoch   uint32          // see Enter
-	resumed bool            // see Resumed
 	failure error           // of a snapshot of db
 }
 
@@ -87,8 +86,7 @@ func (d *Driver) restore(at app.Position, sum [32]byte, open func() (io.ReadClos
 		switch {
 		case d.db != nil:
 			c := database.Point{At: at, Epoch: d.epoch, Time: database.UnknownTime, Sum: sum}
-			restored, err := installDatabase(d.db, c, open)
-			d.resumed = !restored
+			_, err := installDatabase(d.db, c, open)
 			return err
 		case d.process != nil:
 			if err := d.process.Replace(at, open); err != nil || !d.process.Lost() {

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/primebft/prime/api"
@@ -39,7 +40,7 @@ func (d *Driver) Query(payload []byte, asOf uint64, version int) (Answer, *Defec
 		return Answer{Outcome: NotYet}, nil, nil
 	}
 	err := Guarded(func() error {
-		if err := CheckVersion(d.app, version, false); err != nil {
+		if err := cmp.Or(d.failure, CheckVersion(d.app, version, false)); err != nil {
 			return err
 		}
 		return d.versions.act(d.app, version, asOf+1)

@@ -78,8 +78,8 @@ func (d *Deliverer) End() {
 // DeliverStep answers waiting queries and gives the application at most one batch, checkpoint to install, or request
 // for a snapshot. It blocks only inside the application and in Checkpoints.After.
 func (d *Deliverer) DeliverStep() Step {
-	if d.unopened != nil {
-		return d.fail(d.unopened)
+	if d.dbErr != nil {
+		return d.fail(d.dbErr)
 	}
 	if d.recovery != nil {
 		return d.recover()

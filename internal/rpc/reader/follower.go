@@ -61,6 +61,7 @@ type Follower struct {
 // Follow starts a follower, and returns at once.
 func Follow(o FollowerOptions) (*Follower, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Strict = o.Strict || app.DatabaseOf(o.App) != nil // a resumed database has no Restore to calibrate with
 	f := &Follower{o: o, ended: make(chan struct{}), queries: make(chan query)}
 	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)

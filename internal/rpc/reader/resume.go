@@ -56,7 +56,7 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 	}
 	f.driver.Enter(e.cluster.Epoch)
 	err := f.jump(c, here)
-	if err == nil && calibrate && !f.driver.Resumed() {
+	if err == nil && calibrate {
 		f.calibrate(e, here)
 	}
 	return err
@@ -64,7 +64,7 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 
 // invalidateDiverged keeps the next start from resuming a database whose state was found to be wrong.
 func (f *Follower) invalidateDiverged() {
-	if !errors.Is(f.Err(), ErrDiverged) && f.suspect.Load() == 0 {
+	if !errors.Is(f.Err(), ErrDiverged) {
 		return
 	}
 	if err := f.driver.Invalidate(); err != nil {
