@@ -13,7 +13,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 	-X github.com/primebft/prime/internal/sys/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
-.PHONY: attacks help tags explore vet test-all test-race sizes bench-table peers hosts
+.PHONY: attacks database help tags explore vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 .PHONY: etcd-upgrade etcd-compaction
 
@@ -113,6 +113,10 @@ tokens: ## Test prime-pkcs11; needs a C compiler
 gates: ## Run the part of test-all without the race detector: simulations, real processes, reconfigurations
 	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
 	CGO_ENABLED=0 $(GO) test -vet=off $(call marked,gates)
+	CGO_ENABLED=0 $(GO) -C test/database test -count=1 -timeout 30m ./...
+
+database: ## Kill replicas whose application has 1 GiB in bbolt; needs 15 GB of disk
+	PRIME_DATABASE_GIB=1 $(GO) -C test/database test -count=1 -v -timeout 60m .
 
 attacks: ## Run every attack in a cluster of real replicas
 	PRIME_EVERY_ATTACK=1 $(GO) test -timeout 60m $(call marked,attacks)
@@ -247,6 +251,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 	$(GO) tool staticcheck $(MINIMALCHECK) $(MINIMAL)
 	tool=$$($(GO) tool -n staticcheck) && cd cmd/prime-etcd && $$tool $(MINIMALCHECK) .
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
+		(cd test/database && $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 nightly: test test-all race sizes packages bugs explore upgrades cross ## Run both tiers and the checks that take hours

@@ -32,6 +32,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// full reports whether the tests run in their long form, as in make database.
+func full() bool { return os.Getenv("PRIME_DATABASE_GIB") != "" }
+
+func onlyInFull(t *testing.T) {
+	if !full() {
+		t.Skip("make database runs it")
+	}
+}
+
 func within(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
@@ -92,7 +101,10 @@ func (c *cluster) connect() {
 
 // submit starts count updates of a size, four at a time. wait returns when all were executed.
 func (c *cluster) submit(count, size int) (wait func()) {
-	ctx, text := within(c.t), append(bytes.Repeat([]byte{'x'}, size-1), '.')
+	ctx, text := within(c.t), text(size)
+	if size == expanded {
+		text = []byte(expand)
+	}
 	var left atomic.Int64
 	left.Store(int64(count))
 	var clients sync.WaitGroup

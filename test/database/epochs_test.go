@@ -15,9 +15,7 @@ import (
 
 // TestEpochs: a database resumes after a reconfiguration, and is rebuilt if its replica has lost its state.
 func TestEpochs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs real replicas")
-	}
+	onlyInFull(t)
 	t.Parallel()
 	elsewhere := t.TempDir() // survives LoseDisk
 	c := primetest.New(t, func(id int, _ string) (app.Snapshotter, error) {

@@ -18,6 +18,12 @@ type killer struct {
 
 const victim = 4
 
+// checkpointBytes is the interval between the checkpoints of a large state. Only killer.checkpoint reaches it.
+const checkpointBytes = 16 << 20
+
+// checkpoint submits so many bytes that a checkpoint becomes due.
+func (k *killer) checkpoint() { k.submit(checkpointBytes/60000+1, 60000)() }
+
 func (k *killer) start(id int, kill string) { k.replicas[id] = startProcess(k.t, k.dir(id), kill) }
 
 func (k *killer) kill(id int) {
@@ -65,10 +71,10 @@ func (k *killer) resumes(when string, id int) report {
 // With PRIME_DATABASE_GIB set, each database has 1 GiB first.
 func TestKill(t *testing.T) {
 	t.Parallel()
-	large := os.Getenv("PRIME_DATABASE_GIB") != ""
+	large := full()
 	k := &killer{cluster: newCluster(t, func(l *config.Limits) {
 		if l.History = 1 << 16; large { // however slowly the victim restarts, its peers have the records that it missed
-			l.CheckpointOrdinals, l.CheckpointBytes, l.UpdateBytes, l.RequestBytes = 0, 520<<20, 1<<20, 1<<20
+			l.CheckpointOrdinals, l.CheckpointBytes = 1<<14, checkpointBytes
 		}
 	})}
 	for id := 1; id <= 4; id++ {
@@ -82,7 +88,7 @@ func TestKill(t *testing.T) {
 	must(t, err)
 	k.start(victim, "")
 	for i := 0; large && i < 64; i++ {
-		k.submit(64, 256<<10)()
+		k.submit(32, expanded)()
 		k.replicas[victim].ask(t, "")
 	}
 	k.killAroundTransactions(large)
@@ -96,9 +102,9 @@ func TestKill(t *testing.T) {
 
 func (k *killer) killAroundTransactions(large bool) {
 	for _, point := range []string{"before-apply:1", "after-apply:1", "after-apply:5", "in-snapshot:3"} {
-		if k.kill(victim); large && point == "in-snapshot:3" { // the next checkpoint is due within 20 MiB
-			k.start(victim, "in-snapshot:2000")
-			k.submit(80, 256<<10)()
+		if k.kill(victim); large && point == "in-snapshot:3" {
+			k.start(victim, "in-snapshot:1000")
+			k.checkpoint()
 			k.awaitKill(point)
 		} else {
 			k.killAt(point)
@@ -141,13 +147,18 @@ func (k *killer) killAtAnyMoment() {
 // killInRestore gives the victim a database from before its checkpoint, and kills it at each step of the rebuild.
 func (k *killer) killInRestore(outdated []byte, large bool) {
 	for k.replicas[victim].ask(k.t, "").Start == 0 { // until its log no longer begins at ordinal 1
-		k.submit(40, 100)()
+		if large {
+			k.checkpoint()
+		} else {
+			k.submit(40, 100)()
+		}
+		k.replicas[victim].ask(k.t, "checkpoint")
 		k.kill(victim)
 		k.start(victim, "")
 	}
 	inRestore := "in-restore:5"
 	if large {
-		inRestore = "in-restore:4000"
+		inRestore = "in-restore:2000"
 	}
 	k.kill(victim)
 	must(k.t, os.WriteFile(k.dir(victim)+".db", outdated, 0o600))

@@ -2,6 +2,7 @@ package database
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -35,6 +37,15 @@ func TestMain(m *testing.M) {
 	}
 }
 
+// The text expand stands for one of the size expanded, so that a large state needs little traffic.
+const (
+	expand   = "*"
+	expanded = 512 << 10
+)
+
+// text is the value that one update appends. It has one full stop.
+func text(size int) []byte { return append(bytes.Repeat([]byte{'x'}, size-1), '.') }
+
 // probe is a store that counts calls, and reports the points that it passes.
 type probe struct {
 	kv.Store
@@ -60,6 +71,12 @@ func (p *probe) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	p.restored = false
 	if err := p.pass(before); err != nil {
 		return nil, err
+	}
+	batch = slices.Clone(batch)
+	for i, r := range batch {
+		if head, large := bytes.CutSuffix(r.Payload, []byte(expand)); large {
+			batch[i].Payload = slices.Concat(head, text(expanded))
+		}
 	}
 	results, err := p.Store.Apply(batch, position)
 	if err != nil {
@@ -149,6 +166,9 @@ func child(dir string) error {
 		if start := r.Status().Storage.Start; start != nil {
 			out.Start = start.Ordinal
 		}
+		for again := time.Tick(10 * time.Millisecond); in.Text() == "checkpoint" && r.Status().Checkpoints.Made == 0; {
+			<-again
+		}
 		if in.Text() == "census" {
 			out.Census = takeCensus(store)
 		}
@@ -212,7 +232,8 @@ func (p *process) killed(t *testing.T) bool {
 	}
 }
 
-// ask returns the replica's report. The command "census" also reads the whole database.
+// ask returns the replica's report. The command "census" also reads the whole database, and "checkpoint" first waits
+// until the process has written one.
 func (p *process) ask(t *testing.T, command string) (r report) {
 	t.Helper()
 	_, err := fmt.Fprintln(p.in, command)

@@ -93,6 +93,7 @@ func TestFailure(t *testing.T) {
 
 // TestOtherHistory: the database of another cluster, or one beside replaced data directories, is refused and kept.
 func TestOtherHistory(t *testing.T) {
+	onlyInFull(t)
 	t.Parallel()
 	c, unused := newCluster(t, nil), filepath.Join(t.TempDir(), "unused")
 	must(t, os.CopyFS(unused, os.DirFS(c.root)))
@@ -135,7 +136,7 @@ func (c *cluster) startFollower(file string) (*follow.Follower, *probe, func()) 
 	db, err := bolt.Open(file, 0o600, nil)
 	must(c.t, err)
 	p := &probe{Store: kv.Store{DB: db}}
-	cfg := follow.Config{Cluster: c.config, Key: client.NewKey(), DataDir: file + ".follower", Strict: true}
+	cfg := follow.Config{Cluster: c.config, Key: client.NewKey(), DataDir: file + ".follower"}
 	f, err := follow.Open(within(c.t), cfg, app.Durable(p))
 	must(c.t, err)
 	stop := func() { _, _ = f.Close(), db.Close() }
