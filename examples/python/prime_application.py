@@ -53,6 +53,7 @@ class Accounts:
         try:
             update = json.loads(payload if len(payload) <= LONGEST else b"")
             to, amount = str(update["to"]), int(update["amount"])
+            to.encode()  # rejects surrogates, which a JSON snapshot would join into another name
         except (ValueError, KeyError, TypeError, OverflowError):
             return b"not an update of this application"  # never fail: every replica gets it
         self.balances[to] = self.balances.get(to, 0) + amount
