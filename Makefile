@@ -15,7 +15,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: attacks database help tags explore vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
-.PHONY: etcd-upgrade etcd-compaction
+.PHONY: etcd-upgrade etcd-compaction lockservice
 
 .DEFAULT_GOAL := build
 
@@ -90,7 +90,7 @@ test: ## Run the quick tests of all packages, a short simulation, a real cluster
 	$(GO) -C cmd/prime-etcd $(QUICK) ./...
 	$(GO) run ./cmd/prime sim --seeds 1-4 --mixed
 
-test-all: vet test-race tokens gates etcd-test ## Run the long tests too, and the race detector; needs a C compiler
+test-all: vet test-race tokens gates etcd-test lockservice ## Run the long tests and race detector; needs a C compiler
 
 vet: ## Check formatting and run go vet
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); \
@@ -109,6 +109,10 @@ race: ## Run all packages under the race detector
 # The program for keys in tokens: a module of its own, because it needs cgo.
 tokens: ## Test prime-pkcs11; needs a C compiler
 	cd cmd/prime-pkcs11 && CGO_ENABLED=1 $(GO) vet ./... && CGO_ENABLED=1 $(GO) test ./...
+
+# The example is a separate module outside Prime's import path, so it can use only the public API.
+lockservice: ## Test examples/lockservice
+	cd examples/lockservice && export CGO_ENABLED=0 && $(GO) vet ./... && $(GO) test -count=1 -vet=off ./...
 
 gates: ## Run the part of test-all without the race detector: simulations, real processes, reconfigurations
 	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
@@ -251,7 +255,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 	$(GO) tool staticcheck $(MINIMALCHECK) $(MINIMAL)
 	tool=$$($(GO) tool -n staticcheck) && cd cmd/prime-etcd && $$tool $(MINIMALCHECK) .
 	tool=$$($(GO) tool -n staticcheck) && (cd cmd/prime-pkcs11 && CGO_ENABLED=1 $$tool ./...) && \
-		(cd test/database && $$tool ./...) && \
+		(cd test/database && $$tool ./...) && (cd examples/lockservice && $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 nightly: test test-all race sizes packages bugs explore upgrades cross ## Run both tiers and the checks that take hours
