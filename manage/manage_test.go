@@ -166,7 +166,8 @@ func TestRefusals(t *testing.T) {
 	ctx, c, valid := t.Context(), manage.Cluster{Dir: l.dir}, setting("limits.sessions=20000")
 	invalid := fails(t, manage.ErrInvalid)
 	invalid(c.Reconfigure(ctx, valid))
-	for _, bad := range []crypto.Signer{nil, key[:5], must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))} {
+	for _, bad := range []crypto.Signer{nil, (*device)(nil), key[:5],
+		must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))} {
 		invalid(c.Reconfigure(ctx, valid, bad))
 	}
 	for _, bad := range []manage.Change{setting("limits.session=1"), {Valid: -1}, {From: 1}, {Survivors: true},
@@ -178,6 +179,7 @@ func TestRefusals(t *testing.T) {
 	invalid(manage.Cluster{Dir: l.dir, Timeout: -1}.Reconfigure(ctx, valid, key))
 	invalid(manage.Cluster{Dir: t.TempDir()}.Reconfigure(ctx, valid, key))
 	invalid(c.Checkpoint(ctx, key[:5]))
+	invalid(c.Checkpoint(ctx, (*device)(nil)))
 	other := manage.Operators{Quorum: 1, Keys: []ed25519.PublicKey{newKey().Public().(ed25519.PublicKey)}}
 	invalid(nil, manage.InstallOperators(l.dir, other))
 	invalid(nil, manage.InstallOperators(t.TempDir(), other))
@@ -207,6 +209,10 @@ func TestInterruptedChange(t *testing.T) {
 		r, err := c.Reconfigure(ctx, change, key)
 		if fails(t, context.Canceled, manage.ErrPending)(r, err); r == nil || r.Until.IsZero() {
 			t.Fatalf("%s: result %+v", at, r)
+		}
+		if deadline := r.Until.Local().Format(time.DateTime); strings.Contains(err.Error(), "nothing has changed") ||
+			at == "r1 voted" && !strings.Contains(err.Error(), "can still submit the signed change until "+deadline) {
+			t.Errorf("%s: %v", at, err)
 		}
 	}
 	ends(t, manage.OutcomeUnchanged, 2)(manage.Cluster{Dir: l.dir}.Reconfigure(t.Context(), change, key))

@@ -40,7 +40,8 @@ type plan struct {
 	reset     bool       // the cluster discards its state
 }
 
-// operatorFiles keeps concurrent calls from mixing cluster.toml and operators.toml of different epochs.
+// operatorFiles keeps concurrent calls from mixing cluster.toml and operators.toml of different epochs, and from losing
+// each other's signatures in a change file.
 var operatorFiles sync.Mutex
 
 // load reads the operator's copy of the configuration.
@@ -182,6 +183,10 @@ func (p *plan) stopped(at changeStage, err error) error {
 		switch at {
 		case notDecided:
 			err = errStopped
+		case beingVoted:
+			err = fmt.Errorf("interrupted during the vote: a faulty replica can still submit the signed change until %s, "+
+				"unless another change is committed first; run prime change --dry-run to see whether it took effect",
+				p.until())
 		case beingDecided:
 			err = errors.New("interrupted while the change was being committed; " +
 				"run prime change --dry-run to see whether it took effect")
@@ -277,6 +282,9 @@ func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file str
 	operatorFiles.Lock()
 	defer operatorFiles.Unlock()
 	copied, err := config.LoadCluster(file)
+	if err == nil && copied.ID != now.ID { // as after a restore
+		err = fmt.Errorf("%s now describes another cluster, and was left unchanged", file)
+	}
 	if err != nil || copied.Epoch > now.Epoch { // another call has been faster
 		return file, err
 	}

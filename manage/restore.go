@@ -18,7 +18,6 @@ import (
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
 
@@ -207,7 +206,7 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 		return nil, c.stopped(err)
 	}
 	if err = signAll(d, c.signers); err == nil && c.Signed != "" {
-		err = fsutil.Replace(c.Signed, d.Encode())
+		err = saveSignatures(c.Signed, d)
 	}
 	return d, err
 }

@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -37,11 +38,27 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if err := signAll(p.document, signers); err != nil {
 			return nil, err
 		}
-		if err := fsutil.Replace(file, p.document.Encode()); err != nil {
+		if err := saveSignatures(file, p.document); err != nil {
 			return nil, err
 		}
 		return p.result(OutcomeSigned, "signed; nothing has changed yet", p.nextStep(file))
 	})
+}
+
+// saveSignatures writes a signed change to its file. It first adds the signatures that other operators have written
+// there in the meantime, such as during the confirmation.
+func saveSignatures(file string, d *reconfig.Document) error {
+	operatorFiles.Lock()
+	defer operatorFiles.Unlock()
+	switch current, err := clusterdir.ReadChange(file); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case !d.Merge(current):
+		return errkind.Mark(fmt.Errorf("%s now contains another change and was not modified; review it and sign again",
+			file), ErrConflict)
+	}
+	return fsutil.Replace(file, d.Encode())
 }
 
 // Submit submits a change file that enough operators have signed, and waits until a quorum runs the next epoch. It is
@@ -52,7 +69,7 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		if p.running.Digest() == p.next.Digest() {
+		if o := p.running.Operators; o != nil && results(&p.document.Change, &p.running.Cluster, o) {
 			return p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch))
 		}
 		if err := p.fits(file); err != nil {

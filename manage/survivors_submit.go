@@ -98,17 +98,16 @@ func (p *plan) submitSurvivors() (*Result, error) {
 	return p.result(OutcomeRunning, p.begun(), p.left(file)...)
 }
 
-// excluded is why survivors cannot begin an epoch by this change any more. The replicas know by which one it has begun.
+// excluded is why survivors cannot begin an epoch by this change any more. It must not send the change: a replica that
+// is still in the previous epoch would accept it and leave the cluster's history.
 func (p *plan) excluded() error {
-	for _, m := range p.running.Members {
-		if m.Err != nil {
-			continue
-		}
-		if err := p.give(m); err != nil {
-			return fmt.Errorf("r%d rejected the change: %w", m.ID, err)
-		}
+	epoch, ours := p.next.Epoch, p.document.Digest()
+	if begun := following(p.ctx, &p.running.Cluster, epoch-1); begun != nil && begun.Digest() != ours {
+		theirs := begun.Digest()
+		return fmt.Errorf("another change has already begun epoch %d (%x), so this one (%x) cannot", epoch, theirs[:8],
+			ours[:8])
 	}
-	return fmt.Errorf("epoch %d has already started", p.next.Epoch)
+	return fmt.Errorf("epoch %d has already started", epoch)
 }
 
 // give gives the signed change to a survivor.

@@ -32,6 +32,7 @@ type changeStage int
 
 const (
 	notDecided   changeStage = iota // nothing has changed
+	beingVoted                      // replicas may have the signed change
 	beingDecided                    // the decision may have been submitted
 	isDecided                       // the cluster goes on by itself
 )
@@ -64,6 +65,7 @@ func (c *transition) submit(limit time.Duration) error {
 
 // commit collects the votes and has the change ordered.
 func (c *transition) commit() error {
+	c.stage = beingVoted
 	votes, err := c.collect()
 	if err = cmp.Or(err, c.ctx.Err()); err != nil {
 		return err
@@ -278,24 +280,32 @@ func (c *transition) outcome() (ours bool, lost error) {
 // compare asks which change has begun the next epoch. ours says that it has the same result as this one, and lost is
 // errOvertaken if it has another. Both are zero if no f+1 replicas give the same answer.
 func (c *transition) compare() (ours bool, lost error) {
-	_, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return false, nil
-	}
 	want := &c.document.Change
 	for _, cluster := range []*config.Cluster{&c.Cluster, &want.Next} {
-		ctx, cancel := context.WithTimeout(c.ctx, survey.Timeout)
-		d := operator.Following(ctx, operator.Replicas(cluster), cluster.F+1, key, c.Epoch)
-		cancel()
-		switch {
+		switch d := following(c.ctx, cluster, c.Epoch); {
 		case d == nil:
-		// The configuration's digest covers neither addresses nor operators.
-		case bytes.Equal(d.Change.Next.Encode(), want.Next.Encode()) &&
-			bytes.Equal(d.Change.Operators.Encode(), want.Operators.Encode()):
+		case results(want, &d.Change.Next, &d.Change.Operators):
 			return true, nil
 		default:
 			return false, c.overtaken()
 		}
 	}
 	return false, nil
+}
+
+// following returns the change that ended an epoch, or nil if no f+1 replicas of the cluster give the same answer.
+func following(ctx context.Context, cluster *config.Cluster, epoch uint32) *reconfig.Document {
+	_, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
+	defer cancel()
+	return operator.Following(ctx, operator.Replicas(cluster), cluster.F+1, key, epoch)
+}
+
+// results reports whether a change results in exactly this configuration and these operators. The configuration's
+// digest cannot tell, because it covers neither addresses nor operators.
+func results(change *reconfig.Change, c *config.Cluster, operators *reconfig.Operators) bool {
+	return bytes.Equal(change.Next.Encode(), c.Encode()) && bytes.Equal(change.Operators.Encode(), operators.Encode())
 }

@@ -65,7 +65,8 @@ type changeMakeCmd struct {
 func (*changeMakeCmd) Help() string {
 	return `Queries the replicas, shows what would change, asks for confirmation, and signs the change. The replicas
 then vote, the cluster commits the change, and the next epoch starts at the next checkpoint. Clients are served
-throughout. Ctrl-C before the change is committed leaves the cluster unchanged.
+throughout. Ctrl-C before the vote leaves the cluster unchanged. Once the vote has started, the change can
+take effect until it expires.
 
 Examples:
   prime change --dir demo --operator-key demo/operator.key limits.sessions=20000

@@ -110,7 +110,8 @@ func TestSurvivorsThatDiffer(t *testing.T) {
 	if err = errors.Join(err, other); err != nil {
 		t.Fatal(err)
 	}
-	says = fmt.Sprintf("%x has begun, and %x cannot", second.Digest(), first.Digest())
+	begun, late := second.Digest(), first.Digest()
+	says = fmt.Sprintf("another change has already begun epoch 2 (%x), so this one (%x) cannot", begun[:8], late[:8])
 	if r = submit("first.json"); r.code == exitDone || !strings.Contains(r.err, says) {
 		t.Errorf("a second change: exit %d\n%s", r.code, r.err)
 	}
@@ -139,5 +140,29 @@ func TestSurvivorsWithoutTheEndOfTheirLogs(t *testing.T) {
 	r = c.change("--survivors", "--absent", "r4")
 	if r.code != exitUsage || !strings.Contains(r.err, "remove or replace r4") || c.changes() > 0 {
 		t.Errorf("with one that is away: exit %d\n%s", r.code, r.err)
+	}
+}
+
+// A forced change that an ordinary one has overtaken does not reach a replica that is still in the previous epoch.
+func TestOvertakenForcedChangeIsNotSent(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 0))
+	file, lagging := c.path("forced.json"), new(changeable)
+	c.seats[0].changeable = lagging // r1 does not learn of the others' changes
+	for _, s := range c.seats {
+		s.doing = "renewing"
+	}
+	wantResult(t, c.change("--survivors", "--out", file), exitDone)
+	c.mu.Lock()
+	for _, s := range c.seats[1:] {
+		s.doing = "running"
+	}
+	c.mu.Unlock()
+	wantResult(t, c.change("rules=2", "--absent", "r1"), exitDone)
+	for _, verb := range [][]string{{"submit"}, {"sign", "--operator-key", c.path("operator.key")}} {
+		r := command(append(append([]string{"change"}, verb...), "--yes", "--dir", c.dir, file)...)
+		if r.code != exitFailed || !strings.Contains(r.err, "has already begun epoch 2") || lagging.changes() > 0 {
+			t.Errorf("%s: exit %d, and r1 has accepted %d changes\n%s", verb[0], r.code, lagging.changes(), r.err)
+		}
 	}
 }

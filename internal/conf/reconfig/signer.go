@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/primebft/prime/config"
@@ -19,7 +20,9 @@ type Signer struct {
 
 // NewSigner checks the type of a key.
 func NewSigner(key crypto.Signer) (Signer, error) {
-	if private, plain := key.(ed25519.PrivateKey); key == nil || plain && len(private) != ed25519.PrivateKeySize {
+	private, plain := key.(ed25519.PrivateKey)
+	if v := reflect.ValueOf(key); key == nil || v.Kind() == reflect.Pointer && v.IsNil() ||
+		plain && len(private) != ed25519.PrivateKeySize {
 		return Signer{}, errors.New("the key is missing or incomplete; use an Ed25519 private key")
 	}
 	found := key.Public()
@@ -45,7 +48,7 @@ func (s Signer) sign(statement []byte) (signature, error) {
 
 // Sign adds the operator's signature to a document, unless it is there.
 func (s Signer) Sign(d *Document) error {
-	if slices.ContainsFunc(d.signatures, func(one signature) bool { return one.operator.Equal(s.Public) }) {
+	if d.signedBy(s.Public) {
 		return nil
 	}
 	one, err := s.sign(d.statement())
@@ -53,6 +56,23 @@ func (s Signer) Sign(d *Document) error {
 		d.signatures = append(d.signatures, one)
 	}
 	return err
+}
+
+func (d *Document) signedBy(operator ed25519.PublicKey) bool {
+	return slices.ContainsFunc(d.signatures, func(one signature) bool { return one.operator.Equal(operator) })
+}
+
+// Merge adds the signatures that only another copy of the document has. It returns false for a different change.
+func (d *Document) Merge(other *Document) bool {
+	if d.Digest() != other.Digest() {
+		return false
+	}
+	for _, one := range other.signatures {
+		if !d.signedBy(one.operator) {
+			d.signatures = append(d.signatures, one)
+		}
+	}
+	return true
 }
 
 // Appeal is like NewAppeal.

@@ -1,0 +1,83 @@
+package manage_test
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/manage"
+)
+
+// Two changes of operators have the same configuration digest. Only the one that took effect counts as submitted.
+func TestSubmitOfAnOvertakenOperatorChange(t *testing.T) {
+	anna, ben := newKey(), newKey()
+	l, _ := running(t, 0, 1, anna, ben)
+	ctx, c := t.Context(), manage.Cluster{Dir: l.dir}
+	remove := manage.Change{RemoveOperators: []ed25519.PublicKey{ben.Public().(ed25519.PublicKey)},
+		Out: filepath.Join(t.TempDir(), "remove.json")}
+	add := manage.Change{AddOperators: []ed25519.PublicKey{newKey().Public().(ed25519.PublicKey)},
+		Out: filepath.Join(t.TempDir(), "add.json")}
+	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, remove, anna))
+	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, add, anna))
+	for range 2 {
+		ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, add.Out))
+	}
+	fails(t, manage.ErrInvalid, manage.ErrConflict)(c.Submit(ctx, remove.Out))
+}
+
+// meanwhile returns a Cluster that runs a function while it waits for a confirmation.
+func meanwhile(dir string, do func()) manage.Cluster {
+	return manage.Cluster{Dir: dir, Confirm: func(string, manage.Plan) error { do(); return nil }}
+}
+
+// A call does not overwrite a signature, a change or a configuration that was written during its confirmation.
+func TestFilesThatChangeDuringACall(t *testing.T) {
+	anna, ben, cleo := newKey(), newKey(), newKey()
+	l, _ := running(t, 0, 3, anna, ben, cleo)
+	ctx, c, file := t.Context(), manage.Cluster{Dir: l.dir}, filepath.Join(t.TempDir(), "change.json")
+	first, second := setting("limits.sessions=20000"), setting("limits.sessions=30000")
+	first.Out, second.Out = file, file+".second"
+	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, first, anna))
+	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, second, anna))
+	other := must(os.ReadFile(second.Out))
+	fails(t, manage.ErrConflict)(meanwhile(l.dir, func() { must(0, os.Rename(second.Out, file)) }).Sign(ctx, file, ben))
+	if !bytes.Equal(must(os.ReadFile(file)), other) {
+		t.Fatal("the other change was overwritten")
+	}
+	ends(t, manage.OutcomeSigned, 2)(meanwhile(l.dir, func() {
+		ends(t, manage.OutcomeSigned, 2)(c.Sign(ctx, file, cleo))
+	}).Sign(ctx, file, ben))
+
+	saved := filepath.Join(l.dir, config.ClusterFile)
+	restored, warnings := must(config.LoadCluster(saved)), ""
+	restored.ID[0]++
+	c = meanwhile(l.dir, func() { must(0, os.WriteFile(saved, restored.Encode(), 0o600)) })
+	c.Progress = func(p manage.Progress) {
+		if p.Step == manage.StepWarning {
+			warnings += p.Text
+		}
+	}
+	ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, file)) // which needs all three signatures
+	if !bytes.Equal(must(os.ReadFile(saved)), restored.Encode()) || !strings.Contains(warnings, "another cluster") {
+		t.Errorf("another cluster's configuration was overwritten; warnings: %q", warnings)
+	}
+}
+
+// Two operators who authorize a restore at the same time keep each other's signatures.
+func TestConcurrentAuthorizationsOfARestore(t *testing.T) {
+	anna, ben := newKey(), newKey()
+	old, _ := running(t, 0, 1, anna)
+	ctx, file := t.Context(), filepath.Join(t.TempDir(), "backup")
+	must(manage.Cluster{Dir: old.dir}.Backup(ctx, file, manage.BackupOptions{}))
+	fresh, options := create(t.TempDir(), 0, 2, anna, ben), manage.RestoreOptions{Signed: file + ".json", Trust: old.dir}
+	r, err := meanwhile(fresh.dir, func() {
+		must(manage.Cluster{Dir: fresh.dir}.Restore(ctx, file, options, anna))
+	}).Restore(ctx, file, options, ben)
+	if err != nil || r.Outcome != manage.OutcomeRestored {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
