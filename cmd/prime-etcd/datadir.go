@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // followerDirectory is what package follow keeps in a data directory. It also marks the directory as a frontend's.
@@ -129,34 +130,22 @@ const maxClusterBytes = 8 << 20
 // newerCluster returns the configuration that was saved in a file if that is a later epoch of the provided one's
 // cluster, and otherwise the provided one. A damaged file is an error, because an older epoch may trust retired keys.
 func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cluster, error) {
-	unusable := func(err error) (config.Cluster, error) {
-		return provided, fmt.Errorf("%w\nthe frontend saved this file; remove it to start from the %s in --dir", err,
-			config.ClusterFile)
-	}
-	// The file is checked and read through one descriptor, so that it cannot be replaced in between.
-	opened, err := os.OpenFile(file, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	text, err := f.readSaved(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return provided, nil
 	} else if err != nil {
-		return unusable(err)
-	}
-	defer opened.Close()
-	info, err := opened.Stat()
-	if err != nil {
-		return unusable(err)
-	} else if !info.Mode().IsRegular() {
-		return unusable(fmt.Errorf("%s is not a regular file", file))
-	}
-	if err := f.checkWriters(file, info); err != nil {
 		return provided, err
 	}
-	text, err := io.ReadAll(io.LimitReader(opened, maxClusterBytes))
-	if err != nil {
-		return unusable(err)
+	source := file
+	if other, ok := fsutil.Instead(file); ok { // the file could not be replaced, as when it is a mount point
+		source = other
+		if text, err = f.readSaved(source); err != nil {
+			return provided, err
+		}
 	}
-	saved, err := config.ParseCluster(file, text)
+	saved, err := config.ParseCluster(source, text)
 	if err != nil {
-		return unusable(err)
+		return provided, unusableSaved(err)
 	}
 	if saved.ID != provided.ID { // as after a restore; a follower does not overwrite another cluster's file
 		return provided, os.Rename(file, file+".old")
@@ -164,5 +153,33 @@ func (f frontFlag) newerCluster(provided config.Cluster, file string) (config.Cl
 	if saved.Epoch <= provided.Epoch {
 		return provided, nil
 	}
-	return saved, store.CheckCluster(saved, file)
+	return saved, store.CheckCluster(saved, source)
+}
+
+// readSaved checks and reads a saved configuration through one descriptor, so that it cannot be replaced in between.
+func (f frontFlag) readSaved(file string) ([]byte, error) {
+	opened, err := os.OpenFile(file, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, unusableSaved(err)
+	}
+	defer opened.Close()
+	info, err := opened.Stat()
+	if err != nil {
+		return nil, unusableSaved(err)
+	} else if !info.Mode().IsRegular() {
+		return nil, unusableSaved(fmt.Errorf("%s is not a regular file", file))
+	}
+	if err := f.checkWriters(file, info); err != nil {
+		return nil, err
+	}
+	text, err := io.ReadAll(io.LimitReader(opened, maxClusterBytes))
+	if err != nil {
+		return nil, unusableSaved(err)
+	}
+	return text, nil
+}
+
+// unusableSaved adds the remedy to an error about the saved configuration.
+func unusableSaved(err error) error {
+	return fmt.Errorf("%w\nthe frontend saved this file; remove it to start from the %s in --dir", err, config.ClusterFile)
 }

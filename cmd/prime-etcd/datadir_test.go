@@ -2,7 +2,9 @@ package main
 
 import (
 	"crypto/ed25519"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -118,5 +120,30 @@ func TestQuotaWithoutTheDataDirectory(t *testing.T) {
 	code := run(t.Context(), []string{"quota", "1GiB", "--dir", flags.Dir}, nil, &out, &out)
 	if code != 1 || !strings.Contains(out.String(), "with the frontend's --data-dir") {
 		t.Errorf("exit %d: %s", code, &out)
+	}
+}
+
+// If the saved configuration cannot be replaced, the file that stands in for it is read, with the same checks.
+func TestSavedConfigurationWithAStandIn(t *testing.T) {
+	flags := frontFlag{Dir: frontendDirectory(t), DataDir: t.TempDir()}
+	provided, err := config.LoadCluster(filepath.Join(flags.Dir, config.ClusterFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, next, digest := filepath.Join(flags.DataDir, config.ClusterFile), provided, sha256.Sum256(provided.Encode())
+	standIn := fmt.Sprintf("%s.instead-of-%x", file, digest[:8])
+	next.Epoch++
+	err = errors.Join(os.WriteFile(file, provided.Encode(), 0o600), os.WriteFile(standIn, next.Encode(), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := flags.newerCluster(provided, file); err != nil || got.Epoch != next.Epoch {
+		t.Errorf("the frontend starts in epoch %d: %v", got.Epoch, err)
+	}
+	if err := os.Chmod(standIn, 0o666); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := flags.newerCluster(provided, file); err == nil || !strings.Contains(err.Error(), standIn+" decides") {
+		t.Errorf("a stand-in that all users can write to: %v", err)
 	}
 }

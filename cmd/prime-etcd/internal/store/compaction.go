@@ -49,6 +49,11 @@ func (c *compactedKV) Read(mode mvcc.ReadTxMode, trace *traceutil.Trace) mvcc.Tx
 	return read
 }
 
+func (c *compactedKV) Write(trace *traceutil.Trace) mvcc.TxnWrite {
+	write := c.KV.Write(trace)
+	return compactedWrite{write, min(c.first.Load(), write.Rev())}
+}
+
 func (c *compactedKV) Range(ctx context.Context, key, end []byte, o mvcc.RangeOptions) (*mvcc.RangeResult, error) {
 	read := c.Read(mvcc.ConcurrentReadTxMode, traceutil.Get(context.Background()))
 	defer read.End()
@@ -97,6 +102,16 @@ func (r compactedRead) Range(ctx context.Context, key, end []byte, o mvcc.RangeO
 		return &mvcc.RangeResult{Count: -1}, mvcc.ErrCompacted
 	}
 	return r.TxnRead.Range(ctx, key, end, o)
+}
+
+// compactedWrite keeps the result of a range independent of when etcd's store was trimmed, which differs by replica.
+type compactedWrite struct {
+	mvcc.TxnWrite
+	first int64
+}
+
+func (w compactedWrite) Range(ctx context.Context, key, end []byte, o mvcc.RangeOptions) (*mvcc.RangeResult, error) {
+	return compactedRead{w.TxnWrite, w.first}.Range(ctx, key, end, o)
 }
 
 // compactor is the section with the compaction in progress. It removes compacted entries in runs. Requests that arrive

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/pkg/v3/traceutil"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 )
 
@@ -160,5 +161,27 @@ func TestCompactedKeysMetric(t *testing.T) {
 	}
 	if value()-before != 2 {
 		t.Errorf("the counter grew by %v", value()-before)
+	}
+}
+
+// A range in a write transaction fails below the compaction revision, both before and after etcd's store is trimmed.
+func TestRangeInAWriteDoesNotDependOnTheTrim(t *testing.T) {
+	g := newGroup(t, 0)
+	for range 3 {
+		g.must(put("a", nil, 0))
+	}
+	kv, first, trace := g.front.View().compacted, g.revision(), traceutil.Get(t.Context())
+	if _, err := kv.Compact(trace, first); err != nil {
+		t.Fatal(err)
+	}
+	for _, when := range []string{"before", "after"} {
+		for revision, want := range map[int64]error{first - 1: mvcc.ErrCompacted, first: nil, 0: nil} {
+			write := kv.Write(trace)
+			_, err := write.Range(t.Context(), []byte("a"), nil, mvcc.RangeOptions{Rev: revision})
+			if write.End(); err != want {
+				t.Errorf("%s the trim, at revision %d: %v, want %v", when, revision, err, want)
+			}
+		}
+		kv.trim(first)
 	}
 }

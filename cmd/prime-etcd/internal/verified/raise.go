@@ -2,9 +2,11 @@ package verified
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 const (
 	changeAttempts = 3
 	changeTimeout  = 10 * time.Second
+	changePause    = 5 * time.Second // between attempts
 )
 
 // rollback is what a frontend knows about restores and forced reconfigurations. Both discard revisions that clients
@@ -107,21 +110,84 @@ func lastForced(checked, first uint32, fetch func(epoch uint32) (*reconfig.Docum
 }
 
 // fetchChange returns the reconfiguration that began an epoch, or nil if f+1 replicas do not attest to one although a
-// quorum is reachable. It fails only when the copy has ended.
+// quorum answers. It fails only when the copy has ended.
 func (s *Store) fetchChange(epoch uint32) (*reconfig.Document, error) {
-	for range changeAttempts {
+	return retryChange(func() (*reconfig.Document, turnout) {
 		running := s.Status().Cluster
-		ctx, cancel := context.WithTimeout(s.life, changeTimeout)
-		d := operator.Following(ctx, operator.Replicas(&running), running.F+1, s.cfg.Key, epoch-1)
-		if cancel(); d != nil {
+		d, answers := askChange(s.life, &running, s.cfg.Key, epoch)
+		if d == nil && answers == tooFew && s.life.Err() == nil {
+			s.cfg.Log.Warn("cannot check a past reconfiguration: fewer than a quorum of replicas answer on new "+
+				"connections; retrying before serving", "epoch", epoch)
+		}
+		return d, answers
+	}, func() error {
+		select {
+		case <-time.After(changePause):
+			return nil
+		case <-s.life.Done():
+			return context.Cause(s.life)
+		}
+	})
+}
+
+// turnout is how many replicas have answered a request for a reconfiguration, with or without one.
+type turnout int
+
+const (
+	tooFew turnout = iota
+	aQuorum
+	allReplicas
+)
+
+// retryChange repeats ask until it returns a reconfiguration, or the answers show that too few replicas have one.
+// Giving up erases the store's history, so an attempt that too few replicas answer does not count.
+func retryChange(ask func() (*reconfig.Document, turnout), pause func() error) (*reconfig.Document, error) {
+	for attempts := 0; ; {
+		d, answers := ask()
+		if answers == aQuorum {
+			attempts++
+		}
+		if d != nil || answers == allReplicas || attempts == changeAttempts {
 			return d, nil
 		}
-		if err := s.follower.Barrier(s.life); err != nil { // waits out a loss of the quorum
-			s.end(err)
+		if err := pause(); err != nil {
 			return nil, err
 		}
 	}
-	return nil, nil
+}
+
+// askChange returns the reconfiguration that began an epoch if f+1 replicas attest to it, and otherwise how many
+// replicas have answered.
+func askChange(ctx context.Context, c *config.Cluster, key ed25519.PrivateKey,
+	epoch uint32) (*reconfig.Document, turnout) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	answers, documents := 0, map[[32]byte]*reconfig.Document{}
+	agreed, ok := operator.Agree(ctx, operator.Replicas(c), c.F+1, key,
+		func(ctx context.Context, replica *operator.Conn) (digest [32]byte, has bool) {
+			chain, err := replica.Next(ctx, epoch-1)
+			if err != nil {
+				return digest, false
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if answers++; len(chain) == 0 || chain[0].Change.Epoch != epoch {
+				return digest, false
+			}
+			digest = chain[0].Digest()
+			documents[digest] = chain[0]
+			return digest, true
+		})
+	switch sizes, err := c.Group(); {
+	case ok:
+		return documents[agreed], tooFew
+	case answers == len(c.Replicas):
+		return nil, allReplicas
+	case err == nil && answers >= sizes.Quorum():
+		return nil, aQuorum
+	}
+	return nil, tooFew
 }
 
 // raiseIfRolledBack follows each barrier, and precedes each etcd request.

@@ -1,6 +1,7 @@
 package verified
 
 import (
+	"context"
 	"log/slog"
 	"testing"
 
@@ -25,6 +26,36 @@ func TestLastForced(t *testing.T) {
 		}, slog.New(slog.DiscardHandler))
 		if got != test.want || fetches != test.fetches {
 			t.Errorf("%+v: epoch %d after %d fetches", test, got, fetches)
+		}
+	}
+}
+
+// Failed connections never make an epoch count as forced.
+func TestRetryChange(t *testing.T) {
+	const most = 20 // attempts before the frontend stops
+	for _, test := range []struct {
+		answers       turnout
+		foundAt, asks int
+		err           error
+	}{
+		{tooFew, 10, 10, nil}, {tooFew, 0, most, context.Canceled}, {aQuorum, changeAttempts, changeAttempts, nil},
+		{aQuorum, 0, changeAttempts, nil}, {allReplicas, 0, 1, nil},
+	} {
+		asks, pauses := 0, 0
+		d, err := retryChange(func() (*reconfig.Document, turnout) {
+			if asks++; asks == test.foundAt {
+				return &reconfig.Document{}, test.answers
+			}
+			return nil, test.answers
+		}, func() error {
+			if asks == most {
+				return context.Canceled
+			}
+			pauses++
+			return nil
+		})
+		if (d != nil) != (test.foundAt > 0) || err != test.err || asks != test.asks || pauses != asks-1 {
+			t.Errorf("%+v: %v, %v after %d attempts and %d pauses", test, d, err, asks, pauses)
 		}
 	}
 }
