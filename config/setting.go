@@ -182,7 +182,7 @@ var nodeSettings = []setting[Node]{
 		"Minimum interval between reports of all replicas' summaries to the leader (SUMMARY-MATRIX).",
 		func(n *Node) value { return span{&n.Timing.Matrix, 0, time.Minute} }},
 	{"timing", "propose", false,
-		"Minimum interval between the leader's proposals (PRE-PREPAREs).",
+		"Minimum interval between the leader's proposals (PRE-PREPAREs). Up to 2ms, an idle leader waits half of it.",
 		func(n *Node) value { return span{&n.Timing.Propose, 0, time.Minute} }},
 	{"timing", "retransmit", false,
 		"Retransmission interval.",
