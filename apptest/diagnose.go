@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// Limits on each shrinking and each sampling. Work is counted in records, and a run costs 10 more.
-const (
-	maxEffort     = 60_000
-	maxEffortTime = 8 * time.Second
-)
+// maxEffort limits each shrinking and each sampling. Work is counted in records, and a run costs 10 more.
+const maxEffort = 60_000
+
+// maxEffortTime limits them for slow applications. The package's own tests raise it.
+var maxEffortTime = 8 * time.Second
 
 // effort measures the work of a diagnosis.
 type effort struct {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	bolt "go.etcd.io/bbolt"
 
@@ -119,6 +120,12 @@ func TestOtherHistory(t *testing.T) {
 	e, err = open(t, c.dir(1), file, nil)
 	must(t, err)
 	all = []embedded{e, c.open(2, nil), c.open(3, nil), c.open(4, nil)}
+	must(t, all[1].Barrier(within(t)))
+	brief, end := context.WithTimeout(t.Context(), time.Second)
+	defer end()
+	if e.Barrier(brief) == nil {
+		t.Fatal("in a cluster without records, a barrier passed on a database with records")
+	}
 	ctx, cancel := context.WithCancel(within(t))
 	go func() { <-e.Done(); cancel() }()
 	for ctx.Err() == nil {

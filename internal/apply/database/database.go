@@ -23,7 +23,7 @@ const moveAside = "move the database aside and restart, so that it is rebuilt fr
 // disk that is merely slow does not cancel every snapshot.
 const (
 	firstStall = time.Second
-	lastStall  = time.Minute
+	lastStall  = 8 * time.Second
 )
 
 // Error is a failure of a database, or a reason why it cannot be resumed.
@@ -36,6 +36,9 @@ func (e *Error) Error() string { return "cannot use the application's database: 
 func (e *Error) Unwrap() error { return e.Err }
 
 func failure(format string, args ...any) error { return &Error{fmt.Errorf(format, args...)} }
+
+var errIncomplete = failure("records arrived after an incomplete Restore; restart, so that it is rebuilt from the " +
+	"cluster")
 
 // Store is an open database. One goroutine uses it, but any may call Ahead.
 type Store struct {
@@ -129,7 +132,7 @@ func (s *Store) settle(p Point) error {
 }
 
 func (s *Store) clear() error {
-	s.partial = true
+	s.partial, s.stored, s.stale = true, Point{}, s.Ahead() // after an interruption, there is nothing to resume
 	if err := s.Invalidate(); err != nil {
 		return err
 	}
@@ -179,7 +182,10 @@ func (s *Store) load(from io.Reader) error {
 
 // Skip returns how many records at the start of a batch the database has already. The caller passes the rest to Apply.
 func (s *Store) Skip(batch []app.Record) (n int, err error) {
-	if s.stale { // no checkpoint was installed, so this is the first record
+	if s.stale { // no checkpoint was installed
+		if batch[0].Position() != (app.Position{Ordinal: 1, Index: 1}) {
+			return 0, errIncomplete
+		}
 		return 0, s.Begin()
 	}
 	for ; n < len(batch) && s.Ahead(); n++ {
@@ -215,7 +221,7 @@ func (s *Store) pass(p Point) error {
 // Apply executes records that follow the database's state, and stores the position of the last one.
 func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
 	if s.partial {
-		return nil, failure("records arrived after an incomplete Restore; restart, so that it is rebuilt from the cluster")
+		return nil, errIncomplete
 	}
 	last := &batch[len(batch)-1]
 	p := Point{At: last.Position(), Epoch: last.Epoch, Time: last.Time}

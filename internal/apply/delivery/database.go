@@ -50,6 +50,9 @@ func (d *Deliverer) enterDatabase() error {
 // then fails.
 func (d *Deliverer) Err() error { return d.dbErr }
 
+// DatabaseAhead is database.Store.Ahead, and false for an application without a database.
+func (d *Deliverer) DatabaseAhead() bool { return d.db.Ahead() }
+
 // CannotSnapshot returns an error if the checkpoint of an ordinal was skipped because the application's database has
 // later records, and still has. Any goroutine may call it.
 func (d *Deliverer) CannotSnapshot(ordinal uint64) error {

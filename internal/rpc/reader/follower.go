@@ -127,6 +127,15 @@ func (f *Follower) Position() (ordinal uint64, sum [32]byte) {
 	return f.applied.Load(), f.sum
 }
 
+// Barrier is Session.Barrier. In a cluster without records, it also waits until the first record has replaced or
+// refuted what the application's database contains.
+func (f *Follower) Barrier(ctx context.Context) error {
+	if err := f.Session.Barrier(ctx); err != nil || !f.driver.Ahead() {
+		return err
+	}
+	return f.await(ctx, 1)
+}
+
 // Reach returns when the application has an ordinal that a correct replica has executed in an epoch.
 func (f *Follower) Reach(ctx context.Context, epoch uint32, ordinal uint64) error {
 	f.Session.mu.Lock()

@@ -51,6 +51,9 @@ func (n *Node) Store() *snapshot.Store { return n.checkpoints.store }
 // changed.
 func (n *Node) Applied() (ordinal uint64, change <-chan struct{}) { return n.deliver.Applied() }
 
+// DatabaseAhead reports whether the application's database has a state that the stream has yet to confirm or replace.
+func (n *Node) DatabaseAhead() bool { return n.deliver.DatabaseAhead() }
+
 // keptForReaders is how many bytes of records a replica holds at most because they follow the stable checkpoint: four
 // times what lies between two, as of the core's history.
 func (n *Node) keptForReaders() int {

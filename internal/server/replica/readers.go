@@ -107,10 +107,11 @@ func (r *Replica) Barrier(ctx context.Context) error {
 		if err == nil {
 			err = t.barriers.take(ctx, s)
 		}
-		if !errors.Is(err, reader.ErrClosed) {
+		// In a cluster without records, the barrier's ordinal is 0 and says nothing about the rows of a database.
+		if unconfirmed := err == nil && t.node.DatabaseAhead(); !unconfirmed && !errors.Is(err, reader.ErrClosed) {
 			return err
 		}
-		select { // for the next epoch
+		select { // for the next epoch, or the first record
 		case <-time.After(readyPoll):
 		case <-r.ended:
 			return errors.Join(node.ErrClosed, r.Err())
