@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -50,6 +51,16 @@ func ask(ctx context.Context, conn api.Conn, format string, args ...any) (r repl
 	}
 	err = json.Unmarshal(value, &r)
 	return r, err
+}
+
+// send sends a read as a query, and any other request as an update.
+func send(ctx context.Context, conn api.Conn, payload string) ([]byte, error) {
+	if strings.HasPrefix(payload, "get ") {
+		answer, err := conn.Query(ctx, []byte(payload))
+		return answer.Value, err
+	}
+	result, err := conn.Submit(ctx, []byte(payload))
+	return result.Value, err
 }
 
 // expect fails the test unless the reply has the given status.
@@ -165,7 +176,7 @@ func TestRestartResumesFromTheDatabase(t *testing.T) {
 func TestLostDisk(t *testing.T) {
 	c := primetest.New(t, newApp)
 	alice := c.Client().Conn()
-	expect(t, alice, "ok", "acquire kept 1h")
+	expect(t, alice, "ok", "acquire kept 1h host a, port 80")
 	last := expect(t, alice, "ok", "acquire released 1h")
 	expect(t, alice, "ok", "release released %d", last.Token)
 	c.Checkpoint()
@@ -173,7 +184,9 @@ func TestLostDisk(t *testing.T) {
 	c.Restart(3)
 	c.WaitConverged()
 
-	expect(t, c.Replica(3).Conn(), "held", "get kept")
+	if r := expect(t, c.Replica(3).Conn(), "held", "get kept"); r.Note != "host a, port 80" {
+		t.Errorf("got the note %q", r.Note)
+	}
 	if r := expect(t, c.Replica(3).Conn(), "ok", "acquire released 1h"); r.Token <= last.Token {
 		t.Errorf("token %d follows %d", r.Token, last.Token)
 	}

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -12,113 +14,164 @@ import (
 	"github.com/primebft/prime/app"
 )
 
-// The database has two keys. The table is one JSON value, which maxLocks keeps under 100 KiB; a larger state needs a
-// key for each entry. Prime's position is not part of the state.
-var bucket, tableKey, positionKey = []byte("locks"), []byte("table"), []byte("position")
+// The bucket data holds the state. The bucket meta holds Prime's position, which is not part of it.
+var data, meta, positionKey = []byte("data"), []byte("meta"), []byte("position")
+
+// The keys of data are "counters", "lock/NAME" for each lease, and the index "expiry/TIME/NAME", which sorts by time.
+const countersKey, lockPrefix, expiryPrefix = "counters", "lock/", "expiry/"
+
+func expiryKey(at time.Time, name string) []byte {
+	return fmt.Appendf(nil, "%s%019d/%s", expiryPrefix, at.UnixNano(), name)
+}
+
+// table is the state within one transaction. Its exported fields are stored under countersKey.
+type table struct {
+	Now       time.Time // the agreed time of the last write
+	LastToken uint64    // shared by all locks, so tokens keep rising after a lease is removed
+	Locks     int       // stored leases, including expired ones
+	bucket    *bolt.Bucket
+	err       error // database faults, which abort the transaction
+}
+
+func openTable(tx *bolt.Tx) *table {
+	t := &table{bucket: tx.Bucket(data)}
+	t.read(countersKey, t)
+	return t
+}
+
+func (t *table) check(err error) { t.err = errors.Join(t.err, err) }
+
+// read decodes a value, and reports whether the key exists.
+func (t *table) read(key string, into any) bool {
+	value := t.bucket.Get([]byte(key))
+	if value != nil {
+		t.check(json.Unmarshal(value, into))
+	}
+	return value != nil
+}
+
+// put stores a lease and its index entry, in place of any earlier lease.
+func (t *table) put(name string, l lease) {
+	t.remove(name)
+	t.check(t.bucket.Put([]byte(lockPrefix+name), encode(l)))
+	t.check(t.bucket.Put(expiryKey(l.Expires, name), []byte(name)))
+	t.Locks++
+}
+
+func (t *table) remove(name string) {
+	if l := new(lease); t.read(lockPrefix+name, l) {
+		t.check(t.bucket.Delete([]byte(lockPrefix + name)))
+		t.check(t.bucket.Delete(expiryKey(l.Expires, name)))
+		t.Locks--
+	}
+}
+
+// sweep removes the leases that expired first. It is bounded, so that no update takes long.
+func (t *table) sweep() {
+	for range maxSweep {
+		key, name := t.bucket.Cursor().Seek([]byte(expiryPrefix))
+		if key == nil || bytes.Compare(key, expiryKey(t.Now, string(name))) > 0 {
+			return
+		}
+		t.remove(string(name))
+	}
+}
 
 // store implements app.Database. It has no state outside the database.
 type store struct{ *bolt.DB }
 
+// openStore opens the file. The large mapping takes no memory, and lets the file grow while a snapshot is open.
 func openStore(path string) (store, error) {
-	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Second})
+	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Second, InitialMmapSize: 16 << 30})
 	return store{db}, err
 }
 
-// read returns a copy of a value, or nil if the database is new.
-func (s store) read(key []byte) (value []byte, err error) {
+// Position tells Prime where to resume after a restart.
+func (s store) Position() (position []byte, err error) {
 	err = s.View(func(tx *bolt.Tx) error {
-		if b := tx.Bucket(bucket); b != nil {
-			value = bytes.Clone(b.Get(key))
+		if b := tx.Bucket(meta); b != nil {
+			position = bytes.Clone(b.Get(positionKey))
 		}
 		return nil
 	})
-	return value, err
+	return position, err
 }
 
-// update runs one transaction on the bucket.
-func (s store) update(change func(*bolt.Bucket) error) error {
-	return s.Update(func(tx *bolt.Tx) error {
-		b, err := tx.CreateBucketIfNotExists(bucket)
+// Apply executes the updates and stores the position, in one transaction.
+func (s store) Apply(batch []app.Record, position []byte) ([][]byte, error) {
+	results := make([][]byte, len(batch))
+	return results, s.Update(func(tx *bolt.Tx) error {
+		b, err := tx.CreateBucketIfNotExists(meta)
 		if err != nil {
 			return err
 		}
-		return change(b)
-	})
-}
-
-// load decodes the table.
-func (s store) load() (*table, error) {
-	state, err := s.read(tableKey)
-	if err != nil {
-		return nil, err
-	}
-	t := new(table)
-	return t, json.Unmarshal(state, t)
-}
-
-// Position tells Prime where to resume after a restart.
-func (s store) Position() ([]byte, error) { return s.read(positionKey) }
-
-// Apply executes the updates, and then stores the table and the position in one transaction.
-func (s store) Apply(batch []app.Record, position []byte) ([][]byte, error) {
-	if len(batch) == 0 { // this call also precedes Clear, when there may be no table
-		return nil, s.update(func(b *bolt.Bucket) error { return b.Put(positionKey, position) })
-	}
-	t, err := s.load()
-	if err != nil {
-		return nil, err
-	}
-	results := make([][]byte, len(batch))
-	for i, r := range batch {
-		if r.Update() {
-			if results[i], err = json.Marshal(t.execute(r)); err != nil {
-				return nil, err
+		if err := b.Put(positionKey, position); err != nil || len(batch) == 0 { // an empty batch precedes Clear
+			return err
+		}
+		t := openTable(tx)
+		for i, r := range batch {
+			if r.Update() {
+				results[i] = encode(t.execute(r))
 			}
 		}
-	}
-	state, err := json.Marshal(t) // sorts the names, so all replicas store the same bytes
-	if err != nil {
-		return nil, err
-	}
-	return results, s.update(func(b *bolt.Bucket) error {
-		return errors.Join(b.Put(tableKey, state), b.Put(positionKey, position))
+		return errors.Join(t.err, t.bucket.Put([]byte(countersKey), encode(t)))
 	})
 }
 
 // Query answers "get NAME" without ordering it. Prime makes the read linearizable.
-func (s store) Query(payload []byte) ([]byte, bool) {
-	q, ok := parse(payload)
-	if !ok || q.verb != "get" {
-		return nil, false
+func (s store) Query(payload []byte) (result []byte, ok bool) {
+	if q, valid := parse(payload); valid && q.verb == "get" {
+		err := s.View(func(tx *bolt.Tx) error {
+			t := openTable(tx)
+			result = encode(t.get(q.name))
+			return t.err
+		})
+		ok = err == nil
 	}
-	t, err := s.load()
-	if err != nil {
-		return nil, false
-	}
-	result, err := json.Marshal(t.get(q.name))
-	return result, err == nil
+	return result, ok
 }
 
-// Snapshot copies the table.
-func (s store) Snapshot() (app.Snapshot, error) {
-	state, err := s.read(tableKey)
-	return app.Bytes(state), err
-}
-
-// Clear stores an empty table.
+// Clear creates the initial state.
 func (s store) Clear() error {
-	state, err := json.Marshal(table{Leases: map[string]lease{}})
-	if err != nil {
+	return s.Update(func(tx *bolt.Tx) error {
+		_ = tx.DeleteBucket(data) // fails in a new database; after any other failure, CreateBucket fails too
+		_, err := tx.CreateBucket(data)
 		return err
-	}
-	return s.Restore(bytes.NewReader(state))
+	})
 }
 
-// Restore replaces the table with a snapshot.
-func (s store) Restore(from io.Reader) error {
-	state, err := io.ReadAll(from)
-	if err != nil {
+// Snapshot starts a read-only transaction, which later writes do not change.
+func (s store) Snapshot() (app.Snapshot, error) {
+	tx, err := s.Begin(false)
+	return snapshot{tx}, err
+}
+
+type snapshot struct{ tx *bolt.Tx }
+
+func (s snapshot) Release() { _ = s.tx.Rollback() }
+
+// WriteTo writes the line "KEY VALUE" for each key, in order. Keys have no spaces, and values have no newlines.
+func (s snapshot) WriteTo(to io.Writer) (total int64, err error) {
+	err = s.tx.Bucket(data).ForEach(func(key, value []byte) error {
+		n, err := fmt.Fprintf(to, "%s %s\n", key, value)
+		total += int64(n)
 		return err
+	})
+	return total, err
+}
+
+// Restore reads a snapshot, in transactions of at most about 16 MiB.
+func (s store) Restore(from io.Reader) (err error) {
+	lines := bufio.NewScanner(from) // accepts lines of 64 KiB, which maxNote must respect
+	for more := lines.Scan(); more && err == nil; {
+		err = s.Update(func(tx *bolt.Tx) (err error) {
+			for n := 0; n < 512 && more && err == nil; n++ {
+				key, value, _ := bytes.Cut(bytes.Clone(lines.Bytes()), []byte(" "))
+				err = tx.Bucket(data).Put(key, value)
+				more = lines.Scan()
+			}
+			return err
+		})
 	}
-	return s.update(func(b *bolt.Bucket) error { return b.Put(tableKey, state) })
+	return errors.Join(err, lines.Err())
 }
