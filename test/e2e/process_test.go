@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -87,7 +88,11 @@ func primeFor(t *testing.T, limit time.Duration, in io.Reader, args ...string) r
 func must(t *testing.T, args ...string) string {
 	t.Helper()
 	r := prime(t, nil, args...)
-	if r.code != 0 || r.err != "" {
+	quiet := r.err == ""
+	if i := slices.Index(args, "--f"); args[0] == "init" && i > 0 && args[i+1] == "0" {
+		quiet = strings.HasPrefix(r.err, "warning: with f = 0") && strings.Count(r.err, "\n") == 1
+	}
+	if r.code != 0 || !quiet {
 		t.Fatalf("prime %s: exit %d\n%s%s", strings.Join(args, " "), r.code, r.out, r.err)
 	}
 	return r.out
