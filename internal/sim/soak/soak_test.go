@@ -9,17 +9,17 @@ import (
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
-// TestLives lives four lives, each through a thousand turns of every limit, with the troubles that years bring.
+// TestLives lives five lives, each through a thousand turns of every limit, with the troubles that years bring.
 func TestLives(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	var starts atomic.Int64
 	t.Cleanup(func() {
 		if n := starts.Load(); n < 600 && !t.Failed() {
-			t.Errorf("only %d starts of replicas: the first life alone has 631", n)
+			t.Errorf("only %d starts of replicas, want at least 600", n)
 		}
 	})
-	for _, seed := range []uint64{1, 2, 4, 5} { // 3 takes over two minutes even alone: the nightly run has it
+	for _, seed := range []uint64{1, 2, 4, 5, 6} { // 3 takes over two minutes even alone: the nightly run has it
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := Run(Options{Seed: seed})
