@@ -230,7 +230,7 @@ func (s *session) discardInstance(a *instance) {
 	s.call("emptying the directory", func() error { return empty(a.dir) })
 }
 
-// empty removes the content of a directory. That is much faster than creating the directory anew for each instance.
+// empty removes the content of a directory. That is much faster than creating a new directory for each instance.
 func empty(dir string) error {
 	entries, _ := os.ReadDir(dir) // the application may have removed it
 	for _, e := range entries {

@@ -43,7 +43,7 @@ func goesOn(r config.Replica, next config.Cluster) bool {
 
 // voters are the replicas that can vote for a change to the next configuration, and absent the ids of all others. It
 // refuses what would leave either epoch without a quorum. later says that new replicas may still be started before the
-// change is submitted. It also refuses to go on without a replica that nobody has named, unless that is to leave.
+// change is submitted. It also refuses if an absent replica is not in named, unless the change removes it.
 func (c *runningCluster) voters(ctx context.Context, next config.Cluster, named []int,
 	later bool) (voters []survey.Member, absent []int, err error) {
 	now, err := c.Group()
@@ -144,9 +144,8 @@ func (c *runningCluster) without(e config.Edits) config.Edits {
 	return e
 }
 
-// returning refuses replicas that have left the cluster and are to come back with the keys that they had. What such a
-// replica has signed and remembers is of its former life, so its folder cannot go on, and nobody would notice before it
-// counts as a member.
+// returning refuses to add a removed replica again with its old keys. Its data directory has the votes and state of its
+// earlier membership and cannot be resumed, which would be noticed only after the replica counts as a member.
 func (p *plan) returning() error {
 	fresh := p.running.fresh(p.next)
 	if len(fresh) == 0 {

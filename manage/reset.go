@@ -14,7 +14,7 @@ import (
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
-// resetMake lets a cluster begin anew whose replicas remember nothing, after too many of them have stopped.
+// resetMake resets a cluster of ephemeral replicas after too many of them have stopped.
 func (c *Change) resetMake(p *plan, signers []reconfig.Signer) (*Result, error) {
 	edits := len(c.Settings) + len(c.AddClients) + len(c.RemoveClients) + len(c.AddReaders) + len(c.RemoveReaders) +
 		len(c.Add) + len(c.Replace) + len(c.Remove)

@@ -60,7 +60,7 @@ func (c askFlags) prepare(g *globals, file string) (ed25519.PrivateKey, error) {
 	return key, c.mayAsk(g)
 }
 
-// mayAsk refuses to go on without --yes where nobody can be asked.
+// mayAsk returns an error if --yes is missing and standard input is not a terminal.
 func (c askFlags) mayAsk(g *globals) error {
 	if file, ok := g.in.(*os.File); c.Yes || ok && term.IsTerminal(int(file.Fd())) {
 		return nil

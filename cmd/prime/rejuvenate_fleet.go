@@ -32,9 +32,9 @@ type fleet struct {
 	patience  time.Duration // for a replica to answer
 }
 
-// answerSoon is how long a replica has for an answer at first. One that changes epochs lets callers wait, so it
-// is better to ask it anew. Each time that all is not well it has longer, up to survey.Timeout, because it may be
-// slow.
+// answerSoon is the initial timeout of a status request. A replica blocks requests while it changes epochs, so a
+// retry is faster than a long wait. The timeout grows after each failed check, up to survey.Timeout, because the
+// replica may be slow.
 const answerSoon = 500 * time.Millisecond
 
 // find reads the operator's copy of the configuration.
