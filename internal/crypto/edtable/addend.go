@@ -11,8 +11,8 @@ import (
 // that takes seven. The formulas are those of Hisil, Wong, Carter and Dawson for a = -1 (2008), as the library uses
 // them.
 
-// addend is a point of a table: y+x, y-x and 2dxy.
-type addend struct{ plus, minus, product field.Element }
+// addend is a point of a table: y+x, y-x and 2dxy. They are encoded, so that they occupy only two cache lines.
+type addend struct{ plus, minus, product [32]byte }
 
 // doubleD is twice the constant d of the curve, which is -121665/121666.
 var doubleD = sync.OnceValue(func() *field.Element {
@@ -39,10 +39,10 @@ func addends(points []edwards25519.Point) []addend {
 		inverse.Multiply(inverse, z)
 		x.Multiply(x, own)
 		y.Multiply(y, own)
-		a := &list[i]
-		a.plus.Add(y, x)
-		a.minus.Subtract(y, x)
-		a.product.Multiply(x.Multiply(x, y), doubleD())
+		var e field.Element
+		copy(list[i].plus[:], e.Add(y, x).Bytes())
+		copy(list[i].minus[:], e.Subtract(y, x).Bytes())
+		copy(list[i].product[:], e.Multiply(x.Multiply(x, y), doubleD()).Bytes())
 	}
 	return list
 }
@@ -50,28 +50,37 @@ func addends(points []edwards25519.Point) []addend {
 // sum is a point to which addends are added: x/z and y/z, and t is xy/z.
 type sum struct{ x, y, z, t field.Element }
 
-// newSum is the neutral point.
-func newSum() *sum {
-	s := new(sum)
+// sumOf returns the encoded sum of terms.
+func sumOf(terms []term) [32]byte {
+	prefetch(terms)
+	var s sum
 	s.y.One()
 	s.z.One()
-	return s
+	for _, t := range terms {
+		s.add(t)
+	}
+	return s.encode()
 }
 
-func (s *sum) add(a *addend) { s.combine(&a.plus, &a.minus, &a.product, false) }
+// decode sets e to an encoded value, and returns e.
+func decode(e *field.Element, value *[32]byte) *field.Element {
+	_, _ = e.SetBytes(value[:]) // it fails only for another length
+	return e
+}
 
-// subtract adds the negative of a, whose x has the other sign.
-func (s *sum) subtract(a *addend) { s.combine(&a.minus, &a.plus, &a.product, true) }
-
-func (s *sum) combine(plus, minus, product *field.Element, negative bool) {
+func (s *sum) add(t term) {
+	plus, minus := &t.plus, &t.minus
+	if t.negative { // the negated point's x has the other sign
+		plus, minus = minus, plus
+	}
 	var a, b, c, d, e, f, g, h field.Element
-	a.Multiply(a.Subtract(&s.y, &s.x), minus)
-	b.Multiply(b.Add(&s.y, &s.x), plus)
-	c.Multiply(&s.t, product)
+	a.Multiply(a.Subtract(&s.y, &s.x), decode(&e, minus))
+	b.Multiply(b.Add(&s.y, &s.x), decode(&f, plus))
+	c.Multiply(&s.t, decode(&g, &t.product))
 	d.Add(&s.z, &s.z)
 	e.Subtract(&b, &a)
 	h.Add(&b, &a)
-	if negative {
+	if t.negative {
 		f.Add(&d, &c)
 		g.Subtract(&d, &c)
 	} else {

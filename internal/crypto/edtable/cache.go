@@ -10,7 +10,7 @@ import (
 // A Cache measures time in valid signatures. Invalid ones do not change it. docs/adr/0068-speed.md gives the reasons
 // for these values.
 const (
-	maxTables = 128  // 21 MB
+	maxTables = 128  // 17 MB
 	roundSize = 8192 // signatures after which counting starts again; it bounds the number of counters
 	minUses   = 32   // signatures in one round that qualify a key for a table
 	buildGap  = 32   // least number of signatures between two builds, so that one message cannot cause many

@@ -10,7 +10,7 @@ import (
 	"filippo.io/edwards25519"
 )
 
-// Key is a public key with its table, which takes 165 KB. It is safe for concurrent use.
+// Key is a public key with its table, which takes 132 KB. It is safe for concurrent use.
 type Key struct {
 	key     ed25519.PublicKey
 	negated *table // of the negated key; nil if the key is not a point
@@ -23,7 +23,8 @@ func NewKey(key ed25519.PublicKey) *Key {
 	if err != nil {
 		return &Key{}
 	}
-	return &Key{slices.Clone(key), newTable(point.Negate(point))}
+	generator() // now, so that no verification waits for it
+	return &Key{slices.Clone(key), newTable(point.Negate(point), keyWidth)}
 }
 
 // Verify reports whether sig is the key's signature of message. Any bytes are allowed.
@@ -43,11 +44,6 @@ func (k *Key) Verify(message, sig []byte) bool {
 	if err != nil {
 		return false
 	}
-	r := newSum()
-	var first, second multiple
-	first.take(generator(), s)
-	second.take(k.negated, challenge)
-	first.addTo(r)
-	second.addTo(r)
-	return r.encode() == [32]byte(sig[:32])
+	terms := generator().appendTerms(make([]term, 0, 2*maxDigits), s)
+	return sumOf(k.negated.appendTerms(terms, challenge)) == [32]byte(sig[:32])
 }

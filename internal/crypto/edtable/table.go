@@ -1,82 +1,79 @@
 package edtable
 
 import (
+	"encoding/binary"
 	"sync"
 
 	"filippo.io/edwards25519"
 )
 
+// Widths of digits, in bits. Wider digits need fewer additions and a larger table.
 const (
-	tableBits   = 6                             // of a digit
-	tableDigits = (253 + tableBits) / tableBits // of a scalar, and its last carry
-	tableHalf   = 1 << (tableBits - 1)
+	keyWidth       = 6  // 43 additions, 132 KB
+	generatorWidth = 10 // 26 additions, 1.3 MB; a process has one such table
 )
 
-// table has every multiple of a point that a sum of digits needs: [i][j] is (j+1)·2^(tableBits·i) times the point. The
-// standard library doubles the point 252 times for each signature instead.
-type table [tableDigits][tableHalf]addend
+// scalarBits is the length of a scalar, and one bit for the carry of its last digit.
+const scalarBits = 253 + 1
 
-func newTable(p *edwards25519.Point) *table {
-	points := make([]edwards25519.Point, tableDigits*tableHalf)
-	for i, unit := 0, new(edwards25519.Point).Set(p); i < len(points); i += tableHalf {
+// maxDigits is the number of digits of the smallest width.
+const maxDigits = (scalarBits + keyWidth - 1) / keyWidth
+
+// table has the multiples of a point for every digit of a scalar, so that a multiplication needs only additions. The
+// standard library doubles the point 252 times for each signature instead.
+type table struct {
+	width   int      // of a digit
+	half    int      // 2^(width-1); a digit is from 1-half to half
+	rows    int      // digits of a scalar
+	addends []addend // [i*half+j] is (j+1)·2^(width·i) times the point
+}
+
+func newTable(p *edwards25519.Point, width int) *table {
+	t := &table{width: width, half: 1 << (width - 1), rows: (scalarBits + width - 1) / width}
+	points := make([]edwards25519.Point, t.rows*t.half)
+	for i, unit := 0, new(edwards25519.Point).Set(p); i < len(points); i += t.half {
 		points[i].Set(unit)
-		for j := i + 1; j < i+tableHalf; j++ {
+		for j := i + 1; j < i+t.half; j++ {
 			points[j].Add(&points[j-1], unit)
 		}
-		unit.Add(&points[i+tableHalf-1], &points[i+tableHalf-1])
+		unit.Add(&points[i+t.half-1], &points[i+t.half-1])
 	}
-	t := new(table)
-	for i, a := range addends(points) {
-		t[i/tableHalf][i%tableHalf] = a
-	}
+	t.addends = addends(points)
 	return t
 }
 
-// multiple is what a table has for the digits of one scalar.
-type multiple struct {
-	addends  [tableDigits]addend
-	negative [tableDigits]bool
-	count    int
+// term is an addend with a sign.
+type term struct {
+	*addend
+	negative bool
 }
 
-// take copies what k times the table's point is the sum of. How long it takes depends on k, which is no secret.
-// A process that slept finds little of the table in its caches: the processor waits for all copies at once, and
-// would wait for each addition by itself.
-func (m *multiple) take(t *table, k *edwards25519.Scalar) {
-	bytes := k.Bytes()
+// appendTerms appends the terms whose sum is k times the table's point. Its time depends on k, which is public.
+func (t *table) appendTerms(terms []term, k *edwards25519.Scalar) []term {
+	var bytes [32 + 4]byte
+	copy(bytes[:], k.Bytes())
 	carry := 0
-	m.count = 0
-	for i := range t {
-		digit := carry
-		for b := range tableBits {
-			if at := i*tableBits + b; at < 256 {
-				digit += int(bytes[at/8]>>(at%8)&1) << b
-			}
+	for i := range t.rows {
+		at := i * t.width
+		digit := carry + int(binary.LittleEndian.Uint32(bytes[at/8:])>>(at%8))&(2*t.half-1)
+		carry = (digit + t.half - 1) >> t.width // 1 if digit > half
+		if size := min(digit, 2*t.half-digit); size != 0 {
+			terms = append(terms, term{&t.addends[i*t.half+size-1], carry == 1})
 		}
-		if carry = 0; digit > tableHalf {
-			digit, carry = digit-2*tableHalf, 1
-		}
-		if digit == 0 {
-			continue
-		}
-		if m.negative[m.count] = digit < 0; digit < 0 {
-			digit = -digit
-		}
-		m.addends[m.count] = t[i][digit-1]
-		m.count++
 	}
+	return terms
 }
 
-// addTo adds it to a sum.
-func (m *multiple) addTo(to *sum) {
-	for i := range m.count {
-		if m.negative[i] {
-			to.subtract(&m.addends[i])
-		} else {
-			to.add(&m.addends[i])
-		}
+// prefetch reads both cache lines of every term. Few are in the CPU's caches, and in this short loop the CPU waits for
+// many of them at once. The result only keeps the compiler from removing the reads.
+//
+//go:noinline
+func prefetch(terms []term) (unused byte) {
+	for _, t := range terms {
+		unused |= t.plus[0] | t.product[31]
 	}
+	return unused
 }
 
 // generator is the table of the point that all keys are multiples of.
-var generator = sync.OnceValue(func() *table { return newTable(edwards25519.NewGeneratorPoint()) })
+var generator = sync.OnceValue(func() *table { return newTable(edwards25519.NewGeneratorPoint(), generatorWidth) })

@@ -1,0 +1,38 @@
+package edtable
+
+import (
+	"math/big"
+	"slices"
+	"testing"
+
+	"filippo.io/edwards25519"
+)
+
+// A table gives the library's product for every value of a digit in every position, and for the largest scalar.
+// Random signatures would reach each entry of the generator's table too rarely.
+func TestEveryDigit(t *testing.T) {
+	for _, width := range []int{keyWidth, generatorWidth} {
+		table := newTable(edwards25519.NewGeneratorPoint(), width)
+		for digit := range int64(1) << width {
+			repeated := new(big.Int)
+			for range table.rows {
+				repeated.Lsh(repeated, uint(width)).Add(repeated, big.NewInt(digit))
+			}
+			bytes := repeated.FillBytes(make([]byte, 64))
+			slices.Reverse(bytes)
+			bytes[31] &= 0x0f
+			k, err := edwards25519.NewScalar().SetCanonicalBytes(bytes[:32])
+			if err != nil {
+				t.Fatal(err)
+			}
+			clear(bytes[1:])
+			small, _ := edwards25519.NewScalar().SetUniformBytes(bytes)
+			for _, k := range []*edwards25519.Scalar{k, small.Negate(small)} {
+				got, want := sumOf(table.appendTerms(nil, k)), new(edwards25519.Point).ScalarBaseMult(k).Bytes()
+				if got != [32]byte(want) {
+					t.Fatalf("width %d, scalar %x: the product is %x, want %x", width, k.Bytes(), got, want)
+				}
+			}
+		}
+	}
+}
