@@ -15,13 +15,14 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/sys/nonblock"
 )
 
 // conn is one conversation, seen from the replica. One goroutine reads requests, another writes answers; results come from
 // the replica's goroutines and only append to out.
 type conn struct {
 	server *Server
-	sock   *net.UnixConn
+	sock   net.Conn
 	frames *frame.Reader
 
 	mu      sync.Mutex
@@ -34,7 +35,8 @@ type conn struct {
 	ended   bool   // the writer writes what there is and ends; nothing is added any more
 }
 
-func newConn(s *Server, sock *net.UnixConn) *conn {
+func newConn(s *Server, sock net.Conn) *conn {
+	sock = nonblock.Wrap(sock)
 	c := &conn{server: s, sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 32<<10), maxRequest)}
 	c.changed.L = &c.mu
 	return c
