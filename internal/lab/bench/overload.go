@@ -23,6 +23,7 @@ const memorySamples = 6
 // OverloadReport is the result of prime bench --overload for one cluster.
 type OverloadReport struct {
 	Replicas      int     `json:"replicas"`
+	ReplicaCPUs   int     `json:"replica_cpus"`    // reserved for the replicas; 0: shared with the load generator
 	PeakPerS      float64 `json:"peak_per_s"`      // the best closed-loop throughput, in unstalled time
 	OfferedPerS   float64 `json:"offered_per_s"`   // the rate at which updates were due
 	SubmittedPerS float64 `json:"submitted_per_s"` // the rate at which they were given to the clients

@@ -16,7 +16,8 @@ type Report struct {
 	K                       int             `json:"k"`
 	PayloadBytes            int             `json:"payload_bytes"`
 	Clients                 int             `json:"clients"`
-	Outstanding             int             `json:"outstanding"` // per replica; 0 with a fixed rate
+	Outstanding             int             `json:"outstanding"`      // per replica; 0 with a fixed rate
+	Single                  bool            `json:"single,omitempty"` // one update in flight in the whole cluster
 	Rate                    float64         `json:"rate,omitempty"`
 	Auth                    config.Auth     `json:"auth"`
 	Storage                 string          `json:"storage"`

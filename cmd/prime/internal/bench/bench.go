@@ -37,6 +37,7 @@ type Command struct {
 	Table   bool   `help:"Measure the table in docs/reference/performance.md. Accepts --duration, --rounds, --replicas and --payload."`
 
 	Overload bool `help:"Offer client-signed updates at three times the peak throughput for a minute, to 4 and to 7 replicas."`
+	Single   bool `help:"Instead of --outstanding: one client with one update in flight in the whole cluster."`
 }
 
 // Help is shown below the flags.
@@ -70,6 +71,13 @@ const loadGC = 400
 func (c *Command) Run(on *commandline.Invocation) error {
 	if c.Rounds < 1 || c.Rounds > 1000 {
 		return commandline.UsageError(fmt.Errorf("--rounds %d: must be from 1 to 1000", c.Rounds))
+	}
+	if c.Single {
+		if c.Rate != 0 || c.Clients > 1 || c.Idle || c.Transfer != 0 || c.Table || c.Overload || len(c.Attack) > 0 {
+			return commandline.UsageError(errors.New(
+				"--single: sets its own load; omit --rate, --clients, --idle, --transfer, --table, --overload and --attack"))
+		}
+		c.Clients, c.Outstanding = 1, 1
 	}
 	if c.Idle {
 		return c.idle(on)
@@ -136,6 +144,9 @@ func (c *Command) bench(on *commandline.Invocation) (*bench.Report, string, erro
 	report.Storage = c.Storage
 	m := &measurement{g: on, stage: stage, session: session, load: c.Load(len(stage.Cluster.Replicas)), rounds: 1}
 	m.load.WarmUp = benchWarmUp
+	if c.Single {
+		m.load.InFlight, report.Single = 1, true
+	}
 	if c.Floor {
 		m.rounds = c.Rounds
 		if err := m.openFloor(ctx); err != nil {

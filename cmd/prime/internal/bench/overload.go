@@ -68,6 +68,12 @@ func (c *Command) overloadCluster(on *commandline.Invocation) (*bench.OverloadRe
 		return nil, "", err
 	}
 	defer stage.Close()
+	// On shared CPUs, busy replicas would slow the load generator down to the rate that they can handle.
+	cpus, restore, err := stage.Cluster.SplitCPUs()
+	if err != nil {
+		return nil, "", err
+	}
+	defer restore()
 	ctx, cancel := stage.Guard(on.Context, nil)
 	defer cancel()
 	// These clients keep the default retry interval: their second submissions are part of an overload.
@@ -76,7 +82,7 @@ func (c *Command) overloadCluster(on *commandline.Invocation) (*bench.OverloadRe
 		return nil, "", commandline.Cause(ctx, err)
 	}
 	defer session.Close()
-	r := &bench.OverloadReport{Replicas: sizes.N()}
+	r := &bench.OverloadReport{Replicas: sizes.N(), ReplicaCPUs: cpus}
 	if r.PeakPerS, err = c.peak(ctx, on, session, sizes.N()); err != nil {
 		return nil, "", commandline.Cause(ctx, err)
 	}
@@ -131,6 +137,9 @@ func warn(on *commandline.Invocation, leg *bench.Leg) {
 
 func printOverload(w io.Writer, r *bench.OverloadReport) {
 	load.Print(w, r.Overload)
+	if r.ReplicaCPUs > 0 {
+		fmt.Fprintf(w, "  %-12s %d for all replicas, the others for the load generator\n", "CPUs", r.ReplicaCPUs)
+	}
 	fmt.Fprintf(w, "  %-12s %s updates/s\n", "submitted", figures.Thousands(r.SubmittedPerS))
 	fmt.Fprintf(w, "  %-12s %v MiB at the largest replica, at equal intervals\n", "memory", r.RSSMiB)
 	fmt.Fprintf(w, "  %-12s %.0f %% of the peak of %s updates/s is left at %d times that load\n", "overload", 100*r.Share,

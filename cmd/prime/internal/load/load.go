@@ -258,5 +258,8 @@ func LoadText(r *bench.Report) string {
 	if r.Rate > 0 {
 		return fmt.Sprintf("%g/s at fixed times", r.Rate)
 	}
+	if r.Single {
+		return "one update at a time"
+	}
 	return fmt.Sprintf("%d outstanding per replica", r.Outstanding)
 }
