@@ -52,5 +52,5 @@ func (s *State) obsolete(revision int64) (entries []mvcc.Revision, kept int) {
 	c := NewCompaction(revision)
 	c.scan(s, mvcc.Revision{}, math.MaxInt)
 	slices.Reverse(c.obsolete)
-	return c.obsolete, len(c.seen.first) - len(c.tombstones)
+	return c.obsolete, c.seen.count - len(c.tombstones)
 }
