@@ -54,11 +54,12 @@ func (s *State) Ordering(now clock.Instant, accepted, ordered uint64) {
 // something for longer in this Window.
 func (s *State) Usual() (limit, overdue time.Duration) { return s.usual, s.overdue }
 
-// learnUsual computes what a leader may usually take.
+// learnUsual computes what a leader may usually take. KLat does not multiply the deviation: both allow for varying
+// delays, and a leader can raise the deviation by sending its proposals to different replicas.
 func (s *State) learnUsual() {
 	trip := s.rank(s.bounds, true)
 	if s.usual = unknown; s.cfg.Overdue > 0 && s.ordering.mean > 0 && trip != unknown {
-		s.usual = scale(max(trip, s.ordering.mean+4*s.ordering.deviation), s.cfg.KLat) + s.cfg.Pace
+		s.usual = max(scale(trip, s.cfg.KLat), scale(s.ordering.mean, s.cfg.KLat)+4*s.ordering.deviation) + s.cfg.Pace
 	}
 }
 

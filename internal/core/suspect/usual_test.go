@@ -119,6 +119,26 @@ func TestUsualFollowsWork(t *testing.T) {
 	}
 }
 
+// TestUsualCountsDeviationOnce: ordinals of 2 and 6 ms in turn have a mean of 4 ms and a deviation of 2 ms. They allow
+// a leader four deviations more than steady ordinals of 4 ms do, and not KLat times that.
+func TestUsualCountsDeviationOnce(t *testing.T) {
+	t.Parallel()
+	usual := func(durations ...int) time.Duration {
+		m := timing(t)
+		for i := range 100 {
+			m.Ordering(at(m.now), m.ordinal+1, m.ordinal)
+			m.now, m.ordinal = m.now+durations[i%len(durations)], m.ordinal+1
+			m.Ordering(at(m.now), m.ordinal, m.ordinal)
+		}
+		m.learnUsual()
+		limit, _ := m.Usual()
+		return limit
+	}
+	if more := usual(2, 6) - usual(4); more < 8*time.Millisecond || more > 9*time.Millisecond {
+		t.Errorf("the deviation adds %v to the limit, want about 8ms", more)
+	}
+}
+
 // TestOwnStandstillIsNotOverdue: time in which this replica stood still itself is not held against the leader.
 func TestOwnStandstillIsNotOverdue(t *testing.T) {
 	t.Parallel()
