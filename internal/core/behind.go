@@ -135,9 +135,21 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 		return
 	}
 	r.preorder.Help(env.Sender, m.Preorders, out)
+	if r.votesInFlight(now, m) {
+		return
+	}
 	if m.Executed < r.executed() || m.Executed < r.order.Known() {
 		r.order.Help(env.Sender, m.Executed, out)
 	}
+}
+
+// votesInFlight reports whether the sender of a STATUS probably still has the votes for its next ordinal in its queues.
+// While ordinals take longer than a Fetch interval, every STATUS shows its sender behind although nothing is lost, and
+// certificates would only lengthen the queues. The time allowed covers the ordinal, the sender's lag and the STATUS.
+func (r *Replica) votesInFlight(now clock.Instant, m *wire.Status) bool {
+	ordinal, t := r.suspect.Ordinal(), &r.cfg.Timing
+	return ordinal > t.Fetch && m.View == r.order.View() && m.Installed == m.View &&
+		r.order.SeenAfter(m.Executed+1, now.Add(-min(3*ordinal, statusEvery, t.Retransmit)))
 }
 
 // noteProgress notes that the sender has said something, and from a vote for an ordinal that is too far ahead how far

@@ -42,6 +42,7 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 	// Clients that send their next update on a result need about as long for that as the group for two rounds of votes:
 	// they wait for the same processors and disks.
 	leader.Gather = min(2*r.suspect.Ordinal(), MostGather)
+	leader.Ordinal = r.suspect.Ordinal()
 	r.order.Gather(leader.Gather)
 	if t := &r.cfg.Timing; r.recon != nil { // where votes take long, so do acknowledgements: parts would be in vain
 		r.recon.SetWait(max(t.Recon, min(r.suspect.Ordinal(), MostGather, t.Fetch*3/4)))

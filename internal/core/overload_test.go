@@ -26,11 +26,17 @@ type saturated struct {
 	executed int         // updates, at r2
 	copies   int         // requests that were sent to a replica again
 	sent     map[sentTo]bool
+
+	perTick      int                    // updates that each replica is given at once
+	voteDelay    time.Duration          // a sender's votes and STATUSes arrive in bursts, this far apart
+	lost         func(a addressed) bool // nil: nothing is lost
+	certificates int                    // that were sent
 }
 
 type addressed struct {
-	to int
-	in core.Input
+	to  int
+	in  core.Input
+	due clock.Instant // it does not arrive before then
 }
 
 type sentTo struct {
@@ -52,7 +58,7 @@ type verifying struct {
 const saturatedTick = 2 * time.Millisecond
 
 func newSaturated(t *testing.T, speeds ...int) *saturated {
-	n, c := len(speeds), &saturated{sent: map[sentTo]bool{}}
+	n, c := len(speeds), &saturated{sent: map[sentTo]bool{}, perTick: 1000}
 	cluster := config.Cluster{F: (n - 1) / 3, Epoch: 1, Rules: config.NewestRules, Auth: config.AuthClient,
 		Limits: config.DefaultLimits()}
 	shared, err := host.NewShared(cluster)
@@ -81,11 +87,15 @@ func (c *saturated) run(d time.Duration) {
 		arrived := c.network
 		c.network = nil
 		for _, a := range arrived {
-			c.step(a.to, a.in)
+			if a.due > c.now {
+				c.network = append(c.network, a)
+			} else if c.lost == nil || !c.lost(a) {
+				c.step(a.to, a.in)
+			}
 		}
 		for i, v := range c.replicas {
 			if waiting, _ := v.core.Pending(); waiting < 2000 {
-				c.submit(i, 1000)
+				c.submit(i, c.perTick)
 			}
 			c.verify(i)
 			if v.core.Deadline() <= c.now {
@@ -128,7 +138,7 @@ func (c *saturated) verify(i int) {
 		v.turn = (v.turn + 1) % len(v.queues)
 		q := &v.queues[v.turn]
 		for len(*q) > 0 && v.unverified((*q)[0]) <= 0 {
-			c.network, *q = append(c.network, addressed{i, (*q)[0]}), (*q)[1:]
+			c.network, *q = append(c.network, addressed{to: i, in: (*q)[0]}), (*q)[1:]
 		}
 		if len(*q) > 0 {
 			v.verified[requestOf((*q)[0]).Digest]++
@@ -146,9 +156,20 @@ func (c *saturated) bring(to int, in core.Input) {
 	if e := requestOf(in); e != nil && e.Sender.Index() != to {
 		q := &c.replicas[to].queues[e.Sender.Index()]
 		*q = append(*q, in)
-	} else {
-		c.network = append(c.network, addressed{to, in})
+		return
 	}
+	a := addressed{to: to, in: in}
+	if e := in.Message; e != nil && e.Sender.Index() != to {
+		switch e.Kind {
+		case wire.KindPrepare, wire.KindCommit, wire.KindStatus:
+			period := max(1, clock.Instant(c.voteDelay))
+			phase := period * clock.Instant(e.Sender) / clock.Instant(len(c.replicas))
+			a.due = c.now - (c.now+phase)%period + period
+		case wire.KindCertificate:
+			c.certificates++
+		}
+	}
+	c.network = append(c.network, a)
 }
 
 func (c *saturated) step(i int, in core.Input) {
@@ -217,6 +238,33 @@ func TestOverloadDoesNotFeedItself(t *testing.T) {
 			if view := v.core.Status().View; view != 1 || v.longest > perSecond {
 				t.Errorf("%s: r%d is in view %d, and had %d updates to verify", name, i+1, view, v.longest)
 			}
+		}
+	}
+}
+
+// TestQueuedVotesAreNotTakenForLost: while votes wait in queues for several Fetch intervals, replicas send each other
+// almost no commit certificates. A replica that really loses its votes still keeps up.
+func TestQueuedVotesAreNotTakenForLost(t *testing.T) {
+	t.Parallel()
+	c := newSaturated(t, 8, 8, 8, 8)
+	c.perTick, c.voteDelay = 1, 200*time.Millisecond
+	executed := func(i int) uint64 { return c.replicas[i].core.Status().Executed }
+	c.run(2 * time.Second)
+	before := executed(0)
+	c.certificates = 0
+	c.run(4 * time.Second)
+	if ordinals := int(executed(0) - before); ordinals < 10 || c.certificates > ordinals/10 {
+		t.Errorf("%d certificates are sent for %d ordinals", c.certificates, ordinals)
+	}
+	c.lost = func(a addressed) bool {
+		return a.to == 3 && a.in.Message != nil && a.in.Message.Kind == wire.KindCommit
+	}
+	c.voteDelay = 20 * time.Millisecond
+	c.run(3 * time.Second)
+	for range 20 {
+		want := executed(0)
+		if c.run(600 * time.Millisecond); executed(3) < want {
+			t.Fatalf("without COMMITs, r4 is more than 600 ms behind: at ordinal %d of %d", executed(3), want)
 		}
 	}
 }

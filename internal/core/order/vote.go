@@ -137,6 +137,12 @@ func (s *State) Repeat(before clock.Instant, rows wire.Rows, out *effect.Output)
 	}
 }
 
+// SeenAfter reports whether this replica first learned of an ordinal after an instant, and still holds it.
+func (s *State) SeenAfter(ordinal uint64, then clock.Instant) bool {
+	at := s.slots.At(ordinal)
+	return at != nil && at.seen > then
+}
+
 // helpBytes bounds the certificates that one Status is answered with.
 const helpBytes = 256 << 10
 

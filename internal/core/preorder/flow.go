@@ -20,9 +20,12 @@ const (
 	// leastWindow is added to every computed window. It guarantees progress, and makes the windows of origins that
 	// compete for the same CPUs converge to equal sizes.
 	leastWindow = 64
-	// windowRequests is the least number of requests that a window is divided into, so that peers verify one while
+	// windowRequests is the number of requests that a large window is divided into, so that peers verify one while
 	// another is ordered, and acknowledgements arrive steadily.
 	windowRequests = 4
+	// leastBatch is the smallest part that a window is divided into. The votes for a request cost about as much as
+	// verifying tens of updates.
+	leastBatch = 256
 )
 
 // flow is an origin's flow control. The zero value is ready.
@@ -53,6 +56,30 @@ func (f *flow) window() int { return cmp.Or(f.limit, firstWindow) }
 // free is the number of signed updates that may be introduced now. It is negative after the window has shrunk.
 func (f *flow) free() int { return f.window() - f.inFlight }
 
+// batch is the number of signed updates in a full request. Full requests fill the window, or it could not grow.
+func (f *flow) batch() int {
+	requests := min(max(f.window()/leastBatch, 1), windowRequests)
+	return (f.window() + requests - 1) / requests
+}
+
+// target is the latency that the window aims at. On a slow network it follows the latency without load, or the window
+// could not fill the path.
+func (f *flow) target(retransmit time.Duration) time.Duration {
+	return min(max(retransmit/2, 2*f.least), retransmit)
+}
+
+// saturated reports whether a request that is not full waits for those in flight, as in TCP's avoidance of the silly
+// window syndrome. Otherwise a shrinking window is spent on ever smaller requests, whose votes slow the cluster down
+// further. An origin never waits with fewer than windowRequests in flight and at most leastWindow updates outstanding.
+func (s *State) saturated() bool {
+	f := &s.flow
+	outstanding, target := f.inFlight+len(s.pending), f.target(s.cfg.Retransmit)
+	if len(f.flights) >= windowRequests && f.last > target/2 {
+		return true
+	}
+	return f.inFlight > 0 && (outstanding > f.window() || outstanding > leastWindow && f.last > target)
+}
+
 // sent records an own request.
 func (f *flow) sent(now clock.Instant, m *wire.PreorderRequest) {
 	if signed(m.Updates) {
@@ -73,8 +100,7 @@ func (s *State) adaptWindow(now clock.Instant) {
 		f.inFlight -= one.updates
 		f.last = max(now.Sub(one.sent), time.Microsecond)
 		f.least = min(cmp.Or(f.least, f.last), f.last)
-		// On a slow network the target follows the latency without load, or the window could not fill the path.
-		target := min(max(s.cfg.Retransmit/2, 2*f.least), s.cfg.Retransmit)
+		target := f.target(s.cfg.Retransmit)
 		fits := int64(one.inFlight) * target.Microseconds() / f.last.Microseconds()
 		limit := leastWindow + int(min(fits, int64(s.cfg.InFlight)*int64(s.cfg.RequestUpdates)))
 		if f.last <= target { // a small estimate may only mean that little was submitted

@@ -42,7 +42,7 @@ func TestWindowFollowsLatency(t *testing.T) {
 		latencies []time.Duration
 		want      []int // updates introduced after each
 	}{
-		"a fast cluster":   {[]time.Duration{25 * ms, 250 * ms}, []int{64 + 5120, 64 + 5184}},
+		"a fast cluster":   {[]time.Duration{50 * ms, 250 * ms}, []int{64 + 2560, 64 + 2624}},
 		"a slow network":   {[]time.Duration{400 * ms, 400 * ms}, []int{64 + 640, 64 + 880}},
 		"saturated":        {[]time.Duration{125 * ms, 1000 * ms}, []int{64 + 1024, 64 + 272}},
 		"after a stall":    {[]time.Duration{time.Hour, 25 * ms}, []int{64, 64 + 640}},
@@ -61,6 +61,37 @@ func TestWindowFollowsLatency(t *testing.T) {
 	}
 	if got := introduced(origin(12_000, wire.Signature{}), 1); got != 12_000 {
 		t.Errorf("%d unsigned updates are introduced, want all", got)
+	}
+}
+
+// TestSaturatedOriginBatches: updates arrive in small groups, and none is executed meanwhile. Each group leaves at once
+// while the cluster is fast, but only the first few do while it is slow. The others leave together.
+func TestSaturatedOriginBatches(t *testing.T) {
+	t.Parallel()
+	const updates = 100
+	for _, c := range []struct {
+		latency     time.Duration
+		group, want int
+	}{{retransmit / 4, 1, updates}, {2 * retransmit, 1, windowRequests}, {retransmit, 25, updates},
+		{2 * retransmit, 25, 50}} {
+		latency, want := c.latency, c.want
+		s, now := origin(firstWindow, wire.Signature{1}), clock.Instant(1)
+		s.cfg.InFlight, s.cfg.Eager = 2*updates, 2*updates
+		introduced(s, now)
+		now, s.lanes[0].executed = now.Add(latency), s.sent
+		got := 0
+		for range updates / c.group {
+			s.Take(slices.Repeat([]wire.Update{{Sig: wire.Signature{1}}}, c.group))
+			got += introduced(s, now)
+		}
+		if got != want || s.Deadline() != clock.Never {
+			t.Errorf("latency %v: %d updates leave at once, want %d; next step at %d", latency, got, want, s.Deadline())
+		}
+		before := s.sent
+		s.lanes[0].executed = before
+		if rest := introduced(s, now.Add(latency)); got+rest != updates || s.sent > before+1 {
+			t.Errorf("latency %v: %d updates follow in %d requests", latency, rest, s.sent-before)
+		}
 	}
 }
 
@@ -95,6 +126,30 @@ func TestWaitingRequestIsFetchedLater(t *testing.T) {
 		if now-begin != want {
 			t.Errorf("needed %v: it is fetched after %v, want %v", needed, now.Sub(begin), time.Duration(want))
 		}
+	}
+}
+
+// TestFetchWaitsForItsAnswer: while ordinals take 200 ms, a replica asks f+1 holders for a missing request as quickly
+// as ever, and then waits that long before it asks again.
+func TestFetchWaitsForItsAnswer(t *testing.T) {
+	t.Parallel()
+	const ms = clock.Instant(time.Millisecond)
+	s := origin(0, wire.Signature{})
+	s.Follow(1, Leader{Ordinal: 200 * time.Millisecond})
+	var out effect.Output
+	for _, id := range []group.ID{2, 3} {
+		s.OnAck(ms, say(id, &wire.PreorderAck{Parts: []wire.AckPart{{ID: s.id(1, 1), Digest: wire.Digest{1}}}}), &out)
+	}
+	var asked []clock.Instant
+	for after := range clock.Instant(500) {
+		out.Reset()
+		s.Advance((1+after)*ms, &out)
+		if slices.ContainsFunc(out.Sends, func(s effect.Send) bool { return s.Msg.Kind() == wire.KindFetch }) {
+			asked = append(asked, after)
+		}
+	}
+	if want := []clock.Instant{80, 100, 300}; !slices.Equal(asked, want) {
+		t.Errorf("it is fetched after %d ms, want %d", asked, want)
 	}
 }
 

@@ -41,6 +41,7 @@ type Leader struct {
 	Usual    time.Duration // how long it is waited for, from when an offer is the next of its lane
 	Longest  time.Duration // and from when the offer has left
 	Gather   time.Duration // how long updates wait for others that come with them, if that is longer than usual
+	Ordinal  time.Duration // how long two rounds of votes take at this replica; 0 if unknown
 }
 
 // offers is what an origin knows of its own requests that are not executed. None of it is remembered: after a start

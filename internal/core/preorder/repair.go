@@ -121,7 +121,7 @@ func (s *State) fetchMissing(now clock.Instant, out *effect.Output) {
 				at.askAt = now.Add(s.cfg.Fetch)
 			} else if at.askAt <= now {
 				s.ask(wants, i, seq, at, digest)
-				at.askAt = now.Add(s.cfg.Fetch << max(0, int(at.asks)-patient))
+				at.askAt = now.Add(max(s.cfg.Fetch<<max(0, int(at.asks)-patient), s.answerTime(at)))
 				at.asks = min(at.asks+1, patient+3)
 			}
 			s.fetchAt = min(s.fetchAt, at.askAt)
@@ -137,6 +137,15 @@ func (s *State) fetchMissing(now clock.Instant, out *effect.Output) {
 			out.Emit(trace.Event{Kind: trace.Fetched, Origin: w.ID.Origin, Seq: w.ID.Seq, Peer: group.FromIndex(j)})
 		}
 	}
+}
+
+// answerTime is how long to wait for a request once f+1 holders, and so a correct one, have been asked for it. The
+// answer waits in the same queues as two rounds of votes, and asking again sooner would only add copies to them.
+func (s *State) answerTime(at *slot) time.Duration {
+	if int(at.asked) < s.cfg.Group.OneCorrect() {
+		return 0
+	}
+	return min(s.offers.leader.Ordinal, s.cfg.Retransmit)
 }
 
 // ask adds a missing request to the lists of the holders whose turn it is.

@@ -82,10 +82,10 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 		crowded := s.crowded()
 		count, bytes := s.cut(crowded)
 		full := count == s.cfg.RequestUpdates || count < len(s.pending)
-		if signed(s.pending) && count == s.flow.free() { // the rest of the window may be a sliver
-			full = false
+		if signed(s.pending) && count == min(s.flow.free(), s.flow.batch()) {
+			full = 2*count >= s.flow.batch() // unless little of the window is left
 		}
-		if !full && (crowded || now < s.introduceAt()) {
+		if !full && (crowded || s.saturated() || now < s.introduceAt()) {
 			return
 		}
 		if full {
@@ -119,7 +119,7 @@ func (s *State) cut(large bool) (count, bytes int) {
 	}
 	updates := s.cfg.RequestUpdates
 	if signed(s.pending) {
-		updates = min(updates, s.flow.window()/windowRequests, s.flow.free())
+		updates = min(updates, s.flow.batch(), s.flow.free())
 	}
 	for i := range s.pending {
 		u := &s.pending[i]

@@ -331,7 +331,7 @@ func (s *State) Check(origin group.ID) {
 // Deadline is when Advance has something to do although nothing arrived.
 func (s *State) Deadline() clock.Instant {
 	first := s.fetchAt
-	if s.roomToIntroduce() && !s.crowded() {
+	if s.roomToIntroduce() && !s.crowded() && !s.saturated() {
 		first = min(first, s.introduceAt())
 	}
 	if s.toAck() {
