@@ -257,14 +257,15 @@ func TestQueuedVotesAreNotTakenForLost(t *testing.T) {
 		t.Errorf("%d certificates are sent for %d ordinals", c.certificates, ordinals)
 	}
 	c.lost = func(a addressed) bool {
-		return a.to == 3 && a.in.Message != nil && a.in.Message.Kind == wire.KindCommit
+		e := a.in.Message
+		return a.to == 3 && e != nil && e.Kind == wire.KindCommit && e.Sender <= 2
 	}
 	c.voteDelay = 20 * time.Millisecond
 	c.run(3 * time.Second)
 	for range 20 {
 		want := executed(0)
-		if c.run(600 * time.Millisecond); executed(3) < want {
-			t.Fatalf("without COMMITs, r4 is more than 600 ms behind: at ordinal %d of %d", executed(3), want)
+		if c.run(200 * time.Millisecond); executed(3) < want {
+			t.Fatalf("without a quorum of COMMITs, r4 is more than 200 ms behind: at ordinal %d of %d", executed(3), want)
 		}
 	}
 }

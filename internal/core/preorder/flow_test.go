@@ -89,7 +89,7 @@ func TestSaturatedOriginBatches(t *testing.T) {
 		}
 		before := s.sent
 		s.lanes[0].executed = before
-		if rest := introduced(s, now.Add(latency)); got+rest != updates || s.sent > before+1 {
+		if rest := introduced(s, now.Add(time.Millisecond)); got+rest != updates || s.sent > before+1 {
 			t.Errorf("latency %v: %d updates follow in %d requests", latency, rest, s.sent-before)
 		}
 	}

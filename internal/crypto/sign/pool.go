@@ -70,6 +70,10 @@ const leaderQuantum = 8
 // certificates of a REPORT are cut into slices: everything else that a message can hold is bounded by the size of the group.
 const slice = 16
 
+// stretch is how many signatures a worker verifies before it lets other goroutines run, unless a TIMELY message is
+// ready. The consumer signs and syncs once for all that it is given, so shorter stretches slow a busy replica down.
+const stretch = 4 * slice
+
 // PeerStats is what one peer has sent since the pool was made.
 type PeerStats struct {
 	Accepted uint64          // messages found good
@@ -229,7 +233,7 @@ func (p *Pool) run() {
 			work = 0
 			continue
 		}
-		if work += p.serve(i, c, from); work >= slice {
+		if work += p.serve(i, c, from); work >= stretch || work >= slice && p.class[wire.Timely-1].ready != 0 {
 			// The Go scheduler has no priorities. If busy workers waited to be preempted, an urgent message would
 			// lose tens of milliseconds at each goroutine that it passes, and peers would suspect a correct leader.
 			p.mu.Unlock()
