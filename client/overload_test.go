@@ -179,7 +179,7 @@ func submitAll(t *testing.T, c *Client, count int) (accepted []*Pending) {
 }
 
 // TestThrottle checks that a client limits its pending updates only after every replica has refused one, that only
-// refusals by f+2 replicas lower the limit, and that it ends although the program keeps exceeding it.
+// refusals by f+2 replicas lower the limit, and that only prompt updates raise it.
 func TestThrottle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -205,10 +205,33 @@ func TestThrottle(t *testing.T) {
 		check("a cancellation", 11)
 		refuseAsOverloaded(c, p[3], 1, 2, 3)
 		succeed(c, p[3])
-		for range shedShare {
+		for range shedShare / promptShare {
 			check("a success after f+2 refusals", 10)
 		}
-		check("a period without refusals", 20)
+		succeed(c, p[4])
+		check("a slow success", 10)
+	})
+}
+
+// TestThrottleEndsGradually checks that, without refusals, the limit rises by a quarter in each period in which the
+// program exceeds it, and ends after the first period in which the program does not. Ending it under a lasting overload
+// would flood the replicas again and again.
+func TestThrottleEndsGradually(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 100)
+		refuseAsOverloaded(c, submitAll(t, c, 9)[0], 1, 2, 3, 4)
+		for _, want := range []int{8, 11, 14, 18} {
+			for range shedShare { // each shed update takes this share of a period
+				if submitAll(t, c, 50); len(c.open) != want {
+					t.Fatalf("%d updates are pending, want %d", len(c.open), want)
+				}
+			}
+		}
+		<-time.After(c.config().Retry) // virtual time
+		if submitAll(t, c, 50); len(c.open) != 50 {
+			t.Errorf("after a period below the limit, only %d updates may be pending", len(c.open))
+		}
 	})
 }
 

@@ -42,6 +42,7 @@ type Pending struct {
 	votes    []vote
 	refusals [clientwire.NotClient + 1]group.Set // by reason
 	retry    time.Time                           // when to ask another replica
+	began    time.Time                           // when it became pending
 	expires  time.Time                           // zero: the context says
 	prev     *Pending                            // by number
 	next     *Pending

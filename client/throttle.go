@@ -12,25 +12,40 @@ import (
 // retries without a pause from spinning.
 const shedShare = 20
 
+// promptShare is the fraction of Config.Retry within which an update must end to raise the limit. By default that is as
+// long as an overloaded replica keeps an update in its queue.
+const promptShare = 4
+
 // maxShedding is how many updates may wait for that delay. SubmitAsync blocks beyond it, as it does at a full window.
 const maxShedding = 1024
 
 // throttle limits the pending updates of a client that has found every replica overloaded. Without it, each excess
 // update would be signed, sent to every replica and refused by each, which takes CPU time from the other updates.
 //
-// The limit falls when a second correct replica refuses an update, and rises when an update ends without that. So f
-// Byzantine replicas and one overloaded replica can neither start the throttle nor keep it going.
+// The limit falls when a second correct replica refuses an update, and otherwise rises. So f Byzantine replicas and one
+// overloaded replica can neither start the throttle nor keep the limit down. Refusals arrive seconds after the excess
+// that caused them, so the limit rises quickly only while updates do not wait in queues.
 type throttle struct {
-	limit int       // of pending updates
-	until time.Time // when the limit ends; zero if there is none
+	limit    int       // of pending updates
+	until    time.Time // end of the current period of Config.Retry; zero if there is no limit
+	exceeded bool      // an update was shed in this period
 }
 
-// active reports whether there is a limit.
-func (t *throttle) active() bool {
-	if !t.until.IsZero() && !time.Now().Before(t.until) {
-		*t = throttle{}
+// throttled reports whether there is a limit. After a period without congestion, the limit ends if the program kept
+// below it, and otherwise rises by a quarter: ending it then would release the whole overload again.
+func (c *Client) throttled() bool {
+	t := &c.throttle
+	if t.until.IsZero() {
+		return false
 	}
-	return !t.until.IsZero()
+	for now := time.Now(); !now.Before(t.until); {
+		if !t.exceeded || t.limit >= c.config().Window {
+			*t = throttle{}
+			return false
+		}
+		*t = throttle{limit: t.limit + t.limit/4 + 1, until: t.until.Add(c.config().Retry)}
+	}
+	return true
 }
 
 // congested reports whether two correct replicas, or all of a smaller cluster, have refused p as overloaded.
@@ -40,25 +55,31 @@ func (c *Client) congested(p *Pending) bool {
 
 // throttleRefusal lowers and prolongs the limit after a refusal of p, or starts it if p fails with this refusal.
 func (c *Client) throttleRefusal(p *Pending, fails bool) {
-	if c.congested(p) && (c.throttle.active() || fails) {
-		if !c.throttle.active() {
-			c.throttle.limit = len(c.open)
-		}
-		c.throttle = throttle{max(1, c.throttle.limit-1), time.Now().Add(c.config().Retry)}
+	active := c.throttled()
+	if !c.congested(p) || !active && !fails {
+		return
 	}
+	if !active {
+		c.throttle.limit = len(c.open)
+	}
+	c.throttle.limit, c.throttle.until = max(1, c.throttle.limit-1), time.Now().Add(c.config().Retry)
 }
 
-// throttleEnd raises the limit if p ends without a sign of overload.
+// throttleEnd raises the limit if p ends promptly and without a sign of overload.
 func (c *Client) throttleEnd(p *Pending) {
-	if c.throttle.active() && !c.congested(p) {
+	if c.throttled() && !c.congested(p) && time.Since(p.began) < c.config().Retry/promptShare {
 		c.throttle.limit++
 	}
 }
 
-// exceedsThrottle reports whether p is a new update that must not be sent. Urgent updates, such as the lease renewals
-// of prime-etcd, are always sent.
+// exceedsThrottle reports whether p is a new update that must not be sent, and notes that. Urgent updates, such as the
+// lease renewals of prime-etcd, are always sent.
 func (c *Client) exceedsThrottle(p *Pending) bool {
-	return p.seq == 0 && !p.urgent && c.throttle.active() && len(c.open) >= c.throttle.limit
+	if p.seq != 0 || p.urgent || !c.throttled() || len(c.open) < c.throttle.limit {
+		return false
+	}
+	c.throttle.exceeded = true
+	return true
 }
 
 // shed fails an update that was neither numbered nor sent. It returns an error if the context, the update's deadline

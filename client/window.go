@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
@@ -85,7 +86,7 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 	if len(c.open) == 0 {
 		signal(c.due)
 	}
-	c.open[p.seq] = p
+	c.open[p.seq], p.began = p, time.Now()
 	c.queue.insert(p)
 	c.bytes += p.size
 	return nil
