@@ -96,7 +96,7 @@ func (s *sum) add(t term) {
 // encode is the point as keys and signatures have it.
 func (s *sum) encode() (b [32]byte) {
 	var z, x, y field.Element
-	z.Invert(&s.z)
+	invert(&z, &s.z)
 	copy(b[:], y.Multiply(&s.y, &z).Bytes())
 	b[31] |= byte(x.Multiply(&s.x, &z).IsNegative() << 7)
 	return b
