@@ -154,7 +154,8 @@ func (f *systemFile) Allocate(size int64) error { return allocate(f.File, size) 
 // Begin implements LargeFile.
 func (f *systemFile) Begin(offset, size int64) { writeOut(f.File, offset, size) }
 
-// reserveStep is how many zeros are written at once, so that the syncs of others wait for few of them.
+// reserveStep is how many zeros are synced at once, so that the syncs of others wait for few of them. Direct writes
+// are synced too: they stay in the device's cache, which any other file's sync would have to flush.
 const reserveStep = 1 << 20
 
 // Reserve implements Disk.
@@ -167,12 +168,9 @@ func (System) Reserve(path string, size int64) error {
 	f.Direct()
 	zeros := aligned(int(min(size, reserveStep)))
 	for at := int64(0); at < size && err == nil; at += reserveStep {
-		if _, err = f.WriteAt(zeros[:min(size-at, reserveStep)], at); err == nil && !f.direct {
+		if _, err = f.WriteAt(zeros[:min(size-at, reserveStep)], at); err == nil {
 			err = f.Sync()
 		}
-	}
-	if err == nil {
-		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
 }
