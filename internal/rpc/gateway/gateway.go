@@ -24,6 +24,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/nonblock"
 	"github.com/primebft/prime/internal/sys/preauth"
 	"github.com/primebft/prime/internal/sys/quota"
 	"github.com/primebft/prime/internal/sys/throttle"
@@ -271,7 +272,7 @@ func (g *Gateway) accept() {
 		}
 		pause = 0
 		g.stats.accepted.Add(1)
-		g.serving.Go(func() { g.serve(raw) })
+		g.serving.Go(func() { g.serve(nonblock.Wrap(raw)) })
 	}
 }
 
