@@ -52,7 +52,9 @@ func (r *Replica) watchProgress(now clock.Instant, out *effect.Output) {
 		r.await(now)
 	case now >= r.behindAt:
 		r.await(now)
-		r.waits = min(r.waits+1, cmp.Or(r.cfg.Pacing.Urgent, urgentWaits))
+		if !r.votesQueued(now, executed+1) { // or else peers withhold their help, and it is not asked for in vain
+			r.waits = min(r.waits+1, cmp.Or(r.cfg.Pacing.Urgent, urgentWaits))
+		}
 		r.sendStatus(now, out)
 	}
 }
@@ -135,7 +137,7 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 		return
 	}
 	r.preorder.Help(env.Sender, m.Preorders, out)
-	if r.votesInFlight(now, m) {
+	if m.View == r.order.View() && m.Installed == m.View && r.votesQueued(now, m.Executed+1) {
 		return
 	}
 	if m.Executed < r.executed() || m.Executed < r.order.Known() {
@@ -143,13 +145,12 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 	}
 }
 
-// votesInFlight reports whether the sender of a STATUS probably still has the votes for its next ordinal in its queues.
+// votesQueued reports whether a replica that has not executed an ordinal probably still has its votes in queues.
 // While ordinals take longer than a Fetch interval, every STATUS shows its sender behind although nothing is lost, and
 // certificates would only lengthen the queues. The time allowed covers the ordinal, the sender's lag and the STATUS.
-func (r *Replica) votesInFlight(now clock.Instant, m *wire.Status) bool {
-	ordinal, t := r.suspect.Ordinal(), &r.cfg.Timing
-	return ordinal > t.Fetch && m.View == r.order.View() && m.Installed == m.View &&
-		r.order.SeenAfter(m.Executed+1, now.Add(-min(3*ordinal, statusEvery, t.Retransmit)))
+func (r *Replica) votesQueued(now clock.Instant, ordinal uint64) bool {
+	takes, t := r.suspect.Ordinal(), &r.cfg.Timing
+	return takes > t.Fetch && r.order.SeenAfter(ordinal, now.Add(-min(3*takes, statusEvery, t.Retransmit)))
 }
 
 // noteProgress notes that the sender has said something, and from a vote for an ordinal that is too far ahead how far

@@ -31,6 +31,7 @@ type saturated struct {
 	voteDelay    time.Duration          // a sender's votes and STATUSes arrive in bursts, this far apart
 	lost         func(a addressed) bool // nil: nothing is lost
 	certificates int                    // that were sent
+	outlines     int                    // requests that begin a catch-up
 }
 
 type addressed struct {
@@ -167,6 +168,8 @@ func (c *saturated) bring(to int, in core.Input) {
 			a.due = c.now - (c.now+phase)%period + period
 		case wire.KindCertificate:
 			c.certificates++
+		case wire.KindOutlineAsk:
+			c.outlines++
 		}
 	}
 	c.network = append(c.network, a)
@@ -267,5 +270,30 @@ func TestQueuedVotesAreNotTakenForLost(t *testing.T) {
 		if c.run(200 * time.Millisecond); executed(3) < want {
 			t.Fatalf("without a quorum of COMMITs, r4 is more than 200 ms behind: at ordinal %d of %d", executed(3), want)
 		}
+	}
+}
+
+// TestQueuedVotesStartNoCatchUp: peers send no certificates while votes are probably queued, so a replica that waits
+// for such votes must not conclude that its peers cannot help, and fetch whole ordinals instead.
+func TestQueuedVotesStartNoCatchUp(t *testing.T) {
+	t.Parallel()
+	c := newSaturated(t, 8, 8, 8, 8)
+	c.perTick, c.voteDelay = 1, 200*time.Millisecond
+	delayed := map[*wire.Envelope]bool{}
+	c.lost = func(a addressed) bool { // r4 gets the COMMITs of r1 and r2 later still
+		e := a.in.Message
+		if a.to != 3 || e == nil || e.Kind != wire.KindCommit || e.Sender > 2 || delayed[e] {
+			return false
+		}
+		delayed[e], a.due = true, c.now.Add(200*time.Millisecond)
+		c.network = append(c.network, a)
+		return true
+	}
+	c.run(3 * time.Second)
+	before := c.replicas[0].core.Status().Executed
+	c.outlines = 0
+	c.run(4 * time.Second)
+	if ordinals := c.replicas[0].core.Status().Executed - before; ordinals < 10 || c.outlines > 0 {
+		t.Errorf("%d OUTLINE-ASKs are sent for %d ordinals", c.outlines, ordinals)
 	}
 }

@@ -74,7 +74,10 @@ func (f *flow) target(retransmit time.Duration) time.Duration {
 func (s *State) saturated() bool {
 	f := &s.flow
 	outstanding, target := f.inFlight+len(s.pending), f.target(s.cfg.Retransmit)
-	if len(f.flights) >= windowRequests && f.last > target/2 {
+	if !signed(s.pending) {
+		return false
+	}
+	if len(f.flights) >= windowRequests && f.last > max(target/2, 2*f.least) { // a slow network alone is no queue
 		return true
 	}
 	return f.inFlight > 0 && (outstanding > f.window() || outstanding > leastWindow && f.last > target)

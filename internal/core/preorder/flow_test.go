@@ -70,13 +70,18 @@ func TestSaturatedOriginBatches(t *testing.T) {
 	t.Parallel()
 	const updates = 100
 	for _, c := range []struct {
-		latency     time.Duration
-		group, want int
-	}{{retransmit / 4, 1, updates}, {2 * retransmit, 1, windowRequests}, {retransmit, 25, updates},
-		{2 * retransmit, 25, 50}} {
+		least, latency time.Duration
+		group, want    int
+	}{
+		{retransmit / 4, retransmit / 4, 1, updates},
+		{retransmit / 2, 2 * retransmit, 1, windowRequests},
+		{retransmit / 2, retransmit, 1, updates}, // a slow network, or a leader that delays
+		{retransmit, retransmit, 25, updates},
+		{2 * retransmit, 2 * retransmit, 25, 50},
+	} {
 		latency, want := c.latency, c.want
 		s, now := origin(firstWindow, wire.Signature{1}), clock.Instant(1)
-		s.cfg.InFlight, s.cfg.Eager = 2*updates, 2*updates
+		s.cfg.InFlight, s.cfg.Eager, s.flow.least = 2*updates, 2*updates, c.least
 		introduced(s, now)
 		now, s.lanes[0].executed = now.Add(latency), s.sent
 		got := 0

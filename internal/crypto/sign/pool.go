@@ -70,8 +70,8 @@ const leaderQuantum = 8
 // certificates of a REPORT are cut into slices: everything else that a message can hold is bounded by the size of the group.
 const slice = 16
 
-// stretch is how many signatures a worker verifies before it lets other goroutines run, unless a TIMELY message is
-// ready. The consumer signs and syncs once for all that it is given, so shorter stretches slow a busy replica down.
+// stretch is how many signatures a worker verifies before it lets other goroutines run; one slice if a TIMELY
+// message is ready. The consumer signs and syncs once for all that it is given, so short stretches slow a replica down.
 const stretch = 4 * slice
 
 // PeerStats is what one peer has sent since the pool was made.
