@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 	"time"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
@@ -63,6 +64,7 @@ func (c *Command) overloadCluster(on *commandline.Invocation) (*bench.OverloadRe
 	if c.Duration == 0 {
 		c.Duration = overloadDuration
 	}
+	syscall.Sync() // earlier writes and deletions, such as those of the previous cluster, could stall the disk later
 	stage, err := c.stage(on)
 	if err != nil {
 		return nil, "", err
