@@ -213,23 +213,23 @@ func TestThrottle(t *testing.T) {
 	})
 }
 
-// TestThrottleEndsGradually checks that, without refusals, the limit rises by a quarter in each period in which the
-// program exceeds it, and ends after the first period in which the program does not. Ending it under a lasting overload
-// would flood the replicas again and again.
+// TestThrottleEndsGradually checks that, without refusals, the limit rises in each period in which the program exceeds
+// it, slowly at first, and ends after a period in which the program does not. Ending it under a lasting overload would
+// flood the replicas again and again.
 func TestThrottleEndsGradually(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, 100)
+		c := unconnected(t, 1000)
 		refuseAsOverloaded(c, submitAll(t, c, 9)[0], 1, 2, 3, 4)
-		for _, want := range []int{8, 11, 14, 18} {
+		for _, want := range []int{8, 11, 14, 18, 23, 46} {
 			for range shedShare { // each shed update takes this share of a period
-				if submitAll(t, c, 50); len(c.open) != want {
+				if submitAll(t, c, 99); len(c.open) != want {
 					t.Fatalf("%d updates are pending, want %d", len(c.open), want)
 				}
 			}
 		}
 		<-time.After(c.config().Retry) // virtual time
-		if submitAll(t, c, 50); len(c.open) != 50 {
+		if submitAll(t, c, 500); len(c.open) != 500 {
 			t.Errorf("after a period below the limit, only %d updates may be pending", len(c.open))
 		}
 	})

@@ -16,6 +16,10 @@ const shedShare = 20
 // long as an overloaded replica keeps an update in its queue.
 const promptShare = 4
 
+// cautiousPeriods is for how many periods without congestion the limit rises by a quarter. After that it doubles, so
+// that a client recovers even if a slow replica or network keeps all its updates from ending promptly.
+const cautiousPeriods = 4
+
 // maxShedding is how many updates may wait for that delay. SubmitAsync blocks beyond it, as it does at a full window.
 const maxShedding = 1024
 
@@ -29,10 +33,11 @@ type throttle struct {
 	limit    int       // of pending updates
 	until    time.Time // end of the current period of Config.Retry; zero if there is no limit
 	exceeded bool      // an update was shed in this period
+	quiet    int       // periods since the last congestion
 }
 
 // throttled reports whether there is a limit. After a period without congestion, the limit ends if the program kept
-// below it, and otherwise rises by a quarter: ending it then would release the whole overload again.
+// below it, and otherwise rises: ending it then would release the whole overload again.
 func (c *Client) throttled() bool {
 	t := &c.throttle
 	if t.until.IsZero() {
@@ -43,7 +48,11 @@ func (c *Client) throttled() bool {
 			*t = throttle{}
 			return false
 		}
-		*t = throttle{limit: t.limit + t.limit/4 + 1, until: t.until.Add(c.config().Retry)}
+		rise := t.limit/4 + 1
+		if t.quiet >= cautiousPeriods {
+			rise = t.limit
+		}
+		*t = throttle{limit: t.limit + rise, until: t.until.Add(c.config().Retry), quiet: t.quiet + 1}
 	}
 	return true
 }
@@ -59,10 +68,11 @@ func (c *Client) throttleRefusal(p *Pending, fails bool) {
 	if !c.congested(p) || !active && !fails {
 		return
 	}
+	t := &c.throttle
 	if !active {
-		c.throttle.limit = len(c.open)
+		t.limit = len(c.open)
 	}
-	c.throttle.limit, c.throttle.until = max(1, c.throttle.limit-1), time.Now().Add(c.config().Retry)
+	t.limit, t.until, t.quiet = max(1, min(t.limit, c.config().Window)-1), time.Now().Add(c.config().Retry), 0
 }
 
 // throttleEnd raises the limit if p ends promptly and without a sign of overload.

@@ -100,6 +100,22 @@ func TestSaturatedOriginBatches(t *testing.T) {
 	}
 }
 
+// TestTransferPointDoesNotWaitForBatches: an origin that holds back small signed requests still sends a transfer point.
+func TestTransferPointDoesNotWaitForBatches(t *testing.T) {
+	t.Parallel()
+	s := origin(2*leastWindow, wire.Signature{1})
+	introduced(s, 1)
+	s.flow.last = 2 * retransmit
+	s.First(wire.Update{})
+	if got := introduced(s, 2); got != 1 {
+		t.Errorf("%d updates leave, want the transfer point", got)
+	}
+	s.Take([]wire.Update{{Sig: wire.Signature{1}}})
+	if got := introduced(s, 3); got != 0 {
+		t.Errorf("%d signed updates leave, want none", got)
+	}
+}
+
 // TestWaitingRequestIsFetchedLater: where signed requests arrive 150 ms after their acknowledgements, the next one is
 // fetched after twice that, but in the usual time once a proposal needs it.
 func TestWaitingRequestIsFetchedLater(t *testing.T) {

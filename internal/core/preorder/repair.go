@@ -139,7 +139,7 @@ func (s *State) fetchMissing(now clock.Instant, out *effect.Output) {
 	}
 }
 
-// answerTime is how long to wait for a request once it has been asked for f+1 times. An answer is then probably in the
+// answerTime is how long to wait for a request once f+1 FETCHes have asked for it. An answer is then probably in the
 // same queues as two rounds of votes, and asking again sooner would only add copies to them. If no holder has answered,
 // the request is late by at most this time for each round; the latency bound relies on fragments, not on fetching.
 func (s *State) answerTime(at *slot) time.Duration {

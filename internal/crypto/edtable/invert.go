@@ -48,8 +48,8 @@ func gcdInverse(z *field.Element) field.Element {
 	return inverse
 }
 
-// divisionSteps takes limbBits steps on the lowest limbs of f and g. They turn f into (u·f + v·g)/2^limbBits, and g into
-// (q·f + r·g)/2^limbBits.
+// divisionSteps takes limbBits steps on the lowest limbs of f and g. They turn f into (u·f + v·g)/2^limbBits, and g
+// into (q·f + r·g)/2^limbBits.
 func divisionSteps(delta int, f, g int64) (next int, u, v, q, r int64) {
 	u, r = 1, 1
 	for left := limbBits; ; {
