@@ -16,8 +16,8 @@ const shedShare = 20
 // long as an overloaded replica keeps an update in its queue.
 const promptShare = 4
 
-// cautiousPeriods is for how many periods without congestion the limit rises by a quarter. After that it doubles, so
-// that a client recovers even if a slow replica or network keeps all its updates from ending promptly.
+// cautiousPeriods is the number of periods without congestion in which the limit rises by a quarter. After that it
+// doubles, so that a client recovers even if a slow replica or network keeps its updates from completing promptly.
 const cautiousPeriods = 4
 
 // maxShedding is how many updates may wait for that delay. SubmitAsync blocks beyond it, as it does at a full window.
@@ -28,7 +28,7 @@ const maxShedding = 1024
 //
 // The limit falls when a second correct replica refuses an update, and otherwise rises. So f Byzantine replicas and one
 // overloaded replica can neither start the throttle nor keep the limit down. Refusals arrive seconds after the excess
-// that caused them, so the limit rises quickly only while updates do not wait in queues.
+// that caused them, so at first the limit rises quickly only while updates do not wait in queues.
 type throttle struct {
 	limit    int       // of pending updates
 	until    time.Time // end of the current period of Config.Retry; zero if there is no limit

@@ -108,11 +108,11 @@ func TestTransferPointDoesNotWaitForBatches(t *testing.T) {
 	s.flow.last = 2 * retransmit
 	s.First(wire.Update{})
 	if got := introduced(s, 2); got != 1 {
-		t.Errorf("%d updates leave, want the transfer point", got)
+		t.Errorf("%d updates were sent, want the transfer point", got)
 	}
 	s.Take([]wire.Update{{Sig: wire.Signature{1}}})
 	if got := introduced(s, 3); got != 0 {
-		t.Errorf("%d signed updates leave, want none", got)
+		t.Errorf("%d signed updates were sent, want none", got)
 	}
 }
 
