@@ -190,6 +190,9 @@ func (s *State) rise(i int, out *effect.Output) {
 			return
 		}
 		l.preordered++
+		if at.reack.times > 0 {
+			s.finalAcks = append(s.finalAcks, s.part(i, l.preordered))
+		}
 		out.Emit(trace.Event{Kind: trace.Preordered, Origin: group.FromIndex(i), Seq: l.preordered})
 	}
 }

@@ -71,6 +71,12 @@ type State struct {
 	summary      clock.Answered // by a proposal with it
 	fetchAt      clock.Instant  // when to look for missing requests; Never if nothing is missing
 	blacklist    group.Set
+
+	// finalAcks are retransmitted acknowledgements whose requests became preordered in this step, which ends their
+	// retransmission. Advance resends them once. A peer may have lost every earlier copy, and a Byzantine replica can
+	// send the acknowledgement that completes a certificate to this replica alone. Replay never retransmits, so it
+	// adds none.
+	finalAcks []wire.AckPart
 }
 
 // originLog is one origin's requests. Invariant: executed <= preordered <= held, acked <= held, base of slots <=
@@ -348,6 +354,8 @@ func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	if s.ack.Due(now) && s.toAck() {
 		s.sendAcks(now, out)
 	}
+	s.emitAcks(s.cfg.Group.Others(s.cfg.Self), s.finalAcks, out)
+	s.finalAcks = nil
 	if now >= s.summarizeAt() {
 		s.sendSummary(now, out)
 	}
