@@ -13,7 +13,8 @@ func (s *State) Resend(peer group.ID, after, last uint64, credit int, out *effec
 	var sent *wire.Window
 	for o := after + 1; o <= min(last, s.high); o++ {
 		at := s.slots.At(o)
-		if at == nil || at.learned || at.resent.Has(peer) || at.ordered && bytes >= credit {
+		// An ordinal that was learned by catch-up, or installed with a checkpoint, has no proof at this replica.
+		if at == nil || at.learned || o == s.landed || at.resent.Has(peer) || at.ordered && bytes >= credit {
 			continue
 		}
 		at.resent = at.resent.With(peer)

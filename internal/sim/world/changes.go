@@ -197,7 +197,7 @@ func outcome(list []*wire.Report) (base, start uint64, bindings wire.Bindings) {
 		switch {
 		case o >= fixed:
 			bindings = append(bindings, found[o].Proposal)
-		case o > carried.Resolution.Base:
+		case carried != nil && o > carried.Resolution.Base: // nil if a Byzantine report made base+1 overflow
 			bindings = append(bindings, carried.Bindings[o-carried.Resolution.Base-1])
 		default:
 			return base, start, nil // more than f are faulty
