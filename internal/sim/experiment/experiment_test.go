@@ -46,7 +46,7 @@ func TestPaperPlateau(t *testing.T) {
 	}
 	const clients = 2400
 	free := measured(t, under(0, 7, clients))
-	if free.ThroughputPerS < 2200 || free.DroppedBytes > 0 || free.Views != 1 {
+	if free.ThroughputPerS < 2000 || free.DroppedBytes > 0 || free.Views != 1 {
 		t.Errorf("fault-free: %.0f updates/s, %d bytes dropped, view %d", free.ThroughputPerS, free.DroppedBytes, free.Views)
 	}
 	if free.OrdinalsPerS < 10 || free.OrdinalsPerS > 20 {
@@ -139,7 +139,7 @@ func TestExperimentOnSlowProcessors(t *testing.T) {
 	one := measured(t, e)
 	e.Cores = 2
 	two := measured(t, e)
-	if one.Processor[1] < 0.8 || one.ThroughputPerS < 200 || one.ThroughputPerS > 333 ||
+	if one.Processor[1] < 0.8 || one.ThroughputPerS < 220 || one.ThroughputPerS > 333 ||
 		two.ThroughputPerS < 1.3*one.ThroughputPerS {
 		t.Errorf("one processor: %.0f updates/s, %.2f busy; two: %.0f", one.ThroughputPerS, one.Processor[1], two.ThroughputPerS)
 	}

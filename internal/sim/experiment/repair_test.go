@@ -84,7 +84,7 @@ func TestReconciliationAttackAtOneSite(t *testing.T) {
 		t.Skip("four experiments of ten seconds each")
 	}
 	// A single trajectory is some per cent better or worse by chance, so the mean counts.
-	for replicas, clients := range map[int][]int{4: {30_000}, 7: {18_000, 20_000, 22_000}} {
+	for replicas, clients := range map[int][]int{4: {20_000, 24_000, 28_000}, 7: {18_000, 20_000, 22_000}} {
 		t.Run(fmt.Sprint(replicas), func(t *testing.T) {
 			t.Parallel()
 			large(t, replicas > 4)
