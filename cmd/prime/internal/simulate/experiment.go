@@ -28,7 +28,7 @@ type experimentFlags struct {
 	Cores      int           `placeholder:"1" help:"Experiment: CPU cores per replica. Default: 1; 4 for scale."`
 	Propose    time.Duration `placeholder:"DURATION" help:"Experiment: timing.propose, with suspect.delta shifted by the same amount. Default: the preset's; longer in large clusters for scale."`
 	Datagrams  bool          `help:"Experiment: pack messages into datagrams as real replicas do, and count the overhead."`
-	Calibrate  bool          `help:"Experiment: use this machine's CPU speed instead of the one in docs/reference/performance.md."`
+	Calibrate  bool          `help:"Experiment: measure the CPU costs on this machine, instead of using the built-in ones."`
 	Plot       string        `placeholder:"FILE" help:"Experiment: plot the curves to this .svg or .png file."`
 }
 
