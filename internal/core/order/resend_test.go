@@ -14,9 +14,16 @@ func TestResendSkipsInstalledCheckpoint(t *testing.T) {
 	t.Parallel()
 	g := group.MustNew(1, 0)
 	s := New(1, Config{Self: 1, Group: g, OrdinalWindow: 4, Ahead: 8, InFlight: 8})
+	s.Jump(1, 4, make(wire.Vector, g.N()))
 	s.Jump(1, 8, make(wire.Vector, g.N()))
+	if s.Proves(8) {
+		t.Error("the replica claims to have a proof for the checkpoint's ordinal")
+	}
+	next := signed(1, &wire.PrePrepare{View: 1, Ordinal: 9, Rows: rowsOf(g, 0)})
+	s.ordered(s.slots.Make(9), next, nil, &effect.Output{})
 	var out effect.Output
-	if bytes := s.Resend(2, 7, 8, 1<<20, &out); bytes != 0 || len(out.Sends) != 0 {
-		t.Errorf("sent %d bytes of proofs in %+v, want nothing", bytes, out.Sends)
+	s.Resend(2, 3, 9, 1<<20, &out)
+	if len(out.Sends) != 1 || out.Sends[0].Msg.(*wire.Certificate).PrePrepare != next {
+		t.Errorf("sent %+v, want only the certificate of ordinal 9", out.Sends)
 	}
 }

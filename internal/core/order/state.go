@@ -237,7 +237,7 @@ func (s *State) Unprove(ordinal uint64) {
 // Proves reports whether this replica can prove an executed ordinal to others.
 func (s *State) Proves(ordinal uint64) bool {
 	at := s.slots.At(ordinal)
-	return at != nil && ordinal <= s.executed && at.ordered && !at.learned
+	return at != nil && ordinal > s.landed && ordinal <= s.executed && at.ordered && !at.learned
 }
 
 // Due is what the ordinals that are ordered, without a gap, and accepted make eligible: execution needs it. The caller

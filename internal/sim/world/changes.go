@@ -200,7 +200,7 @@ func outcome(list []*wire.Report) (base, start uint64, bindings wire.Bindings) {
 		case carried != nil && o > carried.Resolution.Base: // nil if a Byzantine report made base+1 overflow
 			bindings = append(bindings, carried.Bindings[o-carried.Resolution.Base-1])
 		default:
-			return base, start, nil // more than f are faulty
+			return base, start, nil // more than f are faulty, or base+1 overflowed
 		}
 	}
 	return base, start, bindings
