@@ -165,7 +165,7 @@ func (r *Replica) orderConfig() order.Config {
 		Self: c.Self, Group: c.Group, Membership: c.membership(), OrdinalWindow: c.Limits.OrdinalWindow,
 		Ahead: ViewWindow(c.Limits), Matrix: c.Timing.Matrix, Propose: c.Timing.Propose, Patience: c.Timing.Patience(),
 		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
-		FloodBytes: c.Pacing.Flood, Early: feature.EarlyVotes.In(c.Rules),
+		FloodBytes: c.Pacing.Flood, Early: feature.EarlyVotes.In(c.Rules), LateVotes: feature.LateVotes.In(c.Rules),
 		Needed: func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
 	}
 }

@@ -167,7 +167,7 @@ func (s *State) accept(out *effect.Output) {
 		s.accepted++
 		if !at.ordered {
 			at.round.accepted = true
-			s.prepare(&at.round, out)
+			s.prepare(&at.round, at.round.proposal, out)
 		}
 	}
 }
@@ -179,14 +179,31 @@ func (s *State) fits(r *round) bool {
 	return slices.Equal(m.Base, s.chain) && (r.commits >= s.cfg.Group.OneCorrect() || s.hasRoom(m))
 }
 
-func (s *State) prepare(r *round, out *effect.Output) {
-	m := r.proposal.Msg.(*wire.PrePrepare)
-	if r.announced || s.leads() || m.Ordinal <= s.abstains || out.Past {
+// voteFor is the content of this replica's PREPARE or COMMIT for a proposal.
+func (s *State) voteFor(proposal *wire.Envelope) wire.Vote {
+	m := proposal.Msg.(*wire.PrePrepare)
+	return wire.Vote{View: m.View, Ordinal: m.Ordinal, Proposal: proposal.Digest, Incarnations: s.cfg.Membership}
+}
+
+// prepare sends this replica's only PREPARE of a round, unless it leads the view or abstains.
+func (s *State) prepare(r *round, proposal *wire.Envelope, out *effect.Output) {
+	vote := s.voteFor(proposal)
+	if r.announced || s.leads() || vote.Ordinal <= s.abstains || out.Past {
 		return
 	}
 	r.announced = true
-	vote := wire.Vote{View: m.View, Ordinal: m.Ordinal, Proposal: r.proposal.Digest, Incarnations: s.cfg.Membership}
-	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: &wire.Prepare{Vote: vote}})
+	m := &wire.Prepare{Vote: vote}
+	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: m})
+}
+
+// commit sends this replica's only COMMIT of a round.
+func (s *State) commit(r *round, proposal *wire.Envelope, out *effect.Output) {
+	if r.committed || out.Past {
+		return
+	}
+	r.committed = true
+	m := &wire.Commit{Vote: s.voteFor(proposal)}
+	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: m})
 }
 
 // certify acts on certificates that are complete: COMMIT on a prepare certificate, once the view is installed; ordered
@@ -197,10 +214,8 @@ func (s *State) certify(at *slot, m *wire.PrePrepare, out *effect.Output) {
 		r.prepared = true
 		out.Emit(trace.Event{Kind: trace.Prepared, View: m.View, Ordinal: m.Ordinal})
 	}
-	if r.prepared && !r.committed && s.installed && m.Ordinal >= s.start && !out.Past {
-		r.committed = true
-		vote := wire.Vote{View: m.View, Ordinal: m.Ordinal, Proposal: r.proposal.Digest, Incarnations: s.cfg.Membership}
-		out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Bounded, Msg: &wire.Commit{Vote: vote}})
+	if r.prepared && s.installed && m.Ordinal >= s.start {
+		s.commit(r, r.proposal, out)
 	}
 	if !at.ordered && r.commits >= s.cfg.Group.Quorum() {
 		s.ordered(at, r.proposal, r.commitsFor(r.proposal, s.cfg.Group.N(), s.cfg.Group.Quorum()), out)
@@ -229,4 +244,22 @@ func (s *State) ordered(at *slot, proposal *wire.Envelope, commits []*wire.Envel
 	s.certified = max(s.certified, m.View)
 	s.high, s.known = max(s.high, m.Ordinal), max(s.known, m.Ordinal)
 	out.Emit(trace.Event{Kind: trace.Ordered, View: m.View, Ordinal: m.Ordinal})
+	s.voteLate(at, out)
+}
+
+// voteLate sends the votes that this replica still owes for a slot that has a commit certificate of the installed view.
+// Byzantine replicas may have completed the certificate only here, so that correct peers need these votes.
+func (s *State) voteLate(at *slot, out *effect.Output) {
+	if !s.cfg.LateVotes || !s.installed || len(at.commits) == 0 {
+		return
+	}
+	vote, r := s.voteFor(at.proposal), &at.round
+	if vote.View != s.view {
+		return
+	}
+	if vote.Ordinal <= s.executed {
+		r = &round{} // executed before the view was installed; an executed slot keeps no round
+	}
+	s.prepare(r, at.proposal, out)
+	s.commit(r, at.proposal, out)
 }

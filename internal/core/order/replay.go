@@ -22,7 +22,7 @@ func (s *State) PrepareSent(v *wire.Vote) bool {
 	if at != nil {
 		at.round.announced = true
 	}
-	return !open || at != nil && at.round.proposal != nil && at.round.proposal.Digest == v.Proposal
+	return !open || at != nil && (at.certifies(v) || at.round.proposal != nil && at.round.proposal.Digest == v.Proposal)
 }
 
 // CommitSent says that this replica sent COMMIT for a proposal.
@@ -31,7 +31,12 @@ func (s *State) CommitSent(v *wire.Vote) bool {
 	if at != nil {
 		at.round.committed = true
 	}
-	return !open || at != nil && at.round.prepared && at.round.proposal.Digest == v.Proposal
+	return !open || at != nil && (at.certifies(v) || at.round.prepared && at.round.proposal.Digest == v.Proposal)
+}
+
+// certifies reports whether the slot has a commit certificate for the proposal of a vote, which justifies a late vote.
+func (at *slot) certifies(v *wire.Vote) bool {
+	return len(at.commits) > 0 && at.proposal.Digest == v.Proposal
 }
 
 // open reports whether there is anything left to decide where a vote of this replica was, and what is known of that.
@@ -47,11 +52,14 @@ func (s *State) open(v *wire.Vote) (at *slot, open bool) {
 func (s *State) Reconsider(out *effect.Output) {
 	for o := s.executed + 1; o <= s.farthest(); o++ {
 		at := s.slots.At(o)
-		if at == nil || at.round.proposal == nil {
+		if at == nil {
+			continue
+		}
+		if s.voteLate(at, out); at.round.proposal == nil {
 			continue
 		}
 		if o <= s.accepted && !at.ordered && s.live() {
-			s.prepare(&at.round, out)
+			s.prepare(&at.round, at.round.proposal, out)
 		}
 		s.certify(at, at.round.proposal.Msg.(*wire.PrePrepare), out)
 	}

@@ -132,7 +132,9 @@ func (s *State) load(at *slot, o uint64, r *section.Reader) {
 	var voted bool
 	v := &at.round
 	r.Flags(&at.ordered, &at.bound, &at.learned, &v.announced, &v.committed, &voted, &v.accepted)
-	v.accepted = v.accepted || v.announced // release 2 did not tell them apart
+	if !s.cfg.LateVotes { // release 2 did not tell them apart, but a late PREPARE does not imply acceptance
+		v.accepted = v.accepted || v.announced
+	}
 	if o <= s.accepted {
 		at.eligible = r.Vector()
 	}

@@ -80,6 +80,9 @@ const (
 	OneExecutionRule Feature = 6
 	// RequestedCheckpoints: a replica can make a checkpoint due, for a backup (docs/adr/0051-backups.md).
 	RequestedCheckpoints Feature = 6
+	// LateVotes: a replica that orders a proposal before it has voted for it still sends its votes
+	// (docs/spec/ordering.md). Release 3 cannot replay a write-ahead log that has such a vote.
+	LateVotes Feature = 6
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

@@ -19,6 +19,7 @@ type ledger struct {
 	topView      uint64                           // the highest of which a replica has heard a commit certificate
 	inFlight     uint64                           // numbers of a lane that an ordinal may have with a named one
 	floodBytes   int                              // of the offers of a proposal that must be flooded
+	lateVotes    bool                             // the rules have feature.LateVotes
 	changes
 	vouching
 }

@@ -245,6 +245,7 @@ func (p *promises) prepare(env *wire.Envelope, m *wire.Prepare) {
 	switch {
 	case by == p.group.Leader(m.View):
 		p.fail("%s prepares its own proposal", by)
+	case p.mayVoteLate(by, v, v.committed[by.Index()]):
 	case v.msg == nil || !v.holders.Has(by):
 		p.fail("%s prepares a proposal for ordinal %d that it does not have", by, m.Ordinal)
 	case !p.follows(by, v.msg):
@@ -263,18 +264,26 @@ func (p *promises) commit(env *wire.Envelope, m *wire.Commit) {
 		p.fail("%s commits under another membership", by)
 		return
 	}
-	p.views.begins(by, m.View, m.Ordinal, "commits")
-	p.views.committing(by, m.Vote)
 	slot := p.proposalAt(proposalKey{m.View, m.Ordinal})
 	v, before := slot.find(m.Proposal), &slot.commits[by.Index()]
 	if *before != nil && *before != v {
 		p.fail("%s commits two proposals for view %d, ordinal %d", by, m.View, m.Ordinal)
 	}
 	*before = v
+	p.views.begins(by, m.View, m.Ordinal, "commits")
+	if p.mayVoteLate(by, v, v.committed[by.Index()].Without(by)) { // the COMMIT cannot justify itself
+		return
+	}
+	p.views.committing(by, m.Vote)
 	prepares := v.prepares[by.Index()].Without(p.group.Leader(m.View))
 	if !v.holders.Has(by) || prepares.Len() < p.group.Prepares() {
 		p.fail("%s commits ordinal %d with %d PREPAREs (%s)", by, m.Ordinal, prepares.Len(), prepares)
 	}
+}
+
+// mayVoteLate reports whether a replica may vote for a proposal because it has the COMMITs of a quorum.
+func (p *promises) mayVoteLate(by group.ID, v *proposalVariant, committers group.Set) bool {
+	return p.lateVotes && v.holders.Has(by) && committers.Len() >= p.group.Quorum()
 }
 
 // ordered is what who holds a certificate for at an ordinal: a proposal that was committed, or the binding of a window, of
