@@ -67,6 +67,34 @@ func TestWindowIsBounded(t *testing.T) {
 	})
 }
 
+// A full window reuses the memory of dropped records, but never memory that a snapshot refers to.
+func TestWindowReusesOnlyUnsharedMemory(t *testing.T) {
+	w, ordinal := NewWindow(4*segmentBytes), uint64(0)
+	batch := []app.Record{{Index: 1, Total: 1, Payload: make([]byte, 1000)}}
+	turnOver := func() {
+		for range 1000 {
+			ordinal++
+			batch[0].Ordinal = ordinal
+			w.Add(batch, 0, 1)
+		}
+	}
+	turnOver()
+	snapshot := w.Snapshot()
+	var before, after bytes.Buffer
+	_, _ = snapshot.WriteTo(&before)
+	if perRecord := recordSize + 1000; w.Size() != 4*segmentBytes/perRecord*perRecord {
+		t.Errorf("the window holds %d bytes, want as many whole records as fit into %d", w.Size(), 4*segmentBytes)
+	}
+	turnOver()
+	// 1,000 records fill 16 segments. Only the list of segments is reallocated.
+	if allocations := testing.AllocsPerRun(10, turnOver); allocations > 8 {
+		t.Errorf("%.0f allocations for 1,000 records, want at most 8", allocations)
+	}
+	if _, _ = snapshot.WriteTo(&after); !bytes.Equal(before.Bytes(), after.Bytes()) {
+		t.Error("later records changed a snapshot")
+	}
+}
+
 // BenchmarkWindow compares adding a record of 200 bytes to a full window with adding it to the digest of the stream,
 // which every replica does anyway.
 func BenchmarkWindow(b *testing.B) {

@@ -15,7 +15,7 @@ func FuzzLoad(f *testing.F) {
 	if _, err := write(s, 10, []byte("head"), []byte("application")); err != nil {
 		f.Fatal(err)
 	}
-	f.Add(d.files[filepath.Join("checkpoints", completeName(10))].bytes)
+	f.Add(d.files[filepath.Join("checkpoints", completeName(10))].extents[0])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		d := NewMemory(1 << 24)
 		file, err := Create(d, "x", 0)

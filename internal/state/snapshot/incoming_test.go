@@ -272,7 +272,7 @@ func TestKill(t *testing.T) {
 		t.Fatal("a short block is taken")
 	}
 	part := d.files[filepath.Join("checkpoints", partialName(&n.partial.manifest))]
-	part.bytes[pageSize+5*testBlock] ^= 1
+	part.from(pageSize + 5*testBlock)[0] ^= 1
 	s = mustOpen(t, d, Options{}) // the other store just ends
 	if n, err = s.Resume(from.Digest()); n == nil || err != nil {
 		t.Fatal("there is nothing to go on with", err)
@@ -307,7 +307,7 @@ func TestDamagedMeanwhile(t *testing.T) {
 		}
 	}
 	n.Close()
-	d.files[n.partial.path].bytes[pageSize+5*testBlock] ^= 1
+	d.files[n.partial.path].from(pageSize + 5*testBlock)[0] ^= 1
 	if n, err = s.Resume(from.Digest()); n == nil || err != nil {
 		t.Fatal("there is nothing to go on with", err)
 	}

@@ -26,10 +26,14 @@ func NewMemory(room int64) *Memory { return &Memory{room: room, files: map[strin
 
 var _ file.LargeFile = (*memoryFile)(nil)
 
+// extentSize is the unit in which a memoryFile grows, so that growing never copies more than that.
+const extentSize = 256 << 10
+
 // memoryFile is a file of a Memory.
 type memoryFile struct {
 	disk    *Memory
-	bytes   []byte
+	extents [][]byte // of extentSize bytes each, except the last
+	size    int64
 	removed bool
 }
 
@@ -77,7 +81,11 @@ func (d *Memory) Read(path string, into []byte) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.files[path]; f != nil {
-		return append(into[:0], f.bytes...), nil
+		into = slices.Grow(into[:0], int(f.size))
+		for _, extent := range f.extents {
+			into = append(into, extent...)
+		}
+		return into, nil
 	}
 	return nil, fs.ErrNotExist
 }
@@ -87,7 +95,7 @@ func (d *Memory) Cut(path string, size int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.files[path]; f != nil {
-		return f.cut(min(size, int64(len(f.bytes))))
+		return f.cut(min(size, f.size))
 	}
 	return fs.ErrNotExist
 }
@@ -95,7 +103,7 @@ func (d *Memory) Cut(path string, size int64) error {
 // forget gives back the room of a file. The caller holds mu.
 func (d *Memory) forget(path string) {
 	if f := d.files[path]; f != nil {
-		d.room += int64(len(f.bytes))
+		d.room += f.size
 		f.removed = true
 		delete(d.files, path)
 	}
@@ -145,11 +153,11 @@ func (d *Memory) SyncDir(string) error { return nil }
 func (f *memoryFile) ReadAt(b []byte, offset int64) (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if offset > int64(len(f.bytes)) {
-		return 0, io.EOF
+	n := 0
+	for at := offset; n < len(b) && at < f.size; at = offset + int64(n) {
+		n += copy(b[n:], f.from(at))
 	}
-	n := copy(b, f.bytes[offset:])
-	if n < len(b) {
+	if n < len(b) || offset > f.size {
 		return n, io.EOF
 	}
 	return n, nil
@@ -159,24 +167,40 @@ func (f *memoryFile) ReadAt(b []byte, offset int64) (int, error) {
 func (f *memoryFile) WriteAt(b []byte, offset int64) (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if end := offset + int64(len(b)); end > int64(len(f.bytes)) {
+	if end := offset + int64(len(b)); end > f.size {
 		if err := f.cut(end); err != nil {
 			return 0, err
 		}
 	}
-	return copy(f.bytes[offset:], b), nil
+	for n := 0; n < len(b); {
+		n += copy(f.from(offset+int64(n)), b[n:])
+	}
+	return len(b), nil
+}
+
+// from returns the bytes from an offset to the end of its extent. The caller holds the disk's mu.
+func (f *memoryFile) from(offset int64) []byte {
+	return f.extents[offset/extentSize][offset%extentSize:]
 }
 
 // cut gives a file another length. The caller holds the disk's mu.
 func (f *memoryFile) cut(size int64) error {
-	grow := size - int64(len(f.bytes))
+	grow := size - f.size
 	if grow > f.disk.room && !f.removed {
 		return syscall.ENOSPC
 	}
 	if !f.removed {
 		f.disk.room -= grow
 	}
-	f.bytes = append(f.bytes, make([]byte, max(0, grow))...)[:size]
+	count := int((size + extentSize - 1) / extentSize)
+	f.extents, f.size = slices.Delete(f.extents, min(count, len(f.extents)), len(f.extents)), size
+	for i := max(0, len(f.extents)-1); i < count; i++ {
+		if i == len(f.extents) { // only the first extent grows gradually, because most files are small
+			f.extents = append(f.extents, make([]byte, 0, min(i, 1)*extentSize))
+		}
+		length := int(min(extentSize, size-int64(i)*extentSize))
+		f.extents[i] = append(f.extents[i], make([]byte, max(0, length-len(f.extents[i])))...)[:length]
+	}
 	return nil
 }
 
@@ -191,7 +215,7 @@ func (f *memoryFile) Allocate(size int64) error {
 func (f *memoryFile) Size() (int64, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	return int64(len(f.bytes)), nil
+	return f.size, nil
 }
 
 // Begin implements file.LargeFile.
