@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"os"
 	"runtime"
+	"strings"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,10 +21,19 @@ func Advise(heap int) {
 	if limited() || unix.Sysinfo(&machine) != nil {
 		return
 	}
-	addresses := make([]byte, min(uint64(heap), uint64(machine.Totalram)*uint64(machine.Unit)/4))
+	addresses := untouched(int(min(uint64(heap), uint64(machine.Totalram)*uint64(machine.Unit)/4)))
 	_ = unix.Madvise(addresses, unix.MADV_HUGEPAGE) // refused: the heap stays as it is
 	runtime.KeepAlive(addresses)
 	runtime.GC()
+}
+
+// untouched allocates memory without clearing it. With make, the runtime clears, and so makes resident, the whole
+// allocation if its first page was used before. A strings.Builder is the only public way to avoid that.
+func untouched(size int) []byte {
+	var b strings.Builder
+	b.Grow(size)
+	b.WriteByte(0) // an empty string need not point to the allocation
+	return unsafe.Slice(unsafe.StringData(b.String()), size)
 }
 
 // limited reports whether addresses count although nobody touches them. The runtime ends a process that is refused

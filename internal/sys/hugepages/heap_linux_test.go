@@ -6,10 +6,13 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // TestHeapIsAdvised: what is allocated afterwards lies where Linux has been asked for huge pages.
@@ -23,6 +26,21 @@ func TestHeapIsAdvised(t *testing.T) {
 	at := uintptr(unsafe.Pointer(&block[size/2]))
 	if flags := flagsAt(t, at); !slices.Contains(flags, "hg") {
 		t.Errorf("the memory at %#x has the flags %v, without hg", at, flags)
+	}
+}
+
+// The runtime clears the whole of an ordinary allocation if any of its pages was used before.
+func TestAdviseTouchesNoMemory(t *testing.T) {
+	const size = 256 << 20
+	runtime.KeepAlive(make([]byte, size/16))
+	runtime.GC()
+	Advise(size)
+	var usage unix.Rusage
+	if err := unix.Getrusage(unix.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
+	}
+	if peak := usage.Maxrss << 10; peak > size/2 {
+		t.Errorf("the peak resident memory is %d MiB after advising %d MiB", peak>>20, size>>20)
 	}
 }
 
