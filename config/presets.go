@@ -28,6 +28,16 @@ func (p Preset) Node() (Node, bool) {
 	return Node{}, false
 }
 
+// NodeFor is Node for a new cluster of so many replicas. On one machine, each replica after the fourth adds 50 ms to
+// suspect.delta, up to a second in all, because a busy leader waits for a CPU behind all the others.
+func (p Preset) NodeFor(replicas int) (Node, bool) {
+	n, ok := p.Node()
+	if p == PresetLocal && replicas > 4 {
+		n.Suspect.Delta = min(time.Second, n.Suspect.Delta+time.Duration(replicas-4)*50*time.Millisecond)
+	}
+	return n, ok
+}
+
 const (
 	kib = 1 << 10
 	mib = 1 << 20

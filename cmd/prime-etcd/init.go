@@ -153,7 +153,7 @@ func (c *initCmd) plan() (plan config.Cluster, node config.Node, err error) {
 	if preset == config.PresetWAN {
 		plan.Limits.NamedBytes = config.WANNamedBytes
 	}
-	node, _ = preset.Node()
+	node, _ = preset.NodeFor(sizes.N())
 	node.App.Kind, node.Storage.Mode = config.AppEtcd, config.StorageDurable
 	plan.Replicas, err = config.Layout(sizes, c.BasePort, hosts, c.Hosts)
 	return plan, node, err

@@ -73,8 +73,8 @@ func whoMaySubmit(c config.Cluster) string {
 }
 
 // node is what a replica's own settings begin with.
-func (f clusterFlags) node(preset config.Preset) config.Node {
-	node, _ := preset.Node()
+func (f clusterFlags) node(preset config.Preset, replicas int) config.Node {
+	node, _ := preset.NodeFor(replicas)
 	node.Storage.Mode = config.StorageMode(f.Storage)
 	return node
 }
@@ -135,7 +135,7 @@ func (c *initCmd) Run(g *globals) error {
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}
-	if err := create(g, c.Dir, cluster, c.node(preset), c.JSON, nil); err != nil {
+	if err := create(g, c.Dir, cluster, c.node(preset, sizes.N()), c.JSON, nil); err != nil {
 		return err
 	}
 	newcluster.Warn(g.err, cluster, hosts != nil)

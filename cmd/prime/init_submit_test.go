@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/config"
 )
@@ -16,5 +17,24 @@ func TestInitWithoutReplicasSubmit(t *testing.T) {
 	c, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
 	if err != nil || !c.NoReplicaUpdates || !strings.Contains(out, "no client or replica may submit") {
 		t.Errorf("%v, %v\n%s", c.NoReplicaUpdates, err, out)
+	}
+}
+
+// Only replicas that share a machine get a longer suspect.delta in a larger cluster.
+func TestInitScalesLocalDelta(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]time.Duration{
+		"--f 1":              50 * time.Millisecond,
+		"--f 2":              200 * time.Millisecond,
+		"--f 10":             time.Second,
+		"--f 2 --preset lan": 25 * time.Millisecond,
+	} {
+		dir := filepath.Join(t.TempDir(), "c")
+		must(t, append([]string{"init", "--dir", dir}, strings.Fields(flags)...)...)
+		c, err := config.Load(filepath.Join(dir, "r2"))
+		if err != nil || c.Node.Suspect.Delta != want {
+			t.Errorf("%s: suspect.delta is %s, want %s; error: %v", flags, c.Node.Suspect.Delta, want, err)
+		}
+		must(t, "config", "check", "--dir", filepath.Join(dir, "r2"))
 	}
 }

@@ -77,7 +77,7 @@ const Far = time.Millisecond
 
 // WANSettings are the settings and arguments of replicas in that network, of a group of these sizes on this machine.
 func (f WANFlag) WANSettings(sizes group.Group) (node config.Node, args []string, err error) {
-	node = config.Local()
+	node, _ = config.PresetLocal.NodeFor(sizes.N())
 	p, err := f.WANProfile(sizes.N())
 	if p == nil {
 		return node, nil, err
