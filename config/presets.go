@@ -28,8 +28,8 @@ func (p Preset) Node() (Node, bool) {
 	return Node{}, false
 }
 
-// NodeFor is Node for a new cluster of so many replicas. On one machine, each replica after the fourth adds 50 ms to
-// suspect.delta, up to a second in all, because a busy leader waits for a CPU behind all the others.
+// NodeFor is Node for a new cluster with the given number of replicas. On one machine, each replica after the fourth
+// adds 50 ms to suspect.delta, up to a second in all, because a busy leader waits for a CPU behind all the others.
 func (p Preset) NodeFor(replicas int) (Node, bool) {
 	n, ok := p.Node()
 	if p == PresetLocal && replicas > 4 {

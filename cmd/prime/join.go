@@ -140,7 +140,7 @@ func (c *joinCmd) running() (config.Cluster, error) {
 // join writes the replica's folder.
 func (c *joinCmd) join() (config.Config, error) {
 	preset := config.Preset(c.Preset)
-	node := c.node(preset, 0) // replicas that join are normally on separate machines
+	node := c.node(preset, 0) // a single replica's settings are not scaled to the size of the cluster
 	node.App.Kind = cmp.Or(c.App, node.App.Kind)
 	if c.Running != "" {
 		cluster, err := c.running()

@@ -88,8 +88,8 @@ func TestLateVotesAreReplayed(t *testing.T) {
 	}
 }
 
-// A late PREPARE is sent for a proposal that is not accepted, and an image has to keep the two apart.
-func TestLateVotesSurviveAnImage(t *testing.T) {
+// A late PREPARE is sent for a proposal that is not accepted, and a snapshot has to keep the two apart.
+func TestLateVotesSurviveASnapshot(t *testing.T) {
 	t.Parallel()
 	c := newClaim(t, "group f=1 rules=6", "drop")
 	c.tell(4, c.commitCertificate(1, 2))
@@ -102,7 +102,7 @@ func TestLateVotesSurviveAnImage(t *testing.T) {
 	before := save()
 	c.reload()
 	if !bytes.Equal(save(), before) {
-		t.Error("the image changed when it was loaded")
+		t.Error("the snapshot changed when it was loaded")
 	}
 	c.step(3, c.resumed(false))
 	c.advance(c.now)

@@ -26,7 +26,7 @@ const segmentBytes = 64 << 10
 
 // segment is a part of a window. It is only appended to, so a snapshot can be read meanwhile.
 type segment struct {
-	buffer  []byte // the memory that records lies in, with length 0
+	buffer  []byte // backing array of records, with length 0
 	records []byte // whole canonical records and marks
 	version int    // application version after the last of them
 	total   uint32 // records of the last record's ordinal

@@ -67,6 +67,67 @@ func TestWindowIsBounded(t *testing.T) {
 	})
 }
 
+// suffixBytes computes the content of a window from its definition: the longest suffix of whole ordinals that fits.
+func suffixBytes(ordinals [][]app.Record, versions []int, limit int) []byte {
+	for from := range ordinals {
+		var records []byte
+		for o := from; o < len(ordinals); o++ {
+			if o > from && versions[o] != versions[o-1] {
+				records = mark(versions[o]).AppendCanonical(records)
+			}
+			for _, r := range ordinals[o] {
+				records = r.AppendCanonical(records)
+			}
+		}
+		if len(records) > limit {
+			continue
+		}
+		begin, first := head(), mark(versions[from])
+		if from > 0 {
+			first.Index = uint32(len(ordinals[from-1]))
+		}
+		if from > 0 || versions[0] != 0 {
+			begin = first.AppendCanonical(begin)
+		}
+		return append(begin, records...)
+	}
+	return head()
+}
+
+// Replicas inspect and reload their windows at different times, which must not change the bytes of a checkpoint.
+func TestWindowIsLongestSuffix(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		limit := rapid.IntRange(100, 3*segmentBytes).Draw(t, "limit")
+		w, before := NewWindow(limit), uint32(0)
+		var ordinals [][]app.Record
+		var versions []int
+		for o := range rapid.IntRange(1, 40).Draw(t, "ordinals") {
+			batch := make([]app.Record, rapid.IntRange(1, 3).Draw(t, "total"))
+			for i := range batch {
+				batch[i] = app.Record{Ordinal: uint64(o + 1), Index: uint32(i + 1), Total: uint32(len(batch)),
+					Payload: bytes.Repeat([]byte{byte(o)}, rapid.IntRange(0, limit/2).Draw(t, "payload"))}
+			}
+			ordinals, versions = append(ordinals, batch), append(versions, rapid.IntRange(0, 2).Draw(t, "version"))
+			w.Add(batch, versions[o], before)
+			before = uint32(len(batch))
+			switch rapid.IntRange(0, 7).Draw(t, "inspection") {
+			case 5:
+				w.Complete()
+			case 6:
+				w.Size()
+			case 7:
+				if err := w.Load(bytes.NewReader(bytesOf(t, w))); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if got, want := bytesOf(t, w), suffixBytes(ordinals, versions, limit); !bytes.Equal(got, want) {
+			t.Fatalf("the window (%d bytes) is not the longest suffix that fits (%d bytes)", len(got), len(want))
+		}
+	})
+}
+
 // A full window reuses the memory of dropped records, but never memory that a snapshot refers to.
 func TestWindowReusesOnlyUnsharedMemory(t *testing.T) {
 	w, ordinal := NewWindow(4*segmentBytes), uint64(0)

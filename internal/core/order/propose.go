@@ -258,7 +258,7 @@ func (s *State) voteLate(at *slot, out *effect.Output) {
 		return
 	}
 	if vote.Ordinal <= s.executed {
-		r = &round{} // executed before the view was installed; an executed slot keeps no round
+		r = &round{} // an executed slot keeps no round; only Install gets here, once for each view
 	}
 	s.prepare(r, at.proposal, out)
 	s.commit(r, at.proposal, out)

@@ -132,7 +132,7 @@ func (s *State) load(at *slot, o uint64, r *section.Reader) {
 	var voted bool
 	v := &at.round
 	r.Flags(&at.ordered, &at.bound, &at.learned, &v.announced, &v.committed, &voted, &v.accepted)
-	if !s.cfg.LateVotes { // release 2 did not tell them apart, but a late PREPARE does not imply acceptance
+	if !s.cfg.LateVotes { // release 2 stored only announced, which implies accepted unless the PREPARE was late
 		v.accepted = v.accepted || v.announced
 	}
 	if o <= s.accepted {

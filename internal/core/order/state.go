@@ -28,7 +28,7 @@ type Config struct {
 	OwnNamedBytes int           // of those in this replica's own proposals that are not ordered; at most NamedBytes
 	FloodBytes    int           // of the offers in a proposal that is passed on unasked; 0: see floods
 	Early         bool          // the rules let proposals and PREPAREs leave before they are durable
-	LateVotes     bool          // the rules allow a vote for a proposal on the strength of its commit certificate
+	LateVotes     bool          // the rules allow a vote that is justified by a commit certificate
 	// Needed reports whether a change of views, this one or the next, counts on a proposal being here.
 	Needed func(wire.Digest) bool
 }

@@ -350,6 +350,12 @@ type account struct {
 
 func (s *Session) account(ctx context.Context) (account, error) {
 	a := account{map[int]int64{}, map[int]int64{}, map[int]classBytes{}, map[int]uint64{}}
+	// The CPU time comes first, because the status of an overloaded replica can take seconds to arrive.
+	for _, r := range s.Cluster.Running() {
+		if u, err := r.Usage(); err == nil {
+			a.cpu[r.ID], a.rss[r.ID] = int64(u.CPU), u.RSS
+		}
+	}
 	statuses, err := s.Statuses(ctx)
 	if err != nil {
 		return a, err
@@ -357,11 +363,6 @@ func (s *Session) account(ctx context.Context) (account, error) {
 	for i := range statuses {
 		a.sent[statuses[i].Replica] = statuses[i].sent()
 		a.requests[statuses[i].Replica] = statuses[i].requests()
-	}
-	for _, r := range s.Cluster.Running() {
-		if u, err := r.Usage(); err == nil {
-			a.cpu[r.ID], a.rss[r.ID] = int64(u.CPU), u.RSS
-		}
 	}
 	return a, nil
 }

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"testing"
 	"unsafe"
-
-	"golang.org/x/sys/unix"
 )
 
 // TestHeapIsAdvised: what is allocated afterwards lies where Linux has been asked for huge pages.
@@ -29,18 +27,20 @@ func TestHeapIsAdvised(t *testing.T) {
 	}
 }
 
-// The runtime clears the whole of an ordinary allocation if any of its pages was used before.
+// The runtime clears the whole of an ordinary allocation if its first page was used before.
 func TestAdviseTouchesNoMemory(t *testing.T) {
+	if limited() {
+		t.Skip("addresses are limited, so Advise does nothing")
+	}
 	const size = 256 << 20
 	runtime.KeepAlive(make([]byte, size/16))
 	runtime.GC()
 	Advise(size)
-	var usage unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &usage); err != nil {
-		t.Fatal(err)
-	}
-	if peak := usage.Maxrss << 10; peak > size/2 {
-		t.Errorf("the peak resident memory is %d MiB after advising %d MiB", peak>>20, size>>20)
+	status, _ := os.ReadFile("/proc/self/status")
+	_, peak, _ := strings.Cut(string(status), "VmHWM:")
+	var kib int
+	if _, err := fmt.Sscan(peak, &kib); err != nil || kib<<10 > size/2 {
+		t.Errorf("the peak resident memory is %d MiB after advising %d MiB; error: %v", kib>>10, size>>20, err)
 	}
 }
 
