@@ -167,7 +167,7 @@ func (s *State) accept(out *effect.Output) {
 		s.accepted++
 		if !at.ordered {
 			at.round.accepted = true
-			s.prepare(&at.round, at.round.proposal, out)
+			s.prepare(&at.round, out)
 		}
 	}
 }
@@ -185,8 +185,11 @@ func (s *State) voteFor(proposal *wire.Envelope) wire.Vote {
 	return wire.Vote{View: m.View, Ordinal: m.Ordinal, Proposal: proposal.Digest, Incarnations: s.cfg.Membership}
 }
 
-// prepare sends this replica's only PREPARE of a round, unless it leads the view or abstains.
-func (s *State) prepare(r *round, proposal *wire.Envelope, out *effect.Output) {
+// prepare votes for the proposal of a round.
+func (s *State) prepare(r *round, out *effect.Output) { s.announce(r, r.proposal, out) }
+
+// announce sends this replica's only PREPARE of a round, unless it leads the view or abstains.
+func (s *State) announce(r *round, proposal *wire.Envelope, out *effect.Output) {
 	vote := s.voteFor(proposal)
 	if r.announced || s.leads() || vote.Ordinal <= s.abstains || out.Past {
 		return
@@ -260,6 +263,6 @@ func (s *State) voteLate(at *slot, out *effect.Output) {
 	if vote.Ordinal <= s.executed {
 		r = &round{} // an executed slot keeps no round; only Install gets here, once for each view
 	}
-	s.prepare(r, at.proposal, out)
+	s.announce(r, at.proposal, out)
 	s.commit(r, at.proposal, out)
 }

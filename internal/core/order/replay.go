@@ -59,7 +59,7 @@ func (s *State) Reconsider(out *effect.Output) {
 			continue
 		}
 		if o <= s.accepted && !at.ordered && s.live() {
-			s.prepare(&at.round, at.round.proposal, out)
+			s.prepare(&at.round, out)
 		}
 		s.certify(at, at.round.proposal.Msg.(*wire.PrePrepare), out)
 	}
