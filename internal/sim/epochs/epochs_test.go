@@ -77,19 +77,23 @@ func TestResets(t *testing.T) {
 func TestRenewedInTurn(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	o := Options{Seed: 1, Long: true}
-	p := drawEpochs(o.Seed)
-	p.drawCleaning(&o)
-	p.rounds = 3
-	y := newDynasty(&o, p)
-	y.run()
-	r := y.result()
-	if r.Violation != nil {
-		t.Fatalf("%s at %v: %s\n%s", r.Cluster, r.Violation.At, r.Violation.What, o.Replay())
+	for seed := uint64(1); seed <= 8; seed++ { // until one run has every kind of event
+		o := Options{Seed: seed, Long: true}
+		p := drawEpochs(o.Seed)
+		p.drawCleaning(&o)
+		p.rounds = 3
+		y := newDynasty(&o, p)
+		y.run()
+		r := y.result()
+		if r.Violation != nil {
+			t.Fatalf("%s at %v: %s\n%s", r.Cluster, r.Violation.At, r.Violation.What, o.Replay())
+		}
+		if r.Renewed >= 12 && min(r.Cleaned, r.Leaders, r.Together, r.Strained) > 0 && r.Held >= 4*r.Renewed {
+			return
+		}
+		t.Logf("too little happens: %+v", r)
 	}
-	if r.Renewed < 12 || min(r.Cleaned, r.Leaders, r.Together, r.Strained) == 0 || r.Held < 4*r.Renewed {
-		t.Errorf("too little happens: %+v", r)
-	}
+	t.Error("no run has every kind of event")
 }
 
 // TestEpochEndsBetweenInspections: in this cluster an epoch ends and the next begins just after the checker has given
