@@ -38,6 +38,7 @@ type node struct {
 	accepted       map[check.UpdateKey]bool // updates of clients that it took, and has not refused since
 	own            uint64                   // its own requests that it has executed
 	ownAt          map[uint64]clock.Instant // when, since the storm
+	flow           flowModel
 }
 
 // correct reports whether the node follows the protocol.
@@ -240,6 +241,8 @@ func (w *world) observe(n *node, out *effect.Output) {
 			for k := range m.List {
 				w.promises.parted(n.ID, s, &m.List[k])
 			}
+		} else if m, ok := s.Msg.(*wire.PreorderRequest); ok && w.plan.auth && len(m.Updates) > 0 {
+			n.flow.sent(w.now, m.Seq)
 		}
 	}
 	for i := range out.Deliver {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -177,33 +176,10 @@ func (w *world) introducing(n *node, m *wire.PreorderRequest) {
 		if h == nil || h.origin != n.ID || h.since != clock.Never {
 			continue
 		}
-		h.since = max(h.submitted, min(w.now, n.room(m.Seq, w.plan.eager()))) // a full request waits for no other
+		h.since = max(h.submitted, min(w.now, w.capacity(n, m.Seq))) // a full request waits for no other
 		t := w.terms()
 		if late := w.now.Sub(h.since); w.bounded() && late > t.request && !w.unsteady(n.ID, h.since, w.now) {
 			w.fail("%s introduces an update %v after it had capacity; the limit is %v", n.ID, late, t.request)
-		}
-	}
-}
-
-// room is when a replica may introduce a request of its own: its window is full before; Never if it still is.
-func (n *node) room(seq uint64, window int) clock.Instant {
-	if seq <= uint64(window) {
-		return 0
-	}
-	if before := seq - uint64(window); before <= n.own {
-		return n.ownAt[before]
-	}
-	return clock.Never
-}
-
-// eager is how many own requests may be on their way before the next may wait for one of them.
-func (p *plan) eager() int { return min(preorder.Eager, p.limits.InFlight) }
-
-// ownExecuted notes how many of its own requests a replica has executed.
-func (w *world) ownExecuted(n *node, own uint64) {
-	for ; n.own < own; n.own++ {
-		if w.calm.stage != raging {
-			n.ownAt[n.own+1] = w.now
 		}
 	}
 }
@@ -358,7 +334,7 @@ func (w *world) overdue() {
 		for id := range h.remaining.All() {
 			w.hold(h, id)
 		}
-		if room := n.room(w.history.introduced[n.ID.Index()]+1, w.plan.eager()); h.since == clock.Never && w.bounded() &&
+		if room := w.capacity(n, w.history.introduced[n.ID.Index()]+1); h.since == clock.Never && w.bounded() &&
 			room != clock.Never && !w.unsteady(n.ID, h.submitted, w.now) {
 			if late, t := w.now.Sub(max(room, h.submitted)), w.terms(); late > t.request {
 				w.fail("%s has not introduced an update %v after it had capacity", n.ID, late)
