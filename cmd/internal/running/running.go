@@ -106,6 +106,9 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 		return err
 	}
 	hugepages.Advise(heapAtFullLoad)
+	if ownProcess(on) {
+		shareCPUs(cfg, on.Log)
+	}
 	faults := c.newInjector(on, cfg)
 	defer faults.close()
 	stop, err := c.StartProfile()
