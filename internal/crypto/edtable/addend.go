@@ -5,6 +5,7 @@ import (
 
 	"filippo.io/edwards25519"
 	"filippo.io/edwards25519/field"
+	fp "github.com/cloudflare/circl/math/fp25519"
 )
 
 // The library adds points of any form, in ten multiplications and with a check of each. What is in a table has a form
@@ -12,7 +13,7 @@ import (
 // them.
 
 // addend is a point of a table: y+x, y-x and 2dxy. They are encoded, so that they occupy only two cache lines.
-type addend struct{ plus, minus, product [32]byte }
+type addend struct{ plus, minus, product fp.Elt }
 
 // doubleD is twice the constant d of the curve, which is -121665/121666.
 var doubleD = sync.OnceValue(func() *field.Element {
@@ -47,15 +48,14 @@ func addends(points []edwards25519.Point) []addend {
 	return list
 }
 
-// sum is a point to which addends are added: x/z and y/z, and t is xy/z.
-type sum struct{ x, y, z, t field.Element }
+// sum is a point to which addends are added: x/z and y/z, and t is xy/z. It uses CIRCL's field arithmetic, which is
+// faster than package field and works directly on encoded values.
+type sum struct{ x, y, z, t fp.Elt }
 
-// sumOf returns the encoded sum of terms.
-func sumOf(terms []term) [32]byte {
+// sumOf returns the encoded sum of terms. ok is false only if the arithmetic or a table is defective.
+func sumOf(terms []term) (encoded [32]byte, ok bool) {
 	prefetch(terms)
-	var s sum
-	s.y.One()
-	s.z.One()
+	s := sum{y: fp.Elt{1}, z: fp.Elt{1}}
 	for _, t := range terms {
 		s.add(t)
 	}
@@ -69,35 +69,41 @@ func decode(e *field.Element, value *[32]byte) *field.Element {
 }
 
 func (s *sum) add(t term) {
+	var a, b, c, d fp.Elt
 	plus, minus := &t.plus, &t.minus
-	if t.negative { // the negated point's x has the other sign
-		plus, minus = minus, plus
+	e, f, g, h := &a, &c, &d, &b // where AddSub leaves b-a, d-c, d+c and b+a
+	if t.negative {              // the negated point's x has the other sign
+		plus, minus, f, g = minus, plus, g, f
 	}
-	var a, b, c, d, e, f, g, h field.Element
-	a.Multiply(a.Subtract(&s.y, &s.x), decode(&e, minus))
-	b.Multiply(b.Add(&s.y, &s.x), decode(&f, plus))
-	c.Multiply(&s.t, decode(&g, &t.product))
-	d.Add(&s.z, &s.z)
-	e.Subtract(&b, &a)
-	h.Add(&b, &a)
-	if t.negative {
-		f.Add(&d, &c)
-		g.Subtract(&d, &c)
-	} else {
-		f.Subtract(&d, &c)
-		g.Add(&d, &c)
-	}
-	s.x.Multiply(&e, &f)
-	s.y.Multiply(&g, &h)
-	s.t.Multiply(&e, &h)
-	s.z.Multiply(&f, &g)
+	fp.AddSub(&s.y, &s.x) // y+x and y-x
+	fp.Mul(&a, &s.x, minus)
+	fp.Mul(&b, &s.y, plus)
+	fp.Mul(&c, &s.t, &t.product)
+	fp.Add(&d, &s.z, &s.z)
+	fp.AddSub(&b, &a)
+	fp.AddSub(&d, &c)
+	fp.Mul(&s.x, e, f)
+	fp.Mul(&s.y, g, h)
+	fp.Mul(&s.t, e, h)
+	fp.Mul(&s.z, f, g)
 }
 
-// encode is the point as keys and signatures have it.
-func (s *sum) encode() (b [32]byte) {
-	var z, x, y field.Element
-	invert(&z, &s.z)
-	copy(b[:], y.Multiply(&s.y, &z).Bytes())
-	b[31] |= byte(x.Multiply(&s.x, &z).IsNegative() << 7)
-	return b
+// encode returns the point in the format of keys and signatures, and whether it is on the curve. CIRCL runs different
+// code on different CPUs, so its result is checked with the other library.
+func (s *sum) encode() (b [32]byte, ok bool) {
+	x, y, z, t := element(s.x), element(s.y), element(s.z), element(s.t)
+	var inverse, zero field.Element
+	if _, err := new(edwards25519.Point).SetExtendedCoordinates(&x, &y, &z, &t); err != nil || z.Equal(&zero) == 1 {
+		return b, false
+	}
+	invert(&inverse, &z)
+	copy(b[:], y.Multiply(&y, &inverse).Bytes())
+	b[31] |= byte(x.Multiply(&x, &inverse).IsNegative() << 7)
+	return b, true
+}
+
+// element converts a value of up to 256 bits.
+func element(value fp.Elt) (e field.Element) {
+	fp.Modp(&value) // decode would ignore the highest bit
+	return *decode(&e, (*[32]byte)(&value))
 }

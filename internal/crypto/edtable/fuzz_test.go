@@ -64,6 +64,12 @@ func plusOrder(s []byte) []byte {
 func agree(t *testing.T, key, message []byte, sigs ...[]byte) {
 	t.Helper()
 	tabled := NewKey(key)
+	if tabled.negated != nil { // or the fallback would hide an error in the additions
+		terms := generator().appendTerms(nil, hashScalar(sigs...))
+		if _, ok := sumOf(tabled.negated.appendTerms(terms, hashScalar(message))); !ok {
+			t.Errorf("key %x, message %x: a sum is not on the curve", key, message)
+		}
+	}
 	var cold, warm Cache
 	if len(key) == ed25519.PublicKeySize {
 		for range minUses {

@@ -45,5 +45,9 @@ func (k *Key) Verify(message, sig []byte) bool {
 		return false
 	}
 	terms := generator().appendTerms(make([]term, 0, 2*maxDigits), s)
-	return sumOf(k.negated.appendTerms(terms, challenge)) == [32]byte(sig[:32])
+	r, ok := sumOf(k.negated.appendTerms(terms, challenge))
+	if !ok {
+		return ed25519.Verify(k.key, message, sig)
+	}
+	return r == [32]byte(sig[:32])
 }

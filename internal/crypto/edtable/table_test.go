@@ -28,8 +28,8 @@ func TestEveryDigit(t *testing.T) {
 			clear(bytes[1:])
 			small, _ := edwards25519.NewScalar().SetUniformBytes(bytes)
 			for _, k := range []*edwards25519.Scalar{k, small.Negate(small)} {
-				got, want := sumOf(table.appendTerms(nil, k)), new(edwards25519.Point).ScalarBaseMult(k).Bytes()
-				if got != [32]byte(want) {
+				got, ok := sumOf(table.appendTerms(nil, k))
+				if want := new(edwards25519.Point).ScalarBaseMult(k).Bytes(); !ok || got != [32]byte(want) {
 					t.Fatalf("width %d, scalar %x: the product is %x, want %x", width, k.Bytes(), got, want)
 				}
 			}
