@@ -5,7 +5,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -46,6 +48,23 @@ func TestOperators(t *testing.T) {
 	}
 	awaitPage(t, own, "/readyz", http.StatusServiceUnavailable, "connected to 2 replicas, itself included, and needs 3")
 	awaitPage(t, own, "/healthz", http.StatusOK, "ok")
+}
+
+// A replica of a cluster on one machine uses a quarter of the CPUs, unless GOMAXPROCS says otherwise.
+func TestLocalReplicasShareCPUs(t *testing.T) {
+	if os.Getenv("GOMAXPROCS") != "" {
+		t.Skip("GOMAXPROCS hides the number of available CPUs")
+	}
+	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
+	expect := func(id, cpus int) {
+		admin := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1))
+		spawn(t, "prime", "run", "--dir", c.folder(id), "--admin", admin).until("the metrics address",
+			func(text string) bool { return strings.Contains(text, admin) })
+		awaitPage(t, admin, "/metrics", http.StatusOK, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", cpus))
+	}
+	expect(1, (runtime.GOMAXPROCS(0)+3)/4)
+	t.Setenv("GOMAXPROCS", "7")
+	expect(2, 7)
 }
 
 // awaitPage asks for a page until it is as it should be.

@@ -60,8 +60,8 @@ type runner struct {
 	program Program
 	known   func() []prime.Trouble // what the process lacks
 	runs    bool                   // the replica has been opened in this process
-	// crashes: what the process prints when it crashes is the replica's.
-	crashes bool
+	// ownProcess is false in tests that share their process, and with it the crash output and the runtime's settings.
+	ownProcess bool
 }
 
 // Replica runs a replica until it is told to stop, or cannot go on.
@@ -69,7 +69,7 @@ func Replica(on *commandline.Invocation, f Flags, p Program) error {
 	if err := commandline.CheckFaultFlags(f.WAN, f.Puppet); err != nil {
 		return err
 	}
-	c := &runner{Flags: f, program: p, crashes: ownProcess(on)}
+	c := &runner{Flags: f, program: p, ownProcess: ownProcess(on)}
 	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
 		c.known = known
 		if err := c.settingsFlag.link(c.Dir); err != nil {
@@ -106,7 +106,7 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 		return err
 	}
 	hugepages.Advise(heapAtFullLoad)
-	if ownProcess(on) {
+	if c.ownProcess {
 		shareCPUs(cfg, on.Log)
 	}
 	faults := c.newInjector(on, cfg)
@@ -162,7 +162,7 @@ func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults i
 		return err
 	}
 	c.runs = true
-	if c.crashes {
+	if c.ownProcess {
 		keepCrashes(cfg.Dir, on.Log)
 	}
 	operators.serve(r, on.Log)
