@@ -114,9 +114,12 @@ tokens: ## Test prime-pkcs11; needs a C compiler
 lockservice: ## Test examples/lockservice
 	cd examples/lockservice && export CGO_ENABLED=0 && $(GO) vet ./... && $(GO) test -count=1 -vet=off ./...
 
+# Signature verification has three implementations of its field arithmetic, so the two other ones are tested as well.
 gates: ## Run the part of test-all without the race detector: simulations, real processes, reconfigurations
 	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
 	CGO_ENABLED=0 $(GO) test -vet=off $(call marked,gates)
+	CGO_ENABLED=0 GODEBUG=cpu.adx=off $(GO) test -count=1 -vet=off ./internal/crypto/edtable
+	CGO_ENABLED=0 $(GO) test -tags purego -vet=off ./internal/crypto/edtable
 	CGO_ENABLED=0 $(GO) -C test/database test -count=1 -timeout 30m ./...
 
 database: ## Kill replicas whose application has 1 GiB in bbolt; needs 15 GB of disk

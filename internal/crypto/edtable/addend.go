@@ -75,7 +75,7 @@ func (s *sum) add(t term) {
 	if t.negative {              // the negated point's x has the other sign
 		plus, minus, f, g = minus, plus, g, f
 	}
-	fp.AddSub(&s.y, &s.x) // y+x and y-x
+	fp.AddSub(&s.y, &s.x) // y+x and y-x; the arguments of AddSub must not alias
 	fp.Mul(&a, &s.x, minus)
 	fp.Mul(&b, &s.y, plus)
 	fp.Mul(&c, &s.t, &t.product)

@@ -65,9 +65,10 @@ func agree(t *testing.T, key, message []byte, sigs ...[]byte) {
 	t.Helper()
 	tabled := NewKey(key)
 	if tabled.negated != nil { // or the fallback would hide an error in the additions
-		terms := generator().appendTerms(nil, hashScalar(sigs...))
-		if _, ok := sumOf(tabled.negated.appendTerms(terms, hashScalar(message))); !ok {
-			t.Errorf("key %x, message %x: a sum is not on the curve", key, message)
+		for _, s := range []*edwards25519.Scalar{edwards25519.NewScalar(), hashScalar(sigs...)} {
+			if _, ok := sumOf(tabled.negated.appendTerms(generator().appendTerms(nil, s), hashScalar(message))); !ok {
+				t.Errorf("key %x, message %x, S %x: the sum is not on the curve", key, message, s.Bytes())
+			}
 		}
 	}
 	var cold, warm Cache
