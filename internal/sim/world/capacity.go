@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // The latency bound counts from when an origin has capacity for an update (docs/spec/latency-bound.md). This file
@@ -15,7 +17,8 @@ import (
 // slowRequests is the number of slow signed requests in flight at which an origin may hold back the next one.
 const slowRequests = 4
 
-// flowModel follows one origin's requests with signed updates.
+// flowModel follows one origin's requests with signed updates. It excuses more than the core needs in two cases: it
+// keeps its latencies across a restart, and a permitted wait also excuses the time that an update waited before it.
 type flowModel struct {
 	flights   []flight      // not executed, oldest first
 	newest    uint64        // the highest sequence number sent
@@ -30,10 +33,12 @@ type flight struct {
 	sent clock.Instant
 }
 
-// sent records a request, unless it is repeated after a restart.
-func (f *flowModel) sent(now clock.Instant, seq uint64) {
-	if seq > f.newest {
-		f.newest, f.flights = seq, append(f.flights, flight{seq, now})
+// sent records the requests among sends, except those that are repeated after a restart.
+func (f *flowModel) sent(now clock.Instant, sends []effect.Send) {
+	for i := range sends {
+		if m, ok := sends[i].Msg.(*wire.PreorderRequest); ok && len(m.Updates) > 0 && m.Seq > f.newest {
+			f.newest, f.flights = m.Seq, append(f.flights, flight{m.Seq, now})
+		}
 	}
 }
 

@@ -241,12 +241,13 @@ func (w *world) observe(n *node, out *effect.Output) {
 			for k := range m.List {
 				w.promises.parted(n.ID, s, &m.List[k])
 			}
-		} else if m, ok := s.Msg.(*wire.PreorderRequest); ok && w.plan.auth && len(m.Updates) > 0 {
-			n.flow.sent(w.now, m.Seq)
 		}
 	}
 	for i := range out.Deliver {
 		w.deliver(n, &out.Deliver[i])
+	}
+	if w.plan.auth {
+		n.flow.sent(w.now, out.Sends) // after the deliveries, because a step executes before it sends
 	}
 	w.stabilised(n, out)
 }
