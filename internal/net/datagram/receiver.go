@@ -22,6 +22,7 @@ type receiver struct {
 	ackAt    clock.Instant // when the next acknowledgement is due
 	partials []partial     // at most mostPartials
 	held     int           // bytes that partials have when they are complete
+	spare    [][]byte      // at most MaxFragments buffers of BodySize, for later fragments
 }
 
 // partial is a message of which fragments are missing.
@@ -167,7 +168,7 @@ func (l *Link) fragment(now clock.Instant, c *chunk, deliver func([]byte)) {
 		l.counters.Overlaps++ // of a message of the same number: no correct peer does that
 		return
 	}
-	p.parts[c.index] = bytes.Clone(c.bytes) // memory is allocated for bytes that have arrived, not for those announced
+	p.parts[c.index] = r.clone(c.bytes) // memory is allocated for bytes that have arrived, not for those announced
 	if p.missing--; p.missing == 0 {
 		whole := bytes.Join(p.parts, nil)
 		r.drop(i)
@@ -182,7 +183,26 @@ func (r *receiver) forget(id uint64) {
 	}
 }
 
+// clone copies a fragment. A full one gets a reusable buffer, or every large message would be allocated twice.
+func (r *receiver) clone(fragment []byte) []byte {
+	if len(fragment) < fragmentSize {
+		return bytes.Clone(fragment)
+	}
+	last := len(r.spare) - 1
+	if last < 0 {
+		return append(make([]byte, 0, BodySize), fragment...)
+	}
+	buffer := r.spare[last]
+	r.spare = r.spare[:last]
+	return append(buffer, fragment...)
+}
+
 func (r *receiver) drop(i int) {
+	for _, part := range r.partials[i].parts {
+		if len(part) >= fragmentSize && len(r.spare) < MaxFragments {
+			r.spare = append(r.spare, part[:0])
+		}
+	}
 	r.held -= r.partials[i].total
 	r.partials = slices.Delete(r.partials, i, i+1)
 }
