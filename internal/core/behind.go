@@ -137,11 +137,16 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 		return
 	}
 	r.preorder.Help(env.Sender, m.Preorders, out)
-	if m.View == r.order.View() && m.Installed == m.View && r.votesQueued(now, m.Executed+1) {
-		return
+	// A peer that lags because it is busy has the earlier answers in its queues, and more copies would slow it further.
+	var interval time.Duration
+	if m.View == r.order.View() && m.Installed == m.View {
+		if r.votesQueued(now, m.Executed+1) {
+			return
+		}
+		interval = r.cfg.Timing.Retransmit
 	}
 	if m.Executed < r.executed() || m.Executed < r.order.Known() {
-		r.order.Help(env.Sender, m.Executed, out)
+		r.order.Help(now, env.Sender, m.Executed, interval, out)
 	}
 }
 

@@ -83,6 +83,7 @@ type slot struct {
 	learned  bool             // nothing here proves it: others told what it was, or it was executed long ago
 	eligible wire.Vector      // E of this ordinal, once accepted
 	passed   group.Set        // who was sent the proposal because it asked
+	helped   recipients       // see Help
 	resent   group.Set        // peers that were sent its messages again; see Resend
 }
 

@@ -1,6 +1,8 @@
 package order
 
 import (
+	"time"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -147,8 +149,8 @@ func (s *State) SeenAfter(ordinal uint64, then clock.Instant) bool {
 const helpBytes = 256 << 10
 
 // Help sends a peer that has executed less than is ordered here what it lacks, the oldest first: commit certificates, and for
-// what a view change bound its window and the proposals.
-func (s *State) Help(from group.ID, executed uint64, out *effect.Output) {
+// what a view change bound its window and the proposals. The peer is sent each proof once per interval.
+func (s *State) Help(now clock.Instant, from group.ID, executed uint64, interval time.Duration, out *effect.Output) {
 	if executed < s.Collected() {
 		out.Emit(trace.Event{Kind: trace.OutOfHistory, Peer: from, Ordinal: executed + 1})
 		return
@@ -164,8 +166,26 @@ func (s *State) Help(from group.ID, executed uint64, out *effect.Output) {
 		if at == nil || !at.ordered || at.learned {
 			return
 		}
-		bytes += s.prove(o, at, to, &sent, out)
+		if interval == 0 || at.helped.add(now, from, interval) {
+			bytes += s.prove(o, at, to, &sent, out)
+		}
 	}
+}
+
+// recipients are the peers that were sent the proof of an ordinal in the current interval. They are not logged.
+type recipients struct {
+	peers group.Set
+	until clock.Instant
+}
+
+// add reports whether the peer is new in this interval.
+func (r *recipients) add(now clock.Instant, peer group.ID, interval time.Duration) bool {
+	if now >= r.until {
+		*r = recipients{until: now.Add(interval)}
+	}
+	known := r.peers.Has(peer)
+	r.peers = r.peers.With(peer)
+	return !known
 }
 
 // prove sends the proof that an ordinal is ordered, and returns about how many bytes it has. sent is the window of a
