@@ -190,3 +190,21 @@ func TestLeaderHasQuantumForProposals(t *testing.T) {
 		}
 	}
 }
+
+// While requests wait, a round verifies three times as many of a peer's votes as signatures of its clients.
+func TestVotesGetMoreThanRequests(t *testing.T) {
+	t.Parallel()
+	c, _ := signingClients(t)
+	p := c.idlePool(c.verifier())
+	p.nextRound()
+	p.Offer(3, wire.Bounded, c.one(3, c.fullRequest(1)).Raw)
+	for ordinal := range uint64(100) {
+		p.Offer(3, wire.Bounded, c.one(3, &wire.Commit{Vote: wire.Vote{View: 1, Ordinal: ordinal + 1}}).Raw)
+	}
+	for p.class[requestLanes].lanes[2].next == 0 {
+		p.serveOne()
+	}
+	if got, want := len(p.Take(nil, wire.Bounded, 100)), 3*quanta[requestLanes]; got != want {
+		t.Errorf("%d votes are verified before a request, want %d", got, want)
+	}
+}

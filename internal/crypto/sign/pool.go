@@ -66,6 +66,11 @@ var quanta = [wire.Classes + 1]int{16, 16, 4, 4, requestLanes: 16}
 // up at a busy replica, which would then suspect it.
 const leaderQuantum = 8
 
+// voteQuantum is the quantum of a BOUNDED lane where requests have their own lanes. Even the cheapest vote is charged a
+// verification, so with equal quanta a busy replica would fall behind in the votes. It would then not see that requests
+// are certified, and verify them all.
+const voteQuantum = 48
+
 // slice is how many signatures a worker verifies for one message before others get their turn. Only updates and the
 // certificates of a REPORT are cut into slices: everything else that a message can hold is bounded by the size of the group.
 const slice = 16
@@ -293,6 +298,8 @@ func (p *Pool) nextRound() {
 			l, quantum := &c.lanes[j], quanta[i]
 			if i == int(wire.Timely)-1 && group.FromIndex(j) == group.ID(p.leader.Load()) {
 				quantum = max(quantum, leaderQuantum*len(c.lanes))
+			} else if i == int(wire.Bounded)-1 && p.limits.SignedUpdates {
+				quantum = voteQuantum
 			}
 			if l.credit = min(l.credit, 0) + quantum; l.credit > 0 {
 				c.funded = c.funded.With(group.FromIndex(j))
