@@ -34,14 +34,14 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 		return
 	}
 	leader := preorder.Leader{Accepted: r.order.Accepted()[r.cfg.Self.Index()].Seq, Longest: r.cfg.Timing.OfferWait()}
-	usual, _ := r.suspect.Usual()
-	leader.Usual = min(usual, leader.Longest)
 	if r.order.Installed() {
 		leader.ID = r.order.Leader()
 	}
 	// Clients that send their next update on a result need about as long for that as the group for two rounds of votes:
 	// they wait for the same processors and disks.
 	leader.Gather = min(2*r.suspect.Ordinal(), MostGather)
+	usual, _ := r.suspect.Usual()
+	leader.Usual = min(usual, leader.Longest) + leader.Gather // a correct leader waits that long for other offers
 	leader.Ordinal = r.suspect.Ordinal()
 	r.order.Gather(leader.Gather)
 	if t := &r.cfg.Timing; r.recon != nil { // where votes take long, so do acknowledgements: parts would be in vain

@@ -297,3 +297,61 @@ func TestQueuedVotesStartNoCatchUp(t *testing.T) {
 		t.Errorf("%d OUTLINE-ASKs are sent for %d ordinals", c.outlines, ordinals)
 	}
 }
+
+// A replica whose votes and certificates wait in its queues keeps sending STATUS. Each peer answers with a certificate
+// once per retransmission interval, and not once per STATUS. Certificates that are really lost are sent again.
+func TestLaggingReplicaGetsEachCertificateOnce(t *testing.T) {
+	t.Parallel()
+	type certificate struct {
+		from    group.ID
+		ordinal uint64
+	}
+	c := newSaturated(t, 8, 8, 8, 8)
+	c.perTick = 1
+	last, repeated, interval := map[certificate]clock.Instant{}, 0, config.Local().Timing.Retransmit
+	c.run(time.Second)
+	c.lost = func(a addressed) bool {
+		e := a.in.Message
+		if a.to != 3 || e == nil {
+			return false
+		}
+		if m, ok := e.Msg.(*wire.Certificate); ok {
+			key := certificate{e.Sender, wire.OrdinalOf(m)}
+			if before, sent := last[key]; sent {
+				if repeated++; c.now.Sub(before) < interval {
+					t.Fatalf("%s repeats the certificate of ordinal %d after %v", key.from, key.ordinal, c.now.Sub(before))
+				}
+			}
+			last[key] = c.now
+		}
+		return e.Kind == wire.KindCertificate || e.Kind == wire.KindCommit || e.Kind == wire.KindOutline
+	}
+	c.run(20 * time.Millisecond)
+	c.perTick = 0
+	if c.run(10 * interval); repeated == 0 {
+		t.Error("no lost certificate is sent again")
+	}
+}
+
+// A correct leader may hold an offer while it waits for those of other origins. The origin allows for that, or it
+// would leave the fast path under load.
+func TestOriginAllowsForTheLeadersWait(t *testing.T) {
+	t.Parallel()
+	c := newSaturated(t, 8, 8, 8, 8)
+	c.perTick = 0
+	for range 50 {
+		c.submit(1, 1)
+		c.run(40 * time.Millisecond)
+	}
+	c.lost = func(a addressed) bool { return a.to == 0 && requestOf(a.in) != nil }
+	c.submit(1, 1)
+	start, copies := c.now, len(c.sent)
+	for len(c.sent) == copies && c.now.Sub(start) < time.Second {
+		c.run(saturatedTick)
+	}
+	const ordinal = 2 * saturatedTick
+	want := c.replicas[1].core.Status().Judgement.Usual + 2*ordinal
+	if got := c.now.Sub(start); got < want || got > want+2*saturatedTick {
+		t.Errorf("the offer is released after %v, want %v", got, want)
+	}
+}
