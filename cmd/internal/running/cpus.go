@@ -15,7 +15,7 @@ func shareCPUs(cfg config.Config, log *slog.Logger) {
 	cpus := runtime.GOMAXPROCS(0)
 	if share := cpuShare(cfg, cpus); share < cpus && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(share)
-		log.Info("sharing this machine's CPUs with the other replicas; set GOMAXPROCS to override", "cpus", share)
+		log.Debug("sharing this machine's CPUs with the other replicas; set GOMAXPROCS to override", "cpus", share)
 	}
 }
 
