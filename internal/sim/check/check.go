@@ -11,10 +11,13 @@ import (
 // Allowance is how long an update may take where messages need so long, and commits of a log: the terms of
 // docs/spec/latency-bound.md. A message that promises something waits for the commit under way, for
 // the pause after that, and for its own.
-func Allowance(g group.Group, t *core.Timing, latency, commit time.Duration) time.Duration {
+//
+// pongHold is how long correct replicas still hold a PONG because of earlier, slower commits. It raises only the limit
+// on the leader's turnaround time.
+func Allowance(g group.Group, t *core.Timing, latency, commit, pongHold time.Duration) time.Duration {
 	step := latency + 2*commit + 5*time.Millisecond
 	s := &t.Suspect
-	role := max(s.Floor, 2*step)*time.Duration(s.KLat)/1000 + s.Delta
+	role := max(s.Floor, 2*step, 2*latency+pongHold)*time.Duration(s.KLat)/1000 + s.Delta
 	change := role + s.Check + 12*step
 	bad := time.Duration(2*g.F() + g.K() + 1)
 	return 10*step + role + bad*change + 2*t.Retransmit

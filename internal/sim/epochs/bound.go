@@ -22,7 +22,7 @@ type pledge struct {
 func (c *court) allows() time.Duration {
 	p, r := c.y.plan, c.y.newest
 	timing := driver.LocalSettings(1, p.node, r.Cluster).Timing
-	return check.Allowance(r.Group, &timing, p.net.LatencyMax, p.commit)
+	return check.Allowance(r.Group, &timing, p.net.LatencyMax, p.commit, 0) // disks keep their speed
 }
 
 // works reports whether every correct member of the last epoch has shown that it works: it has executed an

@@ -59,9 +59,20 @@ func (l *life) slowestCommit() (most time.Duration) {
 	return most
 }
 
+// longestPongHold is the longest time for which a running correct replica holds a PONG. The hold outlasts a period of
+// slow commits; see "Disks" in docs/spec/latency-bound.md.
+func (l *life) longestPongHold() (longest time.Duration) {
+	for _, d := range l.lives {
+		if d.up && !d.liar() {
+			longest = max(longest, d.Host.Patience())
+		}
+	}
+	return longest
+}
+
 // allows is the bound for an update that is accepted now.
 func (l *life) allows() time.Duration {
-	return check.Allowance(l.plan.group, &l.plan.timing, l.plan.net.LatencyMax, l.slowestCommit())
+	return check.Allowance(l.plan.group, &l.plan.timing, l.plan.net.LatencyMax, l.slowestCommit(), l.longestPongHold())
 }
 
 // changed notes that replicas came or went, or that disks have become slower.

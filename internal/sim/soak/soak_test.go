@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/sim/simtest"
 )
@@ -76,5 +77,44 @@ func TestLifeCountsTheLast(t *testing.T) {
 	}
 	if r := l.report(); r.Checkpoints != 0 || r.Shortened != 0 {
 		t.Errorf("%d checkpoints, %d times shortened", r.Checkpoints, r.Shortened)
+	}
+}
+
+// TestBoundAfterSlowCommits checks that the bound covers the leader's limit while replicas remember slow commits, and
+// that both return to their normal values afterwards.
+func TestBoundAfterSlowCommits(t *testing.T) {
+	t.Parallel()
+	o := &Options{Seed: 1, Long: 31 * time.Second}
+	p := drawLife(o)
+	p.commit, p.trouble = time.Millisecond, time.Hour
+	l, err := newLife(o, p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	setCommit := func(commit time.Duration) {
+		for _, d := range l.lives {
+			d.commit = commit
+		}
+		l.judge.changed()
+	}
+	limit := func() time.Duration { return l.lives[0].Host.Core().Status().Judgement.Limit }
+	normal := l.allows()
+	setCommit(500 * time.Millisecond)
+	l.after(8*time.Second, func() { setCommit(p.commit) })
+	var raisedLimit, raisedBound time.Duration
+	l.after(12*time.Second, func() { raisedLimit, raisedBound = limit(), l.allows() })
+	l.run()
+	if l.failed != nil {
+		t.Fatal(l.failed.What)
+	}
+	if raisedLimit <= limit() {
+		t.Errorf("the leader's limit is %v after the slow commits and %v later, want it to fall", raisedLimit, limit())
+	}
+	leaders := time.Duration(2*p.group.F() + p.group.K() + 1)
+	if raisedBound < leaders*raisedLimit {
+		t.Errorf("the bound is %v, but %d leaders may take %v each", raisedBound, leaders, raisedLimit)
+	}
+	if got := l.allows(); got != normal {
+		t.Errorf("the bound is %v at the end, want %v", got, normal)
 	}
 }
