@@ -88,8 +88,13 @@ func (j *judge) changed() {
 	if j.settled = clock.Never; present >= l.plan.group.Quorum() {
 		j.settled = l.now.Add(momentOfGrace)
 	}
-	allowed := l.allows()
-	for _, d := range l.lives {
+	j.extendBounds()
+}
+
+// extendBounds gives every pending update at least the bound of an update that is accepted now.
+func (j *judge) extendBounds() {
+	allowed := j.l.allows()
+	for _, d := range j.l.lives {
 		for _, u := range d.pending {
 			u.allowed = max(u.allowed, allowed)
 		}
@@ -237,6 +242,7 @@ func (j *judge) allowed() uint64 { return uint64(10 + 2*j.troubles) }
 func (j *judge) look() {
 	l := j.l
 	j.count()
+	j.extendBounds() // a slow commit can end, and raise the PONG hold, after its disk has recovered
 	if j.views > j.allowed() {
 		l.fail("view %d after %d faults, which justify %d: correct leaders are being replaced", j.views, j.troubles,
 			j.allowed())
@@ -250,6 +256,7 @@ func (j *judge) look() {
 			continue
 		}
 		j.largest = max(j.largest, d.Log.Extent().Bytes)
+		j.checkPongHold(d)
 		for key, u := range d.pending {
 			if took := j.served - u.served; took > u.allowed {
 				l.fail("%s has accepted update %d but not executed it for %v; the bound is %v", d.ID, key.Seq, took, u.allowed)
@@ -263,6 +270,16 @@ func (j *judge) look() {
 			check.Sizes{Limits: l.plan.limits, Group: l.plan.group}); err != nil {
 			l.fail("%s: %v", d.ID, err)
 		}
+	}
+}
+
+// checkPongHold verifies that a replica's commits explain its PONG hold. The bound depends on the hold, so a wrong one
+// would hide slow updates. A message waits for at most two commits and the pause between them. A replica that was
+// paused itself can miss up to two check intervals of that: one until its timer is due, and one that it tolerates.
+func (j *judge) checkPongHold(d *dweller) {
+	limit := 2*d.maxCommit + time.Millisecond + 2*j.l.plan.timing.Suspect.Check
+	if hold := d.Host.Patience(); hold > limit {
+		j.l.fail("%s holds PONGs for %v, but its commits explain only %v", d.ID, hold, limit)
 	}
 }
 

@@ -33,6 +33,7 @@ type dweller struct {
 	stored    driver.CheckpointStore
 	commit    time.Duration // that one takes at most
 	snapshot  time.Duration // likewise
+	maxCommit time.Duration // the highest value of commit that the current process has used
 	fails     bool          // half of its checkpoints come to nothing
 	lacking   time.Duration // for how long it has waited for a state, see judge.waits
 	held      clock.Instant // since when it takes nothing new, up to the last look; 0: it does
@@ -62,7 +63,7 @@ func (l *life) open(d *dweller, id group.ID) error {
 	if err != nil {
 		return err
 	}
-	d.state = &driver.HashApp{}
+	d.state, d.maxCommit = &driver.HashApp{}, 0
 	r.Attach(driver.NewApplication(d.state, driver.SmallQueues))
 	replay := false
 	if d.liar() {
@@ -133,6 +134,7 @@ func (d *dweller) bring(input func(now clock.Instant)) {
 }
 
 func (d *dweller) Schedule(t driver.Task, done func()) {
+	d.maxCommit = max(d.maxCommit, d.commit)
 	d.life.at(t.End(d.life.now, d.life.rng, d.commit, d.snapshot), done)
 }
 
