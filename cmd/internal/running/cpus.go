@@ -9,6 +9,10 @@ import (
 	"github.com/primebft/prime/internal/sys/address"
 )
 
+// maxReplicasPerCPU is the density up to which dividing the CPUs was measured to help. With 13 replicas on two CPUs, it
+// halves the throughput of signed updates.
+const maxReplicasPerCPU = 4
+
 // shareCPUs limits this process to its share of the CPUs if the whole cluster runs on this machine. Otherwise each
 // replica's scheduler would wake threads for CPUs that the other replicas are using (docs/adr/0068-speed.md).
 func shareCPUs(cfg config.Config, log *slog.Logger) {
@@ -22,10 +26,10 @@ func shareCPUs(cfg config.Config, log *slog.Logger) {
 // cpuShare returns how many of the available CPUs a replica uses at a time. Loopback addresses alone do not show that
 // the cluster is on one machine, because they may be tunnels.
 func cpuShare(cfg config.Config, cpus int) int {
-	if cfg.Node.Preset != config.PresetLocal {
+	replicas := cfg.Cluster.Replicas
+	if cfg.Node.Preset != config.PresetLocal || len(replicas) > maxReplicasPerCPU*cpus {
 		return cpus
 	}
-	replicas := cfg.Cluster.Replicas
 	for _, r := range replicas {
 		if !address.Loopback(r.PeerAddress) {
 			return cpus

@@ -37,3 +37,14 @@ func TestShareCPUs(t *testing.T) {
 		}
 	}
 }
+
+func TestCPUShareOfLargeClusters(t *testing.T) {
+	for _, c := range []struct{ replicas, cpus, want int }{{8, 2, 1}, {9, 2, 2}, {13, 2, 2}, {13, 4, 1}} {
+		var cfg config.Config
+		cfg.Node.Preset = config.PresetLocal
+		cfg.Cluster.Replicas = slices.Repeat([]config.Replica{{PeerAddress: "127.0.0.1:7100"}}, c.replicas)
+		if got := cpuShare(cfg, c.cpus); got != c.want {
+			t.Errorf("each of %d replicas uses %d of %d CPUs, want %d", c.replicas, got, c.cpus, c.want)
+		}
+	}
+}
