@@ -24,6 +24,9 @@ func (j *Judge) Progress(executed, ordered, farthest uint64) {
 	j.pool.Progress(executed, ordered, farthest)
 }
 
+// Executed says which requests the consumer has executed; see Pool.
+func (j *Judge) Executed(vector wire.Vector) { j.pool.Executed(vector) }
+
 // Check checks a whole message. It is 0 if the message is good, and Superseded if nobody needs to know that.
 func (j *Judge) Check(e *wire.Envelope) Reason {
 	_, why := j.pool.worthwhile(j.with, e.Sender, e) // e is shared with other receivers, so it is not marked

@@ -21,6 +21,7 @@ import (
 //
 // Where clients sign their updates, a request can take a thousand verifications. BOUNDED requests then wait in lanes of
 // their own, so that the votes that a peer sends after them overtake them, as they do in the transport.
+// Catch-up messages likewise overtake a long backlog; see lanesFor.
 type Pool struct {
 	verifier *Verifier
 	limits   wire.Limits
@@ -33,20 +34,25 @@ type Pool struct {
 	leader                      atomic.Uint32 // a group.ID; 0 if unknown
 	// told is, by peer, the last ordinal beyond the window of which it has brought a message that was passed on.
 	told []atomic.Uint64
+	// requests is, by origin, the last executed request; see Executed.
+	requests [group.MaxReplicas]atomic.Uint64
 
 	mu     sync.Mutex // guards the rest
 	work   sync.Cond
 	closed bool
 	counts []PeerStats
-	class  [wire.Classes + 1]classLanes // by class, less one; then requestLanes
-	turn   bool                         // of the BOUNDED messages that are ready, a request was taken last
+	class  [laneKinds]classLanes // by class, less one; then requestLanes and catchUpLanes
 }
 
-// requestLanes is the index in Pool.class of the lanes of BOUNDED requests with signed updates.
-const requestLanes = wire.Classes
+// Indices in Pool.class of the additional lanes that are used where clients sign.
+const (
+	requestLanes = wire.Classes + iota // BOUNDED requests
+	catchUpLanes                       // catch-up messages that bypass a backlog; they are taken as RECON
+	laneKinds
+)
 
 // byUrgency is the indices of Pool.class in the order in which workers serve them within a round.
-var byUrgency = [...]int{0, 1, requestLanes, 2, 3}
+var byUrgency = [...]int{0, catchUpLanes, 1, requestLanes, 2, 3}
 
 // classLanes is the lanes of one class. Peers are in a set if their lane is in that state.
 type classLanes struct {
@@ -56,10 +62,11 @@ type classLanes struct {
 	ready  group.Set // has an item to take at the head
 	worked group.ID  // whose turn it was, of workers
 	taken  group.ID  // whose turn it was, of the consumer
+	turn   bool      // the additional lanes of this class had the last turn; see source
 }
 
 // quanta is what a lane of each class may spend in a round, in signature verifications.
-var quanta = [wire.Classes + 1]int{16, 16, 4, 4, requestLanes: 16}
+var quanta = [laneKinds]int{16, 16, 4, 4, requestLanes: 16, catchUpLanes: 32}
 
 // leaderQuantum is the quantum of the leader's TIMELY lane, for each replica. A proposal has a summary of every replica
 // and overtakes the original summaries, so with an ordinary quantum a correct leader's proposals and PONGs would queue
@@ -126,10 +133,7 @@ func (p *Pool) Offer(from group.ID, class wire.Class, raw []byte) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c := &p.class[class-1]
-	if class == wire.Bounded && p.limits.SignedUpdates && wire.KindOf(raw).Yields() {
-		c = &p.class[requestLanes]
-	}
+	c := p.lanesFor(from, class, wire.KindOf(raw))
 	l := &c.lanes[from.Index()]
 	for !p.closed && l.bytes > 0 && l.bytes+len(raw)+itemOverhead > p.budget {
 		l.space.Wait()
@@ -172,13 +176,20 @@ func (p *Pool) TakeFrom(dst []*wire.Envelope, by []group.ID, class wire.Class, l
 	return dst, by
 }
 
-// source chooses the lanes from which the next message of a class is taken. BOUNDED requests and other BOUNDED messages
-// alternate, so that neither can starve the other.
+// source chooses the lanes from which the next message of a class is taken. The ordinary and the additional lanes of a
+// class alternate, so that neither can starve the other.
 func (p *Pool) source(class wire.Class) *classLanes {
-	c, requests := &p.class[class-1], &p.class[requestLanes]
-	if class == wire.Bounded && requests.ready != 0 {
-		if p.turn = !p.turn; p.turn || c.ready == 0 {
-			return requests
+	c := &p.class[class-1]
+	additional := c
+	switch class {
+	case wire.Bounded:
+		additional = &p.class[requestLanes]
+	case wire.Recon:
+		additional = &p.class[catchUpLanes]
+	}
+	if additional.ready != 0 {
+		if c.turn = !c.turn; c.turn || c.ready == 0 {
+			return additional
 		}
 	}
 	return c
@@ -356,7 +367,7 @@ func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, raw []byte
 // is beyond the consumer's window, end is where that ended.
 func (p *Pool) worthwhile(i *inspection, from group.ID, e *wire.Envelope) (end uint64, why Reason) {
 	ahead, end := p.ahead(from, e)
-	if p.superseded(e) || ahead == 0 && p.useless(e, end) {
+	if p.superseded(e) || p.obsolete(e) || ahead == 0 && p.useless(e, end) {
 		return 0, Superseded
 	}
 	if why = i.proofs(e); why != 0 {

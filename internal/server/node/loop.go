@@ -32,6 +32,8 @@ type inbox interface {
 	Progress(executed, ordered, farthest uint64)
 	// Leader names the current leader; see sign.Pool.
 	Leader(group.ID)
+	// Executed passes on the execution vector; see sign.Pool.
+	Executed(wire.Vector)
 }
 
 // loop is the one goroutine that owns the host, and with it the protocol core. Its fields belong to that goroutine, but
@@ -337,6 +339,7 @@ func (l *loop) flush() {
 	if c, ok := l.host.Core().(*core.Replica); ok {
 		l.window.Store(int64(c.Window()))
 		l.inbox.Leader(c.Leader())
+		l.inbox.Executed(c.ExecutionVector())
 	}
 }
 

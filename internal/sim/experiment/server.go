@@ -23,6 +23,7 @@ type server struct {
 	machine  core.Machine
 	status   func() core.Status
 	progress func() (executed, ordered, farthest uint64)
+	current  *core.Replica // nil with a frozen core
 	signer   *sign.Signer
 	verifier *sign.Verifier
 	judge    *sign.Judge
@@ -292,6 +293,9 @@ func (s *server) step(in core.Input) {
 	}
 	s.machine.Step(t.now, in, &s.out)
 	s.judge.Progress(s.progress())
+	if s.current != nil {
+		s.judge.Executed(s.current.ExecutionVector())
+	}
 	if t.stopwatch {
 		t.stepTime += time.Since(begin)
 		t.steps++

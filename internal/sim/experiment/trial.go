@@ -156,6 +156,7 @@ func (t *trial) server(id group.ID) (*server, error) {
 		return nil, err
 	}
 	s.machine, s.status, s.progress = replica, replica.Status, replica.Progress
+	s.current, _ = replica.(*core.Replica)
 	s.corrupt(t.setup.Shared.CoreConfig(local))
 	return s, nil
 }
