@@ -9,8 +9,8 @@ import (
 	"github.com/primebft/prime/internal/sys/address"
 )
 
-// maxReplicasPerCPU is the density up to which dividing the CPUs was measured to help. With 13 replicas on two CPUs, it
-// halves the throughput of signed updates.
+// maxReplicasPerCPU is the density up to which the CPUs are divided. It lies between measured points: on two CPUs,
+// dividing them helps four replicas, makes no difference to ten, and slows 13 down.
 const maxReplicasPerCPU = 4
 
 // shareCPUs limits this process to its share of the CPUs if the whole cluster runs on this machine. Otherwise each

@@ -13,7 +13,8 @@ import (
 // the pause after that, and for its own.
 //
 // pongHold is how long correct replicas still hold a PONG because of earlier, slower commits. It raises only the limit
-// on the leader's turnaround time.
+// on the leader's turnaround time. The specification's term for an abstaining replica is omitted, which makes the
+// allowance stricter.
 func Allowance(g group.Group, t *core.Timing, latency, commit, pongHold time.Duration) time.Duration {
 	step := latency + 2*commit + 5*time.Millisecond
 	s := &t.Suspect

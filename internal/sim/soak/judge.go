@@ -274,8 +274,9 @@ func (j *judge) look() {
 }
 
 // checkPongHold verifies that a replica's commits explain its PONG hold. The bound depends on the hold, so a wrong one
-// would hide slow updates. A message waits for at most two commits and the pause between them. A replica that was
-// paused itself can miss up to two check intervals of that: one until its timer is due, and one that it tolerates.
+// would hide slow updates. A message waits for at most two commits and the pause between them. A busy replica can
+// also mistake up to two check intervals of its own pause for such a wait. Only the size of the hold is checked here;
+// TestBoundAfterSlowCommits checks that it expires.
 func (j *judge) checkPongHold(d *dweller) {
 	limit := 2*d.maxCommit + time.Millisecond + 2*j.l.plan.timing.Suspect.Check
 	if hold := d.Host.Patience(); hold > limit {

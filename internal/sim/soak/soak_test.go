@@ -81,7 +81,7 @@ func TestLifeCountsTheLast(t *testing.T) {
 }
 
 // TestBoundAfterSlowCommits checks that the bound covers the leader's limit while replicas remember slow commits, and
-// that both return to their normal values afterwards.
+// that afterwards the limit falls and the bound returns to its normal value.
 func TestBoundAfterSlowCommits(t *testing.T) {
 	t.Parallel()
 	o := &Options{Seed: 1, Long: 31 * time.Second}
