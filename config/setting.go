@@ -281,7 +281,7 @@ var nodeSettings = []setting[Node]{
 		"Queue of records for the application. When it is full, clients get an overload error.",
 		func(n *Node) value { return size{&n.Queues.DeliverBytes, mib, 1 << 30} }},
 	{"queues", "ingress_bytes", false,
-		"Queue of unverified messages per peer.",
+		"Queue of unverified messages per peer and class.",
 		func(n *Node) value { return size{&n.Queues.IngressBytes, 64 * kib, 1 << 30} }},
 	{"queues", "history_bytes", false,
 		"Memory for executed ordinals and their requests, kept for lagging replicas.",
