@@ -51,8 +51,13 @@ func (w *Window) Add(batch []app.Record, version int, before uint32) {
 	w.last = version
 	for i := range batch {
 		w.append(&batch[i], version, batch[i].Total)
+		w.evict() // after each record, so that the rest of a large batch can reuse the memory
 	}
-	// Dropping whole segments needs no parsing of old records, which are no longer in the CPU's cache.
+}
+
+// evict drops the segments that are entirely beyond the limit. Unlike trim, it does not parse old records, which are
+// no longer in the CPU's cache.
+func (w *Window) evict() {
 	for len(w.segments) > 0 && w.size-len(w.segments[0].records) > w.limit {
 		w.first, w.before = w.segments[0].version, w.segments[0].total
 		w.dropSegment()

@@ -156,6 +156,28 @@ func TestWindowReusesOnlyUnsharedMemory(t *testing.T) {
 	}
 }
 
+// A batch that fills many segments reuses each segment that it displaces.
+func TestWindowReusesMemoryWithinBatch(t *testing.T) {
+	const segments = 16
+	w := NewWindow(4 * segments * segmentBytes)
+	batch := make([]app.Record, segments*segmentBytes/(recordSize+1000))
+	for i := range batch {
+		batch[i] = app.Record{Index: uint32(i + 1), Total: uint32(len(batch)), Payload: make([]byte, 1000)}
+	}
+	add := func() {
+		for i := range batch {
+			batch[i].Ordinal++
+		}
+		w.Add(batch, 0, uint32(len(batch)))
+	}
+	for range 5 {
+		add()
+	}
+	if allocations := testing.AllocsPerRun(10, add); allocations > 1 {
+		t.Errorf("%.0f allocations for a batch of %d segments, want at most 1", allocations, segments)
+	}
+}
+
 // BenchmarkWindow compares adding a record of 200 bytes to a full window with adding it to the digest of the stream,
 // which every replica does anyway.
 func BenchmarkWindow(b *testing.B) {
