@@ -131,16 +131,10 @@ func (s *Store) mask() uint64 { return uint64(len(s.ring) - 1) }
 
 func charge(r *Reply) int { return overhead + len(r.Result) }
 
-// hold remembers r and forgets the oldest until the budget holds.
+// hold evicts the oldest replies until r fits the budget or the store is empty, and then adds r.
 func (s *Store) hold(r *Reply) {
-	if s.next-s.first == uint64(len(s.ring)) {
-		s.grow()
-	}
-	s.ring[s.next&s.mask()] = *r
-	s.place[r.Key] = s.next
-	s.next++
 	s.used += charge(r)
-	for s.used > s.budget && s.next-s.first > 1 {
+	for s.used > s.budget && s.first != s.next {
 		old := &s.ring[s.first&s.mask()]
 		s.used -= charge(old)
 		if s.place[old.Key] == s.first { // and not a newer reply of the same name
@@ -149,6 +143,12 @@ func (s *Store) hold(r *Reply) {
 		*old = Reply{}
 		s.first++
 	}
+	if s.next-s.first == uint64(len(s.ring)) {
+		s.grow()
+	}
+	s.ring[s.next&s.mask()] = *r
+	s.place[r.Key] = s.next
+	s.next++
 }
 
 func (s *Store) grow() {

@@ -193,3 +193,16 @@ func BenchmarkPut(b *testing.B) {
 		})
 	}
 }
+
+// A budget that exactly fills the ring, as the default does with empty results, must not double it.
+func TestFullStoreDoesNotGrow(t *testing.T) {
+	t.Parallel()
+	const capacity = 128
+	s := New(capacity * overhead)
+	for seq := range uint64(3 * capacity) {
+		s.Put([]Reply{{Key: Key{Seq: seq}}})
+	}
+	if held, _ := s.Len(); held != capacity || len(s.ring) != capacity {
+		t.Errorf("%d replies in a ring of %d, want %d for both", held, len(s.ring), capacity)
+	}
+}
