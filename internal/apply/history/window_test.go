@@ -156,6 +156,38 @@ func TestWindowReusesOnlyUnsharedMemory(t *testing.T) {
 	}
 }
 
+// Reusing memory within a batch changes neither the window's content nor an earlier snapshot.
+func TestWindowContentAfterLargeBatches(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		limit := rapid.IntRange(100, 3*segmentBytes).Draw(t, "limit")
+		sizes := rapid.SampledFrom([]int{1, limit / 7, limit / 4, limit / 3, limit + 1})
+		w := NewWindow(limit)
+		var ordinals [][]app.Record
+		var versions []int
+		snapshots := map[int]app.Snapshot{} // by number of ordinals
+		for range 3 {
+			version, before := rapid.IntRange(0, 1).Draw(t, "version"), uint32(min(1, len(ordinals)))
+			var batch []app.Record
+			for _, size := range rapid.SliceOfN(sizes, 5, 15).Draw(t, "payloads") {
+				r := app.Record{Ordinal: uint64(len(ordinals) + 1), Index: 1, Total: 1}
+				r.Payload = bytes.Repeat([]byte{byte(r.Ordinal)}, size)
+				batch = append(batch, r)
+				ordinals, versions = append(ordinals, []app.Record{r}), append(versions, version)
+			}
+			w.Add(batch, version, before)
+			snapshots[len(ordinals)] = w.Snapshot()
+		}
+		for n, snapshot := range snapshots {
+			var got bytes.Buffer
+			_, _ = snapshot.WriteTo(&got)
+			if !bytes.Equal(got.Bytes(), suffixBytes(ordinals[:n], versions, limit)) {
+				t.Fatalf("the snapshot after %d ordinals is not the longest suffix that fits", n)
+			}
+		}
+	})
+}
+
 // A batch that fills many segments reuses each segment that it displaces.
 func TestWindowReusesMemoryWithinBatch(t *testing.T) {
 	const segments = 16
