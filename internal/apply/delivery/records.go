@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -173,7 +174,7 @@ func (r *Records) newEntry(d *effect.Delivery) entry {
 }
 
 // sharedFrom is from which size a request has memory of its own, or at least half of what it is in.
-const sharedFrom = 16 << 10
+const sharedFrom = wire.LargeRequest
 
 // settle decides where the payloads of one request are, and returns how many bytes that takes. They stay in a large
 // request that is little else, which the core holds too. Others are copied, so that the stream never keeps messages

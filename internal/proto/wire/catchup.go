@@ -263,7 +263,7 @@ func (s *segmentReader) content(r *Reader) SegmentRequest {
 	if r.Err() != nil {
 		return SegmentRequest{}
 	}
-	e, err := s.limits.unproven(content)
+	e, err := s.limits.unproven(detachRequest(content))
 	if err != nil {
 		r.Fail(err.(Malformed))
 		return SegmentRequest{}
