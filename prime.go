@@ -165,7 +165,7 @@ func (r *Replica) SubmitNoted(ctx context.Context, payload []byte, note func(num
 
 // Records returns the records of one or more complete ordinals, starting at from, and waits until there is one. A from
 // of 0 means the next ordinal to be executed. To continue, pass the last record's ordinal plus one. The records are
-// shared and must not be modified. The error is [ErrRecordsGone], [ErrClosed] or the error of ctx.
+// copies that the caller may modify. The error is [ErrRecordsGone], [ErrClosed] or the error of ctx.
 func (r *Replica) Records(ctx context.Context, from uint64) ([]app.Record, error) {
 	return r.running.Records(ctx, from)
 }

@@ -192,6 +192,24 @@ func TestWatch(t *testing.T) {
 	}
 }
 
+// A caller that modifies its records changes nothing for later readers, which include checkpoints.
+func TestRecordsAreCopies(t *testing.T) {
+	t.Parallel()
+	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
+	result, err := r.Submit(within(t), []byte("original"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		records, err := r.Records(within(t), result.Ordinal)
+		if err != nil || string(records[0].Payload) != "original" {
+			t.Fatalf("records %+v, error %v; want the submitted payload", records, err)
+		}
+		clear(records[0].Payload)
+		clear(records)
+	}
+}
+
 // TestRefusedStart: what is wrong is named with its remedy, and the folder stays usable.
 func TestRefusedStart(t *testing.T) {
 	t.Parallel()

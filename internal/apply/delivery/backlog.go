@@ -105,6 +105,7 @@ func (r *Records) between(after, to uint64) (count uint64) {
 type turn struct {
 	jump    *jump            // it has to follow this first; then there is nothing else
 	batch   []app.Record     // whole ordinals
+	shared  [][]app.Record   // the same ordinals in the stream's own memory, which is immutable
 	dropped []effect.Refusal // updates that take no effect in the same ordinals
 	due     *Due             // a checkpoint of the state after them is to be made
 	memory  []byte           // of the batch's payloads
@@ -135,7 +136,8 @@ func (t *turn) detach() {
 // when there may be one. Finished: the application does not follow the stream, or the stream is closed.
 func (r *Records) poll(t *turn) (_ Step, change <-chan struct{}) {
 	clear(t.batch)
-	*t = turn{batch: t.batch[:0], dropped: t.dropped[:0], memory: t.memory}
+	clear(t.shared)
+	*t = turn{batch: t.batch[:0], shared: t.shared[:0], dropped: t.dropped[:0], memory: t.memory}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b := &r.backlog
@@ -214,6 +216,7 @@ func (r *Records) give(t *turn, from, to uint64) {
 	for i := range span {
 		b.out, b.open = b.out+span[i].bytes, b.open+uint64(len(span[i].records))
 		t.batch = append(t.batch, span[i].records...)
+		t.shared = append(t.shared, span[i].records)
 		t.dropped = append(t.dropped, span[i].dropped...)
 		t.due = span[i].due
 	}

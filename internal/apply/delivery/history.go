@@ -42,8 +42,9 @@ func (p *plain) jump(at app.Position, open func() (io.ReadCloser, error)) error 
 		"retention limits ([limits] in cluster.toml)", at)
 }
 
-// keep adds a batch to the history and to the recent records, if the application needs them or may turn out to.
-func (d *Deliverer) keep(batch []app.Record, version int) error {
+// keep adds a turn to the history and to the recent records, if the application needs them or may turn out to.
+func (d *Deliverer) keep(t *turn, version int) error {
+	batch := t.batch
 	if d.o.History != nil {
 		if at := batch[0].Position(); !history.Follows(d.has, at) {
 			return fmt.Errorf("the application did not receive the records between %s and %s: restart the replica", d.has, at)
@@ -58,7 +59,10 @@ func (d *Deliverer) keep(batch []app.Record, version int) error {
 	case d.declared() && d.calls.way() != app.NoWay:
 		d.recent.Reset()
 	case !IsProcess(d.o.App) || feature.CheckpointContent.In(d.o.Rules) && batch[0].Ordinal > d.unrecorded:
-		d.recent.Add(batch, version, before)
+		for _, records := range t.shared {
+			d.recent.AddShared(records, version, before)
+			before = records[0].Total
+		}
 	}
 	return nil
 }

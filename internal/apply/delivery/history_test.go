@@ -53,7 +53,7 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 		if d.o.Records.Waiting() <= 1<<20 {
 			t.Error("the replica does not wait for the application")
 		}
-		if _, err := d.deliver(all[:10]); err != nil { // before it was down
+		if _, err := d.deliver(&turn{batch: all[:10]}); err != nil { // before it was down
 			t.Fatal(err)
 		}
 		err := d.jump(&jump{at: all[ordinals-1].Position(), open: opens(b.Len() / 3 * 2), content: History})
@@ -62,7 +62,7 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 				t.Errorf("%d records were given, of those that are missing, too: %v", len(given), err)
 			}
 			next := app.Record{Epoch: 2, Ordinal: uint64(ordinals + 1), Index: 1, Total: 1}
-			if _, err := d.deliver([]app.Record{next}); err == nil {
+			if _, err := d.deliver(&turn{batch: []app.Record{next}}); err == nil {
 				t.Error("it is given what follows records that it lacks")
 			}
 			continue

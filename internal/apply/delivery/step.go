@@ -109,7 +109,7 @@ func (d *Deliverer) take(t *turn) Step {
 		}
 		if len(t.batch) > 0 {
 			t.detach()
-			results, err = d.deliver(t.batch)
+			results, err = d.deliver(t)
 		}
 		return err
 	})

@@ -44,9 +44,9 @@ func (v *versions) act(application app.Application, version int, from uint64) er
 	return nil
 }
 
-// deliver gives the application a batch, which is of one epoch.
-func (d *Deliverer) deliver(batch []app.Record) ([][]byte, error) {
-	version := d.o.Version
+// deliver gives the application the batch of a turn, which is of one epoch.
+func (d *Deliverer) deliver(t *turn) ([][]byte, error) {
+	batch, version := t.batch, d.o.Version
 	if batch[0].Epoch < d.o.Running {
 		version = d.versions.before
 	}
@@ -57,7 +57,7 @@ func (d *Deliverer) deliver(batch []app.Record) ([][]byte, error) {
 	if err := d.versions.act(d.o.App, version, batch[0].Ordinal); err != nil {
 		return nil, err
 	}
-	if err := d.keep(batch, version); err != nil {
+	if err := d.keep(t, version); err != nil {
 		return nil, err
 	}
 	return d.calls.deliver(batch)

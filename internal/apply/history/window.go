@@ -2,9 +2,9 @@ package history
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/primebft/prime/app"
 )
@@ -13,24 +13,16 @@ import (
 // depends only on the records and their versions, not on how they were batched, or on whether it was loaded in between.
 type Window struct {
 	limit    int
-	segments []segment // oldest first; until trim runs, they may hold more than limit bytes
-	size     int       // bytes in segments
-	spare    []byte    // empty buffer of a dropped segment, for reuse
-	first    int       // application version of the oldest record
-	before   uint32    // records of the ordinal before the oldest
-	last     int       // application version of the newest record
+	ordinals []windowOrdinal // oldest first
+	size     int             // encoded bytes of the ordinals and of the marks between them
+	before   uint32          // records of the ordinal before the oldest
 }
 
-// segmentBytes is the capacity of a segment, unless its one record is larger.
-const segmentBytes = 64 << 10
-
-// segment is a part of a window. It is only appended to, so a snapshot can be read meanwhile.
-type segment struct {
-	buffer  []byte // backing array of records, with length 0
-	records []byte // whole canonical records and marks
-	version int    // application version after the last of them
-	total   uint32 // records of the last record's ordinal
-	shared  bool   // a snapshot refers to the buffer, so it must not be reused
+// windowOrdinal is one ordinal in a window. Its records are immutable, so snapshots can share them.
+type windowOrdinal struct {
+	records []app.Record
+	version int // of the application
+	size    int // encoded bytes of the records
 }
 
 // NewWindow returns an empty window of limit bytes.
@@ -39,71 +31,64 @@ func NewWindow(limit int) *Window { return &Window{limit: limit} }
 // Reset empties the window.
 func (w *Window) Reset() { *w = Window{limit: w.limit} }
 
-// Add appends whole ordinals of one application version, and drops the oldest ones that no longer fit. before is the
-// number of records of the ordinal before the batch.
-func (w *Window) Add(batch []app.Record, version int, before uint32) {
-	if w.size == 0 {
-		w.first, w.before = version, before
-	} else if version != w.last {
-		m := mark(version)
-		w.append(&m, version, w.segments[len(w.segments)-1].total)
+// AddShared appends the records of one ordinal, and drops the oldest ordinals that no longer fit. It does not copy the
+// records, so neither they nor their payloads may change afterwards. version is that of the application, and before is
+// the number of records of the previous ordinal.
+func (w *Window) AddShared(records []app.Record, version int, before uint32) {
+	if n := len(w.ordinals); n == 0 {
+		w.before = before
+	} else if w.ordinals[n-1].version != version {
+		w.size += recordSize
 	}
-	w.last = version
-	for i := range batch {
-		w.append(&batch[i], version, batch[i].Total)
-		w.evict() // after each record, so that the rest of a large batch can reuse the memory
-	}
-}
-
-// evict drops the segments that are entirely beyond the limit. Unlike trim, it does not parse old records, which are
-// no longer in the CPU's cache.
-func (w *Window) evict() {
-	for len(w.segments) > 0 && w.size-len(w.segments[0].records) > w.limit {
-		w.first, w.before = w.segments[0].version, w.segments[0].total
-		w.dropSegment()
-	}
-}
-
-func (w *Window) append(r *app.Record, version int, total uint32) {
-	size, n := recordSize+len(r.Payload), len(w.segments)
-	if n == 0 || cap(w.segments[n-1].records)-len(w.segments[n-1].records) < size {
-		buffer := w.spare
-		if w.spare = nil; cap(buffer) < size {
-			buffer = make([]byte, 0, max(size, min(w.limit, segmentBytes)))
-		}
-		w.segments, n = append(w.segments, segment{buffer: buffer, records: buffer}), n+1
-	}
-	s := &w.segments[n-1]
-	s.records, s.version, s.total = r.AppendCanonical(s.records), version, total
+	size := len(records)*recordSize + payloadBytes(records)
+	w.ordinals = append(w.ordinals, windowOrdinal{records: records, version: version, size: size})
 	w.size += size
+	for w.size > w.limit || len(w.ordinals) > 0 && w.ordinals[0].records[0].Index != 1 {
+		w.dropOldest()
+	}
 }
 
-func (w *Window) dropSegment() {
-	s := &w.segments[0]
-	if !s.shared && cap(s.buffer) <= segmentBytes {
-		w.spare = s.buffer
+// Add is like AddShared, but takes any number of whole ordinals and copies them.
+func (w *Window) Add(batch []app.Record, version int, before uint32) {
+	for len(batch) > 0 {
+		n := 1
+		for n < len(batch) && batch[n].Ordinal == batch[0].Ordinal {
+			n++
+		}
+		w.AddShared(Clone(batch[:n]), version, before)
+		batch, before = batch[n:], batch[0].Total
 	}
-	w.size -= len(s.records)
-	*s, w.segments = segment{}, w.segments[1:]
 }
 
-// trim drops records until the window fits its limit and begins with an ordinal's first record.
-func (w *Window) trim() {
-	for w.size > 0 {
-		s := &w.segments[0]
-		oldest := parse(s.records)
-		if isMark(&oldest) {
-			w.first = int(oldest.Seq)
-		} else if w.size <= w.limit && oldest.Index == 1 {
-			return
-		} else {
-			w.before = oldest.Total
-		}
-		size := recordSize + int(binary.LittleEndian.Uint32(s.records[recordSize-4:]))
-		if s.records, w.size = s.records[size:], w.size-size; len(s.records) == 0 {
-			w.dropSegment()
-		}
+func (w *Window) dropOldest() {
+	oldest := w.ordinals[0]
+	w.ordinals[0], w.ordinals = windowOrdinal{}, w.ordinals[1:]
+	w.size, w.before = w.size-oldest.size, oldest.records[0].Total
+	if len(w.ordinals) > 0 && w.ordinals[0].version != oldest.version {
+		w.size -= recordSize
 	}
+}
+
+func payloadBytes(records []app.Record) (size int) {
+	for i := range records {
+		size += len(records[i].Payload)
+	}
+	return size
+}
+
+// Clone returns a deep copy of records, with all payloads in one allocation.
+func Clone(records []app.Record) []app.Record {
+	records = slices.Clone(records)
+	payloads := make([]byte, 0, payloadBytes(records))
+	for i := range records {
+		if records[i].Payload == nil {
+			continue
+		}
+		from := len(payloads)
+		payloads = append(payloads, records[i].Payload...)
+		records[i].Payload = slices.Clip(payloads[from:])
+	}
+	return records
 }
 
 // Load replaces the content by the most recent records of a history, which may begin at any ordinal.
@@ -123,46 +108,54 @@ func (w *Window) Load(from io.Reader) error {
 	}
 }
 
-// Size is how many bytes the window holds.
-func (w *Window) Size() int {
-	w.trim()
-	return w.size
-}
+// Size is the encoded size of the window's records in bytes.
+func (w *Window) Size() int { return w.size }
 
 // Complete reports whether the window begins with the first record of the stream.
-func (w *Window) Complete() bool {
-	return w.size <= w.limit && w.Size() > 0 && parse(w.segments[0].records).Ordinal == 1
-}
+func (w *Window) Complete() bool { return len(w.ordinals) > 0 && w.ordinals[0].records[0].Ordinal == 1 }
 
 // Snapshot is the window as it is now, in the format of a history. A complete window has the bytes that Join writes.
 // Any other begins with a mark whose Index is the number of records of the ordinal before; see Reader.Before.
+// The snapshot may be written while the window changes.
 func (w *Window) Snapshot() app.Snapshot {
-	begin := head()
-	if w.Size() > 0 && (w.first != 0 || !w.Complete()) {
-		m := mark(w.first)
+	s := &windowSnapshot{begin: head(), ordinals: slices.Clone(w.ordinals)}
+	if len(w.ordinals) > 0 && (w.ordinals[0].version != 0 || !w.Complete()) {
+		m := mark(w.ordinals[0].version)
 		m.Index = w.before
-		begin = m.AppendCanonical(begin)
+		s.begin = m.AppendCanonical(s.begin)
 	}
-	parts := append(make(windowSnapshot, 0, 1+len(w.segments)), begin)
-	for i := range w.segments {
-		w.segments[i].shared = true
-		parts = append(parts, w.segments[i].records)
-	}
-	return parts
+	return s
 }
 
-type windowSnapshot [][]byte
+// windowSnapshot encodes the records of a window when it is written.
+type windowSnapshot struct {
+	begin    []byte // what precedes the first record
+	ordinals []windowOrdinal
+}
+
+// writeBytes is how many encoded bytes a windowSnapshot collects before it writes them.
+const writeBytes = 32 << 10
 
 // WriteTo implements app.Snapshot.
-func (s windowSnapshot) WriteTo(to io.Writer) (written int64, err error) {
-	for _, part := range s {
-		n, err := to.Write(part)
-		if written += int64(n); err != nil {
-			return written, err
+func (s *windowSnapshot) WriteTo(to io.Writer) (written int64, err error) {
+	b := slices.Clone(s.begin)
+	for i, o := range s.ordinals {
+		if i > 0 && o.version != s.ordinals[i-1].version {
+			b = mark(o.version).AppendCanonical(b)
+		}
+		for k := range o.records {
+			if len(b) >= writeBytes {
+				n, err := to.Write(b)
+				if written, b = written+int64(n), b[:0]; err != nil {
+					return written, err
+				}
+			}
+			b = o.records[k].AppendCanonical(b)
 		}
 	}
-	return written, nil
+	n, err := to.Write(b)
+	return written + int64(n), err
 }
 
 // Release implements app.Snapshot.
-func (windowSnapshot) Release() {}
+func (*windowSnapshot) Release() {}

@@ -2,6 +2,8 @@ package history
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -98,7 +100,7 @@ func suffixBytes(ordinals [][]app.Record, versions []int, limit int) []byte {
 func TestWindowIsLongestSuffix(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		limit := rapid.IntRange(100, 3*segmentBytes).Draw(t, "limit")
+		limit := rapid.IntRange(100, 3*writeBytes).Draw(t, "limit")
 		w, before := NewWindow(limit), uint32(0)
 		var ordinals [][]app.Record
 		var versions []int
@@ -128,39 +130,55 @@ func TestWindowIsLongestSuffix(t *testing.T) {
 	})
 }
 
-// A full window reuses the memory of dropped records, but never memory that a snapshot refers to.
-func TestWindowReusesOnlyUnsharedMemory(t *testing.T) {
-	w, ordinal := NewWindow(4*segmentBytes), uint64(0)
-	batch := []app.Record{{Index: 1, Total: 1, Payload: make([]byte, 1000)}}
-	turnOver := func() {
-		for range 1000 {
-			ordinal++
-			batch[0].Ordinal = ordinal
-			w.Add(batch, 0, 1)
+// numbered returns an ordinal of three records whose payloads have 1,000 bytes each.
+func numbered(ordinal int) []app.Record {
+	records := make([]app.Record, 3)
+	for i := range records {
+		records[i] = app.Record{Ordinal: uint64(ordinal), Index: uint32(i + 1), Total: 3,
+			Payload: bytes.Repeat([]byte{byte(ordinal)}, 1000)}
+	}
+	return records
+}
+
+// The checkpoint worker writes a snapshot while the window changes and the caller of Add reuses its batches.
+func TestWindowSnapshotIsIsolated(t *testing.T) {
+	t.Parallel()
+	const limit, count = 4 * writeBytes, 100
+	w := NewWindow(limit)
+	var ordinals [][]app.Record
+	for o := 1; o <= count; o++ {
+		batch := numbered(o)
+		w.Add(batch, 0, 3)
+		clear(batch[0].Payload)
+		clear(batch)
+		ordinals = append(ordinals, numbered(o))
+	}
+	want, snapshot := suffixBytes(ordinals, make([]int, count), limit), w.Snapshot()
+	from, to := io.Pipe()
+	go func() {
+		n, err := snapshot.WriteTo(to)
+		if n != int64(len(want)) {
+			t.Errorf("WriteTo returned %d, want %d", n, len(want))
 		}
+		to.CloseWithError(err)
+	}()
+	for o := count + 1; o <= 2*count; o++ {
+		w.AddShared(numbered(o), 1, 3)
 	}
-	turnOver()
-	snapshot := w.Snapshot()
-	var before, after bytes.Buffer
-	_, _ = snapshot.WriteTo(&before)
-	if perRecord := recordSize + 1000; w.Size() != 4*segmentBytes/perRecord*perRecord {
-		t.Errorf("the window holds %d bytes, want as many whole records as fit into %d", w.Size(), 4*segmentBytes)
+	w.Reset()
+	if got, err := io.ReadAll(from); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the snapshot changed after it was taken (error: %v)", err)
 	}
-	turnOver()
-	// 1,000 records fill 16 segments. Only the list of segments is reallocated.
-	if allocations := testing.AllocsPerRun(10, turnOver); allocations > 8 {
-		t.Errorf("%.0f allocations for 1,000 records, want at most 8", allocations)
-	}
-	if _, _ = snapshot.WriteTo(&after); !bytes.Equal(before.Bytes(), after.Bytes()) {
-		t.Error("later records changed a snapshot")
+	if _, err := snapshot.WriteTo(to); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("writing to a closed pipe returned %v", err)
 	}
 }
 
-// Reusing memory within a batch changes neither the window's content nor an earlier snapshot.
+// A batch may exceed the limit, and does not change earlier snapshots.
 func TestWindowContentAfterLargeBatches(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		limit := rapid.IntRange(100, 3*segmentBytes).Draw(t, "limit")
+		limit := rapid.IntRange(100, 3*writeBytes).Draw(t, "limit")
 		sizes := rapid.SampledFrom([]int{1, limit / 7, limit / 4, limit / 3, limit + 1})
 		w := NewWindow(limit)
 		var ordinals [][]app.Record
@@ -188,25 +206,13 @@ func TestWindowContentAfterLargeBatches(t *testing.T) {
 	})
 }
 
-// A batch that fills many segments reuses each segment that it displaces.
-func TestWindowReusesMemoryWithinBatch(t *testing.T) {
-	const segments = 16
-	w := NewWindow(4 * segments * segmentBytes)
-	batch := make([]app.Record, segments*segmentBytes/(recordSize+1000))
-	for i := range batch {
-		batch[i] = app.Record{Index: uint32(i + 1), Total: uint32(len(batch)), Payload: make([]byte, 1000)}
-	}
-	add := func() {
-		for i := range batch {
-			batch[i].Ordinal++
-		}
-		w.Add(batch, 0, uint32(len(batch)))
-	}
-	for range 5 {
-		add()
-	}
-	if allocations := testing.AllocsPerRun(10, add); allocations > 1 {
-		t.Errorf("%.0f allocations for a batch of %d segments, want at most 1", allocations, segments)
+// A window never begins inside an ordinal.
+func TestWindowDropsPartialOrdinal(t *testing.T) {
+	t.Parallel()
+	w := NewWindow(writeBytes)
+	w.Add(append(numbered(1)[1:], numbered(2)...), 0, 0)
+	if want := 3 * (recordSize + 1000); w.Size() != want || w.Complete() {
+		t.Errorf("size %d, complete %t; want %d, false", w.Size(), w.Complete(), want)
 	}
 }
 
@@ -216,7 +222,7 @@ func BenchmarkWindow(b *testing.B) {
 	batch := []app.Record{{Ordinal: 2, Index: 1, Total: 1, Payload: make([]byte, 200)}}
 	b.Run("window", func(b *testing.B) {
 		for w := NewWindow(16 << 20); b.Loop(); {
-			w.Add(batch, 0, 1)
+			w.AddShared(batch, 0, 1)
 		}
 	})
 	b.Run("digest", func(b *testing.B) {

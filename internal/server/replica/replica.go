@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -209,7 +210,8 @@ func (r *Replica) Events() *events.Feed { return r.events }
 
 // Records is prime.Replica.Records.
 func (r *Replica) Records(ctx context.Context, from uint64) ([]app.Record, error) {
-	return r.epoch.Load().node.Records().Next(ctx, from)
+	shared, err := r.epoch.Load().node.Records().Next(ctx, from)
+	return history.Clone(shared), err // checkpoints and followers read the originals
 }
 
 // DigestAt is prime.Replica.DigestAt.
