@@ -42,6 +42,8 @@ type Frame struct {
 // lost makes every loss a delay for all that follows, and the protocol core does not need it; the simulator reorders messages in
 // every world. A frame arrives at most once, unless the link has just changed between datagrams and TLS: then one that was under
 // way may arrive by both. The core takes repeated messages for what they are.
+//
+// The handler may retain a frame for a long time, so a frame of 16 KiB or more should have its own allocation.
 type Handler func(from int, class Class, bytes []byte)
 
 // Transport connects this replica with its peers.

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"bytes"
 	"runtime"
 	"testing"
 
@@ -37,5 +38,25 @@ func TestRecentRecordsShareStream(t *testing.T) {
 	data, _ := made.Open()
 	if sum, err := history.Sum(data, ordinals+1); err != nil || sum != made.Due.Digest {
 		t.Errorf("the checkpoint's records have digest %x, want %x (error: %v)", sum, made.Due.Digest, err)
+	}
+}
+
+// After an ordinal that exceeds the window, the window names that ordinal's record count, however turns are batched.
+func TestRecentRecordsAfterOversizedOrdinal(t *testing.T) {
+	for _, oneTurn := range []bool{false, true} {
+		s := overwritingStepper()
+		s.recent = history.NewWindow(1000)
+		s.executed = append(s.executed, *delivery(1, 3, 1000))
+		if !oneTurn {
+			s.settle()
+		}
+		s.executed = append(s.executed, *delivery(2, 1, 10))
+		s.settle()
+		var b bytes.Buffer
+		_, _ = s.recent.Snapshot().WriteTo(&b)
+		r := history.NewReader(&b)
+		if _, err := r.Batch(app.Position{}, 1, 1); err != nil || r.Before() != 3 {
+			t.Errorf("one turn %t: before is %d, want 3 (error: %v)", oneTurn, r.Before(), err)
+		}
 	}
 }

@@ -173,7 +173,7 @@ func (r *Records) newEntry(d *effect.Delivery) entry {
 	return e
 }
 
-// sharedFrom is from which size a request has memory of its own, or at least half of what it is in.
+// sharedFrom is the size from which a request occupies at least half of its allocation.
 const sharedFrom = wire.LargeRequest
 
 // settle decides where the payloads of one request are, and returns how many bytes that takes. They stay in a large

@@ -56,14 +56,14 @@ func (w *Window) Add(batch []app.Record, version int, before uint32) {
 			n++
 		}
 		w.AddShared(Clone(batch[:n]), version, before)
-		batch, before = batch[n:], batch[0].Total
+		batch, before = batch[n:], batch[n-1].Total
 	}
 }
 
 func (w *Window) dropOldest() {
 	oldest := w.ordinals[0]
 	w.ordinals[0], w.ordinals = windowOrdinal{}, w.ordinals[1:]
-	w.size, w.before = w.size-oldest.size, oldest.records[0].Total
+	w.size, w.before = w.size-oldest.size, oldest.records[len(oldest.records)-1].Total
 	if len(w.ordinals) > 0 && w.ordinals[0].version != oldest.version {
 		w.size -= recordSize
 	}
