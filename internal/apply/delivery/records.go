@@ -173,7 +173,8 @@ func (r *Records) newEntry(d *effect.Delivery) entry {
 	return e
 }
 
-// sharedFrom is the size from which a request occupies at least half of its allocation.
+// sharedFrom is the size from which a request occupies at least half of its allocation, unless it is inlined in a
+// proposal. Such a request retains the proposal, whose other requests are normally in the same ordinal.
 const sharedFrom = wire.LargeRequest
 
 // settle decides where the payloads of one request are, and returns how many bytes that takes. They stay in a large

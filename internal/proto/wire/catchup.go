@@ -263,7 +263,10 @@ func (s *segmentReader) content(r *Reader) SegmentRequest {
 	if r.Err() != nil {
 		return SegmentRequest{}
 	}
-	e, err := s.limits.unproven(detachRequest(content))
+	if len(content) >= LargeRequest {
+		content = slices.Clone(content)
+	}
+	e, err := s.limits.unproven(content)
 	if err != nil {
 		r.Fail(err.(Malformed))
 		return SegmentRequest{}
@@ -271,6 +274,11 @@ func (s *segmentReader) content(r *Reader) SegmentRequest {
 	r.Check(e.Epoch == s.epoch, "request of another epoch")
 	return SegmentRequest{Digest: e.Digest, Request: e}
 }
+
+// LargeRequest is the size in bytes from which a request in a SEGMENT is copied when it is decoded, so that retaining
+// its payloads does not retain the SEGMENT. Requests in a PRE-PREPARE are not copied: the core retains that message
+// too, so a copy would double their memory in normal operation.
+const LargeRequest = 16 << 10
 
 // Unproven reads the content of a PO-REQUEST, as an envelope that has no proof and no Raw. Errors are Malformed.
 func (l Limits) Unproven(content []byte) (*Envelope, error) { return l.unproven(content) }

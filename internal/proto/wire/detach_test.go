@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// A replica retains the payloads of large requests. They must not keep a much larger enclosing message in memory.
-func TestLargeNestedRequestsAreDetached(t *testing.T) {
+// A replica retains the payloads of large requests. They must not keep a much larger SEGMENT in memory, and must not
+// duplicate a PRE-PREPARE, which the replica retains anyway.
+func TestLargeRequestsAreCopiedOnlyFromSegments(t *testing.T) {
 	t.Parallel()
 	l, s := offering(4), &sampler{n: 4}
 	l.UpdateBytes, l.RequestBytes, l.NamedBytes = LargeRequest, LargeRequest, 2*LargeRequest
@@ -31,8 +32,9 @@ func TestLargeNestedRequestsAreDetached(t *testing.T) {
 			e = m.Ordinals[0].Requests[0].Request
 		}
 		clear(frame)
-		if !bytes.Equal(e.Msg.(*PreorderRequest).Updates[0].Payload, want) {
-			t.Errorf("the request in a %v shares the memory of its frame", outer.Kind())
+		copied := bytes.Equal(e.Msg.(*PreorderRequest).Updates[0].Payload, want)
+		if copied != (outer.Kind() == KindSegment) {
+			t.Errorf("request in a %v: copied is %t, want %t", outer.Kind(), copied, !copied)
 		}
 	}
 }

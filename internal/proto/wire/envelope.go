@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math/bits"
 
@@ -230,26 +229,11 @@ func embedSize(e *Envelope) int {
 	return lengthSize + len(e.Raw)
 }
 
-// LargeRequest is the size in bytes from which a PO-REQUEST inside another message is copied when it is decoded.
-// Retaining the payloads of such a request therefore does not retain the enclosing message.
-const LargeRequest = 16 << 10
-
-// detachRequest returns a copy of a large encoded request, and a smaller one unchanged.
-func detachRequest(encoded []byte) []byte {
-	if len(encoded) < LargeRequest {
-		return encoded
-	}
-	return bytes.Clone(encoded)
-}
-
 // embedded reads an envelope that embed wrote; it may not be nil.
 func (l *Limits) embedded(r *Reader, allowed kinds) *Envelope {
 	raw := r.Bytes(int(r.U32()))
 	if r.Err() != nil {
 		return nil
-	}
-	if KindOf(raw) == KindPreorderRequest {
-		raw = detachRequest(raw)
 	}
 	e, err := l.decode(raw, allowed)
 	if err != nil {
