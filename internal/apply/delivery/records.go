@@ -178,7 +178,7 @@ func (r *Records) newEntry(d *effect.Delivery) entry {
 const sharedFrom = wire.LargeRequest
 
 // settle decides where the payloads of one request are, and returns how many bytes that takes. They stay in a large
-// request that is little else, which the core holds too. Others are copied, so that the stream never keeps messages
+// request that is little else, which the core holds too. Others are copied, so that the stream never keeps requests
 // alive that are mostly something else.
 func settle(records []app.Record, request int) int {
 	size := 0
