@@ -3,7 +3,7 @@
 //
 //	if feature.Offers.In(cluster.Rules) { ... }
 //
-// Versions 1 to 5 are released, so their rows never change. A release adds at most one version, which has all of that
+// Versions 1 to 6 are released, so their rows never change. A release adds at most one version, which has all of that
 // release's new features. docs/adr/0026-rules-of-a-cluster.md gives the reasons.
 package feature
 
@@ -12,7 +12,7 @@ package feature
 type Feature int
 
 // Newest is the highest protocol version that this program implements. New clusters use it.
-const Newest = 6
+const Newest = 7
 
 // Version 1 is the protocol of release 1 and has none of these features. Its replicas run the frozen core in
 // internal/compat/release1, and their files must stay readable by release 1.
@@ -83,6 +83,16 @@ const (
 	// LateVotes: a replica that orders a proposal before it has voted for it still sends its votes
 	// (docs/spec/ordering.md). Release 3 cannot replay a write-ahead log that has such a vote.
 	LateVotes Feature = 6
+)
+
+// Features of version 7.
+const (
+	// Rates: cluster.toml limits the work that one replica can cause per second, and replicas vote no faster.
+	Rates Feature = 7
+	// CheckpointSchedule: a checkpoint contains the counters that decide when the next one is due.
+	CheckpointSchedule Feature = 7
+	// PredecessorDigests: a reconfiguration names the digest of its predecessor.
+	PredecessorDigests Feature = 7
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.
