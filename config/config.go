@@ -96,6 +96,10 @@ type Limits struct {
 	Recon              bool // replicas send each other parts of requests that some lack; otherwise these are asked for, whole
 	// NamedBytes is how many bytes of requests a proposal may bring, from rules 4 on; 0 is 384 KiB/(n-1), at most 128 KiB.
 	NamedBytes int
+	// The rates below require rules 7. 0 selects a default that suits one site: see Cluster.Rates and Preset.Limits.
+	OriginRate         int           // bytes of requests per second that each replica may introduce
+	ProposalRate       int           // proposals per second that a leader may make
+	CheckpointInterval time.Duration // shortest time between the checkpoints that one replica can cause
 }
 
 // Node is the configuration of one replica; nothing in it has to agree with other replicas'. A replica replaces values

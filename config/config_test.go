@@ -109,6 +109,9 @@ func tables[T any](t *testing.T, v *T, settings []setting[T], others []string) {
 	reached := map[uintptr]string{}
 	for _, s := range settings {
 		p := reflect.ValueOf(s.at(v)).Field(0)
+		if p.Kind() == reflect.Interface {
+			p = p.Elem()
+		}
 		if p.Kind() == reflect.Struct { // a kind of value that embeds another
 			p = p.Field(0)
 		}
@@ -215,6 +218,10 @@ func alter(v value) bool {
 		f.put(b)
 	case checkpointDigest:
 		f.p[31]++
+	case rateSetting:
+		return alter(f.value)
+	case span:
+		*f.p++
 	case resetPolicy:
 		*f.p = ResetAutomatic
 	default:

@@ -66,6 +66,7 @@ func (c Cluster) Digest() [32]byte {
 		str("named_bytes")
 		u64(c.Limits.NamedBytes)
 	}
+	b = c.Limits.appendRates(b)
 	if c.HasReaders() {
 		str("readers")
 		b = c.readers().appendTo(b)
@@ -76,6 +77,20 @@ func (c Cluster) Digest() [32]byte {
 	b = appendKeys(b, "identities", replicas, func(r Replica) []byte { return r.Identity })
 	b = appendKeys(b, "device_keys", replicas, func(r Replica) []byte { return r.DeviceKey })
 	return sha256.Sum256(b)
+}
+
+// appendRates appends the rates if any is set, so that configurations of earlier rules keep their digests.
+func (l Limits) appendRates(b []byte) []byte {
+	const name = "rates"
+	rates := [...]uint64{uint64(l.OriginRate), uint64(l.ProposalRate), uint64(l.CheckpointInterval)}
+	if rates == [len(rates)]uint64{} {
+		return b
+	}
+	b = append(binary.LittleEndian.AppendUint64(b, uint64(len(name))), name...)
+	for _, rate := range rates {
+		b = binary.LittleEndian.AppendUint64(b, rate)
+	}
+	return b
 }
 
 // appendKeys appends one key of each replica, if any has it.

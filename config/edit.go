@@ -41,6 +41,7 @@ func (c Cluster) Edit(e Edits) (Cluster, error) {
 	if len(problems) > 0 {
 		return Cluster{}, join(problems)
 	}
+	c.adoptRates(before, e.Settings)
 	if p := cmp.Or(c.misfit(), c.keepShares(before)); p != nil {
 		return Cluster{}, p
 	}

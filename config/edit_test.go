@@ -252,7 +252,7 @@ func vary(v reflect.Value, name string, changed func(string)) {
 		v.SetBool(!v.Bool())
 	case reflect.String:
 		v.SetString(v.String() + "x")
-	case reflect.Int:
+	case reflect.Int, reflect.Int64:
 		v.SetInt(v.Int() + 1)
 	default:
 		v.SetUint(v.Uint() + 1)

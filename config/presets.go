@@ -143,7 +143,7 @@ func Local() Node {
 // cluster.toml it also keeps a lying one from filling the links of those who pass its proposals on.
 const WANNamedBytes = 8 * kib
 
-// DefaultLimits are the limits that a new cluster gets.
+// DefaultLimits are the limits of a new cluster at one site. They are valid under all rules; see Preset.Limits.
 func DefaultLimits() Limits {
 	return Limits{
 		UpdateBytes:    64 * kib,

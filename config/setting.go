@@ -118,6 +118,24 @@ var clusterSettings = []setting[Cluster]{
 		"Maximum total size of the fast-path requests in one proposal; at most 256KiB. 0 selects the smaller\n" +
 			"of 128KiB and 384KiB/(n-1). Requires rules 4 or later.",
 		func(c *Cluster) value { return namedBytes{size{&c.Limits.NamedBytes, 0, 256 * kib}} }},
+	{"limits", "origin_rate", false,
+		"Bytes of requests per second that each replica may introduce; at least 16KiB. 0 selects 64MiB.\n" +
+			"Requires rules 7 or later.",
+		func(c *Cluster) value {
+			return rateSetting{size{&c.Limits.OriginRate, leastOriginRate, 1 << 40}, c.Limits.OriginRate == 0}
+		}},
+	{"limits", "proposal_rate", false,
+		"Proposals per second that a leader may make. 0 selects 1000. Requires rules 7 or later.",
+		func(c *Cluster) value {
+			return rateSetting{integer{&c.Limits.ProposalRate, 1, 1_000_000}, c.Limits.ProposalRate == 0}
+		}},
+	{"limits", "checkpoint_interval", false,
+		"Shortest time between the checkpoints that one replica can cause. 0 selects 5s. Requires rules 7 or\n" +
+			"later.",
+		func(c *Cluster) value {
+			interval := &c.Limits.CheckpointInterval
+			return rateSetting{span{interval, time.Millisecond, time.Hour}, *interval == 0}
+		}},
 }
 
 // replicaSettings are the settings of one [[replica]] of cluster.toml.

@@ -13,7 +13,11 @@ func (n Node) Settings() map[string]any { return show(&n, nodeSettings) }
 func show[T any](v *T, settings []setting[T]) map[string]any {
 	all := make(map[string]any, len(settings))
 	for _, s := range settings {
-		switch f := s.at(v).(type) {
+		field := s.at(v)
+		if r, ok := field.(rateSetting); ok {
+			field = r.value
+		}
+		switch f := field.(type) {
 		case integer:
 			all[s.path()] = *f.p
 		case rulesNumber:

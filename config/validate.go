@@ -218,6 +218,7 @@ func (c Cluster) Validate() error {
 			"%s is less than update_bytes, %s", sizeText(c.Limits.RequestBytes), sizeText(c.Limits.UpdateBytes)))
 	}
 	problems = append(problems, c.checkNamed()...)
+	problems = append(problems, c.checkRates()...)
 	if c.Limits.History < c.Limits.OrdinalWindow {
 		problems = append(problems, fault("limits.history", "make it at least ordinal_window",
 			"%d is less than ordinal_window, %d", c.Limits.History, c.Limits.OrdinalWindow))

@@ -135,7 +135,13 @@ func (p *plan) describe() string {
 }
 
 // show reports the change that is to be signed or submitted.
-func (p *plan) show() { p.step(StepPlanned, "%s", p.describe()) }
+func (p *plan) show() {
+	p.step(StepPlanned, "%s", p.describe())
+	resized := len(p.next.Replicas) != len(p.running.Replicas)
+	if p.next.Rates() != p.running.Rates() || resized && p.next.Limits.OriginRate != 0 {
+		p.say("%s", p.next.Throughput())
+	}
+}
 
 // public returns a Plan that shares no memory with the change.
 func (p *plan) public() Plan {

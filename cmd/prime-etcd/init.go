@@ -82,10 +82,10 @@ func (c *initCmd) Run(on *commandline.Invocation) error {
 	if c.JSON {
 		return on.PrintJSON(m)
 	}
-	_, err = fmt.Fprintf(on.Out, "created %s: cluster %s, %d replicas (f=%d, k=%d), frontends: %d\n"+
+	_, err = fmt.Fprintf(on.Out, "created %s: cluster %s, %d replicas (f=%d, k=%d), frontends: %d\n%s\n"+
 		"%s authorizes changes to the cluster, and a frontend's key gives full access to the store: "+
 		"do not keep them on the replicas' machines\nstart each replica with: %s\nand each frontend with: %s\n",
-		m.Dir, m.Name, len(m.Replicas), m.F, m.K, len(m.Fronts), m.OperatorKey,
+		m.Dir, m.Name, len(m.Replicas), m.F, m.K, len(m.Fronts), m.cluster.Throughput(), m.OperatorKey,
 		shell.Command(name, "replica", "--dir", shell.Name(m.Replicas[0].Dir)), serveCommand(m.Fronts[0].Dir))
 	return err
 }
@@ -149,10 +149,7 @@ func (c *initCmd) plan() (plan config.Cluster, node config.Node, err error) {
 	if c.Preset != "" {
 		preset = config.Preset(c.Preset)
 	}
-	plan = config.Cluster{Name: c.Name, F: c.F, K: c.K, Limits: config.DefaultLimits()}
-	if preset == config.PresetWAN {
-		plan.Limits.NamedBytes = config.WANNamedBytes
-	}
+	plan = config.Cluster{Name: c.Name, F: c.F, K: c.K, Limits: preset.Limits(sizes.N())}
 	node, _ = preset.NodeFor(sizes.N())
 	node.App.Kind, node.Storage.Mode = config.AppEtcd, config.StorageDurable
 	plan.Replicas, err = config.Layout(sizes, c.BasePort, hosts, c.Hosts)

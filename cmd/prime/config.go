@@ -148,7 +148,7 @@ func (c *configImportCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
-	cluster := config.Cluster{Name: c.Name, F: sizes.F(), K: sizes.K(), Limits: config.DefaultLimits(), Replicas: replicas}
+	cluster := config.Cluster{Name: c.Name, F: sizes.F(), K: sizes.K(), Replicas: replicas}
 	if c.F != nil || c.K != nil {
 		cluster.F, cluster.K = 0, 0
 		if c.F != nil {
@@ -159,9 +159,7 @@ func (c *configImportCmd) Run(g *globals) error {
 		}
 	}
 	preset := config.Preset(c.Preset)
-	if preset == config.PresetWAN {
-		cluster.Limits.NamedBytes = config.WANNamedBytes
-	}
+	cluster.Limits = preset.Limits(len(replicas))
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}

@@ -128,10 +128,8 @@ func (c *initCmd) Run(g *globals) error {
 	if err != nil {
 		return err
 	}
-	cluster := config.Cluster{Name: c.Name, F: c.F, K: c.K, Limits: config.DefaultLimits(), Replicas: replicas}
-	if preset == config.PresetWAN {
-		cluster.Limits.NamedBytes = config.WANNamedBytes
-	}
+	cluster := config.Cluster{Name: c.Name, F: c.F, K: c.K, Replicas: replicas}
+	cluster.Limits = preset.Limits(len(replicas))
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}
@@ -170,6 +168,7 @@ func create(g *globals, dir string, cluster config.Cluster, node config.Node, as
 	fmt.Fprintf(g.out, "created %s: cluster %s, %d replicas (f=%d, k=%d), preset %s\n",
 		dir, cluster.Name, len(cluster.Replicas), cluster.F, cluster.K, node.Preset)
 	fmt.Fprintln(g.out, whoMaySubmit(cluster))
+	fmt.Fprintln(g.out, cluster.Throughput())
 	fmt.Fprintf(g.out, "%s authorizes changes to the cluster: do not store it on the replicas' machines\n", key)
 	fmt.Fprintln(g.out, "start each replica with:", clusterdir.RunCommand(made.Replicas[0].Dir))
 	return nil
@@ -190,6 +189,9 @@ type clusterView struct {
 	Replicas []replicaView `json:"replicas"`
 
 	NoReplicasSubmit bool `json:"no_replicas_submit,omitempty"`
+
+	OriginRate   int `json:"origin_rate,omitempty"`   // bytes per second
+	ProposalRate int `json:"proposal_rate,omitempty"` // per second
 
 	AnyReader   bool     `json:"any_reader,omitempty"`
 	Readers     []string `json:"readers,omitempty"`
@@ -212,6 +214,7 @@ func describe(dir string, c config.Cluster) clusterView {
 	for _, key := range c.Clients {
 		v.Clients = append(v.Clients, hex.EncodeToString(key[:]))
 	}
+	v.OriginRate, v.ProposalRate = c.Rates().Origin, c.Rates().Proposals
 	v.AnyReader, v.NoReplicasSubmit = c.AnyReader, c.NoReplicaUpdates
 	for _, key := range c.Readers {
 		v.Readers = append(v.Readers, hex.EncodeToString(key[:]))

@@ -26,6 +26,8 @@ type joinCmd struct {
 	App     string `enum:"echo,digest,store,socket,etcd," default:"" help:"Application (app.kind in node.toml). etcd also applies the cluster settings of prime-etcd. Default: etcd if --running has those settings, otherwise echo."`
 	Running string `placeholder:"FILE" help:"Join a running cluster, given its new cluster.toml or the change file that adds this replica. Omit the public key files."`
 
+	Limits string `enum:"lan,wan," default:"" help:"Network type for the cluster's rate limits: lan (default) or wan."`
+
 	Operator []string `sep:"none" placeholder:"KEY|FILE" help:"Public key of an operator, or a file with one key per line. Operators sign reconfigurations."`
 	Quorum   int      `default:"1" help:"Number of operator signatures that a change requires."`
 
@@ -44,6 +46,7 @@ writes this replica's key share to DIR/share.key.
 
 Use --operator to allow later reconfiguration (prime operators keygen creates operator keys), and --clients to allow
 clients to submit updates. Without --clients, no external client is allowed, whatever the preset.
+If the replicas are at several sites, use --limits wan as well as --preset wan.
 
 For prime-etcd, use --app etcd, and concatenate the frontends' front.pub files for --clients. Every key in that
 file gets full access to the store.
@@ -68,6 +71,10 @@ func (c *joinCmd) Run(g *globals) error {
 		return err
 	}
 	newcluster.Warn(g.err, joined.Cluster, false)
+	if c.Running == "" && c.Limits == "" && joined.Node.Preset == config.PresetWAN {
+		fmt.Fprintln(g.err, "warning: the cluster has the rate limits of one site, which do not protect slower links; "+
+			"join with --limits wan on every machine, or lower them with prime change")
+	}
 	if c.App == "" && joined.Node.App.Kind == config.AppEtcd {
 		fmt.Fprintln(g.err, `the cluster has the settings of prime-etcd, so node.toml has app.kind = "etcd"; `+
 			"edit it if the cluster runs another application")
@@ -84,6 +91,7 @@ func (c *joinCmd) Run(g *globals) error {
 		view.F, view.K)
 	if c.Running == "" {
 		fmt.Fprintln(g.out, whoMaySubmit(joined.Cluster))
+		fmt.Fprintln(g.out, joined.Cluster.Throughput())
 	}
 	if operators == nil {
 		fmt.Fprintln(g.out, "this cluster has no operators and cannot be reconfigured; create a key with prime operators "+
@@ -156,7 +164,9 @@ func (c *joinCmd) join() (config.Config, error) {
 		return config.Config{}, usageError(errors.New(
 			"specify the public key files of all replicas, including this one, or --running to join a running cluster"))
 	}
-	cluster := config.Cluster{Name: c.Cluster, F: c.F, K: c.K, Limits: config.DefaultLimits()}
+	public, dealt := dealings(c.Files)
+	cluster := config.Cluster{Name: c.Cluster, F: c.F, K: c.K}
+	cluster.Limits = config.Preset(c.Limits).Limits(len(public))
 	if c.Clients == "" {
 		c.Clients = "none" // must not follow from --preset, in which machines may differ
 	}
@@ -170,7 +180,6 @@ func (c *joinCmd) join() (config.Config, error) {
 		}
 		etcdconf.ForEtcd(&cluster)
 	}
-	public, dealt := dealings(c.Files)
 	if cluster.Proof != config.ProofBLS && len(dealt) > 0 {
 		return config.Config{}, usageError(fmt.Errorf(
 			"%s: dealings require --proof bls; add that flag on every machine, or omit the dealings", dealt[0]))

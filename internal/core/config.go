@@ -79,6 +79,10 @@ type Limits struct {
 	SessionGrace time.Duration `json:"SessionGrace,omitempty"`
 	// NamedBytes is those of the offers in one proposal; 0: see the function of that name.
 	NamedBytes int `json:"NamedBytes,omitempty"`
+	// The rates of config.Rates. They are 0 before rules 7.
+	OriginRate         int           `json:"OriginRate,omitempty"`
+	ProposalRate       int           `json:"ProposalRate,omitempty"`
+	CheckpointInterval time.Duration `json:"CheckpointInterval,omitempty"`
 }
 
 // SessionLimits are those of the table of clients' sessions in a group of n.
@@ -138,6 +142,7 @@ type Status struct {
 	Bytes     int    // payload bytes that wait to be introduced
 	Sessions  int
 	Blacklist group.Set
+	Paced     group.Set // origins whose requests pacing has recently delayed
 	Judgement Judgement
 	Repair    Repair
 	Target    uint64           // last ordinal that a correct replica is known to have executed, from what others say

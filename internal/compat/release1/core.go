@@ -92,6 +92,9 @@ func limits(l core.Limits) frozen.Limits {
 		Recon              bool
 		SessionGrace       time.Duration `json:",omitempty"` // the sessions of release 1 have none
 		NamedBytes         int           // its proposals name nothing
+		OriginRate         int           // it has no rates
+		ProposalRate       int
+		CheckpointInterval time.Duration
 	}
 	f := fields(l)
 	return frozen.Limits{UpdateBytes: f.UpdateBytes, RequestBytes: f.RequestBytes, RequestUpdates: f.RequestUpdates,
@@ -175,6 +178,7 @@ func (c *Core) Status() core.Status {
 		Bytes        int
 		Sessions     int
 		Blacklist    group.Set
+		Paced        group.Set
 		Judgement    core.Judgement
 		Repair       core.Repair
 		Target       uint64

@@ -81,6 +81,9 @@ func limits(l core.Limits) frozen.Limits {
 		Recon              bool
 		SessionGrace       time.Duration `json:",omitempty"`
 		NamedBytes         int           // its proposals name nothing
+		OriginRate         int           // it has no rates
+		ProposalRate       int
+		CheckpointInterval time.Duration
 	}
 	f := fields(l)
 	return frozen.Limits{UpdateBytes: f.UpdateBytes, RequestBytes: f.RequestBytes, RequestUpdates: f.RequestUpdates,
@@ -163,6 +166,7 @@ func (c *Core) Status() core.Status {
 		Bytes        int
 		Sessions     int
 		Blacklist    group.Set
+		Paced        group.Set
 		Judgement    core.Judgement
 		Repair       core.Repair
 		Target       uint64

@@ -50,7 +50,7 @@ func NewShared(c config.Cluster) (*Shared, error) {
 	if s.ballot, err = reconfig.NewBallot(c); err != nil {
 		return nil, err
 	}
-	l := c.Limits
+	l, rates := c.Limits, c.Rates()
 	s.group = s.epoch.Group
 	s.incarnations = slices.Repeat([]uint32{1}, s.group.N()) // a replica with a new key gets a new epoch instead
 	s.limits = core.Limits{
@@ -58,6 +58,7 @@ func NewShared(c config.Cluster) (*Shared, error) {
 		Sessions: l.Sessions, SessionWindow: l.SessionWindow, OrdinalWindow: l.OrdinalWindow, History: l.History,
 		CheckpointOrdinals: l.CheckpointOrdinals, CheckpointBytes: l.CheckpointBytes, Recon: l.Recon,
 		NamedBytes: l.NamedBytes,
+		OriginRate: rates.Origin, ProposalRate: rates.Proposals, CheckpointInterval: rates.Checkpoint,
 	}
 	if l.CheckpointOrdinals > 0 {
 		s.limits.CheckpointTime = checkpointTime

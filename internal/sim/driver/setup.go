@@ -90,6 +90,7 @@ func ClusterLimits(l core.Limits) (config.Limits, host.Scale) {
 		Sessions: l.Sessions, SessionWindow: l.SessionWindow, OrdinalWindow: l.OrdinalWindow, History: l.History,
 		CheckpointOrdinals: l.CheckpointOrdinals, CheckpointBytes: l.CheckpointBytes, Recon: l.Recon,
 		NamedBytes: l.NamedBytes,
+		OriginRate: l.OriginRate, ProposalRate: l.ProposalRate, CheckpointInterval: l.CheckpointInterval,
 	}, host.Scale{CheckpointTime: l.CheckpointTime, SessionGrace: l.SessionGrace}
 }
 
