@@ -42,6 +42,7 @@ func (d *Deliverer) jumpStream(state *effect.State) error {
 	}
 	to, err := d.o.Checkpoints.After(state.Ordinal)
 	if err != nil {
+		d.o.Records.relived() // or the replay would wait for this checkpoint's records, and never report the error
 		return err
 	}
 	d.o.Records.jump(to)

@@ -136,7 +136,9 @@ func (l *loop) serveWhileReplaying(stop <-chan struct{}) error {
 			continue
 		default:
 		}
-		if !l.outlet.congested(0) && l.outlet.backlog() <= l.outlet.limit {
+		// A core without a state has delivered nothing. The records of earlier epochs then arrive only after the replay.
+		executed, _, _ := l.host.Core().Progress()
+		if executed == 0 || !l.outlet.congested(0) && l.outlet.backlog() <= l.outlet.limit {
 			return nil
 		}
 		select {
@@ -167,6 +169,7 @@ func (l *loop) restored(stop <-chan struct{}) bool {
 	if l.past == nil {
 		return true
 	}
+	defer wake(l.outlet.executed.ready) // the recorder reports a missing checkpoint only after the replay
 	defer l.restoring.Store(false)
 	err := l.restore(l.past, stop)
 	if err == nil {
