@@ -4,4 +4,5 @@
 // Start at host/host.go. A host steps the core and holds back its output until the write-ahead log is synced. Package
 // wal encodes and replays that log, rules selects the core for a protocol version, and jobs does the core's expensive
 // computations. Package membership decides how a replica joins and leaves epochs and whether it has lost state.
+// Package bound computes the latency bound.
 package engine

@@ -1,0 +1,74 @@
+package bound
+
+import "time"
+
+// The protocol's fixed timers, as the specification publishes them. They are repeated here so that a longer timer in
+// the implementation fails the checkers instead of raising the bound.
+const (
+	statusInterval  = 500 * time.Millisecond // between two STATUS messages
+	helpFetches     = 8                      // timing.fetch intervals without progress until catch-up begins
+	timeoutFetches  = 10                     // timing.fetch intervals until a catch-up request times out
+	minTimeout      = 100 * time.Millisecond // lower limit of that timeout
+	failedOutlines  = 3                      // catch-up timeouts until a replica fetches a checkpoint instead
+	transferTimeout = 2 * time.Second        // until state transfer replaces a peer that has never responded
+	leavePoll       = 500 * time.Millisecond // between two polls of a replica that is leaving an epoch
+)
+
+// Unbounded is the recovery time of a replica that cannot catch up because the load takes all its capacity.
+// Adding other terms to it does not overflow.
+const Unbounded = time.Duration(1 << 61)
+
+// Outage describes the work of a replica that returns after a crash, a pause or a partition.
+type Outage struct {
+	Start       time.Duration // replaying the WAL and reconnecting
+	MissedBytes int64         // of ordinals that the replica must fetch: since it left, or since the checkpoint
+
+	// Checkpoint is set if the peers have discarded ordinals that the replica needs.
+	Checkpoint bool
+	Snapshot   time.Duration // the longest time to write or install a snapshot
+	StateBytes int64
+
+	Rate int64 // bytes per second that the replica can fetch from correct peers and execute; 0 is unlimited
+	Load int64 // bytes per second that the cluster orders meanwhile
+}
+
+// Recovery returns the time from a replica's return until it counts as stable, whether or not it has caught up.
+func (t Terms) Recovery(o Outage) time.Duration {
+	faulty, timeout := time.Duration(t.faulty), max(minTimeout, timeoutFetches*t.fetch)
+	detect := statusInterval + helpFetches*t.fetch + 2*t.Bounded
+	// One round fetches the missed ordinals, and another those ordered meanwhile. Each faulty peer can time out in both.
+	catchUp := 2 * (4*t.Bounded + faulty*timeout)
+	resend := t.retransmit*5/4 + t.Bounded
+	fixed, bytes := o.Start+detect+catchUp+resend, o.MissedBytes
+	if o.Checkpoint {
+		// Peers abandon snapshots for those of a higher rank, so a common one can take four times as long as one.
+		snapshot := 4*o.Snapshot + statusInterval + 2*t.Bounded
+		transfer := failedOutlines*timeout + 6*t.Bounded + faulty*transferTimeout + o.Snapshot
+		fixed, bytes = fixed+snapshot+transfer, bytes+o.StateBytes
+	}
+	if o.Rate == 0 {
+		return fixed
+	}
+	if o.Load >= o.Rate {
+		return Unbounded
+	}
+	backlog := float64(bytes) + float64(o.Load)*fixed.Seconds()
+	return fixed + time.Duration(min(backlog/float64(o.Rate-o.Load)*float64(time.Second), float64(Unbounded-fixed)))
+}
+
+// Handoff describes the local work between two epochs.
+type Handoff struct {
+	Snapshot time.Duration // Δ_state: completing the final checkpoint
+	Open     time.Duration // Δ_open: creating the files of the next epoch
+	Dial     time.Duration // network.dial_min
+}
+
+// EpochChange returns the term for each epoch that ends while an update is in flight: the pause E, and View again
+// because the origin resubmits the update. Leaders that are replaced in the next epoch add ViewChange as usual.
+func (t Terms) EpochChange(h Handoff) time.Duration {
+	last := 2*t.Bounded + max(t.Bounded, t.Ack, t.Parts)
+	checkpoint := 2*t.Bounded + h.Snapshot + t.Bounded // fetch the change, write the checkpoint, and vote
+	leave := leavePoll + 2*t.Bounded
+	connect := h.Dial*3/2 + 12*t.Bounded // two handshakes of three round trips
+	return last + checkpoint + leave + h.Open + connect + t.View
+}
