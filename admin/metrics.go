@@ -134,6 +134,12 @@ var metrics = []metric{
 		eachPeer(func(s *sample, i int, name string) { s.putIf(s.Peers[i].Datagrams, name) })},
 	{"prime_peer_convicted", "1 if the peer has been proven faulty.", gauge, peerLabel,
 		eachPeer(func(s *sample, i int, name string) { s.putIf(slices.Contains(s.Blacklist, s.Peers[i].ID), name) })},
+	{"prime_origin_paced", "1 while rate limits delay the origin's requests.", gauge, []string{"origin"},
+		func(s *sample) {
+			for _, lane := range s.Lanes {
+				s.putIf(lane.Paced, peerName(lane.Origin))
+			}
+		}},
 	{"prime_peer_clock_lead_seconds", "Peer's clock minus the local clock; absent until known.", gauge, peerLabel,
 		func(s *sample) {
 			for _, c := range s.Ages.Clocks {

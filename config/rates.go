@@ -2,14 +2,11 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/feature"
-	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // Rates limit the work that one replica can cause per second (docs/adr/0069-rates.md). The zero value means no limits,
@@ -57,19 +54,6 @@ func (c Cluster) Rates() Rates {
 		Proposals:  cmp.Or(c.Limits.ProposalRate, defaultProposalRate),
 		Checkpoint: cmp.Or(c.Limits.CheckpointInterval, defaultCheckpointInterval),
 	}
-}
-
-// Throughput describes in one line, for people, the throughput that the rates allow.
-func (c Cluster) Throughput() string {
-	const payload = 300
-	r := c.Rates()
-	if r == (Rates{}) {
-		return fmt.Sprintf("rules %d has no rate limits", max(c.Rules, ReleaseRules))
-	}
-	updates := float64(r.Origin / wire.UpdateCharge(payload, c.Auth == AuthClient))
-	return fmt.Sprintf("rate limits: %s/s through each replica, or %s updates/s of %d bytes (limits.origin_rate), "+
-		"and %s proposals/s (limits.proposal_rate); adjust them to your links with prime change",
-		figures.Bytes(r.Origin), figures.Thousands(updates), payload, figures.Thousands(float64(r.Proposals)))
 }
 
 // rateSetting is a setting of rules 7 whose zero selects a default.

@@ -23,9 +23,6 @@ func TestRates(t *testing.T) {
 	if want := (Rates{406 * kib, 17, time.Minute}); err != nil || again.Rates() != want {
 		t.Errorf("read %+v, %v; want %+v", again.Rates(), err, want)
 	}
-	if text := c.Throughput(); !strings.Contains(text, "1,142 updates/s") {
-		t.Errorf("throughput: %s", text)
-	}
 	if got := c.Settings()["limits.proposal_rate"]; got != 17 {
 		t.Errorf("limits.proposal_rate is shown as %#v", got)
 	}

@@ -139,7 +139,7 @@ func (p *plan) show() {
 	p.step(StepPlanned, "%s", p.describe())
 	resized := len(p.next.Replicas) != len(p.running.Replicas)
 	if p.next.Rates() != p.running.Rates() || resized && p.next.Limits.OriginRate != 0 {
-		p.say("%s", p.next.Throughput())
+		p.say("%s", clusterdir.Throughput(p.next))
 	}
 }
 

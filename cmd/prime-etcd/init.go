@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -85,7 +86,7 @@ func (c *initCmd) Run(on *commandline.Invocation) error {
 	_, err = fmt.Fprintf(on.Out, "created %s: cluster %s, %d replicas (f=%d, k=%d), frontends: %d\n%s\n"+
 		"%s authorizes changes to the cluster, and a frontend's key gives full access to the store: "+
 		"do not keep them on the replicas' machines\nstart each replica with: %s\nand each frontend with: %s\n",
-		m.Dir, m.Name, len(m.Replicas), m.F, m.K, len(m.Fronts), m.cluster.Throughput(), m.OperatorKey,
+		m.Dir, m.Name, len(m.Replicas), m.F, m.K, len(m.Fronts), clusterdir.Throughput(m.cluster), m.OperatorKey,
 		shell.Command(name, "replica", "--dir", shell.Name(m.Replicas[0].Dir)), serveCommand(m.Fronts[0].Dir))
 	return err
 }

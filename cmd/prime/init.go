@@ -168,7 +168,7 @@ func create(g *globals, dir string, cluster config.Cluster, node config.Node, as
 	fmt.Fprintf(g.out, "created %s: cluster %s, %d replicas (f=%d, k=%d), preset %s\n",
 		dir, cluster.Name, len(cluster.Replicas), cluster.F, cluster.K, node.Preset)
 	fmt.Fprintln(g.out, whoMaySubmit(cluster))
-	fmt.Fprintln(g.out, cluster.Throughput())
+	fmt.Fprintln(g.out, clusterdir.Throughput(cluster))
 	fmt.Fprintf(g.out, "%s authorizes changes to the cluster: do not store it on the replicas' machines\n", key)
 	fmt.Fprintln(g.out, "start each replica with:", clusterdir.RunCommand(made.Replicas[0].Dir))
 	return nil

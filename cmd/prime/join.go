@@ -91,7 +91,7 @@ func (c *joinCmd) Run(g *globals) error {
 		view.F, view.K)
 	if c.Running == "" {
 		fmt.Fprintln(g.out, whoMaySubmit(joined.Cluster))
-		fmt.Fprintln(g.out, joined.Cluster.Throughput())
+		fmt.Fprintln(g.out, clusterdir.Throughput(joined.Cluster))
 	}
 	if operators == nil {
 		fmt.Fprintln(g.out, "this cluster has no operators and cannot be reconfigured; create a key with prime operators "+

@@ -246,6 +246,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 		s.Queues.SubmitUpdates, bytesText(s.Queues.SubmitBytes), s.Counters.Submitted, s.Counters.Overloaded)
 	row("queues", "ingress %s, egress %d messages, replies %s", bytesText(s.Queues.IngressBytes), s.Queues.EgressMessages,
 		bytesText(s.Queues.ReplyBytes))
+	printPaced(row, s)
 	row("sessions", "%d", s.Sessions)
 	if len(s.Blacklist) > 0 {
 		row("proven faulty", "%s", strings.Join(figures.Replicas(s.Blacklist), " "))
@@ -293,3 +294,16 @@ func printStatus(out io.Writer, s *prime.Status) error {
 
 // bytesText is a size for people.
 func bytesText(n int) string { return figures.Bytes(n) }
+
+// printPaced names the origins whose requests the rate limits are delaying.
+func printPaced(row func(name, format string, args ...any), s *prime.Status) {
+	var origins []int
+	for _, lane := range s.Lanes {
+		if lane.Paced {
+			origins = append(origins, lane.Origin)
+		}
+	}
+	if len(origins) > 0 {
+		row("rate limited", "requests of %s; see limits.origin_rate", strings.Join(figures.Replicas(origins), " "))
+	}
+}

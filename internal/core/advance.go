@@ -81,7 +81,8 @@ func (r *Replica) advanceOrder(now clock.Instant, out *effect.Output) {
 	if out.Past {
 		return
 	}
-	r.suspect.Ordering(now, r.order.AcceptedTo(), r.order.Ordered())
+	paced, proposed := r.order.Paced()
+	r.suspect.Ordering(now, paced, r.order.Ordered())
 	if shown != nil {
 		rows := slices.Clone(r.preorder.Rows())
 		for id := range r.blacklist.All() { // the leader may hold others of theirs, see suspect.Discount
@@ -89,7 +90,7 @@ func (r *Replica) advanceOrder(now clock.Instant, out *effect.Output) {
 		}
 		r.suspect.Challenge(now, shown, rows)
 	}
-	r.suspect.Proposed(now, r.order.Accepted())
+	r.suspect.Proposed(now, proposed)
 	r.reconcile(now, out)
 }
 

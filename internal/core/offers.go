@@ -33,7 +33,8 @@ func (r *Replica) followLeader(now clock.Instant, out *effect.Output) {
 	if !feature.Offers.In(r.cfg.Rules) {
 		return
 	}
-	leader := preorder.Leader{Accepted: r.order.Accepted()[r.cfg.Self.Index()].Seq, Longest: r.cfg.Timing.OfferWait()}
+	_, proposed := r.order.Paced()
+	leader := preorder.Leader{Accepted: proposed[r.cfg.Self.Index()].Seq, Longest: r.cfg.Timing.OfferWait()}
 	if r.order.Installed() {
 		leader.ID = r.order.Leader()
 	}

@@ -156,6 +156,7 @@ func (r *Replica) preorderConfig() preorder.Config {
 		Request: t.Request, Ack: t.Ack, Summary: t.Summary, Propose: t.Propose, Fetch: t.Fetch, Wall: c.Wall,
 		Coalescing: c.Pacing.Coalescing, Eager: c.Pacing.Eager, OfferBytes: c.ownNamedBytes() / 2,
 		Retransmit: t.Retransmit, Unfit: r.needsFreshTime,
+		Rate: l.OriginRate, Horizon: preorder.AckHorizon(l.ProposalRate),
 	}
 }
 
@@ -166,7 +167,8 @@ func (r *Replica) orderConfig() order.Config {
 		Ahead: ViewWindow(c.Limits), Matrix: c.Timing.Matrix, Propose: c.Timing.Propose, Patience: c.Timing.Patience(),
 		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
 		FloodBytes: c.Pacing.Flood, Early: feature.EarlyVotes.In(c.Rules), LateVotes: feature.LateVotes.In(c.Rules),
-		Needed: func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
+		Spacing: clock.Interval(c.Limits.ProposalRate),
+		Needed:  func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
 	}
 }
 
@@ -267,7 +269,7 @@ func (r *Replica) Status() Status {
 		View: r.order.View(), Leader: r.order.Leader(), Executed: r.executed(), Ordered: r.order.Ordered(),
 		Proposed: r.order.High(), Sessions: r.sessions.Len(), Blacklist: r.blacklist, Collected: r.order.Collected(),
 		HistoryBytes: r.heldBytes, OrdinalSlots: r.order.Slots(), Installed: r.order.Installed(),
-		Stable: r.checkpoints.Stable().Ordinal,
+		Stable: r.checkpoints.Stable().Ordinal, Paced: r.preorder.Limited(r.now),
 	}
 	j := &st.Judgement
 	j.Turnaround, j.Acceptable, j.Limit = r.suspect.Turnaround()

@@ -17,7 +17,7 @@ func (s *State) Jump(now clock.Instant, ordinal uint64, eligible wire.Vector) {
 	s.slots.Advance(ordinal - 1)
 	*s.slots.Make(ordinal) = slot{seen: max(now, 1), ordered: true, eligible: eligible}
 	s.executed, s.landed, s.accepted = ordinal, ordinal, ordinal
-	s.planned = ordinal
+	s.planned, s.turns.last = ordinal, ordinal
 	s.chain = eligible
 	s.shown = raise(s.shown, eligible)
 	s.known, s.high = max(s.known, ordinal), max(s.high, ordinal)

@@ -3,7 +3,9 @@ package order
 import (
 	"time"
 
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // A leader with nothing in flight waits only half of Config.Propose (docs/adr/0068-speed.md). A longer interval
@@ -13,9 +15,12 @@ const (
 	promptReplicas = 14                   // largest group in which it is
 )
 
-// proposeAt is when the next proposal may be made. If rows make a request eligible, the leader does not wait for more
-// offers, because its turnaround time is being measured.
-func (s *State) proposeAt() clock.Instant {
+// proposeAt is when the next proposal may be made. The cluster's rate applies whatever the local timers are.
+func (s *State) proposeAt() clock.Instant { return max(s.batchedAt(), s.turns.bucket.Next()) }
+
+// batchedAt is when the next proposal has waited long enough for more content. If rows make a request eligible, the
+// leader does not wait for more offers, because its turnaround time is being measured.
+func (s *State) batchedAt() clock.Instant {
 	at := s.propose.Next()
 	if !s.base().Covers(s.eligible) {
 		return at
@@ -33,4 +38,82 @@ func (s *State) proposeAt() clock.Instant {
 // only ordered: otherwise early proposals could fill the ordinal window, which the latency bound does not allow for.
 func (s *State) prompt() bool {
 	return s.next == s.executed+1 && s.cfg.Propose <= promptInterval && s.cfg.Group.N() <= promptReplicas
+}
+
+// A Byzantine leader could propose faster than a correct replica or its links can follow. So accepted proposals take
+// turns, at about the rate that a correct leader obeys, and a replica sends its PREPARE only at a proposal's turn
+// (docs/adr/0069-rates.md). None of this state is logged, because delaying a vote is always safe.
+
+// turnBurst is the number of unused turns that a leader can save up.
+const turnBurst = 8
+
+// turns is the pacing of the current leader's proposals, at the leader itself or at another replica.
+type turns struct {
+	last   uint64 // accepted proposals up to this ordinal have had their turn
+	bucket clock.Bucket
+}
+
+// startTurns gives the leader of a new view its full burst. A correct leader uses none, and leaves it for variations in
+// message delay.
+func (s *State) startTurns() {
+	if s.turns.bucket = (clock.Bucket{}); !s.leads() {
+		s.turns.bucket.Burst = turnBurst * s.cfg.Spacing
+	}
+}
+
+// turnAt returns when the next accepted proposal has its turn, or Never if there is none. A proposal with f PREPAREs
+// does not wait: if the leader is Byzantine, it has had its turn at a correct peer. A replica that was paused thus
+// catches up at once.
+func (s *State) turnAt() clock.Instant {
+	if s.turns.last >= s.accepted {
+		return clock.Never
+	}
+	at := s.slots.At(s.turns.last + 1)
+	if s.leads() || at.ordered || at.round.announced || at.round.prepares >= s.cfg.Group.F() {
+		return 0
+	}
+	return s.turns.bucket.Next()
+}
+
+// takeTurns votes for the accepted proposals whose turn has come. A proposal is charged even if it did not have to
+// wait. Otherwise a leader could multiply its rate by letting different replicas go first.
+func (s *State) takeTurns(now clock.Instant, out *effect.Output) {
+	for now >= s.turnAt() {
+		s.turns.last++
+		at := s.slots.At(s.turns.last)
+		s.shown = raise(s.shown, at.eligible)
+		if !s.leads() && s.turns.last >= s.start {
+			s.turns.bucket.Take(now, clock.Tolerant(s.cfg.Spacing))
+		}
+		if !at.ordered && !at.round.announced && s.live() {
+			s.flood(&at.round, out)
+			s.prepare(&at.round, out)
+		}
+	}
+}
+
+// skipTurns passes over ordinals that were executed without a turn: during replay, by catch-up or by a checkpoint.
+func (s *State) skipTurns() {
+	if s.turns.last < s.executed {
+		s.turns.last = s.executed
+		s.shown = raise(s.shown, s.slots.At(s.executed).eligible)
+	}
+}
+
+// nearTurn reports whether a proposal is flooded on arrival. Later ones are flooded at their turn, or a leader could
+// fill the links of correct replicas with the copies of a whole window.
+func (s *State) nearTurn(ordinal uint64) bool {
+	return s.cfg.Spacing == 0 || ordinal <= s.turns.last+turnBurst
+}
+
+// Paced returns the last ordinal that has had its turn, and what it makes eligible. The leader is judged by these, so
+// a queue of proposals counts as its own delay. The caller must not change the vector.
+func (s *State) Paced() (ordinal uint64, eligible wire.Vector) {
+	if s.turns.last == s.accepted {
+		return s.accepted, s.chain
+	}
+	if at := s.slots.At(s.turns.last); at != nil {
+		return s.turns.last, at.eligible
+	}
+	return s.turns.last, make(wire.Vector, len(s.chain))
 }

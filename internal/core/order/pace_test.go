@@ -76,3 +76,53 @@ func TestPromptProposals(t *testing.T) {
 		}
 	}
 }
+
+// TestProposalsTakeTurns: a replica forwards and prepares a window of proposals at the cluster's rate, unless a peer
+// has prepared them.
+func TestProposalsTakeTurns(t *testing.T) {
+	t.Parallel()
+	const ms, start = time.Millisecond, clock.Instant(time.Hour)
+	g := group.MustNew(1, 0)
+	s := New(1, Config{Self: 2, Group: g, OrdinalWindow: 32, Ahead: 64, InFlight: 8, Spacing: 9 * ms})
+	var out effect.Output
+	var votes []wire.Vote
+	for o := uint64(1); o <= 40; o++ {
+		p := signed(1, &wire.PrePrepare{View: 1, Ordinal: o, Base: make(wire.Vector, 4), Rows: make(wire.Rows, 4)})
+		s.OnPrePrepare(start, p, &out)
+		votes = append(votes, s.voteFor(p))
+	}
+	expect := func(at time.Duration, want int) {
+		t.Helper()
+		s.Advance(start.Add(at), make(wire.Rows, 4), 0, offersUpTo(0), &out)
+		flooded := 0
+		for _, send := range out.Sends {
+			if send.Signed != nil {
+				flooded++
+			}
+		}
+		paced, _ := s.Paced()
+		if flooded != want || len(out.Sends) != 2*want || paced != uint64(want) || s.Deadline() != start.Add(at+8*ms) {
+			t.Fatalf("at %v: %d turns, %d proposals flooded and %d prepared, want %d; next turn at %v",
+				at, paced, flooded, len(out.Sends)-flooded, want, s.Deadline().Sub(start))
+		}
+	}
+	expect(0, 10)
+	expect(8*ms, 11)
+	for _, vote := range votes[:30] {
+		s.OnPrepare(start.Add(9*ms), signed(3, &wire.Prepare{Vote: vote}), &out)
+	}
+	expect(9*ms, 30)
+}
+
+func TestLeaderKeepsTheRateWhateverItsTimers(t *testing.T) {
+	t.Parallel()
+	const start, spacing = clock.Instant(time.Hour), 50 * time.Millisecond
+	g := group.MustNew(1, 0)
+	s := New(1, Config{Self: 1, Group: g, OrdinalWindow: 4, Ahead: 8, InFlight: 8, Spacing: spacing})
+	var out effect.Output
+	s.Advance(start, rowsOf(g, 1), 1, offersUpTo(0), &out)
+	s.Advance(start+1, rowsOf(g, 2), 2, offersUpTo(0), &out)
+	if len(out.Sends) != 1 || s.Deadline() != start.Add(spacing) {
+		t.Errorf("%d proposals, and the next after %v", len(out.Sends), s.Deadline().Sub(start))
+	}
+}

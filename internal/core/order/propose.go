@@ -80,12 +80,24 @@ func (s *State) OnPrePrepare(now clock.Instant, env *wire.Envelope, out *effect.
 	r := &at.round
 	r.propound(env, s.cfg.Group.N())
 	s.high = max(s.high, m.Ordinal)
+	if s.nearTurn(m.Ordinal) && !out.Past {
+		s.flood(r, out)
+	}
+	s.certify(at, m, out)
+	return true
+}
+
+// flood forwards the proposal of a round once, unless peers are to fetch it.
+func (s *State) flood(r *round, out *effect.Output) {
+	env, m := r.proposal, r.proposal.Msg.(*wire.PrePrepare)
+	if r.flooded {
+		return
+	}
+	r.flooded = true
 	if !s.leads() && s.floods(m) {
 		to := s.cfg.Group.Others(s.cfg.Self).Without(env.Sender)
 		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: env})
 	}
-	s.certify(at, m, out)
-	return true
 }
 
 // Keep keeps a proposal of an earlier view that a view change may bind, and reports whether it is new. That is one that
@@ -134,10 +146,10 @@ func (r *round) propound(env *wire.Envelope, n int) {
 	}
 }
 
-// accept takes ordinals in order, computes what each makes eligible, and answers PREPARE to proposals of the current
-// view. A proposal whose Base is not what the ordinal before it made eligible is not accepted, unless it is ordered.
+// accept takes ordinals in order and computes what each makes eligible; takeTurns then sends the PREPAREs.
+// A proposal whose Base is not what the ordinal before it made eligible is not accepted, unless it is ordered.
 // What a view change bound is not prepared, and its Base is not checked: it may follow a no-op (addendum A13).
-func (s *State) accept(out *effect.Output) {
+func (s *State) accept() {
 	for {
 		at := s.slots.At(s.accepted + 1)
 		if at == nil {
@@ -163,11 +175,9 @@ func (s *State) accept(out *effect.Output) {
 		}
 		at.eligible = x.Eligible
 		s.chain = at.eligible
-		s.shown = raise(s.shown, s.chain)
 		s.accepted++
 		if !at.ordered {
 			at.round.accepted = true
-			s.prepare(&at.round, out)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (s *State) open(v *wire.Vote) (at *slot, open bool) {
 }
 
 // Reconsider votes wherever a vote is due that this replica has not sent: an earlier version of the program may have
-// decided otherwise.
+// decided otherwise. PREPAREs of accepted proposals are sent by takeTurns.
 func (s *State) Reconsider(out *effect.Output) {
 	for o := s.executed + 1; o <= s.farthest(); o++ {
 		at := s.slots.At(o)
@@ -57,9 +57,6 @@ func (s *State) Reconsider(out *effect.Output) {
 		}
 		if s.voteLate(at, out); at.round.proposal == nil {
 			continue
-		}
-		if o <= s.accepted && !at.ordered && s.live() {
-			s.prepare(&at.round, out)
 		}
 		s.certify(at, at.round.proposal.Msg.(*wire.PrePrepare), out)
 	}

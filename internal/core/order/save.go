@@ -98,6 +98,7 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*State, error)
 		s.windows = append(s.windows, window)
 	}
 	s.slots.Advance(base)
+	s.turns.last = s.executed
 	s.planned, s.shown, s.byRows = s.accepted, slices.Clone(s.chain), slices.Clone(s.chain)
 	r.Check(base <= s.executed && s.executed <= s.accepted)
 	s.loadSlots(now, base, r)

@@ -22,6 +22,7 @@ type Config struct {
 	Ahead         int         // ordinals that are taken ahead of execution
 	Matrix        time.Duration
 	Propose       time.Duration
+	Spacing       time.Duration // shortest time between a correct leader's proposals; 0 before rules 7
 	Patience      time.Duration // of a leader whose last proposal is not ordered yet
 	InFlight      int           // numbers of a lane that an ordinal may have with one that it names
 	NamedBytes    int           // of the offers in one proposal; 0: the rules know none
@@ -66,6 +67,7 @@ type State struct {
 	shown    wire.Vector    // what the leader has been shown to be eligible, by our matrices or evidently
 	showAt   clock.Instant  // when the leader is shown more, if it has not proposed it; Never: nothing is to show
 	naming   naming
+	turns    turns
 }
 
 // slot is one ordinal. Once it is ordered, by a commit certificate or because an installed view bound it, it stays so.
@@ -102,6 +104,7 @@ type round struct {
 	asked     group.Set        // voters who were asked for the proposal that they voted for
 	prepared  bool             // the prepare certificate is complete
 	committed bool             // COMMIT sent
+	flooded   bool             // the proposal has been forwarded since this replica started
 	announced bool             // PREPARE sent
 	accepted  bool             // the proposal has been accepted, whatever came after that
 }
@@ -109,19 +112,22 @@ type round struct {
 // New returns the state of a replica in the epoch's first view that has seen nothing.
 func New(view uint64, cfg Config) *State {
 	n := cfg.Group.N()
-	return &State{
+	s := &State{
 		cfg: cfg, view: view, installed: true, start: 1, next: 1,
 		chain: make(wire.Vector, n), eligible: make(wire.Vector, n), demand: make(wire.Vector, n),
 		proposed: make(wire.Vector, n), shown: make(wire.Vector, n),
 		propose: cfg.proposals(), showAt: clock.Never,
 		byRows: make(wire.Vector, n), naming: naming{clocks: make([]*wire.Envelope, n)},
 	}
+	s.startTurns()
+	return s
 }
 
 // Resume goes on with other intervals, after this replica was away.
 func (s *State) Resume(matrix, propose, patience time.Duration) {
 	s.cfg.Matrix, s.cfg.Propose, s.cfg.Patience = matrix, propose, patience
 	s.propose = s.cfg.proposals()
+	s.startTurns()
 }
 
 func (c *Config) proposals() clock.Answered {
@@ -204,6 +210,7 @@ func (s *State) MarkExecuted() {
 	at := s.slots.At(s.executed)
 	invariant.Assert(at != nil && at.ordered && s.accepted >= s.executed, "ordinal %d executed before it was ordered", s.executed)
 	at.round, at.best, at.known = round{}, nil, nil
+	s.skipTurns()
 }
 
 // Learn says that the next ordinal has been executed, as others told, with what it makes eligible. If nothing here
@@ -218,7 +225,6 @@ func (s *State) Learn(eligible wire.Vector) {
 	s.executed = next
 	if s.accepted < next {
 		s.accepted, s.chain = next, eligible
-		s.shown = raise(s.shown, eligible)
 	}
 	if at.eligible = eligible; !at.ordered || at.bound && at.proposal == nil && at.binding != (wire.Digest{}) {
 		at.ordered, at.learned, at.proposal, at.commits = true, true, nil, nil
@@ -226,6 +232,7 @@ func (s *State) Learn(eligible wire.Vector) {
 	}
 	at.round, at.best, at.known, at.awaited = round{}, nil, nil, wire.Digest{}
 	s.high, s.known = max(s.high, next), max(s.known, next)
+	s.skipTurns()
 }
 
 // Unprove forgets what proves an executed ordinal: whoever still needs it is so far behind that f+1 others vouch for it
@@ -252,10 +259,8 @@ func (s *State) Due() wire.Vector {
 	return nil
 }
 
-// Accepted is what the accepted proposals make eligible. The caller must not change it.
-func (s *State) Accepted() wire.Vector { return s.chain }
-
-// Expected is what of that has to be preordered here: proposals bring the rest. The caller must not change it.
+// Expected is the part of what accepted proposals make eligible that has to be preordered here: proposals bring the
+// rest. The caller must not change it.
 func (s *State) Expected() wire.Vector {
 	if s.cfg.NamedBytes == 0 {
 		return s.chain
@@ -339,7 +344,7 @@ func (s *State) Deadline() clock.Instant {
 	if s.toPropose() {
 		first = min(first, s.proposeAt())
 	}
-	return min(first, s.showAt)
+	return min(first, s.showAt, s.turnAt())
 }
 
 // Advance accepts proposals in order and sends what is due. rows is the newest summary of each replica, version changes
@@ -350,11 +355,12 @@ func (s *State) Advance(now clock.Instant, rows wire.Rows, version uint64, offer
 		s.version = version
 		s.compute(rows)
 	}
-	s.accept(out)
+	s.accept()
 	s.next = max(s.next, s.accepted+1) // a leader that was replaced learns what others ordered in its place
 	if out.Past {
 		return nil
 	}
+	s.takeTurns(now, out)
 	if s.isOrdered(s.next - 1) {
 		s.propose.Answer(0)
 	}
@@ -395,7 +401,8 @@ func (s *State) compute(rows wire.Rows) {
 func (s *State) Blacklist(id group.ID, rows wire.Rows) {
 	s.faulty = s.faulty.With(id)
 	s.compute(rows)
-	s.shown, s.showAt = slices.Clone(s.chain), clock.Never
+	_, proposed := s.Paced()
+	s.shown, s.showAt = slices.Clone(proposed), clock.Never
 }
 
 func (s *State) leads() bool { return s.Leader() == s.cfg.Self }
@@ -430,6 +437,7 @@ func (s *State) sendProposal(now clock.Instant, rows wire.Rows, out *effect.Outp
 	s.proposed = s.Extend(m.Base, m).Eligible
 	s.next++
 	s.propose.Done(now)
+	s.turns.bucket.Take(now, s.cfg.Spacing)
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Timely, Msg: m})
 	out.Emit(trace.Event{Kind: trace.Proposed, View: m.View, Ordinal: m.Ordinal})
 }

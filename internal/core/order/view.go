@@ -139,6 +139,7 @@ func (s *State) Install(now clock.Instant, w *wire.Window, out *effect.Output) {
 	s.retreat(s.executed + 1)
 	s.shown = append(wire.Vector(nil), s.chain...)
 	s.showAt, s.propose = clock.Never, s.cfg.proposals()
+	s.startTurns()
 	// Peers that lack an older ordinal than these catch up instead.
 	for o := max(s.start, s.executed-min(s.executed, uint64(s.cfg.Ahead))+1); o <= s.high; o++ {
 		if at := s.slots.At(o); at != nil {

@@ -20,7 +20,7 @@ func TestInstallSendsLateVotes(t *testing.T) {
 		commit := signed(1, &wire.Commit{Vote: s.voteFor(proposal)})
 		s.ordered(s.slots.Make(o), proposal, []*wire.Envelope{commit}, &out)
 	}
-	s.accept(&out)
+	s.accept()
 	s.MarkExecuted()
 	if len(out.Sends) != 0 {
 		t.Fatalf("sent %+v before the view was installed", out.Sends)

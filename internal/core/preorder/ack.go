@@ -19,22 +19,14 @@ func (s *State) mayAck(i int) uint64 {
 	return l.acked + 1
 }
 
-func (s *State) toAck() bool {
-	for i := range s.lanes {
-		if s.mayAck(i) != 0 {
-			return true
-		}
-	}
-	return false
-}
-
 // sendAcks acknowledges everything that may be, in as few messages as hold it.
 func (s *State) sendAcks(now clock.Instant, out *effect.Output) {
 	var parts []wire.AckPart
 	for i := range s.lanes {
-		for seq := s.mayAck(i); seq != 0; seq = s.mayAck(i) {
+		for seq := s.mayAck(i); now >= s.ackTurn(i); seq = s.mayAck(i) {
 			if l := &s.lanes[i]; !l.bygone(seq) {
 				parts = append(parts, s.part(i, seq))
+				s.chargeAck(now, i, seq)
 			}
 			s.lanes[i].acked = seq
 		}

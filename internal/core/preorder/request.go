@@ -77,7 +77,7 @@ const mostSpare = 4096
 // introduce cuts requests from the pending updates while the window is open: one at once, or with its company, then as
 // the pacer or a full request allows.
 func (s *State) introduce(now clock.Instant, out *effect.Output) {
-	for s.roomToIntroduce() {
+	for s.roomToIntroduce() && s.withinRate(now) {
 		s.coalescing.gather(now)
 		crowded := s.crowded()
 		count, bytes := s.cut(crowded)
@@ -106,6 +106,7 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 func (s *State) send(now clock.Instant, m *wire.PreorderRequest, out *effect.Output) {
 	s.sent, s.coalescing.since = m.Seq, 0
 	s.request.Done(now)
+	s.ownPace().bucket.Take(now, s.atRate(m.Charge()))
 	s.flow.sent(now, m)
 	out.Sends = append(out.Sends, effect.Send{To: s.offer(now, m), Class: wire.Bounded, Msg: m})
 	out.Emit(trace.Event{Kind: trace.RequestSent, Origin: s.cfg.Self, Seq: m.Seq})
@@ -157,6 +158,7 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 			return
 		}
 		at.request = env
+		l.noteArrival(now, m.Seq, at)
 		s.noteLag(now, l, at, m)
 	case at.request.Digest == env.Digest && !at.proven():
 		at.request = env // from now on it can be passed on

@@ -42,6 +42,8 @@ type Config struct {
 	Coalescing     time.Duration // 0: coalescingWait
 	Eager          int           // 0: Eager
 	OfferBytes     int           // of own offers that no accepted proposal has yet; 0: the rules know no offers
+	Rate           int           // bytes per second that an origin may introduce; 0 before rules 7
+	Horizon        time.Duration // see AckHorizon
 	// Unfit reports whether an update must not be in an offer with a time.
 	Unfit func(u *wire.Update, notBefore int64) bool
 }
@@ -58,6 +60,7 @@ type State struct {
 	pending      []wire.Update // of own clients, not yet introduced
 	pendingBytes int
 	sent         uint64 // own requests introduced
+	throttled    bool   // the next request waits for the rate
 	coalescing   coalescing
 	offers       offers
 	flow         flow
@@ -90,6 +93,7 @@ type originLog struct {
 	named                             uint64   // the last number that was executed by name, in this life
 	streams                           []stream // of parts, by sender; nil: none came
 
+	pace      pace
 	certified uint64        // up to where reportCertified has looked
 	lag       time.Duration // how long signed requests have recently waited to be verified; see noteLag
 }
@@ -116,6 +120,8 @@ type slot struct {
 	voted   group.Set      // replicas in any tally
 	twice   group.Set      // replicas in two
 	parted  group.Set      // replicas that sent a part of it
+
+	stockCost time.Duration // 0 unless the request is stockpiled; see noteArrival
 }
 
 // tally is who acknowledged one digest.
@@ -134,12 +140,14 @@ type peer struct {
 // New returns the state of a replica that has seen nothing.
 func New(cfg Config) *State {
 	n := cfg.Group.N()
-	return &State{
+	s := &State{
 		cfg: cfg, lanes: make([]originLog, n), peers: make([]peer, n), rows: make(wire.Rows, n),
 		summarized: make(wire.Vector, n),
 		request:    clock.Pacer{Interval: cfg.Request}, ack: clock.Pacer{Interval: cfg.Ack},
 		summary: summaries(cfg.Summary, cfg.Propose), fetchAt: clock.Never,
 	}
+	s.startPacing()
+	return s
 }
 
 // Calendar says what the calendar time at Instant 0 is from now on, Unix nanoseconds.
@@ -337,21 +345,21 @@ func (s *State) Check(origin group.ID) {
 // Deadline is when Advance has something to do although nothing arrived.
 func (s *State) Deadline() clock.Instant {
 	first := s.fetchAt
-	if s.roomToIntroduce() && !s.crowded() && !s.saturated() {
+	if s.throttled {
+		first = min(first, s.ownPace().bucket.Next())
+	} else if s.roomToIntroduce() && !s.crowded() && !s.saturated() {
 		first = min(first, s.introduceAt())
 	}
-	if s.toAck() {
-		first = min(first, s.ack.Next())
-	}
-	return min(first, s.summarizeAt(), s.releaseAt())
+	return min(first, s.ackAt(), s.summarizeAt(), s.releaseAt())
 }
 
 // Advance sends what is due: requests, acks, a summary, fetches.
 func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	s.adaptWindow(now)
+	s.advancePacing(now)
 	s.introduce(now, out)
 	s.release(now, out)
-	if s.ack.Due(now) && s.toAck() {
+	if now >= s.ackAt() {
 		s.sendAcks(now, out)
 	}
 	s.emitAcks(s.cfg.Group.Others(s.cfg.Self), s.finalAcks, out)

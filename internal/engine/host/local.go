@@ -3,6 +3,7 @@ package host
 import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -46,8 +47,13 @@ func LocalOf(n config.Node, c config.Cluster) Local {
 }
 
 // TimingOf returns the timers of a node.toml as they are written, safe or not. Replicas use LocalOf; experiments in the
-// simulator use this to measure the effect of any value.
+// simulator use this to measure the effect of any value. If the cluster's rate makes leaders propose less often than
+// timing.propose, the replica expects that of them.
 func TimingOf(n config.Node, c config.Cluster) core.Timing {
+	if longer := clock.Interval(c.Rates().Proposals) - n.Timing.Propose; longer > 0 {
+		n.Timing.Propose += longer
+		n.Suspect.Delta += longer
+	}
 	t := n.Timing
 	return core.Timing{
 		Request: t.Request, Ack: t.Ack, Summary: t.Summary, Matrix: t.Matrix, Propose: t.Propose,

@@ -91,6 +91,7 @@ type Lane struct {
 	Held       uint64 `json:"held"`
 	Preordered uint64 `json:"preordered"`
 	Executed   uint64 `json:"executed"`
+	Paced      bool   `json:"paced"` // rate limits have delayed the origin's requests in the last two seconds
 }
 
 // Storage is what the replica remembers.
@@ -169,7 +170,8 @@ func (n *Node) Status() Status {
 	s.Queues.SubmitBytes += c.Bytes
 	s.Connected = connected(s.Peers)
 	for i, lane := range c.Lanes {
-		s.Lanes = append(s.Lanes, Lane{int(group.FromIndex(i)), lane.Held, lane.Preordered, lane.Executed})
+		origin := group.FromIndex(i)
+		s.Lanes = append(s.Lanes, Lane{int(origin), lane.Held, lane.Preordered, lane.Executed, c.Paced.Has(origin)})
 	}
 	for id := range c.Blacklist.All() {
 		s.Blacklist = append(s.Blacklist, int(id))

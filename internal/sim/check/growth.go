@@ -67,6 +67,7 @@ var growths = map[string]func(Sizes) int{
 	"recon.batches":                     func(s Sizes) int { return 4 * s.Group.N() * s.lane() },
 	"recon.batches[].parts":             func(s Sizes) int { return 4 * s.Group.N() * s.lane() },
 	"preorder.peers[].answers.list":     func(Sizes) int { return preorder.MaxAnswers },
+	"preorder.lanes[].pace.charges":     Sizes.lane,
 	"preorder.finalAcks":                func(Sizes) int { return 0 }, // emptied in every step
 	"preorder.flow.flights":             func(s Sizes) int { return s.InFlight },
 	"preorder.offers.open":              func(s Sizes) int { return s.InFlight },

@@ -114,11 +114,12 @@ func SmallNode() config.Node {
 	return n
 }
 
-// Unrestrained returns the setup of a generated adversary. Its core has far wider windows than those of correct
+// Unrestrained returns the setup of a generated adversary. Its core has far wider windows and rates than correct
 // replicas, and makes a request of every update. Its messages are still signed and decoded as theirs are.
 func (s Setup) Unrestrained() *Setup {
 	c := s.Cluster
 	c.Limits.InFlight, c.Limits.RequestUpdates = 4*s.Wire.Lane, 1
+	c.Limits.OriginRate, c.Limits.ProposalRate = 1<<40, 1_000_000
 	if s.SurvivesOverruns() {
 		c.Limits.OrdinalWindow = 4 * s.Wire.Window
 	}

@@ -1,12 +1,14 @@
 package experiment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -141,5 +143,20 @@ func (e Experiment) Run() (Measurement, error) {
 func (e *Experiment) local(id group.ID, c config.Cluster) host.Local {
 	l := driver.LocalSettings(id, e.Node, c)
 	l.Timing, l.Wall, l.Seed[1] = host.TimingOf(e.Node, c), kernel.Calendar, byte(e.Seed)
+	return l
+}
+
+// limits returns the limits of the experiment's cluster. Rates that Limits leaves at 0 are those of the preset,
+// adjusted to the links and timers as an operator would.
+func (e *Experiment) limits() config.Limits {
+	l := e.Limits
+	fitted := config.Cluster{Rules: config.NewestRules, Limits: e.Node.Preset.Limits(e.Replicas)}.Rates()
+	if e.Node.Preset == config.PresetWAN {
+		fitted.Origin = e.WAN.BroadcastRate(e.Replicas)
+	}
+	if propose := e.Node.Timing.Propose; propose < clock.Interval(fitted.Proposals) {
+		fitted.Proposals = int(2*time.Second/max(propose, time.Microsecond)) + 1
+	}
+	l.OriginRate, l.ProposalRate = cmp.Or(l.OriginRate, fitted.Origin), cmp.Or(l.ProposalRate, fitted.Proposals)
 	return l
 }

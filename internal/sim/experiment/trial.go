@@ -95,10 +95,15 @@ func (e Experiment) trial() (*trial, error) {
 }
 
 func newTrial(e *Experiment, sizes group.Group) (*trial, error) {
+	return newTrialUnder(config.NewestRules, e, sizes)
+}
+
+// newTrialUnder is newTrial for a cluster with the given protocol version.
+func newTrialUnder(number int, e *Experiment, sizes group.Group) (*trial, error) {
 	n := sizes.N()
-	limits := e.Limits
+	limits := e.limits()
 	limits.CheckpointOrdinals, limits.CheckpointBytes = 0, 0 // a bare core makes no checkpoints
-	cluster, keys := driver.NewCluster(sizes, config.NewestRules, limits, false)
+	cluster, keys := driver.NewCluster(sizes, number, limits, false)
 	if e.ClientAuth {
 		cluster.Auth = config.AuthClient
 	}

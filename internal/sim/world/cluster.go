@@ -103,6 +103,7 @@ func (w *world) build() error {
 func (w *world) configure() (err error) {
 	p, realKeys := w.plan, w.options.RealSignatures
 	limits, scale := driver.ClusterLimits(p.limits)
+	limits.ProposalRate = p.proposalRate()
 	for i := range p.replicas {
 		scale.Incarnations = append(scale.Incarnations, 1+uint32(i%3)) // any numbers, but they must not be mixed up
 	}
@@ -127,6 +128,20 @@ func (w *world) configure() (err error) {
 	}
 	w.setup.PartBytes = partBytes
 	return nil
+}
+
+// proposalRate returns the lowest limits.proposal_rate that delays none of the plan's correct leaders.
+func (p *plan) proposalRate() int {
+	if !feature.Rates.In(p.rules) {
+		return 0
+	}
+	shortest := time.Second
+	for i := range p.replicas {
+		if r := &p.replicas[i]; len(r.attacks) == 0 {
+			shortest = min(shortest, r.timing.Propose/2)
+		}
+	}
+	return int(time.Second/max(shortest, time.Microsecond)) + 1
 }
 
 // newDriver returns the driver for the next process of a node, with a new application.

@@ -135,6 +135,15 @@ func NewStage(on *commandline.Invocation, dir string, sizes group.Group, f *Flag
 		Proof: config.Proof(f.Proof), Shares: newcluster.Shares,
 		Limits: config.DefaultLimits(), RunArgs: func(int) []string { return wanArgs }, Ready: ReadyLimit,
 	}
+	if node.Preset == config.PresetWAN {
+		links, err := f.WANProfile(sizes.N())
+		if err != nil {
+			l.Close()
+			return nil, err
+		}
+		o.Limits = node.Preset.Limits(sizes.N())
+		o.Limits.OriginRate = links.BroadcastRate(sizes.N())
+	}
 	if equip != nil {
 		equip(&o)
 	}
