@@ -52,3 +52,24 @@ func (c counting) Verify(key ed25519.PublicKey, message []byte, sig *wire.Signat
 	}
 	return c.Scheme.Verify(key, message, sig)
 }
+
+// Meter is a signature scheme that measures its own CPU time, for other simulations with this cost model. It counts
+// every verification as that of a replica's signature.
+type Meter struct {
+	sign.Scheme
+	work keyWork
+}
+
+// NewMeter wraps a scheme.
+func NewMeter(s sign.Scheme) *Meter {
+	m := &Meter{}
+	m.Scheme = counting{Scheme: s, done: &m.work}
+	return m
+}
+
+// Take returns the CPU time that was used since the previous call.
+func (m *Meter) Take(c *Costs) time.Duration {
+	work := keyWork{signed: m.work.signed, verified: m.work.clients}
+	m.work = keyWork{}
+	return c.ofKeys(work)
+}

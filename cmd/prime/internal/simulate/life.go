@@ -17,7 +17,7 @@ import (
 // lifeFlags let prime sim live lives instead of worlds.
 type lifeFlags struct {
 	Life      bool          `help:"Run soak simulations: slow and full disks, long quorum loss, suspended machines, clock steps and restarts."`
-	Long      time.Duration `placeholder:"TIME" help:"With --life: simulated duration. Default: until every bounded resource has been reused a thousand times."`
+	Long      time.Duration `placeholder:"TIME" help:"With --life or --bound: simulated duration. By default, --life runs until every bounded resource has been reused a thousand times."`
 	Delivered bool          `help:"With --life: use the default limits and timers instead of small ones, for 24 hours or --long."`
 }
 

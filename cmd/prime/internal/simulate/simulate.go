@@ -44,6 +44,7 @@ type Command struct {
 	inject.WANFlag
 	experimentFlags
 	lifeFlags
+	latencyFlags
 	epochsFlag
 	commandline.Profiling
 }
@@ -60,6 +61,8 @@ Example:
   prime sim --seeds 1-200 --attack two-replays
   prime sim --seeds 1-200 --mixed --disks
   prime sim --seeds 1-200 --generated
+  prime sim --bound --seeds 1-100
+  prime sim --bound --search --seeds 1-12
   prime sim --life --seeds 1-10
   prime sim --epochs --seeds 1-200
   prime sim --experiment paper --plot curves.svg
@@ -178,6 +181,8 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	case (c.Seeds == "") == (c.Experiment == ""):
 		return commandline.UsageError(errors.New(
 			"specify --seeds A-B for simulations, or --experiment paper for a measurement"))
+	case c.latencyFlags != latencyFlags{}:
+		return c.checkLatency(on)
 	case c.Mixed && (c.Experiment != "" || c.Life && !c.Epochs):
 		return commandline.UsageError(errors.New("--mixed: experiments and --life have fixed settings; leave it out"))
 	case c.Generated && (c.Experiment != "" || c.Life || c.Epochs || c.Resets):
