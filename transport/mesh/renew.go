@@ -115,7 +115,13 @@ func (n *link) leaving() bool {
 func (l *lane) leave(n *link) {
 	n.leaveOnce.Do(func() {
 		close(n.left)
-		time.AfterFunc(l.peer.mesh.o.Network.Handshake, func() { n.fail() })
+		go func() { // time.AfterFunc would retain a closed mesh, and its replica, until the timeout
+			select {
+			case <-time.After(l.peer.mesh.o.Network.Handshake):
+				n.fail()
+			case <-n.dead:
+			}
+		}()
 	})
 	l.rouse()
 	signal(l.drain)

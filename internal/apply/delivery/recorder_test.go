@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"testing"
 
@@ -28,5 +29,28 @@ func TestReplayDoesNotWaitForAMissingHistory(t *testing.T) {
 	replaying = false
 	if s.settle(); !errors.Is(reported, fs.ErrNotExist) {
 		t.Errorf("reported %v, want the missing checkpoint", reported)
+	}
+}
+
+// TestInstallOutlastsItsEpoch checks that a checkpoint counts as in use until the next epoch's deliverer has read it.
+func TestInstallOutlastsItsEpoch(t *testing.T) {
+	t.Parallel()
+	g, state, stop := &savedGauge{}, &effect.State{Ordinal: 3}, make(chan struct{})
+	close(stop)
+	s := newStepper(g, nil)
+	s.made[3] = &Checkpoint{Due: &Due{State: state, Records: 1}, Open: func() (io.ReadCloser, error) {
+		if s.o.Records.AwaitInstalled(stop) {
+			t.Error("the checkpoint counts as installed while it is read")
+		}
+		return opener([]byte("3"))()
+	}}
+	s.executed = append(s.executed, effect.Delivery{Ordinal: 3, Jump: state})
+	s.RecordStep()
+	s.End()
+	if s.Deliverer = s.Succeed(s.o); s.o.Records.AwaitInstalled(stop) {
+		t.Error("the checkpoint counts as installed before it is read")
+	}
+	if s.settle(); !s.o.Records.AwaitInstalled(stop) || g.last != 3 {
+		t.Errorf("the checkpoint is still in use, and the application is at %d", g.last)
 	}
 }

@@ -57,6 +57,24 @@ func (r *Records) Waiting() int {
 	}
 }
 
+// AwaitInstalled waits until the application has no checkpoint left to install. It returns false if stop is closed
+// first.
+func (r *Records) AwaitInstalled(stop <-chan struct{}) bool {
+	for {
+		r.mu.Lock()
+		b, change := r.backlog, r.change()
+		r.mu.Unlock()
+		if b.state == Failed || b.next == nil && !b.jumping {
+			return true
+		}
+		select {
+		case <-change:
+		case <-stop:
+			return false
+		}
+	}
+}
+
 // Held is how many bytes of records are held, for watchers and for the application.
 func (r *Records) Held() int {
 	r.mu.Lock()

@@ -45,6 +45,9 @@ func (s *Server) Govern(version int, admits func(way app.Way, since int) error) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running, s.admits = version, admits
+	if s.earlier != nil { // its checkpoint belongs to the ended epoch, and would keep that in memory
+		s.earlier = &jump{at: s.earlier.at}
+	}
 	if s.declared != nil {
 		s.way = s.declared.wayAt(version)
 	}

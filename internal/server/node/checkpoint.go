@@ -146,6 +146,7 @@ func (n *Node) openCheckpoints(g group.Group, store *snapshot.Store) {
 func (c *checkpoints) run(stop <-chan struct{}) {
 	var agent sync.WaitGroup
 	agent.Go(func() { c.agent.Run(c.ctx) })
+	defer c.agent.Passed(math.MaxUint64) // closes the files of an unfinished transfer
 	defer agent.Wait()
 	var spare []func()
 	for {

@@ -151,6 +151,7 @@ func (n *Node) end(err error) error {
 		case <-time.After(delivery.Grace):
 			n.closeErr = errors.Join(n.closeErr, errBusy)
 		}
+		append(n.formerStores, n.checkpoints.store).close()
 		n.closeErr = errors.Join(n.closeErr, n.folder.Release())
 		close(n.done)
 	})

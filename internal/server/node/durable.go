@@ -39,6 +39,7 @@ func (n *Node) dropFormer() {
 	if err := n.former.close(); err != nil {
 		n.log.Warn("cannot close the write-ahead log of the previous epoch", "error", err)
 	}
+	n.former = nil // it references the previous node
 	if n.journal == nil {
 		return
 	}

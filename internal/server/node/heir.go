@@ -20,6 +20,7 @@ type Heir struct {
 	replies *reply.Store
 	deliver *delivery.Deliverer
 	journal *journal // of the epoch that is over; nobody writes to it any more
+	stores  stores   // of the epochs that are over
 	updates *updates
 	doubt   bool // the replica may have forgotten what it signed, also in later epochs
 	// late says that the replica has not seen a rules 1 epoch end in this run. No peer could check its directory there,
@@ -42,6 +43,7 @@ func (n *Node) Leave() (*Heir, error) {
 		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
 		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
 		late: !feature.StateLossCheck.In(n.cfg.Cluster.Rules) && !n.silent && !n.sawEnd(), restored: n.restored,
+		stores: append(n.formerStores, n.checkpoints.store),
 	}, err
 }
 
@@ -59,7 +61,33 @@ func (n *Node) sawEnd() bool {
 func (h *Heir) Close() error {
 	h.records.Close()
 	h.deliver.Interrupt()
+	h.stores.close()
 	return errors.Join(h.journal.close(), h.folder.Release())
+}
+
+// passTo drops the references to the ended epoch, once the next node runs. That node may retain its Options, and would
+// otherwise retain all of its predecessors.
+func (h *Heir) passTo(n *Node) {
+	if h != nil {
+		h.deliver, h.journal, h.stores = n.deliver, nil, nil
+	}
+}
+
+// stores are checkpoint stores whose files are open.
+type stores []*snapshot.Store
+
+func (all stores) close() {
+	for _, s := range all {
+		s.Close()
+	}
+}
+
+// closeFormerStores closes the stores of ended epochs as soon as the application needs no checkpoint from them.
+func (n *Node) closeFormerStores() {
+	if n.records.AwaitInstalled(n.stop) {
+		n.formerStores.close()
+		n.formerStores = nil
+	}
 }
 
 // errBusy says that the application did not come to an end.
@@ -74,7 +102,7 @@ func (n *Node) inherit(h *Heir, q config.Queues) {
 		return
 	}
 	n.folder, n.replies, n.records, n.former = h.folder, h.replies, h.records, h.journal
-	n.updates, n.memory, n.last = h.updates, h.memory, h.last
+	n.updates, n.memory, n.last, n.formerStores = h.updates, h.memory, h.last, h.stores
 	n.records.Enter(n.cfg.Node.ID, n.epoch)
 }
 

@@ -141,6 +141,8 @@ type Node struct {
 	onFill   atomic.Pointer[func()]
 	onEnding atomic.Pointer[func()] // is told when more is known of how the epoch ends; nil: nobody is
 
+	formerStores stores // of ended epochs; see closeFormerStores
+
 	submitLimit int // bytes of own clients' updates that may wait
 
 	silent bool
@@ -189,6 +191,7 @@ func Open(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	if err := n.begin(); err != nil {
 		return nil, errors.Join(err, n.abandon())
 	}
+	o.Heir.passTo(n)
 	return n, nil
 }
 
@@ -410,6 +413,7 @@ func (n *Node) begin() error {
 		return err
 	}
 	n.workers.Go(n.dropFormer)
+	n.workers.Go(n.closeFormerStores)
 	if n.journal != nil {
 		n.workers.Go(func() {
 			n.journal.run(n.broke)
@@ -439,6 +443,7 @@ func (n *Node) begin() error {
 func (n *Node) abandon() error {
 	n.pool.Close()
 	n.checkpoints.end()
+	n.checkpoints.store.Close()
 	return errors.Join(n.net.Close(), n.journal.close(), n.history.Close(), n.folder.Release())
 }
 

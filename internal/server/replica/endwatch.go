@@ -12,7 +12,7 @@ const endLooks = 2
 
 // endWatch notices an epoch that has its last ordinal and does not end. The replica executes nothing in that time.
 type endWatch struct {
-	epoch *epochRuntime
+	epoch uint32
 	looks int
 }
 
@@ -20,8 +20,8 @@ type endWatch struct {
 // learned the change by then: it may be unable to reach its peers' client ports. If it knows the change it stays,
 // because the others may need its vote for the last checkpoint.
 func (w *endWatch) look(r *Replica, t *epochRuntime) {
-	if w.looks++; w.epoch != t || t.node.Ending().Cut == 0 || t.node.Restoring() {
-		w.epoch, w.looks = t, 0
+	if w.looks++; w.epoch != t.cfg.Cluster.Epoch || t.node.Ending().Cut == 0 || t.node.Restoring() {
+		w.epoch, w.looks = t.cfg.Cluster.Epoch, 0
 	}
 	warning := ""
 	switch epoch := t.cfg.Cluster.Epoch; {
