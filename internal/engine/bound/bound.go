@@ -38,10 +38,11 @@ type Delays struct {
 	Commit          time.Duration // one WAL commit; 0 without a WAL
 	PongHold        time.Duration // how long PONGs are still held because of earlier, slower commits
 	Coding          time.Duration // encoding a request into fragments, or decoding it
+	Burst           time.Duration // reconciling the withheld requests that faulty origins make eligible at once
 	DriftPPM        int64         // error of a clock's rate, in millionths
 }
 
-// DiskWait is D, the longest wait of a binding message: for the commit in progress, the WAL's pause, and its own commit.
+// DiskWait is D, the longest wait of a binding message: the commit in progress, the WAL's pause, and its own commit.
 func DiskWait(commit time.Duration) time.Duration {
 	if commit == 0 {
 		return 0
@@ -75,7 +76,7 @@ type Terms struct {
 
 	Steps
 
-	faulty            int
+	faulty, rules     int
 	fetch, retransmit time.Duration
 }
 
@@ -83,7 +84,7 @@ type Terms struct {
 type Steps struct {
 	Bounded, Timely               time.Duration // L_bounded and L_timely, including the wait for the WAL
 	Request, Ack, Summary, Matrix time.Duration // Δ_req, Δ_ack, Δ_sum and Δ_mat
-	Parts                         time.Duration // Δ_par
+	Parts                         time.Duration // Δ_par + Δ_burst
 	Pace                          time.Duration // Δ_pro + Δ_win: the longest pause of a correct leader
 	Acceptable                    time.Duration // the highest acceptable turnaround time
 	Replay                        time.Duration // K_Lat × Acceptable: the leader's time limit in a view change
@@ -98,13 +99,25 @@ type Steps struct {
 // including DiskWait. The bound allows every message a whole round trip, and at least suspect.floor.
 func Published(s Settings, roundTrip time.Duration) Terms {
 	acceptable := max(s.Timing.Suspect.Floor, roundTrip)
-	return Compute(s, Delays{Bounded: acceptable, Timely: acceptable / 2})
+	return Compute(s, Delays{Bounded: acceptable, Timely: acceptable / 2, Burst: s.burst()})
+}
+
+// burst returns Δ_burst. Each faulty origin can make one acknowledgement window and one more request eligible at once.
+// A holder sends 1/(f+1) of these bytes to each of f+k replicas, on half of the uplink that limits.origin_rate implies.
+// Clusters without rate limits have no such term.
+func (s *Settings) burst() time.Duration {
+	l, f := &s.Limits, time.Duration(s.Group.F())
+	if l.OriginRate == 0 || f == 0 {
+		return 0
+	}
+	saved := preorder.AckHorizon(l.ProposalRate) + time.Duration(l.RequestBytes)*time.Second/time.Duration(l.OriginRate)
+	return 2 * saved * f * (f + time.Duration(s.Group.K())) / ((f + 1) * time.Duration(s.Group.N()-1))
 }
 
 // Compute returns the latency bound. If the leader is not monitored, only CorrectLeader is guaranteed.
 func Compute(s Settings, d Delays) Terms {
 	disk := DiskWait(d.Commit)
-	t := Terms{MaxViews: 2*s.Group.F() + s.Group.K(), faulty: s.Group.F()}
+	t := Terms{MaxViews: 2*s.Group.F() + s.Group.K(), faulty: s.Group.F(), rules: s.Rules}
 	t.Bounded, t.Timely = d.Bounded+disk, d.Timely+disk
 	var offerWait time.Duration
 	for timing := range s.timings {
@@ -114,10 +127,7 @@ func Compute(s Settings, d Delays) Terms {
 	}
 	// Besides both votes, an ordinal of a correct leader waits for its proposal, acknowledgements or fragments.
 	ordinal := 2*t.Bounded + max(t.Timely, t.Ack, t.Timely+t.Parts-t.Bounded)
-	for timing := range s.timings {
-		window := time.Duration(s.Limits.OrdinalWindow) * (timing.Propose - d.gain(timing.Propose))
-		t.Pace = max(t.Pace, d.timer(max(timing.Propose, min(clock.Patience, ordinal)))+max(0, ordinal-window))
-	}
+	t.Pace = s.Pace(d, ordinal)
 	t.Eligible = t.Request + t.Ack + t.Summary + 3*t.Bounded
 	t.Agreement = 2*t.Bounded + max(t.Bounded, t.Ack, t.Parts)
 	t.Install = 16*t.Bounded + t.Replay + t.Check
@@ -135,6 +145,16 @@ func Compute(s Settings, d Delays) Terms {
 	t.ViewChange = challenge + 2*t.Bounded + t.Install
 	t.Blacklist = challenge
 	return t
+}
+
+// Pace returns the longest pause of a correct leader between two proposals, if executing a proposal takes the time
+// ordinal: its interval, plus the wait for the oldest ordinal if its window is full.
+func (s *Settings) Pace(d Delays, ordinal time.Duration) (pause time.Duration) {
+	for timing := range s.timings {
+		window := time.Duration(s.Limits.OrdinalWindow) * (timing.Propose - d.gain(timing.Propose))
+		pause = max(pause, d.timer(max(timing.Propose, min(clock.Patience, ordinal)))+max(0, ordinal-window))
+	}
+	return pause
 }
 
 // timings yields the timers of all correct replicas.
@@ -156,7 +176,7 @@ func (t *Terms) addTimers(s *Settings, timing *core.Timing, d *Delays) {
 	t.Summary = max(t.Summary, d.timer(max(timing.Summary, clock.Patience)))
 	t.Matrix = max(t.Matrix, d.timer(timing.Matrix))
 	if s.Limits.Recon {
-		t.Parts = max(t.Parts, d.timer(parts)+2*d.Coding)
+		t.Parts = max(t.Parts, d.timer(parts)+2*d.Coding+d.Burst)
 	}
 	t.fetch = max(t.fetch, d.timer(timing.Fetch))
 	t.retransmit = max(t.retransmit, d.timer(timing.Retransmit))
@@ -175,8 +195,7 @@ func (t *Terms) addMonitoring(timing *core.Timing, d *Delays) {
 	t.Replay = max(t.Replay, replay)
 	t.Turnaround = max(t.Turnaround, replay+d.timer(s.Delta))
 	t.Check = max(t.Check, d.timer(s.Check))
-	// The wait for a stuck ordinal is measured between two pings that a quorum has answered.
-	t.Abstention = max(t.Abstention, d.timer(max(s.Window/10, 2*timing.Retransmit)+2*s.Ping)+roundTrip)
+	t.Abstention = max(t.Abstention, d.timer(s.Window/10))
 }
 
 // Across returns the bound for an update during which the given number of leaders are replaced.

@@ -1,6 +1,8 @@
 package bound_test
 
 import (
+	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 const ms = time.Millisecond
@@ -17,7 +20,7 @@ const ms = time.Millisecond
 func settings(t *testing.T, preset config.Preset, rules int) bound.Settings {
 	t.Helper()
 	node, _ := preset.Node()
-	cluster := config.Cluster{F: 1, Rules: rules, Limits: config.DefaultLimits()}
+	cluster := config.Cluster{F: 1, Rules: rules, Limits: preset.Limits(4)}
 	shared, err := host.NewShared(cluster)
 	if err != nil {
 		t.Fatal(err)
@@ -26,12 +29,38 @@ func settings(t *testing.T, preset config.Preset, rules int) bound.Settings {
 }
 
 func TestBoundStaysCloseToRelease4(t *testing.T) {
-	for preset, released := range map[config.Preset]time.Duration{config.PresetLAN: 441 * ms, config.PresetWAN: 2120 * ms} {
+	release4 := map[config.Preset]time.Duration{config.PresetLAN: 441 * ms, config.PresetWAN: 2120 * ms}
+	for preset, released := range release4 {
 		if got := bound.Published(settings(t, preset, 6), 0).View; got != released {
 			t.Errorf("%s, rules 6: %v, want %v", preset, got, released)
 		}
 		if got := bound.Published(settings(t, preset, feature.Newest), 0).View; got > released*5/4 {
 			t.Errorf("%s: %v is more than 1.25 times %v", preset, got, released)
+		}
+	}
+}
+
+// TestSpecificationHasTheFigures keeps the table of docs/spec/latency-bound.md equal to the computed terms.
+func TestSpecificationHasTheFigures(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/spec/latency-bound.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := map[string]string{}
+	for _, preset := range []config.Preset{config.PresetLAN, config.PresetWAN} {
+		node, _ := preset.Node()
+		b := bound.Published(settings(t, preset, feature.Newest), 0)
+		for name, term := range map[string]time.Duration{
+			"B": b.View, "V": b.ViewChange, "P": b.Blacklist, "A + V": b.Abstention + b.ViewChange,
+			"E + B": b.EpochChange(bound.Handoff{Dial: node.Network.DialMin}),
+			"R":     b.Recovery(bound.Outage{}), "R + R_state": b.Recovery(bound.Outage{Checkpoint: true}),
+		} {
+			rows[name] += " " + figures.Thousands(figures.Milliseconds(term.Round(ms))) + " |"
+		}
+	}
+	for name, cells := range rows {
+		if row := "| " + name + " |" + cells; !strings.Contains(string(page), row) {
+			t.Errorf("the specification lacks the row %s", row)
 		}
 	}
 }
@@ -64,7 +93,7 @@ func TestEachInputCounts(t *testing.T) {
 
 func TestRecovery(t *testing.T) {
 	terms := bound.Published(settings(t, config.PresetLAN, feature.Newest), 0)
-	const idle, checkpoint = 1905 * ms, 3260 * ms
+	const idle, checkpoint = 1905 * ms, 7980 * ms
 	for name, c := range map[string]struct {
 		outage bound.Outage
 		want   time.Duration
@@ -75,7 +104,7 @@ func TestRecovery(t *testing.T) {
 		"saturated":      {bound.Outage{Rate: 1000, Load: 1000}, bound.Unbounded},
 		"overflow":       {bound.Outage{MissedBytes: 1 << 62, Rate: 1}, bound.Unbounded},
 		"checkpoint": {bound.Outage{Checkpoint: true, Snapshot: 100 * ms, StateBytes: 2000, Rate: 1000},
-			idle + checkpoint + 500*ms + 2000*ms},
+			idle + checkpoint + 1000*ms + 4000*ms},
 	} {
 		if got := terms.Recovery(c.outage); (got - c.want).Abs() > time.Microsecond {
 			t.Errorf("%s: %v, want %v", name, got, c.want)

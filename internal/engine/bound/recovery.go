@@ -1,6 +1,10 @@
 package bound
 
-import "time"
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/proto/feature"
+)
 
 // The protocol's fixed timers, as the specification publishes them. They are repeated here so that a longer timer in
 // the implementation fails the checkers instead of raising the bound.
@@ -11,6 +15,8 @@ const (
 	minTimeout      = 100 * time.Millisecond // lower limit of that timeout
 	failedOutlines  = 3                      // catch-up timeouts until a replica fetches a checkpoint instead
 	transferTimeout = 2 * time.Second        // until state transfer replaces a peer that has never responded
+	demandDelay     = 2 * time.Second        // until peers make a checkpoint on demand
+	legacyDelay     = 5 * time.Second        // added to demandDelay before rules 7
 	leavePoll       = 500 * time.Millisecond // between two polls of a replica that is leaving an epoch
 )
 
@@ -41,10 +47,14 @@ func (t Terms) Recovery(o Outage) time.Duration {
 	resend := t.retransmit*5/4 + t.Bounded
 	fixed, bytes := o.Start+detect+catchUp+resend, o.MissedBytes
 	if o.Checkpoint {
-		// Peers abandon snapshots for those of a higher rank, so a common one can take four times as long as one.
-		snapshot := 4*o.Snapshot + statusInterval + 2*t.Bounded
+		// Peers abandon snapshots for those of a higher rank, so a common one can take eight times as long as one.
+		snapshot := statusInterval + demandDelay + 8*o.Snapshot + 2*t.Bounded
+		if !feature.CheckpointSchedule.In(t.rules) {
+			snapshot += legacyDelay
+		}
+		// The first checkpoint that the replica installs may be too old for the peers' history.
 		transfer := failedOutlines*timeout + 6*t.Bounded + faulty*transferTimeout + o.Snapshot
-		fixed, bytes = fixed+snapshot+transfer, bytes+o.StateBytes
+		fixed, bytes = fixed+snapshot+2*transfer, bytes+2*o.StateBytes
 	}
 	if o.Rate == 0 {
 		return fixed
