@@ -148,6 +148,20 @@ func leaderText(s *prime.Status) string {
 	return text
 }
 
+// boundText shows the latency bound and the terms that events add to it.
+func boundText(s *prime.Status) string {
+	u := &s.Updates
+	if u.BoundMS == nil {
+		return "not known yet"
+	}
+	text := fmt.Sprintf("%.0f ms per update", *u.BoundMS)
+	if u.ViewChangeMS > 0 { // earlier releases do not report the terms
+		text += fmt.Sprintf("; a view change adds %.0f ms, a restart %.0f ms, an epoch change %.0f ms",
+			u.ViewChangeMS, u.RestartMS, u.EpochChangeMS)
+	}
+	return text
+}
+
 // logText is what the replica would remember if it were killed now.
 func logText(s *prime.Status) string {
 	l := &s.Storage
@@ -230,6 +244,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	}
 	row("view", "%d, led by r%d%s, %d view changes", s.View, s.Leader, changing(s), s.ViewChanges)
 	row("leader", "%s", leaderText(s))
+	row("bound", "%s", boundText(s))
 	row("epoch", "%d", s.Epoch)
 	row("ordinal", "%d (executed %d, ordered %d, proposed %d)", s.Ordinal, s.Executed, s.Ordered, s.Proposed)
 	row("delivered", "%d records; held from ordinal %d", s.Delivered, s.Oldest)
@@ -256,7 +271,12 @@ func printStatus(out io.Writer, s *prime.Status) error {
 		return err
 	}
 	fmt.Fprintln(out)
-	w = tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	return printOrigins(out, s)
+}
+
+// printOrigins prints the link to each replica and the progress of its requests.
+func printOrigins(out io.Writer, s *prime.Status) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "origin\tlink\taddress\tsent\treceived\tqueued\tdropped\theld\tpreordered\texecuted")
 	for _, lane := range s.Lanes {
 		link := "self\t\t\t\t\t"

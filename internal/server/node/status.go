@@ -163,7 +163,8 @@ func (n *Node) Status() Status {
 	}
 	s.Restored = n.changes.Restored()
 	s.CatchUp, s.Ages = caughtUp(&c), n.ages.status(n)
-	s.Updates = n.updates.status(&n.cfg, &s.Judgement)
+	s.Updates = n.updates.status()
+	s.Updates.setBound(n.shared, &n.cfg, &s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.status()
 	s.Checkpoints.Stable = max(s.Checkpoints.Stable, c.Stable) // that of the core remembers what was before this start
 	s.Queues.SubmitUpdates += c.Pending

@@ -6,11 +6,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/reply"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/core/preorder"
+	"github.com/primebft/prime/internal/engine/bound"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -22,9 +21,14 @@ type Updates struct {
 	PerS     float64  `json:"per_s"`              // the same, a second, in the last ten seconds
 	MeanMS   *float64 `json:"mean_ms,omitempty"`  // what own clients' updates took in that time; nil: there were none
 	MostMS   *float64 `json:"most_ms,omitempty"`  // all but one in a hundred of them took less
-	BoundMS  *float64 `json:"bound_ms,omitempty"` // see bound; nil: not known yet
+	BoundMS  *float64 `json:"bound_ms,omitempty"` // latency bound within one view; nil: not known yet
 	Times    []Bucket `json:"times"`              // since the replica's start; never nil
 	Nanos    int64    `json:"total_ns"`           // all of them together
+
+	// The terms that events add to BoundMS; 0 while that is not known.
+	ViewChangeMS  float64 `json:"bound_view_change_ms,omitempty"`  // each leader that is replaced
+	RestartMS     float64 `json:"bound_restart_ms,omitempty"`      // a replica that abstains after a crash
+	EpochChangeMS float64 `json:"bound_epoch_change_ms,omitempty"` // each epoch change, without writing its files
 }
 
 const (
@@ -129,8 +133,8 @@ func (u *updates) tick(clock.Instant) {
 }
 
 // status is what Status says.
-func (u *updates) status(cfg *config.Config, j *Judgement) Updates {
-	s := Updates{Times: u.times.snapshot(), Nanos: u.times.total.Load(), BoundMS: bound(cfg, j)}
+func (u *updates) status() Updates {
+	s := Updates{Times: u.times.snapshot(), Nanos: u.times.total.Load()}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s.Executed = u.executed
@@ -160,25 +164,15 @@ func (u *updates) status(cfg *config.Config, j *Judgement) Updates {
 	return s
 }
 
-// bound is how long an update takes at most while neither view nor epoch changes, in milliseconds: that of
-// docs/spec/latency-bound.md, with what this replica has measured. For the way of a message, and the disk
-// before it, stands what a correct leader is granted for the way there and back, which is more. Nil: that is not known
-// yet, or leaders are not judged.
-func bound(cfg *config.Config, j *Judgement) *float64 {
+// setBound fills in the latency bound for the round-trip time that the replicas have agreed on. That time lies between
+// measurements of correct replicas. It is unknown at the start of a view, and if the leader is not monitored.
+func (s *Updates) setBound(shared *host.Shared, cfg *config.Config, j *Judgement) {
 	if j.AcceptableMS == nil || j.LimitMS == nil {
-		return nil
+		return
 	}
-	t := &cfg.Node.Timing
-	aggregation := preorder.Gathers(t.Request) + t.Ack + max(t.Summary, clock.Patience) + t.Matrix + cfg.Node.Suspect.Check
-	parts := t.Recon
-	if feature.Offers.In(cfg.Cluster.Rules) {
-		parts = max(parts, core.MostGather)
-	}
-	ms := 5**j.AcceptableMS + max(*j.AcceptableMS, milliseconds(max(t.Ack, parts))) + *j.LimitMS
-	ms += milliseconds(aggregation)
-	if feature.Offers.In(cfg.Cluster.Rules) { // an offer is left out, and a proposal has to be asked for
-		gathers := max(0, core.MostGather-preorder.Gathers(t.Request))
-		ms += 9**j.AcceptableMS + milliseconds(gathers+cfg.Node.Suspect.Floor+t.Ack)
-	}
-	return &ms
+	settings := bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster)))
+	t := bound.Published(settings, time.Duration(*j.AcceptableMS*float64(time.Millisecond)))
+	view := milliseconds(t.View)
+	s.BoundMS, s.ViewChangeMS, s.RestartMS = &view, milliseconds(t.ViewChange), milliseconds(t.Abstention+t.ViewChange)
+	s.EpochChangeMS = milliseconds(t.EpochChange(bound.Handoff{Dial: cfg.Node.Network.DialMin}))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -16,7 +17,7 @@ import (
 func TestUpdatesAreTimed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		u, cfg := newUpdates(), &config.Config{}
+		u := newUpdates()
 		own, other := wire.ClientID{1}, wire.ClientID{2}
 		executed := func(d effect.Delivery) { u.execute(2, []effect.Delivery{d}) }
 		u.tick(0)
@@ -38,17 +39,17 @@ func TestUpdatesAreTimed(t *testing.T) {
 			t.Errorf("%d updates are still waited for", len(u.accepted))
 		}
 		u.tick(0)
-		s := u.status(cfg, &Judgement{})
+		s := u.status()
 		if len(s.Times) != 2 || s.Times[0] != (Bucket{Below: 1 << 24, Count: 199}) || s.Times[1].Count != 1 ||
 			s.Executed != 400 || s.PerS != 80 || s.MeanMS == nil || *s.MeanMS != 25 || s.MostMS == nil ||
-			*s.MostMS != 16.777216 || s.BoundMS != nil {
+			*s.MostMS != 16.777216 {
 			t.Errorf("%+v", s)
 		}
 		for range recently + 1 {
 			<-time.After(time.Second)
 			u.tick(0)
 		}
-		if s := u.status(cfg, &Judgement{}); s.PerS != 0 || s.MeanMS != nil || s.Executed != 400 {
+		if s := u.status(); s.PerS != 0 || s.MeanMS != nil || s.Executed != 400 {
 			t.Errorf("when nothing has happened for long: %+v", s)
 		}
 	})
@@ -72,4 +73,23 @@ func TestManyUpdates(t *testing.T) {
 			t.Errorf("%d are waited for without end", len(u.accepted))
 		}
 	})
+}
+
+func TestStatusHasTheBound(t *testing.T) {
+	t.Parallel()
+	cfg := &config.Config{Node: config.LAN(), Cluster: config.Cluster{F: 1, Rules: 6, Limits: config.DefaultLimits()}}
+	shared, err := host.NewShared(cfg.Cluster)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var s Updates
+	if s.setBound(shared, cfg, &Judgement{}); s.BoundMS != nil {
+		t.Errorf("the bound is %v ms before any round trip is known", *s.BoundMS)
+	}
+	acceptable, limit := 40.0, 125.0
+	s.setBound(shared, cfg, &Judgement{AcceptableMS: &acceptable, LimitMS: &limit})
+	got := [...]float64{*s.BoundMS, s.ViewChangeMS, s.RestartMS, s.EpochChangeMS}
+	if want := [...]float64{791, 1127, 2127, 2166}; got != want {
+		t.Errorf("terms %v, want %v", got, want)
+	}
 }
