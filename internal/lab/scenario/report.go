@@ -3,7 +3,7 @@ package scenario
 import (
 	"time"
 
-	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/lab/bench"
 	"github.com/primebft/prime/internal/lab/bench/latency"
 	"github.com/primebft/prime/internal/lab/bench/stall"
@@ -158,9 +158,9 @@ type StallReport struct {
 // most is how many judgements, and how many gaps, a report has; there are fewer of each replica if there are many replicas.
 const most = 1200
 
-// Fill puts in what a run's log says. node is the settings of the replicas.
-func (r *Report) Fill(l *Log, node *config.Node) {
-	bound, terms := l.Bound(node)
+// Fill puts in what a run's log says.
+func (r *Report) Fill(l *Log, settings bound.Settings) {
+	t, terms := l.terms(settings)
 	v := l.views()
 	r.Leaders, r.Changes, r.Suspected = v.leaders, v.changes, v.suspected
 	r.Judgement, r.Gaps = l.judgement(), l.gaps()
@@ -171,11 +171,11 @@ func (r *Report) Fill(l *Log, node *config.Node) {
 		r.Stalls = append(r.Stalls, StallReport{l.seconds(s.From), milliseconds(s.To - s.From)})
 	}
 	r.Steady = l.steady()
-	unsettled := l.unsettled(&v, bound)
+	unsettled := l.unsettled(l.Happened, v.spans, t.View)
 	l.report(r, unsettled, &v)
-	if bound > 0 {
-		r.BoundMS, r.BoundTerms = known(int64(bound)), terms
-		r.Judged, r.OverBound, r.WorstMS = l.overBound(unsettled, bound)
+	if terms != nil {
+		r.BoundMS, r.BoundTerms = known(int64(t.View)), terms
+		r.Judged, r.OverBound, r.WorstMS = l.overBound(&v, &t)
 	}
 }
 

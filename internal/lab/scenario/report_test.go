@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/bound"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/lab/bench"
 	"github.com/primebft/prime/internal/lab/bench/stall"
 	"github.com/primebft/prime/internal/proto/group"
@@ -43,7 +45,7 @@ func story() *Log {
 	judge := &Judgement{20 * msec, 100 * msec, 300 * msec}
 	for id := 1; id <= 4; id++ {
 		note(id, 500*msec, Note{Kind: Installed, View: 1})
-		for at := l.Window.From; at < l.Window.To; at += 100 * msec {
+		for at := 600 * msec; at < l.Window.To; at += 100 * msec {
 			if id > 1 || at < kill {
 				note(id, at, Note{Kind: Judged, View: 1, Judgement: judge})
 				note(id, at, Note{Kind: Probed, Replica: id%4 + 1, Nanos: 2 * msec, Trip: 3 * msec})
@@ -61,9 +63,9 @@ func story() *Log {
 }
 
 func fill(l *Log) *Report {
-	node := config.Local()
+	timing := host.TimingOf(config.Local(), config.Cluster{Rules: 6})
 	r := &Report{}
-	r.Fill(l, &node)
+	r.Fill(l, bound.Settings{Group: l.Group, Rules: 6, Timing: timing})
 	return r
 }
 
@@ -101,8 +103,8 @@ func TestReport(t *testing.T) {
 	if r.LostNotes != 7 || r.NoQuorumS != 0 || len(r.Judgement) == 0 || len(r.Judgement) > most {
 		t.Errorf("lost %d notes, no quorum for %v, %d judgements", r.LostNotes, r.NoQuorumS, len(r.Judgement))
 	}
-	// 6 x 2 ms, the limit of 300 ms, what gathers (4.5 ms), and 20 ms of checking.
-	if !close1(r.BoundMS, 336.5) || r.OverBound != 0 || r.Judged == 0 || r.WorstMS != 5 || r.BoundTerms.Probes == 0 {
+	// 15 x 2 ms, the limit of 300 ms, aggregation (35 ms), an omitted offer (101 ms), and 20 ms of checking.
+	if !close1(r.BoundMS, 486) || r.OverBound != 0 || r.Judged == 0 || r.WorstMS != 5 || r.BoundTerms.Probes == 0 {
 		t.Errorf("bound %v, terms %+v, %d over of %d, worst %v", *r.BoundMS, r.BoundTerms, r.OverBound, r.Judged, r.WorstMS)
 	}
 	text, err := json.Marshal(r)
@@ -121,17 +123,17 @@ func TestReport(t *testing.T) {
 func TestOverBound(t *testing.T) {
 	t.Parallel()
 	l := story()
-	slow := func(home int, at int64) { l.Samples = append(l.Samples, NewSample(home, at-400*msec, at)) }
+	slow := func(home int, at int64) { l.Samples = append(l.Samples, NewSample(home, at-550*msec, at)) }
 	slow(2, 3000*msec)                                                // counts
 	slow(1, 3000*msec)                                                // counts: it is killed only later
 	slow(3, 5350*msec)                                                // the views change
 	slow(1, 8000*msec)                                                // its replica is dead
 	slow(2, 10_000*msec)                                              // counts
-	l.Samples = append(l.Samples, NewSample(4, 8000*msec, 8336*msec)) // within the bound
+	l.Samples = append(l.Samples, NewSample(4, 8000*msec, 8486*msec)) // within the bound
 	l.Stalls = append(l.Stalls, stall.Span{From: 9700 * msec, To: 9800 * msec})
 	sortSamples(l)
-	if r := fill(l); r.OverBound != 2 || r.WorstMS != 400 {
-		t.Errorf("%d over the bound, worst %v; want 2 and 400", r.OverBound, r.WorstMS)
+	if r := fill(l); r.OverBound != 2 || r.WorstMS != 550 {
+		t.Errorf("%d over the bound, worst %v; want 2 and 550", r.OverBound, r.WorstMS)
 	}
 }
 
@@ -197,7 +199,7 @@ func TestCompromisedDoNotCount(t *testing.T) {
 		Noted{4, Note{At: 2000 * msec, Kind: Probed, Replica: 1, Nanos: 9000 * msec, Trip: 1}},
 		Noted{4, Note{At: 2000 * msec, Kind: Judged, Judgement: &Judgement{1, 2, 3 * 60_000 * msec}}})
 	r := fill(l)
-	if len(r.Leaders) != 2 || len(r.Suspected) != 2 || !close1(r.BoundMS, 336.5) {
+	if len(r.Leaders) != 2 || len(r.Suspected) != 2 || !close1(r.BoundMS, 486) {
 		t.Errorf("leaders %+v, suspected %+v, bound %v", r.Leaders, r.Suspected, *r.BoundMS)
 	}
 	if r.NoQuorumS != 6 {
@@ -246,5 +248,21 @@ func TestTimeline(t *testing.T) {
 		if m.Turnaround != 20 || m.Acceptable != 100 || m.Limit != 300 {
 			t.Errorf("median judgement %+v", m)
 		}
+	}
+}
+
+// TestAttackDoesNotRaiseTheBound checks that the delays and the view change of an attack do not excuse a long wait.
+func TestAttackDoesNotRaiseTheBound(t *testing.T) {
+	t.Parallel()
+	l := story()
+	l.Happened[0].Event.Verb = Attack
+	l.Notes = append(l.Notes,
+		Noted{2, Note{At: 9000 * msec, Kind: Probed, Replica: 3, Nanos: 900 * msec, Trip: 3 * msec}},
+		Noted{2, Note{At: 9000 * msec, Kind: Judged, View: 2, Judgement: &Judgement{0, 900 * msec, 2300 * msec}}})
+	// Both span the view change, which adds 636 ms to the bound.
+	l.Samples = append(l.Samples, NewSample(2, 5250*msec, 6372*msec), NewSample(2, 5250*msec, 6373*msec))
+	sortSamples(l)
+	if r := fill(l); !close1(r.BoundMS, 486) || r.OverBound != 1 || r.WorstMS != 1123 {
+		t.Errorf("bound %v, %d over it, longest %v; want 486, 1 and 1123", *r.BoundMS, r.OverBound, r.WorstMS)
 	}
 }

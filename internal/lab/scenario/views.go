@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/lab/bench/stall"
 )
 
@@ -186,13 +187,13 @@ func (v *views) installedIn(window stall.Span) (count int) {
 // unsettled is the time that is not stable: from each event, and from the beginning of each view change, until no view change is
 // under way, and for one bound longer, so that what was under way is over. While no group of connected, running, correct
 // replicas is a quorum, nothing is stable.
-func (l *Log) unsettled(v *views, bound time.Duration) []stall.Span {
+func (l *Log) unsettled(events []Happened, changes []stall.Span, bound time.Duration) []stall.Span {
 	grace := int64(max(bound, leastGrace))
 	var spans []stall.Span
-	for i := range l.Happened {
-		spans = append(spans, stall.Span{From: l.Happened[i].At, To: l.Happened[i].At + grace})
+	for i := range events {
+		spans = append(spans, stall.Span{From: events[i].At, To: events[i].At + grace})
 	}
-	for _, s := range v.spans {
+	for _, s := range changes {
 		spans = append(spans, stall.Span{From: s.From, To: s.To + grace})
 	}
 	for _, s := range l.withoutQuorum() {
@@ -254,19 +255,19 @@ func (l *Log) sampleFrom(at int64) int {
 }
 
 // overBound counts the updates of stable replicas in stable time, and those of them that took longer than the bound.
-func (l *Log) overBound(unsettled []stall.Span, bound time.Duration) (judged, over int, worstMS float64) {
-	away := l.away(true)
+func (l *Log) overBound(v *views, t *bound.Terms) (judged, over int, worstMS float64) {
+	away, outages := l.away(true), l.outages(t.View)
 	var worst time.Duration
 	for i := l.sampleFrom(l.Window.From); i < len(l.Samples) && l.Samples[i].To < l.Window.To; i++ {
 		s := &l.Samples[i]
 		life := stall.Span{From: s.from(), To: s.To}
-		if touches(away[int(s.Home)], life) || touches(unsettled, life) {
+		if touches(away[int(s.Home)], life) || touches(outages, life) {
 			continue
 		}
 		judged++
 		took := l.unstalled(life)
 		worst = max(worst, took)
-		if took > bound {
+		if took > t.View && took > v.allowed(t, life) {
 			over++
 		}
 	}

@@ -55,8 +55,9 @@ func printReport(w io.Writer, r *scenario.Report) {
 		row("view", "%d at %.1f s: r%d after r%d (%s), in %.0f ms", c.View, c.AtS, c.Leader, c.OldLeader, why, c.TookMS)
 	}
 	if r.BoundMS != nil {
-		row("bound", "%.0f ms; %d of %d updates in stable time took longer, the longest %.0f ms (with the median delay it would be %.0f ms)",
-			*r.BoundMS, r.OverBound, r.Judged, r.WorstMS, r.BoundTerms.TypicalMS)
+		row("bound", "%.0f ms at the measured delays (%.0f ms in the status), plus %.0f ms per view change; "+
+			"%d of %d checked updates exceeded it; the longest took %.0f ms",
+			*r.BoundMS, r.BoundTerms.PublishedMS, r.BoundTerms.ViewChangeMS, r.OverBound, r.Judged, r.WorstMS)
 	}
 	if r.Network != nil {
 		printNetwork(w, r)

@@ -489,9 +489,5 @@ func (x *trial) report(ctx context.Context, r *scenario.Report) error {
 		}
 	}
 	slices.SortFunc(x.log.Samples, func(a, b scenario.Sample) int { return cmp.Compare(a.To, b.To) })
-	r.Fill(&x.log, &x.node)
-	if x.soak != nil {
-		r.Soak = x.log.Soaked(x.seed, x.played)
-	}
-	return nil
+	return x.fill(r)
 }
