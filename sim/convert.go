@@ -27,6 +27,7 @@ func reportOf(r world.Report) Report {
 		Drops: r.Drops, Reborn: r.Reborn, Views: r.Views, Rebound: r.Rebound, Refused: r.Refused, Away: r.Away,
 		Back: r.Back, BackMost: r.BackMost, CaughtUp: r.CaughtUp, Checkpoints: r.Checkpoints,
 		Transfers: r.Transfers, Stable: r.Stable, Repair: Repair(r.Repair), Forged: r.Forged, Hash: r.Hash,
+		Accepted: r.Accepted, Judged: r.Judged,
 	}
 }
 
@@ -37,7 +38,7 @@ func epochsReportOf(r epochs.Report) EpochsReport {
 		Joined: r.Joined, Removed: r.Removed, Lost: r.Lost, Restored: r.Restored, Disasters: r.Disasters,
 		Mislaid: r.Mislaid, Ephemeral: r.Ephemeral, Renewed: r.Renewed, Cleaned: r.Cleaned, Leaders: r.Leaders,
 		Together: r.Together, Strained: r.Strained, Held: r.Held, Took: r.Took, Bound: r.Bound, Refused: r.Refused,
-		Reads: r.Reads, Jumps: r.Jumps, Anew: r.Anew, Slowest: r.Slowest,
+		Reads: r.Reads, Jumps: r.Jumps, Anew: r.Anew, Slowest: r.Slowest, Accepted: r.Accepted,
 	}
 }
 
@@ -46,7 +47,7 @@ func lifeReportOf(r soak.Report) LifeReport {
 		Seed: r.Seed, Cluster: r.Cluster, Violation: (*Violation)(r.Violation), Lasted: r.Lasted,
 		Ordinals: r.Ordinals, Updates: r.Updates, Slowest: r.Slowest, Bound: r.Bound, Starts: r.Starts,
 		Images: r.Images, Views: r.Views, Allowed: r.Allowed, Checkpoints: r.Checkpoints, Shortened: r.Shortened,
-		Sessions: r.Sessions, History: r.History, LogBytes: r.LogBytes,
+		Sessions: r.Sessions, History: r.History, LogBytes: r.LogBytes, Accepted: r.Accepted, Judged: r.Judged,
 	}
 }
 

@@ -53,6 +53,7 @@ type EpochsReport struct {
 	Leaders   int           // rotations for a replica that was the leader
 	Together  int           // rotations while another replica also needed a new key
 	Strained  int           // rotations while f replicas were Byzantine and k, including the rotating one, were down
+	Accepted  int           // distinct updates submitted to correct replicas, including those of Held
 	Held      int           // updates checked against the latency bound, after the fault phase and after rejuvenations
 	Took      time.Duration // latency of the update that came closest to its bound
 	Bound     time.Duration // bound of that update

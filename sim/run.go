@@ -85,6 +85,9 @@ type Report struct {
 	Violation *Violation // the first failed check, or nil
 	Converged bool       // the replicas were required to converge and to meet the latency bound, and did
 
+	// Accepted is the number of updates that correct replicas accepted in the whole run. Judged is the number of those
+	// whose latency was checked at one replica or more. Unlike Held, it omits updates whose origin was paused.
+	Accepted, Judged int
 	// Held is the number of updates that were checked against the latency bound: those that a running correct replica
 	// accepted in the stable phase. It is 0 if a Byzantine replica hides its requests from other replicas.
 	Held int

@@ -39,6 +39,8 @@ type LifeReport struct {
 	Lasted    time.Duration // length of the run
 	Ordinals  uint64        // ordinals executed
 	Updates   int           // updates executed and checked against the latency bound
+	Accepted  int           // updates that correct replicas accepted
+	Judged    int           // those of Updates that were in flight while the cluster counted as stable
 	Slowest   time.Duration // latency of the update that came closest to its bound, without the time without a quorum
 	Bound     time.Duration // bound of that update
 	Starts    int           // restarts of replicas

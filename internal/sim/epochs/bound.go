@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/check"
@@ -21,8 +22,8 @@ type pledge struct {
 // allows is the bound in the last epoch.
 func (c *court) allows() time.Duration {
 	p, r := c.y.plan, c.y.newest
-	timing := driver.LocalSettings(1, p.node, r.Cluster).Timing
-	return check.Allowance(r.Group, &timing, p.net.LatencyMax, p.commit, 0) // disks keep their speed
+	s := bound.SettingsOf(r.Shared.CoreConfig(driver.LocalSettings(1, p.node, r.Cluster)))
+	return check.AfterFaults(s, bound.Delays{Bounded: p.net.LatencyMax, Timely: p.net.TimelyMax, Commit: p.commit})
 }
 
 // works reports whether every correct member of the last epoch has shown that it works: it has executed an
@@ -37,6 +38,7 @@ func (c *court) works() bool {
 				u := wire.Update{Client: kernel.ClientID(2000 + int(s.number)), Seq: uint64(y.calendar()) / 1000,
 					Payload: []byte("works")}
 				c.held[check.UpdateKey{Client: u.Client, Seq: u.Seq}] = &pledge{s, y.now}
+				y.report.Accepted++
 				s.submit(u)
 			}
 		}

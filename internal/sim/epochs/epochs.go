@@ -69,6 +69,7 @@ type Report struct {
 	Leaders   int
 	Together  int
 	Strained  int
+	Accepted  int
 	Held      int
 	Took      time.Duration
 	Bound     time.Duration

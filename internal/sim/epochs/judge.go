@@ -300,6 +300,7 @@ func (y *dynasty) submit() {
 		c.open = append(c.open, &asked{wire.Update{Client: kernel.ClientID(i), Seq: c.last,
 			Payload: kernel.Payload(y.rng, 100)}, y.now})
 		y.report.Updates++
+		y.report.Accepted++
 		s.submit(c.open[len(c.open)-1].update)
 		return
 	}

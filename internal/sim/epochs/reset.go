@@ -252,6 +252,7 @@ func (o *oblivion) await() {
 				u := wire.Update{Client: kernel.ClientID(2000 + int(s.number)), Seq: uint64(y.calendar()) / 1000,
 					Payload: []byte("works")}
 				o.last = append(o.last, check.UpdateKey{Client: u.Client, Seq: u.Seq})
+				y.report.Accepted++
 				s.submit(u)
 			}
 		}

@@ -5,8 +5,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/preorder"
-	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -17,7 +16,7 @@ func (t *trial) result(before []core.Status) Measurement {
 	m := Measurement{
 		Clients: t.plan.Clients, ThroughputPerS: done / seconds, LatencyMS: summarize(t.tally.latencies), BytesByKind: map[string]float64{},
 		Repeated: t.tally.repeated, Uplink: make([]float64, n), Processor: make([]float64, n), RepairBytes: make([]float64, n),
-		PerRequest: float64(t.tally.requested) / float64(max(1, t.tally.requests)), BoundMS: t.boundMS(),
+		PerRequest: float64(t.tally.requested) / float64(max(1, t.tally.requests)), BoundMS: milliseconds(t.bound()),
 	}
 	all := uint64(0)
 	for kind, bytes := range t.tally.bytes {
@@ -66,16 +65,11 @@ func (t *trial) analysis(hidden, requests float64) float64 {
 	return hidden * float64(g.Quorum()*g.F()) / float64(g.OneCorrect()) * each / float64(g.N())
 }
 
-// boundMS is the bound of docs/spec/latency-bound.md on the latency of an update, without queues: the paper's six
-// ways and the turnaround that a
-// leader may have (TDSC 2011, section 6), what offers add, and what replicas aggregate.
-func (t *trial) boundMS() float64 {
-	way, timing, s := t.plan.WAN.Slowest(len(t.servers)), &t.plan.Node.Timing, &t.plan.Node.Suspect
-	turnaround := time.Duration(s.KLat*float64(max(s.Floor, 2*way))) + s.Delta
-	request := preorder.Gathers(timing.Request)
-	offer := s.Floor + timing.Ack + 9*way
-	return milliseconds(5*way + max(way, timing.Ack, timing.Recon, core.MostGather) + turnaround + offer +
-		max(request, core.MostGather) + timing.Ack + max(timing.Summary, clock.Patience) + timing.Matrix + s.Check)
+// bound returns the latency bound within one view, for links without queues.
+func (t *trial) bound() time.Duration {
+	delay := t.plan.WAN.Slowest(len(t.servers))
+	s := bound.SettingsOf(t.setup.Shared.CoreConfig(t.plan.local(1, t.setup.Cluster)))
+	return bound.Compute(s, bound.Delays{Bounded: delay, Timely: delay}).View
 }
 
 func summarize(list []time.Duration) (l Latency) {

@@ -110,6 +110,7 @@ func (l *life) submit() {
 		c.begun[at]++
 		updates = append(updates, l.update(steady+c.passers, l.calendar()))
 	}
+	l.judge.accepted += len(updates)
 	d.bring(func(now clock.Instant) { d.Host.Step(now, core.Input{Submit: updates}) })
 }
 

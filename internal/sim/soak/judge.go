@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/trace"
@@ -29,6 +30,8 @@ type judge struct {
 	since     clock.Instant // when served was counted last
 	settled   clock.Instant // from when on a quorum is there; Never while none is
 	held      int
+	accepted  int // updates, including those of one-time clients
+	judged    int // held updates for which any time counted
 	slowest   time.Duration
 	bound     time.Duration
 	ratio     float64
@@ -70,10 +73,19 @@ func (l *life) longestPongHold() (longest time.Duration) {
 	return longest
 }
 
-// allows is the bound for an update that is accepted now.
-func (l *life) allows() time.Duration {
-	return check.Allowance(l.plan.group, &l.plan.timing, l.plan.net.LatencyMax, l.slowestCommit(), l.longestPongHold())
+// delays returns the current delays of links and disks. checkPongHold limits the only one that is observed.
+func (l *life) delays() bound.Delays {
+	return bound.Delays{Bounded: l.plan.net.LatencyMax, Timely: l.plan.net.TimelyMax, Commit: l.slowestCommit(),
+		PongHold: l.longestPongHold()}
 }
+
+// settings returns the settings of all replicas.
+func (l *life) settings() bound.Settings {
+	return bound.Settings{Group: l.plan.group, Rules: l.setup.Rules.Number, Limits: l.plan.limits, Timing: l.plan.timing}
+}
+
+// allows is the bound for an update that is accepted now.
+func (l *life) allows() time.Duration { return check.AfterFaults(l.settings(), l.delays()) }
 
 // changed notes that replicas came or went, or that disks have become slower.
 func (j *judge) changed() {
@@ -174,6 +186,9 @@ func (j *judge) executed(d *dweller, e *effect.Delivery) {
 		}
 		delete(d.pending, key)
 		j.held++
+		if j.served > u.served {
+			j.judged++
+		}
 		if took := j.served - u.served; took > u.allowed {
 			l.fail("%s executes an update after %v; the bound is %v", d.ID, took, u.allowed)
 		} else if ratio := float64(took) / float64(u.allowed); ratio > j.ratio {
@@ -204,6 +219,7 @@ func (j *judge) jumped(d *dweller) {
 // seen looks at what a correct replica says of itself and of others.
 func (j *judge) seen(d *dweller, out *host.Output) {
 	l := j.l
+	j.accepted -= len(out.Refused)
 	for i := range out.Refused {
 		r := &out.Refused[i]
 		key := check.UpdateKey{Client: r.Client, Seq: r.Seq}

@@ -58,7 +58,7 @@ type Report struct {
 	Violation                                 *check.Violation
 	Lasted                                    time.Duration
 	Ordinals                                  uint64
-	Updates                                   int
+	Updates, Accepted, Judged                 int
 	Slowest                                   time.Duration
 	Bound                                     time.Duration
 	Starts                                    int
@@ -261,6 +261,7 @@ func (l *life) report() Report {
 	r := Report{
 		Seed: l.options.Seed, Cluster: l.plan.String(), Violation: l.failed, Lasted: time.Duration(l.now),
 		Ordinals: uint64(len(j.ordinals)), Updates: j.held, Slowest: j.slowest, Bound: j.bound, Starts: l.starts,
+		Accepted: j.accepted, Judged: j.judged,
 		Images: l.images, Views: j.views, Allowed: j.allowed(), Sessions: j.evicted / max(1, l.plan.limits.Sessions),
 		History: len(j.ordinals) / max(1, l.plan.limits.History), LogBytes: j.largest,
 		Checkpoints: math.MaxInt, Shortened: math.MaxInt,

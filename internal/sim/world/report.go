@@ -17,6 +17,7 @@ type Report struct {
 	World                  string
 	Violation              *check.Violation
 	Converged              bool
+	Accepted, Judged       int
 	Held                   int
 	Slowest, Bound         time.Duration
 	Closest                [4]float64
@@ -62,6 +63,7 @@ func Replay(seed uint64, realSignatures bool) string {
 
 func (w *world) report() Report {
 	r := w.summary()
+	r.Accepted, r.Judged = w.calm.held.accepted, w.calm.held.judged
 	if a := &w.plan.absence; a.who != 0 {
 		r.Away, r.Back, r.BackMost = w.plan.stormEnd.Sub(a.from), a.took, w.plan.back()
 	}

@@ -106,6 +106,7 @@ type watch struct {
 	submitted clock.Instant
 	since     clock.Instant // from when it counts: submitted, and its origin has room for it; Never while that is not known
 	remaining group.Set     // who has to execute it
+	judged    bool          // its execution at some replica was checked against the bound
 }
 
 // change is a change of views after the storm.
@@ -116,21 +117,22 @@ type change struct {
 
 // held is the state of the quiet phase: what is held to the bound.
 type held struct {
-	watched     map[check.UpdateKey]*watch
-	waiting     []*watch // those not executed everywhere
-	changes     []change
-	from        clock.Instant // when the world had converged; 0 before
-	until       clock.Instant // when the load ends
-	convictions []conviction
-	frozen      []pause // of the staller, in the quiet phase
-	first       uint64  // the highest view when the storm was over
-	view        uint64  // from which on changes count
-	count       int     // updates that were held to the bound
-	slowest     time.Duration
-	allowed     time.Duration // what the slowest, by ratio, was allowed to take
-	closest     [4]float64    // by kind, and of a change of views itself
-	ratio       float64       // the highest of taken to allowed
-	replaced    int           // view changes since from
+	watched          map[check.UpdateKey]*watch
+	waiting          []*watch // those not executed everywhere
+	changes          []change
+	from             clock.Instant // when the world had converged; 0 before
+	until            clock.Instant // when the load ends
+	convictions      []conviction
+	frozen           []pause // of the staller, in the quiet phase
+	first            uint64  // the highest view when the storm was over
+	view             uint64  // from which on changes count
+	count            int     // updates that were held to the bound
+	accepted, judged int     // see sim.Report
+	slowest          time.Duration
+	allowed          time.Duration // what the slowest, by ratio, was allowed to take
+	closest          [4]float64    // by kind, and of a change of views itself
+	ratio            float64       // the highest of taken to allowed
+	replaced         int           // view changes since from
 }
 
 // submitWatched submits updates that are held to the bound, if the replica lives. Those of attackers are not: what they hide from
@@ -178,8 +180,8 @@ func (w *world) introducing(n *node, m *wire.PreorderRequest) {
 		}
 		h.since = max(h.submitted, min(w.now, w.capacity(n, m.Seq))) // a full request waits for no other
 		t := w.terms()
-		if late := w.now.Sub(h.since); w.bounded() && late > t.request && !w.unsteady(n.ID, h.since, w.now) {
-			w.fail("%s introduces an update %v after it had capacity; the limit is %v", n.ID, late, t.request)
+		if late := w.now.Sub(h.since); w.bounded() && late > t.Request && !w.unsteady(n.ID, h.since, w.now) {
+			w.fail("%s introduces an update %v after it had capacity; the limit is %v", n.ID, late, t.Request)
 		}
 	}
 }
@@ -192,7 +194,10 @@ func (w *world) executing(n *node, d *effect.Delivery) {
 	}
 	note := func(k check.UpdateKey) {
 		if h := s.watched[k]; h != nil && h.remaining.Has(n.ID) {
-			w.hold(h, n.ID)
+			if w.hold(h, n.ID) && !h.judged {
+				h.judged = true
+				s.judged++
+			}
 			h.remaining = h.remaining.Without(n.ID)
 		}
 	}
@@ -204,10 +209,11 @@ func (w *world) executing(n *node, d *effect.Delivery) {
 	}
 }
 
-// hold compares how long an update took until now, at one replica, with what it may take.
-func (w *world) hold(h *watch, at group.ID) {
+// hold compares how long an update took until now, at one replica, with what it may take. It reports whether
+// the bound applies.
+func (w *world) hold(h *watch, at group.ID) bool {
 	if !w.bounded() || h.since == clock.Never || w.unsteady(h.origin, h.since, w.now) || w.unsteady(at, h.since, w.now) {
-		return
+		return false
 	}
 	s := &w.calm.held
 	took := w.now.Sub(h.since)
@@ -220,6 +226,7 @@ func (w *world) hold(h *watch, at group.ID) {
 		w.fail("an update of %s takes %v until %s executes it; the bound is %v: %s", h.origin, took, at, allowed,
 			w.explain(h.since))
 	}
+	return true
 }
 
 // allowed is how long an update may take that counts since then and is executed now: the bound, and for each change of views on
@@ -232,14 +239,14 @@ func (w *world) allowed(since clock.Instant) (time.Duration, kind) {
 			convictions++
 		}
 	}
-	again := time.Duration(convictions) * t.again()
+	again := time.Duration(convictions) * t.Blacklist
 	switch {
 	case n > 0:
-		return t.bound() + again + time.Duration(n)*t.change(), acrossViews
+		return t.Across(n) + again, acrossViews
 	case w.fair(since):
-		return t.fair(), fairly
+		return t.CorrectLeader, fairly
 	}
-	return t.bound() + again, suffered
+	return t.View + again, suffered
 }
 
 // convicted notes that a correct replica takes another for proven faulty: it shows the leader again, without its rows, what it had
@@ -336,7 +343,7 @@ func (w *world) overdue() {
 		}
 		if room := w.capacity(n, w.history.introduced[n.ID.Index()]+1); h.since == clock.Never && w.bounded() &&
 			room != clock.Never && !w.unsteady(n.ID, h.submitted, w.now) {
-			if late, t := w.now.Sub(max(room, h.submitted)), w.terms(); late > t.request {
+			if late, t := w.now.Sub(max(room, h.submitted)), w.terms(); late > t.Request {
 				w.fail("%s has not introduced an update %v after it had capacity", n.ID, late)
 			}
 		}
@@ -349,7 +356,7 @@ func (w *world) overdue() {
 func (w *world) serve() {
 	s, p := &w.calm.held, &w.plan.serve
 	t := w.terms()
-	span := time.Duration(p.rounds) * t.fair()
+	span := time.Duration(p.rounds) * t.CorrectLeader
 	at := func(thousandths int) clock.Instant { return w.now.Add(span * time.Duration(thousandths) / 1000) }
 	s.until = w.now.Add(span)
 	for i := range p.load {
@@ -404,9 +411,9 @@ func (w *world) freeze(f *frost) {
 		return
 	}
 	t := w.terms()
-	most := min(p.replicas[0].timing.Suspect.MaxStall, 10*t.fair())
+	most := min(p.replicas[0].timing.Suspect.MaxStall, 10*t.CorrectLeader)
 	if leads {
-		most = 4 * (t.role + t.notice)
+		most = 4 * (t.Turnaround + t.Check)
 	}
 	s := pause{w.now, w.now.Add(most * time.Duration(f.share) / 1000)}
 	n.plan.pauses = append(n.plan.pauses, s)
@@ -445,9 +452,9 @@ func (w *world) changed(c *change) {
 			return // who stands still may be waited for, see unsteady
 		}
 	}
-	w.calm.held.closest[3] = max(w.calm.held.closest[3], float64(took)/float64(t.install()))
-	if took > t.install() {
-		w.fail("the change to view %d takes %v; the bound is %v: %s", c.view, took, t.install(), t)
+	w.calm.held.closest[3] = max(w.calm.held.closest[3], float64(took)/float64(t.Install))
+	if took > t.Install {
+		w.fail("the change to view %d takes %v; the bound is %v: %s", c.view, took, t.Install, t)
 	}
 }
 

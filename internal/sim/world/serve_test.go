@@ -40,8 +40,18 @@ func TestBoundIsThePapers(t *testing.T) {
 	terms := p.terms(0, 0, 0)
 	const klat = 2500 // thousandths
 	want := 6*p.net.LatencyMax + klat*2*p.net.TimelyMax/1000 + 3*time.Millisecond + time.Millisecond + clock.Patience
-	if got := terms.bound(); got < want || got > want+20*copies {
+	if got := terms.View; got < want || got > want+20*copies {
 		t.Fatalf("the bound is %v, the paper's %v", got, want)
+	}
+}
+
+// TestQueuesDoNotRaiseTheBound checks that an attack that fills the queues of correct replicas gains no allowance.
+func TestQueuesDoNotRaiseTheBound(t *testing.T) {
+	t.Parallel()
+	p := quietPlan(1, 0)
+	p.limits.Recon = true
+	if idle, flooded := p.terms(0, 0, 0).View, p.terms(time.Hour, time.Hour, time.Hour).View; flooded > idle*5/4 {
+		t.Errorf("the bound is %v with empty queues and %v with full ones", idle, flooded)
 	}
 }
 

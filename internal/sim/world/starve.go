@@ -35,7 +35,7 @@ func (w *world) starve() bool {
 	leader.crashed = w.now
 	w.note(w.now, "crashes while the others are starved of CPU time", leader.ID, 0, nil)
 	t, s := w.terms(), &p.replicas[0].timing.Suspect
-	spell := t.role / starvedSpell
+	spell := t.Turnaround / starvedSpell
 	still := spell * (starvedParts - 1) / starvedParts
 	var ping time.Duration
 	for i := range p.replicas {
@@ -48,7 +48,7 @@ func (w *world) starve() bool {
 		}
 	}
 	// Until the leader has been pinged, taken too long, been reported and been voted out; what is discounted comes on top.
-	need := ping + t.role + t.notice + 8*(t.bounded+still) + s.MaxStall
+	need := ping + t.Turnaround + t.Check + 8*(t.Bounded+still) + s.MaxStall
 	need += need * time.Duration(s.MaxStall) / time.Duration(s.Window-s.MaxStall)
 	w.calm.starvedUntil = w.now.Add(need)
 	for _, n := range w.nodes {

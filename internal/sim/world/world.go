@@ -294,6 +294,9 @@ func (w *world) submit(n *node, updates []wire.Update) {
 			n.accepted[check.UpdateKey{Client: updates[i].Client, Seq: updates[i].Seq}] = true
 		}
 	}
+	if n.correct() {
+		w.calm.held.accepted += len(updates)
+	}
 	w.note(w.now, fmt.Sprintf("takes %d updates", len(updates)), n.ID, 0, nil)
 	n.Give(core.Input{Submit: updates})
 }
@@ -301,6 +304,7 @@ func (w *world) submit(n *node, updates []wire.Update) {
 // refused notes that a correct replica refuses an update.
 func (w *world) refused(n *node, r *effect.Refusal) {
 	w.refusals++
+	w.calm.held.accepted--
 	key := check.UpdateKey{Client: r.Client, Seq: r.Seq}
 	switch r.Why {
 	case effect.Overloaded, effect.Expired, effect.Crowded:

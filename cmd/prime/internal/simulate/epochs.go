@@ -47,11 +47,13 @@ type epochsSum struct {
 	ClosestMS  float64     `json:"closest_ms"` // that the one took which came closest to it
 	BoundMS    float64     `json:"bound_ms"`   // the bound of that one
 	SlowestMS  float64     `json:"slowest_ms"` // from the end of a storm until every member was where it should be
+	judgedShare
 }
 
 // add takes one more cluster into account.
 func (s *epochsSum) add(r *sim.EpochsReport, o sim.EpochsOptions) {
 	s.Clusters++
+	s.count(r.Held, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
 	s.Epochs, s.Ordinals, s.Updates = s.Epochs+r.Epochs, s.Ordinals+r.Ordinals, s.Updates+r.Updates
 	s.Starts, s.Followed, s.States = s.Starts+r.Starts, s.Followed+r.Followed, s.States+r.States
@@ -109,6 +111,7 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 			fmt.Fprintf(on.Out, "%d updates after faults and key rotations checked against the latency bound; "+
 				"the closest took %.1f of %.1f ms\n", s.Held, s.ClosestMS, s.BoundMS)
 		}
+		fmt.Fprintln(on.Out, sum.line())
 		if sum.Ephemeral > 0 {
 			fmt.Fprintf(on.Out, "ephemeral replicas followed %d reconfigurations\n", sum.Ephemeral)
 		}

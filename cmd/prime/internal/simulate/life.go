@@ -36,11 +36,13 @@ type lifeSum struct {
 	LogBytes   int64       `json:"log_bytes"`   // of the largest log
 	Slowest    float64     `json:"slowest_ms"`  // update, by what it was allowed,
 	SlowestMay float64     `json:"slowest_may"` // which is this
+	judgedShare
 }
 
 // add takes one more life into account.
 func (s *lifeSum) add(r *sim.LifeReport, o sim.LifeOptions) {
 	s.Lives++
+	s.count(r.Judged, r.Accepted)
 	s.VirtualS += r.Lasted.Seconds()
 	s.Ordinals, s.Updates = s.Ordinals+r.Ordinals, s.Updates+r.Updates
 	s.Starts, s.Images = s.Starts+r.Starts, s.Images+r.Images
@@ -104,6 +106,7 @@ func (s *lifeSum) print(w io.Writer) {
 	fmt.Fprintf(w, "every limit was cycled at least %d times; the largest WAL had %d bytes\n", s.Turns, s.LogBytes)
 	fmt.Fprintf(w, "%d ordinals; %d updates checked against the latency bound; the closest took %.0f of %.0f ms\n",
 		s.Ordinals, s.Updates, s.Slowest, s.SlowestMay)
+	fmt.Fprintln(w, s.line())
 	fmt.Fprintf(w, "%d starts, %d of them from a protocol snapshot; %d leaders replaced, %d explained by "+
 		"injected faults\n",
 		s.Starts, s.Images, s.Views, s.Allowed)

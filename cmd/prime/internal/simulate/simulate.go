@@ -113,10 +113,12 @@ type bound struct {
 	Peaceful int     `json:"peaceful"` // worlds in which no leader may be replaced, and none was
 	Stalled  int     `json:"stalled"`  // standstills while updates were held to the bound
 	Starved  int     `json:"starved"`  // worlds in which starved replicas had to replace a dead leader
+	judgedShare
 }
 
 // add takes one more world into account.
 func (b *bound) add(r *sim.Report) {
+	b.count(r.Judged, r.Accepted)
 	if r.Held > 0 {
 		b.Worlds++
 		b.Updates += r.Held
@@ -250,6 +252,7 @@ func (r *report) print(w io.Writer) {
 	fmt.Fprintf(w, "%d updates of %d simulations checked against the latency bound; "+
 		"the closest took %.1f of %.1f ms (%.0f %%, seed %d)\n",
 		b.Updates, b.Worlds, b.TookMS, b.LimitMS, 100*b.Closest, b.Seed)
+	fmt.Fprintln(w, b.line())
 	fmt.Fprintf(w, "at most %d view changes once stable, of %d allowed; %d simulations with nested ones, %d peaceful, "+
 		"%d stalled, %d starved\n", b.Changes, b.Allowed, b.Nested, b.Peaceful, b.Stalled, b.Starved)
 	fmt.Fprintf(w, "repair: %s\n", r.Repair.describe(r.Updates))
