@@ -22,7 +22,8 @@ import (
 // Application consumes the ordered stream. Deliver is called from one goroutine, with records in order and without
 // gaps. It returns one result for each record; nil is an empty result, and only the results of updates are used. It
 // must be deterministic. The batch and its payloads are valid only during the call, and the results are copied when it
-// returns. A slow Deliver delays this replica's clients, but not the protocol.
+// returns. A slow Deliver delays this replica's clients, but not the protocol. Deliver may modify the batch and its
+// payloads; the results still correspond to the records as they were passed.
 //
 // A panic, or a wrong number of results, stops the replica; Replica.Err returns the reason. An update that causes a
 // panic stops every replica, and does so again at each restart. Validate payloads, and return errors as results.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
@@ -33,7 +34,7 @@ func (s *session) openDatabase() (err error) {
 // apply gives the application records that it has not seen.
 func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
 	if s.db == nil {
-		return s.app.Deliver(records), nil
+		return s.app.Deliver(slices.Clone(records)), nil // it may modify its batch
 	}
 	// The socket has no digests. If the epoch changed at the very record after which the replica resumed the stream, a
 	// forced reconfiguration may have replaced records that the replica skipped.

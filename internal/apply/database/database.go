@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -239,7 +240,7 @@ func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
 // commit calls the database's Apply. With check, it verifies that the position was stored.
 func (s *Store) commit(batch []app.Record, position []byte, check bool) (results [][]byte, err error) {
 	err = s.watch(func() (err error) {
-		results, err = s.db.Apply(batch, position)
+		results, err = s.db.Apply(slices.Clone(batch), bytes.Clone(position)) // it may modify both
 		return err
 	})
 	switch {

@@ -80,9 +80,10 @@ func newApplication(o *Options) application {
 	return &plain{app: a}
 }
 
-// deliver is one call of an application's Deliver.
+// deliver is one call of an application's Deliver. The application may modify its batch, so it gets a copy. The
+// payloads are not copied: the caller must not read them afterwards.
 func deliver(a app.Application, batch []app.Record) ([][]byte, error) {
-	results := a.Deliver(batch)
+	results := a.Deliver(slices.Clone(batch))
 	if len(results) != len(batch) {
 		return nil, &Defect{What: fmt.Sprintf("the application returned %d results for %d records; it must return one for "+
 			"each record, in order",

@@ -206,11 +206,10 @@ func replay(r *history.Reader, has *app.Position, end app.Position, each func([]
 	for {
 		batch, err := r.Batch(*has, batchRecords, batchBytes)
 		if len(batch) > 0 {
-			last := batch[len(batch)-1].Position() // the application may change the batch
 			if err := each(batch); err != nil {
 				return err
 			}
-			*has = last
+			*has = batch[len(batch)-1].Position()
 		}
 		switch {
 		case errors.Is(err, io.EOF) && has.Less(end):

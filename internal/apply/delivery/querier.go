@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"bytes"
 	"errors"
 	"time"
 
@@ -108,7 +109,7 @@ func ask(application app.Application, payload []byte, asOf uint64) (Answer, *Def
 		if a, is := application.(askable); is {
 			result, ok, asked = a.Ask(payload)
 		} else {
-			result, ok = application.(app.Querier).Query(payload)
+			result, ok = application.(app.Querier).Query(bytes.Clone(payload)) // the caller may use it again
 		}
 		return nil
 	}))

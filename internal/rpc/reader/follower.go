@@ -300,7 +300,7 @@ func fail(format string, args ...any) func() error {
 
 // deliver gives the application a batch, and takes a snapshot after each ordinal that is due.
 func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [32]byte) error {
-	last, epoch := batch[len(batch)-1].Ordinal, batch[0].Epoch // the application may change the batch
+	last, epoch := batch[len(batch)-1].Ordinal, batch[0].Epoch
 	if epoch != f.lastEpoch {
 		f.capture(f.applied.Load()) // every epoch ends with a checkpoint
 	}
