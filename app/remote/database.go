@@ -46,7 +46,7 @@ func (s *session) apply(w *wire, records []app.Record) ([][]byte, error) {
 		return nil, &lostError{fmt.Errorf("the database is of epoch %d, and needs a snapshot of epoch %d", s.epoch,
 			records[0].Epoch)}
 	}
-	w.applied, s.epoch, s.db.Stalled = true, records[len(records)-1].Epoch, w.writing.yield
+	w.applied, s.epoch = true, records[len(records)-1].Epoch
 	results, err := s.db.Apply(records)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrState, err)
@@ -66,18 +66,7 @@ func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) er
 	if s.db == nil {
 		return whole(a.Restore)
 	}
-	w.applied, s.epoch, s.db.Stalled = true, max(s.epoch, s.options.Epoch), w.writing.yield
+	w.applied, s.epoch = true, max(s.epoch, s.options.Epoch)
 	_, err := s.db.Install(database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}, whole)
 	return err
-}
-
-// errYielded ends a snapshot for which the database may be waiting.
-var errYielded = errors.New("the snapshot was canceled because it may have blocked a write to the database")
-
-// yield cancels the snapshot. The goroutine that writes to the database also reads the requests for pieces, so a write
-// that waits for the snapshot would never return.
-func (t *writing) yield() {
-	if t != nil {
-		t.yielding.Do(func() { close(t.yielded) })
-	}
 }

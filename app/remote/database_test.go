@@ -130,15 +130,43 @@ func TestDatabaseInLaterEpoch(t *testing.T) {
 	}
 }
 
-// TestDatabaseWaitsForSnapshot: a write that waits for an unfinished snapshot cancels it.
-func TestDatabaseWaitsForSnapshot(t *testing.T) {
+// TestDatabaseWaitsForSnapshot: a write that waits for an unfinished snapshot returns, and the snapshot is complete.
+func TestDatabaseWaitsForSnapshot(t *testing.T) { waitForSnapshot(t, app.Durable(new(journal))) }
+
+// lockedJournal is a journal that is not used as an app.Database.
+type lockedJournal struct{ journal }
+
+func (j *lockedJournal) Deliver(batch []app.Record) [][]byte {
+	results, _ := j.Apply(batch, nil)
+	return results
+}
+
+func TestApplicationWaitsForRelease(t *testing.T) { waitForSnapshot(t, new(lockedJournal)) }
+
+// TestSnapshotCannotBeBuffered checks that the snapshot then fails with a remedy, and that delivery continues.
+func TestSnapshotCannotBeBuffered(t *testing.T) {
+	_, err := blockedSnapshot(t, new(lockedJournal), func() { t.Setenv("TMPDIR", t.TempDir()+"/missing") })
+	if err == nil || !strings.Contains(err.Error(), "set TMPDIR") {
+		t.Fatal(err)
+	}
+}
+
+func waitForSnapshot(t *testing.T, a app.Application) {
+	t.Parallel()
+	if equal, err := blockedSnapshot(t, a, func() {}); err != nil || !equal {
+		t.Fatalf("the snapshot differs from the state; error %v", err)
+	}
+}
+
+// blockedSnapshot delivers a record during a snapshot of several pieces, and reports whether that has the right bytes.
+func blockedSnapshot(t *testing.T, a app.Application, started func()) (bool, error) {
 	if testing.Short() {
 		t.Skip("waits for a second")
 	}
-	t.Parallel()
 	s, socket := startReplaying(t)
-	serve(t, socket, app.Durable(new(journal)), Options{})
-	large := strings.Repeat("x", 4*appsocket.MaxPiece)
+	serve(t, socket, a, Options{})
+	started()
+	large := strings.Repeat("1234567", appsocket.MaxPiece/2)
 	if err := s.Jump(app.Position{Ordinal: 1, Index: 1}, opened(large)); err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +176,7 @@ func TestDatabaseWaitsForSnapshot(t *testing.T) {
 	}
 	defer snapshot.Release()
 	want(t, s.Deliver(batch(2, 2)), 2, 2)
-	if _, err := snapshot.WriteTo(io.Discard); err == nil || !strings.Contains(err.Error(), errYielded.Error()) {
-		t.Fatal(err)
-	}
+	var got strings.Builder
+	_, err = snapshot.WriteTo(&got)
+	return got.String() == large, err
 }

@@ -6,6 +6,9 @@
 // replica's process. Otherwise it must store the position of the last record with its state, and pass that as
 // Options.After when it restarts. An application that stores nothing implements app.Snapshotter, and passes no
 // position. An app.Querier also receives clients' queries.
+//
+// If a call of the application blocks for a second while a snapshot is being sent, it may be waiting for the snapshot's
+// Release. The rest of that snapshot is then buffered in a file in [os.TempDir].
 package remote
 
 import (
@@ -57,7 +60,7 @@ type Options struct {
 	Epoch uint32
 	// Transfer asks for a transfer point whenever it has a value, if the application is an app.Transferrer; see there. May be nil.
 	Transfer <-chan struct{}
-	// Log gets a line when the application is attached or cut off; nil for none.
+	// Log gets a line when the application is attached or cut off, or blocks during a snapshot; nil for none.
 	Log *slog.Logger
 }
 
@@ -272,6 +275,7 @@ func (s *session) welcome(conn *wire, body []byte) error {
 
 // deliver gives the application what it has not seen of a frame, and sends the results of all.
 func (s *session) deliver(w *wire, body []byte) error {
+	defer w.writing.watch()()
 	records, err := appsocket.ParseRecords(body, s.records)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
+	"os"
 	"sync"
 
 	"github.com/primebft/prime/app"
@@ -33,6 +35,7 @@ func (w *wire) write(frame []byte) error {
 
 // event handles a frame that is about more than records.
 func (s *session) event(w *wire, kind byte, body []byte) error {
+	defer w.writing.watch()()
 	switch kind {
 	case appsocket.KindMore:
 		w.writing.next()
@@ -50,7 +53,7 @@ func (s *session) event(w *wire, kind byte, body []byte) error {
 		switch kind {
 		case appsocket.KindSnapshot:
 			w.enough()
-			w.writing = newWriting(w, a)
+			w.writing = newWriting(w, a, s.options.Log)
 			return nil
 		case appsocket.KindRestore:
 			return s.restore(w, a, body)
@@ -172,24 +175,31 @@ type writing struct {
 	end   chan struct{} // closed when no more is wanted
 	ended chan struct{} // closed when the snapshot is released
 	buf   []byte
+	log   *slog.Logger
 
-	yielded  chan struct{} // closed by yield
-	yielding sync.Once
+	yielded chan struct{} // has a token when a call of the application may be waiting for the snapshot; see watch
+	spool   *os.File      // has the pieces since then; nil before
 }
 
 // errEnough ends a snapshot that is not wanted any more.
 var errEnough = errors.New("the replica canceled the snapshot")
 
 // newWriting takes hold of the state.
-func newWriting(w *wire, a app.Snapshotter) *writing {
+func newWriting(w *wire, a app.Snapshotter, log *slog.Logger) *writing {
 	t := &writing{wire: w, more: make(chan struct{}, 1), end: make(chan struct{}), ended: make(chan struct{}),
-		buf: make([]byte, 0, appsocket.MaxPiece), yielded: make(chan struct{})}
+		buf: make([]byte, 0, appsocket.MaxPiece), yielded: make(chan struct{}, 1), log: log}
 	snapshot, err := a.Snapshot()
 	go func() {
 		defer close(t.ended)
 		if err == nil {
 			_, err = snapshot.WriteTo(t)
 			snapshot.Release()
+		}
+		if t.spool != nil {
+			defer t.spool.Close()
+			if err == nil {
+				err = t.sendSpool()
+			}
 		}
 		if err == nil {
 			_ = t.send(appsocket.Last, t.buf)
@@ -207,7 +217,7 @@ func (t *writing) Write(b []byte) (int, error) {
 		t.buf = append(t.buf, b[n:n+room]...)
 		n += room
 		if len(t.buf) == cap(t.buf) {
-			if err := t.send(appsocket.Done, t.buf); err != nil {
+			if err := t.pass(t.buf); err != nil {
 				return n, err
 			}
 			t.buf = t.buf[:0]
@@ -218,17 +228,15 @@ func (t *writing) Write(b []byte) (int, error) {
 
 // send sends a piece once it was asked for.
 func (t *writing) send(mark appsocket.Mark, data []byte) error {
-	yielded := t.yielded
-	if mark != appsocket.Done { // the snapshot has been released
-		yielded = nil
-	}
 	select {
 	case <-t.more:
-	case <-yielded:
-		return errYielded
+		return t.sendNow(mark, data)
 	case <-t.end:
 		return errEnough
 	}
+}
+
+func (t *writing) sendNow(mark appsocket.Mark, data []byte) error {
 	p := appsocket.Piece{Mark: mark, Data: data}
 	if err := t.wire.write(p.Append(nil, appsocket.KindData)); err != nil {
 		return errEnough

@@ -12,20 +12,12 @@ import (
 	"io"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/primebft/prime/app"
 )
 
 // moveAside is the remedy for a database that cannot be resumed.
 const moveAside = "move the database aside and restart, so that it is rebuilt from the cluster"
-
-// How long a write to the database may block before Store.Stalled is called. The time doubles with each call, so that a
-// disk that is merely slow does not cancel every snapshot.
-const (
-	firstStall = time.Second
-	lastStall  = 8 * time.Second
-)
 
 // Error is a failure of a database, or a reason why it cannot be resumed.
 type Error struct{ Err error }
@@ -43,16 +35,11 @@ var errIncomplete = failure("records arrived after an incomplete Restore; restar
 
 // Store is an open database. One goroutine uses it, but any may call Ahead.
 type Store struct {
-	// Stalled, if not nil, is called by another goroutine when a write has blocked for a while. Some databases, such as
-	// bbolt, cannot grow while a snapshot is open. An owner whose snapshots wait for the writing goroutine releases them.
-	Stalled func()
-
 	db      app.Database
 	cluster [32]byte
 	stored  Point // the database's position, while it is ahead
 	ahead   atomic.Bool
-	stale   bool // the state cannot be resumed, and stays until the stream replaces it; ahead is set too
-	stall   time.Duration
+	stale   bool      // the state cannot be resumed, and stays until the stream replaces it; ahead is set too
 	chain   app.Chain // of the stream so far
 	chained bool      // chain is known
 	partial bool      // a Clear or Restore has not finished
@@ -61,7 +48,7 @@ type Store struct {
 
 // Open reads the position of a database, and clears the database if it is new. A zero cluster accepts any.
 func Open(db app.Database, cluster [32]byte) (*Store, error) {
-	s := &Store{db: db, cluster: cluster, chained: true, stall: firstStall}
+	s := &Store{db: db, cluster: cluster, chained: true}
 	b, err := db.Position()
 	if err != nil {
 		return nil, failure("Position: %w", err)
@@ -137,7 +124,7 @@ func (s *Store) clear() error {
 	if err := s.Invalidate(); err != nil {
 		return err
 	}
-	if err := s.watch(s.db.Clear); err != nil {
+	if err := s.db.Clear(); err != nil {
 		return failure("Clear: %w", err)
 	}
 	return nil
@@ -167,7 +154,7 @@ func (s *Store) load(from io.Reader) error {
 	if err := s.clear(); err != nil {
 		return err
 	}
-	if err := s.watch(func() error { return s.db.Restore(from) }); err != nil {
+	if err := s.db.Restore(from); err != nil {
 		return failure("Restore: %w", err)
 	}
 	b, err := s.db.Position()
@@ -239,10 +226,7 @@ func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
 
 // commit calls the database's Apply. With check, it verifies that the position was stored.
 func (s *Store) commit(batch []app.Record, position []byte, check bool) (results [][]byte, err error) {
-	err = s.watch(func() (err error) {
-		results, err = s.db.Apply(slices.Clone(batch), bytes.Clone(position)) // it may modify both
-		return err
-	})
+	results, err = s.db.Apply(slices.Clone(batch), bytes.Clone(position)) // it may modify both
 	switch {
 	case err != nil:
 		return nil, failure("Apply: %w", err)
@@ -273,18 +257,4 @@ func (s *Store) Snapshot() (app.Snapshot, error) {
 		return nil, failure("Snapshot: %w", err)
 	}
 	return taken, err
-}
-
-// watch runs a write to the database; see Stalled.
-func (s *Store) watch(write func() error) error {
-	if s.Stalled == nil {
-		return write()
-	}
-	timer := time.AfterFunc(s.stall, s.Stalled)
-	defer func() {
-		if !timer.Stop() {
-			s.stall = min(2*s.stall, lastStall)
-		}
-	}()
-	return write()
 }

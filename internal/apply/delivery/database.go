@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
@@ -98,68 +97,9 @@ func (v *versions) applyDatabase(a app.Application, db *database.Store, batch []
 	return append(results, applied...), err
 }
 
-// errYielded says that a follower's snapshot was released before it was written.
-var errYielded = errors.New("the snapshot was released because it may have blocked a write to the database")
-
-// heldSnapshots are the snapshots of a follower's database that wait for their checkpoints. The goroutine that writes
-// to the database normally releases them, so a write that waits for them would never return.
-type heldSnapshots struct {
-	mu   sync.Mutex
-	idle map[*heldSnapshot]bool
-}
-
-type heldSnapshot struct {
-	app.Snapshot
-	all     *heldSnapshots
-	written bool // WriteTo has claimed it
-}
-
-func (h *heldSnapshots) add(s app.Snapshot) app.Snapshot {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	held := &heldSnapshot{Snapshot: s, all: h}
-	h.idle[held] = true
-	return held
-}
-
-// claim reports whether the snapshot was idle. It is then the caller's to release.
-func (h *heldSnapshots) claim(s *heldSnapshot) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	idle := h.idle[s]
-	delete(h.idle, s)
-	return idle
-}
-
-// yield releases all snapshots that are not being written.
-func (h *heldSnapshots) yield() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for s := range h.idle {
-		_ = Guarded(func() error { s.Snapshot.Release(); return nil }) // a follower runs without snapshots, too
-	}
-	clear(h.idle)
-}
-
-func (s *heldSnapshot) WriteTo(to io.Writer) (int64, error) {
-	if s.written = s.all.claim(s); !s.written {
-		return 0, errYielded
-	}
-	return s.Snapshot.WriteTo(to)
-}
-
-func (s *heldSnapshot) Release() {
-	if s.written || s.all.claim(s) {
-		s.Snapshot.Release()
-	}
-}
-
 // OpenDatabase opens the application's database, if it has one. It precedes all other calls.
 func (d *Driver) OpenDatabase(cluster [32]byte) (err error) {
-	if d.db, err = openDatabase(d.app, cluster); err == nil && d.db != nil {
-		d.held.idle = map[*heldSnapshot]bool{}
-		d.db.Stalled = d.held.yield
-	}
+	d.db, err = openDatabase(d.app, cluster)
 	return err
 }
 
@@ -187,5 +127,5 @@ func (d *Driver) databaseSnapshot() (app.Snapshot, error) {
 		}
 		return nil, err
 	}
-	return d.held.add(taken), nil
+	return taken, nil
 }

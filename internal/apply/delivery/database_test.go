@@ -20,7 +20,6 @@ type ledger struct {
 	state, position []byte
 	calls           []string
 	writes, failAt  int // the write with this number fails, as if the process had been killed there
-	released        int
 }
 
 var errKilled = errors.New("killed")
@@ -51,15 +50,8 @@ func (l *ledger) Apply(batch []app.Record, position []byte) ([][]byte, error) {
 	})
 }
 
-type ledgerAt struct {
-	app.Snapshot
-	l *ledger
-}
-
-func (s ledgerAt) Release() { s.l.released++ }
-
 func (l *ledger) Snapshot() (app.Snapshot, error) {
-	return ledgerAt{app.Bytes(bytes.Clone(l.state)), l}, nil
+	return app.Bytes(bytes.Clone(l.state)), nil
 }
 
 func (l *ledger) Clear() (err error) {
@@ -358,28 +350,5 @@ func TestDatabaseInsideOrdinal(t *testing.T) {
 	r := startRun(l, nil).from(&Checkpoint{Due: due, Open: opener(b.Bytes())}).step(2, 2)
 	if r.crash != nil || !bytes.Equal(l.state, []byte{1, 1, 1, 2}) {
 		t.Fatal(l.state, r.crash)
-	}
-}
-
-// TestHeldSnapshotsYield: a stalled write releases a follower's waiting snapshots, each exactly once.
-func TestHeldSnapshotsYield(t *testing.T) {
-	t.Parallel()
-	l := new(ledger)
-	d := NewDriver(app.Durable(l), nil)
-	if err := d.OpenDatabase([32]byte{1}); err != nil {
-		t.Fatal(err)
-	}
-	waiting, _ := d.Snapshot(0, nil)
-	written, _ := d.Snapshot(0, nil)
-	if _, err := written.WriteTo(io.Discard); err != nil {
-		t.Fatal(err)
-	}
-	d.db.Stalled()
-	if _, err := waiting.WriteTo(io.Discard); !errors.Is(err, errYielded) || l.released != 1 {
-		t.Fatalf("%d released: %v", l.released, err)
-	}
-	waiting.Release()
-	if written.Release(); l.released != 2 {
-		t.Fatalf("%d released", l.released)
 	}
 }

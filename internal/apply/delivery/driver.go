@@ -19,7 +19,6 @@ type Driver struct {
 	versions versions
 
 	db      *database.Store // nil unless the application is an app.Database
-	held    heldSnapshots   // of db
 	epoch   uint32          // see Enter
 	failure error           // of a snapshot of db
 }

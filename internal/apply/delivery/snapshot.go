@@ -36,12 +36,12 @@ func (s *snapshot) WriteTo(w io.Writer) (n int64, err error) {
 	to, result := &open{to: w}, make(chan outcome, 1)
 	s.ended = make(chan struct{})
 	go func() {
-		defer close(s.ended)
 		var o outcome
 		o.err = Guarded(func() (err error) {
 			o.n, err = s.Snapshot.WriteTo(to)
 			return err
 		})
+		close(s.ended) // first, so that a Release after WriteTo is synchronous
 		result <- o
 	}()
 	select {

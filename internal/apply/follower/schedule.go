@@ -30,9 +30,25 @@ type schedule struct {
 	eager    bool                 // the owner holds a snapshot
 	polled   clock.Instant        // when the replicas were last asked
 	flagged  map[uint64]group.Set // replicas that have set DueBit, by ordinal that is not yet taken
-	spent    group.Set            // replicas whose unconfirmed flag has caused a snapshot since the last stable checkpoint
+	flagging group.Set            // replicas that have ever done so
+	claims   []claim              // at most one for each replica
 	stable   []Checkpoint         // certified and not yet returned by Stable, the oldest first
 	forecast forecast
+}
+
+// claim is an unconfirmed flag that has caused a snapshot. Until it expires, its replicas cannot cause another.
+type claim struct {
+	by      group.Set
+	ordinal uint64
+	left    int // other stable checkpoints until it expires
+}
+
+// spent is the replicas that have a claim.
+func (c *schedule) spent() (all group.Set) {
+	for _, claim := range c.claims {
+		all = all.Union(claim.by)
+	}
+	return all
 }
 
 // Compare makes the follower track checkpoints for Due and Stable. The arguments are the current epoch's
@@ -43,7 +59,9 @@ func (s *State) Compare(ordinals, bytes int, expect bool) {
 }
 
 // begin forgets what the replicas of the previous epoch have said.
-func (c *schedule) begin() { c.flagged, c.spent, c.stable = map[uint64]group.Set{}, 0, nil }
+func (c *schedule) begin() {
+	c.flagged, c.flagging, c.claims, c.stable = map[uint64]group.Set{}, 0, nil, nil
+}
 
 // poll asks the replicas for their stable checkpoints when that is due.
 func (s *State) poll(now clock.Instant) (due clock.Instant) {
@@ -66,6 +84,9 @@ func (s *State) hearFlags(from group.ID, a *Answer) {
 	}
 	for i := range a.Digests {
 		d, ordinal := &a.Digests[i], w.ordinal+uint64(i)
+		if d.Bytes&DueBit != 0 {
+			s.schedule.flagging = s.schedule.flagging.With(from)
+		}
 		if d.Bytes&DueBit != 0 && ordinal > s.stream.taken {
 			s.schedule.flagged[ordinal] = s.schedule.flagged[ordinal].With(from)
 		}
@@ -76,7 +97,11 @@ func (s *State) hearFlags(from group.ID, a *Answer) {
 // certified records a checkpoint that f+1 replicas have named.
 func (c *schedule) certified(named Checkpoint) {
 	if c.on && named.Ordinal != 0 {
-		c.stable, c.spent = append(c.stable[max(0, len(c.stable)+1-mostStable):], named), 0
+		c.stable = append(c.stable[max(0, len(c.stable)+1-mostStable):], named)
+		for i := range c.claims {
+			c.claims[i].left--
+		}
+		c.claims = slices.DeleteFunc(c.claims, func(x claim) bool { return x.left == 0 || x.ordinal == named.Ordinal })
 		c.forecast.rebase(named.Ordinal)
 	}
 }
@@ -84,7 +109,8 @@ func (c *schedule) certified(named Checkpoint) {
 // Due returns the ordinals of a batch after which a checkpoint may be made. The owner calls it once for every batch.
 //
 // One of the f+1 replicas that certify an ordinal is correct, so Byzantine replicas cannot hide a flag. Each of them
-// can cause one needless snapshot per stable checkpoint.
+// can cause one needless snapshot in f+1 stable checkpoints. The owner may have to skip the snapshot that follows a
+// needless one, so a higher rate would let them prevent all comparisons.
 func (s *State) Due(batch []app.Record) (due []uint64) {
 	c, bytes := &s.schedule, 0
 	for i := 0; c.on && i < len(batch); i++ {
@@ -99,9 +125,9 @@ func (s *State) Due(batch []app.Record) (due []uint64) {
 		case by.Len() >= s.group.OneCorrect(),
 			slices.ContainsFunc(c.stable, func(named Checkpoint) bool { return named.Ordinal == r.Ordinal }):
 			c.forecast.rebase(r.Ordinal)
-		case expected:
-		case by.Minus(c.spent) != 0:
-			c.spent = c.spent.Union(by)
+		case expected && c.flagging.Len() < s.group.Quorum():
+		case by.Minus(c.spent()) != 0:
+			c.claims = append(c.claims, claim{by.Minus(c.spent()), r.Ordinal, s.group.OneCorrect()})
 		default:
 			continue
 		}

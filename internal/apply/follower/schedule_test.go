@@ -61,6 +61,32 @@ func TestByzantineFlags(t *testing.T) {
 	}
 }
 
+// TestFalseFlagsSpareSomeCheckpoints checks that a replica cannot cause a snapshot just before every checkpoint, and
+// that a wrong forecast causes none once a quorum sets flags.
+func TestFalseFlagsSpareSomeCheckpoints(t *testing.T) {
+	t.Parallel()
+	records, digests := history(40, 1)
+	s := connected(FromBeginning)
+	s.Compare(7, 0, false)
+	s.Replay(true)
+	questions := asked(s, 0, Digests)
+	for i, ordinals := range [][]int{{9, 19, 29, 39}, {10, 20, 30, 40}, {40}} {
+		id, flagged := group.FromIndex(i), slices.Clone(digests)
+		for _, ordinal := range ordinals {
+			flagged[ordinal-1].Bytes |= DueBit
+		}
+		s.Hear(0, id, &Answer{Topic: Digests, Number: questions[id].Number, Digests: flagged})
+	}
+	var due []uint64
+	for batch := range slices.Chunk(records, 10) {
+		due = append(due, s.Due(batch)...)
+		name(s, Checkpoint{Ordinal: batch[9].Ordinal}, 2, 3)
+	}
+	if want := []uint64{9, 10, 20, 29, 30, 40}; !slices.Equal(due, want) {
+		t.Errorf("snapshots after %v, want %v", due, want)
+	}
+}
+
 // TestForecast checks that a follower expects the checkpoints of replicas that flag none.
 func TestForecast(t *testing.T) {
 	t.Parallel()

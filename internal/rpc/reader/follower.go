@@ -233,9 +233,7 @@ func (f *Follower) next() (work func() error) {
 	e := s.epoch
 	if f.dir != nil {
 		s.state.Compare(e.cluster.Limits.CheckpointOrdinals, e.cluster.Limits.CheckpointBytes, len(f.held) > 0)
-		if f.most = mostSnapshots + e.group.F(); delivery.IsProcess(f.o.App) {
-			f.most = 1 // the application socket has one snapshot at a time
-		}
+		f.most = mostSnapshots + e.group.F()
 	}
 	if c, ok := s.state.Stable(f.Applied()); ok {
 		return func() error { f.stable(c, e); return nil }

@@ -13,25 +13,21 @@ import (
 type hasher struct {
 	ctx     context.Context
 	builder *merkle.Builder
-	paged   bool // a block is an app.Page
 	empty   bool
 
-	store   *snapshot.Store
-	ordinal uint64
 	copy    *snapshot.Writer // nil if nothing is saved
 	failure error            // why it is nil
 }
 
-func newHasher(ctx context.Context, blockSize int) *hasher {
-	h := &hasher{ctx: ctx, paged: blockSize == merkle.Size, empty: true,
-		builder: merkle.NewBuilder(0, blockSize, func([]byte, wire.Digest) error { return nil })}
+func newHasher(ctx context.Context) *hasher {
+	h := &hasher{ctx: ctx, empty: true,
+		builder: merkle.NewBuilder(0, merkle.Size, func([]byte, wire.Digest) error { return nil })}
 	_ = h.builder.EndHead() // nothing is written, so nothing fails
 	return h
 }
 
 // saveTo also writes the snapshot to a store.
 func (h *hasher) saveTo(store *snapshot.Store, ordinal uint64) {
-	h.store, h.ordinal = store, ordinal
 	if h.copy, h.failure = store.Begin(ordinal); h.failure == nil {
 		h.failure = h.copy.EndHead()
 	}
@@ -60,7 +56,7 @@ func (h *hasher) Write(b []byte) (int, error) {
 
 // WritePage implements delivery.PageWriter.
 func (h *hasher) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]byte, error) {
-	if _, ok := h.builder.Next(); !ok || !h.paged || h.ctx.Err() != nil {
+	if _, ok := h.builder.Next(); !ok || h.ctx.Err() != nil {
 		return nil, h.ctx.Err()
 	}
 	if h.empty = false; h.copy != nil {
@@ -96,13 +92,11 @@ func (h *hasher) leaves() ([]wire.Digest, error) {
 	return leaves, err
 }
 
-// commit makes the saved snapshot durable, and removes older ones.
-func (h *hasher) commit() error {
+// commit makes the saved snapshot durable, and returns its digest; zero if nothing was saved.
+func (h *hasher) commit() (wire.Digest, error) {
 	if h.copy == nil || h.empty {
-		return h.failure
+		return wire.Digest{}, h.failure
 	}
-	if _, err := h.copy.Commit(); err != nil {
-		return err
-	}
-	return h.store.Keep(h.ordinal)
+	m, err := h.copy.Commit()
+	return m.Digest(), err
 }

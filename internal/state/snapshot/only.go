@@ -3,6 +3,8 @@ package snapshot
 import (
 	"errors"
 	"slices"
+
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Only removes all checkpoints except that of one ordinal, and all interrupted transfers. It is for a store that may
@@ -17,4 +19,16 @@ func (s *Store) Only(ordinal uint64) error {
 		}
 	}
 	return failed
+}
+
+// Retire removes the checkpoint with a digest, unless it is stable or missing. The next one may reuse its file.
+func (s *Store) Retire(digest wire.Digest) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.kept {
+		if c.digest == digest && c.manifest.Ordinal > s.stable {
+			return s.retire(c)
+		}
+	}
+	return nil
 }
