@@ -119,6 +119,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 		}
 	}
 	d.Updates, d.Origins = make([]wire.Update, 0, updates), make([]group.ID, 0, updates)
+	var shared inlined
 	for k, request := range o.requests {
 		bytes += len(request.Content) + 768
 		digests[k] = request.Digest
@@ -127,8 +128,10 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 		r.take(request, &d, out)
 		if took := len(d.Updates) - before; took > 0 {
 			d.Packs = append(d.Packs, effect.Pack{Updates: took, Bytes: len(request.Content)})
+			shared.add(o, request, &d)
 		}
 	}
+	shared.detach(o, &d)
 	if o.learned {
 		out.Told = append(out.Told, o.told(number, digests))
 		r.preorder.Learn(o.requests, out)

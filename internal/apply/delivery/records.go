@@ -11,7 +11,6 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -173,10 +172,6 @@ func (r *Records) newEntry(d *effect.Delivery) entry {
 	return e
 }
 
-// sharedFrom is the size from which a request occupies at least half of its allocation, unless it is inlined in a
-// proposal. Such a request retains the proposal, whose other requests are normally in the same ordinal.
-const sharedFrom = wire.LargeRequest
-
 // settle decides where the payloads of one request are, and returns how many bytes that takes. They stay in a large
 // request that is little else, which the core holds too. Others are copied, so that the stream never keeps requests
 // alive that are mostly something else.
@@ -185,7 +180,7 @@ func settle(records []app.Record, request int) int {
 	for i := range records {
 		size += len(records[i].Payload)
 	}
-	if request >= sharedFrom && size >= request/3*2 {
+	if effect.SharesPayloads(request, size) {
 		return request
 	}
 	payloads := make([]byte, 0, size)
