@@ -37,6 +37,15 @@ func (s *State) OnShare(env *wire.Envelope, out *effect.Output) bool {
 	return s.challenge(out)
 }
 
+// ProvenView is the last view whose shares are no longer needed. A replica collects shares in order to challenge the
+// leader, so it needs them until it has a proof of its own or the leader's REPLAY.
+func (s *State) ProvenView() uint64 {
+	if s.active && s.proof == nil && s.replay == nil {
+		return s.view - 1
+	}
+	return s.view
+}
+
 // proven is the proof that the shares which are here make; nil if there are too few of each resolution.
 func (s *State) proven() *wire.StateProof {
 	quorum := s.cfg.Group.Quorum()

@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync/atomic"
 
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -19,19 +20,40 @@ func NewJudge(v *Verifier, n int) *Judge {
 	return &Judge{pool: Pool{verifier: v, told: make([]atomic.Uint64, n)}, with: v.newInspection()}
 }
 
-// Progress says how far the consumer is; see Pool.
-func (j *Judge) Progress(executed, ordered, farthest uint64) {
-	j.pool.Progress(executed, ordered, farthest)
-}
+// SetNeeds tells the judge which messages the consumer still has a use for.
+func (j *Judge) SetNeeds(n wire.Needs) { j.pool.SetNeeds(n) }
 
-// Executed says which requests the consumer has executed; see Pool.
-func (j *Judge) Executed(vector wire.Vector) { j.pool.Executed(vector) }
-
-// Check checks a whole message. It is 0 if the message is good, and Superseded if nobody needs to know that.
-func (j *Judge) Check(e *wire.Envelope) Reason {
-	_, why := j.pool.worthwhile(j.with, e.Sender, e) // e is shared with other receivers, so it is not marked
+// Check filters and verifies a whole message that a peer has brought. It returns the envelope for the consumer, or nil
+// and the reason. e is not modified, so receivers may share it.
+func (j *Judge) Check(from group.ID, e *wire.Envelope) (*wire.Envelope, Reason) {
+	if !MayBring(from, e) {
+		return nil, Misdirected
+	}
+	end, why := j.pool.worthwhile(from, e, j.with.proofs)
 	for at := 0; why == 0 && at != whole; {
 		at, why = j.with.parts(e, at, math.MaxInt)
 	}
-	return why
+	if why != 0 {
+		return nil, why
+	}
+	return withWindowEnd(e, end), 0
+}
+
+// Filter is Check for a message that is known to be valid. It returns nil if the message is dropped.
+func (j *Judge) Filter(from group.ID, e *wire.Envelope) *wire.Envelope {
+	end, why := j.pool.worthwhile(from, e, func(*wire.Envelope) Reason { return 0 })
+	if why != 0 {
+		return nil
+	}
+	return withWindowEnd(e, end)
+}
+
+// withWindowEnd returns e, or a copy if its WindowEnd has to change.
+func withWindowEnd(e *wire.Envelope, end uint64) *wire.Envelope {
+	if e.WindowEnd == end {
+		return e
+	}
+	marked := *e
+	marked.WindowEnd = end
+	return &marked
 }

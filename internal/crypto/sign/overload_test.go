@@ -176,7 +176,7 @@ func TestLeaderHasQuantumForProposals(t *testing.T) {
 	for leader, want := range map[group.ID]int{1: leaderQuantum * 4, 2: quanta[0]} {
 		c, _ := signingClients(t)
 		p := c.idlePool(c.verifier())
-		p.Leader(leader)
+		p.SetNeeds(wire.Needs{Leader: leader})
 		p.nextRound()
 		p.Offer(3, wire.Bounded, c.one(3, c.fullRequest(1)).Raw)
 		for seq := range uint64(100) {

@@ -28,10 +28,9 @@ type Pool struct {
 	budget   int
 	done     sync.WaitGroup
 	token    chan struct{}
-	proven   atomic.Uint64 // highest view for which a threshold signature was found good
 
-	executed, ordered, farthest atomic.Uint64 // see Progress
-	leader                      atomic.Uint32 // a group.ID; 0 if unknown
+	executed, ordered, farthest, proven atomic.Uint64 // see wire.Needs
+	leader                              atomic.Uint32 // a group.ID; 0 if unknown
 	// told is, by peer, the last ordinal beyond the window of which it has brought a message that was passed on.
 	told []atomic.Uint64
 	// requests is, by origin, the last executed request; see Executed.
@@ -195,18 +194,6 @@ func (p *Pool) source(class wire.Class) *classLanes {
 	return c
 }
 
-// Progress says how far the consumer is: the last ordinal that it has executed, the last of which everything before is ordered, and
-// the last that it would look at. What is only about others is not worth its verification: a consumer that has fallen behind would
-// spend its time on messages that it then ignores, and on help that has come before, and never catch up.
-func (p *Pool) Progress(executed, ordered, farthest uint64) {
-	p.executed.Store(executed)
-	p.ordered.Store(ordered)
-	p.farthest.Store(farthest)
-}
-
-// Leader names the leader of the consumer's view; see leaderQuantum.
-func (p *Pool) Leader(id group.ID) { p.leader.Store(uint32(id)) }
-
 // Ready has a token when there may be something to take.
 func (p *Pool) Ready() <-chan struct{} { return p.token }
 
@@ -359,81 +346,8 @@ func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, raw []byte
 		return nil, Duplicate
 	}
 	var why Reason
-	e.WindowEnd, why = p.worthwhile(i, from, e)
+	e.WindowEnd, why = p.worthwhile(from, e, i.proofs)
 	return e, why
-}
-
-// worthwhile checks everything in e but its parts, unless the consumer has no use for e. If e is passed on although it
-// is beyond the consumer's window, end is where that ended.
-func (p *Pool) worthwhile(i *inspection, from group.ID, e *wire.Envelope) (end uint64, why Reason) {
-	ahead, end := p.ahead(from, e)
-	if p.superseded(e) || p.obsolete(e) || ahead == 0 && p.useless(e, end) {
-		return 0, Superseded
-	}
-	if why = i.proofs(e); why != 0 {
-		return 0, why
-	}
-	if p.learn(e); ahead == 0 {
-		return 0, 0
-	}
-	p.told[from.Index()].Store(ahead)
-	return end, 0
-}
-
-// superseded reports whether e is a share of a threshold signature for a view that has one, or a later view has. Who starts a view
-// lists its states in as many ways as there are replicas, and each share costs a pairing; when one list has its signature, the
-// shares of the others would only hold up the votes behind them. The signature itself is repeated until it is of no more use.
-func (p *Pool) superseded(e *wire.Envelope) bool {
-	m, ok := e.Msg.(*wire.StateShare)
-	return ok && m.Share != nil && m.Resolution.View <= p.proven.Load()
-}
-
-// ahead is the ordinal of a message beyond the consumer's window that is passed on all the same, or else 0, and the
-// end of that window. From it the consumer learns that it has fallen behind, and has to request again what was dropped.
-// One message of each peer tells that, and another one when the peer has advanced by a quarter of the window.
-func (p *Pool) ahead(from group.ID, e *wire.Envelope) (ordinal, end uint64) {
-	told := p.told[from.Index()].Load() // first, so that the message that set it has no later end than this one
-	ordinal, end = wire.OrdinalOf(e.Msg), p.farthest.Load()
-	if end == 0 || ordinal <= end || ordinal <= told {
-		return 0, end
-	}
-	if step := (end - min(end, p.executed.Load())) / 4; told > 0 && ordinal-told < step {
-		return 0, end
-	}
-	return ordinal, end
-}
-
-// useless reports whether e is a proposal, vote or certificate of an ordinal that the consumer no longer looks at, or
-// that is beyond the end of its window; but for late proposals, which may prove the leader faulty. Such a message is
-// dropped before anything in it is trusted, so a forged one does no harm either.
-func (p *Pool) useless(e *wire.Envelope, end uint64) bool {
-	ordinal, done := wire.OrdinalOf(e.Msg), p.executed.Load()
-	switch e.Kind {
-	case wire.KindPrePrepare:
-		done = 0
-	case wire.KindCertificate:
-		done = p.ordered.Load()
-	}
-	return end > 0 && ordinal > 0 && (ordinal <= done || ordinal > end)
-}
-
-// learn notes the view of a threshold signature that was found good.
-func (p *Pool) learn(e *wire.Envelope) {
-	var m *wire.StateProof
-	switch msg := e.Msg.(type) {
-	case *wire.StateProof:
-		m = msg
-	case *wire.Replay:
-		m = &msg.Proof
-	}
-	if m == nil || m.Sig == nil {
-		return
-	}
-	for known := p.proven.Load(); m.Resolution.View > known; known = p.proven.Load() {
-		if p.proven.CompareAndSwap(known, m.Resolution.View) {
-			return
-		}
-	}
 }
 
 // MayBring reports whether a peer may send us e: what it has signed itself, and what replicas pass on for others,

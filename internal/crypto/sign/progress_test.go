@@ -19,8 +19,8 @@ func TestUselessMessages(t *testing.T) {
 	p.Offer(2, wire.Bounded, c.one(2, &wire.Prepare{Vote: vote(1 << 40)}).Raw)
 	collect(t, p, 1)
 	j := NewJudge(c.verifier(), c.n())
-	j.Progress(10, 12, 20)
-	p.Progress(10, 12, 20) // a quarter of what it looks at is two ordinals
+	j.SetNeeds(wire.Needs{Executed: 10, Ordered: 12, Farthest: 20})
+	p.SetNeeds(wire.Needs{Executed: 10, Ordered: 12, Farthest: 20}) // a quarter of what it looks at is two ordinals
 	for _, m := range []struct {
 		msg  wire.Message
 		used bool
@@ -43,15 +43,17 @@ func TestUselessMessages(t *testing.T) {
 		if used := p.Stats()[0].Accepted > before.Accepted; used != m.used {
 			t.Errorf("%s %+v: taken %v, want %v", from.Kind, m.msg, used, m.used)
 		}
-		if why := j.Check(from); why != 0 && why != Superseded || (why == 0) != m.used {
+		if _, why := j.Check(1, from); why != 0 && why != Superseded || (why == 0) != m.used {
 			t.Errorf("%s %+v: a judge says %q, want it taken: %v", from.Kind, m.msg, why, m.used)
 		}
 		p.Take(nil, wire.Bounded, 1)
 	}
 	forged := append([]byte(nil), c.one(1, &wire.Commit{Vote: vote(15)}).Raw...)
 	forged[len(forged)-1] ^= 1
-	if e, err := c.limits.Decode(forged); err == nil && j.Check(e) != BadSignature {
-		t.Error("a judge takes a forged vote")
+	if e, err := c.limits.Decode(forged); err == nil {
+		if _, why := j.Check(1, e); why != BadSignature {
+			t.Error("a judge takes a forged vote")
+		}
 	}
 	p.Offer(1, wire.Bounded, forged)
 	until(t, "a forged vote refused", func() bool { s := p.Stats()[0]; return s.Refused[BadSignature]+s.Refused[Malformed] == 1 })
@@ -64,7 +66,9 @@ func TestMessagesBeyondTheWindowAreReported(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, Ed25519{}, nil)
 	p := c.pool(t, 1, 1<<20)
-	p.Progress(10, 10, 26)
+	p.SetNeeds(wire.Needs{Executed: 10, Ordered: 10, Farthest: 26})
+	j := NewJudge(c.verifier(), c.n())
+	j.SetNeeds(wire.Needs{Executed: 10, Ordered: 10, Farthest: 26})
 	for _, x := range []struct {
 		by       group.ID
 		ordinals []uint64
@@ -73,8 +77,19 @@ func TestMessagesBeyondTheWindowAreReported(t *testing.T) {
 		{1, []uint64{1 << 50, 27, 26}, [][2]uint64{{1 << 50, 26}, {26, 0}}},
 		{2, []uint64{27, 28, 30, 31}, [][2]uint64{{27, 26}, {31, 26}}},
 	} {
+		var filtered [][2]uint64
 		for _, ordinal := range x.ordinals {
-			p.Offer(x.by, wire.Bounded, c.one(1, c.proposal(ordinal)).Raw)
+			sent := c.one(1, c.proposal(ordinal))
+			p.Offer(x.by, wire.Bounded, sent.Raw)
+			if e := j.Filter(x.by, sent); e != nil {
+				filtered = append(filtered, [2]uint64{ordinal, e.WindowEnd})
+			}
+			if sent.WindowEnd != 0 {
+				t.Error("the judge has modified a shared envelope")
+			}
+		}
+		if !slices.Equal(filtered, x.want) {
+			t.Errorf("of %v from %s the judge passes on %v, want %v", x.ordinals, x.by, filtered, x.want)
 		}
 		var got [][2]uint64
 		for _, e := range collect(t, p, len(x.want)) {

@@ -245,8 +245,8 @@ func TestThresholdMemory(t *testing.T) {
 	}
 }
 
-// TestSupersededShares: when a view has its threshold signature, shares for it and for earlier ones are not verified any more;
-// those for later views are.
+// TestSupersededShares checks that shares are dropped once the consumer no longer needs them, and not because the pool
+// has seen a valid proof.
 func TestSupersededShares(t *testing.T) {
 	t.Parallel()
 	c := thresholdCluster(t)
@@ -258,7 +258,14 @@ func TestSupersededShares(t *testing.T) {
 	p.Offer(3, wire.Timely, forged.Raw)
 	until(t, "the forged proof refused", func() bool { return p.Stats()[2].Refused[BadShare] == 1 })
 	p.Offer(4, wire.Timely, c.said(4, &wire.Replay{Proof: proof}).Raw)
-	collect(t, p, 2)
+	p.Offer(4, wire.Timely, c.said(4, &proof).Raw)
+	collect(t, p, 3)
+	p.Offer(3, wire.Bounded, list[2].Raw)
+	until(t, "a verdict", func() bool { s := p.Stats()[2]; return s.Accepted+s.Refused[Superseded] == 1 })
+	if len(p.Take(nil, wire.Bounded, 1)) != 1 {
+		t.Fatal("a share is dropped that the consumer needs")
+	}
+	p.SetNeeds(wire.Needs{Proven: 4})
 	p.Offer(2, wire.Bounded, list[1].Raw)
 	p.Offer(2, wire.Bounded, c.shares(3, 2)[0].Raw)
 	p.Offer(2, wire.Bounded, c.shares(5, 2)[0].Raw)

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -28,12 +29,8 @@ type inbox interface {
 	TakeFrom(dst []*wire.Envelope, by []group.ID, class wire.Class, max int) ([]*wire.Envelope, []group.ID)
 	// Ready has a token when there may be something to take.
 	Ready() <-chan struct{}
-	// Progress says how far the loop is; see sign.Pool.
-	Progress(executed, ordered, farthest uint64)
-	// Leader names the current leader; see sign.Pool.
-	Leader(group.ID)
-	// Executed passes on the execution vector; see sign.Pool.
-	Executed(wire.Vector)
+	// SetNeeds says which messages the core still has a use for.
+	SetNeeds(wire.Needs)
 }
 
 // loop is the one goroutine that owns the host, and with it the protocol core. Its fields belong to that goroutine, but
@@ -328,7 +325,7 @@ func (l *loop) flush() {
 		l.broke(out.Failed)
 	}
 	// First, or the answer to a request for dropped messages could meet the old window.
-	l.inbox.Progress(l.host.Core().Progress())
+	l.inbox.SetNeeds(rules.Needs(l.host.Core()))
 	l.outlet.flush(l.now, out)
 	for i := range out.Certified {
 		l.certified(out.Certified[i].ID, out.Certified[i].Digest)
@@ -338,8 +335,6 @@ func (l *loop) flush() {
 	l.pending.Store(int64(bytes))
 	if c, ok := l.host.Core().(*core.Replica); ok {
 		l.window.Store(int64(c.Window()))
-		l.inbox.Leader(c.Leader())
-		l.inbox.Executed(c.ExecutionVector())
 	}
 }
 

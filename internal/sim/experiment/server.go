@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -22,7 +23,7 @@ type server struct {
 	header   wire.Header
 	machine  core.Machine
 	status   func() core.Status
-	progress func() (executed, ordered, farthest uint64)
+	core     rules.Core
 	current  *core.Replica // nil with a frozen core
 	signer   *sign.Signer
 	verifier *sign.Verifier
@@ -170,12 +171,12 @@ func (s *server) input() (j job, cost time.Duration, ok bool) {
 // receive is the work that a message of a peer makes. One that is of no use any more is not given to the machine.
 func (s *server) receive(env *wire.Envelope) (j job, cost time.Duration, ok bool) {
 	before := s.keys
-	why := s.judge.Check(env)
+	checked, why := s.judge.Check(env.Sender, env)
 	c := &s.trial.plan.Costs
 	cost = c.Frame + c.Hash*time.Duration(len(env.Raw))/1024 + c.ofKeys(s.keys.since(before))
 	switch why {
 	case 0:
-		return job{message: env}, cost + s.stepCost(env), true
+		return job{message: checked}, cost + s.stepCost(env), true
 	case sign.Superseded:
 		return job{dropped: true}, cost, true
 	}
@@ -292,10 +293,7 @@ func (s *server) step(in core.Input) {
 		begin = time.Now()
 	}
 	s.machine.Step(t.now, in, &s.out)
-	s.judge.Progress(s.progress())
-	if s.current != nil {
-		s.judge.Executed(s.current.ExecutionVector())
-	}
+	s.judge.SetNeeds(rules.Needs(s.core))
 	if t.stopwatch {
 		t.stepTime += time.Since(begin)
 		t.steps++

@@ -160,7 +160,7 @@ func (t *trial) server(id group.ID) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.machine, s.status, s.progress = replica, replica.Status, replica.Progress
+	s.machine, s.status, s.core = replica, replica.Status, replica
 	s.current, _ = replica.(*core.Replica)
 	s.corrupt(t.setup.Shared.CoreConfig(local))
 	return s, nil

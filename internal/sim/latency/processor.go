@@ -143,7 +143,7 @@ func (s *replica) verify(l *lane, from group.ID, quantum time.Duration) {
 		} else {
 			l.queue = l.queue[1:]
 		}
-		switch checked, why := env, s.filter.Check(env); {
+		switch checked, why := s.filter.Check(from, env); {
 		case why == 0:
 			s.heard = append(s.heard, heard{checked, from})
 		case why != sign.Superseded && !s.run.plan.byzantine.Has(from):
@@ -171,8 +171,7 @@ func (s *replica) work() {
 func (s *replica) advance() {
 	if s.phase == verifying {
 		s.Apply(s.stepHost)
-		s.filter.Progress(s.core().Progress())
-		s.filter.Executed(s.core().ExecutionVector())
+		s.filter.SetNeeds(s.core().Needs())
 		if s.Arm(); len(s.outbox) > 0 {
 			s.phase = sending
 			s.work()
