@@ -60,6 +60,26 @@ func (s *State) Stable() effect.Stable { return s.stable }
 // is.
 func (s *State) Proven() uint64 { return max(s.stable.Ordinal, s.offered.Ordinal) }
 
+// Newest returns the newest checkpoint that has f+1 equal votes; its ordinal is 0 if none has.
+func (s *State) Newest() effect.Stable {
+	if proof := s.newest(); proof != nil {
+		return effect.Stable{Ordinal: proof.Ordinal, Digest: proof.Digest, Proof: proof}
+	}
+	return s.stable
+}
+
+// VotersAt returns the replicas that have voted, with any digest, for an ordinal beyond the stable checkpoint.
+func (s *State) VotersAt(ordinal uint64) (set group.Set) {
+	for _, list := range s.votes {
+		for _, e := range list {
+			if e.Msg.(*wire.Checkpoint).Ordinal == ordinal {
+				set = set.With(e.Sender)
+			}
+		}
+	}
+	return set
+}
+
 // Votes is how many votes of a replica are kept, for limits.
 func (s *State) Votes(id group.ID) int { return len(s.votes[id.Index()]) }
 

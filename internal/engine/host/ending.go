@@ -40,6 +40,10 @@ type Ending struct {
 	Cut     uint64   `json:"cut"`     // last ordinal of the epoch; 0: nobody knows yet
 	// Agreed says that a quorum has the checkpoint of the cut. Whoever has told others so must not forget it.
 	Agreed bool `json:"agreed,omitempty"`
+	// Under protocol version 1, Endorsed is the anchor that this replica has endorsed, and Confirmed its own anchor once
+	// its peers have confirmed that (see cut.go). Both are an ordinal plus one, or 0 for none.
+	Endorsed  uint64 `json:"endorsed,omitempty"`
+	Confirmed uint64 `json:"confirmed,omitempty"`
 }
 
 // tryAgain is how long the replica waits before it makes the checkpoint of the cut again, after that has failed.
@@ -76,6 +80,7 @@ func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 	if h.legacy {
 		for i := from; i < len(all); i++ {
 			h.silence(&all[i], false)
+			h.cut.track(&all[i])
 		}
 		return all
 	}
@@ -86,6 +91,7 @@ func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 			return all[:i]
 		}
 		if d.Jump != nil {
+			h.cut.track(d)
 			continue
 		}
 		h.dropRequests(d)
@@ -99,6 +105,16 @@ func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 			}
 		}
 		ends := h.end.Decided != 0 && d.Ordinal >= h.end.Decided
+		switch {
+		case !ends:
+			h.cut.track(d)
+		case h.unconfirmed():
+			h.cut.hold(all[i:])
+			clear(all[i:])
+			return all[:i]
+		case d.Ordinal < h.end.Cut:
+			d.State = nil // due only by this replica's schedule
+		}
 		h.silence(d, ends)
 		if ends && d.State != nil {
 			h.end.state = d.State
@@ -148,8 +164,8 @@ func (h *Host) silence(d *effect.Delivery, ends bool) {
 
 // believe leaves out refusals, from one on, that the core bases on what it has executed, once some of that may have no
 // effect: the next epoch may execute the update. Who waits for it hands it in again there.
-func (e *ending) believe(all []effect.Refusal, from int) []effect.Refusal {
-	if e.Cut == 0 || from == len(all) {
+func (h *Host) believe(all []effect.Refusal, from int) []effect.Refusal {
+	if h.end.Cut == 0 && !h.unconfirmed() || from == len(all) {
 		return all
 	}
 	return append(all[:from], slices.DeleteFunc(all[from:], func(r effect.Refusal) bool {
@@ -237,6 +253,7 @@ func (h *Host) skip(state *effect.State, digest wire.Digest) {
 	}
 	e.Cut, e.made = state.Ordinal, true
 	h.ends()
+	h.release()
 	h.step(h.now, core.Input{Checkpointed: &core.Checkpointed{Ordinal: state.Ordinal, Digest: digest}}, 0)
 }
 

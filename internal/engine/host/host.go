@@ -38,6 +38,7 @@ type Host struct {
 	journal   *journal
 	scheduler checkpointScheduler
 	end       ending
+	cut       *cutAgreement
 	rest      rest
 	wall      int64 // calendar time at Instant 0 that the core counts with, Unix nanoseconds
 	ordered   clock.Ordered
@@ -83,6 +84,9 @@ func assemble(cfg assembly) (*Host, error) {
 	h.use(c)
 	h.scheduler.long = cfg.Core.Limits.CheckpointTime / 2
 	h.end.Ending = cfg.Ending
+	if _, frozen := c.(anchored); frozen {
+		h.cut = newCutAgreement(&cfg)
+	}
 	if cfg.Log != nil {
 		h.journal = newJournal(&cfg)
 	}
@@ -187,15 +191,21 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	h.out.Met = 0
 	h.machine.Step(h.now, in, &h.out.Output)
 	h.remember(in, b, by, own)
-	h.out.Refused = h.end.believe(h.out.Refused, b.refused)
-	h.out.Deliver = h.finish(h.out.Deliver, b.deliver)
-	for i := b.deliver; i < len(h.out.Deliver); i++ {
-		h.ordered.Observe(h.now, h.out.Deliver[i].Time)
-		h.executed(&h.out.Deliver[i])
-	}
+	h.observeCut(in.Message)
+	h.out.Refused = h.believe(h.out.Refused, b.refused)
+	h.deliver(b.deliver)
 	if s := h.out.Stable; s != nil {
 		h.scheduler.stable(s.Ordinal)
 		h.end.stable = s
+	}
+}
+
+// deliver processes the deliveries of the output from an index on.
+func (h *Host) deliver(from int) {
+	h.out.Deliver = h.finish(h.out.Deliver, from)
+	for i := from; i < len(h.out.Deliver); i++ {
+		h.ordered.Observe(h.now, h.out.Deliver[i].Time)
+		h.executed(&h.out.Deliver[i])
 	}
 }
 
@@ -242,6 +252,7 @@ func without(updates []wire.Update, refused []effect.Refusal) []wire.Update {
 // Flush is what is to happen because of all calls since the last Flush. It is valid until the next call.
 func (h *Host) Flush(now clock.Instant) *Output {
 	h.begin(now)
+	h.agreeOnCut()
 	h.leave()
 	h.settle()
 	if h.journal != nil {
@@ -285,6 +296,9 @@ func (h *Host) Fetched(now clock.Instant, state *effect.State, digest wire.Diges
 		h.begin(now)
 		h.skip(state, digest)
 		return
+	}
+	if h.end.Decided != 0 && state.Ordinal >= h.end.Decided {
+		return // an unscheduled checkpoint of an earlier release; installing it would move the cut
 	}
 	h.Step(now, core.Input{Restored: state})
 	if executed, _, _ := h.core.Progress(); executed == state.Ordinal {

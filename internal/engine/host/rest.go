@@ -38,7 +38,7 @@ func (h *Host) settle() {
 		r.at = executed
 		return
 	}
-	if r.at == r.claimed || r.at == h.cfg.Began || h.scheduler.making.ordinal != 0 || h.end.Cut != 0 {
+	if r.at == r.claimed || r.at == h.cfg.Began || h.scheduler.making.ordinal != 0 || h.end.Decided != 0 {
 		return
 	}
 	if s := h.core.Status(); s.Collected <= s.Stable {

@@ -121,6 +121,9 @@ func (h *Host) restoreImage(past *Past, replay *wal.Replay, each func(*wal.Entry
 	m := &h.journal.images
 	m.base, m.ready = whole{ordinal: ordinal, needs: past.Start.Needs}, []uint64{ordinal}
 	h.scheduler.last = ordinal
+	if c, ok := h.core.(anchored); ok {
+		h.cut.anchor = c.Anchor()
+	}
 	if ordinal == h.end.Cut {
 		h.end.state = h.core.State()
 	}
@@ -175,6 +178,7 @@ func (h *Host) again(e *wal.Entry, out *effect.Output) {
 	if out.Stable != nil {
 		h.end.stable = out.Stable
 	}
+	h.observeCut(e.Input.Message)
 	h.journal.images.since += inputOverhead
 	if m := e.Input.Message; m != nil && !e.Own {
 		h.journal.remembers(m)

@@ -19,27 +19,32 @@ const (
 // whose cluster has lost too many replicas to order, so that nothing is lost which a survivor has executed.
 func (h *Host) Seal(now clock.Instant) Sealing {
 	h.begin(now)
-	d, what := h.SealAside()
-	if what == SealBegun {
-		h.out.Deliver = append(h.out.Deliver, d)
+	if h.unconfirmed() && len(h.cut.held) > 0 { // no quorum is left to confirm the schedule
+		h.confirm()
 	}
-	return what
+	if h.IsOver() {
+		return SealOver
+	}
+	if h.scheduler.making.ordinal != 0 {
+		return SealBusy
+	}
+	state := h.core.State()
+	if state.Ordinal == 0 {
+		return SealNothing
+	}
+	h.makeQuietly(state)
+	return SealBegun
 }
 
 // SealAside is Seal for a replica that takes part in nothing: whatever else it would say has to stay where it is. The
 // owner carries out what it returns.
-func (h *Host) SealAside() (d effect.Delivery, what Sealing) {
-	if h.IsOver() {
-		return d, SealOver
-	}
-	if h.scheduler.making.ordinal != 0 {
-		return d, SealBusy
-	}
-	state := h.core.State()
-	if state.Ordinal == 0 {
-		return d, SealNothing
-	}
-	return h.quiet(state), SealBegun
+func (h *Host) SealAside() (deliver []effect.Delivery, what Sealing) {
+	h.begin(h.now)
+	pending := h.out.Deliver
+	h.out.Deliver = nil
+	what = h.Seal(h.now)
+	deliver, h.out.Deliver = h.out.Deliver, pending
+	return deliver, what
 }
 
 // IsOver reports whether the replica has executed the last ordinal of its epoch. It may remember that there is one, and

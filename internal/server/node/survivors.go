@@ -8,7 +8,6 @@ import (
 
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -95,9 +94,9 @@ func (n *Node) seal(ctx context.Context) (t transfer.Target, here bool, err erro
 
 // sealAside has a checkpoint made while the replica takes part in nothing.
 func (l *loop) sealAside() host.Sealing {
-	d, what := l.host.SealAside()
-	if what == host.SealBegun {
-		l.outlet.deliver([]effect.Delivery{d})
+	all, what := l.host.SealAside()
+	if len(all) > 0 {
+		l.outlet.deliver(all)
 	}
 	return what
 }
