@@ -31,7 +31,7 @@ func (r *Replica) execute(now clock.Instant, out *effect.Output) bool {
 			r.unsliced = true
 			return true
 		}
-		if r.deliver(o, out); r.since == (progress{}) {
+		if r.deliver(o, out); r.since == (progress{}) || r.single {
 			r.unsliced = true // the checkpoint is of the state after this step
 			return true
 		}

@@ -28,6 +28,9 @@ func (r *Replica) jump(now clock.Instant, state *effect.State, out *effect.Outpu
 	r.vector, r.time, r.link = state.Vector, state.Time, state.Chain
 	r.transfers.restored(now, state.Transfers, r.cfg.Self, r.cfg.Wall)
 	r.since, r.checkpointed, r.unsliced = progress{}, state.Time, false
+	if s := state.Since; s.Ordinals != 0 {
+		r.since, r.checkpointed = progress{int(s.Ordinals), int(s.Bytes)}, s.Time
+	}
 	r.order.Jump(now, state.Ordinal, state.Vector)
 	r.preorder.Jump(state.Vector, out)
 	if r.recon != nil {

@@ -53,6 +53,7 @@ type Replica struct {
 	gone         wire.Digest   // effect.Link of the last ordinal that is collected
 	waiting      uint64        // ordinal that lacks a request and was reported so
 	unsliced     bool          // execution stopped only because a step must not be long
+	single       bool          // see SingleStep
 	held         window.Ring[executed]
 	heldBytes    int // bytes of the executed ordinals that are kept
 	catchup      *catchup.State

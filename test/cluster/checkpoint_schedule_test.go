@@ -79,6 +79,17 @@ func afterCheckpointAtRest(t *testing.T, rules int) (*counting, *operators, []re
 	return c, o, apps
 }
 
+// TestCheckpointsStayAligned checks that such a replica makes the same checkpoints as its peers, so that they still
+// become stable while another replica is down.
+func TestCheckpointsStayAligned(t *testing.T) {
+	t.Parallel()
+	c, _, _ := afterCheckpointAtRest(t, config.NewestRules)
+	c.stop(2)
+	before := c.all[0].Status().Executed
+	c.submitUntil(before + 3*scheduleInterval)
+	c.await("a later checkpoint is stable", func() bool { return c.all[0].Status().Checkpoints.Stable > before })
+}
+
 // TestEpochEndsAtOneOrdinal checks that such a replica ends an epoch of rules 1 at the same ordinal as its peers. There
 // the last ordinal is that of the next checkpoint that is due.
 func TestEpochEndsAtOneOrdinal(t *testing.T) {

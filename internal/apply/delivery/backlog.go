@@ -160,6 +160,9 @@ func (r *Records) poll(t *turn) (_ Step, change <-chan struct{}) {
 	if b.follows() {
 		to = r.last
 	}
+	if due := b.quiet; due != nil && b.state == Following && due.State.Ordinal >= b.taken {
+		to = min(to, due.State.Ordinal) // the snapshot must be taken before any later ordinal
+	}
 	if from := b.taken + 1; from <= to && (b.state == Following || b.state == Behind) {
 		r.give(t, from, to)
 		return Advanced, nil

@@ -1,9 +1,12 @@
 package checkpoint
 
 import (
+	"cmp"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // lack is what the owner was told of what this replica lacks.
@@ -34,14 +37,20 @@ func (s *State) Advance(now clock.Instant, executed uint64, lacks bool, out *eff
 		*l = lack{at: clock.Never}
 		return
 	}
+	var stale *wire.CheckpointProof // its state may be gone, so it comes second
+	if !s.recent(first.Proof) {
+		if recent := s.newestRecent(); recent.Ordinal > executed {
+			stale, first = first.Proof, recent
+		}
+	}
 	if l.at == clock.Never {
 		l.at = now.Add(s.cfg.Interval / 2)
 	}
 	if newer := l.ordinal != 0 && first.Ordinal > l.ordinal; now < l.at && !newer {
 		return
 	}
-	second := s.newest() // shown by a peer, or by votes that came one by one
-	l.second = l.ordinal == first.Ordinal && !l.second && second != nil && second.Ordinal > first.Ordinal
+	second := cmp.Or(stale, s.newest()) // shown by a peer, or by votes that came one by one
+	l.second = l.ordinal == first.Ordinal && !l.second && second != nil && second.Ordinal != first.Ordinal
 	l.at, l.ordinal = now.Add(patience*s.cfg.Interval), first.Ordinal
 	if l.second {
 		first = effect.Stable{Ordinal: second.Ordinal, Digest: second.Digest, Proof: second}

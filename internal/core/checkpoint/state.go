@@ -302,7 +302,10 @@ func (s *State) Lift(now clock.Instant, to group.ID, m *wire.Status, collected u
 	if s.stable.Ordinal <= m.Executed || s.stable.Ordinal < collected {
 		proof = s.newest()
 	} else if m.Stable >= s.stable.Ordinal {
-		return
+		if s.recent(proof) {
+			return
+		}
+		proof = s.newest()
 	}
 	if proof != nil && proof.Ordinal > m.Executed {
 		s.show(now, to, proof, out)

@@ -21,15 +21,26 @@ type State struct {
 	// Begins is the epoch that begins with this state, and Change what ended the one before; 0: an epoch goes on.
 	Begins uint32
 	Change [32]byte
+	// Since is zero at a scheduled checkpoint, at the start of an epoch, and before feature.CheckpointSchedule.
+	Since Since
+}
+
+// Since is the progress since the last scheduled checkpoint, which decides when the next one is due.
+type Since struct {
+	Ordinals, Bytes uint64
+	Time            int64 // ordered time of that checkpoint, or else of the first ordinal that had one
 }
 
 // Append appends the canonical encoding of s: version (u8, 1), ordinal, time, number of origins (u8), their positions (u32, u64) and
 // transfer points, chain, and what is left is the session table. Numbers are little-endian. If an epoch
-// begins with it, the version is 2, and the epoch (u32) and the change come before the chain.
+// begins with it, the version is 2, and the epoch (u32) and the change come before the chain. Otherwise, if Since is
+// not zero, the version is 3, and its three numbers (u64) come there.
 func (s *State) Append(b []byte) []byte {
 	version := byte(stateVersion)
 	if s.Begins != 0 {
 		version = firstVersion
+	} else if s.Since.Ordinals != 0 {
+		version = sinceVersion
 	}
 	b = append(b, version)
 	b = binary.LittleEndian.AppendUint64(b, s.Ordinal)
@@ -47,6 +58,11 @@ func (s *State) Append(b []byte) []byte {
 	if s.Begins != 0 {
 		b = append(binary.LittleEndian.AppendUint32(b, s.Begins), s.Change[:]...)
 	}
+	if version == sinceVersion {
+		for _, number := range [...]uint64{s.Since.Ordinals, s.Since.Bytes, uint64(s.Since.Time)} {
+			b = binary.LittleEndian.AppendUint64(b, number)
+		}
+	}
 	b = append(b, s.Chain[:]...)
 	return append(b, s.Sessions...)
 }
@@ -54,6 +70,7 @@ func (s *State) Append(b []byte) []byte {
 const (
 	stateVersion = 1
 	firstVersion = 2
+	sinceVersion = 3
 )
 
 // ParseState reads what Append wrote, of a group of n; 0 is any. Any bytes give a state or an error, a wire.Malformed; the sessions are not
@@ -61,7 +78,7 @@ const (
 func ParseState(b []byte, n int) (*State, error) {
 	r := wire.NewReader(b)
 	version := r.U8()
-	r.Check(version == stateVersion || version == firstVersion, "version of the state")
+	r.Check(version >= stateVersion && version <= sinceVersion, "version of the state")
 	s := &State{Ordinal: r.U64(), Time: int64(r.U64())}
 	r.Check(s.Ordinal >= 1, "ordinal 0")
 	count := int(r.U8())
@@ -80,6 +97,10 @@ func ParseState(b []byte, n int) (*State, error) {
 	if version == firstVersion {
 		s.Begins, s.Change = r.U32(), r.Digest()
 		r.Check(s.Begins > 1, "no epoch begins")
+	}
+	if version == sinceVersion {
+		s.Since = Since{Ordinals: r.U64(), Bytes: r.U64(), Time: int64(r.U64())}
+		r.Check(s.Since.Ordinals >= 1 && s.Since.Ordinals <= s.Ordinal && s.Since.Time <= s.Time, "checkpoint schedule")
 	}
 	s.Chain = r.Digest()
 	s.Sessions = r.Bytes(r.Len())

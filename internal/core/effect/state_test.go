@@ -64,3 +64,13 @@ func FuzzParseState(f *testing.F) {
 		}
 	})
 }
+
+func TestStateBetweenCheckpoints(t *testing.T) {
+	t.Parallel()
+	for since, valid := range map[Since]bool{{3, 700, 5}: true, {10, 700, 5}: false, {3, 700, 9}: false} {
+		b := (&State{Ordinal: 9, Time: 8, Since: since}).Append(nil)
+		if got, err := ParseState(b, 0); (err == nil) != valid || valid && got.Since != since {
+			t.Errorf("%+v is read as %+v, %v", since, got, err)
+		}
+	}
+}

@@ -237,8 +237,7 @@ func (h *Host) makeLast() {
 	}
 	if state != nil {
 		h.out.Abandoned, e.making = h.scheduler.only(state.Ordinal), true
-		again := effect.Delivery{Ordinal: state.Ordinal, Time: state.Time, State: state, Quiet: true}
-		h.out.Deliver = append(h.out.Deliver, again)
+		h.checkpointNow(state)
 	} else if e.stable != nil && e.stable.Ordinal >= e.Cut && e.stable.Proof != nil {
 		h.out.Lacks, e.again, e.failed = e.stable, h.now.Add(10*tryAgain), false
 	}

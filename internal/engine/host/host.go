@@ -39,7 +39,7 @@ type Host struct {
 	scheduler checkpointScheduler
 	end       ending
 	cut       *cutAgreement
-	rest      rest
+	gap       historyGap
 	wall      int64 // calendar time at Instant 0 that the core counts with, Unix nanoseconds
 	ordered   clock.Ordered
 	timing    core.Timing
@@ -82,7 +82,7 @@ func assemble(cfg assembly) (*Host, error) {
 	}
 	h := &Host{cfg: cfg, wall: cfg.Core.Wall, timing: cfg.Core.Timing}
 	h.use(c)
-	h.scheduler.long = cfg.Core.Limits.CheckpointTime / 2
+	h.scheduler.longest = cfg.Core.Limits.CheckpointTime / 2
 	h.end.Ending = cfg.Ending
 	if _, frozen := c.(anchored); frozen {
 		h.cut = newCutAgreement(&cfg)
@@ -195,9 +195,10 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	h.out.Refused = h.believe(h.out.Refused, b.refused)
 	h.deliver(b.deliver)
 	if s := h.out.Stable; s != nil {
-		h.scheduler.stable(s.Ordinal)
 		h.end.stable = s
 	}
+	h.watchGap(in.Message)
+	h.closeGap()
 }
 
 // deliver processes the deliveries of the output from an index on.
@@ -222,6 +223,7 @@ func (h *Host) executed(d *effect.Delivery) {
 			h.journal.kept(d.Ordinal)
 		}
 	case d.State != nil:
+		h.scheduler.answer(h.votes().Answered())
 		ok := d.Ordinal == h.end.Cut
 		if ok {
 			h.out.Abandoned = h.scheduler.only(d.Ordinal)
@@ -254,7 +256,6 @@ func (h *Host) Flush(now clock.Instant) *Output {
 	h.begin(now)
 	h.agreeOnCut()
 	h.leave()
-	h.settle()
 	if h.journal != nil {
 		h.relieve()
 		h.journal.flush(h.now, &h.out)
@@ -281,10 +282,7 @@ func (h *Host) CheckpointWritten(now clock.Instant, ordinal uint64, digest wire.
 	quiet := h.scheduler.made(ordinal)
 	h.journal.kept(ordinal)
 	h.end.ended(h.now, ordinal, true)
-	if wanted := ordinal == h.rest.wanted; wanted || !quiet {
-		if wanted {
-			h.rest.claimed = ordinal
-		}
+	if !quiet {
 		h.step(now, core.Input{Checkpointed: &core.Checkpointed{Ordinal: ordinal, Digest: digest}}, 0)
 	}
 }
@@ -302,7 +300,6 @@ func (h *Host) Fetched(now clock.Instant, state *effect.State, digest wire.Diges
 	}
 	h.Step(now, core.Input{Restored: state})
 	if executed, _, _ := h.core.Progress(); executed == state.Ordinal {
-		h.rest.claimed = state.Ordinal
 		h.step(now, core.Input{Checkpointed: &core.Checkpointed{Ordinal: state.Ordinal, Digest: digest}}, 0)
 	}
 }
@@ -310,7 +307,7 @@ func (h *Host) Fetched(now clock.Instant, state *effect.State, digest wire.Diges
 // CheckpointFailed says that the checkpoint of an ordinal will not be made.
 func (h *Host) CheckpointFailed(now clock.Instant, ordinal uint64) {
 	h.begin(now)
-	h.scheduler.failed(ordinal)
+	h.scheduler.failed(h.now, ordinal)
 	h.journal.unkept(ordinal)
 	h.end.ended(h.now, ordinal, false)
 }

@@ -3,6 +3,7 @@ package host
 import (
 	"time"
 
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 )
 
@@ -21,7 +22,7 @@ const (
 // relieve begins such a checkpoint if it is time to.
 func (h *Host) relieve() {
 	j := h.journal
-	if !j.keeps() || j.log.MaxBytes == 0 || j.failed != nil || h.scheduler.making.ordinal != 0 || h.end.Cut != 0 {
+	if !j.keeps() || j.log.MaxBytes == 0 || j.failed != nil || h.scheduler.making != 0 || h.end.Cut != 0 {
 		return
 	}
 	m := &j.images
@@ -44,6 +45,12 @@ func (h *Host) relieve() {
 		return
 	}
 	h.makeQuietly(state)
+}
+
+// makeQuietly has a checkpoint made for which the replica does not vote.
+func (h *Host) makeQuietly(state *effect.State) {
+	h.scheduler.making, h.scheduler.quiet = state.Ordinal, state.Ordinal
+	h.checkpointNow(state)
 }
 
 // The last quarter of the log belongs to what shortens it. A replica whose log has come that far takes nothing new

@@ -53,9 +53,6 @@ func (h *Host) dropRequests(d *effect.Delivery) {
 			continue
 		}
 		d.Dropped = append(d.Dropped, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Silent})
-		if d.State != nil {
-			h.scheduler.requested = d.Ordinal
-		}
 	}
 	if kept < len(d.Updates) {
 		clear(d.Updates[kept:])

@@ -31,24 +31,3 @@ func TestCheckpointRequests(t *testing.T) {
 		}
 	}
 }
-
-// TestRequestedCheckpointOfLowRank: a requested checkpoint is made whatever its rank, unless an earlier one is still
-// waiting for a quorum.
-func TestRequestedCheckpointOfLowRank(t *testing.T) {
-	t.Parallel()
-	c := checkpointScheduler{least: 10, last: 2000, steady: 2000, newest: 2000}
-	request := func(ordinal uint64) bool {
-		c.requested = ordinal
-		made, _ := c.due(0, ordinal)
-		if made {
-			c.made(ordinal)
-		}
-		return made
-	}
-	if first, second := request(2001), request(2002); !first || second {
-		t.Errorf("made the first: %v; the second, while the first is not stable: %v", first, second)
-	}
-	if c.stable(2001); !request(2003) {
-		t.Error("none is made after the first has become stable")
-	}
-}

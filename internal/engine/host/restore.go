@@ -169,7 +169,7 @@ func (h *Host) again(e *wal.Entry, out *effect.Output) {
 	for i := range out.Deliver {
 		switch d := &out.Deliver[i]; {
 		case d.Jump != nil:
-			h.scheduler.last, h.rest.claimed = d.Ordinal, d.Ordinal
+			h.scheduler.jump(d.Ordinal)
 			h.journal.jumped(d.Ordinal)
 		case d.State != nil:
 			h.scheduler.last, d.State = d.Ordinal, nil

@@ -22,14 +22,15 @@ type maker struct {
 
 // reach lets the maker go on to an ordinal, at which a checkpoint is due.
 func (m *maker) reach(ordinal uint64) {
-	if at := m.making.ordinal; at != 0 && m.ready <= ordinal && m.fails != nil && m.fails() {
-		m.failed(at)
+	now := clock.Instant(ordinal) * ms
+	if at := m.making; at != 0 && m.ready <= ordinal && m.fails != nil && m.fails() {
+		m.failed(now, at)
 	} else if at != 0 && m.ready <= ordinal {
 		m.made(at)
 		m.votes = append(m.votes, at)
 		m.votes = m.votes[max(0, len(m.votes)-checkpoint.Kept):]
 	}
-	if ok, _ := m.due(0, ordinal); ok {
+	if ok, _ := m.due(now, ordinal); ok {
 		m.ready = ordinal + m.slow()
 	} else {
 		m.left++
@@ -82,7 +83,7 @@ func shared(makers []*maker) (newest uint64) {
 	}
 	for _, m := range makers {
 		if newest > 0 {
-			m.stable(newest)
+			m.answer(newest)
 		}
 	}
 	return newest
@@ -94,7 +95,7 @@ func TestQuickReplicasMakeEach(t *testing.T) {
 	m := &maker{slow: func() uint64 { return 7 }}
 	for ordinal := uint64(8); ordinal <= 8000; ordinal += 8 {
 		m.reach(ordinal)
-		m.stable(max(ordinal, 16) - 16)
+		m.answer(max(ordinal, 16) - 16)
 	}
 	if m.left > 0 {
 		t.Errorf("%d are left out", m.left)
@@ -109,14 +110,14 @@ func TestFailedCheckpoint(t *testing.T) {
 		if ok, _ := c.due(0, ordinal); !ok {
 			t.Fatalf("that of ordinal %d is left out, although none is being made", ordinal)
 		}
-		c.failed(ordinal)
+		c.failed(0, ordinal)
 	}
 }
 
 // TestIdleCluster: in a cluster that orders one ordinal an hour each of its checkpoints is made, whatever was before.
 func TestIdleCluster(t *testing.T) {
 	t.Parallel()
-	c := checkpointScheduler{long: time.Hour / 2}
+	c := checkpointScheduler{longest: time.Hour / 2}
 	now, ordinal := clock.Instant(0), uint64(0)
 	for range 100 { // none of these becomes stable
 		now, ordinal = now.Add(time.Second), ordinal+8
@@ -130,5 +131,54 @@ func TestIdleCluster(t *testing.T) {
 			t.Fatalf("that of ordinal %d is left out", ordinal)
 		}
 		c.made(ordinal)
+	}
+}
+
+// TestNoExclusionAfterAnAnswer: a checkpoint of the lowest rank, such as a requested one, is made once the previous one
+// is answered or a peer waits for one.
+func TestNoExclusionAfterAnAnswer(t *testing.T) {
+	t.Parallel()
+	for name, event := range map[string]func(*checkpointScheduler){
+		"answer": func(c *checkpointScheduler) { c.answer(2048) },
+		"gap":    func(c *checkpointScheduler) { c.setUrgent(true) },
+	} {
+		c, now := checkpointScheduler{unanswered: checkpoint.Kept}, clock.Instant(time.Hour)
+		c.due(now, 2048)
+		c.made(2048)
+		before, _ := c.due(now, 2049)
+		event(&c)
+		if after, _ := c.due(now, 2050); before || !after {
+			t.Errorf("%s: made before: %v; after: %v", name, before, after)
+		}
+	}
+}
+
+// TestUnscheduledCheckpointsMeet: at any steady rate of ordinals, two replicas of different speeds, which notice the
+// gap at different times, soon have recent votes for the same checkpoint.
+func TestUnscheduledCheckpointsMeet(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(1000) {
+		rng := rand.New(rand.NewPCG(seed, 2))
+		slow, step, first := uint64(10)<<rng.IntN(11), 1+rng.Uint64N(2<<rng.IntN(13)), 1+rng.Uint64N(1<<20)
+		takes, starts := []uint64{slow, slow >> rng.IntN(10)}, []uint64{rng.Uint64N(500), rng.Uint64N(500)}
+		makers := []*maker{{}, {}}
+		for now := uint64(0); shared(makers) == 0; now++ { // in milliseconds
+			if now > 2000+8*slow {
+				t.Errorf("seed %d: snapshots of %v ms, an ordinal every %d ms: no common checkpoint", seed, takes, step)
+				break
+			}
+			for i, m := range makers {
+				if at := m.making; at != 0 && now >= m.ready {
+					m.made(at)
+					m.votes = append(m.votes[max(0, len(m.votes)-checkpoint.Kept+2):], at)
+				}
+				if m.urgent = now >= starts[i]; !m.urgent {
+					continue
+				}
+				if ok, _ := m.unscheduled(clock.Instant(now)*ms, first+now/step); ok {
+					m.ready = now + takes[i]
+				}
+			}
+		}
 	}
 }

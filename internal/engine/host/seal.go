@@ -25,7 +25,7 @@ func (h *Host) Seal(now clock.Instant) Sealing {
 	if h.IsOver() {
 		return SealOver
 	}
-	if h.scheduler.making.ordinal != 0 {
+	if h.scheduler.making != 0 {
 		return SealBusy
 	}
 	state := h.core.State()

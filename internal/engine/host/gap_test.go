@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -24,16 +25,18 @@ func withoutCheckpoints(t *testing.T) (a *alone, last uint64) {
 	return a, last
 }
 
-// rests is the checkpoints that are begun while nothing happens.
+// rests returns the checkpoints that are begun in a second without ordinals, while a peer has executed nothing.
 func (a *alone) rests() []uint64 {
 	a.due = nil
-	for end := a.now.Add(3 * restTime); a.now < end; {
+	for range 5 {
+		a.watchGap(wire.NewEnvelope(wire.Header{Sender: 2}, &wire.Status{}))
+		a.Step(a.now, core.Tick)
 		a.run()
 	}
 	return a.due
 }
 
-// TestCheckpointAtRest: when all checkpoints have failed and the replica comes to rest, it makes one as of its last
+// TestCheckpointAtRest: when all checkpoints have failed and a peer is behind, the replica makes one as of its last
 // ordinal, because nobody holds any more what was executed before. It does so until one is made.
 func TestCheckpointAtRest(t *testing.T) {
 	t.Parallel()
@@ -59,5 +62,16 @@ func TestFirstCheckpointStays(t *testing.T) {
 	a.cfg.Began = last
 	if due := a.rests(); len(due) > 0 {
 		t.Errorf("the epoch began after ordinal %d, and checkpoints of %v are begun", last, due)
+	}
+}
+
+// A Byzantine replica that claims to be behind causes no checkpoint while one reaches the history.
+func TestNoCheckpointWithoutAGap(t *testing.T) {
+	t.Parallel()
+	a, last := withoutCheckpoints(t)
+	a.CheckpointWritten(a.now, last-1, wire.Digest{1})
+	a.run()
+	if due := a.rests(); len(due) > 0 {
+		t.Errorf("checkpoints of %v are begun, although that of %d is stable", due, last-1)
 	}
 }

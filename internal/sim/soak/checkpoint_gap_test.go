@@ -1,0 +1,251 @@
+package soak
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/check"
+	"github.com/primebft/prime/internal/sim/kernel"
+)
+
+// These tests run durable replicas with the limits of a new cluster and the preset lan. They measure plain virtual
+// time, without the allowances of the judge. By default, the history and the distance of checkpoints are small.
+
+var fullHistory = flag.Bool("full-history", false, "exhaust the history of a new cluster, which takes about a minute")
+
+// plain is a life without random troubles. Its last replica is Byzantine, and does not lead.
+type plain struct {
+	*life
+	liar    *scripted
+	seq     uint64
+	waiting []plainUpdate
+	worst   time.Duration // it includes updates that are still waiting
+}
+
+type plainUpdate struct {
+	key   check.UpdateKey
+	since clock.Instant
+}
+
+// scripted is a correct core whose messages pass a filter, and to which the test can add messages.
+type scripted struct {
+	core.Machine
+	drops func(s *effect.Send, m wire.Message) bool
+	extra []effect.Send
+}
+
+func (c *scripted) Step(now clock.Instant, in core.Input, out *effect.Output) {
+	c.Machine.Step(now, in, out)
+	kept := out.Sends[:0]
+	for _, s := range out.Sends {
+		m := s.Msg
+		if m == nil {
+			m = s.Signed.Msg
+		}
+		if c.drops == nil || !c.drops(&s, m) {
+			kept = append(kept, s)
+		}
+	}
+	out.Sends, c.extra = append(kept, c.extra...), nil
+}
+
+func newPlain(t *testing.T, k int, small bool) *plain {
+	t.Helper()
+	o := &Options{Seed: 1, Delivered: true}
+	p := drawLife(o)
+	p.group, p.commit, p.snapshot = group.MustNew(1, k), time.Millisecond, 10*time.Millisecond
+	p.trouble, p.pause = 1000*time.Hour, 1000*time.Hour
+	if small {
+		p.cluster.History, p.cluster.CheckpointOrdinals = 128, 70
+	}
+	p.liars[group.ID(p.group.N())] = []string{}
+	l, err := newLife(o, p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.judge.measureAt = clock.Never
+	x := &plain{life: l, liar: &scripted{}, seq: l.calendar()}
+	l.lives[p.group.N()-1].Host.Wrap(func(m core.Machine) core.Machine { x.liar.Machine = m; return x.liar })
+	return x
+}
+
+// say makes the Byzantine replica send a message to all.
+func (x *plain) say(m wire.Message) {
+	x.liar.extra = append(x.liar.extra, effect.Send{To: x.plan.group.All(), Class: wire.Bounded, Msg: m})
+	x.lives[len(x.lives)-1].Give(core.Tick)
+}
+
+// load submits an update at r2 in each interval.
+func (x *plain) load(long, interval time.Duration) {
+	d := x.lives[1]
+	for end := x.now.Add(long); x.now < end; {
+		x.seq++
+		u := []wire.Update{{Client: kernel.ClientID(100), Seq: x.seq, Payload: []byte("update")}}
+		x.judge.accept(d, &u[0])
+		x.waiting = append(x.waiting, plainUpdate{check.UpdateKey{Client: u[0].Client, Seq: x.seq}, x.now})
+		d.bring(func(now clock.Instant) { d.Host.Step(now, core.Input{Submit: u}) })
+		next := x.now.Add(interval)
+		for x.queue.Heap[0].At <= next {
+			e, _ := x.queue.Pop()
+			x.now = e.At
+			if len(x.waiting) > 0 {
+				x.worst = max(x.worst, x.now.Sub(x.waiting[0].since))
+			}
+			e.Do()
+			for len(x.waiting) > 0 && d.pending[x.waiting[0].key] == nil {
+				x.waiting = x.waiting[1:]
+			}
+		}
+		x.now = next
+	}
+}
+
+func (x *plain) status(id group.ID) core.Status { return x.lives[id.Index()].Host.Core().Status() }
+
+func (x *plain) String() string {
+	s := x.status(2)
+	return fmt.Sprintf("at %v: longest wait %v; r2 has executed %d, discarded %d, made %d checkpoints, stable %d; "+
+		"r3 has executed %d; view %d", time.Duration(x.now), x.worst.Round(time.Millisecond), s.Executed, s.Collected,
+		x.lives[1].made, s.Stable, x.status(3).Executed, s.View)
+}
+
+// fullRequest has 256 KiB of copies of one update, so the application sees at most one of them.
+func fullRequest(seq uint64) *wire.PreorderRequest {
+	u := wire.Update{Client: kernel.ClientID(101), Seq: 1, Payload: make([]byte, 64<<10)}
+	return &wire.PreorderRequest{Seq: seq, Updates: slices.Repeat([]wire.Update{u}, 4)}
+}
+
+// unhelpful reports whether a message would help a peer to catch up.
+func unhelpful(s *effect.Send, m wire.Message) bool {
+	k := m.Kind()
+	return s.Class == wire.Recon || k == wire.KindCheckpoint || k == wire.KindCheckpointProof || k == wire.KindCertificate
+}
+
+// outage stops r3 for about a minute, in which the Byzantine replica votes for no checkpoint. In the last ten seconds
+// it introduces 50 MiB a second, until r2 has discarded ordinals after its newest checkpoint.
+func (x *plain) outage() {
+	x.liar.drops = unhelpful
+	x.load(time.Second, 10*time.Millisecond)
+	x.lives[2].ShutDown()
+	x.stop(x.lives[2])
+	for x.status(2).Executed < uint64(x.plan.limits.CheckpointOrdinals)*82/10 {
+		x.load(10*time.Millisecond, time.Millisecond)
+	}
+	for seq, stored := uint64(1), &x.lives[1].stored; seq <= 2500; seq++ {
+		if n := len(*stored); n > 0 && x.status(2).Collected > (*stored)[n-1].Ordinal+10 {
+			break
+		}
+		if *fullHistory {
+			x.say(fullRequest(seq))
+		}
+		x.load(5*time.Millisecond, 5*time.Millisecond)
+	}
+	x.start(x.lives[2], false)
+	x.worst = 0
+}
+
+// trickle makes the Byzantine replica send one COMMIT in each interval.
+func (x *plain) trickle(interval time.Duration) {
+	var held []wire.Message
+	x.liar.drops = func(s *effect.Send, m wire.Message) bool {
+		if m.Kind() == wire.KindCommit && s.Msg != nil {
+			held = append(held, m)
+			s.To = group.SetOf(group.ID(len(x.lives)))
+			return false
+		}
+		return m.Kind() == wire.KindCommit || unhelpful(s, m)
+	}
+	var release func()
+	release = func() {
+		if x.after(interval, release); len(held) > 0 {
+			x.say(held[0])
+			held = held[1:]
+		}
+	}
+	x.after(interval, release)
+}
+
+// The Byzantine replica withholds its checkpoint votes during an outage, and then decides when ordinals complete.
+func TestReturningReplicaGetsACheckpoint(t *testing.T) {
+	x := newPlain(t, 0, !*fullHistory)
+	x.outage()
+	x.expectReturn(t, 4*time.Second)
+}
+
+// expectReturn checks that r3 catches up soon, while the Byzantine replica sends one COMMIT in each interval.
+func (x *plain) expectReturn(t *testing.T, interval time.Duration) {
+	t.Helper()
+	missed := x.status(2).Executed
+	x.trickle(interval)
+	x.load(6*time.Second, 100*time.Millisecond)
+	if t.Log(x); x.worst > 2*time.Second || x.status(3).Executed <= missed {
+		t.Errorf("three correct replicas are running, and updates wait for %v", x.worst)
+	}
+}
+
+// The same holds if no scheduled checkpoint reaches the history.
+func TestCheckpointDespiteTrickle(t *testing.T) {
+	for _, interval := range []time.Duration{4 * time.Second, 300 * time.Millisecond} {
+		x := newPlain(t, 0, true)
+		x.liar.drops = unhelpful
+		x.outageWithoutCheckpoints()
+		x.expectReturn(t, interval)
+	}
+}
+
+// failingCheckpoints is a core whose regular checkpoints are not written for a while, as on a full disk.
+type failingCheckpoints struct {
+	core.Machine
+	fails *bool
+}
+
+func (f failingCheckpoints) Step(now clock.Instant, in core.Input, out *effect.Output) {
+	f.Machine.Step(now, in, out)
+	for i := 0; *f.fails && i < len(out.Deliver); i++ {
+		out.Deliver[i].State = nil
+	}
+}
+
+// outageWithoutCheckpoints stops r3 until it is beyond the history. The checkpoints of r1 and r2 fail meanwhile.
+func (x *plain) outageWithoutCheckpoints() {
+	x.load(time.Second, 10*time.Millisecond)
+	x.lives[2].ShutDown()
+	x.stop(x.lives[2])
+	fails := true
+	for _, d := range x.lives[:2] {
+		d.Host.Wrap(func(m core.Machine) core.Machine { return failingCheckpoints{m, &fails} })
+	}
+	for x.status(2).Collected < 200 {
+		x.load(10*time.Millisecond, time.Millisecond)
+	}
+	fails = false
+	x.start(x.lives[2], false)
+}
+
+// A replica that installs an unscheduled checkpoint keeps the schedule of its peers. No replica is Byzantine here.
+func TestCheckpointsAreStableAfterOneAtRest(t *testing.T) {
+	x := newPlain(t, 0, true)
+	x.outageWithoutCheckpoints()
+	x.stop(x.lives[3])
+	x.load(5*time.Second, 100*time.Millisecond)
+	stable := x.status(2).Stable
+	x.load(time.Second, 5*time.Millisecond)
+	if t.Log(x); x.status(2).Stable == stable {
+		t.Errorf("no checkpoint after ordinal %d becomes stable, although three correct replicas run", stable)
+		for _, d := range x.lives[:3] {
+			var made []uint64
+			for _, c := range d.stored {
+				made = append(made, c.Ordinal)
+			}
+			t.Logf("%s has the checkpoints %v", d.ID, made)
+		}
+	}
+}
