@@ -13,7 +13,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 	-X github.com/primebft/prime/internal/sys/build.modified=$(MODIFIED)
 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
-.PHONY: attacks database help tags explore vet test-all test-race sizes bench-table peers hosts
+.PHONY: attacks database help tags explore latency vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 .PHONY: etcd-upgrade etcd-compaction lockservice
 
@@ -69,7 +69,7 @@ PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./manage ./storage/file ./thr
 	./internal/apply/follower ./internal/compat/release1/... ./internal/conf/reconfig ./internal/core/... \
 	./internal/engine/host ./internal/engine/rules ./internal/lab/bench/bulk ./internal/lab/chart \
 	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire \
-	./apptest ./internal/sim $(addprefix ./internal/sim/,check epochs experiment soak world)
+	./apptest ./internal/sim $(addprefix ./internal/sim/,check attack/shape epochs experiment latency soak world)
 
 # Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
 # marked //make:test-race also run with it.
@@ -242,6 +242,12 @@ sim: build ## Run simulations with Byzantine faults (SIMSEEDS=1-2000 SIMTIME=300
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed --disks
 	bin/prime sim --seeds $(DISKSEEDS) --for $$(( $(SIMTIME) / 4 ))s --mixed --epochs
 
+# See docs/internals/latency-simulation.md; `make test-all` runs a small instance.
+latency: build ## Check the latency bound under the default limits, and search for attacks on it
+	bin/prime sim --bound --seeds 1-100
+	bin/prime sim --bound --search --seeds 1-12
+	PRIME_EVERY_BUG=1 $(GO) test -count=1 -v -timeout 40m ./internal/sim -run 'TestPlantedBugs/^search_'
+
 # Everything must build for the systems that we promise, without cgo.
 cross: ## Check that prime and prime-etcd build for every supported platform
 	set -e; for system in $(SYSTEMS); do for program in prime prime-etcd; do \
@@ -261,7 +267,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 		(cd test/database && $$tool ./...) && (cd examples/lockservice && $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
-nightly: test test-all race sizes packages bugs explore upgrades cross ## Run both tiers and the checks that take hours
+nightly: test test-all race sizes packages bugs explore latency upgrades cross ## Run both tiers and the long checks
 	$(MAKE) attacks
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600

@@ -8,6 +8,8 @@
 //   - soak: runs of hours, checked by what users and operators would see (sim.Live)
 //   - experiment: throughput and latency under a model of links and CPU time (sim.Experiment)
 //
+// A fifth, latency, checks the published bound under that model, with the default limits (prime sim --bound).
+//
 // They are built from these packages:
 //
 //   - kernel: the event queue, the network, clocks, and stand-ins for signatures

@@ -3,5 +3,6 @@
 // and follow a strategy of package shape.
 //
 // Run simulates one seed, and Search looks for the strategy with the longest wait. The limits of the checker depend on
-// the plan (plan.go) and never on a measurement, so an attack cannot raise them. See docs/internals/testing.md.
+// the plan (plan.go) and never on a measurement, so an attack cannot raise them.
+// See docs/internals/latency-simulation.md.
 package latency

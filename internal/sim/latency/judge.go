@@ -41,7 +41,7 @@ type update struct {
 type timing uint8
 
 const (
-	untimed timing = iota // its origin stopped before any replica executed it
+	untimed timing = iota // it was lost with the power of its origin
 	fromRecovery
 	fromAcceptance
 )
@@ -120,6 +120,9 @@ func (j *judge) extend(s *replica, d *effect.Delivery) {
 			if u.ordinal != 0 {
 				j.run.abort("an update of %s is executed in ordinals %d and %d", origin, u.ordinal, d.Ordinal)
 			}
+			if u.awaited == 0 {
+				u.awaited, j.settled = j.run.plan.correct(), 0
+			}
 			u.ordinal, j.stream = d.Ordinal, append(j.stream, u)
 			m.ordered++
 		}
@@ -161,13 +164,14 @@ func (j *judge) check(u *update, at group.ID) timing {
 	return fromAcceptance
 }
 
-// stopped checks the waits so far, which the outage must not excuse. The stopped replica's own updates may be lost.
+// stopped checks the waits so far, which the outage must not excuse. A loss of power may lose the replica's own updates,
+// so these are timed only if they are executed after all.
 func (j *judge) stopped(id group.ID) {
 	for _, u := range j.updates[j.settled:] {
 		for at := range u.awaited.All() {
 			j.check(u, at)
 		}
-		if u.origin == id && u.ordinal == 0 {
+		if u.origin == id && u.ordinal == 0 && j.run.plan.outage.kind == powerLoss {
 			u.awaited = 0
 		}
 	}

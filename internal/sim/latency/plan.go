@@ -101,13 +101,15 @@ func newPlan(seed uint64, length time.Duration) *plan {
 		p.length = cmp.Or(length, p.length)
 		return p
 	}
-	p.length = max(p.length, 20*time.Second) // most of the run must remain after the recovery time
-	p.trial, p.length = min(p.length, 4*p.trial), cmp.Or(length, p.length)
+	if p.length = max(p.length, 20*time.Second); p.exhausts() { // the load must outlast the recovery time
+		p.length = 30 * time.Second
+	}
+	p.trial, p.length = min(p.length, 90*time.Second), cmp.Or(length, p.length)
 	down := p.length * time.Duration(1+rng.IntN(8)) / 400
 	if p.outage.kind == longOutage {
 		down = min(p.length/4, 8*p.node.Timing.Retransmit)
 	}
-	from := clock.Instant(p.length * time.Duration(10+rng.IntN(20)) / 100)
+	from := clock.Instant(p.length * time.Duration(3+rng.IntN(12)) / 100)
 	p.outage.replica, p.outage.from, p.outage.until = kernel.Choose(rng, correct...), from, from.Add(down)
 	return p
 }
@@ -149,7 +151,8 @@ func (p *plan) drawStrategy(space *shape.Space) (all shape.Strategy) {
 		for _, r := range space.Draw() {
 			r.From, r.Until = start+r.From, start+cmp.Or(r.Until, space.Length)
 			switch {
-			case !cautious || r.Action == shape.Request || r.Action == shape.Offer || r.Action == shape.Repeat:
+			case !cautious || r.Action == shape.Request || r.Action == shape.Offer:
+			case r.Action == shape.Repeat || r.Action == shape.Replay:
 			case r.Action == shape.Propose:
 				r.Time = max(r.Time, 2*space.Unit)
 			case r.Action == shape.Ignore || r.Kinds&^monitored == 0:

@@ -155,14 +155,15 @@ func (s *replica) verify(l *lane, from group.ID, quantum time.Duration) {
 	}
 }
 
-// work lets the CPU time pass that has been charged.
+// work lets the CPU time pass that has been charged. The slow replica has one core of the cost model, which is the
+// least that the default rates assume, and the others have twice its speed.
 func (s *replica) work() {
 	cost := s.debt + s.meter.Take(&s.run.costs)
 	switch s.debt = 0; {
 	case s.byzantine:
 		cost = 1
-	case s.id == s.run.plan.slow:
-		cost *= 2
+	case s.id != s.run.plan.slow:
+		cost /= 2
 	}
 	s.run.at(s.run.now.Add(cost), s.resume)
 }

@@ -131,6 +131,7 @@ func (s *replica) stop() {
 	if kind == powerLoss {
 		s.disk.PowerOff()
 	} else {
+		s.Apply(s.stepHost)
 		s.ShutDown()
 	}
 	s.End()

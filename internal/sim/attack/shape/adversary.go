@@ -37,10 +37,11 @@ type Adversary struct {
 // stage is a rule and its state.
 type stage struct {
 	Rule
-	due   clock.Instant // when it acts next
-	free  clock.Instant // Trickle: when the next message may leave
-	seen  int           // messages that matched; for Repeat, the copies sent of the latest one
-	queue []queued
+	due    clock.Instant // when it acts next
+	free   clock.Instant // Trickle: when the next message may leave
+	seen   int           // messages that matched
+	copies int           // that Repeat or Replay has sent
+	queue  []queued
 }
 
 type queued struct {
@@ -94,8 +95,12 @@ func (a *Adversary) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	if !a.ignores(in.Message) {
 		a.stepCore(in)
 	}
+	a.runTimers()
+}
+
+func (a *Adversary) runTimers() {
 	for i := range a.stages {
-		for a.stages[i].due <= now {
+		for a.stages[i].due <= a.now {
 			a.act(i)
 		}
 	}
@@ -176,7 +181,11 @@ func (a *Adversary) take(i int, m effect.Send) bool {
 		}
 		return true
 	case Repeat:
-		s.queue, s.seen, s.due = append(s.queue[:0], queued{Send: m}), 0, min(s.due, later)
+		s.queue, s.copies, s.due = append(s.queue[:0], queued{Send: m}), 0, min(s.due, later)
+	case Replay:
+		if !slices.ContainsFunc(s.queue, func(q queued) bool { return q.Signed.Kind == m.Signed.Kind }) {
+			s.queue, s.due = append(s.queue, queued{Send: m}), min(s.due, later)
+		}
 	case Split:
 		pieces := split(m.Signed.Msg, s.Count)
 		for _, piece := range pieces {
@@ -217,9 +226,12 @@ func (a *Adversary) act(i int) {
 			a.seat.Rand.Shuffle(len(s.queue), func(i, j int) { s.queue[i], s.queue[j] = s.queue[j], s.queue[i] })
 		}
 		a.release(i, len(s.queue))
-	case Repeat:
-		a.pass(i+1, s.queue[0].Send)
-		if s.seen++; s.seen < s.Count {
+	case Repeat, Replay:
+		for _, m := range s.queue[:min(len(s.queue), s.Count-s.copies)] {
+			a.pass(i+1, m.Send)
+			s.copies++
+		}
+		if s.copies < s.Count {
 			s.schedule(a.now.Add(s.Time))
 		}
 	case Request, Offer:

@@ -61,6 +61,9 @@ func (s *Space) vary(r *Rule) {
 		fresh := s.rule(r.Action)
 		switch s.Rand.IntN(8) {
 		case 0:
+			if s.Rand.IntN(2) == 0 && r.Kinds&fresh.Kinds != 0 {
+				fresh.Kinds &= r.Kinds
+			}
 			r.Kinds = fresh.Kinds
 		case 1:
 			r.Peers = fresh.Peers
@@ -121,6 +124,8 @@ func (s *Space) rule(a Action) Rule {
 		r.Count, r.Time = s.number(2, window), s.duration(s.Unit, s.Length/2)
 	case Repeat:
 		r.Count, r.Time = s.number(1, window), s.duration(s.Unit/16, 16*s.Unit)
+	case Replay:
+		r.Count, r.Time = s.number(window, 256*window), s.duration(s.Unit/128, s.Unit)
 	case Request, Offer, Propose:
 		r.Count, r.Time = s.number(4, window+window/4), s.duration(s.Unit/32, 8*s.Unit)
 		if r.Size = s.number(64, s.Wire.RequestBytes); a != Propose && s.Rand.IntN(4) == 0 {

@@ -47,6 +47,7 @@ const (
 	Reverse               // like Save, but send the newest first
 	Shuffle               // like Save, but send in random order
 	Repeat                // send the latest message again, Count times at intervals of Time
+	Replay                // send the first message of each kind again at intervals of Time, Count copies in all
 	Split                 // cut a message that is a list into messages of Count entries
 	Request               // one request per Time, of Size bytes in Updates updates, up to Count ahead of execution
 	Offer                 // like Request, on the fast path
@@ -54,8 +55,8 @@ const (
 	actions
 )
 
-var actionNames = [actions]string{"drop", "ignore", "delay", "trickle", "save", "reverse", "shuffle", "repeat", "split",
-	"request", "offer", "propose"}
+var actionNames = [actions]string{"drop", "ignore", "delay", "trickle", "save", "reverse", "shuffle", "repeat",
+	"replay", "split", "request", "offer", "propose"}
 
 // creates reports whether the action makes new messages.
 func (a Action) creates() bool { return a >= Request }

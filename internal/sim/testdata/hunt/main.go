@@ -3,12 +3,14 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/sim/latency"
 	"github.com/primebft/prime/sim"
 )
 
@@ -27,7 +29,12 @@ func main() {
 	epochs := flag.Bool("epochs", false, "clusters that change instead of worlds")
 	resets := flag.Bool("resets", false, "the same, with replicas that remember nothing")
 	rules := flag.Int("rules", 0, "of the worlds; 0: each runs under the newest, and under the last without offers")
+	search := flag.Bool("search", false, "search for an attack that exceeds the latency bound")
 	flag.Parse()
+	if *search {
+		searches(*from, *to)
+		return
+	}
 	if *epochs || *resets || *life {
 		others(sim.EpochsOptions{Timeout: *timeout, Resets: *resets, Long: *life, Mixed: *mixed}, *epochs, *from, *to,
 			*trace, *all)
@@ -36,6 +43,21 @@ func main() {
 	o := sim.Options{Timeout: *timeout, Disks: *disks, Upgrade: *upgrade, Rules: *rules, Mixed: *mixed,
 		Generated: *generated}
 	plain(o, *from, *to, *attack, *trace, *all)
+}
+
+// searches runs searches until one exceeds the latency bound. Other violations do not count.
+func searches(from, to uint64) {
+	for seed := from; seed <= to; seed++ {
+		o := latency.Options{Seed: seed}
+		f, err := latency.Search(context.Background(), o, latency.DefaultSteps, func(latency.Finding) {})
+		if err != nil {
+			panic(err)
+		}
+		if f.Closest > 1 {
+			fmt.Printf("seed %d (%s), after %d runs: %s\n%s\n", seed, f.Cluster, f.Runs, f.Violation, f.Worst.Replay())
+			os.Exit(1)
+		}
+	}
 }
 
 // plain runs simulations until one has a violation.
