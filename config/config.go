@@ -98,6 +98,7 @@ type Limits struct {
 	NamedBytes int
 	// The rates below require rules 7. 0 selects a default that suits one site: see Cluster.Rates and Preset.Limits.
 	OriginRate         int           // bytes of requests per second that each replica may introduce
+	UpdateRate         int           // updates per second that each replica may introduce
 	ProposalRate       int           // proposals per second that a leader may make
 	CheckpointInterval time.Duration // shortest time between the checkpoints that one replica can cause
 }

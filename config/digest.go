@@ -82,7 +82,8 @@ func (c Cluster) Digest() [32]byte {
 // appendRates appends the rates if any is set, so that configurations of earlier rules keep their digests.
 func (l Limits) appendRates(b []byte) []byte {
 	const name = "rates"
-	rates := [...]uint64{uint64(l.OriginRate), uint64(l.ProposalRate), uint64(l.CheckpointInterval)}
+	rates := [...]uint64{uint64(l.OriginRate), uint64(l.UpdateRate),
+		uint64(l.ProposalRate), uint64(l.CheckpointInterval)}
 	if rates == [len(rates)]uint64{} {
 		return b
 	}

@@ -13,6 +13,7 @@ import (
 // as in a cluster before rules 7.
 type Rates struct {
 	Origin     int           // bytes of requests per second that each replica may introduce
+	Updates    int           // updates per second that each replica may introduce
 	Proposals  int           // proposals per second that a leader may make
 	Checkpoint time.Duration // see Limits.CheckpointInterval
 }
@@ -20,7 +21,8 @@ type Rates struct {
 // The rates that apply where cluster.toml has none, which suit links of 1 Gbit/s at one site. They are part of rules 7,
 // because the digest of such a configuration does not cover them.
 const (
-	defaultOriginRate         = 64 * mib
+	defaultOriginRate         = 64 * mib // divided by f+k, the number of replicas that can need fragments
+	defaultUpdateRate         = 80_000   // divided by f, so that the faulty origins together take less than half a CPU core
 	defaultProposalRate       = 1000
 	defaultCheckpointInterval = 5 * time.Second
 )
@@ -50,7 +52,8 @@ func (c Cluster) Rates() Rates {
 		return Rates{}
 	}
 	return Rates{
-		Origin:     cmp.Or(c.Limits.OriginRate, defaultOriginRate),
+		Origin:     cmp.Or(c.Limits.OriginRate, defaultOriginRate/max(1, c.F+c.K)),
+		Updates:    cmp.Or(c.Limits.UpdateRate, defaultUpdateRate/max(1, c.F)),
 		Proposals:  cmp.Or(c.Limits.ProposalRate, defaultProposalRate),
 		Checkpoint: cmp.Or(c.Limits.CheckpointInterval, defaultCheckpointInterval),
 	}

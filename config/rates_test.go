@@ -11,8 +11,11 @@ func TestRates(t *testing.T) {
 	t.Parallel()
 	c := running(t, 1, 0)
 	c.Rules = 7
-	if got, want := c.Rates(), (Rates{64 * mib, 1000, defaultCheckpointInterval}); got != want {
+	if got, want := c.Rates(), (Rates{64 * mib, 80_000, 1000, defaultCheckpointInterval}); got != want {
 		t.Errorf("default rates %+v, want %+v", got, want)
+	}
+	if got := (Cluster{Rules: 7, F: 2, K: 2}).Rates(); got.Origin != 16*mib || got.Updates != 40_000 {
+		t.Errorf("default rates of a larger cluster: %+v", got)
 	}
 	if bytes.Contains(c.EncodeSigned(), []byte("_rate")) {
 		t.Error("a configuration without rates has a setting that earlier releases do not know")
@@ -20,7 +23,7 @@ func TestRates(t *testing.T) {
 	c.Limits = PresetWAN.Limits(4)
 	c.Limits.CheckpointInterval = time.Minute
 	again, err := ParseCluster(ClusterFile, c.Encode())
-	if want := (Rates{406 * kib, 17, time.Minute}); err != nil || again.Rates() != want {
+	if want := (Rates{406 * kib, 80_000, 17, time.Minute}); err != nil || again.Rates() != want {
 		t.Errorf("read %+v, %v; want %+v", again.Rates(), err, want)
 	}
 	if got := c.Settings()["limits.proposal_rate"]; got != 17 {

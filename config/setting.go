@@ -119,10 +119,16 @@ var clusterSettings = []setting[Cluster]{
 			"of 128KiB and 384KiB/(n-1). Requires rules 4 or later.",
 		func(c *Cluster) value { return namedBytes{size{&c.Limits.NamedBytes, 0, 256 * kib}} }},
 	{"limits", "origin_rate", false,
-		"Bytes of requests per second that each replica may introduce; at least 16KiB. 0 selects 64MiB.\n" +
-			"Requires rules 7 or later.",
+		"Bytes of requests per second that each replica may introduce; at least 16KiB. 0 selects\n" +
+			"64MiB/(f+k). Requires rules 7 or later.",
 		func(c *Cluster) value {
 			return rateSetting{size{&c.Limits.OriginRate, leastOriginRate, 1 << 40}, c.Limits.OriginRate == 0}
+		}},
+	{"limits", "update_rate", false,
+		"Updates per second that each replica may introduce; at least 1000. 0 selects 80000/f. Requires\n" +
+			"rules 7 or later.",
+		func(c *Cluster) value {
+			return rateSetting{integer{&c.Limits.UpdateRate, 1000, 1_000_000_000}, c.Limits.UpdateRate == 0}
 		}},
 	{"limits", "proposal_rate", false,
 		"Proposals per second that a leader may make. 0 selects 1000. Requires rules 7 or later.",

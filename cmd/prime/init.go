@@ -191,6 +191,7 @@ type clusterView struct {
 	NoReplicasSubmit bool `json:"no_replicas_submit,omitempty"`
 
 	OriginRate   int `json:"origin_rate,omitempty"`   // bytes per second
+	UpdateRate   int `json:"update_rate,omitempty"`   // per second
 	ProposalRate int `json:"proposal_rate,omitempty"` // per second
 
 	AnyReader   bool     `json:"any_reader,omitempty"`
@@ -214,7 +215,8 @@ func describe(dir string, c config.Cluster) clusterView {
 	for _, key := range c.Clients {
 		v.Clients = append(v.Clients, hex.EncodeToString(key[:]))
 	}
-	v.OriginRate, v.ProposalRate = c.Rates().Origin, c.Rates().Proposals
+	rates := c.Rates()
+	v.OriginRate, v.UpdateRate, v.ProposalRate = rates.Origin, rates.Updates, rates.Proposals
 	v.AnyReader, v.NoReplicasSubmit = c.AnyReader, c.NoReplicaUpdates
 	for _, key := range c.Readers {
 		v.Readers = append(v.Readers, hex.EncodeToString(key[:]))

@@ -324,6 +324,7 @@ func printPaced(row func(name, format string, args ...any), s *prime.Status) {
 		}
 	}
 	if len(origins) > 0 {
-		row("rate limited", "requests of %s; see limits.origin_rate", strings.Join(figures.Replicas(origins), " "))
+		row("rate limited", "requests of %s; see limits.origin_rate and limits.update_rate",
+			strings.Join(figures.Replicas(origins), " "))
 	}
 }

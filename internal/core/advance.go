@@ -6,6 +6,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // advance does everything that has become possible: it accepts proposals, executes, and sends what is due. Execution
@@ -21,6 +22,10 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 	r.followLeader(now, out)
 	r.beat(now, out)
 	r.preorder.Advance(now, out)
+	if r.preorder.ShareRows(now) {
+		m := &wire.SummaryMatrix{View: r.order.View(), Rows: slices.Clone(r.preorder.Rows())}
+		out.Sends = append(out.Sends, effect.Send{To: r.cfg.Group.Others(r.cfg.Self), Class: wire.Timely, Msg: m})
+	}
 	r.judge(now, out)
 	r.recall(now, out)
 	if r.rests && !r.suspect.Idle() {

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Config is what one replica of the protocol is made with. Sizes and windows must be equal at all replicas;
@@ -81,8 +82,13 @@ type Limits struct {
 	NamedBytes int `json:"NamedBytes,omitempty"`
 	// The rates of config.Rates. They are 0 before rules 7.
 	OriginRate         int           `json:"OriginRate,omitempty"`
+	UpdateRate         int           `json:"UpdateRate,omitempty"`
 	ProposalRate       int           `json:"ProposalRate,omitempty"`
 	CheckpointInterval time.Duration `json:"CheckpointInterval,omitempty"`
+}
+
+func (l Limits) originRates() wire.OriginRates {
+	return wire.OriginRates{Bytes: l.OriginRate, Updates: l.UpdateRate}
 }
 
 // SessionLimits are those of the table of clients' sessions in a group of n.

@@ -157,7 +157,7 @@ func (r *Replica) preorderConfig() preorder.Config {
 		Request: t.Request, Ack: t.Ack, Summary: t.Summary, Propose: t.Propose, Fetch: t.Fetch, Wall: c.Wall,
 		Coalescing: c.Pacing.Coalescing, Eager: c.Pacing.Eager, OfferBytes: c.ownNamedBytes() / 2,
 		Retransmit: t.Retransmit, Unfit: r.needsFreshTime,
-		Rate: l.OriginRate, Horizon: preorder.AckHorizon(l.ProposalRate),
+		Rates: l.originRates(), Horizon: preorder.AckHorizon(l.ProposalRate),
 	}
 }
 
@@ -168,7 +168,8 @@ func (r *Replica) orderConfig() order.Config {
 		Ahead: ViewWindow(c.Limits), Matrix: c.Timing.Matrix, Propose: c.Timing.Propose, Patience: c.Timing.Patience(),
 		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
 		FloodBytes: c.Pacing.Flood, Early: feature.EarlyVotes.In(c.Rules), LateVotes: feature.LateVotes.In(c.Rules),
-		Spacing: clock.Interval(c.Limits.ProposalRate),
+		Spacing: clock.Interval(c.Limits.ProposalRate), Rates: c.Limits.originRates(),
+		Horizon: preorder.AckHorizon(c.Limits.ProposalRate),
 		Needed:  func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
 	}
 }

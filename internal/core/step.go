@@ -236,8 +236,9 @@ func (r *Replica) onProposal(now clock.Instant, env *wire.Envelope, m *wire.PreP
 }
 
 // onMatrix: the leader adopts every row that is newer than its own (5.4).
+// From rules 7 on every replica does, because peers forward the rows that have opened an acknowledgement window.
 func (r *Replica) onMatrix(env *wire.Envelope, m *wire.SummaryMatrix, out *effect.Output) {
-	if m.View != r.order.View() || r.order.Leader() != r.cfg.Self {
+	if !feature.Rates.In(r.cfg.Rules) && (m.View != r.order.View() || r.order.Leader() != r.cfg.Self) {
 		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, View: m.View, Reason: "matrix for another leader"})
 		return
 	}

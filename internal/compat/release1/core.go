@@ -93,6 +93,7 @@ func limits(l core.Limits) frozen.Limits {
 		SessionGrace       time.Duration `json:",omitempty"` // the sessions of release 1 have none
 		NamedBytes         int           // its proposals name nothing
 		OriginRate         int           // it has no rates
+		UpdateRate         int
 		ProposalRate       int
 		CheckpointInterval time.Duration
 	}

@@ -82,6 +82,7 @@ func limits(l core.Limits) frozen.Limits {
 		SessionGrace       time.Duration `json:",omitempty"`
 		NamedBytes         int           // its proposals name nothing
 		OriginRate         int           // it has no rates
+		UpdateRate         int
 		ProposalRate       int
 		CheckpointInterval time.Duration
 	}

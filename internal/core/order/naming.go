@@ -83,7 +83,7 @@ func (s *State) choose(now clock.Instant, rows wire.Rows, offers Offers) {
 		all = all.with(p.load)
 	}
 	base, latest := s.base(), clockOf(g, c.clocks, clockOf(g, rows, noTime))
-	for turn, open := uint64(1), g.All(); open != 0; turn++ {
+	for turn, open := uint64(1), s.withinRate(now); open != 0; turn++ {
 		for k := range base {
 			i := (k + int(s.next%uint64(len(base)))) % len(base)
 			origin, seq := group.FromIndex(i), max(base[i].Seq, s.eligible[i].Seq)+turn

@@ -1,10 +1,13 @@
 package order
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -47,18 +50,60 @@ func (s *State) prompt() bool {
 // turnBurst is the number of unused turns that a leader can save up.
 const turnBurst = 8
 
+// offerWeight limits inlined requests to a part of their origin's rates, because they come on top of acknowledged ones,
+// and a replica that lacks a proposal fetches several copies.
+const offerWeight = 2
+
 // turns is the pacing of the current leader's proposals, at the leader itself or at another replica.
 type turns struct {
-	last   uint64 // accepted proposals up to this ordinal have had their turn
-	bucket clock.Bucket
+	last    uint64 // accepted proposals up to this ordinal have had their turn
+	bucket  clock.Bucket
+	origins []clock.Bucket // of inlined requests, which need no acknowledgement
 }
 
-// startTurns gives the leader of a new view its full burst. A correct leader uses none, and leaves it for variations in
-// message delay.
+// startTurns gives the leader of a new view its full bursts. A correct leader uses less, and leaves the rest for
+// variations in message delay.
 func (s *State) startTurns() {
-	if s.turns.bucket = (clock.Bucket{}); !s.leads() {
-		s.turns.bucket.Burst = turnBurst * s.cfg.Spacing
+	proposals, offers := turnBurst*s.cfg.Spacing, s.cfg.Horizon/2
+	if s.leads() {
+		proposals, offers = 0, offers/2
 	}
+	s.turns.bucket = clock.Bucket{Burst: proposals}
+	s.turns.origins = slices.Repeat([]clock.Bucket{{Burst: offers}}, s.cfg.Group.N())
+}
+
+// withinRate returns the origins whose offers the leader may inline now. The others fall back to preordering.
+func (s *State) withinRate(now clock.Instant) (origins group.Set) {
+	for i := range s.turns.origins {
+		if now >= s.turns.origins[i].Next() {
+			origins = origins.With(group.FromIndex(i))
+		}
+	}
+	return origins
+}
+
+// chargeOffers counts the offers of a proposal, as one item for each origin.
+func (s *State) chargeOffers(now clock.Instant, offers []*wire.Envelope) {
+	for origin := range originsOf(offers).All() {
+		var cost time.Duration
+		for _, e := range offers {
+			if e.Sender == origin {
+				cost += offerWeight * s.cfg.Rates.Cost(e.Msg.(*wire.PreorderRequest))
+			}
+		}
+		if !s.leads() {
+			cost = clock.Tolerant(cost)
+		}
+		s.turns.origins[origin.Index()].Take(now, cost)
+	}
+}
+
+// offers returns the inlined requests of an accepted ordinal.
+func (at *slot) offers() []*wire.Envelope {
+	if p := cmp.Or(at.proposal, at.round.proposal); p != nil {
+		return p.Msg.(*wire.PrePrepare).Offers
+	}
+	return nil
 }
 
 // turnAt returns when the next accepted proposal has its turn, or Never if there is none. A proposal with f PREPAREs
@@ -72,7 +117,11 @@ func (s *State) turnAt() clock.Instant {
 	if s.leads() || at.ordered || at.round.announced || at.round.prepares >= s.cfg.Group.F() {
 		return 0
 	}
-	return s.turns.bucket.Next()
+	due := s.turns.bucket.Next()
+	for _, e := range at.offers() {
+		due = max(due, s.turns.origins[e.Sender.Index()].Next())
+	}
+	return due
 }
 
 // takeTurns votes for the accepted proposals whose turn has come. A proposal is charged even if it did not have to
@@ -84,6 +133,7 @@ func (s *State) takeTurns(now clock.Instant, out *effect.Output) {
 		s.shown = raise(s.shown, at.eligible)
 		if !s.leads() && s.turns.last >= s.start {
 			s.turns.bucket.Take(now, clock.Tolerant(s.cfg.Spacing))
+			s.chargeOffers(now, at.offers())
 		}
 		if !at.ordered && !at.round.announced && s.live() {
 			s.flood(&at.round, out)

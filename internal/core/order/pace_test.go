@@ -126,3 +126,29 @@ func TestLeaderKeepsTheRateWhateverItsTimers(t *testing.T) {
 		t.Errorf("%d proposals, and the next after %v", len(out.Sends), s.Deadline().Sub(start))
 	}
 }
+
+// TestOffersKeepTheRate: a leader inlines an origin's requests at half of its rates, and a receiver allows little more.
+func TestOffersKeepTheRate(t *testing.T) {
+	t.Parallel()
+	const ms, start = time.Millisecond, clock.Instant(time.Hour)
+	g := group.MustNew(1, 0)
+	cfg := Config{Self: 1, Group: g, OrdinalWindow: 4, Ahead: 8, InFlight: 16, NamedBytes: 1 << 20,
+		OwnNamedBytes: 1 << 20, Rates: wire.OriginRates{Updates: 1000}} // a small offer takes 2 × 8 ms
+	leader := New(1, cfg)
+	var proposals, votes effect.Output
+	leader.Advance(start, rowsOf(g, 0), 1, offersUpTo(9), &proposals)
+	for i, now := range []clock.Instant{start.Add(143 * ms), start.Add(144 * ms)} {
+		if leader.Advance(now, rowsOf(g, 0), 1, offersUpTo(10), &proposals); len(proposals.Sends) != i+1 {
+			t.Fatalf("%d proposals after %v", len(proposals.Sends), now.Sub(start))
+		}
+	}
+	cfg.Self = 3
+	s := New(1, cfg)
+	for _, send := range proposals.Sends {
+		s.OnPrePrepare(start, signed(1, send.Msg), &votes)
+	}
+	s.Advance(start, rowsOf(g, 0), 1, offersUpTo(0), &votes)
+	if len(votes.Sends) != 1 || s.Deadline() != start.Add(128*ms) {
+		t.Errorf("%d PREPAREs, and the next after %v", len(votes.Sends), s.Deadline().Sub(start))
+	}
+}

@@ -22,14 +22,16 @@ type Config struct {
 	Ahead         int         // ordinals that are taken ahead of execution
 	Matrix        time.Duration
 	Propose       time.Duration
-	Spacing       time.Duration // shortest time between a correct leader's proposals; 0 before rules 7
-	Patience      time.Duration // of a leader whose last proposal is not ordered yet
-	InFlight      int           // numbers of a lane that an ordinal may have with one that it names
-	NamedBytes    int           // of the offers in one proposal; 0: the rules know none
-	OwnNamedBytes int           // of those in this replica's own proposals that are not ordered; at most NamedBytes
-	FloodBytes    int           // of the offers in a proposal that is passed on unasked; 0: see floods
-	Early         bool          // the rules let proposals and PREPAREs leave before they are durable
-	LateVotes     bool          // the rules allow a vote that is justified by a commit certificate
+	Spacing       time.Duration    // shortest time between a correct leader's proposals; 0 before rules 7
+	Rates         wire.OriginRates // zero before rules 7
+	Horizon       time.Duration    // from which the bursts of inlined requests derive
+	Patience      time.Duration    // of a leader whose last proposal is not ordered yet
+	InFlight      int              // numbers of a lane that an ordinal may have with one that it names
+	NamedBytes    int              // of the offers in one proposal; 0: the rules know none
+	OwnNamedBytes int              // of those in this replica's own proposals that are not ordered; at most NamedBytes
+	FloodBytes    int              // of the offers in a proposal that is passed on unasked; 0: see floods
+	Early         bool             // the rules let proposals and PREPAREs leave before they are durable
+	LateVotes     bool             // the rules allow a vote that is justified by a commit certificate
 	// Needed reports whether a change of views, this one or the next, counts on a proposal being here.
 	Needed func(wire.Digest) bool
 }
@@ -438,6 +440,7 @@ func (s *State) sendProposal(now clock.Instant, rows wire.Rows, out *effect.Outp
 	s.next++
 	s.propose.Done(now)
 	s.turns.bucket.Take(now, s.cfg.Spacing)
+	s.chargeOffers(now, m.Offers)
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.All(), Class: wire.Timely, Msg: m})
 	out.Emit(trace.Event{Kind: trace.Proposed, View: m.View, Ordinal: m.Ordinal})
 }

@@ -31,6 +31,7 @@ type pace struct {
 	bucket  clock.Bucket
 	charges []charge      // acknowledged requests that count against the window, oldest first
 	bytes   int           // sum of charges
+	cost    time.Duration // likewise
 	arrived clock.Instant // of the latest request
 	limited clock.Instant // until when the origin is reported as limited
 }
@@ -38,6 +39,14 @@ type pace struct {
 type charge struct {
 	seq   uint64
 	bytes int
+	cost  time.Duration // at the origin's rates
+}
+
+// sharing forwards the summaries that have opened a full window. A Byzantine replica may have sent its summary to only
+// some peers, and too few of them would then challenge a leader that lets the eligible requests pile up.
+type sharing struct {
+	clock.Pacer
+	owed bool
 }
 
 // startPacing sets the bursts. That of acknowledgements is larger, so that it absorbs variations in message delay.
@@ -46,23 +55,19 @@ func (s *State) startPacing() {
 		s.lanes[i].pace.bucket.Burst = s.cfg.Horizon / 2
 	}
 	s.ownPace().bucket.Burst = s.cfg.Horizon / 4
+	s.sharing.Interval = s.cfg.Horizon / 2
 }
 
 func (s *State) ownPace() *pace { return &s.lanes[s.cfg.Self.Index()].pace }
 
-// atRate returns the time that a number of bytes take at an origin's rate.
-func (s *State) atRate(bytes int) time.Duration {
-	if s.cfg.Rate == 0 {
-		return 0
-	}
-	return time.Duration(bytes) * time.Second / time.Duration(s.cfg.Rate)
-}
+// hasRates reports whether the cluster has the rates of rules 7.
+func (s *State) hasRates() bool { return s.cfg.Rates.Bytes > 0 }
 
 func (s *State) windowFull(p *pace) bool {
-	if s.cfg.Rate == 0 {
+	if !s.hasRates() {
 		return p.bytes >= stockWindow
 	}
-	return s.atRate(p.bytes) >= s.cfg.Horizon
+	return p.cost >= s.cfg.Horizon
 }
 
 // noteArrival marks a request as stockpiled if it cannot be acknowledged yet. Its cost is less than the time that it
@@ -76,13 +81,13 @@ func (l *originLog) noteArrival(now clock.Instant, seq uint64, at *slot) {
 
 // paces reports whether the acknowledgement of a request counts against the limits of its lane.
 func (s *State) paces(i int, at *slot) bool {
-	return i != s.cfg.Self.Index() && !at.named && (s.cfg.Rate > 0 || at.stockCost > 0)
+	return i != s.cfg.Self.Index() && !at.named && (s.hasRates() || at.stockCost > 0)
 }
 
 // pacedByPeer reports whether a request need not wait because a correct peer has let it pass, or its origin is correct:
 // if the origin is Byzantine, one of f other replicas is not. A replica that was paused thus catches up at once.
 func (s *State) pacedByPeer(i int, at *slot) bool {
-	if at.bound || s.cfg.Rate == 0 { // the peer may have received a stockpiled request in order
+	if at.bound || !s.hasRates() { // the peer may have received a stockpiled request in order
 		return at.bound
 	}
 	var peers group.Set
@@ -103,9 +108,9 @@ func (s *State) ackTurn(i int) clock.Instant {
 	switch l, at := &s.lanes[i], s.lanes[i].slots.At(seq); {
 	case !s.paces(i, at) || s.pacedByPeer(i, at):
 		return 0
-	case s.cfg.Rate == 0 && !s.windowFull(&l.pace):
+	case !s.hasRates() && !s.windowFull(&l.pace):
 		return 0
-	case s.cfg.Rate > 0 && s.windowFull(&l.pace):
+	case s.hasRates() && s.windowFull(&l.pace):
 		return clock.Never
 	default:
 		return l.pace.bucket.Next()
@@ -126,14 +131,15 @@ func (s *State) ackAt() clock.Instant {
 func (s *State) chargeAck(now clock.Instant, i int, seq uint64) {
 	l := &s.lanes[i]
 	if at := l.slots.At(seq); s.paces(i, at) {
-		bytes := at.request.Msg.(*wire.PreorderRequest).Charge()
-		cost := at.stockCost
-		if s.cfg.Rate > 0 {
-			cost = clock.Tolerant(s.atRate(bytes))
+		p, bytes := &l.pace, len(at.request.Content)
+		cost := s.cfg.Rates.Cost(at.request.Msg.(*wire.PreorderRequest))
+		if s.hasRates() {
+			p.bucket.Take(now, clock.Tolerant(cost))
+		} else {
+			p.bucket.Take(now, at.stockCost)
 		}
-		l.pace.bucket.Take(now, cost)
-		l.pace.charges = append(l.pace.charges, charge{seq, bytes})
-		l.pace.bytes += bytes
+		p.charges = append(p.charges, charge{seq, bytes, cost})
+		p.bytes, p.cost = p.bytes+bytes, p.cost+cost
 		s.openWindow(i)
 	}
 }
@@ -144,11 +150,12 @@ func (s *State) openWindow(i int) {
 	l := &s.lanes[i]
 	for p := &l.pace; len(p.charges) > 0; p.charges = p.charges[1:] {
 		oldest := p.charges[0]
-		if oldest.seq > l.executed && (s.cfg.Rate == 0 || !s.windowFull(p) ||
+		if oldest.seq > l.executed && (!s.hasRates() || !s.windowFull(p) ||
 			s.covering(i, oldest.seq).Minus(s.blacklist).Len() < s.cfg.Group.Quorum()) {
 			return
 		}
-		p.bytes -= oldest.bytes
+		p.bytes, p.cost = p.bytes-oldest.bytes, p.cost-oldest.cost
+		s.sharing.owed = s.sharing.owed || oldest.seq > l.executed
 	}
 }
 
@@ -161,6 +168,16 @@ func (s *State) advancePacing(now clock.Instant) {
 			s.lanes[i].pace.limited = now.Add(limitedFor)
 		}
 	}
+}
+
+// ShareRows reports whether the rows are to be forwarded to all peers now, and if so counts that as done.
+func (s *State) ShareRows(now clock.Instant) bool {
+	if !s.sharing.owed || !s.sharing.Due(now) {
+		return false
+	}
+	s.sharing.owed = false
+	s.sharing.Done(now)
+	return true
 }
 
 // withinRate reports whether this replica may introduce a request now, and notes it if not.

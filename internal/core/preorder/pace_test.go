@@ -26,7 +26,7 @@ type pacedReplica struct{ *State }
 
 func newPaced(rate int) pacedReplica {
 	cfg := holder(0, 0).cfg
-	cfg.Rate, cfg.PendingBytes, cfg.Retransmit = rate, 16<<20, time.Second
+	cfg.Rates.Bytes, cfg.PendingBytes, cfg.Retransmit = rate, 16<<20, time.Second
 	if rate > 0 {
 		cfg.Horizon = testHorizon
 	}
@@ -70,8 +70,12 @@ func TestAcksKeepTheRateAndTheWindow(t *testing.T) {
 		covers(id)
 	}
 	s.expectAcked(t, after(5000), after(6000), 10)
+	early := s.ShareRows(after(6000))
 	covers(1)
 	s.expectAcked(t, after(6000), after(7000), 13)
+	if early || !s.ShareRows(after(7000)) || s.ShareRows(after(9000)) {
+		t.Error("the summaries that open the window are not forwarded exactly once")
+	}
 }
 
 func TestAcksFollowACorrectPeer(t *testing.T) {
@@ -124,4 +128,15 @@ func TestOriginKeepsTheRate(t *testing.T) {
 	if s.sent != 3+10 || s.Limited(after(900)) != group.SetOf(1) || s.Limited(after(900).Add(limitedFor)) != 0 {
 		t.Errorf("sent %d requests, want a burst of 3 and 10 more; limited origins: %s", s.sent, s.Limited(after(900)))
 	}
+}
+
+// Small requests are limited by the rate of updates, long before that of bytes.
+func TestAcksKeepTheRateOfUpdates(t *testing.T) {
+	t.Parallel()
+	s := newPaced(1 << 30)
+	s.cfg.Rates.Updates = 1000
+	for seq := uint64(1); seq <= 30; seq++ {
+		s.OnRequest(after(0), say(2, &wire.PreorderRequest{Seq: seq, Updates: make([]wire.Update, 90)}), &effect.Output{})
+	}
+	s.expectAcked(t, after(0), after(110), 8)
 }

@@ -106,7 +106,7 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 func (s *State) send(now clock.Instant, m *wire.PreorderRequest, out *effect.Output) {
 	s.sent, s.coalescing.since = m.Seq, 0
 	s.request.Done(now)
-	s.ownPace().bucket.Take(now, s.atRate(m.Charge()))
+	s.ownPace().bucket.Take(now, s.cfg.Rates.Cost(m))
 	s.flow.sent(now, m)
 	out.Sends = append(out.Sends, effect.Send{To: s.offer(now, m), Class: wire.Bounded, Msg: m})
 	out.Emit(trace.Event{Kind: trace.RequestSent, Origin: s.cfg.Self, Seq: m.Seq})

@@ -38,12 +38,12 @@ type Config struct {
 	Propose        time.Duration // between two proposals of a leader
 	Fetch          time.Duration
 	Retransmit     time.Duration
-	Wall           int64         // Unix nanoseconds at Instant 0
-	Coalescing     time.Duration // 0: coalescingWait
-	Eager          int           // 0: Eager
-	OfferBytes     int           // of own offers that no accepted proposal has yet; 0: the rules know no offers
-	Rate           int           // bytes per second that an origin may introduce; 0 before rules 7
-	Horizon        time.Duration // see AckHorizon
+	Wall           int64            // Unix nanoseconds at Instant 0
+	Coalescing     time.Duration    // 0: coalescingWait
+	Eager          int              // 0: Eager
+	OfferBytes     int              // of own offers that no accepted proposal has yet; 0: the rules know no offers
+	Rates          wire.OriginRates // zero before rules 7
+	Horizon        time.Duration    // see AckHorizon
 	// Unfit reports whether an update must not be in an offer with a time.
 	Unfit func(u *wire.Update, notBefore int64) bool
 }
@@ -69,6 +69,8 @@ type State struct {
 	number     uint64        // its number
 	lastTime   int64         // its time
 	restateAt  clock.Instant // when a summary may be sent that adds only what was executed by name
+
+	sharing sharing
 
 	request, ack clock.Pacer
 	summary      clock.Answered // by a proposal with it

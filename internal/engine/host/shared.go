@@ -57,7 +57,7 @@ func NewShared(c config.Cluster) (*Shared, error) {
 		UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates, InFlight: l.InFlight,
 		Sessions: l.Sessions, SessionWindow: l.SessionWindow, OrdinalWindow: l.OrdinalWindow, History: l.History,
 		CheckpointOrdinals: l.CheckpointOrdinals, CheckpointBytes: l.CheckpointBytes, Recon: l.Recon,
-		NamedBytes: l.NamedBytes,
+		NamedBytes: l.NamedBytes, UpdateRate: rates.Updates,
 		OriginRate: rates.Origin, ProposalRate: rates.Proposals, CheckpointInterval: rates.Checkpoint,
 	}
 	if l.CheckpointOrdinals > 0 {

@@ -15,8 +15,8 @@ func Throughput(c config.Cluster) string {
 	if r == (config.Rates{}) {
 		return fmt.Sprintf("rules %d has no rate limits", max(c.Rules, config.ReleaseRules))
 	}
-	updates := float64(r.Origin / wire.UpdateCharge(payload, c.Auth == config.AuthClient))
-	return fmt.Sprintf("rate limits: %s/s through each replica, or %s updates/s of %d bytes (limits.origin_rate), "+
-		"and %s proposals/s (limits.proposal_rate); adjust them to your links with prime change",
-		figures.Bytes(r.Origin), figures.Thousands(updates), payload, figures.Thousands(float64(r.Proposals)))
+	updates := min(r.Updates, r.Origin/wire.UpdateCharge(payload, c.Auth == config.AuthClient))
+	return fmt.Sprintf("rate limits allow %s/s through each replica, or %s updates/s of %d bytes; "+
+		"to adjust them, change limits.origin_rate and limits.update_rate",
+		figures.Bytes(r.Origin), figures.Thousands(float64(updates)), payload)
 }

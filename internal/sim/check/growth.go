@@ -68,6 +68,7 @@ var growths = map[string]func(Sizes) int{
 	"recon.batches[].parts":             func(s Sizes) int { return 4 * s.Group.N() * s.lane() },
 	"preorder.peers[].answers.list":     func(Sizes) int { return preorder.MaxAnswers },
 	"preorder.lanes[].pace.charges":     Sizes.lane,
+	"order.turns.origins":               perReplica,
 	"preorder.finalAcks":                func(Sizes) int { return 0 }, // emptied in every step
 	"preorder.flow.flights":             func(s Sizes) int { return s.InFlight },
 	"preorder.offers.open":              func(s Sizes) int { return s.InFlight },

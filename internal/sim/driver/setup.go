@@ -89,7 +89,7 @@ func ClusterLimits(l core.Limits) (config.Limits, host.Scale) {
 		UpdateBytes: l.UpdateBytes, RequestBytes: l.RequestBytes, RequestUpdates: l.RequestUpdates, InFlight: l.InFlight,
 		Sessions: l.Sessions, SessionWindow: l.SessionWindow, OrdinalWindow: l.OrdinalWindow, History: l.History,
 		CheckpointOrdinals: l.CheckpointOrdinals, CheckpointBytes: l.CheckpointBytes, Recon: l.Recon,
-		NamedBytes: l.NamedBytes,
+		NamedBytes: l.NamedBytes, UpdateRate: l.UpdateRate,
 		OriginRate: l.OriginRate, ProposalRate: l.ProposalRate, CheckpointInterval: l.CheckpointInterval,
 	}, host.Scale{CheckpointTime: l.CheckpointTime, SessionGrace: l.SessionGrace}
 }
@@ -119,7 +119,7 @@ func SmallNode() config.Node {
 func (s Setup) Unrestrained() *Setup {
 	c := s.Cluster
 	c.Limits.InFlight, c.Limits.RequestUpdates = 4*s.Wire.Lane, 1
-	c.Limits.OriginRate, c.Limits.ProposalRate = 1<<40, 1_000_000
+	c.Limits.OriginRate, c.Limits.UpdateRate, c.Limits.ProposalRate = 1<<40, 1_000_000_000, 1_000_000
 	if s.SurvivesOverruns() {
 		c.Limits.OrdinalWindow = 4 * s.Wire.Window
 	}

@@ -152,11 +152,11 @@ func (e *Experiment) limits() config.Limits {
 	l := e.Limits
 	fitted := config.Cluster{Rules: config.NewestRules, Limits: e.Node.Preset.Limits(e.Replicas)}.Rates()
 	if e.Node.Preset == config.PresetWAN {
-		fitted.Origin = e.WAN.BroadcastRate(e.Replicas)
+		l.OriginRate = cmp.Or(l.OriginRate, e.WAN.BroadcastRate(e.Replicas))
 	}
 	if propose := e.Node.Timing.Propose; propose < clock.Interval(fitted.Proposals) {
 		fitted.Proposals = int(2*time.Second/max(propose, time.Microsecond)) + 1
 	}
-	l.OriginRate, l.ProposalRate = cmp.Or(l.OriginRate, fitted.Origin), cmp.Or(l.ProposalRate, fitted.Proposals)
+	l.ProposalRate = cmp.Or(l.ProposalRate, fitted.Proposals)
 	return l
 }
