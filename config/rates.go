@@ -55,8 +55,17 @@ func (c Cluster) Rates() Rates {
 		Origin:     cmp.Or(c.Limits.OriginRate, defaultOriginRate/max(1, c.F+c.K)),
 		Updates:    cmp.Or(c.Limits.UpdateRate, defaultUpdateRate/max(1, c.F)),
 		Proposals:  cmp.Or(c.Limits.ProposalRate, defaultProposalRate),
-		Checkpoint: cmp.Or(c.Limits.CheckpointInterval, defaultCheckpointInterval),
+		Checkpoint: c.Limits.checkpointInterval(),
 	}
+}
+
+// checkpointInterval resolves the setting. A cluster that asks for frequent checkpoints has no default interval. The
+// thresholds are part of rules 7, so they must not follow DefaultLimits.
+func (l Limits) checkpointInterval() time.Duration {
+	if l.CheckpointOrdinals > 0 && l.CheckpointOrdinals < 2000 || l.CheckpointBytes > 0 && l.CheckpointBytes < 64*mib {
+		return l.CheckpointInterval
+	}
+	return cmp.Or(l.CheckpointInterval, defaultCheckpointInterval)
 }
 
 // rateSetting is a setting of rules 7 whose zero selects a default.

@@ -20,6 +20,9 @@ func TestRates(t *testing.T) {
 	if bytes.Contains(c.EncodeSigned(), []byte("_rate")) {
 		t.Error("a configuration without rates has a setting that earlier releases do not know")
 	}
+	if c.Limits.CheckpointOrdinals = 100; c.Rates().Checkpoint != 0 {
+		t.Errorf("frequent checkpoints are postponed by %v", c.Rates().Checkpoint)
+	}
 	c.Limits = PresetWAN.Limits(4)
 	c.Limits.CheckpointInterval = time.Minute
 	again, err := ParseCluster(ClusterFile, c.Encode())

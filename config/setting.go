@@ -136,8 +136,9 @@ var clusterSettings = []setting[Cluster]{
 			return rateSetting{integer{&c.Limits.ProposalRate, 1, 1_000_000}, c.Limits.ProposalRate == 0}
 		}},
 	{"limits", "checkpoint_interval", false,
-		"Shortest time between the checkpoints that one replica can cause. 0 selects 5s. Requires rules 7 or\n" +
-			"later.",
+		"Shortest time between checkpoints, unless twice checkpoint_bytes or half the retained ordinals are\n" +
+			"executed sooner. 0 selects 5s, or no limit if checkpoint_ordinals or checkpoint_bytes is below its\n" +
+			"default. Requires rules 7 or later.",
 		func(c *Cluster) value {
 			interval := &c.Limits.CheckpointInterval
 			return rateSetting{span{interval, time.Millisecond, time.Hour}, *interval == 0}

@@ -36,6 +36,9 @@ func (r *Replica) fillDeadline() clock.Instant {
 
 // nextBeat is when the next beat is due if nothing is executed until then; Never if checkpoints are not due by time.
 func (r *Replica) nextBeat(now clock.Instant) clock.Instant {
+	if interval := r.cfg.Limits.CheckpointInterval; interval > 0 && r.filled() { // a checkpoint is postponed
+		return now.Add(interval)
+	}
 	if r.cfg.Limits.CheckpointTime == 0 {
 		return clock.Never
 	}

@@ -150,8 +150,8 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 	r.heldBytes += bytes
 	r.vector = o.eligible
 	r.since.ordinals++
-	r.beatAt = r.nextBeat(r.now)
 	d.State = r.checkpoint(&d)
+	r.beatAt = r.nextBeat(r.now)
 	r.collect(out)
 	out.Deliver = append(out.Deliver, d)
 	out.Emit(trace.Event{Kind: trace.Executed, Ordinal: number, Seq: uint64(len(d.Updates))})
@@ -186,10 +186,8 @@ func (r *Replica) ends(d *effect.Delivery) bool {
 // checkpoint is the state to be kept if a checkpoint is due after an ordinal. What was executed decides that, so it is
 // due at the same ordinals everywhere.
 func (r *Replica) checkpoint(d *effect.Delivery) *effect.State {
-	l := &r.cfg.Limits
 	overdue := r.overdue() || r.ends(d) || r.requested(d)
-	if !overdue && (l.CheckpointOrdinals == 0 || r.since.ordinals < l.CheckpointOrdinals) &&
-		(l.CheckpointBytes == 0 || r.since.bytes < l.CheckpointBytes) {
+	if !overdue && (!r.filled() || r.postponed(d.Ordinal)) {
 		return nil
 	}
 	r.since, r.checkpointed = progress{}, r.time

@@ -19,7 +19,7 @@ func (r *Replica) CheckpointOn(requests func(u *wire.Update) bool) { r.requests 
 // leaves no state behind; its origin repeats it.
 func (r *Replica) requested(d *effect.Delivery) bool {
 	first := uint64(r.since.ordinals) == d.Ordinal
-	if r.requests == nil || !first && r.time-r.checkpointed < int64(RequestPause) {
+	if r.requests == nil || !first && r.time-r.checkpointed < int64(max(RequestPause, r.cfg.Limits.CheckpointInterval)) {
 		return false
 	}
 	for k := range d.Updates {

@@ -24,6 +24,7 @@ type transfers struct {
 	// earliest is the lowest time that last records. From feature.TransfersAtTimeZero on it is 1, so that a transfer
 	// point at ordered time 0 is not taken for none.
 	earliest int64
+	interval time.Duration // Limits.CheckpointInterval; it replaces TransferPause if it is longer
 	wanted   bool          // the own application waits for one
 	underway bool          // it has been introduced, or is about to be, and not been executed yet
 	at       clock.Instant // when to introduce it
@@ -31,7 +32,7 @@ type transfers struct {
 
 // newTransfers returns the state of a replica that has executed no transfer point.
 func newTransfers(cfg *Config) transfers {
-	t := transfers{last: make([]int64, cfg.Group.N())}
+	t := transfers{last: make([]int64, cfg.Group.N()), interval: cfg.Limits.CheckpointInterval}
 	if feature.TransfersAtTimeZero.In(cfg.Rules) {
 		t.earliest = 1
 	}
@@ -69,7 +70,7 @@ func (t *transfers) deadline() clock.Instant {
 // execute decides whether an ordered transfer point takes effect. now is that of the step, ordered the time of its ordinal.
 func (t *transfers) execute(now clock.Instant, origin, self group.ID, ordered int64) bool {
 	last := t.last[origin.Index()]
-	effective := last == 0 || ordered-last >= int64(TransferPause)
+	effective := last == 0 || ordered-last >= int64(max(TransferPause, t.interval))
 	if effective {
 		t.last[origin.Index()] = max(ordered, t.earliest)
 	}
