@@ -26,6 +26,7 @@ type cutAgreement struct {
 	notices []cutNotice       // the latest of each replica
 	votes   *checkpoint.State // a copy of the CHECKPOINT votes, which the frozen core does not expose
 	held    []effect.Delivery // from the decision to the next checkpoint that is due here
+	hole    uint64            // this ordinal and all later ones are dropped; 0: none
 
 	endorseAt, repeatAt clock.Instant
 }
@@ -103,6 +104,14 @@ func (c *cutAgreement) hold(all []effect.Delivery) {
 	for i := 0; i < len(all) && c.candidate() == 0; i++ {
 		c.held = append(c.held, all[i])
 	}
+	if last := c.candidate(); last != 0 {
+		c.hole = last + 1
+	}
+}
+
+// afterHole reports whether an ordinal must not be delivered, because its predecessors may have been dropped.
+func (c *cutAgreement) afterHole(ordinal uint64) bool {
+	return c != nil && c.hole != 0 && ordinal >= c.hole
 }
 
 // release delivers the held ordinals that belong to the epoch.

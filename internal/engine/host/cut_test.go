@@ -78,6 +78,11 @@ func TestCutIsTakenFromPeers(t *testing.T) {
 		if got := flushed(h); !slices.Equal(got, want) || h.Ending().Cut != cut || h.end.making {
 			t.Errorf("cut %d: delivered %v, ending %+v", cut, got, h.end)
 		}
+		h.begin(0)
+		h.out.Deliver = append(h.out.Deliver, effect.Delivery{Ordinal: 15})
+		if h.deliver(0); len(flushed(h)) > 0 {
+			t.Errorf("cut %d: delivered ordinal 15 without 14", cut)
+		}
 	}
 }
 

@@ -90,6 +90,10 @@ func (h *Host) finish(all []effect.Delivery, from int) []effect.Delivery {
 			clear(all[i:])
 			return all[:i]
 		}
+		if h.cut.afterHole(d.Ordinal) {
+			clear(all[i:])
+			return all[:i]
+		}
 		if d.Jump != nil {
 			h.cut.track(d)
 			continue
