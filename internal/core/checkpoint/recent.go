@@ -48,6 +48,15 @@ func (s *State) newestRecent() (newest effect.Stable) {
 	return newest
 }
 
+// keepProof keeps f+1 votes for a checkpoint of this replica, so that a Byzantine signer cannot withdraw its vote by
+// displacing it with later ones.
+func (s *State) keepProof(own wire.Checkpoint) {
+	if own.Ordinal > s.offered.Ordinal && s.voters(&own).Len() >= s.cfg.Group.OneCorrect() {
+		proof := &wire.CheckpointProof{Checkpoint: own, Votes: s.votesFor(&own, s.cfg.Group.N())}
+		s.offered = effect.Stable{Ordinal: own.Ordinal, Digest: own.Digest, Proof: proof}
+	}
+}
+
 // Served returns the ordinal of the newest checkpoint that a returning replica can fetch, or 0: one that this replica
 // stores and can prove, or else the stable one if it is recent.
 func (s *State) Served() (ordinal uint64) {
@@ -55,7 +64,8 @@ func (s *State) Served() (ordinal uint64) {
 		ordinal = s.stable.Ordinal
 	}
 	for _, e := range s.recentVotes(s.cfg.Self.Index()) {
-		if m := e.Msg.(*wire.Checkpoint); s.voters(m).Len() >= s.cfg.Group.OneCorrect() {
+		m := e.Msg.(*wire.Checkpoint)
+		if m.Ordinal == s.offered.Ordinal || s.voters(m).Len() >= s.cfg.Group.OneCorrect() {
 			ordinal = m.Ordinal
 		}
 	}

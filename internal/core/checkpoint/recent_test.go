@@ -55,3 +55,16 @@ func TestAnswered(t *testing.T) {
 		t.Errorf("with a slow third replica, %d is answered and %d served", s.Answered(), s.Served())
 	}
 }
+
+func TestVoteCannotBeWithdrawn(t *testing.T) {
+	t.Parallel()
+	s := New(Config{Self: 1, Group: group.MustNew(1, 0)})
+	s.Written(wire.Checkpoint{Ordinal: 20}, &effect.Output{})
+	voteAll(s, 20, 1, 4)
+	for later := range uint64(Kept) {
+		voteAll(s, 21+later, 4)
+	}
+	if s.Served() != 20 || s.Newest().Ordinal != 20 {
+		t.Errorf("serves %d and proves %d, want 20", s.Served(), s.Newest().Ordinal)
+	}
+}

@@ -30,8 +30,8 @@ type State struct {
 	votes  [][]*wire.Envelope // CHECKPOINTs by sender, those for the newest ordinals, ascending; all beyond stable
 	made   []wire.Checkpoint  // by this replica, the newest, ascending; all beyond stable
 	stable effect.Stable      // Proof is nil while there is none
-	// offered is the newest checkpoint beyond stable that a peer has shown to be a correct one, by f+1 votes; zero if
-	// there is none.
+	// offered is the newest checkpoint beyond stable with f+1 votes that a peer has shown, or that this replica has
+	// made; zero if there is none.
 	offered effect.Stable
 
 	passed   []uint64        // by sender: the ordinal, not beyond stable, of the last vote that came when it was of no more use
@@ -129,6 +129,7 @@ func (s *State) OnVote(now clock.Instant, env *wire.Envelope, out *effect.Output
 	for _, own := range s.made {
 		if own.Ordinal == m.Ordinal {
 			s.compare(own, out)
+			s.keepProof(own)
 		}
 	}
 }
