@@ -22,7 +22,7 @@ type Rates struct {
 // because the digest of such a configuration does not cover them.
 const (
 	defaultOriginRate         = 64 * mib // divided by f+k, the number of replicas that can need fragments
-	defaultUpdateRate         = 80_000   // divided by f, so that the faulty origins together take less than half a CPU core
+	defaultUpdateRate         = 80_000   // divided by f, so that faulty origins take less than half a CPU core
 	defaultProposalRate       = 1000
 	defaultCheckpointInterval = 5 * time.Second
 )

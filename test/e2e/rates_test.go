@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestRateLimitsAreVisible: a change of the rates prints what they allow, and the status shows the origin that they
+// delay. Other origins are not affected.
+func TestRateLimitsAreVisible(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := forgetful(t, "durable", "digest")
+	c.start(1, 2, 3, 4)
+	r := prime(t, nil, "change", "--dir", c.folder(1), "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes",
+		"limits.origin_rate=16KiB")
+	if r.code != 0 || !strings.Contains(r.err, "45 updates/s of 300 bytes") {
+		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
+	}
+	file := filepath.Join(t.TempDir(), "updates")
+	if err := os.WriteFile(file, []byte(strings.Repeat(strings.Repeat("x", 60_000)+"\n", 50)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	updates, err := os.Open(file) // three minutes at that rate
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer updates.Close()
+	spawnWith(t, updates, "prime", "submit", "--dir", c.folder(2), "-")
+	for deadline := time.Now().Add(patience); ; {
+		out := must(t, "status", "--dir", c.folder(2))
+		if strings.Contains(out, "requests of r2; see limits.origin_rate") {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("the status does not show that r2 is rate limited:\n%s", out)
+		}
+	}
+	must(t, "submit", "--dir", c.folder(3), "not delayed")
+	c.kill(1, 2, 3, 4)
+}
