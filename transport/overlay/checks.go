@@ -68,7 +68,7 @@ func sum(key ed25519.PublicKey, statement, signature []byte) [sha256.Size]byte {
 // verify verifies the signature of a frame that the relay will ask for.
 func (n *Node) verify(from int, frame []byte) {
 	n.mu.Lock()
-	key := n.relay.Claims(n.clock.Now(), from, frame)
+	key := n.relay.Signer(n.clock.Now(), from, frame)
 	n.mu.Unlock()
 	if key != nil {
 		n.checks.check(n.relay.Claim(key, frame))

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"crypto/ed25519"
+	"reflect"
 
 	"github.com/primebft/prime/internal/net/fairqueue"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -14,9 +15,9 @@ type Claim struct {
 	Statement, Signature []byte
 }
 
-// Claims says whose signature Receive will have to verify of a neighbour's frame; nil if none, most of the time because
+// Signer says whose signature Receive will have to verify of a neighbour's frame; nil if none, most of the time because
 // the node has the message already. It changes nothing.
-func (r *Relay) Claims(now clock.Instant, neighbour int, b []byte) ed25519.PublicKey {
+func (r *Relay) Signer(now clock.Instant, neighbour int, b []byte) ed25519.PublicKey {
 	from := r.index(neighbour)
 	if from < 0 || len(b) == 0 {
 		return nil
@@ -26,6 +27,49 @@ func (r *Relay) Claims(now clock.Instant, neighbour int, b []byte) ed25519.Publi
 		return nil
 	}
 	return r.nodes[x.node].key
+}
+
+// Claims is Signer in its two released forms, which programs reach through virtual.Network.Relay: Claims(frame) and
+// Claims(now, neighbour, frame). The first does not consider the frame's age or its sender. The result is nil for any
+// other arguments.
+//
+// Deprecated: Use Signer.
+func (r *Relay) Claims(args ...any) ed25519.PublicKey {
+	switch len(args) {
+	case 1:
+		frame, _ := argument[[]byte](args[0])
+		return r.signerOfNew(frame)
+	case 3:
+		now, isTime := argument[clock.Instant](args[0])
+		neighbour, isNumber := argument[int](args[1])
+		if frame, _ := argument[[]byte](args[2]); isTime && isNumber {
+			return r.Signer(now, neighbour, frame)
+		}
+	}
+	return nil
+}
+
+// argument converts an argument of Claims, which may have been an untyped constant or a named slice.
+func argument[T any](arg any) (value T, ok bool) {
+	v, to := reflect.ValueOf(arg), reflect.TypeFor[T]()
+	if !v.IsValid() || !v.CanConvert(to) {
+		return value, false
+	}
+	return v.Convert(to).Interface().(T), true
+}
+
+// signerOfNew returns the key of a frame's source if the frame is new; otherwise nil.
+func (r *Relay) signerOfNew(b []byte) ed25519.PublicKey {
+	if len(b) >= agedSize && b[0] == kindAged {
+		if x, err := parse(b[agedSize:]); err == nil && r.lives(x.node, x.epoch) && !r.nodes[x.node].seen.Seen(x.number) {
+			return r.nodes[x.node].key
+		}
+	} else if len(b) > 0 && b[0] == kindSegment {
+		if x := r.unseen(0, b); x != nil { // the link does not matter for a segment
+			return r.nodes[x.node].key
+		}
+	}
+	return nil
 }
 
 // unseen returns the message or segment in a frame if it is new and of use; otherwise nil.
@@ -45,7 +89,7 @@ func (r *Relay) unseen(from int, b []byte) *message {
 	return x
 }
 
-// Claim is the claim of a frame, of which Claims has said who has to have signed it. It needs no lock.
+// Claim is the claim of a frame, of which Signer has said who has to have signed it. It needs no lock.
 func (r *Relay) Claim(key ed25519.PublicKey, b []byte) Claim {
 	if b[0] == kindAged {
 		b = b[agedSize:]

@@ -95,7 +95,7 @@ func measure(b *Relay, now clock.Instant, frame []byte) *cost {
 	c := &cost{}
 	b.o.Scheme = &c.countingScheme
 	for range 100 {
-		if b.Claims(now, 1, frame) != nil {
+		if b.Signer(now, 1, frame) != nil {
 			c.claimed++
 		}
 		_ = b.Receive(now, 1, frame)
@@ -169,7 +169,7 @@ func FuzzSignedFrames(f *testing.F) {
 		now := settled
 		for _, frame := range [][]byte{first, second, first} {
 			b.Send(now, Message{From: 2, To: group.SetOf(1), Class: wire.Bulk, Bytes: []byte("x")})
-			if key := b.Claims(now, 1, frame); key != nil {
+			if key := b.Signer(now, 1, frame); key != nil {
 				b.Claim(key, frame)
 			}
 			_ = b.Receive(now, 1, frame)

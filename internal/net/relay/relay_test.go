@@ -198,7 +198,7 @@ func TestUnknownDestination(t *testing.T) {
 	x := message{kind: kindSegment, node: topology.MaxNodes, epoch: 1, number: 1, from: topology.MaxNodes,
 		class: wire.Bulk, dest: 255, dests: 1}
 	frame := r.sign(&x)
-	if key := r.Claims(0, 1, frame); key != nil {
+	if key := r.Signer(0, 1, frame); key != nil {
 		t.Error("its signature would be verified")
 	}
 	if err := r.Receive(0, 1, frame); err != nil || r.Counts().Foreign != 1 {
@@ -224,7 +224,7 @@ func FuzzReceive(f *testing.F) {
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		b.links[0].muted, *got = 0, nil
 		for i := range 3 {
-			_ = b.Claims(now, 1, frame)
+			_ = b.Signer(now, 1, frame)
 			_ = b.Receive(now+clock.Instant(i)*1e8, 1, frame)
 		}
 		if len(*got) > 1 || len(*got) == 1 && (*got)[0] != "here" && (*got)[0] != "there" {
