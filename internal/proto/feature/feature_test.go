@@ -18,7 +18,9 @@ func TestVersions(t *testing.T) {
 		3: {feature.SessionAging},
 		4: {feature.Offers, feature.IdleReplicas, feature.Readers, feature.NoReplicaUpdates},
 		5: {feature.EarlyVotes},
-		6: {feature.CheckpointContent, feature.TransfersAtTimeZero, feature.SequencedReports, feature.OneExecutionRule},
+		6: {feature.CheckpointContent, feature.TransfersAtTimeZero, feature.SequencedReports, feature.OneExecutionRule,
+			feature.RequestedCheckpoints, feature.LateVotes},
+		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests},
 	} {
 		for i, f := range features {
 			if f.Since() != since || f.In(0) || f.In(since-1) || !f.In(since) || !f.In(feature.Newest) {

@@ -120,7 +120,9 @@ func drawEpochs(seed uint64) *epochsPlan {
 		HiccupMax: kernel.Choose(rng, 20*time.Millisecond, 200*time.Millisecond), FIFO: rng.IntN(2) == 0}
 	p.net.TimelyMax = p.net.LatencyMax
 	c := &p.first
-	*c = config.Cluster{Name: "dynasty", Epoch: 1, Rules: kernel.Choose(rng, 1, 2, 3, 4, 5, config.NewestRules),
+	// Versions from 6 on share one choice, so that a new version does not change the runs of the earlier ones.
+	recent := 6 + int(seed%(config.NewestRules-5))
+	*c = config.Cluster{Name: "dynasty", Epoch: 1, Rules: kernel.Choose(rng, 1, 2, 3, 4, 5, recent),
 		F: fk[0], K: fk[1], Auth: config.AuthReplica, Verification: config.VerificationRule, Proof: config.ProofList,
 		AnyClient: true}
 	copy(c.ID[:], "a cluster that changes")

@@ -55,6 +55,17 @@ func TestRelease1(t *testing.T) {
 	}
 }
 
+// TestRelease4 simulates protocol version 6, under which an upgraded cluster runs until its rules are changed.
+func TestRelease4(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	for seed := uint64(1); seed <= 6; seed++ {
+		if r := Run(Options{Seed: seed, Rules: 6, Disks: seed%2 == 0}); r.Violation != nil {
+			t.Errorf("seed %d (%s) at %v: %s", seed, r.World, r.Violation.At, r.Violation.What)
+		}
+	}
+}
+
 // TestOneSeedOneWorld runs one seed twice and expects the same events in the same order.
 func TestOneSeedOneWorld(t *testing.T) {
 	simtest.NotUnderRace(t)

@@ -51,7 +51,7 @@ func TestStoredLog(t *testing.T) {
 		Seed: s.Began.Seed, Limits: s.Began.Limits, Timing: s.Began.Timing}
 	header := wire.Header{Sender: s.Replica, Epoch: kernel.FirstEpoch, Incarnation: cfg.Incarnations[s.Replica.Index()]}
 	stored, _ := driver.ClusterLimits(s.Began.Limits)
-	cluster, _ := driver.NewCluster(g, rules.Newest, stored, false)
+	cluster, _ := driver.NewCluster(g, 6, stored, false) // the log has no rate limits
 	shared, err := host.NewShared(cluster)
 	if err != nil {
 		t.Fatal(err)
