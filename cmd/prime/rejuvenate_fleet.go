@@ -30,6 +30,7 @@ type fleet struct {
 	operators *reconfig.Operators // who could sign changes then; nil: not known
 	memory    *rejuvenate.Memory
 	patience  time.Duration // for a replica to answer
+	proof     config.Proof  // of the running cluster at the last check
 }
 
 // answerSoon is the initial timeout of a status request. A replica blocks requests while it changes epochs, so a
@@ -89,6 +90,11 @@ func (w *fleet) look(ctx context.Context) (rejuvenate.Cluster, error) {
 		return rejuvenate.Cluster{}, usageError(errors.New(
 			"cannot rejuvenate the only replica of a cluster: no other replica has its state"))
 	}
+	if running.Proof == config.ProofBLS && w.proof != config.ProofBLS {
+		fmt.Fprintf(w.g.err, "warning: rejuvenation does not replace the key shares of proof = \"bls\", so an attacker who "+
+			"collects more than %d over time can stall ordering; run prime change proof=list\n", running.F)
+	}
+	w.proof = running.Proof
 	if running.Epoch > w.known.Epoch {
 		w.known, w.operators = running.Cluster, running.Operators
 		w.keep()
