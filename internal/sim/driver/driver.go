@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -77,6 +78,7 @@ type Driver struct {
 	Settings host.Local
 	Host     *host.Host // nil before start
 	Signer   *sign.Signer
+	filter   *sign.Judge
 	worker   *jobs.Worker
 
 	Crystal kernel.Crystal // the machine's clock
@@ -96,6 +98,7 @@ func New(env Scenario, s *Setup, key ed25519.PrivateKey, settings host.Local,
 	store *CheckpointStore) (*Driver, error) {
 	r := &Driver{env: env, Setup: s, ID: settings.Self, Settings: settings, Armed: clock.Never}
 	r.store, r.Last = store, clock.Never
+	r.filter = sign.NewJudge(s.Verifier, s.Group.N())
 	var err error
 	if r.Signer, err = sign.NewSigner(s.Keyring, s.Scheme, r.ID, key); err != nil {
 		return nil, err
@@ -138,6 +141,17 @@ func (r *Driver) later(t Task, done func()) {
 
 // Give steps the core with an input that no peer has sent.
 func (r *Driver) Give(in core.Input) { r.env.Step(func(now clock.Instant) { r.Host.Step(now, in) }) }
+
+// Hear gives the host a peer's valid message, unless the filter of package sign drops it. Attackers see every message.
+func (r *Driver) Hear(now clock.Instant, env *wire.Envelope, from group.ID) {
+	if !r.byzantine {
+		r.filter.SetNeeds(rules.Needs(r.Host.Core()))
+		env = r.filter.Filter(from, env)
+	}
+	if env != nil {
+		r.Host.Hear(now, env, from)
+	}
+}
 
 // Apply gives the host an input and carries out what follows.
 func (r *Driver) Apply(input func(now clock.Instant)) {

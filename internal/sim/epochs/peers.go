@@ -50,7 +50,7 @@ func (y *dynasty) arrive(from *term, at *site, env *wire.Envelope) {
 	if from.site.lied(from.reign) && !t.reign.Accepts(from.ID, env) {
 		return
 	}
-	t.Step(func(now clock.Instant) { t.Host.Hear(now, env, from.ID) })
+	t.Step(func(now clock.Instant) { t.Hear(now, env, from.ID) })
 }
 
 // reaches reports whether two machines can speak to each other now.

@@ -211,7 +211,7 @@ func (d *dweller) Send(sends []effect.Send, signed []*wire.Envelope) {
 			}
 			l.at(l.network.Arrivals(nil, l.now, d.ID, to, s.Class, false)[0], func() {
 				if other.times == times {
-					other.bring(func(now clock.Instant) { other.Host.Hear(now, env, d.ID) })
+					other.bring(func(now clock.Instant) { other.Hear(now, env, d.ID) })
 				}
 			})
 		}

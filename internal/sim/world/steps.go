@@ -56,9 +56,12 @@ func (w *world) hear(n *node, e *kernel.Event) {
 		w.ledger.heard(n.ID, e.Env)
 	}
 	n.Step(func(now clock.Instant) {
-		if e.From == n.ID {
+		switch {
+		case e.From == n.ID:
 			n.Host.Own(now, e.Env, e.Said)
-		} else {
+		case w.plan.threshold || w.options.Seed%4 == 0:
+			n.Hear(now, e.Env, e.From)
+		default: // a real filter lags behind the core, which must therefore not depend on it
 			n.Host.Hear(now, e.Env, e.From)
 		}
 	})
