@@ -51,6 +51,10 @@ type Cluster struct {
 	// Survivors is the digest of the checkpoint with which survivors of the epoch before have begun this one; all zero if
 	// the cluster has decided it, or it is the first.
 	Survivors [32]byte
+	// BegunBy is a digest of the reconfiguration that began this epoch, addresses and operators included. Digest covers
+	// it, so each reconfiguration names its predecessor. It is zero before rules 7, in a new cluster, and after a forced
+	// reconfiguration. A reset leaves it unchanged.
+	BegunBy [32]byte
 
 	// ApplicationVersion is as which version of itself the application acts. It is the same at all replicas, and changes
 	// at one ordinal.

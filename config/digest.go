@@ -54,6 +54,10 @@ func (c Cluster) Digest() [32]byte {
 		str("survivors")
 		b = append(b, c.Survivors[:]...)
 	}
+	if c.BegunBy != [32]byte{} {
+		str("begun_by")
+		b = append(b, c.BegunBy[:]...)
+	}
 	if c.ApplicationVersion != 0 {
 		str("application_version")
 		u64(c.ApplicationVersion)

@@ -30,7 +30,7 @@ type Edits struct {
 func (c Cluster) Edit(e Edits) (Cluster, error) {
 	before := c
 	c.Clients, c.Readers, c.Replicas = slices.Clone(c.Clients), slices.Clone(c.Readers), slices.Clone(c.Replicas)
-	c.Survivors = [32]byte{} // the next epoch begins in another way
+	c.Survivors, c.BegunBy = [32]byte{}, [32]byte{} // the next epoch begins in another way
 	var problems []*Problem
 	for _, text := range e.Settings {
 		problems = append(problems, c.change(text)...)
@@ -64,6 +64,7 @@ var fixedSettings = map[string]string{
 	"epoch": "omit it: every change increments it",
 
 	"survivors": "leave it out: prime change --survivors sets it",
+	"begun_by":  "omit it: every change sets it",
 	"reset":     "make a new cluster of ephemeral replicas with prime init --reset",
 }
 

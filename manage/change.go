@@ -110,11 +110,21 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 		return p.already(OutcomeUnchanged, "nothing to change: the cluster already has this configuration")
 	}
 	p.next.Epoch++
+	p.next.BegunBy = reconfig.BegunBy(p.change())
 	p.show()
 	if c.DryRun {
 		return p.result(OutcomePlanned, "nothing has changed")
 	}
 	return c.carryOut(p, signers)
+}
+
+// change returns the planned change, without a deadline and absent replicas.
+func (p *plan) change() reconfig.Change {
+	c := reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch, Before: p.running.Digest(), Next: p.next}
+	if p.then != nil { // a dry run needs no operators
+		c.Operators = *p.then
+	}
+	return c
 }
 
 // carryOut signs the change and submits it, or writes it to a file.
@@ -133,8 +143,9 @@ func (c *Change) carryOut(p *plan, signers []reconfig.Signer) (*Result, error) {
 	if err := p.confirm("sign this change?"); err != nil {
 		return nil, err
 	}
-	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
-		Before: p.running.Digest(), Next: p.next, Until: c.until(p.running.Now()), Absent: absent, Operators: *p.then})
+	change := p.change()
+	change.Until, change.Absent = c.until(p.running.Now()), absent
+	p.document, err = reconfig.NewDocument(change)
 	if err != nil {
 		return nil, err
 	}

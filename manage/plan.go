@@ -106,7 +106,9 @@ func (p *plan) refresh(operators *reconfig.Operators) {
 
 // differences is everything that the change would make different.
 func (p *plan) differences() []config.Difference {
-	return append(p.running.Differences(p.next), clusterdir.OperatorDifferences(p.running.Operators, p.then)...)
+	next := p.next
+	next.BegunBy = p.running.BegunBy // derived from the rest
+	return append(p.running.Differences(next), clusterdir.OperatorDifferences(p.running.Operators, p.then)...)
 }
 
 // until is when the signed change ends, for people.

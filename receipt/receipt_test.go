@@ -244,6 +244,19 @@ func TestAfterChangeOfOperators(t *testing.T) {
 // TestMadeUpChanges: changes whose digests fit lead nowhere without the right signatures, in neither direction.
 func TestMadeUpChanges(t *testing.T) {
 	t.Parallel()
+	for _, rules := range []int{6, config.NewestRules} {
+		madeUpChanges(t, func() *history {
+			h := newHistory()
+			if rules == 6 {
+				l := &h.epochs[0].Limits
+				h.epochs[0].Rules, l.OriginRate, l.ProposalRate, l.CheckpointInterval = rules, 0, 0, 0
+			}
+			return h
+		})
+	}
+}
+
+func madeUpChanges(t *testing.T, newHistory func() *history) {
 	h := newHistory().renew(1, "s1", "alice")
 	trust := h.trust(2)
 
@@ -251,8 +264,8 @@ func TestMadeUpChanges(t *testing.T) {
 	past.epochs[0].Replicas[0].PublicKey, past.epochs[0].Replicas[1].PublicKey = public("x1"), public("x2")
 	past.operators[0] = "mallory"
 	past.change("alice", func(c *reconfig.Change) { c.Next = trust.Cluster })
-	if err := reconfig.Linked(past.changes, trust.Cluster); err != nil {
-		t.Fatal(err)
+	if err := reconfig.Linked(past.changes, trust.Cluster); (err == nil) != (trust.Cluster.Rules == 6) {
+		t.Fatalf("under rules %d, the digests of a made-up past give %v", trust.Cluster.Rules, err)
 	}
 	renewed := newHistory() // r1 says that r2 had another key, too
 	renewed.epochs[0].Replicas[1].PublicKey = public("x2")

@@ -41,11 +41,10 @@ func (p *plan) newOperators(tb testing.TB) *operators {
 	return o
 }
 
-// change changes a running cluster: the replicas vote, but for those that are away, and one of them submits the
-// decision.
-func (o *operators) change(tb testing.TB, running config.Cluster, edits config.Edits, away ...int) config.Cluster {
+// document returns the signed change that makes the edits.
+func (o *operators) document(tb testing.TB, running config.Cluster, edits config.Edits,
+	away ...int) *reconfig.Document {
 	tb.Helper()
-	ctx := within(tb)
 	next, err := running.Edit(edits)
 	if err != nil {
 		tb.Fatal(err)
@@ -59,6 +58,16 @@ func (o *operators) change(tb testing.TB, running config.Cluster, edits config.E
 		tb.Fatal(err)
 	}
 	d.Sign(o.key)
+	return d
+}
+
+// change changes a running cluster: the replicas vote, but for those that are away, and one of them submits the
+// decision.
+func (o *operators) change(tb testing.TB, running config.Cluster, edits config.Edits, away ...int) config.Cluster {
+	tb.Helper()
+	ctx := within(tb)
+	d := o.document(tb, running, edits, away...)
+	next := d.Change.Next
 	var votes []reconfig.Vote
 	var last *operator.Conn
 	for _, r := range running.Replicas {

@@ -135,11 +135,7 @@ func TestClientsThroughChanges(t *testing.T) {
 		id := i + 2
 		r, public := newcomer(t, id)
 		edits.Replace = []config.Replica{public}
-		next, err := running.Edit(edits)
-		if err != nil {
-			t.Fatal(err)
-		}
-		next.Epoch++
+		next := o.document(t, running, edits).Change.Next
 		r.join(t, o, next)
 		running = o.change(t, running, edits)
 		all[id-1] = r

@@ -19,13 +19,14 @@ import (
 
 // impostor answers what replicas ask, with the key of one that is compromised.
 type impostor struct {
+	state operator.State
 	chain []*reconfig.Document
 	asked chan struct{} // gets something for each question about its changes
 }
 
 var errImpostor = errors.New("no")
 
-func (m *impostor) State() operator.State                                { return operator.State{} }
+func (m *impostor) State() operator.State                                { return m.state }
 func (m *impostor) Vote(*reconfig.Document) (v reconfig.Vote, err error) { return v, errImpostor }
 func (m *impostor) Decide(context.Context, []byte) (uint64, error)       { return 0, errImpostor }
 func (m *impostor) Find([32]byte) *reconfig.Document                     { return nil }

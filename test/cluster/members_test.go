@@ -190,11 +190,7 @@ func membersChange(t *testing.T, simple bool) {
 		}
 		fresh, edits.Add = append(fresh, r), append(edits.Add, public)
 	}
-	next, err := running.Edit(edits)
-	if err != nil {
-		t.Fatal(err)
-	}
-	next.Epoch++
+	next := o.document(t, running, edits).Change.Next
 	for _, r := range fresh { // before the cluster needs them
 		r.join(t, o, next)
 	}

@@ -42,6 +42,9 @@ type Chain struct {
 	proposed []proposal  // the oldest first
 	there    bool        // the folder is, durably
 	room     int         // keptBytes, but in tests
+
+	bridge      []*Document     // see Bridge
+	unconfirmed map[uint32]bool // the epochs of begun whose documents are not served
 }
 
 type proposal struct {
@@ -55,7 +58,7 @@ func (p proposal) file() string { return proposedPrefix + strconv.Itoa(p.number)
 
 // OpenChain reads the changes in dir, a replica's folder. There may be none.
 func OpenChain(dir string) (*Chain, error) {
-	c := &Chain{dir: filepath.Join(dir, chainFolder), room: keptBytes}
+	c := &Chain{dir: filepath.Join(dir, chainFolder), room: keptBytes, unconfirmed: map[uint32]bool{}}
 	entries, err := os.ReadDir(c.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
@@ -95,6 +98,7 @@ func OpenChain(dir string) (*Chain, error) {
 	}
 	slices.SortFunc(c.proposed, func(a, b proposal) int { return a.number - b.number })
 	slices.SortFunc(c.begun, func(a, b *Document) int { return cmp.Compare(a.Change.Epoch, b.Change.Epoch) })
+	c.readMarkers(entries)
 	for i, d := range c.begun[min(1, len(c.begun)):] {
 		if err := follows(c.begun[i], d); err != nil {
 			return nil, err
@@ -232,9 +236,10 @@ func (c *Chain) ofOperators() (first time.Time, count int) {
 	return first, count
 }
 
-// expire drops changes that cannot be decided any more: ordered time never falls.
+// expire drops changes that cannot be decided any more: ordered time never falls. Key rotations stay until their
+// epoch ends, because they are counted, and the requesting replica chooses their deadline.
 func (c *Chain) expire(ordered int64) {
-	c.dropAll(func(d *Document) bool { return d.Change.Until.UnixNano() < ordered })
+	c.dropAll(func(d *Document) bool { return d.Change.Renewal == nil && d.Change.Until.UnixNano() < ordered })
 }
 
 // dropAll drops the proposals that nobody needs.
@@ -267,23 +272,16 @@ func (c *Chain) find(digest [32]byte) *Document {
 	return nil
 }
 
-// Begin notes that the epoch of a change has begun. It is durable when Begin returns. Epochs begin in order.
+// Begin notes that the epoch of a confirmed change has begun. It is durable when Begin returns. Epochs begin in order.
 func (c *Chain) Begin(d *Document) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if begun, err := c.has(d); begun || err != nil {
 		return err
 	}
-	if n := len(c.begun); n > 0 {
-		if err := follows(c.begun[n-1], d); err != nil {
-			return err
-		}
-	}
-	c.keepFormer(d)
-	if err := c.write(begunFile(d), d.Encode()); err != nil {
+	if err := c.extend(d); err != nil {
 		return err
 	}
-	c.begun, c.digests = append(c.begun, d), append(c.digests, d.Digest())
 	c.dropAll(func(other *Document) bool { return other.Change.Epoch <= d.Change.Epoch })
 	c.shorten()
 	return nil
@@ -309,7 +307,7 @@ func (c *Chain) has(d *Document) (bool, error) {
 	return false, nil
 }
 
-// After is the changes that began later epochs, ascending.
+// After is the changes that began later epochs, ascending. Use Served for answers to others.
 func (c *Chain) After(epoch uint32) []*Document {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -102,7 +102,7 @@ func TestSignatures(t *testing.T) {
 		if x.old != "" && changed == text {
 			t.Errorf("%s: nothing has changed", name)
 		}
-		read, err := reconfig.ParseDocument([]byte(changed))
+		read, err := reconfig.ParseDocument(reconfig.Rehashed([]byte(changed)))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue

@@ -83,6 +83,7 @@ func NewDocument(c Change) (*Document, error) {
 	if c.Survivors != nil {
 		c.Next.Survivors = c.Survivors.Digest
 	}
+	c.Next.BegunBy = BegunBy(c)
 	d := Document{Change: c, next: string(c.Next.EncodeSigned())}
 	return ParseDocument(d.Encode()) // so that whatever is made can be read
 }
@@ -263,7 +264,7 @@ func (d *Document) parseNext() error {
 			next.Epoch, c.Epoch)
 	}
 	c.Next = next
-	return nil
+	return d.checkBegunBy()
 }
 
 // within says in which part of a document faults are.

@@ -82,6 +82,8 @@ func (c *Chain) shorten() {
 	}
 	for _, d := range old {
 		_ = os.Remove(filepath.Join(c.dir, begunFile(d))) // the next start tries again
+		_ = os.Remove(filepath.Join(c.dir, markerFile(d)))
+		delete(c.unconfirmed, d.Change.Epoch)
 	}
 	c.gone, c.begun, c.digests = g, slices.Clone(c.begun[len(old):]), slices.Clone(c.digests[len(old):])
 }

@@ -118,6 +118,7 @@ func rewritten(t *testing.T, d *reconfig.Document, key ed25519.PrivateKey, chall
 	if err != nil {
 		t.Fatal(err)
 	}
+	text = reconfig.Rehashed(text)
 	outside, err := reconfig.Outside(text)
 	if err != nil {
 		t.Fatal(err)
@@ -154,7 +155,7 @@ func TestRenewalsAreShort(t *testing.T) {
 	change := next(running)
 	text := strings.Replace(string(document(t, change).Encode()), "# The replicas, by",
 		"# "+strings.Repeat("x", 20<<10)+"\\n# The replicas, by", 1)
-	long, err := reconfig.ParseDocument([]byte(text))
+	long, err := reconfig.ParseDocument(reconfig.Rehashed([]byte(text)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -168,6 +168,7 @@ func (d *Document) checkRenewal(running config.Cluster, operators Operators) err
 		return err
 	}
 	takeAddresses(&next, c.Next)
+	next.BegunBy = c.Next.BegunBy // verified when the document was read
 	statement, moves := certified(running, r, now)
 	if moves {
 		next.Replicas[slices.IndexFunc(next.Replicas,

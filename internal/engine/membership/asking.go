@@ -2,6 +2,7 @@ package membership
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
@@ -29,6 +30,7 @@ type asked struct {
 	at       clock.Instant // when the answer came
 	open     bool          // it was asked, and there is no answer yet
 	before   bool          // it was asked at least once
+	outcomes int           // how often it was answered, or has failed
 	patience time.Duration
 	wanted   uint64 // the last turn in which a rule wanted to know it
 }
@@ -80,6 +82,11 @@ func (i *inquiry) refusal(q Question) error {
 	return nil
 }
 
+// awaits reports whether a question on a topic, wanted in this turn, has been neither answered nor timed out yet.
+func (i *inquiry) awaits(topic Topic) bool {
+	return slices.ContainsFunc(i.wanted, func(q Question) bool { return q.Topic == topic && i.known[q].outcomes == 0 })
+}
+
 // begin begins to apply the rules.
 func (i *inquiry) begin(now clock.Instant) {
 	i.now, i.wanted = now, i.wanted[:0]
@@ -122,12 +129,20 @@ func (i *inquiry) answered(now clock.Instant, q Question, got Answer) {
 		return
 	}
 	a.open, a.err = false, got.Err
+	a.outcomes++
 	if got.Err != nil {
 		a.patience = min(2*a.patience, AnswerTime)
 		return
 	}
 	if len(got.Changes) > 0 {
 		got.digest = got.Changes[0].Digest()
+	}
+	if q.Topic == AskChain && q.To.Key != "" {
+		got.digests = make(map[[32]byte]bool, len(got.Changes))
+		for _, d := range got.Changes {
+			got.digests[d.Digest()] = true
+		}
+		got.Changes = nil
 	}
 	a.answer, a.at = &got, now
 }

@@ -157,8 +157,11 @@ func (m *Member) hasBegun(next *config.Cluster, change [32]byte) bool {
 // knows, which was away for long; nil if none can be proven. The changes before that one are kept.
 //
 // Anybody may tell them: each is signed by those whom the one before names. Whether the cluster has decided them nobody
-// can tell from that. So f+1 replicas have to prove that the last one has begun their epoch.
+// can tell from that. So f+1 replicas have to prove that the last one has begun their epoch. The earlier ones
+// need confirmation too, but members that joined later do not have them. So the replica takes a chain with unconfirmed
+// changes if no peer shows a better one.
 func (m *Member) trace() *reconfig.Document {
+	var best tracedChain
 	for _, p := range m.others {
 		p.Key = ""
 		a := m.ask(Question{Topic: AskChain, To: p, Epoch: m.cfg.Cluster.Epoch})
@@ -173,14 +176,63 @@ func (m *Member) trace() *reconfig.Document {
 		if !m.hasBegun(a.next, last.Digest()) {
 			continue
 		}
-		for _, d := range a.Changes[:len(a.Changes)-1] {
-			if m.cfg.Changes.Begin(d) != nil {
-				return nil
+		t := m.confirm(a)
+		if t.unconfirmed == 0 {
+			return m.store(t)
+		}
+		if best.changes == nil || t.unconfirmed < best.unconfirmed {
+			best = t
+		}
+	}
+	if best.changes == nil || m.awaits(AskChain) {
+		return nil
+	}
+	return m.store(best)
+}
+
+// tracedChain is a valid chain whose last change is confirmed.
+type tracedChain struct {
+	changes     []*reconfig.Document
+	confirmed   []bool // by change
+	unconfirmed int    // how many are not
+}
+
+// confirm compares a chain with those of the replicas of the epoch that it leads to.
+func (m *Member) confirm(a *Answer) tracedChain {
+	t, peers := tracedChain{changes: a.Changes}, m.without(PeersOf(a.next))
+	t.confirmed = reconfig.Confirmed(a.Changes, func(i int) bool {
+		count := 0
+		for _, p := range peers {
+			shown := m.ask(Question{Topic: AskChain, To: p, Epoch: m.cfg.Cluster.Epoch})
+			if shown != nil && shown.digests[a.digestOf(i)] {
+				count++
 			}
 		}
-		return last
+		if count > a.next.F {
+			return true
+		}
+		t.unconfirmed++
+		return false
+	})
+	return t
+}
+
+// store keeps the changes before the last one, and returns the last one; nil if they cannot be stored.
+func (m *Member) store(t tracedChain) *reconfig.Document {
+	last := len(t.changes) - 1
+	from := min(last, len(m.cfg.Changes.After(m.cfg.Cluster.Epoch))) // stored in an earlier turn
+	for i := from; i < last; i++ {
+		if !t.confirmed[i] {
+			continue
+		}
+		m.cfg.Changes.Bridge(t.changes[from:i])
+		if m.cfg.Changes.Begin(t.changes[i]) != nil {
+			return nil
+		}
+		from = i + 1
 	}
-	return nil
+	m.cfg.Changes.Bridge(t.changes[from:last])
+	return t.changes[last]
 }
 
 // leadsTo is the configuration to which changes lead from the epoch; nil if they do not follow it.

@@ -36,6 +36,8 @@ type Changes interface {
 	Keep(*reconfig.Document) error
 	// Begin notes that the epoch of a change has begun.
 	Begin(*reconfig.Document) error
+	// Bridge supplies unconfirmed changes that lead to the next one that begins. They are never shown to others.
+	Bridge(unconfirmed []*reconfig.Document)
 }
 
 // Config is what does not change about a replica in one epoch.

@@ -64,9 +64,11 @@ type Answer struct {
 	Vote    reconfig.Vote        // to AskVote
 	Notice  reconfig.Notice      // to AskReset
 
-	digest [32]byte        // of the first change
-	next   *config.Cluster // to which the changes lead; nil: they lead nowhere, or nobody has looked yet
-	judged bool            // somebody has
+	digest  [32]byte          // of the first change
+	digests map[[32]byte]bool // of all changes, if a replica has proved its key for AskChain; Changes is dropped then
+	next    *config.Cluster   // to which the changes lead; nil: they lead nowhere, or nobody has looked yet
+	hashed  [][32]byte        // see digestOf
+	judged  bool              // somebody has
 }
 
 // first is the change that began an epoch, if the answer says so.
@@ -75,4 +77,12 @@ func (a *Answer) first(epoch uint32) *reconfig.Document {
 		return nil
 	}
 	return a.Changes[0]
+}
+
+// digestOf returns the digest of a.Changes[i]. The documents of an answer are hashed only once.
+func (a *Answer) digestOf(i int) [32]byte {
+	for len(a.hashed) <= i {
+		a.hashed = append(a.hashed, a.Changes[len(a.hashed)].Digest())
+	}
+	return a.hashed[i]
 }

@@ -200,6 +200,7 @@ func TestTrust(t *testing.T) {
 	}
 	later.Replicas[2], later.Replicas[3] = trusted.Replicas[2], trusted.Replicas[3]
 	later.Replicas[1] = trusted.Replicas[1]
+	later = must(reconfig.ParseDocument(change("anna"))).Change.Next
 	signed := func(changes ...json.RawMessage) *File { // by a new key and an old one
 		from := checkpoint(t, "state")
 		d := prove(later, from, append(said(later, "x", from, 1), said(later, "r", from, 2)...))

@@ -223,13 +223,37 @@ func (c *Running) follow(ctx context.Context, operators *reconfig.Operators,
 			continue
 		}
 		cluster, after, followed := reconfig.Follow(c.Cluster, *operators, chain)
-		if err = followed; err == nil && cluster.Digest() == digest {
-			return cluster, &after, nil
+		if err = followed; err == nil && len(chain) > 0 && cluster.Digest() == digest {
+			if c.confirms(ctx, chain[len(chain)-1]) {
+				return cluster, &after, nil
+			}
+			err = errors.New("too few replicas confirm the addresses of the last reconfiguration")
 		}
 	}
 	return next, nil, fmt.Errorf("%s is from epoch %d, and no valid chain of reconfigurations leads from it to the "+
 		"current configuration (%w); copy it and %s from a replica directory",
 		config.ClusterFile, c.Epoch, err, reconfig.OperatorsFile)
+}
+
+// confirms reports whether the addresses can be trusted in a document that one replica has shown, and that leads to the
+// digest of the running configuration. No signature covers the addresses in a key rotation or a reset.
+func (c *Running) confirms(ctx context.Context, d *reconfig.Document) bool {
+	next := &d.Change.Next
+	same := func(a, b config.Replica) bool {
+		return a.PeerAddress == b.PeerAddress && a.ClientAddress == b.ClientAddress
+	}
+	if d.Change.NamedByNext() || d.Change.Renewal == nil && d.Change.Reset == nil ||
+		slices.EqualFunc(c.Replicas, next.Replicas, same) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	_, own, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return false
+	}
+	shown := operator.Following(ctx, operator.Replicas(next), next.F+1, own, next.Epoch-1)
+	return shown != nil && shown.Digest() == d.Digest()
 }
 
 // Behind is how many ordinals a replica has to catch up with; 0 if no more than those that are under way.

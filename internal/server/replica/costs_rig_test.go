@@ -65,7 +65,7 @@ type fullMember struct {
 	roll      *reconfig.Roll
 }
 
-func (m *fullMember) Chain(after uint32) []*reconfig.Document { return m.chain.After(after) }
+func (m *fullMember) Chain(after uint32) []*reconfig.Document { return m.chain.Served(after) }
 func (m *fullMember) Find(change [32]byte) *reconfig.Document { return m.chain.Find(change) }
 
 func (m *fullMember) Reset(_ uint32, heard reconfig.Notice) (reconfig.Notice, error) {
@@ -154,6 +154,8 @@ func (m *fullMember) fillChain(t *testing.T) {
 	const placeholder = 987654321
 	marker := [32]byte{0xab, 0xcd}
 	next.Epoch, next.Clients = placeholder, nil
+	// Under rules 6 the documents do not contain their own digests, so a template can produce them.
+	next.Rules, next.Limits.OriginRate, next.Limits.ProposalRate, next.Limits.CheckpointInterval = 6, 0, 0, 0
 	small := document(marker, next, reconfig.Operators{Quorum: 1, Keys: m.operators.Keys[:1]})
 	template, before := string(small.Encode()), marker
 	next.Epoch = 2
@@ -163,7 +165,7 @@ func (m *fullMember) fillChain(t *testing.T) {
 		before = next.Digest()
 		next.Epoch++
 	}
-	next.Clients = m.cfg.Cluster.Clients
+	next.Rules, next.Limits, next.Clients = m.cfg.Cluster.Rules, m.cfg.Cluster.Limits, m.cfg.Cluster.Clients
 	m.largest = document(before, next, m.operators)
 	for i := range m.operators.Keys {
 		m.largest.Sign(gatewaytest.Key(fmt.Sprint("operator", i)))

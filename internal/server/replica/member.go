@@ -216,7 +216,7 @@ func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, er
 }
 
 // Chain implements operator.Member.
-func (m member) Chain(after uint32) []*reconfig.Document { return m.replica.changes.After(after) }
+func (m member) Chain(after uint32) []*reconfig.Document { return m.replica.changes.Served(after) }
 
 // Find implements operator.Member.
 func (m member) Find(change [32]byte) *reconfig.Document { return m.replica.changes.Find(change) }

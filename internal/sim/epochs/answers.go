@@ -30,7 +30,7 @@ func (s *site) answers(asks *term, r *membership.Request) (a membership.Answer, 
 	case membership.AskReport:
 		a.Report = t.report()
 	case membership.AskNext, membership.AskChain:
-		a.Changes = s.After(r.Epoch)
+		a.Changes = s.served(r.Epoch)
 		if r.Topic == membership.AskNext {
 			a.Changes = a.Changes[:min(1, len(a.Changes))]
 		}

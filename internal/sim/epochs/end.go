@@ -55,7 +55,7 @@ func (t *term) leave(next *reign) {
 	y, s := t.world, t.site
 	y.end(s)
 	t.cut = y.rng.IntN(2) == 0
-	if s.after(next.before.Cluster.Epoch) == nil && !y.writes(s, func() { s.begun = append(s.begun, next) }) {
+	if s.after(next.before.Cluster.Epoch) == nil && !y.writes(s, func() { s.extend(next) }) {
 		return
 	}
 	if !y.writes(s, func() { s.running = next }) {

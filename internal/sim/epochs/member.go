@@ -232,10 +232,39 @@ func (s *site) Begin(d *reconfig.Document) error {
 	if last := len(s.begun) - 1; last >= 0 && s.begun[last].Cluster.Epoch >= next.Cluster.Epoch {
 		return errors.New("another change has begun the epoch")
 	}
-	if !s.world.writes(s, func() { s.begun = append(s.begun, next) }) {
+	if !s.world.writes(s, func() { s.extend(next) }) {
 		return errFallen
 	}
 	return nil
+}
+
+// Bridge implements membership.Changes.
+func (s *site) Bridge(unconfirmed []*reconfig.Document) {
+	s.bridge = nil
+	for _, d := range unconfirmed {
+		r, err := s.world.reignOf(d)
+		if err != nil {
+			s.world.fail("%s keeps an invalid reconfiguration: %v", s, err)
+			return
+		}
+		s.bridge = append(s.bridge, r)
+	}
+}
+
+// extend stores a confirmed change, after the unconfirmed ones that lead to it.
+func (s *site) extend(next *reign) {
+	if n := len(s.bridge); n > 0 && s.bridge[n-1].Cluster.Epoch+1 == next.Cluster.Epoch {
+		s.begun, s.unserved = append(s.begun, s.bridge...), append(s.unserved, s.bridge...)
+	}
+	s.begun, s.bridge = append(s.begun, next), nil
+	s.unserved = slices.DeleteFunc(s.unserved, func(r *reign) bool { return r == next })
+}
+
+// served is After without the unconfirmed changes.
+func (s *site) served(epoch uint32) []*reconfig.Document {
+	return slices.DeleteFunc(s.After(epoch), func(d *reconfig.Document) bool {
+		return slices.ContainsFunc(s.unserved, func(r *reign) bool { return r.document == d })
+	})
 }
 
 // hostOf is the machine at the address of a replica.

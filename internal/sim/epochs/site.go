@@ -103,6 +103,8 @@ type site struct {
 	wants    []*reign            // that it has voted for
 	ending   host.Ended          //
 	renewals membership.Renewals // of which it knows
+	bridge   []*reign            // see Bridge
+	unserved []*reign            // of begun, those whose changes are unconfirmed
 	marked   uint32              // epoch in which it has begun a log
 	newest   *driver.Checkpoint  // the newest checkpoint that a quorum has
 }

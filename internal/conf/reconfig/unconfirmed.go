@@ -1,0 +1,95 @@
+package reconfig
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/primebft/prime/internal/sys/fsutil"
+)
+
+// A returning replica may need documents that too few of its peers still have to confirm them. Their signatures are
+// valid, but a faulty peer may have altered the rest. The replica stores them with a marker file. It never serves them,
+// and its chain never ends with one, so it never runs with their addresses.
+
+const markerSuffix = ".unconfirmed"
+
+func markerFile(d *Document) string { return fmt.Sprint(d.Change.Epoch, markerSuffix) }
+
+// Bridge supplies unconfirmed documents that continue the chain. They are stored only if the next call of Begin has
+// their successor.
+func (c *Chain) Bridge(unconfirmed []*Document) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bridge = slices.Clone(unconfirmed)
+}
+
+// Served is After without the unconfirmed documents.
+func (c *Chain) Served(epoch uint32) []*Document {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(c.begun), func(d *Document) bool {
+		return d.Change.Epoch <= epoch || c.unconfirmed[d.Change.Epoch]
+	})
+}
+
+// extend appends a confirmed document, after the bridge if that leads to it. The caller holds mu.
+func (c *Chain) extend(d *Document) error {
+	all := []*Document{d}
+	if n := len(c.bridge); n > 0 && follows(c.bridge[n-1], d) == nil {
+		all = slices.Concat(c.bridge, all)
+	}
+	if err := Linked(slices.Concat(c.begun[max(0, len(c.begun)-1):], all), d.Change.Next); err != nil {
+		return err
+	}
+	c.keepFormer(all[0])
+	for _, next := range all {
+		if next != d {
+			if err := c.write(markerFile(next), nil); err != nil {
+				return err
+			}
+		}
+		if err := c.write(begunFile(next), next.Encode()); err != nil {
+			return err
+		}
+	}
+	if err := c.removeMarker(d); err != nil {
+		return err
+	}
+	for _, next := range all {
+		c.begun, c.digests = append(c.begun, next), append(c.digests, next.Digest())
+		c.unconfirmed[next.Change.Epoch] = next != d
+	}
+	c.bridge = nil
+	return nil
+}
+
+// removeMarker durably removes the marker that an interrupted call of extend may have left for the epoch of d.
+func (c *Chain) removeMarker(d *Document) error {
+	err := os.Remove(filepath.Join(c.dir, markerFile(d)))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err = errors.Join(err, fsutil.SyncFolder(c.dir)); err != nil {
+		return fmt.Errorf("cannot store the reconfiguration: %w; the data directory must be writable", err)
+	}
+	return nil
+}
+
+// readMarkers notes the unconfirmed documents, and ignores those that a crash has left without a confirmed successor.
+func (c *Chain) readMarkers(entries []fs.DirEntry) {
+	for _, e := range entries {
+		digits, ok := strings.CutSuffix(e.Name(), markerSuffix)
+		if epoch, err := strconv.ParseUint(digits, 10, 32); ok && err == nil {
+			c.unconfirmed[uint32(epoch)] = true
+		}
+	}
+	for n := len(c.begun); n > 0 && c.unconfirmed[c.begun[n-1].Change.Epoch]; n-- {
+		c.begun = c.begun[:n-1]
+	}
+}

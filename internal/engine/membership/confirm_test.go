@@ -1,0 +1,57 @@
+package membership_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
+)
+
+// TestServesOnlyConfirmedChanges has r1, which answers first, show a returning replica a rotation with a false address.
+// The replica always continues. It serves the true rotation if that is confirmed, and otherwise none.
+func TestServesOnlyConfirmedChanges(t *testing.T) {
+	t.Parallel()
+	for _, x := range []struct {
+		rules           int
+		r3HasIt, served bool
+	}{{6, true, true}, {6, false, false}, {7, false, true}} {
+		running := cluster(t, 1, 0)
+		if l := &running.Limits; x.rules == 6 {
+			running.Rules, l.OriginRate, l.ProposalRate, l.CheckpointInterval = 6, 0, 0, 0
+		}
+		first := renewal(t, running, 1, "r1 renewed")
+		last := renewal(t, first.Change.Next, 2, "r2 renewed")
+		c := first.Change
+		c.Next.Replicas = slices.Clone(c.Next.Replicas)
+		c.Next.Replicas[2].ClientAddress = "127.0.0.1:9"
+		altered, err := reconfig.NewDocument(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		chains := map[int][]*reconfig.Document{1: {altered, last}, 2: {first, last}, 3: {last}}
+		if x.r3HasIt {
+			chains[3] = chains[2]
+		}
+		s, begun := newSubject(t, running, nil), shows(changesBy{"r2 renewed": last, "r3": last})
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			if r.Topic == membership.AskChain {
+				return &membership.Answer{Changes: chains[r.To.ID]}
+			}
+			return begun(by, r)
+		}
+		if out := s.looks(3, alone); out.Follow != last {
+			t.Fatalf("%+v: the replica does not continue", x)
+		}
+		want := []*reconfig.Document{last}
+		if x.served {
+			want = chains[2]
+		}
+		if err := s.changes.Begin(last); err != nil || len(s.changes.After(0)) != 2 {
+			t.Errorf("%+v: the chain is incomplete: %v", x, err)
+		}
+		if got := s.changes.Served(0); !slices.Equal(got, want) {
+			t.Errorf("%+v: serves %d changes, want %d; the altered one: %v", x, len(got), len(want), got[0] == altered)
+		}
+	}
+}
