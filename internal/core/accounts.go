@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
@@ -18,6 +19,41 @@ const (
 	leastWork   = 1 << 16 // allowed with any windows
 	answerBytes = 1 << 20 // a FETCH may bring four of the largest requests if that is more
 )
+
+// From rules 7 on, the answers to one peer share limits.origin_rate. Each kind has that rate divided by one of these
+// numbers. Catch-up gets the rest, and a share of the bytes that are executed meanwhile.
+const (
+	fetchDivisor = 4 // fetched requests; half of this without reconciliation
+	proofDivisor = 8 // each of: recalled messages, resent ordinals and acks, and answers to STATUS
+)
+
+// answerRate returns a share of the rate at which one peer is answered.
+func answerRate(l *Limits, divisor int) clock.ByteRate {
+	return clock.ByteRate{PerSecond: l.OriginRate / divisor, Burst: preorder.AckHorizon(l.ProposalRate)}
+}
+
+// credit returns the bytes of answers that a budget allows now. The answer that exceeds them is still sent.
+func (r *Replica) credit(now clock.Instant, b *clock.Budget, divisor int) int {
+	return b.Left(now, answerRate(&r.cfg.Limits, divisor))
+}
+
+// spend charges answers to one of a peer's budgets, and to its budget for catch-up.
+func (r *Replica) spend(now clock.Instant, peer group.ID, b *clock.Budget, divisor, bytes int) {
+	b.Spend(now, answerRate(&r.cfg.Limits, divisor), bytes)
+	r.catchup.Spend(now, peer, bytes)
+}
+
+// sentBytes returns the size of messages that have one recipient each.
+func sentBytes(sends []effect.Send) (bytes int) {
+	for i := range sends {
+		if s := &sends[i]; s.Msg != nil {
+			bytes += wire.FrameSize(s.Msg)
+		} else {
+			bytes += len(s.Signed.Raw)
+		}
+	}
+	return bytes
+}
 
 // windowWork is the limit of work for FETCHes and for resent ordinals. It covers several times all windows.
 func (r *Replica) windowWork() int {
@@ -36,11 +72,42 @@ func (r *Replica) recallWork() int {
 type account struct {
 	until       clock.Instant
 	work, bytes int
+	budget      clock.Budget // lasts beyond the interval
 }
 
 // accounts are those of one peer. Each kind has its own, so that a peer that lacks many requests is still sent
 // proposals. STATUS, RTT-PING, CHECKPOINT and the requests of catch-up are limited where they are handled.
-type accounts struct{ fetch, recall, resend account }
+type accounts struct {
+	fetch, recall, resend account
+	help                  clock.Budget // for answers to STATUS
+}
+
+// freeRecalls records which peers have been sent a message free of charge in the current view.
+type freeRecalls struct {
+	view uint64
+	sent map[wire.Digest]group.Set
+}
+
+// MaxFreeRecalls is the most messages that a view change can need: n REPORTs, and the proposals that they name.
+func MaxFreeRecalls(n int, l Limits) int { return n * (1 + 2*ViewWindow(l)) }
+
+// firstRecall reports whether a view change may wait for a message, and the peer recalls it for the first time in this
+// view. Such messages are REPORTs, and proposals of earlier views that have not been executed.
+func (r *Replica) firstRecall(e *wire.Envelope, peer group.ID) bool {
+	f, view := &r.freeRecalls, r.order.View()
+	if m, ok := e.Msg.(*wire.PrePrepare); ok && (m.View >= view || m.Ordinal <= r.executed()) {
+		return false
+	}
+	if f.sent == nil || f.view != view {
+		*f = freeRecalls{view, map[wire.Digest]group.Set{}}
+	}
+	peers := f.sent[e.Digest]
+	if peers.Has(peer) || peers == 0 && len(f.sent) >= MaxFreeRecalls(r.cfg.Group.N(), r.cfg.Limits) {
+		return false
+	}
+	f.sent[e.Digest] = peers.With(peer)
+	return true
+}
 
 // Visits counts the slots that this replica has looked up in its windows and histories. It measures work without a
 // clock.
@@ -50,7 +117,7 @@ func (r *Replica) Visits() uint64 { return r.order.Visits() + r.preorder.Visits(
 // This replica's own request, replayed by a peer, is never served: the WAL would have no reason for an ack to itself.
 func (r *Replica) admit(now clock.Instant, env *wire.Envelope, a *account, limit int, out *effect.Output) bool {
 	if now >= a.until {
-		*a = account{until: now.Add(r.cfg.Timing.Fetch)}
+		*a = account{until: now.Add(r.cfg.Timing.Fetch), budget: a.budget}
 	}
 	if a.work >= limit {
 		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "asks faster than is answered"})
@@ -68,7 +135,19 @@ func (r *Replica) onFetch(now clock.Instant, env *wire.Envelope, out *effect.Out
 	if !r.admit(now, env, a, r.windowWork(), out) {
 		return
 	}
-	a.bytes += r.preorder.OnFetch(now, env, max(answerBytes, 4*r.cfg.Limits.RequestBytes)-a.bytes, out)
+	acks, divisor := &r.accounts[env.Sender.Index()].resend.budget, fetchDivisor
+	if !r.cfg.Limits.Recon {
+		divisor /= 2
+	}
+	if r.credit(now, acks, proofDivisor) == 0 {
+		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "fetches faster than is answered"})
+		return
+	}
+	credit := min(r.credit(now, &a.budget, divisor), max(answerBytes, 4*r.cfg.Limits.RequestBytes)-a.bytes)
+	bytes := r.preorder.OnFetch(now, env, credit, out)
+	a.bytes += bytes
+	r.spend(now, env.Sender, &a.budget, divisor, bytes)
+	r.spend(now, env.Sender, acks, proofDivisor, sentBytes(out.Sends[sends:])-bytes)
 	r.charge(a, before)
 	if slices.ContainsFunc(out.Sends[sends:], func(s effect.Send) bool { return s.Msg != nil }) {
 		a.work += ackWork
@@ -93,11 +172,14 @@ func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall
 		case r.order.PassOn(held, env.Sender):
 			r.suspect.PassedOn(env.Sender)
 			free = true
-		case a.bytes >= answerBytes:
+		case a.bytes < answerBytes && r.firstRecall(held, env.Sender):
+			a.bytes += len(held.Raw)
+		case a.bytes >= answerBytes || r.credit(now, &a.budget, proofDivisor) == 0:
 			out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "recalls faster than is answered"})
 			continue
 		default:
 			a.bytes += len(held.Raw)
+			r.spend(now, env.Sender, &a.budget, proofDivisor, len(held.Raw))
 		}
 		out.Sends = append(out.Sends, effect.Send{To: group.SetOf(env.Sender), Class: wire.Bounded, Signed: held})
 	}

@@ -128,6 +128,14 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 	} else if turns := r.cfg.Group.N() / r.cfg.Group.Rank(); (r.cfg.Self.Index()+r.rounds[i])%turns != 0 {
 		return
 	}
+	// The first answer of a view change is free, because the view change may wait for it.
+	budget, credit, sends := &r.accounts[i].help, answerBytes, len(out.Sends)
+	if !changing {
+		if credit = r.credit(now, budget, proofDivisor); credit == 0 {
+			return
+		}
+		defer func() { r.spend(now, env.Sender, budget, proofDivisor, sentBytes(out.Sends[sends:])) }()
+	}
 	r.helpView(env.Sender, m, out)
 	if collected := r.order.Collected(); m.Executed < collected || m.Executed+uint64(r.cfg.Limits.OrdinalWindow) < r.executed() {
 		r.checkpoints.Lift(now, env.Sender, m, collected, out) // perhaps nobody can tell it what it lacks
@@ -146,7 +154,7 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 		interval = r.cfg.Timing.Retransmit
 	}
 	if m.Executed < r.executed() || m.Executed < r.order.Known() {
-		r.order.Help(now, env.Sender, m.Executed, interval, out)
+		r.order.Help(now, env.Sender, m.Executed, interval, credit, out)
 	}
 }
 

@@ -87,7 +87,10 @@ func (r *Replica) onSegmentAsk(now clock.Instant, env *wire.Envelope, m *wire.Se
 		return
 	}
 	if a, before := &r.accounts[env.Sender.Index()].resend, r.Visits(); r.admit(now, env, a, r.windowWork(), out) {
-		a.bytes += r.order.Resend(env.Sender, m.From, m.To, answerBytes-a.bytes, out)
+		credit := min(answerBytes-a.bytes, r.credit(now, &a.budget, proofDivisor))
+		bytes := r.order.Resend(env.Sender, m.From, m.To, credit, out)
+		a.bytes += bytes
+		r.spend(now, env.Sender, &a.budget, proofDivisor, bytes)
 		r.charge(a, before)
 	}
 }

@@ -108,6 +108,7 @@ func (r *Replica) next(now clock.Instant, out *effect.Output) *ordinal {
 // before are left out; if nothing is left it is a no-op.
 func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 	number, bytes := r.executed()+1, 512+o.bytes
+	segment := 16 + 4*len(o.eligible) // about the ordinal's size in a SEGMENT
 	r.time = o.time
 	d := effect.Delivery{Ordinal: number, Time: r.time}
 	digests, updates := make([]wire.Digest, len(o.requests)), 0
@@ -122,6 +123,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 	var shared inlined
 	for k, request := range o.requests {
 		bytes += len(request.Content) + 768
+		segment += len(request.Content) + len(request.Digest)
 		digests[k] = request.Digest
 		r.since.bytes += len(request.Content)
 		before := len(d.Updates)
@@ -148,6 +150,7 @@ func (r *Replica) deliver(o *ordinal, out *effect.Output) {
 	r.link = effect.Link(r.link, number, r.time, o.eligible, digests)
 	*r.held.Make(number) = executed{bytes: bytes, proof: o.bytes, time: r.time, link: r.link, before: r.vector, eligible: o.eligible}
 	r.heldBytes += bytes
+	r.catchup.Grew(segment)
 	r.vector = o.eligible
 	r.since.ordinals++
 	d.State = r.checkpoint(&d)

@@ -268,7 +268,7 @@ func TestNothingUnasked(t *testing.T) {
 	flood := func() {
 		var out effect.Output
 		for k := range uint64(6) {
-			m, _ := told(&wire.SegmentAsk{From: k * 32, To: k*32 + 32}, p)
+			m, _ := told(&wire.SegmentAsk{From: k * 32, To: k*32 + 32}, p, SegmentBytes)
 			m.Ordinals[0].Time++
 			r.r4.OnSegment(r.now, say(1, m), &out)
 			r.r4.OnOutline(r.now, say(1, outline(k, 150, p)), &out)
@@ -450,7 +450,7 @@ func TestWhatIsHereIsExecuted(t *testing.T) {
 		s.OnOutline(0, say(id, outline(0, wire.Spacing, p)), &out)
 	}
 	asked := out.Sends[len(out.Sends)-1]
-	m, _ := told(asked.Msg.(*wire.SegmentAsk), p)
+	m, _ := told(asked.Msg.(*wire.SegmentAsk), p, SegmentBytes)
 	for id := range asked.To.All() {
 		s.OnSegment(0, say(id, m), &out)
 	}

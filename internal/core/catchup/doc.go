@@ -20,6 +20,7 @@
 //
 // Limits: Active segments are got at once, and no new one while MaxBuffered bytes of them wait, but the first; Outstanding questions to
 // a peer; of each peer MaxAsks questions wait, and it is answered ServeBytes in a Fetch interval and one message more.
+// From rules 7 on, Config.Rate also limits the answers.
 //
 // What was got in this way is known to be right, but not proven to others: no request of it has its origin's signature and no ordinal a
 // certificate. It can be told to others as segments, of which f+1 again vouch.

@@ -1,6 +1,7 @@
 package catchup
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -36,6 +37,7 @@ type History interface {
 type asker struct {
 	credit   int           // bytes that it may still be answered
 	refillAt clock.Instant // when credit is full again
+	budget   clock.Budget  // of Config.Rate
 	asks     []question    // the oldest first, at most MaxAsks
 }
 
@@ -94,6 +96,9 @@ func (s *State) answer(now clock.Instant, to group.ID, h History, out *effect.Ou
 		h.Tell(to, out)
 	}
 	for len(a.asks) > 0 && a.credit > 0 {
+		if a.budget.Left(now, s.cfg.Rate) == 0 {
+			return
+		}
 		q := a.asks[0]
 		if a.asks = a.asks[1:]; len(a.asks) == 0 {
 			a.asks = nil
@@ -107,19 +112,41 @@ func (s *State) answer(now clock.Instant, to group.ID, h History, out *effect.Ou
 			send.Msg = m
 			a.credit -= max(leastCharge, len(m.Links)*len(wire.Digest{}))
 		} else {
-			m, bytes := told(&q.SegmentAsk, h)
+			m, bytes := told(&q.SegmentAsk, h, s.segmentBytes())
 			send.Msg = m
 			a.credit -= max(leastCharge, bytes)
 		}
+		s.Spend(now, to, wire.FrameSize(send.Msg))
 		out.Sends = append(out.Sends, send)
 	}
+}
+
+// Spend charges an answer of any kind to a peer's budget. Catch-up uses only the rate that other answers leave.
+func (s *State) Spend(now clock.Instant, peer group.ID, bytes int) {
+	s.askers[peer.Index()].budget.Spend(now, s.cfg.Rate, bytes)
+}
+
+// Grew credits every peer with a share of the bytes that the history has gained. At least f+k+1 correct replicas do
+// the same, so a peer gains on the cluster at the full rate, whatever the load.
+func (s *State) Grew(bytes int) {
+	for i := range s.askers {
+		s.askers[i].budget.Refund(s.cfg.Rate, bytes/s.cfg.Group.Rank())
+	}
+}
+
+// segmentBytes limits a segment to a quarter of a second at the rate. It must be equal at all replicas, because a
+// segment that one of them has begun can be completed by another.
+func (s *State) segmentBytes() int {
+	return min(SegmentBytes, cmp.Or(s.cfg.Rate.PerSecond/4, SegmentBytes))
 }
 
 // serveDeadline is when a question that waits can be answered.
 func (s *State) serveDeadline() clock.Instant {
 	first := clock.Never
 	for i := range s.askers {
-		if a := &s.askers[i]; len(a.asks) > 0 {
+		if a := &s.askers[i]; len(a.asks) > 0 && a.credit > 0 {
+			first = min(first, a.budget.Next(s.cfg.Rate))
+		} else if len(a.asks) > 0 {
 			first = min(first, a.refillAt)
 		}
 	}
@@ -142,14 +169,14 @@ func end(from, to uint64, k int) uint64 {
 
 // told is the answer to a SEGMENT-ASK for what is held here, and its bytes, about. Requests that were
 // collected for it and trimmed off count too.
-func told(q *wire.SegmentAsk, h History) (m *wire.Segment, bytes int) {
+func told(q *wire.SegmentAsk, h History, limit int) (m *wire.Segment, bytes int) {
 	m = &wire.Segment{From: q.From, To: q.To, Before: h.Link(q.From)}
 	for o := q.From + 1; o <= q.To; o++ {
 		ordinal := h.Ordinal(o)
 		m.Ordinals = append(m.Ordinals, ordinal)
 		bytes += len(ordinal.Requests) * len(wire.Digest{})
 	}
-	return m, max(bytes, m.Trim(q.Skip, SegmentBytes, h.Link))
+	return m, max(bytes, m.Trim(q.Skip, limit, h.Link))
 }
 
 func drop(out *effect.Output, from group.ID, why trace.Reason) {

@@ -31,10 +31,12 @@ const (
 
 // Config is what catching up has to know.
 type Config struct {
-	Self      group.ID
-	Group     group.Group
-	Fetch     time.Duration
-	Threshold uint64 // ordinals that a replica may be behind before it is caught up at once
+	Self         group.ID
+	Group        group.Group
+	Fetch        time.Duration
+	Threshold    uint64         // ordinals that a replica may be behind before it is caught up at once
+	Rate         clock.ByteRate // of all answers to one peer; equal at all replicas
+	RequestBytes int            // of the largest request
 }
 
 // State is the state of catching up at one replica, and of helping others to.
@@ -303,7 +305,9 @@ func (s *State) begin(now clock.Instant, from, to uint64, out *effect.Output) {
 }
 
 // firstWait is how long an answer is waited for of whom nothing is known.
-func (s *State) firstWait() time.Duration { return max(leastOf, fetches*s.cfg.Fetch) }
+func (s *State) firstWait() time.Duration {
+	return max(leastOf, fetches*s.cfg.Fetch, s.cfg.Rate.Time(s.cfg.RequestBytes))
+}
 
 // abandon ends the round.
 func (s *State) abandon() {

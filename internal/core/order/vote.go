@@ -151,7 +151,9 @@ const helpBytes = 256 << 10
 
 // Help sends a peer that has executed less than is ordered here what it lacks, the oldest first: commit certificates, and for
 // what a view change bound its window and the proposals. The peer is sent each proof once per interval.
-func (s *State) Help(now clock.Instant, from group.ID, executed uint64, interval time.Duration, out *effect.Output) {
+// Proofs stop after credit bytes.
+func (s *State) Help(now clock.Instant, from group.ID, executed uint64, interval time.Duration, credit int,
+	out *effect.Output) {
 	if executed < s.Collected() {
 		out.Emit(trace.Event{Kind: trace.OutOfHistory, Peer: from, Ordinal: executed + 1})
 		return
@@ -159,7 +161,7 @@ func (s *State) Help(now clock.Instant, from group.ID, executed uint64, interval
 	to := group.SetOf(from)
 	var sent *wire.Window
 	bytes, last := 0, executed+uint64(s.cfg.Ahead)
-	for o := executed + 1; bytes < helpBytes && o <= last; o++ {
+	for o := executed + 1; bytes < min(credit, helpBytes) && o <= last; o++ {
 		at := s.slots.At(o)
 		if s.cfg.Early && o <= s.high && (at == nil || !at.ordered) {
 			continue // a report may be complete only where a later ordinal is ordered

@@ -76,8 +76,10 @@ type Terms struct {
 
 	Steps
 
-	faulty, rules     int
-	fetch, retransmit time.Duration
+	originRate, requestBytes int
+	holders                  int // correct replicas that have executed an ordinal: f+k+1
+	faulty, rules            int
+	fetch, retransmit        time.Duration
 }
 
 // Steps are the parts of the terms, for checkers that time single steps of the protocol.
@@ -118,6 +120,7 @@ func (s *Settings) burst() time.Duration {
 func Compute(s Settings, d Delays) Terms {
 	disk := DiskWait(d.Commit)
 	t := Terms{MaxViews: 2*s.Group.F() + s.Group.K(), faulty: s.Group.F(), rules: s.Rules}
+	t.originRate, t.requestBytes, t.holders = s.Limits.OriginRate, s.Limits.RequestBytes, s.Group.Rank()
 	t.Bounded, t.Timely = d.Bounded+disk, d.Timely+disk
 	var offerWait time.Duration
 	for timing := range s.timings {

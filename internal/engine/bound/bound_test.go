@@ -101,6 +101,7 @@ func TestRecovery(t *testing.T) {
 		"nothing missed": {bound.Outage{Start: 5 * ms}, idle + 5*ms},
 		"catch-up":       {bound.Outage{MissedBytes: 3000, Rate: 1000}, idle + 3000*ms},
 		"under load":     {bound.Outage{MissedBytes: 3000, Rate: 1000, Load: 500}, 2 * (idle + 3000*ms)},
+		"paced":          {bound.Outage{MissedBytes: 128 << 20}, idle + 2000*ms},
 		"saturated":      {bound.Outage{Rate: 1000, Load: 1000}, bound.Unbounded},
 		"overflow":       {bound.Outage{MissedBytes: 1 << 62, Rate: 1}, bound.Unbounded},
 		"checkpoint": {bound.Outage{Checkpoint: true, Snapshot: 100 * ms, StateBytes: 2000, Rate: 1000},

@@ -1,8 +1,10 @@
 package bound
 
 import (
+	"math"
 	"time"
 
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 )
 
@@ -34,13 +36,14 @@ type Outage struct {
 	Snapshot   time.Duration // the longest time to write or install a snapshot
 	StateBytes int64
 
-	Rate int64 // bytes per second that the replica can fetch from correct peers and execute; 0 is unlimited
+	Rate int64 // bytes per second that links and CPUs let the replica fetch and execute; 0 is unlimited
 	Load int64 // bytes per second that the cluster orders meanwhile
 }
 
 // Recovery returns the time from a replica's return until it counts as stable, whether or not it has caught up.
 func (t Terms) Recovery(o Outage) time.Duration {
-	faulty, timeout := time.Duration(t.faulty), max(minTimeout, timeoutFetches*t.fetch)
+	largest := clock.ByteRate{PerSecond: t.originRate}.Time(t.requestBytes)
+	faulty, timeout := time.Duration(t.faulty), max(minTimeout, timeoutFetches*t.fetch, largest)
 	detect := statusInterval + helpFetches*t.fetch + 2*t.Bounded
 	// One round fetches the missed ordinals, and another those ordered meanwhile. Each faulty peer can time out in both.
 	catchUp := 2 * (4*t.Bounded + faulty*timeout)
@@ -56,14 +59,22 @@ func (t Terms) Recovery(o Outage) time.Duration {
 		transfer := failedOutlines*timeout + 6*t.Bounded + faulty*transferTimeout + o.Snapshot
 		fixed, bytes = fixed+snapshot+2*transfer, bytes+2*o.StateBytes
 	}
-	if o.Rate == 0 {
-		return fixed
+	gain := math.Inf(1) // bytes per second by which the replica gains on the cluster
+	if o.Rate > 0 {
+		gain = float64(o.Rate - o.Load)
 	}
-	if o.Load >= o.Rate {
+	if gain <= 0 {
 		return Unbounded
 	}
+	if t.originRate > 0 { // each holder has at least half of that rate for catch-up, fetched requests or state
+		paced := float64(t.holders) * float64(t.originRate) / 2
+		gain = min(gain, paced)
+		if o.Checkpoint { // the cluster's load does not raise the rate of state transfer
+			bytes += int64(2 * float64(o.StateBytes) / paced * float64(o.Load))
+		}
+	}
 	backlog := float64(bytes) + float64(o.Load)*fixed.Seconds()
-	return fixed + time.Duration(min(backlog/float64(o.Rate-o.Load)*float64(time.Second), float64(Unbounded-fixed)))
+	return fixed + time.Duration(min(backlog/gain*float64(time.Second), float64(Unbounded-fixed)))
 }
 
 // Handoff describes the local work between two epochs.

@@ -126,7 +126,8 @@ func (n *Node) openCheckpoints(g group.Group, store *snapshot.Store) {
 	c.agent = transfer.NewAgent(transfer.AgentOptions{
 		Fetch: transfer.Options{Self: n.self, N: g.N(), F: g.F(), Strategy: strategy, Variant: n.cfg.Node.Transfer.Variant,
 			Session: uint64(n.started.UnixNano()), Store: store},
-		Serve: transfer.ServerOptions{N: g.N(), Store: store, Credit: min(transfer.DefaultCredit, n.cfg.Node.Network.BudgetBytes/2)},
+		Serve: transfer.ServerOptions{N: g.N(), Store: store, Rate: transfer.RateFor(n.shared.Limits().OriginRate),
+			Credit: min(transfer.DefaultCredit, n.cfg.Node.Network.BudgetBytes/2)},
 		Send: func(to group.ID, frame []byte) {
 			n.net.Send(int(to), transport.Frame{Class: transport.Bulk, Source: int(n.self), Bytes: frame})
 		},

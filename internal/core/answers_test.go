@@ -1,0 +1,115 @@
+package core_test
+
+import (
+	"math"
+	"testing"
+
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+const (
+	answeredRate = 64 << 10 // limits.origin_rate
+	answeredLast = 512      // the last executed ordinal
+)
+
+func newAnswering(t *testing.T) *aged {
+	return newAged(t, answeredLast, func(c *core.Config) { c.Limits.OriginRate = answeredRate })
+}
+
+// answeredBytes gives the replica a message, or a tick, and returns the bytes that it sends to r4 alone.
+func (a *aged) answeredBytes(e *wire.Envelope) (bytes int) {
+	a.hear(e)
+	for _, s := range a.out.Sends {
+		switch {
+		case s.To != group.SetOf(4):
+		case s.Msg == nil:
+			bytes += len(s.Signed.Raw)
+		case s.Msg.Kind() != wire.KindStatus:
+			bytes += len(a.sign(3, s.Msg).Raw)
+		}
+	}
+	return bytes
+}
+
+// TestAnswersArePaced checks that a peer that asks without pause gets each kind's share of limits.origin_rate, and no
+// more than that rate for all kinds together.
+func TestAnswersArePaced(t *testing.T) {
+	t.Parallel()
+	type request func(a *aged, k uint64) wire.Message
+	fetch := func(digest wire.Digest) request {
+		return func(_ *aged, k uint64) wire.Message {
+			m := &wire.Fetch{}
+			for seq := range uint64(64) {
+				m.Wants = append(m.Wants, wire.Want{ID: ofR4(2 + k%60*64 + seq), Digest: digest})
+			}
+			return m
+		}
+	}
+	recall := func(a *aged, _ uint64) wire.Message {
+		return &wire.Recall{Digests: []wire.Digest{a.open[0].Digest, a.open[1].Digest, a.open[2].Digest, a.open[3].Digest}}
+	}
+	status := func(a *aged, _ uint64) wire.Message { // another view avoids the limit of one proof per interval
+		return &wire.Status{View: 9, Installed: 9, Executed: answeredLast - 30, Help: true, Preorders: a.base, Held: a.base}
+	}
+	segment := func(skip uint32) request {
+		return func(_ *aged, k uint64) wire.Message {
+			from := k % 15 * wire.Spacing
+			return &wire.SegmentAsk{From: from, To: from + wire.Spacing, Skip: skip}
+		}
+	}
+	for name, c := range map[string]struct {
+		requests []request
+		rate     int
+	}{
+		"requests": {[]request{fetch(wire.Digest{})}, answeredRate * 3 / 10}, // a quarter, and their acks
+		"acks":     {[]request{fetch(wire.Digest{1})}, answeredRate / 8},
+		"recall":   {[]request{recall}, answeredRate / 8},
+		"status":   {[]request{status}, answeredRate / 8},
+		"resend":   {[]request{segment(math.MaxUint32)}, answeredRate / 8},
+		"catch-up": {[]request{segment(0), segment(1), segment(2), segment(3)}, answeredRate},
+		"all":      {[]request{fetch(wire.Digest{}), recall, status, segment(0), segment(1), segment(2)}, answeredRate},
+	} {
+		const seconds = 5
+		a, bytes := newAnswering(t), 0
+		for k := range uint64(50 * seconds) {
+			a.now += millis(20)
+			bytes += a.answeredBytes(nil)
+			for _, next := range c.requests {
+				bytes += a.answeredBytes(a.sign(4, next(a, k)))
+			}
+		}
+		if got := bytes / seconds; got < c.rate*3/4 || got > c.rate*5/4 {
+			t.Errorf("%s: %d bytes per second, want about %d", name, got, c.rate)
+		}
+	}
+}
+
+// TestViewChangeIsAnsweredDespiteDebt checks that a peer without credit is sent each needed message once.
+func TestViewChangeIsAnsweredDespiteDebt(t *testing.T) {
+	t.Parallel()
+	a := newAnswering(t)
+	a.hear(a.sign(1, &wire.NewLeaderProof{View: 2, Votes: a.quorum(&wire.NewLeader{View: 2})}))
+	report := a.sign(1, &wire.Report{View: 2})
+	a.hear(report)
+	recall := func(e *wire.Envelope) int {
+		return a.answeredBytes(a.sign(4, &wire.Recall{Digests: []wire.Digest{e.Digest}}))
+	}
+	if got := recall(report); got != len(report.Raw) {
+		t.Fatalf("the first RECALL brings %d bytes, want %d", got, len(report.Raw))
+	}
+	for range 30 {
+		recall(report)
+	}
+	other := a.sign(2, &wire.Report{View: 2})
+	a.hear(other)
+	if again, first := recall(report), recall(other); again != 0 || first != len(other.Raw) {
+		t.Errorf("without credit: %d bytes of a REPORT that was sent before, %d of a new one", again, first)
+	}
+	for _, p := range a.open {
+		if first, again := recall(p), recall(p); first != len(p.Raw) || again != 0 {
+			t.Fatalf("without credit: %d bytes of a proposal of the old view, and then %d", first, again)
+		}
+	}
+}
