@@ -56,6 +56,7 @@ func TestFoundStrategies(t *testing.T) {
 		{"withheld_requests", 1, 30 * time.Second,
 			"request,time=80ms,count=11,size=262144 drop,kinds=PO-REQUEST,peers=2,count=2"},
 		{"fast_proposals", 2, 10 * time.Second, "propose,time=1.106ms,count=159,size=262144"},
+		{"tiny_updates", 3, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := prepare(t, c.seed, c.length, c.strategy)

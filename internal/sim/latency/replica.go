@@ -106,6 +106,7 @@ func (s *replica) open() (err error) {
 // corrupt starts a Byzantine process, whose core neither paces itself nor keeps to the ordinal window.
 func (s *replica) corrupt() error {
 	r, cluster := s.run, s.Setup.Cluster
+	cluster.Limits.UpdateRate = 1 << 30
 	cluster.Limits.OrdinalWindow = 2 * s.Setup.Wire.Window
 	cluster.Limits.OriginRate, cluster.Limits.ProposalRate = 1<<30, 100_000
 	shared, err := host.NewShared(cluster)
