@@ -164,8 +164,8 @@ func (j *judge) check(u *update, at group.ID) timing {
 	return fromAcceptance
 }
 
-// stopped checks the waits so far, which the outage must not excuse. A loss of power may lose the replica's own updates,
-// so these are timed only if they are executed after all.
+// stopped checks the waits so far, which the outage must not excuse. A loss of power may lose the replica's own
+// updates, so these are timed only if they are executed after all.
 func (j *judge) stopped(id group.ID) {
 	for _, u := range j.updates[j.settled:] {
 		for at := range u.awaited.All() {
