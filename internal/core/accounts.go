@@ -94,7 +94,7 @@ func MaxFreeRecalls(n int, l Limits) int { return n * (1 + 2*ViewWindow(l)) }
 // firstRecall reports whether a view change may wait for a message, and the peer recalls it for the first time in this
 // view. Such messages are REPORTs, and proposals of earlier views that have not been executed.
 func (r *Replica) firstRecall(e *wire.Envelope, peer group.ID) bool {
-	f, view := &r.freeRecalls, r.order.View()
+	f, view := &r.free, r.order.View()
 	if m, ok := e.Msg.(*wire.PrePrepare); ok && (m.View >= view || m.Ordinal <= r.executed()) {
 		return false
 	}

@@ -60,25 +60,25 @@ type Replica struct {
 	dropped      dropped
 	accounts     []accounts // by peer
 
-	floor       clock.Ordered // lower bound of the time that this replica states; see keepTime
-	floorSeq    uint64        // last own request that was executed when floor was checked
-	clockAt     clock.Instant // when the leader is sent the next CLOCK
-	fillAt      clock.Instant // from when on the replica has ordinals ordered from which it abstains
-	rests       bool          // repeatAt is later than usual, because the replica is idle
-	repeatAt    clock.Instant
-	statusAt    clock.Instant // when to say at the latest where this replica is
-	behindAt    clock.Instant // when to ask for help, if nothing has been executed until then; Never if not behind
-	behind      uint64        // what was executed when behindAt was set
-	waits       int           // how often help was asked for in vain since then
-	viewBehind  bool          // help was asked for because others have installed a later view
-	helpAt      []clock.Instant
-	freeRecalls freeRecalls
-	helped      []uint64 // the last view in whose change each peer was helped
-	incomplete  int      // states of a view change that were incomplete after the last step
-	met         []bool   // peers of which anything came
-	rounds      []int    // statuses received from each peer, to share the work of helping
-	asked       []uint64 // by peer: one more than it had executed when it asked for help last; 0: its last status asked for none
-	blacklist   group.Set
+	floor      clock.Ordered // lower bound of the time that this replica states; see keepTime
+	floorSeq   uint64        // last own request that was executed when floor was checked
+	clockAt    clock.Instant // when the leader is sent the next CLOCK
+	fillAt     clock.Instant // from when on the replica has ordinals ordered from which it abstains
+	rests      bool          // repeatAt is later than usual, because the replica is idle
+	repeatAt   clock.Instant
+	statusAt   clock.Instant // when to say at the latest where this replica is
+	behindAt   clock.Instant // when to ask for help, if nothing has been executed until then; Never if not behind
+	behind     uint64        // what was executed when behindAt was set
+	waits      int           // how often help was asked for in vain since then
+	viewBehind bool          // help was asked for because others have installed a later view
+	helpAt     []clock.Instant
+	free       freeRecalls
+	helped     []uint64 // the last view in whose change each peer was helped
+	incomplete int      // states of a view change that were incomplete after the last step
+	met        []bool   // peers of which anything came
+	rounds     []int    // statuses received from each peer, to share the work of helping
+	asked      []uint64 // by peer: one more than it had executed when it asked for help last; 0: its last status asked for none
+	blacklist  group.Set
 
 	early      [][]*wire.Envelope // messages of the next view, by sender
 	earlyBytes []int              // of these, by sender

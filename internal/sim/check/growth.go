@@ -96,7 +96,7 @@ var growths = map[string]func(Sizes) int{
 	"checkpoints.made":                  func(Sizes) int { return checkpoint.Kept },
 	"early[]":                           func(Sizes) int { return core.MaxEarly },
 	"recalled":                          func(s Sizes) int { return s.view() + s.Group.N()*(1+2*s.view()) },
-	"freeRecalls.sent":                  func(s Sizes) int { return core.MaxFreeRecalls(s.Group.N(), s.Limits) },
+	"free.sent":                         func(s Sizes) int { return core.MaxFreeRecalls(s.Group.N(), s.Limits) },
 	"catchup.askers[].asks":             func(Sizes) int { return catchup.MaxAsks },
 	"catchup.links":                     func(Sizes) int { return catchup.MaxLinks },
 	"catchup.outlines[].links":          func(Sizes) int { return catchup.MaxLinks },
