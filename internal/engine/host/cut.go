@@ -3,7 +3,6 @@ package host
 import (
 	"encoding/binary"
 
-	"github.com/primebft/prime/internal/core/checkpoint"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -24,7 +23,6 @@ import (
 type cutAgreement struct {
 	anchor  uint64            // last checkpoint before the decision that was due or installed; 0: none
 	notices []cutNotice       // the latest of each replica
-	votes   *checkpoint.State // a copy of the CHECKPOINT votes, which the frozen core does not expose
 	held    []effect.Delivery // from the decision to the next checkpoint that is due here
 	hole    uint64            // this ordinal and all later ones are dropped; 0: none
 
@@ -52,29 +50,28 @@ func (n cutNotice) message() *wire.Recall {
 	return &wire.Recall{Digests: []wire.Digest{wire.Digest(b), n.change}}
 }
 
-func newCutAgreement(cfg *assembly) *cutAgreement {
-	c := &cfg.Core
-	return &cutAgreement{notices: make([]cutNotice, c.Group.N()),
-		votes: checkpoint.New(checkpoint.Config{Self: c.Self, Group: c.Group})}
-}
-
-// observeCut records a verified message, which may be nil, if it concerns the cut.
-func (h *Host) observeCut(env *wire.Envelope) {
-	c := h.cut
-	if c == nil || env == nil || env.Epoch != h.cfg.Core.Epoch || !h.cfg.Core.Group.Has(env.Sender) {
+// observe records a verified message, which may be nil, if the host needs it beside a frozen core.
+func (h *Host) observe(env *wire.Envelope) {
+	if h.frozenVotes == nil || env == nil || env.Epoch != h.cfg.Core.Epoch || !h.cfg.Core.Group.Has(env.Sender) {
 		return
 	}
 	switch m := env.Msg.(type) {
 	case *wire.Checkpoint:
-		c.votes.OnVote(h.now, env, &effect.Output{})
+		h.frozenVotes.OnVote(h.now, env, &effect.Output{})
 	case *wire.CheckpointProof:
-		c.votes.OnProof(env, &effect.Output{})
+		h.frozenVotes.OnProof(env, &effect.Output{})
 	case *wire.Recall:
-		if len(m.Digests) != 2 || string(m.Digests[0][:len(noticeTag)]) != noticeTag || env.Sender == h.cfg.Core.Self {
-			return
+		if h.cut != nil && env.Sender != h.cfg.Core.Self {
+			h.cut.notices[env.Sender.Index()].update(m)
 		}
-		r, n := wire.NewReader(m.Digests[0][len(noticeTag):]), &c.notices[env.Sender.Index()]
-		// An older notice, reordered or relayed by a Byzantine replica, must not erase a later one.
+	}
+}
+
+// update reads the notice in a RECALL, if it has one. An older notice, reordered or relayed by a Byzantine replica,
+// does not erase a later one.
+func (n *cutNotice) update(m *wire.Recall) {
+	if len(m.Digests) == 2 && string(m.Digests[0][:len(noticeTag)]) == noticeTag {
+		r := wire.NewReader(m.Digests[0][len(noticeTag):])
 		*n = cutNotice{m.Digests[1], r.U64(), max(n.proposed, r.U64()), max(n.endorsed, r.U64())}
 	}
 }
@@ -199,13 +196,13 @@ func (c *cutAgreement) favourite() (best cutNotice, most int) {
 // resolveCut confirms this replica's schedule, or has the last checkpoint of its peers fetched.
 func (h *Host) resolveCut() {
 	c, e := h.cut, &h.end
-	support := c.votes.VotersAt(c.candidate())
+	support := h.votes().VotersAt(c.candidate())
 	for i, n := range c.notices {
 		if n.endorsed == c.anchor+1 {
 			support = support.With(group.FromIndex(i))
 		}
 	}
-	theirs := c.votes.Newest()
+	theirs := h.votes().Newest()
 	voted := theirs.Ordinal >= e.Decided
 	executed, _, _ := h.core.Progress()
 	switch {

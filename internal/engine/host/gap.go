@@ -39,7 +39,7 @@ func (h *Host) votes() *checkpoint.State {
 	if c, ok := h.core.(*core.Replica); ok {
 		return c.Checkpoints()
 	}
-	return h.cut.votes
+	return h.frozenVotes
 }
 
 // watchGap updates the scheduler's mode after a message, which may be nil.

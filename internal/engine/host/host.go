@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/checkpoint"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
@@ -44,6 +45,8 @@ type Host struct {
 	ordered   clock.Ordered
 	timing    core.Timing
 	legacy    bool // the step that is being replayed follows the legacy execution rule; see Log.StandardFrom
+
+	frozenVotes *checkpoint.State // a copy of the CHECKPOINT votes if the core is frozen, and so does not expose them
 }
 
 // Output is what is to happen now. Sends may leave at once. A Delivery with a State is one whose checkpoint is to be
@@ -84,8 +87,11 @@ func assemble(cfg assembly) (*Host, error) {
 	h.use(c)
 	h.scheduler.longest = cfg.Core.Limits.CheckpointTime / 2
 	h.end.Ending = cfg.Ending
-	if _, frozen := c.(anchored); frozen {
-		h.cut = newCutAgreement(&cfg)
+	if _, current := c.(*core.Replica); !current {
+		h.frozenVotes = checkpoint.New(checkpoint.Config{Self: cfg.Core.Self, Group: cfg.Core.Group})
+	}
+	if _, ok := c.(anchored); ok {
+		h.cut = &cutAgreement{notices: make([]cutNotice, cfg.Core.Group.N())}
 	}
 	if cfg.Log != nil {
 		h.journal = newJournal(&cfg)
@@ -191,7 +197,7 @@ func (h *Host) take(now clock.Instant, in core.Input, by group.ID, own *effect.D
 	h.out.Met = 0
 	h.machine.Step(h.now, in, &h.out.Output)
 	h.remember(in, b, by, own)
-	h.observeCut(in.Message)
+	h.observe(in.Message)
 	h.out.Refused = h.believe(h.out.Refused, b.refused)
 	h.deliver(b.deliver)
 	if s := h.out.Stable; s != nil {

@@ -178,7 +178,7 @@ func (h *Host) again(e *wal.Entry, out *effect.Output) {
 	if out.Stable != nil {
 		h.end.stable = out.Stable
 	}
-	h.observeCut(e.Input.Message)
+	h.observe(e.Input.Message)
 	h.journal.images.since += inputOverhead
 	if m := e.Input.Message; m != nil && !e.Own {
 		h.journal.remembers(m)
