@@ -15,7 +15,7 @@ import (
 
 // A returning replica may need documents that too few of its peers still have to confirm them. Their signatures are
 // valid, but a faulty peer may have altered the rest. The replica stores them with a marker file. It never serves them,
-// and its chain never ends with one, so it never runs with their addresses.
+// and its chain never ends with one, so it never runs in their epochs.
 
 const markerSuffix = ".unconfirmed"
 

@@ -3,6 +3,7 @@ package membership_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
@@ -53,5 +54,39 @@ func TestServesOnlyConfirmedChanges(t *testing.T) {
 		if got := s.changes.Served(0); !slices.Equal(got, want) {
 			t.Errorf("%+v: serves %d changes, want %d; the altered one: %v", x, len(got), len(want), got[0] == altered)
 		}
+	}
+}
+
+// TestWaitForConfirmationEnds checks that open questions delay a returning replica by one AnswerTime at most.
+func TestWaitForConfirmationEnds(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	first := change(t, running, "alice", nil)
+	last := renewal(t, first.Change.Next, 2, "r2 renewed")
+	s, begun := newSubject(t, running, nil), shows(changesBy{"r2 renewed": last, "r3": last})
+	var waited time.Duration // since the replica first asked for confirmation
+	for range 60 {
+		s.now = s.now.Add(time.Second)
+		out := *s.Step(s.now, alone)
+		if out.Follow != nil {
+			break
+		}
+		confirming := waited > 0
+		for _, r := range slices.Clone(out.Ask) {
+			switch a := begun(names[r.To.Key], &r); {
+			case a != nil:
+				s.Answered(s.now, r.Question, *a)
+			case r.Topic == membership.AskChain && r.To.Key == "":
+				s.Answered(s.now, r.Question, membership.Answer{Changes: []*reconfig.Document{first, last}})
+			case r.Topic == membership.AskChain:
+				confirming = true
+			}
+		}
+		if confirming {
+			waited += time.Second
+		}
+	}
+	if waited != membership.AnswerTime {
+		t.Errorf("the replica waited %v, want %v", waited, membership.AnswerTime)
 	}
 }

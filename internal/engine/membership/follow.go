@@ -25,6 +25,8 @@ type loneliness struct {
 	lookAt clock.Instant // when it looks next
 	ended  int           // looks since its epoch had its last ordinal
 	lonely int           // looks in a row at which it was connected to too few others
+
+	settleAt clock.Instant // when it stops waiting for a fully confirmed chain; 0 before it has seen any chain
 }
 
 // look notes for how long the replica has lacked others.
@@ -184,7 +186,13 @@ func (m *Member) trace() *reconfig.Document {
 			best = t
 		}
 	}
-	if best.changes == nil || m.awaits(AskChain) {
+	if best.changes == nil {
+		return nil
+	}
+	if m.settleAt == 0 { // a faulty peer can always cause another question, by showing another chain
+		m.settleAt = m.now.Add(AnswerTime)
+	}
+	if m.now < m.settleAt && m.awaits(AskChain) {
 		return nil
 	}
 	return m.store(best)
