@@ -1,92 +1,78 @@
 package releases
 
 import (
-	"bytes"
 	"encoding/json"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// accepted is what the comparison of the public packages calls incompatible, and no program can notice.
-var accepted = map[string]string{
-	"- RecordsGone: changed from github.com/primebft/prime/internal/server/node.RecordsGone to " +
-		"github.com/primebft/prime/internal/apply/delivery.RecordsGone": "only its internal package differs",
+// internalPackage matches the qualifier of a type from an internal package. No program outside the module can name
+// that package, so it may change between releases.
+var internalPackage = regexp.MustCompile(`(` + regexp.QuoteMeta(module) + `|\./)internal/[\w/]+\.`)
+
+// harmless reports whether a line of apidiff describes a change that breaks no program.
+func harmless(line string) bool {
+	if _, change, ok := strings.Cut(internalPackage.ReplaceAllString(line, "internal."), ": changed from "); ok {
+		old := change[:(len(change)-len(" to "))/2]
+		return change == old+" to "+old
+	}
+	return strings.HasPrefix(line, "- ./config.NewestRules: value changed ") || // it rises by definition
+		strings.HasPrefix(line, "- ./config.WeakKeyFault: value changed ") || // the wording of an error
+		line == "- package "+module+"test/release1: removed" // it had only tests
 }
 
-// moved maps the internal packages whose types appear in the public API of release 1 to their current directories.
-var moved = map[string]string{
-	"internal/clock": "internal/proto/clock",
-	"internal/group": "internal/proto/group",
-	"internal/node":  "internal/server/node",
-	"internal/wire":  "internal/proto/wire",
-}
-
-// withMovedPackages returns a copy of a source tree in which the packages in moved have their current import paths.
-// apidiff identifies a type by its import path, but no program outside the module can name an internal path.
-func withMovedPackages(t *testing.T, source string) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS(source)); err != nil {
-		t.Fatal(err)
-	}
-	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(path) != ".go" {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		for from, to := range moved {
-			text = bytes.ReplaceAll(text, []byte(`"`+module+from+`"`), []byte(`"`+module+to+`"`))
-		}
-		return os.WriteFile(path, text, 0o600)
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for from, to := range moved {
-		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(to)), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir
-}
-
-// TestAPI: whatever compiles with the public packages of release 1 compiles with those of today.
+// TestAPI: a program that compiles with the public packages of any release compiles with the current ones.
 func TestAPI(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	release1.need(t)
-	today.need(t)
 	path, err := exec.Command("go", "tool", "-n", "apidiff").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	tool, dir := strings.TrimSpace(string(path)), t.TempDir()
-	files := []string{filepath.Join(dir, "old"), filepath.Join(dir, "today")}
-	for i, source := range []string{withMovedPackages(t, release1.source), today.source} {
-		if err := run(source, tool, "-m", "-w", files[i], "github.com/primebft/prime"); err != nil {
+	tool := strings.TrimSpace(string(path))
+	export := func(t *testing.T, source string) string {
+		file := filepath.Join(t.TempDir(), "api")
+		if err := run(source, tool, "-m", "-w", file, strings.TrimSuffix(module, "/")); err != nil {
 			t.Fatal(err)
 		}
+		return file
 	}
-	changes, err := exec.Command(tool, "-m", "-incompatible", files[0], files[1]).Output()
-	if err != nil {
-		t.Fatal(err)
+	current, packages := export(t, root), publicPackages(t, root)
+	for _, r := range released {
+		t.Run(r.name, func(t *testing.T) {
+			r.need(t)
+			changes, err := exec.Command(tool, "-m", "-incompatible", export(t, r.source), current).Output()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for line := range strings.Lines(string(changes)) {
+				if !harmless(strings.TrimSpace(line)) {
+					t.Errorf("programs may not compile any more: %s", line)
+				}
+			}
+			var want []string
+			if was := releasedClaims[r]; was != "" {
+				want = []string{"Relay.Claims: changed from " + was + " to func(args ...any) PublicKey"}
+			}
+			if got := exposedChanges(publicPackages(t, r.source), packages); !slices.Equal(got, want) {
+				t.Errorf("the incompatible changes are %q, want %q", got, want)
+			}
+		})
 	}
-	for line := range strings.Lines(string(changes)) {
-		if line = strings.TrimSpace(line); accepted[line] == "" {
-			t.Errorf("programs of release 1 may not compile any more: %s", line)
-		}
-	}
+}
+
+// releasedClaims is the one recorded exception: virtual.Network.Relay(i).Claims was released in two forms. The
+// variadic method accepts the calls of both (TestReleasedClaims), but its type is that of neither.
+var releasedClaims = map[*release]string{
+	release2: "func(b []byte) PublicKey",
+	release3: "func(b []byte) PublicKey",
+	release4: "func(now Instant, neighbour int, b []byte) PublicKey",
 }
 
 // TestExamples: the examples of release 1 compile with today's packages, and print what they say.

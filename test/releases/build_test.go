@@ -32,8 +32,12 @@ var (
 	release1 = &release{name: "release 1", commit: "ea8039abfb5a71611a8b64083f647e94c9aa1b80"}
 	release2 = &release{name: "release 2", commit: "9becc7550992fcb0dd0cca132c87e72982e9cfc5"}
 	release3 = &release{name: "release 3", commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
+	release4 = &release{name: "release 4", commit: "33281785ef8903ff16f519a9727dd6ec2f376970"}
 	today    = &release{name: "today"}
 )
+
+// released lists all releases, the oldest first.
+var released = []*release{release1, release2, release3, release4}
 
 // built is the folder of all that is built.
 var built string
@@ -122,11 +126,18 @@ func unpack(commit, archive, dir string) error {
 	return nil
 }
 
-// run runs a command in a folder, as programs are built that are shipped. The error has what it printed.
-func run(dir, command string, args ...string) error {
+// buildCommand returns a command that runs in a directory, with the settings of shipped programs. Because of -trimpath,
+// each release is compiled once, wherever it is unpacked.
+func buildCommand(dir, command string, args ...string) *exec.Cmd {
 	c := exec.Command(command, args...)
 	c.Dir = dir
-	c.Env = append(c.Environ(), "CGO_ENABLED=0")
+	c.Env = append(c.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath "+os.Getenv("GOFLAGS"))
+	return c
+}
+
+// run runs a buildCommand. The error has its output.
+func run(dir, command string, args ...string) error {
+	c := buildCommand(dir, command, args...)
 	if text, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", c, err, text)
 	}
