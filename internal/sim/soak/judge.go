@@ -29,6 +29,7 @@ type judge struct {
 	served    time.Duration
 	since     clock.Instant // when served was counted last
 	settled   clock.Instant // from when on a quorum is there; Never while none is
+	recovered clock.Instant // when the recovery time of all injected faults ends
 	held      int
 	accepted  int // updates, including those of one-time clients
 	judged    int // held updates for which any time counted
@@ -91,13 +92,8 @@ func (l *life) allows() time.Duration { return check.AfterFaults(l.settings(), l
 func (j *judge) changed() {
 	l := j.l
 	j.count()
-	present := 0
-	for _, d := range l.lives {
-		if d.up && !d.liar() && d.asleep <= l.now {
-			present++
-		}
-	}
-	if j.settled = clock.Never; present >= l.plan.group.Quorum() {
+	j.recovered = max(j.recovered, l.now.Add(l.recovery()))
+	if j.settled = clock.Never; l.present() >= l.plan.group.Quorum() {
 		j.settled = l.now.Add(momentOfGrace)
 	}
 	j.extendBounds()
@@ -116,8 +112,8 @@ func (j *judge) extendBounds() {
 // count brings served up to date.
 func (j *judge) count() {
 	now := j.l.now
-	if from := max(j.since, j.settled); from < now && !j.waits(now.Sub(from)) {
-		j.served += now.Sub(from)
+	if from := max(j.since, j.settled); from < now {
+		j.serve(now.Sub(from))
 	}
 	j.since = now
 }
@@ -126,24 +122,6 @@ func (j *judge) count() {
 func (j *judge) accept(d *dweller, u *wire.Update) {
 	j.count()
 	d.pending[check.UpdateKey{Client: u.Client, Seq: u.Seq}] = &lifeUpdate{served: j.served, allowed: j.l.allows()}
-}
-
-// waits reports whether a replica has missed more than the others still hold. It has to wait for a checkpoint, which an
-// idle cluster makes when it is time for one. If the quorum needs it, all results wait with it, so that time does not
-// count; but it may not be long. more is what has passed since the last look.
-func (j *judge) waits(more time.Duration) (is bool) {
-	l := j.l
-	for _, d := range l.lives {
-		if !d.up || d.liar() || int(d.state.Ordinal)+l.plan.limits.History >= len(j.ordinals) {
-			d.lacking = 0
-			continue
-		}
-		is = true
-		if d.lacking += more; d.lacking > 4*l.plan.limits.CheckpointTime+momentOfGrace {
-			l.fail("%s is too far behind for catch-up, and has received no checkpoint for %v", d.ID, d.lacking)
-		}
-	}
-	return is
 }
 
 // awaits reports whether a client waits for a result.

@@ -35,7 +35,8 @@ type dweller struct {
 	snapshot  time.Duration // likewise
 	maxCommit time.Duration // the highest value of commit that the current process has used
 	fails     bool          // half of its checkpoints come to nothing
-	lacking   time.Duration // for how long it has waited for a state, see judge.waits
+	lacking   time.Duration // for how long it has needed a checkpoint while a quorum was present
+	recovery  time.Duration // how much of that it may spend recovering
 	held      clock.Instant // since when it takes nothing new, up to the last look; 0: it does
 	holding   time.Duration // for how long
 	shortened int

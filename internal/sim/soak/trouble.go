@@ -116,7 +116,10 @@ func (l *life) failing(long time.Duration) {
 		}
 	}
 	set(true)
-	l.after(long, func() { set(false) })
+	l.after(long, func() {
+		set(false)
+		l.judge.recovered = max(l.judge.recovered, l.now.Add(l.recovery()))
+	})
 }
 
 // away stops a replica, and starts it again later.

@@ -146,7 +146,7 @@ func (w *world) inspect() {
 	case converging:
 		if why := w.apart(); why == "" && w.now >= w.plan.aftermath() {
 			w.converged()
-		} else if late && w.now >= w.calm.until.Add(w.restDelay()) {
+		} else if late {
 			w.fail("no progress for %v, and no convergence: %s", convergeRounds*w.plan.round(), why)
 		}
 	case probing, serving:

@@ -24,8 +24,7 @@ type generatedPlan struct {
 	spray  bool            // see generate.Adversary.Spray
 	source generate.Source // of all their choices; nil: each has a random stream that the seed fixes
 
-	rest    time.Duration // see world.restDelay
-	crashes int           // of the adversaries' own cores
+	crashes int // of the adversaries' own cores
 }
 
 // drawTolerant returns the plan of a seed or, if that is unsuitable, of a seed derived from it. The group must tolerate
@@ -144,22 +143,4 @@ func (s *staged) Step(now clock.Instant, in core.Input, out *effect.Output) {
 		s.world.plan.generated.crashes++
 		s.world.note(s.world.now, "loses its protocol core", s.world.stepping, 0, nil)
 	}
-}
-
-// restDelay is how much longer a replica that is late may take to catch up. It is 0 unless a peer has dropped ordinals
-// that the replica lacks and that no stable checkpoint covers. A leader that proposes in bursts can cause that. Correct
-// replicas then skip different checkpoints, and make a common one only after up to ten idle seconds; see host.settle.
-func (w *world) restDelay() time.Duration {
-	g := w.plan.generated
-	if g == nil || w.plan.limits.CheckpointOrdinals == 0 {
-		return 0
-	}
-	for _, n := range w.nodes {
-		for _, peer := range w.nodes {
-			if s := peer.status(); n.live() && peer.live() && s.Collected > max(n.at, s.Stable) {
-				g.rest = w.plan.stretch(10 * time.Second)
-			}
-		}
-	}
-	return g.rest
 }
