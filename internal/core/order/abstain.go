@@ -4,8 +4,8 @@ import "github.com/primebft/prime/internal/proto/wire"
 
 // What a replica does that may have forgotten proposals and PREPAREs (docs/adr/0048-early-votes.md).
 
-// Reserved is for how many ordinals beyond what its log says is executed a replica lets them leave early. It belongs to
-// the rules, and may never fall: a start has to abstain from all that an earlier program has let leave.
+// Reserved is for how many ordinals beyond what its log says is executed a replica lets PREPAREs leave early. It
+// belongs to the rules, and may never fall: a start has to abstain from all that an earlier program has let leave.
 const Reserved = 4
 
 // Abstain says that this replica has ended without order. Nothing has left early in a view that is not installed.
@@ -23,7 +23,8 @@ func (s *State) Abstains() uint64 {
 	return s.abstains
 }
 
-// Resigned reports whether this replica leads a view in which it proposes nothing more.
+// Resigned reports whether this replica leads a view in which it proposes nothing more. This must last for the whole
+// view, also in mayPropose: the leader may have forgotten a proposal for any ordinal.
 func (s *State) Resigned() bool { return s.leads() && s.abstains != 0 }
 
 // OnAbstain notes what another replica says of itself.

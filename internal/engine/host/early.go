@@ -26,12 +26,13 @@ type early struct {
 // view. The zero value reserves nothing.
 type reservation struct{ view, executed uint64 }
 
-// lets reports whether a message may leave now.
+// lets reports whether a message may leave now. A leader resigns its whole view after an unclean shutdown, so its
+// proposals need no limit on the ordinal. With one, they would wait for the disk just when the cluster is slow.
 func (e *early) lets(m wire.Message) bool {
 	var view, ordinal uint64
 	switch m := m.(type) {
 	case *wire.PrePrepare:
-		view, ordinal = m.View, m.Ordinal
+		view = m.View
 	case *wire.Prepare:
 		view, ordinal = m.View, m.Ordinal
 	default:

@@ -33,7 +33,7 @@ func firstLife(t *testing.T, number int, self group.ID) *life {
 	t.Helper()
 	cfg := newHost(t, number, 0).cfg
 	cfg.Header.Sender, cfg.Core.Self = self, self
-	cfg.Core.Limits.CheckpointOrdinals = 0
+	cfg.Core.Limits.CheckpointOrdinals, cfg.Core.Limits.OrdinalWindow = 0, 8
 	cfg.Core.Timing.Suspect = core.Suspect{KLat: 2500, Delta: time.Second, Floor: time.Second, Ping: time.Second,
 		Check: time.Second, Window: time.Minute}
 	h, err := assemble(cfg)
@@ -240,4 +240,36 @@ func TestWhoAbstains(t *testing.T) {
 			t.Errorf("%s: it abstains up to %d, want %d", name, got, c.want)
 		}
 	}
+}
+
+// Under load, many ordinals are in flight and a commit can take longer than a leader may. The leader answers every
+// challenge meanwhile. After a crash it has forgotten these proposals, and makes no others for any of their ordinals.
+func TestProposalsDoNotWaitForSlowCommit(t *testing.T) {
+	t.Parallel()
+	const ordinals = 7
+	challenge := func(l *life, seq uint64) {
+		l.now += 20 * ms
+		for id := group.ID(2); id <= 4; id++ {
+			l.hear(id, &wire.Summary{Number: seq, Vector: wire.Vector{{}, {Incarnation: 1, Seq: seq}, {}, {}}})
+		}
+	}
+	l := firstLife(t, feature.Newest, 1)
+	l.hear(2, &wire.Ping{View: 1, Seq: 1})
+	l.sync()
+	for ordinal := uint64(1); ordinal <= ordinals; ordinal++ {
+		challenge(l, ordinal)
+		l.expect("while no commit ends", wire.KindPrePrepare, ordinal)
+	}
+	l = l.next().resume().sync()
+	for ordinal := uint64(1); ordinal < ordinals; ordinal++ {
+		vote := l.propose(1, ordinal)
+		for id := group.ID(2); id <= 4; id++ {
+			l.hear(id, &wire.Commit{Vote: vote})
+		}
+	}
+	if executed, _, _ := l.Core().Progress(); executed != ordinals-1 {
+		t.Fatalf("the restarted leader has executed %d ordinals", executed)
+	}
+	challenge(l, 1)
+	l.sync().expect("after the crash, beyond the ordinals that it abstains from", wire.KindPrePrepare)
 }
