@@ -352,7 +352,7 @@ func (n *Node) assembleLoop(replica *host.Host, real *clock.Real, signer *sign.S
 		certified: n.verifier.Certified,
 	}
 	n.loop.watchers = []func(clock.Instant){n.calendar, n.passed, n.answer, n.compareClocks, n.tellConvicted, n.remembers,
-		n.lookForAnswers, n.fillAgain, n.updates.tick}
+		n.lookForAnswers, n.fillAgain, n.updates.tick, n.lagWatcher()}
 	n.loop.startedAt.Store(math.MaxUint64)
 	n.loop.woken = n.calendar
 	n.loop.certain = n.begun

@@ -13,6 +13,7 @@ const (
 	Journal     = "journal"      // the log is not on the disk that it was given
 	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
 	Clock       = "clock"        // the machine's clock disagrees with ordered time
+	Behind      = "behind"       // the replica stays behind its peers, and counts as unavailable
 
 	PeerAddresses   = "peer-addresses"    // a peer has other addresses in its cluster.toml
 	PeerOperators   = "peer-operators"    // a peer has another operators.toml
