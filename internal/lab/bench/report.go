@@ -18,6 +18,7 @@ type Report struct {
 	Clients                 int             `json:"clients"`
 	Outstanding             int             `json:"outstanding"`      // per replica; 0 with a fixed rate
 	Single                  bool            `json:"single,omitempty"` // one update in flight in the whole cluster
+	Origin                  int             `json:"origin,omitempty"` // the replica that got all the load
 	Rate                    float64         `json:"rate,omitempty"`
 	Auth                    config.Auth     `json:"auth"`
 	Storage                 string          `json:"storage"`

@@ -35,6 +35,7 @@ type Session struct {
 // Clients says which clients a session has.
 type Clients struct {
 	Count   int
+	Origin  int // the replica to which all clients submit; 0: they are spread over the running replicas
 	Through Through
 	Retry   time.Duration // through the client port, without an answer: then another replica is asked; 0: as package client does
 }
@@ -58,7 +59,7 @@ func Open(ctx context.Context, c *procs.Cluster, clients Clients, d *stall.Detec
 		s.streams = append(s.streams, stream)
 	}
 	for i := range clients.Count {
-		client, home, err := connect(ctx, c, clients.Through, clients.Retry, i)
+		client, home, err := connect(ctx, c, clients, i)
 		if err != nil {
 			s.Close()
 			return nil, fmt.Errorf("client %d: %w", i+1, err)

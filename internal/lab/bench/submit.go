@@ -13,7 +13,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"time"
+	"slices"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
@@ -53,15 +53,19 @@ func ThroughFor(auth config.Auth) Through {
 	return Socket
 }
 
-// connect makes client number i (from 0); clients are spread over the running replicas. By the client port, an update without an
-// answer goes to another replica after retry. home is the replica of the client.
-func connect(ctx context.Context, c *procs.Cluster, through Through, retry time.Duration, i int) (s Submitter, home int, err error) {
+// connect makes client number i (from 0). home is the replica of the client.
+func connect(ctx context.Context, c *procs.Cluster, clients Clients, i int) (s Submitter, home int, err error) {
 	running := c.Running()
 	if len(running) == 0 {
 		return nil, 0, errors.New("no replica is running")
 	}
+	if clients.Origin != 0 {
+		if i = slices.IndexFunc(running, func(r *procs.Replica) bool { return r.ID == clients.Origin }); i < 0 {
+			return nil, 0, fmt.Errorf("cannot submit to r%d: it is not running; name a running replica", clients.Origin)
+		}
+	}
 	at := running[i%len(running)]
-	if through == Socket {
+	if clients.Through == Socket {
 		conn, err := control.Dial(ctx, at.Folder)
 		if err != nil {
 			return nil, 0, fmt.Errorf("r%d: %w", at.ID, err)
@@ -76,7 +80,7 @@ func connect(ctx context.Context, c *procs.Cluster, through Through, retry time.
 		return nil, 0, err
 	}
 	cfg := client.FromCluster(c.Config, key)
-	cfg.Home, cfg.Retry = at.ID, retry
+	cfg.Home, cfg.Retry = at.ID, clients.Retry
 	conn, err := client.Dial(ctx, cfg)
 	if err != nil {
 		return nil, 0, err

@@ -36,8 +36,9 @@ type Command struct {
 	Through string `enum:",socket,port" default:"" hidden:"" help:"Submit updates through the replicas' control sockets or through their client ports."`
 	Table   bool   `help:"Measure the table in docs/reference/performance.md. Accepts --duration, --rounds, --replicas and --payload."`
 
-	Overload bool `help:"Offer client-signed updates at three times the peak throughput for a minute, to 4 and to 7 replicas."`
-	Single   bool `help:"Instead of --outstanding: one client with one update in flight in the whole cluster."`
+	Overload bool  `help:"Offer client-signed updates at three times the peak throughput for a minute, to 4 and to 7 replicas."`
+	Single   bool  `help:"Instead of --outstanding: one client with one update in flight in the whole cluster."`
+	Origin   uint8 `placeholder:"ID" help:"Submit the whole load to this replica. Default: spread it over all."`
 }
 
 // Help is shown below the flags.
@@ -78,6 +79,10 @@ func (c *Command) Run(on *commandline.Invocation) error {
 				"--single: sets its own load; omit --rate, --clients, --idle, --transfer, --table, --overload and --attack"))
 		}
 		c.Clients, c.Outstanding = 1, 1
+	}
+	if c.Origin != 0 && (c.Idle || c.Transfer != 0 || c.Table || c.Overload || c.Floor || len(c.Attack) > 0) {
+		return commandline.UsageError(errors.New(
+			"--origin: applies to a plain run; omit --idle, --transfer, --table, --overload, --floor and --attack"))
 	}
 	if c.Idle {
 		return c.idle(on)
@@ -134,14 +139,14 @@ func (c *Command) bench(on *commandline.Invocation) (*bench.Report, string, erro
 	case !stage.Cluster.Config.AnyClient: // then only the replicas' own keys are ours to use
 		through = bench.Socket
 	}
-	session, err := bench.Open(ctx, stage.Cluster, bench.Clients{Count: c.Clients, Through: through, Retry: benchRetry},
-		stage.Detector)
+	clients := bench.Clients{Count: c.Clients, Origin: int(c.Origin), Through: through, Retry: benchRetry}
+	session, err := bench.Open(ctx, stage.Cluster, clients, stage.Detector)
 	if err != nil {
 		return nil, "", commandline.Cause(ctx, err)
 	}
 	defer session.Close()
 	report := c.Report(stage.Cluster)
-	report.Storage = c.Storage
+	report.Storage, report.Origin = c.Storage, clients.Origin
 	m := &measurement{g: on, stage: stage, session: session, load: c.Load(len(stage.Cluster.Replicas)), rounds: 1}
 	m.load.WarmUp = benchWarmUp
 	if c.Single {

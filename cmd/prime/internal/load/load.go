@@ -270,5 +270,8 @@ func LoadText(r *bench.Report) string {
 	if r.Single {
 		return "one update at a time"
 	}
+	if r.Origin != 0 {
+		return fmt.Sprintf("%d outstanding per replica, all submitted to r%d", r.Outstanding, r.Origin)
+	}
 	return fmt.Sprintf("%d outstanding per replica", r.Outstanding)
 }
