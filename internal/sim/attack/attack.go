@@ -60,7 +60,7 @@ func Behaviours() []Behaviour {
 		wrongCheckpoints(), twoCheckpoints(), noCheckpoints(), floodCheckpoints(), forgedProofs(),
 		wrongOutline(), wrongSegment(), silentHelper(), slowHelper(), floodSegments(),
 		ignoreOffers(), twoOffers(), namesAnother(), namesInGaps(), forgedNames(), staleNames(), stuffing(), falseClocks(),
-		falseAbstention(), hoardsProposals(), secondProposal(),
+		falseAbstention(), hoardsProposals(), secondProposal(), stockpile(), race(),
 	}
 }
 

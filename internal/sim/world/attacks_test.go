@@ -102,6 +102,8 @@ var bites = map[string]bite{
 	"false-abstention": {has: []string{"hears ABSTAIN of ME"},
 		lacks: []string{"hears PREPARE of ME", "reports preinstalled"}},
 	"hoard-proposals": {at: 1, has: []string{"hears PRE-PREPARE of ME"}, lacks: []string{"hears COMMIT of ME"}},
+	"stockpile":       {has: []string{"r1 hears PO-REQUEST of ME"}, lacks: []string{"reports blacklisted"}},
+	"race":            {at: 1, has: []string{"hears PRE-PREPARE of ME"}, lacks: []string{"reports blacklisted"}},
 	"second-proposal": {at: 1, durable: true, has: []string{"ME hears ABSTAIN of r2", "reports blacklisted peer=ME"}},
 }
 
