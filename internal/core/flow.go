@@ -2,7 +2,7 @@ package core
 
 import "github.com/primebft/prime/internal/proto/group"
 
-// Window returns how many signed updates of own clients may be introduced and not yet executed. It follows the
+// Window returns how many signed updates of own clients may be introduced and not yet preordered. It follows the
 // cluster's throughput (docs/adr/0056-overload.md).
 func (r *Replica) Window() int { return r.preorder.Window() }
 

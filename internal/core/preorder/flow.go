@@ -9,54 +9,63 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Flow control for updates that clients sign (docs/adr/0056-overload.md). Every replica verifies every such update, and
-// a full in-flight window holds many seconds of that work. Peers would take the wait for loss and send copies, which
-// add to the work. So an origin keeps only as many signed updates in flight as the cluster executes within a target
-// latency. None of this state is logged: it decides only when a request is sent.
+// Flow control (docs/adr/0056-overload.md). Every replica verifies and logs every request, and limits.in_flight
+// requests can hold many seconds of that work. Peers would take the wait for loss, and the leader's proposals would
+// wait for large WAL commits. So an origin keeps only as much work in flight as a quorum acknowledges within a target
+// latency. The window does not wait for ordering, so a Byzantine leader can neither close nor shrink it. None of this
+// state is logged: it decides only when a request is sent.
 
+// Work is measured in bytes.
 const (
-	// firstWindow is the number of signed updates that may be in flight before any latency has been measured.
-	firstWindow = 512
+	// signatureWork is the least work of an update that its client has signed.
+	signatureWork = 2 << 10
+	// firstWindow is the work that may be in flight before any latency has been measured.
+	firstWindow = 512 * signatureWork
 	// leastWindow is added to every computed window. It guarantees progress, and makes the windows of origins that
 	// compete for the same CPUs converge to equal sizes.
-	leastWindow = 64
+	leastWindow = 64 * signatureWork
+	// maxWindow limits the estimate that a very short latency gives.
+	maxWindow = 128 << 20
 	// windowRequests is the number of requests that a large window is divided into, so that peers verify one while
-	// another is ordered, and acknowledgements arrive steadily.
+	// another is in transit, and acknowledgements arrive steadily.
 	windowRequests = 4
 	// leastBatch is the smallest part that a window is divided into. The votes for a request cost about as much as
 	// verifying tens of updates.
-	leastBatch = 256
+	leastBatch = 256 * signatureWork
 )
 
 // flow is an origin's flow control. The zero value is ready.
 type flow struct {
-	flights  []flight      // own requests with signed updates that are not executed, oldest first
-	inFlight int           // updates in flights
+	flights  []flight      // own requests that are not preordered, except offers, oldest first
+	inFlight int           // work of flights
 	limit    int           // of inFlight; 0: firstWindow
 	least    time.Duration // lowest latency of a request so far; 0: none was measured
-	last     time.Duration // latency of the newest executed request
+	last     time.Duration // latency of the newest preordered request; 0 under light load
 }
 
-// flight is one own request with signed updates.
+// flight is one own request in the window.
 type flight struct {
 	seq      uint64
-	updates  int
-	inFlight int // when it was sent, including its own updates
+	work     int
+	inFlight int // when it was sent, including its own work
 	sent     clock.Instant
 }
 
-// signed reports whether updates carry client signatures. All of a cluster's do or none, except a transfer point, which
-// is always the first of a request.
-func signed(updates []wire.Update) bool {
-	return len(updates) > 0 && updates[len(updates)-1].Sig != wire.Signature{}
+// work returns what updates count against the window, given the sum of their costs. All updates of a cluster are signed
+// or none is, except a transfer point, which is always the first of a request.
+func work(updates []wire.Update, bytes int) int {
+	if len(updates) == 0 || updates[len(updates)-1].Sig == (wire.Signature{}) {
+		return bytes
+	}
+	return max(bytes, min(len(updates), 2*maxWindow/signatureWork)*signatureWork) // no overflow with 32 bits
 }
 
 func (f *flow) window() int { return cmp.Or(f.limit, firstWindow) }
 
-// free is the number of signed updates that may be introduced now. It is negative after the window has shrunk.
+// free is the work that may be introduced now. It is negative after the window has shrunk.
 func (f *flow) free() int { return f.window() - f.inFlight }
 
-// batch is the number of signed updates in a full request. Full requests fill the window, or it could not grow.
+// batch is the work of a full request. Full requests fill the window, or it could not grow.
 func (f *flow) batch() int {
 	requests := min(max(f.window()/leastBatch, 1), windowRequests)
 	return (f.window() + requests - 1) / requests
@@ -65,47 +74,50 @@ func (f *flow) batch() int {
 // target is the latency that the window aims at. On a slow network it follows the latency without load, or the window
 // could not fill the path.
 func (f *flow) target(retransmit time.Duration) time.Duration {
-	return min(max(retransmit/2, 2*f.least), retransmit)
+	return min(max(retransmit/4, 2*f.least), retransmit)
 }
 
 // saturated reports whether a request that is not full waits for those in flight, as in TCP's avoidance of the silly
 // window syndrome. Otherwise a shrinking window is spent on ever smaller requests, whose votes slow the cluster down
-// further. An origin never waits with fewer than windowRequests in flight and at most leastWindow updates outstanding.
+// further. An origin never waits with at most leastWindow outstanding, or with only a transfer point to send.
 func (s *State) saturated() bool {
 	f := &s.flow
-	outstanding, target := f.inFlight+len(s.pending), f.target(s.cfg.Retransmit)
-	if !signed(s.pending) {
+	outstanding, target := f.inFlight+work(s.pending, s.pendingBytes), f.target(s.cfg.Retransmit)
+	if outstanding <= leastWindow || s.pendingBytes == 0 {
 		return false
 	}
 	if len(f.flights) >= windowRequests && f.last > max(target/2, 2*f.least) { // a slow network alone is no queue
 		return true
 	}
-	return f.inFlight > 0 && (outstanding > f.window() || outstanding > leastWindow && f.last > target)
+	return f.inFlight > 0 && (outstanding > f.window() || f.last > target)
 }
 
-// sent records an own request.
-func (f *flow) sent(now clock.Instant, m *wire.PreorderRequest) {
-	if signed(m.Updates) {
-		f.inFlight += len(m.Updates)
-		f.flights = append(f.flights, flight{m.Seq, len(m.Updates), f.inFlight, now})
+// sent records an own request whose updates cost so many bytes. An offer is neither counted nor timed, because the
+// leader decides how long it takes. Config.OfferBytes limits offers instead.
+func (f *flow) sent(now clock.Instant, m *wire.PreorderRequest, bytes int) {
+	if w := work(m.Updates, bytes); !m.Offered() {
+		f.inFlight += w
+		f.flights = append(f.flights, flight{m.Seq, w, f.inFlight, now})
+	} else if len(f.flights) == 0 {
+		f.last = 0
 	}
 }
 
-// Window returns the number of signed updates of own clients that may be in flight.
-func (s *State) Window() int { return s.flow.window() }
+// Window returns the number of small signed updates that fit the window.
+func (s *State) Window() int { return s.flow.window() / signatureWork }
 
-// adaptWindow removes executed requests from the window and resizes it. A request that left with k updates in flight
-// and took d shows that the cluster executes at least k/d updates of this origin per unit of time.
+// adaptWindow removes preordered requests from the window and resizes it. A request that left with work k in flight
+// and took d shows that a quorum handles at least k/d of this origin's work per unit of time.
 func (s *State) adaptWindow(now clock.Instant) {
-	f, executed := &s.flow, s.lanes[s.cfg.Self.Index()].executed
-	for ; len(f.flights) > 0 && f.flights[0].seq <= executed; f.flights = f.flights[1:] {
+	f, done := &s.flow, s.lanes[s.cfg.Self.Index()].preordered
+	for ; len(f.flights) > 0 && f.flights[0].seq <= done; f.flights = f.flights[1:] {
 		one := f.flights[0]
-		f.inFlight -= one.updates
+		f.inFlight -= one.work
 		f.last = max(now.Sub(one.sent), time.Microsecond)
 		f.least = min(cmp.Or(f.least, f.last), f.last)
 		target := f.target(s.cfg.Retransmit)
 		fits := int64(one.inFlight) * target.Microseconds() / f.last.Microseconds()
-		limit := leastWindow + int(min(fits, int64(s.cfg.InFlight)*int64(s.cfg.RequestUpdates)))
+		limit := leastWindow + int(min(fits, maxWindow))
 		if f.last <= target { // a small estimate may only mean that little was submitted
 			limit = max(limit, f.window())
 		}
@@ -114,7 +126,7 @@ func (s *State) adaptWindow(now clock.Instant) {
 }
 
 // patience returns how long an own request waits for an acknowledgement before it is first repeated. That is half the
-// retransmission interval, but longer while own signed requests are slow, or so many are in flight that they may be: a
+// retransmission interval, but longer while own requests are slow, or so many are in flight that they may be: a
 // peer that has not acknowledged them is probably still verifying them.
 func (f *flow) patience(interval time.Duration) time.Duration {
 	least := interval / 2
@@ -124,13 +136,11 @@ func (f *flow) patience(interval time.Duration) time.Duration {
 	return min(max(least, 2*f.last), 4*interval)
 }
 
-// noteLag records how long after the first news of it a signed request has arrived. Acknowledgements and proposals
+// noteLag records how long after the first news of it a request has arrived. Acknowledgements and proposals
 // overtake requests that wait to be verified, so under load a request is known long before it is here.
-func (s *State) noteLag(now clock.Instant, l *originLog, at *slot, m *wire.PreorderRequest) {
-	if signed(m.Updates) {
-		// The cap matters because a Byzantine replica can acknowledge a number long before its request exists.
-		l.lag = max(min(now.Sub(at.seen), s.cfg.Retransmit), l.lag-l.lag/8)
-	}
+func (s *State) noteLag(now clock.Instant, l *originLog, at *slot) {
+	// The cap matters because a Byzantine replica can acknowledge a number long before its request exists.
+	l.lag = max(min(now.Sub(at.seen), s.cfg.Retransmit), l.lag-l.lag/8)
 }
 
 // unverified reports whether a missing request is probably here already and waits to be verified, so that fetching it

@@ -17,7 +17,7 @@ const retransmit = 500 * time.Millisecond
 func origin(updates int, sig wire.Signature) *State {
 	s := New(Config{Self: 1, Group: group.MustNew(1, 0), Incarnations: slices.Repeat([]uint32{1}, 4), UpdateBytes: 100,
 		RequestBytes: 1 << 20, RequestUpdates: 1024, EagerBytes: 1 << 20, InFlight: 64, Ahead: 128, PendingBytes: 1 << 30,
-		Parts: true, Fetch: fetch, Retransmit: retransmit})
+		Parts: true, Eager: 64, Fetch: fetch, Retransmit: retransmit})
 	s.Take(slices.Repeat([]wire.Update{{Client: wire.ClientID{1}, Sig: sig}}, updates))
 	return s
 }
@@ -34,7 +34,8 @@ func introduced(s *State, now clock.Instant) (updates int) {
 	return updates
 }
 
-// TestWindowFollowsLatency: in each round all that is in flight is executed after the same latency.
+// TestWindowFollowsLatency: in each round all that is in flight is preordered after the same latency. The leader
+// orders nothing, which must not matter.
 func TestWindowFollowsLatency(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
@@ -42,30 +43,60 @@ func TestWindowFollowsLatency(t *testing.T) {
 		latencies []time.Duration
 		want      []int // updates introduced after each
 	}{
-		"a fast cluster":   {[]time.Duration{50 * ms, 250 * ms}, []int{64 + 2560, 64 + 2624}},
+		"a fast cluster":   {[]time.Duration{25 * ms, 125 * ms}, []int{64 + 2560, 64 + 2624}},
 		"a slow network":   {[]time.Duration{400 * ms, 400 * ms}, []int{64 + 640, 64 + 880}},
 		"saturated":        {[]time.Duration{125 * ms, 1000 * ms}, []int{64 + 1024, 64 + 272}},
-		"after a stall":    {[]time.Duration{time.Hour, 25 * ms}, []int{64, 64 + 640}},
-		"no time has gone": {[]time.Duration{0}, []int{12_000 - firstWindow}},
+		"after a stall":    {[]time.Duration{1000 * time.Hour, 25 * ms / 2}, []int{64, 64 + 640}},
+		"no time has gone": {[]time.Duration{0}, []int{12_000 - 512}},
 	} {
 		s, now := origin(12_000, wire.Signature{1}), clock.Instant(1)
-		if got := introduced(s, now); got != firstWindow || s.Deadline() != clock.Never {
+		if got := introduced(s, now); got != 512 || s.Deadline() != clock.Never {
 			t.Fatalf("%s: %d updates at first, and the next step is at %d", name, got, s.Deadline())
 		}
 		for i, latency := range c.latencies {
-			now, s.lanes[0].executed = now.Add(latency), s.sent
+			now, s.lanes[0].preordered = now.Add(latency), s.sent
 			if got := introduced(s, now); got != c.want[i] {
 				t.Errorf("%s: %d updates after round %d, want %d", name, got, i+1, c.want[i])
 			}
 		}
 	}
-	if got := introduced(origin(12_000, wire.Signature{}), 1); got != 12_000 {
-		t.Errorf("%d unsigned updates are introduced, want all", got)
+}
+
+// The window limits bytes under both kinds of authentication, but any single update passes.
+func TestWindowCountsBytes(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		sig                  byte
+		payload, first, slow int // slow: updates in flight after a very long latency
+	}{{0, 384, 2048, 256}, {1, 384, 512, 64}, {0, 64 << 10, 16, 2}, {1, 64 << 10, 16, 2}, {0, 1 << 20, 1, 1}} {
+		s := origin(0, wire.Signature{})
+		u := wire.Update{Client: wire.ClientID{1}, Sig: wire.Signature{c.sig}, Payload: make([]byte, c.payload)}
+		s.Take(slices.Repeat([]wire.Update{u}, 3*c.first))
+		first := introduced(s, 1)
+		s.lanes[0].preordered = s.sent
+		if slow := introduced(s, clock.Instant(1000*time.Hour)); first != c.first || slow != c.slow {
+			t.Errorf("%+v: %d updates are sent first, and then %d", c, first, slow)
+		}
 	}
 }
 
-// TestSaturatedOriginBatches: updates arrive in small groups, and none is executed meanwhile. Each group leaves at once
-// while the cluster is fast, but only the first few do while it is slow. The others leave together.
+// A leader decides when an offer that it has proposed is executed. That must neither fill nor shrink the window.
+func TestLeaderCannotShrinkWindow(t *testing.T) {
+	t.Parallel()
+	s := origin(1, wire.Signature{1})
+	s.cfg.OfferBytes, s.cfg.Unfit = 4<<10, func(*wire.Update, int64) bool { return false }
+	s.Follow(1, Leader{ID: 2})
+	if introduced(s, 1); !s.offers.withholds(1) || s.flow.free() != firstWindow {
+		t.Fatalf("offers %+v, window %+v", s.offers, s.flow)
+	}
+	s.lanes[0].preordered, s.lanes[0].executed = 1, 1
+	if introduced(s, clock.Instant(time.Minute)); s.flow.free() != firstWindow {
+		t.Errorf("the window is %+v", s.flow)
+	}
+}
+
+// TestSaturatedOriginBatches: updates arrive in small groups, and none is preordered meanwhile. Each group leaves at
+// once while the cluster is fast, but only the first few do while it is slow. The others leave together.
 func TestSaturatedOriginBatches(t *testing.T) {
 	t.Parallel()
 	const updates = 100
@@ -74,26 +105,27 @@ func TestSaturatedOriginBatches(t *testing.T) {
 		group, want    int
 	}{
 		{retransmit / 4, retransmit / 4, 1, updates},
-		{retransmit / 2, 2 * retransmit, 1, windowRequests},
-		{retransmit / 2, retransmit, 1, updates}, // a slow network, or a leader that delays
+		{retransmit / 2, 2 * retransmit, 1, 64},
+		{retransmit / 16, retransmit / 4, 20, 20 * windowRequests},
+		{retransmit / 2, retransmit, 1, updates}, // a slow network
 		{retransmit, retransmit, 25, updates},
 		{2 * retransmit, 2 * retransmit, 25, 50},
 	} {
 		latency, want := c.latency, c.want
-		s, now := origin(firstWindow, wire.Signature{1}), clock.Instant(1)
+		s, now := origin(512, wire.Signature{1}), clock.Instant(1)
 		s.cfg.InFlight, s.cfg.Eager, s.flow.least = 2*updates, 2*updates, c.least
 		introduced(s, now)
-		now, s.lanes[0].executed = now.Add(latency), s.sent
+		now, s.lanes[0].preordered = now.Add(latency), s.sent
 		got := 0
 		for range updates / c.group {
-			s.Take(slices.Repeat([]wire.Update{{Sig: wire.Signature{1}}}, c.group))
+			s.Take(slices.Repeat([]wire.Update{{Client: wire.ClientID{1}, Sig: wire.Signature{1}}}, c.group))
 			got += introduced(s, now)
 		}
 		if got != want || s.Deadline() != clock.Never {
 			t.Errorf("latency %v: %d updates leave at once, want %d; next step at %d", latency, got, want, s.Deadline())
 		}
 		before := s.sent
-		s.lanes[0].executed = before
+		s.lanes[0].preordered = before
 		if rest := introduced(s, now.Add(time.Millisecond)); got+rest != updates || s.sent > before+1 {
 			t.Errorf("latency %v: %d updates follow in %d requests", latency, rest, s.sent-before)
 		}
@@ -103,14 +135,14 @@ func TestSaturatedOriginBatches(t *testing.T) {
 // TestTransferPointDoesNotWaitForBatches: an origin that holds back small signed requests still sends a transfer point.
 func TestTransferPointDoesNotWaitForBatches(t *testing.T) {
 	t.Parallel()
-	s := origin(2*leastWindow, wire.Signature{1})
+	s := origin(128, wire.Signature{1})
 	introduced(s, 1)
 	s.flow.last = 2 * retransmit
 	s.First(wire.Update{})
 	if got := introduced(s, 2); got != 1 {
 		t.Errorf("%d updates were sent, want the transfer point", got)
 	}
-	s.Take([]wire.Update{{Sig: wire.Signature{1}}})
+	s.Take([]wire.Update{{Client: wire.ClientID{1}, Sig: wire.Signature{1}}})
 	if got := introduced(s, 3); got != 0 {
 		t.Errorf("%d signed updates were sent, want none", got)
 	}
@@ -182,7 +214,7 @@ func TestSlowRequestIsRepeatedLater(t *testing.T) {
 	var out effect.Output
 	now := clock.Instant(1)
 	for seq := range uint64(2) {
-		now, s.lanes[0].executed = now.Add(750*time.Millisecond), seq
+		now, s.lanes[0].preordered, s.lanes[0].executed = now.Add(750*time.Millisecond), seq, seq
 		s.Take([]wire.Update{{Sig: wire.Signature{1}}})
 		introduced(s, now)
 		s.OnRequest(now, say(1, &wire.PreorderRequest{Seq: seq + 1}), &out)

@@ -82,8 +82,8 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 		crowded := s.crowded()
 		count, bytes := s.cut(crowded)
 		full := count == s.cfg.RequestUpdates || count < len(s.pending)
-		if signed(s.pending) && count == min(s.flow.free(), s.flow.batch()) {
-			full = 2*count >= s.flow.batch() // unless little of the window is left
+		if w := work(s.pending[:count], bytes); w >= min(s.flow.free(), s.flow.batch()) {
+			full = 2*w >= s.flow.batch() // unless little of the window is left
 		}
 		if !full && (crowded || s.saturated() || now < s.introduceAt()) {
 			return
@@ -99,6 +99,7 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 		}
 		s.pendingBytes -= bytes
 		s.send(now, m, out)
+		s.flow.sent(now, m, bytes)
 	}
 }
 
@@ -107,7 +108,6 @@ func (s *State) send(now clock.Instant, m *wire.PreorderRequest, out *effect.Out
 	s.sent, s.coalescing.since = m.Seq, 0
 	s.request.Done(now)
 	s.ownPace().bucket.Take(now, s.cfg.Rates.Cost(m))
-	s.flow.sent(now, m)
 	out.Sends = append(out.Sends, effect.Send{To: s.offer(now, m), Class: wire.Bounded, Msg: m})
 	out.Emit(trace.Event{Kind: trace.RequestSent, Origin: s.cfg.Self, Seq: m.Seq})
 }
@@ -118,13 +118,11 @@ func (s *State) cut(large bool) (count, bytes int) {
 	if !large {
 		most = s.cfg.EagerBytes
 	}
-	updates := s.cfg.RequestUpdates
-	if signed(s.pending) {
-		updates = min(updates, s.flow.batch(), s.flow.free())
-	}
+	allowed := min(s.flow.batch(), s.flow.free())
 	for i := range s.pending {
 		u := &s.pending[i]
-		if count == updates || (count > 0 && payload+len(u.Payload) > most) {
+		if count == s.cfg.RequestUpdates || work(s.pending[:count], bytes) >= allowed ||
+			(count > 0 && payload+len(u.Payload) > most) {
 			break
 		}
 		count++
@@ -159,7 +157,7 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 		}
 		at.request = env
 		l.noteArrival(now, m.Seq, at)
-		s.noteLag(now, l, at, m)
+		s.noteLag(now, l, at)
 	case at.request.Digest == env.Digest && !at.proven():
 		at.request = env // from now on it can be passed on
 		return

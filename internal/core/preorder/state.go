@@ -97,7 +97,7 @@ type originLog struct {
 
 	pace      pace
 	certified uint64        // up to where reportCertified has looked
-	lag       time.Duration // how long signed requests have recently waited to be verified; see noteLag
+	lag       time.Duration // how long requests have recently waited to be verified; see noteLag
 }
 
 // stream is the parts of a lane that one sender sends.

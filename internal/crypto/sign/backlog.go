@@ -21,9 +21,6 @@ const recentRequests = 16
 // lanesFor returns the lanes in which a peer's message waits. The caller holds the lock.
 func (p *Pool) lanesFor(from group.ID, class wire.Class, kind wire.Kind) *classLanes {
 	c := &p.class[class-1]
-	if !p.limits.SignedUpdates {
-		return c
-	}
 	l := &c.lanes[from.Index()]
 	switch {
 	case class == wire.Bounded && kind.Yields():
@@ -42,10 +39,8 @@ func drivesCatchUp(class wire.Class, kind wire.Kind) bool {
 
 // Executed tells the pool the last request of each origin that the consumer has executed.
 func (p *Pool) Executed(vector wire.Vector) {
-	if p.verifier.keyring.m.ClientAuth { // not p.limits, which a Judge does not set
-		for i := range vector {
-			p.requests[i].Store(vector[i].Seq)
-		}
+	for i := range vector {
+		p.requests[i].Store(vector[i].Seq)
 	}
 }
 

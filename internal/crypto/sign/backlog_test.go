@@ -35,7 +35,7 @@ func (c *cluster) backlogged(class wire.Class, count int) *Pool {
 // Catch-up messages overtake a long backlog, and keep their place in a shorter one.
 func TestCatchUpBypassesLongBacklog(t *testing.T) {
 	t.Parallel()
-	c, _ := signingClients(t)
+	c := newCluster(t, 1, 0, new(counting), func(*Membership) {})
 	c.limits.Links = 1
 	segment := &wire.Segment{To: 1, Ordinals: []wire.SegmentOrdinal{{Eligible: make(wire.Vector, c.n())}}}
 	for e, class := range map[*wire.Envelope]wire.Class{
@@ -63,6 +63,24 @@ func TestCatchUpLaneStarvesNothing(t *testing.T) {
 	}
 	if got, want := position(t, p, wire.KindCommit), quanta[catchUpLanes]; got != want {
 		t.Errorf("a vote waits for %d STATUS messages, want %d", got, want)
+	}
+}
+
+// Requests without client signatures are overtaken by votes and dropped when obsolete, like those with signatures.
+func TestUnsignedRequestsYieldAndExpire(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 0, new(counting), func(*Membership) {})
+	p := c.idlePool(c.verifier())
+	p.Executed(wire.Vector{{}, {Seq: 4 + recentRequests}, {}, {}})
+	for seq := range uint64(10) {
+		p.Offer(2, wire.Bounded, c.one(2, &wire.PreorderRequest{Seq: seq + 1}).Raw)
+	}
+	p.Offer(2, wire.Bounded, c.one(2, &wire.Commit{Vote: wire.Vote{View: 1, Ordinal: 1}}).Raw)
+	if got := position(t, p, wire.KindCommit); got != 0 {
+		t.Errorf("a vote waits for %d requests", got)
+	}
+	if p.serveAll(); p.Stats()[1].Refused[Superseded] != 4 {
+		t.Errorf("%+v, want 4 dropped requests", p.Stats()[1])
 	}
 }
 

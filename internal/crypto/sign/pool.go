@@ -19,7 +19,7 @@ import (
 // urgent message overtakes, and yet no peer, whatever it sends in whatever class, keeps another peer's message waiting for
 // longer than a round.
 //
-// Where clients sign their updates, a request can take a thousand verifications. BOUNDED requests then wait in lanes of
+// A request can be large, or take a thousand verifications. BOUNDED requests therefore wait in lanes of
 // their own, so that the votes that a peer sends after them overtake them, as they do in the transport.
 // Catch-up messages likewise overtake a long backlog; see lanesFor.
 type Pool struct {
@@ -43,7 +43,7 @@ type Pool struct {
 	class  [laneKinds]classLanes // by class, less one; then requestLanes and catchUpLanes
 }
 
-// Indices in Pool.class of the additional lanes that are used where clients sign.
+// Indices in Pool.class of the additional lanes.
 const (
 	requestLanes = wire.Classes + iota // BOUNDED requests
 	catchUpLanes                       // catch-up messages that bypass a backlog; they are taken as RECON
@@ -65,14 +65,14 @@ type classLanes struct {
 }
 
 // quanta is what a lane of each class may spend in a round, in signature verifications.
-var quanta = [laneKinds]int{16, 16, 4, 4, requestLanes: 16, catchUpLanes: 32}
+var quanta = [laneKinds]int{16, voteQuantum, 4, 4, requestLanes: 16, catchUpLanes: 32}
 
 // leaderQuantum is the quantum of the leader's TIMELY lane, for each replica. A proposal has a summary of every replica
 // and overtakes the original summaries, so with an ordinary quantum a correct leader's proposals and PONGs would queue
 // up at a busy replica, which would then suspect it.
 const leaderQuantum = 8
 
-// voteQuantum is the quantum of a BOUNDED lane where requests have their own lanes. Even the cheapest vote is charged a
+// voteQuantum is the quantum of a BOUNDED lane, which holds no requests. Even the cheapest vote is charged a
 // verification, so with equal quanta a busy replica would fall behind in the votes. It would then not see that requests
 // are certified, and verify them all.
 const voteQuantum = 48
@@ -296,8 +296,6 @@ func (p *Pool) nextRound() {
 			l, quantum := &c.lanes[j], quanta[i]
 			if i == int(wire.Timely)-1 && group.FromIndex(j) == group.ID(p.leader.Load()) {
 				quantum = max(quantum, leaderQuantum*len(c.lanes))
-			} else if i == int(wire.Bounded)-1 && p.limits.SignedUpdates {
-				quantum = voteQuantum
 			}
 			if l.credit = min(l.credit, 0) + quantum; l.credit > 0 {
 				c.funded = c.funded.With(group.FromIndex(j))

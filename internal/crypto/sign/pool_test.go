@@ -231,7 +231,7 @@ func TestCostlyMessagesAreChargedInFull(t *testing.T) {
 	t.Parallel()
 	scheme := newGate()
 	c := newCluster(t, 5, 0, scheme, nil)
-	const others = 64
+	const others = 2 * voteQuantum // whole rounds
 	var certificates, statuses [][]byte
 	for i := range uint64(8) {
 		by := []group.ID{2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}

@@ -38,7 +38,6 @@ type node struct {
 	accepted       map[check.UpdateKey]bool // updates of clients that it took, and has not refused since
 	own            uint64                   // its own requests that it has executed
 	ownAt          map[uint64]clock.Instant // when, since the storm
-	flow           flowModel
 }
 
 // correct reports whether the node follows the protocol.
@@ -260,9 +259,6 @@ func (w *world) observe(n *node, out *effect.Output) {
 	}
 	for i := range out.Deliver {
 		w.deliver(n, &out.Deliver[i])
-	}
-	if w.plan.auth {
-		n.flow.sent(w.now, out.Sends) // after the deliveries, because a step executes before it sends
 	}
 	w.stabilised(n, out)
 }
