@@ -80,6 +80,7 @@ type account struct {
 type accounts struct {
 	fetch, recall, resend account
 	help                  clock.Budget // for answers to STATUS
+	passed                clock.Bucket // of proposals that are passed on free of charge
 }
 
 // freeRecalls records which peers have been sent a message free of charge in the current view.
@@ -95,7 +96,7 @@ func MaxFreeRecalls(n int, l Limits) int { return n * (1 + 2*ViewWindow(l)) }
 // view. Such messages are REPORTs, and proposals of earlier views that have not been executed.
 func (r *Replica) firstRecall(e *wire.Envelope, peer group.ID) bool {
 	f, view := &r.free, r.order.View()
-	if m, ok := e.Msg.(*wire.PrePrepare); ok && (m.View >= view || m.Ordinal <= r.executed()) {
+	if m, ok := e.Msg.(*wire.PrePrepare); ok && (m.View >= view || m.Ordinal <= r.executed() || e.Sender == peer) {
 		return false
 	}
 	if f.sent == nil || f.view != view {
@@ -154,6 +155,18 @@ func (r *Replica) onFetch(now clock.Instant, env *wire.Envelope, out *effect.Out
 	}
 }
 
+// passOn reports whether a proposal is sent to a peer in the place of flooding. A stable peer recalls proposals no
+// faster than this replica votes for them. It gets 4/3 of limits.proposal_rate, and can save up one horizon.
+func (r *Replica) passOn(now clock.Instant, e *wire.Envelope, peer group.ID) bool {
+	b, rate := &r.accounts[peer.Index()].passed, r.cfg.Limits.ProposalRate
+	b.Burst = preorder.AckHorizon(rate)
+	if now < b.Next() || !r.order.PassOn(e, peer) {
+		return false
+	}
+	b.Take(now, clock.Interval(rate)*3/4)
+	return true
+}
+
 // onRecall answers with the proposals and reports that are here. A proposal that is passed on in the place of flooding
 // is free, because the latency bound depends on it, and each peer gets it only once in that way.
 func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall, out *effect.Output) {
@@ -169,7 +182,7 @@ func (r *Replica) onRecall(now clock.Instant, env *wire.Envelope, m *wire.Recall
 		switch {
 		case held == nil:
 			continue
-		case r.order.PassOn(held, env.Sender):
+		case r.passOn(now, held, env.Sender):
 			r.suspect.PassedOn(env.Sender)
 			free = true
 		case a.bytes < answerBytes && r.firstRecall(held, env.Sender):

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -110,6 +111,37 @@ func TestViewChangeIsAnsweredDespiteDebt(t *testing.T) {
 	for _, p := range a.open {
 		if first, again := recall(p), recall(p); first != len(p.Raw) || again != 0 {
 			t.Fatalf("without credit: %d bytes of a proposal of the old view, and then %d", first, again)
+		}
+	}
+}
+
+// TestFreeProposalsCannotBeSavedUp checks that a peer that recalls a whole window of large proposals at once gets only
+// one horizon of them, and that a peer that follows the rate of proposals gets them all.
+func TestFreeProposalsCannotBeSavedUp(t *testing.T) {
+	t.Parallel()
+	// 22 are free in a horizon of 16 intervals, and two more fit the budget for RECALLs.
+	for pause, want := range map[clock.Instant]int{0: 24, millis(50): 100} {
+		a := &aged{claim: lanClaim(t, 7)}
+		cfg := a.configs[2]
+		cfg.Limits.OriginRate, cfg.Limits.ProposalRate = answeredRate, 20
+		var err error
+		if a.r, err = core.New(cfg); err != nil {
+			t.Fatal(err)
+		}
+		for o := range uint64(100) {
+			m := a.proposal(1, o+2) // behind a gap, so that none is accepted
+			u := wire.Update{Client: wire.ClientID{1}, Seq: o + 1, Payload: make([]byte, 4<<10)}
+			m.Offers = []*wire.Envelope{a.sign(1, &wire.PreorderRequest{Seq: o + 1, Updates: []wire.Update{u}})}
+			a.open = append(a.open, a.sign(1, m))
+			a.hear(a.open[o])
+		}
+		got := 0
+		for _, p := range a.open {
+			a.now += pause
+			got += a.answeredBytes(a.sign(4, &wire.Recall{Digests: []wire.Digest{p.Digest}})) / len(p.Raw)
+		}
+		if got != want {
+			t.Errorf("with pauses of %d ns, %d proposals are sent, want %d", pause, got, want)
 		}
 	}
 }

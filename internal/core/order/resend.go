@@ -33,7 +33,7 @@ func (s *State) resendRound(r *round, to group.Set, out *effect.Output) {
 	if r.proposal == nil {
 		return
 	}
-	if s.leads() || s.floods(r.proposal.Msg.(*wire.PrePrepare)) {
+	if m := r.proposal.Msg.(*wire.PrePrepare); s.leads() || s.floods(m) && s.nearTurn(m.Ordinal) {
 		out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: r.proposal})
 	}
 	self := s.cfg.Self.Index()
