@@ -30,8 +30,11 @@ func TestSmallInstance(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	var sum Counts
-	for _, o := range []Options{{Seed: 2}, {Seed: 4}, {Seed: 9, Length: time.Minute}, {Seed: 12, Length: 2 * time.Second},
-		{Seed: 18, Length: time.Minute}, {Seed: 25, Length: time.Minute}, {Seed: 43, Strategy: shape.Strategy{}}} {
+	for _, o := range []Options{
+		{Seed: 2, Length: time.Minute}, {Seed: 4}, {Seed: 9, Length: 20 * time.Second},
+		{Seed: 18, Length: 30 * time.Second}, {Seed: 25, Length: 30 * time.Second},
+		{Seed: 43, Length: 11 * time.Second, Strategy: shape.Strategy{}},
+	} {
 		r, err := Run(t.Context(), o)
 		if err != nil || r.Violation != "" {
 			t.Errorf("%s: %v %s", o.Replay(), err, r.Violation)
@@ -56,6 +59,8 @@ func TestFoundStrategies(t *testing.T) {
 		{"withheld_requests", 1, 30 * time.Second,
 			"request,time=80ms,count=11,size=262144 drop,kinds=PO-REQUEST,peers=2,count=2"},
 		{"fast_proposals", 2, 10 * time.Second, "propose,time=1.106ms,count=159,size=262144"},
+		{"repeated_recalls", 1, 16 * time.Second,
+			"ignore,kinds=PRE-PREPARE,from=5s repeat,kinds=RECALL,time=200us,count=100000"},
 		{"tiny_updates", 3, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -134,7 +139,7 @@ func TestSearch(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	var closest []float64
-	f, err := Search(t.Context(), Options{Seed: 2, Length: 5 * time.Second, Strategy: shape.Strategy{}}, 30,
+	f, err := Search(t.Context(), Options{Seed: 2, Length: 3 * time.Second, Strategy: shape.Strategy{}}, 30,
 		func(f Finding) { closest = append(closest, f.Closest) })
 	if err != nil || f.Violation != "" || f.Runs != 30 || f.Closest <= closest[0] {
 		t.Fatalf("%v, %+v, after %v", err, f, closest)

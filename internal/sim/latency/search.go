@@ -9,7 +9,7 @@ import (
 )
 
 // DefaultSteps is the number of strategies that a search tries unless it is told otherwise.
-const DefaultSteps = 200
+const DefaultSteps = 100
 
 // survivors is how many of the best strategies a search keeps.
 const survivors = 6

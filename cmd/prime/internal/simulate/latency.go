@@ -20,7 +20,7 @@ import (
 type latencyFlags struct {
 	Bound    bool   `help:"Check the latency bound with a new cluster's limits, on limited links, CPUs and disks."`
 	Search   bool   `help:"With --bound: search each seed's cluster for the attack that causes the longest wait."`
-	Steps    int    `placeholder:"200" help:"With --search: number of attacks to try for each seed."`
+	Steps    int    `placeholder:"100" help:"With --search: number of attacks to try for each seed."`
 	Strategy string `placeholder:"RULES" help:"With --bound: run this attack, as a search prints it, or none."`
 }
 
