@@ -93,10 +93,11 @@ type freeRecalls struct {
 func MaxFreeRecalls(n int, l Limits) int { return n * (1 + 2*ViewWindow(l)) }
 
 // firstRecall reports whether a view change may wait for a message, and the peer recalls it for the first time in this
-// view. Such messages are REPORTs, and proposals of earlier views that have not been executed.
+// view. Such messages are REPORTs, and unexecuted proposals that a report or the carried outcome names. A name needs
+// a certificate, so a leader cannot make proposals free by leaving them in a queue.
 func (r *Replica) firstRecall(e *wire.Envelope, peer group.ID) bool {
 	f, view := &r.free, r.order.View()
-	if m, ok := e.Msg.(*wire.PrePrepare); ok && (m.View >= view || m.Ordinal <= r.executed() || e.Sender == peer) {
+	if m, ok := e.Msg.(*wire.PrePrepare); ok && (m.Ordinal <= r.executed() || !r.change.Needs(e.Digest)) {
 		return false
 	}
 	if f.sent == nil || f.view != view {

@@ -103,14 +103,24 @@ func TestViewChangeIsAnsweredDespiteDebt(t *testing.T) {
 	for range 30 {
 		recall(report)
 	}
-	other := a.sign(2, &wire.Report{View: 2})
+	const certified = 50 // of the old view's proposals
+	m := &wire.Report{View: 2, Executed: answeredLast}
+	for k, p := range a.open[:certified] {
+		vote := wire.Vote{View: 1, Ordinal: answeredLast + 1 + uint64(k), Proposal: p.Digest, Incarnations: a.membership()}
+		prepares := []*wire.Envelope{a.sign(2, &wire.Prepare{Vote: vote}), a.sign(4, &wire.Prepare{Vote: vote})}
+		m.Prepared = append(m.Prepared, wire.Prepared{Vote: vote, Prepares: prepares})
+	}
+	other := a.sign(2, m)
 	a.hear(other)
+	for _, id := range []group.ID{1, 2, 4} {
+		a.hear(a.sign(id, &wire.Ready{Receipt: wire.Receipt{View: 2, Origin: 2, Report: other.Digest}}))
+	}
 	if again, first := recall(report), recall(other); again != 0 || first != len(other.Raw) {
 		t.Errorf("without credit: %d bytes of a REPORT that was sent before, %d of a new one", again, first)
 	}
-	for _, p := range a.open {
-		if first, again := recall(p), recall(p); first != len(p.Raw) || again != 0 {
-			t.Fatalf("without credit: %d bytes of a proposal of the old view, and then %d", first, again)
+	for k, p := range a.open {
+		if first, again := recall(p), recall(p); (first > 0) != (k < certified) || again != 0 {
+			t.Fatalf("without credit: %d bytes of proposal %d of the old view, and then %d", first, k, again)
 		}
 	}
 }
