@@ -20,8 +20,8 @@ type processor struct {
 	phase  phase
 	debt   time.Duration // CPU time that the next phase takes in addition
 
-	lanes   [wire.Classes][]lane // by class and peer
-	waiting int                  // messages in lanes
+	lanes   [len(quanta)][]lane // by kind of lane and peer
+	waiting int                 // messages in lanes
 	inputs  []func(now clock.Instant)
 	jobs    []job
 	heard   []heard    // verified in this round
@@ -43,8 +43,9 @@ type lane struct {
 	credit time.Duration
 }
 
-// quanta is the CPU time of a lane in one round, by class and in signature verifications, as in sign.Pool.
-var quanta = [wire.Classes]time.Duration{16, 16, 4, 4}
+// quanta is the CPU time of a lane in one round, in signature verifications: for each class, and then for BOUNDED
+// requests. sign.Pool also favours the leader and lets catch-up messages bypass a backlog, which this model omits.
+var quanta = [wire.Classes + 1]time.Duration{16, 48, 4, 4, 16}
 
 type heard struct {
 	env  *wire.Envelope
@@ -91,6 +92,9 @@ func (s *replica) Step(input func(now clock.Instant)) {
 // receive queues a message. It is lost if both the lane and the sender's queue behind it would be full.
 func (s *replica) receive(from group.ID, p packet) {
 	l, node := &s.lanes[p.class-1][from.Index()], &s.run.plan.node
+	if p.class == wire.Bounded && p.env.Kind.Yields() {
+		l = &s.lanes[wire.Classes][from.Index()]
+	}
 	if s.Ended || l.bytes > node.Queues.IngressBytes+node.Network.BudgetBytes {
 		return
 	}
