@@ -59,7 +59,7 @@ func (w *world) hear(n *node, e *kernel.Event) {
 		switch {
 		case e.From == n.ID:
 			n.Host.Own(now, e.Env, e.Said)
-		case w.plan.threshold || w.options.Seed%4 == 0:
+		case w.machine == nil && (w.plan.threshold || w.options.Seed%4 == 0): // the filter cannot follow a test's core
 			n.Hear(now, e.Env, e.From)
 		default: // a real filter lags behind the core, which must therefore not depend on it
 			n.Host.Hear(now, e.Env, e.From)
