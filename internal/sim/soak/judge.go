@@ -290,16 +290,16 @@ func (j *judge) pause() time.Duration {
 // longestHold is how long a replica takes nothing new at most, while it shortens its log: troubles end.
 const longestHold = time.Minute
 
-// holds gives every update more time while a replica takes nothing new.
+// holds gives every update more time while a correct replica accepts no input because its WAL is nearly full.
 func (j *judge) holds(d *dweller) {
 	l := j.l
-	if !d.Host.Congested() {
+	if d.liar() || !d.Host.Congested() {
 		d.held, d.holding = 0, 0
 		return
 	}
 	if d.held != 0 {
 		more := l.now.Sub(d.held)
-		if d.holding += more; d.holding > longestHold && !d.liar() {
+		if d.holding += more; d.holding > longestHold {
 			l.fail("%s has accepted no new input for %v: its log has %d bytes", d.ID, d.holding, d.Log.Extent().Bytes)
 		}
 		for _, other := range l.lives {
