@@ -18,7 +18,8 @@ func TestReleasedSelection(t *testing.T) {
 	g, source, sum := group.MustNew(1, 0), rand.NewPCG(1, 2), sha256.New()
 	below := func(n uint64) uint64 { return source.Uint64() % n }
 	votes := func() (all []*wire.Envelope) {
-		for id := range group.Set(below(16) | below(16)).All() {
+		some, more := below(16), below(16)
+		for id := range group.Set(some | more).All() {
 			all = append(all, &wire.Envelope{Header: wire.Header{Sender: id}})
 		}
 		return all
