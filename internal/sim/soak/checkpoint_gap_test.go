@@ -24,7 +24,7 @@ var fullHistory = flag.Bool("full-history", false, "exhaust the history of a new
 // plain is a life without random troubles. Its last replica is Byzantine, and does not lead.
 type plain struct {
 	*life
-	liar    *scripted
+	faulty  *scripted
 	seq     uint64
 	waiting []plainUpdate
 	worst   time.Duration // it includes updates that are still waiting
@@ -72,14 +72,14 @@ func newPlain(t *testing.T, k int, small bool) *plain {
 		t.Fatal(err)
 	}
 	l.judge.measureAt = clock.Never
-	x := &plain{life: l, liar: &scripted{}, seq: l.calendar()}
-	l.lives[p.group.N()-1].Host.Wrap(func(m core.Machine) core.Machine { x.liar.Machine = m; return x.liar })
+	x := &plain{life: l, faulty: &scripted{}, seq: l.calendar()}
+	l.lives[p.group.N()-1].Host.Wrap(func(m core.Machine) core.Machine { x.faulty.Machine = m; return x.faulty })
 	return x
 }
 
 // say makes the Byzantine replica send a message to all.
 func (x *plain) say(m wire.Message) {
-	x.liar.extra = append(x.liar.extra, effect.Send{To: x.plan.group.All(), Class: wire.Bounded, Msg: m})
+	x.faulty.extra = append(x.faulty.extra, effect.Send{To: x.plan.group.All(), Class: wire.Bounded, Msg: m})
 	x.lives[len(x.lives)-1].Give(core.Tick)
 }
 
@@ -132,7 +132,7 @@ func unhelpful(s *effect.Send, m wire.Message) bool {
 // outage stops r3 for about a minute, in which the Byzantine replica votes for no checkpoint. In the last ten seconds
 // it introduces 50 MiB a second, until r2 has discarded ordinals after its newest checkpoint.
 func (x *plain) outage() {
-	x.liar.drops = unhelpful
+	x.faulty.drops = unhelpful
 	x.load(time.Second, 10*time.Millisecond)
 	x.lives[2].ShutDown()
 	x.stop(x.lives[2])
@@ -155,7 +155,7 @@ func (x *plain) outage() {
 // trickle makes the Byzantine replica send one COMMIT in each interval.
 func (x *plain) trickle(interval time.Duration) {
 	var held []wire.Message
-	x.liar.drops = func(s *effect.Send, m wire.Message) bool {
+	x.faulty.drops = func(s *effect.Send, m wire.Message) bool {
 		if m.Kind() == wire.KindCommit && s.Msg != nil {
 			held = append(held, m)
 			s.To = group.SetOf(group.ID(len(x.lives)))
@@ -195,7 +195,7 @@ func (x *plain) expectReturn(t *testing.T, interval time.Duration) {
 func TestCheckpointDespiteTrickle(t *testing.T) {
 	for _, interval := range []time.Duration{4 * time.Second, 300 * time.Millisecond} {
 		x := newPlain(t, 0, true)
-		x.liar.drops = unhelpful
+		x.faulty.drops = unhelpful
 		x.outageWithoutCheckpoints()
 		x.expectReturn(t, interval)
 	}

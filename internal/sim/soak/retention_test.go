@@ -48,7 +48,7 @@ func TestRecordsDoNotRetainProposals(t *testing.T) {
 	records := x.lives[1].App.Records
 	records.Keep(budget, budget)
 	x.lives[1].Host.Wrap(func(m core.Machine) core.Machine { return decoding{m, x.setup.Wire} })
-	x.liar.drops = func(_ *effect.Send, m wire.Message) bool { return m.Kind() == wire.KindPreorderAck }
+	x.faulty.drops = func(_ *effect.Send, m wire.Message) bool { return m.Kind() == wire.KindPreorderAck }
 	x.load(2*time.Second, 100*time.Millisecond)
 	for i, first := uint64(0), x.calendar(); i < 300; i++ {
 		useful := wire.Update{Client: kernel.ClientID(101), Seq: first + i, Payload: make([]byte, 16<<10)}
@@ -57,7 +57,7 @@ func TestRecordsDoNotRetainProposals(t *testing.T) {
 			{Seq: 2*i + 2, NotBefore: kernel.Calendar, Updates: slices.Repeat([]wire.Update{again}, 2)},
 			{Seq: 2*i + 1, NotBefore: kernel.Calendar, Updates: []wire.Update{useful}},
 		} {
-			x.liar.extra = append(x.liar.extra, effect.Send{To: group.SetOf(1), Class: wire.Bounded, Msg: m})
+			x.faulty.extra = append(x.faulty.extra, effect.Send{To: group.SetOf(1), Class: wire.Bounded, Msg: m})
 		}
 		x.load(20*time.Millisecond, 20*time.Millisecond)
 	}
