@@ -74,7 +74,7 @@ func TestImageBeforeEveryStep(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+	forEachScript(t, func(t *testing.T, path string) {
 		s := &script{}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			switch s.run(t, d); d.Cmd {

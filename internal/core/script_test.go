@@ -19,11 +19,21 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
+// forEachScript runs a subtest for each script in testdata. The subdirectory fuzz holds fuzz inputs, not scripts.
+func forEachScript(t *testing.T, test func(t *testing.T, path string)) {
+	t.Helper()
+	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		if !strings.HasPrefix(path, "testdata/fuzz/") {
+			test(t, path)
+		}
+	})
+}
+
 // TestScripts runs the golden scripts of testdata: what happens, in order, at every replica of a small group whose
 // messages all take 1 ms. Run with -rewrite to accept what happens now; the diff is the review.
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+	forEachScript(t, func(t *testing.T, path string) {
 		s := &script{}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s.log.Reset()
