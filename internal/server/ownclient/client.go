@@ -29,6 +29,10 @@ type Client struct {
 	window atomic.Uint64
 	scheme atomic.Pointer[sign.Scheme] // what it points to is nil if clients do not sign
 
+	// resubmitting is held by Move, so that no new update overtakes those of the ended epoch. It is taken before mu,
+	// and is never held across I/O or a caller's callback.
+	resubmitting sync.RWMutex
+
 	mu      sync.Mutex
 	moving  bool // between two epochs: what is handed in waits for the next one
 	numbers clientwire.Sequence
@@ -45,7 +49,7 @@ type waiter struct {
 	leaver  *leaver // what gives it up when its context ends; nil if that never does
 	again   bool    // it may have been handed in before
 	payload []byte  // to be handed in again in the next epoch
-	noted   bool    // it may be: who wants to know its number does
+	queued  bool    // Submit has passed it to a node, or left it for Move; guarded by resubmitting
 }
 
 // Request is an update to be handed in.
@@ -89,7 +93,8 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 	if !q.Given {
 		payload = append([]byte(nil), payload...)
 	}
-	seq, err := c.enter(ctx, q.Number, &waiter{done: done, again: q.Number != 0, payload: payload, noted: q.Note == nil})
+	w := &waiter{done: done, again: q.Number != 0, payload: payload}
+	seq, err := c.enter(ctx, q.Number, w)
 	if err != nil {
 		done(Result{}, err)
 		return
@@ -99,7 +104,6 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 			c.finish(seq, Result{}, fmt.Errorf("the update has not been submitted: cannot record its number: %w", err))
 			return
 		}
-		c.noted(seq)
 	}
 	if q.Number != 0 {
 		if r, known := c.node.Load().Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
@@ -107,7 +111,7 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 			return
 		}
 	}
-	if err := c.hand(c.update(seq, payload)); err != nil {
+	if err := c.queue(seq, w); err != nil {
 		c.finish(seq, Result{}, err)
 		return
 	}

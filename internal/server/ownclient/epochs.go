@@ -2,6 +2,7 @@ package ownclient
 
 import (
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/primebft/prime/config"
@@ -58,13 +59,13 @@ func (c *Client) post(payload string) {
 	_ = c.hand(c.update(seq, []byte(payload))) // another one follows if it is refused
 }
 
-// noted says that whoever wants to know the number of an update does.
-func (c *Client) noted(seq uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if w := c.waiting[seq]; w != nil {
-		w.noted = true
-	}
+// queue submits an update for the first time. Once it has succeeded, Move is responsible for the update.
+func (c *Client) queue(seq uint64, w *waiter) error {
+	c.resubmitting.RLock()
+	defer c.resubmitting.RUnlock()
+	err := c.hand(c.update(seq, w.payload))
+	w.queued = err == nil
+	return err
 }
 
 // Pause says that the epoch has ended.
@@ -74,43 +75,40 @@ func (c *Client) Pause() {
 	c.moving = true
 }
 
-// Move goes on in the next epoch.
+// Move continues in the next epoch. It resubmits the updates without a result in their order, before any new one.
 func (c *Client) Move(n *node.Node, scheme sign.Scheme, cfg config.Config) {
+	var outcomes []func() // reported without the lock, because a caller's callback may submit
+	c.resubmitting.Lock()
+	open := c.switchNode(n, scheme, cfg)
+	for _, seq := range slices.Sorted(maps.Keys(open)) {
+		if r, known := n.Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
+			outcomes = append(outcomes, func() { c.resolve(r) })
+		} else if err := c.hand(c.update(seq, open[seq])); err != nil {
+			outcomes = append(outcomes, func() { c.finish(seq, Result{}, &OutcomeUnknown{seq, err}) })
+		}
+	}
+	c.resubmitting.Unlock()
+	for _, report := range outcomes {
+		report()
+	}
+}
+
+// switchNode adopts the next epoch's node and settings, and returns the payloads to resubmit, by sequence number.
+func (c *Client) switchNode(n *node.Node, scheme sign.Scheme, cfg config.Config) map[uint64][]byte {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.node.Store(n)
 	c.window.Store(uint64(cfg.Cluster.Limits.SessionWindow))
 	c.scheme.Store(&scheme)
 	c.key.Store(&cfg.Key)
 	c.moving = false
-	var open []uint64
-	for seq := range c.waiting {
-		open = append(open, seq)
+	open := map[uint64][]byte{}
+	for seq, w := range c.waiting {
+		if w.queued {
+			w.again = true // the ended epoch may have executed it
+			open[seq] = w.payload
+		}
 	}
 	c.letIn()
-	c.mu.Unlock()
-	slices.Sort(open)
-	for _, seq := range open {
-		c.resume(n, seq)
-	}
-}
-
-// resume hands in again what has no result.
-func (c *Client) resume(n *node.Node, seq uint64) {
-	if r, known := n.Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
-		c.resolve(r)
-		return
-	}
-	c.mu.Lock()
-	w := c.waiting[seq]
-	ready := w != nil && w.noted
-	if ready {
-		w.again = true // the epoch before may have executed it, and nobody here knows with which result
-	}
-	c.mu.Unlock()
-	if !ready { // it has its result, or whoever submits it is about to hand it in
-		return
-	}
-	if err := c.hand(c.update(seq, w.payload)); err != nil {
-		c.finish(seq, Result{}, &OutcomeUnknown{seq, err})
-	}
+	return open
 }
