@@ -14,9 +14,7 @@ func (c *Client) ask(p *Pending) {
 	if p.frame == nil {
 		return
 	}
-	// The wait doubles with each replica that may be working on the update, because asking more of them adds to their
-	// load. Replicas that have refused it double the wait only once: an update that waits holds up the session's window.
-	p.retry = time.Now().Add(c.config().Retry << min(p.asked.Len(), p.unsure.Len()+1, 4))
+	p.retry = c.nextRetry(p)
 	want := 1
 	if p.urgent && p.asked.Len() < c.enough() {
 		want = c.enough() - p.asked.Len()
@@ -33,6 +31,14 @@ func (c *Client) ask(p *Pending) {
 	}
 }
 
+// nextRetry returns when to ask another replica. The wait doubles with each replica that may be working on the update,
+// because asking more of them adds to their load. Busy replicas double it only once, because an update that waits holds
+// up the session's window. Replicas that have executed the update do not count.
+func (c *Client) nextRetry(p *Pending) time.Time {
+	done := p.executedBy()
+	return time.Now().Add(c.config().Retry << min(p.asked.Minus(done).Len(), p.unsure.Minus(done).Len()+1, 4))
+}
+
 // nextLink is the first link that is up, round the group from the one after the last that was asked: best one that was never
 // asked and has not said anything; else one that was asked but has not replied, unless it just said that it is busy.
 func (c *Client) nextLink(p *Pending) *link {
@@ -45,7 +51,7 @@ func (c *Client) nextLink(p *Pending) *link {
 		}
 	}
 	silent := p.busy()
-	for _, tried := range []group.Set{p.asked.Union(p.voted).Union(silent), p.voted.Union(silent)} {
+	for _, tried := range []group.Set{p.asked.Union(p.executedBy()).Union(silent), p.voted.Union(silent)} {
 		for i := range c.links {
 			if l := c.links[(from+i)%len(c.links)]; !tried.Has(l.id) && l.ready() {
 				return l
@@ -72,7 +78,12 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 		return
 	}
 	switch f.Why {
-	case clientwire.Duplicate, clientwire.ResultLost: // it was executed: the others' replies are on their way
+	case clientwire.Duplicate, clientwire.ResultLost: // a replica that still has the result sends it only when asked
+		if !c.askedAll(p) {
+			c.ask(p)
+		} else if retry := c.nextRetry(p); retry.Before(p.retry) {
+			p.retry = retry
+		}
 	case clientwire.Overloaded, clientwire.Closing:
 		p.unsure = p.unsure.Without(from)
 		fails := c.overloaded(p)
@@ -134,10 +145,10 @@ func (c *Client) linkDown(lost *link) {
 	signal(c.change)
 }
 
-// askedAll reports whether every replica that is connected has been asked.
+// askedAll reports whether every replica that is connected has been asked, or has answered without that.
 func (c *Client) askedAll(p *Pending) bool {
 	for _, l := range c.links {
-		if !p.asked.Has(l.id) && l.ready() {
+		if !p.asked.Union(p.executedBy()).Has(l.id) && l.ready() {
 			return false
 		}
 	}
@@ -180,8 +191,8 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 			c.end(at, Result{}, &OutcomeUnknownError{at.seq, context.DeadlineExceeded})
 			continue
 		case at.retry.IsZero() || now.Before(at.retry):
-		case at.refusals[clientwire.Duplicate].Len() >= c.enough() && at.voted == 0 && c.askedAll(at):
-			// A correct replica has executed it, and of all who were asked nobody has had its result in all this time.
+		case at.withoutResult().Len() >= c.enough() && c.askedAll(at):
+			// A correct replica has executed it, and fewer than f+1 have sent the result, although all were asked.
 			c.end(at, Result{}, ErrResultLost)
 			continue
 		default:

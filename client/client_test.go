@@ -147,6 +147,7 @@ func TestLiarsAlone(t *testing.T) {
 			r.OnReply = func(r *reply.Reply) bool { r.Result = []byte("a lie"); return true }
 		} else {
 			r.OnReply = func(*reply.Reply) bool { return false }
+			r.OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow } // not even "duplicate"
 		}
 	}
 	c := dial(t, configOf(cluster, "alice"))

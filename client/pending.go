@@ -135,6 +135,14 @@ func (p *Pending) refuse(from group.ID, why clientwire.Why, enough int) error {
 	}
 }
 
+// withoutResult returns the replicas that say that they have executed the update, and have not sent a result.
+func (p *Pending) withoutResult() group.Set {
+	return p.refusals[clientwire.Duplicate].Union(p.refusals[clientwire.ResultLost]).Minus(p.voted)
+}
+
+// executedBy returns the replicas that say that they have executed the update.
+func (p *Pending) executedBy() group.Set { return p.voted.Union(p.withoutResult()) }
+
 // busy is the replicas that do not take the update at present.
 func (p *Pending) busy() group.Set {
 	return p.refusals[clientwire.Overloaded].Union(p.refusals[clientwire.Closing])

@@ -101,6 +101,21 @@ func TestPythonResultsDiffer(t *testing.T) {
 	}
 }
 
+// TestPythonResultLost: the example reaches a verdict when only one replica has the result.
+func TestPythonResultLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	cluster := gatewaytest.New(t, four(), nil)
+	for _, r := range cluster.Replicas[1:] {
+		r.OnReply = func(*reply.Reply) bool { return false }
+	}
+	if out, err := python(t, cluster, nil, "hello"); err == nil || !strings.Contains(out, "result lost") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
 // TestPythonPinsKeys: a replica with another key than the configured one does not count.
 func TestPythonPinsKeys(t *testing.T) {
 	if testing.Short() {

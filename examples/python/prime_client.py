@@ -239,6 +239,9 @@ class Client:
             if now >= end:
                 break
             if now >= again:  # ask the first replica, or, as that did not help, the next
+                lost = refusals.get(DUPLICATE, set()).difference(*votes.values())
+                if len(lost) > self.f and asked >= len(self.replicas) and again:  # all have had time to reply
+                    raise Failed("result lost: the update was executed, but too few replicas still have its result")
                 replica = self.replicas[asked % len(self.replicas)]
                 asked, again = asked + 1, now + retry
                 try:
@@ -254,7 +257,7 @@ class Client:
                             self.vote(votes, replica, seq, body)
                         elif kind == REFUSED and struct.unpack("<QB", body)[0] == seq:
                             refusals.setdefault(body[8], set()).add(replica.ident)
-                            if body[8] not in (DUPLICATE, RESULT_LOST):
+                            if body[8] not in (DUPLICATE, RESULT_LOST) or asked < len(self.replicas):
                                 again = 0.0
                         elif kind == REJECT:
                             raise Failed("rejected")
