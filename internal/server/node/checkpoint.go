@@ -125,7 +125,7 @@ func (n *Node) openCheckpoints(g group.Group, store *snapshot.Store) {
 	c.follow(c.newest.Ordinal)
 	c.agent = transfer.NewAgent(transfer.AgentOptions{
 		Fetch: transfer.Options{Self: n.self, N: g.N(), F: g.F(), Strategy: strategy, Variant: n.cfg.Node.Transfer.Variant,
-			Session: uint64(n.started.UnixNano()), Store: store},
+			Session: uint64(n.monitor.Started().UnixNano()), Store: store},
 		Serve: transfer.ServerOptions{N: g.N(), Store: store, Rate: transfer.RateFor(n.shared.Limits().OriginRate),
 			Credit: min(transfer.DefaultCredit, n.cfg.Node.Network.BudgetBytes/2)},
 		Send: func(to group.ID, frame []byte) {

@@ -171,7 +171,8 @@ func (n *Node) crashed(p any, stack []byte) {
 	n.crash.Store(&what)
 	n.loop.submits.close()
 	n.log.Error("internal error: this replica is stopping, and the other replicas continue without it; please report "+
-		"this bug", "what", what, "last_input", n.loop.lastInput(), "events", n.outlet.history(), "stack", string(stack))
+		"this bug", "what", what, "last_input", n.loop.lastInput(), "events", n.monitor.RecentEvents(),
+		"stack", string(stack))
 	func() {
 		defer func() { _ = recover() }() // the machine is broken: so may be its status
 		n.final = n.loop.status()

@@ -105,7 +105,7 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrStorage, err), log.Close())
 	}
-	n.journal = newJournal(timed{log, &n.ages.commits}, log.Spare, log.Check)
+	n.journal = newJournal(n.monitor.WrapLog(log), log.Spare, log.Check)
 	if !begun {
 		return nil, nil
 	}

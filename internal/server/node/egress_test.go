@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
@@ -143,27 +142,5 @@ func TestMailbox(t *testing.T) {
 	case <-m.ready:
 	default:
 		t.Error("no token after put")
-	}
-}
-
-// TestHistogram: every duration is counted in the bucket that its bound says.
-func TestHistogram(t *testing.T) {
-	t.Parallel()
-	var h histogram
-	for _, d := range []time.Duration{-1, 0, 1, 2, 3, 1000, 1024, 1 << 60} {
-		h.add(d)
-	}
-	want := []Bucket{{1, 2}, {2, 1}, {4, 2}, {1024, 1}, {2048, 1}, {1 << (histogramBuckets - 1), 1}}
-	got := h.snapshot()
-	if len(got) != len(want) {
-		t.Fatalf("%v, want %v", got, want)
-	}
-	for i := range want {
-		if got[i] != want[i] {
-			t.Errorf("bucket %d is %v, want %v", i, got[i], want[i])
-		}
-	}
-	if empty := new(histogram).snapshot(); empty == nil || len(empty) != 0 {
-		t.Errorf("empty: %v", empty)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/dirlock"
 )
@@ -21,7 +22,7 @@ type Heir struct {
 	deliver *delivery.Deliverer
 	journal *journal // of the epoch that is over; nobody writes to it any more
 	stores  stores   // of the epochs that are over
-	updates *updates
+	updates *monitor.UpdateStats
 	doubt   bool // the replica may have forgotten what it signed, also in later epochs
 	// late says that the replica has not seen a rules 1 epoch end in this run. No peer could check its directory there,
 	// and the directory may be from before it signed in the next epoch.
@@ -96,7 +97,7 @@ var errBusy = errors.New("the application has not returned from Deliver; its gor
 // inherit takes what goes on from the epoch before, or makes it.
 func (n *Node) inherit(h *Heir, q config.Queues) {
 	if h == nil {
-		n.updates, n.memory = newUpdates(), snapshot.NewMemory(ephemeralRoom)
+		n.updates, n.memory = monitor.NewUpdates(), snapshot.NewMemory(ephemeralRoom)
 		n.replies = reply.New(q.ReplyBytes)
 		n.records = delivery.NewRecords(n.cfg.Node.ID, n.epoch, q.WatchBytes, q.DeliverBytes)
 		return

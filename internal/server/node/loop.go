@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/monitor"
 )
 
 const (
@@ -91,10 +92,8 @@ type loop struct {
 	doubtful  atomic.Bool                    // it may have forgotten what it signed, and asks the others
 	// startedAt is what the core had executed when it came to take own clients' updates: the greatest ordinal until then.
 	startedAt atomic.Uint64
-	mark      atomic.Uint64             // one more than the replica's mark; 0: it gives none
-	pending   atomic.Int64              // bytes of own clients' updates inside the core
-	steps     histogram                 // how long steps took
-	inputs    [inputKinds]atomic.Uint64 // steps by kind of input
+	mark      atomic.Uint64 // one more than the replica's mark; 0: it gives none
+	pending   atomic.Int64  // bytes of own clients' updates inside the core
 
 	waiting atomic.Int64 // number of own clients' updates inside the core that are not introduced
 	window  atomic.Int64 // see core.Replica.Window; 0 if the core has no flow control
@@ -102,21 +101,6 @@ type loop struct {
 	drains   []chan<- struct{}
 	answered func(executed uint64) bool // what is up to that ordinal of this replica's updates has been answered
 }
-
-// The kinds of inputs that are counted.
-const (
-	inputTimely = iota
-	inputBounded
-	inputRecon
-	inputOwn
-	inputSubmit
-	inputDone
-	inputEvent
-	inputTick
-	inputKinds
-)
-
-var inputNames = [inputKinds]string{"timely", "bounded", "recon", "own", "submit", "done", "event", "tick"}
 
 // standing is where the core is.
 type standing struct {
@@ -196,15 +180,15 @@ func (l *loop) round() bool {
 	busy = l.finish() || busy
 	busy = l.tell() || busy
 	if l.held = l.congested(); !l.held {
-		busy = l.messages(wire.Timely, inputTimely) || busy
-		busy = l.messages(wire.Bounded, inputBounded) || busy
-		busy = l.messages(wire.Recon, inputRecon) || busy
+		busy = l.messages(wire.Timely, monitor.InputTimely) || busy
+		busy = l.messages(wire.Bounded, monitor.InputBounded) || busy
+		busy = l.messages(wire.Recon, monitor.InputRecon) || busy
 		busy = l.submit() || busy
 	}
 	if now := l.clock.Now(); l.host.Deadline() <= now {
 		l.current = core.Tick
 		l.host.Wake(l.now)
-		l.did(inputTick)
+		l.did(monitor.InputTick)
 		busy = true
 	} else if now >= l.tickAt {
 		l.tick(now)
@@ -243,7 +227,7 @@ func (l *loop) own() bool {
 	for i := range l.copies {
 		l.current = core.Input{Message: l.copies[i].env}
 		l.host.Own(l.now, l.copies[i].env, l.copies[i].of)
-		l.did(inputOwn)
+		l.did(monitor.InputOwn)
 	}
 	return len(l.copies) > 0
 }
@@ -252,7 +236,7 @@ func (l *loop) own() bool {
 func (l *loop) finish() bool {
 	l.results, _ = l.done.take(l.results)
 	for i := range l.results {
-		l.step(core.Input{Done: &l.results[i]}, inputDone)
+		l.step(core.Input{Done: &l.results[i]}, monitor.InputDone)
 	}
 	return len(l.results) > 0
 }
@@ -263,18 +247,19 @@ func (l *loop) tell() bool {
 	for i := range l.told {
 		l.current = core.Input{}
 		l.told[i](l.now)
-		l.did(inputEvent)
+		l.did(monitor.InputEvent)
 	}
 	return len(l.told) > 0
 }
 
 // messages handles what peers have sent in a class.
-func (l *loop) messages(class wire.Class, kind int) bool {
+func (l *loop) messages(class wire.Class, kind monitor.Input) bool {
 	l.envs, l.by = l.inbox.TakeFrom(l.envs[:0], l.by[:0], class, burst)
+	l.outlet.monitor.Heard(l.envs, l.by)
 	for i, env := range l.envs {
 		l.envs[i], l.current = nil, core.Input{Message: env}
 		if !l.host.Hear(l.now, env, l.by[i]) {
-			l.outlet.dropped(l.by[i], reasonShare)
+			l.outlet.monitor.Dropped(l.by[i], reasonShare)
 			continue
 		}
 		l.did(kind)
@@ -286,23 +271,22 @@ func (l *loop) messages(class wire.Class, kind int) bool {
 func (l *loop) submit() bool {
 	l.updates, _ = l.submits.take(l.updates)
 	if len(l.updates) > 0 {
-		l.step(core.Input{Submit: l.updates}, inputSubmit)
+		l.step(core.Input{Submit: l.updates}, monitor.InputSubmit)
 	}
 	return len(l.updates) > 0
 }
 
 // step gives the core an input that no peer has brought.
-func (l *loop) step(in core.Input, kind int) {
+func (l *loop) step(in core.Input, kind monitor.Input) {
 	l.current = in
 	l.host.Step(l.now, in)
 	l.did(kind)
 }
 
 // did counts an input that has been handled, and how long that took.
-func (l *loop) did(kind int) {
-	l.inputs[kind].Add(1)
+func (l *loop) did(kind monitor.Input) {
 	after := l.clock.Now()
-	l.steps.add(after.Sub(l.now))
+	l.outlet.monitor.Step(kind, after.Sub(l.now))
 	l.now = after
 }
 

@@ -22,7 +22,6 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
@@ -39,6 +38,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -97,12 +97,11 @@ type Options struct {
 
 // Node is a running replica.
 type Node struct {
-	self    group.ID
-	epoch   uint32
-	shared  *host.Shared
-	cfg     config.Config
-	log     *slog.Logger
-	started time.Time
+	self   group.ID
+	epoch  uint32
+	shared *host.Shared
+	cfg    config.Config
+	log    *slog.Logger
 	// troubles is what the replica lacks of the machine around it; nil: nobody asks.
 	troubles *health.List
 
@@ -150,11 +149,10 @@ type Node struct {
 	life   atomic.Pointer[life] // what it does about its epoch; nil: nobody has said
 
 	submitted, overloaded atomic.Uint64
-	ages                  ages
-	updates               *updates
+	monitor               *monitor.Monitor
+	updates               *monitor.UpdateStats
 	questions             questions
 	unanswered            unanswered
-	clocks                clocks
 	idle                  idle
 	ahead                 ahead
 	toldCheckpoint        toldCheckpoint
@@ -220,12 +218,14 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	n := &Node{
 		shared: shared, submitLimit: local.PendingBytes,
 		silent: o.Silent, mode: mode, self: group.ID(cfg.Node.ID), epoch: cfg.Cluster.Epoch, cfg: cfg, log: o.Log,
-		started: time.Now(), net: o.Transport, troubles: o.Troubles,
+		net: o.Transport, troubles: o.Troubles,
 		executed: newMailbox[effect.Delivery](), changes: o.Changes,
 		stop: make(chan struct{}), loopDone: make(chan struct{}), done: make(chan struct{}), over: make(chan struct{}),
 	}
 	n.first, n.newest = reconfig.FirstEpoch(cfg, o.Changes), o.Newest
 	n.inherit(o.Heir, q)
+	n.monitor = monitor.New(monitor.Options{Config: cfg, Shared: shared, Log: o.Log, Warnings: o.Troubles,
+		Updates: n.updates, Observe: o.Observe})
 	keys, err := openKeys(cfg, shared, o.Threshold)
 	if err != nil {
 		return nil, err
@@ -257,7 +257,7 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 		n.loop.wrap = func(m core.Machine) core.Machine { return o.Wrap(seat, m) }
 	}
 	n.pool = sign.NewPool(n.verifier, shared.Wire(), g.N(), cfg.Node.Crypto.Workers, q.IngressBytes)
-	n.loop.inbox = listening{n.pool, &n.ages}
+	n.loop.inbox = n.pool
 	return n, nil
 }
 
@@ -351,8 +351,8 @@ func (n *Node) assembleLoop(replica *host.Host, real *clock.Real, signer *sign.S
 		aside: make(chan func()), answered: n.records.Answered, journal: n.journal, broke: n.broke,
 		certified: n.verifier.Certified,
 	}
-	n.loop.watchers = []func(clock.Instant){n.calendar, n.passed, n.answer, n.compareClocks, n.tellConvicted, n.remembers,
-		n.lookForAnswers, n.fillAgain, n.updates.tick, n.lagWatcher()}
+	n.loop.watchers = []func(clock.Instant){n.calendar, n.passed, n.answer, n.tellConvicted, n.remembers,
+		n.lookForAnswers, n.fillAgain, n.tickMonitor}
 	n.loop.startedAt.Store(math.MaxUint64)
 	n.loop.woken = n.calendar
 	n.loop.certain = n.begun
@@ -366,11 +366,9 @@ func (n *Node) assembleLoop(replica *host.Host, real *clock.Real, signer *sign.S
 		net: n.net, egress: n.egress, jobs: n.jobs, executed: n.executed, limit: n.cfg.Node.Queues.DeliverBytes,
 		replies: n.replies,
 		backlog: n.records.Waiting, diverged: n.diverged,
-		log: o.Log, observe: o.Observe, drops: map[dropKey]uint64{}, views: newViewLog(o.Log, n.keyring.Group()),
-		ages: &n.ages, updates: n.updates, excluded: n.exclude,
+		log: o.Log, monitor: n.monitor, excluded: n.exclude,
 	}
 	n.loop.outlet = n.outlet
-	n.clocks = clocks{log: o.Log, f: n.keyring.Group().F()}
 }
 
 // signing is what the egress signs with. The verifier learns what we have signed, so that it costs nothing when peers

@@ -45,7 +45,7 @@ func TestClockWarning(t *testing.T) {
 		set(-time.Hour, 1, 2, 3)
 		for range 4 {
 			c.runAll(1, 1, 2, 3, 4)
-			<-time.After(clockWindow / 2)
+			<-time.After(5 * time.Second)
 		}
 		want(4, -time.Hour, "clock: this machine's clock is 1h0m")
 		set(-time.Hour, 4)
@@ -62,23 +62,6 @@ func TestClockWarning(t *testing.T) {
 			n.CloseNow()
 		}
 	})
-}
-
-// TestFaultyClocksCauseNoWarning: the clocks of f peers cannot make a replica's own seem ahead of ordered time.
-func TestFaultyClocksCauseNoWarning(t *testing.T) {
-	t.Parallel()
-	const hour = int64(time.Hour)
-	for leads, want := range map[[3]int64]int64{
-		{-hour, 0, 0}: 0, {-hour, 1, 0}: 0, {-hour, -hour, 1}: 0, {-hour, -hour, 0}: -hour, {-hour, -hour, -hour}: -hour,
-	} {
-		var a ages
-		for i, lead := range leads {
-			a.clocks[i].lead.Store(lead)
-		}
-		if got := a.orderedLead(1); int64(got) != want {
-			t.Errorf("peers lead by %v: ordered time leads by %v", leads, got)
-		}
-	}
 }
 
 // TestFirstQuestionForNumbersIsPrompt: one question a second is answered at once, and the others together.

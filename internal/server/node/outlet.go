@@ -2,8 +2,6 @@ package node
 
 import (
 	"log/slog"
-	"sync"
-	"sync/atomic"
 
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
@@ -12,10 +10,11 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/transport"
 )
 
-// outlet is where the effects of steps go. It belongs to the loop's goroutine, but for its counters.
+// outlet is where the effects of steps go. It belongs to the loop's goroutine.
 type outlet struct {
 	net         transport.Transport
 	egress      *egress
@@ -25,37 +24,18 @@ type outlet struct {
 	limit       int        // bytes of executed updates that may wait to be recorded before the loop holds back
 	replies     *reply.Store
 	checkpoints *checkpoints
-	ages        *ages
-	updates     *updates
+	monitor     *monitor.Monitor
 	diverged    func(*effect.Divergence) // this replica is wrong: called once
 	log         *slog.Logger
-	observe     func(clock.Instant, trace.Event) // may be nil
 
-	lots      byPriority              // spare memory
-	events    [remembered]trace.Event // the last ones, for the dump of a crash
-	eventAt   int
+	lots      byPriority // spare memory
 	convicted [group.MaxReplicas]*conviction
 	excluded  func(why string) // this replica is proven faulty: called once
-	lost      group.Set        // people have been told that these are too far behind
-	views     viewLog
-	installed atomic.Uint64 // views; anybody may read it
 
-	mu    sync.Mutex // of what follows
-	drops map[dropKey]uint64
 }
-
-// remembered is how many of the last events go into the dump of a crash.
-const remembered = 128
 
 // reasonShare is why a message is not given to the core.
 const reasonShare trace.Reason = "more than its share of the log"
-
-// dropKey is a peer, 0 if none is to blame, and why the core ignored a message of it. Reasons are a fixed set of
-// constants.
-type dropKey struct {
-	peer   group.ID
-	reason trace.Reason
-}
 
 // congested reports whether whoever follows the loop is so far behind that it should take nothing new, while so many
 // messages wait for the disk before they come here.
@@ -75,11 +55,9 @@ func (o *outlet) flush(now clock.Instant, out *host.Output) {
 	}
 	o.deliver(out.Deliver)
 	if len(out.Refused) > 0 {
-		o.updates.drop(out.Refused...)
 		o.replies.Refuse(out.Refused)
 	}
 	if out.Stable != nil {
-		o.ages.isStable()
 		o.checkpoints.stable(*out.Stable)
 	}
 	if out.Lacks != nil {
@@ -91,12 +69,9 @@ func (o *outlet) flush(now clock.Instant, out *host.Output) {
 	if out.Diverged != nil {
 		o.diverged(out.Diverged)
 	}
-	o.warn(out)
+	o.monitor.Output(now, out)
 	for i := range out.Evidence {
 		o.convict(&out.Evidence[i])
-	}
-	for i := range out.Events {
-		o.event(now, &out.Events[i])
 	}
 }
 
@@ -110,28 +85,8 @@ func (o *outlet) deliver(executed []effect.Delivery) {
 		weight += delivery.Weigh(&executed[i])
 		o.checkpoints.executed(&executed[i])
 	}
-	o.updates.execute(o.egress.self, executed)
+	o.monitor.Executed(executed)
 	o.executed.put(weight, executed...)
-}
-
-// warn tells people what the host has found out about the log.
-func (o *outlet) warn(out *host.Output) {
-	for by := range out.OverQuota.All() {
-		o.log.Warn("the write-ahead log is half full and a peer has exceeded its share; dropping its messages until the "+
-			"log is truncated. If no other peer exceeds its share, this peer is faulty", "replica", by.String())
-	}
-	if out.Full {
-		o.log.Warn("the write-ahead log has reached 80% of storage.max_bytes, and this replica stops when it is full; " +
-			"raise the limit if the disk has space")
-	}
-	if out.ImageSkipped {
-		o.log.Warn("skipped a snapshot of protocol state because the write-ahead log is nearly full: application " +
-			"checkpoints are missing, or too slow for the rate at which the log grows")
-	}
-	if out.ImageFailed != nil {
-		o.log.Error("cannot take a snapshot of protocol state, so the write-ahead log is not truncated; please report "+
-			"this bug", "error", out.ImageFailed)
-	}
 }
 
 // send gives new messages to the egress. What was signed before leaves at once: the transport's budgets bound it.
@@ -150,50 +105,4 @@ func (o *outlet) send(sends []effect.Send) {
 	}
 	o.egress.put(&o.lots)
 	o.lots.clear()
-}
-
-func (o *outlet) event(now clock.Instant, e *trace.Event) {
-	o.events[o.eventAt%remembered] = *e
-	o.eventAt++
-	switch e.Kind {
-	case trace.Dropped:
-		o.dropped(e.Peer, e.Reason)
-	case trace.OutOfHistory:
-		o.sayLost(e)
-	case trace.Installed:
-		o.installed.Add(1)
-	case trace.Abstains:
-		o.log.Info("this replica did not shut down cleanly and may have lost its last votes; it resumes voting "+
-			"automatically after an ordinal, or in the next view", "view", e.View, "ordinal", e.Ordinal)
-	}
-	o.views.note(e)
-	if o.observe != nil {
-		o.observe(now, *e)
-	}
-}
-
-// dropped counts a message of a peer that is not looked at.
-func (o *outlet) dropped(peer group.ID, why trace.Reason) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.drops[dropKey{peer, why}]++
-}
-
-// sayLost tells people, once, that a replica can no longer be helped by this one.
-func (o *outlet) sayLost(e *trace.Event) {
-	if o.lost.Has(e.Peer) {
-		return
-	}
-	o.lost = o.lost.With(e.Peer)
-	o.log.Warn("a peer is so far behind that this replica no longer holds the ordinals it needs; limits.history sets "+
-		"how many are kept", "replica", e.Peer.String(), "needs_ordinal", e.Ordinal)
-}
-
-// history is the last events, the oldest first, for people.
-func (o *outlet) history() []string {
-	var lines []string
-	for i := max(0, o.eventAt-remembered); i < o.eventAt; i++ {
-		lines = append(lines, o.events[i%remembered].String())
-	}
-	return lines
 }

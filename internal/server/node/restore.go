@@ -50,7 +50,7 @@ func (l *loop) restore(r *past, stop <-chan struct{}) error {
 	last, err := l.host.Restore(&r.Past, func(e *wal.Entry, out *effect.Output) error {
 		l.outlet.replayed(out)
 		if e == nil {
-			took.ImageMS = milliseconds(time.Since(begun))
+			took.ImageMS = 1e3 * time.Since(begun).Seconds()
 			return nil
 		}
 		if took.Inputs++; took.Inputs%64 != 0 {
@@ -79,7 +79,7 @@ func (l *loop) restore(r *past, stop <-chan struct{}) error {
 	if !l.vouched(stop) {
 		return errStopped
 	}
-	took.MS = milliseconds(time.Since(begun))
+	took.MS = 1e3 * time.Since(begun).Seconds()
 	l.started.Store(took)
 	r.say.Info("finished replaying the write-ahead log", "ordinal", l.status().Executed, "inputs", took.Inputs,
 		"took", time.Since(begun).Round(time.Millisecond))

@@ -114,14 +114,14 @@ func TestRepeatedUpdates(t *testing.T) {
 	submit()
 	c.settle(1, 1, 2, 3, 4)
 	before := n.journal.size()
-	done := n.loop.inputs[inputSubmit].Load()
+	done := n.monitor.Counters().Steps["submit"]
 	for range 150 {
 		if err := n.Submit(u); err != nil {
 			t.Fatal(err)
 		}
 	}
 	await(t, func() string {
-		if n.loop.inputs[inputSubmit].Load() == done || n.waitingSubmits() > 0 {
+		if n.monitor.Counters().Steps["submit"] == done || n.waitingSubmits() > 0 {
 			return "updates wait"
 		}
 		return ""

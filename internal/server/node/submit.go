@@ -60,7 +60,7 @@ func (n *Node) Submit(u wire.Update) error {
 		return n.behind(a.Bytes)
 	}
 	room := n.submitLimit - int(n.loop.pending.Load())
-	n.updates.accept(u.Client, u.Seq)
+	n.updates.Accept(u.Client, u.Seq)
 	added, open := n.loop.submits.offer(u, len(u.Payload)+host.UpdateOverhead, room)
 	switch {
 	case added:
@@ -69,7 +69,7 @@ func (n *Node) Submit(u wire.Update) error {
 	case !open: // between two epochs, it is handed in again
 		return ErrClosed
 	}
-	n.updates.drop(effect.Refusal{Client: u.Client, Seq: u.Seq})
+	n.updates.Drop(effect.Refusal{Client: u.Client, Seq: u.Seq})
 	n.overloaded.Add(1)
 	return n.NotIntroduced()
 }

@@ -1,17 +1,10 @@
 package node
 
 import (
-	"encoding/json"
-	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/primebft/prime/internal/core"
-	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -45,56 +38,6 @@ func TestDeadLeader(t *testing.T) {
 		if text := c.logs[id-1].String(); !strings.Contains(text, line) {
 			t.Errorf("%q is not in the log: %s", line, text)
 		}
-	}
-}
-
-// TestJudgementJSON: what is not known is left out, and nothing is null.
-func TestJudgementJSON(t *testing.T) {
-	t.Parallel()
-	const never = time.Duration(1<<63 - 1)
-	for _, c := range []struct {
-		j    core.Judgement
-		want string
-	}{
-		{core.Judgement{Acceptable: never, Limit: never, Usual: never},
-			`{"turnaround_ms":0,"overdue_ms":0,"stalled_ms":0,"suspected":false}`},
-		{core.Judgement{Acceptable: never / 2, Limit: never / 2, Usual: never / 2, Stalled: time.Second},
-			`{"turnaround_ms":0,"overdue_ms":0,"stalled_ms":1000,"suspected":false}`},
-		{core.Judgement{Turnaround: 1500 * time.Microsecond, Acceptable: 20 * time.Millisecond,
-			Limit: 75 * time.Millisecond, Usual: 8 * time.Millisecond, Overdue: time.Millisecond, Voted: true},
-			`{"turnaround_ms":1.5,"acceptable_ms":20,"limit_ms":75,"usual_ms":8,"overdue_ms":1,"stalled_ms":0,` +
-				`"suspected":true}`},
-	} {
-		if got, err := json.Marshal(judgement(c.j)); err != nil || string(got) != c.want {
-			t.Errorf("%v %s, want %s", err, got, c.want)
-		}
-	}
-}
-
-// TestViewLog: people are told, but nobody can fill the log, by votes or by standstills.
-func TestViewLog(t *testing.T) {
-	t.Parallel()
-	log := new(logBuffer)
-	logger := slog.New(slog.NewTextHandler(log, nil))
-	o := &outlet{egress: &egress{}, log: logger, drops: map[dropKey]uint64{}, views: newViewLog(logger, group.MustNew(1, 0))}
-	const times = 1000
-	for range times {
-		o.flush(0, &host.Output{Output: effect.Output{Events: []trace.Event{
-			{Kind: trace.Suspected, View: 5, Peer: 1}, {Kind: trace.Preinstalled, View: 6}, {Kind: trace.Installed, View: 6, Ordinal: 9},
-			{Kind: trace.Stalled, Seq: longStall}, {Kind: trace.Stalled, Seq: longStall - 1}, {Kind: trace.Executed, Ordinal: 9},
-		}}})
-	}
-	text := log.String()
-	for _, line := range []string{"view=5 leader=r1\n", "view=6 leader=r2\n", "view=6 leader=r2 from_ordinal=9\n", "ms=100\n"} {
-		if n := strings.Count(text, line); n < 10 || n > 20 {
-			t.Errorf("%q is logged %d times of %d", line, n, times)
-		}
-	}
-	if strings.Contains(text, "ms=99") || strings.Count(text, "\n") > 80 {
-		t.Errorf("%d lines: %.2000s", strings.Count(text, "\n"), text)
-	}
-	if got := o.installed.Load(); got != times {
-		t.Errorf("%d views installed, want %d", got, times)
 	}
 }
 

@@ -174,7 +174,7 @@ func (n *Node) settle() error {
 	}
 	id := n.cfg.Cluster.ID
 	return n.folder.Mark(dirlock.Info{
-		Cluster: fmt.Sprintf("%x", id[:]), Replica: int(n.self), Incarnation: n.keyring.Header(n.self).Incarnation, Started: n.started,
+		Cluster: fmt.Sprintf("%x", id[:]), Replica: int(n.self), Incarnation: n.keyring.Header(n.self).Incarnation, Started: n.monitor.Started(),
 		Durable: n.durable(), Epoch: n.epoch,
 	})
 }

@@ -1,9 +1,8 @@
-package node
+package monitor
 
 import (
 	"fmt"
 
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -33,13 +32,4 @@ func (l *lag) sample(executed, target uint64, warnings *health.List) {
 	}
 	warnings.Begin(health.Behind, fmt.Sprintf("this replica stays behind its peers, now by %d ordinals: %s; "+
 		"unless it is recovering, check its CPU, disk and links, or reduce the load", max(target, executed)-executed, cost))
-}
-
-// lagWatcher returns the watcher that raises and clears the health warning.
-func (n *Node) lagWatcher() func(clock.Instant) {
-	l := lag{k: n.cfg.Cluster.K}
-	return func(clock.Instant) {
-		s := n.loop.host.Core().Status()
-		l.sample(s.Executed, s.Target, n.troubles)
-	}
 }

@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"cmp"
@@ -44,9 +44,10 @@ type ClockLead struct {
 // ages is what the node notes for Ages.
 type ages struct {
 	commits histogram
+	updates progress     // of this replica's own requests
 	stable  atomic.Int64 // when a checkpoint became stable last, Unix nanoseconds; 0 if none has since the start
 	clocks  [group.MaxReplicas]peerClock
-	ordered atomic.Int64 // see Node.OrderedTime
+	ordered atomic.Int64 // see Monitor.OrderedTime
 	ahead   atomic.Int64 // the last ordinal's time less the wall clock, in nanoseconds
 }
 
@@ -67,16 +68,17 @@ func (t timed) Commit(records []storage.Record) error {
 	return err
 }
 
-// status is what Status says.
-func (a *ages) status(n *Node) Ages {
+// Ages returns Status.Ages.
+func (m *Monitor) Ages() Ages {
+	a, cfg := &m.ages, &m.opts.Config
 	s := Ages{
-		Quorum: n.keyring.Group().Quorum(), DeliverBytes: n.cfg.Node.Queues.DeliverBytes,
-		BehindOrdinals: core.ViewWindow(core.Limits{OrdinalWindow: n.cfg.Cluster.Limits.OrdinalWindow}),
+		Quorum: m.opts.Shared.Group().Quorum(), DeliverBytes: cfg.Node.Queues.DeliverBytes,
+		BehindOrdinals: core.ViewWindow(core.Limits{OrdinalWindow: cfg.Cluster.Limits.OrdinalWindow}),
 		Commits:        Commits{Times: a.commits.snapshot(), Nanos: a.commits.total.Load()}, Clocks: a.leads(),
 	}
-	s.OrderedLeadS = a.orderedLead(n.keyring.Group().F()).Seconds()
-	if n.shared.Limits().CheckpointTime > 0 {
-		s.Stable = float64(max(a.stable.Load(), n.started.UnixNano())) / float64(time.Second)
+	s.OrderedLeadS = a.orderedLead(m.opts.Shared.Group().F()).Seconds()
+	if m.opts.Shared.Limits().CheckpointTime > 0 {
+		s.Stable = float64(max(a.stable.Load(), m.started.UnixNano())) / float64(time.Second)
 	}
 	return s
 }
@@ -123,26 +125,6 @@ func (a *ages) forgetClocks() {
 	}
 }
 
-// listening is an inbox that notes what messages tell of their senders' clocks.
-type listening struct {
-	inbox
-	ages *ages
-}
-
-// TakeFrom implements inbox.
-func (l listening) TakeFrom(
-	dst []*wire.Envelope, by []group.ID, class wire.Class, max int,
-) ([]*wire.Envelope, []group.ID) {
-	before := len(dst)
-	dst, by = l.inbox.TakeFrom(dst, by, class, max)
-	for i, env := range dst[before:] {
-		if env.Kind == wire.KindSummary && env.Sender == by[before+i] {
-			l.ages.clocks[env.Sender.Index()].heard(env.Msg.(*wire.Summary), time.Now())
-		}
-	}
-	return dst, by
-}
-
 // leads is the peers whose clocks are known.
 func (a *ages) leads() []ClockLead {
 	leads := []ClockLead{}
@@ -152,4 +134,21 @@ func (a *ages) leads() []ClockLead {
 		}
 	}
 	return leads
+}
+
+// progress measures for how long pending work has not advanced. It counts samples, so a pause of the whole process
+// adds at most one second.
+type progress struct {
+	done    uint64 // at the last sample
+	seconds atomic.Int64
+}
+
+// sample is called once a second. done is a counter of finished work.
+func (p *progress) sample(pending bool, done uint64) {
+	if pending && done == p.done {
+		p.seconds.Add(1)
+	} else {
+		p.seconds.Store(0)
+	}
+	p.done = done
 }

@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"fmt"
@@ -64,26 +64,27 @@ func (c *clocks) compare(leads []ClockLead) {
 }
 
 // compareClocks compares this machine's clock with ordered time and with the peers' clocks.
-func (n *Node) compareClocks(clock.Instant) {
-	switch lead := n.ages.orderedLead(n.clocks.f).Round(time.Second); {
+func (m *Monitor) compareClocks() {
+	warnings := m.opts.Warnings
+	switch lead := m.ages.orderedLead(m.clocks.f).Round(time.Second); {
 	case lead > session.Grace:
-		n.troubles.Begin(health.Clock, fmt.Sprintf("the cluster's agreed time is %s ahead of this machine's clock: if "+
+		warnings.Begin(health.Clock, fmt.Sprintf("the cluster's agreed time is %s ahead of this machine's clock: if "+
 			"this clock is wrong, synchronize it with NTP; otherwise clocks were ahead earlier, and until real time catches "+
 			"up, records have future timestamps and timeouts based on agreed time take longer", lead))
 		return // peers state ordered time in place of their clocks
 	case lead < -session.Grace:
-		n.troubles.Begin(health.Clock, fmt.Sprintf("this machine's clock is %s ahead of the cluster's agreed time: check "+
+		warnings.Begin(health.Clock, fmt.Sprintf("this machine's clock is %s ahead of the cluster's agreed time: check "+
 			"NTP on all replicas; if this clock is wrong, one more wrong clock or faulty replica may move agreed time into "+
 			"the future, which cannot be undone", -lead))
 	default:
-		n.troubles.End(health.Clock)
+		warnings.End(health.Clock)
 	}
-	n.clocks.compare(n.ages.leads())
+	m.clocks.compare(m.ages.leads())
 }
 
 // OrderedTime is the time of the last executed ordinal, carried forward as by clock.Ordered, in Unix nanoseconds; 0 if
 // there is none. It may be a second old.
-func (n *Node) OrderedTime() int64 { return n.ages.ordered.Load() }
+func (m *Monitor) OrderedTime() int64 { return m.ages.ordered.Load() }
 
 // orderedAt records the ordered time at an instant at which the machine's clock shows wall.
 func (a *ages) orderedAt(o clock.Ordered, now clock.Instant, wall int64) {

@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"testing"
@@ -17,28 +17,28 @@ import (
 func TestUpdatesAreTimed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		u := newUpdates()
+		u := NewUpdates()
 		own, other := wire.ClientID{1}, wire.ClientID{2}
 		executed := func(d effect.Delivery) { u.execute(2, []effect.Delivery{d}) }
-		u.tick(0)
+		u.tick()
 		for seq := range uint64(200) {
-			u.accept(own, seq)
+			u.Accept(own, seq)
 			if seq == 7 { // it went through a change of epochs
 				<-time.After(3 * time.Second)
-				u.accept(own, seq)
+				u.Accept(own, seq)
 			}
 			<-time.After(10 * time.Millisecond)
 			executed(effect.Delivery{Updates: []wire.Update{{Client: own, Seq: seq}, {Client: other, Seq: seq}},
 				Origins: []group.ID{2, 3}})
 		}
-		u.accept(own, 1000)
-		u.drop(effect.Refusal{Client: own, Seq: 1000, Why: effect.Overloaded})
-		u.accept(own, 1001)
+		u.Accept(own, 1000)
+		u.Drop(effect.Refusal{Client: own, Seq: 1000, Why: effect.Overloaded})
+		u.Accept(own, 1001)
 		executed(effect.Delivery{Dropped: []effect.Refusal{{Client: own, Seq: 1001, Why: effect.Duplicate}}})
 		if len(u.accepted) != 0 {
 			t.Errorf("%d updates are still waited for", len(u.accepted))
 		}
-		u.tick(0)
+		u.tick()
 		s := u.status()
 		if len(s.Times) != 2 || s.Times[0] != (Bucket{Below: 1 << 24, Count: 199}) || s.Times[1].Count != 1 ||
 			s.Executed != 400 || s.PerS != 80 || s.MeanMS == nil || *s.MeanMS != 25 || s.MostMS == nil ||
@@ -47,7 +47,7 @@ func TestUpdatesAreTimed(t *testing.T) {
 		}
 		for range recently + 1 {
 			<-time.After(time.Second)
-			u.tick(0)
+			u.tick()
 		}
 		if s := u.status(); s.PerS != 0 || s.MeanMS != nil || s.Executed != 400 {
 			t.Errorf("when nothing has happened for long: %+v", s)
@@ -59,16 +59,16 @@ func TestUpdatesAreTimed(t *testing.T) {
 func TestManyUpdates(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		u := newUpdates()
+		u := NewUpdates()
 		for seq := range uint64(mostTimed + 10) {
-			u.accept(wire.ClientID{}, seq)
+			u.Accept(wire.ClientID{}, seq)
 		}
-		u.tick(0)
+		u.tick()
 		if len(u.accepted) != mostTimed {
 			t.Errorf("%d are remembered", len(u.accepted))
 		}
 		<-time.After(neverExecuted + time.Second)
-		u.tick(0)
+		u.tick()
 		if len(u.accepted) != 0 {
 			t.Errorf("%d are waited for without end", len(u.accepted))
 		}

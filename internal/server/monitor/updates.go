@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"sync"
@@ -9,7 +9,6 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/bound"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -40,8 +39,8 @@ const (
 	neverExecuted = 10 * time.Minute
 )
 
-// updates notes what Updates says. It goes on from epoch to epoch, because updates do.
-type updates struct {
+// UpdateStats notes what Updates says. It goes on from epoch to epoch, because updates do.
+type UpdateStats struct {
 	began time.Time
 	times histogram
 
@@ -54,19 +53,20 @@ type updates struct {
 
 // second is what was counted when a second began.
 type second struct {
-	at       time.Duration // since updates.began
+	at       time.Duration // since UpdateStats.began
 	executed uint64
 	nanos    int64
 	buckets  [histogramBuckets]uint64
 }
 
-func newUpdates() *updates {
-	return &updates{began: time.Now(), accepted: map[reply.Key]time.Duration{}}
+// NewUpdates returns the statistics of a replica that starts now.
+func NewUpdates() *UpdateStats {
+	return &UpdateStats{began: time.Now(), accepted: map[reply.Key]time.Duration{}}
 }
 
-// accept notes that an update of an own client is about to be taken. One that is handed in again, in the next epoch
+// Accept notes that an update of an own client is about to be taken. One that is handed in again, in the next epoch
 // for example, began when it was handed in first.
-func (u *updates) accept(client wire.ClientID, seq uint64) {
+func (u *UpdateStats) Accept(client wire.ClientID, seq uint64) {
 	key, now := reply.Key{Client: client, Seq: seq}, time.Since(u.began)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -75,8 +75,8 @@ func (u *updates) accept(client wire.ClientID, seq uint64) {
 	}
 }
 
-// drop forgets updates that will not be executed, or have been by way of another replica.
-func (u *updates) drop(all ...effect.Refusal) {
+// Drop forgets updates that will not be executed, or have been by way of another replica.
+func (u *UpdateStats) Drop(all ...effect.Refusal) {
 	if len(all) == 0 {
 		return
 	}
@@ -88,7 +88,7 @@ func (u *updates) drop(all ...effect.Refusal) {
 }
 
 // execute notes what has been executed.
-func (u *updates) execute(self group.ID, all []effect.Delivery) {
+func (u *UpdateStats) execute(self group.ID, all []effect.Delivery) {
 	now := time.Since(u.began)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -112,7 +112,7 @@ func (u *updates) execute(self group.ID, all []effect.Delivery) {
 }
 
 // tick is called once a second.
-func (u *updates) tick(clock.Instant) {
+func (u *UpdateStats) tick() {
 	now := time.Since(u.began)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -133,7 +133,7 @@ func (u *updates) tick(clock.Instant) {
 }
 
 // status is what Status says.
-func (u *updates) status() Updates {
+func (u *UpdateStats) status() Updates {
 	s := Updates{Times: u.times.snapshot(), Nanos: u.times.total.Load()}
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import "github.com/primebft/prime/internal/core"
 
@@ -23,14 +23,14 @@ type CatchUp struct {
 	Late     uint64 `json:"late"`     // questions that were not answered in time
 }
 
-// caughtUp is what catching up did.
-func caughtUp(c *core.Status) CatchUp {
+// CatchUpOf is what catching up did.
+func CatchUpOf(c *core.Status) CatchUp {
 	u := &c.CatchUp
 	return CatchUp{Target: c.Target, Rounds: u.Rounds, Ordinals: u.Ordinals, Bytes: u.Bytes, Wrong: u.Wrong, Late: u.Late}
 }
 
-// repaired is what reconciliation did while so many records were delivered.
-func repaired(c *core.Status, records uint64) Repair {
+// RepairOf is what reconciliation did while so many records were delivered.
+func RepairOf(c *core.Status, records uint64) Repair {
 	r := &c.Repair
 	return Repair{
 		SentParts: r.Sent, SentBytes: r.SentBytes, Received: r.Received, Unneeded: r.Unneeded, Reconciled: r.Joined, Spoiled: r.Spoiled,

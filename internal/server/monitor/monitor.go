@@ -1,0 +1,158 @@
+// Package monitor measures a running replica and assesses its health. The node reports events to a Monitor, which
+// counts and logs them. The package never calls the node.
+package monitor
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/storage"
+)
+
+// Options configure a Monitor.
+type Options struct {
+	Config   config.Config
+	Shared   *host.Shared
+	Log      *slog.Logger
+	Warnings *health.List                     // may be nil
+	Updates  *UpdateStats                     // shared by all epochs
+	Observe  func(clock.Instant, trace.Event) // sees each event of the core; may be nil
+}
+
+// Monitor holds the measurements of one epoch. Any goroutine may call the methods that return a part of the status, and
+// OrderedTime. The other methods belong to the goroutine that owns the host.
+type Monitor struct {
+	opts    Options
+	started time.Time
+
+	ages      ages
+	steps     histogram
+	inputs    [inputKinds]atomic.Uint64
+	installed atomic.Uint64 // views
+
+	clocks  clocks
+	lag     lag
+	views   viewLog
+	events  [recentEvents]trace.Event // a ring
+	eventAt int
+	lost    group.Set // peers that have been logged as too far behind
+
+	mu    sync.Mutex // guards drops
+	drops map[dropKey]uint64
+}
+
+// New returns the monitor of an epoch that starts now.
+func New(o Options) *Monitor {
+	g := o.Shared.Group()
+	return &Monitor{opts: o, started: time.Now(), clocks: clocks{log: o.Log, f: g.F()}, lag: lag{k: g.K()},
+		views: newViewLog(o.Log, g), drops: map[dropKey]uint64{}}
+}
+
+// Input is a kind of input to the core.
+type Input int
+
+// The kinds of inputs.
+const (
+	InputTimely Input = iota
+	InputBounded
+	InputRecon
+	InputOwn
+	InputSubmit
+	InputDone
+	InputEvent
+	InputTick
+	inputKinds
+)
+
+var inputNames = [inputKinds]string{"timely", "bounded", "recon", "own", "submit", "done", "event", "tick"}
+
+// Step counts one step of the core.
+func (m *Monitor) Step(kind Input, took time.Duration) {
+	m.inputs[kind].Add(1)
+	m.steps.add(took)
+}
+
+// Heard measures the peers' clocks from verified messages. by names the peer that delivered each message.
+func (m *Monitor) Heard(envs []*wire.Envelope, by []group.ID) {
+	for i, env := range envs {
+		if env.Kind == wire.KindSummary && env.Sender == by[i] {
+			m.ages.clocks[env.Sender.Index()].heard(env.Msg.(*wire.Summary), time.Now())
+		}
+	}
+}
+
+// Output records an output of the host, except for its deliveries.
+func (m *Monitor) Output(now clock.Instant, out *host.Output) {
+	m.opts.Updates.Drop(out.Refused...)
+	if out.Stable != nil {
+		m.ages.isStable()
+	}
+	m.logWarnings(out)
+	for i := range out.Events {
+		m.Event(now, &out.Events[i])
+	}
+}
+
+// Executed records deliveries, including those of a replay.
+func (m *Monitor) Executed(all []effect.Delivery) {
+	m.opts.Updates.execute(group.ID(m.opts.Config.Node.ID), all)
+}
+
+// Tick must be called once a second. queued is the number of accepted updates that the host has not taken yet.
+func (m *Monitor) Tick(h *host.Host, queued int) {
+	s := h.Core().Status()
+	m.compareClocks()
+	m.lag.sample(s.Executed, s.Target, m.opts.Warnings)
+	m.opts.Updates.tick()
+	own := s.Lanes[m.opts.Config.Node.ID-1]
+	m.ages.updates.sample(queued+s.Pending > 0 || own.Held > own.Executed, own.Executed)
+}
+
+// Calendar gives the host the wall-clock time, and logs a jump. Call it once a second and after every wait: until the
+// host knows that the machine was suspended, new updates appear to come from the future.
+func (m *Monitor) Calendar(now clock.Instant, h *host.Host, c *clock.Real) {
+	j := c.Jumps()
+	wall := c.Wall() + int64(now) + int64(j.Slept) + int64(j.Set)
+	m.ages.orderedAt(h.Ordered(), now, wall)
+	if step, moved := h.Calendar(now, wall); moved {
+		m.ages.forgetClocks()
+		m.opts.Log.Warn("the system clock jumped, or the machine was suspended; the replica continues with the new time",
+			"by", step.Round(time.Millisecond), "slept", j.Slept.Round(time.Millisecond))
+	}
+}
+
+// WrapLog returns a log whose commits are timed.
+func (m *Monitor) WrapLog(log storage.Log) storage.Log { return timed{log, &m.ages.commits} }
+
+// ViewChanges returns the number of views that were installed in this epoch.
+func (m *Monitor) ViewChanges() uint64 { return m.installed.Load() }
+
+// Counters returns the counts of steps and ignored messages.
+func (m *Monitor) Counters() Counters {
+	c := Counters{Steps: map[string]uint64{}, StepTimes: m.steps.snapshot(), StepNanos: m.steps.total.Load(),
+		Ignored: m.ignored()}
+	for kind, name := range inputNames {
+		c.Steps[name] = m.inputs[kind].Load()
+	}
+	return c
+}
+
+// Updates returns the update statistics, with the latency bound that follows from j.
+func (m *Monitor) Updates(j *Judgement) Updates {
+	s := m.opts.Updates.status()
+	s.setBound(m.opts.Shared, &m.opts.Config, j)
+	return s
+}
+
+// Started returns the time at which the replica started this epoch.
+func (m *Monitor) Started() time.Time { return m.started }
