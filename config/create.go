@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // BasePort is where the ports of a new cluster begin, as the original's do.
@@ -94,7 +94,7 @@ func CreateWith(dir string, c Cluster, node Node, secrets [][]byte) (Cluster, er
 		func(tmp string) error {
 			for i, r := range c.Replicas {
 				folder := filepath.Join(tmp, fmt.Sprintf("r%d", r.ID))
-				if err := os.Mkdir(folder, 0o700); err != nil {
+				if err := vfs.Mkdir(folder, 0o700); err != nil {
 					return err
 				}
 				node.ID = r.ID

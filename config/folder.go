@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Load reads and checks everything that the replica in folder dir is started with: cluster.toml, node.toml, replica.key. It
@@ -23,7 +23,8 @@ func Load(dir string) (Config, error) {
 	if p := reachable(dir); p != nil {
 		return Config{}, p
 	}
-	if _, err := os.Stat(filepath.Join(dir, NodeFile)); errors.Is(err, fs.ErrNotExist) && reachable(filepath.Join(dir, "r1")) == nil {
+	if _, err := vfs.Stat(filepath.Join(dir, NodeFile)); errors.Is(err, fs.ErrNotExist) &&
+		reachable(filepath.Join(dir, "r1")) == nil {
 		return Config{}, &Problem{File: dir, What: "this is a cluster directory, not a replica directory",
 			Remedy: "specify a replica directory, for example " + filepath.Join(dir, "r1")}
 	}
@@ -109,7 +110,7 @@ func unreadable(file string, err error, remedy string) *Problem {
 
 // reachable finds whether dir is a folder.
 func reachable(dir string) *Problem {
-	info, err := os.Stat(dir)
+	info, err := vfs.Stat(dir)
 	if err != nil {
 		return unreadable(dir, err, "create the directory with prime init or prime join, or correct --dir")
 	}
@@ -122,7 +123,7 @@ func reachable(dir string) *Problem {
 
 // exposed finds private keys in dir, beside the replica's own, that others can get at.
 func exposed(dir string) error {
-	entries, err := os.ReadDir(dir)
+	entries, err := vfs.ReadDir(dir)
 	if err != nil {
 		return unreadable(dir, err, "")
 	}
@@ -132,7 +133,7 @@ func exposed(dir string) error {
 			continue
 		}
 		path := filepath.Join(dir, e.Name())
-		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && exposes(info) {
+		if info, err := vfs.Stat(path); err == nil && info.Mode().IsRegular() && exposes(info) {
 			problems = append(problems, &Problem{File: path,
 				What:   fmt.Sprintf("a private key with mode %04o: others can get at it", info.Mode().Perm()),
 				Remedy: shell.Command("chmod", "600", shell.Name(path))})
@@ -147,7 +148,7 @@ func Check(dir string) error {
 	if p := reachable(dir); p != nil {
 		return p
 	}
-	if _, err := os.Stat(filepath.Join(dir, NodeFile)); err == nil {
+	if _, err := vfs.Stat(filepath.Join(dir, NodeFile)); err == nil {
 		c, err := Load(dir)
 		if err != nil {
 			return err
@@ -162,7 +163,7 @@ func Check(dir string) error {
 	var builtIn *Config // the first replica with a built-in application; what one behind a socket computes is unknown
 	for id := 1; id <= group.MaxReplicas; id++ {
 		folder := filepath.Join(dir, fmt.Sprintf("r%d", id))
-		if info, statErr := os.Stat(folder); statErr != nil || !info.IsDir() {
+		if info, statErr := vfs.Stat(folder); statErr != nil || !info.IsDir() {
 			continue // its machine has it
 		}
 		c, loadErr := Load(folder)

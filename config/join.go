@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Join makes the replica in dir, whose key Keygen made there, a member of a cluster: from everybody's public files it writes
@@ -101,7 +101,7 @@ func unjoined(dir string) (ed25519.PrivateKey, error) {
 		return nil, p
 	}
 	for _, name := range []string{ClusterFile, NodeFile, ShareFile} {
-		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+		if _, err := vfs.Lstat(filepath.Join(dir, name)); err == nil {
 			return nil, &Problem{File: filepath.Join(dir, name), What: "it exists already: this replica has joined a cluster",
 				Remedy: "nothing was changed; to join another, create a new directory with prime keygen"}
 		}
@@ -146,7 +146,7 @@ func (c Config) store() error {
 	}
 	if c.Cluster.threshold() {
 		if err := WriteShare(share, c.Share, fmt.Sprintf("replica r%d", c.Node.ID)); err != nil {
-			os.Remove(node)
+			vfs.Remove(node)
 			return unwritable(share, err)
 		}
 	}
@@ -154,9 +154,9 @@ func (c Config) store() error {
 		return unwritable(filepath.Join(c.Dir, NewFile), err)
 	}
 	if err := fsutil.WriteNew(cluster, c.Cluster.Encode(), 0o644); err != nil {
-		os.Remove(node)
+		vfs.Remove(node)
 		if c.Cluster.threshold() {
-			os.Remove(share)
+			vfs.Remove(share)
 		}
 		return unwritable(cluster, err)
 	}

@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // pemType is the label of a PKCS #8 private key.
@@ -62,10 +62,10 @@ func ReadPermanent(path string) (Permanent, error) {
 
 // readKey reads a private key, or where it is. remedy is for a file that does not exist.
 func readKey(path, remedy string) (none Permanent, err error) {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // opening a pipe would wait for its other end
+	if info, err := vfs.Stat(path); err == nil && !info.Mode().IsRegular() { // opening a pipe would wait for its other end
 		return none, &Problem{File: path, What: "it is not a file", Remedy: "put the private key there"}
 	}
-	f, err := os.Open(path)
+	f, err := vfs.Open(path)
 	if err != nil {
 		return none, unreadable(path, err, remedy)
 	}
@@ -100,7 +100,7 @@ func readKey(path, remedy string) (none Permanent, err error) {
 }
 
 // private finds whether an open file is one that others can get at.
-func private(path string, f *os.File) *Problem {
+func private(path string, f vfs.File) *Problem {
 	info, err := f.Stat()
 	switch {
 	case err != nil:

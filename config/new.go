@@ -3,10 +3,10 @@ package config
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // NewFile, in a replica's folder, is the word of whoever made the folder that the replica has never run. Its first
@@ -29,14 +29,14 @@ func MarkNew(dir string) error {
 // New reports whether somebody vouches for it that the replica has never run. Programs that keep the configuration
 // elsewhere, and have no files in its folder, do so by opening it.
 func (c Config) New() bool {
-	_, vouched := os.Lstat(filepath.Join(c.Dir, NewFile))
-	_, made := os.Lstat(filepath.Join(c.Dir, ClusterFile))
+	_, vouched := vfs.Lstat(filepath.Join(c.Dir, NewFile))
+	_, made := vfs.Lstat(filepath.Join(c.Dir, ClusterFile))
 	return vouched == nil || errors.Is(made, fs.ErrNotExist)
 }
 
 // Begun takes that word back: the replica signs from now on.
 func (c Config) Begun() error {
-	err := os.Remove(filepath.Join(c.Dir, NewFile))
+	err := vfs.Remove(filepath.Join(c.Dir, NewFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -2,9 +2,10 @@ package config
 
 import (
 	"crypto/ed25519"
-	"os"
 	"path/filepath"
 	"strconv"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // FindSelf gives the replica the number that its key has in the cluster: operators may have changed it since
@@ -14,7 +15,7 @@ func (c *Config) FindSelf() bool {
 	if c.has(c.Key) {
 		return true
 	}
-	files, _ := os.ReadDir(c.Dir) // without them the key is the one that was read
+	files, _ := vfs.ReadDir(c.Dir) // without them the key is the one that was read
 	for _, f := range files {
 		if session, _ := filepath.Match(SessionKeys, f.Name()); !session && f.Name() != KeyFile {
 			continue

@@ -7,10 +7,10 @@ import (
 	"encoding/pem"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Proof is the form of what challenges a new leader: the proof that a quorum agrees on how its view has to begin.
@@ -63,10 +63,10 @@ func WriteShare(path string, s Share, who string) error {
 // ReadShare reads what WriteShare wrote, and refuses a file that anybody but its owner can read or write. Errors never show
 // the content.
 func ReadShare(path string) (Share, error) {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+	if info, err := vfs.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return Share{}, &Problem{File: path, What: "it is not a file", Remedy: "put the replica's key share there"}
 	}
-	f, err := os.Open(path)
+	f, err := vfs.Open(path)
 	if err != nil {
 		return Share{}, unreadable(path, err,
 			"restore the key share that prime init or prime join wrote; if it is lost, create the "+

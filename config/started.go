@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // StartedFile is a copy of cluster.toml in the folder of a durable replica, from its first start: what the replica has
@@ -18,7 +18,7 @@ const StartedFile = "cluster.started.toml"
 // KeepStarted makes the copy, unless there is one.
 func (c Config) KeepStarted() error {
 	path := filepath.Join(c.Dir, StartedFile)
-	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := vfs.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return errors.Join(fsutil.WriteNew(path, c.Cluster.Encode(), 0o644), fsutil.SyncFolder(c.Dir))

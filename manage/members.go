@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // runningCluster is a running cluster that is to be changed.
@@ -151,9 +152,12 @@ func (p *plan) returning() error {
 	if len(fresh) == 0 {
 		return nil
 	}
-	files, _ := filepath.Glob(p.file + ".epoch-*")
+	files, _ := vfs.Match(filepath.Dir(p.file), "*.epoch-*") // the replicas are asked, too
 	var before []config.Cluster
 	for _, file := range files {
+		if !strings.HasPrefix(filepath.Base(file), filepath.Base(p.file)+".epoch-") {
+			continue
+		}
 		if was, err := config.LoadCluster(file); err == nil && was.ID == p.running.ID {
 			before = append(before, was)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // plan is a change that is being made, signed or submitted.
@@ -219,7 +220,7 @@ func (p *plan) pending(at changeStage, err error) (*Result, error) {
 
 // write writes the signed change to a new file.
 func (p *plan) write(file string) (*Result, error) {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := vfs.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return nil, errkind.Invalid(fmt.Errorf("--out: %s already exists and was not modified; choose another name", file),
 			fs.ErrExist)
@@ -229,7 +230,7 @@ func (p *plan) write(file string) (*Result, error) {
 	}
 	_, err = f.Write(p.document.Encode())
 	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, errors.Join(err, os.Remove(file))
+		return nil, errors.Join(err, vfs.Remove(file))
 	}
 	var left []string
 	for _, r := range p.running.fresh(p.next) {
@@ -284,7 +285,7 @@ func (p *plan) already(outcome Outcome, text string) (*Result, error) {
 func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file string, err error) {
 	file = p.file
 	dir := filepath.Dir(file)
-	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
+	if _, err := vfs.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
 		return file, nil
 	}
 	operatorFiles.Lock()

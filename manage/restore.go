@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // RestoreOptions are the flags of prime restore.
@@ -243,7 +243,7 @@ func (c *restorer) plan(made config.Cluster, d *reconfig.Document, from *backup.
 
 // signedSoFar is a change with the signatures that other operators have given it.
 func (c *restorer) signedSoFar(d *reconfig.Document) (*reconfig.Document, error) {
-	if _, err := os.Lstat(c.Signed); errors.Is(err, fs.ErrNotExist) { // as it is without the flag
+	if _, err := vfs.Lstat(c.Signed); errors.Is(err, fs.ErrNotExist) { // as it is without the flag
 		return d, nil
 	}
 	signed, err := clusterdir.ReadChange(c.Signed)

@@ -3,7 +3,6 @@ package manage
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // isEtcd reports whether the cluster that is restored is prime-etcd's. from may be nil.
@@ -48,14 +48,14 @@ func (c *restorer) frontendKeys(made config.Cluster, from *backup.File) func(*co
 
 // updateFrontends gives the restored configuration to the new cluster's frontends that are in its directory.
 func (c *restorer) updateFrontends(next config.Cluster) (dirs []string, err error) {
-	entries, err := os.ReadDir(c.options.Dir)
+	entries, err := vfs.ReadDir(c.options.Dir)
 	if err != nil {
 		return nil, err
 	}
 	for _, e := range entries {
 		dir := filepath.Join(c.options.Dir, e.Name())
 		file := filepath.Join(dir, config.ClusterFile)
-		_, noKey := os.Stat(filepath.Join(dir, etcdconf.FrontendKeyFile))
+		_, noKey := vfs.Stat(filepath.Join(dir, etcdconf.FrontendKeyFile))
 		has, noCluster := config.LoadCluster(file)
 		if errors.Join(noKey, noCluster) != nil || has.ID != next.ID || has.Epoch > next.Epoch {
 			continue

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
 
@@ -191,7 +191,7 @@ func (c *Cluster[A]) clusterDir() string { return filepath.Join(c.root, "cluster
 
 func (c *Cluster[A]) openApp(id int, dir string) A {
 	c.t.Helper()
-	c.check(os.MkdirAll(dir, 0o700), "create the application's directory")
+	c.check(vfs.MkdirAll(dir, 0o700), "create the application's directory")
 	a, err := c.newApp(id, dir)
 	c.check(err, fmt.Sprintf("create the application with ID %d", id))
 	return a

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
 
@@ -166,6 +166,6 @@ func (c *Cluster[A]) operators() manage.Operators {
 func (c *Cluster[A]) manager() manage.Cluster {
 	c.t.Helper()
 	path := filepath.Join(c.clusterDir(), config.ClusterFile)
-	c.check(os.WriteFile(path, c.Config().Encode(), 0o644), "update the operator's configuration")
+	c.check(vfs.WriteFile(path, c.Config().Encode(), 0o644), "update the operator's configuration")
 	return manage.Cluster{Dir: c.clusterDir(), Timeout: c.settings.timeout}
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/byzantine"
 	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/storage/file"
 	"github.com/primebft/prime/transport"
 )
@@ -113,12 +115,12 @@ func (c *Cluster[A]) LoseDisk(id int) {
 	m := c.member(id)
 	c.Config() // this replica may be the only one that has the newest
 	c.kill(m)
-	files, err := os.ReadDir(m.dir)
-	err = errors.Join(err, os.RemoveAll(m.appDir))
+	files, err := vfs.ReadDir(m.dir)
+	err = errors.Join(err, vfs.RemoveAll(m.appDir))
 	kept := []string{config.ClusterFile, config.NodeFile, config.KeyFile, reconfig.OperatorsFile}
 	for _, f := range files {
 		if !slices.Contains(kept, f.Name()) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(m.dir, f.Name())))
+			err = errors.Join(err, vfs.RemoveAll(filepath.Join(m.dir, f.Name())))
 		}
 	}
 	c.check(err, fmt.Sprintf("delete the files of r%d", id))
@@ -154,7 +156,7 @@ func (c *Cluster[A]) listen(address string) net.Listener {
 	var l net.Listener
 	var err error
 	c.poll(func() bool {
-		l, err = net.Listen("tcp", address)
+		l, err = vnet.Listen("tcp", address)
 		return !errors.Is(err, syscall.EADDRINUSE)
 	})
 	c.check(err, "listen on "+address)
@@ -187,7 +189,7 @@ func (d disk) Open(path string) (file.File, error) { return d.wrap(d.System.Open
 
 // Reserve implements file.Disk.
 func (disk) Reserve(path string, size int64) error {
-	if err := os.WriteFile(path, nil, 0o600); err != nil {
+	if err := vfs.WriteFile(path, nil, 0o600); err != nil {
 		return err
 	}
 	return os.Truncate(path, size)

@@ -4,11 +4,11 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Trust is the verifier's trust anchor. It must not come from the party that presents the receipt.
@@ -28,7 +28,7 @@ type Trust struct {
 // LoadTrust reads a cluster.toml, given its path or directory. It also reads operators.toml and the epochs directory
 // beside it, if they exist. A replica's data directory has all three.
 func LoadTrust(path string) (t Trust, err error) {
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
+	if info, err := vfs.Stat(path); err == nil && info.IsDir() {
 		path = filepath.Join(path, config.ClusterFile)
 	}
 	if t.Cluster, err = config.LoadCluster(path); err != nil {

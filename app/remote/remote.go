@@ -17,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"path/filepath"
 	"time"
 
@@ -26,6 +25,7 @@ import (
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Reasons for Serve to end, besides its context. They are wrapped in errors that say more.
@@ -147,7 +147,7 @@ type kept struct {
 }
 
 // converse is one connection.
-func (s *session) converse(ctx context.Context, sock *net.UnixConn) error {
+func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 	defer func() { _ = sock.Close() }()
 	ended := make(chan struct{})
 	defer close(ended)

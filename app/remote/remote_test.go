@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,6 +21,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 func TestMain(m *testing.M) {
@@ -171,7 +171,7 @@ func newRelay(t *testing.T, socket string) (*relay, string) {
 	return r, filepath.Join(dir, "relay.sock")
 }
 
-func (r *relay) pass(client *net.UnixConn) {
+func (r *relay) pass(client vnet.Stream) {
 	defer client.Close()
 	server, err := unixsock.Dial(context.Background(), r.target, appsocket.SocketName)
 	if err != nil {

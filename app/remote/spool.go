@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // The goroutine that calls the application also reads the replica's requests for pieces of a snapshot. If a call waits
@@ -41,8 +42,8 @@ func (t *writing) pass(piece []byte) (err error) {
 		case <-t.yielded:
 		}
 		t.log.Warn("the application blocks during a snapshot; buffering the rest in a file", "directory", os.TempDir())
-		if t.spool, err = os.CreateTemp("", "prime-snapshot-"); err == nil {
-			err = os.Remove(t.spool.Name())
+		if t.spool, err = vfs.CreateTemp("", "prime-snapshot-"); err == nil {
+			err = vfs.Remove(t.spool.Name())
 		}
 	}
 	if err == nil {

@@ -5,18 +5,18 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
-	"os"
 	"sync"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // wire is one connection. Results, and pieces of a snapshot, are written by different goroutines.
 type wire struct {
-	sock    *net.UnixConn
+	sock    vnet.Stream
 	frames  *frame.Reader
 	mu      sync.Mutex
 	replica int
@@ -178,7 +178,7 @@ type writing struct {
 	log   *slog.Logger
 
 	yielded chan struct{} // has a token when a call of the application may be waiting for the snapshot; see watch
-	spool   *os.File      // has the pieces since then; nil before
+	spool   vfs.File      // has the pieces since then; nil before
 }
 
 // errEnough ends a snapshot that is not wanted any more.

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Disk is the part of a file system that a replica keeps its memory on: its log, and its checkpoints. System is the
@@ -71,7 +73,7 @@ var _ Disk = System{}
 
 // MakeDir implements Disk.
 func (System) MakeDir(dir string) error {
-	err := os.Mkdir(dir, 0o700)
+	err := vfs.Mkdir(dir, 0o700)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
@@ -83,7 +85,7 @@ func (System) MakeDir(dir string) error {
 
 // List implements Disk.
 func (System) List(dir string) ([]string, error) {
-	entries, err := os.ReadDir(dir)
+	entries, err := vfs.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -98,15 +100,15 @@ func (System) List(dir string) ([]string, error) {
 
 // Create implements Disk.
 func (System) Create(path string) (File, error) {
-	return opened(os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600))
+	return opened(vfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600))
 }
 
 // Open implements Disk.
-func (System) Open(path string) (File, error) { return opened(os.OpenFile(path, os.O_RDWR, 0)) }
+func (System) Open(path string) (File, error) { return opened(vfs.OpenFile(path, os.O_RDWR, 0)) }
 
 // systemFile is a file whose Sync leaves out what nobody needs after a loss of power, such as when it was written.
 type systemFile struct {
-	*os.File
+	vfs.File
 	direct bool
 }
 
@@ -115,7 +117,7 @@ var (
 	_ PageFile  = (*systemFile)(nil)
 )
 
-func opened(f *os.File, err error) (File, error) {
+func opened(f vfs.File, err error) (File, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -123,21 +125,27 @@ func opened(f *os.File, err error) (File, error) {
 }
 
 // Direct implements PageFile.
-func (f *systemFile) Direct() { f.direct = setDirect(f.File, true) }
+func (f *systemFile) Direct() { f.setDirect(true) }
+
+func (f *systemFile) setDirect(on bool) {
+	_ = vfs.Control(f.File, vfs.KindRead, func(raw vfs.File) error { // writes are correct in both modes
+		f.direct = setDirect(raw, on)
+		return nil
+	})
+}
 
 // WriteAt implements File.
 func (f *systemFile) WriteAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.WriteAt(b, offset)
 	if f.direct && errors.Is(err, syscall.EINVAL) { // this file system wants larger pages
-		f.direct = false
-		setDirect(f.File, false)
+		f.setDirect(false)
 		return f.File.WriteAt(b, offset)
 	}
 	return n, err
 }
 
 // Sync implements File.
-func (f *systemFile) Sync() error { return syncData(f.File) }
+func (f *systemFile) Sync() error { return vfs.Control(f.File, vfs.KindSync, syncData) }
 
 // Size implements LargeFile.
 func (f *systemFile) Size() (int64, error) {
@@ -149,10 +157,17 @@ func (f *systemFile) Size() (int64, error) {
 }
 
 // Allocate implements LargeFile.
-func (f *systemFile) Allocate(size int64) error { return allocate(f.File, size) }
+func (f *systemFile) Allocate(size int64) error {
+	return vfs.Control(f.File, vfs.KindTruncate, func(raw vfs.File) error { return allocate(raw, size) })
+}
 
 // Begin implements LargeFile.
-func (f *systemFile) Begin(offset, size int64) { writeOut(f.File, offset, size) }
+func (f *systemFile) Begin(offset, size int64) {
+	_ = vfs.Control(f.File, vfs.KindWrite, func(raw vfs.File) error { // only a hint
+		writeOut(raw, offset, size)
+		return nil
+	})
+}
 
 // reserveStep is how many zeros are synced at once, so that the syncs of others wait for few of them. Direct writes
 // are synced too: they stay in the device's cache, which any other file's sync would have to flush.
@@ -160,7 +175,7 @@ const reserveStep = 1 << 20
 
 // Reserve implements Disk.
 func (System) Reserve(path string, size int64) error {
-	opened, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	opened, err := vfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -176,11 +191,11 @@ func (System) Reserve(path string, size int64) error {
 }
 
 // Rename implements Disk.
-func (System) Rename(from, to string) error { return os.Rename(from, to) }
+func (System) Rename(from, to string) error { return vfs.Rename(from, to) }
 
 // Read implements Disk.
 func (System) Read(path string, into []byte) ([]byte, error) {
-	f, err := os.Open(path)
+	f, err := vfs.Open(path)
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +212,7 @@ func (System) Read(path string, into []byte) ([]byte, error) {
 
 // Cut implements Disk.
 func (System) Cut(path string, size int64) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	f, err := vfs.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -205,11 +220,11 @@ func (System) Cut(path string, size int64) error {
 }
 
 // Remove implements Disk.
-func (System) Remove(path string) error { return os.Remove(path) }
+func (System) Remove(path string) error { return vfs.Remove(path) }
 
 // SyncDir implements Disk.
 func (System) SyncDir(dir string) error {
-	d, err := os.Open(dir)
+	d, err := vfs.Open(dir)
 	if err != nil {
 		return err
 	}
@@ -224,7 +239,7 @@ func Clear(dir string) error {
 	}
 	for _, name := range names {
 		if _, ok := segmentOf(name); ok || name == spareName {
-			if err := os.Remove(filepath.Join(dir, name)); err != nil {
+			if err := vfs.Remove(filepath.Join(dir, name)); err != nil {
 				return err
 			}
 		}

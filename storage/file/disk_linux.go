@@ -5,10 +5,16 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // syncData makes the content of a file durable.
-func syncData(f *os.File) error {
+func syncData(file vfs.File) error {
+	f, ok := file.(*os.File)
+	if !ok {
+		return file.Sync()
+	}
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
 			return err
@@ -17,7 +23,11 @@ func syncData(f *os.File) error {
 }
 
 // allocate makes room for a file: whether it fits is known before its content comes.
-func allocate(f *os.File, size int64) error {
+func allocate(file vfs.File, size int64) error {
+	f, ok := file.(*os.File)
+	if !ok {
+		return file.Truncate(size)
+	}
 	for {
 		err := unix.Fallocate(int(f.Fd()), 0, 0, size)
 		switch {
@@ -33,12 +43,20 @@ func allocate(f *os.File, size int64) error {
 }
 
 // writeOut begins to write a part of a file to the disk.
-func writeOut(f *os.File, offset, size int64) {
+func writeOut(file vfs.File, offset, size int64) {
+	f, ok := file.(*os.File)
+	if !ok {
+		return
+	}
 	_ = unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE)
 }
 
 // setDirect has a file written past the memory of the system, or no more, and reports whether it is.
-func setDirect(f *os.File, direct bool) bool {
+func setDirect(file vfs.File, direct bool) bool {
+	f, ok := file.(*os.File)
+	if !ok {
+		return false
+	}
 	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
 	if err != nil {
 		return false

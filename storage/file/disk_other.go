@@ -2,16 +2,16 @@
 
 package file
 
-import "os"
+import "github.com/primebft/prime/internal/sys/vfs"
 
 // syncData makes the content of a file durable.
-func syncData(f *os.File) error { return f.Sync() }
+func syncData(f vfs.File) error { return f.Sync() }
 
 // allocate sets the size of a file.
-func allocate(f *os.File, size int64) error { return f.Truncate(size) }
+func allocate(f vfs.File, size int64) error { return f.Truncate(size) }
 
 // writeOut does nothing: there is no way to say it.
-func writeOut(*os.File, int64, int64) {}
+func writeOut(vfs.File, int64, int64) {}
 
 // setDirect does nothing: the system decides.
-func setDirect(*os.File, bool) bool { return false }
+func setDirect(vfs.File, bool) bool { return false }

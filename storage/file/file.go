@@ -23,6 +23,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
 )
 
@@ -100,7 +101,7 @@ var _ storage.Log = (*Log)(nil)
 // checked, so that Read finds what was committed. Errors: storage.ErrDamaged, ErrVersion, ErrForeign, or of the disk.
 func Open(dir string, o Options) (*Log, error) {
 	if o.SegmentBytes == 0 {
-		o.SegmentBytes = 16 << 20
+		o.SegmentBytes = vfs.SegmentBytes(dir, 16<<20)
 	}
 	if o.Disk == nil {
 		o.Disk = System{}

@@ -4,9 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // ErrGone means that the file to which a log is written was deleted, moved or replaced while it was open. Writes to it
@@ -30,8 +31,8 @@ func (l *Log) Check() error {
 		return nil
 	}
 	path := filepath.Join(l.absolute, filepath.Base(l.last().path))
-	now, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && !os.SameFile(now, l.opened) {
+	now, err := vfs.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && !vfs.SameFile(now, l.opened) {
 		return fmt.Errorf("%s: %w", path, ErrGone)
 	}
 	return nil // another error, such as a missing permission, does not show that the file is gone

@@ -13,6 +13,7 @@ import (
 // below it, and the longest match counts. Directories in one string form one group. docs/internals/architecture.md
 // describes the groups. Commands, examples, tests, the simulator and the lab have no layer.
 var layers = [][]string{
+	{"internal/sys/vfs"},
 	{"app", "storage", "threshold"},
 	{"internal/sys", "internal/proto"},
 	{"api", "config", "transport"},
@@ -36,7 +37,7 @@ var (
 )
 
 // maxClientPackages is how many packages of the module a program may link if it imports only package client.
-const maxClientPackages = 21
+const maxClientPackages = 23
 
 // within reports whether a package is one of the directories, or below one.
 func within(pkg string, dirs ...string) bool {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/sys/throttle"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -202,7 +203,7 @@ func (m *Mesh) refuse(peer int, v *visitor, err error) {
 // linger lets the peer read why it was refused: closing a connection with unread bytes would reset it.
 func linger(raw net.Conn) {
 	defer raw.Close()
-	if tcp, ok := raw.(*net.TCPConn); ok && tcp.CloseWrite() == nil {
+	if tcp, ok := raw.(vnet.Stream); ok && tcp.CloseWrite() == nil {
 		_ = raw.SetReadDeadline(time.Now().Add(time.Second))
 		_, _ = io.CopyN(io.Discard, raw, greetingSize)
 	}

@@ -2,13 +2,14 @@ package mesh
 
 import (
 	"encoding/binary"
-	"net"
 	"net/netip"
 	"sync"
 	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Package net tells Go's scheduler of every call of the system, in case it blocks: that wakes the scheduler's monitor,
@@ -109,7 +110,7 @@ func (b *intake) read(fd uintptr) (int, syscall.Errno) {
 
 // readDirectly calls each with every datagram of a socket, until that is closed or anything fails. A call that leaves
 // places empty has emptied the socket, so no second one is needed to learn that.
-func readDirectly(conn *net.UDPConn, each func(packet []byte, from netip.AddrPort)) {
+func readDirectly(conn vnet.PacketConn, each func(packet []byte, from netip.AddrPort)) {
 	socket, err := conn.SyscallConn()
 	if err != nil {
 		return

@@ -27,6 +27,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/throttle"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/identity"
 )
@@ -87,7 +88,7 @@ func New(o Options) (*Mesh, error) {
 		log:   throttle.New(o.Logger),
 		clock: clock.NewReal(),
 
-		lookup: net.DefaultResolver.LookupNetIP,
+		lookup: vnet.LookupNetIP,
 	}
 	m.put = m.write
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -129,7 +130,7 @@ func (m *Mesh) Start(h transport.Handler) error {
 	listener := m.o.Listener
 	if listener == nil {
 		var err error
-		if listener, err = net.Listen("tcp", m.o.Listen); err != nil {
+		if listener, err = vnet.Listen("tcp", m.o.Listen); err != nil {
 			return fmt.Errorf("transport: cannot listen for peers on %s (ListenPeers): %w", m.o.Listen, err)
 		}
 	}

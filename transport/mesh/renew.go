@@ -5,10 +5,10 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"net"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // The keys of a TLS connection are safe for 2^24.5 full records (RFC 8446, 5.5), and crypto/tls never begins to
@@ -130,7 +130,7 @@ func (l *lane) leave(n *link) {
 // closeHalf tells the peer that nothing more comes by the link.
 func (n *link) closeHalf() {
 	_ = n.conn.CloseWrite() // if that fails the peer knows already
-	if tcp, ok := n.raw.(*net.TCPConn); ok {
+	if tcp, ok := n.raw.(vnet.Stream); ok {
 		_ = tcp.CloseWrite()
 	}
 	close(n.written)

@@ -2,15 +2,16 @@ package mesh
 
 import (
 	"encoding/binary"
-	"net"
 	"slices"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // joins lets a socket take and give several datagrams in one call; false if the system cannot.
-func joins(conn *net.UDPConn) bool {
+func joins(conn vnet.PacketConn) bool {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return false

@@ -2,10 +2,10 @@
 
 package mesh
 
-import "net"
+import "github.com/primebft/prime/internal/sys/vnet"
 
 // joins: this system takes one datagram in a call.
-func joins(*net.UDPConn) bool { return false }
+func joins(vnet.PacketConn) bool { return false }
 
 func appendLength(control []byte, _ int) []byte { return control }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/throttle"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )
@@ -43,9 +44,9 @@ func (d *discards) load() Discards {
 // sockets are where datagrams come in and go out: one for each class where the system can tell them apart on one port, so that
 // neither queues nor marks are shared; otherwise one for all.
 type sockets struct {
-	class [wire.Classes]*net.UDPConn    // nil for classes that do not use datagrams
+	class [wire.Classes]vnet.PacketConn // nil for classes that do not use datagrams
 	raw   [wire.Classes]syscall.RawConn // the same, for writeDirectly
-	all   []*net.UDPConn                // each once
+	all   []vnet.PacketConn             // each once
 	whole bool                          // the system cuts none up, so that it can be found out how large they may be
 	joins bool                          // the system takes and gives several datagrams in one call
 }
@@ -120,7 +121,7 @@ func (s *sockets) closeAll() {
 
 // receiveLoop reads datagrams of a socket until it is closed. What is not a peer's is thrown away without an answer and without
 // taking memory, the cheap tests first.
-func (m *Mesh) receiveLoop(conn *net.UDPConn) {
+func (m *Mesh) receiveLoop(conn vnet.PacketConn) {
 	body := make([]byte, 0, datagram.Payload)
 	readDirectly(conn, func(packet []byte, from netip.AddrPort) { m.receive(packet, from, body) })
 	packets, control := make([]byte, runBytes), make([]byte, controlBytes)

@@ -1,19 +1,19 @@
 package mesh
 
 import (
-	"context"
-	"net"
 	"net/netip"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // bindSockets opens a socket for each class, all on one port. The kernel gives each the datagrams of its class: a program of
 // four instructions reads the class from the header. If the system does not allow that, every socket gets some of all.
 func bindSockets(at netip.AddrPort) (sockets, error) {
 	s := sockets{whole: true}
-	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
+	control := func(_, _ string, c syscall.RawConn) error {
 		var err error
 		if e := c.Control(func(fd uintptr) {
 			err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1)
@@ -25,14 +25,13 @@ func bindSockets(at netip.AddrPort) (sockets, error) {
 			return e
 		}
 		return err
-	}}
+	}
 	for _, c := range datagramClasses {
-		conn, err := lc.ListenPacket(context.Background(), "udp", at.String())
+		udp, err := vnet.ListenUDP(at, control)
 		if err != nil {
 			s.closeAll()
 			return sockets{}, err
 		}
-		udp := conn.(*net.UDPConn)
 		s.class[c-1] = udp
 		s.all = append(s.all, udp)
 	}

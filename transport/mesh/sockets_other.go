@@ -3,17 +3,18 @@
 package mesh
 
 import (
-	"net"
 	"net/netip"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // bindSockets opens one socket for all classes: this system has no way to tell them apart on one port.
 func bindSockets(at netip.AddrPort) (sockets, error) {
-	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))
+	conn, err := vnet.ListenUDP(at, nil)
 	if err != nil {
 		return sockets{}, err
 	}
-	s := sockets{all: []*net.UDPConn{conn}, whole: keepWhole(conn)}
+	s := sockets{all: []vnet.PacketConn{conn}, whole: keepWhole(conn)}
 	for _, c := range datagramClasses {
 		s.class[c-1] = conn
 	}

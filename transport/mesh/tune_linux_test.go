@@ -75,7 +75,7 @@ func TestEachClassHasItsSocket(t *testing.T) {
 		t.Fatalf("%d sockets, the first at %s", len(m.sockets.all), at)
 	}
 	for _, class := range datagramClasses {
-		conn := m.sockets.class[class-1]
+		conn := m.sockets.class[class-1].(*net.UDPConn)
 		raw, err := conn.SyscallConn()
 		if err != nil {
 			t.Fatal(err)

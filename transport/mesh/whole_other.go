@@ -2,7 +2,7 @@
 
 package mesh
 
-import "net"
+import "github.com/primebft/prime/internal/sys/vnet"
 
 // keepWhole does nothing: nobody has tried how this system is told to send datagrams whole or not at all.
-func keepWhole(*net.UDPConn) bool { return false }
+func keepWhole(vnet.PacketConn) bool { return false }

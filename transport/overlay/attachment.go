@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport/internal/identity"
 )
 
@@ -108,8 +109,7 @@ func (a *attachment) run() {
 func (a *attachment) attach() error {
 	ctx, cancel := context.WithTimeout(a.ctx, handshakeTime)
 	defer cancel()
-	var d net.Dialer
-	raw, err := d.DialContext(ctx, a.Network, a.Address)
+	raw, err := vnet.Dial(ctx, nil, a.Network, a.Address)
 	if err != nil {
 		return err
 	}

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 	"sync"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Files in a durable replica's folder, which are there only after f+1 others have contradicted a state of its
@@ -66,12 +66,12 @@ type note struct {
 // OpenTrust reads what is remembered in a replica's folder. ErrDiffers if the replica has to stay down.
 func OpenTrust(dir string, write func(name string, text []byte) error) (*Trust, error) {
 	down := filepath.Join(dir, DownFile)
-	if text, err := os.ReadFile(down); !errors.Is(err, fs.ErrNotExist) {
+	if text, err := vfs.ReadFile(down); !errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.Join(fmt.Errorf("%w: %s says: %s", ErrDiffers, down, text), err)
 	}
 	t := &Trust{dir: dir, write: write, note: note{Trust: sound}}
 	path := filepath.Join(dir, TrustFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return t, nil
 	}

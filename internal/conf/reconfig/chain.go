@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const (
@@ -59,7 +59,7 @@ func (p proposal) file() string { return proposedPrefix + strconv.Itoa(p.number)
 // OpenChain reads the changes in dir, a replica's folder. There may be none.
 func OpenChain(dir string) (*Chain, error) {
 	c := &Chain{dir: filepath.Join(dir, chainFolder), room: keptBytes, unconfirmed: map[uint32]bool{}}
-	entries, err := os.ReadDir(c.dir)
+	entries, err := vfs.ReadDir(c.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}
@@ -77,7 +77,7 @@ func OpenChain(dir string) (*Chain, error) {
 			continue // not ours
 		}
 		if !isProposed && int64(number) < int64(c.gone.Before) {
-			_ = os.Remove(filepath.Join(c.dir, e.Name())) // a loss of power has brought it back
+			_ = vfs.Remove(filepath.Join(c.dir, e.Name())) // a loss of power has brought it back
 			continue
 		}
 		d, err := c.read(e.Name())
@@ -114,7 +114,7 @@ func OpenChain(dir string) (*Chain, error) {
 func SetChainAside(dir string) (*Chain, error) {
 	path := filepath.Join(dir, chainFolder)
 	aside := path + ".before-reset"
-	if err := errors.Join(os.RemoveAll(aside), os.Rename(path, aside), fsutil.SyncFolder(dir)); err != nil {
+	if err := errors.Join(vfs.RemoveAll(aside), vfs.Rename(path, aside), fsutil.SyncFolder(dir)); err != nil {
 		return nil, fmt.Errorf("cannot set aside the changes from before reset was enabled: %w; the data directory must "+
 			"be writable", err)
 	}
@@ -124,7 +124,7 @@ func SetChainAside(dir string) (*Chain, error) {
 // read reads one change.
 func (c *Chain) read(name string) (*Document, error) {
 	path := filepath.Join(c.dir, name)
-	f, err := os.Open(path)
+	f, err := vfs.Open(path)
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +248,7 @@ func (c *Chain) dropAll(useless func(*Document) bool) {
 		if !useless(p.d) {
 			return false
 		}
-		_ = os.Remove(filepath.Join(c.dir, p.file())) // one that stays on the disk does no harm
+		_ = vfs.Remove(filepath.Join(c.dir, p.file())) // one that stays on the disk does no harm
 		return true
 	})
 }
@@ -322,7 +322,7 @@ func (c *Chain) After(epoch uint32) []*Document {
 func (c *Chain) write(name string, text []byte) error {
 	var err error
 	if !c.there {
-		err = errors.Join(os.MkdirAll(c.dir, 0o755), fsutil.SyncFolder(filepath.Dir(c.dir)))
+		err = errors.Join(vfs.MkdirAll(c.dir, 0o755), fsutil.SyncFolder(filepath.Dir(c.dir)))
 		c.there = err == nil
 	}
 	if err == nil {

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // lockWait is how long a process waits for another one that is updating a file in the same directory.
@@ -39,15 +39,15 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	if err := managed(file); err != nil {
 		return err
 	}
-	if target, err := filepath.EvalSymlinks(file); err == nil {
+	if target, err := vfs.EvalSymlinks(file); err == nil {
 		file = target
-	} else if _, missing := os.Lstat(file); missing == nil {
+	} else if _, missing := vfs.Lstat(file); missing == nil {
 		return err // a dangling link
 	}
 	if err := managed(file); err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(file))
+	dir, err := vfs.Open(filepath.Dir(file))
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 		return fmt.Errorf("another process has locked %s", dir.Name())
 	}
 	var past PastVersions
-	old, err := os.Stat(file)
+	old, err := vfs.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -88,7 +88,7 @@ func managed(file string) error {
 		return nil
 	}
 	for _, name := range managers {
-		if _, err := os.Lstat(filepath.Join(filepath.Dir(file), name)); err == nil {
+		if _, err := vfs.Lstat(filepath.Join(filepath.Dir(file), name)); err == nil {
 			return fmt.Errorf("the %s beside it marks it as that of a replica, an operator or an overlay node; %w", name,
 				errManaged)
 		}
@@ -98,11 +98,11 @@ func managed(file string) error {
 
 // replaceLike replaces a file with one that has the mode and, if permitted, the owner of old, which may be nil.
 func replaceLike(file string, text []byte, old fs.FileInfo) error {
-	tmp, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".new-")
+	tmp, err := vfs.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".new-")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(tmp.Name())
+	defer vfs.Remove(tmp.Name())
 	mode := fs.FileMode(0o644)
 	if old != nil {
 		mode = old.Mode().Perm()

@@ -4,11 +4,12 @@ package reconfig
 
 import (
 	"io/fs"
-	"os"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // lockDirectory cannot lock on this system. Replacing a file is still atomic.
-func lockDirectory(*os.File, time.Duration) bool { return true }
+func lockDirectory(vfs.File, time.Duration) bool { return true }
 
-func copyOwner(*os.File, fs.FileInfo) {}
+func copyOwner(vfs.File, fs.FileInfo) {}

@@ -1,10 +1,10 @@
 package reconfig
 
 import (
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // FirstEpoch is the epoch in which the stream of a replica's cluster began, by the changes that the replica knows.
@@ -20,7 +20,7 @@ func FirstEpoch(cfg config.Config, c *Chain) uint32 {
 	if cfg.Cluster.Reset != config.ResetForbidden { // enabled by hand: nothing from before it counts
 		return running
 	}
-	if _, err := os.Lstat(filepath.Join(cfg.Dir, config.JoinedFile)); err == nil {
+	if _, err := vfs.Lstat(filepath.Join(cfg.Dir, config.JoinedFile)); err == nil {
 		return 1
 	}
 	if c != nil {

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // A chain would grow for ever: a compromised replica can have itself renewed every ten minutes. So the oldest changes
@@ -39,7 +40,7 @@ func begunFile(d *Document) string { return strconv.FormatUint(uint64(d.Change.E
 
 func (c *Chain) readGone() error {
 	path := filepath.Join(c.dir, goneFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -81,8 +82,8 @@ func (c *Chain) shorten() {
 		return
 	}
 	for _, d := range old {
-		_ = os.Remove(filepath.Join(c.dir, begunFile(d))) // the next start tries again
-		_ = os.Remove(filepath.Join(c.dir, markerFile(d)))
+		_ = vfs.Remove(filepath.Join(c.dir, begunFile(d))) // the next start tries again
+		_ = vfs.Remove(filepath.Join(c.dir, markerFile(d)))
 		delete(c.unconfirmed, d.Change.Epoch)
 	}
 	c.gone, c.begun, c.digests = g, slices.Clone(c.begun[len(old):]), slices.Clone(c.digests[len(old):])

@@ -2,11 +2,11 @@ package reconfig
 
 import (
 	"crypto/ed25519"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Signers are the operators whose signature the document has, and it is theirs.
@@ -22,7 +22,7 @@ func (d *Document) Signers() (keys []ed25519.PublicKey) {
 
 // Began is when a replica noted, in its folder, that the epoch of a change has begun; the zero time if it does not say.
 func Began(dir string, d *Document) time.Time {
-	info, err := os.Stat(filepath.Join(dir, chainFolder, begunFile(d)))
+	info, err := vfs.Stat(filepath.Join(dir, chainFolder, begunFile(d)))
 	if err != nil {
 		return time.Time{}
 	}

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // A returning replica may need documents that too few of its peers still have to confirm them. Their signatures are
@@ -71,7 +71,7 @@ func (c *Chain) extend(d *Document) error {
 
 // removeMarker durably removes the marker that an interrupted call of extend may have left for the epoch of d.
 func (c *Chain) removeMarker(d *Document) error {
-	err := os.Remove(filepath.Join(c.dir, markerFile(d)))
+	err := vfs.Remove(filepath.Join(c.dir, markerFile(d)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

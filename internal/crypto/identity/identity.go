@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/identity/tpm"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Key is a permanent key. It may be a file, or in a device that lets nobody read it.
@@ -102,7 +102,7 @@ func Make(ctx context.Context, at string) (config.Device, error) {
 // Await has the next renewal of a replica move its permanent key to a device.
 func Await(dir string, d config.Device, id int) error {
 	path := filepath.Join(dir, config.NextKeyFile)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a renewal that never came
+	if err := vfs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a renewal that never came
 		return err
 	}
 	return config.WriteDevice(path, d, fmt.Sprintf("replica r%d", id))
@@ -113,7 +113,7 @@ func Await(dir string, d config.Device, id int) error {
 func Next(ctx context.Context, dir string, of config.Replica) (public []byte, sign func([]byte) ([]byte, error),
 	err error) {
 	path := filepath.Join(dir, config.NextKeyFile)
-	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+	if _, err := vfs.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, nil
 	}
 	p, err := config.ReadPermanent(path)
@@ -134,5 +134,5 @@ func Settle(dir string, of config.Replica) error {
 	if err != nil || filepath.Base(path) != config.NextKeyFile {
 		return nil // the replica has its session key, and needs no other before its next renewal
 	}
-	return os.Rename(path, filepath.Join(dir, config.KeyFile))
+	return vfs.Rename(path, filepath.Join(dir, config.KeyFile))
 }

@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/tomlfile"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // KeyFile is the private key in the folder of a node.
@@ -115,7 +115,7 @@ func Create(dir string, t *Topology, operators reconfig.Operators, keys map[int]
 
 // Introduce tells the nodes of a network who the replicas are, as the configuration in a cluster's folder says.
 func Introduce(dir string, t *Topology, cluster string) error {
-	text, err := os.ReadFile(filepath.Join(cluster, config.ClusterFile))
+	text, err := vfs.ReadFile(filepath.Join(cluster, config.ClusterFile))
 	for _, n := range t.Nodes {
 		if err == nil {
 			err = fsutil.WriteNew(filepath.Join(nodeFolder(dir, n.ID), config.ClusterFile), text, 0o644)
@@ -142,7 +142,7 @@ func Update(dir string, t *Topology, operators reconfig.Operators, keys map[int]
 		}
 	}
 	for _, n := range t.Nodes {
-		if _, err := os.Stat(nodeFolder(dir, n.ID)); err == nil {
+		if _, err := vfs.Stat(nodeFolder(dir, n.ID)); err == nil {
 			if err := fsutil.Replace(filepath.Join(nodeFolder(dir, n.ID), FileName), t.Encode()); err != nil {
 				return err
 			}

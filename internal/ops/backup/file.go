@@ -22,7 +22,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -33,6 +32,7 @@ import (
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const (
@@ -87,7 +87,7 @@ type File struct {
 	Signers  []int     // replicas
 	Time     time.Time // ordered time of its last ordinal
 
-	file    *os.File
+	file    vfs.File
 	form    reconfig.Form
 	changes []json.RawMessage
 	state   *effect.State
@@ -136,7 +136,7 @@ func frame(text []byte) []byte {
 
 // Open reads a backup, from anybody, and checks all but the application's blocks.
 func Open(path string) (*File, error) {
-	file, err := os.Open(path)
+	file, err := vfs.Open(path)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const createCluster = "create a new cluster with prime init or prime-etcd init, or with prime keygen and prime join"
@@ -79,7 +80,7 @@ type Folder struct {
 // ReadFolder reads a folder in which a backup is to be restored.
 func ReadFolder(dir string) (*Folder, error) {
 	f := &Folder{Dir: dir}
-	_, err := os.Lstat(filepath.Join(dir, config.NodeFile))
+	_, err := vfs.Lstat(filepath.Join(dir, config.NodeFile))
 	if err == nil {
 		f.cfg, err = config.Load(dir)
 		f.Cluster, f.Replica = f.cfg.Cluster, f.cfg.Node.ID
@@ -111,7 +112,7 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 		return nil // it was stopped on the way, or the replica lacks the checkpoint
 	}
 	const remedy = createCluster + ", and do not start it"
-	_, unmarked := os.Lstat(filepath.Join(f.Dir, dirlock.MarkerFile))
+	_, unmarked := vfs.Lstat(filepath.Join(f.Dir, dirlock.MarkerFile))
 	switch {
 	case len(all) == 1 && all[0].Restored() != nil:
 		return &config.Problem{File: f.Dir, What: "another backup, or the same with other settings, has been restored here",

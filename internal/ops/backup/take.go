@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const (
@@ -43,14 +44,14 @@ type Options struct {
 // Take writes a backup of a running cluster to a new file, which is whole or not there. Meanwhile the checkpoint is in
 // a folder beside it. The error is fs.ErrExist if there is such a file.
 func Take(ctx context.Context, path string, o Options) error {
-	if _, err := os.Lstat(path); err == nil {
+	if _, err := vfs.Lstat(path); err == nil {
 		return fmt.Errorf("%s: %w", path, fs.ErrExist)
 	}
-	work, err := os.MkdirTemp(filepath.Dir(path), "."+filepath.Base(path)+".new-")
+	work, err := vfs.MkdirTemp(filepath.Dir(path), "."+filepath.Base(path)+".new-")
 	if err != nil {
 		return fmt.Errorf("cannot create %s: %s", path, fsutil.Reason(err))
 	}
-	defer os.RemoveAll(work)
+	defer vfs.RemoveAll(work)
 	store, err := snapshot.Open(snapshot.Options{Dir: filepath.Join(work, "checkpoints")})
 	if err != nil {
 		return err
@@ -285,7 +286,7 @@ func (o *Options) changes(ctx context.Context) []json.RawMessage {
 
 // keep writes a backup to a file, and gives that its name when it is durable and has been read again.
 func keep(ctx context.Context, path, temporary string, d *description, c *snapshot.Checkpoint) error {
-	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // it has all that the cluster knows
+	file, err := vfs.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // it has all that the cluster knows
 	if err != nil {
 		return err
 	}
@@ -302,11 +303,11 @@ func keep(ctx context.Context, path, temporary string, d *description, c *snapsh
 	if err := errors.Join(f.Check(ctx), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Link(temporary, path); err != nil { // which replaces nothing, but not all file systems have links
-		if _, err := os.Lstat(path); err == nil {
+	if err := vfs.Link(temporary, path); err != nil { // which replaces nothing, but not all file systems have links
+		if _, err := vfs.Lstat(path); err == nil {
 			return fmt.Errorf("%s: %w", path, fs.ErrExist)
 		}
-		if err := os.Rename(temporary, path); err != nil {
+		if err := vfs.Rename(temporary, path); err != nil {
 			return err
 		}
 	}

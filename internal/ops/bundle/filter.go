@@ -9,11 +9,12 @@ import (
 	"io"
 	"io/fs"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // filter takes out of texts what must not leave the machine. Only files that have no keys are packed; this holds also
@@ -35,13 +36,13 @@ func newFilter(o *Options) *filter {
 		f.known = append([]string{}, o.Known...)
 	}
 	for _, dir := range o.Dirs {
-		_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error { // what cannot be read is not packed
+		_ = vfs.WalkDir(dir, func(path string, e fs.DirEntry, err error) error { // what cannot be read is not packed
 			if err == nil && e.Type().IsRegular() && isKey(e.Name()) {
 				f.learn(path)
 			}
 			return nil
 		})
-		beside, _ := os.ReadDir(filepath.Dir(dir)) // an operator's key may be beside a replica's folder
+		beside, _ := vfs.ReadDir(filepath.Dir(dir)) // an operator's key may be beside a replica's folder
 		for _, e := range beside {
 			if e.Type().IsRegular() && isKey(e.Name()) {
 				f.learn(filepath.Join(filepath.Dir(dir), e.Name()))
@@ -59,7 +60,7 @@ func isKey(name string) bool {
 
 // learn notes what a key looks like, in the forms in which it may have been written down.
 func (f *filter) learn(path string) {
-	file, err := os.Open(path)
+	file, err := vfs.Open(path)
 	if err != nil {
 		return
 	}

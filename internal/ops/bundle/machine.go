@@ -3,12 +3,13 @@ package bundle
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"runtime"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // facts are files in which Linux says what the machine is like. Other systems have none of them.
@@ -35,7 +36,7 @@ func machine(dirs []string) []byte {
 			s.Bavail*size>>20, s.Blocks*size>>20, s.Ffree, s.Files)
 	}
 	for _, file := range facts {
-		if said, err := os.ReadFile(file); err == nil {
+		if said, err := vfs.ReadFile(file); err == nil {
 			fmt.Fprintf(&text, "\n%s:\n%s\n", file, strings.TrimSpace(string(said)))
 		}
 	}

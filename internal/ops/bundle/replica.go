@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // packed are the files of a replica's folder that have no keys, no updates and no state. Everything else stays. Files
@@ -43,7 +44,7 @@ func (a *archive) replica(ctx context.Context, r *Replica) {
 		}
 	}
 	for _, pattern := range packed {
-		files, _ := filepath.Glob(filepath.Join(quoteGlob(r.Dir), pattern)) // the patterns are right
+		files, _ := vfs.Match(filepath.Join(r.Dir, path.Dir(pattern)), path.Base(pattern)) // a bundle is best effort
 		for _, file := range files[max(0, len(files)-mostChanges):] {
 			if text, err := read(file); err != nil {
 				a.lacks(r.Name+": "+filepath.Base(file), err)
@@ -67,14 +68,9 @@ func (a *archive) replica(ctx context.Context, r *Replica) {
 	}
 }
 
-// quoteGlob makes a folder's name one that matches itself alone.
-func quoteGlob(dir string) string {
-	return regexp.MustCompile(`[*?\[\\]`).ReplaceAllString(dir, `\$0`)
-}
-
 // read returns the end of a file.
 func read(file string) ([]byte, error) {
-	f, err := os.Open(file)
+	f, err := vfs.Open(file)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +119,7 @@ func logOf(ctx context.Context, r *Replica) ([]byte, error) {
 func list(dir string) []byte {
 	var text bytes.Buffer
 	var rows []string
-	failed := filepath.WalkDir(dir, func(file string, e fs.DirEntry, err error) error {
+	failed := vfs.WalkDir(dir, func(file string, e fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(dir, file)
 		if err != nil {
 			rows = append(rows, fmt.Sprintf("%s: %v", name, err))

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 
@@ -14,11 +13,12 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/shell"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // File returns the cluster.toml of a directory, or path itself if it is a file.
 func File(path string) string {
-	if info, err := os.Stat(path); err == nil && !info.IsDir() {
+	if info, err := vfs.Stat(path); err == nil && !info.IsDir() {
 		return path
 	}
 	return filepath.Join(path, config.ClusterFile)
@@ -42,7 +42,7 @@ func Load(file string) (config.Cluster, *reconfig.Operators, error) {
 
 // ReadChange reads a signed change.
 func ReadChange(file string) (*reconfig.Document, error) {
-	f, err := os.Open(file)
+	f, err := vfs.Open(file)
 	if err != nil {
 		return nil, errkind.Invalid(err)
 	}
@@ -63,16 +63,16 @@ var memberName = regexp.MustCompile(`^r[1-9][0-9]?$`)
 
 // Members returns the replica directories in a cluster directory, or dir itself if it belongs to a replica.
 func Members(dir string) (all []string) {
-	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
+	if _, err := vfs.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
 		return []string{dir}
 	}
-	entries, _ := os.ReadDir(dir) // the caller reports an unreadable directory when it opens a file there
+	entries, _ := vfs.ReadDir(dir) // the caller reports an unreadable directory when it opens a file there
 	for _, e := range entries {
 		folder := filepath.Join(dir, e.Name())
 		if !memberName.MatchString(e.Name()) {
 			continue
 		}
-		if _, err := os.Stat(filepath.Join(folder, config.NodeFile)); err == nil {
+		if _, err := vfs.Stat(filepath.Join(folder, config.NodeFile)); err == nil {
 			all = append(all, folder)
 		}
 	}
@@ -94,7 +94,7 @@ func EtcdCommand(dir string) string {
 
 // RunsEtcd reports whether a directory is configured as a replica of prime-etcd.
 func RunsEtcd(dir string) bool {
-	text, err := os.ReadFile(filepath.Join(dir, config.NodeFile))
+	text, err := vfs.ReadFile(filepath.Join(dir, config.NodeFile))
 	if err != nil {
 		return false
 	}

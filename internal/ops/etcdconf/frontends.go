@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const (
@@ -83,7 +83,7 @@ func ReadFrontends(file string) ([]Frontend, error) {
 // KnownFrontends reads the FrontendsFile of a directory, including pending frontends. The file need not exist.
 func KnownFrontends(dir string) ([]Frontend, error) {
 	file := filepath.Join(dir, FrontendsFile)
-	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
+	if _, err := vfs.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	all, err := ReadFrontends(file)

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Folder is where a schedule keeps what it knows, beside the operator's cluster.toml.
@@ -46,7 +46,7 @@ type Cleaning struct {
 func Read(dir string, c config.Cluster) (*Memory, error) {
 	path := filepath.Join(dir, Folder, memoryFile)
 	m := &Memory{Cluster: hex.EncodeToString(c.ID[:]), Cleaned: map[string]time.Time{}}
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, nil
 	}
@@ -71,7 +71,7 @@ func Read(dir string, c config.Cluster) (*Memory, error) {
 // Open is Read for the one schedule that may run. Close ends that.
 func Open(dir string, c config.Cluster) (*Memory, error) {
 	folder := filepath.Join(dir, Folder)
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	if err := vfs.MkdirAll(folder, 0o700); err != nil {
 		return nil, fmt.Errorf("cannot save the schedule's state: %w", err)
 	}
 	lock, err := dirlock.Lock(folder)

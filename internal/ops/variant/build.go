@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Tree is a source tree that a program can be built from.
@@ -34,7 +35,7 @@ type Tree struct {
 func Open(ctx context.Context, dir, program string, say func(string)) (*Tree, error) {
 	t := &Tree{dir: dir, program: program, say: say}
 	for _, name := range []string{"go.mod", program} {
-		_, err := os.Stat(filepath.Join(dir, name))
+		_, err := vfs.Stat(filepath.Join(dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%s is not the Prime source tree: it has no %s; pass the directory that git clone created",
 				dir, name)

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Layout is where a program has its code.
@@ -63,7 +65,7 @@ var errNoGo = errors.New("it is not a Go binary")
 
 // sections returns the code of a program with its address, and its table of functions.
 func sections(path string) (start uint64, code, table []byte, err error) {
-	file, err := os.Open(path)
+	file, err := vfs.Open(path)
 	if err != nil {
 		return 0, nil, nil, err
 	}

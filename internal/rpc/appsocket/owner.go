@@ -6,19 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"sync"
 	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/frame"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // owner is one connection of an application. While it is attached, the goroutine that accepted it sends frames of records, and
 // another takes frames of results.
 type owner struct {
 	server *Server
-	sock   *net.UnixConn
+	sock   vnet.Stream
 	frames *frame.Reader
 	wg     sync.WaitGroup
 	start  Position // records are sent from the one after this
@@ -40,7 +40,7 @@ type owner struct {
 	question *question // that it is to answer; nil: none
 }
 
-func newOwner(s *Server, sock *net.UnixConn) *owner {
+func newOwner(s *Server, sock vnet.Stream) *owner {
 	return &owner{server: s, sock: sock, frames: frame.NewReader(bufio.NewReaderSize(sock, 64<<10), MaxFrame),
 		left: make(chan struct{}), verdicts: make(chan Verdict, 1)}
 }

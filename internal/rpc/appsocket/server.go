@@ -15,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 const (
@@ -212,7 +213,7 @@ func (s *Server) accept(l *unixsock.Listener) {
 }
 
 // converse is one connection from its beginning to its end.
-func (s *Server) converse(sock *net.UnixConn) {
+func (s *Server) converse(sock vnet.Stream) {
 	o := newOwner(s, sock)
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 const generous = 30 * time.Second
@@ -54,7 +54,7 @@ func deliver(s *Server, batch []app.Record) <-chan [][]byte {
 // peer is the other end of the socket, frame by frame.
 type peer struct {
 	t      *testing.T
-	sock   *net.UnixConn
+	sock   vnet.Stream
 	frames *frame.Reader
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // ErrNotRunning means that no replica serves the folder's control socket.
@@ -30,7 +31,7 @@ var errLeft = errors.New("this client closed the connection")
 // Client is a conversation with the replica of a folder. It is safe for concurrent use, except Watch, which has the
 // conversation for itself.
 type Client struct {
-	sock    *net.UnixConn
+	sock    vnet.Stream
 	frames  *frame.Reader
 	version uint16 // that both sides speak
 	info    Info

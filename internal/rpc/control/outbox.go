@@ -1,9 +1,10 @@
 package control
 
 import (
-	"net"
 	"runtime"
 	"sync"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // outboxBytes is how much waits for a replica that does not read, before who adds to it waits, too.
@@ -34,7 +35,7 @@ func (o *outbox) add(q *request) uint64 {
 }
 
 // flush has a request written soon, with what others have added. wait says that it returns after that.
-func (o *outbox) flush(sock *net.UnixConn, number uint64, wait bool) {
+func (o *outbox) flush(sock vnet.Stream, number uint64, wait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.writing && o.done < number {
@@ -54,7 +55,7 @@ func (o *outbox) flush(sock *net.UnixConn, number uint64, wait bool) {
 }
 
 // rest writes until there is nothing left.
-func (o *outbox) rest(sock *net.UnixConn) {
+func (o *outbox) rest(sock vnet.Stream) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for len(o.next) > 0 {
@@ -64,7 +65,7 @@ func (o *outbox) rest(sock *net.UnixConn) {
 }
 
 // write writes what there is. The caller holds the lock, which others can have meanwhile.
-func (o *outbox) write(sock *net.UnixConn) {
+func (o *outbox) write(sock vnet.Stream) {
 	now, last := o.next, o.added
 	o.next = o.spare[:0]
 	o.mu.Unlock()

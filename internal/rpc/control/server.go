@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Replica is what the control socket needs of a replica.
@@ -118,7 +119,7 @@ func (s *Server) accept() {
 }
 
 // admit starts a conversation, unless there are too many.
-func (s *Server) admit(sock *net.UnixConn) {
+func (s *Server) admit(sock vnet.Stream) {
 	c := newConn(s, sock)
 	s.mu.Lock()
 	full, done := len(s.conns) >= MaxClients, s.done

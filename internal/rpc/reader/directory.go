@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Names of a follower's directories.
@@ -37,9 +38,9 @@ type directory struct {
 func openDirectory(o *FollowerOptions) (d *directory, err error) {
 	d = &directory{path: filepath.Join(o.DataDir, keptName), temporary: o.DataDir == ""}
 	if d.temporary {
-		d.path, err = os.MkdirTemp(o.Dir, temporaryPrefix)
+		d.path, err = vfs.MkdirTemp(o.Dir, temporaryPrefix)
 	} else {
-		err = os.MkdirAll(d.path, 0o700)
+		err = vfs.MkdirAll(d.path, 0o700)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot create the follower's directory: %w; choose a writable directory", err)
@@ -47,8 +48,8 @@ func openDirectory(o *FollowerOptions) (d *directory, err error) {
 	if d.lock, err = dirlock.Lock(d.path); err == nil {
 		if err = d.open(o); err != nil {
 			o.Log.Warn("discarding the follower's saved copy; the state is fetched from the replicas", "why", err)
-			err = errors.Join(os.RemoveAll(filepath.Join(d.path, checkpointsName)),
-				os.RemoveAll(filepath.Join(d.path, journalName)), d.open(o))
+			err = errors.Join(vfs.RemoveAll(filepath.Join(d.path, checkpointsName)),
+				vfs.RemoveAll(filepath.Join(d.path, journalName)), d.open(o))
 		}
 	}
 	if err != nil {
@@ -79,7 +80,7 @@ func (d *directory) close() (err error) {
 		d.journal.close()
 	}
 	if d.temporary {
-		err = os.RemoveAll(d.path)
+		err = vfs.RemoveAll(d.path)
 	}
 	if d.lock != nil {
 		err = errors.Join(err, d.lock.Release())
@@ -90,7 +91,7 @@ func (d *directory) close() (err error) {
 // removeAbandoned removes the temporary directories that this user's dead followers have left in parent.
 func removeAbandoned(parent string, log *slog.Logger) {
 	parent = cmp.Or(parent, os.TempDir())
-	entries, _ := os.ReadDir(parent) // creating a directory there reports the error
+	entries, _ := vfs.ReadDir(parent) // creating a directory there reports the error
 	for _, e := range entries {
 		number, named := strings.CutPrefix(e.Name(), temporaryPrefix)
 		if !named || number == "" || strings.Trim(number, "0123456789") != "" || !e.IsDir() {
@@ -102,15 +103,15 @@ func removeAbandoned(parent string, log *slog.Logger) {
 		path := filepath.Join(parent, e.Name())
 		remove := func() error {
 			log.Info("removing the files of a follower that has crashed", "directory", path)
-			return os.RemoveAll(path)
+			return vfs.RemoveAll(path)
 		}
 		var err error
-		if lock, missing := os.Stat(filepath.Join(path, dirlock.LockFile)); missing == nil && lock.Size() > 0 {
+		if lock, missing := vfs.Stat(filepath.Join(path, dirlock.LockFile)); missing == nil && lock.Size() > 0 {
 			err = dirlock.Aside(path, remove) // a follower writes its process ID only after it has the lock
 		} else if allClosed(path) {
 			err = remove()
 		}
-		if _, gone := os.Lstat(path); err != nil && gone == nil && !errors.Is(err, dirlock.ErrInUse) {
+		if _, gone := vfs.Lstat(path); err != nil && gone == nil && !errors.Is(err, dirlock.ErrInUse) {
 			log.Warn("cannot remove the files of a follower that has crashed", "directory", path, "error", err)
 		}
 	}
@@ -121,7 +122,7 @@ func removeAbandoned(parent string, log *slog.Logger) {
 // follower, and so may one that changes meanwhile.
 func allClosed(dir string) bool {
 	list := func() []string {
-		entries, _ := os.ReadDir(dir)
+		entries, _ := vfs.ReadDir(dir)
 		var names []string
 		for _, e := range entries {
 			if filepath.Ext(e.Name()) != ".have" { // the journal of an interrupted transfer is closed

@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const (
@@ -32,7 +33,7 @@ type journal struct {
 	limit   int64 // bytes of all files; further records are left out until a checkpoint is stable
 	log     *slog.Logger
 	files   []journalFile // by ascending ordinal
-	out     *os.File      // the last of them; nil if the next batch begins a new file
+	out     vfs.File      // the last of them; nil if the next batch begins a new file
 	next    uint64        // ordinal that may be appended to out
 	frame   []byte
 	failing bool
@@ -45,10 +46,10 @@ type journalFile struct {
 
 // openJournal opens the journal in a directory, and removes everything else from that.
 func openJournal(dir string, limit int64, log *slog.Logger) (*journal, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := vfs.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	entries, err := os.ReadDir(dir)
+	entries, err := vfs.ReadDir(dir)
 	j := &journal{dir: dir, limit: limit, log: log}
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
@@ -56,7 +57,7 @@ func openJournal(dir string, limit int64, log *slog.Logger) (*journal, error) {
 		if info, missing := e.Info(); missing == nil && info.Mode().IsRegular() && path == j.path(first) {
 			j.files = append(j.files, journalFile{first, info.Size()})
 		} else {
-			err = errors.Join(err, os.RemoveAll(path))
+			err = errors.Join(err, vfs.RemoveAll(path))
 		}
 	}
 	return j, err
@@ -78,7 +79,7 @@ func (j *journal) read(from uint64) (records []app.Record) {
 	if i == 0 {
 		return nil
 	}
-	f, err := os.Open(j.path(j.files[i-1].first))
+	f, err := vfs.Open(j.path(j.files[i-1].first))
 	if err != nil {
 		return nil
 	}
@@ -125,7 +126,7 @@ func (j *journal) write(batch []app.Record) (err error) {
 		if total >= j.limit {
 			return fmt.Errorf("%s has reached its limit of %d bytes without a stable checkpoint", j.dir, j.limit)
 		}
-		if j.out, err = os.OpenFile(j.path(first), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+		if j.out, err = vfs.OpenFile(j.path(first), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
 			return err
 		}
 		j.files = append(j.files, journalFile{first: first})
@@ -142,7 +143,7 @@ func (j *journal) trim(stable uint64) { j.remove(0, max(0, j.after(stable+1)-1))
 
 func (j *journal) remove(from, to int) {
 	for _, f := range j.files[from:to] {
-		_ = os.Remove(j.path(f.first)) // the next start finds it again
+		_ = vfs.Remove(j.path(f.first)) // the next start finds it again
 	}
 	j.files = slices.Delete(j.files, from, to)
 }

@@ -6,13 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -46,11 +46,11 @@ func (n *Node) dropFormer() {
 	for epoch := n.epoch - 1; epoch > 0; epoch-- {
 		folder, mark := logOf(epoch)
 		dir := filepath.Join(n.cfg.Dir, folder)
-		if _, err := os.Lstat(dir); err != nil {
+		if _, err := vfs.Lstat(dir); err != nil {
 			continue
 		}
-		err := errors.Join(removeLog(n.cfg.Dir, folder), os.RemoveAll(filepath.Join(n.cfg.Dir, mark)),
-			os.RemoveAll(filepath.Join(n.cfg.Dir, ruleFile(epoch))))
+		err := errors.Join(removeLog(n.cfg.Dir, folder), vfs.RemoveAll(filepath.Join(n.cfg.Dir, mark)),
+			vfs.RemoveAll(filepath.Join(n.cfg.Dir, ruleFile(epoch))))
 		if err != nil {
 			n.log.Warn("cannot remove the write-ahead log of an earlier epoch; it is no longer needed",
 				"folder", dir, "error", err)

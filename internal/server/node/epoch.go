@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // EndingFile, in a replica's folder, says how the epoch ends, or how the one before did.
@@ -24,7 +24,7 @@ const EndingFile = "ending.json"
 // readEnding reads EndingFile; what it says is zero if there is none.
 func readEnding(dir string) (e host.Ended, err error) {
 	path := filepath.Join(dir, EndingFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return e, nil
 	}

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage/file"
 )
 
@@ -22,11 +22,11 @@ import (
 // running log.
 func apart(dir string) bool {
 	first := filepath.Join(dir, LogFolder)
-	link, err := os.Lstat(first)
+	link, err := vfs.Lstat(first)
 	if err != nil {
 		return false
 	}
-	entries, err := os.ReadDir(dir)
+	entries, err := vfs.ReadDir(dir)
 	later := func(e fs.DirEntry) bool {
 		return e.Type()&fs.ModeSymlink != 0 && strings.HasPrefix(e.Name(), LogFolder+"-")
 	}
@@ -38,7 +38,7 @@ func apart(dir string) bool {
 // there is already is missing.
 func (n *Node) placeLog(folder string) error {
 	dir := filepath.Join(n.cfg.Dir, folder)
-	if _, err := os.Lstat(dir); err == nil {
+	if _, err := vfs.Lstat(dir); err == nil {
 		return checkLogLink(dir)
 	}
 	if folder == LogFolder || !apart(n.cfg.Dir) {
@@ -47,7 +47,7 @@ func (n *Node) placeLog(folder string) error {
 	there := filepath.Join(LogFolder, folder)
 	err := (file.System{}).MakeDir(filepath.Join(n.cfg.Dir, there))
 	if err == nil {
-		err = os.Symlink(there, dir)
+		err = vfs.Symlink(there, dir)
 	}
 	if err == nil {
 		err = fsutil.SyncFolder(n.cfg.Dir)
@@ -64,8 +64,8 @@ func (n *Node) placeLog(folder string) error {
 
 // checkLogLink refuses a log directory that is a dangling link.
 func checkLogLink(dir string) error {
-	link, err := os.Lstat(dir)
-	if _, gone := os.Stat(dir); err == nil && link.Mode()&fs.ModeSymlink != 0 && errors.Is(gone, fs.ErrNotExist) {
+	link, err := vfs.Lstat(dir)
+	if _, gone := vfs.Stat(dir); err == nil && link.Mode()&fs.ModeSymlink != 0 && errors.Is(gone, fs.ErrNotExist) {
 		return fmt.Errorf("the write-ahead log directory %s is a link to a directory that does not exist: mount its "+
 			"disk. If the disk is permanently lost, remove the link: the replica then gets a new key from its peers", dir)
 	}
@@ -78,10 +78,10 @@ func removeLog(dir, folder string) error {
 	if folder == LogFolder && apart(dir) {
 		return file.Clear(path)
 	}
-	if link, err := os.Lstat(path); err == nil && link.Mode()&fs.ModeSymlink != 0 {
-		if err := os.RemoveAll(filepath.Join(dir, LogFolder, folder)); err != nil {
+	if link, err := vfs.Lstat(path); err == nil && link.Mode()&fs.ModeSymlink != 0 {
+		if err := vfs.RemoveAll(filepath.Join(dir, LogFolder, folder)); err != nil {
 			return err
 		}
 	}
-	return os.RemoveAll(path)
+	return vfs.RemoveAll(path)
 }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Up to release 3, a durable replica that was opened with its own transport executed updates by another rule than all
@@ -66,7 +66,7 @@ func (n *Node) recordRule(next uint64, o Options) (from uint64, err error) {
 
 // readRule reads a rule file; nil if there is none.
 func readRule(path string) (*loggedRule, error) {
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // ApplicationFile, in a durable replica's data directory, records how its application transfers state. Checkpoints
@@ -78,7 +78,7 @@ func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Optio
 // readUsageFile reads ApplicationFile; the result is zero if there is none.
 func readUsageFile(dir string) (u usage, err error) {
 	path := filepath.Join(dir, ApplicationFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(text, &u)
 	}
@@ -185,7 +185,7 @@ func (n *Node) recordUsage(u usage) {
 		err = n.folder.Write(ApplicationFile, append(text, '\n'))
 	}
 	if err != nil && u.Way != "" { // the record without a way would admit any application
-		_ = os.Remove(filepath.Join(n.cfg.Dir, ApplicationFile))
+		_ = vfs.Remove(filepath.Join(n.cfg.Dir, ApplicationFile))
 	}
 	if err != nil {
 		n.log.Warn("cannot record how the application transfers state; the next start checks the newest checkpoint instead",

@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
 )
 
@@ -140,7 +140,7 @@ func (o *opening) remembers(t *epochRuntime, folder *dirlock.Folder, heir *node.
 		return way, nil
 	}
 	// Before the replica asks the others: they may say that it needs another renewal, which begins with the same file.
-	if _, err := os.Lstat(filepath.Join(t.cfg.Dir, RenewalFile)); err == nil {
+	if _, err := vfs.Lstat(filepath.Join(t.cfg.Dir, RenewalFile)); err == nil {
 		if err := removeRekeyFiles(t.cfg); err != nil {
 			o.Log.Warn("cannot remove the files of a finished key rotation", "error", err)
 		}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -26,6 +25,7 @@ import (
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // What package membership decides about a replica's epochs happens here.
@@ -90,7 +90,7 @@ func (k *known) Keep(d *reconfig.Document) error {
 // former is the cluster of the epoch before the running one, as the replica's folder says; nil if it does not.
 func former(cfg config.Config) *config.Cluster {
 	path := filepath.Join(cfg.Dir, formerFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if err != nil {
 		return nil
 	}

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // sharedListener is a socket that listens for as long as the replica lives, while who takes its connections changes
@@ -18,7 +20,7 @@ type sharedListener struct {
 }
 
 func openShared(address string, admits *admission) (*sharedListener, error) {
-	l, err := net.Listen("tcp", address)
+	l, err := vnet.Listen("tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +45,7 @@ func (l *sharedListener) lease() (net.Listener, error) {
 // an Accept. Otherwise it is closed, too, and the next lease is of another socket at the same address.
 func (l *sharedListener) leaseOne() (net.Listener, error) {
 	if l.gone {
-		again, err := net.Listen(l.Addr().Network(), l.Addr().String())
+		again, err := vnet.Listen(l.Addr().Network(), l.Addr().String())
 		if err != nil {
 			return nil, err
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/primebft/prime/config"
@@ -12,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // What an ephemeral replica does that has run before, in a cluster that may begin anew
@@ -39,7 +39,7 @@ func openChain(cfg config.Config) (*reconfig.Chain, error) {
 		return nil, fmt.Errorf("cannot enable reset: %s is of epoch %d, and the cluster has reached epoch %d; copy the "+
 			"file from a replica that has that epoch, and set reset there", config.ClusterFile, cfg.Cluster.Epoch, newest)
 	}
-	if err := os.Remove(filepath.Join(cfg.Dir, config.StartedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := vfs.Remove(filepath.Join(cfg.Dir, config.StartedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	return reconfig.SetChainAside(cfg.Dir)

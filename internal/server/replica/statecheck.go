@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // A replica that has lost state must not sign again with the same key in the same epoch. This file decides how a
@@ -62,7 +62,7 @@ func (o *opening) chooseStateCheck(cfg config.Config, folder *dirlock.Folder) (s
 // checkCopy selects the check for a directory that is a copy of the one in which the replica last ran.
 func (o *opening) checkCopy(cfg config.Config) (stateCheck, error) {
 	// Without witnesses no copy could ever be confirmed, and copying is the only way to move the replica.
-	if _, err := os.Lstat(filepath.Join(cfg.Dir, movedFile)); err == nil || !hasWitnesses(cfg) {
+	if _, err := vfs.Lstat(filepath.Join(cfg.Dir, movedFile)); err == nil || !hasWitnesses(cfg) {
 		return acceptDirectory, nil
 	}
 	if o.asks(cfg) {
@@ -140,7 +140,7 @@ func (o *opening) survey(cfg config.Config, matches func(*membership.Report) boo
 // consumeMoved removes movedFile before the replica signs, so that no later copy of the directory carries it. If the
 // copy was accepted, the marker records that at once: the rest of the start may fail and be repeated.
 func (o *opening) consumeMoved(cfg config.Config, folder *dirlock.Folder) error {
-	err := os.Remove(filepath.Join(cfg.Dir, movedFile))
+	err := vfs.Remove(filepath.Join(cfg.Dir, movedFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

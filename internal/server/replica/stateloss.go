@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // RenewalFile is prime.RenewalFile.
@@ -45,7 +45,7 @@ func (f *stateLoss) covers(other *stateLoss) bool {
 // readStateLoss reads RenewalFile; nil if there is none.
 func readStateLoss(dir string) (*stateLoss, error) {
 	path := filepath.Join(dir, RenewalFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -65,7 +65,7 @@ func readStateLoss(dir string) (*stateLoss, error) {
 
 // key is the private half of the session key that the replica gets, which is in its folder.
 func (f *stateLoss) key(dir string) (ed25519.PrivateKey, error) {
-	files, err := filepath.Glob(filepath.Join(dir, config.SessionKeys))
+	files, err := vfs.Match(dir, config.SessionKeys)
 	for _, path := range files {
 		key, wrong := config.ReadKey(path)
 		if wrong == nil && hex.EncodeToString(key.Public().(ed25519.PublicKey)) == f.Session {
@@ -122,7 +122,7 @@ func (o *opening) withdrawLoss(cfg config.Config, log bool) {
 	} else {
 		o.Log.Info("this replica resumes because it no longer needs the missing write-ahead log", "epoch", cfg.Cluster.Epoch)
 	}
-	err := errors.Join(os.Remove(filepath.Join(cfg.Dir, RenewalFile)), fsutil.SyncFolder(cfg.Dir))
+	err := errors.Join(vfs.Remove(filepath.Join(cfg.Dir, RenewalFile)), fsutil.SyncFolder(cfg.Dir))
 	if err != nil {
 		o.Log.Warn("cannot remove the file that records that this replica needs a new key", "error", err)
 	}
@@ -153,7 +153,7 @@ func rekeyAgain(cfg config.Config, folder *dirlock.Folder, f stateLoss) error {
 func promiseKey(cfg config.Config, write func(string, []byte) error, f stateLoss) error {
 	name := config.SessionKeyFile(cfg.Cluster.Epoch + 1)
 	path := filepath.Join(cfg.Dir, name)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a renewal that never came
+	if err := vfs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a renewal that never came
 		return err
 	}
 	public, key, err := ed25519.GenerateKey(rand.Reader)
@@ -172,7 +172,7 @@ func promiseKey(cfg config.Config, write func(string, []byte) error, f stateLoss
 		return err
 	}
 	// How the epoch ends is known by others, too, and better.
-	if err := os.Remove(filepath.Join(cfg.Dir, node.EndingFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := vfs.Remove(filepath.Join(cfg.Dir, node.EndingFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -180,7 +180,7 @@ func promiseKey(cfg config.Config, write func(string, []byte) error, f stateLoss
 
 // removeRekeyFiles removes what was there only for a renewal, and the keys that the replica has no longer.
 func removeRekeyFiles(cfg config.Config) error {
-	files, err := os.ReadDir(cfg.Dir)
+	files, err := vfs.ReadDir(cfg.Dir)
 	self, _ := cfg.Cluster.Replica(cfg.Node.ID)
 	errs := []error{err, identity.Settle(cfg.Dir, self), config.MarkNew(cfg.Dir)}
 	for _, f := range files {
@@ -189,10 +189,10 @@ func removeRekeyFiles(cfg config.Config) error {
 			continue
 		}
 		if key, err := config.ReadKey(path); err == nil && !bytes.Equal(key, cfg.Key) {
-			errs = append(errs, os.Remove(path))
+			errs = append(errs, vfs.Remove(path))
 		}
 	}
-	if err := os.Remove(filepath.Join(cfg.Dir, RenewalFile)); !errors.Is(err, fs.ErrNotExist) {
+	if err := vfs.Remove(filepath.Join(cfg.Dir, RenewalFile)); !errors.Is(err, fs.ErrNotExist) {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Some ways drop large packets and say nothing of it: a tunnel, with a filter before it that swallows the messages. TCP
@@ -36,10 +38,14 @@ var stalled = struct {
 
 // Dial opens a TCP connection.
 func Dial(ctx context.Context, to string) (net.Conn, error) {
-	return redial(ctx, to, dialer(nil).DialContext)
+	return redial(ctx, to, dialer(nil))
 }
 
-func dialer(from net.Addr) *net.Dialer { return &net.Dialer{LocalAddr: from, Control: fit} }
+func dialer(from net.Addr) dialFunc {
+	return func(ctx context.Context, network, to string) (net.Conn, error) {
+		return vnet.Dial(ctx, &net.Dialer{LocalAddr: from, Control: fit}, network, to)
+	}
+}
 
 // fit makes the packets of a connection small if the way to a machine may drop large ones. Those that come back are no
 // larger: TCP says at the beginning what it takes.

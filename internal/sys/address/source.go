@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Source is how a replica's peers know the machine from which it connects. A machine may have several addresses, and
@@ -29,7 +31,7 @@ func (s *Source) Addresses(ctx context.Context) []netip.Addr {
 		defer cancel()
 		lookup := s.Lookup
 		if lookup == nil {
-			lookup = net.DefaultResolver.LookupNetIP
+			lookup = vnet.LookupNetIP
 		}
 		all, _ = lookup(ctx, "ip", s.Host)
 	}
@@ -50,7 +52,7 @@ func (s *Source) Addresses(ctx context.Context) []netip.Addr {
 // where the system likes.
 func (s *Source) Connect(ctx context.Context, to string) (net.Conn, error) {
 	for _, from := range s.Addresses(ctx) {
-		raw, err := redial(ctx, to, dialer(&net.TCPAddr{IP: from.AsSlice(), Zone: from.Zone()}).DialContext)
+		raw, err := redial(ctx, to, dialer(&net.TCPAddr{IP: from.AsSlice(), Zone: from.Zone()}))
 		if err == nil || errors.Is(err, syscall.ECONNREFUSED) || ctx.Err() != nil {
 			return raw, err
 		}

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Format is the version of the marker file that this package writes.
@@ -66,7 +67,7 @@ type Info struct {
 // Folder is a replica's folder that this process has locked.
 type Folder struct {
 	dir    string
-	lock   *os.File
+	lock   vfs.File
 	info   Info // what the marker said
 	used   bool
 	copied bool
@@ -132,12 +133,12 @@ func lockFor(dir string, durable bool) (*Folder, error) {
 }
 
 func lockAs(dir string, check func(*Folder) error) (*Folder, error) {
-	lock, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
+	lock, err := vfs.OpenFile(filepath.Join(dir, LockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("cannot lock the data directory: %w; pass --dir a directory that exists and is writable", err)
 	}
 	f := &Folder{dir: dir, lock: lock}
-	if err := flock(lock); err != nil {
+	if err := vfs.TryLock(lock); err != nil {
 		defer lock.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("%w: %s is locked by %s; stop it first", ErrInUse, dir, holder(lock))
@@ -213,13 +214,16 @@ func CheckMarker(dir string, durable bool) error {
 
 // read returns a file's content, and when it was made.
 func read(path string) (b []byte, made int64, err error) {
-	f, err := os.Open(path)
+	f, err := vfs.Open(path)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer f.Close()
+	if made, err = vfs.Born(f); err != nil {
+		return nil, 0, err
+	}
 	b, err = io.ReadAll(f)
-	return b, born(f), err
+	return b, made, err
 }
 
 // Mark records durably that a replica has started here. It must return before the replica signs anything.
@@ -266,17 +270,21 @@ func (f *Folder) Write(name string, b []byte) error {
 
 // write is Write for a file that may say when it was made.
 func (f *Folder) write(name string, content func(made int64) ([]byte, error)) (err error) {
-	temp, err := os.CreateTemp(f.dir, name+".tmp*")
+	temp, err := vfs.CreateTemp(f.dir, name+".tmp*")
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
 			temp.Close()
-			os.Remove(temp.Name())
+			vfs.Remove(temp.Name())
 		}
 	}()
-	b, err := content(born(temp))
+	made, err := vfs.Born(temp)
+	if err != nil {
+		return err
+	}
+	b, err := content(made)
 	if err != nil {
 		return err
 	}
@@ -301,18 +309,8 @@ func (f *Folder) Release() error {
 	return f.lock.Close()
 }
 
-// flock takes an exclusive lock that the system gives back when the process ends, however it ends.
-func flock(file *os.File) error {
-	for {
-		err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		if !errors.Is(err, syscall.EINTR) {
-			return err
-		}
-	}
-}
-
 // writePID leaves this process's id for whoever finds the folder locked.
-func writePID(lock *os.File) error {
+func writePID(lock vfs.File) error {
 	if err := lock.Truncate(0); err != nil {
 		return err
 	}
@@ -321,7 +319,7 @@ func writePID(lock *os.File) error {
 }
 
 // holder names the process that wrote the lock file, for people.
-func holder(lock *os.File) string {
+func holder(lock vfs.File) string {
 	b := make([]byte, 32)
 	n, _ := lock.ReadAt(b, 0)
 	pid, err := strconv.Atoi(strings.TrimSpace(string(b[:n])))

@@ -108,7 +108,7 @@ func TestCopied(t *testing.T) {
 	durable := info
 	durable.Durable = true
 	must(start(dir).Mark(durable))
-	if f, err := os.Open(filepath.Join(dir, MarkerFile)); err != nil || born(f) == 0 {
+	if _, born, err := read(filepath.Join(dir, MarkerFile)); err != nil || born == 0 {
 		t.Skip("this file system does not say when a file was made", err)
 	}
 	must(os.CopyFS(backup, os.DirFS(dir)))

@@ -3,22 +3,23 @@ package dirlock
 import (
 	"bufio"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // lockers are the processes that hold a lock on a file, by the numbers that they have here. In /proc/locks, a process
 // that is not to be seen from here has none. The numbers that processes write themselves are those of their containers,
 // in which a replica is mostly process 1.
-func lockers(file *os.File) (pids []int, known bool) {
+func lockers(file vfs.File) (pids []int, known bool) {
 	info, err := file.Stat()
 	if err != nil {
 		return nil, false
 	}
 	s, ok := info.Sys().(*syscall.Stat_t)
-	locks, err := os.Open("/proc/locks")
+	locks, err := vfs.Open("/proc/locks")
 	if err != nil || !ok {
 		return nil, false
 	}

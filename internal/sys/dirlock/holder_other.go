@@ -2,7 +2,7 @@
 
 package dirlock
 
-import "os"
+import "github.com/primebft/prime/internal/sys/vfs"
 
 // lockers are the processes that hold a lock on a file; here nobody says.
-func lockers(*os.File) (pids []int, known bool) { return nil, false }
+func lockers(vfs.File) (pids []int, known bool) { return nil, false }

@@ -8,38 +8,40 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // WriteNew writes a new file. It never replaces one: then the error is fs.ErrExist.
 func WriteNew(path string, data []byte, mode fs.FileMode) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	f, err := vfs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(data)
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err != nil {
-		os.Remove(path)
+		vfs.Remove(path)
 	}
 	return err
 }
 
 // Replace gives a file another text, or leaves it as it is.
 func Replace(path string, data []byte) error {
-	next, err := os.Create(path + ".new")
+	next, err := vfs.Create(path + ".new")
 	if err != nil {
 		return err
 	}
 	_, err = next.Write(data)
 	if err = errors.Join(err, next.Sync(), next.Close()); err != nil {
-		return errors.Join(err, os.Remove(next.Name()))
+		return errors.Join(err, vfs.Remove(next.Name()))
 	}
 	return errors.Join(Move(next.Name(), path), SyncFolder(filepath.Dir(path)))
 }
 
 // SyncFolder makes the names in a folder durable.
 func SyncFolder(dir string) error {
-	f, err := os.Open(dir)
+	f, err := vfs.Open(dir)
 	if err != nil {
 		return err
 	}
@@ -59,25 +61,25 @@ var errTaken = &Fault{What: "it exists already, and was left unchanged"}
 // a mount point, and is refused otherwise.
 func NewFolder(dir string, mode fs.FileMode, fill func(tmp string) error) error {
 	dir = filepath.Clean(dir)
-	if _, err := os.ReadDir(dir); err == nil {
+	if _, err := vfs.ReadDir(dir); err == nil {
 		return fillEmpty(dir, mode, fill)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	parent := filepath.Dir(dir)
-	if err := os.MkdirAll(parent, 0o755); err != nil {
+	if err := vfs.MkdirAll(parent, 0o755); err != nil {
 		return &Fault{"its parent directory cannot be created: " + Reason(err), "correct --dir"}
 	}
-	tmp, err := os.MkdirTemp(parent, "."+filepath.Base(dir)+".new-")
+	tmp, err := vfs.MkdirTemp(parent, "."+filepath.Base(dir)+".new-")
 	if err != nil {
 		return &Fault{"it cannot be created: " + Reason(err), "correct --dir or its parent's permissions"}
 	}
-	defer os.RemoveAll(tmp)
-	if err := errors.Join(fill(tmp), os.Chmod(tmp, mode), SyncFolder(tmp)); err != nil {
+	defer vfs.RemoveAll(tmp)
+	if err := errors.Join(fill(tmp), vfs.Chmod(tmp, mode), SyncFolder(tmp)); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, dir); err != nil {
-		if _, statErr := os.Lstat(dir); statErr == nil {
+	if err := vfs.Rename(tmp, dir); err != nil {
+		if _, statErr := vfs.Lstat(dir); statErr == nil {
 			return errTaken
 		}
 		return fmt.Errorf("%s: %w", dir, err)

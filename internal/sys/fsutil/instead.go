@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Containers get their settings as files that are mounted one by one. Such a file cannot be replaced: another one
@@ -24,11 +25,11 @@ const (
 )
 
 // Open opens a file to be read, or the one that stands in for it.
-func Open(path string) (*os.File, error) {
+func Open(path string) (vfs.File, error) {
 	if other, ok := Instead(path); ok {
-		return os.Open(other)
+		return vfs.Open(other)
 	}
-	return os.Open(path)
+	return vfs.Open(path)
 }
 
 // Read returns the text of a file, or of the one that stands in for it.
@@ -50,13 +51,13 @@ func Instead(path string) (other string, ok bool) {
 	if err != nil {
 		return "", false
 	}
-	_, err = os.Stat(other)
+	_, err = vfs.Stat(other)
 	return other, err == nil
 }
 
 // nameInstead is the name of a file that stands in for another one, as that is now.
 func nameInstead(path string) (string, error) {
-	f, err := os.Open(path)
+	f, err := vfs.Open(path)
 	if err != nil {
 		return "", err
 	}
@@ -74,22 +75,22 @@ func nameInstead(path string) (string, error) {
 // Move gives a file another name, in place of what has it. Where that cannot be replaced, and is a file with settings,
 // the new one stands in for it.
 func Move(from, path string) error {
-	err := os.Rename(from, path)
+	err := vfs.Rename(from, path)
 	if filepath.Ext(path) != settings {
 		return err
 	}
 	kept := ""
 	if err != nil {
 		other, none := nameInstead(path)
-		if none != nil || os.Rename(from, other) != nil {
+		if none != nil || vfs.Rename(from, other) != nil {
 			return err
 		}
 		kept = filepath.Base(other)
 	}
-	entries, _ := os.ReadDir(filepath.Dir(path)) // what stays there counts for nothing
+	entries, _ := vfs.ReadDir(filepath.Dir(path)) // what stays there counts for nothing
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), filepath.Base(path)+insteadOf) && e.Name() != kept {
-			_ = os.Remove(filepath.Join(filepath.Dir(path), e.Name()))
+			_ = vfs.Remove(filepath.Join(filepath.Dir(path), e.Name()))
 		}
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // stagingDir is where the content of an existing directory is prepared, inside that directory.
@@ -18,29 +20,29 @@ const lostFound = "lost+found"
 // fillEmpty is NewFolder for a directory that exists. The lost+found of a new file system does not count as content,
 // and neither does the staging directory of an interrupted call.
 func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error {
-	d, err := os.Open(dir)
+	d, err := vfs.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
-	if errors.Is(syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+	if errors.Is(vfs.TryLock(d), syscall.EWOULDBLOCK) {
 		return errTaken // another process is filling it
 	}
-	names, err := d.Readdirnames(-1)
+	entries, err := vfs.ReadDir(dir)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(names, func(name string) bool { return name != lostFound && name != stagingDir }) {
-		if slices.Contains(names, stagingDir) {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != lostFound && e.Name() != stagingDir }) {
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == stagingDir }) {
 			return &Fault{"its creation was interrupted", "remove its content, including " + stagingDir + ", and try again"}
 		}
 		return errTaken
 	}
 	tmp := filepath.Join(dir, stagingDir)
-	if err := errors.Join(os.RemoveAll(tmp), os.Mkdir(tmp, 0o700)); err != nil {
+	if err := errors.Join(vfs.RemoveAll(tmp), vfs.Mkdir(tmp, 0o700)); err != nil {
 		return &Fault{"it cannot be written: " + Reason(err), "correct --dir or its permissions"}
 	}
-	defer os.RemoveAll(tmp)
+	defer vfs.RemoveAll(tmp)
 	if err := fill(tmp); err != nil {
 		return err
 	}
@@ -48,31 +50,33 @@ func fillEmpty(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 		return err
 	}
 	_ = d.Chmod(mode) // a volume may belong to another user; private files have their own mode
-	return errors.Join(os.Remove(tmp), d.Sync())
+	return errors.Join(vfs.Remove(tmp), d.Sync())
 }
 
 // DiscardFolder undoes NewFolder. It leaves a mount point and its lost+found in place.
 func DiscardFolder(dir string) error {
-	entries, err := os.ReadDir(dir)
+	entries, err := vfs.ReadDir(dir)
 	for _, e := range entries {
 		if e.Name() != lostFound {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+			err = errors.Join(err, vfs.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
-	_ = syscall.Rmdir(dir) // fails for a volume, which is empty again
+	if info, err := vfs.Lstat(dir); err == nil && info.IsDir() {
+		_ = vfs.Remove(dir) // fails for a volume, which is empty again
+	}
 	return err
 }
 
 // moveEntries moves all entries of one directory into another. If that fails, it removes those that it has moved.
 func moveEntries(from, to string) error {
-	entries, err := os.ReadDir(from)
+	entries, err := vfs.ReadDir(from)
 	if err != nil {
 		return err
 	}
 	for i, e := range entries {
-		if err := os.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
+		if err := vfs.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
 			for _, moved := range entries[:i] {
-				err = errors.Join(err, os.RemoveAll(filepath.Join(to, moved.Name())))
+				err = errors.Join(err, vfs.RemoveAll(filepath.Join(to, moved.Name())))
 			}
 			return err
 		}
@@ -84,10 +88,10 @@ func moveEntries(from, to string) error {
 // to a volume for fsGroup at every mount. It returns the files that it has changed. Links, files of other users, and
 // keys that are exposed in any other way are left as they are, so that reading them still fails.
 func RestoreKeyModes(dir string) (restored []string) {
-	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o070 != 0o070 {
+	if info, err := vfs.Stat(dir); err != nil || info.Mode().Perm()&0o070 != 0o070 {
 		return nil
 	}
-	entries, _ := os.ReadDir(dir) // the caller reports a directory that cannot be read
+	entries, _ := vfs.ReadDir(dir) // the caller reports a directory that cannot be read
 	for _, e := range entries {
 		if path := filepath.Join(dir, e.Name()); filepath.Ext(path) == ".key" && restoreKeyMode(path) {
 			restored = append(restored, path)
@@ -98,7 +102,7 @@ func RestoreKeyModes(dir string) (restored []string) {
 
 // restoreKeyMode works on a descriptor, because the group can replace the file with a link at any time.
 func restoreKeyMode(path string) bool {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	f, err := vfs.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false
 	}

@@ -4,12 +4,13 @@ package hugepages
 
 import (
 	"bytes"
-	"os"
 	"runtime"
 	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Advise asks Linux for huge pages for the next bytes that the heap grows by, or for a quarter of the machine's memory
@@ -45,6 +46,6 @@ func limited() bool {
 			return true
 		}
 	}
-	strict, err := os.ReadFile("/proc/sys/vm/overcommit_memory")
+	strict, err := vfs.ReadFile("/proc/sys/vm/overcommit_memory")
 	return err != nil || bytes.HasPrefix(strict, []byte("2"))
 }

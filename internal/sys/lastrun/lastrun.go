@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // File, in a replica's folder, says how the last run ended.
@@ -32,7 +34,7 @@ type Run struct {
 
 // Keeper writes down how a run ends. On nil it does nothing.
 type Keeper struct {
-	file *os.File
+	file vfs.File
 	run  Run
 }
 
@@ -49,7 +51,7 @@ func Refused(dir, version string, why error) error {
 func Begin(dir, version string) (*Keeper, error) {
 	k := &Keeper{run: Run{Version: version, Started: time.Now().UTC()}}
 	var err error
-	if k.file, err = os.OpenFile(filepath.Join(dir, File), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	if k.file, err = vfs.OpenFile(filepath.Join(dir, File), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, err
 	}
 	if err = k.write(); err != nil {
@@ -96,7 +98,7 @@ func (k *Keeper) write() error {
 // or one of an earlier release.
 func Read(dir string) (Run, error) {
 	path := filepath.Join(dir, File)
-	f, err := os.Open(path)
+	f, err := vfs.Open(path)
 	if err != nil {
 		return Run{}, err
 	}
@@ -111,7 +113,7 @@ func Read(dir string) (Run, error) {
 	return r, nil
 }
 
-func read(f *os.File) (r Run, err error) {
+func read(f vfs.File) (r Run, err error) {
 	text, err := io.ReadAll(io.NewSectionReader(f, 0, room))
 	if err == nil {
 		err = json.Unmarshal(text, &r)
@@ -157,17 +159,31 @@ const formerCrash = "crash.former.txt"
 // OpenCrashFile returns the file in a folder that is to have a crash, for debug.SetCrashOutput.
 func OpenCrashFile(dir string) (*os.File, error) {
 	path := filepath.Join(dir, CrashFile)
-	if info, err := os.Stat(path); err == nil && info.Size() > 0 {
-		if err := os.Rename(path, filepath.Join(dir, formerCrash)); err != nil {
+	if info, err := vfs.Stat(path); err == nil && info.Size() > 0 {
+		if err := vfs.Rename(path, filepath.Join(dir, formerCrash)); err != nil {
 			return nil, err
 		}
 	}
-	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := vfs.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	var native *os.File // the runtime writes to a descriptor
+	err = vfs.Control(f, vfs.KindOpen, func(raw vfs.File) error {
+		if native, _ = raw.(*os.File); native == nil {
+			return errors.ErrUnsupported
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return native, nil
 }
 
 // crash is the first line of what a crash left; empty: there was none.
 func crash(dir string) string {
-	f, err := os.Open(filepath.Join(dir, CrashFile))
+	f, err := vfs.Open(filepath.Join(dir, CrashFile))
 	if err != nil {
 		return ""
 	}

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// peerUID asks the kernel which user is at the other end.
-func peerUID(conn *net.UnixConn) (uint32, error) {
+// kernelPeerUID asks the kernel which user is at the other end.
+func kernelPeerUID(conn *net.UnixConn) (uint32, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return 0, err

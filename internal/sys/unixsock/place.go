@@ -18,6 +18,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // MaxPath is the longest path, in bytes, that this system takes for a socket.
@@ -42,11 +44,11 @@ func locate(folder, name string) (place, error) {
 	if err != nil {
 		return place{}, err
 	}
-	abs, err = filepath.EvalSymlinks(abs)
+	abs, err = vfs.EvalSymlinks(abs)
 	if err != nil {
 		return place{}, err
 	}
-	info, err := os.Stat(abs)
+	info, err := vfs.Stat(abs)
 	if err != nil {
 		return place{}, err
 	}
@@ -75,7 +77,7 @@ func shortDir(uid uint32) string {
 // checkDir makes sure that dir is a directory which only uid (or root) can enter. Others can create names below the directory of
 // temporary files, so what is found there is not believed.
 func checkDir(dir string, uid uint32) error {
-	info, err := os.Lstat(dir)
+	info, err := vfs.Lstat(dir)
 	if err != nil {
 		return err
 	}
@@ -89,7 +91,7 @@ func checkDir(dir string, uid uint32) error {
 // follow is where to dial: the socket in the folder, or what the link there points to, if that is in a directory that only
 // the owner can enter.
 func (p place) follow() (string, error) {
-	info, err := os.Lstat(p.link)
+	info, err := vfs.Lstat(p.link)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", ErrNotRunning
 	}
@@ -102,7 +104,7 @@ func (p place) follow() (string, error) {
 		}
 		return p.link, nil
 	}
-	target, err := os.Readlink(p.link)
+	target, err := vfs.Readlink(p.link)
 	if err != nil {
 		return "", err
 	}

@@ -10,12 +10,15 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
+
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Listener accepts connections of the folder's owner.
 type Listener struct {
 	place   place
-	inner   *net.UnixListener
+	inner   net.Listener
 	uid     uint32 // who may connect, besides root
 	refused atomic.Uint64
 }
@@ -31,7 +34,7 @@ func Check(folder, name string) error {
 			return err
 		}
 	}
-	info, err := os.Lstat(p.link)
+	info, err := vfs.Lstat(p.link)
 	if err == nil && info.Mode().Type() != fs.ModeSocket && info.Mode().Type() != fs.ModeSymlink {
 		return inTheWay(p.link)
 	}
@@ -53,7 +56,7 @@ func Listen(folder, name string) (*Listener, error) {
 		return nil, err
 	}
 	if p.indirect() {
-		if err := os.Mkdir(filepath.Dir(p.bind), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := vfs.Mkdir(filepath.Dir(p.bind), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
 		if err := checkDir(filepath.Dir(p.bind), p.uid); err != nil {
@@ -65,17 +68,17 @@ func Listen(folder, name string) (*Listener, error) {
 			return nil, err
 		}
 	}
-	inner, err := net.ListenUnix("unix", &net.UnixAddr{Name: p.bind, Net: "unix"})
+	inner, err := vnet.Listen("unix", p.bind)
 	if err != nil {
 		return nil, err
 	}
 	l := &Listener{place: p, inner: inner, uid: uint32(os.Geteuid())}
 	// Until the mode is set, others may connect: Accept asks the kernel who they are.
-	if err := os.Chmod(p.bind, 0o600); err != nil {
+	if err := vfs.Chmod(p.bind, 0o600); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	if p.indirect() {
-		if err := os.Symlink(p.bind, p.link); err != nil {
+		if err := vfs.Symlink(p.bind, p.link); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
 	}
@@ -84,7 +87,7 @@ func Listen(folder, name string) (*Listener, error) {
 
 // clearStale removes what a dead process left at path. It removes sockets and links and nothing else.
 func clearStale(path string) error {
-	info, err := os.Lstat(path)
+	info, err := vfs.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -94,14 +97,14 @@ func clearStale(path string) error {
 	socket := path
 	switch info.Mode().Type() {
 	case fs.ModeSymlink:
-		if socket, err = os.Readlink(path); err != nil {
+		if socket, err = vfs.Readlink(path); err != nil {
 			return err
 		}
 	case fs.ModeSocket:
 	default:
 		return inTheWay(path)
 	}
-	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket, Net: "unix"})
+	conn, err := vnet.Dial(context.Background(), nil, "unix", socket)
 	if err == nil {
 		_ = conn.Close()
 		return fmt.Errorf("another process serves %s: stop it first", path)
@@ -109,22 +112,22 @@ func clearStale(path string) error {
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s cannot be replaced: %w", path, err)
 	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := vfs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
 // Accept waits for the next connection of the owner or root. Others are closed and counted.
-func (l *Listener) Accept() (*net.UnixConn, error) {
+func (l *Listener) Accept() (vnet.Stream, error) {
 	for {
-		conn, err := l.inner.AcceptUnix()
+		conn, err := l.inner.Accept()
 		if err != nil {
 			return nil, err
 		}
 		uid, err := peerUID(conn)
 		if err == nil && trusted(uid, l.uid) {
-			return conn, nil
+			return conn.(vnet.Stream), nil
 		}
 		l.refused.Add(1)
 		_ = conn.Close()
@@ -140,8 +143,8 @@ func (l *Listener) Path() string { return l.place.link }
 // Close stops accepting and removes the socket.
 func (l *Listener) Close() error {
 	if l.place.indirect() {
-		if target, err := os.Readlink(l.place.link); err == nil && target == l.place.bind {
-			_ = os.Remove(l.place.link)
+		if target, err := vfs.Readlink(l.place.link); err == nil && target == l.place.bind {
+			_ = vfs.Remove(l.place.link)
 		}
 	}
 	return l.inner.Close() // removes the socket, too
@@ -149,7 +152,7 @@ func (l *Listener) Close() error {
 
 // Dial connects to the socket of this name in folder. ErrNotRunning means that nobody serves it. Whoever answers is the
 // folder's owner or root.
-func Dial(ctx context.Context, folder, name string) (*net.UnixConn, error) {
+func Dial(ctx context.Context, folder, name string) (vnet.Stream, error) {
 	p, err := locate(folder, name)
 	if err != nil {
 		return nil, err
@@ -158,8 +161,7 @@ func Dial(ctx context.Context, folder, name string) (*net.UnixConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "unix", path)
+	c, err := vnet.Dial(ctx, nil, "unix", path)
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist):
 		return nil, ErrNotRunning
@@ -168,7 +170,7 @@ func Dial(ctx context.Context, folder, name string) (*net.UnixConn, error) {
 	case err != nil:
 		return nil, err
 	}
-	conn, ok := c.(*net.UnixConn)
+	conn, ok := c.(vnet.Stream)
 	if !ok {
 		_ = c.Close()
 		return nil, fmt.Errorf("%s is not a Unix socket", path)
@@ -182,4 +184,15 @@ func Dial(ctx context.Context, folder, name string) (*net.UnixConn, error) {
 		return nil, err
 	}
 	return conn, nil
+}
+
+// peerUID returns the user at the other end of a connection.
+func peerUID(conn net.Conn) (uint32, error) {
+	switch c := conn.(type) {
+	case *net.UnixConn:
+		return kernelPeerUID(c)
+	case interface{ PeerUID() uint32 }: // of a vnet.Network
+		return c.PeerUID(), nil
+	}
+	return 0, errors.ErrUnsupported
 }

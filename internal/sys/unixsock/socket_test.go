@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 const name = "control.sock"
@@ -16,7 +18,7 @@ const name = "control.sock"
 // exchange sends a byte from a client to an accepted connection, which proves that they are each other's ends.
 func exchange(t *testing.T, l *Listener, dial string) {
 	t.Helper()
-	accepted := make(chan *net.UnixConn, 1)
+	accepted := make(chan vnet.Stream, 1)
 	go func() {
 		conn, err := l.Accept()
 		if err != nil {
@@ -158,7 +160,7 @@ func TestStaleLinkIsReplaced(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	dir := deep(t)
 	l := listen(t, dir)
-	l.inner.SetUnlinkOnClose(false)
+	l.inner.(*net.UnixListener).SetUnlinkOnClose(false)
 	if err := l.inner.Close(); err != nil { // killed: the link and the socket stay
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/tomlfile"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Find returns the preset of that name, or the profile in the file of that name.
@@ -16,7 +17,7 @@ func Find(name string) (Profile, error) {
 	if p, ok := Preset(name); ok {
 		return p, nil
 	}
-	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
+	if _, err := vfs.Stat(name); errors.Is(err, os.ErrNotExist) {
 		return Profile{}, &config.Problem{What: fmt.Sprintf("%.80q is neither a profile nor a file", name),
 			Remedy: "give a file, or one of " + strings.Join(Presets(), ", ")}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // When a node asks the replicas whether their cluster has changed: a replica gets a new key whenever it is renewed.
@@ -38,7 +38,7 @@ type cluster struct {
 func openCluster(f *topology.Folder, site []int, log *slog.Logger) (*cluster, error) {
 	c := &cluster{file: filepath.Join(f.Dir, config.ClusterFile), site: site, folder: f, log: log,
 		knocked: make(chan struct{}, 1)}
-	if _, err := os.Stat(c.file); errors.Is(err, fs.ErrNotExist) {
+	if _, err := vfs.Stat(c.file); errors.Is(err, fs.ErrNotExist) {
 		return nil, missingCluster(c.file)
 	}
 	var err error

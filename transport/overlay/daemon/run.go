@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -16,6 +14,8 @@ import (
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/unixsock"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport/overlay"
 )
 
@@ -119,7 +119,7 @@ func (o *Options) start(made *overlay.NodeOptions) (*overlay.Node, error) {
 			return nil, err
 		}
 	}
-	if made.Attach, err = net.Listen("tcp", at); err != nil {
+	if made.Attach, err = vnet.Listen("tcp", at); err != nil {
 		return nil, fmt.Errorf("cannot listen for replicas on %s: %w; stop the process that uses the address, or choose "+
 			"another one", at, err)
 	}
@@ -136,7 +136,7 @@ func (o *Options) start(made *overlay.NodeOptions) (*overlay.Node, error) {
 // nextStart counts the starts of a node, before anything is signed in the new life.
 func nextStart(dir string) (uint64, error) {
 	path := filepath.Join(dir, startsFile)
-	text, err := os.ReadFile(path)
+	text, err := vfs.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
 	}

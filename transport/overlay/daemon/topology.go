@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/net/topology"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 const (
@@ -39,7 +39,7 @@ func successor(ctx context.Context, log *slog.Logger, f *topology.Folder,
 				continue
 			}
 		case <-look.C:
-			text, err := os.ReadFile(path)
+			text, err := vfs.ReadFile(path)
 			if err != nil || bytes.Equal(text, seen) {
 				continue
 			}

@@ -8,12 +8,14 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"os"
 	"time"
 
 	"github.com/google/go-tpm/tpm2"
 	"github.com/google/go-tpm/tpm2/transport"
 	"github.com/google/go-tpm/tpm2/transport/linuxtpm"
+
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // answerTime is how long a TPM at a socket has for each answer. Making a key takes a slow one some seconds.
@@ -21,7 +23,7 @@ const answerTime = 30 * time.Second
 
 // with opens a TPM for as long as do takes, and says in words what is wrong with it.
 func with(ctx context.Context, path string, do func(transport.TPM) error) error {
-	info, err := os.Stat(path)
+	info, err := vfs.Stat(path)
 	if err != nil {
 		return explain(path, err)
 	}
@@ -69,7 +71,7 @@ type socket struct {
 func (s socket) Send(command []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, answerTime)
 	defer cancel()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", s.path)
+	conn, err := vnet.Dial(ctx, nil, "unix", s.path)
 	if err != nil {
 		return nil, err
 	}

@@ -1,11 +1,10 @@
-//go:build !linux
-
 package fsutil
 
 import (
 	"path/filepath"
+	"syscall"
 
-	"golang.org/x/sys/unix"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Disk is what is known of the disk that a folder is on.
@@ -16,14 +15,16 @@ type Disk struct {
 
 // DiskOf looks at the disk of a folder. The error says why nothing can be written there.
 func DiskOf(dir string) (Disk, error) {
-	if err := unix.Access(dir, unix.W_OK); err != nil {
-		return Disk{}, err
-	}
-	return Disk{Free: ^uint64(0)}, nil // nobody says
+	c, err := vfs.Space(dir)
+	return Disk{Free: c.Free, Forgets: c.Volatile}, err
 }
 
 // Mounted reports whether a folder is on another disk than the one around it.
 func Mounted(dir string) bool {
-	var inside, around unix.Stat_t
-	return unix.Stat(dir, &inside) == nil && unix.Stat(filepath.Dir(dir), &around) == nil && inside.Dev != around.Dev
+	inside, err := vfs.Stat(dir)
+	if err != nil {
+		return false
+	}
+	around, err := vfs.Stat(filepath.Dir(dir))
+	return err == nil && inside.Sys().(*syscall.Stat_t).Dev != around.Sys().(*syscall.Stat_t).Dev
 }

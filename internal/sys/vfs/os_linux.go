@@ -1,0 +1,44 @@
+package vfs
+
+import (
+	"io/fs"
+	"math"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// Space implements FS.
+func (OS) Space(dir string) (Capacity, error) {
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		return Capacity{}, err
+	}
+	var s unix.Statfs_t
+	if err := unix.Statfs(dir, &s); err != nil {
+		return Capacity{}, err
+	}
+	ramfs := uint32(s.Type) == unix.RAMFS_MAGIC
+	c := Capacity{Free: s.Bavail * uint64(s.Bsize), Volatile: s.Type == unix.TMPFS_MAGIC || ramfs}
+	if ramfs || s.Blocks == 0 { // a file system without a limit reports 0
+		c.Free = math.MaxUint64
+	}
+	return c, nil
+}
+
+func born(f *os.File) (int64, error) {
+	for {
+		var s unix.Statx_t
+		switch err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &s); err {
+		case nil:
+			if s.Mask&unix.STATX_BTIME == 0 {
+				return 0, nil
+			}
+			return s.Btime.Sec*1e9 + int64(s.Btime.Nsec), nil
+		case unix.EINTR:
+		case unix.ENOSYS, unix.EPERM, unix.EACCES, unix.EINVAL, unix.EOPNOTSUPP: // an old kernel, or a seccomp filter
+			return 0, nil
+		default:
+			return 0, &fs.PathError{Op: "statx", Path: f.Name(), Err: err}
+		}
+	}
+}

@@ -1,0 +1,20 @@
+//go:build !linux
+
+package vfs
+
+import (
+	"math"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// Space implements FS. Free space is not measured on this system.
+func (OS) Space(dir string) (Capacity, error) {
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		return Capacity{}, err
+	}
+	return Capacity{Free: math.MaxUint64}, nil
+}
+
+func born(*os.File) (int64, error) { return 0, nil }
