@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/storage/file"
 )
 
@@ -24,7 +25,7 @@ type Checkpoint struct {
 	leaves   []wire.Digest
 	paths    merkle.Paths
 
-	mu         sync.RWMutex   // of the file: held for reading while it is read
+	mu         iolock.Mutex   // of the file: held for reading while it is read
 	file       file.LargeFile // nil: removed
 	checked    bits           // blocks that are known to be as they were written; guarded by checking
 	unreadable atomic.Bool    // a read has failed, so the file is not written over but removed
@@ -68,15 +69,23 @@ func (c *Checkpoint) Chunk(i int) (leaves, path []wire.Digest) {
 // AppendBlock appends block i, 0..Count()-1, to b. If it is not as it was written the checkpoint is dropped from the store:
 // ErrDamaged. ErrGone if it was removed; or an error of the disk.
 func (c *Checkpoint) AppendBlock(b []byte, i int) ([]byte, error) {
-	n := len(b)
-	b, err := c.read(b, i)
-	if err != nil {
-		c.unreadable.Store(true)
-		return b[:n], err
-	}
 	c.checks.Lock()
 	known := c.checked.has(i)
 	c.checks.Unlock()
+	return c.appendBlock(b, i, known)
+}
+
+// appendBlock verifies the block unless it is known to be right. That shortcut is only for blocks that go to a peer,
+// which verifies them itself: the disk may have damaged the block since it was last verified.
+func (c *Checkpoint) appendBlock(b []byte, i int, known bool) ([]byte, error) {
+	n := len(b)
+	b, err := c.read(b, i)
+	if err != nil {
+		if c.unreadable.Store(true); errors.Is(err, ErrDamaged) {
+			c.store.drop(c, i)
+		}
+		return b[:n], err
+	}
 	if known {
 		return b, nil
 	}
@@ -116,7 +125,7 @@ func (c *Checkpoint) Head() ([]byte, error) {
 	head := make([]byte, 0, c.manifest.HeadBlocks()*int(c.manifest.BlockSize))
 	for i := range c.manifest.HeadBlocks() {
 		var err error
-		if head, err = c.AppendBlock(head, i); err != nil {
+		if head, err = c.appendBlock(head, i, false); err != nil {
 			return nil, err
 		}
 	}
@@ -146,7 +155,7 @@ func (s *Stream) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 		var err error
-		if s.block, err = s.checkpoint.AppendBlock(s.block[:0], s.next); err != nil {
+		if s.block, err = s.checkpoint.appendBlock(s.block[:0], s.next, false); err != nil {
 			return 0, err
 		}
 		s.left = s.block

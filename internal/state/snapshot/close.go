@@ -15,5 +15,7 @@ func (s *Store) Close() {
 	for _, p := range s.spares {
 		_ = p.file.Close() // likewise
 	}
+	s.index.Lock()
+	defer s.index.Unlock()
 	s.kept, s.partial, s.spares = nil, nil, nil
 }

@@ -52,7 +52,7 @@ func parseHeader(b []byte, owners ...[32]byte) (m merkle.Manifest, err error) {
 	if len(b) < headerSize || string(b[:len(magic)]) != magic {
 		return m, fmt.Errorf("%w: invalid checkpoint header", ErrDamaged)
 	}
-	if format := binary.LittleEndian.Uint32(b[len(magic):]); format != Format && format != 0 {
+	if format := binary.LittleEndian.Uint32(b[len(magic):]); format != Format && format != 0 && !formatDamaged(b) {
 		return m, fmt.Errorf("%w: it has format %d and this program reads format %d; start the replica with the version of Prime that "+
 			"wrote it", ErrVersion, format, Format)
 	}
@@ -68,6 +68,13 @@ func parseHeader(b []byte, owners ...[32]byte) (m merkle.Manifest, err error) {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return m, nil
+}
+
+// formatDamaged reports whether the checksum shows that a header was written with this program's format number.
+func formatDamaged(b []byte) bool {
+	repaired := slices.Clone(b[:headerSize-4])
+	binary.LittleEndian.PutUint32(repaired[len(magic):], Format)
+	return crc32.Checksum(repaired, castagnoli) == binary.LittleEndian.Uint32(b[headerSize-4:])
 }
 
 // fileSize is the length of a complete file.

@@ -239,12 +239,6 @@ func TestDamage(t *testing.T) {
 		if at >= headerSize && at < pageSize {
 			continue // nothing is there
 		}
-		if len(magic) <= at && at < len(magic)+4 {
-			if !errors.Is(err, ErrVersion) {
-				t.Errorf("byte %d: %v", at, err)
-			}
-			continue
-		}
 		if err != nil {
 			t.Fatalf("byte %d: %v", at, err)
 		}
@@ -280,7 +274,8 @@ func TestRefusals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteAt(binary.LittleEndian.AppendUint32(nil, Format+1), int64(len(magic))); err != nil {
+	other := append(binary.LittleEndian.AppendUint32(nil, Format+1), "another layout"...)
+	if _, err := f.WriteAt(other, int64(len(magic))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(Options{Dir: "checkpoints", Disk: d, Owner: [32]byte{1}}); !errors.Is(err, ErrVersion) ||

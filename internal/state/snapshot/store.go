@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/state/merkle"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/storage/file"
 )
 
@@ -51,12 +52,14 @@ type Options struct {
 	LeastSpare int64
 }
 
-// Store is the checkpoints of one replica. It is safe for concurrent use.
+// Store is the checkpoints of one replica. It is safe for concurrent use. List, Get and Find never wait for the disk.
 type Store struct {
 	o    Options
 	disk file.Disk
 
-	mu      sync.Mutex
+	index sync.Mutex // a change of kept needs both locks, and a read either
+
+	mu      iolock.Mutex
 	stable  uint64        // the ordinal that Keep was given last
 	kept    []*Checkpoint // by ascending ordinal, one for each
 	partial []*partial    // the newest last
@@ -102,10 +105,12 @@ func Open(o Options) (*Store, error) {
 	}
 	for _, name := range names {
 		if err := s.find(name, names); err != nil {
+			s.Close()
 			return nil, err
 		}
 	}
 	if err := s.settle(); err != nil {
+		s.Close()
 		return nil, err
 	}
 	slices.SortFunc(s.kept, func(a, b *Checkpoint) int { return cmp.Compare(a.manifest.Ordinal, b.manifest.Ordinal) })
@@ -203,8 +208,8 @@ func (s *Store) remove(path string) error {
 
 // List is the manifests of all checkpoints, by ascending ordinal.
 func (s *Store) List() []merkle.Manifest {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.index.Lock()
+	defer s.index.Unlock()
 	list := make([]merkle.Manifest, len(s.kept))
 	for i, c := range s.kept {
 		list[i] = c.manifest
@@ -214,8 +219,8 @@ func (s *Store) List() []merkle.Manifest {
 
 // Get is the checkpoint of an ordinal; ErrMissing if there is none.
 func (s *Store) Get(ordinal uint64) (*Checkpoint, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.index.Lock()
+	defer s.index.Unlock()
 	for _, c := range s.kept {
 		if c.manifest.Ordinal == ordinal {
 			return c, nil
@@ -226,8 +231,8 @@ func (s *Store) Get(ordinal uint64) (*Checkpoint, error) {
 
 // Find is the checkpoint with a digest; nil if there is none.
 func (s *Store) Find(digest wire.Digest) *Checkpoint {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.index.Lock()
+	defer s.index.Unlock()
 	for _, c := range s.kept {
 		if c.digest == digest {
 			return c
@@ -243,26 +248,7 @@ func (s *Store) Keep(stable uint64, pinned ...uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stable = max(s.stable, stable)
-	base := s.stable
-	for _, c := range slices.Backward(s.kept) {
-		if c.manifest.Ordinal <= s.stable {
-			base = c.manifest.Ordinal
-			break
-		}
-	}
-	pins := 0
-	var failed error
-	for i := len(s.kept) - 1; i >= 0; i-- {
-		c := s.kept[i]
-		if c.manifest.Ordinal >= base {
-			continue
-		}
-		if slices.Contains(pinned, c.manifest.Ordinal) && pins < MaxPinned {
-			pins++
-			continue
-		}
-		failed = errors.Join(failed, s.retire(c))
-	}
+	failed := s.retireBy(Obsolete, pinned)
 	for i := len(s.partial) - 1; i >= 0; i-- {
 		if p := s.partial[i]; p.manifest.Ordinal < s.stable && !p.active {
 			failed = errors.Join(failed, s.discard(p))
@@ -284,23 +270,14 @@ func (s *Store) Undo(after uint64) (failed error) {
 	return failed
 }
 
-// makeRoom removes the oldest of the checkpoints that are not known to be stable, but for the newest few of those that
-// are pinned, until there is room for another one. The caller holds mu.
-func (s *Store) makeRoom(pinned []uint64) error {
-	var waiting []*Checkpoint // the newest first
-	pins := 0
-	for _, c := range slices.Backward(s.kept) {
-		switch {
-		case c.manifest.Ordinal <= s.stable:
-		case slices.Contains(pinned, c.manifest.Ordinal) && pins < MaxPinned:
-			pins++
-		default:
-			waiting = append(waiting, c)
-		}
+// retireBy applies a retention rule. The caller holds mu.
+func (s *Store) retireBy(rule func([]uint64, uint64, []uint64) []uint64, pinned []uint64) (failed error) {
+	all, stored := slices.Clone(s.kept), make([]uint64, len(s.kept))
+	for i, c := range all {
+		stored[i] = c.manifest.Ordinal
 	}
-	var failed error
-	for _, c := range waiting[min(len(waiting), MaxUnstable-1):] {
-		failed = errors.Join(failed, s.retire(c))
+	for _, ordinal := range rule(stored, s.stable, pinned) {
+		failed = errors.Join(failed, s.retire(all[slices.Index(stored, ordinal)]))
 	}
 	return failed
 }
@@ -313,6 +290,8 @@ func (s *Store) forget(c *Checkpoint) error {
 }
 
 func (s *Store) leave(c *Checkpoint) {
+	s.index.Lock()
+	defer s.index.Unlock()
 	s.kept = slices.DeleteFunc(s.kept, func(other *Checkpoint) bool { return other == c })
 }
 
@@ -349,12 +328,16 @@ func (s *Store) install(from string, f file.LargeFile, m merkle.Manifest, leaves
 	}
 	if before >= 0 {
 		s.kept[before].close()
-		s.kept = slices.Delete(s.kept, before, before+1)
 		if err := s.remove(path + endReplaced); err != nil {
 			s.o.Note(fmt.Sprintf("%s cannot be removed: %v", path+endReplaced, err))
 		}
 	}
 	c := newCheckpoint(s, path, f, m, leaves, checked)
+	s.index.Lock()
+	defer s.index.Unlock()
+	if before >= 0 {
+		s.kept = slices.Delete(s.kept, before, before+1)
+	}
 	s.kept = append(s.kept, c)
 	slices.SortFunc(s.kept, func(a, b *Checkpoint) int { return cmp.Compare(a.manifest.Ordinal, b.manifest.Ordinal) })
 	return c, nil

@@ -51,7 +51,7 @@ func (s *Store) Begin(ordinal uint64, pinned ...uint64) (*Writer, error) {
 	if s.writing {
 		return nil, ErrBusy
 	}
-	if err := s.makeRoom(pinned); err != nil {
+	if err := s.retireBy(Surplus, pinned); err != nil {
 		return nil, err
 	}
 	w := &Writer{store: s, path: filepath.Join(s.o.Dir, fmt.Sprintf("%020d", ordinal)+endWriting), at: pageSize}

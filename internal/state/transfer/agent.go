@@ -3,11 +3,13 @@ package transfer
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/iolock"
 )
 
 // inboxSize is how many frames wait for an agent. Whoever sends more waits; transports call one handler for each peer, so others get
@@ -33,7 +35,9 @@ type Agent struct {
 	inbox chan parcel
 	wake  chan struct{}
 
-	mu      sync.Mutex // of what follows
+	progress atomic.Pointer[Progress] // as of the last step
+
+	mu      iolock.Mutex // of what follows
 	fetcher *Fetcher
 	server  *Server
 	ending  bool // what is complete is being finished
@@ -48,8 +52,16 @@ type parcel struct {
 
 // NewAgent makes an agent; Run makes it work.
 func NewAgent(o AgentOptions) *Agent {
-	return &Agent{o: o, clock: clock.NewReal(), inbox: make(chan parcel, inboxSize), wake: make(chan struct{}, 1),
+	a := &Agent{o: o, clock: clock.NewReal(), inbox: make(chan parcel, inboxSize), wake: make(chan struct{}, 1),
 		fetcher: NewFetcher(o.Fetch), server: NewServer(o.Serve)}
+	a.publish()
+	return a
+}
+
+// publish updates the result of Progress. The caller holds mu.
+func (a *Agent) publish() {
+	p := a.fetcher.Progress(a.clock.Now())
+	a.progress.Store(&p)
 }
 
 // Run works until the context ends.
@@ -93,6 +105,7 @@ func (a *Agent) work(finished *sync.WaitGroup) (wait time.Duration) {
 	target, in, complete := a.fetcher.Complete()
 	begin := complete && !a.ending
 	a.ending = a.ending || begin
+	a.publish()
 	a.mu.Unlock()
 	if why != nil {
 		a.o.Failed(lost, why)
@@ -125,6 +138,7 @@ func (a *Agent) finish(t Target, in *snapshot.Incoming) {
 	a.mu.Lock()
 	a.fetcher.Ended(err)
 	a.ending = false
+	a.publish()
 	a.mu.Unlock()
 	a.rouse()
 	if err == nil {
@@ -169,6 +183,7 @@ func (a *Agent) Deliver(ctx context.Context, from group.ID, bytes []byte) {
 func (a *Agent) Fetch(t Target) {
 	a.mu.Lock()
 	a.fetcher.Start(a.clock.Now(), t)
+	a.publish()
 	a.mu.Unlock()
 	a.rouse()
 }
@@ -178,16 +193,13 @@ func (a *Agent) Fetch(t Target) {
 func (a *Agent) Passed(ordinal uint64) {
 	a.mu.Lock()
 	a.fetcher.Passed(a.clock.Now(), ordinal)
+	a.publish()
 	a.mu.Unlock()
 	a.rouse()
 }
 
-// Progress is how far the transfer is.
-func (a *Agent) Progress() Progress {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.fetcher.Progress(a.clock.Now())
-}
+// Progress is how far the transfer is. It never waits for the disk.
+func (a *Agent) Progress() Progress { return *a.progress.Load() }
 
 // InUse is the ordinals of the checkpoints that others are fetching from this replica, for Store.Keep.
 func (a *Agent) InUse() []uint64 {
