@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/node"
 )
 
@@ -21,7 +22,7 @@ import (
 func openCheckpoints(dir string) (paths []string) {
 	descriptors, _ := filepath.Glob("/proc/self/fd/*")
 	for _, d := range descriptors {
-		if path, _ := os.Readlink(d); strings.HasPrefix(path, filepath.Join(dir, node.CheckpointFolder)) {
+		if path, _ := os.Readlink(d); strings.HasPrefix(path, filepath.Join(dir, checkpoints.Directory)) {
 			paths = append(paths, path)
 		}
 	}

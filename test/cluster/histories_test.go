@@ -16,7 +16,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
-	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/checkpoints"
 )
 
 // bare is a ledger without snapshots. It knows the digest of all that it was given.
@@ -122,7 +122,7 @@ func TestRecordsFromOthers(t *testing.T) {
 		if err := r.Close(); err != nil {
 			t.Fatal(err)
 		}
-		files, err := filepath.Glob(filepath.Join(r.dir, node.CheckpointFolder, "*"))
+		files, err := filepath.Glob(filepath.Join(r.dir, checkpoints.Directory, "*"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -163,8 +163,8 @@ func damage(tb testing.TB, path string) bool {
 	return !bytes.Equal(text, other)
 }
 
-// TestOperatorsInstalledLater: a replica that has not kept the records that its application needs says what to do
-// before it votes for a change.
+// TestOperatorsInstalledLater: a replica has kept the records that its application needs, although it started
+// without operators.
 func TestOperatorsInstalledLater(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -183,7 +183,8 @@ func TestOperatorsInstalledLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Sign(o.key)
-	for _, want := range []string{"r1 must be restarted once", "r1 is connected to"} {
+	const want = "r1 is connected to" // the only obstacle, before and after a restart
+	for range 2 {
 		c, err := operator.Dial(within(t), running.Replicas[0].ClientAddress, running.Replicas[0].PublicKey, o.key)
 		if err != nil {
 			t.Fatal(err)

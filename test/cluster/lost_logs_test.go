@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/node"
 )
 
@@ -29,7 +30,7 @@ func TestCheckpointsAreLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	closed(t, all[2])
-	if err := os.RemoveAll(filepath.Join(all[2].dir, node.CheckpointFolder)); err != nil {
+	if err := os.RemoveAll(filepath.Join(all[2].dir, checkpoints.Directory)); err != nil {
 		t.Fatal(err)
 	}
 	all[2].open(t)

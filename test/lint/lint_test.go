@@ -34,7 +34,7 @@ func TestCoreIsDeterministic(t *testing.T) {
 	clockwork := []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
 	for _, s := range tree(t) {
 		if s.test() || !strings.HasPrefix(s.dir, "internal/core") && s.dir != "internal/engine/host" &&
-			s.dir != "internal/engine/membership" {
+			s.dir != "internal/engine/membership" && s.dir != "internal/engine/keeper" {
 			continue
 		}
 		_, others := s.imports()

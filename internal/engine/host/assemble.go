@@ -2,9 +2,11 @@ package host
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/storage"
@@ -77,4 +79,22 @@ func (s *Shared) OpenLog(log storage.Log, l Local, used bool) (replay bool, err 
 	}
 	l.Log.Start.Began = began
 	return false, nil
+}
+
+// MissingCheckpoint returns the ordinal of the last checkpoint that a replay would install, if that is not available;
+// otherwise 0. OpenLog must have been called.
+func (s *Shared) MissingCheckpoint(l Local, past Past, available func(ordinal uint64) bool) (uint64, error) {
+	given, err := wal.Restored(past.Log, past.Start.From, past.Limits)
+	if err != nil || !slices.ContainsFunc(given, func(o uint64) bool { return o > past.Start.Ordinal && !available(o) }) {
+		return 0, err
+	}
+	// The core ignores a checkpoint that arrives too late. Only a replay shows which ones it has installed.
+	h, err := s.NewHost(l)
+	if err == nil {
+		_, err = h.Restore(&past, func(*wal.Entry, *effect.Output) error { return nil })
+	}
+	if err != nil || available(h.journal.images.jumped) {
+		return 0, err
+	}
+	return h.journal.images.jumped, nil
 }

@@ -131,6 +131,9 @@ type found struct {
 	bytes         []byte // of all parts up to that
 }
 
+// ErrNoStart says that the checkpoints from which a log could start are gone.
+var ErrNoStart = errors.New("it is truncated, and no application checkpoint matches its snapshots of protocol state")
+
 // Find looks for the place in a log where a replica under these rules can begin: the newest whole image that is of use,
 // or the beginning; false if the log is empty. usable says of an ordinal whether the application can go on from there.
 func Find(under *rules.Rules, log storage.Log, usable func(ordinal uint64) bool) (s Start, begun bool, err error) {
@@ -166,8 +169,7 @@ func Find(under *rules.Rules, log storage.Log, usable func(ordinal uint64) bool)
 			s, err = fresh, nil // the inputs since the beginning are there, too
 		}
 	case s.From == 0:
-		err = fmt.Errorf("%w: it is truncated, and no application checkpoint matches its snapshots of protocol state",
-			ErrOther)
+		err = fmt.Errorf("%w: %w", ErrOther, ErrNoStart)
 	}
 	if s.Rules = under.Reading(s.Behaviour); err == nil && s.Rules == nil {
 		err = fmt.Errorf("%w: it was created by a binary with behaviour version %d, and this binary has version %d; start "+

@@ -18,6 +18,7 @@ type Steps struct {
 	said     uint64                         // how many messages the replica has said so far
 	contents map[uint64][]byte              // of those whose signed copies have not come back, by number
 	told     map[wire.Digest]*wire.Envelope // requests of ordinals that the next step was told
+	skim     bool                           // messages are skipped
 }
 
 // FirstSaid is the number of the first message that a log says that the replica said, or that comes after an image:
@@ -43,6 +44,10 @@ func (s *Steps) Parse(b []byte, each func(Entry) error) error {
 	}
 	for len(r.b) > 0 && r.err == nil {
 		kind := r.bytes(1)[0]
+		if s.skim && (kind == factContent || kind == factSaid) {
+			r.data()
+			continue
+		}
 		if kind == factContent { // for the next step
 			if err := give(); err != nil {
 				return err
@@ -119,6 +124,9 @@ func (s *Steps) message(kind byte, r *reader, e *Entry) error {
 		e.Own, e.Settles = true, s.said-r.varint()
 	}
 	switch content := s.contents[e.Settles]; {
+	case s.skim:
+		r.data()
+		return r.err
 	case kind != stepOwn:
 		raw = bytes.Clone(r.data()) // it stays, and the record does not
 	case content == nil:
@@ -194,7 +202,7 @@ func (s *Steps) ordinal(r *reader, f *core.Facts) error {
 	for range count {
 		var request wire.SegmentRequest
 		copy(request.Digest[:], r.bytes(uint64(len(request.Digest))))
-		if request.Request = s.told[request.Digest]; request.Request == nil {
+		if request.Request = s.told[request.Digest]; request.Request == nil && !s.skim {
 			return errBad
 		}
 		t.Requests = append(t.Requests, request)

@@ -24,7 +24,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/operator"
-	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
 )
@@ -286,7 +286,7 @@ func TestRestore(t *testing.T) {
 	}
 	c := must(config.Load(dir)).Cluster
 	if c.Epoch != 4 || c.Name != "new" || c.F != 0 || len(c.Readers) != 1 || c.Survivors != from.Manifest.Digest() ||
-		len(must(os.ReadDir(filepath.Join(dir, node.CheckpointFolder)))) != 1 {
+		len(must(os.ReadDir(filepath.Join(dir, checkpoints.Directory)))) != 1 {
 		t.Errorf("%+v", c)
 	}
 	other := genuine(t, cluster("r"), "r", "other")

@@ -28,7 +28,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/state/merkle"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/textfile"
@@ -243,7 +243,7 @@ func (f *File) readHead() error {
 	if _, err := io.ReadFull(f.blocks(context.Background()), head); err != nil {
 		return err
 	}
-	state, snapshot, err := node.StateOf(head)
+	state, snapshot, err := checkpoints.StateOf(head)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrOther, err)

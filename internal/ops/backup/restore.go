@@ -12,7 +12,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -168,7 +168,7 @@ func (f *Folder) restore(ctx context.Context, d *reconfig.Document, from *File) 
 	if from == nil {
 		return nil
 	}
-	if err := node.Plant(next, from.Manifest, from.blocks(ctx)); err != nil {
+	if err := checkpoints.Plant(next, from.Manifest, from.blocks(ctx)); err != nil {
 		return fmt.Errorf("%s does not have the backup's state yet: %w", f.Dir, err)
 	}
 	return nil

@@ -10,7 +10,10 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/checkpoints"
 )
+
+const largeState = 32 << 20
 
 // large is an application whose state is written in more than a moment.
 type large struct{ locked }
@@ -19,8 +22,8 @@ func (l *large) Deliver(batch []app.Record) [][]byte {
 	results := l.locked.Deliver(batch)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.state) < aheadLeft {
-		l.state = append(bytes.Repeat([]byte("state "), aheadLeft/6+1), l.state...)
+	if len(l.state) < largeState {
+		l.state = append(bytes.Repeat([]byte("state "), largeState/6+1), l.state...)
 	}
 	return results
 }
@@ -36,15 +39,15 @@ func TestStateIsWrittenAhead(t *testing.T) {
 	a := new(large)
 	n := c.open(1, a, Options{Check: true})
 	c.runAll(3, 1)
-	if n.Ahead(0) {
+	if n.checkpoints.Ahead(0) {
 		t.Error("it votes before its state is written")
 	}
-	if !n.Ahead(patience) || !n.Ahead(0) {
+	if !n.checkpoints.Ahead(patience) || !n.checkpoints.Ahead(0) {
 		t.Fatalf("the state is not written: %s", c.logs[0])
 	}
-	folder := filepath.Join(c.config(1).Dir, CheckpointFolder)
+	folder := filepath.Join(c.config(1).Dir, checkpoints.Directory)
 	files, err := os.ReadDir(folder)
-	if err != nil || len(files) != 1 || len(n.checkpoints.store.List()) != 0 {
+	if err != nil || len(files) != 1 || len(n.checkpoints.Store().List()) != 0 {
 		t.Fatalf("%v: %v in %s", err, files, folder)
 	}
 	c.runAll(3, 1)
@@ -54,7 +57,7 @@ func TestStateIsWrittenAhead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, err := io.ReadAll(n.checkpoints.store.Find(made.Digest).Application())
+	state, err := io.ReadAll(n.checkpoints.Store().Find(made.Digest).Application())
 	if err != nil || string(state) != a.content() {
 		t.Errorf("%v: the checkpoint has %d bytes of %d", err, len(state), len(a.content()))
 	}
@@ -68,14 +71,15 @@ func TestNothingIsWrittenAhead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	n := c.open(1, &saved{err: app.ErrNoSnapshot}, Options{Check: true})
-	if !n.Ahead(patience) { // and before anything was executed
+	if !n.checkpoints.Ahead(patience) { // and before anything was executed
 		t.Fatal("it does not vote")
 	}
-	n.ahead.ended = nil
+	c = newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	n = c.open(1, &saved{err: app.ErrNoSnapshot}, Options{Check: true})
 	if err := c.run(1, 1); err != nil {
 		t.Fatal(err)
 	}
-	if !n.Ahead(patience) {
+	if !n.checkpoints.Ahead(patience) {
 		t.Fatalf("it does not vote: %s", c.logs[0])
 	}
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -10,35 +11,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/state/snapshot"
-	"github.com/primebft/prime/storage/file"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
-
-// cramped is a disk for checkpoints. While full is set, every write but the first to a file fails with ENOSPC.
-type cramped struct {
-	*snapshot.Memory
-	full atomic.Bool
-}
-
-type crampedFile struct {
-	file.LargeFile
-	disk *cramped
-}
-
-func (d *cramped) Create(path string) (file.File, error) {
-	f, err := d.Memory.Create(path)
-	if err != nil {
-		return nil, err
-	}
-	return crampedFile{f.(file.LargeFile), d}, nil
-}
-
-func (f crampedFile) WriteAt(b []byte, offset int64) (int, error) {
-	if offset > 0 && f.disk.full.Load() {
-		return 0, syscall.ENOSPC
-	}
-	return f.LargeFile.WriteAt(b, offset)
-}
 
 // TestCheckpointOnFullDisk: a replica with no disk space for checkpoints still votes, orders and delivers, and its
 // peers make their checkpoints stable without it. It logs the remedy, and writes the next one once space is free.
@@ -47,18 +22,19 @@ func TestCheckpointOnFullDisk(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Parallel()
-	c := forgetful(t, nil)
-	disk := &cramped{Memory: snapshot.NewMemory(1 << 30)}
-	disk.full.Store(true)
-	store, err := snapshot.Open(snapshot.Options{Dir: "checkpoints", Disk: disk})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := forgetful(t, func(n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	var noSpace atomic.Bool
+	noSpace.Store(true)
+	t.Cleanup(vfs.Intercept(c.config(4).Dir, func(op vfs.Op) (func(), error) {
+		if op.Kind == vfs.KindWrite && filepath.Ext(op.Path) == ".writing" && noSpace.Load() {
+			return nil, syscall.ENOSPC
+		}
+		return nil, nil
+	}))
 	for id := 1; id <= 4; id++ {
 		c.open(id, new(locked), Options{Check: true})
 	}
 	full := c.nodes[3]
-	full.checkpoints.store = store // nothing has been executed yet
 	stable := func(least uint64) {
 		await(t, func() string {
 			c.runAll(5, 1, 4)
@@ -75,7 +51,7 @@ func TestCheckpointOnFullDisk(t *testing.T) {
 	if said := c.logs[3].String(); !strings.Contains(said, "free up disk space") {
 		t.Errorf("it does not say what to do: %s", said)
 	}
-	disk.full.Store(false)
+	noSpace.Store(false)
 	stable(full.Status().Checkpoints.Stable + 32)
 	if s := full.Status().Checkpoints; s.Made == 0 {
 		t.Errorf("%+v", s)

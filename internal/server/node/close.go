@@ -132,14 +132,13 @@ func (n *Node) shutInput() {
 func (n *Node) end(err error) error {
 	n.closeOnce.Do(func() {
 		close(n.stop)
-		n.checkpoints.end()
+		n.checkpoints.Stop()
 		<-n.loopDone
 		n.pool.Close() // lets go of the transport's readers
 		n.closeErr = errors.Join(err, n.net.Close())
 		if n.leaving.Load() { // the application goes on
 			n.workers.Wait()
 			<-n.deliver.Ended()
-			n.closeErr = errors.Join(n.closeErr, n.history.Close())
 			close(n.done)
 			return
 		}
@@ -147,11 +146,10 @@ func (n *Node) end(err error) error {
 		n.workers.Wait()
 		select {
 		case <-n.deliver.Ended():
-			n.closeErr = errors.Join(n.closeErr, n.history.Close())
 		case <-time.After(delivery.Grace):
 			n.closeErr = errors.Join(n.closeErr, errBusy)
 		}
-		append(n.formerStores, n.checkpoints.store).close()
+		append(n.formerStores, n.checkpoints).close()
 		n.closeErr = errors.Join(n.closeErr, n.folder.Release())
 		close(n.done)
 	})

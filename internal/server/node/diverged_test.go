@@ -12,9 +12,6 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
-	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/state/transfer"
 )
 
 // faulty is an application that adds something to its state while it has a defect.
@@ -110,49 +107,4 @@ func TestContradictedState(t *testing.T) {
 		t.Fatal(err)
 	}
 	equal(start(), `"sound"`)
-}
-
-// TestEvidenceOfTrust: others show that an application is right again only by agreeing with a state that it computed:
-// neither with one that it took over from them, nor with one that came from them while it was on its way there.
-func TestEvidenceOfTrust(t *testing.T) {
-	t.Parallel()
-	n := newCluster(t, 1, 0, nil).open(1, echo, Options{})
-	k := n.checkpoints
-	for ordinal, computed := range []bool{false, true, true} {
-		trust, err := delivery.OpenTrust(t.TempDir(), func(string, []byte) error { return nil })
-		if err != nil {
-			t.Fatal(err)
-		}
-		k.trust = trust
-		contradicted := func(ordinal uint64) bool {
-			_, again, err := trust.Contradicted(&effect.Divergence{Ordinal: ordinal}, "test")
-			return err == nil && again
-		}
-		if contradicted(1) || trust.Begin(1) != nil {
-			t.Fatal("there was a contradiction before")
-		}
-		state := &effect.State{Ordinal: uint64(ordinal) + 10, Vector: make(wire.Vector, 4)}
-		d := &delivery.Due{State: state, Worked: computed}
-		fetched := ordinal == 2
-		if fetched {
-			w, err := k.store.Begin(d.State.Ordinal)
-			if err != nil {
-				t.Fatal(err)
-			}
-			_, bad := w.Write([]byte("theirs"))
-			if _, err = w.Commit(); err != nil || bad != nil {
-				t.Fatal(err, bad)
-			}
-		}
-		m, err := k.write(d, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := trust.Stable(transfer.Target{Ordinal: m.Ordinal, Digest: m.Digest()}); err != nil {
-			t.Fatal(err)
-		}
-		if right := !contradicted(100); right != (computed && !fetched) {
-			t.Errorf("computed %v, fetched %v: right is %v", computed, fetched, right)
-		}
-	}
 }

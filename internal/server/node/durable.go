@@ -64,8 +64,8 @@ var ErrStorage = errors.New("write-ahead log cannot be used")
 func (n *Node) durable() bool { return n.cfg.Node.Storage.Mode == config.StorageDurable }
 
 // openLog opens the log of a durable replica and completes l.Log. It returns what has to be replayed; nil if the log is
-// new. checkpoints is the number of checkpoints on disk.
-func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints int) (*past, error) {
+// new.
+func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options) (*past, error) {
 	folder, mark := logOf(n.epoch)
 	dir := filepath.Join(n.cfg.Dir, folder)
 	if o.Disk == nil { // the machine's
@@ -94,13 +94,12 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 			"without it the replica cannot tell which messages it has signed", err, LogFolder)
 	}
 	start := l.Log.Start
-	// A later epoch begins with the state of the one before. Who has none yet has been given nothing.
-	if e := log.Extent(); begun && start.Ordinal == 0 && checkpoints == 0 && n.epoch > n.first && e.Next-e.First > 1 {
-		err = fmt.Errorf("%w that can be used: the checkpoint from which it starts is missing from the directory %q",
-			ErrNoLog, CheckpointFolder)
-	}
 	if err == nil {
 		l.Log.StandardFrom, err = n.recordRule(log.Extent().Next, o)
+	}
+	replay := host.Past{Log: log, Start: start, Limits: n.shared.Wire(), Complete: signer.Complete, Do: n.jobs.do}
+	if begun {
+		err = n.checkpoints.CheckLog(l, replay, err)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrStorage, err), log.Close())
@@ -110,10 +109,7 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options, checkpoints
 		return nil, nil
 	}
 	n.log.Info("resuming from the write-ahead log", "log_bytes", log.Extent().Bytes, "from_ordinal", start.Ordinal)
-	return &past{timing: l.Timing, part: o.Remains, say: n.log, Past: host.Past{
-		Log: log, Start: start, Limits: n.shared.Wire(), Complete: signer.Complete,
-		Do: n.jobs.do,
-	}}, nil
+	return &past{timing: l.Timing, part: o.Remains, say: n.log, Past: replay}, nil
 }
 
 // salt is what nobody else knows of a log. Clusters of release 1 have none, so that they can go back to it.

@@ -1,20 +1,15 @@
 package node
 
 import (
-	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -118,94 +113,15 @@ func (n *Node) goOn(now clock.Instant) bool {
 	if n.loop.host.Begins(n.first) {
 		return true
 	}
-	from := n.inherited()
-	if from == nil {
+	state, digest, err := n.checkpoints.Initial()
+	switch {
+	case err != nil:
+		n.broke(err)
+	case state == nil:
 		n.log.Info("this replica has no state yet; fetching it from its peers")
-		return false
+	default:
+		n.log.Info("entering the next epoch", "epoch", n.epoch, "after", state.Ordinal)
+		n.loop.host.Fetched(now, state, digest)
 	}
-	l, err := n.checkpoints.read(from)
-	if err != nil {
-		n.broke(fmt.Errorf("cannot read the initial state of the epoch: %w", err))
-		return true
-	}
-	m := from.Manifest()
-	newest := transfer.Target{Ordinal: m.Ordinal, Digest: m.Digest()}
-	n.log.Info("entering the next epoch", "epoch", n.epoch, "after", newest.Ordinal)
-	n.checkpoints.known(newest)
-	n.loop.host.Fetched(now, l.Due.State, newest.Digest)
-	return true
-}
-
-// seekAgain is how often a replica without a state asks what the newest one is.
-const seekAgain = time.Second
-
-// seek fetches the newest state of the cluster until the core has one.
-func (n *Node) seek() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	go func() {
-		select {
-		case <-n.stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	again := time.NewTicker(seekAgain)
-	defer again.Stop()
-	for last := (transfer.Target{}); n.Restoring(); {
-		if newest, ok := n.newest(ctx); ok && newest != last {
-			last = newest
-			n.checkpoints.known(newest)
-			n.checkpoints.fetching.Store(newest.Ordinal)
-			n.checkpoints.agent.Fetch(newest)
-		}
-		select {
-		case <-again.C:
-		case <-n.stop:
-			return
-		}
-	}
-}
-
-// Newest is the newest checkpoint that a quorum has and this replica, too; zero if there is none.
-func (n *Node) Newest() (t transfer.Target) {
-	n.checkpoints.mu.Lock()
-	t = n.checkpoints.newest
-	n.checkpoints.mu.Unlock()
-	if n.checkpoints.store.Find(t.Digest) == nil {
-		return transfer.Target{}
-	}
-	return t
-}
-
-// HasLast reports whether the last checkpoint of the epoch is here, whoever else has it.
-func (n *Node) HasLast() bool {
-	cut := n.Ending().Cut
-	if cut == 0 {
-		return false
-	}
-	_, err := n.checkpoints.store.Get(cut)
-	return err == nil
-}
-
-// formerOwners are those of checkpoints that were made in earlier epochs. A replica may have had another number then.
-func (n *Node) formerOwners() (all [][32]byte) {
-	if n.changes == nil {
-		return nil
-	}
-	for _, d := range n.changes.After(0) {
-		if d.Change.Epoch > n.epoch {
-			break
-		}
-		for id := 1; id <= group.MaxReplicas; id++ {
-			all = append(all, ownerOf(n.cfg.Cluster.ID, d.Change.Before, byte(id)))
-		}
-	}
-	return all
-}
-
-// ownerOf is whose checkpoints they are: of a replica, under a configuration.
-func ownerOf(cluster, digest [32]byte, self byte) [32]byte {
-	b := append([]byte("prime-checkpoints-v1\x00"), cluster[:]...)
-	return sha256.Sum256(append(append(b, digest[:]...), self))
+	return state != nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -44,7 +45,7 @@ func (n *Node) Leave() (*Heir, error) {
 		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
 		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
 		late: !feature.StateLossCheck.In(n.cfg.Cluster.Rules) && !n.silent && !n.sawEnd(), restored: n.restored,
-		stores: append(n.formerStores, n.checkpoints.store),
+		stores: append(n.formerStores, n.checkpoints),
 	}, err
 }
 
@@ -75,7 +76,7 @@ func (h *Heir) passTo(n *Node) {
 }
 
 // stores are checkpoint stores whose files are open.
-type stores []*snapshot.Store
+type stores []*checkpoints.Service
 
 func (all stores) close() {
 	for _, s := range all {
@@ -97,7 +98,7 @@ var errBusy = errors.New("the application has not returned from Deliver; its gor
 // inherit takes what goes on from the epoch before, or makes it.
 func (n *Node) inherit(h *Heir, q config.Queues) {
 	if h == nil {
-		n.updates, n.memory = monitor.NewUpdates(), snapshot.NewMemory(ephemeralRoom)
+		n.updates, n.memory = monitor.NewUpdates(), snapshot.NewMemory(checkpoints.EphemeralBytes)
 		n.replies = reply.New(q.ReplyBytes)
 		n.records = delivery.NewRecords(n.cfg.Node.ID, n.epoch, q.WatchBytes, q.DeliverBytes)
 		return

@@ -26,7 +26,6 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
-	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core"
@@ -38,6 +37,7 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -121,16 +121,13 @@ type Node struct {
 	executed    *mailbox[effect.Delivery]
 	records     *delivery.Records
 	deliver     *delivery.Deliverer
-	checkpoints *checkpoints
+	checkpoints *checkpoints.Service
 	replies     *reply.Store
 	trust       *delivery.Trust // nil: the replica is ephemeral
-	history     *history.File   // nil: the application has a way to its state, or the cluster does not change
 	app         application
-	began       uint64 // see historyForPeers
 
 	memory   *snapshot.Memory // has the checkpoints of an ephemeral replica
 	changes  *reconfig.Chain
-	newest   func(context.Context) (transfer.Target, bool)
 	first    uint32     // epoch of the cluster
 	last     host.Ended // of this epoch or the one before, as it was known at the start
 	ending   atomic.Pointer[host.Ending]
@@ -154,8 +151,6 @@ type Node struct {
 	questions             questions
 	unanswered            unanswered
 	idle                  idle
-	ahead                 ahead
-	toldCheckpoint        toldCheckpoint
 
 	stop     chan struct{} // closed when everything has to end
 	loopDone chan struct{}
@@ -222,7 +217,7 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 		executed: newMailbox[effect.Delivery](), changes: o.Changes,
 		stop: make(chan struct{}), loopDone: make(chan struct{}), done: make(chan struct{}), over: make(chan struct{}),
 	}
-	n.first, n.newest = reconfig.FirstEpoch(cfg, o.Changes), o.Newest
+	n.first = reconfig.FirstEpoch(cfg, o.Changes)
 	n.inherit(o.Heir, q)
 	n.monitor = monitor.New(monitor.Options{Config: cfg, Shared: shared, Log: o.Log, Warnings: o.Troubles,
 		Updates: n.updates, Observe: o.Observe})
@@ -246,7 +241,10 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 		}
 	}
 	if err := n.assembleRest(a, local, real, signer, o); err != nil {
-		return nil, errors.Join(err, n.history.Close(), n.folder.Release())
+		if n.checkpoints != nil {
+			n.checkpoints.Close()
+		}
+		return nil, errors.Join(err, n.folder.Release())
 	}
 	if o.Wrap != nil {
 		own, err := keys.signer(cfg) // a signer is used by one goroutine only
@@ -275,23 +273,11 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 			return err
 		}
 	}
-	store, err := n.openStore()
-	if err != nil {
+	if err := n.openCheckpoints(o); err != nil {
 		return err
 	}
-	if err := n.openApplication(a, store, o); err != nil {
+	if err := n.openApplication(a, n.checkpoints.Store()); err != nil {
 		return err
-	}
-	usable := func(ordinal uint64) bool {
-		_, err := store.Get(ordinal)
-		return err == nil && n.outlives(a)
-	}
-	var past *past
-	if n.durable() {
-		l.Log = &host.Log{MaxBytes: int64(n.cfg.Node.Storage.MaxBytes), Keeps: n.outlives(a), Usable: usable}
-		if past, err = n.openLog(l, signer, o, len(store.List())); err != nil {
-			return err
-		}
 	}
 	if n.changes != nil {
 		l.Changes = n.changes
@@ -301,16 +287,22 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 		l.Ending = ending
 		n.ending.Store(&ending)
 	}
+	var past *past
+	if n.durable() {
+		l.Log = &host.Log{MaxBytes: int64(n.cfg.Node.Storage.MaxBytes), Keeps: n.outlives(a), Usable: n.checkpoints.Usable}
+		if past, err = n.openLog(l, signer, o); err != nil {
+			return err
+		}
+	}
 	replica, err := n.shared.NewHost(l)
 	if err != nil {
 		return errors.Join(err, n.journal.close())
 	}
 	n.assembleLoop(replica, real, signer, o)
 	n.remember(past, o)
-	n.openCheckpoints(n.keyring.Group(), store)
 	from := uint64(0)
 	if past != nil {
-		from, past.whole = past.Start.Ordinal, n.history != nil
+		from, past.whole = past.Start.Ordinal, n.checkpoints.History() != nil
 	}
 	deliver := delivery.Options{
 		App: a, Self: n.self, Epoch: n.first, Running: n.epoch, Version: n.cfg.Cluster.ApplicationVersion,
@@ -320,7 +312,8 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 			return all
 		}, Ready: n.executed.ready, Progress: n.loop.nudge, Missed: n.missed,
 		Request: n.RequestTransfer, Asks: n.asks, Replaying: n.loop.restoring.Load, Broke: n.broke, Crash: n.defective,
-		Wrong: n.trust.Wrong(from), History: n.history, Later: n.epoch > n.first && (!n.silent || o.Remains),
+		Wrong: n.trust.Wrong(from), History: n.checkpoints.History(),
+		Later: n.epoch > n.first && (!n.silent || o.Remains),
 		Rules: n.cfg.Cluster.Rules, Admits: n.admits, Uses: n.uses,
 		Cluster: n.cfg.Cluster.ID, LostState: n.blank() || !n.durable(),
 	}
@@ -335,7 +328,6 @@ func (n *Node) openDelivery(o delivery.Options, heir *Heir) error {
 		n.deliver = delivery.New(o)
 	}
 	if err := n.deliver.Err(); err != nil {
-		n.checkpoints.end()
 		return errors.Join(err, n.journal.close())
 	}
 	return nil
@@ -356,7 +348,7 @@ func (n *Node) assembleLoop(replica *host.Host, real *clock.Real, signer *sign.S
 	n.loop.startedAt.Store(math.MaxUint64)
 	n.loop.woken = n.calendar
 	n.loop.certain = n.begun
-	n.loop.begin, n.loop.ends, n.loop.seek = n.goOn, n.ends, func() { n.workers.Go(n.seek) }
+	n.loop.begin, n.loop.ends, n.loop.seek = n.goOn, n.ends, func() { n.workers.Go(n.checkpoints.Seek) }
 	n.egress = &egress{
 		self: n.self, header: n.keyring.Header(n.self), complete: signer.Complete, sign: n.signing(signer), net: n.net,
 		back: n.loop.back, urgent: newMailbox[effect.Send](), rest: newMailbox[effect.Send](), repair: newMailbox[effect.Send](),
@@ -364,7 +356,7 @@ func (n *Node) assembleLoop(replica *host.Host, real *clock.Real, signer *sign.S
 	}
 	n.outlet = &outlet{
 		net: n.net, egress: n.egress, jobs: n.jobs, executed: n.executed, limit: n.cfg.Node.Queues.DeliverBytes,
-		replies: n.replies,
+		replies: n.replies, checkpoints: n.checkpoints, host: replica,
 		backlog: n.records.Waiting, diverged: n.diverged,
 		log: o.Log, monitor: n.monitor, excluded: n.exclude,
 	}
@@ -392,7 +384,7 @@ func (n *Node) signing(signer *sign.Signer) func([]*wire.Envelope) {
 func (n *Node) begin() error {
 	err := n.net.Start(func(from int, class transport.Class, bytes []byte) {
 		if class == transport.Bulk { // nothing of it is signed, and it concerns only the transfer of state
-			n.checkpoints.agent.Deliver(n.checkpoints.ctx, group.ID(from), bytes)
+			n.checkpoints.Deliver(group.ID(from), bytes)
 			return
 		}
 		// Who goes through its log is as good as not there yet. What came meanwhile would be old when it is, and stand
@@ -407,7 +399,8 @@ func (n *Node) begin() error {
 	if err := n.mark(); err != nil {
 		return err
 	}
-	if err := n.trust.Begin(n.checkpoints.stats.Last); err != nil {
+	stats, _ := n.checkpoints.Stats()
+	if err := n.trust.Begin(stats.Last); err != nil {
 		return err
 	}
 	n.workers.Go(n.dropFormer)
@@ -431,7 +424,7 @@ func (n *Node) begin() error {
 	})
 	n.workers.Go(func() { n.egress.run(n.stop) })
 	n.workers.Go(func() { n.jobs.run(n.stop) })
-	n.workers.Go(func() { n.checkpoints.run(n.stop) })
+	n.workers.Go(n.checkpoints.Run)
 	go n.deliver.Deliver(n.stop)
 	go n.runLoop()
 	return nil
@@ -440,9 +433,8 @@ func (n *Node) begin() error {
 // abandon undoes a start that failed before anything was signed.
 func (n *Node) abandon() error {
 	n.pool.Close()
-	n.checkpoints.end()
-	n.checkpoints.store.Close()
-	return errors.Join(n.net.Close(), n.journal.close(), n.history.Close(), n.folder.Release())
+	n.checkpoints.Close()
+	return errors.Join(n.net.Close(), n.journal.close(), n.folder.Release())
 }
 
 // runLoop runs the core. What it finds wrong with itself ends this replica and nobody else's: to its peers it has

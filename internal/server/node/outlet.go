@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/transport"
 )
@@ -23,7 +24,8 @@ type outlet struct {
 	backlog     func() int // bytes of records that the application has not taken and will be given
 	limit       int        // bytes of executed updates that may wait to be recorded before the loop holds back
 	replies     *reply.Store
-	checkpoints *checkpoints
+	checkpoints *checkpoints.Service
+	host        *host.Host
 	monitor     *monitor.Monitor
 	diverged    func(*effect.Divergence) // this replica is wrong: called once
 	log         *slog.Logger
@@ -57,15 +59,7 @@ func (o *outlet) flush(now clock.Instant, out *host.Output) {
 	if len(out.Refused) > 0 {
 		o.replies.Refuse(out.Refused)
 	}
-	if out.Stable != nil {
-		o.checkpoints.stable(*out.Stable)
-	}
-	if out.Lacks != nil {
-		o.checkpoints.lacks(*out.Lacks)
-	}
-	if out.Abandoned != 0 {
-		o.checkpoints.abandon(out.Abandoned)
-	}
+	o.checkpoints.Handle(o.host, out)
 	if out.Diverged != nil {
 		o.diverged(out.Diverged)
 	}
@@ -83,8 +77,8 @@ func (o *outlet) deliver(executed []effect.Delivery) {
 	weight := 0
 	for i := range executed {
 		weight += delivery.Weigh(&executed[i])
-		o.checkpoints.executed(&executed[i])
 	}
+	o.checkpoints.Executed(o.host, executed)
 	o.monitor.Executed(executed)
 	o.executed.put(weight, executed...)
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
@@ -220,6 +221,9 @@ func (l *digestLog) deliver(d effect.Delivery) {
 	}
 }
 
+// Prepare implements delivery.Checkpoints.
+func (*digestLog) Prepare(*delivery.Due) {}
+
 // Miss implements delivery.Checkpoints.
 func (l *digestLog) Miss(d *delivery.Due) { l.t.Errorf("no snapshot at ordinal %d", d.State.Ordinal) }
 
@@ -237,8 +241,7 @@ func (l *digestLog) Make(d *delivery.Due, s app.Snapshot) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	keeper := checkpoints{labels: feature.CheckpointContent.In(l.cluster.Rules)}
-	if err := fill(w, func() bool { return false }, keeper.labelled(d), s); err != nil {
+	if err := checkpoints.Encode(w, l.cluster.Rules, d, s, func() bool { return false }); err != nil {
 		l.t.Fatal(err)
 	}
 	m, err := w.Commit()

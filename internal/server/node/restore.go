@@ -157,7 +157,7 @@ func (l *loop) serveWhileReplaying(stop <-chan struct{}) error {
 func (o *outlet) replayed(out *effect.Output) {
 	o.deliver(out.Deliver)
 	if out.Stable != nil {
-		o.checkpoints.known(transfer.Target{Ordinal: out.Stable.Ordinal, Digest: out.Stable.Digest})
+		o.checkpoints.Known(transfer.Target{Ordinal: out.Stable.Ordinal, Digest: out.Stable.Digest})
 	}
 	for i := range out.Evidence {
 		o.convict(&out.Evidence[i])

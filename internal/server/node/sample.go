@@ -9,7 +9,7 @@ import (
 func (n *Node) Sample() (events.Sample, bool) {
 	restoring := n.Restoring() // first, so that a view from the middle of a replay is not taken for the current one
 	c := n.coreStatus()
-	checkpoints, _ := n.checkpoints.status()
+	checkpoints, _ := n.checkpoints.Stats()
 	s := events.Sample{
 		Epoch: n.epoch, Self: int(n.self), View: c.View, Faulty: c.Blacklist,
 		Quorum: n.Connected() >= n.keyring.Group().Quorum(), Restoring: restoring || n.silent || n.Restoring(),

@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/build"
@@ -52,7 +53,7 @@ type Status struct {
 	Storage     Storage           `json:"storage"`
 	Repair      Repair            `json:"repair"`
 	CatchUp     CatchUp           `json:"catch_up"`
-	Checkpoints Checkpoints       `json:"checkpoints"`
+	Checkpoints checkpoints.Stats `json:"checkpoints"`
 	Transfer    transfer.Progress `json:"transfer"` // of the state of others, if this replica lacks it
 	Queues      Queues            `json:"queues"`
 	Counters    Counters          `json:"counters"`
@@ -101,7 +102,7 @@ func (n *Node) Status() Status {
 	s.Restored = n.changes.Restored()
 	s.CatchUp, s.Ages = monitor.CatchUpOf(&c), n.monitor.Ages()
 	s.Updates = n.monitor.Updates(&s.Judgement)
-	s.Checkpoints, s.Transfer = n.checkpoints.status()
+	s.Checkpoints, s.Transfer = n.checkpoints.Stats()
 	s.Checkpoints.Stable = max(s.Checkpoints.Stable, c.Stable) // that of the core remembers what was before this start
 	s.Queues.SubmitUpdates += c.Pending
 	s.Queues.SubmitBytes += c.Bytes

@@ -10,8 +10,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/wire"
-	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
@@ -53,9 +51,9 @@ func (n *Node) seal(ctx context.Context) (t transfer.Target, here bool, err erro
 	answer := make(chan sealed, 1)
 	look := func(seal func() host.Sealing) {
 		executed, _, _ := n.loop.host.Core().Progress()
-		c, missing := n.checkpoints.store.Get(executed)
-		if missing == nil && !n.loop.host.IsOver() { // the last one has the form of the next epoch
-			answer <- sealed{t: transfer.Target{Ordinal: executed, Digest: c.Digest()}, here: true}
+		t := n.checkpoints.At(executed)
+		if t.Ordinal != 0 && !n.loop.host.IsOver() { // the last one has the form of the next epoch
+			answer <- sealed{t: t, here: true}
 			return
 		}
 		if err := n.deliver.CannotSnapshot(executed); err != nil {
@@ -112,36 +110,6 @@ func (n *Node) beganAfter() uint64 {
 		return d.Change.Survivors.Ordinal
 	}
 	return n.last.Before(n.epoch)
-}
-
-// inherited is the checkpoint with whose state the epoch begins; nil if this replica does not have it.
-func (n *Node) inherited() *snapshot.Checkpoint {
-	store := n.checkpoints.store
-	if d := n.origin(); d != nil {
-		if err := store.Undo(d.Change.Survivors.Ordinal); err != nil {
-			n.log.Warn("cannot remove a checkpoint that a forced reconfiguration rolled back", "why", err)
-		}
-		return store.Find(d.Change.Survivors.Digest)
-	}
-	cut := n.last.Before(n.epoch)
-	from, err := store.Get(cut)
-	if cut == 0 || err != nil {
-		return nil
-	}
-	return from
-}
-
-// parse reads the head of a checkpoint.
-func (c *checkpoints) parse(digest wire.Digest, head []byte) (*delivery.Due, bool, error) {
-	origin := c.origin()
-	if origin == nil || origin.Change.Survivors.Digest != digest {
-		return parseHead(head, c.n)
-	}
-	d, snapshot, err := parseHead(head, 0)
-	if err == nil {
-		d.State, err = host.CarrySurvivors(d.State, origin)
-	}
-	return d, snapshot, err
 }
 
 // GivenUpFile, in a replica's folder, has the updates that the replica had executed and survivors have given up: a line

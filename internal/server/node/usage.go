@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -49,7 +50,7 @@ func (s *stored) hasRecords() bool {
 
 // openApplication checks that the application transfers state like the one that ran here before, and begins its
 // history. A separate process is checked when it attaches.
-func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Options) error {
+func (n *Node) openApplication(a app.Application, store *snapshot.Store) error {
 	process := delivery.IsProcess(a)
 	err := n.readUsage(store, process)
 	if err == nil && !process {
@@ -64,10 +65,9 @@ func (n *Node) openApplication(a app.Application, store *snapshot.Store, o Optio
 		}
 	}
 	if err == nil {
-		err = n.openHistory(a, o)
-	}
-	if err == nil {
-		n.began = n.historyForPeers(a, store)
+		if err = n.checkpoints.OpenHistory(a); err != nil {
+			return fmt.Errorf("%w: %w", ErrStorage, err)
+		}
 		if n.app.used.Way == "" { // so that a later start does not judge by a checkpoint of another application version
 			n.recordUsage(usage{First: n.first, Version: n.cfg.Cluster.ApplicationVersion, Older: n.app.stored != nil})
 		}
@@ -116,7 +116,7 @@ func (n *Node) newestStored(store *snapshot.Store, process bool) *stored {
 	}
 	s := &stored{ordinal: all[len(all)-1].Ordinal}
 	var err error
-	switch s.content, err = contentAt(store, s.ordinal); {
+	switch s.content, err = checkpoints.ContentAt(store, s.ordinal); {
 	case err != nil:
 	case process && s.content == delivery.Nothing: // release 3 could make that before a process had attached
 	case s.hasRecords() && !n.folder.Used(): // it is from a backup

@@ -3,14 +3,10 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/state/snapshot"
-	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/transport/memory"
 )
 
@@ -77,25 +73,6 @@ func TestNoVouchIsNoTrust(t *testing.T) {
 	}
 	if !errors.Is(err, ErrStateLoss) {
 		t.Fatalf("got %v, want ErrStateLoss", err)
-	}
-}
-
-// TestCheckpointRoom: an ephemeral replica whose checkpoint did not fit refuses to vote for a change, until one fits.
-func TestCheckpointRoom(t *testing.T) {
-	c := durableCluster(t)
-	cfg := c.config(1)
-	cfg.Node.Storage.Mode = config.StorageEphemeral
-	n, err := Open(cfg, echo, Options{Transport: memory.NewNetwork(4).Endpoint(1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.CloseNow()
-	n.checkpoints.failed(transfer.Target{Ordinal: 1}, fmt.Errorf("fetch: %w", snapshot.ErrFull))
-	if err := n.Outlives(echo); err == nil || !strings.Contains(err.Error(), "do not fit") {
-		t.Errorf("got %v, want a refusal for lack of memory", err)
-	}
-	if n.checkpoints.noteRoom(nil); n.CheckpointRoom() != nil {
-		t.Errorf("after a checkpoint that fits: %v", n.CheckpointRoom())
 	}
 }
 

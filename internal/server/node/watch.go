@@ -15,6 +15,6 @@ func (n *Node) tickMonitor(clock.Instant) {
 // snapshot, and has dealt with everything up to there.
 func (n *Node) passed(now clock.Instant) {
 	if !n.deliver.Taking() {
-		n.checkpoints.passed(now, n.deliver.Standing().Ordinal)
+		n.checkpoints.Tick(n.loop.host, now, n.deliver.Standing().Ordinal)
 	}
 }

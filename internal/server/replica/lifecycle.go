@@ -156,7 +156,7 @@ func (t *epochRuntime) self() membership.Self {
 	defer l.mu.Unlock()
 	return membership.Self{
 		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: isClosed(t.node.Over()),
-		Newest: t.node.Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory,
+		Newest: t.node.Checkpoints().Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory,
 		Forgetful: isClosed(t.stateLost) || l.anew && t.node.Silent(),
 		Stateless: l.stateless && t.node.Restoring(),
 	}

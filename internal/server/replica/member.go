@@ -37,7 +37,7 @@ func (m member) State() operator.State {
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
 	s.Time = m.node.OrderedTime()
 	membership.SetEnding(&s, m.node.Ending())
-	newest := m.node.Newest()
+	newest := m.node.Checkpoints().Newest()
 	if !m.node.Silent() {
 		membership.Testify(&s, m.node.Testimony(), m.node.Doubtful())
 	}
@@ -94,7 +94,7 @@ const (
 
 // ahead has the replica write its state ahead before it votes: all updates wait for the epoch's last checkpoint.
 func (m member) ahead(wait time.Duration) error {
-	if m.node.Ahead(wait) {
+	if m.node.Checkpoints().Ahead(wait) {
 		return nil
 	}
 	return fmt.Errorf("%w: it is first writing its state to disk, so that the reconfiguration does not delay updates",

@@ -31,7 +31,7 @@ func (r *Replica) look() {
 		cfg := &t.cfg
 		end.look(r, t)
 		r.opening.note(health.NoVotes, member{t, r}.noVotes())
-		r.opening.note(health.CheckpointRoom, errorText(t.node.CheckpointRoom()))
+		r.opening.note(health.CheckpointRoom, errorText(t.node.Checkpoints().CheckRoom()))
 		r.opening.note(health.Descriptors, fewDescriptors(cfg))
 		r.opening.note(health.ClusterFile, mountedSettings(cfg.Dir))
 		folder, forgets := disk(cfg)

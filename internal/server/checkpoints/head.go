@@ -1,4 +1,4 @@
-package node
+package checkpoints
 
 import (
 	"encoding/binary"
@@ -63,16 +63,16 @@ func parseStreamHead(b []byte) (d *delivery.Due, snapshot bool, err error) {
 func hasState(c delivery.Content) bool { return c != delivery.Nothing && c != delivery.Recent }
 
 // labelled is d as the head of this cluster's checkpoints describes it.
-func (c *checkpoints) labelled(d *delivery.Due) *delivery.Due {
+func labelled(d *delivery.Due, labels bool) *delivery.Due {
 	head := *d
-	if !c.labels {
+	if !labels {
 		head.Content = min(d.Content, delivery.Unlabelled)
 	}
 	return &head
 }
 
-// contentAt is what follows the head of a checkpoint in a store; never Unlabelled.
-func contentAt(store *snapshot.Store, ordinal uint64) (delivery.Content, error) {
+// ContentAt is what follows the head of a checkpoint in a store; never Unlabelled.
+func ContentAt(store *snapshot.Store, ordinal uint64) (delivery.Content, error) {
 	from, err := store.Get(ordinal)
 	if err != nil {
 		return 0, err

@@ -1,19 +1,18 @@
-package node
+package checkpoints
 
 import (
-	"log/slog"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
 // A checkpoint that somebody fetches stays, whatever else is needed or asked for.
-//
-//make:test-race
 func TestFetchedCheckpointStays(t *testing.T) {
 	for name, run := range map[string]struct{ needed, fetched, stay []uint64 }{
 		"a start needs two":          {[]uint64{8, 9}, []uint64{1}, []uint64{1, 8}},
@@ -57,8 +56,10 @@ func TestFetchedCheckpointStays(t *testing.T) {
 					t.Fatal("in use:", server.InUse())
 				}
 			}
-			c := &checkpoints{store: store, agent: server, needed: run.needed, log: slog.Default()}
-			c.keep(9, c.pins())
+			s := &Service{store: store, agent: server}
+			stable := &effect.Stable{Ordinal: 9}
+			s.keeper.Handle(needs(run.needed), &host.Output{Output: effect.Output{Stable: stable}})
+			s.prune()
 			for _, o := range run.stay {
 				if _, err := store.Get(o); err != nil {
 					t.Error(err)

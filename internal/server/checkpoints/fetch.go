@@ -1,0 +1,140 @@
+package checkpoints
+
+import (
+	"math"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/keeper"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/mailbox"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/transport"
+)
+
+func (s *Service) newAgent() *transfer.Agent {
+	node, g, strategy := &s.o.Config.Node, s.o.Shared.Group(), transfer.Bandwidth
+	if node.Transfer.Strategy == config.StrategyLatency {
+		strategy = transfer.Latency
+	}
+	return transfer.NewAgent(transfer.AgentOptions{
+		Fetch: transfer.Options{Self: group.ID(node.ID), N: g.N(), F: g.F(), Strategy: strategy,
+			Variant: node.Transfer.Variant, Session: uint64(time.Now().UnixNano()), Store: s.store},
+		Serve: transfer.ServerOptions{N: g.N(), Store: s.store, Rate: transfer.RateFor(s.o.Shared.Limits().OriginRate),
+			Credit: min(transfer.DefaultCredit, node.Network.BudgetBytes/2)},
+		Send: func(to group.ID, frame []byte) {
+			s.o.Transport.Send(int(to), transport.Frame{Class: transport.Bulk, Source: node.ID, Bytes: frame})
+		},
+		Done: s.fetched, Failed: s.fetchFailed,
+	})
+}
+
+// Deliver takes a peer's frame of class transport.Bulk. It blocks while the transfer is behind, until Stop.
+func (s *Service) Deliver(from group.ID, frame []byte) { s.agent.Deliver(s.ctx, from, frame) }
+
+// runFetcher passes the keeper's outputs to the agent, whose methods may wait for the disk.
+func (s *Service) runFetcher() {
+	for real := clock.NewReal(); ; {
+		s.mu.Lock()
+		out, deadline := s.keeper.Flush(real.Now()), s.keeper.Deadline()
+		s.mu.Unlock()
+		if out.Cancel {
+			s.agent.Passed(math.MaxUint64)
+		} else if out.Fetch.Ordinal != 0 {
+			s.agent.Fetch(out.Fetch)
+		}
+		var retry <-chan time.Time
+		if deadline != clock.Never {
+			retry = time.After(deadline.Sub(real.Now()))
+		}
+		select {
+		case <-retry:
+		case <-s.flush:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// fetched passes a complete checkpoint to its consumers.
+func (s *Service) fetched(t transfer.Target, from *snapshot.Checkpoint) {
+	s.noteRoom(nil)
+	c, err := s.read(from)
+	if err == nil && c.Due.State.Ordinal != t.Ordinal {
+		err = errHead
+	}
+	if err != nil {
+		s.o.Log.Error("cannot read a fetched checkpoint; check that all replicas run the same version",
+			"ordinal", t.Ordinal, "why", err)
+		return
+	}
+	s.o.Log.Info("checkpoint fetched", "ordinal", t.Ordinal, "bytes", from.Manifest().TotalBytes)
+	s.step(func(k *keeper.Keeper) {
+		forCore, forApplication := k.Fetched(t)
+		if forCore {
+			s.o.Post(func(h *host.Host, now clock.Instant) { h.Fetched(now, c.Due.State, t.Digest) })
+		}
+		if forApplication {
+			s.arrived = c
+			mailbox.Wake(s.news)
+		}
+	})
+}
+
+func (s *Service) fetchFailed(t transfer.Target, err error) {
+	s.noteRoom(err)
+	s.o.Log.Error("cannot fetch a checkpoint; retrying", "ordinal", t.Ordinal, "why", err)
+}
+
+// Seek fetches the state with which the replica joins its epoch. It returns when the core has a state, or after Stop.
+func (s *Service) Seek() {
+	for joined := false; !joined; {
+		if t, ok := s.o.Newest(s.ctx); ok {
+			s.step(func(k *keeper.Keeper) { k.Join(t) })
+		}
+		if !s.pause(keeper.RetryInterval) {
+			return
+		}
+		s.step(func(k *keeper.Keeper) { joined = k.Joined() })
+	}
+}
+
+// pause waits, and returns false after Stop.
+func (s *Service) pause(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-s.ctx.Done():
+		return false
+	}
+}
+
+// Await implements delivery.Checkpoints.
+func (s *Service) Await(bool) <-chan struct{} {
+	s.step(func(k *keeper.Keeper) {
+		k.Withdraw(keeper.Application)
+		s.arrived = nil
+	})
+	return s.news
+}
+
+// Fetch implements delivery.Checkpoints.
+func (s *Service) Fetch(t transfer.Target) {
+	s.step(func(k *keeper.Keeper) { k.Request(keeper.Application, t) })
+}
+
+// Awaited implements delivery.Checkpoints.
+func (s *Service) Awaited() (newest transfer.Target, here *delivery.Checkpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keeper.Stable(), s.arrived
+}
+
+// Lend implements delivery.Checkpoints.
+func (s *Service) Lend(c *delivery.Checkpoint) {
+	s.step(func(k *keeper.Keeper) { k.Lend(c.Due.State.Ordinal) })
+}

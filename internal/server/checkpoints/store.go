@@ -1,0 +1,140 @@
+package checkpoints
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/state/transfer"
+)
+
+func storeOptions(cfg config.Config) snapshot.Options {
+	return snapshot.Options{Dir: filepath.Join(cfg.Dir, Directory),
+		Owner: ownerOf(cfg.Cluster.ID, cfg.Cluster.Digest(), byte(cfg.Node.ID))}
+}
+
+// ownerOf identifies a replica under a configuration.
+func ownerOf(cluster, digest [32]byte, self byte) [32]byte {
+	b := append([]byte("prime-checkpoints-v1\x00"), cluster[:]...)
+	return sha256.Sum256(append(append(b, digest[:]...), self))
+}
+
+// formerOwners are the owners of checkpoints from earlier epochs, in which the replica may have had another number.
+func (s *Service) formerOwners() (all [][32]byte) {
+	if s.o.Changes == nil {
+		return nil
+	}
+	c := &s.o.Config.Cluster
+	for _, d := range s.o.Changes.After(0) {
+		for id := 1; id <= group.MaxReplicas && d.Change.Epoch <= c.Epoch; id++ {
+			all = append(all, ownerOf(c.ID, d.Change.Before, byte(id)))
+		}
+	}
+	return all
+}
+
+// Store returns the stored checkpoints.
+func (s *Service) Store() *snapshot.Store { return s.store }
+
+// At returns the stored checkpoint of an ordinal; zero if there is none.
+func (s *Service) At(ordinal uint64) transfer.Target {
+	c, err := s.store.Get(ordinal)
+	if err != nil {
+		return transfer.Target{}
+	}
+	return transfer.Target{Ordinal: ordinal, Digest: c.Digest()}
+}
+
+// Has reports whether the checkpoint of an ordinal is stored.
+func (s *Service) Has(ordinal uint64) bool { return s.At(ordinal).Ordinal != 0 }
+
+func (s *Service) stable() transfer.Target {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keeper.Stable()
+}
+
+// Newest returns the newest stable checkpoint if it is stored, and otherwise zero.
+func (s *Service) Newest() transfer.Target {
+	if t := s.stable(); s.At(t.Ordinal) == t {
+		return t
+	}
+	return transfer.Target{}
+}
+
+// forced is the forced reconfiguration that began this epoch, or nil.
+func (s *Service) forced() *reconfig.Document {
+	return reconfig.Origin(s.o.Changes, s.o.Config.Cluster.Epoch)
+}
+
+// Attestation describes a stable checkpoint of this epoch for a backup.
+func (s *Service) Attestation(ordinal uint64) (a reconfig.Attestation, ok bool) {
+	stable, t := s.stable(), s.At(ordinal)
+	if t.Ordinal == 0 || ordinal < s.o.Began || ordinal >= stable.Ordinal && t != stable {
+		return a, false
+	}
+	a = reconfig.Attestation{Ordinal: ordinal, Digest: t.Digest, Form: reconfig.FormOf(s.o.Config.Cluster)}
+	if d := s.forced(); d != nil && d.Change.Survivors.Digest == a.Digest {
+		a.Form = d.Change.Survivors.Form
+	}
+	return a, true
+}
+
+// ForReaders describes the newest stable checkpoint; zero if there is none. It returns false if that checkpoint cannot
+// be read here. It may wait for the disk.
+func (s *Service) ForReaders() (c follower.Checkpoint, ok bool) {
+	newest := s.stable()
+	if newest.Ordinal == 0 {
+		return c, true
+	}
+	if last := s.told.Load(); last != nil && last.Digest == newest.Digest {
+		return *last, true
+	}
+	here := s.store.Find(newest.Digest)
+	if here == nil {
+		return c, false
+	}
+	block, err := here.AppendBlock(nil, 0)
+	if err != nil {
+		return c, false
+	}
+	due, _, err := parseStreamHead(block)
+	if err != nil {
+		return c, false
+	}
+	told := follower.Checkpoint{Ordinal: newest.Ordinal, Digest: newest.Digest, Sum: due.Digest, Records: due.Records,
+		Snapshot: hasState(due.Content)}
+	s.told.Store(&told)
+	return told, true
+}
+
+// keepRecords holds the records after a stable checkpoint for followers, up to four checkpoint intervals of them.
+func (s *Service) keepRecords(after uint64) {
+	limit := 0
+	if c := &s.o.Config; c.Cluster.HasReaders() {
+		limit = 4 * max(c.Cluster.Limits.CheckpointBytes, c.Node.Queues.WatchBytes)
+	}
+	s.o.Records.KeepFrom(after, limit)
+}
+
+// CheckRoom returns an error if the memory of an ephemeral replica cannot hold a stable checkpoint and the next one.
+func (s *Service) CheckRoom() error {
+	if stats, _ := s.Stats(); s.durable() || !s.full.Load() && stats.Bytes <= EphemeralBytes/2 {
+		return nil
+	}
+	return fmt.Errorf("r%d cannot keep checkpoints: it is ephemeral, and they do not fit in its %d MiB of memory, so it "+
+		"can neither catch up from one nor enter the next epoch; make it durable", s.o.Config.Node.ID, EphemeralBytes>>20)
+}
+
+// noteRoom records whether a checkpoint that was written or fetched fitted into the store.
+func (s *Service) noteRoom(err error) {
+	if err == nil || errors.Is(err, snapshot.ErrFull) {
+		s.full.Store(err != nil)
+	}
+}
