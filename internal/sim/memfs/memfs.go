@@ -163,8 +163,11 @@ func (m *FS) Bytes(path string) []byte {
 	return b
 }
 
-// Damage flips the lowest bit of a byte, both in the cache and on the disk.
-func (m *FS) Damage(path string, offset int64) error {
+// Damage flips the lowest bit of a byte.
+func (m *FS) Damage(path string, offset int64) error { return m.Flip(path, offset, 1) }
+
+// Flip inverts some bits of a byte, both in the cache and on the disk.
+func (m *FS) Flip(path string, offset int64, mask byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p, err := m.find(path, true)
@@ -176,7 +179,7 @@ func (m *FS) Damage(path string, offset int64) error {
 	}
 	for _, c := range []*content{&p.node.data, &p.node.synced} {
 		if b := []byte{0}; c.read(b, offset) == 1 {
-			c.write([]byte{b[0] ^ 1}, offset)
+			c.write([]byte{b[0] ^ mask}, offset)
 		}
 	}
 	return nil
