@@ -1,0 +1,113 @@
+package sweep
+
+import (
+	"bytes"
+	"io"
+	"sync"
+
+	"github.com/primebft/prime/app"
+)
+
+// Application is a kind of application that the sweep runs. It keeps its state in Process.Ledger.
+type Application struct {
+	Name string // without commas or spaces
+	// Way selects the operations that the application supports. With app.OwnWay, the cluster has no follower.
+	Way app.Way
+	// New is called at each start of a replica or follower. An error counts as an exit of the process.
+	New func(p *Process) (app.Application, error)
+}
+
+// Process is one run of a replica or follower, as its application sees it.
+type Process struct {
+	ID     int       // of the replica; 0 for a follower
+	Dir    string    // its data directory, on a file system of package vfs
+	Ledger *Ledger   // the state that the sweep checks; empty at the start
+	Disk   *sync.Map // the application's durable storage, which survives all but the loss of the disk
+	Shared *sync.Map // common to all applications of the cluster
+
+	machine  *machine
+	killed   chan struct{}
+	cleanups []func()
+}
+
+// Commit is a transaction of the application's own storage, at which the sweep may inject a fault. The application
+// must modify Disk only if the result is nil.
+func (p *Process) Commit(name string) error {
+	if err := p.machine.cluster.injector.before(p.machine, kindCommit, "database/"+name); err != nil {
+		return err
+	}
+	if isClosed(p.killed) {
+		return errKilled
+	}
+	return nil
+}
+
+// Killed returns a channel that is closed when the process has crashed or exited.
+func (p *Process) Killed() <-chan struct{} { return p.killed }
+
+// Cleanup registers a function that runs after the replica or follower was closed. Call it only during New.
+func (p *Process) Cleanup(f func()) { p.cleanups = append(p.cleanups, f) }
+
+// Fatalf fails the scenario. Any goroutine may call it.
+func (p *Process) Fatalf(format string, args ...any) {
+	p.machine.cluster.fatalf(p.machine.name+": "+format, args...)
+}
+
+// Applications returns the applications of `make sweep`.
+func Applications() []Application {
+	return []Application{
+		{Name: "snapshots", Way: app.EnginesWay, New: func(p *Process) (app.Application, error) { return p.Ledger, nil }},
+		{Name: "plain", Way: app.NoWay, New: func(p *Process) (app.Application, error) {
+			return app.Func(p.Ledger.Execute), nil
+		}},
+		{Name: "database", Way: app.EnginesWay, New: openDatabase},
+	}
+}
+
+// database is a model of a database with durable transactions.
+type database struct {
+	process  *Process
+	position []byte
+}
+
+// committed is the durable content of a database.
+type committed struct {
+	entries  []entry
+	position []byte
+}
+
+func openDatabase(p *Process) (app.Application, error) {
+	stored, _ := p.Disk.Load("database")
+	c, _ := stored.(committed)
+	p.Ledger.set(c.entries)
+	return app.Durable(&database{p, c.position}), nil
+}
+
+func (d *database) transact(name string, change func() error) error {
+	err := d.process.Commit(name)
+	if err == nil {
+		err = change()
+		d.process.Disk.Store("database", committed{d.process.Ledger.get(), d.position})
+	}
+	return err
+}
+
+func (d *database) Position() ([]byte, error) { return d.position, d.process.Commit("position") }
+
+func (d *database) Snapshot() (app.Snapshot, error) { return d.process.Ledger.Snapshot() }
+
+func (d *database) Apply(batch []app.Record, position []byte) (results [][]byte, err error) {
+	err = d.transact("apply", func() error {
+		results, d.position = d.process.Ledger.Deliver(batch), bytes.Clone(position)
+		return nil
+	})
+	return results, err
+}
+
+func (d *database) Clear() error {
+	return d.transact("clear", func() error { d.process.Ledger.Clear(); return nil })
+}
+
+func (d *database) Restore(from io.Reader) error {
+	return d.transact("restore", func() error { return d.process.Ledger.Restore(from) })
+}

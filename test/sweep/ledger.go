@@ -1,0 +1,170 @@
+package sweep
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/primebft/prime/app"
+)
+
+// entry is an executed update.
+type entry struct {
+	Update, Ordinal uint64
+	Index           uint32
+}
+
+// Ledger is a state machine that lists the updates that it has executed. It fails the scenario as soon as it executes
+// an update twice, or differs from any other ledger. It is an app.Snapshotter, and is safe for concurrent use.
+type Ledger struct {
+	process *Process
+	history *history
+	padding int // bytes that each entry adds to a snapshot
+
+	mu      sync.Mutex
+	entries []entry
+}
+
+// Execute executes one update, and returns its result.
+func (l *Ledger) Execute(r app.Record) []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := entry{Ordinal: r.Ordinal, Index: r.Index}
+	if len(r.Payload) >= 8 {
+		e.Update = binary.BigEndian.Uint64(r.Payload)
+	}
+	if !bytes.Equal(r.Payload, payload(e.Update)) {
+		l.process.Fatalf("record %v has a payload that no client submitted: %.32x", r.Position(), r.Payload)
+	}
+	if err := l.history.execute(len(l.entries), e); err != nil {
+		l.process.Fatalf("%v", err)
+	}
+	l.entries = append(l.entries, e)
+	return e.result()
+}
+
+// Deliver implements app.Application.
+func (l *Ledger) Deliver(batch []app.Record) [][]byte { return app.Func(l.Execute).Deliver(batch) }
+
+// Bytes returns the state in the form that Restore reads.
+func (l *Ledger) Bytes() []byte { return l.encode(l.get()) }
+
+func (l *Ledger) encode(entries []entry) []byte {
+	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(entries)*(20+l.padding)), uint32(len(entries)))
+	for _, e := range entries {
+		b = append(append(b, e.result()...), bytes.Repeat([]byte{byte(e.Update)}, l.padding)...)
+	}
+	return b
+}
+
+// Snapshot implements app.Snapshotter.
+func (l *Ledger) Snapshot() (app.Snapshot, error) { return app.Bytes(l.Bytes()), nil }
+
+// Restore implements app.Snapshotter.
+func (l *Ledger) Restore(from io.Reader) error {
+	b, err := io.ReadAll(from)
+	if err != nil {
+		return err
+	}
+	entries := l.history.executed()
+	if len(b) >= 4 {
+		entries = entries[:min(len(entries), int(binary.BigEndian.Uint32(b)))]
+	}
+	if !bytes.Equal(b, l.encode(entries)) {
+		l.process.Fatalf("Restore received %d bytes that no application has written", len(b))
+	}
+	l.set(entries)
+	return nil
+}
+
+// Clear returns the ledger to its initial state.
+func (l *Ledger) Clear() { l.set(nil) }
+
+func (l *Ledger) get() []entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clip(l.entries)
+}
+
+func (l *Ledger) set(entries []entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.entries = slices.Clip(entries)
+}
+
+// payload returns the content of an update. Every third one spans several sectors, so that its writes can be torn.
+func payload(update uint64) []byte {
+	b := binary.BigEndian.AppendUint64(nil, update)
+	if update%3 == 0 {
+		return bytes.Repeat(b, 600)
+	}
+	return b
+}
+
+func (e entry) result() []byte {
+	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, e.Update), e.Ordinal)
+	return binary.BigEndian.AppendUint32(b, e.Index)
+}
+
+// history is the one order of updates. The first application that executes an update fixes its place, so an update
+// cannot be lost or moved afterwards, even if it was not acknowledged yet.
+type history struct {
+	mu      sync.Mutex
+	entries []entry
+	refused []uint64 // updates that must never be executed
+}
+
+// execute checks an update that an application executes after count others.
+func (h *history) execute(count int, e entry) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch at := h.find(e.Update); {
+	case at >= 0 && at < count:
+		return fmt.Errorf("an update was executed twice: %+v and %+v", h.entries[at], e)
+	case count > len(h.entries):
+		return fmt.Errorf("%+v was executed on a state that the cluster has discarded", e)
+	case count < len(h.entries) && h.entries[count] != e:
+		return fmt.Errorf("an update was lost or moved: %+v was executed in place of %+v", e, h.entries[count])
+	case slices.Contains(h.refused, e.Update):
+		return fmt.Errorf("a refused update was executed: %+v", e)
+	case count == len(h.entries):
+		h.entries = append(h.entries, e)
+	}
+	return nil
+}
+
+// acknowledge checks the outcome that a submitter received. Only e.Update is known if the result was lost.
+func (h *history) acknowledge(e entry, result []byte, lost bool) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch at := h.find(e.Update); {
+	case at < 0:
+		return fmt.Errorf("update %d was acknowledged, but not executed", e.Update)
+	case !lost && (h.entries[at] != e || !bytes.Equal(result, e.result())):
+		return fmt.Errorf("%+v was acknowledged as %+v, with the result %x", h.entries[at], e, result)
+	}
+	return nil
+}
+
+// refuse records that a submitter was told that its update was not accepted.
+func (h *history) refuse(update uint64) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.refused = append(h.refused, update); h.find(update) >= 0 {
+		return fmt.Errorf("update %d was executed, but reported as refused", update)
+	}
+	return nil
+}
+
+func (h *history) find(update uint64) int {
+	return slices.IndexFunc(h.entries, func(e entry) bool { return e.Update == update })
+}
+
+func (h *history) executed() []entry {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clip(h.entries)
+}

@@ -1,0 +1,353 @@
+package sweep
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/manage"
+)
+
+// operation is a procedure that a fault interrupts. Its run function prepares the cluster, arms the injector, and
+// starts the procedure.
+type operation struct {
+	name    string
+	run     func(*cluster)
+	targets []string  // replicas at whose file operations faults occur, besides the follower; m1 is the first leader
+	down    string    // the replica that is down in scopeDown
+	ways    []app.Way // of the applications that support it; nil: all
+
+	// losesState says that the first target has no state. Damage at another replica would exceed f.
+	losesState  bool
+	checkpoints bool // every eight ordinals
+	padding     int  // see Ledger
+	rules       int  // 0: those of a new cluster
+}
+
+var (
+	m4AndLeader = []string{"m4", "m1"}
+	withState   = []app.Way{app.EnginesWay, app.OwnWay}
+)
+
+var operations = []*operation{
+	{name: "reconfigure", run: reconfigure, targets: m4AndLeader, down: "m3"},
+	{name: "restart", run: restart, targets: m4AndLeader, down: "m3", checkpoints: true},
+	{name: "load", run: load, targets: m4AndLeader, down: "m3", checkpoints: true},
+	{name: "rotate", run: rotate, targets: m4AndLeader, down: "m3", losesState: true},
+	{name: "first-start", run: firstStart, targets: m4AndLeader, down: "m3"},
+	{name: "transfer", run: transfer, targets: m4AndLeader, down: "m3", checkpoints: true, padding: 10 << 10,
+		ways: withState},
+	{name: "replace", run: replace, targets: []string{"m8", "m1"}, down: "m3", losesState: true},
+	{name: "restore", run: restore, targets: []string{"m8", "m5"}, down: "m7", losesState: true,
+		ways: []app.Way{app.EnginesWay}},
+	{name: "force", run: force, targets: []string{"m8", "m1"}, down: "m7", losesState: true, ways: withState},
+	{name: "migrate", run: migrate, targets: m4AndLeader, down: "m3", rules: 6},
+	{name: "missed-epochs", run: missedEpochs, targets: m4AndLeader[:1], down: "m3"},
+	{name: "lost-disk", run: lostDisk, targets: m4AndLeader[:1], down: "m3", losesState: true},
+	{name: "old-copy", run: oldCopy, targets: m4AndLeader[:1], down: "m3", losesState: true},
+}
+
+func findOperation(name string) *operation {
+	if i := slices.IndexFunc(operations, func(o *operation) bool { return o.name == name }); i >= 0 {
+		return operations[i]
+	}
+	return nil
+}
+
+func (o *operation) supports(a Application) bool {
+	return o.ways == nil || slices.Contains(o.ways, a.Way)
+}
+
+// keyArchive lists the files of a replica that the manual tells operators to back up.
+var keyArchive = []string{config.ClusterFile, config.NodeFile, config.KeyFile, "operators.toml"}
+
+func firstStart(c *cluster) {
+	c.injector.arm()
+	startAll(c.members...)
+	c.load(2)
+}
+
+// restart stops the targets gracefully and starts them again. The variants cover the first epoch and a later one, with
+// and without a checkpoint.
+func restart(c *cluster) {
+	c.boot()
+	if v := c.scenario.Variant; v == variantLogDisk || v == variantNames {
+		c.change()
+		c.settle("in the second epoch")
+	}
+	if v := c.scenario.Variant; v == variantLogDisk || v == variantDatagrams {
+		c.advance(18)
+	}
+	c.injector.arm()
+	restarted := append([]*machine{c.machine("m1"), c.machine("m4")}, c.followers()...)
+	stopAll(restarted...)
+	startAll(restarted...)
+	c.load(2)
+}
+
+// migrate starts all replicas from directories in the format of release 4, whose JSON files have no checksums.
+func migrate(c *cluster) {
+	c.boot()
+	if v := c.scenario.Variant; v == variantLogDisk || v == variantNames {
+		c.change()
+		c.settle("in the second epoch")
+	}
+	stopAll(c.members...)
+	for _, m := range c.members[:4] {
+		m.boot(nil)
+		old := tree{}
+		for name, content := range c.readTree(m.dir) {
+			var fields map[string]json.RawMessage
+			if json.Unmarshal(content, &fields) == nil && fields["crc32c"] != nil {
+				delete(fields, "crc32c")
+				old[name], _ = json.Marshal(fields) // it was just parsed
+			}
+		}
+		m.write(old)
+	}
+	firstStart(c)
+}
+
+func load(c *cluster) {
+	c.boot()
+	c.injector.arm()
+	c.load(18)
+}
+
+func reconfigure(c *cluster) {
+	c.boot()
+	if c.scenario.Variant == variantLogDisk { // the logs of later epochs are placed and removed differently
+		c.change()
+		c.settle("in the second epoch")
+	}
+	c.injector.arm()
+	c.load(4)
+	c.change(c.absent()...)
+}
+
+func missedEpochs(c *cluster) {
+	c.boot()
+	late := append([]*machine{c.machine("m4")}, c.followers()...)
+	stopAll(late...)
+	for range 2 {
+		c.change(4)
+		c.advance(1)
+	}
+	c.injector.arm()
+	startAll(late...)
+	c.load(1)
+}
+
+// transfer starts a replica and a follower that have missed more ordinals than their peers keep.
+func transfer(c *cluster) {
+	c.boot()
+	late := append([]*machine{c.machine("m4")}, c.followers()...)
+	stopAll(late...)
+	c.advance(34)
+	time.Sleep(1500 * time.Millisecond) // the peers discard the messages that they have queued
+	c.injector.arm()
+	startAll(late...)
+	c.load(1)
+}
+
+// rotate is prime recover.
+func rotate(c *cluster) {
+	c.boot()
+	m := c.machine("m4")
+	m.stop()
+	m.command = func() error {
+		cfg, err := prime.LoadConfig(m.dir)
+		if err != nil {
+			return err
+		}
+		return prime.Forget(cfg, "the sweep rotates the key")
+	}
+	c.startForRotation(m)
+}
+
+func lostDisk(c *cluster) {
+	m := c.machine("m4")
+	archive := c.readTree(m.dir)
+	maps.DeleteFunc(archive, func(name string, _ []byte) bool { return !slices.Contains(keyArchive, name) })
+	c.boot()
+	m.stop()
+	m.install(archive)
+	c.startForRotation(m)
+}
+
+// oldCopy starts a replica from a copy of its directory that lacks its last messages.
+func oldCopy(c *cluster) {
+	c.boot()
+	m := c.machine("m4")
+	old := c.readTree(m.dir)
+	c.must(c.submitAt(m))
+	c.settle("after the copy")
+	m.stop()
+	m.install(old)
+	c.startForRotation(m)
+}
+
+func (c *cluster) startForRotation(m *machine) {
+	c.epoch++
+	c.injector.arm()
+	m.start()
+	c.load(2)
+}
+
+func replace(c *cluster) {
+	c.boot()
+	old, added := c.machine("m4"), c.machine("m8")
+	next := c.prepare(manage.Change{Edits: c.replaceWith(added), Absent: c.absent()})
+	added.install(c.join(added, next))
+	c.injector.arm()
+	added.start()
+	c.load(2)
+	c.commit()
+	c.settle("after the replacement")
+	old.stop()
+}
+
+// force replaces two replicas that are lost for good. The survivors have all updates, so none may be discarded.
+func force(c *cluster) {
+	c.boot()
+	stopAll(c.machines[2:4]...)
+	added := c.machines[6:8]
+	c.manager.Confirm = func(_ string, plan manage.Plan) error {
+		if len(plan.Next.Replicas) < 4 {
+			return errors.New("the plan removes a survivor that is restarting")
+		}
+		return nil
+	}
+	edits := c.replaceWith(added...)
+	c.injector.arm()
+	next := c.prepare(manage.Change{Edits: edits, Survivors: true})
+	for _, m := range added {
+		m.fs.SetHook(nil) // copying the files is not part of the product
+		m.install(c.join(m, next))
+		m.hook()
+	}
+	c.commit()
+	startAll(added...)
+	c.load(2)
+}
+
+// restore starts a new cluster from a backup. m8 is not given the file, and fetches the state.
+func restore(c *cluster) {
+	c.boot()
+	file, signed := filepath.Join(operatorRoot, c.name("backup")), filepath.Join(operatorRoot, c.name("restore"))
+	ctx, trust := context.Background(), c.manager.Dir
+	c.manager.Timeout = time.Minute
+	_, err := c.manager.Backup(ctx, file, manage.BackupOptions{})
+	c.must(err)
+	stopAll(c.members...)
+	c.create(c.machines[4:8])
+	restored, err := c.manager.Restore(ctx, file, manage.RestoreOptions{Trust: trust, Signed: signed}, c.operatorKey)
+	c.must(err)
+	c.distribute(restored.Next)
+	c.machine(followerName).appDisk.Clear() // a database belongs to one cluster
+	for i, file := range []string{file, file, file, ""} {
+		m := c.members[i]
+		m.command = func() error {
+			_, err := manage.Cluster{Dir: m.dir}.Restore(ctx, file, manage.RestoreOptions{Signed: signed})
+			return err
+		}
+	}
+	firstStart(c)
+}
+
+// boot starts the cluster, and has m4 and m1 sign updates of their own.
+func (c *cluster) boot() {
+	startAll(c.members...)
+	c.settle("at the first start")
+	c.must(c.submitAt(c.machine("m4")))
+	c.advance(1)
+	c.settle("after the first updates")
+}
+
+// advance orders a number of ordinals.
+func (c *cluster) advance(ordinals int) {
+	for range ordinals {
+		c.must(c.submitAt(c.members[0]))
+	}
+}
+
+// absent returns the ID of the replica that is down, if any.
+func (c *cluster) absent() []int {
+	if c.scenario.Scope == scopeDown {
+		return []int{c.machine(c.operation.down).id}
+	}
+	return nil
+}
+
+// change changes a setting. Like an operator, it repeats a command that fails.
+func (c *cluster) change(absent ...int) {
+	c.epoch++
+	edits := config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 70000+c.epoch)}}
+	c.operate("the reconfiguration", func(ctx context.Context) error {
+		_, err := c.manager.Reconfigure(ctx, manage.Change{Edits: edits, Absent: absent}, c.operatorKey)
+		return err
+	})
+}
+
+const changeFile = operatorRoot + "/change.json"
+
+// prepare signs a change for commit, and returns the configuration that it leads to.
+func (c *cluster) prepare(change manage.Change) (next config.Cluster) {
+	c.epoch++
+	change.Out = changeFile
+	c.operate("planning the reconfiguration", func(ctx context.Context) error {
+		result, err := c.manager.Reconfigure(ctx, change, c.operatorKey)
+		if err == nil {
+			next = result.Next
+		}
+		return err
+	})
+	return next
+}
+
+func (c *cluster) commit() {
+	c.operate("the reconfiguration", func(ctx context.Context) error {
+		_, err := c.manager.Submit(ctx, changeFile)
+		return err
+	})
+}
+
+func (c *cluster) operate(what string, command func(context.Context) error) {
+	c.retry(what, func(ctx context.Context) error {
+		err := command(ctx)
+		c.log.Info("SWEEP: "+what, "error", err)
+		if err != nil {
+			time.Sleep(2 * restartDelay)
+		}
+		return err
+	})
+}
+
+// replaceWith creates keys for new machines, and makes them members in place of those with the same IDs.
+func (c *cluster) replaceWith(added ...*machine) (edits config.Edits) {
+	for _, m := range added {
+		r, _, err := config.Keygen(filepath.Join(operatorRoot, c.name(m.name)), m.replica())
+		c.must(err)
+		c.members[m.id-1].removed.Store(true)
+		edits.Replace, c.members[m.id-1] = append(edits.Replace, r), m
+	}
+	return edits
+}
+
+// join returns the files with which a machine from replaceWith starts.
+func (c *cluster) join(m *machine, next config.Cluster) tree {
+	dir := filepath.Join(operatorRoot, c.name(m.name))
+	_, err := config.JoinRunning(dir, next, c.node)
+	c.must(errors.Join(err, manage.InstallOperators(dir, c.operators())))
+	defer func() { c.must(vfs.RemoveAll(dir)) }()
+	return c.readTree(dir)
+}
