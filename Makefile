@@ -15,7 +15,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: attacks database help tags explore latency vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
-.PHONY: etcd-upgrade etcd-compaction lockservice
+.PHONY: etcd-upgrade etcd-compaction lockservice sweep
 
 .DEFAULT_GOAL := build
 
@@ -121,6 +121,11 @@ gates: ## Run the part of test-all without the race detector: simulations, real 
 	CGO_ENABLED=0 GODEBUG=cpu.adx=off $(GO) test -count=1 -vet=off ./internal/crypto/edtable
 	CGO_ENABLED=0 $(GO) test -tags purego -vet=off ./internal/crypto/edtable
 	CGO_ENABLED=0 $(GO) -C test/database test -count=1 -timeout 30m ./...
+
+# docs/internals/sweep.md lists the flags. `make test-all` runs the first few hundred scenarios.
+SWEEP ?= -complete
+sweep: ## Inject a crash or I/O error at each file operation of whole replicas (SWEEP='-stop -fault=eio')
+	CGO_ENABLED=0 $(GO) test -C test/sweep -vet=off -timeout 0 -run '^TestSweep$$' -scenarios=10000 $(SWEEP)
 
 database: ## Kill replicas whose application has 1 GiB in bbolt; needs 15 GB of disk
 	PRIME_DATABASE_GIB=1 $(GO) -C test/database test -count=1 -v -timeout 60m .
@@ -268,7 +273,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 nightly: test test-all race sizes packages bugs explore latency upgrades cross ## Run both tiers and the long checks
-	$(MAKE) attacks
+	$(MAKE) attacks sweep
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000

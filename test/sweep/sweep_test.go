@@ -1,8 +1,14 @@
+//go:build !race
+
 package sweep
 
 import "testing"
 
-// TestSweep runs every operation, and a few faults. `make sweep` runs it with more scenarios.
+// TestSweep runs the first scenarios of `make sweep`.
 func TestSweep(t *testing.T) {
-	Run(t, Options{Applications: Applications(), Scenarios: 10})
+	o := Options{Applications: Applications(), Scenarios: 300}
+	if testing.Short() {
+		o.Scenarios, o.Operation = 6, "reconfigure"
+	}
+	Run(t, o)
 }
