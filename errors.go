@@ -66,7 +66,7 @@ var (
 	ErrEpochEnded = replica.ErrEpochEnded
 	// ErrStateLoss means that the replica may have lost state on which its votes were based, and can neither rule that
 	// out nor rotate its key. It refuses to start, or stops before it signs anything.
-	ErrStateLoss = node.ErrStateLoss
+	ErrStateLoss = replica.ErrStateLoss
 	// ErrNoBarrier means that Barrier cannot reach the client ports of a quorum, which it needs with [WithTransport] or
 	// without direct links.
 	ErrNoBarrier = replica.ErrNoBarrier

@@ -39,7 +39,10 @@ func Load(dir string) (Config, error) {
 		c.Share, errs[4] = ReadShare(filepath.Join(dir, ShareFile))
 	}
 	if errors.Join(errs[:3]...) == nil && (c.Cluster.Epoch > 1 || c.Device != nil) {
-		_ = c.FindSelf() || c.FindPermanent() // what is wrong with it comes next
+		var keys Keys
+		if keys, errs[2] = ReadKeys(dir); errs[2] == nil && !keys.FindSelf(&c) {
+			keys.FindPermanent(&c) // crossCheck reports a key that is not a member's
+		}
 	}
 	if errors.Join(errs[0], errs[1]) == nil {
 		for _, p := range c.crossCheck() {

@@ -61,26 +61,46 @@ func ReadPermanent(path string) (Permanent, error) {
 }
 
 // readKey reads a private key, or where it is. remedy is for a file that does not exist.
-func readKey(path, remedy string) (none Permanent, err error) {
-	if info, err := vfs.Stat(path); err == nil && !info.Mode().IsRegular() { // opening a pipe would wait for its other end
-		return none, &Problem{File: path, What: "it is not a file", Remedy: "put the private key there"}
+func readKey(path, remedy string) (Permanent, error) {
+	p, invalid, err := loadKey(path)
+	if err != nil {
+		return p, unreadable(path, err, remedy)
+	}
+	return p, invalid
+}
+
+// loadKey distinguishes a file without a usable key from an error of the file system.
+func loadKey(path string) (p Permanent, invalid, err error) {
+	info, err := vfs.Stat(path)
+	if err != nil {
+		return p, nil, err
+	}
+	if !info.Mode().IsRegular() { // opening a pipe would wait for its other end
+		return p, &Problem{File: path, What: "it is not a file", Remedy: "put the private key there"}, nil
 	}
 	f, err := vfs.Open(path)
 	if err != nil {
-		return none, unreadable(path, err, remedy)
+		return p, nil, err
 	}
 	defer f.Close()
-	exposed := private(path, f)
+	if info, err = f.Stat(); err != nil {
+		return p, nil, err
+	}
 	data, err := io.ReadAll(io.LimitReader(f, 16*kib))
 	if err != nil {
-		return none, unreadable(path, err, "")
+		return p, nil, err
 	}
+	p, invalid = parseKeyFile(path, data, info)
+	return p, invalid, nil
+}
+
+func parseKeyFile(path string, data []byte, info fs.FileInfo) (none Permanent, err error) {
 	block, rest := pem.Decode(textfile.Text(data))
 	if block != nil && block.Type == pemPublicKey {
 		device, err := parseDevice(path, block, rest)
 		return Permanent{Device: device}, err
 	}
-	if exposed != nil {
+	if exposed := checkKeyMode(path, info); exposed != nil {
 		return none, exposed
 	}
 	bad := &Problem{File: path, What: "it is not an Ed25519 private key (PEM, PKCS #8)",
@@ -102,10 +122,14 @@ func readKey(path, remedy string) (none Permanent, err error) {
 // private finds whether an open file is one that others can get at.
 func private(path string, f vfs.File) *Problem {
 	info, err := f.Stat()
-	switch {
-	case err != nil:
+	if err != nil {
 		return unreadable(path, err, "")
-	case exposes(info):
+	}
+	return checkKeyMode(path, info)
+}
+
+func checkKeyMode(path string, info fs.FileInfo) *Problem {
+	if exposes(info) {
 		return &Problem{File: path, What: fmt.Sprintf("a private key with mode %04o: others can get at it", info.Mode().Perm()),
 			Remedy: shell.Command("chmod", "600", shell.Name(path)) + ", and replace the key if it may have been read"}
 	}

@@ -2,51 +2,82 @@ package config
 
 import (
 	"crypto/ed25519"
+	"errors"
+	"io/fs"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
-// FindSelf gives the replica the number that its key has in the cluster: operators may have changed it since
-// node.toml was written. If the cluster has another key for it since it was renewed, which is in its folder,
-// that becomes the replica's key. false: the cluster has no such replica, and nothing changes.
-func (c *Config) FindSelf() bool {
+// Keys are the identity and session keys in a replica's directory, by file name. A damaged file has the zero value.
+type Keys map[string]Permanent
+
+// ReadKeys reads the keys in a replica's directory. After an error the result may be incomplete.
+func ReadKeys(dir string) (Keys, error) {
+	entries, err := vfs.ReadDir(dir)
+	if err != nil {
+		return nil, unreadable(dir, err, "correct the path")
+	}
+	keys := Keys{}
+	var problems []*Problem
+	for _, e := range entries {
+		name, path := e.Name(), filepath.Join(dir, e.Name())
+		if session, _ := filepath.Match(SessionKeys, name); !session && name != KeyFile && name != NextKeyFile {
+			continue
+		}
+		if keys[name], _, err = loadKey(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			problems = append(problems, unreadable(path, err, ""))
+		}
+	}
+	return keys, join(problems)
+}
+
+// FindSelf sets the replica's ID to the one that its key has in c.Cluster: operators may have changed the ID since
+// node.toml was written. After a key rotation it also selects the new session key. If the cluster has none of the keys,
+// it returns false and changes nothing.
+func (k Keys) FindSelf(c *Config) bool {
 	if c.has(c.Key) {
 		return true
 	}
-	files, _ := vfs.ReadDir(c.Dir) // without them the key is the one that was read
-	for _, f := range files {
-		if session, _ := filepath.Match(SessionKeys, f.Name()); !session && f.Name() != KeyFile {
-			continue
-		}
-		if key, err := ReadKey(filepath.Join(c.Dir, f.Name())); err == nil && c.has(key) {
-			c.Key = key
+	for _, name := range slices.Sorted(maps.Keys(k)) {
+		if name != NextKeyFile && c.has(k[name].Key) {
+			c.Key = k[name].Key
 			return true
 		}
 	}
 	return false
 }
 
-// FindPermanent is FindSelf for a replica whose folder has its permanent key alone: it was renewed since, and
-// the key that it had then is lost. It cannot speak before it is renewed again. If the permanent key is in a
-// device, the replica gets a key for its connections that nobody knows.
-func (c *Config) FindPermanent() bool {
+// FindPermanent is FindSelf for a replica that has lost its session key and has only its identity key. It cannot sign
+// before its next key rotation. If the identity key is in a device, it gets a random key for its connections.
+func (k Keys) FindPermanent(c *Config) bool {
 	for _, r := range c.Cluster.Replicas {
-		p, _, err := FindKey(c.Dir, r)
-		if err != nil {
-			continue
-		}
-		key := p.Key
-		if p.Device != nil {
-			if _, key, err = ed25519.GenerateKey(nil); err != nil {
-				return false
+		for _, p := range []Permanent{k[NextKeyFile], k[KeyFile]} {
+			if p.Key == nil && p.Device == nil || !p.Of(r) {
+				continue
 			}
+			if c.Device, c.Key, c.Node.ID = p.Device, p.Key, r.ID; p.Device != nil {
+				_, c.Key, _ = ed25519.GenerateKey(nil) // never fails
+			}
+			return true
 		}
-		c.Device, c.Key, c.Node.ID = p.Device, key, r.ID
-		return true
 	}
 	return false
+}
+
+// FindSelf is Keys.FindSelf with the keys in c.Dir that can be read. Use ReadKeys to tell an I/O error from a missing key.
+func (c *Config) FindSelf() bool {
+	keys, _ := ReadKeys(c.Dir)
+	return keys.FindSelf(c)
+}
+
+// FindPermanent is Keys.FindPermanent with the keys in c.Dir that can be read.
+func (c *Config) FindPermanent() bool {
+	keys, _ := ReadKeys(c.Dir)
+	return keys.FindPermanent(c)
 }
 
 // NextKeyFile, in a replica's folder, is the permanent key in a device that the replica gets with its next
@@ -56,7 +87,10 @@ const NextKeyFile = "replica.next.key"
 // FindKey reads the permanent key of a replica from a folder, and says from which file.
 func FindKey(dir string, of Replica) (p Permanent, path string, err error) {
 	next := filepath.Join(dir, NextKeyFile)
-	if p, err = ReadPermanent(next); err == nil && p.Of(of) {
+	switch p, invalid, err := loadKey(next); {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return Permanent{}, next, unreadable(next, err, "")
+	case err == nil && invalid == nil && p.Of(of):
 		return p, next, nil
 	}
 	path = filepath.Join(dir, KeyFile)

@@ -21,23 +21,28 @@ func (c Config) KeepStarted() error {
 	if _, err := vfs.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(fsutil.WriteNew(path, c.Cluster.Encode(), 0o644), fsutil.SyncFolder(c.Dir))
+	return fsutil.Replace(path, c.Cluster.Encode())
 }
 
 // CheckStarted finds a setting that has changed since the replica's first start, and may not. Without the copy it finds
 // nothing.
 func (c Config) CheckStarted() error {
 	was := filepath.Join(c.Dir, StartedFile)
-	before, err := LoadCluster(was)
+	text, err := fsutil.Read(was)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return unreadable(was, err, "")
+	}
+	before, err := ParseCluster(was, text)
 	if err != nil || before.Digest() == c.Cluster.Digest() {
-		return nil // what cannot be read, nobody can compare with
+		return nil // the log also checks the digest; the copy only explains a difference
 	}
 	now := filepath.Join(c.Dir, ClusterFile)
 	p := &Problem{File: now, Field: before.difference(c.Cluster),
 		What: fmt.Sprintf("it has changed since this replica first started, but the WAL requires the original (%s)",
 			StartedFile),
 		Remedy: "restore the original: " + shell.Command("cp", shell.Name(was), shell.Name(now)) +
-			"; use prime change to reconfigure a running cluster"}
+			"; use prime change to reconfigure a running cluster. If " + ClusterFile + " equals that of the other " +
+			"replicas and was not edited, " + StartedFile + " is damaged: remove it"}
 	p.Line = lineOf(p)
 	return p
 }

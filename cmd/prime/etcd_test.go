@@ -70,7 +70,7 @@ func TestJoinEtcd(t *testing.T) {
 
 	cfg.Cluster.ApplicationVersion = 1
 	for _, cfg.Node.App.Kind = range []string{"echo", "digest", "store"} {
-		application, _ := apps.New(cfg, nil)
+		application, _, _ := apps.New(cfg, nil)
 		restore := application.(app.Snapshotter).Restore(strings.NewReader("prime-etcd snapshot 1\n" + operator))
 		for _, err := range []error{restore, hasApplication(cfg)} {
 			if !strings.Contains(fmt.Sprint(err), "prime-etcd replica") {

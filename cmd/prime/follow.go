@@ -143,8 +143,8 @@ func (c *followCmd) application(g *globals, cluster config.Cluster, fail func(er
 	}
 	node := config.Local()
 	node.App.Kind, node.App.StoreBytes = c.App, cmp.Or(int(c.State), node.App.StoreBytes)
-	a, _ := apps.New(config.Config{Node: node}, g.log)
-	return a, nil
+	a, _, err := apps.New(config.Config{Node: node}, g.log)
+	return a, err
 }
 
 // printer is an application that prints the stream.

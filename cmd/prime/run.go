@@ -56,9 +56,9 @@ func hasApplication(cfg config.Config) error {
 
 // openApplication makes the application that node.toml names.
 func openApplication(cfg config.Config, log *slog.Logger) (running.Application, error) {
-	application, socket := apps.New(cfg, log)
+	application, socket, err := apps.New(cfg, log)
 	if socket == nil {
-		return running.Application{Application: application}, nil
+		return running.Application{Application: application}, err
 	}
 	listen := func() error { return socket.Listen(cfg.Dir, cfg.Node.App.Socket) }
 	// Found now, a fault leaves the folder unused.

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
 )
 
@@ -172,7 +173,7 @@ func (c *counting) wantRefused(i int, a app.Application, reason string) {
 // forgetWay makes a data directory one of release 3, which does not record the way of its application.
 func (c *counting) forgetWay(i int) {
 	c.t.Helper()
-	remove(c.t, filepath.Join(c.all[i].dir, node.ApplicationFile))
+	remove(c.t, filepath.Join(c.all[i].dir, datadir.ApplicationFile))
 }
 
 // eachHead runs a test with the checkpoint heads of release 3 and with those that label their content.

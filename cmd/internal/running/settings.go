@@ -61,8 +61,11 @@ func (f settingsFlag) link(dir string) error {
 // nobody to ask.
 func (f settingsFlag) lost(cfg config.Config) error {
 	_, err := os.Lstat(filepath.Join(cfg.Dir, dirlock.MarkerFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	told := feature.StateLossCheck.In(cfg.Cluster.Rules) && len(cfg.Cluster.Replicas) > 1
-	if f.Settings == "" || told || cfg.New() || !errors.Is(err, fs.ErrNotExist) {
+	if f.Settings == "" || told || cfg.New() || err == nil {
 		return nil
 	}
 	// No fault of the configuration: service managers start the replica again, and the disk may come.

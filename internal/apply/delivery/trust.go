@@ -22,6 +22,10 @@ const (
 	DownFile  = "application-differs.txt" // why the replica does not start, for people; they remove it
 )
 
+// TrustRemedy repairs a damaged TrustFile.
+const TrustRemedy = `write {"trust": "contradicted", "wrong": 18446744073709551615} into it, and the replica will ` +
+	"install its peers' state"
+
 // ErrDiffers says that f+1 others contradicted the state of this replica's application, and did so again after it had
 // taken over theirs: the application is wrong, and the replica does not start with it.
 var ErrDiffers = errors.New("the application's state diverges from that of the other replicas")
@@ -66,8 +70,10 @@ type note struct {
 // OpenTrust reads what is remembered in a replica's folder. ErrDiffers if the replica has to stay down.
 func OpenTrust(dir string, write func(name string, text []byte) error) (*Trust, error) {
 	down := filepath.Join(dir, DownFile)
-	if text, err := vfs.ReadFile(down); !errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.Join(fmt.Errorf("%w: %s says: %s", ErrDiffers, down, text), err)
+	if text, err := vfs.ReadFile(down); err == nil {
+		return nil, fmt.Errorf("%w: %s says: %s", ErrDiffers, down, text)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
 	}
 	t := &Trust{dir: dir, write: write, note: note{Trust: sound}}
 	path := filepath.Join(dir, TrustFile)
@@ -75,13 +81,12 @@ func OpenTrust(dir string, write func(name string, text []byte) error) (*Trust, 
 	if errors.Is(err, fs.ErrNotExist) {
 		return t, nil
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &t.note)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read %s, which records the application states that diverged: %w; write {\"trust\": "+
-			"%q, \"wrong\": %d} into it, and the replica will install its peers' state",
-			path, err, contradicted, uint64(math.MaxUint64))
+		return nil, err
+	}
+	if err := json.Unmarshal(text, &t.note); err != nil {
+		return nil, fmt.Errorf("cannot read %s, which records the application states that diverged: %w; %s", path, err,
+			TrustRemedy)
 	}
 	return t, nil
 }

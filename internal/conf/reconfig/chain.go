@@ -7,12 +7,15 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -41,6 +44,7 @@ type Chain struct {
 	gone     gone        // what is known of those before
 	proposed []proposal  // the oldest first
 	there    bool        // the folder is, durably
+	joined   bool        // the directory has config.JoinedFile
 	room     int         // keptBytes, but in tests
 
 	bridge      []*Document     // see Bridge
@@ -59,13 +63,7 @@ func (p proposal) file() string { return proposedPrefix + strconv.Itoa(p.number)
 // OpenChain reads the changes in dir, a replica's folder. There may be none.
 func OpenChain(dir string) (*Chain, error) {
 	c := &Chain{dir: filepath.Join(dir, chainFolder), room: keptBytes, unconfirmed: map[uint32]bool{}}
-	entries, err := vfs.ReadDir(c.dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, nil
-	}
-	if err == nil {
-		err = c.readGone()
-	}
+	entries, err := c.list()
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the cluster's reconfiguration history: %w", err)
 	}
@@ -80,18 +78,22 @@ func OpenChain(dir string) (*Chain, error) {
 			_ = vfs.Remove(filepath.Join(c.dir, e.Name())) // a loss of power has brought it back
 			continue
 		}
-		d, err := c.read(e.Name())
-		switch {
+		path := filepath.Join(c.dir, e.Name())
+		text, written, err := readDocument(path)
+		if isProposed && errors.Is(err, fs.ErrNotExist) {
+			continue // a running replica has just dropped it
+		}
+		if err != nil {
+			return nil, fmt.Errorf("cannot read a reconfiguration: %w; check the disk and the owner of the file", err)
+		}
+		switch d, err := ParseDocument(text); {
 		case isProposed && err == nil:
-			since := time.Time{}
-			if info, err := e.Info(); err == nil {
-				// The monotonic clock counts from here on, and a file from the future counts as new.
-				since = time.Now().Add(-max(0, time.Since(info.ModTime())))
-			}
+			// The monotonic clock counts from here on, and a file from the future counts as new.
+			since := time.Now().Add(-max(0, time.Since(written)))
 			c.proposed = append(c.proposed, proposal{number, d, d.Digest(), since})
 		case isProposed: // others have it, or it was for a newer program, and may never be decided
 		case err != nil:
-			return nil, err
+			return nil, fmt.Errorf("%s: %w (or copy the file from another replica's data directory)", path, err)
 		default:
 			c.begun = append(c.begun, d)
 		}
@@ -101,7 +103,7 @@ func OpenChain(dir string) (*Chain, error) {
 	c.readMarkers(entries)
 	for i, d := range c.begun[min(1, len(c.begun)):] {
 		if err := follows(c.begun[i], d); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%s and %s: %w", filepath.Join(c.dir, begunFile(c.begun[i])), begunFile(d), err)
 		}
 	}
 	for _, d := range c.begun {
@@ -121,23 +123,42 @@ func SetChainAside(dir string) (*Chain, error) {
 	return OpenChain(dir)
 }
 
-// read reads one change.
-func (c *Chain) read(name string) (*Document, error) {
-	path := filepath.Join(c.dir, name)
+// list reads what is known apart from the documents, and returns the files of the chain. They are durable then: a
+// process may have been killed between a rename and its sync, and a replica must not sign in an epoch that a power loss
+// could remove from the chain.
+func (c *Chain) list() (entries []fs.DirEntry, err error) {
+	if c.joined, err = vfs.Exists(filepath.Join(filepath.Dir(c.dir), config.JoinedFile)); err != nil {
+		return nil, err
+	}
+	if entries, err = vfs.ReadDir(c.dir); errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	// Tools also read chains on read-only media, which cannot sync. The parent was synced before the first document.
+	if err := fsutil.SyncFolder(c.dir); err != nil && !cannotSync(err) {
+		return nil, err
+	}
+	return entries, c.readGone()
+}
+
+func cannotSync(err error) bool {
+	return errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EINVAL) || runtime.GOOS == "windows"
+}
+
+// readDocument returns the text of a stored change, and when it was written.
+func readDocument(path string) (text []byte, written time.Time, err error) {
 	f, err := vfs.Open(path)
 	if err != nil {
-		return nil, err
+		return nil, written, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, MaxDocument+1))
+	info, err := f.Stat()
 	if err != nil {
-		return nil, err
+		return nil, written, err
 	}
-	d, err := ParseDocument(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w (or copy the file from another replica's data directory)", path, err)
-	}
-	return d, nil
+	text, err = io.ReadAll(io.LimitReader(f, MaxDocument+1))
+	return text, info.ModTime(), err
 }
 
 // follows demands that a change was made for the epoch that another began.

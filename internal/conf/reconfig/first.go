@@ -1,11 +1,6 @@
 package reconfig
 
-import (
-	"path/filepath"
-
-	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/sys/vfs"
-)
+import "github.com/primebft/prime/config"
 
 // FirstEpoch is the epoch in which the stream of a replica's cluster began, by the changes that the replica knows.
 // Applications keep what they have as long as it is the same. Who joins a running cluster does not know the changes
@@ -20,7 +15,7 @@ func FirstEpoch(cfg config.Config, c *Chain) uint32 {
 	if cfg.Cluster.Reset != config.ResetForbidden { // enabled by hand: nothing from before it counts
 		return running
 	}
-	if _, err := vfs.Lstat(filepath.Join(cfg.Dir, config.JoinedFile)); err == nil {
+	if c != nil && c.joined {
 		return 1
 	}
 	if c != nil {

@@ -104,6 +104,8 @@ type Memory struct {
 	// New says that its folder has been made for a first start, and that there has been none. Otherwise it may have been
 	// put back from a copy of the keys.
 	New bool
+	// Intact says that the directory shows no sign of a loss. Package membership then applies only the rule Heard.
+	Intact bool
 }
 
 // Verdict is what witnesses show.

@@ -73,7 +73,7 @@ func (m *Member) find(p Peer, change [32]byte) *Answer {
 // not, or it is not known. A replica that can still go with them to the end of its epoch does: others may need it.
 func (m *Member) leftBehind() *reconfig.Document {
 	s := &m.self
-	apart := s.Forgetful || s.Memory != nil || s.Stateless // it takes no part, so nobody needs it
+	apart := s.Forgetful || s.Memory != nil && !s.looksIntact() || s.Stateless // it takes no part, so nobody needs it
 	stranded := apart || s.Ending.Stranded(m.ended)
 	if !stranded && m.lonely == 0 {
 		return nil

@@ -71,6 +71,9 @@ type Self struct {
 	Stateless bool         // it lacks the state of the epoch
 }
 
+// looksIntact reports whether the replica is in a BoundedCheck, and so will soon take part.
+func (s *Self) looksIntact() bool { return s.Memory != nil && s.Memory.Intact }
+
 // Target is a checkpoint.
 type Target struct {
 	Ordinal uint64
@@ -110,6 +113,7 @@ type Member struct {
 	out  Output
 
 	loneliness
+	deadline clock.Instant // of the bounded check; 0 until that begins
 	released bool          // operators have asked it to go on without those that are lost
 	arrived  map[Peer]bool // who needs this replica no more in its epoch
 	rekeying
@@ -153,7 +157,7 @@ func (m *Member) without(all []Peer) []Peer {
 func (m *Member) Step(now clock.Instant, self Self) *Output {
 	m.begin(now)
 	was := m.out.State
-	m.self, m.out = self, Output{State: Running}
+	m.self, m.out = self, Output{State: Running, Wake: clock.Never}
 	if m.lonely > 0 && self.Connected < m.group.Quorum() {
 		m.out.State, m.out.Why = CutOff, fmt.Sprintf("it is connected to %d replicas, itself included, and a quorum is %d",
 			self.Connected, m.group.Quorum())
@@ -163,14 +167,14 @@ func (m *Member) Step(now clock.Instant, self Self) *Output {
 		m.hurry()
 	}
 	m.longest = askLate
-	if m.out.State == Leaving {
+	if m.out.State == Leaving || self.looksIntact() {
 		m.longest = leaveLate
 	}
 	m.out.Ask = m.due()
 	for i := range m.out.Ask {
 		m.complete(&m.out.Ask[i])
 	}
-	m.out.Wake = min(m.wake(), m.lookAt)
+	m.out.Wake = min(m.out.Wake, m.wake(), m.lookAt)
 	return &m.out
 }
 
@@ -192,6 +196,8 @@ func (m *Member) decide() {
 		if m.cfg.Roll == nil {
 			m.rekeys()
 		}
+	case s.looksIntact():
+		m.checksRollback()
 	case s.Memory != nil:
 		m.confirmsMemory()
 	case s.Stateless:

@@ -2,11 +2,49 @@ package membership
 
 import (
 	"strings"
+	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
 )
+
+// RollbackTime is how long a BoundedCheck waits for answers.
+const RollbackTime = 3 * time.Second
+
+// checksRollback applies the rule Heard alone, for a directory that appears intact. It ends as soon as the missing
+// answers cannot change the verdict. f Byzantine peers can delay the start until the deadline, but never force a new key.
+func (m *Member) checksRollback() {
+	if m.deadline == 0 {
+		m.deadline = m.now.Add(RollbackTime)
+	}
+	own, heard, missing := m.self.Memory, 0, 0
+	for _, p := range m.others {
+		r := m.report(p)
+		if r == nil {
+			missing++
+			continue
+		}
+		switch w := WitnessOf(r, group.ID(p.ID)); {
+		case r.Epoch != m.cfg.Cluster.Epoch: // it has no count for this epoch
+		case len(w.Heard) != m.group.N(): // it is still replaying its log
+			missing++
+		case w.Heard[own.Self.Index()] > own.Said:
+			heard, m.out.By = heard+1, w.Replica
+		}
+	}
+	m.out.State, m.out.Why = Confirming, "it is asking its peers whether its data directory is up to date"
+	switch {
+	case heard >= m.group.OneCorrect():
+		m.out.Memory = host.Forgotten
+	case heard+missing < m.group.OneCorrect():
+		m.out.Memory = host.Complete
+	case m.now >= m.deadline:
+		m.out.Memory = host.Assumed
+	default:
+		m.out.Wake = m.deadline
+	}
+}
 
 // confirmsMemory asks the others whether they have heard more of the replica, or of the epoch, than it remembers. It
 // asks until it knows: whoever does not answer may have heard more.

@@ -1,70 +1,235 @@
 package membership
 
-// What a replica concludes from its folder when it begins an epoch. Its disk may come later, and the folder may be a
-// copy: "it has forgotten" is noted there, and holds until the others have given the replica a new key, or its log
-// shows that nothing was forgotten.
-
-// Log is what a start has found of a replica's log.
-type Log int
-
-// What there is of a log.
-const (
-	LogUntried Log = iota // nothing has been wrong with it yet
-	LogPart               // a part, which the replica goes through although it takes part in nothing
-	LogNothing            // nothing, or what is left is of no use
-)
-
-// Unusable is with what a start tries it again whose log could not be used. notes: first the folder has to say that the
-// replica needs a new key, if its log does not come back. false: it cannot start. damaged: part of the log is there.
-// lost: nothing else is wrong. speaks: the replica has a session key, without which it cannot read the log.
-func (l Log) Unusable(lost, damaged, speaks bool) (then Log, notes, ok bool) {
-	switch {
-	case l == LogPart:
-		return LogNothing, false, true
-	case l != LogUntried || !lost:
-		return l, false, false
-	case damaged && speaks:
-		return LogPart, true, true
+// Start decides how a replica starts an epoch. It is pure; the server and the simulator both carry out its plan.
+//
+// The invariant is that a replica never signs with a key in an epoch in which it has lost messages signed with that
+// key. So a replica with a known loss is silent, and one whose directory leaves doubt asks its peers or is refused. The
+// exceptions are the cases of accept below. docs/internals/operational-details.md has the resulting table.
+func Start(s Situation) Plan {
+	if r := s.CheckMarker(); r != NotRefused {
+		return Plan{Refusal: r}
 	}
-	return LogNothing, true, true
+	if s.Log != LogUntried && !s.CanRotate() {
+		return Plan{Refusal: LogRequired}
+	}
+	d := decision{s: s}
+	evidence := d.chooseEvidence()
+	if d.Survey != NoSurvey || d.Refusal != NotRefused {
+		return d.Plan
+	}
+	if evidence == accept && s.Moved {
+		d.settle()
+	}
+	d.recordLosses()
+	if d.chooseRole(); d.Role == Signs && d.Refusal == NotRefused {
+		d.chooseCheck(evidence)
+	}
+	d.Blank, d.LegacyRule, d.tracked = d.s.blank(), s.OwnTransport, s.Tracked
+	return d.Plan
 }
 
-// Found is what a replica finds in its folder when it begins an epoch.
-type Found struct {
-	Epoch    uint32 // that it begins
-	Promised bool   // the folder says that the replica needs a new key, which the cluster does not know yet
-	OnlyLog  bool   // … and that nothing was wrong but its log
-	// Forgot is the epoch of which it has forgotten something, if nothing else is wrong; 0: its key may be known.
-	Forgot  uint32
-	Started bool // the process has begun; otherwise the epoch before has ended
-	Log     Log
-	Speaks  bool // the replica has a session key for the epoch
-	Copied  bool // the folder is a copy, perhaps from before the replica got the key that it was promised
+// CheckMarker is the first step of Start. A caller may use it to refuse a directory before writing anything there.
+func (s *Situation) CheckMarker() Refusal {
+	switch {
+	case !s.first() || s.Marker == NoMarker:
+		return NotRefused
+	case s.Marker == DurableMarker && s.Durable, s.CanRotate():
+		return NotRefused
+	case s.Resets && s.NoPort:
+		return CannotAwaitReset
+	case s.Marker == DurableMarker:
+		return WasDurable
+	case s.Marker == DamagedMarker || s.Durable:
+		return WasEphemeral
+	case s.Resets || s.Chain > s.Marked: // it resigns, or starts an epoch in which it has signed nothing
+		return NotRefused
+	}
+	return WasEphemeral
 }
 
-// Way is how a replica begins an epoch.
-type Way int
+func (s *Situation) first() bool { return s.Previous.exit == noExit }
 
-// The ways.
+// used reports whether the replica has run in the directory with its current storage mode.
+func (s *Situation) used() bool {
+	return s.Marker == DurableMarker || s.Marker == EphemeralMarker && !s.Durable
+}
+
+// Begun reports whether the replica has started this epoch before. A durable one must then find its log.
+func (s *Situation) Begun() bool { return s.used() && s.Marked >= s.Epoch }
+
+func (s *Situation) blank() bool { return !s.used() && !s.New }
+
+func (s *Situation) lost() bool {
+	return s.Rotation == RotationKeyless || s.Rotation == RotationPending
+}
+
+// decision is a plan in the making. s is the situation after the writes that the plan has so far.
+type decision struct {
+	Plan
+	s Situation
+}
+
+// evidence is the means by which a start rules out state loss.
+type evidence int
+
 const (
-	TakesPart  Way = iota // it remembers what it signed, or asks the others whether it does
-	TriesLog              // the same, if its log is there now; then it needs no new key
-	AsksAfresh            // what it has forgotten was of an earlier epoch: it asks the others about this one
-	NeedsKey              // it has forgotten what it signed, takes part in nothing, and gets a new key
-	NeedsOther            // the same, but the key that it was promised may have signed something: another one is made
+	directoryOnly evidence = iota // the directory must be new, or the one in which the replica last ran
+	askPeers
+	accept // a doubtful directory is used without confirmation
 )
 
-// Way is how the replica begins the epoch.
-func (f *Found) Way() Way {
-	switch {
-	case !f.Promised:
-		return TakesPart
-	case f.Forgot != 0 && f.Epoch > f.Forgot && f.Speaks:
-		return AsksAfresh // perhaps too few are left who could give it a new key
-	case f.OnlyLog && f.Started && f.Log == LogUntried:
-		return TriesLog
-	case f.Started && f.Copied:
-		return NeedsOther
+func (d *decision) chooseEvidence() evidence {
+	switch s := &d.s; {
+	case !s.first():
+		// The last remaining replica also asks if it did so before: its check then ends at once.
+		if s.hasWitnesses() || s.Tracked && !s.NoPort && s.Previous.exit != missedUntracked {
+			return askPeers
+		}
+	case s.canAsk() && !s.OwnTransport:
+		return askPeers
+	case !s.HasKey: // it cannot sign
+	case s.Copied:
+		return d.evidenceForCopy()
+	case !s.blank():
+		// The peers' client ports may be unreachable by design, so the replica waits only if a peer objects.
+		if s.canAsk() && d.objects(SurveyHeard) {
+			return askPeers
+		}
+	case !s.lost():
+		return d.evidenceForBlank()
 	}
-	return NeedsKey
+	return directoryOnly
+}
+
+func (d *decision) evidenceForCopy() evidence {
+	switch s := &d.s; {
+	case s.Moved || !s.hasWitnesses(): // without witnesses the replica could otherwise never be moved
+		return accept
+	case s.NoPort:
+		d.Refusal = CopyWithoutPort
+	}
+	return askPeers
+}
+
+func (d *decision) evidenceForBlank() evidence {
+	switch s := &d.s; {
+	case s.canAsk():
+		return askPeers
+	case s.Tracked && s.Alone:
+		d.Refusal = BlankAlone
+	case s.NoPort:
+		d.Refusal = BlankWithoutPort
+	case d.objects(SurveyExecuted):
+		d.Refusal = BlankAfterUpdates
+	}
+	return accept // rules 1: release 1 does not mark a directory as new, and its replicas answer no questions
+}
+
+// objects reports whether a peer has objected in a survey, and requests the survey if there has been none.
+func (d *decision) objects(survey Survey) bool {
+	if d.s.Answer == NotSurveyed {
+		d.Survey = survey
+	}
+	return d.s.Answer == Objection
+}
+
+func (d *decision) settle() {
+	d.Settle, d.s.Copied = d.Settle || d.s.Copied, false
+}
+
+// recordLosses records the losses that this start has found.
+func (d *decision) recordLosses() {
+	s := &d.s
+	record := func(c Cause, l Loss) {
+		if !s.lost() || !s.Loss.Covers(l) {
+			d.Record, d.Loss = c, l
+			s.Rotation, s.Loss = RotationPending, l
+		}
+	}
+	if s.first() && s.Marker != NoMarker && !s.used() {
+		record(NoDurableRun, Loss{Epoch: s.Epoch})
+	}
+	if s.Log != LogUntried {
+		record(LostLog, Loss{OnlyLog: true, Epoch: s.Epoch})
+	}
+	if !s.HasKey {
+		record(LostKey, Loss{})
+	}
+}
+
+func (d *decision) chooseRole() {
+	s := &d.s
+	switch {
+	case s.Rotation == RotationGranted:
+		d.FinishRotation, s.New = true, true
+	case !s.lost():
+	case s.lostEarlier(): // too few replicas may be left to certify a key, and none is needed
+		d.Withdraw = true
+	case s.Loss.OnlyLog && s.first() && s.Log == LogUntried: // its disk may be mounted now
+		d.Withdraw = true
+	case s.OwnTransport:
+		d.Refusal = CannotRotate
+	default:
+		d.awaitKey()
+	}
+	if s.Resets && s.Begun() {
+		d.Role = Silent
+	}
+}
+
+// lostEarlier reports whether the recorded loss concerns only an epoch that has ended.
+func (s *Situation) lostEarlier() bool {
+	return s.lost() && s.Loss.Epoch != 0 && s.Loss.Epoch < s.Epoch
+}
+
+// awaitKey plans the start of a replica that needs a new key.
+func (d *decision) awaitKey() {
+	s := &d.s
+	if d.Role = Silent; s.Log == LogDamaged && s.HasKey {
+		d.Role = Salvages
+	}
+	copied := s.first() && s.Copied // the new key may have been certified and used since
+	if d.Record == NoCause && (copied || s.Rotation == RotationKeyless) {
+		d.Record, d.Loss = UnusableNewKey, s.Loss
+	}
+	// If the old key may be used again in a later epoch, the directory must still be checked as a copy there.
+	if copied && s.Loss == (Loss{}) {
+		d.settle()
+	}
+}
+
+// chooseCheck plans the start of a replica that signs.
+func (d *decision) chooseCheck(e evidence) {
+	s, from := &d.s, d.s.Previous.exit
+	d.fresh = s.New || s.used() && !s.Copied
+	// With the program's transport a marked directory is checked less strictly, so a new one is marked afterwards.
+	d.unproven = s.blank() || s.OwnTransport && !s.used()
+	d.restored = s.blank() || s.Copied
+	doubtful := d.restored && e != accept
+	if !s.first() {
+		if from == missedUntracked {
+			d.fresh, d.unproven = true, false
+		}
+		// This run may have marked the directory since, so only the handoff has its earlier condition.
+		d.restored = s.Previous.restored && (from == missedUntracked || !s.New) // a new key makes the directory new
+		d.fresh = d.fresh && !d.restored
+		doubtful = from == unconfirmed
+	}
+	if s.lostEarlier() {
+		if doubtful = true; s.hasWitnesses() {
+			e = askPeers
+		}
+	}
+	switch {
+	case e != askPeers && doubtful:
+		d.Refusal = CannotConfirm
+	case e != askPeers:
+	case doubtful || from == missedUntracked || s.first() && !s.used():
+		d.withLog, d.withoutLog = FullCheck, FullCheck
+	case s.first(): // an empty log may be from a start whose check did not finish
+		d.withLog, d.withoutLog = BoundedCheck, FullCheck
+	case from == missedEnd && s.Durable && s.canAsk():
+		d.withLog, d.withoutLog = BoundedCheck, BoundedCheck
+	}
+	d.MarkEarly = d.withLog != FullCheck || !d.unproven && !s.Copied
 }

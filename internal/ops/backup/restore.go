@@ -12,7 +12,9 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/checkpoints"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -112,12 +114,19 @@ func (f *Folder) Fits(d *reconfig.Document) error {
 		return nil // it was stopped on the way, or the replica lacks the checkpoint
 	}
 	const remedy = createCluster + ", and do not start it"
-	_, unmarked := vfs.Lstat(filepath.Join(f.Dir, dirlock.MarkerFile))
+	dir, err := datadir.Read(f.Dir)
+	if err != nil {
+		return err
+	}
+	found, err := dir.Situation(f.cfg)
+	if err != nil {
+		return err
+	}
 	switch {
 	case len(all) == 1 && all[0].Restored() != nil:
 		return &config.Problem{File: f.Dir, What: "another backup, or the same with other settings, has been restored here",
 			Remedy: remedy}
-	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && (unmarked == nil || !f.cfg.New()):
+	case len(all) > 0 || f.Cluster.Epoch > 1 || f.Replica != 0 && (found.Marker != membership.NoMarker || !found.New):
 		return &config.Problem{File: f.Dir,
 			What:   "its cluster has already run, and a backup does not overwrite existing state",
 			Remedy: remedy}

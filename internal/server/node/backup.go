@@ -14,16 +14,16 @@ func (n *Node) Snapshots() bool {
 	if kind := n.deliver.Kind(); kind != "" {
 		return kind == delivery.WithSnapshots
 	}
-	n.app.mu.Lock()
-	defer n.app.mu.Unlock()
-	return n.app.used.Way == app.EnginesWay.String()
+	n.usage.mu.Lock()
+	defer n.usage.mu.Unlock()
+	return n.usage.used.Way == app.EnginesWay.String()
 }
 
 // Attestation is what the replica can sign of the checkpoint of an ordinal; false if it has none that is stable.
 func (n *Node) Attestation(ordinal uint64) (a reconfig.Attestation, ok bool) {
 	// Checkpoints of other epochs have other forms. The last one of this epoch has that of the next.
 	cut := n.Ending().Cut
-	if n.silent || n.Restoring() || cut != 0 && ordinal >= cut {
+	if n.Silent() || n.Restoring() || cut != 0 && ordinal >= cut {
 		return a, false
 	}
 	return n.checkpoints.Attestation(ordinal)

@@ -56,7 +56,7 @@ func (n *Node) State() string {
 	if n.closing.Load() {
 		return StateDraining
 	}
-	doubts := n.Doubtful()
+	doubts := n.loop.asking.Load()
 	if l := n.life.Load(); l != nil && l.inState(doubts) {
 		return string(l.state) + ": " + l.why
 	}
@@ -150,7 +150,6 @@ func (n *Node) end(err error) error {
 			n.closeErr = errors.Join(n.closeErr, errBusy)
 		}
 		append(n.formerStores, n.checkpoints).close()
-		n.closeErr = errors.Join(n.closeErr, n.folder.Release())
 		close(n.done)
 	})
 	<-n.done

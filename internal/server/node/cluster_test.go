@@ -77,7 +77,7 @@ func (c *cluster) open(id int, a app.Application, o Options) *Node {
 	c.tb.Helper()
 	o.Transport, o.timing = c.net.Endpoint(id), c.timing
 	o.Log = slog.New(slog.NewTextHandler(c.logs[id-1], nil))
-	n, err := Open(c.config(id), a, o)
+	n, err := openNode(c.config(id), a, o)
 	if err != nil {
 		c.tb.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func TestCopyCutShort(t *testing.T) {
 	if err := os.Truncate(last, int64(written/2)); err != nil {
 		t.Fatal(err)
 	}
-	_, err = Open(c.config(2), echo, Options{Transport: c.net.Endpoint(2)})
+	_, err = openNode(c.config(2), echo, Options{Transport: c.net.Endpoint(2)})
 	if !errors.Is(err, ErrStorage) || !errors.Is(err, storage.ErrDamaged) ||
 		!strings.Contains(err.Error(), "copy it again") {
 		t.Fatalf("half of its log is missing: %v", err)
@@ -45,7 +45,7 @@ func TestCopyCutShort(t *testing.T) {
 	c.settle(1, 1, 2, 3, 4)
 }
 
-// TestPutBack: a replica that starts in a folder that was put back from a backup says so, once.
+// TestPutBack: a copied directory is no copy once the replica has run there.
 func TestPutBack(t *testing.T) {
 	c := durableCluster(t)
 	c.openAll()
@@ -65,13 +65,10 @@ func TestPutBack(t *testing.T) {
 	if err != nil || !strings.Contains(string(b), `"born"`) {
 		t.Skip("this file system does not say when a file was made", err)
 	}
-	n := c.open(2, echo, Options{Check: true, Accepted: true})
-	if !strings.Contains(c.logs[1].String(), "this data directory is a copy") {
-		t.Errorf("it logged %s", c.logs[1])
-	}
+	n := c.open(2, echo, Options{Check: true})
 	c.runAll(5, 1, 2, 3, 4)
 	n.CloseNow()
-	if n = c.open(2, echo, Options{Check: true}); n.folder.Copied() {
+	if n = c.open(2, echo, Options{Check: true}); n.dir.Copied() {
 		t.Error("it has run here, and takes the folder for a copy again")
 	}
 }

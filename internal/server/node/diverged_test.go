@@ -98,7 +98,7 @@ func TestContradictedState(t *testing.T) {
 	defect.Store(true)
 	stops(n)
 	stops(start()) // and again, although it has gone on from theirs
-	if _, err := Open(c.config(4), latest, Options{Transport: new(deaf)}); !errors.Is(err, delivery.ErrDiffers) ||
+	if _, err := openNode(c.config(4), latest, Options{Transport: new(deaf)}); !errors.Is(err, delivery.ErrDiffers) ||
 		!strings.Contains(err.Error(), delivery.DownFile) {
 		t.Fatalf("%v, want ErrDiffers and the file that says more", err)
 	}

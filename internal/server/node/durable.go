@@ -6,33 +6,19 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/feature"
-	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
 
 // LogFolder is the folder, in a durable replica's folder, that its log is in.
-const LogFolder = "journal"
-
-// logMark is the file, beside that folder, that says up to where the log was durable. Release 1 does not know it and
-// leaves it alone.
-const logMark = "journal.end"
-
-// logOf is the names of the folder that an epoch's log is in, and of the file beside it. Those of the first epoch are
-// release 1's.
-func logOf(epoch uint32) (folder, mark string) {
-	if epoch <= 1 {
-		return LogFolder, logMark
-	}
-	folder = fmt.Sprintf("%s-%d", LogFolder, epoch)
-	return folder, folder + ".end"
-}
+const LogFolder = datadir.LogDir
 
 // dropFormer removes the logs of earlier epochs: their cores will never be given anything again.
 func (n *Node) dropFormer() {
@@ -43,43 +29,33 @@ func (n *Node) dropFormer() {
 	if n.journal == nil {
 		return
 	}
-	for epoch := n.epoch - 1; epoch > 0; epoch-- {
-		folder, mark := logOf(epoch)
-		dir := filepath.Join(n.cfg.Dir, folder)
-		if _, err := vfs.Lstat(dir); err != nil {
-			continue
-		}
-		err := errors.Join(removeLog(n.cfg.Dir, folder), vfs.RemoveAll(filepath.Join(n.cfg.Dir, mark)),
-			vfs.RemoveAll(filepath.Join(n.cfg.Dir, ruleFile(epoch))))
-		if err != nil {
-			n.log.Warn("cannot remove the write-ahead log of an earlier epoch; it is no longer needed",
-				"folder", dir, "error", err)
-		}
+	if err := n.dir.RemoveLogsBefore(n.epoch); err != nil {
+		n.log.Warn("cannot remove the write-ahead log of an earlier epoch; it is no longer needed", "error", err)
 	}
 }
 
 // ErrStorage says that a durable replica cannot use its log, and stopped rather than forget what it signed.
-var ErrStorage = errors.New("write-ahead log cannot be used")
+var ErrStorage = datadir.ErrStorage
 
 func (n *Node) durable() bool { return n.cfg.Node.Storage.Mode == config.StorageDurable }
 
 // openLog opens the log of a durable replica and completes l.Log. It returns what has to be replayed; nil if the log is
 // new.
 func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options) (*past, error) {
-	folder, mark := logOf(n.epoch)
-	dir := filepath.Join(n.cfg.Dir, folder)
+	dir, mark := n.dir.LogPaths(n.epoch)
+	salvages := n.plan.Role == membership.Salvages
 	if o.Disk == nil { // the machine's
-		if err := n.placeLog(folder); err != nil {
+		if err := n.dir.PlaceLog(n.epoch, n.troubles); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrStorage, err)
 		}
 	}
 	open := file.Open
-	if o.Remains {
+	if salvages {
 		open = file.Remains
 	}
 	log, err := open(dir, file.Options{
 		Owner: n.owner(), MaxBytes: l.Log.MaxBytes, Disk: o.Disk, SegmentBytes: o.SegmentBytes, Prepare: background,
-		Mark: filepath.Join(n.cfg.Dir, mark), Spare: n.former.takeSpare(), Salt: salt(n.shared.Rules().Number),
+		Mark: mark, Spare: n.former.takeSpare(), Salt: salt(n.shared.Rules().Number),
 		Note: func(cut file.Cut) {
 			n.log.Warn("truncated an incomplete write at the end of the write-ahead log; no message that depends on it had "+
 				"been sent", "file", cut.Path, "offset", cut.Offset, "bytes", cut.Bytes)
@@ -88,14 +64,14 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options) (*past, err
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	begun, err := n.shared.OpenLog(log, l, n.folder.Begun(n.epoch))
+	begun, err := n.shared.OpenLog(log, l, n.dir.Begun(n.epoch))
 	if errors.Is(err, ErrNoLog) {
 		err = fmt.Errorf("%w: it is not in the directory %q, although the replica has run here; "+
 			"without it the replica cannot tell which messages it has signed", err, LogFolder)
 	}
 	start := l.Log.Start
 	if err == nil {
-		l.Log.StandardFrom, err = n.recordRule(log.Extent().Next, o)
+		l.Log.StandardFrom, err = n.dir.RecordRule(&n.cfg.Cluster, n.plan, log.Extent().Next)
 	}
 	replay := host.Past{Log: log, Start: start, Limits: n.shared.Wire(), Complete: signer.Complete, Do: n.jobs.do}
 	if begun {
@@ -109,7 +85,7 @@ func (n *Node) openLog(l host.Local, signer *sign.Signer, o Options) (*past, err
 		return nil, nil
 	}
 	n.log.Info("resuming from the write-ahead log", "log_bytes", log.Extent().Bytes, "from_ordinal", start.Ordinal)
-	return &past{timing: l.Timing, part: o.Remains, say: n.log, Past: replay}, nil
+	return &past{timing: l.Timing, part: salvages, say: n.log, Past: replay}, nil
 }
 
 // salt is what nobody else knows of a log. Clusters of release 1 have none, so that they can go back to it.
@@ -165,7 +141,7 @@ func remedy(err error) string {
 func (n *Node) storage() Storage {
 	s := Storage{Mode: string(n.mode)}
 	switch {
-	case n.durable() && !n.silent:
+	case n.durable() && !n.Silent():
 		s.LogBytes, s.MaxBytes, s.Start = n.journal.size(), int64(n.cfg.Node.Storage.MaxBytes), n.loop.started.Load()
 	case n.mode == config.StorageDurable:
 		s.Without = "none until it has a new session key"

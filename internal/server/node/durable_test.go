@@ -126,7 +126,7 @@ func TestModesAreFixed(t *testing.T) {
 	c := durableCluster(t)
 	c.reopen(1).CloseNow()
 	open := func(cfg config.Config) error {
-		n, err := Open(cfg, echo, Options{Transport: c.net.Endpoint(cfg.Node.ID)})
+		n, err := openNode(cfg, echo, Options{Transport: c.net.Endpoint(cfg.Node.ID)})
 		if err == nil {
 			n.CloseNow()
 		}

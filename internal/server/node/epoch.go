@@ -1,43 +1,18 @@
 package node
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/sys/vfs"
 )
-
-// EndingFile, in a replica's folder, says how the epoch ends, or how the one before did.
-const EndingFile = "ending.json"
-
-// readEnding reads EndingFile; what it says is zero if there is none.
-func readEnding(dir string) (e host.Ended, err error) {
-	path := filepath.Join(dir, EndingFile)
-	text, err := vfs.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return e, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &e)
-	}
-	if err != nil {
-		return e, fmt.Errorf("%w: cannot read %s, which records where an epoch ends: %w; restore the file from a backup, "+
-			"or replace the replica", ErrStorage, path, err)
-	}
-	return e, nil
-}
 
 // keepEnding makes durable how the epoch ends. Whatever follows from that may be in the log next.
 func (n *Node) keepEnding(e host.Ending) {
-	text, err := json.Marshal(host.Ended{Epoch: n.epoch, Ending: e})
-	if err == nil && n.durable() { // an ephemeral replica passes it on in its Heir
-		err = n.folder.Write(EndingFile, append(text, '\n'))
+	var err error
+	if n.durable() { // an ephemeral replica passes it on in its Heir
+		err = n.dir.SetEnding(host.Ended{Epoch: n.epoch, Ending: e})
 	}
 	if err != nil {
 		n.broke(fmt.Errorf("cannot record the end of the epoch: %w", err))

@@ -109,7 +109,7 @@ func TestConvictedKnows(t *testing.T) {
 	c.excludes(2, why)
 	c.nodes[1].CloseNow()
 	c.putBack(2, saved)
-	c.open(2, echo, Options{Check: true, Accepted: true})
+	c.open(2, echo, Options{Check: true})
 	c.excludes(2, why)
 	<-accused
 	c.runAll(20, 1, 3, 4)
@@ -135,6 +135,6 @@ func TestForgetfulKnows(t *testing.T) {
 	c.runAll(5, 2)
 	c.nodes[1].CloseNow()
 	c.putBack(2, saved)
-	c.open(2, echo, Options{Check: true, Accepted: true})
+	c.open(2, echo, Options{Check: true})
 	c.excludes(2, "restored from a backup")
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/datadir"
 )
 
 // TestGivenUpUpdatesAreWrittenDown: survivors go on from an earlier state than a replica has. What that has executed
@@ -15,7 +16,7 @@ import (
 func TestGivenUpUpdatesAreWrittenDown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
-	n, file := c.open(1, echo, Options{Check: true}), filepath.Join(c.config(1).Dir, GivenUpFile)
+	n, file := c.open(1, echo, Options{Check: true}), filepath.Join(c.config(1).Dir, datadir.GivenUpFile)
 	c.runAll(2, 1)
 	from := n.Records().Position().Ordinal
 	if some, err := n.GiveUp(from); some || err != nil {

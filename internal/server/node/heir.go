@@ -7,30 +7,20 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/snapshot"
-	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
 // Heir is what goes on in the next epoch while the process does: the folder stays locked, and neither the application
 // nor anybody who watches the stream or waits for a result notices the change.
 type Heir struct {
-	folder  *dirlock.Folder
 	records *delivery.Records
 	replies *reply.Store
 	deliver *delivery.Deliverer
 	journal *journal // of the epoch that is over; nobody writes to it any more
 	stores  stores   // of the epochs that are over
 	updates *monitor.UpdateStats
-	doubt   bool // the replica may have forgotten what it signed, also in later epochs
-	// late says that the replica has not seen a rules 1 epoch end in this run. No peer could check its directory there,
-	// and the directory may be from before it signed in the next epoch.
-	late bool
-	// restored says, with late or doubt, that this run began in a directory that was a copy or had only keys, and that
-	// no peers have checked it since.
-	restored bool
 
 	// An ephemeral replica has these nowhere else.
 	memory *snapshot.Memory // its checkpoints
@@ -42,15 +32,14 @@ func (n *Node) Leave() (*Heir, error) {
 	n.leaving.Store(true)
 	err := n.end(nil)
 	return &Heir{
-		folder: n.folder, records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
-		doubt: n.Uncertain() && !n.silent, memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
-		late: !feature.StateLossCheck.In(n.cfg.Cluster.Rules) && !n.silent && !n.sawEnd(), restored: n.restored,
+		records: n.records, replies: n.replies, deliver: n.deliver, journal: n.journal, updates: n.updates,
+		memory: n.memory, last: host.Ended{Epoch: n.epoch, Ending: n.Ending()},
 		stores: append(n.formerStores, n.checkpoints),
 	}, err
 }
 
-// sawEnd reports whether the epoch has ended with this replica, and its end had not begun before the replica started.
-func (n *Node) sawEnd() bool {
+// SawEnd reports whether the epoch has ended with this replica, and its end had not begun before the replica started.
+func (n *Node) SawEnd() bool {
 	select {
 	case <-n.over:
 		return n.last.Epoch != n.epoch
@@ -64,7 +53,7 @@ func (h *Heir) Close() error {
 	h.records.Close()
 	h.deliver.Interrupt()
 	h.stores.close()
-	return errors.Join(h.journal.close(), h.folder.Release())
+	return h.journal.close()
 }
 
 // passTo drops the references to the ended epoch, once the next node runs. That node may retain its Options, and would
@@ -103,10 +92,7 @@ func (n *Node) inherit(h *Heir, q config.Queues) {
 		n.records = delivery.NewRecords(n.cfg.Node.ID, n.epoch, q.WatchBytes, q.DeliverBytes)
 		return
 	}
-	n.folder, n.replies, n.records, n.former = h.folder, h.replies, h.records, h.journal
+	n.replies, n.records, n.former = h.replies, h.records, h.journal
 	n.updates, n.memory, n.last, n.formerStores = h.updates, h.memory, h.last, h.stores
 	n.records.Enter(n.cfg.Node.ID, n.epoch)
 }
-
-// Write puts a file into the replica's folder whole or not at all.
-func (h *Heir) Write(name string, text []byte) error { return h.folder.Write(name, text) }

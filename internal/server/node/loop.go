@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/core/catchup"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -53,7 +54,7 @@ type loop struct {
 	marks   bool     // … and the core has the state with which its epoch began
 	// past is what was remembered before this start; nil if nothing was.
 	past     *past
-	vouch    vouching                        // nil: it is known that the replica remembers everything
+	vouch    Vouch                           // nil: it is known that the replica remembers everything
 	wrap     func(core.Machine) core.Machine // of the core, once it is what it was before; nil: nothing more
 	broke    func(error)                     // the log cannot be used: called once
 	watchers []func(clock.Instant)           // called once a second
@@ -89,7 +90,8 @@ type loop struct {
 	certain   func() bool                    // called before it signs anything: it remembers everything; false: it cannot
 	since     atomic.Pointer[host.Certainty] // where it was when it knew that; nil: it never doubted
 	restoring atomic.Bool                    // what was remembered is being given to the core again
-	doubtful  atomic.Bool                    // it may have forgotten what it signed, and asks the others
+	asking    atomic.Bool                    // it waits for its check for lost state
+	check     membership.Check               // that check
 	// startedAt is what the core had executed when it came to take own clients' updates: the greatest ordinal until then.
 	startedAt atomic.Uint64
 	mark      atomic.Uint64 // one more than the replica's mark; 0: it gives none

@@ -11,7 +11,7 @@ func (l *loop) publishMark() {
 
 // Mark is what the replica answers to a barrier (docs/adr/0049-followers.md); false if it must not answer.
 func (n *Node) Mark() (mark uint64, ok bool) {
-	if mark = n.loop.mark.Load(); mark == 0 || n.silent {
+	if mark = n.loop.mark.Load(); mark == 0 || n.Silent() {
 		return 0, false
 	}
 	return mark - 1, true

@@ -14,7 +14,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -33,15 +32,16 @@ import (
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/checkpoints"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
-	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/storage/file"
@@ -73,24 +73,17 @@ type Options struct {
 	Threshold    threshold.Scheme                       // of a cluster whose proofs are threshold signatures; nil in others
 	Observe      func(now clock.Instant, e trace.Event) // sees every event of the core on its goroutine; must be quick; may be nil
 	Check        bool                                   // verify costly invariants
-	Folder       *dirlock.Folder                        // the replica's, that Lock took; nil: Open takes it
+	Dir          *datadir.Dir                           // locked by the caller, which closes it
+	Plan         membership.Plan                        // how the replica starts
 	Disk         file.Disk                              // where a durable replica keeps its log; nil is the machine's
 	SegmentBytes int64                                  // of the log; 0 is the default
 	Changes      *reconfig.Chain                        // of the cluster, that this replica knows; nil: it does not change
 	// Newest asks the other replicas for the newest checkpoint that they have, if this one has no state to begin with.
 	Newest func(context.Context) (transfer.Target, bool)
 	Heir   *Heir // what goes on from the epoch before, in this process; nil: nothing
-	Vouch  Vouch // asks the peers if the directory cannot rule out lost state; if nil, Open refuses in that case
-	Silent bool  // the replica has forgotten what it signed in this epoch, and takes part in nothing
-	// Remains: its log is damaged, and it goes through what is left, so that survivors of its cluster can have the state.
-	Remains bool
-	// OwnTransport says that the program supplied the transport. It selects the execution rule of a log of an earlier
-	// release that has none recorded (see recordRule), and delays the marker of a new directory (see remember).
-	OwnTransport bool
+	Vouch  Vouch // performs the check that Plan requires
 	// Troubles is where the node says what the machine around it lacks; nil: nowhere.
 	Troubles *health.List
-	Doubts   bool // it lost its log in an earlier epoch, and may have been in this one, too
-	Accepted bool // the caller accepts a directory that is a copy, or neither new nor used, without Vouch
 
 	timing func(*core.Timing) // lets a test set timers outside their safe ranges; may be nil
 }
@@ -105,9 +98,8 @@ type Node struct {
 	// troubles is what the replica lacks of the machine around it; nil: nobody asks.
 	troubles *health.List
 
-	folder      *dirlock.Folder
-	unmarked    bool     // the folder is marked only when it is known that the replica remembers everything
-	restored    bool     // see Heir.restored
+	dir         *datadir.Dir
+	plan        membership.Plan
 	journal     *journal // nil: the replica is ephemeral
 	former      *journal // of the epoch before, which has ended in this process; nil: there was none
 	net         transport.Transport
@@ -124,7 +116,7 @@ type Node struct {
 	checkpoints *checkpoints.Service
 	replies     *reply.Store
 	trust       *delivery.Trust // nil: the replica is ephemeral
-	app         application
+	usage       *usageGuard
 
 	memory   *snapshot.Memory // has the checkpoints of an ephemeral replica
 	changes  *reconfig.Chain
@@ -141,9 +133,8 @@ type Node struct {
 
 	submitLimit int // bytes of own clients' updates that may wait
 
-	silent bool
-	mode   config.StorageMode   // as it is configured: a silent replica keeps no log in either
-	life   atomic.Pointer[life] // what it does about its epoch; nil: nobody has said
+	mode config.StorageMode   // as it is configured: a silent replica keeps no log in either
+	life atomic.Pointer[life] // what it does about its epoch; nil: nobody has said
 
 	submitted, overloaded atomic.Uint64
 	monitor               *monitor.Monitor
@@ -167,7 +158,7 @@ type Node struct {
 	done      chan struct{}          // closed when everything has ended
 }
 
-// Open starts a replica. It takes the replica's folder, begins to listen, and marks the folder as started before
+// Open starts a replica. It begins to listen, and marks the folder as started before
 // anything is signed: a start that fails before that leaves the folder as it was, and closes the transport. Faults of
 // cfg are config's errors.
 func Open(cfg config.Config, a app.Application, o Options) (*Node, error) {
@@ -198,7 +189,7 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	}
 	q := cfg.Node.Queues
 	mode := cfg.Node.Storage.Mode
-	if o.Silent && !o.Remains {
+	if o.Plan.Role == membership.Silent {
 		cfg = mute(cfg)
 	}
 	shared, err := host.NewShared(cfg.Cluster)
@@ -212,7 +203,8 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	}
 	n := &Node{
 		shared: shared, submitLimit: local.PendingBytes,
-		silent: o.Silent, mode: mode, self: group.ID(cfg.Node.ID), epoch: cfg.Cluster.Epoch, cfg: cfg, log: o.Log,
+		dir: o.Dir, plan: o.Plan,
+		mode: mode, self: group.ID(cfg.Node.ID), epoch: cfg.Cluster.Epoch, cfg: cfg, log: o.Log,
 		net: o.Transport, troubles: o.Troubles,
 		executed: newMailbox[effect.Delivery](), changes: o.Changes,
 		stop: make(chan struct{}), loopDone: make(chan struct{}), done: make(chan struct{}), over: make(chan struct{}),
@@ -235,21 +227,16 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 		return nil, err
 	}
 	n.jobs = newJobs(worker.Do)
-	if n.folder = cmp.Or(n.folder, o.Folder); n.folder == nil {
-		if n.folder, err = Lock(cfg); err != nil {
-			return nil, err
-		}
-	}
 	if err := n.assembleRest(a, local, real, signer, o); err != nil {
 		if n.checkpoints != nil {
 			n.checkpoints.Close()
 		}
-		return nil, errors.Join(err, n.folder.Release())
+		return nil, err
 	}
 	if o.Wrap != nil {
 		own, err := keys.signer(cfg) // a signer is used by one goroutine only
 		if err != nil {
-			return nil, errors.Join(err, n.journal.close(), n.folder.Release())
+			return nil, errors.Join(err, n.journal.close())
 		}
 		seat := n.seat(local, own)
 		n.loop.wrap = func(m core.Machine) core.Machine { return o.Wrap(seat, m) }
@@ -261,15 +248,14 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 
 // assembleRest makes what needs the folder, which is locked.
 func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, signer *sign.Signer, o Options) error {
-	err := n.checkVouch(o)
-	if err != nil {
-		return err
-	}
+	var err error
 	if n.durable() {
-		if n.trust, err = delivery.OpenTrust(n.cfg.Dir, n.folder.Write); err != nil {
+		if n.trust, err = n.dir.OpenTrust(); err != nil {
 			return err
 		}
-		if n.last, err = readEnding(n.cfg.Dir); err != nil {
+	}
+	if n.durable() && !n.Silent() { // a damaged log may not reach the recorded end
+		if n.last, err = n.dir.Ending(); err != nil {
 			return err
 		}
 	}
@@ -313,9 +299,9 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 		}, Ready: n.executed.ready, Progress: n.loop.nudge, Missed: n.missed,
 		Request: n.RequestTransfer, Asks: n.asks, Replaying: n.loop.restoring.Load, Broke: n.broke, Crash: n.defective,
 		Wrong: n.trust.Wrong(from), History: n.checkpoints.History(),
-		Later: n.epoch > n.first && (!n.silent || o.Remains),
-		Rules: n.cfg.Cluster.Rules, Admits: n.admits, Uses: n.uses,
-		Cluster: n.cfg.Cluster.ID, LostState: n.blank() || !n.durable(),
+		Later: n.epoch > n.first && n.plan.Role != membership.Silent,
+		Rules: n.cfg.Cluster.Rules, Admits: n.usage.admits, Uses: n.usage.uses,
+		Cluster: n.cfg.Cluster.ID, LostState: n.plan.Blank || !n.durable(),
 	}
 	return n.openDelivery(deliver, o.Heir)
 }
@@ -434,7 +420,7 @@ func (n *Node) begin() error {
 func (n *Node) abandon() error {
 	n.pool.Close()
 	n.checkpoints.Close()
-	return errors.Join(n.net.Close(), n.journal.close(), n.folder.Release())
+	return errors.Join(n.net.Close(), n.journal.close())
 }
 
 // runLoop runs the core. What it finds wrong with itself ends this replica and nobody else's: to its peers it has

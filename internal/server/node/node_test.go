@@ -380,7 +380,7 @@ func TestFolder(t *testing.T) {
 		t.Error(err)
 	}
 	again := func() error {
-		n, err := Open(c.config(1), echo, Options{Transport: &deaf{}})
+		n, err := openNode(c.config(1), echo, Options{Transport: &deaf{}})
 		if err == nil {
 			n.CloseNow()
 		}
@@ -410,7 +410,7 @@ func TestFailedStart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, nil)
 	d := new(deaf)
-	if _, err := Open(c.config(1), echo, Options{Transport: d}); !errors.Is(err, errTest) || !d.closed {
+	if _, err := openNode(c.config(1), echo, Options{Transport: d}); !errors.Is(err, errTest) || !d.closed {
 		t.Fatalf("%v, closed %v", err, d.closed)
 	}
 	c.open(1, echo, Options{})
@@ -418,16 +418,16 @@ func TestFailedStart(t *testing.T) {
 	bad := c.config(2)
 	bad.Node.Queues.SubmitBytes = -1
 	bad.Cluster.F = 7
-	_, err := Open(bad, echo, Options{Transport: new(deaf)})
+	_, err := openNode(bad, echo, Options{Transport: new(deaf)})
 	if len(config.Problems(err)) < 2 {
 		t.Errorf("%v, want every fault of the configuration", err)
 	}
-	if _, err := Open(c.config(2), nil, Options{Transport: new(deaf)}); err == nil {
+	if _, err := openNode(c.config(2), nil, Options{Transport: new(deaf)}); err == nil {
 		t.Error("no application is no error")
 	}
 	wrongKey := c.config(2)
 	wrongKey.Key = c.config(3).Key
-	if _, err := Open(wrongKey, echo, Options{Transport: new(deaf)}); err == nil || errors.Is(err, errTest) {
+	if _, err := openNode(wrongKey, echo, Options{Transport: new(deaf)}); err == nil || errors.Is(err, errTest) {
 		t.Errorf("another replica's key: %v", err)
 	}
 }

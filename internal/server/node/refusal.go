@@ -3,9 +3,6 @@ package node
 import (
 	"errors"
 	"fmt"
-
-	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
 // ErrExcluded says that the others order nothing that this replica introduces: it is proven faulty, or has forgotten
@@ -49,12 +46,4 @@ func (n *Node) Crowded() error {
 func (n *Node) behind(bytes int) error {
 	return &Overloaded{Setting: "queues.deliver_bytes",
 		What: fmt.Sprintf("its application is behind by %d bytes of records", bytes)}
-}
-
-// Lock takes the replica's folder for this process. A durable replica may have run there before.
-func Lock(cfg config.Config) (*dirlock.Folder, error) {
-	if cfg.Node.Storage.Mode == config.StorageDurable {
-		return dirlock.LockDurable(cfg.Dir)
-	}
-	return dirlock.Lock(cfg.Dir)
 }

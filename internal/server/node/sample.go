@@ -12,7 +12,7 @@ func (n *Node) Sample() (events.Sample, bool) {
 	checkpoints, _ := n.checkpoints.Stats()
 	s := events.Sample{
 		Epoch: n.epoch, Self: int(n.self), View: c.View, Faulty: c.Blacklist,
-		Quorum: n.Connected() >= n.keyring.Group().Quorum(), Restoring: restoring || n.silent || n.Restoring(),
+		Quorum: n.Connected() >= n.keyring.Group().Quorum(), Restoring: restoring || n.Silent() || n.Restoring(),
 		Fetched: c.CatchUp.Ordinals + checkpoints.Jumps, Known: c.Target, Executed: c.Executed,
 		Applied: n.deliver.Standing().Ordinal,
 		MaxLag:  uint64(core.ViewWindow(core.Limits{OrdinalWindow: n.cfg.Cluster.Limits.OrdinalWindow})),

@@ -9,13 +9,14 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/datadir"
 )
 
 // ErrReplicaUpdates says that the cluster takes no updates under the keys of replicas.
 var ErrReplicaUpdates = errors.New("replicas may not submit")
 
 // ErrRemoved is prime.ErrRemoved.
-var ErrRemoved = errors.New("replica has been removed from its cluster")
+var ErrRemoved = datadir.ErrRemoved
 
 // errRemovedClosed is the answer to updates at a removed replica that is still running.
 var errRemovedClosed = fmt.Errorf("%w: %w; submit to another replica", ErrClosed, ErrRemoved)

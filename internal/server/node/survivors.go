@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
@@ -112,10 +113,6 @@ func (n *Node) beganAfter() uint64 {
 	return n.last.Before(n.epoch)
 }
 
-// GivenUpFile, in a replica's folder, has the updates that the replica had executed and survivors have given up: a line
-// for each, as prime watch --json prints it.
-const GivenUpFile = "given-up.json"
-
 // GiveUp writes down what this replica has executed after an ordinal, because the cluster goes on from there, and
 // reports whether there was anything. It works until the next epoch has begun.
 func (n *Node) GiveUp(after uint64) (some bool, err error) {
@@ -127,10 +124,10 @@ func (n *Node) GiveUp(after uint64) (some bool, err error) {
 	for i := range updates {
 		text = delivery.AppendText(text, &updates[i])
 	}
-	if err := n.folder.Write(GivenUpFile, text); err != nil {
+	if err := n.dir.Write(datadir.GivenUpFile, text); err != nil {
 		return true, fmt.Errorf("cannot save the rolled-back updates: %w", err)
 	}
 	n.log.Warn("a forced reconfiguration rolled back updates that this replica had executed; they are saved in a file "+
-		"for resubmission", "after", after, "updates", len(updates), "complete", all, "file", GivenUpFile)
+		"for resubmission", "after", after, "updates", len(updates), "complete", all, "file", datadir.GivenUpFile)
 	return true, nil
 }

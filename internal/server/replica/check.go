@@ -6,8 +6,9 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
 // Check reads the files that Open reads, with the same functions, and returns one error for each fault. It leaves out
@@ -20,33 +21,40 @@ func Check(cfg config.Config, options Options) (faults []error) {
 		}
 		return err == nil
 	}
-	durable := cfg.Node.Storage.Mode == config.StorageDurable
-	note(dirlock.CheckMarker(cfg.Dir, durable))
+	dir, err := datadir.Read(cfg.Dir)
+	if !note(err) {
+		return faults
+	}
+	// The marker of an ephemeral run is accepted: that replica may be running, or may get a new key.
+	if s, err := dir.MarkerSituation(cfg); note(err) && s.Marker == membership.DurableMarker {
+		note(dir.MarkerError(s.Durable))
+	}
 	note(o.checkControl(cfg))
 	_, badOperators := reconfig.ReadOperators(cfg.Dir)
 	if errors.Is(badOperators, fs.ErrNotExist) {
 		badOperators = nil // a cluster may have none
 	}
 	note(badOperators)
-	_, badLoss := readStateLoss(cfg.Dir)
-	changes, badChain := reconfig.OpenChain(cfg.Dir)
+	_, badLoss := dir.Loss()
+	_, badChain := dir.Chain()
 	if loss, chain := note(badLoss), note(badChain); !loss || !chain || !note(node.CheckBuild(cfg)) {
 		return faults
 	}
-	cfg, pending, err := adopt(cfg, changes)
+	given := cfg.Cluster.Epoch
+	cfg, err = dir.Adopt(cfg)
 	if !note(err) {
 		return faults
 	}
-	if pending == nil && !resets(cfg) { // otherwise the start replaces the file
+	if cfg.Cluster.Epoch == given && !resets(cfg) { // otherwise the start replaces the file
 		note(cfg.CheckStarted())
 	}
 	note(o.checkProgram(cfg))
 	cfg, _ = cfg.Safe()
 	if !cfg.Speaks() { // the key that it will sign with is not certified yet
-		return append(faults, node.CheckFiles(cfg)...)
+		return append(faults, dir.CheckState(cfg)...)
 	}
 	if note(o.try(cfg)) && badOperators == nil {
 		note(o.tryOverlay(cfg, installedOperators(cfg)))
 	}
-	return append(faults, node.CheckFiles(cfg)...)
+	return append(faults, dir.CheckState(cfg)...)
 }

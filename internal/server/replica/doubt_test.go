@@ -26,11 +26,16 @@ func TestDoubtLastsUntilItIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		changes, err := openChain(cfg)
+		o := newOpening(Options{Log: slog.New(slog.DiscardHandler)})
+		if err := o.openDir(cfg); err != nil {
+			t.Fatal(err)
+		}
+		defer o.close()
+		changes, err := o.dir.Chain()
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := newOpening(Options{Log: slog.New(slog.DiscardHandler)}).newLifecycle(cfg, nil, changes, nil)
+		l, err := o.newLifecycle(cfg, nil, changes, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync/atomic"
 
 	"github.com/primebft/prime/app"
@@ -17,14 +16,13 @@ import (
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/internal/sys/dirlock"
-	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
 )
 
 // epochRuntime is the replica in one epoch of its cluster.
 type epochRuntime struct {
 	cfg        config.Config
+	plan       membership.Plan
 	group      group.Group
 	node       *node.Node
 	gateway    *gateway.Gateway // nil if it serves no clients
@@ -43,13 +41,8 @@ type epochRuntime struct {
 
 // begin starts the replica's node in an epoch. heir is what goes on from the epoch before; nil: the process
 // has begun.
-func (o *opening) begin(cfg config.Config, a app.Application, folder *dirlock.Folder, changes *reconfig.Chain,
+func (o *opening) begin(cfg config.Config, a app.Application, plan membership.Plan, changes *reconfig.Chain,
 	roll *reconfig.Roll, heir *node.Heir) (*epochRuntime, error) {
-	if heir == nil { // it is from a file that people write
-		if err := cfg.CheckStarted(); err != nil {
-			return nil, fmt.Errorf("%w: %w", node.ErrStorage, err)
-		}
-	}
 	if err := delivery.CheckVersion(a, cfg.Cluster.ApplicationVersion, false); err != nil {
 		return nil, fmt.Errorf("r%d cannot run epoch %d: %w", cfg.Node.ID, cfg.Cluster.Epoch, err)
 	}
@@ -63,23 +56,19 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *dirlock.Fo
 	if err != nil {
 		return nil, err
 	}
-	t := &epochRuntime{cfg: cfg, group: g, asked: asked, ports: newPorts(cfg.Cluster), stateLost: make(chan struct{})}
+	t := &epochRuntime{cfg: cfg, plan: plan, group: g, asked: asked, ports: newPorts(cfg.Cluster),
+		stateLost: make(chan struct{})}
 	t.lifecycle, err = o.newLifecycle(cfg, a, changes, roll)
 	if err != nil {
 		return nil, errors.Join(err, net.Close())
 	}
-	way, err := o.remembers(t, folder, heir)
-	if err != nil {
-		return nil, errors.Join(err, net.Close())
+	if plan.Role != membership.Signs {
+		close(t.stateLost)
 	}
-	silent, afresh := way == membership.NeedsKey, way == membership.AsksAfresh
-	resigned := resets(cfg) && folder.Begun(cfg.Cluster.Epoch)
 	t.node, err = node.Open(cfg, a, node.Options{
-		Silent: silent || resigned, Remains: silent && heir == nil && o.memory == membership.LogPart, Doubts: afresh,
-		Transport: net, Log: o.Log, Threshold: o.Threshold, Check: o.Check, Wrap: o.Machine, Folder: folder,
+		Dir: o.dir, Plan: plan, Vouch: t.lifecycle.confirmMemory,
+		Transport: net, Log: o.Log, Threshold: o.Threshold, Check: o.Check, Wrap: o.Machine,
 		Disk: o.Disk, Changes: changes, Heir: heir, Troubles: o.lacks, Newest: t.lifecycle.newest,
-		Vouch: o.confirmMemory(t, afresh || heir != nil), Accepted: o.check == acceptDirectory,
-		OwnTransport: o.Transport != nil,
 	})
 	if err != nil {
 		asked.Close()
@@ -92,77 +81,7 @@ func (o *opening) begin(cfg config.Config, a app.Application, folder *dirlock.Fo
 		return nil, err
 	}
 	t.readers = reader.NewServer(cfg.Cluster, t.node)
-	if afresh || way == membership.TriesLog {
-		o.withdrawLoss(cfg, !afresh)
-	}
-	if heir == nil && cfg.Node.Storage.Mode == config.StorageDurable {
-		if err := cfg.KeepStarted(); err != nil {
-			o.Log.Warn("cannot save a copy of cluster.toml; errors about later edits will not show the differences",
-				"error", err)
-		}
-	}
 	return t, nil
-}
-
-// remembers finds out how the replica begins an epoch: whether it knows what it signed.
-func (o *opening) remembers(t *epochRuntime, folder *dirlock.Folder, heir *node.Heir) (way membership.Way, err error) {
-	write, starts := folderOf(folder, heir), heir == nil
-	if !t.cfg.Speaks() {
-		if err := noteLoss(t.cfg, write, stateLoss{Why: "its folder has only its permanent key"}); err != nil {
-			return way, err
-		}
-	}
-	why, err := pendingRekey(t.cfg)
-	if err != nil {
-		return way, err
-	}
-	found := membership.Found{Epoch: t.cfg.Cluster.Epoch, Promised: why != nil, Started: starts, Log: o.memory,
-		Speaks: t.cfg.Speaks(), Copied: starts && folder.Copied()}
-	if why != nil {
-		found.OnlyLog, found.Forgot = why.Log, why.Epoch
-	}
-	way = found.Way()
-	if o.Transport != nil && (way == membership.NeedsKey || way == membership.NeedsOther) {
-		return way, errNoRotation(t.cfg, why.Why)
-	}
-	switch way {
-	case membership.NeedsOther:
-		if err := rekeyAgain(t.cfg, folder, *why); err != nil {
-			return way, err
-		}
-		fallthrough
-	case membership.NeedsKey:
-		o.Log.Warn("this replica takes part in nothing until its peers have certified a new session key",
-			"why", why.Why, "since", why.Since)
-		close(t.stateLost)
-		return membership.NeedsKey, nil
-	case membership.TriesLog, membership.AsksAfresh:
-		return way, nil
-	}
-	// Before the replica asks the others: they may say that it needs another renewal, which begins with the same file.
-	if _, err := vfs.Lstat(filepath.Join(t.cfg.Dir, RenewalFile)); err == nil {
-		if err := removeRekeyFiles(t.cfg); err != nil {
-			o.Log.Warn("cannot remove the files of a finished key rotation", "error", err)
-		}
-	}
-	return way, nil
-}
-
-// folderOf writes into the replica's folder.
-func folderOf(folder *dirlock.Folder, heir *node.Heir) func(string, []byte) error {
-	if heir != nil {
-		return heir.Write
-	}
-	return folder.Write
-}
-
-// confirmMemory is how the replica asks its peers whether it has lost state; nil if it does not ask, and then the
-// node refuses a doubtful directory. later says that any doubt comes from an earlier epoch.
-func (o *opening) confirmMemory(t *epochRuntime, later bool) node.Vouch {
-	if o.check == askPeers || later && hasWitnesses(t.cfg) {
-		return t.lifecycle.confirmMemory
-	}
-	return nil
 }
 
 // scheme is what clients sign their updates with; nil: they do not.

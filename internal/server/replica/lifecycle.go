@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -19,26 +18,22 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/health"
-	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // What package membership decides about a replica's epochs happens here.
-
-// formerFile, in a replica's folder, is the cluster.toml of the epoch before the one that runs.
-const formerFile = "cluster.former.toml"
 
 // lifecycle is what a replica is asked by its node in an epoch, and has found out for it.
 type lifecycle struct {
 	*memberloop.Driver
 	node      *node.Node // is there when Run is called
 	renewable bool       // the others can give the replica a new key
-	anew      bool       // the cluster can begin anew
 
 	mu        sync.Mutex
 	memory    *host.Memory    // what may not be everything; nil: it is
@@ -56,15 +51,15 @@ type lifecycle struct {
 // newLifecycle is that of a replica in an epoch that it begins, or is started in.
 func (o *opening) newLifecycle(cfg config.Config, a app.Application, changes *reconfig.Chain,
 	roll *reconfig.Roll) (*lifecycle, error) {
-	m := membership.Config{Cluster: cfg.Cluster, Former: former(cfg), Self: cfg.Node.ID,
+	m := membership.Config{Cluster: cfg.Cluster, Former: o.dir.Former(cfg), Self: cfg.Node.ID,
 		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(a, cfg.Cluster.ApplicationVersion),
 		IsMember: func(c *config.Cluster) bool {
 			next := cfg
 			next.Cluster = *c
-			return next.FindSelf()
+			return o.dir.Keys().FindSelf(&next)
 		},
 		Operators: func() (reconfig.Operators, error) { return readOperators(cfg) }}
-	l := &lifecycle{renewable: o.renews(cfg), anew: roll != nil, confirmed: make(chan struct{}),
+	l := &lifecycle{renewable: o.setup(cfg).CanRotate(), confirmed: make(chan struct{}),
 		found: make(chan struct{})}
 	m.Changes, m.Roll = &known{changes, l}, roll
 	var err error
@@ -87,20 +82,6 @@ func (k *known) Keep(d *reconfig.Document) error {
 	return err
 }
 
-// former is the cluster of the epoch before the running one, as the replica's folder says; nil if it does not.
-func former(cfg config.Config) *config.Cluster {
-	path := filepath.Join(cfg.Dir, formerFile)
-	text, err := vfs.ReadFile(path)
-	if err != nil {
-		return nil
-	}
-	c, err := config.ParseCluster(path, text)
-	if err != nil || c.ID != cfg.Cluster.ID {
-		return nil
-	}
-	return &c
-}
-
 // asker is this replica as one that asks others at their ports for replicas; nil: it has no links of its own to them.
 func (o *opening) asker(cfg config.Config) *operator.Asker {
 	if !o.hasPeerPort(cfg) {
@@ -119,7 +100,7 @@ func (o *opening) asker(cfg config.Config) *operator.Asker {
 }
 
 // confirmMemory implements node.Vouch.
-func (l *lifecycle) confirmMemory(ctx context.Context, _ *node.Node, m host.Memory) (sure bool) {
+func (l *lifecycle) confirmMemory(ctx context.Context, m host.Memory) (sure bool) {
 	l.mu.Lock()
 	l.memory = &m
 	l.mu.Unlock()
@@ -157,7 +138,7 @@ func (t *epochRuntime) self() membership.Self {
 	return membership.Self{
 		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: isClosed(t.node.Over()),
 		Newest: t.node.Checkpoints().Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory,
-		Forgetful: isClosed(t.stateLost) || l.anew && t.node.Silent(),
+		Forgetful: isClosed(t.stateLost),
 		Stateless: l.stateless && t.node.Restoring(),
 	}
 }
@@ -197,22 +178,27 @@ func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Out
 	case out.Reset, r.roll != nil && out.Memory == host.Forgotten: // its directory does not show the loss
 		t.fatal = t.errReset()
 		if len(r.changes.After(t.cfg.Cluster.Epoch)) == 0 { // the next start is in this epoch, and must resign
-			t.fatal = cmp.Or(t.node.MarkUsed(), t.fatal)
+			own := t.node.Keyring().Header(group.ID(t.cfg.Node.ID))
+			t.fatal = cmp.Or(r.opening.dir.Mark(t.cfg, own.Incarnation), t.fatal)
 		}
 		return true
 	case l.memory != nil && (out.Memory == host.Complete || out.Memory == host.Assumed):
+		if l.memory.Intact && out.Memory == host.Assumed {
+			r.opening.Log.Info("too few peers answered to rule out a rollback of the data directory; starting without that check")
+		}
 		l.memory, l.sure = nil, out.Memory == host.Complete
 		close(l.confirmed)
 	case l.memory != nil && out.Memory == host.Forgotten:
 		why := fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its data directory records", out.By)
 		if r.opening.Transport != nil {
 			t.fatal = errNoRotation(t.cfg, why)
-			if r.opening.copied { // a replica that only lags cannot be told from one that has lost state
+			if r.opening.dir.Copied() { // a replica that only lags cannot be told from one that has lost state
 				t.fatal = fmt.Errorf("%w; or, %s", t.fatal, ifMoved(t.cfg))
 			}
 			return true
 		}
 		r.forgets(t, why)
+		return t.fatal != nil
 	case out.Fetch.Ordinal > 0:
 		if l.fetch.Ordinal == 0 {
 			close(l.found)
@@ -237,8 +223,7 @@ func (r *Replica) forgets(t *epochRuntime, why string) {
 		return
 	}
 	log.Warn("this replica has lost its durable state; requesting a new key from its peers", "why", why)
-	if err := noteLoss(t.cfg, t.node.Write, stateLoss{Why: why, Epoch: t.cfg.Cluster.Epoch}); err != nil {
-		log.Error("cannot record that this replica needs a new key; restart it", "error", err)
+	if t.fatal = r.opening.dir.RecordLoss(t.cfg, membership.Loss{Epoch: t.cfg.Cluster.Epoch}, why); t.fatal != nil {
 		return
 	}
 	close(t.stateLost)
@@ -250,7 +235,7 @@ const announceAgain = 2 * time.Second
 
 // announce makes that change.
 func (r *Replica) announce(ctx context.Context, t *epochRuntime, operators reconfig.Operators) {
-	permanent, d, err := introduce(ctx, t.cfg, operators)
+	permanent, d, err := r.introduce(ctx, t.cfg, operators)
 	if err != nil {
 		r.opening.Log.Warn("cannot rotate the session key yet; retrying", "why", err)
 	}
@@ -280,16 +265,9 @@ func (r *Replica) announce(ctx context.Context, t *epochRuntime, operators recon
 }
 
 // introduce makes the change that gives a replica the new key that its folder promises.
-func introduce(ctx context.Context, cfg config.Config, operators reconfig.Operators) (identity.Key, *reconfig.Document,
-	error) {
-	f, err := pendingRekey(cfg)
-	if err != nil {
-		return nil, nil, err
-	}
-	if f == nil {
-		return nil, nil, errors.New("the session key has already been rotated: restart the replica")
-	}
-	session, err := f.key(cfg.Dir)
+func (r *Replica) introduce(ctx context.Context, cfg config.Config, operators reconfig.Operators) (identity.Key,
+	*reconfig.Document, error) {
+	session, err := r.opening.dir.NewKey(cfg)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -39,7 +39,7 @@ func (m member) State() operator.State {
 	membership.SetEnding(&s, m.node.Ending())
 	newest := m.node.Checkpoints().Newest()
 	if !m.node.Silent() {
-		membership.Testify(&s, m.node.Testimony(), m.node.Doubtful())
+		membership.Testify(&s, m.node.Testimony(), m.uncertain())
 	}
 	s.Newest, s.Digest = newest.Ordinal, operator.Digest(newest.Digest)
 	began := m.node.Began()

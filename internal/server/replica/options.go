@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/lastrun"
@@ -47,13 +47,9 @@ type opening struct {
 	peers   *sharedListener
 	clients *sharedListener
 	lacks   *health.List    // of the machine around the replica
-	memory  membership.Log  // what this start has found of the replica's log
+	dir     *datadir.Dir    // locked until close
 	began   time.Time       // when the replica was opened
 	last    *lastrun.Keeper // of how the replica ends
-	check   stateCheck      // how this start learns whether the replica has lost state
-
-	copied       bool // the directory was a copy at the start
-	wasEphemeral bool // the replica is durable now, and its last run in the directory was ephemeral
 }
 
 func newOpening(options Options) *opening {
@@ -189,13 +185,16 @@ func timelyContract(cfg config.Config) mesh.Contract {
 	}
 }
 
-// close closes the sockets that nobody has taken over.
+// close closes the sockets that nobody has taken over, and releases the data directory.
 func (o *opening) close() error {
 	var errs []error
 	for _, l := range []*sharedListener{o.peers, o.clients} {
 		if l != nil {
 			errs = append(errs, l.release())
 		}
+	}
+	if o.dir != nil {
+		errs = append(errs, o.dir.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/server/events"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
-	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/lastrun"
 )
 
@@ -58,105 +58,55 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	}
 	cfg = o.safeSettings(cfg)
 	// Whose the folder is comes before anything else: another process that runs this replica has its addresses, too.
-	folder, err := o.lock(cfg)
+	err := o.openDir(cfg)
 	if err != nil {
 		return nil, errors.Join(err, o.close())
 	}
 	if o.last, err = lastrun.Begin(cfg.Dir, o.Version); err != nil {
 		o.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
 	}
-	r, err := o.open(cfg, a, folder)
+	r, err := o.open(cfg, a)
 	if err != nil {
-		_ = o.last.End(err)  // the caller has it, too
-		_ = folder.Release() // unless the node has done so
+		_ = o.last.End(err) // the caller has it, too
 		return nil, errors.Join(err, o.close())
 	}
 	return r, nil
 }
 
-// lock locks the data directory. One in which an ephemeral replica has run can be used again only by a replica that
-// gets a new key, waits for a reset, or starts in a later epoch.
-func (o *opening) lock(cfg config.Config) (*dirlock.Folder, error) {
-	folder, err := node.Lock(cfg)
-	switch {
-	case !errors.Is(err, dirlock.ErrUsed):
-		return folder, err
-	case o.renews(cfg):
-		o.wasEphemeral = true
-		return dirlock.LockForgetful(cfg.Dir)
-	case resets(cfg) && o.answers(cfg):
-		return dirlock.LockAgain(cfg.Dir)
-	case resets(cfg):
-		return nil, fmt.Errorf("%w: a replica has run in %s, and cannot wait for the cluster's reset: %s; open all "+
-			"replicas without WithoutClients", dirlock.ErrUsed, cfg.Dir, o.noPort())
-	}
-	if folder := lockForLaterEpoch(cfg); folder != nil {
-		return folder, nil
-	}
-	switch {
-	case o.Transport != nil:
-		return nil, fmt.Errorf("%w. With WithTransport a replica cannot get a new key", err)
-	case !o.answers(cfg):
-		return nil, fmt.Errorf("%w. With WithoutClients and no direct links a replica does not get a new key", err)
-	}
-	return nil, err
-}
-
-// lockForLaterEpoch locks the directory of an ephemeral replica that has stored a change and stopped before it began
-// that epoch. It has signed nothing there, because the marker names an epoch first. The result is nil in other cases.
-func lockForLaterEpoch(cfg config.Config) *dirlock.Folder {
-	if cfg.Node.Storage.Mode == config.StorageDurable {
-		return nil
-	}
-	folder, err := dirlock.LockAgain(cfg.Dir)
-	if err != nil {
-		return nil
-	}
-	if chain, err := reconfig.OpenChain(cfg.Dir); err == nil {
-		if all := chain.After(0); len(all) > 0 && !folder.Begun(all[len(all)-1].Change.Epoch) {
-			return folder
-		}
-	}
-	_ = folder.Release()
-	return nil
-}
-
 // open starts a replica whose folder is locked.
-func (o *opening) open(cfg config.Config, a app.Application, folder *dirlock.Folder) (*Replica, error) {
+func (o *opening) open(cfg config.Config, a app.Application) (*Replica, error) {
 	if err := o.checkControl(cfg); err != nil {
 		return nil, err
 	}
 	given := cfg.Cluster.Epoch
-	cfg, changes, err := finishChange(cfg, folder)
+	cfg, err := o.dir.Resume(cfg)
 	if err != nil {
 		return nil, err
 	}
 	if o.Transport != nil && cfg.Cluster.Epoch != given { // the transport was made for other members, ids or keys
 		return nil, o.refuse(errEpochEnded(cfg))
 	}
-	if err := o.noteEphemeralRun(cfg, folder); err != nil {
-		return nil, err
+	if err := cfg.CheckStarted(); err != nil {
+		return nil, fmt.Errorf("%w: %w", node.ErrStorage, err)
 	}
-	roll, err := openRoll(cfg, folder)
+	changes, _ := o.dir.Chain() // Resume has returned its error
+	roll, err := openRoll(cfg, o.dir)
 	if err != nil {
 		return nil, err
 	}
-	o.copied = folder.Copied()
-	if o.check, err = o.chooseStateCheck(cfg, folder); err != nil {
-		return nil, o.refuse(err)
-	}
-	if err := o.listen(cfg); err != nil {
-		return nil, err
-	}
-	if err := o.consumeMoved(cfg, folder); err != nil {
-		return nil, o.refuse(err)
-	}
-	t, err := o.begin(cfg, a, folder, changes, roll, nil)
-	for err != nil && o.noteLostLog(cfg, err) {
-		if folder, err = node.Lock(cfg); err != nil { // which the node has given back
+	var t *epochRuntime
+	for try, again := (attempt{}), true; again; {
+		var plan membership.Plan
+		if plan, err = o.planStart(cfg, try); err != nil {
+			return nil, o.refuse(err)
+		}
+		if err := o.listen(cfg); err != nil {
 			return nil, err
 		}
-		t, err = o.begin(cfg, a, folder, changes, roll, nil)
+		if t, err = o.begin(cfg, a, plan, changes, roll, nil); err == nil {
+			o.finishStart(cfg, plan, try)
+		}
+		try, again = o.retry(plan, err)
 	}
 	if err != nil {
 		return nil, err

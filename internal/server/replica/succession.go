@@ -12,7 +12,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/node"
-	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
 // ErrRemoved is prime.ErrRemoved.
@@ -103,8 +102,8 @@ func (r *Replica) abort(t *epochRuntime, err error) {
 	if errors.Is(err, ErrReset) {
 		r.opening.Log.Warn("too many replicas have lost their state in this epoch: the cluster is reset and starts empty",
 			"epoch", t.cfg.Cluster.Epoch, "executed", t.node.Status().Executed)
-		if _, next, err := adopt(t.cfg, r.changes); err == nil { // the program may create a transport from these files
-			_ = next.write(t.node.Write) // otherwise the next start writes them
+		if _, err := r.opening.dir.Adopt(t.cfg); err == nil { // the program may create a transport from these files
+			_ = r.opening.dir.SaveConfig() // otherwise the next start writes them
 		}
 	} else {
 		r.opening.Log.Error("this replica is stopping", "error", err)
@@ -157,26 +156,32 @@ func (r *Replica) goOn(t *epochRuntime, d *reconfig.Document) bool {
 
 // enter begins the next epoch.
 func (r *Replica) enter(t *epochRuntime, d *reconfig.Document, heir *node.Heir) error {
-	if err := t.noteLossInDoubt(d, heir.Write); err != nil {
+	if err := r.opening.noteLossInDoubt(t, d); err != nil {
 		return err
 	}
 	if err := t.accept(r.changes, d); err != nil {
 		return err
 	}
-	cfg, files, err := adopt(t.cfg, r.changes)
+	cfg, err := r.opening.dir.Adopt(t.cfg)
 	if err = cmp.Or(err, t.rolledBack(d)); err != nil {
 		return err
 	}
 	if r.opening.Transport != nil {
-		return errors.Join(errEpochEnded(cfg), files.write(heir.Write))
+		return errors.Join(errEpochEnded(cfg), r.opening.dir.SaveConfig())
 	}
 	kept := make(chan error, 1) // a start that does not find them makes them again
-	go func() { kept <- files.write(heir.Write) }()
+	go func() { kept <- r.opening.dir.SaveConfig() }()
 	r.opening.follow(cfg)
-	next, err := r.opening.begin(cfg, r.app, nil, r.changes, nil, heir)
+	try := attempt{previous: t.plan.Handoff(t.uncertain(), t.node.SawEnd())}
+	plan, err := r.opening.planStart(cfg, try)
 	if err != nil {
 		return errors.Join(err, <-kept)
 	}
+	next, err := r.opening.begin(cfg, r.app, plan, r.changes, nil, heir)
+	if err != nil {
+		return errors.Join(err, <-kept)
+	}
+	r.opening.finishStart(cfg, plan, try)
 	scheme, err := next.scheme()
 	if err == nil {
 		err = next.serve(r)
@@ -192,59 +197,4 @@ func (r *Replica) enter(t *epochRuntime, d *reconfig.Document, heir *node.Heir) 
 	}
 	r.epoch.Store(next)
 	return nil
-}
-
-// files are files of a replica's folder, by name.
-type files []namedFile
-
-type namedFile struct {
-	name string
-	text []byte
-}
-
-// write has all files written, each durably and whole.
-func (all files) write(one func(name string, text []byte) error) error {
-	for _, f := range all {
-		if err := one(f.name, f.text); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// adopt is the configuration of a replica in the newest epoch that its folder knows of, and the files that say so.
-func adopt(cfg config.Config, changes *reconfig.Chain) (config.Config, files, error) {
-	later := changes.After(cfg.Cluster.Epoch)
-	if len(later) == 0 {
-		return cfg, nil, nil
-	}
-	former, change := cfg.Cluster, &later[len(later)-1].Change
-	if len(later) > 1 {
-		former = later[len(later)-2].Change.Next
-	}
-	cfg.Cluster = change.Next
-	f, err := readStateLoss(cfg.Dir)
-	if err != nil {
-		return cfg, nil, err
-	}
-	if !cfg.FindSelf() && (f == nil || !cfg.FindPermanent()) {
-		return cfg, nil, fmt.Errorf("%w; epoch %d has other members", ErrRemoved, change.Epoch)
-	}
-	text := change.Next.Encode()
-	all := files{{formerFile, former.Encode()}, {config.StartedFile, text}, {config.ClusterFile, text}}
-	if len(change.Operators.Keys) > 0 {
-		all = append(files{{reconfig.OperatorsFile, change.Operators.Encode()}}, all...)
-	}
-	return cfg, all, nil
-}
-
-// finishChange reads the changes that the replica knows, and brings its configuration and its files up to the newest of
-// them: a process may not have lived to do so.
-func finishChange(cfg config.Config, folder *dirlock.Folder) (config.Config, *reconfig.Chain, error) {
-	changes, err := openChain(cfg)
-	if err != nil {
-		return cfg, nil, err
-	}
-	cfg, files, err := adopt(cfg, changes)
-	return cfg, changes, cmp.Or(err, files.write(folder.Write))
 }

@@ -55,7 +55,7 @@ func (m member) tries(d *reconfig.Document) error {
 	}
 	next, o := m.cfg, m.replica.opening
 	next.Cluster = d.Change.Next
-	stays := next.FindSelf()
+	stays := o.dir.Keys().FindSelf(&next)
 	// A replica that leaves checks what does not depend on itself, because a change may replace all replicas.
 	err := o.checkProgram(next)
 	if err == nil && stays {

@@ -63,8 +63,8 @@ func (t *term) report() *membership.Report {
 		r.Newest, r.Digest = c.Ordinal, membership.Digest(c.Digest)
 	}
 	if !t.silent {
-		witness := host.Testify(t.ID, &status, t.Host.Position(&status), t.doubts, t.since)
-		membership.Testify(r, witness, t.doubts)
+		witness := host.Testify(t.ID, &status, t.Host.Position(&status), t.uncertain(), t.since)
+		membership.Testify(r, witness, t.uncertain())
 	}
 	return r
 }

@@ -68,6 +68,7 @@ func (y *dynasty) putBack(s *site, long time.Duration) {
 	y.wipe(s)
 	s.disk.Replace(journalOf(b.running), b.log)
 	s.states, s.running, s.begun, s.wants = slices.Clone(b.states), b.running, b.begun, b.wants
+	s.admitted = true
 	s.ending, s.marked, s.newest, s.copied = b.ending, b.marked, b.newest, !y.options.Amnesia
 	y.after(long, func() { y.start(s) })
 }

@@ -53,6 +53,7 @@ func (t *term) obeys(out *host.Output) bool {
 // leave goes on in the next epoch. What the replica has sent may not arrive any more.
 func (t *term) leave(next *reign) {
 	y, s := t.world, t.site
+	s.handoff = t.plan.Handoff(t.uncertain(), t.over && t.Settings.Ending == host.Ending{})
 	y.end(s)
 	t.cut = y.rng.IntN(2) == 0
 	if s.after(next.before.Cluster.Epoch) == nil && !y.writes(s, func() { s.extend(next) }) {

@@ -46,7 +46,7 @@ func (t *term) self() membership.Self {
 	switch {
 	case t.silent || t.forgot:
 		self.Forgetful = true
-	case t.doubts:
+	case t.check != membership.NoCheck:
 		m := t.memory()
 		self.Memory = &m
 	case t.waits:
@@ -86,7 +86,7 @@ func (t *term) live() {
 		t.follow(out.Follow)
 	case out.Reset:
 		y.anew.ends(t)
-	case t.doubts && !t.forgot && out.Memory != host.Undecided:
+	case t.check != membership.NoCheck && !t.forgot && out.Memory != host.Undecided:
 		if out.Memory == host.Forgotten {
 			y.note("%s: %s has evidence that %s has lost state", t.site, out.By, t)
 		}

@@ -144,6 +144,7 @@ func (y *dynasty) wipe(s *site) {
 	s.disk = fault.New(rand.New(rand.NewPCG(y.options.Seed, 700+y.wiped)))
 	s.states, s.begun, s.wants, s.newest, s.under = nil, nil, nil, nil, nil
 	s.ending, s.marked, s.app = host.Ended{}, 0, driver.HashApp{}
+	s.admitted = false
 	s.promise, s.blank, s.bare, s.copied, s.late, s.stranger = nil, false, false, false, nil, false
 }
 

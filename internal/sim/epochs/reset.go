@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -68,7 +69,7 @@ func (o *oblivion) open(s *site) error {
 	if s.liar() {
 		return y.corrupt(t, nil)
 	}
-	t.silent = s.marked >= r.Cluster.Epoch && !y.options.Amnesia
+	t.silent = membership.Start(s.situation()).Role == membership.Silent && !y.options.Amnesia
 	t.waits = t.silent
 	if t.silent {
 		own := reconfig.Resign(s.keyIn(r), r.Cluster, int(t.ID))

@@ -76,6 +76,8 @@ type site struct {
 	keys      []ed25519.PrivateKey // that it has had; the first is its permanent one
 	promise   *promise             // what its folder says of a new key that it needs; nil: it needs none
 	blank     bool                 // its folder was made from copies of its keys, and nothing has begun there
+	admitted  bool                 // it has passed a check with its key, so its directory is no longer new
+	handoff   membership.Handoff   // from the previous epoch of its process
 	bare      bool                 // … of its permanent key alone
 	forgetful *reign               // where it may contradict what it has forgotten; nil: nowhere
 	copied    bool                 // its folder is an older copy, and it does not know what it has forgotten
@@ -213,7 +215,7 @@ func (s *site) standing() string {
 		return fmt.Sprintf("%s is not running; epoch %d", s, s.running.Cluster.Epoch)
 	case t.silent || t.forgot:
 		return fmt.Sprintf("%s: %s has lost the record of its signed messages: %s", s, t, t.why)
-	case t.doubts:
+	case t.check != membership.NoCheck:
 		return fmt.Sprintf("%s: %s may have lost state: %s", s, t, t.why)
 	case s.liar():
 		return fmt.Sprintf("%s is Byzantine: %s", t, s.attacks)

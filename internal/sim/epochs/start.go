@@ -3,8 +3,10 @@ package epochs
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
@@ -13,23 +15,39 @@ import (
 	"github.com/primebft/prime/storage/file"
 )
 
-// How a replica of a dynasty begins an epoch, by what its folder has: see package membership, Found.
+// A simulated replica starts an epoch by the plan of membership.Start, as a real one does.
 
-// promise is what a folder says of a new key that its replica needs.
+// promise is a directory's record of a loss, with the new key.
 type promise struct {
-	key     int    // in site.keys
-	onlyLog bool   // nothing is wrong but the log
-	forgot  uint32 // the epoch of which the replica has forgotten something; 0: its key may be known
+	membership.Loss
+	key int // in site.keys
 }
 
-// promises notes that a replica needs a new key, and makes that.
-func (s *site) promises(p promise) {
-	if was := s.promise; was != nil && (p.onlyLog || !was.onlyLog) && (was.forgot == 0 || was.forgot == p.forgot) {
-		return
+// recordLoss records a loss, and creates the new key.
+func (s *site) recordLoss(l membership.Loss) {
+	s.promise = &promise{l, len(s.keys)}
+	s.keys = append(s.keys, s.seeded(len(s.keys)))
+}
+
+// situation describes a machine to membership.Start.
+func (s *site) situation() membership.Situation {
+	r := s.running
+	now := membership.Situation{Setup: membership.SetupOf(&config.Config{Cluster: r.Cluster, Node: s.node}),
+		Directory: membership.Directory{Marked: s.marked, Copied: s.copied, New: !s.blank && !s.admitted}}
+	now.HasKey, now.Durable = s.speaks(r), now.Durable && !now.Resets
+	switch {
+	case s.marked == 0:
+	case now.Durable:
+		now.Marker = membership.DurableMarker
+	default:
+		now.Marker = membership.EphemeralMarker
 	}
-	p.key = len(s.keys)
-	s.keys = append(s.keys, s.seeded(p.key))
-	s.promise = &p
+	if s.isRenewed(r) {
+		now.Rotation = membership.RotationGranted
+	} else if s.promise != nil {
+		now.Rotation, now.Loss = membership.RotationPending, s.promise.Loss
+	}
+	return now
 }
 
 // isIll reports whether a machine's replica needs a new key, or may need one.
@@ -49,9 +67,6 @@ func (y *dynasty) open(s *site, from *driver.Checkpoint, started bool) error {
 	if y.anew != nil {
 		return y.anew.open(s)
 	}
-	if s.isRenewed(s.running) {
-		s.promise, s.bare, s.blank, s.copied = nil, false, false, false
-	}
 	if slices.Contains(s.begun, s.running) {
 		s.stranger = false // the change that began the epoch names them
 	}
@@ -66,27 +81,59 @@ func (y *dynasty) open(s *site, from *driver.Checkpoint, started bool) error {
 	if err := t.newMember(); err != nil {
 		return err
 	}
-	if !s.speaks(s.running) {
-		s.promises(promise{forgot: s.running.Cluster.Epoch})
+	if started {
+		s.handoff = membership.Handoff{}
 	}
-	found := membership.Found{Epoch: s.running.Cluster.Epoch, Promised: s.promise != nil, Started: started,
-		Speaks: s.speaks(s.running), Copied: started && s.copied}
-	if p := s.promise; p != nil {
-		found.OnlyLog, found.Forgot = p.onlyLog, p.forgot
+	if err = t.start(membership.LogUntried); errors.Is(err, host.ErrNoLog) {
+		y.note("%s: %s does not find its log", s, t)
+		return t.start(membership.LogMissing)
 	}
-	switch found.Way() {
-	case membership.NeedsOther:
-		p := *s.promise
-		s.promise, s.copied = nil, p.onlyLog || p.forgot != 0 // a later epoch may be older than the copy, too
-		s.promises(p)
-		return t.mute()
-	case membership.NeedsKey:
-		return t.mute()
-	case membership.AsksAfresh:
-		t.doubts = true
-	}
-	return t.remember()
+	return err
 }
+
+// start makes the plan of a replica and carries it out.
+func (t *term) start(log membership.Log) error {
+	s, now := t.site, t.site.situation()
+	now.Previous, now.Log = s.handoff, log
+	t.plan = membership.Start(now)
+	p := &t.plan
+	if p.Refusal != membership.NotRefused || p.Survey != membership.NoSurvey {
+		return fmt.Errorf("%+v leads to %+v", now, *p)
+	}
+	if p.Record != membership.NoCause {
+		s.recordLoss(p.Loss)
+	}
+	if p.Settle {
+		s.copied = false
+	}
+	if p.FinishRotation {
+		s.promise, s.bare, s.blank, s.admitted = nil, false, false, false
+	}
+	if p.Role != membership.Signs {
+		return t.mute()
+	}
+	if err := t.replay(now.Begun()); err != nil {
+		return err
+	}
+	if p.MarkEarly && !t.world.writes(s, t.writeMarker) {
+		return nil
+	}
+	if p.Withdraw {
+		s.promise = nil
+	}
+	if t.check = p.CheckFor(t.Last == clock.Never); t.check == membership.NoCheck || t.world.options.Amnesia {
+		t.relive()
+		return nil
+	}
+	t.waits = true
+	t.lives()
+	return nil
+}
+
+func (t *term) writeMarker() { t.site.marked, t.site.copied = t.reign.Cluster.Epoch, false }
+
+// uncertain reports whether the replica suspects state loss, or has detected it.
+func (t *term) uncertain() bool { return t.check == membership.FullCheck || t.forgot }
 
 // mute starts a replica that takes part in nothing.
 func (t *term) mute() error {
@@ -96,43 +143,18 @@ func (t *term) mute() error {
 	return t.Start()
 }
 
-// remember starts a replica: a durable one with its log, if that is there.
-func (t *term) remember() error {
-	s, y, epoch := t.site, t.world, t.reign.Cluster.Epoch
+// replay creates the host of a replica, from its log if it has one. begun says that the log must exist.
+func (t *term) replay(begun bool) error {
+	s := t.site
 	if t.recollect(); s.ephemeral() {
-		return t.admit(t.Start())
+		return t.Start()
 	}
-	o := file.Options{SegmentBytes: 256 << 10, Disk: s.disk, MaxBytes: 64 << 20, Salt: epoch}
-	replay, err := t.Open(journalOf(t.reign), o, host.Log{MaxBytes: o.MaxBytes}, s.marked >= epoch)
-	if errors.Is(err, host.ErrNoLog) {
-		if _, notes, ok := membership.LogUntried.Unusable(true, false, true); ok && notes {
-			y.note("%s: %s does not find its log", s, t)
-			s.promises(promise{onlyLog: true, forgot: epoch})
-		}
-		return t.mute()
-	}
-	s.promise = nil // if there was one: the log is there again, or of an epoch that is over
+	o := file.Options{SegmentBytes: 256 << 10, Disk: s.disk, MaxBytes: 64 << 20, Salt: t.reign.Cluster.Epoch}
+	replay, err := t.Open(journalOf(t.reign), o, host.Log{MaxBytes: o.MaxBytes}, begun)
 	if err == nil && replay {
-		err = t.Replay()
+		return t.Replay()
 	}
-	return t.admit(err)
-}
-
-// admit lets a replica take part, or first ask whether it has lost state, unless its start has failed with err.
-func (t *term) admit(err error) error {
-	if err != nil {
-		return err
-	}
-	if s := t.site; s.copied || s.blank {
-		t.doubts = true
-	}
-	if t.doubts {
-		t.waits = true
-		t.lives()
-		return nil
-	}
-	t.relive()
-	return nil
+	return err
 }
 
 // recollect adds to a replica's settings what its machine knows of the beginning and the end of the epoch.
@@ -150,10 +172,18 @@ func (t *term) recollect() {
 // relive lets a replica take part, after what it has replayed, if anything.
 func (t *term) relive() {
 	y, s := t.world, t.site
+	t.check, t.waits = membership.NoCheck, false
+	admit := func() {
+		t.writeMarker()
+		s.blank, s.admitted = false, true
+	}
+	if (!t.plan.MarkEarly || !s.admitted) && !y.writes(s, admit) {
+		return
+	}
 	if t.Last != clock.Never {
 		t.Apply(t.Resumption(t.Settings.Timing))
 	}
-	if y.writes(s, func() { s.marked, s.blank, s.copied = t.reign.Cluster.Epoch, false, false }) {
+	if !t.Ended {
 		t.begin()
 		t.lives()
 		y.after(y.plan.look, t.refill)
@@ -162,28 +192,31 @@ func (t *term) relive() {
 
 // memory is what a replica remembers that asks whether it has forgotten something.
 func (t *term) memory() host.Memory {
-	s, status := t.site, t.Host.Core().Status()
-	m := host.Memory{Self: t.ID, Group: t.reign.Group, At: t.Host.Position(&status), New: !s.copied && !s.blank}
-	if !s.blank && t.Last != clock.Never {
+	status := t.Host.Core().Status()
+	m := host.Memory{Self: t.ID, Group: t.reign.Group, At: t.Host.Position(&status)}
+	if t.Last != clock.Never {
 		m.Said = status.Heard[t.ID.Index()]
 	}
-	return m
+	return t.plan.Memory(t.check, m)
 }
 
 // concludes does what a replica has to that has found out whether it has forgotten something.
 func (t *term) concludes(v host.Verdict) {
 	if v == host.Forgotten {
-		t.site.promises(promise{forgot: t.reign.Cluster.Epoch})
+		if t.check == membership.BoundedCheck { // every simulated copy is recognizable as one
+			t.world.fail("%s has an intact directory, and concludes that it was rolled back", t)
+		}
+		t.site.recordLoss(membership.Loss{Epoch: t.reign.Cluster.Epoch})
 		t.forgot = true
 		t.lives()
 		return
 	}
-	if s := t.site; s.copied && t.reign.Group.K() == 0 {
+	if s := t.site; s.copied && s.admitted && t.reign.Group.K() == 0 {
 		s.forgetful = t.reign // it is one of the f there: see host.Memory
 	}
-	status := t.Host.Core().Status()
-	t.since = &host.Certainty{Sure: v == host.Complete, View: status.View, Executed: status.Executed, Heard: status.Heard}
-	t.doubts, t.waits = false, false
+	if status := t.Host.Core().Status(); t.check == membership.FullCheck {
+		t.since = &host.Certainty{Sure: v == host.Complete, View: status.View, Executed: status.Executed, Heard: status.Heard}
+	}
 	t.relive()
 }
 

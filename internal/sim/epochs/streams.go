@@ -102,7 +102,7 @@ func (rs *readers) ended(in, later *reign) {
 
 // mark is what a correct replica answers to a barrier.
 func (t *term) mark() (mark uint64, ok bool) {
-	if t.waits || t.silent || t.doubts || t.forgot {
+	if t.waits || t.silent || t.uncertain() {
 		return 0, false
 	}
 	return t.Host.Mark()

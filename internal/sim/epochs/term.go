@@ -20,12 +20,13 @@ type term struct {
 	world  *dynasty
 	site   *site
 	reign  *reign
-	cut    bool            // what had not arrived when it ended is lost
-	waits  bool            // for the state with which its epoch began: it is given nothing else
-	silent bool            // it was started to take part in nothing, because it needs a new key
-	doubts bool            // it does not know yet whether it has forgotten something
-	forgot bool            // … and has found out that it has
-	since  *host.Certainty // when it found out that it has not; nil: it never doubted that
+	cut    bool // what had not arrived when it ended is lost
+	waits  bool // for the state with which its epoch began: it is given nothing else
+	silent bool // it was started to take part in nothing, because it needs a new key
+	plan   membership.Plan
+	check  membership.Check // for lost state, while it lasts
+	forgot bool             // … and has found out that it has
+	since  *host.Certainty  // when it found out that it has not; nil: it never doubted that
 
 	member *membership.Member // nil: it is a liar's
 	state  membership.State   // as the Member says

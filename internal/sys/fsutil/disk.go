@@ -20,11 +20,11 @@ func DiskOf(dir string) (Disk, error) {
 }
 
 // Mounted reports whether a folder is on another disk than the one around it.
-func Mounted(dir string) bool {
+func Mounted(dir string) (bool, error) {
 	inside, err := vfs.Stat(dir)
 	if err != nil {
-		return false
+		return false, err
 	}
 	around, err := vfs.Stat(filepath.Dir(dir))
-	return err == nil && inside.Sys().(*syscall.Stat_t).Dev != around.Sys().(*syscall.Stat_t).Dev
+	return err == nil && inside.Sys().(*syscall.Stat_t).Dev != around.Sys().(*syscall.Stat_t).Dev, err
 }

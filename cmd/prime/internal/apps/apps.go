@@ -19,19 +19,22 @@ import (
 )
 
 // New is what runs on top of the replica; the socket is not nil if that is another process.
-func New(cfg config.Config, log *slog.Logger) (app.Application, *appsocket.Server) {
+func New(cfg config.Config, log *slog.Logger) (app.Application, *appsocket.Server, error) {
 	switch cfg.Node.App.Kind {
 	case "socket":
-		changes, _ := reconfig.OpenChain(cfg.Dir) // the replica says what is wrong with them
+		changes, err := reconfig.OpenChain(cfg.Dir)
+		if err != nil { // a wrong first epoch would make the application discard its state
+			return nil, nil, err
+		}
 		s := appsocket.New(appsocket.Info{Replica: cfg.Node.ID, Cluster: cfg.Cluster.ID,
 			Epoch: reconfig.FirstEpoch(cfg, changes), Replays: cfg.Node.Storage.Mode == config.StorageDurable}, log)
-		return s, s
+		return s, s, nil
 	case "digest":
-		return new(Digest), nil
+		return new(Digest), nil, nil
 	case "store":
-		return newStore(int64(cfg.Node.App.StoreBytes)), nil
+		return newStore(int64(cfg.Node.App.StoreBytes)), nil, nil
 	}
-	return echo{}, nil
+	return echo{}, nil, nil
 }
 
 // ownSnapshot refuses a snapshot of prime-etcd, and otherwise returns a reader of the whole snapshot.

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"log/slog"
@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
@@ -16,15 +15,14 @@ func TestLogStaysOnItsDisk(t *testing.T) {
 	t.Parallel()
 	dir, disk := t.TempDir(), t.TempDir()
 	lacks := health.New(slog.New(slog.DiscardHandler))
-	n := &Node{cfg: config.Config{Dir: dir}, troubles: lacks, log: slog.New(slog.DiscardHandler)}
-	if err := os.Symlink(disk, filepath.Join(dir, LogFolder)); err != nil {
+	d := open(t, dir)
+	if err := os.Symlink(disk, filepath.Join(dir, LogDir)); err != nil {
 		t.Fatal(err)
 	}
 	const segment = "00000000000000000001.log"
 	for epoch := uint32(1); epoch <= 3; epoch++ {
-		n.epoch = epoch
-		folder, _ := logOf(epoch)
-		if err := n.placeLog(folder); err != nil {
+		folder := logName(epoch)
+		if err := d.PlaceLog(epoch, lacks); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.WriteFile(filepath.Join(dir, folder, segment), nil, 0o600); err != nil {
@@ -36,8 +34,7 @@ func TestLogStaysOnItsDisk(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(disk, folder, segment)); err != nil {
 			t.Errorf("epoch %d: %v", epoch, err)
 		}
-		former, _ := logOf(epoch - 1)
-		if err := removeLog(dir, former); err != nil {
+		if err := d.RemoveLogsBefore(epoch); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -48,10 +45,10 @@ func TestLogStaysOnItsDisk(t *testing.T) {
 	if err := os.Rename(disk, disk+".gone"); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.placeLog("journal-3"); err == nil {
+	if err := d.PlaceLog(3, lacks); err == nil {
 		t.Error("nobody says that the disk is missing")
 	}
-	if err := n.placeLog("journal-4"); err != nil || len(lacks.All()) != 1 || lacks.All()[0].Name != health.Journal {
+	if err := d.PlaceLog(4, lacks); err != nil || len(lacks.All()) != 1 || lacks.All()[0].Name != health.Journal {
 		t.Errorf("a new log without the disk: %v, %v", err, lacks.All())
 	}
 }
@@ -61,15 +58,15 @@ func TestLogStaysOnItsDisk(t *testing.T) {
 func TestRunningLogStays(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	inside, link := filepath.Join(dir, LogFolder, "journal-3"), filepath.Join(dir, "journal-3")
-	for _, err := range []error{os.MkdirAll(inside, 0o700), os.Symlink(filepath.Join(LogFolder, "journal-3"), link),
+	inside, link := filepath.Join(dir, LogDir, "journal-3"), filepath.Join(dir, "journal-3")
+	for _, err := range []error{os.MkdirAll(inside, 0o700), os.Symlink(filepath.Join(LogDir, "journal-3"), link),
 		os.WriteFile(filepath.Join(link, "00000000000000000001.log"), nil, 0o600)} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	n := &Node{cfg: config.Config{Dir: dir}, log: slog.New(slog.DiscardHandler), epoch: 3, journal: &journal{}}
-	n.dropFormer()
+	d := open(t, dir)
+	must(t, d.RemoveLogsBefore(3))
 	if _, err := os.Stat(filepath.Join(link, "00000000000000000001.log")); err != nil {
 		t.Errorf("the running log is gone: %v", err)
 	}

@@ -1,0 +1,60 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+)
+
+// Usage is the content of ApplicationFile. Checkpoints depend on how the application transfers state, so that may
+// change only with the application version, at all replicas alike.
+type Usage struct {
+	First   uint32 `json:"first_epoch"` // of the stream; the record is void once the cluster has been reset
+	Version int    `json:"application_version"`
+	Way     string `json:"way"` // an app.Way; empty until an application has executed something
+	// Older says, without a Way, that the directory has checkpoints from before this file, which show the way instead.
+	Older bool `json:"older_checkpoints,omitempty"`
+}
+
+// Usage returns the recorded usage; zero if there is none.
+func (d *Dir) Usage() (u Usage, err error) {
+	if _, err := d.decode(ApplicationFile, &u); err != nil {
+		return Usage{}, fmt.Errorf("%w: %w", ErrStorage, d.damaged(ApplicationFile, err))
+	}
+	return u, nil
+}
+
+// SetUsage records the usage. If a way cannot be recorded, it removes the earlier record, which would admit any
+// application.
+func (d *Dir) SetUsage(u Usage) error {
+	err := d.encode(ApplicationFile, u)
+	if err != nil && u.Way != "" {
+		return errors.Join(err, d.remove(ApplicationFile))
+	}
+	return err
+}
+
+// OpenTrust returns the record of the application states that peers have contradicted.
+func (d *Dir) OpenTrust() (*delivery.Trust, error) {
+	if _, err := d.decode(delivery.TrustFile, new(struct{})); err != nil {
+		return nil, d.damaged(delivery.TrustFile, err)
+	}
+	return delivery.OpenTrust(d.path, d.Write)
+}
+
+// CheckState returns one error for each file beside the log that would keep a durable replica from opening it.
+func (d *Dir) CheckState(cfg config.Config) []error {
+	if cfg.Node.Storage.Mode != config.StorageDurable {
+		return nil
+	}
+	var errs [5]error
+	_, errs[0] = d.OpenTrust()
+	_, errs[1] = d.Ending()
+	_, errs[2] = d.Usage()
+	_, errs[3] = d.hasLog(cfg.Cluster.Epoch)
+	_, errs[4] = d.rule(cfg.Cluster.Epoch)
+	return slices.DeleteFunc(errs[:], func(err error) bool { return err == nil })
+}

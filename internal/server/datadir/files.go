@@ -1,0 +1,117 @@
+package datadir
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/lastrun"
+)
+
+// Names in the data directory. Files describes them.
+const (
+	LogDir          = "journal"
+	RenewalFile     = "renewal.json"
+	EndingFile      = "ending.json"
+	ApplicationFile = "application.json"
+	GivenUpFile     = "given-up.json"
+	MovedFile       = "moved"
+	formerFile      = "cluster.former.toml"
+)
+
+// Repair says who repairs a damaged file.
+type Repair int
+
+// The kinds of repair.
+const (
+	NotNeeded  Repair = iota // the replica ignores the damage
+	ByReplica                // with the help of its peers
+	ByOperator               // the replica does not start, and names the file and the remedy
+)
+
+// File describes files of one kind.
+type File struct {
+	Names   []string // N stands for a number, and a final * for any text
+	Content string
+	Backup  bool // it belongs in an archive of the replica's keys and configuration
+	Repair  Repair
+	Remedy  string // for damage
+
+	state bool // it is JSON with a checksum, and Dir holds its content
+}
+
+const (
+	restore    = "restore it from your backup"
+	newKey     = "the replica gets a new key"
+	runRecover = "run prime recover"
+)
+
+// Files lists the entries of a data directory. docs/reference/data-directory.md is generated from it.
+var Files = []File{
+	{Names: []string{config.ClusterFile, reconfig.OperatorsFile}, Backup: true, Repair: ByOperator,
+		Content: "the cluster's configuration, and the operators' public keys", Remedy: "copy it from another replica"},
+	{Names: []string{config.NodeFile}, Content: "local settings", Backup: true, Repair: ByOperator, Remedy: restore},
+	{Names: []string{config.KeyFile, config.ShareFile}, Content: "[private keys](../operate/keys.md)", Backup: true,
+		Repair: ByOperator, Remedy: restore},
+	{Names: []string{config.NextKeyFile}, Content: "the identity key that the next key rotation installs", Backup: true,
+		Repair: ByOperator, Remedy: restore},
+	{Names: []string{"session-N.key"}, Content: "the session key, after a key rotation", Repair: ByReplica,
+		Remedy: newKey},
+	{Names: []string{LogDir, LogDir + "-N"}, Content: "the WAL of the first epoch, or of epoch N", Repair: ByReplica,
+		Remedy: newKey},
+	{Names: []string{LogDir + endSuffix, LogDir + "-N" + endSuffix}, Repair: ByReplica, Remedy: newKey,
+		Content: "how far the WAL was synced"},
+	{Names: []string{LogDir + ruleSuffix, LogDir + "-N" + ruleSuffix}, Content: "the execution rule of the log",
+		state: true, Repair: ByOperator, Remedy: "restore it from a copy of the data directory, or " + runRecover},
+	{Names: []string{"checkpoints"}, Content: "checkpoints", Repair: ByReplica,
+		Remedy: "the replica fetches the state from its peers"},
+	{Names: []string{"history", "history-N"}, Content: "all records, for an application without snapshots",
+		Repair: ByReplica, Remedy: "the replica rebuilds or fetches the records"},
+	{Names: []string{"epochs"}, Content: "past and proposed reconfigurations", Repair: ByOperator,
+		Remedy: "copy the file from another replica"},
+	{Names: []string{dirlock.MarkerFile}, Content: "the storage mode and the epoch of the last start", state: true,
+		Repair: ByReplica, Remedy: newKey},
+	{Names: []string{RenewalFile}, Content: "that this replica needs a new key", state: true, Repair: ByOperator,
+		Remedy: runRecover},
+	{Names: []string{EndingFile}, Content: "where an epoch ends", state: true, Repair: ByOperator, Remedy: runRecover},
+	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByOperator,
+		Remedy: "remove it and start the application that ran here last"},
+	{Names: []string{delivery.TrustFile}, Content: "the application states that diverged", state: true,
+		Repair: ByOperator, Remedy: delivery.TrustRemedy},
+	{Names: []string{delivery.DownFile}, Content: "why a replica whose application diverged twice does not start"},
+	{Names: []string{config.StartedFile}, Content: "the configuration that the WAL belongs to", Repair: ByOperator,
+		Remedy: "remove it"},
+	{Names: []string{formerFile}, Content: "the configuration of the previous epoch"},
+	{Names: []string{config.ClusterFile + ".instead-of-*", reconfig.OperatorsFile + ".instead-of-*"},
+		Content: "the substitute for a [mounted file](#mounts)", Repair: ByOperator, Remedy: "update the mounted file"},
+	{Names: []string{config.NewFile, MovedFile},
+		Content: "statements for the [state-loss check](#the-check-for-lost-state); never copy them"},
+	{Names: []string{config.JoinedFile}, Content: "that the replica was added to a running cluster"},
+	{Names: []string{"epochs.before-reset"}, Content: "the reconfigurations from before resets were enabled"},
+	{Names: []string{GivenUpFile},
+		Content: "updates discarded by a [forced reconfiguration](../operate/disaster-recovery.md)"},
+	{Names: []string{lastrun.File, lastrun.CrashFile}, Content: "exit reason and stack traces, without keys or updates"},
+	{Names: []string{dirlock.LockFile}, Content: "the ID of the process that has locked the directory"},
+	{Names: []string{"control.sock", "app.sock"}, Content: "sockets for local programs"},
+}
+
+var number = regexp.MustCompile(`-[0-9]+`)
+
+// Lookup returns the description of a directory entry.
+func Lookup(name string) (f File, known bool) {
+	general := number.ReplaceAllLiteralString(name, "-N")
+	matches := func(pattern string) bool {
+		prefix, open := strings.CutSuffix(pattern, "*")
+		return pattern == general || open && strings.HasPrefix(name, prefix)
+	}
+	for _, f := range Files {
+		if slices.ContainsFunc(f.Names, matches) {
+			return f, true
+		}
+	}
+	return File{}, false
+}

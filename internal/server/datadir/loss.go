@@ -1,0 +1,196 @@
+package datadir
+
+import (
+	"crypto/ed25519"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/crypto/identity"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
+)
+
+// Loss is the content of RenewalFile: the replica has lost state, and needs a new session key.
+type Loss struct {
+	Why     string    `json:"why"`
+	Since   time.Time `json:"since"`
+	Session string    `json:"session"`         // the new public key, in hexadecimal
+	OnlyLog bool      `json:"log,omitempty"`   // see membership.Loss
+	Epoch   uint32    `json:"epoch,omitempty"` // likewise
+}
+
+func (l *Loss) extent() membership.Loss { return membership.Loss{OnlyLog: l.OnlyLog, Epoch: l.Epoch} }
+
+// Loss returns the recorded loss; nil if there is none.
+func (d *Dir) Loss() (*Loss, error) {
+	l := &Loss{}
+	exists, err := d.decode(RenewalFile, l)
+	if !exists {
+		return nil, nil
+	}
+	if key, bad := hex.DecodeString(l.Session); err == nil && (bad != nil || len(key) != ed25519.PublicKeySize) {
+		err = fmt.Errorf("session is %.80q, which is not a public key", l.Session)
+	}
+	if err != nil {
+		return nil, d.damaged(RenewalFile, err)
+	}
+	return l, nil
+}
+
+func (d *Dir) rotation(cfg config.Config, l *Loss) membership.Rotation {
+	switch self, _ := cfg.Cluster.Replica(cfg.Node.ID); {
+	case hex.EncodeToString(self.PublicKey) == l.Session:
+		return membership.RotationGranted
+	case d.keyOf(l) == nil:
+		return membership.RotationKeyless
+	}
+	return membership.RotationPending
+}
+
+func (d *Dir) keyOf(l *Loss) ed25519.PrivateKey {
+	for _, p := range d.Keys() {
+		if p.Key != nil && hex.EncodeToString(p.Key.Public().(ed25519.PublicKey)) == l.Session {
+			return p.Key
+		}
+	}
+	return nil
+}
+
+// Keys returns the private keys in the directory. The caller must not modify them.
+func (d *Dir) Keys() config.Keys {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.keys
+}
+
+func (d *Dir) reloadKeys() error {
+	keys, err := config.ReadKeys(d.path)
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.keys = keys
+	return nil
+}
+
+// NewKey returns the session key that the peers are to certify.
+func (d *Dir) NewKey(cfg config.Config) (ed25519.PrivateKey, error) {
+	l, err := d.Loss()
+	if err != nil {
+		return nil, err
+	}
+	if l == nil || d.rotation(cfg, l) != membership.RotationPending {
+		return nil, errors.New("the data directory has no key that waits for certification; restart the replica")
+	}
+	return d.keyOf(l), nil
+}
+
+// RecordLoss records that the replica needs a new key, unless a valid record covers the loss already.
+func (d *Dir) RecordLoss(cfg config.Config, extent membership.Loss, why string) error {
+	l, _ := d.Loss() // a damaged record is replaced
+	if l != nil && l.extent().Covers(extent) && d.rotation(cfg, l) == membership.RotationPending {
+		return d.dropEnding(extent)
+	}
+	return d.replaceLoss(cfg, extent, why)
+}
+
+// replaceLoss records a loss with a new key. The record commits the change, and the key completes it: a start that
+// finds the record without its key repeats this function.
+func (d *Dir) replaceLoss(cfg config.Config, extent membership.Loss, why string) error {
+	public, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(Loss{Why: why, Since: time.Now().UTC(), Session: hex.EncodeToString(public),
+		OnlyLog: extent.OnlyLog, Epoch: extent.Epoch}, "", "  ")
+	if err == nil {
+		err = d.Write(RenewalFile, text)
+	}
+	if err == nil {
+		err = d.dropEnding(extent)
+	}
+	if err == nil {
+		err = d.writeKey(cfg, key)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: cannot record that this replica needs a new key: %w; the data directory must be writable "+
+			"and have free space", ErrStorage, err)
+	}
+	return d.reloadKeys()
+}
+
+// dropEnding removes the record of the epoch's end, which the peers know better. It stays with a log that may return.
+func (d *Dir) dropEnding(extent membership.Loss) error {
+	if extent.OnlyLog {
+		return nil
+	}
+	return d.remove(EndingFile)
+}
+
+// writeKey atomically stores the key for the next epoch, in place of one from a rotation that did not complete.
+func (d *Dir) writeKey(cfg config.Config, key ed25519.PrivateKey) error {
+	name := config.SessionKeyFile(cfg.Cluster.Epoch + 1)
+	return d.create(name, func() error {
+		temp := d.join(name + dirlock.TempSuffix)
+		if err := vfs.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := config.WriteKey(temp, key, fmt.Sprintf("replica r%d since its renewal", cfg.Node.ID)); err != nil {
+			return err
+		}
+		return vfs.Rename(temp, d.join(name))
+	})
+}
+
+// WithdrawLoss removes the record of a loss. The new key stays, because the peers may be certifying it.
+func (d *Dir) WithdrawLoss() error { return d.remove(RenewalFile) }
+
+// Prepare makes the writes that a plan requires before the log is opened. why describes the loss that it records.
+func (d *Dir) Prepare(cfg config.Config, p membership.Plan, why string, log *slog.Logger) error {
+	if p.Record != membership.NoCause {
+		if err := d.replaceLoss(cfg, p.Loss, why); err != nil {
+			return err
+		}
+	}
+	if p.Refusal != membership.NotRefused {
+		return nil
+	}
+	if p.Settle {
+		m, _ := d.marker()
+		if err := d.writeMarker(m); err != nil {
+			return err
+		}
+	}
+	if err := d.remove(MovedFile); err != nil || !p.FinishRotation { // no later copy may carry the statement
+		return err
+	}
+	// The record goes last, so that an interrupted start repeats these steps.
+	if err := d.create(config.NewFile, func() error { return config.MarkNew(d.path) }); err != nil {
+		return fmt.Errorf("cannot finish the key rotation: %w; the data directory must be writable and have free space", err)
+	}
+	if err := d.removeOldKeys(cfg); err != nil {
+		log.Warn("cannot remove the files of a finished key rotation", "error", err)
+	}
+	return d.remove(RenewalFile)
+}
+
+// removeOldKeys removes the keys that a rotation has replaced.
+func (d *Dir) removeOldKeys(cfg config.Config) error {
+	self, _ := cfg.Cluster.Replica(cfg.Node.ID)
+	errs := []error{identity.Settle(d.path, self)}
+	for name, p := range d.Keys() {
+		if session, _ := filepath.Match(config.SessionKeys, name); session && !cfg.Key.Equal(p.Key) {
+			errs = append(errs, d.remove(name))
+		}
+	}
+	return errors.Join(append(errs, d.reloadKeys())...)
+}

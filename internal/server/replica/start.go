@@ -1,0 +1,213 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/storage"
+)
+
+// membership.Start decides how a replica starts an epoch. This file supplies its input, carries out the part of the
+// plan that precedes the node, and words the refusals.
+
+// ErrStateLoss is prime.ErrStateLoss.
+var ErrStateLoss = errors.New("replica may have lost state")
+
+// surveyTime is how long Open waits for one round of answers.
+const surveyTime = time.Second
+
+// attempt is the input of a start that is neither in the configuration nor in the directory. It is zero at first.
+type attempt struct {
+	previous membership.Handoff
+	log      membership.Log
+	logErr   error // from which log was concluded
+}
+
+// setup returns how the replica is configured and opened.
+func (o *opening) setup(cfg config.Config) membership.Setup {
+	s := membership.SetupOf(&cfg)
+	s.OwnTransport, s.NoPort = o.Transport != nil, !o.answers(cfg)
+	return s
+}
+
+// openDir locks and reads the data directory. It writes nothing in one whose marker rules out a start.
+func (o *opening) openDir(cfg config.Config) (err error) {
+	if o.dir, err = datadir.Open(cfg.Dir); err != nil {
+		return err
+	}
+	s, err := o.dir.MarkerSituation(cfg)
+	if s.Setup = o.setup(cfg); err == nil && s.CheckMarker() != membership.NotRefused {
+		_, unread := o.dir.Chain() // the decision may have needed the chain
+		err = cmp.Or(unread, o.errMarker(cfg, s.CheckMarker()))
+	}
+	if err != nil {
+		return errors.Join(err, o.dir.Close())
+	}
+	if err := o.dir.Migrate(); err != nil {
+		o.Log.Warn("cannot update the format of the data directory; the next start retries", "error", err)
+	}
+	return nil
+}
+
+// planStart decides how the replica starts the epoch of cfg, and prepares the directory for that.
+func (o *opening) planStart(cfg config.Config, a attempt) (p membership.Plan, err error) {
+	s, err := o.dir.Situation(cfg)
+	if err != nil {
+		return p, err
+	}
+	s.Setup, s.Previous, s.Log = o.setup(cfg), a.previous, a.log
+	var objectors []int
+	if p = membership.Start(s); p.Survey != membership.NoSurvey {
+		if s.Answer, objectors = membership.NoObjection, o.survey(cfg, p.Survey); len(objectors) > 0 {
+			s.Answer = membership.Objection
+		} else if p.Survey == membership.SurveyExecuted {
+			o.Log.Warn("under rules 1 this replica cannot verify that it has never run, and starts as a new one; if it has "+
+				"lost its disk, stop it and replace it", "directory", cfg.Dir)
+		}
+		p = membership.Start(s)
+	}
+	why := o.describeLoss(&s, p.Record, a)
+	if err := o.dir.Prepare(cfg, p, why, o.Log); err != nil {
+		return p, err
+	}
+	switch loss, _ := o.dir.Loss(); { // Situation has verified it
+	case p.Refusal == membership.LogRequired:
+		return p, a.logErr
+	case p.Refusal == membership.CannotRotate:
+		return p, errNoRotation(cfg, why)
+	case p.Refusal != membership.NotRefused:
+		return p, o.errRefused(cfg, p.Refusal, objectors)
+	case p.Role != membership.Signs && loss != nil:
+		o.Log.Warn("this replica takes part in nothing until its peers have certified a new session key",
+			"why", why, "since", loss.Since)
+	case o.dir.Copied():
+		o.Log.Warn("this data directory is a copy of the one in which the replica last ran. If the replica has run since "+
+			"the copy was made, it needs a new key; under rules 2 or later its peers can detect that. Never run both copies",
+			"folder", cfg.Dir)
+	}
+	return p, nil
+}
+
+// describeLoss returns why the replica needs a new key; empty if it needs none.
+func (o *opening) describeLoss(s *membership.Situation, c membership.Cause, a attempt) string {
+	switch loss, _ := o.dir.Loss(); {
+	case c == membership.NoDurableRun && s.Marker == membership.DamagedMarker:
+		return fmt.Sprintf("its start marker, the file %q, is damaged", dirlock.MarkerFile)
+	case c == membership.NoDurableRun:
+		return "it did not remember what it signed when it ran last"
+	case c == membership.LostLog:
+		return a.logErr.Error()
+	case c == membership.LostKey:
+		return "its folder has only its permanent key"
+	case loss != nil:
+		return loss.Why
+	}
+	return ""
+}
+
+// retry returns the attempt that follows a plan whose node failed to open; false if the error is final.
+func (o *opening) retry(p membership.Plan, err error) (attempt, bool) {
+	switch {
+	case err == nil || p.Role == membership.Silent:
+	case p.Role == membership.Salvages:
+		o.Log.Warn("the remaining write-ahead log of this replica is unusable", "why", err)
+		return attempt{log: membership.LogMissing, logErr: err}, true
+	case errors.Is(err, storage.ErrDamaged):
+		return attempt{log: membership.LogDamaged, logErr: err}, true
+	case errors.Is(err, node.ErrNoLog):
+		return attempt{log: membership.LogMissing, logErr: err}, true
+	}
+	return attempt{}, false
+}
+
+// survey asks each peer once for its state. It returns, ascending, those that object.
+func (o *opening) survey(cfg config.Config, kind membership.Survey) (ids []int) {
+	peers := slices.DeleteFunc(membership.PeersOf(&cfg.Cluster), func(p membership.Peer) bool {
+		return p.ID == cfg.Node.ID
+	})
+	var mu sync.Mutex
+	timeout := cmp.Or(o.Survey, surveyTime)
+	o.fetchReports(context.Background(), cfg, peers, timeout, func(from membership.Peer, r *membership.Report) {
+		objects := r.Epoch > cfg.Cluster.Epoch || r.Epoch == cfg.Cluster.Epoch && r.Executed > 0
+		if kind == membership.SurveyHeard {
+			objects = !confirmsNew(cfg, r)
+		}
+		if objects {
+			mu.Lock()
+			defer mu.Unlock()
+			ids = append(ids, from.ID)
+		}
+	})
+	slices.Sort(ids)
+	return ids
+}
+
+// confirmsNew reports whether a peer shows that it has heard nothing of this replica in this epoch. A peer that is in
+// another epoch, replays its log or has lost state shows nothing.
+func confirmsNew(cfg config.Config, r *membership.Report) bool {
+	heard := membership.WitnessOf(r, group.ID(r.Replica)).Heard
+	return r.Epoch == cfg.Cluster.Epoch && len(heard) == len(cfg.Cluster.Replicas) && heard[cfg.Node.ID-1] == 0
+}
+
+// errRefused explains a refusal. objectors are those of the survey.
+func (o *opening) errRefused(cfg config.Config, r membership.Refusal, objectors []int) error {
+	blank := func(why, remedy string) error {
+		return fmt.Errorf("%w: nothing in %s shows whether r%d has run before, and %s; if it has never "+
+			"run, create the file %s; if it has, restore its whole data directory, or %s",
+			ErrStateLoss, cfg.Dir, cfg.Node.ID, why, filepath.Join(cfg.Dir, config.NewFile), remedy)
+	}
+	switch r {
+	case membership.WasDurable, membership.WasEphemeral, membership.CannotAwaitReset:
+		return o.errMarker(cfg, r)
+	case membership.CopyWithoutPort:
+		return fmt.Errorf("%w: %s is a copy, and the replica cannot ask whether it has run since: %s; open "+
+			"the replicas without WithoutClients, or, %s", ErrStateLoss, cfg.Dir, o.noPort(), ifMoved(cfg))
+	case membership.BlankAlone:
+		return blank("it has no peer to ask", "restore a backup")
+	case membership.BlankWithoutPort:
+		return blank("it cannot ask its peers: "+o.noPort(), "open the replicas with their own links or client ports")
+	case membership.BlankAfterUpdates:
+		return blank(fmt.Sprintf("r%d has executed updates, and under rules 1 cannot tell whether this replica voted",
+			objectors[0]), "replace the replica with prime change --replace-replica")
+	}
+	return fmt.Errorf("%w: %s does not show what r%d has signed, and the replica cannot ask its peers; open it with its "+
+		"own links, or replace it", ErrStateLoss, cfg.Dir, cfg.Node.ID)
+}
+
+// errMarker explains a refusal of membership.Situation.CheckMarker.
+func (o *opening) errMarker(cfg config.Config, r membership.Refusal) error {
+	err := o.dir.MarkerError(cfg.Node.Storage.Mode == config.StorageDurable)
+	switch {
+	case r == membership.CannotAwaitReset:
+		return fmt.Errorf("%w: a replica has run in %s, and cannot wait for the cluster's reset: %s; open all "+
+			"replicas without WithoutClients", dirlock.ErrUsed, cfg.Dir, o.noPort())
+	case o.Transport != nil:
+		return fmt.Errorf("%w. With WithTransport a replica cannot get a new key", err)
+	case !o.answers(cfg):
+		return fmt.Errorf("%w. With WithoutClients and no direct links a replica does not get a new key", err)
+	}
+	return err
+}
+
+// errNoRotation is the error of a replica with a transport of the program that needs a new key.
+func errNoRotation(cfg config.Config, why string) error {
+	return fmt.Errorf("%w: %s, and with WithTransport r%d cannot get a new key; restore its whole data directory, or "+
+		"open the replicas without WithTransport until it has a new key", ErrStateLoss, why, cfg.Node.ID)
+}
+
+func ifMoved(cfg config.Config) string {
+	return "if the copy is complete and the replica has not run since it was made, create the file " +
+		filepath.Join(cfg.Dir, datadir.MovedFile)
+}
