@@ -51,8 +51,10 @@ func (v text) literal() string { return quote(*v.p) }
 
 // quote writes a printable string as a TOML basic string.
 func quote(s string) string {
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
+	return `"` + escaper.Replace(s) + `"`
 }
+
+var escaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
 // oneOf accepts the given words.
 func oneOf(words ...string) func(string) *Problem {

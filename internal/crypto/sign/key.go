@@ -17,7 +17,7 @@ func newPublicKey(s Scheme, key ed25519.PublicKey) publicKey {
 	if _, exactly := s.(Ed25519); !exactly {
 		return plainKey{s, key}
 	}
-	return tabledKey{edtable.NewKey(key)}
+	return tabledKey{edtable.SharedKey(key)}
 }
 
 type plainKey struct {
