@@ -21,14 +21,14 @@ type Driver struct {
 	// Observe, if set, is shown each report that a peer returns, before the Member is.
 	Observe func(membership.Peer, *membership.Report)
 
-	mu     sync.Mutex
+	turn   chan struct{} // full while member is in use; not a mutex, because a step may wait for the disk
 	member *membership.Member
 	news   chan struct{} // has something when Step has to be called
 }
 
 // NewDriver is the driver of a Member that is made with New.
 func NewDriver(began time.Time, requests *Requests, cfg membership.Config) (*Driver, error) {
-	d := &Driver{Requests: requests, Began: began, news: make(chan struct{}, 1)}
+	d := &Driver{Requests: requests, Began: began, turn: make(chan struct{}, 1), news: make(chan struct{}, 1)}
 	var err error
 	d.member, err = membership.New(d.Now(), cfg)
 	return d, err
@@ -50,9 +50,9 @@ func (d *Driver) Wake() {
 
 // With lets somebody else use the Member, which decides anew afterwards.
 func (d *Driver) With(use func(now clock.Instant, m *membership.Member)) {
-	d.mu.Lock()
+	d.turn <- struct{}{}
 	use(d.Now(), d.member)
-	d.mu.Unlock()
+	<-d.turn
 	d.Wake()
 }
 
@@ -84,8 +84,8 @@ func (d *Driver) Run(ctx context.Context) {
 // step has the Member decide once, and returns how long nothing needs to happen after that.
 func (d *Driver) step(ctx context.Context, asking *sync.WaitGroup) (wake time.Duration, done bool) {
 	self := d.Self()
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.turn <- struct{}{}
+	defer func() { <-d.turn }()
 	out := d.member.Step(d.Now(), self)
 	for i := range out.Ask {
 		request := out.Ask[i]
