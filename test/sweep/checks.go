@@ -127,6 +127,10 @@ func (c *cluster) checkExit(m *machine, err error) {
 	text := err.Error()
 	switch damaged, hit := c.injector.effectOn(m); {
 	case errors.Is(err, prime.ErrRemoved) && m.removed.Load():
+	case errors.Is(err, prime.ErrGivenUp), errors.Is(err, follow.ErrGivenUp):
+		if c.history.lastFork().epoch == 0 {
+			c.fatalf("%s reports a rollback, but there was none: %v", m.name, err)
+		}
 	case !hit:
 		c.fatalf("%s exited although its disk has not failed: %v", m.name, err)
 	case errors.Is(err, prime.ErrRemoved), errors.Is(err, prime.ErrApplicationDiffers),

@@ -39,7 +39,7 @@ func (l *Ledger) Execute(r app.Record) []byte {
 	if !bytes.Equal(r.Payload, payload(e.Update)) {
 		l.process.Fatalf("record %v has a payload that no client submitted: %.32x", r.Position(), r.Payload)
 	}
-	if err := l.history.execute(len(l.entries), e); err != nil {
+	if err := l.history.execute(r.Epoch, len(l.entries), e); err != nil {
 		l.process.Fatalf("%v", err)
 	}
 	l.entries = append(l.entries, e)
@@ -69,14 +69,16 @@ func (l *Ledger) Restore(from io.Reader) error {
 	if err != nil {
 		return err
 	}
-	entries := l.history.executed()
-	if len(b) >= 4 {
-		entries = entries[:min(len(entries), int(binary.BigEndian.Uint32(b)))]
+	for _, entries := range [][]entry{l.history.executed(), l.history.lastFork().entries} {
+		if len(b) >= 4 {
+			entries = entries[:min(len(entries), int(binary.BigEndian.Uint32(b)))]
+		}
+		if bytes.Equal(b, l.encode(entries)) {
+			l.set(entries)
+			return nil
+		}
 	}
-	if !bytes.Equal(b, l.encode(entries)) {
-		l.process.Fatalf("Restore received %d bytes that no application has written", len(b))
-	}
-	l.set(entries)
+	l.process.Fatalf("Restore received %d bytes that no application has written", len(b))
 	return nil
 }
 
@@ -115,13 +117,40 @@ type history struct {
 	mu      sync.Mutex
 	entries []entry
 	refused []uint64 // updates that must never be executed
+	fork    fork
+}
+
+// fork is a forced reconfiguration that has discarded updates.
+type fork struct {
+	epoch   uint32  // that it begins; 0 if there is none
+	after   uint64  // the last ordinal that it keeps
+	entries []entry // the history before it
+}
+
+// discard removes the updates after an ordinal, and returns them.
+func (h *history) discard(epoch uint32, after uint64) []entry {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i := slices.IndexFunc(h.entries, func(e entry) bool { return e.Ordinal > after })
+	if i < 0 {
+		return nil
+	}
+	h.fork, h.entries = fork{epoch, after, h.entries}, h.entries[:i:i]
+	return h.fork.entries[i:]
+}
+
+func (h *history) lastFork() fork {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.fork
 }
 
 // execute checks an update that an application executes after count others.
-func (h *history) execute(count int, e entry) error {
+func (h *history) execute(epoch uint32, count int, e entry) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch at := h.find(e.Update); {
+	case epoch < h.fork.epoch && e.Ordinal > h.fork.after: // a survivor that has not learned of the fork replays its log
 	case at >= 0 && at < count:
 		return fmt.Errorf("an update was executed twice: %+v and %+v", h.entries[at], e)
 	case count > len(h.entries):

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/primebft/prime"
@@ -206,7 +207,7 @@ func (c *cluster) startForRotation(m *machine) {
 func replace(c *cluster) {
 	c.boot()
 	old, added := c.machine("m4"), c.machine("m8")
-	next := c.prepare(manage.Change{Edits: c.replaceWith(added), Absent: c.absent()})
+	next := c.prepare(manage.Change{Edits: c.replaceWith(added), Absent: c.absent()}).Next
 	added.install(c.join(added, next))
 	c.injector.arm()
 	added.start()
@@ -216,7 +217,7 @@ func replace(c *cluster) {
 	old.stop()
 }
 
-// force replaces two replicas that are lost for good. The survivors have all updates, so none may be discarded.
+// force replaces two replicas that are lost for good. A survivor that crashes can forget the last ordinals.
 func force(c *cluster) {
 	c.boot()
 	stopAll(c.machines[2:4]...)
@@ -229,10 +230,16 @@ func force(c *cluster) {
 	}
 	edits := c.replaceWith(added...)
 	c.injector.arm()
-	next := c.prepare(manage.Change{Edits: edits, Survivors: true})
+	plan := c.prepare(manage.Change{Edits: edits, Survivors: true})
+	loss := plan.Survivors
+	for _, e := range c.history.discard(plan.Next.Epoch, loss.Ordinal) {
+		if c.scenario.Fault == noFault || e.Ordinal > max(loss.GivenUpTo, loss.UnknownTo) && !loss.UnknownMore {
+			c.fatalf("the forced reconfiguration discards %+v without need or warning: %+v", e, loss)
+		}
+	}
 	for _, m := range added {
 		m.fs.SetHook(nil) // copying the files is not part of the product
-		m.install(c.join(m, next))
+		m.install(c.join(m, plan.Next))
 		m.hook()
 	}
 	c.commit()
@@ -300,18 +307,20 @@ func (c *cluster) change(absent ...int) {
 
 const changeFile = operatorRoot + "/change.json"
 
-// prepare signs a change for commit, and returns the configuration that it leads to.
-func (c *cluster) prepare(change manage.Change) (next config.Cluster) {
+// prepare signs a change for commit.
+func (c *cluster) prepare(change manage.Change) (plan manage.Plan) {
 	c.epoch++
 	change.Out = changeFile
 	c.operate("planning the reconfiguration", func(ctx context.Context) error {
 		result, err := c.manager.Reconfigure(ctx, change, c.operatorKey)
 		if err == nil {
-			next = result.Next
+			plan = result.Plan
+		} else if change.Survivors && strings.Contains(err.Error(), "--from") { // the survivors' states differ
+			change.From = 1
 		}
 		return err
 	})
-	return next
+	return plan
 }
 
 func (c *cluster) commit() {
