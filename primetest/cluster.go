@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -15,7 +16,6 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -37,6 +37,8 @@ type Cluster[A app.Application] struct {
 	config  config.Cluster            // the newest one seen
 	reached uint64                    // highest ordinal that a correct replica had when it was killed
 	clients int                       // clients and followers so far
+
+	followers []*follower
 }
 
 // New starts a cluster, and returns when all replicas run and are connected to each other.
@@ -135,22 +137,11 @@ func (c *Cluster[A]) Client() *client.Client {
 	return conn
 }
 
-// Follower starts a follower with its own key and a new application, for which newApp gets ID 0 and an empty directory.
-// It returns when the application has every acknowledged update. Both are closed when the test ends.
-func (c *Cluster[A]) Follower() (*follow.Follower, A) {
+// Operator returns the cluster for the operations of package manage, and the key of its only operator. Call it again
+// after a reconfiguration. The test cluster does not track replicas that are added or removed in this way.
+func (c *Cluster[A]) Operator() (manage.Cluster, ed25519.PrivateKey) {
 	c.t.Helper()
-	key := c.admittedKey()
-	c.clients++
-	name := fmt.Sprint("follower", c.clients)
-	a := c.openApp(0, filepath.Join(c.root, name))
-	c.t.Cleanup(func() { c.closeApp(name, a) })
-	ctx, cancel := c.context()
-	defer cancel()
-	cfg := follow.Config{Cluster: c.Config(), Key: key, Dir: c.root, Strict: true, Log: c.log.logger(name)}
-	f, err := follow.Open(ctx, cfg, a)
-	c.check(err, "start a follower")
-	c.t.Cleanup(func() { _ = f.Close() }) // the test may have closed it
-	return f, a
+	return c.manager(), slices.Clone(c.operator)
 }
 
 // admittedKey returns a new key that may submit and read.

@@ -38,6 +38,15 @@ type run struct {
 	killed    atomic.Bool
 	attack    atomic.Pointer[attack.Behaviour] // nil: the replica is correct
 	behaviour byzantine.Switch
+	unhook    func() // removes refuseWrites from the data directory
+}
+
+// refuseWrites is the vfs.Hook that keeps a killed replica from changing its files while its goroutines end.
+func (r *run) refuseWrites(op vfs.Op) (done func(), err error) {
+	if op.Kind.Mutates() && r.killed.Load() {
+		return nil, errKilled
+	}
+	return nil, nil
 }
 
 // up reports whether the replica runs.
@@ -78,8 +87,8 @@ func (c *Cluster[A]) member(id int) *member {
 	return members[id-1]
 }
 
-// Kill stops a replica like kill -9: it sends nothing more to its peers, and its write-ahead log ends without a clean
-// shutdown. Its application is then closed, if it is an [io.Closer]. Kill has no effect on a replica that is down.
+// Kill stops a replica like kill -9: it sends nothing more to its peers, and writes nothing more to its data
+// directory. Its application is then closed, if it is an [io.Closer]. Kill has no effect on a replica that is down.
 func (c *Cluster[A]) Kill(id int) {
 	c.t.Helper()
 	c.kill(c.member(id))
@@ -92,6 +101,7 @@ func (c *Cluster[A]) kill(m *member) {
 		return
 	}
 	_ = r.replica.CloseNow() // it may report the writes that its disk has refused
+	r.unhook()
 	s := r.replica.Status()
 	if r.attack.Load() == nil {
 		c.reached = max(c.reached, s.Ordinal)
@@ -136,14 +146,16 @@ func (c *Cluster[A]) start(m *member, id int) {
 	logger := c.log.loggerUntil(name, &r.killed)
 	options := slices.Concat([]prime.Option{prime.WithLogger(logger), prime.WithoutControlSocket()}, c.settings.replica,
 		[]prime.Option{
-			prime.WithListeners(peers, clients), prime.WithDisk(disk{killed: &r.killed}), withoutRotationPause(),
+			prime.WithListeners(peers, clients), prime.WithDisk(disk{}), withoutRotationPause(),
 			prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
 				return c.network.attach(t, m.peerAddress, &r.killed), nil
 			}),
 			//lint:ignore SA1019 the option exists for fault injection in this module
 			prime.WithMachine(r.behaviour.Wrap),
 		})
+	r.unhook = vfs.Intercept(m.dir, r.refuseWrites)
 	if r.replica, err = prime.Open(cfg, r.app, options...); err != nil {
+		r.unhook()
 		c.closeApp(name, r.app)
 		c.check(err, "start "+name)
 	}
@@ -174,12 +186,9 @@ func withoutRotationPause() prime.Option {
 
 var errKilled = errors.New("the test has killed this replica")
 
-// disk is the real file system, on which a killed replica can no longer append to its write-ahead log. It skips
-// the log's syncs, which only a power loss would reveal, so that a busy disk does not slow tests down.
-type disk struct {
-	file.System
-	killed *atomic.Bool
-}
+// disk is the real file system. It skips the log's syncs, which only a power loss would reveal, so that a busy disk
+// does not slow tests down.
+type disk struct{ file.System }
 
 // Create implements file.Disk.
 func (d disk) Create(path string) (file.File, error) { return d.wrap(d.System.Create(path)) }
@@ -189,10 +198,11 @@ func (d disk) Open(path string) (file.File, error) { return d.wrap(d.System.Open
 
 // Reserve implements file.Disk.
 func (disk) Reserve(path string, size int64) error {
-	if err := vfs.WriteFile(path, nil, 0o600); err != nil {
+	f, err := vfs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
 		return err
 	}
-	return os.Truncate(path, size)
+	return errors.Join(f.Truncate(size), f.Close())
 }
 
 // SyncDir implements file.Disk.
@@ -202,21 +212,10 @@ func (d disk) wrap(f file.File, err error) (file.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return diskFile{f.(file.LargeFile), d.killed}, nil
+	return diskFile{f.(file.LargeFile)}, nil
 }
 
-type diskFile struct {
-	file.LargeFile
-	killed *atomic.Bool
-}
+type diskFile struct{ file.LargeFile }
 
 // Sync implements file.File.
 func (diskFile) Sync() error { return nil }
-
-// WriteAt implements file.File.
-func (f diskFile) WriteAt(b []byte, offset int64) (int, error) {
-	if f.killed.Load() {
-		return 0, errKilled
-	}
-	return f.LargeFile.WriteAt(b, offset)
-}
