@@ -74,13 +74,16 @@ var _ Disk = System{}
 // MakeDir implements Disk.
 func (System) MakeDir(dir string) error {
 	err := vfs.Mkdir(dir, 0o700)
-	if errors.Is(err, fs.ErrExist) {
-		return nil
-	}
-	if err != nil {
+	existed := errors.Is(err, fs.ErrExist)
+	if err != nil && !existed {
 		return err
 	}
-	return System{}.SyncDir(filepath.Dir(dir))
+	// The process that created an existing directory may have been killed before this sync.
+	err = System{}.SyncDir(filepath.Dir(filepath.Clean(dir)))
+	if existed && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS)) {
+		return nil // an administrator has provided the directory, in a parent that this process cannot sync
+	}
+	return err
 }
 
 // List implements Disk.

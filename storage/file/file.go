@@ -66,15 +66,15 @@ type Log struct {
 	// absolute is dir when the log was opened, for Check; empty if the working directory was unknown.
 	absolute string
 
-	mu       sync.Mutex // of what follows; not held while the disk works, but for Close
+	mu       sync.Mutex // of what follows; not held while the disk works
 	segments []segment
 	next     uint64
 	bytes    int64
 	retired  []segment // dropped and still there, oldest first: the next segments are written over them
-	spare    bool      // a segment has been made ready
+	spare    spareState
 
 	preparing sync.WaitGroup
-	retiring  sync.Mutex // of the files of retired
+	retiring  chan struct{} // locks the files of retired; held during I/O
 
 	loading []byte // memory of a segment while the log is opened
 	known   uint64 // the last record that had been durable when the log was opened, as far as its mark says
@@ -86,6 +86,15 @@ type Log struct {
 	tail   tail
 	failed error
 }
+
+// spareState is the state of the preallocated next segment.
+type spareState int
+
+const (
+	spareNone spareState = iota // being prepared, in use, or handed to another log
+	spareReady
+	spareFailed // the next roll tries again
+)
 
 // segment is one file.
 type segment struct {
@@ -109,7 +118,7 @@ func Open(dir string, o Options) (*Log, error) {
 	if o.Note == nil {
 		o.Note = func(Cut) {}
 	}
-	l := &Log{dir: dir, opts: o, disk: o.Disk, next: 1}
+	l := &Log{dir: dir, opts: o, disk: o.Disk, next: 1, retiring: make(chan struct{}, 1)}
 	l.absolute, _ = filepath.Abs(dir)
 	if err := l.disk.MakeDir(dir); err != nil {
 		return nil, fmt.Errorf("log: %w; the parent directory must exist and be writable", err)
@@ -143,7 +152,9 @@ func Open(dir string, o Options) (*Log, error) {
 // first begins the first segment.
 func (l *Log) first() error {
 	taken := l.opts.Spare != "" && l.disk.Rename(l.opts.Spare, l.sparePath()) == nil
-	l.spare = taken || l.reserve()
+	if taken || l.reserve() {
+		l.spare = spareReady
+	}
 	if err := l.roll(); err != nil {
 		return err
 	}
@@ -194,10 +205,10 @@ func (l *Log) sparePath() string { return filepath.Join(l.dir, spareName) }
 func (l *Log) Spare() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.spare {
+	if l.spare != spareReady {
 		return ""
 	}
-	l.spare = false
+	l.spare = spareNone
 	return l.sparePath()
 }
 
@@ -209,11 +220,13 @@ func (l *Log) prepare() {
 	l.preparing.Add(1)
 	l.opts.Prepare(func() {
 		defer l.preparing.Done()
+		state := spareFailed
 		if l.reserve() {
-			l.mu.Lock()
-			l.spare = true
-			l.mu.Unlock()
+			state = spareReady
 		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.spare = state
 	})
 }
 
@@ -221,8 +234,8 @@ func (l *Log) prepare() {
 func (l *Log) roll() error {
 	path := filepath.Join(l.dir, fmt.Sprintf("%020d.log", l.next))
 	l.mu.Lock()
-	spare := l.spare
-	l.spare = false
+	spare, retry := l.spare == spareReady, l.spare == spareFailed
+	l.spare = spareNone
 	l.mu.Unlock()
 	from, open := path, l.disk.Create
 	if spare {
@@ -249,7 +262,7 @@ func (l *Log) roll() error {
 	l.segments = append(l.segments, segment{path: path, first: l.next, bytes: int64(len(head)), head: *h})
 	l.bytes += int64(len(head))
 	l.mu.Unlock()
-	if spare && len(l.segments) > 1 {
+	if (spare || retry) && len(l.segments) > 1 {
 		l.prepare()
 	}
 	return nil
@@ -399,11 +412,12 @@ func (l *Log) Close() error {
 	l.preparing.Wait()
 	_ = l.thin(0) // what is left is read by the next start, and dropped again
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	if l.file == nil {
+		l.mu.Unlock()
 		return nil
 	}
 	f, m := l.file, l.mark
 	l.file, l.mark, l.segments = nil, nil, nil
+	l.mu.Unlock()
 	return errors.Join(f.Close(), m.close())
 }

@@ -27,6 +27,9 @@ func identify(f File) fs.FileInfo {
 // Check returns ErrGone if the path of the newest segment no longer leads to the open file. Commit checks this after
 // every sync. Check must not be called concurrently with Commit.
 func (l *Log) Check() error {
+	if l.opened == nil {
+		l.opened = identify(l.file) // the first attempt may have failed
+	}
 	if l.opened == nil || l.absolute == "" {
 		return nil
 	}

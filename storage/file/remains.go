@@ -10,12 +10,12 @@ import (
 )
 
 // Remains opens what is left of a log that Open refuses as damaged: all records from the first one up to the first that
-// is missing or cannot be read. It changes nothing on the disk, and Commit fails.
+// is missing or corrupt. An I/O error is returned. It changes nothing on the disk, and Commit fails.
 func Remains(dir string, o Options) (*Log, error) {
 	if o.Disk == nil {
 		o.Disk = System{}
 	}
-	l := &Log{dir: dir, opts: o, disk: o.Disk, next: 1}
+	l := &Log{dir: dir, opts: o, disk: o.Disk, next: 1, retiring: make(chan struct{}, 1)}
 	names, err := l.disk.List(dir)
 	if err != nil {
 		return nil, fmt.Errorf("log: %w", err)
@@ -29,7 +29,15 @@ func Remains(dir string, o Options) (*Log, error) {
 		if len(l.segments) == 0 {
 			l.next = first
 		}
-		if first != l.next || !l.remains(segment{path: filepath.Join(dir, name), first: first}) {
+		if first != l.next {
+			break
+		}
+		s := segment{path: filepath.Join(dir, name), first: first}
+		b, err := l.disk.Read(s.path, nil)
+		if err != nil {
+			return nil, fmt.Errorf("log: %w", err)
+		}
+		if !l.remains(s, b) {
 			break
 		}
 	}
@@ -40,11 +48,7 @@ func Remains(dir string, o Options) (*Log, error) {
 }
 
 // remains adds what is left of a segment, and reports whether the next one may follow it.
-func (l *Log) remains(s segment) bool {
-	b, err := l.disk.Read(s.path, nil)
-	if err != nil {
-		return false
-	}
+func (l *Log) remains(s segment, b []byte) bool {
 	h, err := parseHead(b)
 	if err != nil || h.format != Format && h.format != Salted || h.owner != l.opts.Owner {
 		return false

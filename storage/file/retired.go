@@ -26,8 +26,8 @@ func (l *Log) Drop(below uint64) error {
 
 // thin removes retired segments until so many are left.
 func (l *Log) thin(left int) error {
-	l.retiring.Lock()
-	defer l.retiring.Unlock()
+	l.retiring <- struct{}{}
+	defer func() { <-l.retiring }()
 	for {
 		gone, ok := l.oldest(left)
 		if !ok {
@@ -85,10 +85,11 @@ func (l *Log) reserve() bool {
 	if l.opts.Prepare == nil {
 		return false
 	}
-	if l.recycle() {
-		return true
+	recycled, err := l.recycle()
+	if err == nil && !recycled {
+		err = l.disk.Reserve(l.sparePath(), l.opts.SegmentBytes)
 	}
-	if l.disk.Reserve(l.sparePath(), l.opts.SegmentBytes) != nil {
+	if err != nil {
 		_ = l.disk.Remove(l.sparePath()) // what there is of it takes room from others; a start removes it, too
 		return false
 	}
@@ -97,17 +98,17 @@ func (l *Log) reserve() bool {
 
 // recycle makes the oldest retired segment the next one. It has lost its name for good before anything is written to
 // it, and ends where the new one is full at the earliest, so that no full segment ends with old records.
-func (l *Log) recycle() bool {
-	l.retiring.Lock()
-	defer l.retiring.Unlock()
+func (l *Log) recycle() (bool, error) {
+	l.retiring <- struct{}{}
+	defer func() { <-l.retiring }()
 	s, ok := l.oldest(0)
 	if !ok || s.bytes < l.opts.SegmentBytes || l.disk.Rename(s.path, l.sparePath()) != nil {
-		return false
+		return false, nil
+	}
+	// Until this sync succeeds, a power loss can bring the old name back: the file must stay whole, and retired.
+	if err := l.disk.SyncDir(l.dir); err != nil {
+		return false, err
 	}
 	l.forget()
-	if errors.Join(l.disk.SyncDir(l.dir), l.disk.Cut(l.sparePath(), l.opts.SegmentBytes)) != nil {
-		_ = l.disk.Remove(l.sparePath())
-		return false
-	}
-	return true
+	return true, l.disk.Cut(l.sparePath(), l.opts.SegmentBytes)
 }

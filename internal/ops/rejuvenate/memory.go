@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -71,7 +72,7 @@ func Read(dir string, c config.Cluster) (*Memory, error) {
 // Open is Read for the one schedule that may run. Close ends that.
 func Open(dir string, c config.Cluster) (*Memory, error) {
 	folder := filepath.Join(dir, Folder)
-	if err := vfs.MkdirAll(folder, 0o700); err != nil {
+	if err := fsutil.MakeDirs(folder, 0o700); err != nil {
 		return nil, fmt.Errorf("cannot save the schedule's state: %w", err)
 	}
 	lock, err := dirlock.Lock(folder)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -40,13 +41,16 @@ func openDirectory(o *FollowerOptions) (d *directory, err error) {
 	if d.temporary {
 		d.path, err = vfs.MkdirTemp(o.Dir, temporaryPrefix)
 	} else {
-		err = vfs.MkdirAll(d.path, 0o700)
+		err = fsutil.MakeDirs(d.path, 0o700)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot create the follower's directory: %w; choose a writable directory", err)
 	}
 	if d.lock, err = dirlock.Lock(d.path); err == nil {
 		if err = d.open(o); err != nil {
+			err = d.open(o) // one I/O error must not cost a transfer of the whole state
+		}
+		if err != nil {
 			o.Log.Warn("discarding the follower's saved copy; the state is fetched from the replicas", "why", err)
 			err = errors.Join(vfs.RemoveAll(filepath.Join(d.path, checkpointsName)),
 				vfs.RemoveAll(filepath.Join(d.path, journalName)), d.open(o))

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 var discard = slog.New(slog.DiscardHandler)
@@ -79,4 +81,24 @@ func TestJournalIsBounded(t *testing.T) {
 	if add(5); j.read(1) != nil || len(j.read(5)) != 1 {
 		t.Errorf("after a checkpoint, the journal has %v", j.files)
 	}
+}
+
+func TestOneErrorKeepsTheSavedCopy(t *testing.T) {
+	const saved = "/m/follower/records/00000000000000000001"
+	m := memfs.New(filepath.Dir(saved))
+	defer vfs.Mount("/m", m)()
+	if err := vfs.WriteFile(saved, []byte("records"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	m.FailEach("/m", memfs.EIO, func() error {
+		d, err := openDirectory(&FollowerOptions{DataDir: "/m", Options: Options{Log: discard}})
+		if err != nil {
+			return err
+		}
+		return d.close()
+	}, func(m *memfs.FS, op memfs.Op, err error) {
+		if m.Bytes(saved) == nil || len(m.OpenFiles()) > 0 {
+			t.Errorf("EIO at %+v: files %v, open %v, error %v", op, m.Files(), m.OpenFiles(), err)
+		}
+	})
 }

@@ -54,7 +54,9 @@ func openJournal(dir string, limit int64, log *slog.Logger) (*journal, error) {
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
 		first, _ := strconv.ParseUint(e.Name(), 10, 64)
-		if info, missing := e.Info(); missing == nil && info.Mode().IsRegular() && path == j.path(first) {
+		if info, failed := e.Info(); failed != nil {
+			return nil, failed
+		} else if info.Mode().IsRegular() && path == j.path(first) {
 			j.files = append(j.files, journalFile{first, info.Size()})
 		} else {
 			err = errors.Join(err, vfs.RemoveAll(path))

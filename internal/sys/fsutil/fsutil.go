@@ -3,27 +3,90 @@
 package fsutil
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
-// WriteNew writes a new file. It never replaces one: then the error is fs.ErrExist.
+// WriteNew creates a file atomically and durably. It never replaces one: then the error is fs.ErrExist. A crash can
+// leave a temporary file beside it, whose name ends with .tmp and a number.
 func WriteNew(path string, data []byte, mode fs.FileMode) error {
-	f, err := vfs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	dir, name := filepath.Split(path)
+	err := checkAbsent(path)
+	if err == nil {
+		err = writeVia(fmt.Sprintf("%s%.50s.tmp%d", dir, name, rand.Uint32()), path, data, mode)
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok { // the temporary name would only confuse
+		return &fs.PathError{Op: "create", Path: path, Err: errno}
+	}
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err != nil {
-		vfs.Remove(path)
+	if err := SyncFolder(cmp.Or(dir, ".")); err != nil && !unsyncable(err) {
+		return errors.Join(err, vfs.Remove(path))
+	}
+	return nil
+}
+
+// unsyncable reports whether an error of SyncFolder means that the directory is write-only, or does not support syncs.
+func unsyncable(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
+}
+
+func checkAbsent(path string) error {
+	exists, err := vfs.Exists(path)
+	if exists {
+		return syscall.EEXIST
 	}
 	return err
+}
+
+// writeVia writes and syncs a temporary file, and then gives it a name that must be unused.
+func writeVia(temp, path string, data []byte, mode fs.FileMode) error {
+	f, err := vfs.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	defer vfs.Remove(temp)
+	_, err = f.Write(data)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err = vfs.Link(temp, path); errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
+		if err = checkAbsent(path); err == nil { // the file system has no hard links
+			err = vfs.Rename(temp, path)
+		}
+	}
+	return err
+}
+
+// MakeDirs is os.MkdirAll, and makes the directories that it creates durable.
+func MakeDirs(dir string, mode fs.FileMode) error {
+	dir = filepath.Clean(dir)
+	parent := filepath.Dir(dir)
+	switch _, err := vfs.Stat(dir); {
+	case err == nil:
+		return vfs.MkdirAll(dir, mode) // fails unless it is a directory
+	case !errors.Is(err, fs.ErrNotExist) || parent == dir:
+		return err
+	}
+	if err := MakeDirs(parent, mode); err != nil {
+		return err
+	}
+	if err := vfs.MkdirAll(dir, mode); err != nil {
+		return err
+	}
+	if err := SyncFolder(parent); !unsyncable(err) {
+		return err
+	}
+	return nil
 }
 
 // Replace gives a file another text, or leaves it as it is.
@@ -67,7 +130,7 @@ func NewFolder(dir string, mode fs.FileMode, fill func(tmp string) error) error 
 		return err
 	}
 	parent := filepath.Dir(dir)
-	if err := vfs.MkdirAll(parent, 0o755); err != nil {
+	if err := MakeDirs(parent, 0o755); err != nil {
 		return &Fault{"its parent directory cannot be created: " + Reason(err), "correct --dir"}
 	}
 	tmp, err := vfs.MkdirTemp(parent, "."+filepath.Base(dir)+".new-")

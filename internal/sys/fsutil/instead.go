@@ -1,6 +1,7 @@
 package fsutil
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -26,10 +28,11 @@ const (
 
 // Open opens a file to be read, or the one that stands in for it.
 func Open(path string) (vfs.File, error) {
-	if other, ok := Instead(path); ok {
-		return vfs.Open(other)
+	other, err := standIn(path)
+	if err != nil {
+		return nil, err
 	}
-	return vfs.Open(path)
+	return vfs.Open(cmp.Or(other, path))
 }
 
 // Read returns the text of a file, or of the one that stands in for it.
@@ -42,18 +45,31 @@ func Read(path string) ([]byte, error) {
 	return io.ReadAll(f)
 }
 
-// Instead returns the file that stands in for another one; false if none does.
+// Instead returns the file that is known to stand in for another one. It is for messages only: readers use Open.
 func Instead(path string) (other string, ok bool) {
+	other, _ = standIn(path)
+	return other, other != ""
+}
+
+// standIn returns the file that stands in for another one, or "" if it is certain that none does.
+func standIn(path string) (string, error) {
 	if filepath.Ext(path) != settings {
-		return "", false
+		return "", nil
 	}
 	other, err := nameInstead(path)
-	if err != nil {
-		return "", false
+	if err == nil {
+		_, err = vfs.Stat(other)
 	}
-	_, err = vfs.Stat(other)
-	return other, err == nil
+	switch {
+	case err == nil:
+		return other, nil
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, errIrregular), errors.Is(err, syscall.ENAMETOOLONG):
+		return "", nil
+	}
+	return "", err
 }
+
+var errIrregular = errors.New("not a regular file")
 
 // nameInstead is the name of a file that stands in for another one, as that is now.
 func nameInstead(path string) (string, error) {
@@ -63,7 +79,7 @@ func nameInstead(path string) (string, error) {
 	}
 	defer func() { _ = f.Close() }()
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return "", errors.Join(err, fs.ErrInvalid)
+		return "", cmp.Or(err, errIrregular)
 	}
 	digest := sha256.New()
 	if _, err := io.Copy(digest, io.LimitReader(f, mostSettings)); err != nil {
@@ -81,16 +97,38 @@ func Move(from, path string) error {
 	}
 	kept := ""
 	if err != nil {
+		if !irreplaceable(err) {
+			return err
+		}
 		other, none := nameInstead(path)
 		if none != nil || vfs.Rename(from, other) != nil {
 			return err
 		}
 		kept = filepath.Base(other)
 	}
-	entries, _ := vfs.ReadDir(filepath.Dir(path)) // what stays there counts for nothing
+	return removeStandIns(path, kept)
+}
+
+// irreplaceable reports whether a rename failed because its target is mounted or protected.
+func irreplaceable(err error) bool {
+	return errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EXDEV) || errors.Is(err, syscall.EROFS) ||
+		errors.Is(err, fs.ErrPermission)
+}
+
+// removeStandIns removes a file's stand-ins except one. It fails if a stale one may still hide the file's new content.
+func removeStandIns(path, kept string) error {
+	dir := filepath.Dir(path)
+	entries, err := vfs.ReadDir(dir)
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), filepath.Base(path)+insteadOf) && e.Name() != kept {
-			_ = vfs.Remove(filepath.Join(filepath.Dir(path), e.Name()))
+		if err == nil && strings.HasPrefix(e.Name(), filepath.Base(path)+insteadOf) && e.Name() != kept {
+			if err = SyncFolder(dir); err == nil { // the replacement must be durable first
+				err = vfs.Remove(filepath.Join(dir, e.Name()))
+			}
+		}
+	}
+	if err != nil && kept == "" {
+		if other, unknown := standIn(path); other != "" || unknown != nil {
+			return err
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -54,7 +55,7 @@ func Begin(dir, version string) (*Keeper, error) {
 	if k.file, err = vfs.OpenFile(filepath.Join(dir, File), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, err
 	}
-	if err = k.write(); err != nil {
+	if err = errors.Join(k.write(), fsutil.SyncFolder(dir)); err != nil {
 		return nil, errors.Join(err, k.file.Close())
 	}
 	return k, nil
@@ -108,9 +109,9 @@ func Read(dir string) (Run, error) {
 		return Run{}, fmt.Errorf("cannot read %s: %w", path, err)
 	}
 	if r.Ended.IsZero() {
-		r.Error = crash(dir)
+		r.Error, err = crash(dir)
 	}
-	return r, nil
+	return r, err
 }
 
 func read(f vfs.File) (r Run, err error) {
@@ -159,10 +160,12 @@ const formerCrash = "crash.former.txt"
 // OpenCrashFile returns the file in a folder that is to have a crash, for debug.SetCrashOutput.
 func OpenCrashFile(dir string) (*os.File, error) {
 	path := filepath.Join(dir, CrashFile)
-	if info, err := vfs.Stat(path); err == nil && info.Size() > 0 {
-		if err := vfs.Rename(path, filepath.Join(dir, formerCrash)); err != nil {
-			return nil, err
-		}
+	info, err := vfs.Stat(path)
+	if err == nil && info.Size() > 0 {
+		err = vfs.Rename(path, filepath.Join(dir, formerCrash))
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
 	}
 	f, err := vfs.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
@@ -182,16 +185,16 @@ func OpenCrashFile(dir string) (*os.File, error) {
 }
 
 // crash is the first line of what a crash left; empty: there was none.
-func crash(dir string) string {
+func crash(dir string) (string, error) {
 	f, err := vfs.Open(filepath.Join(dir, CrashFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
 	if err != nil {
-		return ""
+		return "", err
 	}
 	defer func() { _ = f.Close() }()
 	text, err := io.ReadAll(io.LimitReader(f, room/4))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return ""
-	}
 	first, _, _ := strings.Cut(string(text), "\n")
-	return strings.ToValidUTF8(first, "")
+	return strings.ToValidUTF8(first, ""), err
 }
