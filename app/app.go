@@ -4,12 +4,39 @@
 // adapts a plain function. Optional interfaces add features:
 //
 //   - [Snapshotter] lets replicas truncate their logs and transfer state. Most applications should implement it.
-//   - [Transferrer] is the alternative for applications that transfer state themselves.
+//   - [Transferrer] is the alternative for applications that transfer state themselves; see also [Resumer].
 //   - [Querier] answers reads without ordering them.
 //   - [Versioned] supports rolling upgrades of the application's behaviour.
 //
 // [Pages] holds a large state in memory, and implements the snapshots for it. An application that keeps its state in
 // its own database implements [Database] instead of Application.
+//
+// # Contract
+//
+// These rules hold for every kind of application, in a replica, in a follower and behind remote.Serve. Package apptest
+// checks an application against them.
+//
+// Memory. The arguments of a call (the batch, its payloads, a query, a position) belong to the application until the
+// call returns. It may modify them, and must copy what it keeps: Prime reuses the memory, but never reads it again.
+// Results correspond to the records as they were passed. They may point into the arguments, or into a buffer that the
+// next call reuses. The writer of WriteTo and the reader of Restore are valid only during that call. A payload has up
+// to limits.update_bytes bytes, of any content.
+//
+// Concurrency. Calls never overlap, although they may come from different goroutines, with two exceptions:
+//
+//   - A snapshot's WriteTo and Release may overlap any call of the application, including Restore and Clear.
+//   - Interrupt, NewestVersion, SnapshotsSince, Way and String may be called at any time.
+//
+// Snapshots. At most one is open: Snapshot is not called before the previous snapshot's Release has returned, so all
+// snapshots may share a buffer. WriteTo is called at most once, and then Release exactly once. Neither waits for
+// another call of the application, so any call may block until Release.
+//
+// Errors. [ErrNoSnapshot] and an error of WriteTo skip one checkpoint. A panic in Query leaves that query unanswered.
+// If Restore fails because its reader did, it may be called again. An error at the application's own transfer point
+// requests another. After any other error or panic, or a wrong number of results, the application has failed. It gets
+// no more records, and every call that waits for it returns the cause. A follower then stops, and remote.Serve ends. A
+// replica stops after a panic, a wrong number of results or an error of a [Database]; otherwise it continues to vote,
+// but refuses clients. Outside of a replica's process, an error of a [Snapshotter]'s Snapshot only skips a checkpoint.
 //
 // See docs/develop/go.md, docs/develop/application-state.md and docs/develop/database.md.
 package app
@@ -21,9 +48,8 @@ import (
 
 // Application consumes the ordered stream. Deliver is called from one goroutine, with records in order and without
 // gaps. It returns one result for each record; nil is an empty result, and only the results of updates are used. It
-// must be deterministic. The batch and its payloads are valid only during the call, and the results are copied when it
-// returns. A slow Deliver delays this replica's clients, but not the protocol. Deliver may modify the batch and its
-// payloads; the results still correspond to the records as they were passed.
+// must be deterministic. A slow Deliver delays this replica's clients, but not the protocol. The package's contract
+// says who owns the memory.
 //
 // A panic, or a wrong number of results, stops the replica; Replica.Err returns the reason. An update that causes a
 // panic stops every replica, and does so again at each restart. Validate payloads, and return errors as results.

@@ -28,7 +28,8 @@ type Database interface {
 	// Restore may run before the snapshot is written, and must not change it. The same records must yield the same
 	// bytes on every replica, so write the keys and values in order, and not the database's file. See [Snapshotter].
 	Snapshot() (Snapshot, error)
-	// Clear returns the database to its initial state. It is called before the first record and before each Restore.
+	// Clear returns the database to its initial state. It is called before the first record and before each Restore,
+	// never before f+1 replicas have answered, and always with a log line. Data without a position is erased.
 	Clear() error
 	// Restore loads a snapshot into the cleared database, and must read until io.EOF. It is called only if the records
 	// that the database lacks are no longer available, or if its state has diverged or cannot be trusted.

@@ -96,6 +96,23 @@ type Transferrer interface {
 	Reset(epoch uint32)
 }
 
+// Resumer is a Transferrer that stores its state, and continues with it after a restart. A cluster of Resumers survives
+// a restart of any number of replicas. With other Transferrers, f+1 applications must stay up at all times.
+//
+// If LastRecord reports a position at the start, Reset is not called, and delivery continues after that position. Gap
+// is called if those records are unavailable. Its first argument is zero if the stored state must not be used again:
+// the replica has lost its own state, or a forced reconfiguration has discarded the position.
+type Resumer interface {
+	Transferrer
+	// LastRecord makes the state durable, and returns the epoch and position of the last record that it contains, or
+	// zeros if there is none. No-ops and transfer points count. Store both values atomically with the state, and
+	// transfer them with it. An epoch of 0 disables the detection of resets and forced reconfigurations.
+	//
+	// It is the first call, and is repeated before the replica can discard delivered records. An error marks the
+	// application as failed.
+	LastRecord() (epoch uint32, at Position, err error)
+}
+
 // ErrNoSnapshot may be returned by Snapshot if the state is temporarily unavailable. The replica skips that checkpoint.
 var ErrNoSnapshot = errors.New("no snapshot available now")
 

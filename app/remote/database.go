@@ -8,10 +8,11 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/database"
+	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // openDatabase takes the position from the application's database, if it has one.
-func (s *session) openDatabase() (err error) {
+func (s *session) openDatabase() error {
 	db := app.DatabaseOf(s.app)
 	if db == nil {
 		return nil
@@ -20,14 +21,26 @@ func (s *session) openDatabase() (err error) {
 	if o.After != (Position{}) || o.AnyPosition || o.Epoch != 0 {
 		return errors.New("remote: an app.Database reports its own position; do not set Options.After, AnyPosition or Epoch")
 	}
-	if s.db, err = database.Open(db, o.Cluster); err == nil && s.db.Ahead() && !s.db.Resuming() {
-		err = s.db.Begin() // the socket treats a process without a position as one with the initial state
-	}
-	if err != nil {
+	s.db = database.New(db)
+	if err := s.db.Open(o.Cluster, o.Log); err != nil {
 		return fmt.Errorf("%w: %w", ErrState, err)
 	}
 	cluster, stored := s.db.Stored()
 	o.Cluster, o.Epoch, s.last, s.epoch = cluster, stored.Epoch, stored.At, stored.Epoch
+	return nil
+}
+
+// prepareDatabase clears a database without a valid position when a frame needs the initial state. The replica sends
+// no such frame before the cluster has answered.
+func (s *session) prepareDatabase(kind byte) error {
+	needed := kind == appsocket.KindRecords || kind == appsocket.KindRole || kind == appsocket.KindQuery ||
+		kind == appsocket.KindSnapshot
+	if !needed || s.db == nil || !s.db.Ahead() || s.last != (Position{}) {
+		return nil
+	}
+	if err := s.db.Begin(); err != nil {
+		return fmt.Errorf("%w: %w", ErrState, err)
+	}
 	return nil
 }
 
@@ -67,6 +80,5 @@ func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) er
 		return whole(a.Restore)
 	}
 	w.applied, s.epoch = true, max(s.epoch, s.options.Epoch)
-	_, err := s.db.Install(database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}, whole)
-	return err
+	return s.db.Install(database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}, whole)
 }

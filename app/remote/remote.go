@@ -166,6 +166,11 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 	var failed *lostError // of a write; what the replica said before it hung up is looked at first
 	for welcomed := false; ; {
 		kind, body, err := w.frames.Next()
+		if err == nil && welcomed {
+			if err := s.prepareDatabase(kind); err != nil {
+				return err
+			}
+		}
 		switch {
 		case err != nil && failed == nil:
 			return &lostError{err}

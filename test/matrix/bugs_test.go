@@ -25,10 +25,9 @@ var bugs = map[string]bug{
 		evidence: "a blank replica takes part",
 	},
 	"an application that gains snapshots is restored from the record history": {
-		file: "internal/apply/delivery/deliverer.go",
-		old:  "	switch records := content == History || content == Recent; {\n",
-		new: "	switch records := (content == History || content == Recent) && d.calls.way() != app.EnginesWay; {\n" +
-			"	case d.calls.way() == app.EnginesWay:\n",
+		file:     "internal/apply/delivery/embedded.go",
+		old:      "	if c.content == History || c.at.Ordinal == 0 || s.o.Version < s.since && !s.inFollower() {\n",
+		new:      "	if s.o.Version >= s.since && c.open != nil {\n c.content = Snapshot\n } else {\n",
 		test:     "TestApplicationGainsSnapshots",
 		evidence: "wrong result",
 	},

@@ -6,10 +6,13 @@
 package database
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 
@@ -33,58 +36,77 @@ func failure(format string, args ...any) error { return &Error{fmt.Errorf(format
 var errIncomplete = failure("records arrived after an incomplete Restore; restart, so that it is rebuilt from the " +
 	"cluster")
 
-// Store is an open database. One goroutine uses it, but any may call Ahead.
+// state is how a database relates to the stream. Only a current database may be read.
+type state = int32
+
+const (
+	distrusted state = iota // it stays as it is until a checkpoint or the first record replaces it
+	unused                  // it has no records of this stream; Confirm clears it, too
+	resuming                // the stream has yet to reach its position
+	current
+)
+
+// Store is a database with its position. One goroutine uses it, but any may call Ahead.
 type Store struct {
 	db      app.Database
+	log     *slog.Logger
 	cluster [32]byte
-	stored  Point // the database's position, while it is ahead
-	ahead   atomic.Bool
-	stale   bool      // the state cannot be resumed, and stays until the stream replaces it; ahead is set too
+	state   atomic.Int32
+	why     string    // it is distrusted or unused
+	stored  Point     // its position, while it is resuming
 	chain   app.Chain // of the stream so far
 	chained bool      // chain is known
-	partial bool      // a Clear or Restore has not finished
 	checked bool      // the position of a batch has been read back
 }
 
-// Open reads the position of a database, and clears the database if it is new. A zero cluster accepts any.
-func Open(db app.Database, cluster [32]byte) (*Store, error) {
-	s := &Store{db: db, cluster: cluster, chained: true}
-	b, err := db.Position()
+// New returns the store of a database. Call Open next.
+func New(db app.Database) *Store { return &Store{db: db, chained: true} }
+
+// Open reads the position, and does not modify the database. A zero cluster accepts any.
+func (s *Store) Open(cluster [32]byte, log *slog.Logger) error {
+	s.cluster, s.log = cluster, log
+	b, err := s.db.Position()
 	if err != nil {
-		return nil, failure("Position: %w", err)
+		return failure("Position: %w", err)
 	}
-	p, err := decode(b)
-	switch {
+	switch p, err := decode(b); {
 	case len(b) == 0 || err == nil && p.At == app.Position{}:
-		return s, s.Begin()
+		s.enter(unused, "it has no position")
 	case isInvalid(b):
-		return s, s.Distrust()
+		s.enter(distrusted, "its position was invalidated")
 	case err != nil:
-		return nil, &Error{err}
+		return &Error{err}
 	case cluster != [32]byte{} && p.Cluster != cluster:
-		return nil, failure("it belongs to cluster %x, and this is cluster %x; open the right database, or %s",
+		return failure("it belongs to cluster %x, and this is cluster %x; open the right database, or %s",
 			p.Cluster[:4], cluster[:4], moveAside)
+	default:
+		s.enter(resuming, "")
+		s.cluster, s.stored = p.Cluster, p.Point
 	}
-	s.cluster, s.stored = p.Cluster, p.Point
-	s.ahead.Store(true)
-	return s, nil
+	return nil
 }
 
-// Ahead reports whether the stream has yet to reach the stored position, or to replace a distrusted state. Until then,
-// the state must be neither read nor captured. It is false for a nil Store.
-func (s *Store) Ahead() bool { return s != nil && s.ahead.Load() }
+func (s *Store) enter(next state, why string) {
+	s.stored, s.why = Point{}, why
+	s.state.Store(next)
+}
 
-// Resuming reports whether the database is ahead with a state that the stream may confirm. It is false for a nil Store.
-func (s *Store) Resuming() bool { return s.Ahead() && !s.stale }
+// Ahead reports whether the stream has yet to reach the stored position, or to replace the state. Until then, the state
+// must be neither read nor captured.
+func (s *Store) Ahead() bool { return s.state.Load() != current }
 
-// Stored returns the cluster and position that Open found. The position is zero if the state is no longer resumed.
+// Resuming reports whether the database is ahead with a state that the stream may confirm.
+func (s *Store) Resuming() bool { return s.state.Load() == resuming }
+
+// Stored returns the cluster and position that Open found. The position is zero unless the database is resuming.
 func (s *Store) Stored() (cluster [32]byte, p Point) { return s.cluster, s.stored }
 
 // Attach is for the application socket, where the replica skips the records up to the stored position itself, and sends
 // no digests.
 func (s *Store) Attach(cluster [32]byte) {
-	s.cluster, s.chained = cluster, false
-	s.ahead.Store(false)
+	if s.cluster, s.chained = cluster, false; s.Resuming() {
+		s.enter(current, "")
+	}
 }
 
 // Invalidate makes the next start rebuild the database.
@@ -93,12 +115,26 @@ func (s *Store) Invalidate() error {
 	return err
 }
 
+// Discard treats the database as a new one.
+func (s *Store) Discard(why string) {
+	s.log.Warn("the application's database will be rebuilt from the cluster", "why", why, "had", s.stored.At.String())
+	s.enter(unused, why)
+}
+
 // Distrust has the state replaced by the first checkpoint or record. It is not cleared before, because the cluster may
 // turn out to have no other copy.
-func (s *Store) Distrust() error {
-	s.stored, s.stale = Point{}, true
-	s.ahead.Store(true)
+func (s *Store) Distrust(why string) error {
+	s.Discard(why)
+	s.state.Store(distrusted)
 	return s.Invalidate()
+}
+
+// Confirm initializes a new database once f+1 replicas have answered, so that it answers queries before any record.
+func (s *Store) Confirm() error {
+	if s.state.Load() != unused {
+		return nil
+	}
+	return s.Begin()
 }
 
 // Begin returns the database to the start of the stream.
@@ -106,21 +142,24 @@ func (s *Store) Begin() error {
 	if err := s.clear(); err != nil {
 		return err
 	}
-	return s.settle(Point{})
+	return s.Settle(Point{})
 }
 
-// settle stores the position of a state that is complete again.
-func (s *Store) settle(p Point) error {
+// Settle stores the position of a complete state.
+func (s *Store) Settle(p Point) error {
 	if _, err := s.commit(nil, encode(s.cluster, p), true); err != nil {
 		return err
 	}
-	s.stored, s.chain.Sum, s.partial, s.stale = Point{}, p.Sum, false, false
-	s.ahead.Store(false)
+	s.chain.Sum = p.Sum
+	s.enter(current, "")
 	return nil
 }
 
+// clear is the only caller of the database's Clear.
 func (s *Store) clear() error {
-	s.partial, s.stored, s.stale = true, Point{}, s.Ahead() // after an interruption, there is nothing to resume
+	s.log.Warn("clearing the application's database",
+		"why", cmp.Or(s.why, "the records that continue its state are unavailable"))
+	s.enter(distrusted, "a Restore was interrupted")
 	if err := s.Invalidate(); err != nil {
 		return err
 	}
@@ -130,24 +169,65 @@ func (s *Store) clear() error {
 	return nil
 }
 
-// Install continues the stream after a checkpoint, or at its start if c.At is zero. It calls restore, which passes the
-// snapshot to its argument, only if the database does not have that state yet.
-func (s *Store) Install(c Point, restore func(load func(io.Reader) error) error) (restored bool, err error) {
-	if s.Resuming() && !s.stored.At.Less(c.At) {
-		// If a later epoch continues before the stored position, a reset or a forced reconfiguration has discarded it.
-		discarded := c.Epoch > s.stored.Epoch && (c.At != s.stored.At || c.Sum != s.stored.Sum)
-		if !discarded {
-			s.chain.Sum = c.Sum
-			return false, s.pass(c)
+// contains reports whether the stored position continues a checkpoint. If a later epoch continues before that position,
+// a reset or a forced reconfiguration has discarded it.
+func (s *Store) contains(c Point) bool {
+	discarded := c.Epoch > s.stored.Epoch && (c.At != s.stored.At || c.Sum != s.stored.Sum)
+	return s.Resuming() && !s.stored.At.Less(c.At) && !discarded
+}
+
+// MayEqual reports whether Install would replace a trusted state. The caller then tries Equals and Settle first,
+// because the missing records may have changed nothing.
+func (s *Store) MayEqual(c Point) bool {
+	return c.At.Ordinal > 0 && s.state.Load() >= resuming && !s.contains(c)
+}
+
+// Equals reports whether the database's snapshot has exactly the given bytes. No other snapshot may be open.
+func (s *Store) Equals(snapshot io.Reader) bool {
+	own, err := s.db.Snapshot()
+	if err != nil || own == nil {
+		return false
+	}
+	defer own.Release()
+	c := &comparer{with: bufio.NewReaderSize(snapshot, 64<<10)}
+	if _, err := own.WriteTo(c); err != nil || c.err != nil {
+		return false
+	}
+	_, err = c.with.ReadByte()
+	return err == io.EOF
+}
+
+// comparer is a writer that fails at the first difference from a reader.
+type comparer struct {
+	with *bufio.Reader
+	err  error
+}
+
+func (c *comparer) Write(b []byte) (int, error) {
+	for part := range slices.Chunk(b, c.with.Size()) {
+		if theirs, _ := c.with.Peek(len(part)); !bytes.Equal(part, theirs) {
+			c.err = errors.New("the snapshot is not needed any more")
+			return 0, c.err
 		}
+		_, _ = c.with.Discard(len(part))
 	}
-	if c.At == (app.Position{}) {
-		return false, s.Begin()
+	return len(b), nil
+}
+
+// Install continues the stream after a checkpoint, or at its start if c.At is zero. It calls restore, which passes the
+// snapshot to its argument, only if the stored position does not continue the checkpoint.
+func (s *Store) Install(c Point, restore func(load func(io.Reader) error) error) error {
+	switch {
+	case s.contains(c):
+		s.chain.Sum = c.Sum
+		return s.pass(c)
+	case c.At == app.Position{}:
+		return s.Begin()
 	}
-	if err = restore(s.load); err == nil {
-		err = s.settle(c)
+	if err := restore(s.load); err != nil {
+		return err
 	}
-	return err == nil, err
+	return s.Settle(c)
 }
 
 func (s *Store) load(from io.Reader) error {
@@ -170,7 +250,7 @@ func (s *Store) load(from io.Reader) error {
 
 // Skip returns how many records at the start of a batch the database has already. The caller passes the rest to Apply.
 func (s *Store) Skip(batch []app.Record) (n int, err error) {
-	if s.stale { // no checkpoint was installed
+	if s.Ahead() && !s.Resuming() { // no checkpoint was installed
 		if batch[0].Position() != (app.Position{Ordinal: 1, Index: 1}) {
 			return 0, errIncomplete
 		}
@@ -202,13 +282,15 @@ func (s *Store) pass(p Point) error {
 		return failure("it has records up to %s that differ from those of the cluster at %s, for example because the "+
 			"replicas' data directories were replaced; restore those directories, or %s", s.stored.At, p.At, moveAside)
 	}
-	s.ahead.Store(!arrived)
+	if arrived {
+		s.enter(current, "")
+	}
 	return nil
 }
 
 // Apply executes records that follow the database's state, and stores the position of the last one.
 func (s *Store) Apply(batch []app.Record) ([][]byte, error) {
-	if s.partial {
+	if s.Ahead() {
 		return nil, errIncomplete
 	}
 	last := &batch[len(batch)-1]

@@ -3,6 +3,7 @@ package database
 import (
 	"errors"
 	"io"
+	"log/slog"
 	"testing"
 	"testing/iotest"
 
@@ -29,21 +30,21 @@ func (p *positionOnly) Restore(from io.Reader) error {
 // After an interrupted Restore, the state is gone: neither records nor a checkpoint at the old position may resume it.
 func TestInterruptedRestoreIsNotResumed(t *testing.T) {
 	stored := Point{At: app.Position{Ordinal: 4, Index: 1}, Epoch: 1, Sum: [32]byte{4}}
-	s, err := Open(&positionOnly{encode([32]byte{1}, stored)}, [32]byte{1})
-	if err != nil {
+	s, restores := New(&positionOnly{encode([32]byte{1}, stored)}), 0
+	if err := s.Open([32]byte{1}, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
 	from := func(r io.Reader) func(func(io.Reader) error) error {
-		return func(load func(io.Reader) error) error { return load(r) }
+		return func(load func(io.Reader) error) error { restores++; return load(r) }
 	}
 	later := Point{At: app.Position{Ordinal: 8, Index: 1}, Epoch: 1}
-	if _, err := s.Install(later, from(iotest.ErrReader(io.ErrClosedPipe))); !errors.Is(err, io.ErrClosedPipe) {
+	if err := s.Install(later, from(iotest.ErrReader(io.ErrClosedPipe))); !errors.Is(err, io.ErrClosedPipe) {
 		t.Fatalf("the interrupted Restore returned %v", err)
 	}
 	if _, err := s.Skip([]app.Record{{Epoch: 1, Ordinal: 5, Index: 1}}); err != errIncomplete {
 		t.Errorf("a later record returned %v", err)
 	}
-	if restored, err := s.Install(stored, from(iotest.ErrReader(io.EOF))); !restored || err != nil || s.Ahead() {
-		t.Errorf("at the old position: restored %v, ahead %v, %v", restored, s.Ahead(), err)
+	if err := s.Install(stored, from(iotest.ErrReader(io.EOF))); restores != 2 || err != nil || s.Ahead() {
+		t.Errorf("at the old position: %d restores, ahead %v, %v", restores, s.Ahead(), err)
 	}
 }

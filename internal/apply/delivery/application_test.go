@@ -12,11 +12,26 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 )
 
 // The application socket is such an application.
-var _ process = (*appsocket.Server)(nil)
+var _ socket = (*appsocket.Server)(nil)
+
+// direct calls the adapter of a replica without a stream.
+type direct struct{ *Deliverer }
+
+func directOf(a app.Application, self int) direct {
+	return direct{newStepper(a, func(o *Options) { o.Self = group.ID(self) }).Deliverer}
+}
+
+func (d direct) deliver(batch []app.Record) ([][]byte, error) { return d.adapter.deliver(batch, 0) }
+func (d direct) lost() bool                                   { return d.Standing().State == Waiting }
+
+func (d direct) jump(at app.Position, open func() (io.ReadCloser, error)) error {
+	return d.install(jump{at: at, open: open, content: Snapshot})
+}
 
 // hub carries the state of applications that transfer it themselves, and checks that who sends one at a position sends what the others
 // send there.
@@ -123,13 +138,12 @@ func TestTransferPoints(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all, h := stream(t), &hub{states: map[app.Position]string{}}
 		always := &own{hub: h, self: 1}
-		steady := &transferring{app: always, self: 1, request: func() {}}
+		steady := directOf(always, 1)
 		var apps [2]*own // r2 and r3
-		var calls [2]*transferring
-		asked := 0
+		var calls [2]direct
 		for i := range apps {
 			apps[i] = &own{hub: h, self: i + 2}
-			calls[i] = &transferring{app: apps[i], self: i + 2, request: func() { asked++ }}
+			calls[i] = directOf(apps[i], i+2)
 			apps[i].lost = calls[i].lost
 		}
 		for o := 0; o < len(all); o++ {
@@ -153,7 +167,7 @@ func TestTransferPoints(t *testing.T) {
 						break
 					}
 					apps[i] = &own{hub: h, self: i + 2}
-					calls[i] = &transferring{app: apps[i], self: i + 2, request: func() { asked++ }}
+					calls[i] = directOf(apps[i], i+2)
 					apps[i].lost = calls[i].lost
 					if err := calls[i].jump(at, nil); err != nil {
 						t.Fatal(err)
@@ -205,7 +219,7 @@ func TestJumps(t *testing.T) {
 	at := app.Position{Ordinal: 9, Index: 1}
 	open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("nine")), nil }
 	next := []app.Record{{Ordinal: 10, Index: 1, Total: 1, Origin: 1, Client: [32]byte{1}, Payload: []byte("+")}}
-	s := newApplication(&Options{App: &saved{}})
+	s := directOf(&saved{}, 1)
 	if err := s.jump(at, open); err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +233,7 @@ func TestJumps(t *testing.T) {
 	if err := s.jump(at, func() (io.ReadCloser, error) { return nil, broken }); !errors.Is(err, broken) {
 		t.Error(err)
 	}
-	p := newApplication(&Options{App: app.Func(func(app.Record) []byte { return nil })})
+	p := directOf(app.Func(func(app.Record) []byte { return nil }), 1)
 	if err := p.jump(at, open); err == nil || !strings.Contains(err.Error(), "app.Snapshotter") {
 		t.Error(err)
 	}

@@ -1,6 +1,8 @@
 package delivery
 
 import (
+	"time"
+
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/core/effect"
 )
@@ -47,6 +49,11 @@ type backlog struct {
 	next    *jump  // it has to follow this before it is given anything; nil: nothing
 	quiet   *Due   // a checkpoint to be made as soon as it has dealt with everything; nil: none
 	sketch  *Due   // a state to be written ahead as soon as it has dealt with what it was given; nil: none
+
+	queued   time.Duration // when the oldest record that it was given was appended
+	restored time.Duration // when it last finished a jump
+	spent    time.Duration // in recent calls of Deliver, with exponential decay
+	executed float64       // records of those calls, with the same decay
 }
 
 // follows reports whether it will be given what comes now.
@@ -215,7 +222,7 @@ func (r *Records) forget() {
 func (r *Records) give(t *turn, from, to uint64) {
 	b := &r.backlog
 	span := r.span(from, to)
-	b.given, b.out, b.open = from+uint64(len(span))-1, 0, 0
+	b.given, b.out, b.open, b.queued = from+uint64(len(span))-1, 0, 0, span[0].queued
 	for i := range span {
 		b.out, b.open = b.out+span[i].bytes, b.open+uint64(len(span[i].records))
 		t.batch = append(t.batch, span[i].records...)

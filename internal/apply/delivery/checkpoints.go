@@ -63,6 +63,7 @@ type jump struct {
 	sum     [32]byte                      // digest of the stream up to it
 	time    int64                         // agreed timestamp there
 	begins  uint32                        // epoch that begins after it; 0 if none does
+	publish func([]app.Record, [][]byte)  // takes the results of replayed records; may be nil
 }
 
 // jump is what an application that goes on after c has to follow.
@@ -71,5 +72,5 @@ func (c *Checkpoint) jump() *jump {
 	if content == Unlabelled && c.Due.State.Begins == 0 { // only the last checkpoint of an epoch can have a history
 		content = Snapshot
 	}
-	return &jump{c.Due.At(), c.Open, content, c.Due.Digest, c.Due.State.Time, c.Due.State.Begins}
+	return &jump{c.Due.At(), c.Open, content, c.Due.Digest, c.Due.State.Time, c.Due.State.Begins, nil}
 }

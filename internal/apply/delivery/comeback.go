@@ -111,7 +111,7 @@ func (d *Deliverer) comeBack() Step {
 	if records.resume() {
 		return Advanced
 	}
-	switch b, way := records.app(), d.calls.way(); {
+	switch b, t := records.app(), d.traits(); {
 	case b.next != nil: // the stream has installed a checkpoint since the poll
 		return Advanced
 	case b.state == Following || b.state == Failed:
@@ -119,11 +119,11 @@ func (d *Deliverer) comeBack() Step {
 	case b.state == Lacking:
 		d.o.Log.Warn("the application has no state, or f+1 other replicas contradicted its state; this replica refuses " +
 			"clients until the application has restored the newest checkpoint")
-	case way == app.OwnWay:
+	case t.replays:
+		return Finished
+	case !t.restores:
 		records.rejoin() // fails only if the stream has installed a checkpoint meanwhile
 		return Advanced
-	case way == app.NoWay:
-		return Finished
 	}
 	d.recovery = &recovery{news: d.o.Checkpoints.Await(true), retry: d.o.Clock.Now() + askAgain}
 	return Advanced

@@ -30,53 +30,39 @@ const (
 // The data is a history only if its records have that digest. The first bytes alone would not do, because clients may
 // control them in a snapshot. No client can make a snapshot contain the whole stream, which includes its own update.
 func Identify(data io.Reader, sum [32]byte) (Content, error) {
-	source := &checkedReader{from: data}
-	got, err := history.Sum(source, math.MaxUint64)
-	switch {
-	case source.err != nil:
-		return Unlabelled, source.err
+	reading := &call{clock: &ManualClock{}}
+	got, err := history.Sum(watchedReader{io.NopCloser(data), reading}, math.MaxUint64)
+	switch unread := reading.unread.Load(); {
+	case unread != nil:
+		return Unlabelled, *unread
 	case err == nil && got == sum:
 		return History, nil
 	}
 	return Snapshot, nil
 }
 
-// checkedReader remembers a read error, which a parser cannot tell from data in another format.
-type checkedReader struct {
-	from io.Reader
-	err  error
-}
-
-func (r *checkedReader) Read(b []byte) (int, error) {
-	n, err := r.from.Read(b)
-	if err != nil && err != io.EOF { // an error that wraps io.EOF is a truncated file
-		r.err = err
-	}
-	return n, err
-}
-
 // Content is never Unlabelled: it reads the checkpoint if the head does not say what follows it.
 func (c *Checkpoint) Content() (Content, error) {
-	content, release, err := c.jump().identify()
+	to := c.jump()
+	release, err := to.identify()
 	release()
-	return content, err
+	return to.content, err
 }
 
-// identify is the content of the checkpoint. The checkpoint stays in its store until release is called.
-func (j *jump) identify() (_ Content, release func(), err error) {
-	release = func() {}
-	switch {
-	case j.open == nil:
-		return Nothing, release, nil
-	case j.content > Unlabelled:
-		return j.content, release, nil
+// identify determines the content of the checkpoint, which stays in its store until release is called.
+func (c *jump) identify() (release func(), err error) {
+	if c.open == nil {
+		c.content = Nothing
 	}
-	data, err := j.open()
+	if c.open == nil || c.content > Unlabelled {
+		return func() {}, nil
+	}
+	data, err := c.open()
 	if err != nil {
-		return Unlabelled, release, err
+		return func() {}, err
 	}
-	content, err := Identify(data, j.sum)
-	return content, func() { _ = data.Close() }, err
+	c.content, err = Identify(data, c.sum)
+	return func() { _ = data.Close() }, err
 }
 
 // SnapshotsSince is the application version from which an application's snapshots are used.
@@ -88,12 +74,27 @@ func SnapshotsSince(a app.Application) int {
 }
 
 // WayAt is the way of an application while the cluster has an application version.
-func WayAt(a app.Application, version int) app.Way {
-	way := app.WayOf(a)
-	if way == app.EnginesWay && version < SnapshotsSince(a) {
-		return app.NoWay
+func WayAt(a app.Application, version int) app.Way { return NewAdapter(a).kind.traits(version).way }
+
+// Outlives reports whether an application that restarts can get its state without replaying every record, at an
+// application version. A separate process counts as able to: it may keep its state itself.
+func Outlives(a app.Application, version int) bool {
+	t := NewAdapter(a).kind.traits(version)
+	return t.external || !t.replays
+}
+
+// CheckVersion returns an error if an application does not support a version. A separate process declares its versions
+// when it attaches, and is checked only if asked is set.
+func CheckVersion(a app.Application, version int, asked bool) error {
+	newest := 0
+	if v, ok := a.(app.Versioned); ok {
+		newest = v.NewestVersion()
 	}
-	return way
+	if version > newest && (asked || !IsProcess(a)) {
+		return fmt.Errorf("its application supports versions up to %d, not version %d: install the new application first",
+			newest, version)
+	}
+	return nil
 }
 
 // CheckSnapshotsStay returns an error if a change of the application version would turn snapshots off.
@@ -106,7 +107,4 @@ func CheckSnapshotsStay(a app.Application, from, to int) error {
 }
 
 // IsProcess reports whether an application is a separate process. Its way is known only once it has attached.
-func IsProcess(a app.Application) bool {
-	_, ok := a.(process)
-	return ok
-}
+func IsProcess(a app.Application) bool { return NewAdapter(a).kind.traits(0).external }

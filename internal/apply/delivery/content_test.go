@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/app/remote"
+	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/feature"
@@ -70,10 +71,10 @@ func TestContentOfAnotherKind(t *testing.T) {
 func TestFollowerOfDiscardedRecords(t *testing.T) {
 	t.Parallel()
 	all, b := records(t)
-	open := func() io.ReadCloser { return io.NopCloser(bytes.NewReader(b.Bytes())) }
+	c := follower.Checkpoint{Ordinal: 2000, Records: 1, Sum: sumOf(all)}
 	for digest, want := range map[[32]byte]uint64{sumOf(all[:7]): 2000, {1}: 0} {
 		g := &savedGauge{}
-		err := NewDriver(g, nil).Install(Position{Ordinal: 7, Digest: digest}, all[1999].Position(), sumOf(all), open)
+		err := followerOf(t, g).Install(Position{Ordinal: 7, Digest: digest}, c, 1, 0, opener(b.Bytes()))
 		if g.last != want || (err == nil) != (want > 0) {
 			t.Errorf("the application is at ordinal %d, want %d; error %v", g.last, want, err)
 		}
@@ -177,7 +178,7 @@ func TestFailureWhileTheEpochEnds(t *testing.T) {
 	s.executed = append(s.executed, effect.Delivery{Ordinal: 10, Jump: due.State})
 	s.execute(11, 11)
 	s.Deliver(a.stop)
-	s.Deliverer = s.Succeed(s.o)
+	s.Deliverer = New(s.adapter, s.o)
 	s.settle()
 	if a.last != 0 {
 		t.Fatalf("Restore failed, and the application is given ordinal %d in the next epoch", a.last)
@@ -196,7 +197,7 @@ func TestProcessLacksExactlyTheWindow(t *testing.T) {
 	steady.executed[3].State = &effect.State{Ordinal: 8, Begins: 3}
 	steady.settle()
 	absent, refused := besideProcess(t, 5)
-	if err := absent.jump(steady.made[8].jump()); err != nil || absent.has != (app.Position{Ordinal: 8, Index: 1}) {
+	if err := absent.jump(steady.made[8].jump()); err != nil || absent.adapter.position != (app.Position{Ordinal: 8, Index: 1}) {
 		t.Fatalf("the checkpoint has 6 to 8 and the process has 5: %v", <-refused)
 	}
 }

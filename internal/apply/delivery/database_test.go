@@ -142,7 +142,7 @@ func TestDatabaseResumes(t *testing.T) {
 			r.step(start+1, 12)
 			want := []string{fmt.Sprint("version 1 from ", max(stored, start)+1)}
 			if stored < start {
-				want = append([]string{"clear", "restore"}, want...)
+				want = append([]string{want[0], "clear", "restore"}, want...)
 			}
 			if r.crash != nil || !bytes.Equal(l.state, upTo(12)) || !slices.Equal(l.calls, want) {
 				t.Fatalf("stored %d, start %d: %v, %q, %v", stored, start, l.state, l.calls, r.crash)
@@ -242,7 +242,7 @@ func TestDatabaseIsRebuilt(t *testing.T) {
 	r.End()
 	next := r.o
 	next.Running = 2
-	r.Deliverer = r.Succeed(next)
+	r.Deliverer = New(r.adapter, next)
 	if r.from(at4); r.crash != nil || !bytes.Equal(l.state, upTo(4)) {
 		t.Errorf("in the next epoch: %v, %v", l.state, r.crash)
 	}
@@ -279,8 +279,14 @@ func TestUnusedDatabaseAnswers(t *testing.T) {
 	t.Parallel()
 	l := &ledger{state: []byte("without a position")}
 	for range 2 {
-		r := startRun(l, nil)
+		connected := 1
+		r := startRun(l, func(o *Options) { o.Connected = func() int { return connected } })
 		answer := put(r.Deliverer, 0, "state")
+		writes := l.writes
+		if r.settle(); l.writes != writes || len(answer) > 0 {
+			t.Fatal("the database was modified or read before any replica had answered")
+		}
+		connected++
 		r.settle()
 		wantAnswer(t, answer, `answered "" as of 0`)
 	}
@@ -292,8 +298,8 @@ func TestDatabaseFailsWhileTheEpochEnds(t *testing.T) {
 	l, stop := ledgerUpTo(1), make(chan struct{})
 	r := startRun(l, nil)
 	close(stop)
-	r.stop, l.failAt = stop, 1
-	if err := r.step(1, 2).Succeed(r.o).Err(); !errors.Is(err, errKilled) {
+	r.adapter.stop, l.failAt = stop, 1
+	if err := New(r.step(1, 2).adapter, r.o).Err(); !errors.Is(err, errKilled) {
 		t.Fatal(err)
 	}
 }
@@ -333,10 +339,7 @@ func TestDatabaseInsideOrdinal(t *testing.T) {
 	t.Parallel()
 	all := NewRecords(1, 1, 0, 0).newEntry(delivery(1, 3, 10)).records
 	l := new(ledger)
-	d := NewDriver(app.Durable(l), nil)
-	if err := d.OpenDatabase([32]byte{1}); err != nil {
-		t.Fatal(err)
-	}
+	d := followerOf(t, app.Durable(l))
 	if _, err := d.Deliver(all[:2], 0); err != nil {
 		t.Fatal(err)
 	}

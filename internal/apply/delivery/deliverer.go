@@ -1,24 +1,22 @@
 package delivery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
-	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/apply/database"
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
 // Options are what a Deliverer is given. None of the functions may wait.
 type Options struct {
-	App         app.Application
+	Group       group.Group
 	Cluster     [32]byte // its ID
 	Self        group.ID
 	Epoch       uint32 // in which the stream began
@@ -51,6 +49,9 @@ type Options struct {
 	// LostState says that the replica has no state of its own from an earlier run, so a database is not resumed either.
 	LostState bool
 
+	// Connected counts the replicas that this one is connected to, including itself. Nil counts as all.
+	Connected func() int
+
 	// Asks reports whether a client may ask this replica for its results.
 	Asks func(client [32]byte) bool
 
@@ -59,32 +60,25 @@ type Options struct {
 	Request   func()            // has a transfer point ordered
 	Replaying func() bool       // what the replica was given before its start is being given to it again
 	Broke     func(error)       // the log cannot be used: called once
+	Failed    func(error)       // the application has failed, so updates in flight get no results here; may be nil
 	Crash     func(error)       // the application has a defect, with which the replica cannot go on: called once at most
 }
 
-// Deliverer hands what the core executed to the records, and the records to the application.
+// Deliverer hands what the core executed in one epoch to the records, and the records to the application's adapter.
 type Deliverer struct {
-	o       Options
-	calls   application            // the application, as the goroutine that calls it sees it
-	failure atomic.Pointer[string] // why the application is not called any more
-	taking  atomic.Bool            // the application has come to a checkpoint that is due, and is at its snapshot
-	// interrupted says that the replica ends, and the application is given nothing more.
-	interrupted atomic.Bool
-	worked      bool // it has executed something since it went on from a checkpoint
-	versions    versions
-	queries     *queries      // that wait for the application
-	panicked    bool          // … which did so at one of them
-	ended       chan struct{} // closed when the application will never be called again
+	o        Options
+	adapter  *Adapter
+	err      error         // see Err
+	queries  *queries      // that wait for the application
+	panicked bool          // … which did so at one of them
+	reported bool          // Options.Uses has been called
+	ended    chan struct{} // closed when the application will never be called again
 
-	has        app.Position    // last record whose effect the application has
-	recent     *history.Window // of an application without snapshots
-	outgrown   atomic.Bool     // see measure
-	unrecorded uint64          // records up to here predate feature.CheckpointContent, and stay out of recent
-	reported   bool            // Options.Uses has been called
-
-	db        *database.Store // nil unless the application is an app.Database
-	dbErr     error           // see Err
-	overtaken atomic.Uint64   // ordinal of the last checkpoint that was due while db was ahead
+	call       atomic.Pointer[call] // nil between calls of the application
+	alone      atomic.Bool          // see ProceedAlone
+	outgrown   atomic.Bool          // see measure
+	overtaken  atomic.Uint64        // ordinal of the last checkpoint that was skipped for an unconfirmed state
+	requesters atomic.Uint64        // a group.Set; see noteRequest
 
 	// State of RecordStep.
 	executed []effect.Delivery // spare memory
@@ -93,101 +87,80 @@ type Deliverer struct {
 	missing error
 
 	// State of DeliverStep.
-	turn     turn
-	replies  []reply.Reply   // spare memory
-	recovery *recovery       // nil unless the application waits for a checkpoint
-	change   <-chan struct{} // after an idle step: closed when Records has changed
-	stop     <-chan struct{} // of Deliver; nil if the caller runs the steps itself
+	confirmed bool // see confirm
+	turn      turn
+	replies   []reply.Reply   // spare memory
+	recovery  *recovery       // nil unless the application waits for a checkpoint
+	change    <-chan struct{} // after an idle step: closed when Records has changed
 }
 
-func newDeliverer(o Options, calls application) *Deliverer {
-	if o.Clock == nil {
-		o.Clock = systemClock{time.Now()}
-	}
-	d := &Deliverer{o: o, calls: calls, queries: newQueries(o.Clock), ended: make(chan struct{})}
-	d.recent = history.NewWindow(recentBytes)
-	calls.attend(o.Request, o.Records.restart)
-	if p, ok := o.App.(process); ok {
-		p.Govern(o.Version, o.Admits)
-	}
-	return d
-}
-
-// New returns the deliverer of a replica. The caller runs Record and Deliver, each on a goroutine of its own, or
-// calls RecordStep and DeliverStep itself.
-func New(o Options) *Deliverer {
-	d := newDeliverer(o, newApplication(&o))
-	if d.db, d.dbErr = openDatabase(o.App, o.Cluster); d.dbErr == nil {
-		d.dbErr = d.enterDatabase()
-	}
-	o.Records.mu.Lock()
-	defer o.Records.mu.Unlock()
-	switch d.calls.(type) {
-	case *following:
-		if o.Wrong {
-			o.Records.distrust()
-		}
-	case *plain:
-		o.Records.backlog.early = o.Later
-	}
-	return d
-}
-
-// Succeed returns the deliverer that goes on with the same application, which notices nothing, in the next epoch. The
-// old one has ended.
-func (d *Deliverer) Succeed(o Options) *Deliverer {
-	calls := d.calls
-	if _, ok := calls.(*plain); ok { // it may have snapshots from this version on
-		calls = newApplication(&o)
-	}
-	next := newDeliverer(o, calls)
-	next.worked, next.versions, next.has = d.worked, d.versions, d.has
-	// Before feature.CheckpointContent, the replicas of a process that restarted at different times have different
-	// windows.
-	if !IsProcess(o.App) || feature.CheckpointContent.In(d.o.Rules) {
-		next.recent, next.unrecorded = d.recent, d.unrecorded
-	} else {
-		next.unrecorded = o.Records.Position().Ordinal
-	}
-	next.measure()
-	next.versions.before = d.o.Version
-	next.failure.Store(d.failure.Load())
-	if next.db, next.dbErr = d.db, d.dbErr; next.dbErr == nil {
-		next.dbErr = next.enterDatabase()
-	}
-	if next.db.Resuming() { // the epoch's first checkpoint decides whether it does
-		o.Records.abandon()
-	}
-	if o.History != nil { // the stream is at the end of the previous epoch, or about to jump there
+// New returns the deliverer of an epoch. That of the previous epoch has ended. The caller checks Err, and runs Record
+// and Deliver, each on a goroutine of its own, or calls RecordStep and DeliverStep itself.
+func New(a *Adapter, o Options) *Deliverer {
+	o.Clock = cmp.Or(o.Clock, a.clock)
+	d := &Deliverer{o: o, adapter: a, queries: newQueries(o.Clock), ended: make(chan struct{})}
+	if a.o != nil && o.History != nil { // the stream is at the end of the previous epoch, or about to jump there
 		before := int64(0)
-		if d.o.History != nil {
-			before = d.o.History.Size()
+		if a.o.History != nil {
+			before = a.o.History.Size()
 		}
 		o.History.Follow(o.Records.Position().Ordinal, before)
 	}
-	return next
+	a.stop, d.err = nil, a.enter(&d.o)
+	d.measure()
+	return d
+}
+
+// Err returns the reason why the epoch cannot begin with the application. The first DeliverStep then fails.
+func (d *Deliverer) Err() error { return d.err }
+
+// Adapter returns the adapter that New was given.
+func (d *Deliverer) Adapter() *Adapter { return d.adapter }
+
+func (d *Deliverer) traits() traits { return d.adapter.kind.traits(d.o.Version) }
+
+// confirm tells the adapter, once, that f+1 replicas have answered.
+func (d *Deliverer) confirm() error {
+	if d.confirmed || d.adapter.Unconfirmed() && d.o.Connected != nil && !d.alone.Load() &&
+		d.o.Connected() < d.o.Group.OneCorrect() {
+		return nil
+	}
+	d.confirmed = true
+	return Guarded(d.adapter.kind.confirm)
+}
+
+// ProceedAlone lets a database be rebuilt without f+1 replicas, because an operator is forcing a reconfiguration. Any
+// goroutine may call it.
+func (d *Deliverer) ProceedAlone() { d.alone.Store(true) }
+
+// CannotSnapshot returns an error if the checkpoint of an ordinal was skipped because the application's database has
+// later records, and still has. Any goroutine may call it.
+func (d *Deliverer) CannotSnapshot(ordinal uint64) error {
+	if !d.adapter.Unconfirmed() || ordinal == 0 || d.overtaken.Load() != ordinal {
+		return nil
+	}
+	return fmt.Errorf("its application's database has records after ordinal %d, where its write-ahead log ends; stop the "+
+		"replica, move the database aside and restart, so that the database is rebuilt without them", ordinal)
 }
 
 // Ended is closed when the application will never be called again.
 func (d *Deliverer) Ended() <-chan struct{} { return d.ended }
 
 // Taking reports whether the application has come to a checkpoint that is due, and is at its snapshot.
-func (d *Deliverer) Taking() bool { return d.taking.Load() }
-
-// Interrupt ends a call of the application that waits for something outside of it.
-func (d *Deliverer) Interrupt() {
-	d.interrupted.Store(true)
-	if a, ok := d.o.App.(app.Interrupter); ok {
-		a.Interrupt()
-	}
+func (d *Deliverer) Taking() bool {
+	c := d.call.Load()
+	return c != nil && c.name == "Snapshot"
 }
+
+// Interrupt is that of the adapter.
+func (d *Deliverer) Interrupt() { d.adapter.Interrupt() }
 
 // Name is the application as people know it: what its String says, or its type.
 func (d *Deliverer) Name() string {
-	if s, ok := d.o.App.(fmt.Stringer); ok {
+	if s, ok := d.adapter.app.(fmt.Stringer); ok {
 		return s.String()
 	}
-	return fmt.Sprintf("%T", d.o.App)
+	return fmt.Sprintf("%T", d.adapter.app)
 }
 
 // errUnread says that the data of a checkpoint could not be read.
@@ -196,13 +169,12 @@ var errUnread = errors.New("cannot read the checkpoint")
 // mostReads is how often a checkpoint is read: a damaged one is fetched from other replicas.
 const mostReads = 4
 
-// jump lets the application follow a jump.
+// jump has the application install a checkpoint.
 func (d *Deliverer) jump(to *jump) error {
-	defer d.o.Records.relived()
-	d.versions.told = false
+	defer d.o.Records.expectHistory(false)
 	for reads := 1; ; reads++ {
-		err := d.install(to)
-		if !errors.Is(err, errUnread) || reads == mostReads {
+		err := d.install(*to)
+		if !errors.Is(err, errUnread) || reads == mostReads || d.adapter.interrupted.Load() {
 			return err
 		}
 		d.o.Log.Warn("cannot read a checkpoint to its end; trying to get it from other replicas", "error", err)
@@ -214,46 +186,31 @@ func (d *Deliverer) jump(to *jump) error {
 	}
 }
 
-// install gives the application the state of a checkpoint: records are replayed, and only a snapshot is restored.
-func (d *Deliverer) install(to *jump) error {
-	content, release, err := to.identify()
+// install is one attempt of jump. A read error counts as such, whatever the application makes of it.
+func (d *Deliverer) install(to jump) error {
+	a, call := d.adapter, d.beginCall("Restore")
+	defer d.call.Store(nil)
+	a.version, a.excluded, to.open = noVersion, 0, call.watch(to.open)
+	to.publish = func(batch []app.Record, results [][]byte) {
+		call.advance()
+		d.replies = d.reply(d.replies[:0], batch, results, nil)
+	}
+	release, err := to.identify()
 	defer release()
-	d.unrecorded = 0
-	if err != nil {
-		return fmt.Errorf("%w of ordinal %d: %w", errUnread, to.at.Ordinal, err)
+	if err == nil {
+		err = a.kind.install(&to)
 	}
-	switch records := content == History || content == Recent; {
-	case records && IsProcess(d.o.App):
-		return d.replayToProcess(to)
-	case content == History && d.calls.way() != app.OwnWay:
-		return d.replay(to)
-	case records:
-		to = &jump{at: to.at}
-	}
-	d.recent.Reset()
-	return d.skipTo(to)
-}
-
-// skipTo lets the application continue after a record without the records up to there.
-func (d *Deliverer) skipTo(to *jump) error {
-	d.has = to.at
-	d.o.Missed(to.at.Ordinal)
-	d.worked = false
-	if d.db != nil {
-		c := database.Point{At: to.at, Epoch: max(d.o.Running, to.begins), Time: to.time, Sum: to.sum}
-		if restored, err := installDatabase(d.db, c, to.open); !restored {
-			return err
-		}
-	} else if err := d.calls.jump(to.at, to.open); err != nil {
-		return err
-	}
-	if d.calls.lost() {
+	switch unread := call.unread.Load(); {
+	case unread != nil:
+		return fmt.Errorf("%w of ordinal %d: %w", errUnread, to.at.Ordinal, *unread)
+	case err != nil || a.Unconfirmed():
+	case a.kind.condition() == awaitingTransfer:
 		d.o.Log.Info("the application is missing earlier records and is waiting for a transfer point",
 			"ordinal", to.at.Ordinal+1)
-	} else {
-		d.o.Log.Info("the application resumes from a checkpoint", "next", to.at.Ordinal+1, "way", d.calls.way().String())
+	default:
+		d.o.Log.Info("the application resumes from a checkpoint", "next", to.at.Ordinal+1, "way", d.traits().way.String())
 	}
-	return nil
+	return err
 }
 
 // checkpoint has a checkpoint made of the state that the application has now, if one is due.
@@ -261,91 +218,66 @@ func (d *Deliverer) checkpoint(due *Due) error {
 	if due == nil {
 		return nil
 	}
-	due.Worked = d.worked
-	d.taking.Store(true)
-	defer d.taking.Store(false)
+	d.beginCall("Snapshot")
+	defer d.call.Store(nil)
 	var taken app.Snapshot
 	err := Guarded(func() (err error) {
-		taken, err = d.snapshot(due)
+		// If all applications wait, a checkpoint would discard the records that follow their stored states.
+		if d.stranded() != "" && due.State.Begins == 0 {
+			return fmt.Errorf("%w: the application is waiting for a transfer point", app.ErrNoSnapshot)
+		}
+		due.Worked = d.adapter.worked
+		taken, due.Content, err = d.adapter.kind.capture(due, d.o.Version)
 		return err
 	})
 	switch {
-	case errors.Is(err, app.ErrNoSnapshot) && due.Sketch:
-	case errors.Is(err, app.ErrNoSnapshot):
+	case err != nil && !errors.Is(err, app.ErrNoSnapshot):
+		return fmt.Errorf("the application cannot create a snapshot: %w", err)
+	case due.Sketch:
+		d.o.Checkpoints.Sketch(due, taken)
+	case err == nil:
+		d.o.Checkpoints.Make(due, taken)
+	default:
+		if d.adapter.Unconfirmed() {
+			d.overtaken.Store(due.State.Ordinal)
+		}
 		d.o.Log.Warn("skipped a checkpoint because the application provided no snapshot", "ordinal", due.State.Ordinal,
 			"why", err)
 		d.o.Checkpoints.Miss(due)
-		return nil
-	case err != nil:
-		return fmt.Errorf("the application cannot create a snapshot: %w", err)
 	}
-	if taken != nil && d.stop != nil {
-		taken = &snapshot{Snapshot: taken, stop: d.stop}
-	}
-	if due.Sketch {
-		d.o.Checkpoints.Sketch(due, taken)
-		return nil
-	}
-	d.o.Checkpoints.Make(due, taken)
 	return nil
-}
-
-// snapshot is the application's part of a checkpoint, nil if it has none. It sets due.Content.
-func (d *Deliverer) snapshot(due *Due) (taken app.Snapshot, err error) {
-	content := Snapshot
-	switch {
-	case !d.declared():
-		err = fmt.Errorf("%w: no process has attached yet", app.ErrNoSnapshot)
-	case d.calls.way() == app.NoWay:
-		taken, content, err = d.records(due)
-	case d.db != nil:
-		taken, err = d.databaseSnapshot(due)
-	default:
-		taken, err = d.calls.snapshot(due)
-	}
-	if due.Content = Nothing; taken != nil {
-		due.Content = content
-	}
-	return taken, err
-}
-
-// declared reports whether the way of the application is known.
-func (d *Deliverer) declared() bool {
-	p, ok := d.o.App.(process)
-	return !ok || p.Declared()
 }
 
 // report calls Options.Uses after the application has dealt with something.
 func (d *Deliverer) report() {
-	if !d.reported && d.o.Uses != nil && d.declared() && !ended(d.stop) {
+	if !d.reported && d.o.Uses != nil && d.Kind() != "" && !ended(d.adapter.stop) {
 		d.reported = true
-		d.o.Uses(d.calls.way())
+		d.o.Uses(d.traits().way)
 	}
 }
 
-// fail stops calling the application, for good: it has not seen what follows, so it can no longer answer correctly. A
-// defect or a failed database ends the replica, so that its supervisor notices.
+// fail stops calling the application for good. A defect, a failed database or an unreadable checkpoint also stops the
+// replica, so that its supervisor notices.
 func (d *Deliverer) fail(err error) Step {
-	why, delivered := err.Error(), d.o.Records.app().taken
-	d.failure.Store(&why)
-	if app.DatabaseOf(d.o.App) != nil {
-		d.dbErr = err
-	}
+	log := d.o.Log.With("delivered_up_to", d.o.Records.app().taken, "error", err.Error())
 	var defect *Defect
-	running := !ended(d.stop) // an epoch that is ending passes the failure on to the next
-	switch {
+	switch running := !ended(d.adapter.stop); { // an epoch that is ending passes the failure on to the next
+	case running && errors.Is(err, errUnread):
+		d.o.Broke(err)
 	case running && errors.As(err, &defect):
-		d.o.Log.Error("the application has a bug, so this replica is stopping; the other replicas continue without it",
-			"delivered_up_to", delivered, "error", why, "stack", string(defect.Stack))
+		log.Error("the application has a bug, so this replica is stopping; the other replicas continue without it",
+			"stack", string(defect.Stack))
 		d.o.Crash(err)
-	case running && d.dbErr != nil:
-		d.o.Log.Error("the application has failed, so this replica is stopping; the other replicas continue without it",
-			"delivered_up_to", delivered, "error", why)
+	case running && d.traits().fatal:
+		log.Error("the application has failed, so this replica is stopping; the other replicas continue without it")
 		d.o.Crash(err)
 	default:
-		d.o.Log.Error("the application has failed; this replica continues to take part in ordering, but refuses clients",
-			"delivered_up_to", delivered, "error", why)
+		log.Error("the application has failed; this replica continues to take part in ordering, but refuses clients")
+		if d.o.Failed != nil {
+			defer d.o.Failed(err) // once new updates are refused
+		}
 	}
+	d.adapter.fail(err)
 	d.o.Records.giveUp()
 	d.o.Progress()
 	return Finished
@@ -356,12 +288,12 @@ func (d *Deliverer) sayBehind() {
 	b := d.o.Records.app()
 	switch {
 	case b.state != Behind:
-	case d.calls.way() == app.NoWay:
+	case d.traits().replays:
 		d.o.Log.Error("the application is too far behind and gets no more records, unless they are still held; this "+
 			"replica continues to take part in ordering, but refuses clients", "missed_from", b.until+1)
 	default:
 		d.o.Log.Warn("the application is too far behind and must catch up as after an outage; this replica refuses "+
-			"clients until then", "missed_from", b.until+1, "way", d.calls.way().String())
+			"clients until then", "missed_from", b.until+1, "way", d.traits().way.String())
 	}
 }
 

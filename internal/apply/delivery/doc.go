@@ -13,7 +13,7 @@
 // Queries wait until the application has come to their ordinal (queries.go), and Deliver has them answered between
 // batches (querier.go).
 //
-// An application with its own database is called through package database, which skips what it has (database.go).
+// Replicas and followers call the application through an Adapter, which outlives epochs and hides its kind.
 //
 // A jump is the one word for a stream that goes on after a checkpoint, or for an application that does: what was before is not delivered.
 package delivery

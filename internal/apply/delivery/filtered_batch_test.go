@@ -76,7 +76,7 @@ func TestErasedBatches(t *testing.T) {
 func TestErasedTransferPoint(t *testing.T) {
 	t.Parallel()
 	a := &erasing{}
-	calls := newApplication(&Options{App: erasingTransferrer{a}, Self: 1})
+	calls := directOf(erasingTransferrer{a}, 1)
 	_, err := calls.deliver([]app.Record{{Ordinal: 1, Index: 1, Total: 1, Origin: 2}, {Ordinal: 2, Index: 1, Total: 1}})
 	if want := []string{"1", "point 1 of r2", "2"}; err != nil || !slices.Equal(a.calls, want) {
 		t.Errorf("calls %q, want %q; error %v", a.calls, want, err)
@@ -86,7 +86,7 @@ func TestErasedTransferPoint(t *testing.T) {
 func TestErasedQuery(t *testing.T) {
 	t.Parallel()
 	payload := []byte("get")
-	if ask(&erasing{}, payload, 1); string(payload) != "get" {
+	if _, _, _ = followerOf(t, &erasing{}).Query(payload, 1, 0); string(payload) != "get" {
 		t.Errorf("the caller's query has become %q", payload)
 	}
 }

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -23,44 +24,31 @@ import (
 // recentBytes is the size of the most recent records in a checkpoint. All replicas must use the same value.
 const recentBytes = 16 << 20
 
-// plain is such an application in the replica's process.
-type plain struct{ app app.Application }
-
-func (p *plain) deliver(batch []app.Record) ([][]byte, error) { return deliver(p.app, batch) }
-func (p *plain) snapshot(*Due) (app.Snapshot, error)          { return nil, nil }
-func (p *plain) way() app.Way                                 { return app.NoWay }
-func (p *plain) lost() bool                                   { return false }
-func (p *plain) attend(_, _ func())                           {}
-
-func (p *plain) jump(at app.Position, open func() (io.ReadCloser, error)) error {
-	if open != nil {
-		return fmt.Errorf("cannot install the checkpoint at %s: it contains a snapshot, and this replica's application has "+
-			"none; run the application of the other replicas, which implements app.Snapshotter", at)
+// keepsRecent reports whether checkpoints contain the recent records, or may turn out to. Otherwise it drops them.
+func (a *Adapter) keepsRecent() bool {
+	t := a.kind.traits(a.o.Version)
+	keeps := !a.inFollower() && (t.replays || t.name == "") && (!t.external || feature.CheckpointContent.In(a.o.Rules))
+	if !keeps {
+		a.recent.Reset()
 	}
-	return fmt.Errorf("no replica holds the records up to %s any more, and the application cannot get its state "+
-		"without them: add snapshots (app.Snapshotter; in an existing cluster app.LateSnapshotter), or raise the "+
-		"retention limits ([limits] in cluster.toml)", at)
+	return keeps
 }
 
-// keep adds a turn to the history and to the recent records, if the application needs them or may turn out to.
-func (d *Deliverer) keep(t *turn, version int) error {
-	batch := t.batch
-	if d.o.History != nil {
-		if at := batch[0].Position(); !history.Follows(d.has, at) {
-			return fmt.Errorf("the application did not receive the records between %s and %s: restart the replica", d.has, at)
+// remember adds a turn to the history and to the recent records, before it is delivered.
+func (a *Adapter) remember(t *turn, version int) error {
+	first := t.batch[0].Position()
+	if a.o.History != nil {
+		if !history.Follows(a.position, first) {
+			return fmt.Errorf("the application did not receive the records between %s and %s: restart the replica",
+				a.position, first)
 		}
-		if err := d.o.History.Add(batch); err != nil {
-			d.o.Broke(err)
+		if err := a.o.History.Add(t.batch); err != nil {
+			a.o.Broke(err)
 		}
 	}
-	before := d.has.Index
-	d.has = batch[len(batch)-1].Position()
-	switch {
-	case d.declared() && d.calls.way() != app.NoWay:
-		d.recent.Reset()
-	case !IsProcess(d.o.App) || feature.CheckpointContent.In(d.o.Rules) && batch[0].Ordinal > d.unrecorded:
+	if before := a.position.Index; a.keepsRecent() && first.Ordinal > a.excluded {
 		for _, records := range t.shared {
-			d.recent.AddShared(records, version, before)
+			a.recent.AddShared(records, version, before)
 			before = records[0].Total
 		}
 	}
@@ -72,19 +60,16 @@ var errNoHistory = fmt.Errorf("%w: this replica has not kept all records, becaus
 	"were installed when it started", app.ErrNoSnapshot)
 
 // records is what a checkpoint contains of an application without snapshots; nil if it contains nothing.
-func (d *Deliverer) records(due *Due) (app.Snapshot, Content, error) {
-	last := due.State.Begins != 0
-	switch {
-	case last && d.o.History != nil:
-		return &whole{d.o.History, d.o.Version, due.Digest, d.o.Checkpoints}, History, nil
-	case last && feature.CheckpointContent.In(d.o.Rules) && d.recent.Complete():
-		return d.recent.Snapshot(), History, nil
-	case last && !IsProcess(d.o.App):
-		return nil, Nothing, errNoHistory
-	case feature.CheckpointContent.In(d.o.Rules):
-		return d.recent.Snapshot(), Recent, nil
+func (a *Adapter) records(due *Due) (app.Snapshot, Content) {
+	switch last := due.State.Begins != 0; {
+	case last && a.o.History != nil:
+		return &whole{a.o.History, a.o.Version, due.Digest, a.o.Checkpoints}, History
+	case !feature.CheckpointContent.In(a.o.Rules):
+		return nil, Nothing
+	case last && a.recent.Complete():
+		return a.recent.Snapshot(), History
 	}
-	return nil, Nothing, nil
+	return a.recent.Snapshot(), Recent
 }
 
 // whole is every record of the stream, up to a checkpoint.
@@ -123,108 +108,44 @@ func (w *whole) WriteTo(to io.Writer) (int64, error) {
 // Release implements app.Snapshot.
 func (*whole) Release() {}
 
-// replay gives the application the records of a history that it has not dealt with.
-func (d *Deliverer) replay(to *jump) error {
-	from, err := to.open()
+// replay delivers the records of a checkpoint that follow the application's position.
+func (a *Adapter) replay(c *jump) error {
+	from, err := c.open()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnread, err)
 	}
 	defer func() { _ = from.Close() }()
 	r := history.NewReader(from)
-	err = replay(r, &d.has, to.at, func(batch []app.Record) error {
-		if d.interrupted.Load() {
-			return errEnding
+	for err == nil {
+		var batch []app.Record
+		if batch, err = r.Batch(a.position, batchRecords, batchBytes); len(batch) == 0 {
+			continue
 		}
-		results, err := d.replayBatch(batch, r.Version())
-		if err == nil {
-			d.replies = d.reply(d.replies[:0], batch, results, nil)
+		if a.keepsRecent() {
+			a.recent.Add(batch, r.Version(), a.position.Index)
 		}
-		return err
-	})
-	if err == nil && d.o.History != nil {
-		d.o.History.Follow(to.at.Ordinal, r.Bytes())
+		results, err := a.deliver(batch, r.Version())
+		if err != nil || a.interrupted.Load() {
+			return cmp.Or(err, errEnding)
+		}
+		if c.publish != nil {
+			c.publish(batch, results)
+		}
 	}
-	return err
-}
-
-// replayBatch gives the application a batch of a history.
-func (d *Deliverer) replayBatch(batch []app.Record, version int) ([][]byte, error) {
-	if d.db != nil {
-		return d.versions.applyDatabase(d.o.App, d.db, batch, version)
-	}
-	if err := d.versions.act(d.o.App, version, batch[0].Ordinal); err != nil {
-		return nil, err
-	}
-	if _, ok := d.calls.(*plain); ok {
-		d.recent.Add(batch, version, d.has.Index)
-	}
-	return d.calls.deliver(batch)
-}
-
-// replayToProcess gives a separate process those records of a checkpoint that it lacks. The socket refuses a process
-// that also lacks earlier ones.
-func (d *Deliverer) replayToProcess(to *jump) error {
-	from, err := to.open()
-	if err != nil {
+	switch {
+	case !errors.Is(err, io.EOF):
 		return fmt.Errorf("%w: %w", errUnread, err)
+	case a.position.Less(c.at):
+		return fmt.Errorf("%w: its history ends at %s instead of %s", errUnread, a.position, c.at)
+	case a.o.History != nil:
+		a.o.History.Follow(c.at.Ordinal, r.Bytes())
 	}
-	defer func() { _ = from.Close() }() // the checkpoint stays in its store until then
-	start, r := to.at, history.NewReader(from)
-	switch first, err := r.Batch(app.Position{}, 1, 1); {
-	case errors.Is(err, io.EOF):
-	case err != nil:
-		return fmt.Errorf("%w: %w", errUnread, err)
-	default:
-		start = app.Position{Ordinal: first[0].Ordinal - 1, Index: r.Before()}
-	}
-	if err := d.load(to); err != nil {
-		return fmt.Errorf("%w: %w", errUnread, err)
-	}
-	// This rewinds the socket, which then skips the records that the process has. It also waits for the process.
-	d.o.Missed(start.Ordinal)
-	if err := d.calls.jump(start, nil); err != nil {
-		return err
-	}
-	if d.has = start; d.calls.way() == app.OwnWay {
-		return d.skipTo(&jump{at: to.at})
-	}
-	return d.replay(to)
+	return nil
 }
 
-// load replaces the recent records by those of a checkpoint.
-func (d *Deliverer) load(c *jump) error {
-	from, err := c.open()
-	if err != nil {
-		return err
-	}
-	defer func() { _ = from.Close() }()
-	return d.recent.Load(from)
-}
-
-// replay calls each with the records of a history after has, in batches, and advances has. The history ends at end.
-func replay(r *history.Reader, has *app.Position, end app.Position, each func([]app.Record) error) error {
-	for {
-		batch, err := r.Batch(*has, batchRecords, batchBytes)
-		if len(batch) > 0 {
-			if err := each(batch); err != nil {
-				return err
-			}
-			*has = batch[len(batch)-1].Position()
-		}
-		switch {
-		case errors.Is(err, io.EOF) && has.Less(end):
-			return fmt.Errorf("%w: its history ends at %s instead of %s", errUnread, *has, end)
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return fmt.Errorf("%w: %w", errUnread, err)
-		}
-	}
-}
-
-// relived says that the application has been given the records of earlier epochs, or never will be.
-func (r *Records) relived() {
+// expectHistory sets whether the records of earlier epochs have yet to be delivered.
+func (r *Records) expectHistory(expected bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.backlog.early = false
+	r.backlog.early = expected
 }

@@ -42,18 +42,17 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 	for _, others := range []func() (io.ReadCloser, error){opens(b.Len()), nil} {
 		var given []uint64
 		from := &elsewhere{open: others}
-		d := New(Options{
-			App: app.Func(func(r app.Record) []byte {
-				given = append(given, r.Ordinal)
-				return r.Payload
-			}),
+		d := New(NewAdapter(app.Func(func(r app.Record) []byte {
+			given = append(given, r.Ordinal)
+			return r.Payload
+		})), Options{
 			Records: NewRecords(1, 1, 1<<20, 1<<20), Replies: reply.New(1 << 20), Asks: anybody,
 			Checkpoints: from, History: newHistory(t), Later: true, Log: slog.New(slog.DiscardHandler),
 		})
 		if d.o.Records.Waiting() <= 1<<20 {
 			t.Error("the replica does not wait for the application")
 		}
-		if _, err := d.deliver(&turn{batch: all[:10]}); err != nil { // before it was down
+		if _, err := d.deliver(&turn{batch: slices.Clone(all[:10])}); err != nil { // before it was down
 			t.Fatal(err)
 		}
 		err := d.jump(&jump{at: all[ordinals-1].Position(), open: opens(b.Len() / 3 * 2), content: History})

@@ -32,19 +32,7 @@ func (k Kind) Describe() string {
 }
 
 // Kind is that of the application; unknown until a separate process has attached. Any goroutine may call it.
-func (d *Deliverer) Kind() Kind {
-	switch way := d.calls.way(); {
-	case !d.declared():
-		return ""
-	case way == app.EnginesWay:
-		return WithSnapshots
-	case way == app.OwnWay:
-		return OwnTransfer
-	case IsProcess(d.o.App):
-		return PlainProcess
-	}
-	return PlainEmbedded
-}
+func (d *Deliverer) Kind() Kind { return d.traits().name }
 
 // Conflicts reports whether a replica with an application of another kind would end the epoch with another checkpoint.
 // Any goroutine may call it.
@@ -60,5 +48,6 @@ func (d *Deliverer) Conflicts(other Kind) bool {
 // measure notes whether the history may no longer fit into the recent records when the epoch ends. Half of their size
 // is left for the updates between a vote and that end.
 func (d *Deliverer) measure() {
-	d.outgrown.Store(d.has != app.Position{} && (!d.recent.Complete() || d.recent.Size() > recentBytes/2))
+	a := d.adapter
+	d.outgrown.Store(a.position != app.Position{} && (!a.recent.Complete() || a.recent.Size() > recentBytes/2))
 }

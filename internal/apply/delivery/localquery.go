@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/primebft/prime/api"
@@ -28,26 +27,4 @@ func (a Answer) Public(epoch uint32) (api.Answer, error) {
 	}
 	return api.Answer{}, fmt.Errorf("%w: the application has no Query method; implement app.Querier",
 		api.ErrQueriesUnsupported)
-}
-
-// Query asks the application, whose state is as of an ordinal, as the version that would execute the next record. An
-// error means that the application has failed. The defect is that of a panic in Query, which is not a failure.
-func (d *Driver) Query(payload []byte, asOf uint64, version int) (Answer, *Defect, error) {
-	if mute(d.app) {
-		return Answer{Outcome: NoQuerier}, nil, nil
-	}
-	if d.Ahead() {
-		return Answer{Outcome: NotYet}, nil, nil
-	}
-	err := Guarded(func() error {
-		if err := cmp.Or(d.failure, CheckVersion(d.app, version, false)); err != nil {
-			return err
-		}
-		return d.versions.act(d.app, version, asOf+1)
-	})
-	if err != nil {
-		return Answer{Outcome: NotYet}, nil, err
-	}
-	a, defect := ask(d.app, payload, asOf)
-	return a, defect, nil
 }

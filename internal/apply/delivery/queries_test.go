@@ -10,10 +10,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/reply"
-	"github.com/primebft/prime/internal/rpc/appsocket"
 )
-
-var _ askable = (*appsocket.Server)(nil)
 
 // room is queries that never time out, and what became of those that ended without the application.
 type room struct {
@@ -125,8 +122,8 @@ func (g *gauge) Query(payload []byte) ([]byte, bool) {
 }
 
 func querying(a app.Application) *Deliverer {
-	d := New(Options{
-		App: a, Self: 1, Epoch: 1, Running: 1, Version: 2, Records: NewRecords(1, 1, 1<<20, 1<<20),
+	d := New(NewAdapter(a), Options{
+		Self: 1, Epoch: 1, Running: 1, Version: 2, Records: NewRecords(1, 1, 1<<20, 1<<20),
 		Replies: reply.New(1 << 20), Progress: func() {}, Asks: anybody, Log: slog.New(slog.DiscardHandler),
 	})
 	d.queries.patience = time.Hour

@@ -58,7 +58,7 @@ func (d *Deliverer) Applied() (ordinal uint64, change <-chan struct{}) {
 	r.mu.Lock()
 	b, change := r.backlog, r.change()
 	r.mu.Unlock()
-	if b.state != Following || b.next != nil || b.jumping || b.again || d.calls.lost() || d.db.Ahead() {
+	if b.state != Following || b.next != nil || b.jumping || b.again || d.adapter.kind.condition() != current {
 		return 0, change
 	}
 	return b.taken, change

@@ -45,7 +45,7 @@ func TestRecentRecordsShareStream(t *testing.T) {
 func TestRecentRecordsAfterOversizedOrdinal(t *testing.T) {
 	for _, oneTurn := range []bool{false, true} {
 		s := overwritingStepper()
-		s.recent = history.NewWindow(1000)
+		s.adapter.recent = history.NewWindow(1000)
 		s.executed = append(s.executed, *delivery(1, 3, 1000))
 		if !oneTurn {
 			s.settle()
@@ -53,7 +53,7 @@ func TestRecentRecordsAfterOversizedOrdinal(t *testing.T) {
 		s.executed = append(s.executed, *delivery(2, 1, 10))
 		s.settle()
 		var b bytes.Buffer
-		_, _ = s.recent.Snapshot().WriteTo(&b)
+		_, _ = s.adapter.recent.Snapshot().WriteTo(&b)
 		r := history.NewReader(&b)
 		if _, err := r.Batch(app.Position{}, 1, 1); err != nil || r.Before() != 3 {
 			t.Errorf("one turn %t: before is %d, want 3 (error: %v)", oneTurn, r.Before(), err)

@@ -1,6 +1,11 @@
 package delivery
 
-import "github.com/primebft/prime/internal/core/effect"
+import (
+	"fmt"
+
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/group"
+)
 
 // Weigh is what a delivery takes in memory until it is recorded, in bytes.
 func Weigh(d *effect.Delivery) int {
@@ -17,11 +22,17 @@ func Weigh(d *effect.Delivery) int {
 func (d *Deliverer) RecordStep() Step {
 	live := d.missing != nil && !d.o.Replaying() // before Take, so that no ordinal of the log is overlooked
 	d.executed = d.o.Take(d.executed)
+	d.o.Records.now = d.o.Clock.Now()
 	for i := range d.executed {
 		if e := &d.executed[i]; e.Jump != nil {
 			d.missing = d.jumpStream(e.Jump)
 		} else if d.missing == nil {
 			d.o.Records.append(e)
+			for k := range e.Updates {
+				if e.Updates[k].TransferPoint() {
+					d.noteRequest(e.Origins[k])
+				}
+			}
 		}
 	}
 	switch {
@@ -42,9 +53,31 @@ func (d *Deliverer) jumpStream(state *effect.State) error {
 	}
 	to, err := d.o.Checkpoints.After(state.Ordinal)
 	if err != nil {
-		d.o.Records.relived() // or the replay would wait for this checkpoint's records, and never report the error
+		d.o.Records.expectHistory(false) // or the replay would wait for these records, and never report the error
 		return err
 	}
 	d.o.Records.jump(to)
 	return nil
+}
+
+// noteRequest collects the replicas that request a state transfer while this replica's application waits for one.
+func (d *Deliverer) noteRequest(from group.ID) {
+	if d.adapter.kind.condition() != awaitingTransfer {
+		return
+	}
+	known := d.stranded() != ""
+	if d.requesters.Or(uint64(group.SetOf(from, d.o.Self))); !known && d.stranded() != "" {
+		d.o.Log.Error(d.stranded())
+	}
+}
+
+// stranded returns the cause and the remedy if too few applications have a state to transfer.
+func (d *Deliverer) stranded() string {
+	waiting := group.Set(d.requesters.Load())
+	if waiting == 0 || d.o.Group.N()-waiting.Len() >= d.o.Group.OneCorrect() {
+		return ""
+	}
+	return fmt.Sprintf("no state transfer can finish: the applications of %s wait for a state, so fewer than %d have "+
+		"one; restart that many replicas with an application that has stored the state and reports its position "+
+		"(app.Resumer), or create a new cluster", waiting, d.o.Group.OneCorrect())
 }

@@ -47,7 +47,7 @@ func TestInstallOutlastsItsEpoch(t *testing.T) {
 	s.executed = append(s.executed, effect.Delivery{Ordinal: 3, Jump: state})
 	s.RecordStep()
 	s.End()
-	if s.Deliverer = s.Succeed(s.o); s.o.Records.AwaitInstalled(stop) {
+	if s.Deliverer = New(s.adapter, s.o); s.o.Records.AwaitInstalled(stop) {
 		t.Error("the checkpoint counts as installed before it is read")
 	}
 	if s.settle(); !s.o.Records.AwaitInstalled(stop) || g.last != 3 {

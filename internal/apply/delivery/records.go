@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 	"unsafe"
 
 	"github.com/primebft/prime/app"
@@ -54,10 +55,11 @@ const (
 type Records struct {
 	self      int
 	epoch     uint32
-	keep      int       // bytes kept for watchers
-	limit     int       // bytes of backlog at which the application is declared behind
-	chain     app.Chain // of the appender alone; readers have the entries' sums
-	delivered uint64    // records since ordinal 1; of the appender alone
+	keep      int           // bytes kept for watchers
+	limit     int           // bytes of backlog at which the application is declared behind
+	chain     app.Chain     // of the appender alone; readers have the entries' sums
+	delivered uint64        // records since ordinal 1; of the appender alone
+	now       time.Duration // when the next entries are appended; of the appender alone
 
 	mu      sync.Mutex
 	entries []entry // consecutive ordinals; entries[head] is the oldest
@@ -79,6 +81,8 @@ type entry struct {
 	records []app.Record
 	dropped []effect.Refusal
 	bytes   int
+	before  uint64          // records since ordinal 1 that precede it
+	queued  time.Duration   // when it was appended
 	own     bool            // has an update that this replica introduced
 	digest  follower.Digest // of the stream up to here
 	due     *Due            // a checkpoint is to be made after it
@@ -120,6 +124,7 @@ func (r *Records) append(d *effect.Delivery) {
 		r.chain.Add(e.records[i])
 	}
 	e.digest = follower.Digest{Sum: r.chain.Sum, Bytes: follower.Size(e.records)}
+	e.before = r.delivered
 	r.delivered += uint64(len(e.records))
 	if d.State != nil {
 		e.due = &Due{State: d.State, Delivered: r.delivered, Digest: e.digest.Sum, Records: uint32(len(e.records))}
@@ -149,7 +154,7 @@ func (r *Records) pause(d *effect.Delivery) {
 // newEntry makes the records of a delivery.
 func (r *Records) newEntry(d *effect.Delivery) entry {
 	n := max(1, len(d.Updates))
-	e := entry{records: make([]app.Record, n), dropped: d.Dropped}
+	e := entry{records: make([]app.Record, n), dropped: d.Dropped, queued: r.now}
 	e.bytes = entryBytes + n*recordBytes + len(d.Dropped)*int(unsafe.Sizeof(effect.Refusal{}))
 	if len(d.Updates) == 0 {
 		e.records[0] = app.Record{Epoch: r.epoch, Ordinal: d.Ordinal, Index: 1, Total: 1, Time: d.Time}

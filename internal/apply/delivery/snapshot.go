@@ -2,8 +2,8 @@ package delivery
 
 import (
 	"errors"
+	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime/app"
@@ -19,12 +19,43 @@ var (
 	errLeft = errors.New("the application has not returned from writing its snapshot")
 )
 
+// snapshotOpen reports whether the application's last snapshot has yet to be released.
+func (a *Adapter) snapshotOpen() bool { return a.released != nil && !ended(a.released) }
+
+// openSnapshot calls take once the previous snapshot is released. It waits for Grace at most, so that a slow disk does
+// not stop delivery, except at the end of an epoch, where no records follow.
+func (a *Adapter) openSnapshot(due *Due, take func() (app.Snapshot, error)) (s app.Snapshot, _ Content, err error) {
+	if a.snapshotOpen() && !due.Sketch {
+		var timeout <-chan time.Time
+		if due.State.Begins == 0 {
+			timeout = time.After(Grace)
+		}
+		select {
+		case <-a.released:
+		case <-timeout:
+		case <-a.stop:
+		}
+	}
+	if a.snapshotOpen() {
+		return nil, Nothing, fmt.Errorf("%w: the previous snapshot is still being written", app.ErrNoSnapshot)
+	}
+	if err = Guarded(func() (err error) { s, err = take(); return err }); err != nil || s == nil {
+		return nil, Nothing, err
+	}
+	if a.stop != nil {
+		a.released = make(chan struct{})
+		s = &snapshot{Snapshot: s, stop: a.stop, released: a.released}
+	}
+	return s, Snapshot, nil
+}
+
 // snapshot is one of the application, which cannot hold up the end of the replica: its writer fails then, and an application that does not
 // return is left behind.
 type snapshot struct {
 	app.Snapshot
-	stop  <-chan struct{}
-	ended chan struct{} // closed when the application has returned from WriteTo; nil: that was never called
+	stop     <-chan struct{}
+	released chan struct{}
+	ended    chan struct{} // closed when the application has returned from WriteTo; nil: that was never called
 }
 
 // WriteTo implements app.Snapshot. A panic of the application is an error.
@@ -33,7 +64,7 @@ func (s *snapshot) WriteTo(w io.Writer) (n int64, err error) {
 		n   int64
 		err error
 	}
-	to, result := &open{to: w}, make(chan outcome, 1)
+	to, result := &open{make(chan struct{}, 1), w}, make(chan outcome, 1)
 	s.ended = make(chan struct{})
 	go func() {
 		var o outcome
@@ -60,26 +91,30 @@ func (s *snapshot) WriteTo(w io.Writer) (n int64, err error) {
 
 // Release implements app.Snapshot: not before the application has returned.
 func (s *snapshot) Release() {
-	if s.ended == nil || ended(s.ended) {
-		s.Snapshot.Release()
+	if s.ended != nil && !ended(s.ended) {
+		go func() {
+			<-s.ended
+			s.Release()
+		}()
 		return
 	}
-	go func() {
-		<-s.ended
-		s.Snapshot.Release()
-	}()
+	defer close(s.released)
+	s.Snapshot.Release()
 }
 
 // open is a writer until it is closed.
 type open struct {
-	mu sync.Mutex
-	to io.Writer // nil: closed
+	busy chan struct{} // a lock that may be held across disk I/O
+	to   io.Writer     // nil: closed
 }
+
+func (o *open) lock()   { o.busy <- struct{}{} }
+func (o *open) unlock() { <-o.busy }
 
 // Write implements io.Writer.
 func (o *open) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	o.lock()
+	defer o.unlock()
 	if o.to == nil {
 		return 0, errEnding
 	}
@@ -93,8 +128,8 @@ type PageWriter interface {
 
 // WritePage implements PageWriter. load is the application's and may never return, so it runs without the lock.
 func (o *open) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]byte, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	o.lock()
+	defer o.unlock()
 	if o.to == nil {
 		return nil, errEnding
 	}
@@ -103,9 +138,9 @@ func (o *open) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]byt
 		return nil, nil
 	}
 	return pages.WritePage(known, func() (page []byte, err error) {
-		o.mu.Unlock()
+		o.unlock()
 		defer func() {
-			if o.mu.Lock(); o.to == nil {
+			if o.lock(); o.to == nil {
 				page, err = nil, errEnding
 			}
 		}()
@@ -114,7 +149,7 @@ func (o *open) WritePage(known *[32]byte, load func() ([]byte, error)) (*[32]byt
 }
 
 func (o *open) close() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	o.lock()
+	defer o.unlock()
 	o.to = nil
 }

@@ -31,7 +31,7 @@ func (onePage) Release()                                 {}
 func TestPageThatDoesNotLoad(t *testing.T) {
 	t.Parallel()
 	stop, goOn := make(chan struct{}), make(chan struct{})
-	s := &snapshot{stop: stop, Snapshot: onePage(func() ([]byte, error) {
+	s := &snapshot{released: make(chan struct{}), stop: stop, Snapshot: onePage(func() ([]byte, error) {
 		close(stop)
 		<-goOn
 		return make([]byte, app.PageBytes), nil

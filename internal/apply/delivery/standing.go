@@ -1,17 +1,28 @@
 package delivery
 
-import "github.com/primebft/prime/app"
+import (
+	"time"
+
+	"github.com/primebft/prime/app"
+)
 
 // Standing is how far the application of a replica is, for people and for whoever submits updates.
 type Standing struct {
 	State   State
-	Why     string  // Failed: what happened
+	Why     string  // Failed: the cause. Waiting: cause and remedy, if no state can arrive
 	Way     app.Way // how it comes to state that it lacks
 	Ordinal uint64  // last one that it has dealt with
 	Bytes   int     // records that wait for it
 	Missed  uint64  // records that it was not given
 	// MissedFrom is the first ordinal that it will not be given, or not as long as it is too slow; 0 if there is none.
 	MissedFrom uint64
+
+	Call        string        // the running call of the application: Deliver, Restore, Snapshot, Query or none
+	CallAge     time.Duration // since that call began, or last read from its checkpoint
+	Restoring   bool          // a checkpoint or history has yet to be installed, so the state is not that of Ordinal
+	Detached    bool          // the application is a separate process, and is not connected
+	BacklogAge  time.Duration // of the oldest unfinished record, counted from the end of the last restore at most
+	BacklogWork time.Duration // estimated time to execute the unfinished records
 }
 
 // Answers reports whether it will answer an update that is submitted now.
@@ -19,17 +30,48 @@ func (s *Standing) Answers() bool { return s.State == Following }
 
 // Standing is how far the application is.
 func (d *Deliverer) Standing() Standing {
-	b := d.o.Records.app()
-	s := Standing{State: b.state, Way: d.calls.way(), Ordinal: b.taken, Bytes: b.bytes, Missed: b.missed}
+	r, t, now := d.o.Records, d.traits(), d.o.Clock.Now()
+	r.mu.Lock()
+	b := &r.backlog
+	s := Standing{State: b.state, Way: t.way, Ordinal: b.taken, Bytes: b.bytes, Missed: b.missed, Detached: t.detached}
 	if b.state != Following {
 		s.Ordinal, s.MissedFrom = min(b.taken, b.until), b.until+1
+	} else if s.Restoring = b.next != nil || b.jumping || b.early; !s.Restoring && b.taken < r.last {
+		s.BacklogAge, s.BacklogWork = r.measureBacklog(now)
 	}
-	if why := d.failure.Load(); why != nil {
-		s.State, s.Why = Failed, *why
-	} else if s.State == Following && d.calls.lost() {
-		s.State = Waiting
+	r.mu.Unlock()
+	if err := d.adapter.Err(); err != nil {
+		s.State, s.Why = Failed, err.Error()
+	} else if s.State == Following && d.adapter.kind.condition() == awaitingTransfer {
+		s.State, s.Why = Waiting, d.stranded()
+	} else if c := d.call.Load(); c != nil && !t.detached {
+		s.Call, s.CallAge = c.name, max(0, now-time.Duration(c.advanced.Load()))
 	}
 	return s
+}
+
+// measureBacklog returns Standing.BacklogAge and BacklogWork. The caller holds the lock.
+func (r *Records) measureBacklog(now time.Duration) (age, work time.Duration) {
+	b := &r.backlog
+	queued, count := b.queued, b.open
+	if next := max(b.taken, b.given) + 1; next <= r.last {
+		e := &r.entries[r.head+int(next-r.oldest())]
+		if count += r.count - e.before; b.open == 0 {
+			queued = e.queued
+		}
+	}
+	return max(0, now-max(queued, b.restored)), time.Duration(float64(count) * float64(b.spent) / max(b.executed, 1))
+}
+
+// noteWork records the duration of a turn. One without records has installed a checkpoint.
+func (r *Records) noteWork(records int, began, now time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if b := &r.backlog; records == 0 {
+		b.restored = now
+	} else {
+		b.spent, b.executed = b.spent*7/8+now-began, b.executed*7/8+float64(records)
+	}
 }
 
 // Answered reports whether the application has dealt with every update up to an ordinal that this replica introduced, or never will. Other

@@ -39,7 +39,7 @@ func (d *Deliverer) Record(stop <-chan struct{}) {
 
 // Deliver runs DeliverStep until that has finished or stop is closed.
 func (d *Deliverer) Deliver(stop <-chan struct{}) {
-	d.stop = stop
+	d.adapter.stop = stop
 	defer d.End()
 	for !ended(stop) {
 		switch d.DeliverStep() {
@@ -51,12 +51,17 @@ func (d *Deliverer) Deliver(stop <-chan struct{}) {
 	}
 }
 
+// confirmPoll is how often the connections are counted until f+1 replicas have answered.
+const confirmPoll = 20 * time.Millisecond
+
 // wait blocks until DeliverStep may have work again.
 func (d *Deliverer) wait(stop <-chan struct{}) {
 	var news <-chan struct{}
 	var retry <-chan time.Time
 	if r := d.recovery; r != nil {
 		news, retry = r.news, time.After(r.retry-d.o.Clock.Now())
+	} else if !d.confirmed {
+		retry = time.After(confirmPoll)
 	}
 	select {
 	case <-d.change:
@@ -68,7 +73,7 @@ func (d *Deliverer) wait(stop <-chan struct{}) {
 }
 
 // End declares that the application will not be called again, and fails the queries that wait. Deliver calls it. A
-// caller of DeliverStep calls it once, after the last step and before Succeed.
+// caller of DeliverStep calls it once, after the last step and before the next epoch.
 func (d *Deliverer) End() {
 	d.endRecovery()
 	d.queries.close()
@@ -78,8 +83,19 @@ func (d *Deliverer) End() {
 // DeliverStep answers waiting queries and gives the application at most one batch, checkpoint to install, or request
 // for a snapshot. It blocks only inside the application and in Checkpoints.After.
 func (d *Deliverer) DeliverStep() Step {
-	if d.dbErr != nil {
-		return d.fail(d.dbErr)
+	err := d.err
+	switch {
+	case d.adapter.interrupted.Load() || d.adapter.Err() != nil:
+		return Finished
+	case err == nil:
+		err = d.confirm()
+	}
+	if err != nil {
+		return d.fail(err)
+	}
+	if !d.confirmed && d.traits().clears && d.adapter.Stored().At.Ordinal == 0 {
+		d.change = nil
+		return Idle
 	}
 	if d.recovery != nil {
 		return d.recover()
@@ -103,12 +119,12 @@ func (d *Deliverer) DeliverStep() Step {
 // take gives the application one turn.
 func (d *Deliverer) take(t *turn) Step {
 	var results [][]byte
+	began := d.o.Clock.Now()
 	err := Guarded(func() (err error) {
 		if t.jump != nil {
 			return d.jump(t.jump)
 		}
 		if len(t.batch) > 0 {
-			t.detach()
 			results, err = d.deliver(t)
 		}
 		return err
@@ -116,9 +132,9 @@ func (d *Deliverer) take(t *turn) Step {
 	switch {
 	case errors.Is(err, errRestarted):
 		return Advanced
-	case err != nil && d.interrupted.Load():
+	case d.adapter.interrupted.Load():
 		return Finished
-	case ended(d.stop) && errors.Is(err, errUnread) && errors.Is(err, context.Canceled): // the epoch ends during a fetch
+	case ended(d.adapter.stop) && errors.Is(err, errUnread) && errors.Is(err, context.Canceled): // the epoch ends during a fetch
 		d.o.Records.abandon()
 		return Finished
 	case err != nil:
@@ -127,15 +143,34 @@ func (d *Deliverer) take(t *turn) Step {
 	if t.jump != nil || len(t.batch) > 0 {
 		d.report()
 		d.measure()
+		d.o.Records.noteWork(len(t.batch), began, d.o.Clock.Now())
+		if d.requesters.Load() != 0 && d.adapter.kind.condition() != awaitingTransfer {
+			d.requesters.Store(0)
+		}
 	}
 	if len(t.batch) > 0 {
-		d.worked = true
+		d.adapter.worked = true
 		d.replies = d.reply(d.replies[:0], t.batch, results, t.dropped)
 		d.o.Records.ack(t.batch[len(t.batch)-1].Ordinal)
 	}
-	if err := d.checkpoint(t.due); err != nil && !d.interrupted.Load() {
+	if err := d.checkpoint(t.due); err != nil && !d.adapter.interrupted.Load() {
 		return d.fail(err)
 	}
 	d.o.Progress()
 	return Advanced
+}
+
+// deliver gives the application the batch of a turn, which is of one epoch.
+func (d *Deliverer) deliver(t *turn) ([][]byte, error) {
+	version := d.o.Version
+	if t.batch[0].Epoch < d.o.Running {
+		version = d.adapter.before
+	}
+	if err := d.adapter.remember(t, version); err != nil {
+		return nil, err
+	}
+	t.detach()
+	d.beginCall("Deliver")
+	defer d.call.Store(nil)
+	return d.adapter.deliver(t.batch, version)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
@@ -46,7 +47,8 @@ type stepper struct {
 func newStepper(a app.Application, edit func(*Options)) *stepper {
 	s := &stepper{made: map[uint64]*Checkpoint{}}
 	o := Options{
-		App: a, Self: 1, Epoch: 1, Running: 1, Records: NewRecords(1, 1, 1000, 1000), Replies: reply.New(1 << 20),
+		Group: group.MustNew(1, 0), Request: func() {},
+		Self: 1, Epoch: 1, Running: 1, Records: NewRecords(1, 1, 1000, 1000), Replies: reply.New(1 << 20),
 		Checkpoints: s, Clock: &s.clock, Log: slog.New(slog.DiscardHandler), Asks: anybody,
 		Progress: func() {}, Missed: func(uint64) {}, Replaying: func() bool { return false },
 		Take: func(spare []effect.Delivery) (all []effect.Delivery) {
@@ -57,7 +59,7 @@ func newStepper(a app.Application, edit func(*Options)) *stepper {
 	if edit != nil {
 		edit(&o)
 	}
-	s.Deliverer = New(o)
+	s.Deliverer = New(NewAdapter(a), o)
 	return s
 }
 
@@ -204,7 +206,7 @@ func TestEpochEndsDuringAFetch(t *testing.T) {
 	s.Deliver(stop)
 
 	next.History, next.Running = history.InMemory(0), 3
-	s.Deliverer = s.Succeed(next)
+	s.Deliverer = New(s.adapter, next)
 	if s.settle(); len(given) > 0 {
 		t.Fatalf("without its history the application got ordinals %v", given)
 	}

@@ -72,7 +72,7 @@ func (c *comparer) awaitWriter() bool {
 // application gives none: a follower does not need snapshots to run.
 func (f *Follower) snapshot(ordinal uint64, version int, save bool) *hashed {
 	life, end := context.WithTimeout(f.life, snapshotTime)
-	taken, err := f.driver.Snapshot(version, f.life.Done()) // until then, even a canceled WriteTo is awaited
+	taken, err := f.adapter.Snapshot(version, f.life.Done()) // until then, even a canceled WriteTo is awaited
 	if err != nil {
 		if end(); !errors.Is(err, app.ErrNoSnapshot) && !f.warned {
 			f.warned = true

@@ -34,7 +34,7 @@ type FollowerOptions struct {
 type Follower struct {
 	*Session
 	o         FollowerOptions
-	driver    *delivery.Driver
+	adapter   *delivery.Adapter
 	dir       *directory // nil if the application is given no checkpoints
 	applied   atomic.Uint64
 	restarted atomic.Bool // the application has started again without a state, or its state is suspect
@@ -65,29 +65,25 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	f := &Follower{o: o, ended: make(chan struct{}), queries: make(chan query)}
 	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)
-	f.driver = delivery.NewDriver(o.App, func() {
-		f.restarted.Store(true)
-		signal(news)
-	})
 	if o.Stateless && app.DatabaseOf(o.App) != nil {
 		return nil, errors.New("an app.Database needs every record, so it cannot be used with Stateless; unset Stateless")
 	}
-	if err := f.driver.OpenDatabase(o.Cluster.ID); err != nil {
+	var err error
+	f.adapter, err = delivery.NewFollowerAdapter(o.App, o.Cluster.ID, o.Log, func() {
+		f.restarted.Store(true)
+		signal(news)
+	})
+	if err != nil {
 		return nil, err
 	}
 	o.Wants, o.Applied = follower.FromCheckpoint, f.Applied
 	if o.Dir != "" || o.DataDir == "" {
 		removeAbandoned(o.Dir, o.Log)
 	}
-	var err error
-	switch {
-	case o.Stateless:
-	case !f.driver.Restores():
-		o.Wants = follower.FromBeginning
-	default:
-		if !delivery.IsProcess(o.App) && delivery.WayAt(o.App, o.Cluster.ApplicationVersion) == app.NoWay {
-			o.Wants = follower.FromBeginningOrSnapshot // its snapshots begin with a later version
-		}
+	if !o.Stateless {
+		o.Wants = f.adapter.Wants(o.Cluster.ApplicationVersion)
+	}
+	if !o.Stateless && o.Wants != follower.FromBeginning {
 		if f.dir, err = openDirectory(&o); err != nil {
 			return nil, err
 		}
@@ -114,7 +110,7 @@ func (f *Follower) closeDirectory() error {
 
 // Applied is the last ordinal whose effect the application has.
 func (f *Follower) Applied() uint64 {
-	if f.restarted.Load() || f.driver.Ahead() {
+	if f.restarted.Load() || f.adapter.Unconfirmed() {
 		return 0
 	}
 	return f.applied.Load()
@@ -130,7 +126,7 @@ func (f *Follower) Position() (ordinal uint64, sum [32]byte) {
 // Barrier is Session.Barrier. In a cluster without records, it also waits until the first record has replaced or
 // refuted what the application's database contains.
 func (f *Follower) Barrier(ctx context.Context) error {
-	if err := f.Session.Barrier(ctx); err != nil || !f.driver.Ahead() {
+	if err := f.Session.Barrier(ctx); err != nil || !f.adapter.Unconfirmed() {
 		return err
 	}
 	return f.await(ctx, 1)
@@ -177,9 +173,7 @@ func (f *Follower) await(ctx context.Context, ordinal uint64) error {
 func (f *Follower) Close() (err error) {
 	f.closing.Do(func() {
 		f.Session.Close()
-		if a, ok := f.o.App.(app.Interrupter); ok {
-			a.Interrupt()
-		}
+		f.adapter.Interrupt()
 		<-f.ended
 		err = f.closeDirectory()
 	})
@@ -308,7 +302,7 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 		if len(due) > 0 && due[0] != last {
 			end = slices.IndexFunc(batch, func(r app.Record) bool { return r.Ordinal > due[0] })
 		}
-		if dealt, err := f.driver.Deliver(batch[:end:end], version); !dealt {
+		if dealt, err := f.adapter.Deliver(batch[:end:end], version); !dealt {
 			return err
 		}
 		if batch = batch[end:]; len(batch) == 0 {
@@ -323,15 +317,15 @@ func (f *Follower) deliver(batch []app.Record, due []uint64, version int, sum [3
 }
 
 // jump lets the application go on after a checkpoint; here is nil if it needs no state of it.
-func (f *Follower) jump(c follower.Checkpoint, here *snapshot.Checkpoint) (err error) {
-	at := app.Position{Ordinal: c.Ordinal, Index: c.Records}
-	switch {
-	case here != nil:
+func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoint) (err error) {
+	var open func() (io.ReadCloser, error)
+	if here != nil {
+		open = func() (io.ReadCloser, error) { return here.Application(), nil }
+	}
+	if here != nil || c.Ordinal == 0 {
 		var has delivery.Position
 		has.Ordinal, has.Digest = f.Position()
-		err = f.driver.Install(has, at, c.Sum, func() io.ReadCloser { return here.Application() })
-	case c.Ordinal == 0:
-		err = f.driver.Restore(at, nil)
+		err = f.adapter.Install(has, c, e.cluster.Epoch, e.cluster.ApplicationVersion, open)
 	}
 	if err == nil && f.dir != nil { // its blocks need not come again with the next one
 		err = f.dir.store.Only(c.Ordinal)

@@ -103,7 +103,7 @@ func (f *Follower) answer(q query) error {
 		f.capture(applied)
 		f.lastEpoch = 0
 	}
-	a, defect, err := f.driver.Query(q.payload, applied, q.since.version)
+	a, defect, err := f.adapter.Query(q.payload, applied, q.since.version)
 	if defect != nil && !f.panicked {
 		f.panicked = true
 		f.o.Log.Error("the application panicked in a query, which is left unanswered; this is logged once",

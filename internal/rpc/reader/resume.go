@@ -54,8 +54,7 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 	if !jumped {
 		return nil
 	}
-	f.driver.Enter(e.cluster.Epoch)
-	err := f.jump(c, here)
+	err := f.jump(e, c, here)
 	if err == nil && calibrate {
 		f.calibrate(e, here)
 	}
@@ -67,7 +66,7 @@ func (f *Follower) invalidateDiverged() {
 	if !errors.Is(f.Err(), ErrDiverged) {
 		return
 	}
-	if err := f.driver.Invalidate(); err != nil {
+	if err := f.adapter.Invalidate(); err != nil {
 		f.o.Log.Error("cannot invalidate the diverged database; remove it before the next start", "error", err)
 	}
 }

@@ -16,6 +16,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"runtime/debug"
@@ -291,7 +292,7 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 		from, past.whole = past.Start.Ordinal, n.checkpoints.History() != nil
 	}
 	deliver := delivery.Options{
-		App: a, Self: n.self, Epoch: n.first, Running: n.epoch, Version: n.cfg.Cluster.ApplicationVersion,
+		Self: n.self, Epoch: n.first, Running: n.epoch, Version: n.cfg.Cluster.ApplicationVersion,
 		Records: n.records, Replies: n.replies, Checkpoints: n.checkpoints, Log: o.Log,
 		Take: func(spare []effect.Delivery) []effect.Delivery {
 			all, _ := n.executed.take(spare)
@@ -302,16 +303,18 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 		Later: n.epoch > n.first && n.plan.Role != membership.Silent,
 		Rules: n.cfg.Cluster.Rules, Admits: n.usage.admits, Uses: n.usage.uses,
 		Cluster: n.cfg.Cluster.ID, LostState: n.plan.Blank || !n.durable(),
+		Group: n.keyring.Group(), Connected: n.Connected,
+		Failed: func(err error) { n.giveUp(fmt.Errorf("%w: %w", ErrApplication, err)) },
 	}
-	return n.openDelivery(deliver, o.Heir)
+	return n.openDelivery(a, deliver, o.Heir)
 }
 
 // openDelivery creates the deliverer. If that cannot open the application's database, it closes the log.
-func (n *Node) openDelivery(o delivery.Options, heir *Heir) error {
+func (n *Node) openDelivery(a app.Application, o delivery.Options, heir *Heir) error {
 	if heir != nil {
-		n.deliver = heir.deliver.Succeed(o)
+		n.deliver = delivery.New(heir.deliver.Adapter(), o)
 	} else {
-		n.deliver = delivery.New(o)
+		n.deliver = delivery.New(delivery.NewAdapter(a), o)
 	}
 	if err := n.deliver.Err(); err != nil {
 		return errors.Join(err, n.journal.close())

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/state/snapshot"
 )
@@ -21,5 +22,5 @@ func (n *Node) Store() *snapshot.Store { return n.checkpoints.Store() }
 // changed.
 func (n *Node) Applied() (ordinal uint64, change <-chan struct{}) { return n.deliver.Applied() }
 
-// DatabaseAhead reports whether the application's database has a state that the stream has yet to confirm or replace.
-func (n *Node) DatabaseAhead() bool { return n.deliver.DatabaseAhead() }
+// Application returns the adapter of the application.
+func (n *Node) Application() *delivery.Adapter { return n.deliver.Adapter() }

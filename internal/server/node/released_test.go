@@ -197,8 +197,8 @@ func newDigestLog(t *testing.T, c config.Cluster) *digestLog {
 		a, kept = app.Func(func(app.Record) []byte { return nil }), history.InMemory(1<<30)
 	}
 	fail := func(err error) { t.Error(err) }
-	l.deliverer = delivery.New(delivery.Options{
-		App: a, Cluster: c.ID, Self: recordedReplica, Epoch: c.Epoch, Running: c.Epoch, Rules: c.Rules, History: kept,
+	l.deliverer = delivery.New(delivery.NewAdapter(a), delivery.Options{
+		Cluster: c.ID, Self: recordedReplica, Epoch: c.Epoch, Running: c.Epoch, Rules: c.Rules, History: kept,
 		Records: l.records, Replies: reply.New(1 << 20), Checkpoints: l, Log: slog.New(slog.DiscardHandler),
 		Take: func([]effect.Delivery) []effect.Delivery { return l.executed },
 		Asks: func([32]byte) bool { return false }, Progress: func() {}, Missed: func(uint64) {}, Request: func() {},

@@ -49,6 +49,7 @@ func (n *Node) seal(ctx context.Context) (t transfer.Target, here bool, err erro
 		here bool
 		err  error
 	}
+	n.deliver.ProceedAlone()
 	answer := make(chan sealed, 1)
 	look := func(seal func() host.Sealing) {
 		executed, _, _ := n.loop.host.Core().Progress()

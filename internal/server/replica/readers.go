@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"time"
@@ -101,6 +102,18 @@ func (t *epochRuntime) endReading() {
 
 // Barrier is prime.Replica.Barrier.
 func (r *Replica) Barrier(ctx context.Context) error {
+	application := r.epoch.Load().node.Application()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer application.AfterFailure(cancel)()
+	err := r.awaitBarrier(ctx)
+	if cause := application.Err(); cause != nil && !errors.Is(err, node.ErrClosed) {
+		return fmt.Errorf("%w: %w", node.ErrApplication, cause)
+	}
+	return err
+}
+
+func (r *Replica) awaitBarrier(ctx context.Context) error {
 	for {
 		t := r.epoch.Load()
 		s, err := t.session(r)
@@ -108,7 +121,7 @@ func (r *Replica) Barrier(ctx context.Context) error {
 			err = t.barriers.take(ctx, s)
 		}
 		// In a cluster without records, the barrier's ordinal is 0 and says nothing about the rows of a database.
-		if unconfirmed := err == nil && t.node.DatabaseAhead(); !unconfirmed && !errors.Is(err, reader.ErrClosed) {
+		if unconfirmed := err == nil && t.node.Application().Unconfirmed(); !unconfirmed && !errors.Is(err, reader.ErrClosed) {
 			return err
 		}
 		select { // for the next epoch, or the first record

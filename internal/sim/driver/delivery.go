@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
@@ -39,9 +40,9 @@ func (r *Driver) Attach(a *Application) {
 		a.Records = delivery.NewRecords(int(r.ID), c.Epoch, a.queues.WatchBytes, a.queues.DeliverBytes)
 	}
 	o := delivery.Options{
-		App: a.app, Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
+		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
 		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r, Clock: &a.clock,
-		Cluster: c.ID, Log: slog.New(slog.DiscardHandler),
+		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler),
 		Take: func([]effect.Delivery) (all []effect.Delivery) {
 			all, a.executed = a.executed, nil
 			return all
@@ -53,12 +54,12 @@ func (r *Driver) Attach(a *Application) {
 		Crash:     func(err error) { r.env.Fail("the application of %s has a defect: %v", r.ID, err) },
 	}
 	if a.Deliverer == nil {
-		a.Deliverer = delivery.New(o)
+		a.Deliverer = delivery.New(delivery.NewAdapter(a.app), o)
 		return
 	}
 	a.Deliverer.End()
 	a.Records.Enter(int(r.ID), c.Epoch)
-	a.Deliverer = a.Deliverer.Succeed(o)
+	a.Deliverer = delivery.New(a.Deliverer.Adapter(), o)
 }
 
 // deliver records executed ordinals. Unless the application is slow, it takes them one at a time, so that the checkers

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
@@ -26,7 +27,7 @@ func TestFollowerOfALaterVersion(t *testing.T) {
 		t.Error("it is given the record")
 		return nil
 	})
-	if dealt, err := NewDriver(a, nil).Deliver(oneRecord(1), 1); dealt || err == nil {
+	if dealt, err := followerOf(t, a).Deliver(oneRecord(1), 1); dealt || err == nil {
 		t.Errorf("dealt %v, error %v", dealt, err)
 	}
 }
@@ -45,14 +46,14 @@ func (p attached) expect(t *testing.T, want byte) {
 	}
 }
 
-// followerSocket is the driver of a socket, and how a process attaches there and is welcome.
-func followerSocket(t *testing.T) (*Driver, func(appsocket.Attach) attached) {
+// followerSocket is the adapter of a socket, and how a process attaches there and is welcome.
+func followerSocket(t *testing.T) (*Adapter, func(appsocket.Attach) attached) {
 	s, dir := appsocket.New(appsocket.Info{Epoch: 1, Follower: true}, slog.New(slog.DiscardHandler)), t.TempDir()
 	if err := s.Listen(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	return NewDriver(s, func() {}), func(a appsocket.Attach) attached {
+	return followerOf(t, s), func(a appsocket.Attach) attached {
 		sock, err := unixsock.Dial(t.Context(), dir, appsocket.SocketName)
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +77,7 @@ func TestProcessOfAnEarlierFollower(t *testing.T) {
 	d, attach := followerSocket(t)
 	p, done := attach(lived), make(chan error, 2)
 	go func() {
-		done <- d.Restore(app.Position{Ordinal: 100, Index: 1},
+		done <- d.Install(Position{}, follower.Checkpoint{Ordinal: 100, Records: 1}, 1, 0,
 			func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("")), nil })
 	}()
 	p.expect(t, appsocket.KindRestore)
@@ -93,7 +94,7 @@ func TestProcessOfAnEarlierFollower(t *testing.T) {
 
 	early, attach := followerSocket(t)
 	p = attach(lived)
-	go func() { done <- early.Restore(app.Position{}, nil) }()
+	go func() { done <- early.Install(Position{}, follower.Checkpoint{}, 1, 0, nil) }()
 	p.expect(t, appsocket.KindRefused)
 }
 
@@ -102,10 +103,19 @@ func TestOwnWayAtAFollower(t *testing.T) {
 	t.Parallel()
 	d, attach := followerSocket(t)
 	attach(appsocket.Attach{Epoch: 1, Way: app.OwnWay})
-	if err := d.Restore(app.Position{Ordinal: 100, Index: 1}, nil); !errors.Is(err, errOwnWay) {
+	if err := d.Install(Position{}, follower.Checkpoint{Ordinal: 100, Records: 1}, 1, 0, nil); !errors.Is(err, errOwnWay) {
 		t.Errorf("a checkpoint: %v", err)
 	}
 	if dealt, err := d.Deliver(oneRecord(101), 0); dealt || !errors.Is(err, errOwnWay) {
 		t.Errorf("a record counts as applied that the process is never given: %v", err)
 	}
+}
+
+func followerOf(t *testing.T, application app.Application) *Adapter {
+	t.Helper()
+	a, err := NewFollowerAdapter(application, [32]byte{1}, slog.New(slog.DiscardHandler), func() {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a
 }

@@ -1,0 +1,236 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
+	"github.com/primebft/prime/internal/apply/history"
+)
+
+// Adapter calls an application according to the contract in package app. A replica or follower creates one, and keeps
+// it across epochs. One goroutine at a time uses it, except for the methods that say otherwise.
+type Adapter struct {
+	app     app.Application
+	kind    kind
+	restart func()   // of a follower, see NewFollowerAdapter; nil in a replica
+	o       *Options // of the running epoch
+	clock   Clock
+	stop    <-chan struct{} // closed when the epoch ends; nil if the caller runs the steps itself
+
+	position app.Position    // last record of the stream that was passed to kind
+	version  int             // that the application was last told, or noVersion
+	before   int             // application version of the previous epoch
+	worked   bool            // it has executed records since it installed a checkpoint
+	recent   *history.Window // see remember
+	excluded uint64          // records up to this ordinal predate feature.CheckpointContent, and stay out of recent
+	released chan struct{}   // closed when the last snapshot is released; nil before the first
+
+	interrupted atomic.Bool
+	healthy     context.Context // canceled with the cause when the application fails
+	fail        context.CancelCauseFunc
+}
+
+const noVersion = -1
+
+// kind is the behaviour that differs between the kinds of application. Any goroutine may call the first three methods.
+type kind interface {
+	traits(version int) traits
+	condition() condition
+	answersQueries() bool
+
+	// enter begins the epoch of Adapter.o. previous is nil in the first.
+	enter(previous *Options) error
+	// confirm reports that f+1 replicas have answered.
+	confirm() error
+	// stored is the position of a state that a follower can resume, or zero.
+	stored() database.Point
+	// invalidate keeps the next start from resuming the stored state.
+	invalidate() error
+	// apply executes a batch. The application may overwrite the payloads, but not the batch itself.
+	apply(batch []app.Record, version int) ([][]byte, error)
+	// install continues after a checkpoint whose content has been identified.
+	install(c *jump) error
+	// capture returns the application's part of a checkpoint, or nil if it has none.
+	capture(due *Due, version int) (app.Snapshot, Content, error)
+	// query is app.Querier's Query. asked is false if the application is unavailable.
+	query(payload []byte) (result []byte, ok, asked bool)
+}
+
+// traits are the properties of a kind under one application version.
+type traits struct {
+	name     Kind
+	way      app.Way
+	replays  bool // it gets missed state only from records
+	restores bool // it gets missed state from the snapshot of a checkpoint
+	external bool // it can outlive its replica's process, which therefore keeps no history for it
+	detached bool // its process is not connected
+	clears   bool // its first record or checkpoint erases stored data that has no valid position
+	fatal    bool // every failure stops the replica
+}
+
+var (
+	plainTraits    = traits{name: PlainEmbedded, way: app.NoWay, replays: true}
+	snapshotTraits = traits{name: WithSnapshots, way: app.EnginesWay, restores: true}
+	transferTraits = traits{name: OwnTransfer, way: app.OwnWay}
+)
+
+// condition is how the application's state relates to Adapter.position. Only a current state may be read.
+type condition int32
+
+const (
+	current          condition = iota // it is the state at that position
+	unconfirmed                       // it is from before the start; the stream has yet to reach or replace it
+	awaitingTransfer                  // it lacks records, and gets none before its own transfer point
+)
+
+// NewAdapter returns the adapter of a replica's application. It does not touch the application's state.
+func NewAdapter(application app.Application) *Adapter { return newAdapter(application, nil) }
+
+// newAdapter is the only place that tests the kind of an application.
+func newAdapter(application app.Application, restart func()) *Adapter {
+	a := &Adapter{
+		app: application, restart: restart, clock: systemClock{time.Now()}, version: noVersion,
+		recent: history.NewWindow(recentBytes),
+	}
+	a.healthy, a.fail = context.WithCancelCause(context.Background())
+	base := plain{Adapter: a}
+	base.querier, _ = application.(app.Querier)
+	server, remote := application.(socket)
+	switch db, way := app.DatabaseOf(application), app.WayOf(application); {
+	case remote:
+		a.kind = &process{plain: base, socket: server}
+	case db != nil:
+		a.kind = &durable{base, database.New(db)}
+	case way == app.EnginesWay:
+		a.kind = &snapshotter{base, application.(app.Snapshotter), SnapshotsSince(application)}
+	case way == app.OwnWay && !a.inFollower(): // a follower has no transfer points, and delivers every record instead
+		t := &transferrer{plain: base, target: application.(app.Transferrer)}
+		t.resumer, _ = application.(app.Resumer)
+		t.state.Store(int32(unconfirmed))
+		a.kind = t
+	default:
+		a.kind = base
+	}
+	return a
+}
+
+func (a *Adapter) inFollower() bool { return a.restart != nil }
+
+// enter begins an epoch. It returns an error if the replica or follower cannot run with the application.
+func (a *Adapter) enter(o *Options) error {
+	previous := a.o
+	if a.o = o; previous != nil {
+		a.before = previous.Version
+	}
+	if err := a.Err(); err != nil && a.kind.traits(o.Version).fatal {
+		return err
+	}
+	return Guarded(func() error { return a.kind.enter(previous) })
+}
+
+// Interrupt ends a call of the application that is blocked, and prevents further calls. Any goroutine may call it.
+func (a *Adapter) Interrupt() {
+	if i, ok := a.app.(app.Interrupter); !a.interrupted.Swap(true) && ok {
+		i.Interrupt()
+	}
+}
+
+// AfterFailure is context.AfterFunc for the application's failure. Any goroutine may call it.
+func (a *Adapter) AfterFailure(f func()) (stop func() bool) { return context.AfterFunc(a.healthy, f) }
+
+// Err returns the cause of the application's failure, or nil. Any goroutine may call it.
+func (a *Adapter) Err() error { return context.Cause(a.healthy) }
+
+// Unconfirmed reports whether the application has a state from before the start that must not be read yet. Any
+// goroutine may call it.
+func (a *Adapter) Unconfirmed() bool { return a.kind.condition() == unconfirmed }
+
+// setVersion tells the application its version for the records from an ordinal on, unless it knows.
+func (a *Adapter) setVersion(version int, from uint64) error {
+	if v, ok := a.app.(app.Versioned); ok && a.version != version {
+		if err := v.Version(version, from); err != nil {
+			return fmt.Errorf("the application cannot switch to version %d at ordinal %d: %w", version, from, err)
+		}
+	}
+	a.version = version
+	return nil
+}
+
+// deliver executes a batch of one epoch. It lends the payloads: the caller must not read them afterwards.
+func (a *Adapter) deliver(batch []app.Record, version int) ([][]byte, error) {
+	if err := cmp.Or(a.Err(), a.checkVersion(version)); err != nil {
+		return nil, err
+	}
+	a.position = batch[len(batch)-1].Position()
+	return a.kind.apply(batch, version)
+}
+
+// checkVersion refuses a version that a follower's application lacks. A replica checks before it enters the epoch.
+func (a *Adapter) checkVersion(version int) error {
+	if !a.inFollower() || version == a.version {
+		return nil
+	}
+	return CheckVersion(a.app, version, false)
+}
+
+// skipTo continues after a record without delivering the records up to it.
+func (a *Adapter) skipTo(at app.Position) {
+	a.position, a.worked = at, false
+	a.recent.Reset()
+	a.o.Missed(at.Ordinal)
+}
+
+// Query asks the application, whose state is as of an ordinal, under the version that would execute the next record. An
+// error means that the application has failed. The defect is that of a panic in Query, which is not a failure.
+func (a *Adapter) Query(payload []byte, asOf uint64, version int) (Answer, *Defect, error) {
+	if !a.kind.answersQueries() {
+		return Answer{Outcome: NoQuerier}, nil, nil
+	}
+	if err := cmp.Or(a.Err(), a.checkVersion(version)); err != nil || a.kind.condition() != current {
+		return Answer{Outcome: NotYet}, nil, err
+	}
+	if err := Guarded(func() error { return a.setVersion(version, asOf+1) }); err != nil {
+		return Answer{Outcome: NotYet}, nil, err
+	}
+	answer := Answer{Outcome: NoQuery, AsOf: asOf}
+	defect, _ := errors.AsType[*Defect](Guarded(func() error {
+		if result, ok, asked := a.kind.query(payload); !asked {
+			answer = Answer{Outcome: NotYet}
+		} else if ok {
+			answer.Outcome, answer.Result = Answered, result
+		}
+		return nil
+	}))
+	return answer, defect, nil
+}
+
+// unknown is the result of a record that the application was not given. It is recognized by its address.
+var unknown = []byte{0}
+
+func isUnknown(result []byte) bool { return len(result) == 1 && &result[0] == &unknown[0] }
+
+// Defect is a violation of the contract by the application, whose state is unknown afterwards.
+type Defect struct {
+	What  string
+	Stack []byte // of a panic; nil otherwise
+}
+
+// Error implements error.
+func (d *Defect) Error() string { return d.What }
+
+// Guarded calls f. A panic in it is a Defect.
+func Guarded(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = &Defect{What: fmt.Sprintf("the application panicked: %v", p), Stack: debug.Stack()}
+		}
+	}()
+	return f()
+}

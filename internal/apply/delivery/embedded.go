@@ -1,0 +1,203 @@
+package delivery
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
+)
+
+// plain is the kind of an application without snapshots (see history.go). The other kinds embed it for its defaults.
+type plain struct {
+	*Adapter
+	querier app.Querier // may be nil
+}
+
+func (plain) traits(int) traits      { return plainTraits }
+func (plain) condition() condition   { return current }
+func (plain) confirm() error         { return nil }
+func (plain) stored() database.Point { return database.Point{} }
+func (plain) invalidate() error      { return nil }
+func (p plain) answersQueries() bool { return p.querier != nil }
+
+func (p plain) enter(previous *Options) error {
+	if previous == nil && p.o.Later && p.kind.traits(p.o.Version).replays {
+		p.o.Records.expectHistory(true)
+	}
+	return nil
+}
+
+func (p plain) query(payload []byte) (result []byte, ok, asked bool) {
+	result, ok = p.querier.Query(bytes.Clone(payload))
+	return result, ok, true
+}
+
+func (p plain) apply(batch []app.Record, version int) ([][]byte, error) {
+	if err := p.setVersion(version, batch[0].Ordinal); err != nil {
+		return nil, err
+	}
+	results := p.app.Deliver(slices.Clone(batch))
+	if len(results) != len(batch) {
+		return nil, &Defect{What: fmt.Sprintf("the application returned %d results for %d records; it must return one for "+
+			"each record, in order", len(results), len(batch))}
+	}
+	return results, nil
+}
+
+func (p plain) install(c *jump) error {
+	switch {
+	case c.content == History:
+		return p.replay(c)
+	case c.content == Snapshot:
+		return fmt.Errorf("cannot install the checkpoint at %s: it contains a snapshot, and this replica's application has "+
+			"none; run the application of the other replicas, which implements app.Snapshotter", c.at)
+	case c.at.Ordinal == 0 && p.position == c.at:
+		return nil
+	}
+	return fmt.Errorf("no replica holds the records up to %s any more, and the application cannot get its state "+
+		"without them: add snapshots (app.Snapshotter; in an existing cluster app.LateSnapshotter), or raise the "+
+		"retention limits ([limits] in cluster.toml)", c.at)
+}
+
+func (p plain) capture(due *Due, _ int) (app.Snapshot, Content, error) {
+	taken, content := p.records(due)
+	if due.State.Begins != 0 && content != History {
+		return nil, Nothing, errNoHistory
+	}
+	return taken, content, nil
+}
+
+// snapshotter is the kind of an app.Snapshotter. Before the application version since, it is plain.
+type snapshotter struct {
+	plain
+	target app.Snapshotter
+	since  int
+}
+
+func (s *snapshotter) traits(version int) traits {
+	if version < s.since {
+		return plainTraits
+	}
+	return snapshotTraits
+}
+
+func (s *snapshotter) install(c *jump) error {
+	if c.content == History || c.at.Ordinal == 0 || s.o.Version < s.since && !s.inFollower() {
+		return s.plain.install(c)
+	}
+	s.skipTo(c.at)
+	return c.restore(s.target.Restore)
+}
+
+func (s *snapshotter) capture(due *Due, version int) (app.Snapshot, Content, error) {
+	if version < s.since {
+		return s.plain.capture(due, version)
+	}
+	return s.openSnapshot(due, s.target.Snapshot)
+}
+
+// restore passes the snapshot of a checkpoint to load.
+func (c *jump) restore(load func(io.Reader) error) error {
+	if c.content != Snapshot {
+		return errors.New("this replica's application needs a snapshot to restore, but the applications of the other " +
+			"replicas write none: run the same application on all replicas")
+	}
+	from, err := c.open()
+	if err != nil {
+		return fmt.Errorf("snapshot as of %s: %w", c.at, err)
+	}
+	defer func() { _ = from.Close() }()
+	if err := load(from); err != nil {
+		return fmt.Errorf("the application cannot restore the snapshot as of %s: %w", c.at, err)
+	}
+	return nil
+}
+
+// durable is the kind of an app.Database. Package database skips the records that it has stored.
+type durable struct {
+	plain
+	store *database.Store
+}
+
+func (d *durable) confirm() error         { return d.store.Confirm() }
+func (d *durable) invalidate() error      { return d.store.Invalidate() }
+func (d *durable) stored() database.Point { _, p := d.store.Stored(); return p }
+
+func (*durable) traits(int) traits {
+	t := snapshotTraits
+	t.clears, t.fatal = true, true
+	return t
+}
+
+func (d *durable) condition() condition {
+	if d.store.Ahead() {
+		return unconfirmed
+	}
+	return current
+}
+
+func (d *durable) enter(previous *Options) error {
+	if previous == nil {
+		if err := d.store.Open(d.o.Cluster, d.o.Log); err != nil {
+			return err
+		}
+	}
+	switch {
+	case !d.store.Ahead():
+	case !d.store.Resuming():
+		d.o.Log.Info("the application's database has no valid position, and will be cleared once f+1 replicas have answered")
+	case d.stored().Epoch < d.o.Epoch:
+		d.store.Discard("the cluster has been reset")
+	case d.o.Wrong:
+		return d.store.Distrust("its state has diverged from that of the other replicas")
+	case d.o.LostState:
+		return d.store.Distrust("the replica is ephemeral or has lost its own state")
+	case previous != nil: // the epoch's first checkpoint decides whether it resumes
+		d.o.Records.abandon()
+	default:
+		d.o.Log.Info("the application's database resumes", "after", d.stored().At.String())
+	}
+	return nil
+}
+
+func (d *durable) apply(batch []app.Record, version int) ([][]byte, error) {
+	skipped, err := d.store.Skip(batch)
+	results, rest := slices.Repeat([][]byte{unknown}, skipped), batch[skipped:]
+	switch {
+	case err != nil || d.store.Ahead():
+		return results, err
+	case len(rest) == 0: // a snapshot may be next, and its format may depend on the version
+		return results, d.setVersion(version, batch[skipped-1].Ordinal+1)
+	}
+	if err := d.setVersion(version, rest[0].Ordinal); err != nil {
+		return nil, err
+	}
+	applied, err := d.store.Apply(rest)
+	return append(results, applied...), err
+}
+
+func (d *durable) install(c *jump) error {
+	if c.content == History {
+		return d.replay(c)
+	}
+	d.skipTo(c.at)
+	p := database.Point{At: c.at, Epoch: max(d.o.Running, c.begins), Time: c.time, Sum: c.sum}
+	if !d.store.MayEqual(p) || d.snapshotOpen() {
+		return d.store.Install(p, c.restore)
+	}
+	return c.restore(func(from io.Reader) error { // the open reader keeps the checkpoint in its store
+		err := d.setVersion(d.o.Version, c.at.Ordinal+1) // the format of the snapshot may depend on it
+		if d.version = noVersion; err == nil && d.store.Equals(from) {
+			return d.store.Settle(p)
+		}
+		return d.store.Install(p, c.restore)
+	})
+}
+
+func (d *durable) capture(due *Due, _ int) (app.Snapshot, Content, error) {
+	return d.openSnapshot(due, d.store.Snapshot)
+}

@@ -1,0 +1,119 @@
+package delivery
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/database"
+	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/core/effect"
+)
+
+// errOwnWay says that a follower's application waits for a transfer point.
+var errOwnWay = errors.New("the application receives state at transfer points, which a follower does not have")
+
+// NewFollowerAdapter returns the adapter of a follower's application. Any goroutine calls restart when the application
+// is a separate process that has restarted without its state.
+func NewFollowerAdapter(application app.Application, cluster [32]byte, log *slog.Logger,
+	restart func()) (*Adapter, error) {
+	a := newAdapter(application, restart)
+	return a, a.enter(&Options{Cluster: cluster, Log: log, Missed: func(uint64) {}})
+}
+
+// Wants returns where a follower's stream begins, in a cluster that has an application version.
+func (a *Adapter) Wants(version int) follower.Wants {
+	switch t := a.kind.traits(version); {
+	case t.external || t.restores:
+		return follower.FromCheckpoint
+	case a.kind.traits(SnapshotsSince(a.app)).restores:
+		return follower.FromBeginningOrSnapshot
+	}
+	return follower.FromBeginning
+}
+
+// Stored returns the position of a stored state that can still be resumed, or zero.
+func (a *Adapter) Stored() database.Point { return a.kind.stored() }
+
+// Invalidate keeps the next start from resuming a stored state.
+func (a *Adapter) Invalidate() error { return Guarded(a.kind.invalidate) }
+
+// Install continues a follower's stream, which is at has, after a checkpoint that was named in an epoch with an
+// application version. open is nil at the start of the stream and at the position that Stored returned.
+func (a *Adapter) Install(has Position, c follower.Checkpoint, epoch uint32, version int,
+	open func() (io.ReadCloser, error)) error {
+	a.o.Running, a.o.Version, a.version = epoch, version, noVersion
+	to := &jump{at: app.Position{Ordinal: c.Ordinal, Index: c.Records}, open: open, sum: c.Sum, time: database.UnknownTime}
+	release, err := to.identify()
+	if release(); err != nil {
+		return err
+	}
+	return a.followerError(Guarded(func() error {
+		if to.content != History {
+			return a.kind.install(to)
+		}
+		if err := a.prepareReplay(has, to); err != nil {
+			return err
+		}
+		return a.replay(to)
+	}))
+}
+
+// prepareReplay ensures that a history continues the application's state.
+func (a *Adapter) prepareReplay(has Position, c *jump) error {
+	if has.Ordinal == 0 {
+		return a.kind.install(&jump{time: database.UnknownTime})
+	}
+	from, err := c.open()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = from.Close() }()
+	if sum, err := history.Sum(from, has.Ordinal); err != nil || sum == has.Digest {
+		return err
+	}
+	return fmt.Errorf("cannot replay the history up to ordinal %d: the application has executed records that the "+
+		"cluster has discarded; restart the follower with an empty state", c.at.Ordinal)
+}
+
+// followerError returns the error that stops a follower after a call of the application, if there is one.
+func (a *Adapter) followerError(err error) error {
+	switch {
+	case a.kind.condition() == awaitingTransfer:
+		return errOwnWay
+	case errors.Is(err, errRestarted): // the follower has been told, and starts over
+		return nil
+	}
+	return err
+}
+
+// Deliver executes a follower's batch, and lends its payloads. applied is false if the application has restarted.
+func (a *Adapter) Deliver(batch []app.Record, version int) (applied bool, err error) {
+	err = Guarded(func() error {
+		_, err := a.deliver(batch, version)
+		return err
+	})
+	if err := a.followerError(err); err != nil {
+		return false, fmt.Errorf("at ordinal %d: %w", batch[0].Ordinal, err)
+	}
+	return err == nil, nil
+}
+
+// Snapshot captures a follower's state. The error is app.ErrNoSnapshot if checkpoints of that application version have
+// no snapshot. WriteTo returns within Grace after stop is closed.
+func (a *Adapter) Snapshot(version int, stop <-chan struct{}) (taken app.Snapshot, err error) {
+	t := a.kind.traits(version)
+	if a.stop = stop; t.restores {
+		taken, _, err = a.kind.capture(&Due{State: &effect.State{}}, version)
+	}
+	if err == nil && taken == nil {
+		return nil, app.ErrNoSnapshot
+	}
+	if err != nil && t.fatal && !errors.Is(err, app.ErrNoSnapshot) {
+		a.fail(err)
+	}
+	return taken, err
+}

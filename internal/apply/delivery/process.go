@@ -1,0 +1,153 @@
+package delivery
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/history"
+	"github.com/primebft/prime/internal/proto/feature"
+)
+
+// socket is an appsocket.Server, which documents the methods.
+type socket interface {
+	Attend(request, restart func())
+	Govern(version int, admits func(way app.Way, since int) error)
+	Attached() bool
+	Declared() bool
+	Way() app.Way
+	SnapshotsSince() int
+	Lost() bool
+	Bare() bool
+	Mute() bool
+	Unknown(result []byte) bool
+	Jump(at app.Position, open func() (io.ReadCloser, error)) error
+	Replace(at app.Position, open func() (io.ReadCloser, error)) error
+	Snapshot() (app.Snapshot, error)
+	Ask(payload []byte) (result []byte, ok, asked bool)
+}
+
+// process is the kind of an application behind the application socket. Its traits are those that it declares when it
+// attaches.
+type process struct {
+	plain
+	socket socket
+	wrong  bool        // its state must be replaced, even if it has later records
+	begun  atomic.Bool // the cluster has answered; a query before that could make the process clear its database
+}
+
+// errRestarted says that a batch was not executed because the application is a new process without a state.
+var errRestarted = errors.New("the application restarted without its state")
+
+var processTraits = [...]traits{
+	app.NoWay: {name: PlainProcess, replays: true}, app.EnginesWay: snapshotTraits, app.OwnWay: transferTraits,
+}
+
+func (p *process) answersQueries() bool                      { return !p.socket.Mute() }
+func (p *process) query(payload []byte) ([]byte, bool, bool) { return p.socket.Ask(payload) }
+func (p *process) confirm() error                            { p.begun.Store(true); return nil }
+
+func (p *process) traits(version int) traits {
+	declared := p.inFollower() || p.socket.Declared() // first: a process may attach at any time
+	t := processTraits[p.socket.Way()]
+	if version < p.socket.SnapshotsSince() {
+		t = processTraits[app.NoWay]
+	}
+	if t.external, t.detached = true, !p.socket.Attached(); !declared {
+		t.name = ""
+	}
+	return t
+}
+
+func (p *process) condition() condition {
+	switch {
+	case p.socket.Lost():
+		return awaitingTransfer
+	case !p.begun.Load() && !p.inFollower():
+		return unconfirmed
+	}
+	return current
+}
+
+func (p *process) enter(previous *Options) error {
+	if p.inFollower() {
+		p.socket.Attend(func() {}, p.restart)
+		return nil
+	}
+	p.socket.Attend(p.o.Request, p.o.Records.restart)
+	p.socket.Govern(p.o.Version, p.o.Admits)
+	switch {
+	case previous == nil && p.o.Wrong:
+		p.wrong = true
+		p.o.Records.mu.Lock()
+		defer p.o.Records.mu.Unlock()
+		p.o.Records.distrust()
+	case previous != nil && !feature.CheckpointContent.In(previous.Rules):
+		p.excluded = p.o.Records.Position().Ordinal // replicas that restarted have not seen these records
+	}
+	return nil
+}
+
+func (p *process) apply(batch []app.Record, version int) ([][]byte, error) {
+	p.begun.Store(true)
+	results, err := p.plain.apply(batch, version)
+	if err != nil && p.socket.Bare() {
+		return nil, errRestarted
+	}
+	for i := range results {
+		if p.socket.Unknown(results[i]) {
+			results[i] = unknown
+		}
+	}
+	return results, err
+}
+
+func (p *process) install(c *jump) error {
+	if p.begun.Store(true); c.content != History && c.content != Recent {
+		return p.moveTo(c.at, c.open)
+	}
+	from, err := c.open()
+	if err != nil {
+		return fmt.Errorf("%w: %w", errUnread, err)
+	}
+	defer func() { _ = from.Close() }() // the checkpoint stays in its store until then
+	start, r := c.at, history.NewReader(from)
+	if first, err := r.Batch(app.Position{}, 1, 1); err == nil {
+		start = app.Position{Ordinal: first[0].Ordinal - 1, Index: r.Before()}
+	} else if !errors.Is(err, io.EOF) {
+		return fmt.Errorf("%w: %w", errUnread, err)
+	}
+	// The socket then skips the records that the process has, and refuses a process that also lacks earlier ones.
+	if err := p.moveTo(start, nil); err != nil {
+		return err
+	}
+	if t := p.traits(p.o.Version); !t.replays && !t.restores {
+		return p.moveTo(c.at, nil)
+	}
+	return p.replay(c)
+}
+
+// moveTo waits until a process can continue after a record. A follower never trusts an earlier state of the process,
+// because the cluster may have discarded it since.
+func (p *process) moveTo(at app.Position, open func() (io.ReadCloser, error)) error {
+	if p.skipTo(at); !p.wrong && !p.inFollower() {
+		return p.socket.Jump(at, open)
+	}
+	err := p.socket.Replace(at, open)
+	p.wrong = err != nil
+	return err
+}
+
+func (p *process) capture(due *Due, version int) (taken app.Snapshot, content Content, err error) {
+	switch t := p.traits(version); {
+	case t.name == "":
+		err = fmt.Errorf("%w: no process has attached yet", app.ErrNoSnapshot)
+	case t.restores:
+		return p.openSnapshot(due, p.socket.Snapshot)
+	case t.replays:
+		taken, content = p.records(due)
+	}
+	return taken, content, err
+}

@@ -1,0 +1,150 @@
+package delivery
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/primebft/prime/app"
+)
+
+// transferrer is the kind of an application with application-managed state transfer.
+type transferrer struct {
+	plain
+	target  app.Transferrer
+	resumer app.Resumer // may be nil
+
+	begun bool
+	has   app.Position // last record whose effect its state has; ahead of the stream while that is unconfirmed
+	epoch uint32       // of that record, as LastRecord reported it at the start; 0 if unknown
+	state atomic.Int32 // a condition
+}
+
+func (*transferrer) traits(int) traits      { return transferTraits }
+func (t *transferrer) condition() condition { return condition(t.state.Load()) }
+
+func (t *transferrer) enter(previous *Options) error {
+	if previous != nil && t.begun && t.condition() == unconfirmed { // the epoch's first checkpoint decides
+		t.o.Records.abandon()
+	}
+	return nil
+}
+
+// confirm resumes the stored state, or resets the application. It precedes every other call of the application.
+func (t *transferrer) confirm() (err error) {
+	if t.begun {
+		return nil
+	}
+	if t.begun = true; t.resumer != nil {
+		if t.epoch, t.has, err = t.resumer.LastRecord(); err != nil {
+			return fmt.Errorf("the application cannot report its last record: %w", err)
+		}
+	}
+	switch {
+	case t.has.Ordinal == 0 || t.epoch != 0 && t.epoch < t.o.Epoch:
+		t.has = app.Position{}
+		t.target.Reset(t.o.Epoch)
+		t.state.Store(int32(current))
+	case t.o.LostState: // the state may be as compromised as the replica was
+		t.reportGap(app.Position{}, app.Position{Ordinal: 1, Index: 1})
+	}
+	return nil
+}
+
+// reportGap stops delivery until the application's own transfer point. after is zero if its state is unusable.
+func (t *transferrer) reportGap(after, next app.Position) {
+	t.has = after
+	t.state.Store(int32(awaitingTransfer)) // first, so that an update which Gap submits is refused
+	t.target.Gap(after, next)
+	t.o.Request()
+}
+
+// pass skips a part of the stream that the stored state contains, up to a record of an epoch. If a later epoch
+// continues before the stored position, a forced reconfiguration has discarded that.
+func (t *transferrer) pass(epoch uint32, at app.Position) {
+	switch {
+	case t.has.Less(at) || t.epoch != 0 && epoch > t.epoch:
+		t.reportGap(app.Position{}, app.Position{Ordinal: at.Ordinal + 1, Index: 1})
+	case at == t.has:
+		t.state.Store(int32(current))
+	}
+}
+
+func (t *transferrer) install(c *jump) error {
+	if err := t.confirm(); err != nil {
+		return err
+	}
+	switch t.skipTo(c.at); {
+	case t.condition() != unconfirmed || t.has.Less(c.at):
+		t.reportGap(t.has, app.Position{Ordinal: c.at.Ordinal + 1, Index: 1})
+	case c.begins != 0 && c.at == t.has:
+		t.pass(c.begins-1, c.at)
+	default:
+		t.pass(max(t.o.Running, c.begins), c.at)
+	}
+	return nil
+}
+
+// capture has the application flush its state, because the log is truncated up to the checkpoint.
+func (t *transferrer) capture(*Due, int) (app.Snapshot, Content, error) {
+	if t.resumer == nil || t.condition() != current {
+		return nil, Nothing, nil
+	}
+	_, stored, err := t.resumer.LastRecord()
+	if err == nil && stored.Less(t.has) {
+		t.o.Log.Warn("the application has not stored its state up to a checkpoint, and may need a transfer after a "+
+			"restart; LastRecord must flush the state, and count no-ops", "stored", stored.String(), "ordinal", t.has.Ordinal)
+	}
+	return nil, Nothing, err
+}
+
+// apply delivers the records in pieces that end with transfer points.
+func (t *transferrer) apply(batch []app.Record, version int) (results [][]byte, err error) {
+	for err = t.confirm(); err == nil && len(batch) > 0; {
+		piece, got := batch[:1], [][]byte{unknown}
+		switch t.condition() {
+		case unconfirmed:
+			t.pass(piece[0].Epoch, piece[0].Position())
+		case current:
+			end := slices.IndexFunc(batch, app.Record.TransferPoint)
+			if piece = batch; end >= 0 {
+				piece = batch[:end+1]
+			}
+			got, err = t.plain.apply(piece, version)
+			for i := 0; end >= 0 && i < len(got); i++ { // the next call may reuse the memory
+				got[i] = bytes.Clone(got[i])
+			}
+			t.has = piece[len(piece)-1].Position()
+		}
+		results, batch = append(results, got...), batch[len(piece):]
+		if last := &piece[len(piece)-1]; err == nil && last.TransferPoint() {
+			err = t.transfer(last, version, !isUnknown(got[0]))
+		}
+	}
+	return results, err
+}
+
+// transfer has the application receive the state at a transfer point, or send it to the requester.
+func (t *transferrer) transfer(point *app.Record, version int, delivered bool) error {
+	at, own := point.Position(), point.Origin == int(t.o.Self)
+	if !delivered && (!own || t.condition() != awaitingTransfer) {
+		return nil
+	}
+	if err := t.setVersion(version, at.Ordinal); err != nil {
+		return err
+	}
+	switch err := t.target.TransferPoint(at, point.Origin); {
+	case own && err == nil:
+		t.has = at
+		t.state.Store(int32(current))
+	case own:
+		t.o.Log.Warn("the application did not receive the state of its transfer point; waiting for another",
+			"at", at.String(), "why", err)
+		t.state.Store(int32(awaitingTransfer))
+		t.o.Request()
+	case err != nil:
+		return fmt.Errorf("the application failed at the transfer point of r%d at %s: %w", point.Origin, at, err)
+	}
+	return nil
+}
