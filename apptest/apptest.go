@@ -41,6 +41,9 @@ type Options struct {
 	// Count is the number of updates in the stream. The default is 200, and the minimum is len(Updates). A few
 	// experiments also use a stream that is ten times as long.
 	Count int
+	// UpdateBytes is the cluster's limits.update_bytes. The checker makes up payloads of up to this size. The default is
+	// that of a new cluster, 64 KiB.
+	UpdateBytes int
 	// Clients are the public keys that submit the updates. By default the checker makes up four.
 	Clients [][32]byte
 	// RealClock runs the application outside a synctest bubble, and omits the experiments with the clock. Set it if
@@ -83,8 +86,8 @@ func run[A app.Application](newApp func(int, string) (A, error), o Options, t te
 		return Report{}, errors.New("apptest: the function that creates the application is nil")
 	case len(o.Updates) == 0 && o.Update == nil:
 		return Report{}, errors.New("apptest: no updates; set Options.Updates or Options.Update")
-	case o.Count < 0 || o.Timeout < 0:
-		return Report{}, errors.New("apptest: Options.Count and Options.Timeout must not be negative")
+	case o.Count < 0 || o.Timeout < 0 || o.UpdateBytes < 0:
+		return Report{}, errors.New("apptest: Options.Count, UpdateBytes and Timeout must not be negative")
 	}
 	for _, key := range o.Clients {
 		if key == [32]byte{} {
@@ -92,6 +95,7 @@ func run[A app.Application](newApp func(int, string) (A, error), o Options, t te
 		}
 	}
 	o.Count, o.Timeout = max(cmp.Or(o.Count, 200), len(o.Updates)), cmp.Or(o.Timeout, 10*time.Second)
+	o.UpdateBytes = cmp.Or(o.UpdateBytes, 64<<10)
 	root, err := os.MkdirTemp(tempDir(), "apptest")
 	if err != nil {
 		return Report{}, fmt.Errorf("apptest: %w", err)

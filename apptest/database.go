@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/primebft/prime/app"
 )
 
 // maxCopy is the size of the largest directory that the checker copies to simulate a crash.
@@ -45,7 +47,19 @@ func (s *session) checkPosition(a *instance, want []byte, when string) {
 	}
 }
 
-// reopenMode says how a database is restarted at each checkpoint.
+// checkLastRecord checks the position of an app.Resumer that has n records.
+func (s *session) checkLastRecord(a *instance, n int, when string) {
+	s.call("LastRecord", func() error {
+		epoch, at, err := a.Application.(app.Resumer).LastRecord()
+		if want := s.in.entries[n-1]; err == nil && (at != want.Position() || epoch != 0 && epoch != want.Epoch) {
+			s.fail(StoredPosition, "LastRecord %s returned %s of epoch %d instead of %s of epoch %d; no-ops count, too", when,
+				at, epoch, want.Position(), want.Epoch)
+		}
+		return err
+	})
+}
+
+// reopenMode says how a database or an app.Resumer is restarted at each checkpoint.
 type reopenMode int
 
 const (
@@ -58,6 +72,9 @@ const (
 func (s *session) restart(a *instance, n int) *instance {
 	if s.reopen == noReopen || n == 0 {
 		return a
+	}
+	if a.db == nil {
+		s.checkLastRecord(a, n, "after Deliver")
 	}
 	saved, killed := a.dir+".killed", false
 	if s.reopen == afterKill {
@@ -73,7 +90,11 @@ func (s *session) restart(a *instance, n int) *instance {
 		s.call("renaming the directory", func() error { return os.Rename(saved, a.dir) })
 	}
 	a = s.open(a.id)
-	s.checkPosition(a, s.position(n), "after a restart")
+	if a.db == nil {
+		s.checkLastRecord(a, n, "after a restart")
+	} else {
+		s.checkPosition(a, s.position(n), "after a restart")
+	}
 	return a
 }
 

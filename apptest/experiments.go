@@ -17,6 +17,7 @@ const (
 	needsQueries need = 1 << iota
 	needsSnapshots
 	needsDatabase
+	needsStorage
 	needsBubble
 	needsPauses
 	needsZone
@@ -29,6 +30,7 @@ const (
 	ordinary round = 1 << iota
 	malformed
 	long
+	large
 )
 
 // experiment compares a variation with the reference run.
@@ -37,7 +39,7 @@ type experiment struct {
 	cause Cause // of a difference; empty if the run is the same as the reference run
 	needs need
 	also  round // rounds besides the ordinary one
-	warns bool  // a difference in the malformed round is a warning
+	warns bool  // a difference with payloads that the checker has made up is a warning
 	variation
 }
 
@@ -93,7 +95,7 @@ var experiments = []experiment{
 	{name: "fail the last write of each snapshot", cause: SnapshotChangesState, needs: needsSnapshots,
 		variation: variation{discard: failLastByte}},
 	{name: "restore each snapshot into a new instance", cause: SnapshotIncomplete, needs: needsSnapshots,
-		also: malformed | long, warns: true, variation: variation{restore: intoNew}},
+		also: malformed | long | large, warns: true, variation: variation{restore: intoNew}},
 	{name: "restore from a reader that returns short reads", cause: RestoreReads, needs: needsSnapshots,
 		variation: variation{restore: shortReads}},
 	{name: "restore into an instance that has missed records", cause: RestoreKeepsState, needs: needsSnapshots,
@@ -102,9 +104,11 @@ var experiments = []experiment{
 		variation: variation{restore: intoAhead}},
 	{name: "restore from a reader that fails", cause: IgnoredError, needs: needsSnapshots,
 		variation: variation{restore: brokenReader}},
-	{name: "close and reopen the database", cause: NotStored, needs: needsDatabase, also: long,
+	{name: "restore again after the reader has failed", cause: RestoreKeepsState, needs: needsSnapshots,
+		variation: variation{restore: afterFailure}},
+	{name: "close and reopen the database", cause: NotStored, needs: needsStorage, also: long | large,
 		variation: variation{reopen: afterClose}},
-	{name: "reopen the database without closing it", cause: NotStored, needs: needsDatabase | needsPauses,
+	{name: "reopen the database without closing it", cause: NotStored, needs: needsStorage | needsPauses,
 		variation: variation{reopen: afterKill}},
 }
 
@@ -239,6 +243,16 @@ func (c *checker) rounds() *Defect {
 		return d
 	}
 
+	bad = g.large(distinct(updates))
+	for _, payload := range bad {
+		c.malformed[payload] = true
+	}
+	few := updates[:min(len(updates), maxLarge)]
+	in = g.stream(slices.Concat(few, bad, few), g.queries(bad, len(bad)), 1)
+	if d := c.round(large, in, nil); d != nil {
+		return d
+	}
+
 	c.malformed = nil
 	in = g.stream(g.updates(10*c.options.Count), g.queries(nil, 0), 12)
 	in.thin(checkpoints)
@@ -259,7 +273,7 @@ func (c *checker) plan(first *trace) int {
 	c.has = 0
 	for n, met := range map[need]bool{needsQueries: c.traits.queries, needsDatabase: c.traits.database,
 		needsSnapshots: largest >= 0, needsBubble: c.realClock == "", needsZone: c.fixedZone == "",
-		needsPauses: c.realClock == "" && !c.noPauses} {
+		needsStorage: c.traits.database || c.traits.resumes, needsPauses: c.realClock == "" && !c.noPauses} {
 		if met {
 			c.has |= n
 		}
@@ -269,7 +283,8 @@ func (c *checker) plan(first *trace) int {
 
 // round runs the experiments for one input. first is the first run of all, if it had this input.
 func (c *checker) round(kind round, in input, first *trace) *Defect {
-	suffix := map[round]string{malformed: ", with malformed payloads", long: ", with a long stream"}[kind]
+	suffix := map[round]string{malformed: ", with malformed payloads", long: ", with a long stream",
+		large: ", with the largest payloads"}[kind]
 	want := c.run(in, variation{}, nil)
 	if want.fault != nil {
 		return c.investigate(experiment{name: reference.name + suffix}, in, want.fault)
@@ -297,7 +312,7 @@ func (c *checker) round(kind round, in input, first *trace) *Defect {
 			continue
 		}
 		d := c.investigate(e, in, f)
-		if kind != malformed || !e.warns || d.Cause != e.cause && d.Cause != QueryDisagrees {
+		if kind&(malformed|large) == 0 || !e.warns || d.Cause != e.cause && d.Cause != QueryDisagrees {
 			return d
 		}
 		c.report.Warnings = append(c.report.Warnings, *d)

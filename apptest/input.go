@@ -271,6 +271,30 @@ func (g *generator) malformed(valid []string) []string {
 	g.random.Shuffle(len(other), func(i, j int) { other[i], other[j] = other[j], other[i] })
 	all := slices.Concat([]string{"", " ", "\x00", "\xff", "null", "{}", "[]", strings.Repeat("\xff", 64),
 		valid[0] + strings.Repeat("a", 4<<10)}, short[:min(len(short), maxMalformed/2)], other)
-	all = slices.DeleteFunc(distinct(all), func(s string) bool { return slices.Contains(valid, s) })
+	all = slices.DeleteFunc(distinct(all), func(s string) bool { return len(s) > g.UpdateBytes || slices.Contains(valid, s) })
 	return all[:min(len(all), maxMalformed)]
+}
+
+// maxLarge is the number of valid payloads that are enlarged.
+const maxLarge = 12
+
+// large returns payloads of the largest size. Most are valid ones with one enlarged word, such as a key or a value.
+// Kinds of updates that have not been enlarged yet come first.
+func (g *generator) large(valid []string) []string {
+	var first, rest []string
+	seen := map[string]bool{}
+	for _, v := range valid {
+		for _, at := range append(words.FindAllStringIndex(v, 8), []int{len(v), len(v)}) {
+			shape := numbers.ReplaceAllString(v[:at[1]], "")
+			to := &first
+			if seen[shape] || at[0] == 0 && at[1] < len(v) { // the first word is usually the command
+				to = &rest
+			}
+			if seen[shape] = true; len(*to) < maxLarge && len(v) < g.UpdateBytes {
+				*to = append(*to, v[:at[1]]+strings.Repeat("a", g.UpdateBytes-len(v))+v[at[1]:])
+			}
+		}
+	}
+	all := distinct(append(first, rest...))
+	return append(all[:min(len(all), maxLarge)], strings.Repeat("a", g.UpdateBytes))
 }

@@ -75,9 +75,9 @@ type instance struct {
 
 // traits are the optional features of an application.
 type traits struct {
-	queries, snapshots, transfers, database bool
-	oldest, newest                          int // application versions
-	since                                   int // first version with snapshots
+	queries, snapshots, transfers, resumes, database bool
+	oldest, newest                                   int // application versions
+	since                                            int // first version with snapshots
 }
 
 // begin tells the watchdog that a call begins.
@@ -248,6 +248,8 @@ func (s *session) inspect() {
 	_, t.snapshots = a.Application.(app.Snapshotter)
 	way := app.WayOf(a.Application)
 	t.snapshots, t.transfers, t.database = t.snapshots && way == app.EnginesWay, way == app.OwnWay, a.db != nil
+	_, t.resumes = a.Application.(app.Resumer)
+	t.resumes = t.resumes && t.transfers
 	if late, ok := a.Application.(app.LateSnapshotter); ok {
 		t.since = late.SnapshotsSince()
 	}

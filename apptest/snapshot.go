@@ -243,6 +243,7 @@ const (
 	intoNew                  // a new instance
 	shortReads               // a new instance, whose reads return only a part
 	brokenReader             // an extra instance, whose reader fails
+	afterFailure             // the same instance, whose reader fails at the first attempt
 	intoBehind               // the same instance, which has missed every other interval between checkpoints
 	intoAhead                // the same instance, which has already received the records up to the next checkpoint
 )
@@ -284,6 +285,8 @@ func (s *session) restoreAt(a *instance, n int) *instance {
 		}
 		s.discardInstance(other)
 		return a
+	case afterFailure:
+		_ = s.load(a, &reader{data: data, broken: true}) // the experiment before checks the error
 	case intoAhead:
 		if n < len(s.in.entries) {
 			s.deliver(a, n, s.in.next(n, checkpoint))
