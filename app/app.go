@@ -24,7 +24,7 @@
 //
 // Concurrency. Calls never overlap, although they may come from different goroutines, with two exceptions:
 //
-//   - A snapshot's WriteTo and Release may overlap any call of the application, including Restore and Clear.
+//   - A snapshot's WriteTo and Release may overlap any call of the application except Snapshot, Restore and Clear.
 //   - Interrupt, NewestVersion, SnapshotsSince, Way and String may be called at any time.
 //
 // Snapshots. At most one is open: Snapshot is not called before the previous snapshot's Release has returned, so all
@@ -35,8 +35,9 @@
 // If Restore fails because its reader did, it may be called again. An error at the application's own transfer point
 // requests another. After any other error or panic, or a wrong number of results, the application has failed. It gets
 // no more records, and every call that waits for it returns the cause. A follower then stops, and remote.Serve ends. A
-// replica stops after a panic, a wrong number of results or an error of a [Database]; otherwise it continues to vote,
-// but refuses clients. Outside of a replica's process, an error of a [Snapshotter]'s Snapshot only skips a checkpoint.
+// replica stops after a panic, a wrong number of results or an error of a [Database] or [Resumer]; otherwise it
+// continues to vote, but refuses clients. Outside of a replica's process, an error of a [Snapshotter]'s Snapshot only
+// skips a checkpoint.
 //
 // See docs/develop/go.md, docs/develop/application-state.md and docs/develop/database.md.
 package app

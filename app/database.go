@@ -24,8 +24,8 @@ type Database interface {
 	// it must be deterministic, and returns one result for each record, even if [Record.Update] is false. With an empty
 	// batch, it must only store the position. That is the first call for a new database, before Clear.
 	Apply(batch []Record, position []byte) (results [][]byte, err error)
-	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply, Clear and
-	// Restore may run before the snapshot is written, and must not change it. The same records must yield the same
+	// Snapshot captures the state after the last Apply, typically by starting a read-only transaction. Apply
+	// may run before the snapshot is written, and must not change it. The same records must yield the same
 	// bytes on every replica, so write the keys and values in order, and not the database's file. See [Snapshotter].
 	Snapshot() (Snapshot, error)
 	// Clear returns the database to its initial state. It is called before the first record and before each Restore,

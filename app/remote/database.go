@@ -30,6 +30,22 @@ func (s *session) openDatabase() error {
 	return nil
 }
 
+// lastRecord has an app.Resumer make its state durable, and returns its position. For any other application, it returns
+// the position that the session knows.
+func (s *session) lastRecord() (epoch uint32, at Position, err error) {
+	r, ok := s.app.(app.Resumer)
+	if !ok || app.WayOf(r) != app.OwnWay {
+		return s.options.Epoch, s.last, nil
+	}
+	if epoch, at, err = r.LastRecord(); err != nil {
+		return 0, at, fmt.Errorf("%w: LastRecord: %w", ErrState, err)
+	}
+	if at == (Position{}) {
+		epoch = 0 // so that it gets Reset
+	}
+	return epoch, at, nil
+}
+
 // prepareDatabase clears a database without a valid position when a frame needs the initial state. The replica sends
 // no such frame before the cluster has answered.
 func (s *session) prepareDatabase(kind byte) error {
@@ -80,5 +96,17 @@ func (s *session) load(w *wire, a app.Snapshotter, at Position, from *pieces) er
 		return whole(a.Restore)
 	}
 	w.applied, s.epoch = true, max(s.epoch, s.options.Epoch)
-	return s.db.Install(database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}, whole)
+	p := database.Point{At: at, Epoch: s.epoch, Time: database.UnknownTime}
+	if _, versioned := app.DatabaseOf(s.app).(interface{ NewestVersion() int }); versioned || !s.db.MayEqual(p) {
+		return s.db.Install(p, whole) // the socket does not say which version wrote the snapshot
+	}
+	if s.db.Equals(from) {
+		return s.db.Settle(p)
+	}
+	if from.broken == nil { // the comparison has consumed a part of the snapshot
+		s.db.Discard("it differs from the snapshot that the replica continues with")
+		_ = w.sock.Close()
+		from.broken = &lostError{errors.New("the snapshot is needed again for a Restore")}
+	}
+	return from.broken
 }

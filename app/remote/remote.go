@@ -2,8 +2,8 @@
 // (docs/spec/application-socket.md). The replica needs app.kind = "socket".
 //
 // If the connection breaks before a record is acknowledged, the replica sends the record again. While [Serve] runs, it
-// filters out such duplicates. An application that stores its state on disk implements app.Database, as it would in the
-// replica's process. Otherwise it must store the position of the last record with its state, and pass that as
+// filters out such duplicates. An application that stores its state on disk implements app.Database or app.Resumer.
+// Otherwise it must store the position of the last record with its state, and pass that as
 // Options.After when it restarts. An application that stores nothing implements app.Snapshotter, and passes no
 // position. An app.Querier also receives clients' queries.
 //
@@ -60,7 +60,8 @@ type Options struct {
 	Epoch uint32
 	// Transfer asks for a transfer point whenever it has a value, if the application is an app.Transferrer; see there. May be nil.
 	Transfer <-chan struct{}
-	// Log gets a line when the application is attached or cut off, or blocks during a snapshot; nil for none.
+	// Log gets a line when the application is attached or cut off, blocks during a snapshot, or has its database cleared;
+	// nil for none.
 	Log *slog.Logger
 }
 
@@ -81,6 +82,10 @@ func Serve(ctx context.Context, socket string, a app.Application, o Options) err
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &session{app: a, options: o, last: o.After}
+	var err error
+	if s.options.Epoch, s.last, err = s.lastRecord(); err != nil {
+		return err
+	}
 	if err := s.openDatabase(); err != nil {
 		return err
 	}
@@ -322,6 +327,9 @@ func (s *session) deliver(w *wire, body []byte) error {
 	}
 	s.keep(records)
 	s.frames++
+	if _, _, err := s.lastRecord(); err != nil { // the replica may discard the records that are acknowledged
+		return err
+	}
 	return s.send(w, records)
 }
 

@@ -105,6 +105,9 @@ func (s *session) point(w *wire, a app.Transferrer, p appsocket.Point) error {
 		v.Mark, v.Text, s.blank = appsocket.Failed, err.Error(), true
 	case p.Requester == w.replica:
 		s.last, s.blank = p.At, false
+		if _, _, err := s.lastRecord(); err != nil {
+			return err
+		}
 	}
 	return w.write(v.Append(nil, appsocket.KindTaken))
 }
@@ -115,6 +118,7 @@ func (s *session) restore(w *wire, a app.Snapshotter, body []byte) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
+	w.enough()
 	s.blank = true // until it is complete
 	from := &pieces{frames: w.frames}
 	err = s.load(w, a, at.At, from)

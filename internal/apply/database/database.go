@@ -318,6 +318,10 @@ func (s *Store) commit(batch []app.Record, position []byte, check bool) (results
 	case !check:
 		return results, nil
 	}
+	results = slices.Clone(results) // the next call may reuse their memory
+	for i := range results {
+		results[i] = bytes.Clone(results[i])
+	}
 	stored, err := s.db.Position()
 	if err != nil {
 		return nil, failure("Position: %w", err)

@@ -10,6 +10,8 @@ import (
 
 // Checkpoints is what delivery needs of the replica's checkpoints. None of its methods waits for a disk or for peers, but for After.
 type Checkpoints interface {
+	// Prepare precedes the snapshot for Make or Sketch. It aborts the writing of an earlier one that is obsolete.
+	Prepare(d *Due)
 	// Make makes the checkpoint that is due, with the application's snapshot, which it releases; nil if there is none.
 	Make(d *Due, s app.Snapshot)
 	// Sketch writes the state ahead of a checkpoint, which it never is itself, and releases the snapshot; nil if there is

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -125,7 +126,9 @@ func (d *Deliverer) confirm() error {
 		d.o.Connected() < d.o.Group.OneCorrect() {
 		return nil
 	}
-	d.confirmed = true
+	if d.confirmed = true; d.adapter.kind.condition() == awaitingTransfer {
+		d.o.Request() // a request does not outlive its epoch
+	}
 	return Guarded(d.adapter.kind.confirm)
 }
 
@@ -172,6 +175,13 @@ const mostReads = 4
 // jump has the application install a checkpoint.
 func (d *Deliverer) jump(to *jump) error {
 	defer d.o.Records.expectHistory(false)
+	if a := d.adapter; a.snapshotOpen() {
+		select {
+		case <-a.released:
+		case <-a.stop:
+			return errors.Join(errUnread, context.Canceled)
+		}
+	}
 	for reads := 1; ; reads++ {
 		err := d.install(*to)
 		if !errors.Is(err, errUnread) || reads == mostReads || d.adapter.interrupted.Load() {
@@ -219,6 +229,7 @@ func (d *Deliverer) checkpoint(due *Due) error {
 		return nil
 	}
 	d.beginCall("Snapshot")
+	d.o.Checkpoints.Prepare(due)
 	defer d.call.Store(nil)
 	var taken app.Snapshot
 	err := Guarded(func() (err error) {

@@ -186,7 +186,7 @@ func (d *durable) install(c *jump) error {
 	}
 	d.skipTo(c.at)
 	p := database.Point{At: c.at, Epoch: max(d.o.Running, c.begins), Time: c.time, Sum: c.sum}
-	if !d.store.MayEqual(p) || d.snapshotOpen() {
+	if !d.store.MayEqual(p) {
 		return d.store.Install(p, c.restore)
 	}
 	return c.restore(func(from io.Reader) error { // the open reader keeps the checkpoint in its store

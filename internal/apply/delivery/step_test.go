@@ -95,6 +95,7 @@ func opener(b []byte) func() (io.ReadCloser, error) {
 }
 
 func (s *stepper) Sketch(*Due, app.Snapshot)                 {}
+func (s *stepper) Prepare(*Due)                              {}
 func (s *stepper) Miss(*Due)                                 {}
 func (s *stepper) After(ordinal uint64) (*Checkpoint, error) { return s.made[ordinal], nil }
 func (s *stepper) Await(bool) <-chan struct{}                { return nil }

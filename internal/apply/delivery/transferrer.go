@@ -21,10 +21,18 @@ type transferrer struct {
 	state atomic.Int32 // a condition
 }
 
-func (*transferrer) traits(int) traits      { return transferTraits }
+func (t *transferrer) traits(int) traits {
+	own := transferTraits
+	own.fatal = t.resumer != nil // like a database, it recovers from a local fault by a restart
+	return own
+}
+
 func (t *transferrer) condition() condition { return condition(t.state.Load()) }
 
 func (t *transferrer) enter(previous *Options) error {
+	if previous == nil && t.o.LostState && t.resumer != nil {
+		return t.confirm() // now, because the next start does not know of the loss
+	}
 	if previous != nil && t.begun && t.condition() == unconfirmed { // the epoch's first checkpoint decides
 		t.o.Records.abandon()
 	}
@@ -47,7 +55,9 @@ func (t *transferrer) confirm() (err error) {
 		t.target.Reset(t.o.Epoch)
 		t.state.Store(int32(current))
 	case t.o.LostState: // the state may be as compromised as the replica was
-		t.reportGap(app.Position{}, app.Position{Ordinal: 1, Index: 1})
+		t.has = app.Position{}
+		t.state.Store(int32(awaitingTransfer))
+		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
 	}
 	return nil
 }

@@ -28,3 +28,11 @@ func (s *State) TakeOwn(own []app.Record) (count int, wrong bool) {
 	}
 	return count, false
 }
+
+// NextSum returns the digest of the stream up to the next ordinal, once f+1 replicas agree on it.
+func (s *State) NextSum() (sum [32]byte, ok bool) {
+	if len(s.stream.certified) == 0 {
+		return sum, false
+	}
+	return s.stream.certified[0].Sum, true
+}

@@ -251,9 +251,8 @@ func (s *Server) position() Position {
 // attach makes o the owner, if nobody else is and the records that it wants are there.
 func (s *Server) attach(o *owner, a Attach) error {
 	// The stream goes on through all epochs since the one in which it began, so records of any of them may be the last.
-	earlier := a.Epoch < s.info.Epoch
-	fresh := a.Way == app.OwnWay && earlier // it is told to discard what it has
-	if a.Cluster != [32]byte{} && a.Cluster != s.info.Cluster || a.Epoch != 0 && earlier && !fresh {
+	earlier := a.Epoch != 0 && a.Epoch < s.info.Epoch
+	if a.Cluster != [32]byte{} && a.Cluster != s.info.Cluster || earlier && a.Way != app.OwnWay {
 		return &Refused{Code: Foreign, Text: fmt.Sprintf(
 			"the application's state is of cluster %x, epoch %d; this is cluster %x, epoch %d: attach it to its own replica",
 			a.Cluster[:4], a.Epoch, s.info.Cluster[:4], s.info.Epoch)}
@@ -280,8 +279,11 @@ func (s *Server) attach(o *owner, a Attach) error {
 			return &Refused{Code: OtherWay, Text: err.Error()}
 		}
 	}
-	if fresh && a.Epoch != 0 {
-		a.After = Position{}
+	// Reset empties the application, so the first record or a Gap must follow it.
+	unused := a.Resume && a.After == Position{} || !a.Resume && s.last == Position{}
+	fresh := a.Way == app.OwnWay && (earlier || a.Epoch == 0 && unused)
+	if fresh {
+		a.Resume, a.After = true, Position{}
 	}
 	before, was := s.skip, s.lost
 	s.skip, o.reset = Position{}, fresh

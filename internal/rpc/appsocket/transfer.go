@@ -142,7 +142,7 @@ func (o *owner) restore(j *jump) error {
 	for mark := Done; mark == Done; {
 		n, err := io.ReadFull(from, buf)
 		switch {
-		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		case err == io.EOF, err == io.ErrUnexpectedEOF: // an error that wraps these is a truncated file
 			mark = Last
 		case err != nil:
 			return s.unable(j, err)

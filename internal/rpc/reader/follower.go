@@ -68,6 +68,9 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	if o.Stateless && app.DatabaseOf(o.App) != nil {
 		return nil, errors.New("an app.Database needs every record, so it cannot be used with Stateless; unset Stateless")
 	}
+	if _, ok := o.App.(app.Resumer); ok && app.WayOf(o.App) == app.OwnWay {
+		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
+	}
 	var err error
 	f.adapter, err = delivery.NewFollowerAdapter(o.App, o.Cluster.ID, o.Log, func() {
 		f.restarted.Store(true)
@@ -232,14 +235,14 @@ func (f *Follower) next() (work func() error) {
 	if c, ok := s.state.Stable(f.Applied()); ok {
 		return func() error { f.stable(c, e); return nil }
 	}
+	if work := f.resumeStored(); work != nil {
+		return work
+	}
 	if f.replaying && len(f.own) == 0 {
 		return f.readJournal
 	}
 	if batch, journalled := f.take(); len(batch) > 0 {
-		version, known := s.versions[batch[0].Epoch]
-		if !known {
-			version, known = f.pastVersion(batch[0].Epoch)
-		}
+		version, known := f.versionAt(batch[0].Epoch)
 		sum := s.state.Progress().Sum
 		if f.o.Stateless {
 			version = 0
@@ -278,9 +281,12 @@ func (f *Follower) next() (work func() error) {
 	return func() error { return f.install(e, c, here) }
 }
 
-// pastVersion returns the application version of an epoch before the follower's first configuration. If a save has
-// failed, the file has a gap. That does not stop an application that only has version 0.
-func (f *Follower) pastVersion(epoch uint32) (version int, known bool) {
+// versionAt returns the application version of an epoch. If a save has failed, the file of past versions has a gap.
+// That does not stop an application that only has version 0. The caller holds the session's lock.
+func (f *Follower) versionAt(epoch uint32) (version int, known bool) {
+	if version, known = f.Session.versions[epoch]; known {
+		return version, true
+	}
 	version, known = f.past.At(epoch, &f.o.Cluster)
 	return version, known || f.o.Cluster.ApplicationVersion == 0 && delivery.CheckVersion(f.o.App, 1, false) != nil
 }

@@ -18,6 +18,49 @@ type resumption struct {
 	replaying bool         // the next records may be in the journal
 	own       []app.Record // read from it, and not yet verified
 	damaged   int          // unreadable checkpoints in a row
+	probe     probe
+}
+
+// probe is the state of the one attempt to continue a database that is older than the newest checkpoint.
+type probe int
+
+const (
+	probeUntried probe = iota
+	probeAsking        // for the digest at the database's position
+	probeOver
+)
+
+// resumeStored continues at the position of the application's database, if f+1 replicas confirm its digest. Otherwise
+// the follower installs a checkpoint. It returns the work for the application, if any. The caller holds the session's
+// lock.
+func (f *Follower) resumeStored() (work func() error) {
+	state, stored := f.Session.state, f.adapter.Stored()
+	newest, lacks := state.Lacks()
+	sum, certified := state.NextSum()
+	switch {
+	case f.probe == probeUntried && lacks:
+		f.probe = probeOver
+		usable := stored.Sum != [32]byte{} && stored.At.Ordinal < newest.Ordinal
+		for epoch := stored.Epoch; usable && epoch <= f.epoch.cluster.Epoch; epoch++ {
+			_, usable = f.versionAt(epoch)
+		}
+		if usable && state.Jump(follower.Checkpoint{Ordinal: stored.At.Ordinal - 1}) {
+			f.probe = probeAsking
+			state.Replay(true) // ask for digests only
+		}
+	case f.probe == probeAsking && (lacks || certified):
+		f.probe = probeOver
+		state.Replay(false)
+		state.Rewind()
+		c := follower.Checkpoint{Ordinal: stored.At.Ordinal, Records: stored.At.Index, Sum: stored.Sum}
+		if sum == stored.Sum && state.Jump(c) {
+			return func() error {
+				defer f.has(c.Ordinal, c.Sum)
+				return f.adapter.Install(delivery.Position{}, c, stored.Epoch, 0, nil)
+			}
+		}
+	}
+	return nil
 }
 
 // install continues after a checkpoint that was named in an epoch; here is nil if the application needs no state.

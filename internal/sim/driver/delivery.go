@@ -62,6 +62,9 @@ func (r *Driver) Attach(a *Application) {
 	a.Deliverer = delivery.New(a.Deliverer.Adapter(), o)
 }
 
+// Prepare implements delivery.Checkpoints. The driver releases each snapshot at once.
+func (*Driver) Prepare(*delivery.Due) {}
+
 // deliver records executed ordinals. Unless the application is slow, it takes them one at a time, so that the checkers
 // see its state after each.
 func (r *Driver) deliver(all []effect.Delivery) {
