@@ -109,7 +109,7 @@ func records(t *testing.T) (all []app.Record, b bytes.Buffer) {
 
 func newHistory(t *testing.T) *history.File {
 	t.Helper()
-	f, err := history.Create(history.Options{Path: t.TempDir() + "/history"})
+	f, err := history.Open(history.Options{Path: t.TempDir() + "/history"})
 	if err != nil {
 		t.Fatal(err)
 	}

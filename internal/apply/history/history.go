@@ -3,6 +3,7 @@
 //
 // A history is a head with its version, and the records in the canonical form that the digest of the stream is computed
 // over. It has no checksums of its own: that digest, which a quorum of replicas vouches for, shows whether it is right.
+// Checkpoints contain this format. A File stores the records of the running epoch more compactly, with checksums.
 package history
 
 import (
@@ -52,7 +53,7 @@ type Reader struct {
 // NewReader reads a history from the beginning.
 func NewReader(from io.Reader) *Reader { return &Reader{from: bufio.NewReaderSize(from, bufferSize)} }
 
-// Bytes is how many have been read.
+// Bytes is the size of the records that have been read, counted as by File.Size.
 func (r *Reader) Bytes() int64 { return r.bytes }
 
 // Before is the number of records of the ordinal before the first, once a record has been read; 0 in a whole history.
@@ -73,7 +74,7 @@ func (r *Reader) Next() (next app.Record, err error) {
 		return next, torn(err, io.ErrUnexpectedEOF)
 	}
 	next = parse(b[:])
-	if r.bytes += recordSize; isMark(&next) {
+	if isMark(&next) {
 		r.before = max(r.before, next.Index)
 		return next, nil
 	}
@@ -88,7 +89,7 @@ func (r *Reader) Next() (next app.Record, err error) {
 		next.Payload = payload.Bytes()
 	}
 	r.last = next.Position()
-	r.bytes += int64(len(next.Payload))
+	r.bytes += sizeOf(&next)
 	return next, nil
 }
 
@@ -117,7 +118,7 @@ func (r *Reader) begin() error {
 		return fmt.Errorf("%w: it has version %d and this program reads version %d; use a newer version of Prime",
 			ErrVersion, version, Version)
 	}
-	r.begun, r.bytes = true, int64(headSize)
+	r.begun = true
 	return nil
 }
 
@@ -196,49 +197,48 @@ func Sum(from io.Reader, last uint64) ([32]byte, error) {
 // of the stream on. version is which version of the application the last part is for, and sum the digest of the stream
 // up to the last record: ErrDamaged if they have another.
 func Join(to io.Writer, version int, sum [32]byte, parts ...io.Reader) (int64, error) {
-	out := bufio.NewWriterSize(to, bufferSize)
-	n, err := out.Write(head())
-	written := int64(n)
-	if err != nil {
-		return written, err
-	}
+	return io.Copy(to, joined(version, sum, parts))
+}
+
+// joined is the history that Join writes.
+func joined(version int, sum [32]byte, parts []io.Reader) io.Reader {
 	var (
-		chain app.Chain
-		b     []byte
-		last  int
+		chain  app.Chain
+		r      *Reader
+		last   app.Position
+		marked int // version of the last mark
 	)
-	for i, part := range parts {
-		r := NewReader(part)
-		if i == len(parts)-1 && version != last {
-			b = mark(version).AppendCanonical(b[:0])
-			n, err := out.Write(b)
-			if written += int64(n); err != nil {
-				return written, err
+	return &pieces{piece: head(), next: func(b []byte) ([]byte, error) {
+		for len(parts) > 0 {
+			if len(b) >= bufferSize {
+				return b, nil
 			}
-		}
-		for {
+			if r == nil {
+				if r = NewReader(parts[0]); len(parts) == 1 && version != marked {
+					b = mark(version).AppendCanonical(b)
+				}
+			}
 			next, err := r.Next()
-			if errors.Is(err, io.EOF) {
-				break
-			}
-			if err != nil {
-				return written, err
-			}
-			if isMark(&next) {
-				last = int(next.Seq)
-			} else {
+			switch {
+			case errors.Is(err, io.EOF):
+				r, parts = nil, parts[1:]
+				continue
+			case err != nil:
+				return nil, err
+			case isMark(&next):
+				marked = int(next.Seq)
+			case !Follows(last, next.Position()):
+				return nil, fmt.Errorf("%w: record %s comes after %s", ErrDamaged, next.Position(), last)
+			default:
+				last = next.Position()
 				chain.Add(next)
 			}
-			b = next.AppendCanonical(b[:0])
-			n, err := out.Write(b)
-			if written += int64(n); err != nil {
-				return written, err
-			}
+			b = next.AppendCanonical(b)
 		}
-	}
-	if chain.Sum != sum {
-		return written, fmt.Errorf("%w: its records have the digest %x, but the stream has %x", ErrDamaged,
-			chain.Sum[:8], sum[:8])
-	}
-	return written, out.Flush()
+		if chain.Sum != sum {
+			return nil, fmt.Errorf("%w: its records have the digest %x, but the stream has %x", ErrDamaged,
+				chain.Sum[:8], sum[:8])
+		}
+		return b, io.EOF
+	}}
 }

@@ -9,10 +9,9 @@ import (
 	"reflect"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/storage"
+	"pgregory.net/rapid"
 )
 
 // stream draws so many ordinals after one, and their digest with those before.
@@ -50,7 +49,7 @@ func TestHistoryOfEpochs(t *testing.T) {
 			if len(all) > 0 {
 				base = all[len(all)-1].Ordinal
 			}
-			f, err := Create(Options{Path: path})
+			f, err := Open(Options{Path: path})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -119,7 +118,7 @@ func read(text []byte, after app.Position) (all []app.Record, err error) {
 // TestHistoryIsLimited: a history takes no more than its limit, with what earlier epochs have of it.
 func TestHistoryIsLimited(t *testing.T) {
 	t.Parallel()
-	f, err := Create(Options{Path: filepath.Join(t.TempDir(), "history"), MaxBytes: 1000})
+	f, err := Open(Options{Path: filepath.Join(t.TempDir(), "history"), MaxBytes: 1000})
 	if err != nil {
 		t.Fatal(err)
 	}

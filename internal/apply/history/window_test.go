@@ -6,9 +6,8 @@ import (
 	"io"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	"github.com/primebft/prime/app"
+	"pgregory.net/rapid"
 )
 
 func bytesOf(t *rapid.T, w *Window) []byte {
@@ -56,6 +55,7 @@ func TestWindowIsBounded(t *testing.T) {
 			if !single.Complete() {
 				continue
 			}
+			file.Follow(batch[0].Ordinal-1, 0)
 			_ = file.Add(batch)
 			part, _ := file.Records()
 			var all bytes.Buffer

@@ -224,7 +224,7 @@ func (h *Host) executed(d *effect.Delivery) {
 		h.out.Abandoned = h.scheduler.jump(d.Ordinal)
 		h.journal.unkept(h.out.Abandoned)
 		h.journal.jumped(d.Ordinal)
-		if h.journal.keeps() {
+		if h.journal != nil {
 			h.image(d.Ordinal)
 			h.journal.kept(d.Ordinal)
 		}

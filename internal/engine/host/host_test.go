@@ -47,7 +47,7 @@ func newHostEvery(t *testing.T, g group.Group, number int, most int64, ordinals 
 				CheckpointOrdinals: ordinals},
 			Timing: core.Timing{Retransmit: time.Second, Fetch: 20 * time.Millisecond},
 		},
-		Log: &Log{MaxBytes: most, Keeps: true, Usable: func(uint64) bool { return true }},
+		Log: &Log{MaxBytes: most, Usable: func(uint64) bool { return true }},
 	})
 	if err != nil {
 		t.Fatal(err)

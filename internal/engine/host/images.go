@@ -52,7 +52,7 @@ const mostReady = 16
 // written, and not before there are as many inputs as the last one had bytes, so that images are at most half of what
 // is written.
 func (j *journal) wantsImage() bool {
-	if !j.keeps() {
+	if j == nil {
 		return false
 	}
 	m := &j.images
@@ -64,7 +64,7 @@ func (j *journal) wantsImage() bool {
 func (h *Host) image(ordinal uint64) {
 	j := h.journal
 	m := &j.images
-	if executed, _, _ := h.core.Progress(); m.taken != nil || m.useless || executed != ordinal {
+	if executed, _, _ := h.core.Progress(); m.taken != nil || m.useless || j.staysWhole() || executed != ordinal {
 		return
 	}
 	var jobs []effect.Job
@@ -90,7 +90,7 @@ func (h *Host) image(ordinal uint64) {
 
 // refers reports whether images name the large requests that the log has instead of having them again. Release 1 does
 // not know such images.
-func (j *journal) refers() bool { return j.keeps() && feature.ImageReferences.In(j.rules.Number) }
+func (j *journal) refers() bool { return feature.ImageReferences.In(j.rules.Number) }
 
 // back is how many bytes of the log before an image may be needed because the image names what is in them. With
 // four times its size the whole history of a busy replica is there. A log without room becomes as short as it can.
@@ -161,7 +161,7 @@ func (j *journal) choose() {
 
 // kept says that the checkpoint of an ordinal is on disk.
 func (j *journal) kept(ordinal uint64) {
-	if !j.keeps() {
+	if j == nil {
 		return
 	}
 	m := &j.images

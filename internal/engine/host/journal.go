@@ -30,10 +30,11 @@ const (
 // Log is how the log of a durable replica is kept.
 type Log struct {
 	MaxBytes int64 // at which the replica stops; 0: there is no limit
-	// Keeps says that an application that starts anew comes to the state of the one before, so that the log may begin
-	// with an image of the core. Usable reports whether it can go on from the checkpoint of an ordinal.
-	Keeps  bool
+	// Usable reports whether the application's state at an ordinal is durable, so that the log may begin there.
 	Usable func(ordinal uint64) bool
+	// WholeBytes, unless 0, makes a log that has never been truncated replay from its first record, and take no image
+	// until it has this size. It must be at most a quarter of MaxBytes.
+	WholeBytes int64
 	// Start is where the replica starts in the log. Shared.OpenLog sets it.
 	Start wal.Start
 	// StandardFrom is the number of the first record that follows the standard execution rule. An earlier release wrote
@@ -136,14 +137,14 @@ func newJournal(cfg *assembly) *journal {
 		began: wal.Began{Behaviour: cfg.Rules.Behaviour, Wall: c.Wall, Seed: c.Seed, Limits: c.Limits, Timing: c.Timing},
 	}
 	j.early.alone = c.Group.N() == 1
-	if j.keeps() && j.log.MaxBytes > 0 {
+	if j.log.MaxBytes > 0 {
 		j.shares.most = share(j.log.MaxBytes, c.Group.F())
 	}
 	return j
 }
 
-// keeps reports whether the log may begin with an image of the core.
-func (j *journal) keeps() bool { return j != nil && j.log.Keeps }
+// staysWhole reports whether Log.WholeBytes still defers the first image.
+func (j *journal) staysWhole() bool { return j.extent.First <= 1 && j.length < j.log.WholeBytes }
 
 // wants notes what the core wants to say to its own replica too, until that comes back signed.
 func (j *journal) wants(sends []effect.Send) {

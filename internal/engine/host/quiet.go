@@ -22,11 +22,11 @@ const (
 // relieve begins such a checkpoint if it is time to.
 func (h *Host) relieve() {
 	j := h.journal
-	if !j.keeps() || j.log.MaxBytes == 0 || j.failed != nil || h.scheduler.making != 0 || h.end.Cut != 0 {
+	if j == nil || j.log.MaxBytes == 0 || j.failed != nil || h.scheduler.making != 0 || h.end.Cut != 0 {
 		return
 	}
 	m := &j.images
-	if m.useless || m.taken != nil || m.newest != (whole{}) || h.unconfirmed() {
+	if m.useless || j.staysWhole() || m.taken != nil || m.newest != (whole{}) || h.unconfirmed() {
 		return
 	}
 	if m.since < max(quietLeast, 2*m.size, j.log.MaxBytes/quietShare) && !j.triesAgain(h.now) {
@@ -69,7 +69,7 @@ const (
 // lacksRoom reports whether the log has less room than a part of what it may have, or than a few images: one at least
 // has to fit in. Only half of the log is kept for that.
 func (j *journal) lacksRoom(part, images int64) bool {
-	if !j.keeps() || j.log.MaxBytes == 0 {
+	if j == nil || j.log.MaxBytes == 0 {
 		return false
 	}
 	most := j.log.MaxBytes

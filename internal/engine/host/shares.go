@@ -11,7 +11,7 @@ import (
 // Once the log is half full, a peer that has brought more than its share since the beginning of what is still needed is
 // not listened to, until the log is shortened. f shares are less than the half that such a peer could fill before.
 type shares struct {
-	most   int64                    // a peer's share in bytes; 0: no limit, because the log is never shortened
+	most   int64                    // a peer's share in bytes; 0: no limit
 	total  [group.MaxReplicas]int64 // bytes of messages that each peer has brought
 	before [group.MaxReplicas]int64 // of these, what is before the image that the log begins with
 	said   group.Set                // people have been told of these

@@ -93,6 +93,9 @@ const (
 	CheckpointSchedule Feature = 7
 	// PredecessorDigests: a reconfiguration names the digest of its predecessor.
 	PredecessorDigests Feature = 7
+	// PromptTruncation: the log of an application without snapshots is truncated like any other. Earlier releases cannot
+	// open such a log, so under their versions it stays whole up to a quarter of its limit.
+	PromptTruncation Feature = 7
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

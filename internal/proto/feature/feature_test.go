@@ -20,7 +20,7 @@ func TestVersions(t *testing.T) {
 		5: {feature.EarlyVotes},
 		6: {feature.CheckpointContent, feature.TransfersAtTimeZero, feature.SequencedReports, feature.OneExecutionRule,
 			feature.RequestedCheckpoints, feature.LateVotes},
-		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests},
+		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests, feature.PromptTruncation},
 	} {
 		for i, f := range features {
 			if f.Since() != since || f.In(0) || f.In(since-1) || !f.In(since) || !f.In(feature.Newest) {

@@ -49,6 +49,7 @@ func (s *Service) After(ordinal uint64) (*delivery.Checkpoint, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.attachHistory(c)
 	wrong := c.Open != nil && s.o.Trust.Wrong(ordinal)
 	s.step(func(k *keeper.Keeper) {
 		c.Wrong, s.stats.Restored = !k.Install(ordinal) && wrong, ordinal

@@ -128,6 +128,9 @@ func (s *Service) Run() {
 	var workers sync.WaitGroup
 	workers.Go(func() { s.agent.Run(s.ctx) })
 	workers.Go(s.runFetcher)
+	if s.durable() {
+		workers.Go(s.removeOldHistories)
+	}
 	s.runWriter()
 	workers.Wait()
 	s.agent.Passed(math.MaxUint64) // closes the files of an unfinished transfer
@@ -191,6 +194,7 @@ func (s *Service) Known(t transfer.Target) { s.step(func(k *keeper.Keeper) { k.L
 
 // Tick takes the application's last ordinal, once a second.
 func (s *Service) Tick(h *host.Host, now clock.Instant, applied uint64) {
+	s.watchHistory()
 	var missed uint64
 	s.step(func(k *keeper.Keeper) {
 		if missed = k.Applied(applied); missed != 0 {

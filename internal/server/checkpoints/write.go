@@ -119,6 +119,9 @@ func (s *Service) pins() []uint64 {
 	served := s.agent.InUse()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.history != nil {
+		s.keeper.KeepBase(s.history.Base())
+	}
 	return s.keeper.Pins(served)
 }
 
@@ -167,6 +170,9 @@ func (s *Service) writeCheckpoint(w *write) (m merkle.Manifest, err error) {
 	ordinal := w.due.State.Ordinal
 	if s.o.Trust.Wrong(ordinal) { // the replica voted for another digest before its restart
 		return m, errOlder
+	}
+	if err := s.syncHistory(); err != nil {
+		return m, err
 	}
 	if before, err := s.store.Get(ordinal); err == nil {
 		return before.Manifest(), nil

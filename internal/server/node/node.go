@@ -276,7 +276,7 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 	}
 	var past *past
 	if n.durable() {
-		l.Log = &host.Log{MaxBytes: int64(n.cfg.Node.Storage.MaxBytes), Keeps: n.outlives(a), Usable: n.checkpoints.Usable}
+		l.Log = n.checkpoints.LogOptions()
 		if past, err = n.openLog(l, signer, o); err != nil {
 			return err
 		}
@@ -300,7 +300,7 @@ func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, s
 		}, Ready: n.executed.ready, Progress: n.loop.nudge, Missed: n.missed,
 		Request: n.RequestTransfer, Asks: n.asks, Replaying: n.loop.restoring.Load, Broke: n.broke, Crash: n.defective,
 		Wrong: n.trust.Wrong(from), History: n.checkpoints.History(),
-		Later: n.epoch > n.first && n.plan.Role != membership.Silent,
+		Later: from > 0 || n.epoch > n.first && n.plan.Role != membership.Silent,
 		Rules: n.cfg.Cluster.Rules, Admits: n.usage.admits, Uses: n.usage.uses,
 		Cluster: n.cfg.Cluster.ID, LostState: n.plan.Blank || !n.durable(),
 		Group: n.keyring.Group(), Connected: n.Connected,

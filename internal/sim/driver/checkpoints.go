@@ -8,15 +8,18 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/keeper"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
+	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
@@ -61,16 +64,54 @@ func (s *CheckpointStore) put(c *Checkpoint) {
 
 func (s *CheckpointStore) Remove(which func(*Checkpoint) bool) { *s = slices.DeleteFunc(*s, which) }
 
-// transfers is a replica's checkpoints: stored, being written, and being fetched.
-type transfers struct {
-	store *CheckpointStore
-	// Retain is how many checkpoints the store keeps, unless more are needed. With 0 it keeps the stable one and all
-	// later ones.
-	Retain int
-	making []*Checkpoint
-	stable uint64         // ordinal of the newest stable checkpoint
-	Lacks  *effect.Stable // the one that is being fetched; nil if none is
+// retain applies one of the real store's retention rules.
+func (s *CheckpointStore) retain(rule func([]uint64, uint64, []uint64) []uint64, k *keeper.Keeper) {
+	stored := make([]uint64, len(*s))
+	for i, c := range *s {
+		stored[i] = c.Ordinal
+	}
+	gone := rule(stored, k.Stable().Ordinal, k.Pins(nil))
+	s.Remove(func(c *Checkpoint) bool { return slices.Contains(gone, c.Ordinal) })
 }
+
+// transfers is to a simulated replica what package checkpoints is to a real one: it carries out the decisions of the
+// production keeper.
+type transfers struct {
+	store    *CheckpointStore
+	keeper   keeper.Keeper
+	Lacks    *effect.Stable       // the checkpoint that is being fetched; nil if none is
+	fetching bool                 // an attempt is scheduled
+	arrived  *delivery.Checkpoint // for the application
+	tickAt   clock.Instant
+}
+
+// runKeeper gives the keeper an output of the host, and does what is due. The keeper's deadline needs no timer, because
+// a replica takes a step at least once a second.
+func (r *Driver) runKeeper(out *host.Output) {
+	now := r.env.Now()
+	if r.keeper.Handle(r.Host, out); out.Stable != nil {
+		r.store.retain(snapshot.Obsolete, &r.keeper)
+		r.wakeAwaitingApp()
+	}
+	if now >= r.tickAt {
+		r.tickAt = now.Add(time.Second)
+		if missed := r.keeper.Applied(r.App.Deliverer.Standing().Ordinal); missed != 0 {
+			r.reportMissed(missed)
+		}
+	}
+	switch work := r.keeper.Flush(now); {
+	case work.Cancel:
+		r.Lacks = nil
+	case work.Fetch.Ordinal != 0:
+		if r.Lacks = (&effect.Stable{Ordinal: work.Fetch.Ordinal, Digest: work.Fetch.Digest}); !r.fetching {
+			r.fetching = true
+			r.later(Task{Kind: kernel.Fetched}, r.fetch)
+		}
+	}
+}
+
+// Prepare implements delivery.Checkpoints.
+func (r *Driver) Prepare(d *delivery.Due) { r.keeper.Reach(d.State.Ordinal) }
 
 // Make implements delivery.Checkpoints.
 func (r *Driver) Make(d *delivery.Due, s app.Snapshot) {
@@ -90,91 +131,68 @@ func (r *Driver) Make(d *delivery.Due, s app.Snapshot) {
 	head := binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(nil, d.Delivered), d.Records)
 	head = append(head, byte(c.stream.Content))
 	c.Digest = sha256.Sum256(slices.Concat(head, d.Digest[:], c.state, c.snapshot))
-	r.making = append(r.making, c)
-	r.later(Task{Kind: kernel.Checkpointed}, func() { r.finish(c.Ordinal) })
+	if r.keeper.Reach(c.Ordinal) {
+		r.later(Task{Kind: kernel.Checkpointed}, func() { r.finish(c) })
+	}
 }
 
-// finish ends the writing of a checkpoint, unless that was abandoned.
-func (r *Driver) finish(ordinal uint64) {
-	i := slices.IndexFunc(r.making, func(c *Checkpoint) bool { return c.Ordinal == ordinal })
-	if i < 0 {
+// finish ends the writing of a checkpoint.
+func (r *Driver) finish(c *Checkpoint) {
+	if r.keeper.Superseded(c.Ordinal) || len(*r.store) > 0 && c.Ordinal != r.keeper.Wanted() &&
+		c.Ordinal < (*r.store)[len(*r.store)-1].Ordinal { // the task of a later one has ended first
 		return
 	}
-	c := r.making[i]
-	if r.making = slices.Delete(r.making, i, i+1); !r.env.Completes(c) {
-		r.env.Step(func(now clock.Instant) { r.Host.CheckpointFailed(now, ordinal) })
+	if r.keeper.EndWrite(c.Ordinal); !r.env.Completes(c) || r.App.History != nil && r.App.History.Sync() != nil {
+		r.env.Step(func(now clock.Instant) { r.Host.CheckpointFailed(now, c.Ordinal) })
 		return
 	}
-	r.keep(c)
-	r.env.Step(func(now clock.Instant) { r.Host.CheckpointWritten(now, ordinal, c.Digest) })
+	r.store.retain(snapshot.Surplus, &r.keeper)
+	r.store.put(c)
+	r.env.Step(func(now clock.Instant) { r.Host.CheckpointWritten(now, c.Ordinal, c.Digest) })
 }
 
-// Abandon cancels the writing of a checkpoint. The host allows that, but does not require it.
-func (r *Driver) Abandon(ordinal uint64) {
-	r.making = slices.DeleteFunc(r.making, func(c *Checkpoint) bool { return c.Ordinal == ordinal })
-}
-
-// keep stores a checkpoint, and removes the oldest of those beyond retain.
-func (r *Driver) keep(c *Checkpoint) {
-	if r.store.put(c); r.Retain == 0 {
-		return
-	}
-	needed, extra := append(r.Host.Needed(), r.stable), len(*r.store)-r.Retain
-	if c.Ordinal > r.App.Records.Position().Ordinal { // the replica is about to install it
-		needed = append(needed, c.Ordinal)
-	}
-	r.store.Remove(func(old *Checkpoint) bool {
-		if extra <= 0 || slices.Contains(needed, old.Ordinal) {
-			return false
-		}
-		extra--
-		return true
-	})
-}
-
-// settle notes a stable checkpoint, if there is one, and removes older ones that a restart does not need.
-func (r *Driver) settle(s *effect.Stable) {
-	if s == nil {
-		return
-	}
-	if r.stable = s.Ordinal; r.Retain == 0 {
-		needed := r.Host.Needed()
-		r.store.Remove(func(c *Checkpoint) bool { return c.Ordinal < s.Ordinal && !slices.Contains(needed, c.Ordinal) })
-	}
-}
-
-// lack begins to fetch the checkpoint that the core needs, if it needs one.
-func (r *Driver) lack(s *effect.Stable) {
-	if s == nil {
-		return
-	}
-	if r.Lacks == nil {
-		r.later(Task{Kind: kernel.Fetched}, r.fetch)
-	}
-	r.Lacks = s
-}
-
-// fetch ends one attempt to get that checkpoint from a peer.
+// fetch ends one attempt to get a checkpoint from a peer.
 func (r *Driver) fetch() {
-	c, retry := r.env.Source(r.Lacks)
-	if retry {
-		r.later(Task{Kind: kernel.Fetched, retry: true}, r.fetch)
+	if r.fetching = false; r.Lacks == nil {
 		return
 	}
-	if r.Lacks = nil; c != nil {
-		r.Install(c)
+	c := r.store.Match(r.Lacks.Ordinal, r.Lacks.Digest)
+	if c == nil {
+		c, r.fetching = r.env.Source(r.Lacks)
+	}
+	if r.fetching {
+		r.later(Task{Kind: kernel.Fetched, retry: true}, r.fetch)
+	} else if r.Lacks = nil; c != nil {
+		r.fetched(c)
 	}
 }
 
-// Install stores a checkpoint and gives its state to the host.
+// Install gives the core its first state.
 func (r *Driver) Install(c *Checkpoint) {
+	r.keeper.Join(c.target())
+	r.fetched(c)
+}
+
+func (c *Checkpoint) target() transfer.Target {
+	return transfer.Target{Ordinal: c.Ordinal, Digest: c.Digest}
+}
+
+// fetched stores a checkpoint and passes it to its consumers.
+func (r *Driver) fetched(c *Checkpoint) {
 	state, err := r.parse(c)
 	if err != nil {
 		r.env.Fail("%s cannot read the state of ordinal %d: %v", r.ID, c.Ordinal, err)
 		return
 	}
-	r.keep(c)
-	r.env.Step(func(now clock.Instant) { r.Host.Fetched(now, state, c.Digest) })
+	r.store.put(c)
+	forCore, forApplication := r.keeper.Fetched(c.target())
+	if forApplication {
+		r.arrived = r.read(c)
+		r.wakeAwaitingApp()
+	}
+	if forCore {
+		r.env.Step(func(now clock.Instant) { r.Host.Fetched(now, state, c.Digest) })
+	}
 }
 
 // parse reads the core's state from a checkpoint. After a forced reconfiguration the first one is of the epoch before.
@@ -196,18 +214,51 @@ func (r *Driver) After(ordinal uint64) (*delivery.Checkpoint, error) {
 	if c == nil {
 		return nil, fmt.Errorf("the checkpoint of ordinal %d is not on the disk", ordinal)
 	}
-	stream := c.stream
-	after := &delivery.Checkpoint{Due: &stream}
-	if c.snapshot != nil {
-		after.Open = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(c.snapshot)), nil }
+	after := r.read(c)
+	if r.keeper.Install(ordinal); after.Open == nil {
+		r.keeper.Return(ordinal)
+	}
+	if h := r.App.History; h != nil && h.Covers(ordinal) {
+		after.Due.Content = delivery.History
+		after.Open = func() (io.ReadCloser, error) {
+			return io.NopCloser(h.Through(ordinal, r.Setup.Cluster.ApplicationVersion, c.stream.Digest)), nil
+		}
+	} else {
+		r.App.jumped = true
 	}
 	return after, nil
 }
 
+// read returns a checkpoint for the application. It must still be stored when that opens it.
+func (r *Driver) read(c *Checkpoint) *delivery.Checkpoint {
+	stream := c.stream
+	if c.snapshot == nil {
+		return &delivery.Checkpoint{Due: &stream}
+	}
+	return &delivery.Checkpoint{Due: &stream, Open: func() (io.ReadCloser, error) {
+		if !r.store.Has(c.Ordinal) {
+			r.env.Fail("%s has removed the checkpoint of ordinal %d before its application has read it", r.ID, c.Ordinal)
+		}
+		r.keeper.Return(c.Ordinal) // reading takes no time
+		return io.NopCloser(bytes.NewReader(c.snapshot)), nil
+	}}
+}
+
+// usable implements host.Log.Usable.
+func (r *Driver) usable(ordinal uint64) bool {
+	return r.store.Has(ordinal) && (r.App.History == nil || r.App.History.Covers(ordinal))
+}
+
 // Miss implements delivery.Checkpoints.
 func (r *Driver) Miss(d *delivery.Due) {
+	if r.keeper.EndWrite(d.State.Ordinal) {
+		r.reportMissed(d.State.Ordinal)
+	}
+}
+
+func (r *Driver) reportMissed(ordinal uint64) {
 	r.later(Task{Kind: kernel.Checkpointed}, func() {
-		r.env.Step(func(now clock.Instant) { r.Host.CheckpointFailed(now, d.State.Ordinal) })
+		r.env.Step(func(now clock.Instant) { r.Host.CheckpointFailed(now, ordinal) })
 	})
 }
 
@@ -216,20 +267,23 @@ func (r *Driver) Sketch(*delivery.Due, app.Snapshot) {
 	r.env.Fail("%s writes its state in advance of a checkpoint without being asked to", r.ID)
 }
 
-// Await implements delivery.Checkpoints. A simulated application never lags by as much as its queue holds, so it never
-// waits for a checkpoint of its own.
+// Await implements delivery.Checkpoints.
 func (r *Driver) Await(is bool) <-chan struct{} {
-	if is && !r.byzantine {
+	if is && !r.byzantine && !r.App.Slow {
 		r.env.Fail("the application of %s has lost its position in the stream", r.ID)
 	}
+	r.keeper.Withdraw(keeper.Application)
+	r.arrived, r.App.awaits = nil, is
 	return nil
 }
 
 // Awaited implements delivery.Checkpoints.
-func (*Driver) Awaited() (transfer.Target, *delivery.Checkpoint) { return transfer.Target{}, nil }
+func (r *Driver) Awaited() (transfer.Target, *delivery.Checkpoint) {
+	return r.keeper.Stable(), r.arrived
+}
 
 // Fetch implements delivery.Checkpoints.
-func (*Driver) Fetch(transfer.Target) {}
+func (r *Driver) Fetch(t transfer.Target) { r.keeper.Request(keeper.Application, t) }
 
 // Lend implements delivery.Checkpoints.
-func (*Driver) Lend(*delivery.Checkpoint) {}
+func (r *Driver) Lend(c *delivery.Checkpoint) { r.keeper.Lend(c.Due.State.Ordinal) }

@@ -6,6 +6,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
@@ -21,11 +22,13 @@ type Application struct {
 	Replies   *reply.Store
 	Records   *delivery.Records
 	Deliverer *delivery.Deliverer
+	History   *history.File // of a durable replica whose application has no snapshots
 	clock     delivery.ManualClock
 	executed  []effect.Delivery // that the deliverer has not taken yet
 	Slow      bool              // it takes its records in a task of its own, and so several ordinals at once
 	busy      bool              // that task is scheduled
-	jumped    bool              // the stream has continued after a checkpoint
+	awaits    bool              // it waits for a checkpoint
+	jumped    bool              // the stream has skipped records
 	Failed    bool              // the application is not called any more
 }
 
@@ -42,7 +45,7 @@ func (r *Driver) Attach(a *Application) {
 	o := delivery.Options{
 		Self: r.ID, Epoch: kernel.FirstEpoch, Running: c.Epoch, Version: c.ApplicationVersion, Rules: c.Rules,
 		Later: c.Epoch > kernel.FirstEpoch, Records: a.Records, Replies: a.Replies, Checkpoints: r, Clock: &a.clock,
-		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler),
+		Cluster: c.ID, Group: group.MustNew(c.F, c.K), Log: slog.New(slog.DiscardHandler), History: a.History,
 		Take: func([]effect.Delivery) (all []effect.Delivery) {
 			all, a.executed = a.executed, nil
 			return all
@@ -62,26 +65,45 @@ func (r *Driver) Attach(a *Application) {
 	a.Deliverer = delivery.New(a.Deliverer.Adapter(), o)
 }
 
-// Prepare implements delivery.Checkpoints. The driver releases each snapshot at once.
-func (*Driver) Prepare(*delivery.Due) {}
-
 // deliver records executed ordinals. Unless the application is slow, it takes them one at a time, so that the checkers
 // see its state after each.
 func (r *Driver) deliver(all []effect.Delivery) {
 	a := r.App
 	for i := range all {
-		a.executed, a.jumped = all[i:i+1], a.jumped || all[i].Jump != nil
+		r.keeper.Executed(r.Host, &all[i])
+		a.executed = all[i : i+1]
 		for a.Deliverer.RecordStep() == delivery.Advanced {
 		}
-		switch {
-		case !a.Slow:
+		if a.Slow {
+			r.scheduleApp()
+		} else {
 			r.runApp()
-		case !a.busy:
-			a.busy = true
-			r.later(Task{Kind: kernel.Applied}, r.runApp)
 		}
 		r.env.Delivered(&all[i])
 	}
+}
+
+func (r *Driver) scheduleApp() {
+	if !r.App.busy {
+		r.App.busy = true
+		r.later(Task{Kind: kernel.Applied}, r.runApp)
+	}
+}
+
+func (r *Driver) wakeAwaitingApp() {
+	if r.App.awaits {
+		r.scheduleApp()
+	}
+}
+
+// KeepHistory gives the application a history if it needs one. previous is that of the process before, or nil.
+func (a *Application) KeepHistory(version int, previous *Application) (err error) {
+	if previous != nil && previous.History != nil {
+		a.History, err = previous.History.AfterPowerLoss()
+	} else if !delivery.Outlives(a.app, version) {
+		a.History = history.InMemory(0)
+	}
+	return err
 }
 
 // runApp lets the application take all records and checkpoints that wait for it.

@@ -30,7 +30,7 @@ type Scenario interface {
 	Checker
 	// Send transmits messages. signed has the envelope of each.
 	Send(sends []effect.Send, signed []*wire.Envelope)
-	// Source returns a peer's copy of a checkpoint. If there is none, retry says whether to ask again.
+	// Source returns a peer's copy of a checkpoint. If there is none, the transfer fails unless retry is true.
 	Source(lacks *effect.Stable) (c *Checkpoint, retry bool)
 }
 
@@ -176,8 +176,7 @@ func (r *Driver) Apply(input func(now clock.Instant)) {
 	if out.Write != nil {
 		r.write(out.Write)
 	}
-	r.settle(out.Stable)
-	r.lack(out.Lacks)
+	r.runKeeper(&out)
 }
 
 // Sign returns the envelope of each message. New messages are signed as one batch.

@@ -1,13 +1,13 @@
 package driver
 
 import (
-	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/wal"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sim/kernel"
+	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -30,7 +30,7 @@ func (r *Driver) Open(dir string, o file.Options, log host.Log, used bool) (repl
 	if err != nil {
 		return false, err
 	}
-	log.Keeps, log.Usable = delivery.Outlives(r.App.app, r.Setup.Cluster.ApplicationVersion), r.store.Has
+	log.Usable = r.usable
 	settings := r.Settings
 	settings.Log, settings.Wall = &log, r.wall()
 	if replay, err = r.Setup.Shared.OpenLog(opened, settings, used); err != nil {
@@ -50,13 +50,14 @@ func (r *Driver) Replay() (err error) {
 			return err
 		}
 		r.deliver(out.Deliver)
-		r.settle(out.Stable)
+		if s := out.Stable; s != nil {
+			r.keeper.Learn(transfer.Target{Ordinal: s.Ordinal, Digest: s.Digest})
+		}
 		return nil
 	})
 	if r.replaying = false; err != nil {
 		return err
 	}
-	r.stable = max(r.stable, r.Host.Core().Status().Stable)
 	r.App.Deliverer.RecordStep() // reports a checkpoint that the stream still lacks
 	return nil
 }

@@ -81,9 +81,6 @@ func (t *term) settled(stable *effect.Stable) {
 }
 
 func (t *term) Source(lacks *effect.Stable) (c *driver.Checkpoint, retry bool) {
-	if lacks.Ordinal <= t.site.app.Ordinal && t.Host.Ending().Cut == 0 {
-		return nil, false
-	}
 	if c = t.find(lacks.Ordinal, lacks.Digest); c != nil {
 		t.world.report.States++
 	}

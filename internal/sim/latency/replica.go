@@ -199,9 +199,6 @@ func (s *replica) holder(lacks *effect.Stable) (*replica, *driver.Checkpoint) {
 }
 
 func (s *replica) Source(lacks *effect.Stable) (c *driver.Checkpoint, retry bool) {
-	if lacks.Ordinal <= s.state.Ordinal {
-		return nil, false
-	}
 	_, c = s.holder(lacks)
 	return c, c == nil
 }

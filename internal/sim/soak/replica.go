@@ -220,9 +220,6 @@ func (d *dweller) Send(sends []effect.Send, signed []*wire.Envelope) {
 }
 
 func (d *dweller) Source(lacks *effect.Stable) (c *driver.Checkpoint, retry bool) {
-	if lacks.Ordinal <= d.state.Ordinal {
-		return nil, false
-	}
 	for _, other := range d.life.lives {
 		if c := other.stored.Match(lacks.Ordinal, lacks.Digest); c != nil && other.up && !other.liar() {
 			return c, false

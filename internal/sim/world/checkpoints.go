@@ -13,9 +13,6 @@ import (
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// stateKept is how many checkpoints a node keeps, unless it needs more.
-const stateKept = 4
-
 // checkpoints is what a world knows of them.
 type checkpoints struct {
 	rng       *rand.Rand
@@ -111,7 +108,7 @@ func (w *world) proven(n *node, s *effect.Stable, least int) {
 // of it.
 func (n *node) Source(lacks *effect.Stable) (c *driver.Checkpoint, retry bool) {
 	w := n.world
-	if lacks.Ordinal <= n.at {
+	if w.now < n.plan.fetchesFrom {
 		return nil, false
 	}
 	peer := w.nodes[w.checkpoints.rng.IntN(len(w.nodes))]

@@ -151,9 +151,19 @@ func (w *world) newDriver(n *node, id group.ID) (*driver.Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Crystal, r.Retain = n.plan.Crystal, stateKept
+	r.Crystal = n.plan.Crystal
 	r.Signer.UseThreshold(w.shares[id])
-	r.Attach(driver.NewApplication(w.newApp(n, int(id)), queues))
+	a := driver.NewApplication(w.newApp(n, int(id)), queues)
+	if n.disk != nil {
+		var previous *driver.Application
+		if n.Driver != nil {
+			previous = n.App
+		}
+		if err := a.KeepHistory(w.setup.Cluster.ApplicationVersion, previous); err != nil {
+			return nil, err
+		}
+	}
+	r.Attach(a)
 	r.App.Slow = n.plan.slowApp && n.correct()
 	return r, nil
 }

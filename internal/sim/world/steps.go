@@ -43,6 +43,9 @@ func (n *node) Schedule(t driver.Task, done func()) {
 		if e.At = e.At.Add(kernel.Span(rng, 0, time.Millisecond)); w.storm {
 			e.At = e.At.Add(kernel.Span(rng, 0, kernel.Choose(rng, 0, 20*time.Millisecond, 300*time.Millisecond)))
 		}
+		if t.Kind == kernel.Applied {
+			e.At = max(e.At, n.plan.appliesFrom)
+		}
 	case kernel.Fetched:
 		e.At = e.At.Add(2*w.plan.net.LatencyMax + kernel.Span(rng, 0,
 			kernel.Choose(rng, time.Millisecond, 100*time.Millisecond)))
@@ -91,9 +94,6 @@ func (n *node) Observe(out *host.Output) bool {
 	w := n.world
 	if n.disk != nil {
 		w.remember(n, out)
-	}
-	if out.Abandoned != 0 {
-		n.Abandon(out.Abandoned)
 	}
 	if n.correct() {
 		w.observe(n, &out.Output)

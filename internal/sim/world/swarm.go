@@ -51,7 +51,9 @@ type replicaPlan struct {
 	node    *config.Node // its node.toml, from which timing follows; nil unless the run is mixed
 	app     appKind
 	slowApp bool
-	skew    time.Duration // of its calendar clock
+	// Until these times, a slow application hangs, and every fetch of a checkpoint fails.
+	appliesFrom, fetchesFrom clock.Instant
+	skew                     time.Duration // of its calendar clock
 	kernel.Crystal
 	signCost   time.Duration // one signature; they are made one after the other
 	verifyCost time.Duration

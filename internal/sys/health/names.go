@@ -11,6 +11,7 @@ const (
 	Device      = "device"       // a device with the replica's key does not answer
 	Path        = "path"         // small packets get through to a peer, and large ones do not
 	Journal     = "journal"      // the log is not on the disk that it was given
+	History     = "history"      // the records of an application without snapshots approach their limit
 	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
 	Clock       = "clock"        // the machine's clock disagrees with ordered time
 	Behind      = "behind"       // the replica stays behind its peers, and counts as unavailable
