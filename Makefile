@@ -15,7 +15,7 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: attacks database help tags explore latency vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
-.PHONY: etcd-upgrade etcd-compaction lockservice sweep
+.PHONY: etcd-upgrade etcd-compaction lockservice sweep leaks
 
 .DEFAULT_GOAL := build
 
@@ -154,6 +154,9 @@ upgrades: ## Test every upgrade from earlier releases; needs the full git histor
 rejuvenation: ## Test a full rejuvenation cycle of six replicas under load
 	PRIME_EVERY_RENEWAL=1 $(GO) test -count=1 -v -timeout 60m $(call marked,rejuvenation)
 
+leaks: ## Measure the heap, goroutines and open files across 200 epoch changes
+	PRIME_EPOCHS=200 $(GO) test -count=1 -v ./test/leaks
+
 # Reads at followers of real replicas: histories for so long, their speed, a state of 1 GiB, ten million missed updates.
 READS ?= 10m
 reads: ## Check and measure follower reads on real replicas (READS=10m)
@@ -273,7 +276,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 nightly: test test-all race sizes packages bugs explore latency upgrades cross ## Run both tiers and the long checks
-	$(MAKE) attacks sweep
+	$(MAKE) attacks sweep leaks
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000

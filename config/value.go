@@ -30,7 +30,7 @@ func (v text) set(raw any) *Problem {
 	if !ok {
 		return wrongType(raw, "a string in quotes")
 	}
-	*v.p = s
+	*v.p = strings.Clone(s) // s would keep the text of the whole file in memory
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
@@ -25,18 +26,23 @@ func ownerOf(cluster, digest [32]byte, self byte) [32]byte {
 	return sha256.Sum256(append(append(b, digest[:]...), self))
 }
 
-// formerOwners are the owners of checkpoints from earlier epochs, in which the replica may have had another number.
-func (s *Service) formerOwners() (all [][32]byte) {
+// formerOwners recognizes the owners of checkpoints from earlier epochs, in which the replica may have had another
+// number. It searches from the newest epoch backwards, so the usual cost does not grow with the cluster's age.
+func (s *Service) formerOwners() func([32]byte) bool {
 	if s.o.Changes == nil {
 		return nil
 	}
-	c := &s.o.Config.Cluster
-	for _, d := range s.o.Changes.After(0) {
-		for id := 1; id <= group.MaxReplicas && d.Change.Epoch <= c.Epoch; id++ {
-			all = append(all, ownerOf(c.ID, d.Change.Before, byte(id)))
+	cluster, epoch, changes := s.o.Config.Cluster.ID, s.o.Config.Cluster.Epoch, s.o.Changes.After(0)
+	return func(owner [32]byte) bool {
+		for _, d := range slices.Backward(changes) {
+			for id := 1; id <= group.MaxReplicas && d.Change.Epoch <= epoch; id++ {
+				if owner == ownerOf(cluster, d.Change.Before, byte(id)) {
+					return true
+				}
+			}
 		}
+		return false
 	}
-	return all
 }
 
 // Store returns the stored checkpoints.

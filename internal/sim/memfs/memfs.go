@@ -150,6 +150,14 @@ func (m *FS) Files() (paths []string) {
 	return paths
 }
 
+// UsedBytes returns the memory that the content of all files takes after SyncAll.
+func (m *FS) UsedBytes() (bytes int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.root.walk("/", func(_ string, n *inode) { bytes += len(n.data.pages) * pageBytes })
+	return bytes
+}
+
 // Bytes returns a copy of a file's content, or nil if there is no such file.
 func (m *FS) Bytes(path string) []byte {
 	m.mu.Lock()

@@ -48,7 +48,7 @@ func header(owner [32]byte, m *merkle.Manifest) []byte {
 
 // parseHeader reads the first page of a file. Any bytes give a manifest or an error; the format is known before anything else is
 // believed.
-func parseHeader(b []byte, owners ...[32]byte) (m merkle.Manifest, err error) {
+func parseHeader(b []byte, owner [32]byte, once func([32]byte) bool) (m merkle.Manifest, err error) {
 	if len(b) < headerSize || string(b[:len(magic)]) != magic {
 		return m, fmt.Errorf("%w: invalid checkpoint header", ErrDamaged)
 	}
@@ -60,9 +60,9 @@ func parseHeader(b []byte, owners ...[32]byte) (m merkle.Manifest, err error) {
 		return m, fmt.Errorf("%w: checksum mismatch in its header", ErrDamaged)
 	}
 	from := len(magic) + 4
-	if !slices.Contains(owners, [32]byte(b[from:])) {
+	if found := [32]byte(b[from:]); found != owner && (once == nil || !once(found)) {
 		return m, fmt.Errorf("%w: it was written by %x and this is %x; every replica of every cluster needs its own data "+
-			"directory", ErrForeign, b[from:from+8], owners[0][:8])
+			"directory", ErrForeign, b[from:from+8], owner[:8])
 	}
 	if m, err = merkle.Decode(b[from+32 : from+32+merkle.ManifestSize]); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -101,7 +101,8 @@ func writeLeaves(f file.LargeFile, m *merkle.Manifest, leaves []wire.Digest) err
 
 // load reads what a file says of itself: its manifest and its leaves, which the root of the manifest proves. ErrDamaged, ErrVersion
 // or ErrForeign, or an error of the disk.
-func load(f file.LargeFile, owners ...[32]byte) (m merkle.Manifest, leaves []wire.Digest, err error) {
+func load(f file.LargeFile, owner [32]byte, once func([32]byte) bool) (m merkle.Manifest, leaves []wire.Digest,
+	err error) {
 	size, err := f.Size()
 	if err != nil {
 		return m, nil, err
@@ -113,7 +114,7 @@ func load(f file.LargeFile, owners ...[32]byte) (m merkle.Manifest, leaves []wir
 	if _, err := f.ReadAt(page, 0); err != nil && size > 0 {
 		return m, nil, err
 	}
-	if m, err = parseHeader(page, owners...); err != nil {
+	if m, err = parseHeader(page, owner, once); err != nil {
 		return m, nil, err
 	}
 	if size != fileSize(&m) {

@@ -25,7 +25,7 @@ func FuzzLoad(f *testing.F) {
 		if _, err := file.WriteAt(b, 0); err != nil {
 			t.Skip()
 		}
-		m, leaves, err := load(file, [32]byte{})
+		m, leaves, err := load(file, [32]byte{}, nil)
 		if err == nil && (len(leaves) != m.Count() || int64(len(b)) != fileSize(&m)) {
 			t.Fatal("loaded something else")
 		}

@@ -131,7 +131,7 @@ func (s *Store) findSpare(path string) error {
 	if err != nil {
 		return s.remove(path)
 	}
-	m, leaves, err := load(f, append([][32]byte{s.o.Owner}, s.o.Once...)...)
+	m, leaves, err := load(f, s.o.Owner, s.o.Once)
 	kept := slices.ContainsFunc(s.kept, func(c *Checkpoint) bool { return c.manifest.Ordinal == m.Ordinal })
 	kept = kept || slices.ContainsFunc(s.spares, func(p *spare) bool { return p.ordinal == m.Ordinal })
 	if err != nil || kept || int(m.BlockSize) != s.o.BlockSize {

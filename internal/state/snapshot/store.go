@@ -40,11 +40,11 @@ var (
 
 // Options are how checkpoints are kept.
 type Options struct {
-	Dir   string       // folder; it is made if it is not there, and nobody else may use it
-	Owner [32]byte     // whose checkpoints they are; those of others are refused
-	Once  [][32]byte   // whose they were: owners whose checkpoints are this one's now
-	Disk  file.Disk    // nil: file.System
-	Note  func(string) // is told, for the log, what was removed because it was damaged; nil: nobody is
+	Dir   string              // folder; it is made if it is not there, and nobody else may use it
+	Owner [32]byte            // whose checkpoints they are; those of others are refused
+	Once  func([32]byte) bool // accepts the owners whose checkpoints this one has inherited; may be nil
+	Disk  file.Disk           // nil: file.System
+	Note  func(string)        // is told, for the log, what was removed because it was damaged; nil: nobody is
 	// BlockSize is the size of the blocks of new checkpoints, bytes; 0 is merkle.Size. It has to be the same at all
 	// replicas.
 	BlockSize int
@@ -170,7 +170,7 @@ func (s *Store) find(name string, names []string) error {
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
-	m, leaves, err := load(f, append([][32]byte{s.o.Owner}, s.o.Once...)...)
+	m, leaves, err := load(f, s.o.Owner, s.o.Once)
 	if err != nil {
 		_ = f.Close() // nothing was written to it
 		if !errors.Is(err, ErrDamaged) {

@@ -1,0 +1,124 @@
+package leaks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"os"
+	"runtime"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/internal/sys/vnet"
+	"github.com/primebft/prime/primetest"
+)
+
+// counter counts updates.
+type counter struct{ count int }
+
+func (c *counter) Deliver(batch []app.Record) [][]byte {
+	return app.Func(func(app.Record) []byte {
+		c.count++
+		return fmt.Append(nil, c.count)
+	}).Deliver(batch)
+}
+
+func (c *counter) Snapshot() (app.Snapshot, error) { return app.Bytes(fmt.Append(nil, c.count)), nil }
+
+func (c *counter) Restore(from io.Reader) error {
+	_, err := fmt.Fscan(from, &c.count)
+	return err
+}
+
+// inMemory is a test whose cluster keeps its files below /m.
+type inMemory struct{ testing.TB }
+
+func (inMemory) TempDir() string { return "/m" }
+
+// usage is that of the whole cluster. heapKiB excludes the content of files.
+type usage struct{ heapKiB, goroutines, files, sockets int }
+
+const (
+	// historyKiB is how much the heap may grow with each change. Each of the four replicas keeps the change's document
+	// and the latest records until they reach their limits, which takes thousands of changes. The test keeps file names.
+	historyKiB = 40
+	noiseKiB   = 1024 // buffers of connections
+)
+
+func heapKiB() int {
+	runtime.GC()
+	runtime.GC() // the second collection empties sync.Pools
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc >> 10)
+}
+
+// measure waits for timeouts to expire. It takes the lowest of several counts, because periodic work can raise one.
+func measure(disk *memfs.FS, network *memnet.Network) usage {
+	u := usage{goroutines: math.MaxInt, files: math.MaxInt, sockets: math.MaxInt}
+	for range 10 {
+		<-time.After(3700 * time.Millisecond)
+		synctest.Wait()
+		u.goroutines = min(u.goroutines, runtime.NumGoroutine())
+		u.files, u.sockets = min(u.files, len(disk.OpenFiles())), min(u.sockets, network.OpenSockets())
+	}
+	disk.SyncAll() // which frees removed files
+	u.heapKiB = heapKiB() - disk.UsedBytes()>>10
+	return u
+}
+
+// TestEpochsLevelOff runs four replicas, a follower and a client through reconfigurations, with updates in each epoch.
+// `make leaks` sets PRIME_EPOCHS to 200.
+func TestEpochsLevelOff(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	changes, err := strconv.Atoi(cmp.Or(os.Getenv("PRIME_EPOCHS"), "24"))
+	if err != nil || changes < 24 || changes%4 != 0 {
+		t.Fatal("PRIME_EPOCHS must be a multiple of 4, and at least 24")
+	}
+	disk, network := memfs.New("/m"), memnet.New()
+	defer vfs.Mount("/m", disk)()
+	defer vnet.Use(network)()
+	var samples []usage
+	synctest.Test(t, func(t *testing.T) {
+		c := primetest.New(inMemory{t}, func(int, string) (*counter, error) { return &counter{}, nil },
+			primetest.WithReplicaOptions(prime.WithLogger(slog.New(slog.DiscardHandler))))
+		client := c.Client()
+		follower, _ := c.Follower()
+		for change := 1; change <= changes; change++ {
+			c.Reconfigure(config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 20000+change%2)}})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			_, ownErr := c.Replica(1).Submit(ctx, []byte("a"))
+			result, err := client.Submit(ctx, []byte("b"))
+			err = errors.Join(ownErr, err, follower.Barrier(ctx))
+			if cancel(); err != nil || int(result.Epoch) != change+1 {
+				t.Fatalf("after change %d: epoch %d, %v", change, result.Epoch, err)
+			}
+			if change%(changes/4) == 0 {
+				u := measure(disk, network)
+				t.Logf("after %d changes: %+v", change, u)
+				samples = append(samples, u)
+			}
+		}
+	})
+	first := samples[0]
+	for i, u := range samples {
+		if u.goroutines > first.goroutines || u.files > first.files || u.sockets > first.sockets ||
+			u.heapKiB > first.heapKiB+noiseKiB+i*changes/4*historyKiB {
+			t.Errorf("usage has grown from %+v to %+v in %d changes", first, u, i*changes/4)
+		}
+	}
+}
