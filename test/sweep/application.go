@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/primebft/prime/app"
 )
@@ -27,6 +28,7 @@ type Process struct {
 
 	machine  *machine
 	killed   chan struct{}
+	hit      atomic.Bool // one of its calls has failed or hung
 	cleanups []func()
 }
 
@@ -105,6 +107,10 @@ func (d *database) Apply(batch []app.Record, position []byte) (results [][]byte,
 }
 
 func (d *database) Clear() error {
+	p := d.process
+	if c := p.machine.cluster; c.operation.keepsDatabase && c.scenario.Fault != damage && len(p.Ledger.get()) > 0 {
+		p.Fatalf("an intact database was cleared, although the records that it lacks are available")
+	}
 	return d.transact("clear", func() error { d.process.Ledger.Clear(); return nil })
 }
 

@@ -14,6 +14,8 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // patience is the virtual time that the cluster has for one step, including the fault and the recovery.
@@ -119,24 +121,40 @@ func (c *cluster) checkService(when string) {
 	c.settle("with new updates " + when)
 }
 
+// checkCheckpoints checks that every replica still takes checkpoints after the fault.
+func (c *cluster) checkCheckpoints() {
+	c.settle("before the next checkpoint")
+	before := c.members[0].up().replica.Status().Ordinal
+	c.retry("the next checkpoint", func(context.Context) error {
+		c.advance(3)
+		c.settle("at the next checkpoint")
+		for _, m := range c.members[:4] {
+			if s := m.up().replica.Status().Checkpoints; min(s.Stable, s.Last) <= before {
+				return fmt.Errorf("%s has none after ordinal %d: %+v", m.name, before, s)
+			}
+		}
+		return nil
+	})
+}
+
 // remedy matches an error that tells the operator what to do.
-var remedy = regexp.MustCompile(`(?i)[;:.,]\s+(or )?(restore|run|replace|copy|remove|correct|fix|use|save) `)
+var remedy = regexp.MustCompile(`(?i)[;:.,(]\s*(or )?(restore|write|run|replace|copy|remove|correct|fix|use|save) `)
 
 // checkExit checks the error with which a process has ended by itself.
-func (c *cluster) checkExit(m *machine, err error) {
-	text := err.Error()
-	switch damaged, hit := c.injector.effectOn(m); {
+func (c *cluster) checkExit(p *Process, err error) {
+	m, text := p.machine, err.Error()
+	switch damaged := c.injector.damagedFile(m); {
 	case errors.Is(err, prime.ErrRemoved) && m.removed.Load():
 	case errors.Is(err, prime.ErrGivenUp), errors.Is(err, follow.ErrGivenUp):
 		if c.history.lastFork().epoch == 0 {
 			c.fatalf("%s reports a rollback, but there was none: %v", m.name, err)
 		}
-	case !hit:
-		c.fatalf("%s exited although its disk has not failed: %v", m.name, err)
+	case damaged == "" && (!p.hit.Load() || c.scenario.Fault == hang):
+		c.fatalf("%s exited although none of its calls has failed: %v", m.name, err)
 	case errors.Is(err, prime.ErrRemoved), errors.Is(err, prime.ErrApplicationDiffers),
 		errors.Is(err, follow.ErrDiverged), strings.Contains(text, "runtime error"):
 		c.fatalf("%s exited with the wrong cause: %v", m.name, err)
-	case needsOperator(damaged):
+	case m.needsOperator(damaged):
 		if !strings.Contains(text, filepath.Base(damaged)) || !remedy.MatchString(text) {
 			c.fatalf("%s exited without naming the damaged %s and a remedy: %v", m.name, filepath.Base(damaged), err)
 		}
@@ -144,14 +162,26 @@ func (c *cluster) checkExit(m *machine, err error) {
 	}
 }
 
-// needsOperator reports whether a file comes from an operator, so that no process can replace it.
-func needsOperator(path string) bool {
+// needsOperator reports whether the manual leaves the repair of a file to the operator.
+func (m *machine) needsOperator(path string) bool {
+	return fromOperator(path) || m.id != 0 && describe(m.pattern(path)).Repair == datadir.ByOperator
+}
+
+// describe returns the manual's entry for a replica's file, which is named as in a point.
+func describe(file string) datadir.File {
+	top, _, _ := strings.Cut(strings.TrimPrefix(file, logMount+"/"), "/")
+	f, _ := datadir.Lookup(top)
+	return f
+}
+
+// fromOperator reports whether a file is configuration or a key, which no process can recreate.
+func fromOperator(path string) bool {
 	return slices.Contains(keyArchive, filepath.Base(path)) || filepath.Base(path) == followerKeyFile
 }
 
 // checkReleased checks that a replica or follower that was closed, or failed to open, has closed its files.
 func (c *cluster) checkReleased(p *Process) {
-	if _, hit := c.injector.effectOn(p.machine); hit && c.scenario.Fault == hang {
+	if p.hit.Load() && c.scenario.Fault == hang {
 		return // a shutdown does not wait for a call that hangs
 	}
 	time.Sleep(2 * crashDelay)
@@ -160,10 +190,10 @@ func (c *cluster) checkReleased(p *Process) {
 	}
 }
 
-// checkFiles checks that the directories are valid in the end.
+// checkFiles checks that the directories are valid in the end, and have no leftovers.
 func (c *cluster) checkFiles() {
 	for _, m := range c.members[:4] {
-		if damaged, _ := c.injector.effectOn(m); damaged != "" {
+		if c.injector.damagedFile(m) != "" {
 			continue
 		}
 		cfg, err := prime.LoadConfig(m.dir)
@@ -172,7 +202,26 @@ func (c *cluster) checkFiles() {
 		if cfg.Cluster.Epoch < c.epoch {
 			c.fatalf("%s still has the cluster.toml of epoch %d", m.name, cfg.Cluster.Epoch)
 		}
+		entries, err := vfs.ReadDir(m.dir)
+		c.must(err)
+		for _, e := range entries {
+			if _, known := datadir.Lookup(e.Name()); !known && !strings.HasSuffix(e.Name(), ".public.toml") {
+				c.fatalf("%s is left with %s, which the manual does not list", m.name, e.Name())
+			}
+		}
+		c.retry("the removal of old logs", func(context.Context) error { return m.checkLogs(cfg.Cluster.Epoch) })
 	}
+}
+
+// checkLogs returns an error if the machine has a segment of the write-ahead log of an earlier epoch.
+func (m *machine) checkLogs(epoch uint32) error {
+	for _, path := range m.fs.Files() {
+		dir := filepath.Base(filepath.Dir(path))
+		if epoch > 1 && strings.HasPrefix(dir, logDirectory) && dir != fmt.Sprint(logDirectory, "-", epoch) {
+			return fmt.Errorf("%s still exists in epoch %d", path, epoch)
+		}
+	}
+	return nil
 }
 
 // checkHung checks a replica whose disk has not responded for a while: it must not be ready, and must be able to stop.

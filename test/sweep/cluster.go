@@ -27,6 +27,7 @@ const (
 	followerClusterFile = "cluster.toml"
 	followerKeyFile     = "follower.key"
 	logDirectory        = "journal"
+	logMount            = "disk"
 	oddName             = "-[a-c]*? \\'\"$é#%s{\n"
 	segmentBytes        = 32 << 10 // so that a few updates fill a segment of the write-ahead log
 )
@@ -124,8 +125,12 @@ func (c *cluster) machine(name string) *machine {
 }
 
 // hasFollower reports whether a follower can take part. One without snapshots needs all records from ordinal 1, which
-// replicas serve only until they truncate their logs or restart in a later epoch.
+// replicas serve only until they truncate their logs or restart in a later epoch. To save CPU time, only the default
+// variant has a follower that the fault does not hit.
 func (c *cluster) hasFollower() bool {
+	if s := c.scenario; s.Fault != noFault && s.Point.Machine != followerName && s.Variant != variantDatagrams {
+		return false
+	}
 	return c.application.Way == app.EnginesWay ||
 		c.application.Way == app.NoWay && c.operation.name == "first-start" && c.injector.extraEpochs() == 0
 }
@@ -224,7 +229,7 @@ func (c *cluster) readTree(dir string) tree {
 
 // install gives a stopped machine new disks with the given files in the data directory.
 func (m *machine) install(files tree) {
-	c, logDisk := m.cluster, filepath.Join(m.root, "disk", logDirectory)
+	c, logDisk := m.cluster, filepath.Join(m.root, logMount, logDirectory)
 	m.boot(nil)
 	m.appDisk.Clear()
 	c.must(vfs.RemoveAll(m.dir))

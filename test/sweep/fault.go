@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"path"
@@ -13,7 +14,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -193,6 +196,10 @@ func (in *injector) fire(m *machine, kind, file string) error {
 	s := in.cluster.scenario
 	m.log.Info("SWEEP: FAULT "+s.Fault, "call", kind, "file", file, "stack", strings.Join(callers(), " < "))
 	if s.Fault == damage {
+		if !m.needsOperator(s.Point.Damaged) && s.random("running").IntN(4) == 0 {
+			in.damage(m)
+			return nil
+		}
 		m.kill()
 		in.damage(m)
 		return errKilled
@@ -234,7 +241,14 @@ func (in *injector) crash(target *machine, fault string) error {
 func (in *injector) fail(m *machine, kind, file string) error {
 	c := in.cluster
 	m.log.Info("SWEEP: "+c.scenario.Fault, "call", kind, "file", file)
+	m.mu.Lock()
+	p := m.process
+	m.mu.Unlock()
+	if p == nil {
+		return errKilled
+	}
 	in.hit[m] = true
+	p.hit.Store(true)
 	switch c.scenario.Fault {
 	case eio:
 		return syscall.EIO
@@ -243,14 +257,11 @@ func (in *injector) fail(m *machine, kind, file string) error {
 	}
 	var err error
 	in.delay(func() {
-		m.mu.Lock()
-		p := m.process
-		m.mu.Unlock()
 		time.Sleep(hangTime)
 		if s := m.up(); s != nil && s.Process == p && s.replica != nil {
 			c.checkHung(s)
 		}
-		if p == nil || isClosed(p.killed) {
+		if isClosed(p.killed) {
 			err = errKilled
 		}
 		m.log.Info("SWEEP: the call returns")
@@ -273,7 +284,7 @@ func (in *injector) damage(m *machine) {
 	for tries := 0; tries == 0 || tries < 1000 && content[d.offset] == 0; tries++ { // most zeros are padding
 		d.offset = rng.Int64N(int64(len(content)))
 	}
-	if needsOperator(d.path) && path.Ext(d.path) == ".toml" {
+	if fromOperator(d.path) && path.Ext(d.path) == ".toml" {
 		d.mask = 0x80 // a different valid setting would be an operator's edit, and not damage
 	}
 	m.log.Info("SWEEP: damage", "file", d.path, "offset", d.offset, "of", len(content), "mask", d.mask)
@@ -281,28 +292,38 @@ func (in *injector) damage(m *machine) {
 	in.fired, in.damaged, in.hit[m] = time.Now(), d, true
 }
 
-// repair undoes the damage, like an operator who restores the file.
+func recovers(f datadir.File) bool { return strings.Contains(f.Remedy, "prime recover") }
+
+// repair applies the manual's remedy for the damaged file.
 func (in *injector) repair(m *machine) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	m.log.Info("SWEEP: the operator restores the file")
-	in.cluster.must(m.fs.Flip(in.damaged.path, in.damaged.offset, in.damaged.mask))
+	m.log.Info("SWEEP: the operator repairs the damage")
+	switch d, f := in.damaged, describe(m.pattern(in.damaged.path)); {
+	case recovers(f):
+		m.command = m.forget
+	case strings.HasPrefix(f.Remedy, "remove"):
+		m.command = func() error { return errors.Join(vfs.Remove(d.path), fsutil.SyncFolder(m.dir)) }
+	default:
+		in.cluster.must(m.fs.Flip(d.path, d.offset, d.mask))
+	}
 	in.damaged, in.hit[m] = damagedByte{}, false
 }
 
-// effectOn reports whether a machine's disk has failed, and which of its files is damaged.
-func (in *injector) effectOn(m *machine) (damaged string, hit bool) {
+// damagedFile returns the path of the machine's damaged file; empty if there is none.
+func (in *injector) damagedFile(m *machine) string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.hit[m] {
-		return "", false
+		return ""
 	}
-	return in.damaged.path, true
+	return in.damaged.path
 }
 
 // extraEpochs returns the number of key rotations that the fault justifies. Only damage loses state.
 func (in *injector) extraEpochs() uint32 {
-	if p := in.cluster.scenario.Point; p.Damaged != "" && p.Machine != followerName && !needsOperator(p.Damaged) {
+	p := in.cluster.scenario.Point
+	if f := describe(p.Damaged); p.Machine != followerName && (f.Repair == datadir.ByReplica || recovers(f)) {
 		return 1
 	}
 	return 0

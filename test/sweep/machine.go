@@ -147,7 +147,7 @@ func (m *machine) runProcess() {
 			m.mu.Lock()
 			m.exit = err
 			m.mu.Unlock()
-			c.checkExit(m, err)
+			c.checkExit(p, err)
 		}
 		c.checkReleased(p)
 		m.crash("exit", func() { m.fs.Kill(); m.host.Kill() })

@@ -28,10 +28,11 @@ type operation struct {
 	ways    []app.Way // of the applications that support it; nil: all
 
 	// losesState says that the first target has no state. Damage at another replica would exceed f.
-	losesState  bool
-	checkpoints bool // every eight ordinals
-	padding     int  // see Ledger
-	rules       int  // 0: those of a new cluster
+	losesState    bool
+	keepsDatabase bool // no replica falls so far behind that its database needs a snapshot
+	checkpoints   bool // every eight ordinals
+	padding       int  // see Ledger
+	rules         int  // 0: those of a new cluster
 }
 
 var (
@@ -41,10 +42,10 @@ var (
 
 var operations = []*operation{
 	{name: "reconfigure", run: reconfigure, targets: m4AndLeader, down: "m3"},
-	{name: "restart", run: restart, targets: m4AndLeader, down: "m3", checkpoints: true},
+	{name: "restart", run: restart, targets: m4AndLeader, down: "m3", keepsDatabase: true, checkpoints: true},
 	{name: "load", run: load, targets: m4AndLeader, down: "m3", checkpoints: true},
 	{name: "rotate", run: rotate, targets: m4AndLeader, down: "m3", losesState: true},
-	{name: "first-start", run: firstStart, targets: m4AndLeader, down: "m3"},
+	{name: "first-start", run: firstStart, targets: m4AndLeader, down: "m3", keepsDatabase: true},
 	{name: "transfer", run: transfer, targets: m4AndLeader, down: "m3", checkpoints: true, padding: 10 << 10,
 		ways: withState},
 	{name: "replace", run: replace, targets: []string{"m8", "m1"}, down: "m3", losesState: true},
@@ -113,7 +114,9 @@ func migrate(c *cluster) {
 				old[name], _ = json.Marshal(fields) // it was just parsed
 			}
 		}
-		m.write(old)
+		if m.write(old); len(old) == 0 {
+			c.fatalf("%s has no file to migrate", m.name)
+		}
 	}
 	firstStart(c)
 }
@@ -122,6 +125,10 @@ func load(c *cluster) {
 	c.boot()
 	c.injector.arm()
 	c.load(18)
+	c.traffic.Wait()
+	c.settle("after the load")
+	c.injector.finish()
+	c.checkCheckpoints()
 }
 
 func reconfigure(c *cluster) {
@@ -160,19 +167,21 @@ func transfer(c *cluster) {
 	c.load(1)
 }
 
-// rotate is prime recover.
 func rotate(c *cluster) {
 	c.boot()
 	m := c.machine("m4")
 	m.stop()
-	m.command = func() error {
-		cfg, err := prime.LoadConfig(m.dir)
-		if err != nil {
-			return err
-		}
-		return prime.Forget(cfg, "the sweep rotates the key")
-	}
+	m.command = m.forget
 	c.startForRotation(m)
+}
+
+// forget is prime recover.
+func (m *machine) forget() error {
+	cfg, err := prime.LoadConfig(m.dir)
+	if err != nil {
+		return err
+	}
+	return prime.Forget(cfg, "the sweep rotates the key")
 }
 
 func lostDisk(c *cluster) {
@@ -185,15 +194,22 @@ func lostDisk(c *cluster) {
 	c.startForRotation(m)
 }
 
-// oldCopy starts a replica from a copy of its directory that lacks its last messages.
+// oldCopy starts a replica from a copy of its directory that lacks its last messages. A copy that overwrites the
+// files looks intact, and only the peers' answers reveal it, so that is done only if the fault spares them.
 func oldCopy(c *cluster) {
 	c.boot()
 	m := c.machine("m4")
 	old := c.readTree(m.dir)
 	c.must(c.submitAt(m))
+	time.Sleep(time.Second) // its peers receive its next summary
 	c.settle("after the copy")
 	m.stop()
-	m.install(old)
+	if s := c.scenario; s.Scope == scopeOne && (s.Variant == variantTLS || s.Variant == variantLogDisk) {
+		m.boot(nil)
+		m.write(old)
+	} else {
+		m.install(old)
+	}
 	c.startForRotation(m)
 }
 

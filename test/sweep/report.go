@@ -193,6 +193,8 @@ func (r *report) verdict() error {
 	case r.Scenarios == 0:
 		return errors.New("no fault was injected: no file operation matches the filters or the scenario; check the " +
 			"names, and select by -file or -site if the call has moved")
+	case r.options.Complete && r.Unreached > r.Scenarios/5:
+		return fmt.Errorf("%d runs missed their point; check that site and pattern give stable names", r.Unreached)
 	case r.options.Complete && len(r.empty()) > 0:
 		return fmt.Errorf("no scenario ran for %s; run more scenarios", strings.Join(r.empty(), " "))
 	}

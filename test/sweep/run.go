@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -84,8 +85,8 @@ func Run(t *testing.T, o Options) {
 }
 
 // run returns nil in a worker process.
-func run(t *testing.T, o Options, out *os.File) *report {
-	if os.Getenv(workerVariable) != "" {
+func run(t *testing.T, o Options, out io.Writer) *report {
+	if isWorker() {
 		serve(t, o.Applications)
 		return nil
 	}

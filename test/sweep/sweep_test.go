@@ -2,7 +2,15 @@
 
 package sweep
 
-import "testing"
+import (
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/wire"
+)
 
 // TestSweep runs the first scenarios of `make sweep`.
 func TestSweep(t *testing.T) {
@@ -11,4 +19,65 @@ func TestSweep(t *testing.T) {
 		o.Scenarios, o.Operation = 6, "reconfigure"
 	}
 	Run(t, o)
+}
+
+// TestFailuresAreReported checks that the sweep reports each kind of failure, and continues after it.
+func TestFailuresAreReported(t *testing.T) {
+	cases := []struct {
+		name, cause string
+		execute     func(*Ledger, app.Record)
+	}{
+		{"repeats", "executed twice", func(l *Ledger, r app.Record) { l.Execute(r); l.Execute(r) }},
+		{"drops", "acknowledged, but not executed", func(*Ledger, app.Record) {}},
+		{"forgets", "lost or moved", func(l *Ledger, r app.Record) { l.Clear(); l.Execute(r) }},
+		{"panics", "panic: planted", func(*Ledger, app.Record) {
+			go func() { panic("planted") }()
+			time.Sleep(time.Second)
+		}},
+		{"deadlocks", "waits for a mutex", func(*Ledger, app.Record) {
+			var mu sync.Mutex
+			for range 2 {
+				mu.Lock()
+			}
+		}},
+	}
+	o := Options{Operation: "load", Fault: noFault, Scenarios: len(cases), Workers: 1}
+	if !isWorker() { // a worker that fails does not remove its directory
+		o.Logs = t.TempDir()
+	}
+	for _, c := range cases {
+		o.Applications = append(o.Applications, Application{Name: c.name, New: func(p *Process) (app.Application, error) {
+			return app.Func(func(r app.Record) []byte {
+				c.execute(p.Ledger, r)
+				return entry{1, r.Ordinal, r.Index}.result()
+			}), nil
+		}})
+	}
+	var out strings.Builder
+	r := run(t, o, &out)
+	if r == nil {
+		return
+	}
+	if len(r.Failures) != len(cases) || r.verdict() == nil || !strings.Contains(out.String(), "SWEEP: start") {
+		t.Fatalf("want %d failures with their logs, got:\n%s", len(cases), &out)
+	}
+	for i, f := range r.Failures {
+		if _, err := parseScenario(f.Scenario); err != nil || !strings.Contains(f.Cause, cases[i].cause) {
+			t.Errorf("%s failed with %q (%v), want %q", f.Scenario, f.Cause, err, cases[i].cause)
+		}
+	}
+}
+
+func TestConflictingVotes(t *testing.T) {
+	s := newSignatures(wire.Limits{})
+	for _, c := range []struct {
+		epoch    uint32
+		proposal byte
+		conflict bool
+	}{{1, 1, false}, {1, 1, false}, {2, 2, false}, {1, 2, true}} {
+		vote := &wire.Commit{Vote: wire.Vote{View: 1, Ordinal: 1, Proposal: wire.Digest{c.proposal}}}
+		if err := s.check(wire.NewEnvelope(wire.Header{Sender: 1, Epoch: c.epoch}, vote)); (err != nil) != c.conflict {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
 }

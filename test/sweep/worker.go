@@ -58,8 +58,9 @@ func (w *worker) start() error {
 	defer stdin.Close()
 	defer out.Close()
 	w.cmd, w.requests, w.replies = exec.Command(binary, w.args...), requests, replies
-	// The post-quantum key exchange would add a tenth to the CPU time, all of it in the standard library.
-	w.cmd.Env = append(os.Environ(), workerVariable+"=1", "GOMAXPROCS=1", "GOGC=400", "GODEBUG=tlsmlkem=0")
+	// The post-quantum key exchange would cost CPU time, and tests only the standard library.
+	w.cmd.Env = append(os.Environ(), workerVariable+"=1", "GOMAXPROCS=1", "GOGC=300",
+		"GODEBUG=tlsmlkem=0,madvdontneed=0,gcshrinkstackoff=1")
 	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr, w.cmd.ExtraFiles = stdin, w.log, w.log, []*os.File{out}
 	return w.cmd.Start()
 }
@@ -93,6 +94,8 @@ func (w *worker) run(s scenario) outcome {
 	}
 	return o
 }
+
+func isWorker() bool { return os.Getenv(workerVariable) != "" }
 
 // serve is the main function of a worker process.
 func serve(t *testing.T, applications []Application) {
