@@ -32,6 +32,16 @@ const (
 	EventFaulty EventKind = "faulty"
 	// EventMissed reports that events were dropped because the reader was slow. The current state follows.
 	EventMissed EventKind = "missed"
+
+	// EventReady reports that the replica is ready, as /readyz defines it. This kind and the next three replace each
+	// other. Status.Health has the reasons.
+	EventReady EventKind = "ready"
+	// EventNotReady reports that the replica is not ready because it is starting, catching up or busy.
+	EventNotReady EventKind = "not-ready"
+	// EventStalled reports that the replica is not ready because it has no quorum, or the cluster executes nothing.
+	EventStalled EventKind = "stalled"
+	// EventUnhealthy reports that the replica is not ready because of a local fault, such as a hung disk or application.
+	EventUnhealthy EventKind = "unhealthy"
 )
 
 // Event is a change in the state of a replica; see [Replica.Events].
@@ -57,8 +67,8 @@ func (e Event) String() string {
 // Any number of goroutines may each run their own loop.
 //
 // Each loop starts with the current state: EventEpoch, EventLeader, EventQuorum or EventQuorumLost, EventCaughtUp or
-// EventBehind, and one EventFaulty for each faulty replica. The state is sampled every 20 ms, so a view or a loss of
-// quorum that is shorter may not appear.
+// EventBehind, one EventFaulty for each faulty replica, and EventReady or one of its alternatives. The state is
+// sampled every 20 ms, so a view or a loss of quorum that is shorter may not appear.
 //
 // A slow reader never delays the replica or other readers. If more than 256 events wait for it, they are replaced by
 // EventMissed and the current state.

@@ -82,6 +82,10 @@ type Result struct {
 //	Counters    // counts since the start, including each Drop
 //	Ages        // time since recent events
 //	Updates     // statistics of submitted updates
+//	Work        // ages of unfinished file operations, application calls and updates
+//	Health      // Condition ("ok" if ready), Reasons, Live, and MayFail: how many more replicas may fail
+//
+// UnavailablePeers lists the peers that have reported themselves as unavailable or unhealthy.
 type Status = node.Status
 
 // Drop counts the messages of one peer that were dropped for one reason. It appears in Status.Counters. Its fields are:

@@ -67,21 +67,27 @@ var ageings = []ageing{
 	}},
 	{name: "process ends", alerts: []string{"PrimeDown"}, down: true},
 	{name: "loop hangs", alerts: []string{"PrimeDown"}, mute: true},
-	{name: "replica crashes", alerts: []string{"PrimeDown", "PrimeNotReady"}, age: changed(func(s *prime.Status) {
-		s.State = node.StateCrashed + ": its log is full"
-	})},
+	{name: "replica crashes", alerts: []string{"PrimeDown", "PrimeNotReady", "PrimeUnhealthy"},
+		age: changed(func(s *prime.Status) {
+			s.State = node.StateCrashed + ": its log is full"
+		})},
 	{name: "a peer is away", alerts: []string{"PrimePeerDisconnected"}, age: changed(func(s *prime.Status) {
 		s.Peers[1].Connected = false
 		s.Connected--
 	})},
-	{name: "two peers are away", alerts: []string{"PrimeNoQuorum", "PrimeNotReady", "PrimePeerDisconnected"},
+	{name: "two peers are away", alerts: []string{"PrimeNoQuorum", "PrimeNotReady", "PrimePeerDisconnected",
+		"PrimeStalled"},
 		age: changed(func(s *prime.Status) {
 			s.Peers[0].Connected, s.Peers[1].Connected = false, false
 			s.Connected -= 2
 		})},
+	{name: "the disk hangs", alerts: []string{"PrimeNotReady", "PrimeUnhealthy"},
+		age: changed(func(s *prime.Status) { s.Work.FileS = 60 })},
+	{name: "the cluster stalls", alerts: []string{"PrimeNotReady", "PrimeStalled"},
+		age: changed(func(s *prime.Status) { s.Work.UpdatesS, s.Work.OrderingS = 60, 60 })},
 	{name: "a peer lies", alerts: []string{"PrimePeerConvicted"},
 		age: changed(func(s *prime.Status) { s.Blacklist = []int{s.Peers[2].ID} })},
-	{name: "it is convicted itself", alerts: []string{"PrimeExcluded", "PrimeNotReady"},
+	{name: "it is convicted itself", alerts: []string{"PrimeExcluded", "PrimeNotReady", "PrimeUnhealthy"},
 		age: changed(func(s *prime.Status) { s.Excluded = "it lied" })},
 	{name: "nobody reads its log", alerts: []string{"PrimeTrouble"}, age: changed(func(s *prime.Status) {
 		s.Troubles = []prime.Trouble{{Name: health.LogReader, Text: "the log is not being read"}}
@@ -126,7 +132,7 @@ var ageings = []ageing{
 	{name: "the application is slow", alerts: []string{"PrimeApplicationBehind"}, age: func(minute int, s *prime.Status) {
 		s.Application.BacklogBytes = s.Ages.DeliverBytes / 40 * minute
 	}},
-	{name: "the application fails", alerts: []string{"PrimeApplicationLost", "PrimeNotReady"},
+	{name: "the application fails", alerts: []string{"PrimeApplicationLost", "PrimeNotReady", "PrimeUnhealthy"},
 		age: changed(func(s *prime.Status) {
 			s.State = node.StateApplicationFailed + ": it panicked"
 		})},

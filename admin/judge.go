@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/primebft/prime"
@@ -27,6 +26,9 @@ func unhealthy(s *prime.Status) []string {
 	if word := state(s); word == node.StateCrashed || word == node.StateClosed {
 		return []string{"the replica has stopped: " + s.State}
 	}
+	if h := node.Assess(s); !h.Live {
+		return h.Reasons
+	}
 	return nil
 }
 
@@ -41,26 +43,8 @@ func warnings(s *prime.Status) (all []string) {
 	return all
 }
 
-// readiness says why updates should go to another replica; nothing if this one is in order and not behind.
-func readiness(s *prime.Status) []string {
-	var why []string
-	because := func(is bool, format string, args ...any) {
-		if is {
-			why = append(why, fmt.Sprintf(format, args...))
-		}
-	}
-	a := &s.Ages
-	because(state(s) != node.StateRunning, "the replica's state is %s", s.State)
-	because(s.Excluded != "", "the other replicas exclude this one: %s", s.Excluded)
-	because(s.Connected < a.Quorum, "no quorum: connected to %d replicas, itself included, and needs %d",
-		s.Connected, a.Quorum)
-	because(!s.Installed, "view %d is being installed", s.View)
-	because(behind(s) > uint64(a.BehindOrdinals), "%d ordinals behind the other replicas", behind(s))
-	because(s.Application.BacklogBytes > a.DeliverBytes,
-		"the application is behind by %d bytes of records, and updates are refused above %d",
-		s.Application.BacklogBytes, a.DeliverBytes)
-	return why
-}
+// readiness says why updates should go to another replica; nothing if this one is ready.
+func readiness(s *prime.Status) []string { return node.Assess(s).Reasons }
 
 // behind is how many ordinals others are known to have executed and this replica has not.
 func behind(s *prime.Status) uint64 { return max(s.CatchUp.Target, s.Executed) - s.Executed }

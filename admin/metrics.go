@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 )
 
@@ -12,6 +13,23 @@ import (
 var metrics = []metric{
 	{"prime_ready", "1 if /readyz reports the replica as ready.", gauge, nil,
 		func(s *sample) { s.putIf(len(readiness(s.Status)) == 0) }},
+	{"prime_health", "1 for the replica's current condition.", gauge, []string{"condition"}, func(s *sample) {
+		current := node.Assess(s.Status).Condition
+		for _, c := range monitor.Conditions {
+			s.putIf(c == current, string(c))
+		}
+	}},
+	{"prime_may_fail_replicas", "How many more replicas may fail; -1 without a quorum.", gauge, nil,
+		func(s *sample) { s.put(float64(node.Assess(s.Status).MayFail)) }},
+	{"prime_unfinished_work_seconds", "Age of the oldest unfinished work of each kind.", gauge, []string{"work"},
+		func(s *sample) {
+			s.put(s.Work.LogS, "log")
+			s.put(s.Work.FileS, "file")
+			s.put(s.Work.CheckpointS, "checkpoint")
+			s.put(s.Work.CallS, "call")
+			s.put(s.Work.BacklogS, "backlog")
+			s.put(s.Work.UpdatesS, "updates")
+		}},
 	{"prime_state", "1 for the replica's current state.", gauge, []string{"state"}, func(s *sample) {
 		for _, word := range states {
 			s.putIf(word == state(s.Status), word)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport"
 )
@@ -19,7 +20,7 @@ var pageText string
 
 var pageTemplate = template.Must(
 	template.New("page").Funcs(template.FuncMap{
-		"peer": peerName, "size": size, "ms": milliseconds, "when": when, "word": state,
+		"peer": peerName, "size": size, "ms": milliseconds, "when": when, "word": state, "mayFail": monitor.MayFailText,
 	}).Parse(pageText),
 )
 
@@ -51,33 +52,35 @@ func when(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 // pageView is what the page shows.
 type pageView struct {
 	*prime.Status
-	Reasons []string
-	Up      time.Duration
-	Behind  uint64
-	Size    int
-	Rows    []peerRow
-	Linked  bool // some rows have a Page
+	monitor.Health
+	Up     time.Duration
+	Behind uint64
+	Size   int
+	Rows   []peerRow
+	Linked bool // some rows have a Page
 }
 
 // peerRow is what the page shows of a peer.
 type peerRow struct {
 	transport.Peer
-	Page      string   // of the peer; empty: not known
-	Link      string   // how messages go there
-	Trip      *float64 // in milliseconds; nil: not known
-	Clock     *float64 // how far its clock is ahead, in milliseconds; nil: not known
-	Leads     bool
-	Convicted bool
+	Page        string   // of the peer; empty: not known
+	Link        string   // how messages go there
+	Trip        *float64 // in milliseconds; nil: not known
+	Clock       *float64 // how far its clock is ahead, in milliseconds; nil: not known
+	Leads       bool
+	Convicted   bool
+	Unavailable bool // by its own report
 }
 
 // newPageView is the page for whoever asks.
 func newPageView(status *prime.Status, r *http.Request) pageView {
-	v := pageView{Status: status, Reasons: readiness(status), Up: time.Duration(status.UptimeS) * time.Second,
+	v := pageView{Status: status, Health: node.Assess(status), Up: time.Duration(status.UptimeS) * time.Second,
 		Behind: behind(status), Size: len(status.Peers) + 1}
 	pages := newPages(status.Address, r)
 	for _, p := range status.Peers {
 		row := peerRow{Peer: p, Link: "TLS", Page: pages.of(p.Address), Leads: p.ID == status.Leader,
-			Convicted: slices.Contains(status.Blacklist, p.ID)}
+			Convicted:   slices.Contains(status.Blacklist, p.ID),
+			Unavailable: p.Connected && slices.Contains(status.UnavailablePeers, p.ID)}
 		switch {
 		case !p.Connected:
 			row.Link = "down"

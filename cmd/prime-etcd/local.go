@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -40,6 +41,7 @@ func (c *localCmd) Run(on *commandline.Invocation) error {
 	if err := checkAddress("--listen", c.Listen); err != nil {
 		return err
 	}
+	running.HandleHangup(on.Err, on.Log)
 	made, err := c.cluster(on)
 	if err != nil {
 		return err

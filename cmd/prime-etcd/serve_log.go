@@ -13,6 +13,7 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/logqueue"
 	"github.com/primebft/prime/internal/sys/throttle"
@@ -87,6 +88,14 @@ func (f logFlags) openLogFile(path string) (io.WriteCloser, error) {
 	return rotated, nil
 }
 
+// reopenLogFile makes a result of openLogFile write to the file that path names now.
+func reopenLogFile(file io.WriteCloser, path string) error {
+	if plain, ok := file.(*os.File); ok {
+		return running.Reopen(plain, path)
+	}
+	return file.Close() // lumberjack opens the path at its next write
+}
+
 // logOutput is an output besides standard error, where its failures are reported.
 type logOutput struct {
 	to       io.Writer
@@ -119,6 +128,7 @@ func (f logFlags) withLog(on *commandline.Invocation, serve func() error) error 
 		}
 		return slog.NewTextHandler(to, options)
 	}
+	warnings := throttle.New(slog.New(handler(on.Err)))
 	var outputs []io.Writer
 	if stdout {
 		outputs = append(outputs, on.Out)
@@ -129,10 +139,14 @@ func (f logFlags) withLog(on *commandline.Invocation, serve func() error) error 
 			return err
 		}
 		defer file.Close()
+		defer running.OnHangup(func() {
+			if err := reopenLogFile(file, path); err != nil {
+				warnings.Warn("cannot reopen one of --log-outputs; still writing to the old file", slog.Any("error", err))
+			}
+		})()
 		outputs = append(outputs, file)
 	}
 	var others []slog.Handler
-	warnings := throttle.New(slog.New(handler(on.Err)))
 	for _, output := range outputs {
 		queue := logqueue.New(logOutput{output, warnings})
 		defer queue.Close()

@@ -73,3 +73,20 @@ func TestInvalidLogSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestLogFileIsReopened(t *testing.T) {
+	for _, rotation := range []bool{false, true} {
+		path := filepath.Join(t.TempDir(), "log")
+		file, err := logFlags{LogRotation: rotation}.openLogFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, before := file.Write([]byte("old"))
+		err = errors.Join(before, os.Rename(path, path+".1"), reopenLogFile(file, path))
+		_, after := file.Write([]byte("new"))
+		text, _ := os.ReadFile(path)
+		if err := errors.Join(err, after, file.Close()); err != nil || string(text) != "new" {
+			t.Errorf("rotation %v: the new file has %q: %v", rotation, text, err)
+		}
+	}
+}

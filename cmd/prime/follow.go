@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
@@ -68,6 +69,9 @@ func (c *followCmd) Run(g *globals) error {
 	cfg, err := follow.Load(c.Cluster, c.Key)
 	if err != nil {
 		return err
+	}
+	if !c.Once {
+		running.HandleHangup(g.err, g.log)
 	}
 	defer notifyBrokenPipe()()
 	cfg.Dir, cfg.DataDir, cfg.Log, cfg.Stateless = c.Dir, c.DataDir, g.log, c.App == "none"

@@ -20,6 +20,8 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/build"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/lastrun"
@@ -30,7 +32,8 @@ type overview struct {
 	Cluster   string     `json:"cluster"` // its name
 	Epoch     uint32     `json:"epoch"`   // the newest that is known
 	Answering int        `json:"answering"`
-	Quorum    int        `json:"quorum"` // replicas that are needed for anything to be ordered
+	Quorum    int        `json:"quorum"`   // replicas that are needed for anything to be ordered
+	MayFail   int        `json:"may_fail"` // further replicas; -1 if too few are available for a quorum
 	Replicas  []standing `json:"replicas"`
 
 	members int
@@ -60,6 +63,8 @@ type standing struct {
 	MeanMS    *float64        `json:"mean_ms,omitempty"` // what own clients' updates take
 	Troubles  []prime.Trouble `json:"troubles"`          // what it lacks of the machine around it; never nil
 	Status    json.RawMessage `json:"status,omitempty"`  // everything that it says in its folder
+
+	Health monitor.Condition `json:"health,omitempty"` // empty if it does not respond, or is of release 4 or earlier
 
 	notes []string // what else is wrong, for people
 }
@@ -166,7 +171,24 @@ func look(ctx context.Context, dir string, limit time.Duration) (*overview, erro
 			s.Behind = max(s.Behind, most-s.Ordinal)
 		}
 	}
+	o.MayFail = o.mayFail()
 	return o, nil
+}
+
+// mayFail counts the available members beyond a quorum.
+func (o *overview) mayFail() int {
+	spare := -o.Quorum
+	for i := range o.Replicas {
+		s := &o.Replicas[i]
+		c := s.Health
+		if c == "" && s.State != "" {
+			c = node.StateCondition(s.word())
+		}
+		if s.Answers && s.Replica != 0 && !c.Down() && c != monitor.Stalled && s.Connected >= o.Quorum && s.Behind == 0 {
+			spare++
+		}
+	}
+	return max(spare, -1)
 }
 
 // ask asks a replica in its folder, and where it is not there, or cannot be asked, at its address for clients.
@@ -186,6 +208,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 		if state, there = survey.Ask(ctx, p.member, limit, (*operator.Conn).State); there == nil {
 			s.Answers, s.State, s.Version, s.Epoch, s.Leader = true, state.Doing, state.Version, state.Epoch, state.Leader
 			s.Ordinal, s.Connected = state.Executed, len(state.Connected)+1
+			s.Health = monitor.Condition(state.Health)
 			return s
 		}
 	}
@@ -234,7 +257,7 @@ func (s *standing) askFolder(ctx context.Context) error {
 		s.PerS, s.MeanMS = &said.Updates.PerS, said.Updates.MeanMS
 	}
 	s.Troubles = append(s.Troubles, said.Troubles...)
-	s.notes = wrongs(&said)
+	s.Health, s.notes = said.Health.Condition, append(said.Work.Assess().Reasons, wrongs(&said)...)
 	return nil
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/figures"
 )
 
@@ -24,8 +26,8 @@ func (o *overview) lines() []string {
 // table is the heading and the table.
 func (o *overview) table() []string {
 	var text bytes.Buffer
-	fmt.Fprintf(&text, "cluster %s, epoch %d: %d of %d replicas respond, %d are needed\n\n",
-		figures.Printable(o.Cluster), o.Epoch, o.Answering, o.members, o.Quorum)
+	fmt.Fprintf(&text, "cluster %s, epoch %d: %d of %d replicas respond, %d are needed; %s\n\n",
+		figures.Printable(o.Cluster), o.Epoch, o.Answering, o.members, o.Quorum, monitor.MayFailText(o.MayFail))
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, strings.Join(columns, "\t"))
 	for i := range o.Replicas {
@@ -65,6 +67,9 @@ func (s *standing) cells(members int) []string {
 	}
 	cells := []string{s.name(), s.word(), figures.Printable(s.Version), fmt.Sprint(s.Epoch), "", "", fmt.Sprint(s.Ordinal),
 		fmt.Sprint(s.Behind), fmt.Sprintf("%d of %d", s.Connected, members), "", ""}
+	if s.State == node.StateRunning && (s.Health.Down() || s.Health == monitor.Stalled) {
+		cells[1] = string(s.Health)
+	}
 	if s.View > 0 {
 		cells[4] = fmt.Sprint(s.View)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/server/monitor"
 )
 
 // openReplica starts the replica of a folder in this process until the test ends.
@@ -64,7 +65,7 @@ func TestOverview(t *testing.T) {
 	if r.code != exitFailed || r.err != "" {
 		t.Errorf("exit %d, and it says %q: some replicas do not answer", r.code, r.err)
 	}
-	for _, want := range []string{`^cluster plant, epoch 1: 1 of 4 replicas respond, 3 are needed\n`,
+	for _, want := range []string{`^cluster plant, epoch 1: 1 of 4 replicas respond, 3 are needed; too few .*\n`,
 		`\nr1 +[a-z]+ +\d+\.\d+\S* +1 +1 +r1 +0 +0 +[12] of 4 +0\n`, `\nr2 +stopped\n`, `\nr3 +stopped\n`, `\nr4 +away\n`,
 		`\nr2: It was stopped at `, `\nr2: start it with prime run --dir \S+r2\n`,
 		`\nr3: \S+node.toml.*id`, `\nr4: .*refused`,
@@ -160,5 +161,19 @@ func TestOverviewStaysAligned(t *testing.T) {
 	rows := o.table()[2:]
 	if want := strings.Index(rows[0], "ordinal"); strings.Index(rows[3], "777") != want {
 		t.Errorf("the last row is not aligned:\n%s", strings.Join(rows, "\n"))
+	}
+}
+
+func TestOverviewCountsAvailableReplicas(t *testing.T) {
+	t.Parallel()
+	for condition, want := range map[monitor.Condition]int{"": 1, "ok": 1, "busy": 1, "unhealthy": 0, "stalled": 0} {
+		o := overview{Quorum: 3}
+		for i := range 4 {
+			o.Replicas = append(o.Replicas, standing{Replica: i + 1, Answers: true, State: "running", Connected: 4})
+		}
+		o.Replicas[0].Health = condition
+		if row := o.table()[3]; o.mayFail() != want || strings.Contains(row, "running") != (want == 1) {
+			t.Errorf("%q: %d may fail, want %d; %s", condition, o.mayFail(), want, row)
+		}
 	}
 }

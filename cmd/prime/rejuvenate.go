@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/rejuvenate"
@@ -61,6 +62,7 @@ func (c *rejuvenateCmd) Run(g *globals) error {
 		return err
 	}
 	defer memory.Close()
+	running.HandleHangup(g.err, g.log)
 	w.memory = memory
 	if err := w.remember(); err != nil {
 		return err

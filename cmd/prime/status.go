@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
@@ -239,6 +240,15 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	row := func(name, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
 	row("replica", "r%d, %s, up %s%s", s.Replica, s.State,
 		time.Duration(s.UptimeS*float64(time.Second)).Round(time.Second), running.ExcludedText(s))
+	if h := &s.Health; h.Condition != "" { // earlier releases do not report it
+		row("health", "%s; %s", h.Condition, monitor.MayFailText(h.MayFail))
+		for _, reason := range h.Reasons {
+			row("", "%s", reason)
+		}
+	}
+	if len(s.UnavailablePeers) > 0 {
+		row("unavailable", "%s", strings.Join(figures.Replicas(s.UnavailablePeers), " "))
+	}
 	for _, t := range s.Troubles {
 		row(troubleLabel(t), "%s, since %s", t.Text, t.Since.Local().Format(time.DateTime))
 	}

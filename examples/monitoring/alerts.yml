@@ -17,6 +17,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no quorum: it is connected to {{ $value }} replicas, including itself"
           runbook: docs/operate/monitoring.md#primenoquorum
+      - alert: PrimeUnhealthy
+        expr: prime_health{condition="unhealthy"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a local fault; /readyz names it"
+          runbook: docs/operate/monitoring.md#primeunhealthy
+      - alert: PrimeStalled
+        expr: prime_health{condition="stalled"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no local fault, but cannot get updates ordered"
+          runbook: docs/operate/monitoring.md#primestalled
       - alert: PrimeExcluded
         expr: prime_excluded == 1
         labels: {severity: critical}

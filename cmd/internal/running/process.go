@@ -25,7 +25,7 @@ import (
 // known is what the process lacks.
 func Unattended(on *commandline.Invocation,
 	serve func(on *commandline.Invocation, known func() []prime.Trouble) error) error {
-	to := on.Err
+	to, errOut := on.Err, on.Err
 	if ownProcess(on) {
 		endBySignal()
 		to = ownError()
@@ -33,6 +33,7 @@ func Unattended(on *commandline.Invocation,
 	queue := logqueue.New(to)
 	defer func() { _ = queue.Close() }() // nobody is left to be told
 	return on.ErrorsTo(queue, func(on *commandline.Invocation) error {
+		HandleHangup(errOut, on.Log)
 		lacks := health.New(on.Log)
 		queue.Tell(lacks)
 		return serve(on, lacks.All)

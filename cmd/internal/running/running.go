@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
@@ -60,6 +61,7 @@ type runner struct {
 	program Program
 	known   func() []prime.Trouble // what the process lacks
 	runs    bool                   // the replica has been opened in this process
+	drain   atomic.Int64           // timing.drain, once the configuration is loaded
 	// ownProcess is false in tests that share their process, and with it the crash output and the runtime's settings.
 	ownProcess bool
 }
@@ -72,29 +74,35 @@ func Replica(on *commandline.Invocation, f Flags, p Program) error {
 	c := &runner{Flags: f, program: p, ownProcess: ownProcess(on)}
 	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
 		c.known = known
-		if err := c.settingsFlag.link(c.Dir); err != nil {
-			return err
-		}
-		RestoreKeyModes(c.Dir, on.Log)
-		cfg, err := c.load()
-		if err == nil {
-			if err := node.CheckBuild(cfg); err != nil {
-				return err // not recorded: the data directory stays as the full build left it
-			}
-			err = c.settingsFlag.lost(cfg)
-		}
-		if err != nil {
-			noteRefusal(c.Dir, err)
-			return err
-		}
-		return c.run(on, cfg)
+		return c.withDeadline(on.Context, func() error { return c.start(on) })
 	})
+}
+
+// start checks the data directory, and runs the replica.
+func (c *runner) start(on *commandline.Invocation) error {
+	if err := c.settingsFlag.link(c.Dir); err != nil {
+		return err
+	}
+	RestoreKeyModes(c.Dir, on.Log)
+	cfg, err := c.load()
+	if err == nil {
+		if err := node.CheckBuild(cfg); err != nil {
+			return err // not recorded: the data directory stays as the full build left it
+		}
+		err = c.settingsFlag.lost(cfg)
+	}
+	if err != nil {
+		noteRefusal(c.Dir, err)
+		return err
+	}
+	return c.run(on, cfg)
 }
 
 // load reads the replica's folder.
 func (c *runner) load() (config.Config, error) {
 	cfg, err := config.Load(c.Dir)
 	if err == nil {
+		c.drain.Store(int64(cfg.Node.Timing.Drain))
 		err = c.program.Check(cfg)
 	}
 	return cfg, err
@@ -186,9 +194,9 @@ func (c *runner) serve(on *commandline.Invocation, cfg config.Config, r *prime.R
 			fmt.Fprintln(on.Err, "ready")
 		}
 	}()
-	defer systemd.Inform(func() string {
+	defer systemd.informWhileLive(func() (string, bool) {
 		status := r.Status()
-		return oneLine(&status)
+		return oneLine(&status), status.Health.Live
 	})()
 	select {
 	case <-r.Done():

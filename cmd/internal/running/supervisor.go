@@ -11,6 +11,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/server/monitor"
 )
 
 // statusEvery is how often systemd is told how the replica is, if it does not want to hear more often that it lives.
@@ -34,6 +35,11 @@ func (s *Supervisor) Tell(state string) {
 
 // Inform tells how the process is, again and again, until the result is called.
 func (s *Supervisor) Inform(status func() string) (stop func()) {
+	return s.informWhileLive(func() (string, bool) { return status(), true })
+}
+
+// informWhileLive is like Inform, but resets the watchdog only while status reports that the process is live.
+func (s *Supervisor) informWhileLive(status func() (text string, live bool)) (stop func()) {
 	life, end := context.WithCancel(context.Background())
 	var informed sync.WaitGroup
 	informed.Go(func() { s.keepInformed(life, status) })
@@ -45,7 +51,7 @@ func (s *Supervisor) Inform(status func() string) (stop func()) {
 
 // keepInformed tells how the replica is until ctx ends. A replica that hangs does not answer for its status: then
 // nothing is said, and the watchdog starts it again.
-func (s *Supervisor) keepInformed(ctx context.Context, status func() string) {
+func (s *Supervisor) keepInformed(ctx context.Context, status func() (string, bool)) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return
 	}
@@ -60,7 +66,11 @@ func (s *Supervisor) keepInformed(ctx context.Context, status func() string) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
-		s.Tell("STATUS=" + status() + alive)
+		text, live := status()
+		if live {
+			text += alive
+		}
+		s.Tell("STATUS=" + text)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -71,8 +81,12 @@ func (s *Supervisor) keepInformed(ctx context.Context, status func() string) {
 
 // oneLine is the status as systemctl status shows it.
 func oneLine(s *prime.Status) string {
-	return fmt.Sprintf("r%d, %s%s; view %d, ordinal %d, connected to %d of %d replicas", s.Replica, s.State,
+	text := fmt.Sprintf("r%d, %s%s; view %d, ordinal %d, connected to %d of %d replicas", s.Replica, s.State,
 		ExcludedText(s), s.View, s.Ordinal, s.Connected, len(s.Peers)+1)
+	if s.Health.Condition != monitor.OK {
+		text += "; " + string(s.Health.Condition)
+	}
+	return text
 }
 
 // ExcludedText says that the replica is of no use to its clients; it is empty if it is.

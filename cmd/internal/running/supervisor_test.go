@@ -3,10 +3,12 @@ package running
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/primebft/prime"
@@ -73,4 +75,36 @@ func anyPort(t *testing.T) net.Listener {
 		t.Fatal(err)
 	}
 	return l
+}
+
+func TestWatchdogFollowsLiveness(t *testing.T) {
+	t.Chdir(t.TempDir())
+	socket, err := net.ListenPacket("unixgram", "notify")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	t.Setenv("NOTIFY_SOCKET", "notify")
+	t.Setenv("WATCHDOG_USEC", "30000000")
+	t.Setenv("WATCHDOG_PID", "")
+	for _, live := range []bool{true, false} {
+		NewSupervisor(slog.Default()).informWhileLive(func() (string, bool) { return "text", live })()
+		b := make([]byte, 100)
+		if n, _, err := socket.ReadFrom(b); err != nil || strings.Contains(string(b), "WATCHDOG=1") != live {
+			t.Errorf("live %v: %q, %v", live, b[:n], err)
+		}
+	}
+}
+
+func TestHungShutdownIsAbandoned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		c, began := new(runner), time.Now()
+		c.drain.Store(int64(time.Minute))
+		err := c.withDeadline(ctx, func() error { <-t.Context().Done(); return nil })
+		if took := time.Since(began); err == nil || took != time.Hour+time.Minute+exitMargin {
+			t.Errorf("after %s: %v", took, err)
+		}
+	})
 }

@@ -52,6 +52,8 @@ type Report struct {
 	Application string `json:"application,omitempty"`
 	// Time is its last ordered time, carried forward as by clock.Ordered, in Unix nanoseconds. Release 3 does not send it.
 	Time int64 `json:"time,omitempty"`
+	// Health is its monitor.Condition. Release 4 does not send it.
+	Health string `json:"health,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

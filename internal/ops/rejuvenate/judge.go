@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/monitor"
 )
 
 // running is what a replica says that takes part in everything.
@@ -41,6 +42,7 @@ type Cluster struct {
 	Replicas []Replica // by id
 	Away     int       // how many replicas may be away at a time, the one that is cleaned among them
 	Changing bool      // another epoch is about to begin
+	Stalled  bool      // a correct replica reports that the cluster orders nothing, so no key could be rotated
 }
 
 // Judge says how the replicas of a cluster are, from what each has answered, by id. What f of them say about
@@ -54,6 +56,7 @@ func Judge(c config.Cluster, said []Answer) (Cluster, error) {
 	// With k = 0 one has to be away all the same: until it is back the others can do without no other.
 	now := Cluster{Epoch: c.Epoch, Away: max(sizes.K(), 1)}
 	now.Changing = j.say(func(s Answer) bool { return s.Ending > 0 })
+	now.Stalled = j.say(func(s Answer) bool { return monitor.Condition(s.Health) == monitor.Stalled })
 	then := int(sizes.Leader(group.FirstView(c.Epoch + 1)))
 	for i, r := range c.Replicas {
 		leads := j.say(func(s Answer) bool { return s.Leader == r.ID })
@@ -118,7 +121,15 @@ func (j judge) problem(id int, s Answer, faulty bool) string {
 		return fmt.Sprintf("%d others are connected to it, and a quorum is %d replicas", connected,
 			j.sizes.Quorum())
 	}
-	return ""
+	return healthProblems[monitor.Condition(s.Health)]
+}
+
+// healthProblems describes the conditions in which a replica cannot be counted on. Busy is not among them: load must
+// not postpone the rejuvenation of the replica that causes it.
+var healthProblems = map[monitor.Condition]string{
+	monitor.Unhealthy:   "it reports a local fault, such as a hung disk or application",
+	monitor.Unavailable: "it is catching up",
+	monitor.Stalled:     "it cannot get updates ordered",
 }
 
 // Trouble is why no replica can be taken away now; empty if one can.
@@ -146,7 +157,7 @@ func (c Cluster) sick() (sick []Replica) {
 }
 
 // bearable reports whether those that are away can be cleaned: there are no more of them than may be away.
-func (c Cluster) bearable() bool { return !c.Changing && len(c.sick()) <= c.Away }
+func (c Cluster) bearable() bool { return !c.Changing && !c.Stalled && len(c.sick()) <= c.Away }
 
 // turns is the replicas in the order in which epochs are led, from the one after the next: nobody is away for
 // its cleaning when it is to lead.

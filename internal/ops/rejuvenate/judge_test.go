@@ -49,3 +49,24 @@ func TestLiars(t *testing.T) {
 		t.Errorf("%v: %q", err, c.Trouble())
 	}
 }
+
+// A replica with a local fault goes first. Load blocks nothing, and a stalled cluster blocks everything.
+func TestReportedHealth(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		r3, r4   string
+		sick     int
+		bearable bool
+	}{{"busy", "busy", 0, true}, {"", "unknown", 0, true}, {"unhealthy", "ok", 1, true}, {"unavailable", "ok", 1, true},
+		{"stalled", "ok", 1, true}, {"stalled", "stalled", 2, false}} {
+		w := newWorld(t, 1, 2)
+		w.said[2].Health, w.said[3].Health = test.r3, test.r4
+		c, err := Judge(w.cluster, w.said)
+		if err != nil || len(c.sick()) != test.sick || c.bearable() != test.bearable {
+			t.Errorf("%+v: %q, %v", test, c.Trouble(), err)
+		}
+		if next, _ := (&Schedule{Memory: new(Memory)}).Next(c); test.sick == 1 && next.ID != 3 {
+			t.Errorf("%+v: r%d is next", test, next.ID)
+		}
+	}
+}

@@ -1,6 +1,9 @@
 package events
 
-import "github.com/primebft/prime/internal/proto/group"
+import (
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/server/monitor"
+)
 
 // Kind is prime.EventKind.
 type Kind string
@@ -15,7 +18,15 @@ const (
 	CaughtUp   Kind = "caught-up"
 	Faulty     Kind = "faulty"
 	Missed     Kind = "missed"
+	Ready      Kind = "ready"
+	NotReady   Kind = "not-ready"
+	Stalled    Kind = "stalled"
+	Unhealthy  Kind = "unhealthy"
 )
+
+// healthKinds maps each condition to its event.
+var healthKinds = map[monitor.Condition]Kind{monitor.OK: Ready, monitor.Busy: NotReady, monitor.Unavailable: NotReady,
+	monitor.Stalled: Stalled, monitor.Unhealthy: Unhealthy}
 
 // Event is prime.Event.
 type Event struct {
@@ -33,6 +44,8 @@ type Sample struct {
 	Leader int // 0: there is none
 	Faulty group.Set
 	Quorum bool // the replica is connected to one
+
+	Condition monitor.Condition
 
 	Restoring bool   // it replays its log, or waits for a state
 	Fetched   uint64 // ordinals and checkpoints that it has fetched from peers in this epoch
@@ -63,6 +76,9 @@ func (old state) next(sample Sample) state {
 		s.grace = 0
 	} else if s.grace > 0 {
 		s.Quorum, s.grace = true, s.grace-1
+		if s.Condition == monitor.Stalled {
+			s.Condition = monitor.Unavailable
+		}
 	}
 	// The counter reveals a catch-up that began and ended between two samples.
 	fetched := old.Epoch == s.Epoch && s.Fetched > old.Fetched
@@ -93,6 +109,9 @@ func (s state) since(old state) (events []Event) {
 	}
 	for id := range s.Faulty.Minus(old.Faulty).All() {
 		events = append(events, s.event(Faulty, int(id)))
+	}
+	if kind := healthKinds[s.Condition]; kind != healthKinds[old.Condition] {
+		events = append(events, s.event(kind, 0))
 	}
 	return events
 }

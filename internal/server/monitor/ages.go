@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
 )
 
@@ -43,12 +44,13 @@ type ClockLead struct {
 
 // ages is what the node notes for Ages.
 type ages struct {
-	commits histogram
-	updates progress     // of this replica's own requests
-	stable  atomic.Int64 // when a checkpoint became stable last, Unix nanoseconds; 0 if none has since the start
-	clocks  [group.MaxReplicas]peerClock
-	ordered atomic.Int64 // see Monitor.OrderedTime
-	ahead   atomic.Int64 // the last ordinal's time less the wall clock, in nanoseconds
+	commits  histogram
+	updates  progress     // of this replica's own requests
+	ordering progress     // of all requests, while own ones wait
+	stable   atomic.Int64 // when a checkpoint became stable last, Unix nanoseconds; 0 if none has since the start
+	clocks   [group.MaxReplicas]peerClock
+	ordered  atomic.Int64 // see Monitor.OrderedTime
+	ahead    atomic.Int64 // the last ordinal's time less the wall clock, in nanoseconds
 }
 
 // isStable notes that a checkpoint has become stable just now.
@@ -58,14 +60,22 @@ func (a *ages) isStable() { a.stable.Store(time.Now().UnixNano()) }
 type timed struct {
 	storage.Log
 	commits *histogram
+	disk    *Disk
 }
 
 // Commit implements storage.Log.
 func (t timed) Commit(records []storage.Record) error {
+	defer t.disk.begin(vfs.Op{})()
 	begun := time.Now()
 	err := t.Log.Commit(records)
 	t.commits.add(time.Since(begun))
 	return err
+}
+
+// Drop implements storage.Log. Commits wait for it.
+func (t timed) Drop(before uint64) error {
+	defer t.disk.begin(vfs.Op{})()
+	return t.Log.Drop(before)
 }
 
 // Ages returns Status.Ages.

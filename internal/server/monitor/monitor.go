@@ -26,6 +26,7 @@ type Options struct {
 	Log      *slog.Logger
 	Warnings *health.List                     // may be nil
 	Updates  *UpdateStats                     // shared by all epochs
+	Disk     *Disk                            // shared by all epochs; may be nil
 	Observe  func(clock.Instant, trace.Event) // sees each event of the core; may be nil
 }
 
@@ -115,7 +116,9 @@ func (m *Monitor) Tick(h *host.Host, queued int) {
 	m.lag.sample(s.Executed, s.Target, m.opts.Warnings)
 	m.opts.Updates.tick()
 	own := s.Lanes[m.opts.Config.Node.ID-1]
-	m.ages.updates.sample(queued+s.Pending > 0 || own.Held > own.Executed, own.Executed)
+	waiting := queued+s.Pending > 0 || own.Held > own.Executed
+	m.ages.updates.sample(waiting, own.Executed)
+	m.ages.ordering.sample(waiting, s.Executed)
 }
 
 // Calendar gives the host the wall-clock time, and logs a jump. Call it once a second and after every wait: until the
@@ -132,7 +135,9 @@ func (m *Monitor) Calendar(now clock.Instant, h *host.Host, c *clock.Real) {
 }
 
 // WrapLog returns a log whose commits are timed.
-func (m *Monitor) WrapLog(log storage.Log) storage.Log { return timed{log, &m.ages.commits} }
+func (m *Monitor) WrapLog(log storage.Log) storage.Log {
+	return timed{log, &m.ages.commits, m.opts.Disk}
+}
 
 // ViewChanges returns the number of views that were installed in this epoch.
 func (m *Monitor) ViewChanges() uint64 { return m.installed.Load() }

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/memory"
 )
@@ -72,7 +73,7 @@ func TestSlowCommitsAreMeasured(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var a ages
-		log := timed{slowLog{memory.New(0), 70 * time.Millisecond}, &a.commits}
+		log := timed{slowLog{memory.New(0), 70 * time.Millisecond}, &a.commits, nil}
 		for range 3 {
 			if err := log.Commit([]storage.Record{{Kind: 1}}); err != nil {
 				t.Fatal(err)
@@ -251,4 +252,29 @@ func TestTellOnce(t *testing.T) {
 	if h := o.RecentEvents(); len(h) != recentEvents || !strings.Contains(h[recentEvents-1], "out-of-history") {
 		t.Errorf("history of %d events", len(h))
 	}
+}
+
+// Only a single operation that outlasts many ticks is old: neither a pause nor a series of operations is.
+func TestDiskAges(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d, op := NewDisk(), vfs.Op{Kind: vfs.KindSync, Path: "file"}
+		defer d.begin(vfs.Op{})()
+		for range 200 {
+			done := d.begin(op)
+			<-time.After(time.Hour)
+			d.Tick()
+			done()
+		}
+		if w := d.Work(); w != (Work{LogS: 199}) || !w.Assess().Live {
+			t.Errorf("with progress: %+v", w)
+		}
+		defer d.begin(op)()
+		for range 121 {
+			d.Tick()
+		}
+		if w := d.Work(); w.FileS != 120 || w.File != "sync of file" || w.Assess().Live {
+			t.Errorf("without progress: %+v", w)
+		}
+	})
 }

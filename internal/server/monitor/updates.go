@@ -75,6 +75,14 @@ func (u *UpdateStats) Accept(client wire.ClientID, seq uint64) {
 	}
 }
 
+// InFlight reports whether an update has been accepted before, and has not been seen executed.
+func (u *UpdateStats) InFlight(client wire.ClientID, seq uint64) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	_, known := u.accepted[reply.Key{Client: client, Seq: seq}]
+	return known
+}
+
 // Drop forgets updates that will not be executed, or have been by way of another replica.
 func (u *UpdateStats) Drop(all ...effect.Refusal) {
 	if len(all) == 0 {

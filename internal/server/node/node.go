@@ -85,6 +85,7 @@ type Options struct {
 	Vouch  Vouch // performs the check that Plan requires
 	// Troubles is where the node says what the machine around it lacks; nil: nowhere.
 	Troubles *health.List
+	Files    *monitor.Disk // tracks unfinished disk work; may be nil
 
 	timing func(*core.Timing) // lets a test set timers outside their safe ranges; may be nil
 }
@@ -213,7 +214,7 @@ func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
 	n.first = reconfig.FirstEpoch(cfg, o.Changes)
 	n.inherit(o.Heir, q)
 	n.monitor = monitor.New(monitor.Options{Config: cfg, Shared: shared, Log: o.Log, Warnings: o.Troubles,
-		Updates: n.updates, Observe: o.Observe})
+		Updates: n.updates, Disk: o.Files, Observe: o.Observe})
 	keys, err := openKeys(cfg, shared, o.Threshold)
 	if err != nil {
 		return nil, err

@@ -59,6 +59,11 @@ type Status struct {
 	Counters    Counters          `json:"counters"`
 	Ages        Ages              `json:"ages"`
 	Updates     Updates           `json:"updates"`
+
+	Work monitor.Work `json:"work"`
+	// UnavailablePeers are the peers whose last report said that they are unavailable or unhealthy.
+	UnavailablePeers []int          `json:"unavailable_peers"`
+	Health           monitor.Health `json:"health"` // see Assess
 }
 
 // The parts of Status.
@@ -115,6 +120,8 @@ func (n *Node) Status() Status {
 	for id := range c.Blacklist.All() {
 		s.Blacklist = append(s.Blacklist, int(id))
 	}
+	s.Work, s.UnavailablePeers = n.Work(), []int{}
+	s.Health = Assess(&s)
 	return s
 }
 

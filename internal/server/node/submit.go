@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
@@ -30,7 +31,7 @@ func (n *Node) Remove(why string) {
 }
 
 // Submit queues an update of one of this replica's clients to be introduced. The caller has checked that its client is
-// admitted and, in a cluster where clients sign, its signature. The outcome goes to Replies. Errors: an Overloaded,
+// admitted and, in a cluster where clients sign, its signature. The outcome goes to Replies. Errors: ErrOverloaded,
 // ErrReplicaUpdates, ErrOversized, ErrFalseDecision, ErrApplication, ErrExcluded, ErrClosed; the update has then not
 // been accepted.
 func (n *Node) Submit(u wire.Update) error {
@@ -56,9 +57,9 @@ func (n *Node) Submit(u wire.Update) error {
 	if !a.Answers() {
 		return fmt.Errorf("%w: %s; submit to another replica", ErrApplication, n.State())
 	}
-	if a.Bytes > n.cfg.Node.Queues.DeliverBytes {
+	if err := n.backpressure(&a); err != nil && n.addsWork(&u) {
 		n.overloaded.Add(1)
-		return n.behind(a.Bytes)
+		return err
 	}
 	room := n.submitLimit - int(n.loop.pending.Load())
 	n.updates.Accept(u.Client, u.Seq)
@@ -73,6 +74,24 @@ func (n *Node) Submit(u wire.Update) error {
 	n.updates.Drop(effect.Refusal{Client: u.Client, Seq: u.Seq})
 	n.overloaded.Add(1)
 	return n.NotIntroduced()
+}
+
+// backpressure returns an error if the application or the disk could not handle a new update in time.
+func (n *Node) backpressure(a *delivery.Standing) error {
+	if a.Bytes > n.cfg.Node.Queues.DeliverBytes {
+		return n.behind(a.Bytes)
+	}
+	work := n.monitor.Work(a)
+	if why := work.Refusal(); why != "" {
+		return fmt.Errorf("%w: %s; try again later, or submit to another replica", ErrOverloaded, why)
+	}
+	return nil
+}
+
+// addsWork reports whether an update is new work for the application. Updates that end an epoch are not, so load cannot
+// block a key rotation. Neither is an update that is resubmitted in the next epoch.
+func (n *Node) addsWork(u *wire.Update) bool {
+	return string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) && !n.updates.InFlight(u.Client, u.Seq)
 }
 
 // Silences reports whether a key is a replica's in a cluster whose replicas may not submit.

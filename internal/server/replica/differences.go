@@ -15,17 +15,18 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/memberloop"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/transport"
 )
 
 // Replicas with different addresses or operators in their files order updates normally, but refuse each other's key
 // rotations. So each replica compares its files with its peers' reports, and warns.
-// For applications, see applications.go.
+// For applications, see applications.go. The reports also show which peers are connected but unavailable.
 
 const (
 	// compareEvery is how often a peer is asked that had no difference. One that had is asked every lookEvery.
-	compareEvery = time.Minute
+	compareEvery = 20 * time.Second
 	// compareGap is the least time between two comparisons with a peer. It bounds the log lines that a peer can cause.
 	compareGap = 2 * time.Second
 	// compareSoon is the first delay after the start of an epoch, or after a peer has not answered. It doubles.
@@ -60,6 +61,7 @@ type comparedPeer struct {
 	kind                 delivery.Kind // of its application
 	application          string        // how that conflicts
 	down                 bool          // it is not connected
+	unavailable          bool          // by its own report
 
 	comparedAt, askAt time.Time
 	retry             time.Duration
@@ -146,15 +148,19 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 	if i < 0 || report.Config != c.digest {
 		return
 	}
+	operators := c.otherOperators(report.Operators) // reads a file, so not under the lock
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := &c.peers[i]
+	if p.unavailable = monitor.Condition(report.Health).Down(); p.unavailable {
+		p.askAt = now
+	}
 	if now.Sub(p.comparedAt) < compareGap {
 		return
 	}
-	was, operators := *p, c.otherOperators(report.Operators)
+	was := *p
 	*p = comparedPeer{addresses: c.otherAddresses(report.Addresses), unconfirmed: operators, comparedAt: now,
-		askAt: now.Add(compareEvery)}
+		askAt: now.Add(compareEvery), unavailable: was.unavailable}
 	if was.unconfirmed != "" { // one report is not enough: a peer rewrites operators.toml while its epoch begins
 		p.operators = operators
 	}
@@ -164,7 +170,7 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 	if p.application != was.application {
 		c.warn(health.PeerApplication, applicationRemedy, func(p *comparedPeer) string { return p.application })
 	}
-	if p.addresses != "" || operators != "" || p.application != "" || report.Application == unattached {
+	if p.addresses != "" || operators != "" || p.application != "" || report.Application == unattached || p.unavailable {
 		p.askAt = now.Add(compareGap)
 	}
 	if p.addresses != was.addresses {
@@ -173,6 +179,22 @@ func (c *comparison) observe(now time.Time, from membership.Peer, report *member
 	if p.operators != was.operators {
 		c.warn(health.PeerOperators, operatorsRemedy, func(p *comparedPeer) string { return p.operators })
 	}
+}
+
+// unavailablePeers returns Status.UnavailablePeers. c may be nil.
+func (c *comparison) unavailablePeers() []int {
+	ids := []int{}
+	if c == nil {
+		return ids
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, r := range c.cfg.Cluster.Replicas {
+		if c.peers[i].unavailable {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
 }
 
 // otherAddresses describes where a peer's addresses differ. Release 3 reports none.
@@ -200,7 +222,7 @@ func (c *comparison) otherAddresses(theirs []peerinfo.AddressHashes) string {
 
 // otherOperators describes how a peer's operators differ; nil stands for a missing or unreadable file.
 func (c *comparison) otherOperators(theirs *reconfig.Operators) string {
-	own, err := reconfig.ReadOperators(c.cfg.Dir)
+	own, err := c.opening.reportedOperators(c.cfg)
 	switch {
 	case theirs == nil && err != nil:
 		return ""

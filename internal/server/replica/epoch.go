@@ -68,7 +68,7 @@ func (o *opening) begin(cfg config.Config, a app.Application, plan membership.Pl
 	t.node, err = node.Open(cfg, a, node.Options{
 		Dir: o.dir, Plan: plan, Vouch: t.lifecycle.confirmMemory,
 		Transport: net, Log: o.Log, Threshold: o.Threshold, Check: o.Check, Wrap: o.Machine,
-		Disk: o.Disk, Changes: changes, Heir: heir, Troubles: o.lacks, Newest: t.lifecycle.newest,
+		Disk: o.Disk, Changes: changes, Heir: heir, Troubles: o.lacks, Files: o.files, Newest: t.lifecycle.newest,
 	})
 	if err != nil {
 		asked.Close()

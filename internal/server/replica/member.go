@@ -35,7 +35,7 @@ func (m member) State() operator.State {
 	}
 	s.Application = cmp.Or(string(m.node.ApplicationKind()), unattached)
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
-	s.Time = m.node.OrderedTime()
+	s.Time, s.Health = m.node.OrderedTime(), string(status.Health.Condition)
 	membership.SetEnding(&s, m.node.Ending())
 	newest := m.node.Checkpoints().Newest()
 	if !m.node.Silent() {
@@ -44,7 +44,7 @@ func (m member) State() operator.State {
 	s.Newest, s.Digest = newest.Ordinal, operator.Digest(newest.Digest)
 	began := m.node.Began()
 	s.Began, s.BeganDigest = began.Ordinal, operator.Digest(began.Digest)
-	if operators, err := reconfig.ReadOperators(m.cfg.Dir); err == nil {
+	if operators, err := m.replica.opening.reportedOperators(&m.cfg); err == nil {
 		s.Operators = &operators
 	}
 	for _, p := range status.Peers {

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/lastrun"
@@ -50,10 +52,13 @@ type opening struct {
 	dir     *datadir.Dir    // locked until close
 	began   time.Time       // when the replica was opened
 	last    *lastrun.Keeper // of how the replica ends
+
+	files     *monitor.Disk
+	operators atomic.Pointer[operatorsRead] // see reportedOperators
 }
 
 func newOpening(options Options) *opening {
-	o := &opening{Options: options, began: time.Now(), lacks: health.New(options.Log)}
+	o := &opening{Options: options, began: time.Now(), lacks: health.New(options.Log), files: monitor.NewDisk()}
 	if o.Peers != nil {
 		o.peers = &sharedListener{Listener: o.Peers, admits: o.admission()}
 	}
@@ -187,6 +192,7 @@ func timelyContract(cfg config.Config) mesh.Contract {
 
 // close closes the sockets that nobody has taken over, and releases the data directory.
 func (o *opening) close() error {
+	o.files.Close()
 	var errs []error
 	for _, l := range []*sharedListener{o.peers, o.clients} {
 		if l != nil {

@@ -62,6 +62,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err != nil {
 		return nil, errors.Join(err, o.close())
 	}
+	o.files.Watch(cfg.Dir)
 	if o.last, err = lastrun.Begin(cfg.Dir, o.Version); err != nil {
 		o.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
 	}
@@ -121,6 +122,7 @@ func (o *opening) open(cfg config.Config, a app.Application) (*Replica, error) {
 	}
 	go r.run()
 	go r.look()
+	go r.watchWork()
 	return r, nil
 }
 
@@ -171,19 +173,6 @@ func (r *Replica) DigestAt(ordinal uint64) ([32]byte, bool) {
 
 // RequestTransfer is prime.Replica.RequestTransfer.
 func (r *Replica) RequestTransfer() { r.epoch.Load().node.RequestTransfer() }
-
-// Status is where the replica is.
-func (r *Replica) Status() node.Status {
-	t := r.epoch.Load()
-	s := t.node.Status()
-	if own := r.opening.Troubles; own != nil {
-		s.Troubles = append(s.Troubles, own()...)
-	}
-	if t.gateway != nil {
-		s.Application.DifferAt, s.Application.DifferClients = t.gateway.Differ()
-	}
-	return s
-}
 
 // readyPoll is how often Ready looks at the links.
 const readyPoll = 10 * time.Millisecond

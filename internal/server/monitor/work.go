@@ -1,0 +1,114 @@
+package monitor
+
+import (
+	"fmt"
+
+	"github.com/primebft/prime/internal/apply/delivery"
+)
+
+// Limits on the age of unfinished work, in seconds (docs/adr/0080-health.md).
+const (
+	hungAfter = 10 // a file operation, a log write or an application call
+	// stalledAfter applies to accepted updates. It exceeds hungAfter, so that a local cause is reported first.
+	stalledAfter = 15
+	deadAfter    = 120 // a file operation while the log is blocked
+	// checkpointAfter is longer than hungAfter, because a snapshot may encode a large state before its first write.
+	checkpointAfter = 60
+
+	maxBacklogAge  = 5
+	maxBacklogWork = 3
+	// minBacklogAge is the age below which the estimate of a backlog is ignored: one slow call distorts it.
+	minBacklogAge = 1
+)
+
+// Work is the age of a replica's unfinished work, in seconds. An age is 0 if there is no such work.
+type Work struct {
+	LogS  float64 `json:"log_s"`          // the current write to the write-ahead log
+	FileS float64 `json:"file_s"`         // the oldest file operation, including those of the log and of checkpoints
+	File  string  `json:"file,omitempty"` // its kind and path
+	// CheckpointS is the time since the checkpoint that is being written last advanced.
+	CheckpointS float64 `json:"checkpoint_s"`
+
+	CallS     float64 `json:"call_s"`             // since the current application call began or last made progress
+	Call      string  `json:"call,omitempty"`     // its method
+	Restoring bool    `json:"restoring"`          // the application is loading a state
+	Detached  bool    `json:"detached"`           // the application is a separate process, and is not connected
+	Stranded  string  `json:"stranded,omitempty"` // why the state that it waits for cannot arrive
+
+	BacklogS     float64 `json:"backlog_s"`      // the oldest record that the application has not finished
+	BacklogWorkS float64 `json:"backlog_work_s"` // estimated time to finish all such records
+
+	UpdatesS  float64 `json:"updates_s"`  // accepted updates have waited, and none of them was executed
+	OrderingS float64 `json:"ordering_s"` // accepted updates have waited, and nothing at all was executed
+}
+
+// Work combines the monitor's ages with those of the application. It never blocks.
+func (m *Monitor) Work(a *delivery.Standing) Work {
+	w := m.opts.Disk.Work()
+	w.Call, w.CallS, w.Restoring = a.Call, a.CallAge.Seconds(), a.Restoring
+	w.Detached = a.Detached
+	if a.State == delivery.Waiting {
+		w.Stranded = a.Why
+	}
+	w.BacklogS, w.BacklogWorkS = a.BacklogAge.Seconds(), a.BacklogWork.Seconds()
+	w.UpdatesS, w.OrderingS = float64(m.ages.updates.seconds.Load()), float64(m.ages.ordering.seconds.Load())
+	return w
+}
+
+// Assess returns the health that follows from the ages alone.
+func (w *Work) Assess() Health {
+	h := Health{Condition: OK, Reasons: []string{}}
+	// Only a blocked log calls for a restart. A long application call would be repeated after it, at every replica.
+	h.Live = min(w.LogS, w.FileS) < deadAfter
+	switch {
+	case w.FileS >= hungAfter:
+		h.Add(Unhealthy, "the disk does not respond: %s has not returned for %.0f s; check the disk", w.File, w.FileS)
+	case w.LogS >= hungAfter:
+		h.Add(Unhealthy, "a write to the write-ahead log has not finished for %.0f s; check the disk", w.LogS)
+	case w.CheckpointS >= checkpointAfter:
+		h.Add(Unhealthy, "a checkpoint has not advanced for %.0f s; check the application's snapshot", w.CheckpointS)
+	}
+	switch {
+	case w.Stranded != "":
+		h.Add(Stalled, "%s", w.Stranded)
+	case w.Detached && (w.Restoring || w.backlogged()):
+		h.Add(Unavailable, "the application's process is not connected; start it")
+	case w.Restoring && w.CallS >= hungAfter: // it may be building indexes
+		h.Add(Unavailable, "the application is restoring its state, and has read nothing for %.0f s", w.CallS)
+	case w.Restoring:
+		h.Add(Unavailable, "the application is restoring its state")
+	case w.CallS >= hungAfter:
+		h.Add(Unhealthy, "the application has not returned from %s for %.0f s; check the application", w.Call, w.CallS)
+	case w.backlogged():
+		h.Add(Busy, "the application is %.0f s behind, so new updates are refused; reduce the load", w.backlog())
+	}
+	switch {
+	case w.UpdatesS < stalledAfter || w.LogS >= hungAfter:
+	case w.OrderingS >= hungAfter:
+		h.Add(Stalled, "the cluster has executed nothing for %.0f s although updates are waiting; check the other "+
+			"replicas and the network", w.OrderingS)
+	default:
+		h.Add(Unavailable, "the cluster has executed none of this replica's updates for %.0f s; check its links",
+			w.UpdatesS)
+	}
+	return h
+}
+
+func (w *Work) backlog() float64 { return max(w.BacklogS, w.BacklogWorkS) }
+
+func (w *Work) backlogged() bool {
+	return w.BacklogS >= maxBacklogAge || w.BacklogS >= minBacklogAge && w.BacklogWorkS > maxBacklogWork
+}
+
+// Refusal returns why a new update could not be answered in time; empty if it can be accepted.
+func (w *Work) Refusal() string {
+	switch {
+	case w.LogS >= hungAfter:
+		return fmt.Sprintf("a write to its write-ahead log has not finished for %.0f s", w.LogS)
+	case w.backlogged():
+		return fmt.Sprintf("its application is behind by %.0f s", w.backlog())
+	case w.CallS >= hungAfter:
+		return fmt.Sprintf("its application has not returned from %s for %.0f s", w.Call, w.CallS)
+	}
+	return ""
+}

@@ -1,0 +1,79 @@
+package node
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/internal/server/monitor"
+)
+
+// Assess is the one rule for a replica's health. The status, the probes, the watchdog, events, metrics and the report
+// to operators all use its result. It does not read s.Health.
+func Assess(s *Status) monitor.Health {
+	h := s.Work.Assess()
+	word, _, _ := strings.Cut(s.State, ":")
+	if c := StateCondition(word); c != monitor.OK {
+		h.Add(c, "the replica's state is %s", s.State)
+	}
+	h.Live = h.Live && word != StateCrashed && word != StateClosed
+	if s.Excluded != "" {
+		h.Add(monitor.Unhealthy, "the other replicas exclude this one: %s", s.Excluded)
+	}
+	if s.Connected < s.Ages.Quorum {
+		h.Add(monitor.Stalled, "no quorum: connected to %d replicas, itself included, and needs %d", s.Connected,
+			s.Ages.Quorum)
+	}
+	if !s.Installed {
+		h.Add(monitor.Busy, "view %d is being installed", s.View)
+	}
+	if behind := max(s.CatchUp.Target, s.Executed) - s.Executed; behind > uint64(s.Ages.BehindOrdinals) {
+		h.Add(monitor.Unavailable, "%d ordinals behind the other replicas", behind)
+	}
+	if s.Application.BacklogBytes > s.Ages.DeliverBytes {
+		h.Add(monitor.Busy, "the application is behind by %d bytes of records, and updates are refused above %d",
+			s.Application.BacklogBytes, s.Ages.DeliverBytes)
+	}
+	h.MayFail = mayFail(s, h.Condition)
+	return h
+}
+
+// StateCondition returns the condition that a state, without its details, implies.
+func StateCondition(word string) monitor.Condition {
+	switch word {
+	case StateRunning:
+		return monitor.OK
+	case StateCutOff:
+		return monitor.Stalled
+	case StateCrashed, StateApplicationFailed:
+		return monitor.Unhealthy
+	}
+	return monitor.Unavailable
+}
+
+// mayFail counts the available replicas beyond a quorum. The peers' reports affect only this figure, so a Byzantine
+// peer cannot make the replica unready.
+func mayFail(s *Status, own monitor.Condition) int {
+	spare := s.Connected - s.Ages.Quorum
+	for _, p := range s.Peers {
+		if p.Connected && (slices.Contains(s.Blacklist, p.ID) || slices.Contains(s.UnavailablePeers, p.ID)) {
+			spare--
+		}
+	}
+	if own.Down() {
+		spare--
+	} else if own == monitor.Stalled {
+		spare = min(spare, 0)
+	}
+	return max(spare, -1)
+}
+
+// Work returns the ages of unfinished work. It never blocks.
+func (n *Node) Work() monitor.Work {
+	a := n.deliver.Standing()
+	w := n.monitor.Work(&a)
+	if since := n.checkpoints.WritingSince(); !since.IsZero() {
+		w.CheckpointS = time.Since(since).Seconds()
+	}
+	return w
+}

@@ -1,0 +1,70 @@
+package replica
+
+import (
+	"strings"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/server/node"
+)
+
+// Status is prime.Replica.Status.
+func (r *Replica) Status() node.Status {
+	t := r.epoch.Load()
+	s := t.node.Status()
+	if own := r.opening.Troubles; own != nil {
+		s.Troubles = append(s.Troubles, own()...)
+	}
+	if t.gateway != nil {
+		s.Application.DifferAt, s.Application.DifferClients = t.gateway.Differ()
+	}
+	s.UnavailablePeers = t.comparison.Load().unavailablePeers()
+	s.Health = node.Assess(&s)
+	return s
+}
+
+// watchWork ages the file operations, and logs when work becomes overdue, until the replica ends. It waits neither for
+// the disk nor for the node.
+func (r *Replica) watchWork() {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for logged := monitor.OK; ; {
+		select {
+		case <-tick.C:
+		case <-r.ended:
+			return
+		}
+		r.opening.files.Tick()
+		work := r.epoch.Load().node.Work()
+		switch h := work.Assess(); h.Condition {
+		case logged:
+		case monitor.Unhealthy, monitor.Stalled:
+			logged = h.Condition
+			r.opening.Log.Warn("work is overdue", "condition", logged, "why", strings.Join(h.Reasons, "; "))
+		case monitor.OK:
+			logged = h.Condition
+			r.opening.Log.Info("work is no longer overdue")
+		}
+	}
+}
+
+// operatorsRead is the result of reading operators.toml in an epoch.
+type operatorsRead struct {
+	epoch     uint32
+	operators reconfig.Operators
+	err       error
+}
+
+// reportedOperators reads operators.toml for a report. While a file operation hangs, it returns the epoch's last
+// result, so that the replica can still report the fault.
+func (o *opening) reportedOperators(cfg *config.Config) (reconfig.Operators, error) {
+	last := o.operators.Load()
+	if last == nil || last.epoch != cfg.Cluster.Epoch || o.files.Work().FileS == 0 {
+		last = &operatorsRead{epoch: cfg.Cluster.Epoch}
+		last.operators, last.err = reconfig.ReadOperators(cfg.Dir)
+		o.operators.Store(last)
+	}
+	return last.operators, last.err
+}

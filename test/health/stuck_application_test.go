@@ -1,0 +1,146 @@
+package health_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/primetest"
+)
+
+// stickyApp has no state. It is an app.Interrupter, as the manual asks of an application that may block.
+type stickyApp struct {
+	blocked, restoring, interrupted atomic.Bool
+	perRecord                       atomic.Int64 // nanoseconds
+}
+
+func (a *stickyApp) wait() {
+	for a.blocked.Load() && !a.interrupted.Load() {
+		<-time.After(10 * time.Millisecond)
+	}
+}
+
+func (a *stickyApp) Deliver(batch []app.Record) [][]byte {
+	a.wait()
+	for range batch {
+		if !a.interrupted.Load() {
+			<-time.After(time.Duration(a.perRecord.Load()))
+		}
+	}
+	return make([][]byte, len(batch))
+}
+
+func (a *stickyApp) Restore(from io.Reader) error {
+	a.restoring.Store(true)
+	a.wait()
+	_, err := io.Copy(io.Discard, from)
+	return err
+}
+
+func (a *stickyApp) Snapshot() (app.Snapshot, error) { return app.Bytes([]byte{0}), nil }
+func (a *stickyApp) Interrupt()                      { a.interrupted.Store(true) }
+
+func newStickyApp(int, string) (*stickyApp, error) { return new(stickyApp), nil }
+
+func submitMany(t *testing.T, r *prime.Replica, count int) {
+	t.Helper()
+	for range count {
+		if _, err := r.Submit(t.Context(), []byte("update")); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+var frequentCheckpoints = primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
+	c.Limits.CheckpointOrdinals, c.Limits.History = 64, 64
+})
+
+// A rolling restart waits for /readyz. A long restore is no fault, and must not cause a restart.
+func TestNotReadyDuringRestore(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		restarted := false
+		c := primetest.New(t, func(int, string) (*stickyApp, error) {
+			a := new(stickyApp)
+			a.blocked.Store(restarted)
+			return a, nil
+		}, frequentCheckpoints)
+		c.Kill(4)
+		submitMany(t, c.Replica(1), 300) // more than the peers keep
+		c.Checkpoint()
+		restarted = true
+		c.Restart(4)
+		c.Wait("the call of Restore", c.App(4).restoring.Load)
+		for range 10 {
+			want(t, c.Replica(4), "unavailable", 0)
+			<-time.After(15 * time.Second)
+		}
+		c.App(4).blocked.Store(false)
+		<-time.After(time.Second)
+		want(t, c.Replica(4), "ok", 1)
+	})
+}
+
+func TestNotReadyWithAHungApplication(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := primetest.New(t, newStickyApp)
+		c.App(4).blocked.Store(true)
+		submitMany(t, c.Replica(1), 3)
+		<-time.After(11 * time.Second)
+		want(t, c.Replica(4), "unhealthy", 0)
+		if _, err := c.Replica(4).Submit(t.Context(), nil); !errors.Is(err, prime.ErrOverloaded) {
+			t.Errorf("an update for the hung application: %v", err)
+		}
+		c.Kill(3)
+		submitMany(t, c.Replica(1), 3) // r4 still votes
+		c.App(4).blocked.Store(false)
+		<-time.After(10 * time.Second)
+		want(t, c.Replica(4), "ok", 0)
+	})
+}
+
+// The application does 50 updates a second and is offered 150 for 20 s, by callers that wait five seconds each.
+func TestSlowApplicationRefusesExcessLoad(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := primetest.New(t, newStickyApp)
+		for _, id := range c.IDs() {
+			c.App(id).perRecord.Store(int64(20 * time.Millisecond))
+		}
+		conn := c.Client()
+		submit := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			_, err := conn.Submit(ctx, []byte("update"))
+			return err
+		}
+		var answered, refused, late atomic.Int64
+		var callers sync.WaitGroup
+		for range 100 {
+			for range 30 {
+				callers.Go(func() {
+					switch err := submit(); {
+					case err == nil:
+						answered.Add(1)
+					case errors.Is(err, client.ErrOverloaded):
+						refused.Add(1)
+					default:
+						late.Add(1)
+					}
+				})
+			}
+			<-time.After(200 * time.Millisecond)
+		}
+		callers.Wait()
+		t.Logf("%d answered, %d refused, %d timed out", answered.Load(), refused.Load(), late.Load())
+		if err := submit(); err != nil || answered.Load() < 800 {
+			t.Errorf("want 80%% of the application's capacity answered, and then a lone update, which returned %v", err)
+		}
+	})
+}
