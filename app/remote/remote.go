@@ -185,6 +185,11 @@ func (s *session) converse(ctx context.Context, sock vnet.Stream) error {
 				s.mute, s.old = true, s.old || !a.Queries // earlier releases do not know so long an Attach
 				return &lostError{err}
 			}
+			if welcomed && w.replica == 0 && s.db != nil && errors.Is(err, ErrAhead) {
+				s.db.Discard("a follower cannot verify it, and starts at the first record")
+				s.last, s.epoch, s.kept = Position{}, 0, nil
+				return &lostError{err}
+			}
 			return err
 		case failed != nil:
 			return failed

@@ -126,13 +126,13 @@ func (f *Follower) Position() (ordinal uint64, sum [32]byte) {
 	return f.applied.Load(), f.sum
 }
 
-// Barrier is Session.Barrier. In a cluster without records, it also waits until the first record has replaced or
+// Barrier is Session.Barrier. In a cluster without records, it also waits until the stream has replaced or
 // refuted what the application's database contains.
 func (f *Follower) Barrier(ctx context.Context) error {
 	if err := f.Session.Barrier(ctx); err != nil || !f.adapter.Unconfirmed() {
 		return err
 	}
-	return f.await(ctx, 1)
+	return f.awaitUntil(ctx, func() bool { return !f.adapter.Unconfirmed() })
 }
 
 // Reach returns when the application has an ordinal that a correct replica has executed in an epoch.
@@ -152,6 +152,10 @@ func (f *Follower) Wait(ctx context.Context, ordinal uint64) error {
 }
 
 func (f *Follower) await(ctx context.Context, ordinal uint64) error {
+	return f.awaitUntil(ctx, func() bool { return f.Applied() >= ordinal })
+}
+
+func (f *Follower) awaitUntil(ctx context.Context, reached func() bool) error {
 	for {
 		f.mu.Lock()
 		if f.changed == nil {
@@ -159,7 +163,7 @@ func (f *Follower) await(ctx context.Context, ordinal uint64) error {
 		}
 		changed := f.changed
 		f.mu.Unlock()
-		if f.Applied() >= ordinal {
+		if reached() {
 			return nil
 		}
 		select {
@@ -336,14 +340,17 @@ func (f *Follower) jump(e *epoch, c follower.Checkpoint, here *snapshot.Checkpoi
 	if err == nil && f.dir != nil { // its blocks need not come again with the next one
 		err = f.dir.store.Only(c.Ordinal)
 	}
-	if err != nil || c.Ordinal == 0 {
+	if err != nil {
 		return err
+	}
+	defer f.has(c.Ordinal, c.Sum)
+	if c.Ordinal == 0 {
+		return nil
 	}
 	f.Session.o.Log.Info("the follower resumes from a checkpoint", "ordinal", c.Ordinal)
 	if f.o.OnJump != nil {
 		f.o.OnJump(c.Ordinal)
 	}
-	f.has(c.Ordinal, c.Sum)
 	return nil
 }
 

@@ -55,8 +55,11 @@ func (f *Follower) resumeStored() (work func() error) {
 		c := follower.Checkpoint{Ordinal: stored.At.Ordinal, Records: stored.At.Index, Sum: stored.Sum}
 		if sum == stored.Sum && state.Jump(c) {
 			return func() error {
-				defer f.has(c.Ordinal, c.Sum)
-				return f.adapter.Install(delivery.Position{}, c, stored.Epoch, 0, nil)
+				err := f.adapter.Install(delivery.Position{}, c, stored.Epoch, 0, nil)
+				if err == nil {
+					f.has(c.Ordinal, c.Sum)
+				}
+				return err
 			}
 		}
 	}
