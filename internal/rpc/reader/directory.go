@@ -50,7 +50,10 @@ func openDirectory(o *FollowerOptions) (d *directory, err error) {
 		if err = d.open(o); err != nil {
 			err = d.open(o) // one I/O error must not cost a transfer of the whole state
 		}
-		if err != nil {
+		if hostFault(err) {
+			err = fmt.Errorf("cannot open the follower's saved copy: %w; correct that, or remove %s to fetch the state again",
+				err, d.path)
+		} else if err != nil {
 			o.Log.Warn("discarding the follower's saved copy; the state is fetched from the replicas", "why", err)
 			err = errors.Join(vfs.RemoveAll(filepath.Join(d.path, checkpointsName)),
 				vfs.RemoveAll(filepath.Join(d.path, journalName)), d.open(o))
@@ -60,6 +63,14 @@ func openDirectory(o *FollowerOptions) (d *directory, err error) {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
+}
+
+// hostFault reports whether an error says nothing about the saved copy. A full disk does not count, because discarding
+// the copy frees space.
+func hostFault(err error) bool {
+	errno, ok := errors.AsType[syscall.Errno](err)
+	return ok && !slices.Contains([]syscall.Errno{syscall.ENOSPC, syscall.EDQUOT,
+		syscall.ENOENT, syscall.EEXIST, syscall.ENOTDIR, syscall.EISDIR, syscall.ELOOP}, errno)
 }
 
 func (d *directory) open(o *FollowerOptions) (err error) {

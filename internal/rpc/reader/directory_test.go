@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"syscall"
 	"testing"
 
 	"github.com/primebft/prime/app"
@@ -83,14 +84,24 @@ func TestJournalIsBounded(t *testing.T) {
 	}
 }
 
-func TestOneErrorKeepsTheSavedCopy(t *testing.T) {
+func TestErrorsKeepTheSavedCopy(t *testing.T) {
 	const saved = "/m/follower/records/00000000000000000001"
 	m := memfs.New(filepath.Dir(saved))
 	defer vfs.Mount("/m", m)()
 	if err := vfs.WriteFile(saved, []byte("records"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m.FailEach("/m", memfs.EIO, func() error {
+	twice := func(m *memfs.FS) error { // the next listing fails, too
+		m.SetHook(func(op memfs.Op) error {
+			if op.Kind != vfs.KindList {
+				return nil
+			}
+			m.SetHook(nil)
+			return syscall.EMFILE
+		})
+		return syscall.EIO
+	}
+	m.FailEach("/m", twice, func() error {
 		d, err := openDirectory(&FollowerOptions{DataDir: "/m", Options: Options{Log: discard}})
 		if err != nil {
 			return err
