@@ -29,7 +29,8 @@ type Database interface {
 	// bytes on every replica, so write the keys and values in order, and not the database's file. See [Snapshotter].
 	Snapshot() (Snapshot, error)
 	// Clear returns the database to its initial state. It is called before the first record and before each Restore,
-	// never before f+1 replicas have answered, and always with a log line. Data without a position is erased.
+	// always with a log line, and only once the cluster has answered or has supplied committed records or a checkpoint
+	// (docs/develop/database.md). Data without a position is then erased.
 	Clear() error
 	// Restore loads a snapshot into the cleared database, and must read until io.EOF. It is called only if the records
 	// that the database lacks are no longer available, or if its state has diverged or cannot be trusted.

@@ -129,8 +129,9 @@ func (a *Adapter) enter(o *Options) error {
 	if a.o = o; previous != nil {
 		a.before = previous.Version
 	}
-	if err := a.Err(); err != nil && a.kind.traits(o.Version).fatal {
-		return err
+	if err := a.Err(); errors.Is(err, errUnread) || errors.As(err, new(*Defect)) ||
+		err != nil && a.kind.traits(o.Version).fatal {
+		return err // it would have stopped the replica, but the epoch was ending
 	}
 	return Guarded(func() error { return a.kind.enter(previous) })
 }

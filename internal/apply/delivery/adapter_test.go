@@ -41,15 +41,17 @@ func TestResumer(t *testing.T) {
 		edit   func(*Options)
 		want   string
 	}{
-		"empty":                     {0, 0, nil, "[reset gap after 0.0]"},
-		"behind":                    {3, 0, nil, "[gap after 3.1]"},
-		"at the checkpoint":         {4, 0, nil, "[5 6 7]"},
-		"ahead":                     {6, 0, nil, "[7]"},
-		"at the end of an epoch":    {4, 2, second, "[5 6 7]"},
-		"discarded":                 {6, 2, second, "[gap after 0.0]"},
-		"replaced by later records": {6, 0, func(o *Options) { o.Records.Enter(1, 2) }, "[gap after 0.0]"},
-		"reset":                     {6, 0, func(o *Options) { o.Epoch = 2 }, "[reset gap after 0.0]"},
-		"lost state":                {6, 0, func(o *Options) { o.LostState = true }, "[gap after 0.0 gap after 0.0]"},
+		"empty":                       {0, 0, nil, "[reset gap after 0.0]"},
+		"behind":                      {3, 0, nil, "[gap after 3.1]"},
+		"at the checkpoint":           {4, 0, nil, "[5 6 7]"},
+		"ahead":                       {6, 0, nil, "[7]"},
+		"at the end of an epoch":      {4, 2, second, "[5 6 7]"},
+		"behind, in an earlier epoch": {3, 2, second, "[gap after 0.0]"},
+		"lost log":                    {6, 0, func(o *Options) { o.LostState, o.LostLog = true, true }, "[7]"},
+		"discarded":                   {6, 2, second, "[gap after 0.0]"},
+		"replaced by later records":   {6, 0, func(o *Options) { o.Records.Enter(1, 2) }, "[gap after 0.0]"},
+		"reset":                       {6, 0, func(o *Options) { o.Epoch = 2 }, "[reset gap after 0.0]"},
+		"lost state":                  {6, 0, func(o *Options) { o.LostState = true }, "[gap after 0.0 gap after 0.0]"},
 	} {
 		a := &resuming{stored: c.stored}
 		r := &run{stepper: newStepper(a, c.edit)}

@@ -49,6 +49,9 @@ type Options struct {
 	Wrong bool
 	// LostState says that the replica has no state of its own from an earlier run, so a database is not resumed either.
 	LostState bool
+	// LostLog says that only its log is missing, which may return. An app.Resumer keeps its state, which has no copy in
+	// a checkpoint.
+	LostLog bool
 
 	// Connected counts the replicas that this one is connected to, including itself. Nil counts as all.
 	Connected func() int

@@ -54,7 +54,7 @@ func (t *transferrer) confirm() (err error) {
 		t.has = app.Position{}
 		t.target.Reset(t.o.Epoch)
 		t.state.Store(int32(current))
-	case t.o.LostState: // the state may be as compromised as the replica was
+	case t.o.LostState && !t.o.LostLog: // the state may be as compromised as the replica was
 		t.has = app.Position{}
 		t.state.Store(int32(awaitingTransfer))
 		t.target.Gap(t.has, app.Position{Ordinal: 1, Index: 1})
@@ -86,6 +86,8 @@ func (t *transferrer) install(c *jump) error {
 		return err
 	}
 	switch t.skipTo(c.at); {
+	case t.condition() == unconfirmed && t.has.Less(c.at) && t.epoch != 0 && t.epoch < t.o.Running:
+		t.pass(t.o.Running, c.at) // the epoch in between may have been forced
 	case t.condition() != unconfirmed || t.has.Less(c.at):
 		t.reportGap(t.has, app.Position{Ordinal: c.at.Ordinal + 1, Index: 1})
 	case c.begins != 0 && c.at == t.has:
