@@ -63,6 +63,7 @@ func Applications() []Application {
 			return app.Func(p.Ledger.Execute), nil
 		}},
 		{Name: "database", Way: app.EnginesWay, New: openDatabase},
+		{Name: "own-transfer", Way: app.OwnWay, New: openTransferrer},
 	}
 }
 

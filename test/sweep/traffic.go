@@ -77,6 +77,11 @@ func (c *cluster) submitAt(m *machine) error {
 	case isClosed(s.killed):
 		return errKilled
 	case err == nil, errors.Is(err, prime.ErrResultLost):
+		if err != nil { // a replica whose application skips the update can report it before any other has executed it
+			c.retry("the execution of an ordered update", func(context.Context) error {
+				return c.history.acknowledge(entry{Update: update}, nil, true)
+			})
+		}
 		c.must(c.history.acknowledge(entry{update, r.Ordinal, r.Index}, r.Result, err != nil))
 		return nil
 	case !errors.Is(err, prime.ErrOutcomeUnknown) && !errors.Is(err, prime.ErrSessionExpired):
