@@ -67,8 +67,8 @@ func (s shelfAt) WriteTo(to io.Writer) (int64, error) {
 	return shelved*app.PageBytes + 8, binary.Write(to, binary.LittleEndian, s.count)
 }
 
-// checkpoints has a replica make so many more checkpoints, each stable before the next is due.
-func checkpoints(t *testing.T, r *prime.Replica, count uint64) {
+// makeCheckpoints has a replica make so many more checkpoints, each stable before the next is due.
+func makeCheckpoints(t *testing.T, r *prime.Replica, count uint64) {
 	t.Helper()
 	again, ctx := time.NewTicker(5*time.Millisecond), within(t)
 	defer again.Stop()
@@ -95,7 +95,7 @@ func TestPages(t *testing.T) {
 	p, cfg := planForReader(t, 0)
 	first := &shelf{}
 	r := p.open(t, 1, first)
-	checkpoints(t, r, 12)
+	makeCheckpoints(t, r, 12)
 	read := &shelf{}
 	f := openFollower(t, cfg, read)
 	if err := errors.Join(f.Barrier(within(t)), f.Close(), r.Close()); err != nil || read.named.Load() != shelved {
@@ -119,7 +119,7 @@ func TestPages(t *testing.T) {
 	if err := again.Ready(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	checkpoints(t, again.Replica, 4)
+	makeCheckpoints(t, again.Replica, 4)
 	// One file each for the checkpoint that the log begins with, the stable one, and the next. Each checkpoint may scrub
 	// one page besides.
 	loads := first.loads.Load() + second.loads.Load()

@@ -18,9 +18,9 @@ type bug struct {
 
 var bugs = map[string]bug{
 	"WithTransport turns off the check for lost state": {
-		file:     "internal/server/replica/statecheck.go",
-		old:      "	if o.asks(cfg) && o.Transport == nil {\n",
-		new:      "	if o.Transport != nil {\n return acceptDirectory, nil\n }\n if o.asks(cfg) {\n",
+		file:     "internal/engine/membership/start.go",
+		old:      "	case s.canAsk() && !s.OwnTransport:\n",
+		new:      "	case s.OwnTransport:\n return accept\n case s.canAsk():\n",
 		test:     "TestLostDisks/own",
 		evidence: "a blank replica takes part",
 	},

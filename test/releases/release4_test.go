@@ -1,6 +1,10 @@
 package releases
 
 import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/primebft/prime/config"
@@ -25,10 +29,34 @@ func TestUpgradeFromRelease4(t *testing.T) {
 
 	// The way back is open until the rules change.
 	c.stop(2)
+	for _, name := range []string{"started", "application.json"} {
+		if text, err := os.ReadFile(filepath.Join(c.folder(2), name)); !bytes.Contains(text, []byte(`"crc32c"`)) {
+			t.Fatalf("%s was not migrated: %q, %v", name, text, err)
+		}
+	}
 	c.start(release4, 2)
 	c.reach(2, c.status(1).Ordinal)
+	if cfg, err := config.Load(c.folder(2)); err != nil || cfg.Cluster.Epoch != 1 {
+		t.Fatalf("release 4 did not resume from the migrated directory with its key: %v", err)
+	}
 	client.more(20)
 	c.roll(client, 2)
 
 	c.finishUpgrade(client)
+}
+
+// TestRelease4HonorsRecordedLoss: release 4 does not sign with a key that this version has given up.
+func TestRelease4HonorsRecordedLoss(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	c := newCluster(t, release4)
+	c.start(today, c.all...)
+	c.stop(2)
+	today.prime(t, "recover", "--dir", c.folder(2))
+	c.running[2] = spawn(t, release4.program(t, "prime"), "run", "--dir", c.folder(2))
+	c.running[2].until("ready", func(lines []string) bool { return slices.Contains(lines, "ready") })
+	if cfg, err := config.Load(c.folder(2)); err != nil || cfg.Cluster.Epoch != 2 {
+		t.Fatalf("release 4 is ready without a new key: %v", err)
+	}
 }

@@ -2,6 +2,7 @@ package membership_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -154,6 +155,44 @@ func TestJoinsSurvivors(t *testing.T) {
 		s.answers = shows(x.shown)
 		if out := s.settle(membership.Self{Connected: 4, Stateless: true}); out.Fetch.Ordinal != x.want {
 			t.Errorf("%s: it fetches %+v, want ordinal %d", name, out.Fetch, x.want)
+		}
+	}
+}
+
+// TestRollbackCheck: a directory that appears intact is given up only on the word of f+1 peers of its epoch, and missing
+// answers delay the start only while they could matter, and until the deadline.
+func TestRollbackCheck(t *testing.T) {
+	t.Parallel()
+	same := membership.Report{Epoch: 1, Heard: []uint64{9, 9, 9, 3}, At: &host.Position{View: 7, Ordered: 90}}
+	more := membership.Report{Epoch: 1, Heard: []uint64{9, 9, 9, 4}}
+	later, replays := membership.Report{Epoch: 2, Heard: more.Heard}, membership.Report{Epoch: 1}
+	for name, c := range map[string]struct {
+		others said
+		want   host.Verdict
+	}{
+		"no answer":               {nil, host.Undecided},
+		"two are only ahead":      {said{"r1": same, "r2": same}, host.Complete},
+		"two have heard more":     {said{"r1": more, "r2": same, "r3": more}, host.Forgotten},
+		"one claims more":         {said{"r1": more, "r2": same, "r3": same}, host.Complete},
+		"the last one decides":    {said{"r1": more, "r2": same}, host.Undecided},
+		"two replay their logs":   {said{"r1": replays, "r2": replays, "r3": same}, host.Undecided},
+		"counts of another epoch": {said{"r1": later, "r2": later}, host.Complete},
+	} {
+		s := newSubject(t, cluster(t, 1, 0), nil)
+		s.answers = reports(c.others)
+		s.now = s.now.Add(time.Minute) // the replay does not count
+		deadline := s.now.Add(membership.RollbackTime)
+		self := membership.Self{Connected: 4, Memory: &host.Memory{Self: 4, Said: 3, Intact: true}}
+		out := s.settle(self)
+		if out.Memory != c.want {
+			t.Errorf("%s: verdict %d, want %d", name, out.Memory, c.want)
+		}
+		for out.Memory == host.Undecided && s.now < deadline {
+			s.now = out.Wake
+			out = s.settle(self)
+		}
+		if c.want == host.Undecided && (out.Memory != host.Assumed || s.now != deadline) {
+			t.Errorf("%s: verdict %d at %v, want a start at %v", name, out.Memory, s.now, deadline)
 		}
 	}
 }

@@ -50,8 +50,9 @@ type Directory struct {
 	New    bool   // the directory's creator states that the replica has never run with its key
 	Moved  bool   // the operator states that this copy is current
 
-	Rotation Rotation
-	Loss     Loss // the reason for a rotation that is not granted yet
+	Rotation     Rotation
+	Loss         Loss // the reason for a rotation that is not granted yet
+	RecordedHere bool // the record of the loss is known not to be a copy, so its key has not been used elsewhere
 }
 
 // Marker is the kind of start marker. A marker is durable before the replica's first signature in an epoch.

@@ -188,8 +188,9 @@ func (d *decision) awaitKey() {
 	if d.Role = Silent; s.Log == LogDamaged && s.HasKey {
 		d.Role = Salvages
 	}
-	copied := s.first() && s.Copied // the new key may have been certified and used since
-	if d.Record == NoCause && (copied || s.Rotation == RotationKeyless) {
+	copied := s.first() && s.Copied
+	// A copied key may have signed since. Any other must stay, because the peers may have certified it already.
+	if d.Record == NoCause && (copied && !s.RecordedHere || s.Rotation == RotationKeyless) {
 		d.Record, d.Loss = UnusableNewKey, s.Loss
 	}
 	// If the old key may be used again in a later epoch, the directory must still be checked as a copy there.

@@ -151,7 +151,9 @@ func (r *release4) remembers() (silent, afresh bool) {
 	case r.OwnTransport:
 		r.out.Refusal = CannotRotate
 	case !r.heir && r.Copied: // rekeyAgain
-		r.out.NewKey, r.out.Loss = true, r.Loss
+		if !r.RecordedHere { // always: release 4 could not tell
+			r.out.NewKey, r.out.Loss = true, r.Loss
+		}
 		if !r.Loss.OnlyLog && r.Loss.Epoch == 0 {
 			r.Copied, r.out.Settled = false, true
 		}

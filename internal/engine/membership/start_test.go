@@ -28,8 +28,8 @@ func allDirectories() (all []Directory) {
 		losses = append(losses, Loss{false, e}, Loss{true, e})
 	}
 	for _, d := range markers {
-		for b := range 8 {
-			d.New, d.Moved, d.Chain = b&1 != 0, b&2 != 0, uint32(b/4*thisEpoch)
+		for b := range 16 {
+			d.New, d.Moved, d.RecordedHere, d.Chain = b&1 != 0, b&2 != 0, b&4 != 0, uint32(b/8*thisEpoch)
 			for d.Rotation = NoRotation; d.Rotation <= RotationGranted; d.Rotation++ {
 				for _, d.Loss = range losses {
 					if all = append(all, d); d.Rotation == NoRotation || d.Rotation == RotationGranted {

@@ -93,5 +93,8 @@ func (d *Dir) encode(name string, v any) error {
 // damaged returns the error for a damaged state file, with the remedy from the table.
 func (d *Dir) damaged(name string, err error) error {
 	f, _ := Lookup(name)
+	if f.Remedy == newKey {
+		f.Remedy = "restore the file, or run prime recover, as a durable replica with peers does by itself when it starts"
+	}
 	return fmt.Errorf("cannot read %s, which records %s: %w; %s", d.join(name), f.Content, err, f.Remedy)
 }

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -45,7 +46,7 @@ type Dir struct {
 
 	mu      sync.Mutex        // never held across I/O
 	files   map[string][]byte // the entries of the directory; state files have their content
-	born    int64             // the birth time of the marker's file; 0 if unknown
+	born    map[string]int64  // the birth times of the state files; 0 if unknown
 	keys    config.Keys
 	former  *config.Cluster
 	unsaved []content // see Adopt
@@ -71,7 +72,7 @@ func Open(path string) (*Dir, error) {
 
 // Read reads a directory in which a replica may be running. The result refuses to write.
 func Read(path string) (*Dir, error) {
-	d := &Dir{path: path, files: map[string][]byte{}}
+	d := &Dir{path: path, files: map[string][]byte{}, born: map[string]int64{}}
 	entries, err := vfs.ReadDir(path)
 	errs := []error{err}
 	for _, e := range entries {
@@ -90,10 +91,8 @@ func Read(path string) (*Dir, error) {
 func (d *Dir) readEntry(name string) (err error) {
 	var text []byte
 	switch f, _ := Lookup(name); {
-	case name == dirlock.MarkerFile:
-		text, d.born, err = readState(d.join(name))
 	case f.state:
-		text, _, err = readState(d.join(name))
+		text, d.born[name], err = readState(d.join(name))
 	case name == formerFile:
 		err = d.readFormer()
 	}
@@ -128,6 +127,7 @@ func (d *Dir) Situation(cfg config.Config) (membership.Situation, error) {
 	loss, err := d.Loss()
 	if loss != nil {
 		s.Rotation, s.Loss = d.rotation(cfg, loss), loss.extent()
+		s.RecordedHere = loss.Born != 0 && loss.Born == d.birthOf(RenewalFile)
 	}
 	return s, err
 }
@@ -148,6 +148,28 @@ func (d *Dir) Migrate() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// Repair applies the remedy of each damaged state file for which that needs no operator. canRotate says that the replica
+// gets a new key by itself. Without the record of a loss or of an epoch's end, it must not use its key again.
+func (d *Dir) Repair(cfg config.Config, canRotate bool, log *slog.Logger) error {
+	if _, damage := d.Usage(); damage != nil {
+		log.Warn("removing a damaged file; the newest checkpoint shows how the application transfers state",
+			"file", d.join(ApplicationFile))
+		if err := d.remove(ApplicationFile); err != nil {
+			return err
+		}
+	}
+	name := RenewalFile
+	_, damage := d.Loss()
+	if damage == nil {
+		name = EndingFile
+		_, damage = d.Ending()
+	}
+	if damage == nil || !canRotate {
+		return nil
+	}
+	return d.RecordLoss(cfg, membership.Loss{}, name+" was damaged")
 }
 
 // Write replaces a file of the table atomically and durably. A state file gets a checksum.
@@ -180,9 +202,7 @@ func (d *Dir) replace(name string, encode func(born int64) ([]byte, error)) erro
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.files[name] = state; name == dirlock.MarkerFile {
-		d.born = born
-	}
+	d.files[name], d.born[name] = state, born
 	return nil
 }
 
@@ -204,6 +224,7 @@ func (d *Dir) remove(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.files, name)
+	delete(d.born, name)
 	return nil
 }
 
@@ -231,6 +252,12 @@ func (d *Dir) text(name string) (text []byte, exists bool) {
 	defer d.mu.Unlock()
 	text, exists = d.files[name]
 	return text, exists
+}
+
+func (d *Dir) birthOf(name string) int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.born[name]
 }
 
 func (d *Dir) has(name string) bool {

@@ -1,6 +1,31 @@
 package datadir
 
-import "testing"
+import (
+	"bytes"
+	"cmp"
+	"crypto/ed25519"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
+)
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -15,4 +40,414 @@ func open(t *testing.T, path string) *Dir {
 	must(t, err)
 	t.Cleanup(func() { d.Close() })
 	return d
+}
+
+var (
+	rewrite = flag.Bool("rewrite", false, "regenerate the table in docs/reference/data-directory.md")
+	quiet   = slog.New(slog.DiscardHandler)
+)
+
+// TestDataDirectoryPageOmitsNoFiles: the manual's table is generated from Files.
+func TestDataDirectoryPageOmitsNoFiles(t *testing.T) {
+	const page, head = "../../../docs/reference/data-directory.md", "| file | content | back up |"
+	table := head + " if it is damaged |\n|---|---|---|---|\n"
+	for _, f := range Files {
+		backup, remedy := "", cmp.Or(f.Remedy, "no action is needed")
+		if f.Backup {
+			backup = "yes"
+		}
+		if f.Repair == ByOperator {
+			remedy = "**no start:** " + remedy
+		}
+		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", strings.Join(f.Names, "`, `"), f.Content, backup, remedy)
+	}
+	got, err := os.ReadFile(page)
+	must(t, err)
+	before, rest, _ := strings.Cut(string(got), head)
+	_, after, _ := strings.Cut(rest, "\n\n")
+	if want := before + table + "\n" + after; *rewrite {
+		must(t, os.WriteFile(page, []byte(want), 0o644))
+	} else if string(got) != want {
+		t.Error("the page is out of date; run go test ./internal/server/datadir -rewrite")
+	}
+}
+
+// machine has the directory of r1 in memory, under a name with pattern characters.
+type machine struct {
+	*testing.T
+	*memfs.FS
+	cfg     config.Config
+	unmount func()
+	reads   bool // eachFault also hits operations that change nothing
+}
+
+const mountPoint = "/datadir-test"
+
+func newMachine(t *testing.T) *machine {
+	m := &machine{T: t, unmount: func() {}}
+	m.use(memfs.New(mountPoint))
+	t.Cleanup(func() { m.unmount() })
+	c := config.Cluster{Name: "test", Rules: 5, F: 1, Auth: config.AuthReplica, AnyClient: true,
+		Limits: config.DefaultLimits()}
+	for id := 1; id <= 4; id++ {
+		c.Replicas = append(c.Replicas, config.Addresses(id, config.BasePort, config.Host{ID: id, Host: "127.0.0.1"}))
+	}
+	n := config.Local()
+	n.Storage.Mode = config.StorageDurable
+	const dir = mountPoint + `/a[b *?\`
+	_, err := config.Create(dir, c, n)
+	must(t, err)
+	m.cfg, err = config.Load(dir + "/r1")
+	must(t, err)
+	return m
+}
+
+func (m *machine) use(disk *memfs.FS) {
+	m.unmount()
+	m.FS, m.unmount = disk, vfs.Mount(mountPoint, disk)
+}
+
+func (m *machine) path(name string) string { return filepath.Join(m.cfg.Dir, name) }
+
+// with loads the configuration, opens the directory, and calls do.
+func (m *machine) with(do func(*Dir, config.Config) error) error {
+	cfg, err := config.Load(m.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	d, err := Open(cfg.Dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	return do(d, cfg)
+}
+
+// start makes the writes of a start, as if the peers confirmed the directory.
+func (m *machine) start() (p membership.Plan, err error) {
+	err = m.with(func(d *Dir, cfg config.Config) error {
+		err := errors.Join(d.Repair(cfg, true, quiet), d.Migrate())
+		if err == nil {
+			cfg, err = d.Resume(cfg)
+		}
+		s, damage := d.Situation(cfg)
+		if err = cmp.Or(err, damage); err != nil {
+			return err
+		}
+		p = membership.Start(s)
+		if err := d.Prepare(cfg, p, "a test", quiet); err != nil || p.Role != membership.Signs {
+			return err
+		}
+		return errors.Join(append(d.CheckState(cfg), d.Admit(cfg, 1))...)
+	})
+	return p, err
+}
+
+func (m *machine) mustStart() membership.Plan {
+	m.Helper()
+	p, err := m.start()
+	must(m.T, err)
+	return p
+}
+
+func forget(d *Dir, cfg config.Config) error { return d.RecordLoss(cfg, membership.Loss{}, "a test") }
+
+// rotation returns the change that certifies the new key.
+func rotation(d *Dir, cfg config.Config) (*reconfig.Document, error) {
+	key, err := d.NewKey(cfg)
+	if err != nil {
+		return nil, err
+	}
+	change, err := reconfig.NewRenewal(cfg.Cluster, reconfig.Operators{}, 1, key.Public().(ed25519.PublicKey),
+		func(b []byte) ([]byte, error) { return ed25519.Sign(d.Keys()[config.KeyFile].Key, b), nil })
+	if err == nil {
+		change.Introduce(cfg.Cluster, key)
+	}
+	return change, err
+}
+
+func certify(d *Dir, cfg config.Config) error {
+	change, err := rotation(d, cfg)
+	if err = cmp.Or(d.chainErr, err); err != nil {
+		return err
+	}
+	return d.chain.Begin(change)
+}
+
+// fullMachine has rotated its key, waits for another rotation, and has every state file.
+func fullMachine(t *testing.T) *machine {
+	m := newMachine(t)
+	must(t, errors.Join(m.with(forget), m.with(certify)))
+	m.mustStart()
+	must(t, m.with(func(d *Dir, cfg config.Config) error {
+		must(t, d.RecordLoss(cfg, membership.Loss{OnlyLog: true, Epoch: 2}, "a test"))
+		change, err := rotation(d, cfg)
+		must(t, err)
+		_, err = d.RecordRule(&cfg.Cluster, membership.Plan{LegacyRule: true}, 17)
+		return errors.Join(err, d.chain.Keep(change), d.SetEnding(host.Ended{Epoch: 2, Ending: host.Ending{Decided: 40}}),
+			d.SetUsage(Usage{First: 1, Way: "none"}), d.Write(config.JoinedFile, nil),
+			d.Write(delivery.TrustFile, []byte(`{"trust":"replaced","wrong":12}`)))
+	}))
+	m.SyncAll()
+	return m
+}
+
+var stateFiles = []string{dirlock.MarkerFile, RenewalFile, EndingFile, ApplicationFile, delivery.TrustFile,
+	"journal-2.rule"}
+
+// facts returns everything that a start concludes from the directory of a fullMachine.
+func (m *machine) facts() (text string, err error) {
+	err = m.with(func(d *Dir, cfg config.Config) error {
+		s, err := d.Situation(cfg)
+		if err := errors.Join(append(d.CheckState(cfg), err, d.chainErr, d.MarkerError(true))...); err != nil {
+			return err
+		}
+		ending, _ := d.Ending()
+		usage, _ := d.Usage()
+		rule, _ := d.rule(2)
+		change, missing := rotation(d, cfg)
+		trust, err := d.OpenTrust()
+		text = fmt.Sprint(s, ending, usage, rule, trust.Wrong(12), trust.Wrong(13), d.Former(cfg) != nil,
+			reconfig.FirstEpoch(cfg, d.chain), missing == nil && d.chain.Find(change.Digest()) != nil)
+		return err
+	})
+	return text, err
+}
+
+// eachFault runs do once for each of its file operations, on a copy of the disk, with a fault there. Then it calls check.
+func (m *machine) eachFault(fault func() error, do func(), check func(memfs.Op)) {
+	disk := m.Clone()
+	defer m.use(disk)
+	for n := 1; ; n++ {
+		m.use(disk.Clone())
+		hit, count := memfs.Op{}, 0
+		m.SetHook(func(op memfs.Op) error {
+			if !op.Kind.Mutates() && !m.reads {
+				return nil
+			}
+			if count++; count != n {
+				return nil
+			}
+			hit = op
+			return fault()
+		})
+		if do(); hit.N == 0 {
+			if n == 1 {
+				m.Fatal("no fault was injected")
+			}
+			return
+		}
+		m.SetHook(nil)
+		m.Restart()
+		check(hit)
+	}
+}
+
+func ioError() error { return syscall.EIO }
+
+// crashes are an I/O error, a kill and a power loss.
+func (m *machine) crashes() []func() error {
+	return []func() error{ioError, func() error { m.Kill(); return memfs.ErrDown },
+		func() error { m.PowerLoss(nil); return memfs.ErrDown }}
+}
+
+// TestUnreadableMarkerDiscardsNoLog: an I/O error at any operation, on the marker or any other file, either fails the
+// start or changes none of its conclusions. It leaves no trace.
+func TestUnreadableMarkerDiscardsNoLog(t *testing.T) {
+	m := fullMachine(t)
+	want, err := m.facts()
+	must(t, err)
+	var got string
+	m.reads = true
+	m.eachFault(ioError, func() { got, err = m.facts() }, func(op memfs.Op) {
+		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), syscall.EIO.Error()) ||
+			errors.Is(err, dirlock.ErrUsed) || errors.Is(err, delivery.ErrDiffers) {
+			t.Errorf("%+v: %v\n got %s\nwant %s", op, err, got, want)
+		}
+		if got, err := m.facts(); got != want {
+			t.Errorf("after %+v: %s, %v", op, got, err)
+		}
+	})
+}
+
+// TestDamagedStateFiles: a flipped bit in any byte of a state file changes no conclusion, or the file is named.
+func TestDamagedStateFiles(t *testing.T) {
+	m := fullMachine(t)
+	want, err := m.facts()
+	must(t, err)
+	for _, name := range stateFiles {
+		path := m.path(name)
+		for at := range int64(len(m.Bytes(path))) {
+			must(t, m.Damage(path, at))
+			if got, err := m.facts(); got != want && !strings.Contains(fmt.Sprint(err), path) {
+				t.Errorf("byte %d of %s: %v\n got %s\nwant %s", at, name, err, got, want)
+			}
+			must(t, m.Damage(path, at))
+		}
+	}
+}
+
+// TestRepair: a start does what the table says of a damaged file.
+func TestRepair(t *testing.T) {
+	m := fullMachine(t)
+	disk := m.FS
+	for _, name := range append([]string{"session-2.key", formerFile}, stateFiles...) {
+		for _, text := range []string{"", "{", "null", "\x00\xff"} {
+			m.use(disk.Clone())
+			must(t, vfs.WriteFile(m.path(name), []byte(text), 0o600))
+			f, _ := Lookup(name)
+			switch p, err := m.start(); {
+			case f.Repair == ByOperator && strings.Contains(fmt.Sprint(err), f.Remedy):
+			case f.Repair == ByOperator || err != nil || (p.Role == membership.Silent) != (f.Remedy == newKey):
+				t.Errorf("%s with %q: %+v, %v", name, text, p, err)
+			}
+		}
+	}
+}
+
+// TestRotationSurvivesCrashes interrupts each step of a key rotation at each file operation.
+func TestRotationSurvivesCrashes(t *testing.T) {
+	m := fullMachine(t)
+	var err error
+	for _, crash := range m.crashes() {
+		m.eachFault(crash, func() { err = m.with(forget) }, func(op memfs.Op) {
+			m.PowerLoss(nil)
+			m.Restart()
+			silent := m.mustStart().Role == membership.Silent
+			if err == nil && !silent || silent != (m.Bytes(m.path(EndingFile)) == nil) || m.with(certify) != nil {
+				t.Errorf("after %+v (%v): the loss is recorded in part", op, err)
+			}
+		})
+	}
+	must(t, errors.Join(m.with(forget), m.with(certify)))
+	for _, crash := range m.crashes() {
+		m.eachFault(crash, func() { _, _ = m.start() }, func(op memfs.Op) {
+			p := m.mustStart()
+			m.PowerLoss(nil)
+			m.Restart()
+			must(t, m.with(func(d *Dir, cfg config.Config) error {
+				if p.Role != membership.Signs || !p.Memory(membership.FullCheck, host.Memory{}).New || !d.Begun(3) ||
+					cfg.Cluster.Epoch != 3 || d.Former(cfg).Epoch != 2 || d.has(RenewalFile) || d.has(config.NewFile) ||
+					strings.Contains(fmt.Sprint(d.names()), dirlock.TempSuffix) {
+					t.Errorf("after %+v: %+v, files %v", op, p, d.names())
+				}
+				return cfg.CheckStarted()
+			}))
+		})
+	}
+}
+
+// TestOpenSyncsWhatItReads: what a start finds after a kill, in the chain or beside it, survives a power loss.
+func TestOpenSyncsWhatItReads(t *testing.T) {
+	m := fullMachine(t)
+	for _, step := range []func(*Dir, config.Config) error{forget, certify} {
+		m.eachFault(m.crashes()[1], func() { _ = m.with(step) }, func(op memfs.Op) {
+			want, err := m.facts()
+			must(t, err)
+			m.PowerLoss(nil)
+			m.Restart()
+			if got, err := m.facts(); got != want {
+				t.Errorf("killed at %+v: %v\n got %s\nwant %s", op, err, got, want)
+			}
+		})
+	}
+}
+
+// edit rewrites a state file in place and without its checksum, as release 4 writes it.
+func (m *machine) edit(name string, changed map[string]json.RawMessage) {
+	var members map[string]json.RawMessage
+	must(m.T, json.Unmarshal(m.Bytes(m.path(name)), &members))
+	delete(members, checksumMember)
+	maps.Copy(members, changed)
+	text, err := json.Marshal(members)
+	must(m.T, errors.Join(err, vfs.WriteFile(m.path(name), text, 0o600)))
+	m.SyncAll()
+}
+
+// TestMigration: the files of release 4 get checksums and keep their meaning, wherever the first start is interrupted.
+func TestMigration(t *testing.T) {
+	m := fullMachine(t)
+	m.edit(RenewalFile, map[string]json.RawMessage{"born": []byte("0")})
+	want, err := m.facts()
+	must(t, err)
+	for _, name := range stateFiles {
+		m.edit(name, nil)
+	}
+	for _, crash := range m.crashes() {
+		m.eachFault(crash, func() { _, _ = m.start() }, func(op memfs.Op) {
+			m.mustStart()
+			old := slices.IndexFunc(stateFiles, func(name string) bool { return lacksChecksum(m.Bytes(m.path(name))) })
+			if got, err := m.facts(); got != want || old >= 0 {
+				t.Errorf("after %+v: %v, first old file %d\n got %s\nwant %s", op, err, old, got, want)
+			}
+		})
+	}
+}
+
+// TestCopyThatNeedsAKeyStaysOne: neither a migration nor a start that waits for a key hides that a directory is a copy,
+// unless its key is never used again.
+func TestCopyThatNeedsAKeyStaysOne(t *testing.T) {
+	m := newMachine(t)
+	m.mustStart()
+	m.edit(dirlock.MarkerFile, map[string]json.RawMessage{"born": []byte("-1")})
+	for _, loss := range []membership.Loss{{Epoch: 1}, {}} {
+		must(t, m.with(func(d *Dir, cfg config.Config) error { return d.RecordLoss(cfg, loss, "a test") }))
+		key := m.Bytes(m.path("session-2.key"))
+		if loss.Epoch != 0 {
+			if m.mustStart(); !bytes.Equal(key, m.Bytes(m.path("session-2.key"))) {
+				t.Error("a restart replaces a key that was created after the copy, and that may be certified")
+			}
+		}
+		m.edit(RenewalFile, map[string]json.RawMessage{"born": []byte("-1")})
+		m.mustStart()
+		d, err := Read(m.cfg.Dir)
+		must(t, err)
+		if d.Copied() != (loss.Epoch != 0) || bytes.Equal(key, m.Bytes(m.path("session-2.key"))) {
+			t.Errorf("%+v: copied %t, or the key of the copy is kept", loss, d.Copied())
+		}
+	}
+}
+
+// TestOtherFormat: a marker in another format is refused, and left unchanged.
+func TestOtherFormat(t *testing.T) {
+	m := newMachine(t)
+	m.mustStart()
+	for _, format := range []string{"0", "2", "-1"} {
+		m.edit(dirlock.MarkerFile, map[string]json.RawMessage{"format": []byte(format)})
+		before := m.Bytes(m.path(dirlock.MarkerFile))
+		_, err := m.start()
+		if !errors.Is(err, dirlock.ErrUsed) || !strings.Contains(err.Error(), "has format "+format+",") ||
+			!bytes.Equal(before, m.Bytes(m.path(dirlock.MarkerFile))) {
+			t.Errorf("format %s: %v", format, err)
+		}
+	}
+}
+
+// TestUnwrittenUsageIsRemoved: on a full disk no record stays that would admit any application.
+func TestUnwrittenUsageIsRemoved(t *testing.T) {
+	m := newMachine(t)
+	d := open(t, m.cfg.Dir)
+	must(t, d.SetUsage(Usage{First: 1}))
+	m.SetHook(func(op memfs.Op) error {
+		if op.Grows {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	if err := d.SetUsage(Usage{First: 1, Way: "none"}); err == nil || m.Bytes(m.path(ApplicationFile)) != nil {
+		t.Errorf("the record stays: %v", err)
+	}
+}
+
+// TestRefusedWrites: only the files of the table are written, and only under the lock.
+func TestRefusedWrites(t *testing.T) {
+	m := newMachine(t)
+	d := open(t, m.cfg.Dir)
+	if d.Write("unlisted", nil) == nil {
+		t.Error("a file that the manual omits was written")
+	}
+	must(t, d.Close())
+	if err := d.Admit(m.cfg, 1); !errors.Is(err, errNotLocked) {
+		t.Errorf("after Close: %v", err)
+	}
 }

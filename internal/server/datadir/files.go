@@ -29,7 +29,7 @@ type Repair int
 // The kinds of repair.
 const (
 	NotNeeded  Repair = iota // the replica ignores the damage
-	ByReplica                // with the help of its peers
+	ByReplica                // if need be with the help of its peers
 	ByOperator               // the replica does not start, and names the file and the remedy
 )
 
@@ -45,9 +45,8 @@ type File struct {
 }
 
 const (
-	restore    = "restore it from your backup"
-	newKey     = "the replica gets a new key"
-	runRecover = "run prime recover"
+	restore = "restore it from your backup"
+	newKey  = "the replica gets a new key"
 )
 
 // Files lists the entries of a data directory. docs/reference/data-directory.md is generated from it.
@@ -66,7 +65,7 @@ var Files = []File{
 	{Names: []string{LogDir + endSuffix, LogDir + "-N" + endSuffix}, Repair: ByReplica, Remedy: newKey,
 		Content: "how far the WAL was synced"},
 	{Names: []string{LogDir + ruleSuffix, LogDir + "-N" + ruleSuffix}, Content: "the execution rule of the log",
-		state: true, Repair: ByOperator, Remedy: "restore it from a copy of the data directory, or " + runRecover},
+		state: true, Repair: ByOperator, Remedy: "restore it from a copy of the data directory, or run prime recover"},
 	{Names: []string{"checkpoints"}, Content: "checkpoints", Repair: ByReplica,
 		Remedy: "the replica fetches the state from its peers"},
 	{Names: []string{"history", "history-N"}, Content: "all records, for an application without snapshots",
@@ -75,11 +74,11 @@ var Files = []File{
 		Remedy: "copy the file from another replica"},
 	{Names: []string{dirlock.MarkerFile}, Content: "the storage mode and the epoch of the last start", state: true,
 		Repair: ByReplica, Remedy: newKey},
-	{Names: []string{RenewalFile}, Content: "that this replica needs a new key", state: true, Repair: ByOperator,
-		Remedy: runRecover},
-	{Names: []string{EndingFile}, Content: "where an epoch ends", state: true, Repair: ByOperator, Remedy: runRecover},
-	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByOperator,
-		Remedy: "remove it and start the application that ran here last"},
+	{Names: []string{RenewalFile}, Content: "that this replica needs a new key", state: true, Repair: ByReplica,
+		Remedy: newKey},
+	{Names: []string{EndingFile}, Content: "where an epoch ends", state: true, Repair: ByReplica, Remedy: newKey},
+	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByReplica,
+		Remedy: "the replica rebuilds it when it starts"},
 	{Names: []string{delivery.TrustFile}, Content: "the application states that diverged", state: true,
 		Repair: ByOperator, Remedy: delivery.TrustRemedy},
 	{Names: []string{delivery.DownFile}, Content: "why a replica whose application diverged twice does not start"},

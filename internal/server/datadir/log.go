@@ -135,6 +135,7 @@ func (d *Dir) removeLog(e fs.DirEntry) error {
 	}
 	d.mu.Lock()
 	delete(d.files, e.Name())
+	delete(d.born, e.Name())
 	d.mu.Unlock()
 	return vfs.RemoveAll(d.join(e.Name()))
 }

@@ -25,6 +25,7 @@ type Loss struct {
 	Session string    `json:"session"`         // the new public key, in hexadecimal
 	OnlyLog bool      `json:"log,omitempty"`   // see membership.Loss
 	Epoch   uint32    `json:"epoch,omitempty"` // likewise
+	Born    int64     `json:"born,omitempty"`  // as in the marker
 }
 
 func (l *Loss) extent() membership.Loss { return membership.Loss{OnlyLog: l.OnlyLog, Epoch: l.Epoch} }
@@ -110,11 +111,10 @@ func (d *Dir) replaceLoss(cfg config.Config, extent membership.Loss, why string)
 	if err != nil {
 		return err
 	}
-	text, err := json.MarshalIndent(Loss{Why: why, Since: time.Now().UTC(), Session: hex.EncodeToString(public),
-		OnlyLog: extent.OnlyLog, Epoch: extent.Epoch}, "", "  ")
-	if err == nil {
-		err = d.Write(RenewalFile, text)
-	}
+	err = d.replace(RenewalFile, func(born int64) ([]byte, error) {
+		return json.MarshalIndent(Loss{Why: why, Since: time.Now().UTC(), Session: hex.EncodeToString(public),
+			OnlyLog: extent.OnlyLog, Epoch: extent.Epoch, Born: born}, "", "  ")
+	})
 	if err == nil {
 		err = d.dropEnding(extent)
 	}

@@ -77,9 +77,8 @@ func (d *Dir) Begun(epoch uint32) bool {
 // Copied reports whether the file system shows the directory to be a copy of the one in which the replica last ran.
 func (d *Dir) Copied() bool {
 	m, kind := d.marker()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return kind == membership.DurableMarker && m.Born != 0 && d.born != 0 && m.Born != d.born
+	born := d.birthOf(dirlock.MarkerFile)
+	return kind == membership.DurableMarker && m.Born != 0 && born != 0 && m.Born != born
 }
 
 // Mark records that the replica runs in this directory, in the epoch of cfg. The directory is then no longer a copy.

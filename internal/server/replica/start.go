@@ -52,6 +52,9 @@ func (o *opening) openDir(cfg config.Config) (err error) {
 		_, unread := o.dir.Chain() // the decision may have needed the chain
 		err = cmp.Or(unread, o.errMarker(cfg, s.CheckMarker()))
 	}
+	if err == nil {
+		err = o.dir.Repair(cfg, s.CanRotate(), o.Log)
+	}
 	if err != nil {
 		return errors.Join(err, o.dir.Close())
 	}

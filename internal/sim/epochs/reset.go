@@ -69,7 +69,8 @@ func (o *oblivion) open(s *site) error {
 	if s.liar() {
 		return y.corrupt(t, nil)
 	}
-	t.silent = membership.Start(s.situation()).Role == membership.Silent && !y.options.Amnesia
+	t.plan = membership.Start(s.situation())
+	t.silent = t.plan.Role == membership.Silent && !y.options.Amnesia
 	t.waits = t.silent
 	if t.silent {
 		own := reconfig.Resign(s.keyIn(r), r.Cluster, int(t.ID))
@@ -79,7 +80,7 @@ func (o *oblivion) open(s *site) error {
 		}
 	}
 	delete(o.willing, s)
-	if !t.silent && !y.writes(s, func() { s.marked = r.Cluster.Epoch }) {
+	if t.plan.MarkEarly && !y.writes(s, t.writeMarker) {
 		return nil
 	}
 	if err := t.Start(); err != nil {
@@ -87,7 +88,7 @@ func (o *oblivion) open(s *site) error {
 	}
 	if !t.silent {
 		o.began(r)
-		t.Arm()
+		t.beginCheck()
 	}
 	y.after(kernel.Span(y.rng, 0, y.plan.look), func() { o.consent(t) })
 	t.lives()
@@ -269,6 +270,8 @@ func (o *oblivion) wrong() string {
 		case s.liar():
 		case t == nil || t.reign != o.y.newest || t.silent:
 			return s.standing() + " is not in the last epoch"
+		case t.waits:
+			return s.standing() + " has not finished its check for lost state"
 		case s.app.Ordinal != uint64(len(had.chains)):
 			return s.standing() + " lacks ordinals that others have executed"
 		}

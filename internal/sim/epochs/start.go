@@ -121,13 +121,18 @@ func (t *term) start(log membership.Log) error {
 	if p.Withdraw {
 		s.promise = nil
 	}
-	if t.check = p.CheckFor(t.Last == clock.Never); t.check == membership.NoCheck || t.world.options.Amnesia {
+	t.beginCheck()
+	return nil
+}
+
+// beginCheck lets the replica ask its peers, or take part at once if its plan needs no check.
+func (t *term) beginCheck() {
+	if t.check = t.plan.CheckFor(t.Last == clock.Never); t.check == membership.NoCheck || t.world.options.Amnesia {
 		t.relive()
-		return nil
+		return
 	}
 	t.waits = true
 	t.lives()
-	return nil
 }
 
 func (t *term) writeMarker() { t.site.marked, t.site.copied = t.reign.Cluster.Epoch, false }
