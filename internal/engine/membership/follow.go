@@ -75,7 +75,7 @@ func (m *Member) leftBehind() *reconfig.Document {
 	s := &m.self
 	apart := s.Forgetful || s.Memory != nil && !s.looksIntact() || s.Stateless // it takes no part, so nobody needs it
 	stranded := apart || s.Ending.Stranded(m.ended)
-	if !stranded && m.lonely == 0 {
+	if !stranded && m.lonely == 0 && !m.superseded() {
 		return nil
 	}
 	d := m.epochEnd(stranded)

@@ -37,13 +37,26 @@ func (m *Member) checksRollback() {
 	switch {
 	case heard >= m.group.OneCorrect():
 		m.out.Memory = host.Forgotten
-	case heard+missing < m.group.OneCorrect():
+	case heard+missing < m.group.OneCorrect() && !m.superseded():
 		m.out.Memory = host.Complete
 	case m.now >= m.deadline:
 		m.out.Memory = host.Assumed
 	default:
 		m.out.Wake = m.deadline
 	}
+}
+
+// superseded reports, during a bounded check, whether f+1 peers have left an epoch of whose end the replica knows nothing.
+// They no longer know what it signed there, so it follows them without signing again.
+func (m *Member) superseded() bool {
+	if !m.self.looksIntact() || m.self.Ending.Decided != 0 {
+		return false
+	}
+	_, later := agree(m.others, m.group.OneCorrect(), func(p Peer) (struct{}, bool) {
+		r := m.report(p)
+		return struct{}{}, r != nil && r.Epoch > m.cfg.Cluster.Epoch
+	})
+	return later
 }
 
 // confirmsMemory asks the others whether they have heard more of the replica, or of the epoch, than it remembers. It

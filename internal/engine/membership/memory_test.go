@@ -1,6 +1,7 @@
 package membership_test
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -170,13 +171,14 @@ func TestRollbackCheck(t *testing.T) {
 		others said
 		want   host.Verdict
 	}{
-		"no answer":               {nil, host.Undecided},
-		"two are only ahead":      {said{"r1": same, "r2": same}, host.Complete},
-		"two have heard more":     {said{"r1": more, "r2": same, "r3": more}, host.Forgotten},
-		"one claims more":         {said{"r1": more, "r2": same, "r3": same}, host.Complete},
-		"the last one decides":    {said{"r1": more, "r2": same}, host.Undecided},
-		"two replay their logs":   {said{"r1": replays, "r2": replays, "r3": same}, host.Undecided},
-		"counts of another epoch": {said{"r1": later, "r2": later}, host.Complete},
+		"no answer":                {nil, host.Undecided},
+		"two are only ahead":       {said{"r1": same, "r2": same}, host.Complete},
+		"two have heard more":      {said{"r1": more, "r2": same, "r3": more}, host.Forgotten},
+		"one claims more":          {said{"r1": more, "r2": same, "r3": same}, host.Complete},
+		"the last one decides":     {said{"r1": more, "r2": same}, host.Undecided},
+		"two replay their logs":    {said{"r1": replays, "r2": replays, "r3": same}, host.Undecided},
+		"counts of another epoch":  {said{"r1": later, "r2": later}, host.Undecided},
+		"one claims a later epoch": {said{"r1": later, "r2": same}, host.Complete},
 	} {
 		s := newSubject(t, cluster(t, 1, 0), nil)
 		s.answers = reports(c.others)
@@ -194,5 +196,19 @@ func TestRollbackCheck(t *testing.T) {
 		if c.want == host.Undecided && (out.Memory != host.Assumed || s.now != deadline) {
 			t.Errorf("%s: verdict %d at %v, want a start at %v", name, out.Memory, s.now, deadline)
 		}
+	}
+}
+
+// TestRollbackCheckFollows: a replica whose epoch is over enters the next one before its check lets it sign.
+func TestRollbackCheckFollows(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	s, next := newSubject(t, running, nil), shows(sameOf(change(t, running, "alice", nil)))
+	s.answers = func(by string, r *membership.Request) *membership.Answer {
+		return cmp.Or(next(by, r), &membership.Answer{Report: &membership.Report{Epoch: 2}})
+	}
+	out := s.settle(membership.Self{Connected: 1, Memory: &host.Memory{Self: 4, Intact: true}})
+	if out.Follow == nil || out.Memory != host.Undecided {
+		t.Errorf("got %+v, want it to follow without a verdict", out)
 	}
 }

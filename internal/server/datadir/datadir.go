@@ -18,8 +18,8 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -28,6 +28,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -43,6 +44,7 @@ type Dir struct {
 
 	chain    *reconfig.Chain
 	chainErr error
+	saving   iolock.Mutex // held by SaveConfig
 
 	mu      sync.Mutex        // never held across I/O
 	files   map[string][]byte // the entries of the directory; state files have their content
@@ -132,14 +134,17 @@ func (d *Dir) Situation(cfg config.Config) (membership.Situation, error) {
 	return s, err
 }
 
+// temporary matches the end of the name of a file that is being written.
+var temporary = regexp.MustCompile(`(` + regexp.QuoteMeta(dirlock.TempSuffix) + `[0-9]+)+$`)
+
 // Migrate adds the checksums that earlier releases do not write, and removes the temporary files of interrupted writes.
 // The directory is usable whether or not it succeeds. The marker gets its checksum from Mark.
 func (d *Dir) Migrate() error {
 	var errs []error
 	for _, name := range d.names() {
-		base, _, temporary := strings.Cut(name, dirlock.TempSuffix)
+		base := temporary.ReplaceAllString(name, "")
 		switch f, known := Lookup(base); {
-		case known && temporary:
+		case known && base != name:
 			errs = append(errs, d.remove(name))
 		case f.state && name != dirlock.MarkerFile:
 			if text, _ := d.text(name); lacksChecksum(text) {

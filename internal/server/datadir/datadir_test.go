@@ -23,6 +23,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sim/simtest"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -271,7 +272,10 @@ func TestUnreadableMarkerDiscardsNoLog(t *testing.T) {
 }
 
 // TestDamagedStateFiles: a flipped bit in any byte of a state file changes no conclusion, or the file is named.
+//
+//make:gates
 func TestDamagedStateFiles(t *testing.T) {
+	simtest.NotUnderRace(t)
 	m := fullMachine(t)
 	want, err := m.facts()
 	must(t, err)
@@ -306,7 +310,10 @@ func TestRepair(t *testing.T) {
 }
 
 // TestRotationSurvivesCrashes interrupts each step of a key rotation at each file operation.
+//
+//make:gates
 func TestRotationSurvivesCrashes(t *testing.T) {
+	simtest.NotUnderRace(t)
 	m := fullMachine(t)
 	var err error
 	for _, crash := range m.crashes() {
@@ -365,7 +372,10 @@ func (m *machine) edit(name string, changed map[string]json.RawMessage) {
 }
 
 // TestMigration: the files of release 4 get checksums and keep their meaning, wherever the first start is interrupted.
+//
+//make:gates
 func TestMigration(t *testing.T) {
+	simtest.NotUnderRace(t)
 	m := fullMachine(t)
 	m.edit(RenewalFile, map[string]json.RawMessage{"born": []byte("0")})
 	want, err := m.facts()
@@ -449,5 +459,31 @@ func TestRefusedWrites(t *testing.T) {
 	must(t, d.Close())
 	if err := d.Admit(m.cfg, 1); !errors.Is(err, errNotLocked) {
 		t.Errorf("after Close: %v", err)
+	}
+}
+
+// TestOperatorFilesStay: a start removes only its own temporary files.
+func TestOperatorFilesStay(t *testing.T) {
+	m := newMachine(t)
+	for name, stays := range map[string]bool{"node.toml.tmpl": true, "replica.key.tmp": true, "notes.tmp1": true,
+		"started.tmp123": false, "session-2.key.tmp0.tmp45": false} {
+		must(t, vfs.WriteFile(m.path(name), []byte("text"), 0o600))
+		if m.mustStart(); (m.Bytes(m.path(name)) != nil) != stays {
+			t.Errorf("%s should stay: %t", name, stays)
+		}
+	}
+}
+
+// TestOldKeysOutlastTheirConfiguration: a running replica that enters the epoch of its new key saves the configuration
+// before it removes the old key.
+func TestOldKeysOutlastTheirConfiguration(t *testing.T) {
+	m := fullMachine(t)
+	must(t, m.with(func(d *Dir, cfg config.Config) error {
+		must(t, certify(d, cfg))
+		next, err := d.Adopt(cfg)
+		return errors.Join(err, d.Prepare(next, membership.Plan{FinishRotation: true}, "", quiet))
+	}))
+	if cfg, err := config.Load(m.cfg.Dir); err != nil || !cfg.Speaks() || m.Bytes(m.path("session-2.key")) != nil {
+		t.Errorf("epoch %d, has its key %t: %v", cfg.Cluster.Epoch, cfg.Speaks(), err)
 	}
 }

@@ -106,17 +106,21 @@ func (d *Dir) findSelf(cfg *config.Config) error {
 	return fmt.Errorf("%w; epoch %d has other members", ErrRemoved, cfg.Cluster.Epoch)
 }
 
-// SaveConfig writes the files of the configuration that Adopt has returned.
+// SaveConfig writes the files of the configuration that Adopt has returned, or waits for a call that does.
 func (d *Dir) SaveConfig() error {
+	d.saving.Lock()
+	defer d.saving.Unlock()
 	d.mu.Lock()
 	files := d.unsaved
-	d.unsaved = nil
 	d.mu.Unlock()
 	for _, f := range files {
 		if err := d.Write(f.name, f.text); err != nil {
 			return fmt.Errorf("cannot write %s: %w; the data directory must be writable and have free space", f.name, err)
 		}
 	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.unsaved = nil
 	return nil
 }
 

@@ -140,7 +140,7 @@ func (d *Dir) dropEnding(extent membership.Loss) error {
 func (d *Dir) writeKey(cfg config.Config, key ed25519.PrivateKey) error {
 	name := config.SessionKeyFile(cfg.Cluster.Epoch + 1)
 	return d.create(name, func() error {
-		temp := d.join(name + dirlock.TempSuffix)
+		temp := d.join(name + dirlock.TempSuffix + "0")
 		if err := vfs.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -171,6 +171,9 @@ func (d *Dir) Prepare(cfg config.Config, p membership.Plan, why string, log *slo
 		}
 	}
 	if err := d.remove(MovedFile); err != nil || !p.FinishRotation { // no later copy may carry the statement
+		return err
+	}
+	if err := d.SaveConfig(); err != nil { // the previous cluster.toml cannot be loaded without the old keys
 		return err
 	}
 	// The record goes last, so that an interrupted start repeats these steps.

@@ -90,7 +90,8 @@ func (d *Dir) Mark(cfg config.Config, incarnation uint32) error {
 		m = marker{Cluster: hex.EncodeToString(cfg.Cluster.ID[:]), Replica: cfg.Node.ID, Incarnation: incarnation,
 			Started: time.Now(), Durable: durable}
 	case !d.Copied() && epoch <= max(m.Epoch, 1):
-		if text, _ := d.text(dirlock.MarkerFile); lacksChecksum(text) {
+		text, _ := d.text(dirlock.MarkerFile)
+		if lacksChecksum(text) || m.Born == 0 && d.birthOf(dirlock.MarkerFile) != 0 {
 			_ = d.writeMarker(m) // a migration: the old marker stays valid if it fails
 		}
 		return nil

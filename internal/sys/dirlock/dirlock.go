@@ -28,7 +28,7 @@ var (
 	ErrInUse = errors.New("data directory in use")
 )
 
-// TempSuffix follows the name of a file, with any further text, while its replacement is being written.
+// TempSuffix follows the name of a file, with a number, while its replacement is being written.
 const TempSuffix = ".tmp"
 
 // Folder is a directory that this process has locked.
