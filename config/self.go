@@ -68,7 +68,8 @@ func (k Keys) FindPermanent(c *Config) bool {
 	return false
 }
 
-// FindSelf is Keys.FindSelf with the keys in c.Dir that can be read. Use ReadKeys to tell an I/O error from a missing key.
+// FindSelf is Keys.FindSelf with the keys in c.Dir that can be read. Use ReadKeys to tell an I/O error from a missing
+// key.
 func (c *Config) FindSelf() bool {
 	keys, _ := ReadKeys(c.Dir)
 	return keys.FindSelf(c)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -36,8 +37,11 @@ const (
 )
 
 // Chain is the changes that a replica knows, in its folder. It may be used by several goroutines.
+//
+// A change holds writing throughout, and mu only while it updates the fields. So lookups never wait for the disk.
 type Chain struct {
 	dir      string
+	writing  iolock.Mutex
 	mu       sync.Mutex
 	begun    []*Document // by epoch, without gaps
 	digests  [][32]byte  // of begun: a lookup, which any peer may request, hashes nothing
@@ -174,8 +178,8 @@ func follows(before, d *Document) error {
 // or it has expired. ordered is the newest ordered time that is known, Unix nanoseconds. The change is durable when
 // Propose returns. If there are too many, it is refused: any of the others can still be decided.
 func (c *Chain) Propose(d *Document, ordered int64) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	if c.find(d.Digest()) != nil {
 		return nil
 	}
@@ -187,8 +191,8 @@ func (c *Chain) Propose(d *Document, ordered int64) error {
 
 // Room says why Propose would refuse a change.
 func (c *Chain) Room(d *Document, ordered int64) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	if c.find(d.Digest()) != nil {
 		return nil
 	}
@@ -214,8 +218,8 @@ func (c *Chain) full(d *Document, ordered int64) error {
 
 // Keep keeps a change that the cluster has decided. There is one in each epoch.
 func (c *Chain) Keep(d *Document) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	if c.find(d.Digest()) != nil {
 		return nil
 	}
@@ -230,6 +234,8 @@ func (c *Chain) keep(d *Document) error {
 	if err := c.write(p.file(), d.Encode()); err != nil {
 		return err
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.proposed = append(c.proposed, p)
 	return nil
 }
@@ -265,13 +271,16 @@ func (c *Chain) expire(ordered int64) {
 
 // dropAll drops the proposals that nobody needs.
 func (c *Chain) dropAll(useless func(*Document) bool) {
-	c.proposed = slices.DeleteFunc(c.proposed, func(p proposal) bool {
+	kept := slices.DeleteFunc(slices.Clone(c.proposed), func(p proposal) bool {
 		if !useless(p.d) {
 			return false
 		}
 		_ = vfs.Remove(filepath.Join(c.dir, p.file())) // one that stays on the disk does no harm
 		return true
 	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.proposed = kept
 }
 
 // Find is the change with this digest, proposed or begun; nil if it is not here.
@@ -295,8 +304,8 @@ func (c *Chain) find(digest [32]byte) *Document {
 
 // Begin notes that the epoch of a confirmed change has begun. It is durable when Begin returns. Epochs begin in order.
 func (c *Chain) Begin(d *Document) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	if begun, err := c.has(d); begun || err != nil {
 		return err
 	}

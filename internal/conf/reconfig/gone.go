@@ -84,6 +84,10 @@ func (c *Chain) shorten() {
 	for _, d := range old {
 		_ = vfs.Remove(filepath.Join(c.dir, begunFile(d))) // the next start tries again
 		_ = vfs.Remove(filepath.Join(c.dir, markerFile(d)))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, d := range old {
 		delete(c.unconfirmed, d.Change.Epoch)
 	}
 	c.gone, c.begun, c.digests = g, slices.Clone(c.begun[len(old):]), slices.Clone(c.digests[len(old):])

@@ -36,7 +36,7 @@ const formerFile = "former.toml"
 func Former(dir string) string { return filepath.Join(dir, chainFolder, formerFile) }
 
 // keepFormer keeps the cluster.toml that the first change replaces, so that people can be told what that made
-// different. Nothing else needs it, so nothing fails without. The caller holds mu.
+// different. Nothing else needs it, so nothing fails without. The caller holds writing.
 func (c *Chain) keepFormer(d *Document) {
 	if len(c.begun) > 0 || c.gone.Before > 0 {
 		return

@@ -24,8 +24,8 @@ func markerFile(d *Document) string { return fmt.Sprint(d.Change.Epoch, markerSu
 // Bridge supplies unconfirmed documents that continue the chain. They are stored only if the next call of Begin has
 // their successor.
 func (c *Chain) Bridge(unconfirmed []*Document) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	c.bridge = slices.Clone(unconfirmed)
 }
 
@@ -38,7 +38,7 @@ func (c *Chain) Served(epoch uint32) []*Document {
 	})
 }
 
-// extend appends a confirmed document, after the bridge if that leads to it. The caller holds mu.
+// extend appends a confirmed document, after the bridge if that leads to it. The caller holds writing.
 func (c *Chain) extend(d *Document) error {
 	all := []*Document{d}
 	if n := len(c.bridge); n > 0 && follows(c.bridge[n-1], d) == nil {
@@ -61,6 +61,8 @@ func (c *Chain) extend(d *Document) error {
 	if err := c.removeMarker(d); err != nil {
 		return err
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, next := range all {
 		c.begun, c.digests = append(c.begun, next), append(c.digests, next.Digest())
 		c.unconfirmed[next.Change.Epoch] = next != d

@@ -13,7 +13,8 @@ import (
 const RollbackTime = 3 * time.Second
 
 // checksRollback applies the rule Heard alone, for a directory that appears intact. It ends as soon as the missing
-// answers cannot change the verdict. f Byzantine peers can delay the start until the deadline, but never force a new key.
+// answers cannot change the verdict. f Byzantine peers can delay the start until the deadline, but never force a new
+// key.
 func (m *Member) checksRollback() {
 	if m.deadline == 0 {
 		m.deadline = m.now.Add(RollbackTime)
@@ -46,8 +47,8 @@ func (m *Member) checksRollback() {
 	}
 }
 
-// superseded reports, during a bounded check, whether f+1 peers have left an epoch of whose end the replica knows nothing.
-// They no longer know what it signed there, so it follows them without signing again.
+// superseded reports, during a bounded check, whether f+1 peers have left an epoch of whose end the replica knows
+// nothing. They no longer know what it signed there, so it follows them without signing again.
 func (m *Member) superseded() bool {
 	if !m.self.looksIntact() || m.self.Ending.Decided != 0 {
 		return false

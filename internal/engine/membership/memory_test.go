@@ -160,8 +160,8 @@ func TestJoinsSurvivors(t *testing.T) {
 	}
 }
 
-// TestRollbackCheck: a directory that appears intact is given up only on the word of f+1 peers of its epoch, and missing
-// answers delay the start only while they could matter, and until the deadline.
+// TestRollbackCheck: a directory that appears intact is given up only on the word of f+1 peers of its epoch, and
+// missing answers delay the start only while they could matter, and until the deadline.
 func TestRollbackCheck(t *testing.T) {
 	t.Parallel()
 	same := membership.Report{Epoch: 1, Heard: []uint64{9, 9, 9, 3}, At: &host.Position{View: 7, Ordered: 90}}

@@ -155,8 +155,8 @@ func (d *Dir) Migrate() error {
 	return errors.Join(errs...)
 }
 
-// Repair applies the remedy of each damaged state file for which that needs no operator. canRotate says that the replica
-// gets a new key by itself. Without the record of a loss or of an epoch's end, it must not use its key again.
+// Repair applies the remedy of each damaged state file for which that needs no operator. canRotate says that the
+// replica gets a new key by itself. Without the record of a loss or of an epoch's end, it must not use its key again.
 func (d *Dir) Repair(cfg config.Config, canRotate bool, log *slog.Logger) error {
 	if _, damage := d.Usage(); damage != nil {
 		log.Warn("removing a damaged file; the newest checkpoint shows how the application transfers state",

@@ -215,7 +215,8 @@ func (m *machine) facts() (text string, err error) {
 	return text, err
 }
 
-// eachFault runs do once for each of its file operations, on a copy of the disk, with a fault there. Then it calls check.
+// eachFault runs do once for each of its file operations, on a copy of the disk, with a fault there. Then it calls
+// check.
 func (m *machine) eachFault(fault func() error, do func(), check func(memfs.Op)) {
 	disk := m.Clone()
 	defer m.use(disk)
@@ -486,4 +487,16 @@ func TestOldKeysOutlastTheirConfiguration(t *testing.T) {
 	if cfg, err := config.Load(m.cfg.Dir); err != nil || !cfg.Speaks() || m.Bytes(m.path("session-2.key")) != nil {
 		t.Errorf("epoch %d, has its key %t: %v", cfg.Cluster.Epoch, cfg.Speaks(), err)
 	}
+}
+
+// TestLookupsDoNotWaitForTheDisk: at each file operation of a change, the directory and its chain still answer.
+func TestLookupsDoNotWaitForTheDisk(t *testing.T) {
+	m := fullMachine(t)
+	must(t, m.with(func(d *Dir, cfg config.Config) error {
+		m.SetHook(func(memfs.Op) error {
+			_, err := d.Situation(cfg) // deadlocks if the writer holds a lock that a lookup needs
+			return err
+		})
+		return errors.Join(forget(d, cfg), certify(d, cfg))
+	}))
 }

@@ -129,7 +129,12 @@ func (d *Dir) RemoveLogsBefore(epoch uint32) error {
 
 func (d *Dir) removeLog(e fs.DirEntry) error {
 	if isLink(e) {
-		if err := vfs.RemoveAll(filepath.Join(d.path, LogDir, e.Name())); err != nil {
+		// The link goes last, and only it leads a later start to what a power loss brings back on the other disk.
+		err := vfs.RemoveAll(filepath.Join(d.path, LogDir, e.Name()))
+		if err == nil {
+			err = fsutil.SyncFolder(d.join(LogDir))
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
