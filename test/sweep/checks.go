@@ -61,6 +61,8 @@ func (c *cluster) checkStatus(s, other *prime.Status) error {
 	switch {
 	case len(s.Blacklist) > 0:
 		c.fatalf("r%d has proof that correct replicas are faulty: %v", s.Replica, s.Blacklist)
+	case !s.Health.Live && s.State == "running":
+		c.fatalf("r%d fails /healthz: %v", s.Replica, s.Health.Reasons)
 	case s.Epoch > c.epoch+c.injector.extraEpochs():
 		c.fatalf("a replica gave up an intact log or key: the cluster is in epoch %d instead of %d", s.Epoch, c.epoch)
 	case notReady(s) != "":
@@ -77,10 +79,10 @@ func (c *cluster) checkStatus(s, other *prime.Status) error {
 
 // notReady returns why /readyz fails; empty if it succeeds.
 func notReady(s *prime.Status) string {
-	if s.State != "running" || !s.Installed {
-		return s.State
+	if s.Health.Condition == "ok" {
+		return ""
 	}
-	return s.Excluded
+	return fmt.Sprint(s.Health.Condition, " ", s.Health.Reasons)
 }
 
 func (m *machine) whyDown() error {
@@ -121,7 +123,7 @@ func (c *cluster) checkService(when string) {
 	c.settle("with new updates " + when)
 }
 
-// checkCheckpoints checks that every replica still takes checkpoints after the fault.
+// checkCheckpoints checks that every replica still takes checkpoints and truncates its log after the fault.
 func (c *cluster) checkCheckpoints() {
 	c.settle("before the next checkpoint")
 	before := c.members[0].up().replica.Status().Ordinal
@@ -131,6 +133,10 @@ func (c *cluster) checkCheckpoints() {
 		for _, m := range c.members[:4] {
 			if s := m.up().replica.Status().Checkpoints; min(s.Stable, s.Last) <= before {
 				return fmt.Errorf("%s has none after ordinal %d: %+v", m.name, before, s)
+			}
+			first := func(path string) bool { return strings.HasSuffix(path, "00000001.log") }
+			if c.shortHistory() && slices.ContainsFunc(m.fs.Files(), first) {
+				return fmt.Errorf("%s has not truncated its log", m.name)
 			}
 		}
 		return nil

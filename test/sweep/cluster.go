@@ -135,6 +135,12 @@ func (c *cluster) hasFollower() bool {
 		c.application.Way == app.NoWay && c.operation.name == "first-start" && c.injector.extraEpochs() == 0
 }
 
+// shortHistory reports whether the replicas keep only a few ordinals for their peers, so that they soon truncate their
+// logs. An application without snapshots cannot recover if its replica is down for longer.
+func (c *cluster) shortHistory() bool {
+	return c.application.Way != app.NoWay || c.scenario.Scope != scopeDown
+}
+
 // followers returns the members that are not replicas.
 func (c *cluster) followers() []*machine { return c.members[4:] }
 
@@ -142,11 +148,15 @@ func (c *cluster) followers() []*machine { return c.members[4:] }
 func (c *cluster) create(replicas []*machine) {
 	plan := config.Cluster{Name: "sweep", F: 1, Auth: config.AuthReplica, AnyClient: true, AnyReader: true,
 		Limits: config.PresetLocal.Limits(4)}
-	if c.operation.rules != 0 {
+	// Under older rules, a log without snapshots is first truncated at several MiB.
+	if c.operation.rules != 0 && (c.application.Way != app.NoWay || c.scenario.Variant == variantTLS) {
 		plan.Rules, plan.Limits = c.operation.rules, config.DefaultLimits()
 	}
 	if c.operation.checkpoints {
-		plan.Limits.CheckpointOrdinals, plan.Limits.History, plan.Limits.OrdinalWindow = 8, 16, 4
+		plan.Limits.CheckpointOrdinals, plan.Limits.OrdinalWindow = 8, 4
+		if c.shortHistory() {
+			plan.Limits.History = 16
+		}
 	}
 	if c.scenario.Variant == variantTLS {
 		plan.Auth = config.AuthClient

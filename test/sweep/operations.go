@@ -52,7 +52,7 @@ var operations = []*operation{
 	{name: "restore", run: restore, targets: []string{"m8", "m5"}, down: "m7", losesState: true,
 		ways: []app.Way{app.EnginesWay}},
 	{name: "force", run: force, targets: []string{"m8", "m1"}, down: "m7", losesState: true, ways: withState},
-	{name: "migrate", run: migrate, targets: m4AndLeader, down: "m3", rules: 6},
+	{name: "migrate", run: migrate, targets: m4AndLeader, down: "m3", rules: 6, checkpoints: true},
 	{name: "missed-epochs", run: missedEpochs, targets: m4AndLeader[:1], down: "m3"},
 	{name: "lost-disk", run: lostDisk, targets: m4AndLeader[:1], down: "m3", losesState: true},
 	{name: "old-copy", run: oldCopy, targets: m4AndLeader[:1], down: "m3", losesState: true},
@@ -96,7 +96,8 @@ func restart(c *cluster) {
 	c.load(2)
 }
 
-// migrate starts all replicas from directories in the format of release 4, whose JSON files have no checksums.
+// migrate starts all replicas from directories in the format of release 4: JSON files have no checksums, and
+// the records of an application without snapshots are only in the log.
 func migrate(c *cluster) {
 	c.boot()
 	if v := c.scenario.Variant; v == variantLogDisk || v == variantNames {
@@ -108,6 +109,9 @@ func migrate(c *cluster) {
 		m.boot(nil)
 		old := tree{}
 		for name, content := range c.readTree(m.dir) {
+			if strings.HasPrefix(name, "history-") {
+				c.must(vfs.Remove(m.path(name)))
+			}
 			var fields map[string]json.RawMessage
 			if json.Unmarshal(content, &fields) == nil && fields["crc32c"] != nil {
 				delete(fields, "crc32c")
@@ -119,14 +123,16 @@ func migrate(c *cluster) {
 		}
 	}
 	firstStart(c)
+	if c.application.Way == app.NoWay {
+		c.traffic.Wait()
+		c.loadUntilTruncation()
+	}
 }
 
 func load(c *cluster) {
 	c.boot()
 	c.injector.arm()
-	c.load(18)
-	c.traffic.Wait()
-	c.settle("after the load")
+	c.loadUntilTruncation()
 	c.injector.finish()
 	c.checkCheckpoints()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 )
 
@@ -29,6 +30,18 @@ func (c *cluster) load(count int) {
 			}
 		})
 	}
+}
+
+// loadUntilTruncation orders enough updates for several checkpoints. It pauses for a replica that would otherwise fall
+// too far behind for its application.
+func (c *cluster) loadUntilTruncation() {
+	for range 12 {
+		c.load(2)
+		if c.traffic.Wait(); c.application.Way == app.NoWay && c.shortHistory() {
+			c.settle("under load")
+		}
+	}
+	c.settle("after the load")
 }
 
 // submit submits an update through the client, which must learn the outcome whatever the fault.
