@@ -368,12 +368,12 @@ func (n *Incoming) Finish() (*Checkpoint, error) {
 		return nil, fmt.Errorf("snapshot: %d blocks are missing", n.left)
 	}
 	err := p.file.Sync()
-	p.doubtful = err != nil
 	var c *Checkpoint
 	if err == nil {
 		c, err = s.install(p.path, p.file, p.manifest, p.leaves, newBits(len(p.leaves)).all(len(p.leaves)))
 	}
 	if err != nil {
+		p.doubtful = true // it may also have lost its name
 		n.Close()
 		return nil, explain(fmt.Errorf("snapshot: %s: %w", p.path, err))
 	}
