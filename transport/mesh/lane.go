@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/transport"
 )
@@ -65,7 +66,7 @@ type lane struct {
 	renewal chan struct{} // the connection is to be replaced
 
 	sentBytes, sentCount, recvBytes, recvCount atomic.Uint64
-	delivering                                 sync.Mutex // held while the handler is called
+	delivering                                 iolock.Mutex // held while the handler is called, which may block
 
 	// Guarded by peer.mu:
 	waiting bool          // the writer sleeps until it is told of frames
