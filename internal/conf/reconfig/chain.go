@@ -17,7 +17,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
-	"github.com/primebft/prime/internal/sys/iolock"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -41,7 +40,7 @@ const (
 // A change holds writing throughout, and mu only while it updates the fields. So lookups never wait for the disk.
 type Chain struct {
 	dir      string
-	writing  iolock.Mutex
+	writing  chan struct{} // a lock; virtual time passes while a goroutine waits for it
 	mu       sync.Mutex
 	begun    []*Document // by epoch, without gaps
 	digests  [][32]byte  // of begun: a lookup, which any peer may request, hashes nothing
@@ -66,7 +65,8 @@ func (p proposal) file() string { return proposedPrefix + strconv.Itoa(p.number)
 
 // OpenChain reads the changes in dir, a replica's folder. There may be none.
 func OpenChain(dir string) (*Chain, error) {
-	c := &Chain{dir: filepath.Join(dir, chainFolder), room: keptBytes, unconfirmed: map[uint32]bool{}}
+	c := &Chain{dir: filepath.Join(dir, chainFolder), room: keptBytes, unconfirmed: map[uint32]bool{},
+		writing: make(chan struct{}, 1)}
 	entries, err := c.list()
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the cluster's reconfiguration history: %w", err)
@@ -174,12 +174,16 @@ func follows(before, d *Document) error {
 	return nil
 }
 
+func (c *Chain) lockWrites() (unlock func()) {
+	c.writing <- struct{}{}
+	return func() { <-c.writing }
+}
+
 // Propose keeps a change that the replica is about to vote for, until it cannot be decided any more: its epoch is over,
 // or it has expired. ordered is the newest ordered time that is known, Unix nanoseconds. The change is durable when
 // Propose returns. If there are too many, it is refused: any of the others can still be decided.
 func (c *Chain) Propose(d *Document, ordered int64) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	defer c.lockWrites()()
 	if c.find(d.Digest()) != nil {
 		return nil
 	}
@@ -191,8 +195,7 @@ func (c *Chain) Propose(d *Document, ordered int64) error {
 
 // Room says why Propose would refuse a change.
 func (c *Chain) Room(d *Document, ordered int64) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	defer c.lockWrites()()
 	if c.find(d.Digest()) != nil {
 		return nil
 	}
@@ -218,8 +221,7 @@ func (c *Chain) full(d *Document, ordered int64) error {
 
 // Keep keeps a change that the cluster has decided. There is one in each epoch.
 func (c *Chain) Keep(d *Document) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	defer c.lockWrites()()
 	if c.find(d.Digest()) != nil {
 		return nil
 	}
@@ -304,8 +306,7 @@ func (c *Chain) find(digest [32]byte) *Document {
 
 // Begin notes that the epoch of a confirmed change has begun. It is durable when Begin returns. Epochs begin in order.
 func (c *Chain) Begin(d *Document) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	defer c.lockWrites()()
 	if begun, err := c.has(d); begun || err != nil {
 		return err
 	}

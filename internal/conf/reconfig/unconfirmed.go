@@ -24,8 +24,7 @@ func markerFile(d *Document) string { return fmt.Sprint(d.Change.Epoch, markerSu
 // Bridge supplies unconfirmed documents that continue the chain. They are stored only if the next call of Begin has
 // their successor.
 func (c *Chain) Bridge(unconfirmed []*Document) {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	defer c.lockWrites()()
 	c.bridge = slices.Clone(unconfirmed)
 }
 
