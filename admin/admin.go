@@ -4,7 +4,7 @@
 // prime run serves it at admin.listen of node.toml. A program that embeds a replica mounts [Handler] in its own server,
 // and one that runs a follower mounts [FollowerHandler].
 //
-// docs/operate/monitoring.md describes the metrics and alerts.
+// docs/operate/monitoring.md describes the alerts, and docs/reference/metrics.md the metrics.
 package admin
 
 import (

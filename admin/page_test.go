@@ -11,12 +11,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-var rewrite = flag.Bool("rewrite", false, "regenerate the table of docs/operate/monitoring.md")
+var rewrite = flag.Bool("rewrite", false, "regenerate the table of docs/reference/metrics.md")
 
 // TestMetricsPage keeps the table of metrics true: it is made of the metrics themselves.
 func TestMetricsPage(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join("..", "docs/operate/monitoring.md")
+	path := filepath.Join("..", "docs/reference/metrics.md")
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

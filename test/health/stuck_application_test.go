@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -97,6 +98,11 @@ func TestNotReadyWithAHungApplication(t *testing.T) {
 		want(t, c.Replica(4), "unhealthy", 0)
 		if _, err := c.Replica(4).Submit(t.Context(), nil); !errors.Is(err, prime.ErrOverloaded) {
 			t.Errorf("an update for the hung application: %v", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Replica(4).Submit(ctx, []byte(host.Filler)); errors.Is(err, prime.ErrOverloaded) {
+			t.Errorf("an update that helps an epoch to end: %v", err)
 		}
 		c.Kill(3)
 		submitMany(t, c.Replica(1), 3) // r4 still votes

@@ -278,3 +278,13 @@ func TestDiskAges(t *testing.T) {
 		}
 	})
 }
+
+func TestLargeBatchIsNoFault(t *testing.T) {
+	t.Parallel()
+	for age, want := range map[float64]Condition{0.5: OK, 2: Busy, 69: Busy, 70: Unhealthy} {
+		w := Work{Call: "Deliver", CallS: age, BacklogS: age, BacklogWorkS: 60}
+		if got := w.Assess().Condition; got != want {
+			t.Errorf("after %v s of a batch of 60 s: %s, want %s", age, got, want)
+		}
+	}
+}

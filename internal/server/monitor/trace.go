@@ -74,8 +74,8 @@ func (m *Monitor) logLostPeer(e *trace.Event) {
 		return
 	}
 	m.lost = m.lost.With(e.Peer)
-	m.opts.Log.Warn("a peer is so far behind that this replica no longer holds the ordinals it needs; limits.history sets "+
-		"how many are kept", "replica", e.Peer.String(), "needs_ordinal", e.Ordinal)
+	m.opts.Log.Warn("a peer is so far behind that this replica no longer holds the ordinals it needs; "+
+		"limits.history sets how many are kept", "replica", e.Peer.String(), "needs_ordinal", e.Ordinal)
 }
 
 // RecentEvents is the last events, the oldest first, for people.

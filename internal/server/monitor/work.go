@@ -77,9 +77,9 @@ func (w *Work) Assess() Health {
 		h.Add(Unavailable, "the application is restoring its state, and has read nothing for %.0f s", w.CallS)
 	case w.Restoring:
 		h.Add(Unavailable, "the application is restoring its state")
-	case w.CallS >= hungAfter:
+	case w.CallS >= hungAfter+w.BacklogWorkS: // a large batch, which any origin can cause, is no fault
 		h.Add(Unhealthy, "the application has not returned from %s for %.0f s; check the application", w.Call, w.CallS)
-	case w.backlogged():
+	case w.backlogged() || w.CallS >= hungAfter:
 		h.Add(Busy, "the application is %.0f s behind, so new updates are refused; reduce the load", w.backlog())
 	}
 	switch {
