@@ -144,7 +144,7 @@ func TestComparisonIsBounded(t *testing.T) {
 		}
 		c.now = c.now.Add(lookEvery)
 	}
-	if asked[2] != 60 || asked[3] < 60 || asked[3] > 70 || asked[4] != 0 {
+	if asked[2] != 180 || asked[3] < 180 || asked[3] > 190 || asked[4] != 0 {
 		t.Errorf("questions in an hour, by peer: %v", asked)
 	}
 	c.hear(compareGap, 2, sameFiles)
