@@ -78,3 +78,10 @@ func (d *Disk) Work() Work {
 	}
 	return *d.oldest.Load()
 }
+
+// Busy reports whether an operation is in progress.
+func (d *Disk) Busy() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.pending) > 0
+}

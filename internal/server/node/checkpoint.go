@@ -5,27 +5,11 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/state/transfer"
 )
-
-// openCheckpoints opens the checkpoints of this epoch.
-func (n *Node) openCheckpoints(o Options) (err error) {
-	n.checkpoints, err = checkpoints.Open(checkpoints.Options{
-		Config: n.cfg, Shared: n.shared, Changes: n.changes, First: n.first, Began: n.beganAfter(), Memory: n.memory,
-		Trust: n.trust, Records: n.records, Transport: n.net, Troubles: o.Troubles, Log: n.log,
-		Fail: n.broke, Newest: o.Newest,
-		Post: func(input func(*host.Host, clock.Instant)) {
-			n.loop.events.put(1, func(now clock.Instant) { input(n.loop.host, now) })
-		},
-	})
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrStorage, err)
-	}
-	return nil
-}
 
 // Checkpoints returns the checkpoints of this epoch.
 func (n *Node) Checkpoints() *checkpoints.Service { return n.checkpoints }
@@ -41,14 +25,9 @@ func (n *Node) Began() (t transfer.Target) {
 	return n.checkpoints.Base()
 }
 
-// outlives reports whether the application can get its state without every record, in this epoch.
-func (n *Node) outlives(a app.Application) bool {
-	return delivery.Outlives(a, n.cfg.Cluster.ApplicationVersion)
-}
-
-// Outlives says, as an error, what keeps the replica from writing the checkpoint with which the next epoch begins.
-func (n *Node) Outlives(a app.Application) error {
-	if err := n.checkpoints.CheckRoom(); err != nil || n.outlives(a) {
+// CheckLastCheckpoint returns an error if the replica cannot write the checkpoint with which the next epoch begins.
+func (n *Node) CheckLastCheckpoint(a app.Application) error {
+	if err := n.checkpoints.CheckRoom(); err != nil || delivery.Outlives(a, n.cfg.Cluster.ApplicationVersion) {
 		return err
 	}
 	if !n.durable() {
@@ -57,4 +36,38 @@ func (n *Node) Outlives(a app.Application) error {
 			n.self, n.self)
 	}
 	return nil
+}
+
+// Snapshots reports whether the replica's checkpoints have the state of its application.
+// Until a separate process has attached, the one that ran here before counts.
+func (n *Node) Snapshots() bool {
+	if kind := n.deliver.Kind(); kind != "" {
+		return kind == delivery.WithSnapshots
+	}
+	n.usage.mu.Lock()
+	defer n.usage.mu.Unlock()
+	return n.usage.used.Way == app.EnginesWay.String()
+}
+
+// Attestation is what the replica can sign of the checkpoint of an ordinal; false if it has none that is stable.
+func (n *Node) Attestation(ordinal uint64) (a reconfig.Attestation, ok bool) {
+	// Checkpoints of other epochs have other forms. The last one of this epoch has that of the next.
+	cut := n.Ending().Cut
+	if n.Silent() || n.Restoring() || cut != 0 && ordinal >= cut {
+		return a, false
+	}
+	return n.checkpoints.Attestation(ordinal)
+}
+
+// IsCheckpointRequest reports whether the cluster treats a payload as a checkpoint request.
+func (n *Node) IsCheckpointRequest(payload []byte) bool { return n.shared.IsCheckpointRequest(payload) }
+
+// MayRequestCheckpoint reports whether the replica should submit host.CheckpointRequest now for a reader that waits for
+// a newer checkpoint. If so, it counts the request as made.
+func (n *Node) MayRequestCheckpoint() bool {
+	if !n.IsCheckpointRequest([]byte(host.CheckpointRequest)) || !n.Snapshots() || n.State() != StateRunning {
+		return false
+	}
+	applied, _ := n.Applied()
+	return n.checkpoints.MayRequest(applied)
 }

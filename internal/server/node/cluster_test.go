@@ -39,6 +39,7 @@ type cluster struct {
 	logs  []*logBuffer
 
 	timing func(*core.Timing) // see Options
+	hooks  Hooks              // of the nodes that are opened next
 }
 
 func newCluster(tb testing.TB, f, k int, change func(*config.Cluster, *config.Node)) *cluster {
@@ -75,9 +76,11 @@ func (c *cluster) config(id int) config.Config {
 // open starts replica id, which is closed when the test ends.
 func (c *cluster) open(id int, a app.Application, o Options) *Node {
 	c.tb.Helper()
-	o.Transport, o.timing = c.net.Endpoint(id), c.timing
+	if o.timing = c.timing; o.Transport == nil {
+		o.Transport = c.net.Endpoint(id)
+	}
 	o.Log = slog.New(slog.NewTextHandler(c.logs[id-1], nil))
-	n, err := openNode(c.config(id), a, o)
+	n, err := startNode(c.config(id), a, o, c.hooks)
 	if err != nil {
 		c.tb.Fatal(err)
 	}
@@ -221,3 +224,14 @@ func (l *logBuffer) String() string {
 }
 
 var errTest = errors.New("test")
+
+// awaitThat waits until a condition holds.
+func awaitThat(tb testing.TB, what string, holds func() bool) {
+	tb.Helper()
+	await(tb, func() string {
+		if holds() {
+			return ""
+		}
+		return "until " + what
+	})
+}

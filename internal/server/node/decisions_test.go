@@ -35,7 +35,7 @@ func TestLoopVerifiesNoFalseDecisions(t *testing.T) {
 			t.Fatalf("a correct replica takes it: %v", err)
 		}
 		c.nodes[0].Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcomes <- r })
-		if added, _ := c.nodes[0].loop.submits.offer(u, 0, 1<<20); !added {
+		if added, _ := c.nodes[0].intake.queue.Offer(u, 0, 1<<20); !added {
 			t.Fatal("r1 has no room")
 		}
 	}

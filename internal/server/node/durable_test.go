@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/primebft/prime/config"
@@ -17,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/sys/dirlock"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/fault"
 	"github.com/primebft/prime/storage/file"
@@ -164,40 +164,29 @@ func TestDeafWhileRestoring(t *testing.T) {
 	c.openAll()
 	c.runAll(40, 1, 2, 3, 4)
 	c.nodes[3].CloseNow()
-	// The mark of the log is read, then the log: when it is opened, to find where to begin, and then to go through it.
-	disk := &heldDisk{after: 3, reached: make(chan struct{}), release: make(chan struct{})}
-	n := c.open(4, echo, Options{Disk: disk, Check: true})
-	release := sync.OnceFunc(func() { close(disk.release) })
+	// Open starts the transport last, so this holds only the reads of the replay.
+	links, held := &startSignal{Transport: c.net.Endpoint(4)}, make(chan struct{})
+	defer vfs.Intercept(c.config(4).Dir, func(op vfs.Op) (func(), error) {
+		if links.started.Load() && strings.HasSuffix(op.Path, ".log") {
+			<-held
+		}
+		return nil, nil
+	})()
+	n := c.open(4, echo, Options{Transport: links, Check: true})
+	release := sync.OnceFunc(func() { close(held) })
 	t.Cleanup(release)
-	<-disk.reached
 	c.runAll(20, 1, 2, 3)
 	for i, peer := range n.pool.Stats() {
 		if !n.Restoring() || peer.Bytes > 0 || peer.Accepted > 0 {
 			t.Errorf("restoring %v, and took of r%d: %+v", n.Restoring(), i+1, peer)
 		}
 	}
-	if w := n.Testimony(); w.Heard != nil {
+	if w, _ := n.Testimony(); w.Heard != nil {
 		t.Errorf("it says what it has heard, and does not know yet: %d", w.Heard)
 	}
 	release()
 	c.runAll(10, 1, 2, 3, 4)
 	c.settle(1, 1, 2, 3, 4)
-}
-
-// heldDisk is the machine's disk, on which one read has to wait until it is released.
-type heldDisk struct {
-	file.System
-	after            int32 // so many other reads
-	reads            atomic.Int32
-	reached, release chan struct{}
-}
-
-func (d *heldDisk) Read(path string, into []byte) ([]byte, error) {
-	if d.reads.Add(1) == d.after+1 {
-		close(d.reached)
-		<-d.release
-	}
-	return d.System.Read(path, into)
 }
 
 // TestDiskFull: a replica whose disk is full says so and stops; the others go on, and it continues when there is room.

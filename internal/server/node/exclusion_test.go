@@ -113,7 +113,7 @@ func TestConvictedKnows(t *testing.T) {
 	c.excludes(2, why)
 	<-accused
 	c.runAll(20, 1, 3, 4)
-	if why := c.nodes[0].exclusion(); why != "" {
+	if why := c.nodes[0].intake.exclusion(); why != "" {
 		t.Errorf("r1 believes that it is excluded: %s", why)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/jobqueue"
 	"github.com/primebft/prime/internal/sim/attack"
 )
 
@@ -78,10 +79,10 @@ func (n *Node) within(t *testing.T, ingress, watch, replies int) {
 		}
 	}
 	const step = 2048 // what one round may add
-	if waiting := n.egress.load(); waiting > egressLimit+step {
+	if waiting := n.egress.Load(); waiting > egressLimit+step {
 		t.Errorf("%s: %d messages wait to be signed", n.self, waiting)
 	}
-	if waiting := n.jobs.waiting.Load(); waiting > jobsLimit+step {
+	if waiting := n.jobs.Load(); waiting > jobsLimit+step {
 		t.Errorf("%s: %d jobs wait", n.self, waiting)
 	}
 	if _, bytes := n.replies.Len(); bytes > replies {
@@ -99,22 +100,25 @@ func (n *Node) within(t *testing.T, ingress, watch, replies int) {
 func TestJobsHoldBack(t *testing.T) {
 	t.Parallel()
 	enough := make(chan struct{})
-	j := newJobs(func(job effect.Job) effect.Done {
+	j := jobqueue.New(func(job effect.Job) effect.Done {
 		<-enough
 		return effect.Done{Job: job}
 	})
 	stop, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		j.run(stop)
+		j.Run(stop)
 	}()
-	j.put(make([]effect.Job, jobsLimit+1))
-	if !j.congested() {
+	n := newCluster(t, 0, 0, nil).open(1, echo, Options{})
+	n.CloseNow()
+	l := &loop{host: n.loop.host, egress: n.egress, app: n.loop.app, jobs: j}
+	j.Put(make([]effect.Job, jobsLimit+1))
+	if !l.congested() {
 		t.Error("that many jobs hold back nobody")
 	}
 	close(enough)
 	await(t, func() string {
-		if done, _ := j.back.load(); j.congested() || done <= jobsLimit {
+		if done, _ := j.Results().Load(); l.congested() || done <= jobsLimit {
 			return "jobs to be done"
 		}
 		return ""

@@ -53,7 +53,7 @@ func TestRestartFromImage(t *testing.T) {
 			}
 			return ""
 		})
-		if c.nodes[id-1].loop.past.Start.Ordinal > 0 {
+		if c.nodes[id-1].loop.start.past.Start.Ordinal > 0 {
 			fromImage++
 		}
 	}
@@ -61,7 +61,7 @@ func TestRestartFromImage(t *testing.T) {
 		t.Errorf("%d of 4 starts were from an image", fromImage)
 	}
 	for id, n := range c.nodes {
-		if x := n.journal.log.Extent(); n.Err() != nil || x.First == 1 && x.Bytes > 40<<20 {
+		if x := n.wal.Extent(); n.Err() != nil || x.First == 1 && x.Bytes > 40<<20 {
 			t.Errorf("r%d: %v; its log is %+v", id+1, n.Err(), x)
 		}
 	}
@@ -85,7 +85,7 @@ func TestNoSnapshotsNoImages(t *testing.T) {
 	c.reopen(1)
 	c.runAll(10, 1, 2, 3, 4)
 	c.settle(1, 1, 2, 3, 4)
-	if from := c.nodes[0].loop.past.Start.Ordinal; from != 0 || strings.Contains(c.logs[0].String(), "level=ERROR") {
+	if from := c.nodes[0].loop.start.past.Start.Ordinal; from != 0 || strings.Contains(c.logs[0].String(), "level=ERROR") {
 		t.Errorf("it goes on from ordinal %d; it logged %s", from, c.logs[0])
 	}
 }
@@ -93,7 +93,7 @@ func TestNoSnapshotsNoImages(t *testing.T) {
 // mustOpenLog opens the log of a replica that has ended.
 func mustOpenLog(t *testing.T, n *Node) storage.Log {
 	t.Helper()
-	log, err := file.Open(filepath.Join(n.cfg.Dir, LogFolder), file.Options{Owner: n.owner()})
+	log, err := file.Open(filepath.Join(n.cfg.Dir, LogFolder), file.Options{Owner: n.logOwner()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,16 +1,15 @@
-// Package node runs one replica: it owns the host, which is the protocol core with everything that is decided around
-// it, on one goroutine, and does what that does not do itself: receive and verify (package sign), sign and send, keep
-// time, write the log and checkpoints, call the application and make results known.
+// Package node runs a replica for one epoch. It drives the host, which makes all decisions, with real time, a transport
+// and a disk. Everything that outlives the epoch belongs to package replica, which lends it through Options.
 //
-// The goroutines and what connects them; every arrow is bounded in bytes or by what the core itself bounds:
+// Read phase.go for the state machine, start.go for the start sequence, and loop.go for normal operation. One
+// goroutine, the loop, owns the host. The other parts have goroutines of their own:
 //
-//	peers → transport → sign.Pool → loop (the host) → egress → transport → peers
-//	  jobs, journal ⇄ loop; own copies ↗ ↑ submits    ↘ delivery → the application → reply.Store
-//	                                                            ↘ watchers
+//	transport → sign.Pool → ┌──────┐ ⇄ egress → transport
+//	      Submit → intake → │ loop │ ⇄ logwriter, jobqueue, checkpoints
+//	             requests → └──────┘ → delivery → application → reply.Store
 //
-// No goroutine of the circle loop → egress → loop ever waits for another: who is behind is asked how far
-// (outlet.congested), and then the loop takes no new messages and updates, but goes on with its own copies and with
-// time.
+// No part waits for the loop to take its result, so the cycles cannot deadlock. Their queues are bounded by
+// backpressure: while a part is congested, the loop takes no messages from peers and no updates.
 package node
 
 import (
@@ -18,12 +17,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
@@ -32,14 +28,16 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
-	"github.com/primebft/prime/internal/engine/jobs"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/server/egress"
+	"github.com/primebft/prime/internal/server/jobqueue"
+	"github.com/primebft/prime/internal/server/logwriter"
+	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -50,405 +48,208 @@ import (
 	"github.com/primebft/prime/transport"
 )
 
-// Errors that callers tell apart; texts carry details and remedies.
+// Errors that callers test for. The errors that wrap them give details and remedies.
 var (
-	// ErrOverloaded says that a queue is full: try again later.
+	// ErrOverloaded means that a queue is full: try again later.
 	ErrOverloaded = errkind.Overloaded.New("replica is overloaded")
-	// ErrOversized says that an update is larger than the cluster allows.
+	// ErrOversized means that an update is larger than the cluster allows.
 	ErrOversized = errkind.Oversized.New("update is too large")
-	// ErrFalseDecision says that an update looks like a decision to change the cluster, and is none.
+	// ErrFalseDecision means that an update has the form of a reconfiguration certificate, but is not a valid one.
 	ErrFalseDecision = errors.New("invalid reconfiguration certificate")
-	// ErrApplication says that this replica's application has failed or is too far behind, so that it cannot answer.
+	// ErrReplicaUpdates means that the cluster accepts no updates under the keys of replicas.
+	ErrReplicaUpdates = errors.New("replicas may not submit")
+	// ErrApplication means that this replica's application has failed or is too far behind.
 	ErrApplication = errors.New("application cannot answer")
-	// ErrClosed says that the replica has been closed, is closing, or has crashed.
+	// ErrExcluded means that the peers order none of this replica's updates: it is proven faulty, or has lost state.
+	ErrExcluded = errors.New("replica is excluded")
+	// ErrRemoved is prime.ErrRemoved.
+	ErrRemoved = datadir.ErrRemoved
+	// ErrClosed means that the replica is stopping or has stopped.
 	ErrClosed = delivery.ErrClosed
-	// ErrCrashed says that the replica found itself, or its application, to be wrong and stopped.
+	// ErrCrashed means that the replica stopped because it detected a bug in itself or in its application.
 	ErrCrashed = errors.New("replica has crashed")
+	// ErrStorage means that a durable replica cannot use its write-ahead log.
+	ErrStorage = datadir.ErrStorage
 )
 
-// Options are what a node is given besides its configuration.
+// Options are the inputs of Open besides the configuration.
 type Options struct {
-	Transport    transport.Transport                    // connects it with its peers; the node starts and closes it
-	Log          *slog.Logger                           // nil: nothing is logged
-	Wrap         Wrap                                   // wraps the core, as attacks and tests do, once it is what it was before; nil: as it is
-	Threshold    threshold.Scheme                       // of a cluster whose proofs are threshold signatures; nil in others
-	Observe      func(now clock.Instant, e trace.Event) // sees every event of the core on its goroutine; must be quick; may be nil
-	Check        bool                                   // verify costly invariants
-	Dir          *datadir.Dir                           // locked by the caller, which closes it
-	Plan         membership.Plan                        // how the replica starts
-	Disk         file.Disk                              // where a durable replica keeps its log; nil is the machine's
-	SegmentBytes int64                                  // of the log; 0 is the default
-	Changes      *reconfig.Chain                        // of the cluster, that this replica knows; nil: it does not change
-	// Newest asks the other replicas for the newest checkpoint that they have, if this one has no state to begin with.
+	Plan      membership.Plan     // how the replica starts this epoch
+	Transport transport.Transport // the node starts and closes it, even if Open fails
+	Log       *slog.Logger
+	// Newest asks the peers for the checkpoint with which a replica without state can join.
 	Newest func(context.Context) (transfer.Target, bool)
-	Heir   *Heir // what goes on from the epoch before, in this process; nil: nothing
-	Vouch  Vouch // performs the check that Plan requires
-	// Troubles is where the node says what the machine around it lacks; nil: nowhere.
-	Troubles *health.List
-	Files    *monitor.Disk // tracks unfinished disk work; may be nil
 
-	timing func(*core.Timing) // lets a test set timers outside their safe ranges; may be nil
+	// These outlive the epoch. The node never closes them.
+	Dir      *datadir.Dir
+	Changes  *reconfig.Chain // nil if the cluster cannot be reconfigured
+	Adapter  *delivery.Adapter
+	Records  *delivery.Records
+	Replies  *reply.Store
+	Memory   *snapshot.Memory // holds the checkpoints of an ephemeral replica
+	Updates  *monitor.UpdateStats
+	Troubles *health.List  // may be nil
+	Files    *monitor.Disk // may be nil
+
+	// These are set if the previous epoch ran in this process.
+	Ended        host.Ended // a durable replica reads this from its directory instead
+	SpareSegment string     // see Node.TakeSpareSegment
+
+	Threshold    threshold.Scheme // nil unless the cluster's proofs are threshold signatures
+	Disk         file.Disk        // for the write-ahead log; nil is the machine's
+	SegmentBytes int64            // of the write-ahead log; 0 is the default
+
+	// These are for tests and attacks, and may be zero.
+	Check   bool // verify costly invariants
+	Wrap    Wrap
+	Observe func(clock.Instant, trace.Event) // sees every event of the core, on the loop
+	timing  func(*core.Timing)               // may set timers outside their safe ranges
 }
 
-// Node is a running replica.
+// Hooks are the calls from a running node to its owner. Only CheckState may block.
+type Hooks struct {
+	// CheckState asks the peers whether the replica has lost state. It returns when the replica may sign, or ctx ends.
+	// confirmed is false if the peers could not rule out a loss.
+	CheckState func(ctx context.Context, m host.Memory) (confirmed bool)
+	// AbortUpdates reports that the updates in flight may never get a result at this replica.
+	AbortUpdates func(cause error)
+	// SubmitFiller asks for an update with the payload host.Filler, which makes the epoch's last checkpoint due.
+	SubmitFiller func()
+	// EndingChanged reports that Ending or Over has a new result.
+	EndingChanged func()
+}
+
+// Node is a replica in one epoch. It only connects the parts, none of which refers back to it. Its methods are safe for
+// concurrent use.
 type Node struct {
-	self   group.ID
-	epoch  uint32
-	shared *host.Shared
-	cfg    config.Config
-	log    *slog.Logger
-	// troubles is what the replica lacks of the machine around it; nil: nobody asks.
+	// These are constant after Open.
+	self         group.ID
+	cfg          config.Config
+	mode         config.StorageMode // as configured; cfg of a silent replica is always ephemeral
+	plan         membership.Plan
+	shared       *host.Shared
+	keyring      *sign.Keyring
+	endingAtOpen bool // the end of the epoch was decided before this start
+
+	// These are borrowed from the owner.
+	log      *slog.Logger
+	dir      *datadir.Dir
+	changes  *reconfig.Chain
+	records  *delivery.Records
+	replies  *reply.Store
+	updates  *monitor.UpdateStats
 	troubles *health.List
 
-	dir         *datadir.Dir
-	plan        membership.Plan
-	journal     *journal // nil: the replica is ephemeral
-	former      *journal // of the epoch before, which has ended in this process; nil: there was none
+	state       *runState
+	intake      *intake
+	inputs      *inputQueue
+	loop        *loop
 	net         transport.Transport
-	keyring     *sign.Keyring
 	verifier    *sign.Verifier
 	pool        *sign.Pool
-	loop        *loop
-	outlet      *outlet
-	egress      *egress
-	jobs        *jobQueue
-	executed    *mailbox[effect.Delivery]
-	records     *delivery.Records
+	egress      *egress.Egress
+	jobs        *jobqueue.Queue
+	wal         *file.Log         // nil if the replica is ephemeral
+	writer      *logwriter.Writer // likewise
+	trust       *delivery.Trust   // likewise
+	executed    *mailbox.Mailbox[effect.Delivery]
 	deliver     *delivery.Deliverer
-	checkpoints *checkpoints.Service
-	replies     *reply.Store
-	trust       *delivery.Trust // nil: the replica is ephemeral
 	usage       *usageGuard
+	checkpoints *checkpoints.Service
+	monitor     *monitor.Monitor
 
-	memory   *snapshot.Memory // has the checkpoints of an ephemeral replica
-	changes  *reconfig.Chain
-	first    uint32     // epoch of the cluster
-	last     host.Ended // of this epoch or the one before, as it was known at the start
-	ending   atomic.Pointer[host.Ending]
-	over     chan struct{} // closed when the replica may leave the epoch
-	leaving  atomic.Bool   // … and does: something goes on in the next one
-	removed  atomic.Bool   // it is not a member of the next epoch
-	onFill   atomic.Pointer[func()]
-	onEnding atomic.Pointer[func()] // is told when more is known of how the epoch ends; nil: nobody is
-
-	formerStores stores // of ended epochs; see closeFormerStores
-
-	submitLimit int // bytes of own clients' updates that may wait
-
-	mode config.StorageMode   // as it is configured: a silent replica keeps no log in either
-	life atomic.Pointer[life] // what it does about its epoch; nil: nobody has said
-
-	submitted, overloaded atomic.Uint64
-	monitor               *monitor.Monitor
-	updates               *monitor.UpdateStats
-	questions             questions
-	unanswered            unanswered
-	idle                  idle
-
-	stop     chan struct{} // closed when everything has to end
-	loopDone chan struct{}
-	final    standing // what the core said last; written before loopDone is closed
-	workers  sync.WaitGroup
-
-	closing   atomic.Bool
-	closeOnce sync.Once
-	closeErr  error
-	crash     atomic.Pointer[string]
-	onGivenUp atomic.Pointer[func(why error)]
-	unusable  atomic.Pointer[error]  // the error of the log or application that made it crash
-	excluded  atomic.Pointer[string] // why the others exclude this replica; nil: they do not, as far as it knows
-	done      chan struct{}          // closed when everything has ended
+	activity atomic.Pointer[activity] // see SetActivity
+	done     chan struct{}            // see Wait
+	netErr   error                    // of closing the transport; written before done is closed
 }
 
-// Open starts a replica. It begins to listen, and marks the folder as started before
-// anything is signed: a start that fails before that leaves the folder as it was, and closes the transport. Faults of
-// cfg are config's errors.
-func Open(cfg config.Config, a app.Application, o Options) (*Node, error) {
-	if o.Transport == nil {
-		return nil, errors.New("the transport is nil")
+// Start starts the goroutines. The owner must call it once after Open, even if it then stops the node.
+func (n *Node) Start(hooks Hooks) {
+	n.loop.hooks, n.intake.abortUpdates = hooks, hooks.AbortUpdates
+	stop := n.Stopping()
+	var workers sync.WaitGroup
+	workers.Go(n.loop.run)
+	workers.Go(n.checkpoints.Run)
+	workers.Go(func() { n.egress.Run(stop) })
+	workers.Go(func() { n.jobs.Run(stop) })
+	workers.Go(func() { n.deliver.Record(n.state.stopped) }) // after the loop's last delivery
+	if n.writer != nil {
+		workers.Go(func() { n.writer.Run(n.wal.Check, n.state.failStorage) })
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	n, err := assemble(cfg, a, o)
-	if err != nil {
-		return nil, errors.Join(err, o.Transport.Close())
-	}
-	if err := n.begin(); err != nil {
-		return nil, errors.Join(err, n.abandon())
-	}
-	o.Heir.passTo(n)
-	return n, nil
-}
-
-// assemble makes all parts. Only the verifying workers run already.
-func assemble(cfg config.Config, a app.Application, o Options) (*Node, error) {
-	if err := cfg.Validate(); err != nil {
-		return nil, err
-	}
-	if a == nil {
-		return nil, errors.New("the application is nil: pass an app.Application, for example an app.Func")
-	}
-	q := cfg.Node.Queues
-	mode := cfg.Node.Storage.Mode
-	if o.Plan.Role == membership.Silent {
-		cfg = mute(cfg)
-	}
-	shared, err := host.NewShared(cfg.Cluster)
-	if err != nil {
-		return nil, err
-	}
-	g, real := shared.Group(), clock.NewReal()
-	local := localOf(cfg, real.Wall(), o.Check)
-	if o.timing != nil {
-		o.timing(&local.Timing)
-	}
-	n := &Node{
-		shared: shared, submitLimit: local.PendingBytes,
-		dir: o.Dir, plan: o.Plan,
-		mode: mode, self: group.ID(cfg.Node.ID), epoch: cfg.Cluster.Epoch, cfg: cfg, log: o.Log,
-		net: o.Transport, troubles: o.Troubles,
-		executed: newMailbox[effect.Delivery](), changes: o.Changes,
-		stop: make(chan struct{}), loopDone: make(chan struct{}), done: make(chan struct{}), over: make(chan struct{}),
-	}
-	n.first = reconfig.FirstEpoch(cfg, o.Changes)
-	n.inherit(o.Heir, q)
-	n.monitor = monitor.New(monitor.Options{Config: cfg, Shared: shared, Log: o.Log, Warnings: o.Troubles,
-		Updates: n.updates, Disk: o.Files, Observe: o.Observe})
-	keys, err := openKeys(cfg, shared, o.Threshold)
-	if err != nil {
-		return nil, err
-	}
-	signer, err := keys.signer(cfg)
-	if err != nil {
-		return nil, err
-	}
-	n.keyring, n.verifier = keys.ring, shared.Verifier(keys.ring, keys.scheme, cfg.Node.Crypto.Cache)
-	worker, err := jobs.New(n.self, g, shared.Wire(), n.verifier.Verify)
-	if err != nil {
-		return nil, err
-	}
-	n.jobs = newJobs(worker.Do)
-	if err := n.assembleRest(a, local, real, signer, o); err != nil {
-		if n.checkpoints != nil {
-			n.checkpoints.Close()
-		}
-		return nil, err
-	}
-	if o.Wrap != nil {
-		own, err := keys.signer(cfg) // a signer is used by one goroutine only
-		if err != nil {
-			return nil, errors.Join(err, n.journal.close())
-		}
-		seat := n.seat(local, own)
-		n.loop.wrap = func(m core.Machine) core.Machine { return o.Wrap(seat, m) }
-	}
-	n.pool = sign.NewPool(n.verifier, shared.Wire(), g.N(), cfg.Node.Crypto.Workers, q.IngressBytes)
-	n.loop.inbox = n.pool
-	return n, nil
-}
-
-// assembleRest makes what needs the folder, which is locked.
-func (n *Node) assembleRest(a app.Application, l host.Local, real *clock.Real, signer *sign.Signer, o Options) error {
-	var err error
-	if n.durable() {
-		if n.trust, err = n.dir.OpenTrust(); err != nil {
-			return err
-		}
-	}
-	if n.durable() && !n.Silent() { // a damaged log may not reach the recorded end
-		if n.last, err = n.dir.Ending(); err != nil {
-			return err
-		}
-	}
-	if err := n.openCheckpoints(o); err != nil {
-		return err
-	}
-	if err := n.openApplication(a, n.checkpoints.Store()); err != nil {
-		return err
-	}
-	if n.changes != nil {
-		l.Changes = n.changes
-	}
-	l.Began = n.beganAfter()
-	if ending := n.last.Ending; n.last.Epoch == n.epoch {
-		l.Ending = ending
-		n.ending.Store(&ending)
-	}
-	var past *past
-	if n.durable() {
-		l.Log = n.checkpoints.LogOptions()
-		if past, err = n.openLog(l, signer, o); err != nil {
-			return err
-		}
-	}
-	replica, err := n.shared.NewHost(l)
-	if err != nil {
-		return errors.Join(err, n.journal.close())
-	}
-	n.assembleLoop(replica, real, signer, o)
-	n.remember(past, o)
-	from := uint64(0)
-	if past != nil {
-		from, past.whole = past.Start.Ordinal, n.checkpoints.History() != nil
-	}
-	deliver := delivery.Options{
-		Self: n.self, Epoch: n.first, Running: n.epoch, Version: n.cfg.Cluster.ApplicationVersion,
-		Records: n.records, Replies: n.replies, Checkpoints: n.checkpoints, Log: o.Log,
-		Take: func(spare []effect.Delivery) []effect.Delivery {
-			all, _ := n.executed.take(spare)
-			return all
-		}, Ready: n.executed.ready, Progress: n.loop.nudge, Missed: n.missed,
-		Request: n.RequestTransfer, Asks: n.asks, Replaying: n.loop.restoring.Load, Broke: n.broke, Crash: n.defective,
-		Wrong: n.trust.Wrong(from), History: n.checkpoints.History(),
-		Later: from > 0 || n.epoch > n.first && n.plan.Role != membership.Silent,
-		Rules: n.cfg.Cluster.Rules, Admits: n.usage.admits, Uses: n.usage.uses,
-		Cluster: n.cfg.Cluster.ID, LostState: n.plan.Blank || !n.durable(),
-		Group: n.keyring.Group(), Connected: n.Connected,
-		Failed: func(err error) { n.giveUp(fmt.Errorf("%w: %w", ErrApplication, err)) },
-	}
-	return n.openDelivery(a, deliver, o.Heir)
-}
-
-// openDelivery creates the deliverer. If that cannot open the application's database, it closes the log.
-func (n *Node) openDelivery(a app.Application, o delivery.Options, heir *Heir) error {
-	if heir != nil {
-		n.deliver = delivery.New(heir.deliver.Adapter(), o)
-	} else {
-		n.deliver = delivery.New(delivery.NewAdapter(a), o)
-	}
-	if err := n.deliver.Err(); err != nil {
-		return errors.Join(err, n.journal.close())
-	}
-	return nil
-}
-
-// assembleLoop makes the loop and what it sends to.
-func (n *Node) assembleLoop(replica *host.Host, real *clock.Real, signer *sign.Signer, o Options) {
-	n.loop = &loop{
-		host: replica, clock: real, self: n.self,
-		back: newMailbox[ownCopy](), done: n.jobs.back, submits: newMailbox[wire.Update](),
-		events: newMailbox[func(clock.Instant)](),
-		poke:   make(chan struct{}, 1), ask: make(chan chan<- standing), drain: make(chan chan<- struct{}),
-		aside: make(chan func()), answered: n.records.Answered, journal: n.journal, broke: n.broke,
-		certified: n.verifier.Certified,
-	}
-	n.loop.watchers = []func(clock.Instant){n.calendar, n.passed, n.answer, n.tellConvicted, n.remembers,
-		n.lookForAnswers, n.fillAgain, n.tickMonitor}
-	n.loop.startedAt.Store(math.MaxUint64)
-	n.loop.woken = n.calendar
-	n.loop.certain = n.begun
-	n.loop.begin, n.loop.ends, n.loop.seek = n.goOn, n.ends, func() { n.workers.Go(n.checkpoints.Seek) }
-	n.egress = &egress{
-		self: n.self, header: n.keyring.Header(n.self), complete: signer.Complete, sign: n.signing(signer), net: n.net,
-		back: n.loop.back, urgent: newMailbox[effect.Send](), rest: newMailbox[effect.Send](), repair: newMailbox[effect.Send](),
-		eased: n.loop.nudge,
-	}
-	n.outlet = &outlet{
-		net: n.net, egress: n.egress, jobs: n.jobs, executed: n.executed, limit: n.cfg.Node.Queues.DeliverBytes,
-		replies: n.replies, checkpoints: n.checkpoints, host: replica,
-		backlog: n.records.Waiting, diverged: n.diverged,
-		log: o.Log, monitor: n.monitor, excluded: n.exclude,
-	}
-	n.loop.outlet = n.outlet
-}
-
-// signing is what the egress signs with. The verifier learns what we have signed, so that it costs nothing when peers
-// embed it or pass it on: every one that is signed alone, and one message for the rest of the batch.
-func (n *Node) signing(signer *sign.Signer) func([]*wire.Envelope) {
-	return func(batch []*wire.Envelope) {
-		signer.Sign(batch)
-		known := false
-		for _, env := range batch {
-			if env.Kind.Alone() {
-				n.verifier.Remember(env)
-			} else if !known {
-				n.verifier.Remember(env)
-				known = true
-			}
-		}
-	}
-}
-
-// begin listens, marks the folder, and lets the goroutines run.
-func (n *Node) begin() error {
-	err := n.net.Start(func(from int, class transport.Class, bytes []byte) {
-		if class == transport.Bulk { // nothing of it is signed, and it concerns only the transfer of state
-			n.checkpoints.Deliver(group.ID(from), bytes)
-			return
-		}
-		// Who goes through its log is as good as not there yet. What came meanwhile would be old when it is, and stand
-		// before what helps.
-		if !n.loop.restoring.Load() {
-			n.pool.Offer(group.ID(from), class, bytes)
-		}
-	})
-	if err != nil {
-		return err
-	}
-	if err := n.mark(); err != nil {
-		return err
-	}
-	stats, _ := n.checkpoints.Stats()
-	if err := n.trust.Begin(stats.Last); err != nil {
-		return err
-	}
-	n.workers.Go(n.dropFormer)
-	n.workers.Go(n.closeFormerStores)
-	if n.journal != nil {
-		n.workers.Go(func() {
-			n.journal.run(n.broke)
-			if n.leaving.Load() {
-				return // the next epoch's node closes it
-			}
-			if err := n.journal.close(); err != nil {
-				n.log.Error("cannot close the write-ahead log", "error", err)
-			}
-		})
-	}
-	n.workers.Go(func() {
-		n.deliver.Record(n.loopDone)
-		if !n.leaving.Load() {
-			n.records.Close()
-		}
-	})
-	n.workers.Go(func() { n.egress.run(n.stop) })
-	n.workers.Go(func() { n.jobs.run(n.stop) })
-	n.workers.Go(n.checkpoints.Run)
-	go n.deliver.Deliver(n.stop)
-	go n.runLoop()
-	return nil
-}
-
-// abandon undoes a start that failed before anything was signed.
-func (n *Node) abandon() error {
-	n.pool.Close()
-	n.checkpoints.Close()
-	return errors.Join(n.net.Close(), n.journal.close())
-}
-
-// runLoop runs the core. What it finds wrong with itself ends this replica and nobody else's: to its peers it has
-// crashed.
-func (n *Node) runLoop() {
-	defer func() {
-		if p := recover(); p != nil {
-			n.crashed(p, debug.Stack())
-		} else {
-			n.final = n.loop.status()
-		}
-		close(n.loopDone)
+	go n.deliver.Deliver(stop) // not a worker, because the application may never return; see AppDone
+	go func() {
+		defer close(n.done)
+		<-stop
+		n.netErr = n.disconnect() // first, because the workers may hang on the disk
+		workers.Wait()
 	}()
-	n.loop.run(n.stop)
 }
 
-// Replies is where the outcomes of updates are made known.
+// disconnect closes the transport, after releasing its readers from the parts in which they can block.
+func (n *Node) disconnect() error {
+	if n.checkpoints != nil {
+		n.checkpoints.Stop()
+	}
+	if n.pool != nil {
+		n.pool.Close()
+	}
+	return n.net.Close()
+}
+
+// Drain refuses new updates, and waits until the application has returned the results of the accepted ones.
+func (n *Node) Drain(ctx context.Context) error {
+	n.state.raiseIntent(draining)
+	n.intake.queue.Close()
+	drained := make(chan struct{})
+	n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })
+	select {
+	case <-drained:
+	case <-n.Stopping():
+	case <-ctx.Done():
+		return fmt.Errorf("accepted updates were not executed in time: %w", ctx.Err())
+	}
+	return nil
+}
+
+// Stop tells all goroutines to end, and does not wait. The peers may still execute accepted updates.
+func (n *Node) Stop() { n.state.raiseIntent(closing) }
+
+// Leave is Stop for a replica that continues in the next epoch. Only the reported state differs.
+func (n *Node) Leave() { n.state.raiseIntent(leaving) }
+
+// Stopping is closed by Stop, Leave, a failure, or the end of Open's context.
+func (n *Node) Stopping() <-chan struct{} { return n.state.ctx.Done() }
+
+// Wait returns when all goroutines but the application's have ended, which takes as long as the disk does. The owner
+// then calls CloseLog, and closes Checkpoints once the application no longer reads them.
+func (n *Node) Wait() error {
+	<-n.done
+	return n.netErr
+}
+
+// AppDone is closed when this node will not call the application again: it has stopped, or the application has failed
+// or is too far behind.
+func (n *Node) AppDone() <-chan struct{} { return n.deliver.Ended() }
+
+// Err returns the failure that stopped the node, or nil. It wraps ErrCrashed or ErrStorage.
+func (n *Node) Err() error {
+	if f := n.state.failure.Load(); f != nil {
+		return f.err
+	}
+	return nil
+}
+
+// Replies receives the outcomes of updates.
 func (n *Node) Replies() *reply.Store { return n.replies }
 
-// Records is the ordered stream as far as it is held.
+// Records returns the part of the ordered stream that is in memory.
 func (n *Node) Records() *delivery.Records { return n.records }
 
-// Keyring knows the cluster's keys.
+// Keyring returns the public keys of the epoch.
 func (n *Node) Keyring() *sign.Keyring { return n.keyring }
 
-// Verifier checks updates before they are submitted, and remembers the answer for when they come back in a request.
+// Verifier checks updates before they are submitted, and caches the result for their return in a request.
 func (n *Node) Verifier() *sign.Verifier { return n.verifier }
+
+// Ballot recognizes the updates that end the epoch.
+func (n *Node) Ballot() *reconfig.Ballot { return n.shared.Ballot() }

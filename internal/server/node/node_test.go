@@ -192,7 +192,7 @@ func TestExcluded(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	n := c.open(1, echo, Options{})
 	why := "it contradicted what it had signed"
-	n.excluded.Store(&why)
+	n.intake.excluded.Store(&why)
 	if s := n.Status(); s.Excluded != why {
 		t.Errorf("the status says %q", s.Excluded)
 	}

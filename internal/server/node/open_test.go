@@ -2,54 +2,98 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/state/snapshot"
 )
 
-// lastOpened has the last node of each data directory.
-var lastOpened sync.Map
+// owners has, for each node of a test, the owner that replaces package replica.
+var owners sync.Map
 
-type opened struct {
-	*Node
-	release func() error
+type owner struct {
+	done chan struct{} // closed when the node has stopped and its directory is unlocked
+	err  error
 }
 
-// openNode opens the data directory, makes the plan and opens the node, as package replica does. Without o.Vouch the
-// replica has no port. A copied directory counts as moved.
-func openNode(cfg config.Config, a app.Application, o Options) (n *Node, err error) {
-	if last, ok := lastOpened.Load(cfg.Dir); ok {
-		select {
-		case <-last.(*opened).Done():
-			last.(*opened).release()
-		default:
-		}
-	}
+// openNode is startNode for a replica that has no port at which it could ask its peers.
+func openNode(cfg config.Config, a app.Application, o Options) (*Node, error) {
+	return startNode(cfg, a, o, Hooks{})
+}
+
+// startNode opens the data directory, makes the plan and starts a node. A copied directory counts as moved.
+func startNode(cfg config.Config, a app.Application, o Options, hooks Hooks) (n *Node, err error) {
 	if o.Dir, err = datadir.Open(cfg.Dir); err != nil {
 		return nil, err
 	}
 	s, err := o.Dir.Situation(cfg)
-	s.NoPort, s.Moved = o.Vouch == nil, true
+	s.NoPort, s.Moved = hooks.CheckState == nil, true
 	if o.Plan = membership.Start(s); o.Plan.Refusal != membership.NotRefused {
 		err = cmp.Or(o.Dir.MarkerError(s.Durable), fmt.Errorf("refusal %d", o.Plan.Refusal))
 	}
+	q := cfg.Node.Queues
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Adapter, o.Replies = delivery.NewAdapter(a), reply.New(q.ReplyBytes)
+	o.Records = delivery.NewRecords(cfg.Node.ID, cfg.Cluster.Epoch, q.WatchBytes, q.DeliverBytes)
+	o.Updates, o.Memory = monitor.NewUpdates(), snapshot.NewMemory(checkpoints.EphemeralBytes)
 	if err == nil {
-		n, err = Open(cfg, a, o)
+		n, err = Open(context.Background(), cfg, a, o)
 	}
 	if err != nil {
 		return nil, errors.Join(err, o.Dir.Close())
 	}
-	last := &opened{n, sync.OnceValue(o.Dir.Close)}
-	lastOpened.Store(cfg.Dir, last)
+	if hooks.EndingChanged = func() {}; hooks.SubmitFiller == nil {
+		hooks.SubmitFiller = func() {}
+	}
+	hooks.AbortUpdates = func(error) {}
+	own := &owner{done: make(chan struct{})}
+	owners.Store(n.done, own)
+	n.Start(hooks)
 	go func() {
-		<-n.Done()
-		last.release()
-		lastOpened.CompareAndDelete(cfg.Dir, last)
+		defer close(own.done)
+		<-n.Stopping()
+		o.Adapter.Interrupt()
+		err := n.Wait()
+		o.Records.Close()
+		select {
+		case <-n.AppDone():
+		case <-time.After(delivery.Grace):
+			err = errors.New("the application has not returned from Deliver")
+		}
+		n.Checkpoints().Close()
+		_ = n.CloseLog() // tests let the disk fail
+		own.err = errors.Join(err, o.Dir.Close())
 	}()
 	return n, nil
+}
+
+func (n *Node) owner() *owner {
+	own, _ := owners.Load(n.done)
+	return own.(*owner)
+}
+
+func (n *Node) Done() <-chan struct{} { return n.owner().done }
+
+func (n *Node) CloseNow() error {
+	n.Stop()
+	<-n.Done()
+	return n.owner().err
+}
+
+func (n *Node) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.Node.Timing.Drain)
+	defer cancel()
+	return errors.Join(n.Drain(ctx), n.CloseNow())
 }

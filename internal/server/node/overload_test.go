@@ -66,7 +66,8 @@ func TestInvalidDecisionsDoNotStallReplicas(t *testing.T) {
 	request := func(seq uint64, updates, voter int) *wire.PreorderRequest {
 		m := &wire.PreorderRequest{Seq: seq}
 		for range updates {
-			d := reconfig.Decision{Epoch: c.nodes[0].epoch + 1, Until: reconfig.Forever, Votes: make([]reconfig.Vote, 3)}
+			d := reconfig.Decision{Epoch: c.nodes[0].cfg.Cluster.Epoch + 1, Until: reconfig.Forever,
+				Votes: make([]reconfig.Vote, 3)}
 			d.Votes[0], number = reconfig.Vote{Replica: voter, Signature: wrong}, number+1
 			binary.LittleEndian.PutUint64(d.Change[:], number)
 			m.Updates = append(m.Updates, wire.Update{Client: wire.ClientID{4}, Seq: number, Payload: d.Payload()})
@@ -126,8 +127,8 @@ func TestAdmissionFollowsTheWindow(t *testing.T) {
 	capacity := func(waiting int64, want int) {
 		t.Helper()
 		await(t, func() string {
-			if queued, _ := n.loop.submits.load(); queued > 0 || n.loop.waiting.Load() < waiting {
-				return fmt.Sprintf("%d updates wait in the core, want %d", n.loop.waiting.Load(), waiting)
+			if queued, _ := n.intake.queue.Load(); queued > 0 || n.intake.coreUpdates.Load() < waiting {
+				return fmt.Sprintf("%d updates wait in the core, want %d", n.intake.coreUpdates.Load(), waiting)
 			}
 			return ""
 		})
@@ -143,9 +144,10 @@ func TestAdmissionFollowsTheWindow(t *testing.T) {
 	}
 	capacity(100, window)
 	for range window {
-		if err := a.Submit(c.signedUpdate(1, key)); err != nil {
+		if err := n.Submit(c.signedUpdate(1, key)); err != nil {
 			t.Fatal(err)
 		}
+		a.Count()
 	}
 	capacity(100+window, 0)
 	c.openAll()
@@ -173,7 +175,7 @@ func TestCertifiedRequestReachesTheVerifier(t *testing.T) {
 		t.Fatal("a forged update is accepted without a certificate")
 	}
 	id := wire.PreorderID{Origin: 2, Position: wire.Position{Incarnation: 1, Seq: 1}}
-	ack := &wire.PreorderAck{Incarnations: wire.HashIncarnations(n.epoch, []uint32{1, 1, 1, 1}),
+	ack := &wire.PreorderAck{Incarnations: wire.HashIncarnations(n.cfg.Cluster.Epoch, []uint32{1, 1, 1, 1}),
 		Parts: []wire.AckPart{{ID: id, Digest: request.Digest}}}
 	await(t, func() string {
 		for _, send := range peers {

@@ -29,15 +29,15 @@ func TestLongWithoutQuorum(t *testing.T) {
 	c.runAll(20, 1, 2, 3)
 	c.nodes[2].CloseNow()
 	executed := c.nodes[0].Status().Executed
-	first := c.nodes[0].journal.log.Extent().First
+	first := c.nodes[0].wal.Extent().First
 	for _, n := range c.nodes[:2] {
 		// The log must be shortened before it is half full. Only the wait for its next record has a time limit.
-		for x := n.journal.log.Extent(); x.First <= first+300; x = n.journal.log.Extent() {
+		for x := n.wal.Extent(); x.First <= first+300; x = n.wal.Extent() {
 			if n.Err() != nil || x.Bytes > 8<<20 {
 				t.Fatalf("%s: %v, its log is %+v", n.self, n.Err(), x)
 			}
 			await(t, func() string {
-				if n.Err() == nil && n.journal.log.Extent() == x {
+				if n.Err() == nil && n.wal.Extent() == x {
 					return fmt.Sprintf("the log of %s stays at %+v", n.self, x)
 				}
 				return ""

@@ -6,8 +6,28 @@ import (
 	"github.com/primebft/prime/internal/state/snapshot"
 )
 
-// Checkpoint is the newest stable one that is here, as readers are told; the zero one if there is none. False: the
-// replica does not know now.
+// Mark returns the replica's read index (docs/adr/0049-followers.md); false if it must not answer a barrier.
+func (n *Node) Mark() (mark uint64, ok bool) {
+	mark = n.loop.published.readIndex.Load()
+	return max(mark, 1) - 1, mark > 0
+}
+
+// Query has the application answer a query once it has reached atLeast and the current read index. It calls then once,
+// within about a second, on any goroutine; then must not block. Without a read index it does not ask the application,
+// whose state may be stale.
+func (n *Node) Query(key [32]byte, atLeast uint64, payload []byte,
+	then func(mark uint64, marked bool, a delivery.Answer)) {
+	mark, ok := n.Mark()
+	if !ok {
+		then(0, false, delivery.Answer{Outcome: delivery.NotYet})
+		return
+	}
+	n.deliver.Query(delivery.Query{
+		Key: key, From: max(mark, atLeast), Payload: payload, Then: func(a delivery.Answer) { then(mark, true, a) },
+	})
+}
+
+// Checkpoint returns the newest stable checkpoint for readers, or zero if there is none; false if that is not known.
 func (n *Node) Checkpoint() (follower.Checkpoint, bool) {
 	if _, ok := n.Mark(); !ok {
 		return follower.Checkpoint{}, false
@@ -15,12 +35,8 @@ func (n *Node) Checkpoint() (follower.Checkpoint, bool) {
 	return n.checkpoints.ForReaders()
 }
 
-// Store has the replica's checkpoints.
+// Store returns the store of the replica's checkpoints.
 func (n *Node) Store() *snapshot.Store { return n.checkpoints.Store() }
 
-// Applied is the last ordinal whose effect the application has, 0 while it lacks a state, and when that may have
-// changed.
+// Applied is delivery.Deliverer.Applied.
 func (n *Node) Applied() (ordinal uint64, change <-chan struct{}) { return n.deliver.Applied() }
-
-// Application returns the adapter of the application.
-func (n *Node) Application() *delivery.Adapter { return n.deliver.Adapter() }

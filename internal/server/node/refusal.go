@@ -1,13 +1,6 @@
 package node
 
-import (
-	"errors"
-	"fmt"
-)
-
-// ErrExcluded says that the others order nothing that this replica introduces: it is proven faulty, or has forgotten
-// what it signed.
-var ErrExcluded = errors.New("replica is excluded")
+import "fmt"
 
 // Overloaded is ErrOverloaded with the limit that was reached, so that no advice can name another one.
 type Overloaded struct {
@@ -32,7 +25,7 @@ func (o *Overloaded) Unwrap() error { return ErrOverloaded }
 // NotIntroduced is the error of an update for which there was no room among those that wait to be introduced.
 func (n *Node) NotIntroduced() error {
 	return &Overloaded{Setting: "queues.submit_bytes", Fixed: n.durable(),
-		What: fmt.Sprintf("the queue of submitted updates has reached its limit of %d bytes", n.submitLimit)}
+		What: fmt.Sprintf("the queue of submitted updates has reached its limit of %d bytes", n.intake.limit)}
 }
 
 // Crowded is the error of an update that was ordered without effect, because this replica has had too many new clients

@@ -23,7 +23,7 @@ func (n *Node) Sample() (events.Sample, bool) {
 	}
 	s.Restoring = s.Restoring || c.Work.Restoring
 	select {
-	case <-n.stop: // its closed links are no loss of quorum
+	case <-n.Stopping(): // its closed links are no loss of quorum
 		return s, false
 	default:
 		return s, true

@@ -69,7 +69,7 @@ func TestFloodersShareOfTheLog(t *testing.T) {
 		await(t, func() string {
 			for id := 1; id <= 3; id++ {
 				if n := c.nodes[id-1]; n.Err() == nil && refused(id) < 20 {
-					return fmt.Sprintf("r%d has a log of %d bytes and refused %d messages", id, n.journal.size(), refused(id))
+					return fmt.Sprintf("r%d has a log of %d bytes and refused %d messages", id, n.writer.Size(), refused(id))
 				}
 			}
 			return ""
@@ -80,13 +80,13 @@ func TestFloodersShareOfTheLog(t *testing.T) {
 	open(1)
 	full()
 	for id := 1; id <= 3; id++ {
-		if n := c.nodes[id-1]; n.Err() != nil || n.journal.size() > most*3/4 {
-			t.Fatalf("r%d: %v, a log of %d bytes", id, n.Err(), n.journal.size())
+		if n := c.nodes[id-1]; n.Err() != nil || n.writer.Size() > most*3/4 {
+			t.Fatalf("r%d: %v, a log of %d bytes", id, n.Err(), n.writer.Size())
 		}
 	}
 	await(t, func() string {
 		c.runAll(1, 1)
-		if size := c.nodes[0].journal.size(); size > most/2 {
+		if size := c.nodes[0].writer.Size(); size > most/2 {
 			return fmt.Sprintf("the log of r1 is not shortened: %d bytes; %+v %+v", size, c.nodes[0].Status().Checkpoints, c.nodes[0].Status())
 		}
 		return ""
@@ -113,7 +113,7 @@ func TestRepeatedUpdates(t *testing.T) {
 	}
 	submit()
 	c.settle(1, 1, 2, 3, 4)
-	before := n.journal.size()
+	before := n.writer.Size()
 	done := n.monitor.Counters().Steps["submit"]
 	for range 150 {
 		if err := n.Submit(u); err != nil {
@@ -128,12 +128,12 @@ func TestRepeatedUpdates(t *testing.T) {
 	})
 	c.runAll(1, 1) // its own request leaves only when all before it is in the log
 	c.settle(1, 1, 2, 3, 4)
-	if grown := n.journal.size() - before; grown > 150*60_000/10 {
+	if grown := n.writer.Size() - before; grown > 150*60_000/10 {
 		t.Errorf("the log has grown by %d bytes", grown)
 	}
 }
 
 func (n *Node) waitingSubmits() int {
-	items, _ := n.loop.submits.load()
+	items, _ := n.intake.queue.Load()
 	return items
 }

@@ -72,7 +72,7 @@ func (c *cluster) force(updates ...wire.Update) (why []effect.Why) {
 		outcomes[i] = make(chan reply.Reply, 1)
 		c.nodes[0].Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcomes[i] <- r })
 	}
-	c.nodes[0].loop.submits.put(0, updates...)
+	c.nodes[0].intake.queue.Put(0, updates...)
 	for _, outcome := range outcomes {
 		await(c.tb, func() string { return strings.Repeat("r1 has not executed it", 1-len(outcome)) })
 		why = append(why, (<-outcome).Refused)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/server/checkpoints"
@@ -90,12 +89,12 @@ func (n *Node) OrderedTime() int64 { return n.monitor.OrderedTime() }
 
 // Status returns where the replica is. It works after Close too, and then says where it was.
 func (n *Node) Status() Status {
-	c := n.coreStatus()
+	c := n.loop.fetchReport().Status
 	p := n.records.Position()
 	self, _ := n.cfg.Cluster.Replica(int(n.self))
 	s := Status{
-		Replica: int(n.self), State: n.State(), Excluded: n.exclusion(), View: c.View, Leader: int(c.Leader), Epoch: n.epoch,
-		Cluster: n.cfg.Cluster.Name, Address: self.PeerAddress,
+		Replica: int(n.self), State: n.State(), Excluded: n.intake.exclusion(), View: c.View, Leader: int(c.Leader),
+		Epoch: n.cfg.Cluster.Epoch, Cluster: n.cfg.Cluster.Name, Address: self.PeerAddress,
 		Ordinal: p.Ordinal, Delivered: p.Count, StreamDigest: hex.EncodeToString(p.Digest[:]), Oldest: n.records.Oldest(),
 		UptimeS: time.Since(n.monitor.Started()).Seconds(), Application: n.application(), Peers: n.Peers(), Lanes: []Lane{},
 		Troubles: n.troubles.All(), Version: build.Known().Version, Revision: build.Known().Revision,
@@ -125,23 +124,6 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// coreStatus asks the loop where the machine is, or, when the loop has ended, what it said last.
-func (n *Node) coreStatus() core.Status { return n.standing().Status }
-
-func (n *Node) standing() standing {
-	answer := make(chan standing, 1)
-	select {
-	case n.loop.ask <- answer:
-		select {
-		case s := <-answer:
-			return s
-		case <-n.loopDone:
-		}
-	case <-n.loopDone:
-	}
-	return n.final
-}
-
 func (n *Node) application() Application {
 	a := n.deliver.Standing()
 	return Application{Ordinal: a.Ordinal, BacklogBytes: a.Bytes, MissedFrom: a.MissedFrom, MissedRecords: a.Missed, Way: a.Way.String()}
@@ -166,15 +148,15 @@ func connected(peers []transport.Peer) int {
 }
 
 func (n *Node) queues() Queues {
-	updates, bytes := n.loop.submits.load()
-	_, deliver := n.executed.load()
+	updates, bytes := n.intake.queue.Load()
+	_, deliver := n.executed.Load()
 	replies, replyBytes := n.replies.Len()
 	ingress := 0
 	for _, peer := range n.pool.Stats() {
 		ingress += peer.Bytes
 	}
 	return Queues{
-		SubmitBytes: bytes, SubmitUpdates: updates, IngressBytes: ingress, EgressMessages: n.egress.load(),
+		SubmitBytes: bytes, SubmitUpdates: updates, IngressBytes: ingress, EgressMessages: n.egress.Load(),
 		DeliverBytes: deliver, ReplyBytes: replyBytes, Replies: replies,
 	}
 }
@@ -194,7 +176,8 @@ func (n *Node) refused() []Drop {
 
 func (n *Node) counters() Counters {
 	c := n.monitor.Counters()
-	c.Batches, c.Signed, c.Refused = n.egress.batches.Load(), n.egress.signed.Load(), n.refused()
-	c.Submitted, c.Overloaded = n.submitted.Load(), n.overloaded.Load()
+	c.Batches, c.Signed = n.egress.Signed()
+	c.Refused = n.refused()
+	c.Submitted, c.Overloaded = n.intake.submitted.Load(), n.intake.overloaded.Load()
 	return c
 }

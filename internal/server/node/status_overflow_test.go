@@ -10,8 +10,8 @@ import (
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/transport"
 )
 
 // statusCounter counts the STATUS messages with the highest sequence number that a core has handled. It counts at most
@@ -51,10 +51,12 @@ func TestStatusCannotCrashReplicas(t *testing.T) {
 	m := &wire.Status{View: 1, Installed: 1, Oldest: 1, Help: true, Preorders: make(wire.Vector, 4),
 		Held: make(wire.Vector, 4)}
 	m.Preorders[0] = wire.Position{Incarnation: 1, Seq: math.MaxUint64}
-	env := wire.NewEnvelope(byzantine.egress.header, m)
+	env := wire.NewEnvelope(byzantine.keyring.Header(4), m)
 	env.Finish(wire.Proof{})
 	await(t, func() string {
-		transmit(byzantine.egress.net, group.SetOf(1, 2, 3), wire.Bounded, env)
+		for id := 1; id <= 3; id++ {
+			byzantine.net.Send(id, transport.Frame{Class: wire.Bounded, Source: 4, Yields: env.Kind.Yields(), Bytes: env.Raw})
+		}
 		for i := range handled {
 			if err := c.nodes[i].Err(); err != nil {
 				t.Fatalf("r%d has stopped: %v", i+1, err)

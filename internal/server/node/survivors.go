@@ -7,115 +7,84 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/apply/delivery"
-	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
-// When too many replicas are lost, operators begin the next epoch with the state of a checkpoint that a survivor has
-// (docs/adr/0031-survivors.md). It was made in the epoch before, so its state is carried over wherever it is read.
+// A forced reconfiguration begins the next epoch with a checkpoint of a surviving replica (docs/adr/0031-survivors.md).
 
-// sealPoll is how often a replica looks whether the checkpoint is there that operators wait for.
+// sealPoll is how often Seal looks for its checkpoint.
 const sealPoll = 50 * time.Millisecond
 
-// ErrEpochOver says that the replica waits only for others to begin the next epoch.
+// ErrEpochOver means that the replica has executed the last ordinal of its epoch, so that it cannot be sealed.
 var ErrEpochOver = errors.New("its epoch has been ended by a reconfiguration")
 
-// Seal makes a checkpoint of everything that the replica has executed, unless there is one, and returns it.
-func (n *Node) Seal(ctx context.Context) (t transfer.Target, err error) {
-	again := time.NewTicker(sealPoll)
-	defer again.Stop()
-	for {
-		var here bool
-		if t, here, err = n.seal(ctx); here || err != nil {
-			return t, err
-		}
-		select {
-		case <-again.C:
-		case <-n.stop:
-			return t, ErrClosed
-		case <-ctx.Done():
-			return t, errors.New("its checkpoint is not ready: see its log")
-		}
-	}
+// sealResult is the outcome of one attempt of Seal. It is zero if the checkpoint is not ready.
+type sealResult struct {
+	target transfer.Target
+	err    error
 }
 
-// seal returns the checkpoint of what was executed last, and has it made if it is not here.
-func (n *Node) seal(ctx context.Context) (t transfer.Target, here bool, err error) {
-	type sealed struct {
-		t    transfer.Target
-		here bool
-		err  error
-	}
+// Seal returns a checkpoint of everything that the replica has executed, and makes one if necessary.
+func (n *Node) Seal(ctx context.Context) (transfer.Target, error) {
 	n.deliver.ProceedAlone()
-	answer := make(chan sealed, 1)
-	look := func(seal func() host.Sealing) {
-		executed, _, _ := n.loop.host.Core().Progress()
-		t := n.checkpoints.At(executed)
-		if t.Ordinal != 0 && !n.loop.host.IsOver() { // the last one has the form of the next epoch
-			answer <- sealed{t: t, here: true}
-			return
-		}
-		if err := n.deliver.CannotSnapshot(executed); err != nil {
-			answer <- sealed{err: err}
-			return
-		}
-		switch seal() {
-		case host.SealNothing:
-			answer <- sealed{err: errors.New("it has executed nothing")}
-		case host.SealOver:
-			answer <- sealed{err: ErrEpochOver}
-		default:
-			answer <- sealed{}
-		}
-	}
-	if n.Restoring() {
+	answer := make(chan sealResult, 1)
+	for retry := time.After(0); ; {
 		select {
-		case n.loop.aside <- func() { look(n.loop.sealAside) }:
-		case <-time.After(sealPoll): // it goes through its log
-			return t, false, nil
-		case <-n.loopDone:
-			return t, false, ErrClosed
+		case <-retry:
+			n.loop.call(ctx, func(l *loop) { l.requestSeal(answer) })
+		case r := <-answer:
+			if r.target.Ordinal != 0 || r.err != nil {
+				return r.target, r.err
+			}
+			retry = time.After(sealPoll)
+		case <-n.Stopping():
+			return transfer.Target{}, ErrClosed
+		case <-ctx.Done():
+			return transfer.Target{}, errors.New("its checkpoint is not ready: see its log")
 		}
+	}
+}
+
+// requestSeal is the request of Seal. Phase asking runs no inputs, but has no flush in progress either.
+func (l *loop) requestSeal(answer chan<- sealResult) {
+	if l.state.phase() == asking {
+		answer <- l.seal()
 	} else {
-		n.loop.events.put(1, func(now clock.Instant) { look(func() host.Sealing { return n.loop.host.Seal(now) }) })
-	}
-	select {
-	case s := <-answer:
-		return s.t, s.here, s.err
-	case <-n.loopDone:
-		return t, false, ErrClosed
-	case <-ctx.Done():
-		return t, false, ctx.Err()
+		l.inputs.post(func(*host.Host, clock.Instant) { answer <- l.seal() })
 	}
 }
 
-// sealAside has a checkpoint made while the replica takes part in nothing.
-func (l *loop) sealAside() host.Sealing {
-	all, what := l.host.SealAside()
-	if len(all) > 0 {
-		l.outlet.deliver(all)
+func (l *loop) seal() (r sealResult) {
+	executed := l.executedOrdinal()
+	if t := l.checkpoints.At(executed); t.Ordinal != 0 && !l.host.IsOver() { // the last one has the next epoch's form
+		return sealResult{target: t}
 	}
-	return what
-}
-
-// origin is the change by which survivors have begun this epoch; nil if the cluster has decided it.
-func (n *Node) origin() *reconfig.Document {
-	return reconfig.Origin(n.changes, n.epoch)
-}
-
-// beganAfter is the ordinal after which the epoch began, as far as this replica knows; 0: with nothing, or it does not.
-func (n *Node) beganAfter() uint64 {
-	if d := n.origin(); d != nil {
-		return d.Change.Survivors.Ordinal
+	if r.err = l.app.deliver.CannotSnapshot(executed); r.err != nil {
+		return r
 	}
-	return n.last.Before(n.epoch)
+	var outcome host.Sealing
+	if l.state.phase() == running {
+		outcome = l.host.Seal(l.now)
+	} else { // without a flush, because the replica may not be allowed to sign
+		var due []effect.Delivery
+		due, outcome = l.host.SealAside()
+		l.deliver(due)
+	}
+	switch outcome {
+	case host.SealNothing:
+		r.err = errors.New("it has executed nothing")
+	case host.SealOver:
+		r.err = ErrEpochOver
+	}
+	return r
 }
 
-// GiveUp writes down what this replica has executed after an ordinal, because the cluster goes on from there, and
-// reports whether there was anything. It works until the next epoch has begun.
+// GiveUp saves the updates that a forced reconfiguration rolls back, which are those after an ordinal, and reports
+// whether there were any. Call it before the next epoch begins.
 func (n *Node) GiveUp(after uint64) (some bool, err error) {
 	if max(n.records.Position().Ordinal, n.Status().Executed) <= after {
 		return false, nil

@@ -41,23 +41,6 @@ func (s *stored) hasRecords() bool {
 	return s.content == delivery.History || s.content == delivery.Recent
 }
 
-// openApplication checks that the application transfers state like the one that ran here before, and begins its
-// history. A separate process is checked when it attaches.
-func (n *Node) openApplication(a app.Application, store *snapshot.Store) error {
-	c := &n.cfg.Cluster
-	n.usage = &usageGuard{log: n.log, self: n.self, first: n.first, version: c.ApplicationVersion, rules: c.Rules}
-	if n.durable() {
-		n.usage.dir = n.dir
-	}
-	if err := n.usage.check(a, store); err != nil {
-		return err
-	}
-	if err := n.checkpoints.OpenHistory(a); err != nil {
-		return fmt.Errorf("%w: %w", ErrStorage, err)
-	}
-	return nil
-}
-
 // check reads the record of the directory, and compares an application in this process with it.
 func (g *usageGuard) check(a app.Application, store *snapshot.Store) error {
 	process := delivery.IsProcess(a)
@@ -73,7 +56,7 @@ func (g *usageGuard) check(a app.Application, store *snapshot.Store) error {
 			err = nil
 		}
 	}
-	if err == nil && g.used.Way == "" { // so that a later start does not judge by a checkpoint of another application version
+	if err == nil && g.used.Way == "" { // or a later start could judge by a checkpoint of another application version
 		g.recordUsage(datadir.Usage{First: g.first, Version: g.version, Older: g.stored != nil})
 	}
 	return err

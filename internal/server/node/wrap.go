@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
@@ -10,39 +11,44 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Wrap puts something around the machine of a replica before it runs.
+// Wrap wraps the core of a replica after its log has been replayed. Attacks and tests use it.
 type Wrap func(WrapContext, core.Machine) core.Machine
 
-// WrapContext is what whoever wraps a replica's machine is told: where it sits, and how to speak in its name, and in no
-// other.
+// WrapContext describes the replica to a Wrap, and lets that sign with the replica's key.
 type WrapContext struct {
 	Self         group.ID
 	Group        group.Group
 	Incarnations []uint32
 	Limits       core.Limits
 	Retransmit   time.Duration
-	// Sign makes a signed message of this replica. It is for the goroutine that steps the machine alone.
+	// Sign signs a message. Only the goroutine that steps the machine may call it.
 	Sign func(wire.Message) *wire.Envelope
-	// Twin makes a second machine of this replica that has seen nothing; nil if there cannot be one.
+	// Twin returns a second, empty core of this replica; nil if none can be created.
 	Twin func() core.Machine
 }
 
-func (n *Node) seat(l host.Local, s *sign.Signer) WrapContext {
-	c := n.shared.CoreConfig(l)
-	sign, header := n.signing(s), n.keyring.Header(n.self)
-	return WrapContext{
-		Self: n.self, Group: c.Group, Incarnations: c.Incarnations, Limits: c.Limits, Retransmit: c.Timing.Retransmit,
+// bindWrap supplies a Wrap, which may be nil, with its context.
+func bindWrap(wrap Wrap, cfg config.Config, shared *host.Shared, local host.Local, k keys,
+	verifier *sign.Verifier) (func(core.Machine) core.Machine, error) {
+	if wrap == nil {
+		return nil, nil
+	}
+	signer, err := k.signer(cfg) // that of the egress belongs to its goroutine
+	c := shared.CoreConfig(local)
+	w := WrapContext{
+		Self: local.Self, Group: c.Group, Incarnations: c.Incarnations, Limits: c.Limits, Retransmit: c.Timing.Retransmit,
 		Sign: func(m wire.Message) *wire.Envelope {
-			env := wire.NewEnvelope(header, s.Complete(m))
-			sign([]*wire.Envelope{env})
+			env := wire.NewEnvelope(k.ring.Header(local.Self), signer.Complete(m))
+			cachingSigner{signer, verifier}.Sign([]*wire.Envelope{env})
 			return env
 		},
 		Twin: func() core.Machine {
-			twin, err := n.shared.NewCore(l)
+			twin, err := shared.NewCore(local)
 			if err != nil {
 				return nil
 			}
 			return twin
 		},
 	}
+	return func(m core.Machine) core.Machine { return wrap(w, m) }, err
 }

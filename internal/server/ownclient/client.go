@@ -19,11 +19,22 @@ import (
 	"github.com/primebft/prime/internal/server/node"
 )
 
+// Node is the part of an epoch's node that a Client uses. No method blocks.
+type Node interface {
+	Submit(wire.Update) error
+	Replies() *reply.Store
+	Numbers(client wire.ClientID, then func(number uint64))
+	Keyring() *sign.Keyring
+	IsCheckpointRequest(payload []byte) bool
+	NotIntroduced() error
+	Crowded() error
+}
+
 // Client names updates, and finds who waits for their results. Sequence numbers start at the calendar time in
 // microseconds and rise by one; see clientwire.Sequence. At most window of them are under way, because the replicas
 // remember no more of a client.
 type Client struct {
-	node   atomic.Pointer[node.Node]
+	node   atomic.Pointer[Node]
 	id     wire.ClientID                      // by the permanent key, so that a renewal changes nothing
 	key    atomic.Pointer[ed25519.PrivateKey] // what signs updates, if clients do
 	window atomic.Uint64
@@ -61,12 +72,12 @@ type Request struct {
 }
 
 // New is the client of a replica whose node takes updates. scheme is what clients sign with; nil if they do not.
-func New(n *node.Node, cfg config.Config, scheme sign.Scheme) *Client {
+func New(n Node, cfg config.Config, scheme sign.Scheme) *Client {
 	self, _ := cfg.Cluster.Replica(cfg.Node.ID)
 	c := &Client{id: wire.ClientID(self.Permanent()), waiting: map[uint64]*waiter{},
 		leavers: map[<-chan struct{}]*leaver{}}
 	c.NumberFrom(time.Now())
-	c.node.Store(n)
+	c.node.Store(&n)
 	c.scheme.Store(&scheme)
 	c.key.Store(&cfg.Key)
 	c.window.Store(uint64(cfg.Cluster.Limits.SessionWindow))
@@ -74,6 +85,8 @@ func New(n *node.Node, cfg config.Config, scheme sign.Scheme) *Client {
 	n.Numbers(c.id, func(number uint64) { c.renumber(0, number) }) // of an earlier start, perhaps by another clock
 	return c
 }
+
+func (c *Client) currentNode() Node { return *c.node.Load() }
 
 // NumberFrom numbers the next updates by what a clock shows. Tests call it again, with clocks that are wrong.
 func (c *Client) NumberFrom(now time.Time) {
@@ -86,7 +99,7 @@ func (c *Client) NumberFrom(now time.Time) {
 // Submit hands an update in and calls done exactly once.
 func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)) {
 	payload := q.Payload
-	if c.node.Load().IsCheckpointRequest(payload) { // under the replica's key it would take effect
+	if c.currentNode().IsCheckpointRequest(payload) { // under the replica's key it would take effect
 		done(Result{}, ErrReserved)
 		return
 	}
@@ -106,7 +119,7 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 		}
 	}
 	if q.Number != 0 {
-		if r, known := c.node.Load().Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
+		if r, known := c.currentNode().Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
 			c.resolve(r)
 			return
 		}
@@ -197,18 +210,18 @@ func (c *Client) resolve(r reply.Reply) {
 	case effect.Expired:
 		c.expired(r.Seq)
 	case effect.Overloaded:
-		c.finish(r.Seq, Result{}, c.node.Load().NotIntroduced())
+		c.finish(r.Seq, Result{}, c.currentNode().NotIntroduced())
 	case effect.Crowded:
-		c.finish(r.Seq, Result{}, c.node.Load().Crowded())
+		c.finish(r.Seq, Result{}, c.currentNode().Crowded())
 	case effect.Silent:
 		c.finish(r.Seq, Result{}, ErrReserved)
 	case reply.Unknown:
 		c.finish(r.Seq, Result{}, ErrResultLost)
 	case effect.Oversized:
 		c.finish(r.Seq, Result{}, node.ErrOversized)
-	case effect.Duplicate: // the result of the first is the result, if that was not before this replica can remember
-		if c.repeats(r.Seq) { // unless the application is about to return it
-			c.node.Load().Answered(func() { c.finish(r.Seq, Result{}, ErrResultLost) })
+	case effect.Duplicate: // the application has applied the first copy, and its result is not held
+		if c.repeats(r.Seq) {
+			c.finish(r.Seq, Result{}, ErrResultLost)
 		}
 	}
 }
@@ -221,7 +234,7 @@ func (c *Client) expired(seq uint64) {
 			"whether it already was", ErrSessionExpired, seq))
 		return
 	}
-	c.node.Load().Numbers(c.id, func(number uint64) {
+	c.currentNode().Numbers(c.id, func(number uint64) {
 		c.renumber(seq, number)
 		c.finish(seq, Result{}, ErrSessionExpired)
 	})

@@ -20,7 +20,7 @@ import (
 func (c *Client) update(seq uint64, payload []byte) wire.Update {
 	u := wire.Update{Client: c.id, Seq: seq, Payload: payload}
 	if scheme := *c.scheme.Load(); scheme != nil {
-		sign.SignUpdate(scheme, *c.key.Load(), c.node.Load().Keyring().Cluster(), &u)
+		sign.SignUpdate(scheme, *c.key.Load(), c.currentNode().Keyring().Cluster(), &u)
 	}
 	return u
 }
@@ -28,13 +28,13 @@ func (c *Client) update(seq uint64, payload []byte) wire.Update {
 // hand hands an update in. Between two epochs it waits, and Move does it.
 func (c *Client) hand(u wire.Update) error {
 	for {
-		n := c.node.Load()
+		n := c.currentNode()
 		err := n.Submit(u)
 		if !errors.Is(err, node.ErrClosed) {
 			return err
 		}
 		c.mu.Lock()
-		moving, moved := c.moving, c.node.Load() != n
+		moving, moved := c.moving, c.currentNode() != n
 		c.mu.Unlock()
 		if moving {
 			return nil
@@ -76,7 +76,7 @@ func (c *Client) Pause() {
 }
 
 // Move continues in the next epoch. It resubmits the updates without a result in their order, before any new one.
-func (c *Client) Move(n *node.Node, scheme sign.Scheme, cfg config.Config) {
+func (c *Client) Move(n Node, scheme sign.Scheme, cfg config.Config) {
 	var outcomes []func() // reported without the lock, because a caller's callback may submit
 	c.resubmitting.Lock()
 	open := c.switchNode(n, scheme, cfg)
@@ -94,10 +94,10 @@ func (c *Client) Move(n *node.Node, scheme sign.Scheme, cfg config.Config) {
 }
 
 // switchNode adopts the next epoch's node and settings, and returns the payloads to resubmit, by sequence number.
-func (c *Client) switchNode(n *node.Node, scheme sign.Scheme, cfg config.Config) map[uint64][]byte {
+func (c *Client) switchNode(n Node, scheme sign.Scheme, cfg config.Config) map[uint64][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.node.Store(n)
+	c.node.Store(&n)
 	c.window.Store(uint64(cfg.Cluster.Limits.SessionWindow))
 	c.scheme.Store(&scheme)
 	c.key.Store(&cfg.Key)

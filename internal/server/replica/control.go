@@ -78,7 +78,7 @@ func (c controlBackend) Submit(ctx context.Context, u control.Update, done func(
 // Watch implements control.Replica.
 func (c controlBackend) Watch(ctx context.Context, from uint64, emit func([]app.Record) error) error {
 	for {
-		batch, err := c.replica.epoch.Load().node.Records().Next(ctx, from) // no copy: emit only encodes them
+		batch, err := c.replica.records.Next(ctx, from) // no copy: emit only encodes them
 		if err != nil && !errors.Is(err, node.ErrClosed) {
 			return c.failure(err, false)
 		}

@@ -35,7 +35,7 @@ func TestDoubtLastsUntilItIsAnswered(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := o.newLifecycle(cfg, nil, changes, nil)
+		l, err := (&Replica{opening: o, changes: changes}).newLifecycle(cfg, membership.Plan{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -31,9 +31,9 @@ func (w *endWatch) look(r *Replica, t *epochRuntime) {
 		if t.cfg.Node.Storage.Mode != config.StorageDurable {
 			remedy = "as a durable replica and without WithTransport, so that it gets a new key"
 		}
-		r.abort(t, fmt.Errorf("%w: the cluster has decided to end epoch %d, but %s; open the replica again in epoch %d, %s",
+		t.abort(fmt.Errorf("%w: the cluster has decided to end epoch %d, but %s; open the replica again in epoch %d, %s",
 			ErrEpochEnded, epoch, r.endLacks(t), epoch, remedy))
-	case !isClosed(t.node.Over()): // from then on the replica's state says what it waits for
+	case !t.node.Over(): // from then on the replica's state says what it waits for
 		warning = fmt.Sprintf("epoch %d has its last ordinal, and nothing is executed until it ends: %s", epoch,
 			r.endLacks(t))
 	}
@@ -42,7 +42,7 @@ func (w *endWatch) look(r *Replica, t *epochRuntime) {
 
 // endLacks says what the end of an epoch waits for.
 func (r *Replica) endLacks(t *epochRuntime) string {
-	switch cannot := t.node.Outlives(r.app); {
+	switch cannot := t.node.CheckLastCheckpoint(r.app); {
 	case r.changes.Find(t.node.Ending().Change) == nil:
 		return "no peer that this replica can query has supplied the change"
 	case t.node.HasLast():

@@ -3,13 +3,14 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
-	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -19,81 +20,77 @@ import (
 	"github.com/primebft/prime/storage"
 )
 
-// epochRuntime is the replica in one epoch of its cluster.
+// epochRuntime is the part of a replica that ends with its epoch: the node, the endpoints and the membership machine.
 type epochRuntime struct {
-	cfg        config.Config
-	plan       membership.Plan
-	group      group.Group
-	node       *node.Node
-	gateway    *gateway.Gateway // nil if it serves no clients
-	asked      *gateway.Asked   // what other replicas ask at the port for replicas
-	readers    *reader.Server
-	ports      ports
-	barriers   barriers
-	trials     trials       // of changes that may begin the next epoch
-	attested   attestations // checkpoints that it has signed for backups
+	cfg    config.Config
+	plan   membership.Plan
+	group  group.Group
+	scheme sign.Scheme // with which clients sign; nil if they do not
+	node   *node.Node
+
+	gateway  *gateway.Gateway // nil if the replica serves no clients
+	asked    *gateway.Asked   // serves requests at the peer port
+	readers  *reader.Server
+	ports    ports
+	barriers barriers
+	trials   trials       // of changes that may begin the next epoch
+	attested attestations // checkpoints that the replica has signed for backups
+
 	lifecycle  *lifecycle
-	comparison atomic.Pointer[comparison] // with its peers; nil until the epoch runs
-	fatal      error                      // with which the lifecycle has decided to end the replica
-	// stateLost is closed when it is known that the replica has forgotten what it signed in this epoch.
-	stateLost chan struct{}
+	comparison atomic.Pointer[comparison] // with the peers; nil until runEpoch
+	aborted    chan error                 // see abort
+	workers    sync.WaitGroup             // may write to the data directory; they end after runEpoch
 }
 
-// begin starts the replica's node in an epoch. heir is what goes on from the epoch before; nil: the process
-// has begun.
-func (o *opening) begin(cfg config.Config, a app.Application, plan membership.Plan, changes *reconfig.Chain,
-	roll *reconfig.Roll, heir *node.Heir) (*epochRuntime, error) {
-	if err := delivery.CheckVersion(a, cfg.Cluster.ApplicationVersion, false); err != nil {
+// openEpoch opens the node of an epoch. previous is nil in the first epoch of this run. If it succeeds, the caller must
+// call startEpoch.
+func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *epochRuntime) (*epochRuntime, error) {
+	o := r.opening
+	err := delivery.CheckVersion(r.app, cfg.Cluster.ApplicationVersion, false)
+	if err != nil {
 		return nil, fmt.Errorf("r%d cannot run epoch %d: %w", cfg.Node.ID, cfg.Cluster.Epoch, err)
 	}
-	g, err := cfg.Cluster.Group()
+	t := &epochRuntime{cfg: cfg, plan: plan, asked: gateway.NewAsked(o.Log), ports: newPorts(cfg.Cluster),
+		aborted: make(chan error, 1)}
+	if t.group, err = cfg.Cluster.Group(); err == nil && cfg.Cluster.Auth == config.AuthClient {
+		t.scheme, err = sign.ForRule(cfg.Cluster.Verification)
+	}
+	if err == nil {
+		t.lifecycle, err = r.newLifecycle(cfg, plan)
+	}
 	if err != nil {
-		return nil, err
+		return nil, o.refuse(err)
+	}
+	options := node.Options{
+		Plan: plan, Log: o.Log, Newest: t.lifecycle.findCheckpoint,
+		Dir: o.dir, Changes: r.changes, Adapter: r.adapter, Records: r.records, Replies: r.replies, Memory: r.memory,
+		Updates: r.updates, Troubles: o.lacks, Files: o.files,
+		Threshold: o.Threshold, Disk: o.Disk, Check: o.Check, Wrap: o.Machine,
+	}
+	if previous != nil {
+		options.Ended = host.Ended{Epoch: previous.cfg.Cluster.Epoch, Ending: previous.node.Ending()}
+		options.SpareSegment = previous.node.TakeSpareSegment()
 	}
 	o.reserve(cfg.Cluster)
-	asked := gateway.NewAsked(o.Log)
-	net, err := o.connect(cfg, asked)
-	if err != nil {
-		return nil, err
-	}
-	t := &epochRuntime{cfg: cfg, plan: plan, group: g, asked: asked, ports: newPorts(cfg.Cluster),
-		stateLost: make(chan struct{})}
-	t.lifecycle, err = o.newLifecycle(cfg, a, changes, roll)
-	if err != nil {
-		return nil, errors.Join(err, net.Close())
-	}
-	if plan.Role != membership.Signs {
-		close(t.stateLost)
-	}
-	t.node, err = node.Open(cfg, a, node.Options{
-		Dir: o.dir, Plan: plan, Vouch: t.lifecycle.confirmMemory,
-		Transport: net, Log: o.Log, Threshold: o.Threshold, Check: o.Check, Wrap: o.Machine,
-		Disk: o.Disk, Changes: changes, Heir: heir, Troubles: o.lacks, Files: o.files, Newest: t.lifecycle.newest,
-	})
-	if err != nil {
-		asked.Close()
+	if options.Transport, err = o.connect(cfg, t.asked); err == nil {
+		t.node, err = node.Open(r.ctx, cfg, r.app, options)
 	}
 	if errors.Is(err, storage.ErrForeign) {
-		return nil, fmt.Errorf("%w; or %s was edited after the first start, in something other than addresses: restore "+
+		err = fmt.Errorf("%w; or %s was edited after the first start, in something other than addresses: restore "+
 			"the previous file, which the other replicas also have", err, config.ClusterFile)
 	}
 	if err != nil {
+		t.asked.Close()
 		return nil, err
 	}
 	t.readers = reader.NewServer(cfg.Cluster, t.node)
 	return t, nil
 }
 
-// scheme is what clients sign their updates with; nil: they do not.
-func (t *epochRuntime) scheme() (sign.Scheme, error) {
-	if t.cfg.Cluster.Auth != config.AuthClient {
-		return nil, nil
-	}
-	return sign.ForRule(t.cfg.Cluster.Verification)
-}
-
-// serve begins to take clients' updates, and to answer other replicas.
-func (t *epochRuntime) serve(r *Replica) error {
+// startEpoch starts the node, and begins to serve peers and clients.
+func (r *Replica) startEpoch(t *epochRuntime) error {
+	t.node.Start(node.Hooks{CheckState: t.lifecycle.checkState, EndingChanged: t.lifecycle.Wake,
+		AbortUpdates: r.own.GiveUp, SubmitFiller: r.own.Fill})
 	t.asked.Begin(member{t, r}.servePeerPort)
 	if r.opening.clients == nil {
 		return nil
@@ -106,6 +103,24 @@ func (t *epochRuntime) serve(r *Replica) error {
 	cfg.Capacity = admission.Capacity
 	t.gateway, err = gateway.Start(l, cfg, backend{t.node, admission})
 	return err
+}
+
+// abort stops the replica with an error, unless it is already leaving this epoch. It never blocks.
+func (t *epochRuntime) abort(err error) {
+	select {
+	case t.aborted <- err:
+	default:
+	}
+}
+
+// closeEndpoints disconnects clients, readers, operators and asking peers, and waits for their handlers.
+func (t *epochRuntime) closeEndpoints() error {
+	t.endReading()
+	t.asked.Close()
+	if t.gateway == nil {
+		return nil
+	}
+	return t.gateway.Close()
 }
 
 func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
@@ -128,20 +143,27 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 	}
 }
 
-// end ends what serves clients and answers other replicas.
-func (t *epochRuntime) end() error {
-	t.endReading()
-	t.asked.Close()
-	if t.gateway == nil {
-		return nil
-	}
-	return t.gateway.Close()
+// backend adapts the node to the client port.
+type backend struct {
+	node      *node.Node
+	admission *node.Admission
 }
 
-// move ends what serves clients in this epoch, because the next one begins. Other replicas are answered until end.
-func (t *epochRuntime) move() {
-	t.endReading()
-	if t.gateway != nil {
-		_ = t.gateway.Move()
+func (b backend) Submit(u wire.Update) error {
+	switch err := b.node.Submit(u); {
+	case err == nil:
+		b.admission.Count()
+		return nil
+	case errors.Is(err, node.ErrOversized):
+		return gateway.ErrOversized
+	case errors.Is(err, node.ErrFalseDecision):
+		return gateway.ErrUnsigned
+	case errors.Is(err, node.ErrClosed):
+		return gateway.ErrClosed
 	}
+	return gateway.ErrOverloaded
 }
+
+func (b backend) Replies() *reply.Store { return b.node.Replies() }
+
+func (b backend) Numbers(client wire.ClientID, then func(uint64)) { b.node.Numbers(client, then) }

@@ -7,10 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -20,69 +19,67 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/server/memberloop"
-	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/state/transfer"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/health"
 )
 
-// What package membership decides about a replica's epochs happens here.
-
-// lifecycle is what a replica is asked by its node in an epoch, and has found out for it.
+// lifecycle connects the membership machine of one epoch with the node. The node leaves a question in it and wakes the
+// machine; describeSelf shows the question to the machine, and applyDecision returns the answer.
 type lifecycle struct {
 	*memberloop.Driver
-	node      *node.Node // is there when Run is called
-	renewable bool       // the others can give the replica a new key
+	stored chan struct{} // has a token when the machine has stored a change
 
-	mu        sync.Mutex
-	memory    *host.Memory    // what may not be everything; nil: it is
-	confirmed chan struct{}   // closed when it is, or has to be taken for that
-	sure      bool            // it is
-	stuck     string          // why the replica takes part in nothing for good
-	stateless bool            // the node lacks the state of the epoch
-	fetch     transfer.Target // with which that begins; zero: nobody has said
-	found     chan struct{}   // closed when somebody has
-	announces bool            // the change is being made that gives the replica a new key
+	memory  atomic.Pointer[host.Memory] // the question of checkState; nil if none is open
+	verdict chan bool                   // its answer
 
-	announcing sync.WaitGroup // whoever makes it
+	needsState atomic.Bool                     // the question of findCheckpoint
+	checkpoint atomic.Pointer[transfer.Target] // its latest answer
+	found      chan struct{}                   // closed at the first answer
+
+	stateLost    atomic.Bool // the replica must not sign again with its current key
+	rotating     atomic.Bool // proposeRotation is running
+	cannotRotate string      // why a replica that has lost state stays silent; owned by applyDecision
 }
 
-// newLifecycle is that of a replica in an epoch that it begins, or is started in.
-func (o *opening) newLifecycle(cfg config.Config, a app.Application, changes *reconfig.Chain,
-	roll *reconfig.Roll) (*lifecycle, error) {
+func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *lifecycle, err error) {
+	o := r.opening
+	l = &lifecycle{stored: make(chan struct{}, 1), verdict: make(chan bool, 1), found: make(chan struct{})}
+	l.stateLost.Store(plan.Role != membership.Signs)
 	m := membership.Config{Cluster: cfg.Cluster, Former: o.dir.Former(cfg), Self: cfg.Node.ID,
-		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(a, cfg.Cluster.ApplicationVersion),
+		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(r.app, cfg.Cluster.ApplicationVersion),
+		Changes: notifyingChain{r.changes, l.stored},
 		IsMember: func(c *config.Cluster) bool {
 			next := cfg
 			next.Cluster = *c
 			return o.dir.Keys().FindSelf(&next)
 		},
 		Operators: func() (reconfig.Operators, error) { return readOperators(cfg) }}
-	l := &lifecycle{renewable: o.setup(cfg).CanRotate(), confirmed: make(chan struct{}),
-		found: make(chan struct{})}
-	m.Changes, m.Roll = &known{changes, l}, roll
-	var err error
+	if r.epoch.Load() == nil { // the roll is that of the epoch in which the replica was opened
+		m.Roll = r.roll
+	}
 	l.Driver, err = memberloop.NewDriver(o.began, &memberloop.Requests{Own: cfg.Key, Asker: o.asker(cfg)}, m)
 	return l, err
 }
 
-// known is the changes that a replica knows. Its node hears when one comes late.
-type known struct {
+// notifyingChain signals each change that it stores.
+type notifyingChain struct {
 	*reconfig.Chain
-	lifecycle *lifecycle
+	stored chan<- struct{}
 }
 
-// Keep implements membership.Changes.
-func (k *known) Keep(d *reconfig.Document) error {
-	err := k.Chain.Keep(d)
+// Keep implements membership.Changes. The machine fetches the change again after an error.
+func (c notifyingChain) Keep(d *reconfig.Document) error {
+	err := c.Chain.Keep(d)
 	if err == nil {
-		k.lifecycle.node.Learned()
+		mailbox.Wake(c.stored)
 	}
 	return err
 }
 
-// asker is this replica as one that asks others at their ports for replicas; nil: it has no links of its own to them.
+// asker returns how the replica sends requests to the peer ports; nil if it has no direct links.
 func (o *opening) asker(cfg config.Config) *operator.Asker {
 	if !o.hasPeerPort(cfg) {
 		return nil
@@ -99,173 +96,137 @@ func (o *opening) asker(cfg config.Config) *operator.Asker {
 	return who
 }
 
-// confirmMemory implements node.Vouch.
-func (l *lifecycle) confirmMemory(ctx context.Context, m host.Memory) (sure bool) {
-	l.mu.Lock()
-	l.memory = &m
-	l.mu.Unlock()
+// checkState implements node.Hooks.CheckState.
+func (l *lifecycle) checkState(ctx context.Context, m host.Memory) (confirmed bool) {
+	l.memory.Store(&m)
 	l.Wake()
 	select {
-	case <-l.confirmed:
+	case confirmed = <-l.verdict:
 	case <-ctx.Done():
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.sure
+	return confirmed
 }
 
-// newest is the checkpoint with which the node begins, which lacks the state of its epoch.
-func (l *lifecycle) newest(ctx context.Context) (t transfer.Target, ok bool) {
-	l.mu.Lock()
-	l.stateless = true
-	l.mu.Unlock()
+// findCheckpoint implements node.Options.Newest. The node repeats the call for as long as it needs a state.
+func (l *lifecycle) findCheckpoint(ctx context.Context) (transfer.Target, bool) {
+	l.needsState.Store(true)
 	l.Wake()
 	select {
 	case <-l.found:
+		return *l.checkpoint.Load(), true
 	case <-ctx.Done():
-	case <-time.After(membership.AnswerTime): // the node wants to see whether it is needed still
+	case <-time.After(membership.AnswerTime):
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.fetch, l.fetch.Ordinal > 0
+	return transfer.Target{}, false
 }
 
-// self is what the replica knows of itself.
-func (t *epochRuntime) self() membership.Self {
-	l := t.lifecycle
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// describeSelf returns the input of a step of the membership machine.
+func (t *epochRuntime) describeSelf() membership.Self {
+	l, over := t.lifecycle, t.node.Over() // first, because the node publishes Ending before it
 	return membership.Self{
-		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: isClosed(t.node.Over()),
-		Newest: t.node.Checkpoints().Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory,
-		Forgetful: isClosed(t.stateLost),
-		Stateless: l.stateless && t.node.Restoring(),
+		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: over,
+		Newest: t.node.Checkpoints().Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory.Load(),
+		Forgetful: l.stateLost.Load(), Stateless: l.needsState.Load() && t.node.Restoring(),
 	}
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-// obey does what has been decided about a replica in its epoch, and is true if it has left that.
-func (r *Replica) obey(ctx context.Context, t *epochRuntime, out *membership.Output,
-	tell chan<- *reconfig.Document) bool {
-	l := t.lifecycle
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.stuck != "" {
-		out.State, out.Why = membership.Rekeying, l.stuck
-	}
-	if out.Removed != "" && out.Follow == nil {
-		t.node.Remove(out.Removed)
-		t.node.Lives(membership.Leaving, out.Removed)
-	} else {
-		t.node.Lives(out.State, out.Why)
-	}
+// applyDecision carries out the output of a step, on the machine's goroutine. An error stops the replica.
+func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membership.Output) error {
+	l, o := t.lifecycle, r.opening
 	switch {
-	case out.Follow != nil:
+	case out.Removed != "" && out.Follow == nil:
+		t.node.Remove(out.Removed)
+		t.node.SetActivity(membership.Leaving, out.Removed)
+	case l.cannotRotate != "":
+		t.node.SetActivity(membership.Rekeying, l.cannotRotate)
+	default:
+		t.node.SetActivity(out.State, out.Why)
+	}
+	switch memory := l.memory.Load(); {
+	case out.Follow != nil: // runEpoch returns it
 		if out.State != membership.Leaving {
-			r.opening.Log.Info("the cluster was reconfigured without this replica; catching up with the new epoch",
+			o.Log.Info("the cluster was reconfigured without this replica; catching up with the new epoch",
 				"epoch", out.Follow.Change.Epoch)
 		}
-		tell <- out.Follow
-		return true
-	case out.Reset, r.roll != nil && out.Memory == host.Forgotten: // its directory does not show the loss
-		t.fatal = t.errReset()
-		if len(r.changes.After(t.cfg.Cluster.Epoch)) == 0 { // the next start is in this epoch, and must resign
-			own := t.node.Keyring().Header(group.ID(t.cfg.Node.ID))
-			t.fatal = cmp.Or(r.opening.dir.Mark(t.cfg, own.Incarnation), t.fatal)
+	case out.Reset, r.roll != nil && out.Memory == host.Forgotten:
+		if len(r.changes.After(t.cfg.Cluster.Epoch)) > 0 {
+			return t.errReset()
 		}
-		return true
-	case l.memory != nil && (out.Memory == host.Complete || out.Memory == host.Assumed):
-		if l.memory.Intact && out.Memory == host.Assumed {
-			r.opening.Log.Info("too few peers answered to rule out a rollback of the data directory; starting without that check")
+		// The next start is in this epoch again. The marker makes it resign.
+		return cmp.Or(o.dir.Mark(t.cfg, t.node.Keyring().Header(group.ID(t.cfg.Node.ID)).Incarnation), t.errReset())
+	case memory != nil && (out.Memory == host.Complete || out.Memory == host.Assumed):
+		if memory.Intact && out.Memory == host.Assumed {
+			o.Log.Info("too few peers answered to rule out a rollback of the data directory; starting without that check")
 		}
-		l.memory, l.sure = nil, out.Memory == host.Complete
-		close(l.confirmed)
-	case l.memory != nil && out.Memory == host.Forgotten:
-		why := fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its data directory records", out.By)
-		if r.opening.Transport != nil {
-			t.fatal = errNoRotation(t.cfg, why)
-			if r.opening.dir.Copied() { // a replica that only lags cannot be told from one that has lost state
-				t.fatal = fmt.Errorf("%w; or, %s", t.fatal, ifMoved(t.cfg))
-			}
-			return true
-		}
-		r.forgets(t, why)
-		return t.fatal != nil
+		l.memory.Store(nil)
+		l.verdict <- out.Memory == host.Complete
+	case memory != nil && out.Memory == host.Forgotten:
+		l.memory.Store(nil) // without a verdict, the node never signs
+		defer l.Wake()
+		return r.handleStateLoss(t,
+			fmt.Sprintf("%s has heard more of this replica, or of the epoch, than its data directory records", out.By))
 	case out.Fetch.Ordinal > 0:
-		if l.fetch.Ordinal == 0 {
+		if l.checkpoint.Swap(&transfer.Target{Ordinal: out.Fetch.Ordinal, Digest: out.Fetch.Digest}) == nil {
 			close(l.found)
 		}
-		l.fetch = transfer.Target{Ordinal: out.Fetch.Ordinal, Digest: out.Fetch.Digest}
-	case out.Announce != nil && !l.announces:
-		l.announces = true
-		operators := *out.Announce // the next step writes over what is in out
-		l.announcing.Go(func() { r.announce(ctx, t, operators) })
+	case out.Announce != nil && !l.rotating.Swap(true):
+		operators := *out.Announce // the next step overwrites out
+		t.workers.Go(func() { r.proposeRotation(ctx, t, operators) })
 	}
-	return false
+	return nil
 }
 
-// forgets notes that the replica has forgotten what it signed in its epoch. The caller holds mu of its lifecycle.
-func (r *Replica) forgets(t *epochRuntime, why string) {
-	l, log := t.lifecycle, r.opening.Log
-	l.memory = nil
-	if !l.renewable {
-		log.Error("this replica has lost its durable state and takes part in nothing", "why", why)
-		l.stuck = why + "; set storage.mode to \"durable\" in node.toml and restart the replica: it then gets a new key"
-		l.Wake()
-		return
-	}
-	log.Warn("this replica has lost its durable state; requesting a new key from its peers", "why", why)
-	if t.fatal = r.opening.dir.RecordLoss(t.cfg, membership.Loss{Epoch: t.cfg.Cluster.Epoch}, why); t.fatal != nil {
-		return
-	}
-	close(t.stateLost)
-	l.Wake()
-}
-
-// announceAgain is how long a replica waits that could not make the change that gives it a new key.
-const announceAgain = 2 * time.Second
-
-// announce makes that change.
-func (r *Replica) announce(ctx context.Context, t *epochRuntime, operators reconfig.Operators) {
-	permanent, d, err := r.introduce(ctx, t.cfg, operators)
-	if err != nil {
-		r.opening.Log.Warn("cannot rotate the session key yet; retrying", "why", err)
-	}
+// handleStateLoss begins a key rotation after the peers have shown that the replica has lost state.
+func (r *Replica) handleStateLoss(t *epochRuntime, why string) error {
+	o := r.opening
 	switch {
-	case errors.Is(err, identity.ErrSilent) && ctx.Err() == nil:
-		r.opening.lacks.Begin(health.Device, fmt.Sprintf("the replica cannot get a new session key because the device "+
-			"that holds its identity key does not respond (%v): check the device and its helper program", err))
-	case err == nil:
-		r.opening.lacks.End(health.Device)
+	case o.Transport != nil && o.dir.Copied(): // a replica that only lags cannot be told from one that has lost state
+		return fmt.Errorf("%w; or, %s", errNoRotation(t.cfg, why), ifMoved(t.cfg))
+	case o.Transport != nil:
+		return errNoRotation(t.cfg, why)
+	case !o.setup(t.cfg).CanRotate():
+		o.Log.Error("this replica has lost its durable state and takes part in nothing", "why", why)
+		t.lifecycle.cannotRotate = why + `; set storage.mode to "durable" in node.toml and restart the replica: it then ` +
+			"gets a new key"
+		return nil
 	}
-	t.lifecycle.With(func(_ clock.Instant, m *membership.Member) {
-		if err == nil {
-			t.lifecycle.Requests.SignWith(permanent.Sign)
-		}
-		m.Announced(d, err)
-	})
-	if err != nil {
-		select {
-		case <-time.After(announceAgain):
-		case <-ctx.Done():
-		}
-	}
-	t.lifecycle.mu.Lock()
-	t.lifecycle.announces = false
-	t.lifecycle.mu.Unlock()
-	t.lifecycle.Wake()
+	o.Log.Warn("this replica has lost its durable state; requesting a new key from its peers", "why", why)
+	t.lifecycle.stateLost.Store(true)
+	return o.dir.RecordLoss(t.cfg, membership.Loss{Epoch: t.cfg.Cluster.Epoch}, why)
 }
 
-// introduce makes the change that gives a replica the new key that its folder promises.
-func (r *Replica) introduce(ctx context.Context, cfg config.Config, operators reconfig.Operators) (identity.Key,
+// rotationRetry is the pause after a failure to create the change for a new key.
+const rotationRetry = 2 * time.Second
+
+// proposeRotation gives the membership machine the change that rotates the replica's session key.
+func (r *Replica) proposeRotation(ctx context.Context, t *epochRuntime, operators reconfig.Operators) {
+	l, o := t.lifecycle, r.opening
+	defer l.Wake()
+	defer l.rotating.Store(false)
+	key, change, err := r.signRotation(ctx, t.cfg, operators)
+	l.With(func(_ clock.Instant, m *membership.Member) {
+		if err == nil {
+			o.lacks.End(health.Device)
+			l.Requests.SignWith(key.Sign)
+		}
+		m.Announced(change, err)
+	})
+	if err == nil {
+		return
+	}
+	o.Log.Warn("cannot rotate the session key yet; retrying", "why", err)
+	if errors.Is(err, identity.ErrSilent) && ctx.Err() == nil {
+		o.lacks.Begin(health.Device, fmt.Sprintf("the replica cannot get a new session key because the device "+
+			"that holds its identity key does not respond (%v): check the device and its helper program", err))
+	}
+	select {
+	case <-time.After(rotationRetry):
+	case <-ctx.Done():
+	}
+}
+
+// signRotation returns the replica's identity key, and the change for the new session key in its data directory.
+func (r *Replica) signRotation(ctx context.Context, cfg config.Config, operators reconfig.Operators) (identity.Key,
 	*reconfig.Document, error) {
 	session, err := r.opening.dir.NewKey(cfg)
 	if err != nil {

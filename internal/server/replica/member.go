@@ -39,7 +39,8 @@ func (m member) State() operator.State {
 	membership.SetEnding(&s, m.node.Ending())
 	newest := m.node.Checkpoints().Newest()
 	if !m.node.Silent() {
-		membership.Testify(&s, m.node.Testimony(), m.uncertain())
+		witness, doubtful := m.node.Testimony()
+		membership.Testify(&s, witness, doubtful || m.lifecycle.stateLost.Load())
 	}
 	s.Newest, s.Digest = newest.Ordinal, operator.Digest(newest.Digest)
 	began := m.node.Began()
@@ -139,7 +140,7 @@ const readyTime = 5 * time.Second
 
 // ready says what keeps the replica from going on in another epoch.
 func (m member) ready() error {
-	if err := m.node.Outlives(m.replica.app); err != nil {
+	if err := m.node.CheckLastCheckpoint(m.replica.app); err != nil {
 		return err
 	}
 	if err := m.comparison.Load().checkApplications(); err != nil {
@@ -185,7 +186,7 @@ func (m member) noVotes() string {
 	why := cmp.Or(err, m.canChange())
 	outlives := delivery.Outlives(m.replica.app, m.cfg.Cluster.ApplicationVersion)
 	if why == nil && m.cfg.Node.Storage.Mode == config.StorageEphemeral && !outlives {
-		why = m.node.Outlives(m.replica.app)
+		why = m.node.CheckLastCheckpoint(m.replica.app)
 	}
 	if why == nil {
 		return ""

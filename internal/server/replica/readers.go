@@ -102,7 +102,7 @@ func (t *epochRuntime) endReading() {
 
 // Barrier is prime.Replica.Barrier.
 func (r *Replica) Barrier(ctx context.Context) error {
-	application := r.epoch.Load().node.Application()
+	application := r.adapter
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer application.AfterFailure(cancel)()
@@ -121,7 +121,7 @@ func (r *Replica) awaitBarrier(ctx context.Context) error {
 			err = t.barriers.take(ctx, s)
 		}
 		// In a cluster without records, the barrier's ordinal is 0 and says nothing about the rows of a database.
-		if unconfirmed := err == nil && t.node.Application().Unconfirmed(); !unconfirmed && !errors.Is(err, reader.ErrClosed) {
+		if unconfirmed := err == nil && r.adapter.Unconfirmed(); !unconfirmed && !errors.Is(err, reader.ErrClosed) {
 			return err
 		}
 		select { // for the next epoch, or the first record

@@ -1,5 +1,7 @@
-// Package replica runs a replica from epoch to epoch. It does what package membership decides: it opens the node of
-// each epoch, answers operators and other replicas, and keeps in the replica's folder what the next start has to know.
+// Package replica runs a replica from epoch to epoch. It owns everything that outlives an epoch, opens a node for each
+// one, and carries out the decisions of package membership.
+//
+// Read this file for Open, succession.go for the change from one epoch to the next, and shutdown.go for Close.
 package replica
 
 import (
@@ -13,41 +15,57 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/engine/membership"
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/control"
-	"github.com/primebft/prime/internal/rpc/gateway"
+	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/events"
+	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
+	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/sys/lastrun"
 )
 
-// Replica is a running replica. Its methods may be called by many goroutines at once.
+// Replica is a running replica. Its methods are safe for concurrent use.
+//
+// After Open, one goroutine (run) opens and closes the epochs, and finally releases all resources. Other goroutines
+// only signal to it, so none of them waits without a limit if it hangs on the disk.
 type Replica struct {
+	opening *opening        // the options, the data directory and the listeners
+	changes *reconfig.Chain // the known reconfigurations
+	roll    *reconfig.Roll  // the replicas that have lost the epoch; nil if the cluster cannot be reset
+
+	// Each node borrows these, so the application, watchers and callers of Submit do not notice an epoch change.
 	app     app.Application
-	opening *opening
-	changes *reconfig.Chain // of its cluster, that it knows
-	own     *ownclient.Client
-	events  *events.Feed
-	control *control.Server         // nil if it serves no socket in its folder
-	called  chan *reconfig.Document // a change by which survivors begin the next epoch
+	adapter *delivery.Adapter
+	records *delivery.Records
+	replies *reply.Store
+	updates *monitor.UpdateStats
+	memory  *snapshot.Memory // holds the checkpoints of an ephemeral replica
 
+	own      *ownclient.Client
+	events   *events.Feed
+	control  *control.Server // nil if the replica serves no control socket
 	renewals renewals
-	roll     *reconfig.Roll // which replicas have lost the epoch; nil: the cluster cannot be reset
 
-	mu      sync.Mutex // held while an epoch ends and the next one begins
-	closing bool
-	epoch   atomic.Pointer[epochRuntime]
-	failed  atomic.Pointer[error] // why it ended between two epochs
-	ended   chan struct{}         // closed when everything has ended
-	former  sync.WaitGroup        // what ends earlier epochs
+	epoch     atomic.Pointer[epochRuntime] // never nil after Open; during a change, the epoch that has ended
+	epochLock chan struct{}                // full during an epoch change, and for good once Close drains an epoch
+	forced    chan *reconfig.Document      // a forced reconfiguration that the replica has accepted
+	retiring  sync.WaitGroup               // closes the remains of ended epochs
+
+	// The stages of a shutdown, in order.
+	failure  atomic.Pointer[error] // see fail
+	ctx      context.Context       // ends when the shutdown begins; every node stops with it
+	stop     context.CancelFunc
+	appEnded chan struct{} // closed when the application has returned or is abandoned
+	closeErr error         // written before ended is closed
+	ended    chan struct{} // closed when the shutdown has completed or timed out
 }
 
-// Open is prime.Open.
+// Open is prime.Open. It returns before the node has replayed its log.
 func Open(cfg config.Config, a app.Application, options Options) (*Replica, error) {
 	o := newOpening(options)
 	if err := cfg.Validate(); err != nil {
@@ -57,7 +75,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		return nil, errors.Join(err, o.close())
 	}
 	cfg = o.safeSettings(cfg)
-	// Whose the folder is comes before anything else: another process that runs this replica has its addresses, too.
+	// The lock precedes the listeners, so that a second process for this replica reports the real conflict.
 	err := o.openDir(cfg)
 	if err != nil {
 		return nil, errors.Join(err, o.close())
@@ -66,20 +84,44 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if o.last, err = lastrun.Begin(cfg.Dir, o.Version); err != nil {
 		o.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
 	}
-	r, err := o.open(cfg, a)
+	r := &Replica{
+		opening: o, app: a, adapter: delivery.NewAdapter(a), replies: reply.New(cfg.Node.Queues.ReplyBytes),
+		updates: monitor.NewUpdates(), memory: snapshot.NewMemory(checkpoints.EphemeralBytes),
+		epochLock: make(chan struct{}, 1), forced: make(chan *reconfig.Document, 1),
+		appEnded: make(chan struct{}), ended: make(chan struct{}),
+	}
+	r.ctx, r.stop = context.WithCancel(context.Background())
+	r.renewals.last.Pause = o.Renewals
+	t, err := r.openFirstEpoch(cfg)
 	if err != nil {
-		_ = o.last.End(err) // the caller has it, too
+		_ = o.last.End(err) // the caller reports err
 		return nil, errors.Join(err, o.close())
 	}
+	r.epoch.Store(t)
+	r.own = ownclient.New(t.node, t.cfg, t.scheme)
+	r.events = events.New(func() (events.Sample, bool) { return r.epoch.Load().node.Sample() }, r.ended)
+	if err = r.startEpoch(t); err == nil {
+		err = r.serveControl()
+	}
+	if err != nil {
+		r.fail(err)
+	}
+	t.workers.Go(func() { r.removeOldLogs(t) })
+	go r.supervise()
+	if err != nil {
+		return nil, errors.Join(err, r.CloseNow())
+	}
+	go r.look()
+	go r.watchWork()
 	return r, nil
 }
 
-// open starts a replica whose folder is locked.
-func (o *opening) open(cfg config.Config, a app.Application) (*Replica, error) {
+// openFirstEpoch opens the newest epoch that the data directory knows, which may be later than that of cfg.
+func (r *Replica) openFirstEpoch(cfg config.Config) (*epochRuntime, error) {
+	o, given := r.opening, cfg.Cluster.Epoch
 	if err := o.checkControl(cfg); err != nil {
 		return nil, err
 	}
-	given := cfg.Cluster.Epoch
 	cfg, err := o.dir.Resume(cfg)
 	if err != nil {
 		return nil, err
@@ -90,43 +132,32 @@ func (o *opening) open(cfg config.Config, a app.Application) (*Replica, error) {
 	if err := cfg.CheckStarted(); err != nil {
 		return nil, fmt.Errorf("%w: %w", node.ErrStorage, err)
 	}
-	changes, _ := o.dir.Chain() // Resume has returned its error
-	roll, err := openRoll(cfg, o.dir)
-	if err != nil {
+	r.changes, _ = o.dir.Chain() // Resume has returned its error
+	if r.roll, err = openRoll(cfg, o.dir); err != nil {
 		return nil, err
 	}
-	var t *epochRuntime
-	for try, again := (attempt{}), true; again; {
-		var plan membership.Plan
-		if plan, err = o.planStart(cfg, try); err != nil {
+	q := &cfg.Node.Queues
+	// If the write-ahead log turns out to be damaged or missing, the start is planned again with that knowledge.
+	for try, again := (attempt{}), false; ; {
+		plan, err := o.planStart(cfg, try)
+		if err != nil {
 			return nil, o.refuse(err)
 		}
 		if err := o.listen(cfg); err != nil {
 			return nil, err
 		}
-		if t, err = o.begin(cfg, a, plan, changes, roll, nil); err == nil {
+		r.records = delivery.NewRecords(cfg.Node.ID, cfg.Cluster.Epoch, q.WatchBytes, q.DeliverBytes)
+		t, err := r.openEpoch(cfg, plan, nil)
+		if err == nil {
 			o.finishStart(cfg, plan, try)
 		}
-		try, again = o.retry(plan, err)
+		if try, again = o.retry(plan, err); !again {
+			return t, err
+		}
 	}
-	if err != nil {
-		return nil, err
-	}
-	r := &Replica{app: a, opening: o, changes: changes, ended: make(chan struct{}),
-		called: make(chan *reconfig.Document, 1), roll: roll}
-	r.renewals.last.Pause = o.Renewals
-	r.epoch.Store(t)
-	r.events = events.New(func() (events.Sample, bool) { return r.epoch.Load().node.Sample() }, r.ended)
-	if err := r.serve(t); err != nil {
-		return nil, errors.Join(err, t.end(), t.node.CloseNow())
-	}
-	go r.run()
-	go r.look()
-	go r.watchWork()
-	return r, nil
 }
 
-// refuse closes a transport of the program, as the node does when it refuses to start, and returns err.
+// refuse closes a transport of the program, as a failed node.Open does, and returns err.
 func (o *opening) refuse(err error) error {
 	if o.Transport == nil {
 		return err
@@ -134,27 +165,7 @@ func (o *opening) refuse(err error) error {
 	return errors.Join(err, o.Transport.Close())
 }
 
-// serve begins to take updates.
-func (r *Replica) serve(t *epochRuntime) error {
-	scheme, err := t.scheme()
-	if err != nil {
-		return err
-	}
-	r.own = ownclient.New(t.node, t.cfg, scheme)
-	r.attend(t)
-	if err := t.serve(r); err != nil {
-		return err
-	}
-	return r.serveControl()
-}
-
-// attend lets a node say what concerns the replica's own updates.
-func (r *Replica) attend(t *epochRuntime) {
-	t.node.OnGivenUp(r.own.GiveUp)
-	t.node.OnFill(r.own.Fill)
-}
-
-// Own is the replica as a client of its own.
+// Own returns the client that submits the updates of the embedding program.
 func (r *Replica) Own() *ownclient.Client { return r.own }
 
 // Events is the source of prime.Replica.Events.
@@ -162,19 +173,17 @@ func (r *Replica) Events() *events.Feed { return r.events }
 
 // Records is prime.Replica.Records.
 func (r *Replica) Records(ctx context.Context, from uint64) ([]app.Record, error) {
-	shared, err := r.epoch.Load().node.Records().Next(ctx, from)
+	shared, err := r.records.Next(ctx, from)
 	return history.Clone(shared), err // checkpoints and followers read the originals
 }
 
 // DigestAt is prime.Replica.DigestAt.
-func (r *Replica) DigestAt(ordinal uint64) ([32]byte, bool) {
-	return r.epoch.Load().node.Records().DigestAt(ordinal)
-}
+func (r *Replica) DigestAt(ordinal uint64) ([32]byte, bool) { return r.records.DigestAt(ordinal) }
 
 // RequestTransfer is prime.Replica.RequestTransfer.
 func (r *Replica) RequestTransfer() { r.epoch.Load().node.RequestTransfer() }
 
-// readyPoll is how often Ready looks at the links.
+// readyPoll is how often Ready tests its condition.
 const readyPoll = 10 * time.Millisecond
 
 // Ready is prime.Replica.Ready.
@@ -183,7 +192,7 @@ func (r *Replica) Ready(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		t := r.epoch.Load()
-		if t.node.Connected() >= t.group.Quorum() && !t.node.Restoring() {
+		if t.node.Connected() >= t.group.Quorum() && t.node.Running() {
 			return nil
 		}
 		select {
@@ -196,62 +205,3 @@ func (r *Replica) Ready(ctx context.Context) error {
 		}
 	}
 }
-
-// Close is prime.Replica.Close.
-func (r *Replica) Close() error {
-	t := r.stop()
-	ctx, cancel := context.WithTimeout(context.Background(), t.cfg.Node.Timing.Drain)
-	defer cancel()
-	return errors.Join(t.node.Drain(ctx), t.end(), r.CloseNow())
-}
-
-// CloseNow is prime.Replica.CloseNow.
-func (r *Replica) CloseNow() error {
-	err := r.stop().node.CloseNow()
-	<-r.ended
-	return err
-}
-
-// stop keeps the replica in the epoch in which it is.
-func (r *Replica) stop() *epochRuntime {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.closing = true
-	return r.epoch.Load()
-}
-
-// Done is prime.Replica.Done.
-func (r *Replica) Done() <-chan struct{} { return r.ended }
-
-// Err is prime.Replica.Err.
-func (r *Replica) Err() error {
-	if err := r.failed.Load(); err != nil {
-		return *err
-	}
-	return r.epoch.Load().node.Err()
-}
-
-// backend is the node as the clients' port sees it.
-type backend struct {
-	node      *node.Node
-	admission *node.Admission
-}
-
-func (b backend) Submit(u wire.Update) error {
-	err := b.admission.Submit(u)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, node.ErrOversized):
-		return gateway.ErrOversized
-	case errors.Is(err, node.ErrFalseDecision):
-		return gateway.ErrUnsigned
-	case errors.Is(err, node.ErrClosed):
-		return gateway.ErrClosed
-	}
-	return gateway.ErrOverloaded
-}
-
-func (b backend) Replies() *reply.Store { return b.node.Replies() }
-
-func (b backend) Numbers(client wire.ClientID, then func(uint64)) { b.node.Numbers(client, then) }

@@ -28,7 +28,7 @@ func Forget(cfg config.Config, why string) error {
 }
 
 // uncertain reports whether a replica that was to sign in this epoch still suspects state loss, or has detected it.
-func (t *epochRuntime) uncertain() bool { return t.node.Uncertain() || isClosed(t.stateLost) }
+func (t *epochRuntime) uncertain() bool { return t.node.Uncertain() || t.lifecycle.stateLost.Load() }
 
 // noteLossInDoubt records a loss if an uncertain replica has only its identity key for the epoch that d begins.
 func (o *opening) noteLossInDoubt(t *epochRuntime, d *reconfig.Document) error {

@@ -6,13 +6,25 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/server/node"
 )
+
+// An epoch ends in these steps:
+//
+//  1. The cluster orders a reconfiguration certificate. The node executes up to the next checkpoint, which is the
+//     epoch's last (node.Node.Ending), and waits until a quorum has that (node.Node.Over).
+//  2. The membership machine decides that the peers no longer need this replica in the epoch, and runEpoch returns. It
+//     also returns if the peers prove that a later epoch has begun, or if operators force a reconfiguration.
+//  3. leaveEpoch stops the node.
+//  4. commitChange stores the change. This is the commit point: every later start is in the new epoch.
+//  5. enterEpoch opens the next node as Open does. That node loads the last checkpoint, or fetches it.
+//  6. retireEpoch closes and removes the old epoch's files in the background.
+//
+// Any error stops the replica, and its next start continues from the data directory.
 
 // ErrRemoved is prime.ErrRemoved.
 var ErrRemoved = node.ErrRemoved
@@ -26,175 +38,196 @@ func errEpochEnded(cfg config.Config) error {
 		ErrEpochEnded, cfg.Cluster.Epoch, filepath.Join(cfg.Dir, config.ClusterFile))
 }
 
-// run follows the replica from epoch to epoch, until it ends, and passes the end of the application or of the node on
-// to whoever waits for results.
-func (r *Replica) run() {
-	defer close(r.ended)
-	for {
+// run runs one epoch after another until the replica stops, and then releases its resources.
+func (r *Replica) run() error {
+	for r.ctx.Err() == nil {
 		t := r.epoch.Load()
-		if next := r.runEpoch(t); next != nil && r.goOn(t, next) {
-			continue
+		change, err := r.runEpoch(t)
+		switch {
+		case !r.lockEpoch(t):
+			r.stop()
+		case err != nil:
+			r.abortEpoch(t, err)
+		default:
+			r.changeEpoch(t, change)
+			<-r.epochLock
 		}
-		r.own.End(t.why())
-		<-t.node.Done()
-		_ = t.end()
-		r.former.Wait()
-		// Before the control socket closes: whoever finds nobody there reads how the replica ended.
-		if err := r.opening.last.End(r.Err()); err != nil {
-			r.opening.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
-		}
-		if r.control != nil { // the last: those who wait there have their results
-			_ = r.control.Close()
-		}
-		_ = r.opening.close()
-		return
 	}
+	return r.release(r.epoch.Load())
 }
 
-// runEpoch waits until an epoch ends, and returns the change with which the next epoch begins; nil if the replica ends.
-func (r *Replica) runEpoch(t *epochRuntime) *reconfig.Document {
-	ctx, cancel := context.WithCancel(context.Background())
-	follow, looking := make(chan *reconfig.Document, 1), sync.WaitGroup{}
-	defer t.lifecycle.announcing.Wait()
-	defer looking.Wait()
-	defer cancel()
-	t.lifecycle.Self, t.lifecycle.node = t.self, t.node
-	t.lifecycle.Obey = func(out *membership.Output) bool { return r.obey(ctx, t, out, follow) }
-	t.node.OnEnding(t.lifecycle.Wake)
-	looking.Go(r.comparePeers(ctx, t))
-	looking.Go(func() {
-		if t.lifecycle.Run(ctx); t.fatal != nil {
-			r.abort(t, t.fatal)
-		}
-	})
-	app, over := t.node.AppDone(), t.node.Over()
-	for {
-		select {
-		case <-over:
-			over = nil
-			t.lifecycle.Wake()
-		case d := <-follow:
-			return d
-		case d := <-r.called:
-			if d.Change.Epoch > t.cfg.Cluster.Epoch {
-				r.opening.Log.Warn("operators forced a reconfiguration; the surviving replicas begin the next epoch",
-					"epoch", d.Change.Epoch, "after", d.Change.Survivors.Ordinal)
-				return d
-			}
-		case <-app: // nobody here gets a result any more, but the replica orders on
-			app = nil
-			r.own.End(t.why())
-		case <-t.node.Done():
-			return nil
-		}
-	}
-}
-
-// abort ends the replica with an error, unless it is leaving the epoch or has an error already.
-func (r *Replica) abort(t *epochRuntime, err error) {
-	r.mu.Lock()
-	first := !r.closing && r.epoch.Load() == t && r.failed.CompareAndSwap(nil, &err)
-	r.closing = r.closing || first
-	r.mu.Unlock()
-	if !first {
-		return
-	}
-	if errors.Is(err, ErrReset) {
-		r.opening.Log.Warn("too many replicas have lost their state in this epoch: the cluster is reset and starts empty",
-			"epoch", t.cfg.Cluster.Epoch, "executed", t.node.Status().Executed)
-		if _, err := r.opening.dir.Adopt(t.cfg); err == nil { // the program may create a transport from these files
-			_ = r.opening.dir.SaveConfig() // otherwise the next start writes them
-		}
-	} else {
-		r.opening.Log.Error("this replica is stopping", "error", err)
-	}
-	_ = t.node.CloseNow()
-}
-
-// why is why there are no more results.
-func (t *epochRuntime) why() error {
-	if err := t.node.Err(); err != nil {
-		return err
-	}
+// lockEpoch takes epochLock. It returns false if the node stops first, as it does if Close has the lock.
+func (r *Replica) lockEpoch(t *epochRuntime) bool {
 	select {
-	case <-t.node.Stopped():
-		return node.ErrClosed
-	default:
-		return fmt.Errorf("%w: %s", node.ErrApplication, t.node.State())
+	case r.epochLock <- struct{}{}:
+	case <-t.node.Stopping():
+	}
+	return !isClosed(t.node.Stopping())
+}
+
+// runEpoch runs the membership machine until the epoch ends. It returns the change that begins the next epoch, or the
+// error with which the replica must stop, or neither if the node is stopping.
+func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	decided := make(chan *reconfig.Document, 1)
+	t.lifecycle.Self = t.describeSelf
+	t.lifecycle.Obey = func(out *membership.Output) bool {
+		err := r.applyDecision(ctx, t, out)
+		if err != nil {
+			t.abort(err)
+		} else if out.Follow != nil {
+			decided <- out.Follow
+		}
+		return err != nil || out.Follow != nil
+	}
+	t.workers.Go(r.comparePeers(ctx, t))
+	t.workers.Go(func() { t.lifecycle.Run(ctx) })
+	for appDone := t.node.AppDone(); ; {
+		select {
+		case change := <-decided:
+			return change, nil
+		case change := <-r.forced:
+			if change.Change.Epoch > t.cfg.Cluster.Epoch {
+				r.opening.Log.Warn("operators forced a reconfiguration; the surviving replicas begin the next epoch",
+					"epoch", change.Change.Epoch, "after", change.Change.Survivors.Ordinal)
+				return change, nil
+			}
+		case <-t.lifecycle.stored:
+			t.node.NotifyChange()
+		case <-appDone:
+			if appDone = nil; !isClosed(t.node.Stopping()) { // the replica still orders, but has no more results
+				r.own.End(fmt.Errorf("%w: %s", node.ErrApplication, t.node.State()))
+			}
+		case err := <-t.aborted:
+			return nil, err
+		case <-t.node.Stopping():
+			return nil, nil
+		}
 	}
 }
 
-// goOn goes on in the epoch that a change has begun; false if the replica ends.
-func (r *Replica) goOn(t *epochRuntime, d *reconfig.Document) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closing {
-		return false
+// abortEpoch stops the replica with an error of runEpoch.
+func (r *Replica) abortEpoch(t *epochRuntime, err error) {
+	o := r.opening
+	if r.fail(err); !errors.Is(err, ErrReset) {
+		o.Log.Error("this replica is stopping", "error", err)
+		return
 	}
-	r.own.Pause()
-	t.move()
-	heir, err := t.node.Leave()
+	o.Log.Warn("too many replicas have lost their state in this epoch: the cluster is reset and starts empty",
+		"epoch", t.cfg.Cluster.Epoch, "executed", t.node.Status().Executed)
+	if _, err := o.dir.Adopt(t.cfg); err == nil { // the program may create a transport from these files
+		_ = o.dir.SaveConfig() // otherwise the next start writes them
+	}
+}
+
+// changeEpoch moves the replica from t to the epoch that change begins, or stops it.
+func (r *Replica) changeEpoch(t *epochRuntime, change *reconfig.Document) {
+	var cfg config.Config
+	err := r.leaveEpoch(t)
+	if r.ctx.Err() != nil {
+		return
+	}
 	if err == nil {
-		err = r.enter(t, d, heir)
+		cfg, err = r.commitChange(t, change)
 	}
-	r.former.Go(func() { _ = t.end() }) // those whom it has answered until now ask again
 	if err == nil {
-		return true
+		err = r.enterEpoch(cfg, t, change)
 	}
-	_ = heir.Close()
-	r.failed.Store(&err)
-	switch {
+	switch log := r.opening.Log; {
+	case err == nil:
+		return
 	case errors.Is(err, ErrRemoved):
-		r.opening.Log.Warn("operators removed this replica from the cluster; it is stopping")
+		log.Warn("operators removed this replica from the cluster; it is stopping")
 	case errors.Is(err, ErrGivenUp), errors.Is(err, ErrEpochEnded):
-		r.opening.Log.Warn("this replica must be restarted", "why", err)
+		log.Warn("this replica must be restarted", "why", err)
 	default:
-		r.opening.Log.Error("this replica cannot enter the next epoch; restart it", "error", err)
+		log.Error("this replica cannot enter the next epoch; restart it", "error", err)
 	}
-	return false
+	r.fail(err)
 }
 
-// enter begins the next epoch.
-func (r *Replica) enter(t *epochRuntime, d *reconfig.Document, heir *node.Heir) error {
-	if err := r.opening.noteLossInDoubt(t, d); err != nil {
-		return err
+// leaveEpoch stops the node, and waits until it uses neither the disk nor the application: two nodes never run at the
+// same time. Peers and operators are still answered, because they may need this replica's report to follow it.
+func (r *Replica) leaveEpoch(t *epochRuntime) error {
+	t.workers.Wait()
+	r.own.Pause()
+	t.endReading()
+	if t.gateway != nil {
+		_ = t.gateway.Move() // a broken listener fails the next epoch's lease
 	}
-	if err := t.accept(r.changes, d); err != nil {
-		return err
+	t.node.Leave()
+	select {
+	case <-t.node.AppDone():
+	case <-r.ctx.Done(): // release interrupts the application
+		return nil
 	}
-	cfg, err := r.opening.dir.Adopt(t.cfg)
-	if err = cmp.Or(err, t.rolledBack(d)); err != nil {
-		return err
+	return cmp.Or(t.node.Wait(), t.node.Err())
+}
+
+// commitChange stores the change, and returns the replica's configuration in the new epoch.
+func (r *Replica) commitChange(t *epochRuntime, change *reconfig.Document) (cfg config.Config, err error) {
+	if err := r.opening.noteLossInDoubt(t, change); err != nil {
+		return cfg, err
 	}
-	if r.opening.Transport != nil {
-		return errors.Join(errEpochEnded(cfg), r.opening.dir.SaveConfig())
+	if err := t.accept(r.changes, change); err != nil {
+		return cfg, err
 	}
-	kept := make(chan error, 1) // a start that does not find them makes them again
-	go func() { kept <- r.opening.dir.SaveConfig() }()
-	r.opening.follow(cfg)
-	try := attempt{previous: t.plan.Handoff(t.uncertain(), t.node.SawEnd())}
-	plan, err := r.opening.planStart(cfg, try)
+	cfg, err = r.opening.dir.Adopt(t.cfg)
+	return cfg, cmp.Or(err, t.rolledBack(change))
+}
+
+// enterEpoch opens and starts the epoch of cfg, and resubmits the program's updates that have no result.
+func (r *Replica) enterEpoch(cfg config.Config, previous *epochRuntime, change *reconfig.Document) error {
+	o := r.opening
+	if o.Transport != nil {
+		return errors.Join(errEpochEnded(cfg), o.dir.SaveConfig())
+	}
+	// A start derives the configuration files from the stored change, so ordering need not wait for them.
+	saved := make(chan error, 1)
+	go func() { saved <- o.dir.SaveConfig() }()
+	o.follow(cfg)
+	try := attempt{previous: previous.plan.Handoff(previous.uncertain(), previous.node.SawEnd())}
+	plan, err := o.planStart(cfg, try)
 	if err != nil {
-		return errors.Join(err, <-kept)
+		return errors.Join(err, <-saved)
 	}
-	next, err := r.opening.begin(cfg, r.app, plan, r.changes, nil, heir)
+	r.records.Enter(cfg.Node.ID, cfg.Cluster.Epoch)
+	t, err := r.openEpoch(cfg, plan, previous)
 	if err != nil {
-		return errors.Join(err, <-kept)
+		return errors.Join(err, <-saved)
 	}
-	r.opening.finishStart(cfg, plan, try)
-	scheme, err := next.scheme()
-	if err == nil {
-		err = next.serve(r)
+	o.finishStart(cfg, plan, try)
+	r.renewals.note(t.lifecycle, change)
+	if err = r.startEpoch(t); err == nil {
+		r.own.Move(t.node, t.scheme, cfg)
 	}
-	if err != nil {
-		return errors.Join(err, <-kept, next.end(), next.node.CloseNow())
+	err = errors.Join(err, <-saved) // the status shows an epoch only once its files exist
+	r.epoch.Store(t)                // also after an error, so that release closes t
+	r.retireEpoch(previous, t)
+	return err
+}
+
+// retireEpoch frees an ended epoch. Once these goroutines have returned, nothing refers to it.
+func (r *Replica) retireEpoch(ended, current *epochRuntime) {
+	r.retiring.Go(func() {
+		_ = ended.closeEndpoints()           // its callers reconnect
+		r.records.AwaitInstalled(r.appEnded) // the application may still be reading a checkpoint
+		ended.node.Checkpoints().Close()
+	})
+	current.workers.Go(func() {
+		r.closeLog(ended)
+		r.removeOldLogs(current)
+	})
+}
+
+// removeOldLogs removes the write-ahead logs of the epochs before t, if t has its own. After an error, the next epoch
+// or start tries again.
+func (r *Replica) removeOldLogs(t *epochRuntime) {
+	if !t.node.HasLog() {
+		return
 	}
-	r.renewals.note(next.lifecycle, d)
-	r.attend(next)
-	r.own.Move(next.node, scheme, cfg)
-	if err := <-kept; err != nil {
-		return errors.Join(err, next.end(), next.node.CloseNow())
+	if err := r.opening.dir.RemoveLogsBefore(t.cfg.Cluster.Epoch); err != nil {
+		r.opening.Log.Warn("cannot remove the write-ahead log of an earlier epoch; it is no longer needed", "error", err)
 	}
-	r.epoch.Store(next)
-	return nil
 }

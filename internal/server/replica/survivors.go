@@ -84,7 +84,7 @@ func (m member) Survive(d *reconfig.Document) (follow func(), err error) {
 	}
 	return func() {
 		select {
-		case m.replica.called <- d:
+		case m.replica.forced <- d:
 		default: // it is on its way already
 		}
 	}, nil

@@ -1,4 +1,4 @@
-package node
+package egress
 
 import (
 	"slices"
@@ -13,7 +13,6 @@ import (
 
 // wiretap is a transport that keeps what it is given.
 type wiretap struct {
-	deaf
 	mu     sync.Mutex
 	frames map[int][]transport.Frame
 }
@@ -26,35 +25,30 @@ func (w *wiretap) Send(to int, f transport.Frame) {
 
 // TestEgress: messages leave in batches of bounded number and size, urgent ones in the next batch and others in order;
 // signed copies come back; frames are charged to this replica.
-//
-//make:test-race
 func TestEgress(t *testing.T) {
 	t.Parallel()
 	net := &wiretap{frames: map[int][]transport.Frame{}}
 	var batches [][]*wire.Envelope
 	first, release := make(chan struct{}), make(chan struct{})
-	e := &egress{
-		self: 2, header: wire.Header{Sender: 2, Epoch: 1, Incarnation: 1}, net: net, eased: func() {}, complete: func(m wire.Message) wire.Message { return m },
-		back: newMailbox[ownCopy](), urgent: newMailbox[effect.Send](), rest: newMailbox[effect.Send](), repair: newMailbox[effect.Send](),
-		sign: func(batch []*wire.Envelope) {
-			batches = append(batches, append([]*wire.Envelope(nil), batch...))
-			if len(batches) == 1 {
-				close(first)
-				<-release
-			}
-			for _, env := range batch {
-				env.Finish(wire.Proof{Count: 1})
-			}
-		},
-	}
+	sent := make(chan struct{}, 200)
+	signer := signFunc(func(batch []*wire.Envelope) {
+		batches = append(batches, append([]*wire.Envelope(nil), batch...))
+		if len(batches) == 1 {
+			close(first)
+			<-release
+		}
+		for _, env := range batch {
+			env.Finish(wire.Proof{Count: 1})
+		}
+	})
+	e := New(wire.Header{Sender: 2, Epoch: 1, Incarnation: 1}, signer, net, func() { sent <- struct{}{} })
 	all := group.MustNew(1, 0).All()
 	vote := func(ordinal int, class wire.Class) effect.Send {
 		return effect.Send{To: all, Class: class, Msg: &wire.Prepare{Vote: wire.Vote{View: 1, Ordinal: uint64(ordinal)}}}
 	}
-	o := &outlet{net: net, egress: e}
-	put := func(sends ...effect.Send) { o.send(sends) }
+	put := func(sends ...effect.Send) { e.Send(sends) }
 	stop, done := make(chan struct{}), make(chan struct{})
-	go func() { defer close(done); e.run(stop) }()
+	go func() { defer close(done); e.Run(stop) }()
 	put(vote(0, wire.Bounded))
 	<-first // while the first is being signed, more gather
 	var rest []effect.Send
@@ -62,19 +56,16 @@ func TestEgress(t *testing.T) {
 		rest = append(rest, vote(i, wire.Bounded))
 	}
 	big := effect.Send{To: all.Without(2), Class: wire.Bounded, Msg: &wire.PreorderRequest{Seq: 1,
-		Updates: []wire.Update{{Payload: make([]byte, batchContent)}}}}
+		Updates: []wire.Update{{Payload: make([]byte, batchBytes)}}}}
 	put(append(rest, big, big)...)
 	put(vote(1000, wire.Timely))
-	if e.load() != 104 {
-		t.Errorf("%d messages wait, want 104", e.load())
+	if e.Load() != 104 {
+		t.Errorf("%d messages wait, want 104", e.Load())
 	}
 	close(release)
-	await(t, func() string {
-		if e.load() > 0 {
-			return "the egress is not done"
-		}
-		return ""
-	})
+	for e.Load() > 0 {
+		<-sent
+	}
 	close(stop)
 	<-done
 
@@ -85,7 +76,7 @@ func TestEgress(t *testing.T) {
 	if m := batches[1][0].Msg.(*wire.Prepare); m.Ordinal != 1000 {
 		t.Errorf("the second batch begins with %d, want the urgent message", m.Ordinal)
 	}
-	own, _ := e.back.take(nil)
+	own, _ := e.Copies().Take(nil)
 	if len(own) != 102 {
 		t.Errorf("%d own copies, want 102", len(own))
 	}
@@ -106,41 +97,7 @@ func lengths(batches [][]*wire.Envelope) (all []int) {
 	return all
 }
 
-// TestMailbox: offers are refused beyond the limit and after the end; memory is used again.
-//
-//make:test-race
-func TestMailbox(t *testing.T) {
-	t.Parallel()
-	m := newMailbox[int]()
-	for i := range 10 {
-		if added, open := m.offer(i, 10, 100); !added || !open {
-			t.Fatalf("offer %d: %v, %v", i, added, open)
-		}
-	}
-	if added, open := m.offer(10, 10, 100); added || !open {
-		t.Errorf("offer to a full mailbox: %v, %v", added, open)
-	}
-	items, weight := m.take(nil)
-	if len(items) != 10 || weight != 100 || items[9] != 9 {
-		t.Errorf("took %v, %d", items, weight)
-	}
-	if _, w := m.load(); w != 0 {
-		t.Errorf("weight %d when empty", w)
-	}
-	m.put(3, 1, 2, 3)
-	m.close()
-	if added, open := m.offer(4, 1, 100); added || open {
-		t.Errorf("offer to a closed mailbox: %v, %v", added, open)
-	}
-	if again, _ := m.take(items); len(again) != 3 {
-		t.Errorf("took %v from a closed mailbox, want what was there", again)
-	}
-	if items[0] != 0 {
-		t.Error("memory that was given back still holds items")
-	}
-	select {
-	case <-m.ready:
-	default:
-		t.Error("no token after put")
-	}
-}
+type signFunc func([]*wire.Envelope)
+
+func (signFunc) Complete(m wire.Message) wire.Message { return m }
+func (f signFunc) Sign(batch []*wire.Envelope)        { f(batch) }

@@ -13,15 +13,13 @@ import (
 func TestTellOnce(t *testing.T) {
 	t.Parallel()
 	log := new(logBuffer)
-	o := &outlet{egress: &egress{}, log: slog.New(slog.NewTextHandler(log, nil))}
-	lie := func(id group.ID) wire.Evidence {
+	w := &faultWatch{log: slog.New(slog.NewTextHandler(log, nil))}
+	against := func(id group.ID) wire.Evidence {
 		env := &wire.Envelope{Header: wire.Header{Sender: id}}
 		return wire.Evidence{First: env, Second: env}
 	}
 	for range 100 {
-		for _, e := range []wire.Evidence{lie(2), lie(3)} {
-			o.convict(&e)
-		}
+		w.recordEvidence([]wire.Evidence{against(2), against(3)})
 	}
 	text := log.String()
 	for _, line := range []string{"replica=r2 ", "replica=r3 "} {

@@ -1,0 +1,168 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/mailbox"
+)
+
+// Causes with which updates in flight are aborted.
+var (
+	errRemoved = fmt.Errorf("%w: %w; submit to another replica", ErrClosed, ErrRemoved)
+	errSkipped = errors.New("the application skipped records by installing a newer state")
+)
+
+// intake holds the accepted updates of this replica's clients until the loop takes them, and the state by which Submit
+// accepts more. It is safe for concurrent use.
+type intake struct {
+	log          *slog.Logger
+	abortUpdates func(cause error) // see Hooks
+	queue        *mailbox.Mailbox[wire.Update]
+	limit        int // of the bytes in queue plus coreBytes
+	numbers      numberQueries
+
+	submitted, overloaded atomic.Uint64
+	removed               atomic.Bool
+	excluded              atomic.Pointer[string] // see Status.Excluded
+
+	// The loop writes these.
+	coreUpdates, coreBytes atomic.Int64  // wait inside the core to be introduced
+	window                 atomic.Int64  // see core.Replica.Window; 0 without flow control
+	firstOrdinal           atomic.Uint64 // was executed when phase running began; the largest ordinal until then
+}
+
+func newIntake(log *slog.Logger, limit int) *intake {
+	in := &intake{log: log, queue: mailbox.New[wire.Update](), limit: limit}
+	in.firstOrdinal.Store(math.MaxUint64)
+	in.excluded.Store(new(string))
+	return in
+}
+
+func (in *intake) observeCore(c rules.Core) {
+	updates, bytes := c.Pending()
+	in.coreUpdates.Store(int64(updates))
+	in.coreBytes.Store(int64(bytes))
+	if c, ok := c.(*core.Replica); ok {
+		in.window.Store(int64(c.Window()))
+	}
+}
+
+// exclusion returns why the peers order none of this replica's updates; empty if it knows no such reason.
+func (in *intake) exclusion() string { return *in.excluded.Load() }
+
+func (in *intake) exclude(why string) {
+	in.excluded.Store(&why)
+	in.log.Error("this replica is excluded and cannot serve its clients: " + why)
+	in.abortUpdates(fmt.Errorf("%w: %s", ErrExcluded, why))
+}
+
+// abortSkipped aborts the updates in flight if they may be among the records that the application skips. None of this
+// epoch precedes firstOrdinal, and the core refuses one that an earlier epoch has executed as a duplicate.
+func (in *intake) abortSkipped(upTo uint64) {
+	if upTo > in.firstOrdinal.Load() {
+		in.abortUpdates(errSkipped)
+	}
+}
+
+func (in *intake) abortFailed(cause error) {
+	in.abortUpdates(fmt.Errorf("%w: %w", ErrApplication, cause))
+}
+
+// numberQueries batches the calls of Node.Numbers. An answer takes the loop milliseconds if the cluster has tens of
+// thousands of sessions, so it answers on each tick, and once more between two ticks.
+type numberQueries struct {
+	mu      sync.Mutex
+	waiting map[wire.ClientID][]func(number uint64)
+	prompt  bool // the next query is answered at once
+}
+
+// Numbers calls then with the sequence number above which the cluster accepts a client's updates. The call comes from
+// the loop, within about a second, unless the node stops first. It must not block.
+func (n *Node) Numbers(client wire.ClientID, then func(number uint64)) {
+	q, window := &n.intake.numbers, n.cfg.Cluster.Limits.SessionWindow
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.waiting == nil {
+		q.waiting = map[wire.ClientID][]func(uint64){}
+	}
+	if q.waiting[client] = append(q.waiting[client], then); q.prompt {
+		q.prompt = false
+		n.inputs.post(func(h *host.Host, _ clock.Instant) { q.answer(h, window, false) })
+	}
+}
+
+func (q *numberQueries) answer(h *host.Host, window int, tick bool) {
+	q.mu.Lock()
+	waiting := q.waiting
+	q.waiting, q.prompt = nil, q.prompt || tick
+	q.mu.Unlock()
+	if len(waiting) == 0 {
+		return
+	}
+	clients := slices.Collect(maps.Keys(waiting))
+	used, ordered := h.Core().Numbers(clients)
+	for i, client := range clients {
+		// Updates in flight may have any number in the window above the used ones.
+		number := max(used[i]+uint64(window), uint64(max(0, ordered)/1000))
+		for _, then := range waiting[client] {
+			then(number)
+		}
+	}
+}
+
+// leastAdmitted is how many updates from the client port may wait to be introduced, however small the flow-control
+// window is. Four replicas together then accept everything that one client can have outstanding by default.
+const leastAdmitted = 256
+
+// Admission limits how many signed updates from the client port wait to be introduced: about one flow-control window
+// (docs/adr/0056-overload.md). A client whose update waited longer would submit it to a second replica, and the cluster
+// would order both copies. The replica's own program does not do that, so its updates are not counted.
+//
+// An Admission is used by one goroutine.
+type Admission struct {
+	intake  *intake
+	limited bool    // false if clients do not sign, or the core has no flow control
+	places  []int64 // of each admitted update that may still wait, among all that the node has accepted
+}
+
+// Admission returns a new Admission for the node's client port.
+func (n *Node) Admission() *Admission {
+	c := &n.cfg.Cluster
+	return &Admission{intake: n.intake, limited: c.Auth == config.AuthClient && feature.FlowControl.In(c.Rules)}
+}
+
+// Count counts an update that Node.Submit has just accepted.
+func (a *Admission) Count() {
+	if a.limited {
+		a.places = append(a.places, int64(a.intake.submitted.Load()))
+	}
+}
+
+// Capacity returns how many more updates may be submitted now; 0 or less if the replica is overloaded.
+func (a *Admission) Capacity() int {
+	if !a.limited {
+		return math.MaxInt
+	}
+	// Updates leave in the order in which they were accepted, whether they are introduced or refused.
+	gone := int64(a.intake.submitted.Load())
+	queued, _ := a.intake.queue.Load()
+	gone -= int64(queued) + a.intake.coreUpdates.Load()
+	for len(a.places) > 0 && a.places[0] <= gone {
+		a.places = a.places[1:]
+	}
+	return max(int(a.intake.window.Load()), leastAdmitted) - len(a.places)
+}

@@ -1,0 +1,256 @@
+package node
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/jobs"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/server/checkpoints"
+	"github.com/primebft/prime/internal/server/egress"
+	"github.com/primebft/prime/internal/server/jobqueue"
+	"github.com/primebft/prime/internal/server/mailbox"
+	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/transport"
+)
+
+// Open opens the files of the epoch, creates the parts and starts the transport. Nothing is signed before Start. The
+// node stops when ctx ends.
+func Open(ctx context.Context, cfg config.Config, a app.Application, o Options) (*Node, error) {
+	if o.Transport == nil {
+		return nil, errors.New("the transport is nil")
+	}
+	n := &Node{
+		self: group.ID(cfg.Node.ID), cfg: cfg, mode: cfg.Node.Storage.Mode, plan: o.Plan, log: o.Log, dir: o.Dir,
+		changes: o.Changes, records: o.Records, replies: o.Replies, updates: o.Updates, troubles: o.Troubles,
+		state: newRunState(ctx, o.Log), inputs: newInputQueue(), net: o.Transport,
+		executed: mailbox.New[effect.Delivery](), done: make(chan struct{}),
+	}
+	n.SetActivity(membership.Running, "")
+	err := n.openParts(a, &o)
+	if err == nil {
+		err = n.connect()
+	}
+	if err == nil {
+		return n, nil
+	}
+	n.Stop()
+	if n.checkpoints != nil {
+		defer n.checkpoints.Close()
+	}
+	return nil, errors.Join(err, n.disconnect(), n.CloseLog())
+}
+
+// openParts creates the parts, each after those that it uses.
+func (n *Node) openParts(a app.Application, o *Options) (err error) {
+	if err := n.cfg.Validate(); err != nil {
+		return err
+	}
+	if a == nil {
+		return errors.New("the application is nil: pass an app.Application, for example an app.Func")
+	}
+	if n.plan.Role == membership.Silent {
+		n.cfg = silentConfig(n.cfg)
+	}
+	if n.shared, err = host.NewShared(n.cfg.Cluster); err != nil {
+		return err
+	}
+	realTime := clock.NewReal()
+	local := localOf(n.cfg, realTime.Wall(), o.Check)
+	if o.timing != nil {
+		o.timing(&local.Timing)
+	}
+	keys, err := openKeys(n.cfg, n.shared, o.Threshold)
+	if err != nil {
+		return err
+	}
+	n.keyring, n.verifier = keys.ring, n.shared.Verifier(keys.ring, keys.scheme, n.cfg.Node.Crypto.Cache)
+	signer, err := keys.signer(n.cfg)
+	if err != nil {
+		return err
+	}
+	worker, err := jobs.New(n.self, n.shared.Group(), n.shared.Wire(), n.verifier.Verify)
+	if err != nil {
+		return err
+	}
+	n.jobs, n.intake = jobqueue.New(worker.Do), newIntake(n.log, local.PendingBytes)
+	n.egress = egress.New(n.keyring.Header(n.self), cachingSigner{signer, n.verifier}, n.net, n.inputs.notifyProgress)
+	n.monitor = monitor.New(monitor.Options{Config: n.cfg, Shared: n.shared, Log: n.log, Warnings: n.troubles,
+		Updates: n.updates, Disk: o.Files, Observe: o.Observe})
+
+	start := &startup{plan: n.plan, firstEpoch: reconfig.FirstEpoch(n.cfg, n.changes), timing: local.Timing}
+	if err := n.openCheckpoints(a, o, start.firstEpoch, &local); err != nil {
+		return err
+	}
+	if n.durable() {
+		local.Log = n.checkpoints.LogOptions()
+		if start.past, err = n.openLog(o, local, host.Past{Complete: signer.Complete, Do: worker.Do}); err != nil {
+			return fmt.Errorf("%w: %w", ErrStorage, err)
+		}
+	}
+	h, err := n.shared.NewHost(local)
+	if err != nil {
+		return err
+	}
+	if start.wrap, err = bindWrap(o.Wrap, n.cfg, n.shared, local, keys, n.verifier); err != nil {
+		return err
+	}
+	if err := n.openDelivery(o.Adapter, start); err != nil {
+		return err
+	}
+	n.pool = sign.NewPool(n.verifier, n.shared.Wire(), n.shared.Group().N(), n.cfg.Node.Crypto.Workers,
+		n.cfg.Node.Queues.IngressBytes)
+	n.createLoop(h, realTime, start, local.Ending)
+	return nil
+}
+
+// silentConfig returns the configuration of a replica that must not sign. It keeps no log, and may lack a session key.
+func silentConfig(cfg config.Config) config.Config {
+	cfg.Node.Storage.Mode = config.StorageEphemeral
+	cfg.Cluster.Replicas = slices.Clone(cfg.Cluster.Replicas)
+	for i := range cfg.Cluster.Replicas {
+		if r := &cfg.Cluster.Replicas[i]; r.ID == cfg.Node.ID && !cfg.Speaks() {
+			r.PublicKey, r.Identity = cfg.Key.Public().(ed25519.PublicKey), nil
+		}
+	}
+	return cfg
+}
+
+// openCheckpoints sets in local where the epoch begins and ends, and opens the checkpoints and the history.
+func (n *Node) openCheckpoints(a app.Application, o *Options, firstEpoch uint32, local *host.Local) (err error) {
+	c, ended := &n.cfg.Cluster, o.Ended
+	n.usage = &usageGuard{log: n.log, self: n.self, first: firstEpoch, version: c.ApplicationVersion, rules: c.Rules}
+	if n.durable() {
+		n.usage.dir = n.dir
+		if n.trust, err = n.dir.OpenTrust(); err == nil && !n.Silent() { // a damaged log may not reach the recorded end
+			ended, err = n.dir.Ending()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if n.endingAtOpen = ended.Epoch == c.Epoch; n.endingAtOpen {
+		local.Ending = ended.Ending
+	}
+	if local.Began = ended.Before(c.Epoch); n.changes != nil {
+		local.Changes = n.changes
+	}
+	if forced := reconfig.Origin(n.changes, c.Epoch); forced != nil {
+		local.Began = forced.Change.Survivors.Ordinal
+	}
+	n.checkpoints, err = checkpoints.Open(checkpoints.Options{
+		Config: n.cfg, Shared: n.shared, Changes: n.changes, First: firstEpoch, Began: local.Began, Memory: o.Memory,
+		Trust: n.trust, Records: n.records, Transport: n.net, Troubles: n.troubles, Log: n.log,
+		Post: n.inputs.post, Fail: n.state.failStorage, Newest: o.Newest,
+	})
+	if err == nil {
+		if err := n.usage.check(a, n.checkpoints.Store()); err != nil {
+			return err
+		}
+		err = n.checkpoints.OpenHistory(a)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrStorage, err)
+	}
+	return nil
+}
+
+// openDelivery connects the application to this epoch.
+func (n *Node) openDelivery(adapter *delivery.Adapter, start *startup) error {
+	c, from := &n.cfg.Cluster, uint64(0)
+	if start.past != nil {
+		from = start.past.Start.Ordinal
+	}
+	loss, err := n.dir.Loss()
+	if err != nil {
+		return err
+	}
+	self, keyring, executed, state, links := n.self, n.keyring, n.executed, n.state, n.net
+	n.deliver = delivery.New(adapter, delivery.Options{
+		Group: n.shared.Group(), Cluster: c.ID, Self: self, Epoch: start.firstEpoch, Running: c.Epoch,
+		Version: c.ApplicationVersion, Rules: c.Rules,
+		Records: n.records, Replies: n.replies, Checkpoints: n.checkpoints, History: n.checkpoints.History(), Log: n.log,
+		Later: from > 0 || c.Epoch > start.firstEpoch && n.plan.Role != membership.Silent,
+		Wrong: n.trust.Wrong(from), LostState: n.plan.Blank || !n.durable(),
+		LostLog: loss != nil && loss.OnlyLog && !n.plan.Blank,
+		Admits:  n.usage.admits, Uses: n.usage.uses, Progress: n.inputs.notifyProgress, Request: n.inputs.requestTransfer,
+		Missed: n.intake.abortSkipped, Failed: n.intake.abortFailed, Broke: state.failStorage, Crash: state.failApplication,
+		Ready: executed.Ready(),
+		Take: func(spare []effect.Delivery) []effect.Delivery {
+			all, _ := executed.Take(spare)
+			return all
+		},
+		Asks:      func(client [32]byte) bool { return keyring.Admits((*wire.ClientID)(&client), self) },
+		Connected: func() int { return connected(links.Peers()) },
+		Replaying: func() bool { return state.phase() != running },
+	})
+	return n.deliver.Err()
+}
+
+// createLoop creates the loop, and enters the first phase that the start needs.
+func (n *Node) createLoop(h *host.Host, realTime *clock.Real, start *startup, ending host.Ending) {
+	cfg := n.cfg
+	n.loop = &loop{
+		host: h, clock: realTime, cfg: &cfg, shared: n.shared, log: n.log, dir: n.dir, start: start, state: n.state,
+		pool: n.pool, verifier: n.verifier, intake: n.intake, inputs: n.inputs, egress: n.egress, jobs: n.jobs,
+		writer: n.writer, checkpoints: n.checkpoints, monitor: n.monitor, requests: make(chan func(*loop)),
+		app: appFeed{executed: n.executed, records: n.records, replies: n.replies, deliver: n.deliver, trust: n.trust,
+			limit: cfg.Node.Queues.DeliverBytes},
+		faults: faultWatch{self: n.self, log: n.log, net: n.net, egress: n.egress, intake: n.intake},
+	}
+	n.state.transition(start.chooseFirstPhase())
+	n.loop.published.ending.Store(&ending)
+	n.loop.published.report.Store(n.loop.makeReport())
+}
+
+// connect starts the transport, and then makes the writes that a failed Open must not leave behind.
+func (n *Node) connect() error {
+	transfers, pool, state := n.checkpoints, n.pool, n.state
+	err := n.net.Start(func(from int, class transport.Class, frame []byte) {
+		if class == transport.Bulk { // state transfer, whose frames are not signed
+			transfers.Deliver(group.ID(from), frame)
+		} else if !state.restoring() {
+			pool.Offer(group.ID(from), class, frame)
+		}
+	})
+	if err == nil && n.plan.MarkEarly {
+		err = n.dir.Mark(n.cfg, n.keyring.Header(n.self).Incarnation)
+	}
+	if err != nil {
+		return err
+	}
+	stats, _ := n.checkpoints.Stats()
+	return n.trust.Begin(stats.Last)
+}
+
+// cachingSigner tells the verifier what it signs, so that the replica's messages need no verification when peers embed
+// or forward them.
+type cachingSigner struct {
+	*sign.Signer
+	verifier *sign.Verifier
+}
+
+// Sign implements egress.Signer.
+func (s cachingSigner) Sign(batch []*wire.Envelope) {
+	s.Signer.Sign(batch)
+	cached := false // the signature that the batch shares
+	for _, env := range batch {
+		if alone := env.Kind.Alone(); alone || !cached {
+			s.verifier.Remember(env)
+			cached = cached || !alone
+		}
+	}
+}

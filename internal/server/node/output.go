@@ -1,0 +1,176 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/server/mailbox"
+)
+
+// flush carries out the host's output. After an error, a part of the output is lost, and the host must not be used for
+// another write or message.
+func (l *loop) flush() error {
+	out := l.host.Flush(l.now)
+	if out.Failed != nil {
+		return out.Failed
+	}
+	// The read index must cover a vote before that leaves, or a barrier could miss an acknowledged update.
+	if index, ok := l.host.Mark(); ok && l.state.phase() == running {
+		l.published.readIndex.Store(index + 1)
+	} else {
+		l.published.readIndex.Store(0)
+	}
+	if err := l.advanceEnding(out); err != nil {
+		return err
+	}
+	if out.Write != nil {
+		l.writing = true
+		l.writer.Start(out.Write)
+	}
+	if image, inputs := out.Encode, l.inputs; image != nil {
+		go func() {
+			parts := image.Parts(host.PartBytes)
+			inputs.post(func(h *host.Host, _ clock.Instant) { h.Encoded(image, parts) })
+		}()
+	}
+	// The pool gets the new windows first, or it could drop the answers to requests for retransmission.
+	l.pool.SetNeeds(rules.Needs(l.host.Core()))
+	l.egress.Send(out.Sends)
+	l.jobs.Put(out.Jobs)
+	l.deliver(out.Deliver)
+	if len(out.Refused)+len(l.app.duplicates) > 0 {
+		l.app.refuse(out.Refused, l.executedOrdinal())
+	}
+	l.checkpoints.Handle(l.host, out)
+	if out.Diverged != nil {
+		l.offload(func() { l.app.failDiverged(l.state, out.Diverged) })
+	}
+	l.monitor.Output(l.now, out)
+	l.faults.recordEvidence(out.Evidence)
+	for i := range out.Certified {
+		l.verifier.Certified(out.Certified[i].ID, out.Certified[i].Digest)
+	}
+	l.intake.observeCore(l.host.Core())
+	return nil
+}
+
+// advanceEnding handles the output that concerns the end of the epoch. A new Ending must be durable before the rest of
+// the output takes effect, because a replay of the log depends on it.
+func (l *loop) advanceEnding(out *host.Output) error {
+	if out.Ending != nil {
+		e, err := *out.Ending, error(nil)
+		if l.writer != nil {
+			l.offload(func() { err = l.dir.SetEnding(host.Ended{Epoch: l.cfg.Cluster.Epoch, Ending: e}) })
+		}
+		if err != nil {
+			return fmt.Errorf("cannot record the end of the epoch: %w", err)
+		}
+		l.published.ending.Store(&e)
+		l.hooks.EndingChanged()
+		if e.Cut == 0 && !e.Agreed {
+			l.log.Info("reconfiguration ordered; the next epoch begins after the next checkpoint", "decided", e.Decided)
+		} else if !e.Agreed {
+			l.log.Info("reached the last ordinal of this epoch; the next epoch begins when a quorum has the checkpoint",
+				"last", e.Cut)
+		}
+	}
+	if out.Fill {
+		l.hooks.SubmitFiller()
+	}
+	if out.Over {
+		l.log.Info("a quorum has the last checkpoint of this epoch", "epoch", l.cfg.Cluster.Epoch)
+		l.published.over.Store(true)
+		l.hooks.EndingChanged()
+	}
+	return nil
+}
+
+// deliver passes executed ordinals on. The checkpoint service must see them before the application does.
+func (l *loop) deliver(executed []effect.Delivery) {
+	if len(executed) == 0 {
+		return
+	}
+	weight := 0
+	for i := range executed {
+		weight += delivery.Weigh(&executed[i])
+	}
+	l.checkpoints.Executed(l.host, executed)
+	l.monitor.Executed(executed)
+	l.app.executed.Put(weight, executed...)
+}
+
+// maxDuplicates is how many refusals can wait for the application. Further ones are reported at once.
+const maxDuplicates = 1 << 16
+
+// appFeed is the loop's side of the path to the application and to the clients' results.
+type appFeed struct {
+	executed   *mailbox.Mailbox[effect.Delivery]
+	limit      int // bytes in executed above which the loop is congested
+	records    *delivery.Records
+	replies    *reply.Store
+	deliver    *delivery.Deliverer
+	trust      *delivery.Trust // nil if the replica is ephemeral
+	duplicates []duplicate     // by ascending ordinal
+}
+
+// duplicate is the refusal of an update whose first copy was executed at or before ordinal.
+type duplicate struct {
+	refusal effect.Refusal
+	ordinal uint64
+}
+
+func (a *appFeed) congested() bool {
+	_, bytes := a.executed.Load()
+	return bytes > a.limit
+}
+
+// refuse reports the core's refusals to the clients. A client takes Duplicate to mean that the result is lost, so that
+// refusal waits until the application has applied the first copy, or never will.
+func (a *appFeed) refuse(refused []effect.Refusal, executed uint64) {
+	var due []effect.Refusal
+	for _, r := range refused {
+		if r.Why == effect.Duplicate && len(a.duplicates) < maxDuplicates {
+			a.duplicates = append(a.duplicates, duplicate{r, executed})
+		} else {
+			due = append(due, r)
+		}
+	}
+	for s := a.deliver.Standing(); len(a.duplicates) > 0 && (a.duplicates[0].ordinal <= s.Ordinal || !s.Answers()); {
+		due, a.duplicates = append(due, a.duplicates[0].refusal), a.duplicates[1:]
+	}
+	if len(due) > 0 {
+		a.replies.Refuse(due)
+	}
+}
+
+// failDiverged stops the node because f+1 peers contradict its checkpoint. It waits for the disk.
+func (a *appFeed) failDiverged(state *runState, d *effect.Divergence) {
+	remedy := "replace the replica"
+	if a.trust != nil && a.deliver.Standing().Way == app.EnginesWay {
+		switch current, again, err := a.trust.Contradicted(d, a.deliver.Name()); {
+		case !current:
+			state.log.Info("other replicas contradict a state that has since been replaced", "ordinal", d.Ordinal)
+			return
+		case err != nil:
+			state.log.Error("cannot record that this replica's state has diverged; a restart may restore the diverged state",
+				"error", err)
+		case again:
+			remedy = "it diverged again after installing their state, so the application is faulty, and this replica will " +
+				"not start until that is fixed: see " + delivery.DownFile + " in its data directory"
+		default:
+			remedy = "after a restart it installs their state"
+		}
+	}
+	what := fmt.Sprintf("its checkpoint of ordinal %d is %s, but f+1 other replicas have %s: %s. Check that all "+
+		"replicas run the same application and version, with the same [app] section in node.toml; this replica runs %s. "+
+		"If they do, the application is not deterministic (equal records must give equal snapshots), or this machine "+
+		"is faulty", d.Ordinal, d.Own, d.Others, remedy, a.deliver.Name())
+	state.fail(crash(what), "this replica's state has diverged, so it is stopping; the other replicas continue without it",
+		"what", what)
+}

@@ -1,0 +1,131 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/server/node"
+)
+
+// stopTimeout is the deadline of a shutdown, whatever has caused it. Close starts it after timing.drain at the latest.
+const stopTimeout = 10 * time.Second
+
+var (
+	errAppAbandoned = errors.New("the application has not returned from Deliver; its goroutine is abandoned")
+	errStopTimeout  = fmt.Errorf("cannot complete the shutdown: a disk operation or a callback has not returned in %v; "+
+		"the data directory stays locked until it returns or the process exits", stopTimeout)
+)
+
+// Close is prime.Replica.Close.
+func (r *Replica) Close() (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), r.epoch.Load().cfg.Node.Timing.Drain)
+	defer cancel()
+	select {
+	case r.epochLock <- struct{}{}: // a change in progress has moved the accepted updates to the next node
+		err = r.epoch.Load().node.Drain(ctx)
+	case <-ctx.Done():
+		err = fmt.Errorf("accepted updates were not executed in time: %w", ctx.Err())
+	case <-r.ctx.Done():
+	}
+	return errors.Join(err, r.CloseNow())
+}
+
+// CloseNow is prime.Replica.CloseNow.
+func (r *Replica) CloseNow() error {
+	r.stop()
+	<-r.ended
+	return r.closeErr
+}
+
+// Done is prime.Replica.Done.
+func (r *Replica) Done() <-chan struct{} { return r.ended }
+
+// Err is prime.Replica.Err.
+func (r *Replica) Err() error {
+	if err := r.failure.Load(); err != nil {
+		return *err
+	}
+	return r.epoch.Load().node.Err()
+}
+
+// fail begins the shutdown, and sets the result of Err unless an earlier call has.
+func (r *Replica) fail(err error) {
+	r.failure.CompareAndSwap(nil, &err)
+	r.stop()
+}
+
+// supervise runs the replica, and enforces the deadline of its shutdown. At the deadline it releases the callers that
+// wait for the replica, but no resource: run does that when it can continue.
+func (r *Replica) supervise() {
+	defer close(r.ended)
+	finished := make(chan error, 1)
+	go func() { finished <- r.run() }()
+	<-r.ctx.Done()
+	r.epoch.Load().node.Stop()
+	select {
+	case r.closeErr = <-finished:
+	case <-time.After(stopTimeout):
+		r.closeErr = errStopTimeout
+		r.fail(cmp.Or(r.Err(), errStopTimeout))
+		r.opening.Log.Error("this replica has stopped, but its shutdown is incomplete", "error", errStopTimeout)
+		r.records.Close()
+		go r.adapter.Interrupt() // both call the program, which may block
+		go r.own.End(node.ErrClosed)
+	}
+}
+
+// release frees everything that the replica holds. t is its last epoch, whose node is stopping.
+//
+// Invariant: the data directory is unlocked last, when no goroutine can write to it any more. Otherwise a write that
+// the disk has delayed could damage the files of the next replica that opens it.
+func (r *Replica) release(t *epochRuntime) error {
+	o := r.opening
+	r.adapter.Interrupt()
+	select {
+	case <-t.node.AppDone():
+	case <-time.After(delivery.Grace):
+	}
+	close(r.appEnded)
+	r.own.End(cmp.Or(t.node.Err(), node.ErrClosed))
+	err := errors.Join(t.closeEndpoints(), t.node.Wait())
+	r.records.Close()
+	t.workers.Wait()
+	r.retiring.Wait()
+	r.closeLog(t)
+	// The application's goroutine also writes files. It may be abandoned inside the application, but not inside a write.
+	for !isClosed(t.node.AppDone()) && o.files.Busy() {
+		time.Sleep(readyPoll)
+	}
+	t.node.Checkpoints().Close()
+	// This precedes the closing of the control socket, because prime status reads it when it cannot connect.
+	if err := o.last.End(r.Err()); err != nil {
+		o.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
+	}
+	if r.control != nil {
+		_ = r.control.Close() // the next start replaces a socket that is left
+	}
+	if !isClosed(t.node.AppDone()) {
+		err = errors.Join(err, errAppAbandoned)
+	}
+	return errors.Join(err, o.close())
+}
+
+// closeLog closes the write-ahead log of a stopped node. An error loses nothing, because each write was synced.
+func (r *Replica) closeLog(t *epochRuntime) {
+	if err := t.node.CloseLog(); err != nil {
+		r.opening.Log.Warn("cannot close the write-ahead log", "epoch", t.cfg.Cluster.Epoch, "error", err)
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
