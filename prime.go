@@ -222,6 +222,9 @@ func (r *Replica) Close() error { return r.running.Close() }
 
 // CloseNow stops the replica immediately. Updates in flight fail with [ErrOutcomeUnknown]. If the application does not
 // return from Deliver within a second, CloseNow returns an error without waiting for it; see [app.Interrupter].
+//
+// If the disk hangs, CloseNow returns an error after ten seconds. The replica then keeps its ports and the lock on its
+// data directory until the disk responds. The same limits apply to Close, after Timing.Drain.
 func (r *Replica) CloseNow() error { return r.running.CloseNow() }
 
 // Done returns a channel that is closed when the replica has stopped. Err then returns the reason.

@@ -25,8 +25,10 @@ import (
 const (
 	// burst is how many messages of one class a round takes. It bounds how long a TIMELY message waits.
 	burst = 32
-	// egressLimit and jobsLimit are the numbers of unsent messages and unfinished jobs above which the loop is congested.
-	egressLimit, jobsLimit = 4096, 4096
+	// egressLimit is the number of unsent messages above which the loop is congested.
+	egressLimit = 4096
+	// jobsLimit is the same for unfinished jobs.
+	jobsLimit = 4096
 	// reasonShare is the reason for dropping a message of a peer that has used up its quota.
 	reasonShare trace.Reason = "more than its share of the log"
 )
