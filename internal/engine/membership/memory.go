@@ -19,6 +19,7 @@ func (m *Member) checksRollback() {
 	if m.deadline == 0 {
 		m.deadline = m.now.Add(RollbackTime)
 	}
+	running := Digest(m.cfg.Cluster.Digest())
 	own, heard, missing := m.self.Memory, 0, 0
 	for _, p := range m.others {
 		r := m.report(p)
@@ -27,7 +28,7 @@ func (m *Member) checksRollback() {
 			continue
 		}
 		switch w := WitnessOf(r, group.ID(p.ID)); {
-		case r.Epoch != m.cfg.Cluster.Epoch: // it has no count for this epoch
+		case r.Config != running: // it is in another epoch, or another change has begun this one
 		case len(w.Heard) != m.group.N(): // it is still replaying its log
 			missing++
 		case w.Heard[own.Self.Index()] > own.Said:

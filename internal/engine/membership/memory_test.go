@@ -167,6 +167,8 @@ func TestRollbackCheck(t *testing.T) {
 	same := membership.Report{Epoch: 1, Heard: []uint64{9, 9, 9, 3}, At: &host.Position{View: 7, Ordered: 90}}
 	more := membership.Report{Epoch: 1, Heard: []uint64{9, 9, 9, 4}}
 	later, replays := membership.Report{Epoch: 2, Heard: more.Heard}, membership.Report{Epoch: 1}
+	other, digest := more, cluster(t, 1, 0).Digest()
+	same.Config, more.Config, replays.Config = digest, digest, digest
 	for name, c := range map[string]struct {
 		others said
 		want   host.Verdict
@@ -178,6 +180,7 @@ func TestRollbackCheck(t *testing.T) {
 		"the last one decides":     {said{"r1": more, "r2": same}, host.Undecided},
 		"two replay their logs":    {said{"r1": replays, "r2": replays, "r3": same}, host.Undecided},
 		"counts of another epoch":  {said{"r1": later, "r2": later}, host.Undecided},
+		"another configuration":    {said{"r1": other, "r2": other}, host.Complete},
 		"one claims a later epoch": {said{"r1": later, "r2": same}, host.Complete},
 	} {
 		s := newSubject(t, cluster(t, 1, 0), nil)

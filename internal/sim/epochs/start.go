@@ -127,12 +127,21 @@ func (t *term) start(log membership.Log) error {
 
 // beginCheck lets the replica ask its peers, or take part at once if its plan needs no check.
 func (t *term) beginCheck() {
-	if t.check = t.plan.CheckFor(t.Last == clock.Never); t.check == membership.NoCheck || t.world.options.Amnesia {
+	if t.check = t.plan.CheckFor(t.emptyLog()); t.check == membership.NoCheck || t.world.options.Amnesia {
 		t.relive()
 		return
 	}
 	t.waits = true
 	t.lives()
+}
+
+// emptyLog reports whether the replica has no log, or one without any step.
+func (t *term) emptyLog() bool {
+	if t.Last == clock.Never {
+		return true
+	}
+	e := t.Log.Extent()
+	return t.Settings.Log.Start.Ordinal == 0 && e.Next-e.First <= 1
 }
 
 func (t *term) writeMarker() { t.site.marked, t.site.copied = t.reign.Cluster.Epoch, false }
