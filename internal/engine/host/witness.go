@@ -149,7 +149,9 @@ func (m Memory) Judge(all []Witness) (v Verdict, by group.ID) {
 	case m.Said == 0 && !m.New && t.count < m.Group.N()-1:
 		return Undecided, 0
 	case t.count-t.ahead >= m.enough(t.doubtful) || m.New && t.count-t.ahead >= q-1 && !t.begun:
-		if m.Group.N()-1-t.doubtful < q {
+		// All replicas of a new cluster ask at once. They can certify a key as soon as they run, so a copy must not take
+		// them for moved ones and keep its key.
+		if !m.New && m.Group.N()-1-t.doubtful < q {
 			return Assumed, 0
 		}
 		return Complete, 0

@@ -382,8 +382,10 @@ func TestSureOfItself(t *testing.T) {
 	m := Memory{Self: 2, Group: group.MustNew(1, 0), Said: 3}
 	for _, test := range []struct {
 		doubts bool // all others do
+		isNew  bool
 		want   Verdict
-	}{{false, Complete}, {true, Assumed}} {
+	}{{false, false, Complete}, {true, false, Assumed}, {true, true, Complete}} {
+		m.New = test.isNew
 		var all []Witness
 		for _, id := range []group.ID{1, 3, 4} {
 			all = append(all, Witness{Replica: id, Heard: heard(m.Group, m.Group.All()), At: &Position{}, Doubts: test.doubts})
@@ -394,7 +396,7 @@ func TestSureOfItself(t *testing.T) {
 		}
 		s := core.Status{Heard: []uint64{0, 0, 0, 0}}
 		w := Testify(m.Self, &s, Position{}, false, &Certainty{Sure: v == Complete, Heard: s.Heard})
-		if w.Doubts != test.doubts {
+		if w.Doubts != (test.want == Assumed) {
 			t.Errorf("verdict %d: it says that it doubts itself: %t", v, w.Doubts)
 		}
 	}
