@@ -271,7 +271,9 @@ func (g *generator) malformed(valid []string) []string {
 	g.random.Shuffle(len(other), func(i, j int) { other[i], other[j] = other[j], other[i] })
 	all := slices.Concat([]string{"", " ", "\x00", "\xff", "null", "{}", "[]", strings.Repeat("\xff", 64),
 		valid[0] + strings.Repeat("a", 4<<10)}, short[:min(len(short), maxMalformed/2)], other)
-	all = slices.DeleteFunc(distinct(all), func(s string) bool { return len(s) > g.UpdateBytes || slices.Contains(valid, s) })
+	all = slices.DeleteFunc(distinct(all), func(s string) bool {
+		return len(s) > g.UpdateBytes || slices.Contains(valid, s)
+	})
 	return all[:min(len(all), maxMalformed)]
 }
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/app"
 )
@@ -43,6 +44,9 @@ func (p *Process) Commit(name string) error {
 	}
 	return nil
 }
+
+// Compute models work of the application, which would otherwise take no virtual time.
+func (*Process) Compute(d time.Duration) { time.Sleep(d) }
 
 // Killed returns a channel that is closed when the process has crashed or exited.
 func (p *Process) Killed() <-chan struct{} { return p.killed }

@@ -105,7 +105,7 @@ func (d *demanding) enter() (leave func()) {
 	}
 	d.open <- struct{}{}
 	<-d.open
-	time.Sleep(time.Millisecond) // in virtual time, so that an overlapping call can begin
+	d.process.Compute(time.Millisecond) // so that an overlapping call can begin
 	return func() { d.busy.Store(false) }
 }
 
@@ -154,7 +154,7 @@ func (s *demandingSnapshot) WriteTo(to io.Writer) (int64, error) {
 	}
 	s.writing.Store(true)
 	defer s.writing.Store(false)
-	time.Sleep(30 * time.Millisecond)
+	s.owner.process.Compute(30 * time.Millisecond)
 	return s.Snapshot.WriteTo(to)
 }
 

@@ -30,6 +30,7 @@ type Adapter struct {
 	worked   bool            // it has executed records since it installed a checkpoint
 	recent   *history.Window // see remember
 	excluded uint64          // records up to this ordinal predate feature.CheckpointContent, and stay out of recent
+	lent     []app.Record    // memory for the copy of a batch that the application gets
 	released chan struct{}   // closed when the last snapshot is released; nil before the first
 
 	interrupted atomic.Bool

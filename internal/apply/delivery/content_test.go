@@ -197,7 +197,8 @@ func TestProcessLacksExactlyTheWindow(t *testing.T) {
 	steady.executed[3].State = &effect.State{Ordinal: 8, Begins: 3}
 	steady.settle()
 	absent, refused := besideProcess(t, 5)
-	if err := absent.jump(steady.made[8].jump()); err != nil || absent.adapter.position != (app.Position{Ordinal: 8, Index: 1}) {
+	err := absent.jump(steady.made[8].jump())
+	if err != nil || absent.adapter.position != (app.Position{Ordinal: 8, Index: 1}) {
 		t.Fatalf("the checkpoint has 6 to 8 and the process has 5: %v", <-refused)
 	}
 }

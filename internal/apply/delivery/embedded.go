@@ -40,7 +40,9 @@ func (p plain) apply(batch []app.Record, version int) ([][]byte, error) {
 	if err := p.setVersion(version, batch[0].Ordinal); err != nil {
 		return nil, err
 	}
-	results := p.app.Deliver(slices.Clone(batch))
+	p.lent = append(p.lent[:0], batch...)
+	defer clear(p.lent) // or it would retain the payloads
+	results := p.app.Deliver(slices.Clip(p.lent))
 	if len(results) != len(batch) {
 		return nil, &Defect{What: fmt.Sprintf("the application returned %d results for %d records; it must return one for "+
 			"each record, in order", len(results), len(batch))}

@@ -134,8 +134,8 @@ func (d *Deliverer) take(t *turn) Step {
 		return Advanced
 	case d.adapter.interrupted.Load():
 		return Finished
-	case ended(d.adapter.stop) && errors.Is(err, errUnread) && errors.Is(err, context.Canceled): // the epoch ends during a fetch
-		d.o.Records.abandon()
+	case ended(d.adapter.stop) && errors.Is(err, errUnread) && errors.Is(err, context.Canceled):
+		d.o.Records.abandon() // the epoch ends during a fetch
 		return Finished
 	case err != nil:
 		return d.fail(err)

@@ -1,8 +1,6 @@
 package history
 
 import (
-	"cmp"
-	"errors"
 	"io"
 	"slices"
 
@@ -89,23 +87,6 @@ func Clone(records []app.Record) []app.Record {
 		records[i].Payload = slices.Clip(payloads[from:])
 	}
 	return records
-}
-
-// Load replaces the content by the most recent records of a history, which may begin at any ordinal.
-func (w *Window) Load(from io.Reader) error {
-	w.Reset()
-	for r, before := NewReader(from), uint32(0); ; {
-		batch, err := r.Batch(app.Position{}, 1024, bufferSize)
-		if len(batch) > 0 {
-			w.Add(batch, r.Version(), cmp.Or(before, r.Before()))
-			before = batch[len(batch)-1].Total
-		}
-		if errors.Is(err, io.EOF) {
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
 }
 
 // Size is the encoded size of the window's records in bytes.

@@ -2,12 +2,14 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"testing"
 
-	"github.com/primebft/prime/app"
 	"pgregory.net/rapid"
+
+	"github.com/primebft/prime/app"
 )
 
 func bytesOf(t *rapid.T, w *Window) []byte {
@@ -230,4 +232,21 @@ func BenchmarkWindow(b *testing.B) {
 			chain.Add(batch[0])
 		}
 	})
+}
+
+// Load replaces the content by the most recent records of a history, which may begin at any ordinal.
+func (w *Window) Load(from io.Reader) error {
+	w.Reset()
+	for r, before := NewReader(from), uint32(0); ; {
+		batch, err := r.Batch(app.Position{}, 1024, bufferSize)
+		if len(batch) > 0 {
+			w.Add(batch, r.Version(), cmp.Or(before, r.Before()))
+			before = batch[len(batch)-1].Total
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
 }
