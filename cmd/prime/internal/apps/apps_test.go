@@ -23,7 +23,7 @@ func TestSnapshotsOfApplications(t *testing.T) {
 	for _, kind := range []string{"echo", "digest", "store"} {
 		fresh := func() app.Snapshotter {
 			cfg := config.Config{Node: config.Node{App: config.App{Kind: kind, StoreBytes: 64 << 10}}}
-			a, _ := New(cfg, slog.New(slog.DiscardHandler))
+			a, _, _ := New(cfg, slog.New(slog.DiscardHandler))
 			return a.(app.Snapshotter)
 		}
 		a, b, c := fresh(), fresh(), fresh()
@@ -82,7 +82,8 @@ func TestApplications(t *testing.T) {
 	t.Parallel()
 	batch := []app.Record{{Epoch: 1, Ordinal: 1, Index: 1, Total: 1}, {Epoch: 1, Ordinal: 2, Index: 1, Total: 1, Origin: 1, Client: [32]byte{9}, Payload: []byte("x")}}
 	kind := func(k string) (app.Application, *appsocket.Server) {
-		return New(config.Config{Node: config.Node{App: config.App{Kind: k}}}, slog.New(slog.DiscardHandler))
+		a, socket, _ := New(config.Config{Node: config.Node{App: config.App{Kind: k}}}, slog.New(slog.DiscardHandler))
+		return a, socket
 	}
 	a, _ := kind("echo")
 	if results := a.Deliver(batch); len(results) != 2 || string(results[1]) != "x" {

@@ -19,7 +19,7 @@ func TestChecker(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			apptest.Check(t, func(int, string) (app.Application, error) {
 				cfg := config.Config{Node: config.Node{App: config.App{Kind: kind, StoreBytes: 16 << 10}}}
-				a, _ := New(cfg, slog.New(slog.DiscardHandler))
+				a, _, _ := New(cfg, slog.New(slog.DiscardHandler))
 				return a, nil
 			}, apptest.Options{Updates: []string{"a", "another update"}, Queries: []string{"query"}, Count: 40})
 		})
