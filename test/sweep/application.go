@@ -31,6 +31,9 @@ type Process struct {
 	killed   chan struct{}
 	hit      atomic.Bool // one of its calls has failed or hung
 	cleanups []func()
+	// unverifiable says that the host cannot trust a stored state, which the contract lets it clear. A follower's socket
+	// carries no digest, and cannot invalidate a state that has diverged.
+	unverifiable bool
 }
 
 // Commit is a transaction of the application's own storage, at which the sweep may inject a fault. The application
@@ -113,7 +116,8 @@ func (d *database) Apply(batch []app.Record, position []byte) (results [][]byte,
 
 func (d *database) Clear() error {
 	p := d.process
-	if c := p.machine.cluster; c.operation.keepsDatabase && c.scenario.Fault != damage && len(p.Ledger.get()) > 0 {
+	c := p.machine.cluster
+	if c.operation.keepsDatabase && !p.unverifiable && c.scenario.Fault != damage && len(p.Ledger.get()) > 0 {
 		p.Fatalf("an intact database was cleared, although the records that it lacks are available")
 	}
 	return d.transact("clear", func() error { d.process.Ledger.Clear(); return nil })

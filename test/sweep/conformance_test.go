@@ -63,6 +63,7 @@ func behindSocket(a Application) Application {
 			}
 			info = appsocket.Info{Replica: p.ID, Cluster: cfg.Cluster.ID, Epoch: 1, Replays: true}
 		}
+		p.unverifiable = info.Follower
 		server := appsocket.New(info, p.machine.log)
 		inner, err := embedded(p)
 		if err := errors.Join(err, vfs.MkdirAll(dir, 0o700), server.Listen(dir, "")); err != nil {
