@@ -46,4 +46,5 @@ func TestCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
 	if err := r.CloseNow(); err != nil || r.Status().State != "closed" {
 		t.Errorf("CloseNow returns %v, in state %q", err, r.Status().State)
 	}
+	c.Kill(4) // tells the cluster that the stop was expected
 }

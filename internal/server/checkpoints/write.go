@@ -203,6 +203,9 @@ func (s *Service) writeCheckpoint(w *write) (m merkle.Manifest, err error) {
 func (s *Service) fill(to *snapshot.Writer, w *write) error {
 	defer w.release()
 	return Encode(to, s.o.Config.Cluster.Rules, w.due, w.snapshot, func() bool {
+		if s.ctx.Err() != nil { // a large checkpoint must not use up the deadline of a shutdown
+			return true
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.progress = time.Now(); w.due.Sketch {

@@ -19,14 +19,14 @@ func TestGivenUpUpdatesAreWrittenDown(t *testing.T) {
 	n, file := c.open(1, echo, Options{Check: true}), filepath.Join(c.config(1).Dir, datadir.GivenUpFile)
 	c.runAll(2, 1)
 	from := n.Records().Position().Ordinal
-	if some, err := n.GiveUp(from); some || err != nil {
+	if some, err := n.SaveRolledBack(from); some || err != nil {
 		t.Fatalf("there is something to give up, %v, error %v", some, err)
 	}
 	if _, err := os.Stat(file); err == nil {
 		t.Error("nothing is given up, and there is a file of it")
 	}
 	c.runAll(1, 1)
-	if some, err := n.GiveUp(from); !some || err != nil {
+	if some, err := n.SaveRolledBack(from); !some || err != nil {
 		t.Fatalf("there is something to give up, %v, error %v", some, err)
 	}
 	text, err := os.ReadFile(file)

@@ -15,7 +15,7 @@ import (
 	"github.com/primebft/prime/transport"
 )
 
-// Status is where a replica is, for people and scripts. Lists are never nil. Replica ids are 1..n.
+// Status describes a replica for operators and scripts. Lists are never nil. Replica ids are 1..n.
 type Status struct {
 	Replica      int     `json:"replica"`
 	Version      string  `json:"version"`            // of the program
@@ -35,7 +35,7 @@ type Status struct {
 	Oldest       uint64  `json:"oldest"`        // oldest ordinal that watchers can still read
 	Connected    int     `json:"connected"`     // replicas that this one is connected to, itself included
 	UptimeS      float64 `json:"uptime_s"`
-	// Troubles are what the replica lacks of the machine around it, while it goes on without.
+	// Troubles are non-fatal problems of the host, such as low disk space.
 	Troubles []health.Trouble `json:"troubles"`
 	// Restored is the backup with which the cluster began; nil if there was none, or the replica has joined later.
 	Restored *reconfig.Restored `json:"restored,omitempty"`
@@ -87,7 +87,7 @@ type (
 // OrderedTime is monitor.Monitor.OrderedTime.
 func (n *Node) OrderedTime() int64 { return n.monitor.OrderedTime() }
 
-// Status returns where the replica is. It works after Close too, and then says where it was.
+// Status returns the current status, or the last one of a stopped node.
 func (n *Node) Status() Status {
 	c := n.loop.fetchReport().Status
 	p := n.records.Position()

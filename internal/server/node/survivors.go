@@ -83,9 +83,9 @@ func (l *loop) seal() (r sealResult) {
 	return r
 }
 
-// GiveUp saves the updates that a forced reconfiguration rolls back, which are those after an ordinal, and reports
+// SaveRolledBack saves the updates after an ordinal, which a forced reconfiguration rolls back, and reports
 // whether there were any. Call it before the next epoch begins.
-func (n *Node) GiveUp(after uint64) (some bool, err error) {
+func (n *Node) SaveRolledBack(after uint64) (some bool, err error) {
 	if max(n.records.Position().Ordinal, n.Status().Executed) <= after {
 		return false, nil
 	}

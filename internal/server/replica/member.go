@@ -157,7 +157,7 @@ func (m member) ready() error {
 		case <-again.C:
 		case <-enough:
 			return err
-		case <-m.replica.ended:
+		case <-m.replica.ctx.Done():
 			return err
 		}
 	}

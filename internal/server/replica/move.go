@@ -21,10 +21,9 @@ type move struct {
 	err    error
 }
 
-// follow has the replica listen where its next epoch says. The caller makes sure that nobody has a lease. Where the
-// replica cannot listen, it stays at its former address: its machine may get the new one later, or the operators move
-// its folder to another machine.
-func (o *opening) follow(cfg config.Config) {
+// moveListeners listens at the addresses of the next epoch. No lease may be open. If that fails, the replica keeps its
+// former address: its machine may get the new one later, or operators may move its data directory.
+func (o *opening) moveListeners(cfg config.Config) {
 	moves, failed := o.moves(cfg), false
 	for _, m := range moves {
 		m.opened, m.err = openShared(m.to, m.socket.admits)

@@ -49,12 +49,12 @@ func TestMoves(t *testing.T) {
 			defer o.close()
 			for range 2 { // epochs
 				cfg.Cluster.Replicas = []config.Replica{next}
-				o.follow(cfg)
+				o.moveListeners(cfg)
 				wantListens(t, o.peers, test.listens(was.PeerAddress, next.PeerAddress))
 				wantListens(t, o.clients, test.listens(was.ClientAddress, next.ClientAddress))
 			}
 			cfg.Cluster.Replicas = []config.Replica{was}
-			o.follow(cfg)
+			o.moveListeners(cfg)
 			wantListens(t, o.peers, []string{was.PeerAddress})
 			wantListens(t, o.clients, []string{was.ClientAddress})
 		})

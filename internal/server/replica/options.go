@@ -22,7 +22,7 @@ import (
 	"github.com/primebft/prime/transport/mesh"
 )
 
-// Options are how a replica is opened, as package prime describes it. Log must be there.
+// Options are the options of prime.Open. Log must not be nil.
 type Options struct {
 	Transport transport.Transport // instead of links of its own
 	WrapLinks func(transport.Transport) (transport.Transport, error)
@@ -36,22 +36,22 @@ type Options struct {
 	Disk      file.Disk
 	Control   Control
 	Version   string                  // of this program, for operators
-	Renewals  time.Duration           // between two of one replica; 0 is membership.RenewalPause
+	Renewals  time.Duration           // between two key rotations of one replica; 0 is membership.RenewalPause
 	Survey    time.Duration           // for one round of answers in Open; 0 is surveyTime
-	Troubles  func() []health.Trouble // that the program has itself; nil: it says none
+	Troubles  func() []health.Trouble // the program's own health warnings; may be nil
 
 	ConfigCheck func(config.Config) error // the program's own requirements; nil: it has none
 }
 
-// opening is how a replica was opened, and what it has in all epochs.
+// opening holds the options of a replica, and the operating-system resources that it keeps across epochs.
 type opening struct {
 	Options
 	peers   *sharedListener
 	clients *sharedListener
-	lacks   *health.List    // of the machine around the replica
+	lacks   *health.List    // the health warnings
 	dir     *datadir.Dir    // locked until close
 	began   time.Time       // when the replica was opened
-	last    *lastrun.Keeper // of how the replica ends
+	last    *lastrun.Keeper // records why the replica stopped
 
 	files     *monitor.Disk
 	operators atomic.Pointer[operatorsRead] // see reportedOperators
@@ -98,8 +98,8 @@ func direct(cfg config.Config) bool { return cfg.Node.Network.Overlay == "" || c
 // program carries no questions.
 func (o *opening) hasPeerPort(cfg config.Config) bool { return o.Transport == nil && direct(cfg) }
 
-// answers reports whether other replicas can ask this one, at its port for replicas or for clients, and it them: it
-// takes them to be like itself.
+// answers reports whether the replica serves requests at its peer port or client port. It assumes that its peers are
+// opened the same way.
 func (o *opening) answers(cfg config.Config) bool { return o.hasPeerPort(cfg) || !o.NoClients }
 
 // noPort explains why a replica does not answer.
@@ -124,8 +124,8 @@ func (o *opening) connect(cfg config.Config, asked *gateway.Asked) (transport.Tr
 	return wrapped, nil
 }
 
-// stale is how old what is sent may become for want of a connection: what is newer helps a peer that is back, what is
-// older only keeps it from that, because others fetch segments of the order by then.
+// stale is how long a message may wait for a connection. Older messages only delay a returning peer, which catches up
+// instead.
 const stale = time.Second
 
 // links makes the transport, of TLS links unless one was given.
@@ -172,7 +172,7 @@ const timelySlack = 4
 // timelyContract is what one source may send in class TIMELY over one link: a PRE-PREPARE in each Propose interval, a
 // SUMMARY-MATRIX in each Matrix interval, an RTT-PING and an RTT-PONG in each Ping interval, and in a view change a
 // VC-PROOF or REPLAY in each Retransmit interval, all of the largest size, with slack. Only a PRE-PREPARE has offers,
-// and a leader has one budget of them under way. Without intervals there is no limit.
+// and a leader has one budget of them in flight. Without intervals there is no limit.
 func timelyContract(cfg config.Config) mesh.Contract {
 	t := cfg.Node.Timing
 	if t.Propose <= 0 || t.Matrix <= 0 {
@@ -190,7 +190,7 @@ func timelyContract(cfg config.Config) mesh.Contract {
 	}
 }
 
-// close closes the sockets that nobody has taken over, and releases the data directory.
+// close closes the listeners, and releases the data directory.
 func (o *opening) close() error {
 	o.files.Close()
 	var errs []error

@@ -85,7 +85,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		o.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
 	}
 	r := &Replica{
-		opening: o, app: a, adapter: delivery.NewAdapter(a), replies: reply.New(cfg.Node.Queues.ReplyBytes),
+		opening: o, app: a, replies: reply.New(cfg.Node.Queues.ReplyBytes),
 		updates: monitor.NewUpdates(), memory: snapshot.NewMemory(checkpoints.EphemeralBytes),
 		epochLock: make(chan struct{}, 1), forced: make(chan *reconfig.Document, 1),
 		appEnded: make(chan struct{}), ended: make(chan struct{}),
@@ -111,7 +111,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 	if err != nil {
 		return nil, errors.Join(err, r.CloseNow())
 	}
-	go r.look()
+	go r.watchHost()
 	go r.watchWork()
 	return r, nil
 }
@@ -146,6 +146,7 @@ func (r *Replica) openFirstEpoch(cfg config.Config) (*epochRuntime, error) {
 		if err := o.listen(cfg); err != nil {
 			return nil, err
 		}
+		r.adapter = delivery.NewAdapter(r.app) // a used one would skip the checks of the application's stored state
 		r.records = delivery.NewRecords(cfg.Node.ID, cfg.Cluster.Epoch, q.WatchBytes, q.DeliverBytes)
 		t, err := r.openEpoch(cfg, plan, nil)
 		if err == nil {

@@ -170,11 +170,11 @@ func (r *Replica) commitChange(t *epochRuntime, change *reconfig.Document) (cfg 
 	if err := r.opening.noteLossInDoubt(t, change); err != nil {
 		return cfg, err
 	}
-	if err := t.accept(r.changes, change); err != nil {
+	if err := t.storeChange(r.changes, change); err != nil {
 		return cfg, err
 	}
 	cfg, err = r.opening.dir.Adopt(t.cfg)
-	return cfg, cmp.Or(err, t.rolledBack(change))
+	return cfg, cmp.Or(err, t.checkRollback(change))
 }
 
 // enterEpoch opens and starts the epoch of cfg, and resubmits the program's updates that have no result.
@@ -186,7 +186,7 @@ func (r *Replica) enterEpoch(cfg config.Config, previous *epochRuntime, change *
 	// A start derives the configuration files from the stored change, so ordering need not wait for them.
 	saved := make(chan error, 1)
 	go func() { saved <- o.dir.SaveConfig() }()
-	o.follow(cfg)
+	o.moveListeners(cfg)
 	try := attempt{previous: previous.plan.Handoff(previous.uncertain(), previous.node.SawEnd())}
 	plan, err := o.planStart(cfg, try)
 	if err != nil {

@@ -21,8 +21,8 @@ const (
 	littleRoom = 64 << 20
 )
 
-// look looks at the machine around the replica again and again, until it ends.
-func (r *Replica) look() {
+// watchHost periodically updates the health warnings, until the replica stops.
+func (r *Replica) watchHost() {
 	again := time.NewTicker(lookEvery)
 	defer again.Stop()
 	var end endWatch

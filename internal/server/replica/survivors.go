@@ -79,7 +79,7 @@ func (m member) Survive(d *reconfig.Document) (follow func(), err error) {
 	if err := d.CheckBegins(m.node.Status().Executed, time.Now()); err != nil {
 		return nil, err
 	}
-	if err := m.accept(changes, d); err != nil {
+	if err := m.storeChange(changes, d); err != nil {
 		return nil, err
 	}
 	return func() {
@@ -90,19 +90,19 @@ func (m member) Survive(d *reconfig.Document) (follow func(), err error) {
 	}, nil
 }
 
-// accept keeps the change that ends the epoch, and what that makes worthless.
-func (t *epochRuntime) accept(changes *reconfig.Chain, d *reconfig.Document) error {
+// storeChange durably stores the change that ends the epoch, after the updates that it rolls back.
+func (t *epochRuntime) storeChange(changes *reconfig.Chain, d *reconfig.Document) error {
 	if s := d.Change.Survivors; s != nil {
-		if _, err := t.node.GiveUp(s.Ordinal); err != nil {
+		if _, err := t.node.SaveRolledBack(s.Ordinal); err != nil {
 			return err
 		}
 	}
 	return changes.Begin(d)
 }
 
-// rolledBack is why the replica has to start again before it can go on in an epoch that survivors have begun; nil if it
-// can.
-func (t *epochRuntime) rolledBack(d *reconfig.Document) error {
+// checkRollback returns ErrGivenUp if a forced reconfiguration discards updates that the replica has executed. Only a
+// restart can undo them.
+func (t *epochRuntime) checkRollback(d *reconfig.Document) error {
 	s := d.Change.Survivors
 	if s == nil {
 		return nil
