@@ -81,6 +81,7 @@ func (h *Host) image(ordinal uint64) {
 	}
 	m.taken, m.brought, m.newest = taken, j.shares.total, whole{}
 	m.size, m.former = int64(taken.Size()), m.size
+	h.raiseLimit(imagesPerLog * m.size)
 	taken.Back = j.back()
 	m.since, m.sooner, m.tried = 0, m.since, h.now
 	j.inputs = append(j.inputs, given{image: taken})

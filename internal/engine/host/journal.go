@@ -30,6 +30,9 @@ const (
 // Log is how the log of a durable replica is kept.
 type Log struct {
 	MaxBytes int64 // at which the replica stops; 0: there is no limit
+	// Ceiling, if it is larger, is how far the limit grows when MaxBytes is too small for the images of the core. Peers
+	// influence their size, and a log without room for them could never be truncated.
+	Ceiling int64
 	// Usable reports whether the application's state at an ordinal is durable, so that the log may begin there.
 	Usable func(ordinal uint64) bool
 	// WholeBytes, unless 0, makes a log that has never been truncated replay from its first record, and take no image
@@ -43,6 +46,9 @@ type Log struct {
 	// Seen, if it is set, sees each step that the log will have. It is for tests.
 	Seen func(*wal.Step)
 }
+
+// SegmentBytes is the size of the log's files. Only whole files are dropped, so a small log needs small ones.
+func (l *Log) SegmentBytes() int64 { return min(16, max(1, l.MaxBytes>>20/16)) << 20 }
 
 // journal is what the core was given, on its way to the disk. What the core promises is held until everything that it
 // follows from is there; meanwhile more gathers, so that one commit covers what many wait for. A nil journal remembers

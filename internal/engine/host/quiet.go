@@ -94,3 +94,15 @@ func (j *journal) shortens() bool {
 	m := &j.images
 	return m.taken != nil || m.newest != (whole{}) || m.dropped < m.base.needs
 }
+
+// imagesPerLog is how many images the limit must hold: two, twice their size of inputs between them, and the reserve
+// of crammed.
+const imagesPerLog = 8
+
+// raiseLimit raises the limit of the log to a size, as far as Log.Ceiling allows.
+func (h *Host) raiseLimit(bytes int64) {
+	j := h.journal
+	if bytes = min(bytes, j.log.Ceiling); bytes > j.log.MaxBytes {
+		j.log.MaxBytes, j.shares.most = bytes, share(bytes, h.cfg.Core.Group.F())
+	}
+}

@@ -9,14 +9,17 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 )
 
+// leastCeiling is enough for the images of a core with the default limits; see host.Log.Ceiling.
+const leastCeiling = 4 << 30
+
 // LogOptions returns the settings by which the write-ahead log is truncated. OpenHistory must have been called.
 func (s *Service) LogOptions() *host.Log {
 	l := &host.Log{MaxBytes: int64(s.o.Config.Node.Storage.MaxBytes), Usable: s.Has}
-	if s.history == nil {
+	if l.Ceiling = max(l.MaxBytes, leastCeiling); s.history == nil {
 		return l
 	}
 	l.Usable = func(ordinal uint64) bool { return s.Has(ordinal) && s.history.Covers(ordinal) }
-	// The application is given all records in any case, and those from the log also reach watchers and followers.
+	// A replay of the whole log rewrites the history, which an earlier release may not have kept; see CheckLog.
 	l.WholeBytes = 1
 	if !feature.PromptTruncation.In(s.o.Config.Cluster.Rules) {
 		l.WholeBytes = l.MaxBytes / 4
