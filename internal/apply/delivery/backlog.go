@@ -271,13 +271,14 @@ func (r *Records) giveUp() {
 // misses what lies between. Only the goroutine that appends calls it.
 func (r *Records) jump(to *Checkpoint) {
 	d := to.Due
+	held, bytes, before := r.readBack(to)
 	r.chain.Sum, r.delivered = d.Digest, d.Delivered
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.entries)
-	r.entries, r.head, r.bytes = r.entries[:0], 0, 0
+	r.entries, r.head, r.bytes = append(r.entries[:0], held...), 0, bytes
 	r.last, r.tail, r.count = d.State.Ordinal, d.Records, d.Delivered
-	r.base = base{r.last, d.Digest}
+	r.base = before
 	b := &r.backlog
 	b.taken, b.given, b.bytes, b.out, b.open, b.aborted = r.last, r.last, 0, 0, 0, false
 	switch {

@@ -55,6 +55,8 @@ type Checkpoint struct {
 	Open func() (io.ReadCloser, error) // the data that Due.Content describes; nil if there is none
 	// Wrong says that the snapshot, which was made here, is not to be restored: f+1 others have another one.
 	Wrong bool
+	// Refill says that the content is a History, whose records are to be held for watchers and followers again.
+	Refill bool
 }
 
 // jump is what the application has to follow: where the stream goes on although what was before was not delivered.

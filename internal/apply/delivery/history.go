@@ -7,14 +7,15 @@ import (
 	"io"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/history"
 	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // An application without snapshots comes to its state only by records.
 //
-// In the replica's process it is given every record when it starts. Those of the running epoch come from the log. Those
-// of earlier epochs are the history in the checkpoint with which the epoch began.
+// In the replica's process it is given every record when it starts. Those of the running epoch come from the history
+// file and the log. Those of earlier epochs are the history in the checkpoint with which the epoch began.
 //
 // As a separate process it keeps its state itself, and its replica keeps neither the whole log nor the history. Under
 // feature.CheckpointContent every checkpoint contains the most recent records instead, so that the process can follow
@@ -56,8 +57,8 @@ func (a *Adapter) remember(t *turn, version int) error {
 }
 
 // errNoHistory says why a replica has no records for the checkpoint with which an epoch ends.
-var errNoHistory = fmt.Errorf("%w: this replica has not kept all records, because it is ephemeral or no operators "+
-	"were installed when it started", app.ErrNoSnapshot)
+var errNoHistory = fmt.Errorf("%w: this replica has not kept all records, because it is ephemeral",
+	app.ErrNoSnapshot)
 
 // records is what a checkpoint contains of an application without snapshots; nil if it contains nothing.
 func (a *Adapter) records(due *Due) (app.Snapshot, Content) {
@@ -148,4 +149,38 @@ func (r *Records) expectHistory(expected bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.backlog.early = expected
+}
+
+// readBack returns the entries that the stream holds after a jump, their size, and the position before them.
+func (r *Records) readBack(c *Checkpoint) (held []entry, bytes int, before base) {
+	if before = (base{c.Due.State.Ordinal, c.Due.Digest}); !c.Refill {
+		return nil, 0, before
+	}
+	from, err := c.Open()
+	if err != nil {
+		return nil, 0, before // the application reads the same records, and reports errors
+	}
+	defer func() { _ = from.Close() }()
+	r.mu.Lock()
+	keep := r.keep
+	r.mu.Unlock()
+	var chain app.Chain
+	for reader, count := history.NewReader(from), uint64(0); ; {
+		records, err := reader.Batch(app.Position{}, 1, 1) // one ordinal
+		if errors.Is(err, io.EOF) {
+			return held, bytes, base{}
+		} else if err != nil {
+			return nil, 0, before
+		}
+		for i := range records {
+			chain.Add(records[i])
+		}
+		e := entry{records: records, before: count, bytes: entryBytes + len(records)*recordBytes + settle(records, 0),
+			digest: follower.Digest{Sum: chain.Sum, Bytes: follower.Size(records)}}
+		held, bytes, count = append(held, e), bytes+e.bytes, count+uint64(len(records))
+		for bytes > keep && len(held) > 1 {
+			bytes -= held[0].bytes
+			held[0], held = entry{}, held[1:]
+		}
+	}
 }

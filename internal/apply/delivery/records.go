@@ -199,7 +199,12 @@ func settle(records []app.Record, request int) int {
 
 // evict drops the oldest entries that neither the budget nor the application keeps. The newest always stays.
 func (r *Records) evict() {
-	for len(r.entries)-r.head > 1 && r.bytes > r.keep && !r.backlog.needs(r.oldest()) &&
+	keep := r.keep
+	if s := r.backlog.state; s == Behind || s == Lacking {
+		// The application will need the records after the stable checkpoint. An idle cluster makes no newer one.
+		keep = max(keep, r.limit)
+	}
+	for len(r.entries)-r.head > 1 && r.bytes > keep && !r.backlog.needs(r.oldest()) &&
 		!r.followed.needs(r.oldest(), r.bytes) {
 		r.bytes -= r.entries[r.head].bytes
 		r.entries[r.head] = entry{}

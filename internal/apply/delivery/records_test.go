@@ -184,7 +184,7 @@ func TestRecordsBehind(t *testing.T) {
 	if next != b.until+1 {
 		t.Errorf("the application got up to %d, want %d", next-1, b.until)
 	}
-	if r.bytes > 1000 {
+	if r.bytes > behindFactor*deliverBytes { // as much as it can take after a checkpoint
 		t.Errorf("%d bytes held when the application has taken what it gets", r.bytes)
 	}
 	if got, err := r.Next(t.Context(), 120); err != nil || got[0].Ordinal != 120 {

@@ -12,6 +12,8 @@
 package keeper
 
 import (
+	"slices"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -107,6 +109,9 @@ func (k *Keeper) Reach(ordinal uint64) bool {
 // Superseded reports whether a write must yield to a later one. That the later one is due is not enough: a separate
 // process reaches it only after it has written this one, so neither would complete.
 func (k *Keeper) Superseded(ordinal uint64) bool {
+	if len(k.lent) > 0 && ordinal < slices.Max(k.lent) { // the application cannot restore while its snapshot is open
+		return true
+	}
 	return k.stage == reached && k.wanted > ordinal
 }
 

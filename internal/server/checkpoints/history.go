@@ -91,7 +91,8 @@ func (s *Service) attachHistory(c *delivery.Checkpoint) {
 	if s.history == nil || !s.history.Covers(ordinal) || c.Due.State.Begins != 0 || ordinal == s.history.Base() {
 		return
 	}
-	c.Due.Content = delivery.History
+	// A follower without snapshots starts at the first record. Once that no longer fits, a second pass is not worth it.
+	c.Due.Content, c.Refill = delivery.History, s.history.Size() <= int64(s.o.Config.Node.Queues.WatchBytes)
 	c.Open = func() (io.ReadCloser, error) {
 		if s.history.Base() == 0 {
 			return io.NopCloser(s.history.Through(ordinal, version, c.Due.Digest)), nil

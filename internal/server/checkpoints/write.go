@@ -208,10 +208,8 @@ func (s *Service) fill(to *snapshot.Writer, w *write) error {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.progress = time.Now(); w.due.Sketch {
-			return s.keeper.Wanted() != 0
-		}
-		return s.keeper.Superseded(w.due.State.Ordinal)
+		s.progress = time.Now()
+		return w.due.Sketch && s.keeper.Wanted() != 0 || s.keeper.Superseded(w.due.State.Ordinal)
 	})
 }
 

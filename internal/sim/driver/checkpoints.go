@@ -138,11 +138,12 @@ func (r *Driver) Make(d *delivery.Due, s app.Snapshot) {
 
 // finish ends the writing of a checkpoint.
 func (r *Driver) finish(c *Checkpoint) {
-	if r.keeper.Superseded(c.Ordinal) || len(*r.store) > 0 && c.Ordinal != r.keeper.Wanted() &&
+	if len(*r.store) > 0 && c.Ordinal != r.keeper.Wanted() &&
 		c.Ordinal < (*r.store)[len(*r.store)-1].Ordinal { // the task of a later one has ended first
 		return
 	}
-	if r.keeper.EndWrite(c.Ordinal); !r.env.Completes(c) || r.App.History != nil && r.App.History.Sync() != nil {
+	r.keeper.EndWrite(c.Ordinal)
+	if r.keeper.Superseded(c.Ordinal) || !r.env.Completes(c) || r.App.History != nil && r.App.History.Sync() != nil {
 		r.env.Step(func(now clock.Instant) { r.Host.CheckpointFailed(now, c.Ordinal) })
 		return
 	}
@@ -219,7 +220,7 @@ func (r *Driver) After(ordinal uint64) (*delivery.Checkpoint, error) {
 		r.keeper.Return(ordinal)
 	}
 	if h := r.App.History; h != nil && h.Covers(ordinal) {
-		after.Due.Content = delivery.History
+		after.Due.Content, after.Refill = delivery.History, true
 		after.Open = func() (io.ReadCloser, error) {
 			return io.NopCloser(h.Through(ordinal, r.Setup.Cluster.ApplicationVersion, c.stream.Digest)), nil
 		}
