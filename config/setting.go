@@ -335,7 +335,7 @@ var nodeSettings = []setting[Node]{
 			return text{(*string)(&n.Storage.Mode), oneOf(string(StorageEphemeral), string(StorageDurable))}
 		}},
 	{"storage", "max_bytes", false,
-		"Maximum WAL size. The replica stops if its WAL is full and cannot be truncated.",
+		"Maximum WAL size; exceeded, up to 4GiB, if the protocol's state needs that. A full WAL halts the replica.",
 		func(n *Node) value { return size{&n.Storage.MaxBytes, 16 * mib, 1 << 50} }},
 
 	{"transfer", "strategy", false,

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -13,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/logwriter"
+	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage/file"
 )
 
@@ -37,8 +39,9 @@ func (n *Node) openLog(o *Options, local host.Local, past host.Past) (*host.Past
 	}
 	dir, end := n.dir.LogPaths(epoch)
 	opened, err := open(dir, file.Options{
-		Owner: n.logOwner(), MaxBytes: local.Log.MaxBytes, Disk: o.Disk, SegmentBytes: o.SegmentBytes, Mark: end,
-		Spare: o.SpareSegment, Salt: newSalt(n.shared.Rules().Number),
+		Owner: n.logOwner(), MaxBytes: local.Log.Ceiling, Disk: o.Disk, Mark: end,
+		SegmentBytes: cmp.Or(o.SegmentBytes, vfs.SegmentBytes(dir, local.Log.SegmentBytes())),
+		Spare:        o.SpareSegment, Salt: newSalt(n.shared.Rules().Number),
 		Prepare: func(work func()) { go work() }, // Close waits for it
 		Note: func(cut file.Cut) {
 			log.Warn("truncated an incomplete write at the end of the write-ahead log; no message that depends on it had "+
