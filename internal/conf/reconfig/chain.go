@@ -90,7 +90,7 @@ func OpenChain(dir string) (*Chain, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cannot read a reconfiguration: %w; check the disk and the owner of the file", err)
 		}
-		switch d, err := ParseDocument(text); {
+		switch d, err := parseStored(text); {
 		case isProposed && err == nil:
 			// The monotonic clock counts from here on, and a file from the future counts as new.
 			since := time.Now().Add(-max(0, time.Since(written)))

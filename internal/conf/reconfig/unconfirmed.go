@@ -53,7 +53,7 @@ func (c *Chain) extend(d *Document) error {
 				return err
 			}
 		}
-		if err := c.write(begunFile(next), next.Encode()); err != nil {
+		if err := c.write(begunFile(next), next.encodeStored()); err != nil {
 			return err
 		}
 	}

@@ -86,7 +86,7 @@ func ReadFolder(dir string) (*Folder, error) {
 	if err == nil {
 		f.cfg, err = config.Load(dir)
 		f.Cluster, f.Replica = f.cfg.Cluster, f.cfg.Node.ID
-	} else {
+	} else if errors.Is(err, os.ErrNotExist) {
 		f.Cluster, err = config.LoadCluster(filepath.Join(dir, config.ClusterFile))
 	}
 	if err != nil {
