@@ -155,7 +155,7 @@ func (c *cluster) checkExit(p *Process, err error) {
 		if c.history.lastFork().epoch == 0 {
 			c.fatalf("%s reports a rollback, but there was none: %v", m.name, err)
 		}
-	case damaged == "" && (!p.hit.Load() || c.scenario.Fault == hang):
+	case damaged == "" && (!p.hit.Load() || c.scenario.Fault == hang && !p.closing.Load()):
 		c.fatalf("%s exited although none of its calls has failed: %v", m.name, err)
 	case errors.Is(err, prime.ErrRemoved), errors.Is(err, prime.ErrApplicationDiffers),
 		errors.Is(err, follow.ErrDiverged), strings.Contains(text, "runtime error"):
@@ -240,6 +240,7 @@ func (c *cluster) checkHung(s *service) {
 	}
 	if c.scenario.random("close").IntN(4) == 0 {
 		s.machine.log.Info("SWEEP: CloseNow")
+		s.closing.Store(true)
 		defer time.AfterFunc(15*time.Second, func() { s.Fatalf("CloseNow does not return while the disk hangs") }).Stop()
 		_ = s.replica.CloseNow() // it reports the unfinished call
 		s.machine.kill()

@@ -257,7 +257,10 @@ func (in *injector) fail(m *machine, kind, file string) error {
 	}
 	var err error
 	in.delay(func() {
-		time.Sleep(hangTime)
+		select {
+		case <-time.After(hangTime):
+		case <-p.killed: // the caller must end before the next process starts
+		}
 		if s := m.up(); s != nil && s.Process == p && s.replica != nil {
 			c.checkHung(s)
 		}

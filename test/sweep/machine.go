@@ -194,6 +194,7 @@ func (m *machine) runReplica(p *Process, a app.Application, log *slog.Logger) er
 	case <-p.killed:
 	case <-m.quit:
 		m.serving.Store(nil)
+		p.closing.Store(true)
 		_ = r.Close() // it reports unfinished updates
 	}
 	m.serving.Store(nil)
