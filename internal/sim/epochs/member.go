@@ -57,6 +57,9 @@ func (t *term) self() membership.Self {
 
 // newest is the newest checkpoint of the epoch that a quorum has and this machine, too; nil: there is none.
 func (t *term) newest() *driver.Checkpoint {
+	if t.check != membership.NoCheck && t.emptyLog() {
+		return nil // a node learns of checkpoints only from its own log, and once it has begun its epoch
+	}
 	c, before := t.site.newest, t.reign.before
 	if c == nil || before != nil && c.Ordinal < before.ended.Cut {
 		return nil
