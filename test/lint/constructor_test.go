@@ -14,7 +14,8 @@ var builders = map[string][]string{
 	"literal Host":     {"internal/engine/host/host.go"},
 	"literal assembly": {"internal/engine/host/assemble.go"},
 	"literal Shared":   {"internal/engine/host/shared.go"},
-	"method NewHost": {"internal/engine/host/assemble.go", "internal/server/node/open.go",
+	"method NewHost": {"internal/engine/host/assemble.go", "internal/engine/host/assemble.go", // NewCore; a dry replay
+		"internal/server/node/open.go",
 		"internal/sim/driver/driver.go"},
 	"call core.New":       {"internal/engine/rules/rules.go"},
 	"literal core.Config": {"internal/engine/host/assemble.go"},

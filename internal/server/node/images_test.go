@@ -67,9 +67,11 @@ func TestRestartFromImage(t *testing.T) {
 	}
 }
 
-// TestNoSnapshotsNoImages: a replica whose application has no way to state that it lacks is given everything again.
+// TestNoSnapshotsNoImages: under released protocol versions, the small log of an application without snapshots stays
+// whole, so that a downgrade remains possible.
 func TestNoSnapshotsNoImages(t *testing.T) {
 	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {
+		cl.Rules = 6
 		n.Storage.Mode = config.StorageDurable
 		cl.Limits.OrdinalWindow, cl.Limits.CheckpointOrdinals, cl.Limits.CheckpointBytes = 4, 8, 1<<20
 	})
