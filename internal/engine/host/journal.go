@@ -86,6 +86,7 @@ type journal struct {
 	shares   shares
 	warned   bool
 	early    early
+	syncing  struct{ ordinal, mark uint64 } // see SyncExecuted
 }
 
 // promise is a message that may leave when the inputs up to mark are durable.

@@ -36,6 +36,19 @@ func (h *Host) Seal(now clock.Instant) Sealing {
 	return SealBegun
 }
 
+// SyncExecuted reports whether a restart would execute everything that the replica has executed. If not, it requests a
+// commit of the log. Execution does not wait for the log, because peers normally repeat what a crash has lost.
+func (h *Host) SyncExecuted() bool {
+	j := h.journal
+	if j == nil {
+		return true
+	}
+	if executed, _, _ := h.core.Progress(); j.syncing.ordinal != executed {
+		j.syncing.ordinal, j.syncing.mark, j.wanted = executed, j.given, j.given
+	}
+	return j.durable >= j.syncing.mark
+}
+
 // SealAside is Seal for a replica that takes part in nothing: whatever else it would say has to stay where it is. The
 // owner carries out what it returns.
 func (h *Host) SealAside() (deliver []effect.Delivery, what Sealing) {

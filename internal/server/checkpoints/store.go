@@ -60,6 +60,16 @@ func (s *Service) At(ordinal uint64) transfer.Target {
 // Has reports whether the checkpoint of an ordinal is stored.
 func (s *Service) Has(ordinal uint64) bool { return s.At(ordinal).Ordinal != 0 }
 
+// Beyond returns the newest checkpoint of this epoch if it is after an ordinal, and not known to be wrong.
+func (s *Service) Beyond(ordinal uint64) transfer.Target {
+	if all := s.store.List(); len(all) > 0 {
+		if last := all[len(all)-1].Ordinal; last > max(ordinal, s.o.Began) && !s.o.Trust.Wrong(last) {
+			return s.At(last)
+		}
+	}
+	return transfer.Target{}
+}
+
 func (s *Service) stable() transfer.Target {
 	s.mu.Lock()
 	defer s.mu.Unlock()

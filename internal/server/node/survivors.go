@@ -59,8 +59,15 @@ func (l *loop) requestSeal(answer chan<- sealResult) {
 }
 
 func (l *loop) seal() (r sealResult) {
+	if l.state.phase() == running && !l.host.SyncExecuted() { // a survivor must not forget the state that it offers
+		return r
+	}
 	executed := l.executedOrdinal()
 	if t := l.checkpoints.At(executed); t.Ordinal != 0 && !l.host.IsOver() { // the last one has the next epoch's form
+		return sealResult{target: t}
+	}
+	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one.
+	if t := l.checkpoints.Beyond(executed); t.Ordinal != 0 && l.host.Ending().Decided == 0 {
 		return sealResult{target: t}
 	}
 	if r.err = l.app.deliver.CannotSnapshot(executed); r.err != nil {
