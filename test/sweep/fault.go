@@ -196,7 +196,8 @@ func (in *injector) fire(m *machine, kind, file string) error {
 	s := in.cluster.scenario
 	m.log.Info("SWEEP: FAULT "+s.Fault, "call", kind, "file", file, "stack", strings.Join(callers(), " < "))
 	if s.Fault == damage {
-		if !m.needsOperator(s.Point.Damaged) && s.random("running").IntN(4) == 0 {
+		repairable := describe(s.Point.Damaged).Repair == datadir.ByReplica || strings.HasPrefix(s.Point.Damaged, "follower/")
+		if repairable && s.random("running").IntN(4) == 0 {
 			in.damage(m)
 			return nil
 		}

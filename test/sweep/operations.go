@@ -337,12 +337,28 @@ func (c *cluster) prepare(change manage.Change) (plan manage.Plan) {
 		result, err := c.manager.Reconfigure(ctx, change, c.operatorKey)
 		if err == nil {
 			plan = result.Plan
-		} else if change.Survivors && strings.Contains(err.Error(), "--from") { // the survivors' states differ
-			change.From = 1
+		} else if change.Survivors {
+			c.followAdvice(&change, err)
 		}
 		return err
 	})
 	return plan
+}
+
+// followAdvice applies the remedies with which a forced reconfiguration asks the operator to accept a loss.
+func (c *cluster) followAdvice(change *manage.Change, err error) {
+	for line := range strings.Lines(err.Error()) {
+		if strings.HasPrefix(line, "--from") { // the survivors' states differ
+			change.From = 1
+		}
+		for _, m := range c.members[:2] {
+			if strings.HasPrefix(line, fmt.Sprint("r", m.id)) && strings.Contains(line, "move the database aside") {
+				m.stop()
+				m.appDisk.Clear()
+				m.start()
+			}
+		}
+	}
 }
 
 func (c *cluster) commit() {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -21,6 +20,12 @@ func TestSweep(t *testing.T) {
 	Run(t, o)
 }
 
+// TestSurvivorsCrashAfterSeal checks that survivors keep the state that they have offered for a forced reconfiguration.
+func TestSurvivorsCrashAfterSeal(t *testing.T) {
+	Run(t, Options{Applications: Applications(), Scenarios: 1, Workers: 1, Operation: "force",
+		Application: "own-transfer", Fault: power, Scope: scopeOne, Machine: "m1", File: "^epochs/former"})
+}
+
 // TestFailuresAreReported checks that the sweep reports each kind of failure, and continues after it.
 func TestFailuresAreReported(t *testing.T) {
 	cases := []struct {
@@ -32,7 +37,7 @@ func TestFailuresAreReported(t *testing.T) {
 		{"forgets", "lost or moved", func(l *Ledger, r app.Record) { l.Clear(); l.Execute(r) }},
 		{"panics", "panic: planted", func(*Ledger, app.Record) {
 			go func() { panic("planted") }()
-			time.Sleep(time.Second)
+			select {}
 		}},
 		{"deadlocks", "waits for a mutex", func(*Ledger, app.Record) {
 			var mu sync.Mutex
