@@ -26,6 +26,12 @@ func TestSurvivorsCrashAfterSeal(t *testing.T) {
 		Application: "own-transfer", Fault: power, Scope: scopeOne, Machine: "m1", File: "^epochs/former"})
 }
 
+// TestRecoverWithDamagedMarker checks that prime recover accepts the directory.
+func TestRecoverWithDamagedMarker(t *testing.T) {
+	Run(t, Options{Applications: Applications(), Scenarios: 1, Workers: 1, Operation: "rotate", Fault: damage,
+		File: "^started$", Site: "datadir.Open"})
+}
+
 // TestFailuresAreReported checks that the sweep reports each kind of failure, and continues after it.
 func TestFailuresAreReported(t *testing.T) {
 	cases := []struct {

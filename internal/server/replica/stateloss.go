@@ -21,7 +21,10 @@ func Forget(cfg config.Config, why string) error {
 		return err
 	}
 	s, err := dir.MarkerSituation(cfg)
-	if err = cmp.Or(err, dir.MarkerError(s.Durable)); err == nil {
+	if !s.Durable || s.Marker != membership.DamagedMarker { // a new key is also the remedy for a damaged marker
+		err = cmp.Or(err, dir.MarkerError(s.Durable))
+	}
+	if err == nil {
 		err = dir.RecordLoss(cfg, membership.Loss{}, why)
 	}
 	return errors.Join(err, dir.Close())
