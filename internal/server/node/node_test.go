@@ -251,7 +251,8 @@ func TestSlowApplication(t *testing.T) {
 			}
 		}
 		ask()
-		if s := n.Status(); !behind.Load() {
+		// It would resume if the replica still held the records that it has missed.
+		if s := n.Status(); !behind.Load() || int(s.Application.MissedRecords)*len(payload) < 5<<20 {
 			return fmt.Sprintf("the application is not behind: %+v", s.Application)
 		}
 		return ""
