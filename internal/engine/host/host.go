@@ -68,6 +68,8 @@ type Output struct {
 	Failed error
 	// Full says, once, that the log is nearly full; ImageSkipped that an image of the core had no room in it.
 	Full, ImageSkipped bool
+	// RaisedLimit is the limit of the log when it first exceeds Log.MaxBytes.
+	RaisedLimit int64
 	// Ending is new: how the epoch ends. It has to be durable before anything else of the output happens. Fill says that
 	// a Filler is to be submitted. Over says that the replica may leave the epoch.
 	Ending     *Ending

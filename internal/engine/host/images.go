@@ -81,7 +81,8 @@ func (h *Host) image(ordinal uint64) {
 	}
 	m.taken, m.brought, m.newest = taken, j.shares.total, whole{}
 	m.size, m.former = int64(taken.Size()), m.size
-	h.raiseLimit(imagesPerLog * m.size)
+	// An earlier run may have left a log beyond the limit. That gets room for the image, but not for new inputs.
+	h.raiseLimit(max(imagesPerLog*m.size, (j.length+int64(j.bytes)+m.size)/31*32))
 	taken.Back = j.back()
 	m.since, m.sooner, m.tried = 0, m.since, h.now
 	j.inputs = append(j.inputs, given{image: taken})

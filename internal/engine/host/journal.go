@@ -48,7 +48,7 @@ type Log struct {
 }
 
 // SegmentBytes is the size of the log's files. Only whole files are dropped, so a small log needs small ones.
-func (l *Log) SegmentBytes() int64 { return min(16, max(1, l.MaxBytes>>20/16)) << 20 }
+func (l *Log) SegmentBytes() int64 { return min(16, max(1, l.MaxBytes>>20/64)) << 20 }
 
 // journal is what the core was given, on its way to the disk. What the core promises is held until everything that it
 // follows from is there; meanwhile more gathers, so that one commit covers what many wait for. A nil journal remembers

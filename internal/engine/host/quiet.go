@@ -103,6 +103,9 @@ const imagesPerLog = 8
 func (h *Host) raiseLimit(bytes int64) {
 	j := h.journal
 	if bytes = min(bytes, j.log.Ceiling); bytes > j.log.MaxBytes {
+		if j.log.MaxBytes == h.cfg.Log.MaxBytes {
+			h.out.RaisedLimit = bytes
+		}
 		j.log.MaxBytes, j.shares.most = bytes, share(bytes, h.cfg.Core.Group.F())
 	}
 }

@@ -34,7 +34,7 @@ func (h *Host) Restore(past *Past, each func(*wal.Entry, *effect.Output) error) 
 	j, by := h.journal, past.Start.Rules
 	j.extent = past.Log.Extent()
 	j.length = j.extent.Bytes
-	h.raiseLimit(j.length / 3 * 4) // an earlier run may have raised the limit, or filled a log that it could not truncate
+	h.raiseLimit(imagesPerLog * int64(past.Start.Size()))
 	if by != h.cfg.Rules {         // the log begins as an earlier release wrote it
 		old, err := by.New(h.cfg.Core)
 		if err != nil {

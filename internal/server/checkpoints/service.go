@@ -176,6 +176,10 @@ func (s *Service) Executed(h *host.Host, all []effect.Delivery) {
 
 // Handle takes the rest of an output of the host.
 func (s *Service) Handle(h *host.Host, out *host.Output) {
+	if out.RaisedLimit != 0 {
+		s.o.Log.Warn("storage.max_bytes is too small for the protocol's state, so the write-ahead log may exceed it; "+
+			"raise the setting, and check the free disk space", "needed", out.RaisedLimit, "at_most", int64(leastCeiling))
+	}
 	if out.Stable == nil && out.Lacks == nil && out.Abandoned == 0 {
 		return
 	}
