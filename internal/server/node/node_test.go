@@ -251,8 +251,7 @@ func TestSlowApplication(t *testing.T) {
 			}
 		}
 		ask()
-		// It would resume if the replica still held the records that it has missed.
-		if s := n.Status(); !behind.Load() || int(s.Application.MissedRecords)*len(payload) < 5<<20 {
+		if s := n.Status(); !behind.Load() || int(s.Application.MissedRecords)*len(payload) < 5<<20 { // or it resumes
 			return fmt.Sprintf("the application is not behind: %+v", s.Application)
 		}
 		return ""
