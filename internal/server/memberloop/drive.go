@@ -11,12 +11,14 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 )
 
-// Driver runs the membership.Member of a replica: it asks its questions, wakes it, and has its owner do what it says.
+// Driver runs the membership.Member of a replica: it steps the Member, sends its requests, and passes its output to
+// Obey. The owner must set Self, which returns the input of a step, and Obey before Run.
 type Driver struct {
 	Requests *Requests
 	Began    time.Time // when its clock showed 0
 	Self     func() membership.Self
-	// Obey does what the Member has decided, and is true if the Member is needed no more. It must not wait.
+	// Obey carries out the output of a step, and returns true to end Run. The Member is locked meanwhile, so Obey may
+	// wait for the disk, but must not call With or wait for a peer.
 	Obey func(*membership.Output) (done bool)
 	// Observe, if set, is shown each report that a peer returns, before the Member is.
 	Observe func(membership.Peer, *membership.Report)
@@ -40,7 +42,7 @@ func (d *Driver) Now() clock.Instant { return clock.Instant(time.Since(d.Began))
 // Config is the Member's, which never changes.
 func (d *Driver) Config() *membership.Config { return d.member.Config() }
 
-// Wake says that something has changed that Self says.
+// Wake requests a step because the result of Self has changed. It never blocks.
 func (d *Driver) Wake() {
 	select {
 	case d.news <- struct{}{}:
@@ -48,7 +50,7 @@ func (d *Driver) Wake() {
 	}
 }
 
-// With lets somebody else use the Member, which decides anew afterwards.
+// With calls use with the Member locked, and then requests a step.
 func (d *Driver) With(use func(now clock.Instant, m *membership.Member)) {
 	d.turn <- struct{}{}
 	use(d.Now(), d.member)

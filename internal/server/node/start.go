@@ -26,7 +26,7 @@ type startup struct {
 	plan       membership.Plan
 	past       *host.Past // the log to replay; nil if it is new, or the replica is ephemeral
 	check      membership.Check
-	firstEpoch uint32 // of the cluster
+	firstEpoch uint32 // in which the cluster began with an empty state
 	timing     core.Timing
 	wrap       func(core.Machine) core.Machine // may be nil
 
@@ -179,7 +179,7 @@ func (l *loop) askPeers() phase {
 }
 
 // enterEpoch records in the directory that the replica may have signed from now on. It then gives a core without state
-// the last checkpoint of the previous epoch, if that is stored here.
+// the last checkpoint of the previous epoch, if that is stored here. It also runs after a restart within an epoch.
 func (l *loop) enterEpoch() (next phase, err error) {
 	l.offload(func() { err = l.dir.Admit(*l.cfg, l.shared.Header(l.self()).Incarnation) })
 	if err != nil {

@@ -102,7 +102,7 @@ func (m member) ahead(wait time.Duration) error {
 		operator.ErrLater)
 }
 
-// check says why the replica does not vote for a change, or begin an epoch by the operators' word.
+// check returns why the replica refuses a change, including a forced reconfiguration; nil if it accepts it.
 func (m member) check(d *reconfig.Document) error {
 	if err := m.lifecycle.Config().CheckChange(d); err != nil {
 		return err

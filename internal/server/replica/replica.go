@@ -1,7 +1,8 @@
 // Package replica runs a replica from epoch to epoch. It owns everything that outlives an epoch, opens a node for each
 // one, and carries out the decisions of package membership.
 //
-// Read this file for Open, succession.go for the change from one epoch to the next, and shutdown.go for Close.
+// Read this file and start.go for Open, lifecycle.go for the link between the node and the membership machine,
+// succession.go for the change from one epoch to the next, and shutdown.go for Close.
 package replica
 
 import (
@@ -65,7 +66,12 @@ type Replica struct {
 	ended    chan struct{} // closed when the shutdown has completed or timed out
 }
 
-// Open is prime.Open. It returns before the node has replayed its log.
+// Open is prime.Open. It returns before the node has replayed its log. A start has these steps:
+//
+//  1. openDir locks and reads the data directory.
+//  2. openFirstEpoch completes an interrupted epoch change, plans the start, and opens the node with its files.
+//  3. startEpoch starts the node, which goes through the phases in node/phase.go.
+//  4. supervise starts run, and with it the membership machine, which answers the node's check for lost state.
 func Open(cfg config.Config, a app.Application, options Options) (*Replica, error) {
 	o := newOpening(options)
 	if err := cfg.Validate(); err != nil {

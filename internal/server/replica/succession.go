@@ -13,15 +13,18 @@ import (
 	"github.com/primebft/prime/internal/server/node"
 )
 
-// An epoch ends in these steps:
+// A quorum's votes for a change (member.Vote, member.Renew) form a certificate, which member.Decide submits as an
+// update. The epoch then ends in these steps:
 //
 //  1. The cluster orders a reconfiguration certificate. The node executes up to the next checkpoint, which is the
 //     epoch's last (node.Node.Ending), and waits until a quorum has that (node.Node.Over).
 //  2. The membership machine decides that the peers no longer need this replica in the epoch, and runEpoch returns. It
 //     also returns if the peers prove that a later epoch has begun, or if operators force a reconfiguration.
 //  3. leaveEpoch stops the node.
-//  4. commitChange stores the change. This is the commit point: every later start is in the new epoch.
-//  5. enterEpoch opens the next node as Open does. That node loads the last checkpoint, or fetches it.
+//  4. commitChange stores the change. This is the commit point: every later start is in the new epoch. A replica
+//     that accepts a forced reconfiguration from operators has stored it already, in member.Survive.
+//  5. enterEpoch plans and opens the next node as Open does, but tries only once. That node loads the last checkpoint,
+//     or fetches it.
 //  6. retireEpoch closes and removes the old epoch's files in the background.
 //
 // Any error stops the replica, and its next start continues from the data directory.
