@@ -92,7 +92,7 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*State, error)
 		base := s.lanes[i].slots.Base()
 		r.Check(base <= s.lanes[i].executed && s.lanes[i].executed <= s.lanes[i].preordered)
 		s.lanes[i].acked = min(max(s.lanes[i].acked, base), s.lanes[i].held) // so that the next request to ack is held
-		s.lanes[i].want(s.lanes[i].top) // who waited for what is forgotten
+		s.lanes[i].want(s.lanes[i].top)                                      // who waited for what is forgotten
 	}
 	s.lanes[cfg.Self.Index()].want(s.sent)
 	self := s.lanes[cfg.Self.Index()].executed

@@ -35,7 +35,7 @@ func (h *Host) Restore(past *Past, each func(*wal.Entry, *effect.Output) error) 
 	j.extent = past.Log.Extent()
 	j.length = j.extent.Bytes
 	h.raiseLimit(imagesPerLog * int64(past.Start.Size()))
-	if by != h.cfg.Rules {         // the log begins as an earlier release wrote it
+	if by != h.cfg.Rules { // the log begins as an earlier release wrote it
 		old, err := by.New(h.cfg.Core)
 		if err != nil {
 			return 0, err
