@@ -60,7 +60,7 @@ func (s *Service) At(ordinal uint64) transfer.Target {
 // Has reports whether the checkpoint of an ordinal is stored.
 func (s *Service) Has(ordinal uint64) bool { return s.At(ordinal).Ordinal != 0 }
 
-// Beyond returns the newest checkpoint of this epoch if it is after an ordinal, and not known to be wrong.
+// Beyond returns the newest checkpoint if it is after an ordinal and the epoch's start, and not known to be wrong.
 func (s *Service) Beyond(ordinal uint64) transfer.Target {
 	if all := s.store.List(); len(all) > 0 {
 		if last := all[len(all)-1].Ordinal; last > max(ordinal, s.o.Began) && !s.o.Trust.Wrong(last) {

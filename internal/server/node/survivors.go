@@ -66,8 +66,10 @@ func (l *loop) seal() (r sealResult) {
 	if t := l.checkpoints.At(executed); t.Ordinal != 0 && !l.host.IsOver() { // the last one has the next epoch's form
 		return sealResult{target: t}
 	}
-	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one.
-	if t := l.checkpoints.Beyond(executed); t.Ordinal != 0 && l.host.Ending().Decided == 0 {
+	// A crash can lose the end of the log but keep a checkpoint of it, and the store then accepts no older one. Before
+	// phase running, the store may still have checkpoints of another epoch or of a discarded history.
+	t := l.checkpoints.Beyond(executed)
+	if t.Ordinal != 0 && l.state.phase() == running && l.host.Ending().Decided == 0 {
 		return sealResult{target: t}
 	}
 	if r.err = l.app.deliver.CannotSnapshot(executed); r.err != nil {
