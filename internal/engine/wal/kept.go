@@ -165,7 +165,7 @@ func Find(under *rules.Rules, log storage.Log, usable func(ordinal uint64) bool)
 		return s, true, err
 	case whole != nil:
 		fresh := s
-		if err = whole.begin(under, log, &s); err != nil && fresh.From > 0 {
+		if err = whole.begin(under, log, &s); err != nil && fresh.From > 0 && !errors.Is(err, errUnread) {
 			s, err = fresh, nil // the inputs since the beginning are there, too
 		}
 	case s.From == 0:
@@ -223,6 +223,9 @@ func (f *found) opening() (begins opening, rest []byte, err error) {
 	return begins, f.bytes[n:], nil
 }
 
+// errUnread marks an I/O error. It says nothing about the image, and an earlier start may lack its checkpoint.
+var errUnread = errors.New("cannot read the log")
+
 // begin lets a start go on with the image.
 func (f *found) begin(under *rules.Rules, log storage.Log, s *Start) error {
 	begins, b, err := f.opening()
@@ -243,10 +246,10 @@ func (f *found) begin(under *rules.Rules, log storage.Log, s *Start) error {
 			}
 			return nil
 		})
-		if errors.Is(err, errEnough) {
+		if err == nil || errors.Is(err, errEnough) {
 			return nil
 		}
-		return err
+		return fmt.Errorf("%w: %w", errUnread, err)
 	})
 	if err != nil {
 		return fmt.Errorf("snapshot of protocol state after ordinal %d: %w", f.ordinal, err)
