@@ -73,6 +73,7 @@ type traits struct {
 	external bool // it can outlive its replica's process, which therefore keeps no history for it
 	detached bool // its process is not connected
 	clears   bool // its first record or checkpoint erases stored data that has no valid position
+	persists bool // see Adapter.Persistent
 	fatal    bool // every failure stops the replica
 }
 
@@ -94,7 +95,7 @@ const (
 // NewAdapter returns the adapter of a replica's application. It does not touch the application's state.
 func NewAdapter(application app.Application) *Adapter { return newAdapter(application, nil) }
 
-// newAdapter is the only place that tests the kind of an application.
+// newAdapter selects the kind of an application. Only the adapter's constructors test for it.
 func newAdapter(application app.Application, restart func()) *Adapter {
 	a := &Adapter{
 		app: application, restart: restart, clock: systemClock{time.Now()}, version: noVersion,

@@ -131,7 +131,7 @@ func (d *durable) stored() database.Point { _, p := d.store.Stored(); return p }
 
 func (*durable) traits(int) traits {
 	t := snapshotTraits
-	t.clears, t.fatal = true, true
+	t.clears, t.persists, t.fatal = true, true, true
 	return t
 }
 

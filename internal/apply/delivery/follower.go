@@ -20,6 +20,9 @@ var errOwnWay = errors.New("the application receives state at transfer points, w
 // is a separate process that has restarted without its state.
 func NewFollowerAdapter(application app.Application, cluster [32]byte, log *slog.Logger,
 	restart func()) (*Adapter, error) {
+	if _, ok := application.(app.Resumer); ok && app.WayOf(application) == app.OwnWay {
+		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
+	}
 	a := newAdapter(application, restart)
 	return a, a.enter(&Options{Cluster: cluster, Log: log, Missed: func(uint64) {}})
 }
@@ -34,6 +37,9 @@ func (a *Adapter) Wants(version int) follower.Wants {
 	}
 	return follower.FromBeginning
 }
+
+// Persistent reports whether the application commits its state with a position that the follower can verify.
+func (a *Adapter) Persistent() bool { return a.kind.traits(0).persists }
 
 // Stored returns the position of a stored state that can still be resumed, or zero.
 func (a *Adapter) Stored() database.Point { return a.kind.stored() }

@@ -61,16 +61,9 @@ type Follower struct {
 // Follow starts a follower, and returns at once.
 func Follow(o FollowerOptions) (*Follower, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	o.Strict = o.Strict || app.DatabaseOf(o.App) != nil // a resumed database has no Restore to calibrate with
 	f := &Follower{o: o, ended: make(chan struct{}), queries: make(chan query)}
 	f.past = reconfig.ReadPastVersions(o.ClusterFile, o.Cluster.ID)
 	news := make(chan struct{}, 1)
-	if o.Stateless && app.DatabaseOf(o.App) != nil {
-		return nil, errors.New("an app.Database needs every record, so it cannot be used with Stateless; unset Stateless")
-	}
-	if _, ok := o.App.(app.Resumer); ok && app.WayOf(o.App) == app.OwnWay {
-		return nil, errors.New("a follower cannot run an app.Resumer: it has no transfer points; implement app.Database")
-	}
 	var err error
 	f.adapter, err = delivery.NewFollowerAdapter(o.App, o.Cluster.ID, o.Log, func() {
 		f.restarted.Store(true)
@@ -79,6 +72,10 @@ func Follow(o FollowerOptions) (*Follower, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Stateless && f.adapter.Persistent() {
+		return nil, errors.New("an app.Database needs every record, so it cannot be used with Stateless; unset Stateless")
+	}
+	f.o.Strict = o.Strict || f.adapter.Persistent() // a resumed database has no Restore to calibrate with
 	o.Wants, o.Applied = follower.FromCheckpoint, f.Applied
 	if o.Dir != "" || o.DataDir == "" {
 		removeAbandoned(o.Dir, o.Log)
