@@ -23,6 +23,7 @@ import (
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/primetest"
+	"github.com/primebft/prime/receipt"
 )
 
 // counter counts updates.
@@ -51,9 +52,9 @@ func (inMemory) TempDir() string { return "/m" }
 type usage struct{ heapKiB, goroutines, files, sockets int }
 
 const (
-	// historyKiB is how much the heap may grow with each change. Each of the four replicas keeps the change's document
-	// and the latest records until they reach their limits, which takes thousands of changes. The test keeps file names.
-	historyKiB = 40
+	// historyKiB is how much the heap may grow with each change: each replica buffers the test's updates and results
+	// (queues.watch_bytes and reply_bytes), and the test's file system keeps the names of the changes' files.
+	historyKiB = 12
 	noiseKiB   = 1024 // buffers of connections
 )
 
@@ -112,6 +113,9 @@ func TestEpochsLevelOff(t *testing.T) {
 				t.Logf("after %d changes: %+v", change, u)
 				samples = append(samples, u)
 			}
+		}
+		if all, err := receipt.Fetch(t.Context(), c.Config()); err != nil || len(all) != changes {
+			t.Errorf("the replicas serve %d of %d changes, most of them from disk: %v", len(all), changes, err)
 		}
 	})
 	first := samples[0]

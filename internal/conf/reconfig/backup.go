@@ -119,7 +119,7 @@ func (c *Chain) Restored() *Restored {
 	if c.gone.Before > 0 || len(c.begun) == 0 {
 		return c.gone.Restored
 	}
-	return c.begun[0].Restored()
+	return c.begun[0].restored()
 }
 
 // CheckRestores says why the change cannot let a new cluster, with these operators, begin with a backup. Whether they

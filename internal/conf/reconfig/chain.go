@@ -42,13 +42,12 @@ type Chain struct {
 	dir      string
 	writing  chan struct{} // a lock; virtual time passes while a goroutine waits for it
 	mu       sync.Mutex
-	begun    []*Document // by epoch, without gaps
-	digests  [][32]byte  // of begun: a lookup, which any peer may request, hashes nothing
-	gone     gone        // what is known of those before
-	proposed []proposal  // the oldest first
-	there    bool        // the folder is, durably
-	joined   bool        // the directory has config.JoinedFile
-	room     int         // keptBytes, but in tests
+	begun    []entry    // by epoch, without gaps
+	gone     gone       // what is known of those before
+	proposed []proposal // the oldest first
+	there    bool       // the folder is, durably
+	joined   bool       // the directory has config.JoinedFile
+	room     int        // keptBytes, but in tests
 
 	bridge      []*Document     // see Bridge
 	unconfirmed map[uint32]bool // the epochs of begun whose documents are not served
@@ -99,19 +98,17 @@ func OpenChain(dir string) (*Chain, error) {
 		case err != nil:
 			return nil, fmt.Errorf("%s: %w (or copy the file from another replica's data directory)", path, err)
 		default:
-			c.begun = append(c.begun, d)
+			c.begun = append(c.begun, newEntry(d, text))
 		}
 	}
 	slices.SortFunc(c.proposed, func(a, b proposal) int { return a.number - b.number })
-	slices.SortFunc(c.begun, func(a, b *Document) int { return cmp.Compare(a.Change.Epoch, b.Change.Epoch) })
+	slices.SortFunc(c.begun, func(a, b entry) int { return cmp.Compare(a.epoch, b.epoch) })
 	c.readMarkers(entries)
-	for i, d := range c.begun[min(1, len(c.begun)):] {
-		if err := follows(c.begun[i], d); err != nil {
-			return nil, fmt.Errorf("%s and %s: %w", filepath.Join(c.dir, begunFile(c.begun[i])), begunFile(d), err)
+	for i, e := range c.begun[min(1, len(c.begun)):] {
+		if err := follows(c.begun[i].document, e.document); err != nil {
+			path := filepath.Join(c.dir, begunFile(c.begun[i].epoch))
+			return nil, fmt.Errorf("%s and %s: %w", path, begunFile(e.epoch), err)
 		}
-	}
-	for _, d := range c.begun {
-		c.digests = append(c.digests, d.Digest())
 	}
 	return c, nil
 }
@@ -298,8 +295,8 @@ func (c *Chain) find(digest [32]byte) *Document {
 			return p.d
 		}
 	}
-	if i := slices.Index(c.digests, digest); i >= 0 {
-		return c.begun[i]
+	if e := c.firstEntry(func(e *entry) bool { return e.digest == digest }); e != nil {
+		return e.document
 	}
 	return nil
 }
@@ -327,26 +324,31 @@ func (c *Chain) Begun(d *Document) (bool, error) {
 
 func (c *Chain) has(d *Document) (bool, error) {
 	for _, b := range c.begun {
-		if b.Change.Epoch != d.Change.Epoch {
+		if b.epoch != d.Change.Epoch {
 			continue
 		}
-		if b.Digest() != d.Digest() {
-			return false, exclude(b, d)
+		if b.digest != d.Digest() {
+			return false, exclude(b.digest, d)
 		}
 		return true, nil
 	}
 	return false, nil
 }
 
-// After is the changes that began later epochs, ascending. Use Served for answers to others.
+// After is the changes that began later epochs and are not archived, ascending. Use Served for answers to others.
 func (c *Chain) After(epoch uint32) []*Document {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	i := slices.IndexFunc(c.begun, func(d *Document) bool { return d.Change.Epoch > epoch })
-	if i < 0 {
-		return nil
+	return c.after(epoch)
+}
+
+func (c *Chain) after(epoch uint32) (later []*Document) {
+	for i := range c.begun {
+		if e := &c.begun[i]; e.epoch > epoch && e.document != nil {
+			later = append(later, e.document)
+		}
 	}
-	return slices.Clone(c.begun[i:])
+	return later
 }
 
 // write puts a file into the folder, whole or not at all, and returns when it would survive a loss of power.

@@ -36,7 +36,7 @@ type gone struct {
 	Restored *Restored `json:"restored,omitempty"` // the backup that the first of them named; nil: it named none
 }
 
-func begunFile(d *Document) string { return strconv.FormatUint(uint64(d.Change.Epoch), 10) + ".json" }
+func begunFile(epoch uint32) string { return strconv.FormatUint(uint64(epoch), 10) + ".json" }
 
 func (c *Chain) readGone() error {
 	path := filepath.Join(c.dir, goneFile)
@@ -58,7 +58,7 @@ func (c *Chain) readGone() error {
 func (c *Chain) shorten() {
 	kept, size := 0, 0
 	for _, d := range slices.Backward(c.begun) {
-		if size += d.Size() + restBytes; size > c.room && kept >= keptLeast {
+		if size += d.size + restBytes; size > c.room && kept >= keptLeast {
 			break
 		}
 		kept++
@@ -68,13 +68,13 @@ func (c *Chain) shorten() {
 		return
 	}
 	g := c.gone
-	g.Before = c.begun[len(old)].Change.Epoch
+	g.Before = c.begun[len(old)].epoch
 	if c.gone.Before == 0 {
-		g.First, g.Restored = old[0].Change.Epoch-1, old[0].Restored()
+		g.First, g.Restored = old[0].epoch-1, old[0].restored()
 	}
 	for _, d := range old {
-		if d.Change.Reset != nil {
-			g.Reset = d.Change.Epoch
+		if d.document != nil && d.document.Change.Reset != nil {
+			g.Reset = d.epoch
 		}
 	}
 	text, err := json.Marshal(g)
@@ -82,15 +82,15 @@ func (c *Chain) shorten() {
 		return
 	}
 	for _, d := range old {
-		_ = vfs.Remove(filepath.Join(c.dir, begunFile(d))) // the next start tries again
-		_ = vfs.Remove(filepath.Join(c.dir, markerFile(d)))
+		_ = vfs.Remove(filepath.Join(c.dir, begunFile(d.epoch))) // the next start tries again
+		_ = vfs.Remove(filepath.Join(c.dir, markerFile(d.epoch)))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, d := range old {
-		delete(c.unconfirmed, d.Change.Epoch)
+		delete(c.unconfirmed, d.epoch)
 	}
-	c.gone, c.begun, c.digests = g, slices.Clone(c.begun[len(old):]), slices.Clone(c.digests[len(old):])
+	c.gone, c.begun = g, slices.Clone(c.begun[len(old):])
 }
 
 // first is the epoch before the first change that was ever kept here; false if there was none.
@@ -101,7 +101,7 @@ func (c *Chain) first() (epoch uint32, any bool) {
 	case c.gone.Before > 0:
 		return c.gone.First, true
 	case len(c.begun) > 0:
-		return c.begun[0].Change.Epoch - 1, true
+		return c.begun[0].epoch - 1, true
 	}
 	return 0, false
 }

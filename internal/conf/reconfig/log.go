@@ -22,7 +22,7 @@ func (d *Document) Signers() (keys []ed25519.PublicKey) {
 
 // Began is when a replica noted, in its folder, that the epoch of a change has begun; the zero time if it does not say.
 func Began(dir string, d *Document) time.Time {
-	info, err := vfs.Stat(filepath.Join(dir, chainFolder, begunFile(d)))
+	info, err := vfs.Stat(filepath.Join(dir, chainFolder, begunFile(d.Change.Epoch)))
 	if err != nil {
 		return time.Time{}
 	}

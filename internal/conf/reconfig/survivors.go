@@ -158,8 +158,8 @@ func (d *Document) Began(epoch config.Cluster, operators Operators) bool {
 }
 
 // exclude is the error that says that one change has begun an epoch, so that another cannot. It names both.
-func exclude(begun, other *Document) error {
-	is, not := begun.Digest(), other.Digest()
+func exclude(is [32]byte, other *Document) error {
+	not := other.Digest()
 	return fault("epoch", "check which of them the other replicas have in the directory "+chainFolder,
-		"another change has already begun epoch %d (%x), so this one (%x) cannot", begun.Change.Epoch, is[:8], not[:8])
+		"another change has already begun epoch %d (%x), so this one (%x) cannot", other.Change.Epoch, is[:8], not[:8])
 }

@@ -19,7 +19,7 @@ import (
 
 const markerSuffix = ".unconfirmed"
 
-func markerFile(d *Document) string { return fmt.Sprint(d.Change.Epoch, markerSuffix) }
+func markerFile(epoch uint32) string { return fmt.Sprint(epoch, markerSuffix) }
 
 // Bridge supplies unconfirmed documents that continue the chain. They are stored only if the next call of Begin has
 // their successor.
@@ -32,8 +32,8 @@ func (c *Chain) Bridge(unconfirmed []*Document) {
 func (c *Chain) Served(epoch uint32) []*Document {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(c.begun), func(d *Document) bool {
-		return d.Change.Epoch <= epoch || c.unconfirmed[d.Change.Epoch]
+	return slices.DeleteFunc(c.after(epoch), func(d *Document) bool {
+		return c.unconfirmed[d.Change.Epoch]
 	})
 }
 
@@ -43,27 +43,34 @@ func (c *Chain) extend(d *Document) error {
 	if n := len(c.bridge); n > 0 && follows(c.bridge[n-1], d) == nil {
 		all = slices.Concat(c.bridge, all)
 	}
-	if err := Linked(slices.Concat(c.begun[max(0, len(c.begun)-1):], all), d.Change.Next); err != nil {
+	var last []*Document
+	if n := len(c.begun); n > 0 {
+		last = append(last, c.begun[n-1].document)
+	}
+	if err := Linked(slices.Concat(last, all), d.Change.Next); err != nil {
 		return err
 	}
 	c.keepFormer(all[0])
+	var entries []entry
 	for _, next := range all {
 		if next != d {
-			if err := c.write(markerFile(next), nil); err != nil {
+			if err := c.write(markerFile(next.Change.Epoch), nil); err != nil {
 				return err
 			}
 		}
-		if err := c.write(begunFile(next), next.encodeStored()); err != nil {
+		text := next.encodeStored()
+		if err := c.write(begunFile(next.Change.Epoch), text); err != nil {
 			return err
 		}
+		entries = append(entries, newEntry(next, text))
 	}
 	if err := c.removeMarker(d); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.begun = append(c.begun, entries...)
 	for _, next := range all {
-		c.begun, c.digests = append(c.begun, next), append(c.digests, next.Digest())
 		c.unconfirmed[next.Change.Epoch] = next != d
 	}
 	c.bridge = nil
@@ -72,7 +79,7 @@ func (c *Chain) extend(d *Document) error {
 
 // removeMarker durably removes the marker that an interrupted call of extend may have left for the epoch of d.
 func (c *Chain) removeMarker(d *Document) error {
-	err := vfs.Remove(filepath.Join(c.dir, markerFile(d)))
+	err := vfs.Remove(filepath.Join(c.dir, markerFile(d.Change.Epoch)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -90,7 +97,7 @@ func (c *Chain) readMarkers(entries []fs.DirEntry) {
 			c.unconfirmed[uint32(epoch)] = true
 		}
 	}
-	for n := len(c.begun); n > 0 && c.unconfirmed[c.begun[n-1].Change.Epoch]; n-- {
+	for n := len(c.begun); n > 0 && c.unconfirmed[c.begun[n-1].epoch]; n-- {
 		c.begun = c.begun[:n-1]
 	}
 }

@@ -215,9 +215,7 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 	case askDecide:
 		a.Ordinal, err = c.member.Decide(ctx, q.Decision)
 	case askChain:
-		if chain := c.member.Chain(q.After); len(chain) > 0 {
-			err = c.show(chain[0], a)
-		}
+		err = c.showNext(q.After, a)
 	case askRead:
 		err = c.admit(q, a)
 	case askCheckpoint:
@@ -226,7 +224,7 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		if q.Digest == nil {
 			return a, errors.New("the request lacks the digest of a change")
 		}
-		err = c.show(c.member.Find(*q.Digest), a)
+		err = c.showFound(*q.Digest, a)
 	default:
 		var known bool
 		if known, err = c.renew(q, a); !known {

@@ -32,11 +32,11 @@ func (s *Service) formerOwners() func([32]byte) bool {
 	if s.o.Changes == nil {
 		return nil
 	}
-	cluster, epoch, changes := s.o.Config.Cluster.ID, s.o.Config.Cluster.Epoch, s.o.Changes.After(0)
+	cluster, epoch, changes := s.o.Config.Cluster.ID, s.o.Config.Cluster.Epoch, s.o.Changes
 	return func(owner [32]byte) bool {
-		for _, d := range slices.Backward(changes) {
-			for id := 1; id <= group.MaxReplicas && d.Change.Epoch <= epoch; id++ {
-				if owner == ownerOf(cluster, d.Change.Before, byte(id)) {
+		for _, digest := range slices.Backward(changes.FormerConfigurations(epoch)) {
+			for id := 1; id <= group.MaxReplicas; id++ {
+				if owner == ownerOf(cluster, digest, byte(id)) {
 					return true
 				}
 			}

@@ -83,6 +83,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		t.asked.Close()
 		return nil, err
 	}
+	r.changes.Archive(cfg.Cluster.Epoch)
 	t.readers = reader.NewServer(cfg.Cluster, t.node)
 	return t, nil
 }

@@ -221,3 +221,15 @@ func (m member) Chain(after uint32) []*reconfig.Document { return m.replica.chan
 
 // Find implements operator.Member.
 func (m member) Find(change [32]byte) *reconfig.Document { return m.replica.changes.Find(change) }
+
+var _ operator.Archive = member{}
+
+// ArchivedAfter implements operator.Archive.
+func (m member) ArchivedAfter(epoch uint32) *reconfig.Archived {
+	return m.replica.changes.ArchivedAfter(epoch)
+}
+
+// FindArchived implements operator.Archive.
+func (m member) FindArchived(change [32]byte) *reconfig.Archived {
+	return m.replica.changes.FindArchived(change)
+}
