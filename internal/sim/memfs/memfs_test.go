@@ -108,7 +108,10 @@ func TestAgreesWithOS(t *testing.T) {
 
 func TestKillKeepsWhatPowerLossUndoes(t *testing.T) {
 	m, f := withFile(t, "old")
-	must(t, vfs.TryLock(f), overwrite(f, "newer"), vfs.Rename("/m/f", "/m/g"), fsutil.WriteNew("/m/h", []byte("h"), 0o600))
+	must(t, vfs.TryLock(f), overwrite(f, "newer"), vfs.Rename("/m/f", "/m/g"))
+	h, err := vfs.Create("/m/h")
+	must(t, err)
+	must(t, overwrite(h, "h"), h.Sync(), h.Close()) // its content is synced, and its name is not
 	other, err := vfs.Open("/m/g")
 	must(t, err)
 	if err := vfs.TryLock(other); !errors.Is(err, syscall.EWOULDBLOCK) || len(m.OpenFiles()) != 2 {
