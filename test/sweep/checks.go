@@ -200,6 +200,7 @@ func (c *cluster) checkReleased(p *Process) {
 func (c *cluster) checkFiles() {
 	for _, m := range c.members[:4] {
 		if c.injector.damagedFile(m) != "" {
+			c.checkDamageDetected(m)
 			continue
 		}
 		cfg, err := prime.LoadConfig(m.dir)

@@ -70,6 +70,7 @@ func (c *cluster) run() {
 	c.settle("after the operation")
 	c.injector.finish()
 	c.checkService("after the fault")
+	c.checkChains()
 	for _, m := range c.members {
 		if s := c.scenario; s.Scope == scopeAll || s.Fault == noFault || s.Point.Machine == m.name {
 			m.losePower(nil)

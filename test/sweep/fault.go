@@ -68,9 +68,10 @@ type injector struct {
 }
 
 type damagedByte struct {
-	path   string
-	offset int64
-	mask   byte
+	path    string
+	offset  int64
+	mask    byte
+	content string // of the file, with the damage
 }
 
 func newInjector(c *cluster) *injector {
@@ -131,7 +132,10 @@ func (in *injector) delay(f func()) {
 
 // hook connects a machine's disk to the injector.
 func (m *machine) hook() {
-	m.fs.SetHook(func(op memfs.Op) error { return m.cluster.injector.before(m, string(op.Kind), cmp.Or(op.To, op.Path)) })
+	m.fs.SetHook(func(op memfs.Op) error {
+		m.cluster.checkLoss(m, op.To)
+		return m.cluster.injector.before(m, string(op.Kind), cmp.Or(op.To, op.Path))
+	})
 }
 
 // before is called before each file operation, and returns the error with which it fails.
@@ -293,6 +297,7 @@ func (in *injector) damage(m *machine) {
 	}
 	m.log.Info("SWEEP: damage", "file", d.path, "offset", d.offset, "of", len(content), "mask", d.mask)
 	in.cluster.must(m.fs.Flip(d.path, d.offset, d.mask))
+	d.content = m.content(d.path)
 	in.fired, in.damaged, in.hit[m] = time.Now(), d, true
 }
 
