@@ -65,10 +65,12 @@ func (c *conn) serve(ctx context.Context) {
 		c.write()
 	}()
 	watch, err := c.requests(ctx)
+	ifStopped := stopped()
 	if watch != nil {
+		ifStopped = WatchStopped(c.server.replica.Info().Replica)
 		err = c.watch(ctx, watch)
 	}
-	c.settle(err)
+	c.settle(err, ifStopped)
 	<-written
 }
 
@@ -218,6 +220,11 @@ func stopped() *Failure {
 	return &Failure{Code: Closed, Text: "the replica has stopped: submit to another one"}
 }
 
+// WatchStopped is the failure of a watch whose replica stops.
+func WatchStopped(replica int) *Failure {
+	return &Failure{Code: Closed, Text: fmt.Sprintf("r%d has stopped: watch another replica", replica)}
+}
+
 // Oversize is the failure of an update of size bytes, 0 if that is not known, where limit are allowed.
 func Oversize(size, limit int) *Failure {
 	text := fmt.Sprintf("the update has %d bytes, the cluster allows %d", size, limit)
@@ -263,11 +270,11 @@ func (c *conn) finish(size int, a answer) {
 }
 
 // settle queues a last word, if the conversation did not simply end, and lets the writer end.
-func (c *conn) settle(err error) {
+func (c *conn) settle(err error, ifStopped *Failure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopped && !HasStopped(err) { // the replica stops: the client hears it whatever it was doing
-		err = stopped()
+		err = ifStopped
 	}
 	var f *Failure
 	if errors.As(err, &f) && !c.ended {

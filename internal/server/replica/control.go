@@ -87,8 +87,7 @@ func (c controlBackend) Watch(ctx context.Context, from uint64, emit func([]app.
 		}
 		// The replica may stop while somebody is shown records, or waits for some.
 		if errors.Is(err, node.ErrClosed) || control.HasStopped(err) {
-			return &control.Failure{Code: control.Closed,
-				Text: fmt.Sprintf("r%d has stopped: watch another replica", c.replica.epoch.Load().cfg.Node.ID)}
+			return control.WatchStopped(c.replica.epoch.Load().cfg.Node.ID)
 		}
 		if err != nil {
 			return err
