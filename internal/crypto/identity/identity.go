@@ -115,6 +115,8 @@ func Next(ctx context.Context, dir string, of config.Replica) (public []byte, si
 	path := filepath.Join(dir, config.NextKeyFile)
 	if _, err := vfs.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, nil
+	} else if err != nil {
+		return nil, nil, fmt.Errorf("cannot look for a new identity key: %w; check the disk", err)
 	}
 	p, err := config.ReadPermanent(path)
 	switch {
