@@ -23,8 +23,8 @@ import (
 //  3. leaveEpoch stops the node.
 //  4. commitChange stores the change. This is the commit point: every later start is in the new epoch. A replica
 //     that accepts a forced reconfiguration from operators has stored it already, in member.Survive.
-//  5. enterEpoch plans and opens the next node as Open does, but tries only once. That node loads the last checkpoint,
-//     or fetches it.
+//  5. openNextEpoch plans and opens the next node as Open does, but tries only once. That node loads the last
+//     checkpoint, or fetches it.
 //  6. retireEpoch closes and removes the old epoch's files in the background.
 //
 // Any error stops the replica, and its next start continues from the data directory.
@@ -135,7 +135,7 @@ func (r *Replica) changeEpoch(t *epochRuntime, change *reconfig.Document) {
 		cfg, err = r.commitChange(t, change)
 	}
 	if err == nil {
-		err = r.enterEpoch(cfg, t, change)
+		err = r.openNextEpoch(cfg, t, change)
 	}
 	switch log := r.opening.Log; {
 	case err == nil:
@@ -180,8 +180,8 @@ func (r *Replica) commitChange(t *epochRuntime, change *reconfig.Document) (cfg 
 	return cfg, cmp.Or(err, t.checkRollback(change))
 }
 
-// enterEpoch opens and starts the epoch of cfg, and resubmits the program's updates that have no result.
-func (r *Replica) enterEpoch(cfg config.Config, previous *epochRuntime, change *reconfig.Document) error {
+// openNextEpoch opens and starts the epoch of cfg, and resubmits the program's updates that have no result.
+func (r *Replica) openNextEpoch(cfg config.Config, previous *epochRuntime, change *reconfig.Document) error {
 	o := r.opening
 	if o.Transport != nil {
 		return errors.Join(errEpochEnded(cfg), o.dir.SaveConfig())
