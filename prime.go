@@ -66,6 +66,8 @@ type Result struct {
 //	Sessions     int       // client sessions
 //	Blacklist    []int     // replicas that are proven faulty
 //
+//	UnavailablePeers []int // peers that have reported themselves as unavailable or unhealthy
+//
 // The remaining fields are structs, or slices of structs:
 //
 //	Restored    // the backup from which the cluster was restored, or nil
@@ -84,8 +86,6 @@ type Result struct {
 //	Updates     // statistics of submitted updates
 //	Work        // ages of unfinished file operations, application calls and updates
 //	Health      // Condition ("ok" if ready), Reasons, Live, and MayFail: how many more replicas may fail
-//
-// UnavailablePeers lists the peers that have reported themselves as unavailable or unhealthy.
 type Status = node.Status
 
 // Drop counts the messages of one peer that were dropped for one reason. It appears in Status.Counters. Its fields are:
