@@ -25,8 +25,8 @@
 // the WAL also has a snapshot of the protocol state, and delivers the later records again. That is not always the
 // newest checkpoint. An application without snapshots receives all records again.
 //
-// A replica without a WAL (config.StorageEphemeral) cannot resume after a restart, because it no longer knows what it
-// signed; see [ErrFolderUsed].
+// A replica without a WAL (config.StorageEphemeral) no longer knows what it signed after a restart. From rules 7 on, it
+// gets a new key and the state from a running quorum; otherwise see [ErrFolderUsed].
 //
 // # Clients and reads
 //

@@ -16,7 +16,7 @@ var (
 	// [*Overloaded] to find the setting that limits the queue.
 	ErrOverloaded = node.ErrOverloaded
 	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster. It was not
-	// accepted.
+	// accepted, unless the error also matches [ErrOutcomeUnknown].
 	ErrOversized = node.ErrOversized
 	// ErrFalseDecision means that the payload is reserved for the protocol, for example because it looks like a
 	// reconfiguration certificate but lacks the votes. It was not executed. Use prime change to reconfigure a cluster.
@@ -38,13 +38,13 @@ var (
 	// ErrResultLost means that the update was executed earlier, and this replica no longer has its result.
 	ErrResultLost = ownclient.ErrResultLost
 	// ErrSessionExpired means that the replicas no longer remember enough of the client's session to tell whether the
-	// update is new. They do not execute it.
+	// update is new, or that an earlier run has used the update's number. They do not execute it.
 	ErrSessionExpired = ownclient.ErrSessionExpired
 	// ErrRecordsGone means that the replica no longer has the requested records. Use errors.As with [*RecordsGone] to
 	// find the oldest available ordinal.
 	ErrRecordsGone = delivery.ErrRecordsGone
-	// ErrFolderUsed means that a replica has run in this data directory without recording what it signed, so it cannot
-	// run there again.
+	// ErrFolderUsed means that a replica has run in this data directory without recording what it signed, and cannot
+	// get a new key.
 	ErrFolderUsed = dirlock.ErrUsed
 	// ErrFolderInUse means that another process has locked the data directory.
 	ErrFolderInUse = dirlock.ErrInUse

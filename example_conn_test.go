@@ -30,10 +30,15 @@ func ExampleReplica_Conn() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 
-	var cfg prime.Config
+	key := client.NewKey()
+	settings := secureSettings(key)
+	settings.NoReplicaUpdates = false // a secure cluster refuses the updates of an embedded replica's Conn
+	cluster, members := makeCluster(filepath.Join(dir, "cluster"), settings)
+
 	var replicas []*prime.Replica
-	for _, m := range makeCluster(filepath.Join(dir, "cluster")) {
-		if cfg, err = prime.LoadConfig(m.dir); err != nil {
+	for _, m := range members {
+		cfg, err := prime.LoadConfig(m.dir)
+		if err != nil {
 			log.Fatal(err)
 		}
 		r, err := prime.Open(cfg, new(counter), prime.WithListeners(m.peers, m.clients))
@@ -43,7 +48,7 @@ func ExampleReplica_Conn() {
 		defer r.CloseNow()
 		replicas = append(replicas, r)
 	}
-	remote, err := client.Dial(ctx, client.FromCluster(cfg.Cluster, client.NewKey()))
+	remote, err := client.Dial(ctx, client.FromCluster(cluster, key))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 )
 
@@ -18,7 +19,7 @@ func ExampleReplica_Events() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	members := makeCluster(filepath.Join(dir, "cluster"))
+	_, members := makeCluster(filepath.Join(dir, "cluster"), secureSettings(client.NewKey()))
 	start := func(m member) *prime.Replica {
 		cfg, err := prime.LoadConfig(m.dir)
 		if err != nil {

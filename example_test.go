@@ -2,6 +2,7 @@ package prime_test
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"log"
 	"net"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 )
 
@@ -41,7 +43,8 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	members := makeCluster(filepath.Join(dir, "cluster"))
+	key := client.NewKey()
+	cluster, members := makeCluster(filepath.Join(dir, "cluster"), secureSettings(key))
 
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -59,13 +62,18 @@ func Example() {
 		replicas = append(replicas, r)
 	}
 
-	// Updates submitted at different replicas take effect at all of them, in one order.
-	for i, number := range []string{"1", "20", "300"} {
-		result, err := replicas[i].Submit(ctx, []byte(number))
+	// The client signs its updates, and accepts a result when f+1 replicas agree on it.
+	c, err := client.Dial(ctx, client.FromCluster(cluster, key))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	for _, number := range []string{"1", "20", "300"} {
+		result, err := c.Submit(ctx, []byte(number))
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println("total:", string(result.Result))
+		fmt.Println("total:", string(result.Value))
 	}
 
 	// The fourth replica has the same stream.
@@ -75,7 +83,7 @@ func Example() {
 			log.Fatal(err)
 		}
 		if record.Update() {
-			fmt.Printf("update of r%d: %s\n", record.Origin, record.Payload)
+			fmt.Printf("update: %s\n", record.Payload)
 			seen++
 		}
 		if seen == 3 {
@@ -86,9 +94,9 @@ func Example() {
 	// total: 1
 	// total: 21
 	// total: 321
-	// update of r1: 1
-	// update of r2: 20
-	// update of r3: 300
+	// update: 1
+	// update: 20
+	// update: 300
 }
 
 // member is the data directory of one replica, and the sockets on which it will listen.
@@ -97,9 +105,15 @@ type member struct {
 	peers, clients net.Listener
 }
 
+// secureSettings returns what `prime init --secure` selects for four replicas and one client.
+func secureSettings(clientKey ed25519.PrivateKey) config.Cluster {
+	c := config.Cluster{Name: "example", F: 1, Limits: config.PresetLocal.Limits(4)}
+	c.Secure(client.PublicKey(clientKey))
+	return c
+}
+
 // makeCluster does what `prime init` does, for four replicas on free ports of the loopback interface.
-func makeCluster(dir string) []member {
-	c := config.Cluster{Name: "example", F: 1, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits()}
+func makeCluster(dir string, c config.Cluster) (config.Cluster, []member) {
 	var members []member
 	for id := 1; id <= 4; id++ {
 		m := member{dir: filepath.Join(dir, fmt.Sprint("r", id)), peers: listen(), clients: listen()}
@@ -107,10 +121,11 @@ func makeCluster(dir string) []member {
 		c.Replicas = append(c.Replicas,
 			config.Replica{ID: id, PeerAddress: m.peers.Addr().String(), ClientAddress: m.clients.Addr().String()})
 	}
-	if _, err := config.Create(dir, c, prime.LocalConfig()); err != nil {
+	c, err := config.Create(dir, c, prime.LocalConfig())
+	if err != nil {
 		log.Fatal(err)
 	}
-	return members
+	return c, members
 }
 
 // listen opens a socket on a free port. A replica with fixed addresses needs neither this nor WithListeners.

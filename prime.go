@@ -240,7 +240,8 @@ func (r *Replica) Err() error { return r.running.Err() }
 const RenewalFile = "renewal.json"
 
 // Forget marks a replica's state and session key as untrusted. At its next start, the replica rotates its key and
-// fetches its peers' state. why is a reason for operators to read. The replica must be stopped.
+// fetches its peers' state. why is a reason for operators to read. The replica must be stopped. Forget
+// returns an error for a durable replica that has no peers.
 func Forget(cfg Config, why string) error { return replica.Forget(cfg, why) }
 
 // CheckDirectory reads the files that [Open] would read with the same options, except the write-ahead log and

@@ -25,23 +25,27 @@ type Replica interface {
 }
 
 // Handler serves everything about a replica, and about the process that it is in. Whoever can reach it learns the
-// cluster's addresses.
+// cluster's addresses. If r has a method Metrics() []prometheus.Collector, those metrics are served too.
 func Handler(r Replica) http.Handler {
+	if own, ok := r.(interface{ Metrics() []prometheus.Collector }); ok {
+		return newHandler(newSource(r), own.Metrics()...)
+	}
 	return newHandler(newSource(r))
 }
 
-// metricsMux serves the metrics of a collector and of the process.
-func metricsMux(c prometheus.Collector) *http.ServeMux {
+// metricsMux serves the metrics of the collectors and of the process.
+func metricsMux(c prometheus.Collector, others ...prometheus.Collector) *http.ServeMux {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(c, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(others...)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}))
 	return mux
 }
 
-func newHandler(s *source) http.Handler {
-	mux := metricsMux(collector{s})
+func newHandler(s *source, others ...prometheus.Collector) http.Handler {
+	mux := metricsMux(collector{s}, others...)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, unhealthy) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, readiness) })
 	mux.HandleFunc("GET /{$}", s.page)

@@ -44,7 +44,7 @@ var metrics = []metric{
 		func(s *sample) { s.put(float64(s.View)) }},
 	{"prime_leader", "Id of the current leader.", gauge, nil,
 		func(s *sample) { s.put(float64(s.Leader)) }},
-	{"prime_view_changes_total", "Views installed since the start.", counter, nil,
+	{"prime_view_changes_total", "Views installed since the start or the last epoch change.", counter, nil,
 		func(s *sample) { s.put(float64(s.ViewChanges)) }},
 	{"prime_leader_turnaround_seconds", "Leader's turnaround time, as measured by a quorum.", gauge, nil,
 		func(s *sample) { s.put(s.Judgement.TurnaroundMS / 1e3) }},
@@ -92,7 +92,7 @@ var metrics = []metric{
 			s.put(float64(s.Storage.LogBytes))
 		}
 	}},
-	{"prime_log_limit_bytes", "WAL size at which the replica stops; absent if ephemeral.", gauge, nil,
+	{"prime_log_limit_bytes", "WAL size limit (storage.max_bytes); absent if ephemeral.", gauge, nil,
 		func(s *sample) {
 			if s.Storage.MaxBytes > 0 {
 				s.put(float64(s.Storage.MaxBytes))
@@ -104,7 +104,7 @@ var metrics = []metric{
 		}
 	}},
 	{"prime_checkpoint_stable_timestamp_seconds",
-		"Time of the last stable checkpoint, or else of the start; absent without checkpoints.",
+		"Time of the last stable checkpoint, or else of the start or epoch change; absent without checkpoints.",
 		gauge, nil, func(s *sample) {
 			if s.Ages.Stable > 0 {
 				s.put(s.Ages.Stable)
@@ -180,7 +180,7 @@ var metrics = []metric{
 		})},
 	{"prime_peer_received_bytes_total", "Bytes received.", counter, peerLabel,
 		eachPeer(func(s *sample, i int, name string) { s.put(float64(s.Peers[i].RecvBytes), name) })},
-	{"prime_peer_dropped_frames_total", "Messages dropped because the send queue was full.", counter, peerLabel,
+	{"prime_peer_dropped_frames_total", "Messages that expired or found the send queue full.", counter, peerLabel,
 		eachPeer(func(s *sample, i int, name string) { s.put(float64(s.Peers[i].Dropped), name) })},
 	{"prime_peer_lost_packets_total", "Datagrams lost in transit to the peer.", counter, peerLabel,
 		eachPeer(func(s *sample, i int, name string) { s.put(float64(s.Peers[i].Lost), name) })},

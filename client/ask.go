@@ -20,38 +20,42 @@ func (c *Client) ask(p *Pending) {
 		want = c.enough() - p.asked.Len()
 	}
 	for range want {
-		l := c.nextLink(p)
-		if l == nil || !l.send(p.frame) {
-			return
+		if l := c.nextLink(p); l == nil || !c.sendTo(l, p) {
+			break
 		}
-		if p.unsure.Has(l.id) {
-			p.held = p.held.With(l.id)
-		}
-		p.asked, p.unsure, p.last = p.asked.With(l.id), p.unsure.With(l.id), l.id
 	}
+	c.scheduleCopy(p, time.Now())
 }
 
-// nextRetry returns when to ask another replica. The wait doubles with each replica that may be working on the update,
-// because asking more of them adds to their load. Busy replicas double it only once, because an update that waits holds
-// up the session's window. Replicas that have executed the update do not count.
+// sendTo sends an update to one replica; false if its link is not ready.
+func (c *Client) sendTo(l *link, p *Pending) bool {
+	if !l.submit(p) {
+		return false
+	}
+	if p.unsure.Has(l.id) {
+		p.held = p.held.With(l.id)
+	}
+	p.asked, p.unsure, p.last = p.asked.With(l.id), p.unsure.With(l.id), l.id
+	return true
+}
+
+// nextRetry returns when to ask another replica. Beyond f+k, the wait doubles with each replica that may be working on
+// the update, because asking more of them adds to their load. Busy replicas double it at most once, because an update
+// that waits holds up the session's window. Replicas that have executed the update do not count.
 func (c *Client) nextRetry(p *Pending) time.Time {
 	done := p.executedBy()
-	return time.Now().Add(c.config().Retry << min(p.asked.Minus(done).Len(), p.unsure.Minus(done).Len()+1, 4))
+	working := min(p.asked.Minus(done).Len(), p.unsure.Minus(done).Len()+1)
+	return time.Now().Add(c.config().Retry << min(max(0, working+1-max(1, c.spare())), 4))
 }
 
-// nextLink is the first link that is up, round the group from the one after the last that was asked: best one that was never
-// asked and has not said anything; else one that was asked but has not replied, unless it just said that it is busy.
+// nextLink returns the first link that is up, in turn after the last one asked, so that no replica can attract the
+// retries. It prefers one that was not tried, and then one that has neither replied nor just said that it is busy.
 func (c *Client) nextLink(p *Pending) *link {
-	from := 0
-	for i, l := range c.links {
-		if l.id == p.last {
-			from = i + 1
-		} else if p.last == 0 && int(l.id) == p.via {
-			from = i
-		}
+	from := c.lastAsked(p) + 1
+	if from == 0 {
+		from = c.route(p)
 	}
-	silent := p.busy()
-	for _, tried := range []group.Set{p.asked.Union(p.executedBy()).Union(silent), p.voted.Union(silent)} {
+	for _, tried := range []group.Set{p.tried(), p.voted.Union(p.busy())} {
 		for i := range c.links {
 			if l := c.links[(from+i)%len(c.links)]; !tried.Has(l.id) && l.ready() {
 				return l
@@ -77,27 +81,41 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 		c.end(p, Result{}, err)
 		return
 	}
-	switch f.Why {
-	case clientwire.Duplicate, clientwire.ResultLost: // a replica that still has the result sends it only when asked
-		if !c.askedAll(p) {
-			c.ask(p)
-		} else if retry := c.nextRetry(p); retry.Before(p.retry) {
-			p.retry = retry
-		}
-	case clientwire.Overloaded, clientwire.Closing:
+	if f.Why == clientwire.Overloaded || f.Why == clientwire.Closing {
 		p.unsure = p.unsure.Without(from)
 		fails := c.overloaded(p)
 		if c.throttleRefusal(p, fails); fails {
 			c.end(p, Result{}, ErrOverloaded)
 			return
 		}
-		// A second copy for a replica that has not answered yet would leave the outcome unknown, even if it refuses.
-		if l := c.nextLink(p); l == nil || !p.asked.Has(l.id) || !p.unsure.Has(l.id) {
-			c.ask(p)
-		}
-	default:
+	}
+	if c.settle(p) || !p.asked.Has(from) { // a faulty replica must not cause copies of updates that it never got
+		return
+	}
+	if p.timing != untimed && c.links[p.attempt.Replica] == by {
+		p.miss()
+	}
+	// A second copy for a replica that has not answered yet would leave the outcome unknown, even if it refuses.
+	if l := c.nextLink(p); l != nil && (!p.asked.Has(l.id) || !p.unsure.Has(l.id)) {
 		c.ask(p)
 	}
+}
+
+// settle reports whether an update was executed and may never get f+1 equal results. It then asks all other replicas,
+// because one that has the result sends it only when asked, and sets a deadline that no replica can postpone.
+func (c *Client) settle(p *Pending) bool {
+	if p.verdictAt.IsZero() {
+		if p.withoutResult().Len() < c.enough() && !p.differ(c.config().F) {
+			return false
+		}
+		p.verdictAt = time.Now().Add(c.config().Retry)
+	}
+	for _, l := range c.links {
+		if p.frame != nil && !p.asked.Union(p.executedBy()).Has(l.id) {
+			c.sendTo(l, p)
+		}
+	}
+	return true
 }
 
 // overloaded reports whether every replica that can be asked has refused, and everybody who was asked each time: then no
@@ -122,7 +140,7 @@ func (c *Client) linkUp() {
 		c.askNumbers()
 	}
 	for p := c.queue.first; p != nil; p = p.next {
-		if p.asked == 0 || (p.urgent && p.asked.Len() < c.enough()) {
+		if !c.settle(p) && (p.asked == 0 || p.urgent && p.asked.Len() < c.enough()) {
 			c.ask(p)
 		}
 	}
@@ -143,16 +161,6 @@ func (c *Client) linkDown(lost *link) {
 	}
 	c.mu.Unlock()
 	signal(c.change)
-}
-
-// askedAll reports whether every replica that is connected has been asked, or has answered without that.
-func (c *Client) askedAll(p *Pending) bool {
-	for _, l := range c.links {
-		if !p.asked.Union(p.executedBy()).Has(l.id) && l.ready() {
-			return false
-		}
-	}
-	return true
 }
 
 // repeat asks again for what has been waiting too long, and ends what has no time left. It sleeps while nothing is pending.
@@ -183,28 +191,32 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 	for p := c.queue.first; p != nil; {
 		at := p
 		p = p.next // before at is removed
-		switch {
-		case at.differ(c.config().F) && !now.Before(at.retry): // the others had time to side with one of them
-			c.disbelieve(at)
-			continue
-		case !at.expires.IsZero() && !now.Before(at.expires):
-			c.end(at, Result{}, &OutcomeUnknownError{at.seq, context.DeadlineExceeded})
-			continue
-		case at.retry.IsZero() || now.Before(at.retry):
-		case at.withoutResult().Len() >= c.enough() && c.askedAll(at):
-			// A correct replica has executed it, and fewer than f+1 have sent the result, although all were asked.
-			c.end(at, Result{}, ErrResultLost)
-			continue
-		default:
-			at.refusals[clientwire.Overloaded], at.refusals[clientwire.Closing] = 0, 0
-			c.ask(at)
-		}
-		if at.retry.After(now) && at.retry.Before(next) {
-			next = at.retry
-		}
-		if !at.expires.IsZero() && at.expires.Before(next) {
-			next = at.expires
+		c.reviewUpdate(at, now)
+		for _, t := range [...]time.Time{at.verdictAt, at.expires, at.retry, at.copyAt} {
+			if t.After(now) && t.Before(next) {
+				next = t
+			}
 		}
 	}
+	c.reviewAt = next
 	return next, c.queue.first != nil || c.renumbering.open()
+}
+
+// reviewUpdate acts on the timers of one update.
+func (c *Client) reviewUpdate(p *Pending, now time.Time) {
+	reached := func(t time.Time) bool { return !t.IsZero() && !now.Before(t) }
+	switch {
+	case reached(p.verdictAt) && p.differ(c.config().F):
+		c.disbelieve(p)
+	case reached(p.verdictAt):
+		c.end(p, Result{}, ErrResultLost)
+	case reached(p.expires):
+		c.end(p, Result{}, &OutcomeUnknownError{p.seq, context.DeadlineExceeded})
+	case reached(p.retry):
+		p.refusals[clientwire.Overloaded], p.refusals[clientwire.Closing] = 0, 0
+		p.miss()
+		c.ask(p)
+	case reached(p.copyAt):
+		c.copyEarly(p, now)
+	}
 }

@@ -16,9 +16,7 @@ package client
 import (
 	"bytes"
 	"context"
-	"crypto"
 	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -46,13 +44,15 @@ type Client struct {
 	gave        bool // a number to a new update
 	renumbering renumbering
 	throttle    throttle
+	router      router
+	reviewAt    time.Time // of the next review, while updates are pending
 	open        map[uint64]*Pending
 	queue       queue // the same by number
 	bytes       int   // payloads in it
 	closed      bool
 	room        chan struct{} // if somebody waits: closed when the queue changed
 	change      chan struct{} // if Dial waits: a token when a link's state changed
-	due         chan struct{} // a token when the queue has become non-empty
+	due         chan struct{} // a token when the queue has become non-empty, or a timer is due before reviewAt
 
 	// turn is held by the first of the calls that wait for the window. The others queue for it, so that the end of an
 	// update wakes one goroutine, however many are waiting.
@@ -73,7 +73,7 @@ type Option func(*Pending)
 // The client sends an urgent update even while it sheds load.
 func Urgent() Option { return func(p *Pending) { p.urgent = true } }
 
-// Via sends the update to the given replica first, if it is connected, instead of the home replica.
+// Via sends the update to the given replica first, if it is connected, and to another only after Config.Retry.
 func Via(replica int) Option { return func(p *Pending) { p.via = replica } }
 
 // Noted is for a program that must avoid duplicates even if it crashes. The client calls note with the update's number
@@ -142,6 +142,9 @@ func (c *Client) link() {
 		l, life := newLink(c, r)
 		c.links = append(c.links, l)
 		c.running.Go(func() { l.run(life) })
+	}
+	if !slices.EqualFunc(old, c.links, func(a, b *link) bool { return a.replica.Address == b.replica.Address }) {
+		c.router = newRouter(cfg)
 	}
 	for _, l := range old {
 		if !slices.Contains(c.links, l) {
@@ -250,7 +253,8 @@ func (c *Client) Resume(ctx context.Context, number uint64, payload []byte, opts
 }
 
 func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts []Option) (*Pending, error) {
-	if len(payload) > c.config().UpdateBytes {
+	// A resumed update may have been executed before the limit was lowered, which only the replicas know.
+	if len(payload) > c.config().UpdateBytes && (number == 0 || len(payload) > clientwire.MaxPayload) {
 		return nil, fmt.Errorf("%w: %d bytes; the cluster's limit is %d", ErrOversized, len(payload), c.config().UpdateBytes)
 	}
 	p := &Pending{c: c, seq: number, again: number != 0, size: len(payload), done: make(chan struct{})}
@@ -297,14 +301,15 @@ func (c *Client) submit(ctx context.Context, number uint64, payload []byte, opts
 func (c *Client) hand(p *Pending, payload []byte) error {
 	for {
 		signed := c.config().SignedUpdates
-		frame, err := c.frame(p.seq, payload, signed)
+		deferred := signed && c.batchable(p, payload)
+		frame, err := c.frame(p.seq, payload, signed && !deferred)
 		if err != nil {
 			return err
 		}
 		c.mu.Lock()
 		valid := signed == c.config().SignedUpdates
 		if valid && c.open[p.seq] == p { // and was not ended by Close
-			p.frame = frame
+			p.frame, p.deferred = frame, deferred
 			c.ask(p)
 		}
 		c.mu.Unlock()
@@ -318,13 +323,11 @@ func (c *Client) hand(p *Pending, payload []byte) error {
 func (c *Client) frame(seq uint64, payload []byte, signed bool) ([]byte, error) {
 	s := clientwire.Submit{Seq: seq, Payload: payload}
 	if signed {
-		u := wire.Update{Client: c.id, Seq: seq, Payload: payload}
-		sig, err := c.config().Key.Sign(rand.Reader, wire.UpdateStatement(c.config().Cluster, &u), crypto.Hash(0))
-		if err != nil {
-			return nil, fmt.Errorf("client: signing an update: %w", err)
+		alone := wire.Batch{{Client: c.id, Seq: seq, Payload: payload}}
+		if err := c.sign(alone); err != nil {
+			return nil, err
 		}
-		s.Signed = true
-		copy(s.Sig[:], sig)
+		s.Signed, s.Sig = true, alone[0].Sig
 	}
 	return clientwire.AppendSubmit(make([]byte, 0, clientwire.MaxSubmitPrefix+clientwire.HeaderSize+len(payload)), &s), nil
 }
@@ -346,6 +349,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 		return
 	}
 	c.throttleEnd(p)
+	c.learn(p, err)
 	delete(c.open, p.seq)
 	c.queue.remove(p)
 	c.bytes -= p.size
@@ -406,6 +410,8 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	if v == nil || v.count < c.enough() {
 		if silent := len(c.links) - p.voted.Len(); p.most()+silent < c.enough() { // whatever they will say
 			c.disbelieve(p)
+		} else {
+			c.settle(p)
 		}
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // Config configures a client. [FromCluster] and [Load] derive it from a cluster's configuration. A zero number or
@@ -31,8 +32,8 @@ type Config struct {
 
 	UpdateBytes int           // largest payload (1 MiB); FromCluster sets the cluster's limit, 64 KiB in a new one
 	Window      int           // sequence numbers that a session remembers (1024)
-	Home        int           // replica to try first (derived from the key, to spread clients)
-	Retry       time.Duration // wait before trying another replica (2 s)
+	Home        int           // replica to try first, unless it fails or is much slower (derived from the key)
+	Retry       time.Duration // wait before trying another replica (derived from observed latency, at most 2 s)
 	Timeout     time.Duration // limit for an update whose context has no deadline (30 s)
 	Dial        time.Duration // limit for one connection attempt (5 s)
 	KeepAlive   time.Duration // interval of pings on an idle connection (5 s)
@@ -50,7 +51,8 @@ type Config struct {
 
 	Log *slog.Logger // receives connection events; nil disables logging
 
-	source *config.Cluster // what the rest was taken from; nil if it was written by hand
+	source   *config.Cluster // what the rest was taken from; nil if it was written by hand
+	adaptive bool            // Retry was not set, so copies may be sent earlier
 }
 
 // Replica is the client address and the expected public key of one replica.
@@ -60,8 +62,8 @@ type Replica struct {
 	PublicKey ed25519.PublicKey
 }
 
-// FromCluster returns the configuration for a client of cluster c. With auth = "client", updates and replies are
-// signed. Otherwise the connections authenticate them.
+// FromCluster returns the configuration for a client of cluster c. With auth = "client", updates are signed. The
+// connections authenticate replies, unless the caller sets Receipts or SignedReplies.
 func FromCluster(c config.Cluster, key ed25519.PrivateKey) Config {
 	cfg := Config{Key: key}
 	cfg.enter(c)
@@ -71,9 +73,6 @@ func FromCluster(c config.Cluster, key ed25519.PrivateKey) Config {
 // enter takes from a cluster's configuration what follows from it.
 func (c *Config) enter(next config.Cluster) {
 	signs := next.Auth == config.AuthClient
-	if signs != c.SignedUpdates {
-		c.SignedReplies = signs || c.Receipts
-	}
 	c.source = &next
 	c.Cluster, c.Epoch, c.F, c.SignedUpdates = next.ID, next.Epoch, next.F, signs
 	c.UpdateBytes, c.Window = next.Limits.UpdateBytes, next.Limits.SessionWindow
@@ -113,7 +112,8 @@ func (c *Config) fill() error {
 	number(&c.UpdateBytes, clientwire.MaxPayload)
 	number(&c.Window, 1024)
 	number(&c.BufferBytes, 16<<20)
-	span(&c.Retry, 2*time.Second)
+	c.adaptive = c.Retry == 0
+	span(&c.Retry, choice.MaxDelay)
 	span(&c.Timeout, 30*time.Second)
 	span(&c.Dial, 5*time.Second)
 	span(&c.KeepAlive, 5*time.Second)

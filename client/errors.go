@@ -41,7 +41,7 @@ var (
 // OutcomeUnknownError adds to [ErrOutcomeUnknown] the number that [Client.Resume] needs.
 type OutcomeUnknownError struct {
 	Seq   uint64 // of the update
-	Cause error  // context.Canceled, context.DeadlineExceeded, ErrClosed, ErrNotAdmitted or ErrResultsDiffer
+	Cause error  // the context's error, ErrClosed, ErrNotAdmitted, ErrOversized or ErrResultsDiffer
 }
 
 // Error implements error.

@@ -141,7 +141,8 @@ func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 	again = map[*Pending][]byte{}
 	for p := c.queue.first; p != nil; {
 		at := p
-		p = p.next // before at is removed
+		p = p.next          // before at is removed
+		at.timing = untimed // the ranking may be a new one
 		switch {
 		case c.removed:
 			c.end(at, Result{}, &OutcomeUnknownError{at.seq, ErrNotAdmitted})

@@ -10,10 +10,13 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/address"
 )
@@ -44,9 +47,13 @@ type link struct {
 	stop     context.CancelFunc
 	gone     bool // the replica is no member any more, and what it says does not count; under Client.mu
 
+	concurrent atomic.Bool // the last update that it was given was not the only pending one
+
 	mu         sync.Mutex
 	up         bool
-	buf        []byte // frames to be written
+	buf        []byte           // frames to be written
+	gathering  gathering        // updates to be written after buf
+	batches    wire.BatchLimits // of the newest connection
 	why        string
 	rejected   bool
 	denied     bool
@@ -81,14 +88,19 @@ func (l *link) status() status {
 func (l *link) ready() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.up && len(l.buf) <= l.c.config().BufferBytes
+	return l.accepts()
+}
+
+// accepts is ready for a caller that holds l.mu.
+func (l *link) accepts() bool {
+	return l.up && len(l.buf)+l.gathering.bytes <= l.c.config().BufferBytes
 }
 
 // send queues a frame; false if the link is not ready.
 func (l *link) send(frame []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.up || len(l.buf) > l.c.config().BufferBytes {
+	if !l.accepts() {
 		return false
 	}
 	l.buf = append(l.buf, frame...)
@@ -160,7 +172,7 @@ func (l *link) connect(life context.Context) (conn *tls.Conn, in *bufio.Reader, 
 	stop := context.AfterFunc(ctx, func() { address.GiveUp(ctx, raw) })
 	defer stop()
 	pinned := clientwire.ClientTLS(l.c.tls, l.replica.PublicKey)
-	pinned.NextProtos = []string{clientwire.QueryALPN, clientwire.ALPN}
+	pinned.NextProtos = []string{clientwire.BatchALPN, clientwire.QueryALPN, clientwire.ALPN}
 	conn = tls.Client(raw, pinned)
 	if err = conn.Handshake(); err != nil { // ctx closes the connection
 		return nil, nil, fmt.Errorf("TLS handshake: %w", cmp.Or(ctx.Err(), err))
@@ -199,7 +211,7 @@ func (l *link) welcomed(protocol string, kind clientwire.Kind, body []byte) erro
 		return fmt.Errorf("the replica uses protocol version %d for cluster %x", w.Version, w.Cluster[:8])
 	}
 	l.mu.Lock()
-	l.epoch, l.connection = w.Epoch, l.connection.next(protocol, &w)
+	l.epoch, l.connection, l.batches = w.Epoch, l.connection.next(protocol, &w), w.BatchLimits()
 	l.mu.Unlock()
 	signal(l.c.news)
 	if cfg.Epoch != 0 && w.Epoch < cfg.Epoch {
@@ -281,7 +293,7 @@ func (l *link) serve(life context.Context, conn *tls.Conn, in *bufio.Reader) err
 	})
 	err := l.read(conn, in)
 	l.mu.Lock()
-	l.up, l.buf = false, nil
+	l.up, l.buf, l.gathering = false, nil, gathering{}
 	l.mu.Unlock()
 	cancel()
 	raw.Close()
@@ -293,11 +305,21 @@ func (l *link) serve(life context.Context, conn *tls.Conn, in *bufio.Reader) err
 // write sends what gathers, and a Ping when nothing has for a while, so that both sides notice a dead connection.
 func (l *link) write(ctx context.Context, conn *tls.Conn) error {
 	var spare []byte
+	var updates []outgoing
+	var wait time.Duration
+	gathered := time.NewTimer(0)
+	defer gathered.Stop()
 	ping := time.NewTicker(l.c.config().KeepAlive)
 	defer ping.Stop()
 	for number := uint64(1); ; {
 		select {
 		case <-l.wake:
+			// The scheduler runs the writer ahead of callers that got their results together, and are about to submit.
+			// Without this they would share neither a signature nor a TLS record.
+			if l.concurrent.Load() {
+				runtime.Gosched()
+			}
+		case <-gathered.C:
 		case <-ping.C:
 			l.send(clientwire.AppendPing(nil, clientwire.KindPing, number))
 			number++
@@ -305,16 +327,22 @@ func (l *link) write(ctx context.Context, conn *tls.Conn) error {
 			return ctx.Err()
 		}
 		l.mu.Lock()
-		batch := l.buf
+		frames, limits := l.buf, l.batches
 		l.buf = spare[:0]
+		updates, wait = l.gathering.take(updates)
 		l.mu.Unlock()
-		if spare = batch; len(batch) == 0 {
+		if wait > 0 {
+			gathered.Reset(wait)
+		}
+		frames = l.c.appendUpdates(frames, updates, limits)
+		clear(updates)
+		if spare = frames; len(frames) == 0 {
 			continue
 		}
 		if err := conn.SetWriteDeadline(time.Now().Add(3 * l.c.config().KeepAlive)); err != nil {
 			return err
 		}
-		if _, err := conn.Write(batch); err != nil {
+		if _, err := conn.Write(frames); err != nil {
 			return err
 		}
 		if cap(spare) > 256<<10 {

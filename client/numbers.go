@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // renumbering is what happens when replicas refuse the number of a new update: this machine's clock is wrong, or was
@@ -83,6 +84,9 @@ func (c *Client) numbered(from *link, number uint64) {
 	c.renumbering.answers[from.id] = number
 	if len(c.renumbering.known()) > 2*c.config().F || len(c.renumbering.answers) == len(c.links) {
 		c.renumber()
+	} else if until := time.Now().Add(choice.MaxDelay); len(c.renumbering.answers) >= len(c.links)-c.spare() &&
+		until.Before(c.renumbering.until) { // the others may never answer
+		c.renumbering.until = until
 	}
 }
 

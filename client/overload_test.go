@@ -19,7 +19,9 @@ func unconnected(t *testing.T, window int) *Client {
 		BufferBytes: 1 << 20, Retry: 2 * time.Second, Timeout: 30 * time.Second}
 	c := &Client{life: t.Context(), stop: func() {}, numbers: clientwire.NewSequence(time.Now()),
 		open: map[uint64]*Pending{}, turn: make(chan struct{}, 1), shedding: make(chan struct{}, maxShedding)}
+	cfg.Replicas = make([]Replica, 4)
 	c.cfg.Store(cfg)
+	c.router = newRouter(cfg)
 	for id := range 4 {
 		l, _ := newLink(c, Replica{ID: id + 1})
 		l.up = true

@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // Result is the outcome of an update on which f+1 replicas agree.
@@ -27,9 +28,11 @@ type Pending struct {
 	frame  []byte // nil until it is made
 	again  bool   // it had its number before
 	urgent bool
-	via    int                       // the replica that is asked first; 0: the home replica
+	via    int                       // the replica that is asked first; 0: the router chooses
 	note   func(number uint64) error // is told the number before anything is sent; may be nil
 	detach func() bool               // from the context
+
+	deferred bool // frame lacks its signature: each link signs the update, in a batch
 
 	// Written under Client.mu.
 	asked    group.Set // replicas that were sent the frame
@@ -46,6 +49,12 @@ type Pending struct {
 	expires  time.Time                           // zero: the context says
 	prev     *Pending                            // by number
 	next     *Pending
+
+	// Also under Client.mu.
+	attempt   choice.Attempt // valid unless untimed
+	timing    timing
+	copyAt    time.Time // when to consider an early copy
+	verdictAt time.Time // when to stop waiting for the result of an executed update
 
 	// Written before done is closed.
 	done   chan struct{}
@@ -93,7 +102,7 @@ func (p *Pending) count(from group.ID, digest [sha256.Size]byte) *vote {
 func (p *Pending) anew() {
 	p.before = p.before || p.unsure.Union(p.held) != 0
 	p.asked, p.last, p.unsure, p.held, p.voted, p.votes = 0, 0, 0, 0, 0, nil
-	p.early = false
+	p.early, p.timing, p.verdictAt = false, untimed, time.Time{}
 	clear(p.refusals[:])
 	p.urgent = true // who has the result says it to whoever asks
 }
@@ -120,6 +129,9 @@ func (p *Pending) refuse(from group.ID, why clientwire.Why, enough int) error {
 	case clientwire.Expired:
 		return ErrSessionExpired
 	case clientwire.Oversized:
+		if p.again || p.before { // it may have been executed under a higher limit
+			return &OutcomeUnknownError{p.seq, ErrOversized}
+		}
 		return ErrOversized
 	case clientwire.BadSignature:
 		return ErrBadSignature
@@ -142,6 +154,9 @@ func (p *Pending) withoutResult() group.Set {
 
 // executedBy returns the replicas that say that they have executed the update.
 func (p *Pending) executedBy() group.Set { return p.voted.Union(p.withoutResult()) }
+
+// tried returns the replicas that were asked, or have answered without that.
+func (p *Pending) tried() group.Set { return p.asked.Union(p.executedBy()).Union(p.busy()) }
 
 // busy is the replicas that do not take the update at present.
 func (p *Pending) busy() group.Set {

@@ -219,5 +219,5 @@ type connection struct {
 // next is the connection after this one, on which this protocol was chosen and this Welcome came.
 func (c connection) next(protocol string, w *clientwire.Welcome) connection {
 	g, _ := group.New(int(w.Sizes[0]), int(w.Sizes[1]))
-	return connection{c.number + 1, protocol == clientwire.QueryALPN, g}
+	return connection{c.number + 1, clientwire.HasQueries(protocol), g}
 }

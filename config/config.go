@@ -136,6 +136,9 @@ type Admin struct {
 // AppEtcd is the App.Kind of replicas that the program prime-etcd runs, with the store of etcd as their application.
 const AppEtcd = "etcd"
 
+// AppClassic is the App.Kind of replicas that prime-classic runs for an application of the C implementation.
+const AppClassic = "classic"
+
 // App says where the application runs.
 type App struct {
 	Kind       string // "echo", "digest" or "store", which are built in; or "socket": a process that owns the application socket
@@ -230,7 +233,7 @@ type StorageMode string
 // The storage modes.
 const (
 	StorageDurable   StorageMode = "durable"   // the default: what it is given is on disk before a promise leaves; it can start again
-	StorageEphemeral StorageMode = "ephemeral" // nothing is remembered but that it has started: a second start is refused
+	StorageEphemeral StorageMode = "ephemeral" // no write-ahead log: after a restart it needs a new key (rules 7)
 )
 
 // Storage is what this replica remembers.

@@ -47,7 +47,7 @@ func writeKey(path string, key ed25519.PrivateKey, comment string) error {
 // ReadKey reads a private key, and refuses one that anybody but its owner can read or write. Errors never show the content.
 func ReadKey(path string) (ed25519.PrivateKey, error) {
 	p, err := readKey(path, "correct the path; prime operators keygen makes the key of an operator, prime keygen "+
-		"that of a replica, and openssl genpkey -algorithm ed25519 that of a client")
+		"that of a replica, and prime clients keygen that of a client")
 	if err == nil && p.Device != nil {
 		return nil, &Problem{File: path, What: "the private key is held by the device " + p.Device.At,
 			Remedy: "give the file of an Ed25519 private key"}

@@ -186,8 +186,10 @@ var nodeSettings = []setting[Node]{
 
 	{"app", "kind", false,
 		"Application: \"echo\" (returns the payload), \"digest\" (returns its hash), \"store\" (writes it to a\n" +
-			"large array), \"socket\" (your own process) or \"etcd\" (prime-etcd).",
-		func(n *Node) value { return text{&n.App.Kind, oneOf("echo", "digest", "store", "socket", AppEtcd)} }},
+			"large array), \"socket\" (your own process), \"etcd\" (prime-etcd) or \"classic\" (prime-classic).",
+		func(n *Node) value {
+			return text{&n.App.Kind, oneOf("echo", "digest", "store", "socket", AppEtcd, AppClassic)}
+		}},
 	{"app", "socket", false,
 		"Path of the application's Unix socket. \"\" means app.sock in the data directory.",
 		func(n *Node) value { return text{&n.App.Socket, nil} }},
@@ -210,7 +212,7 @@ var nodeSettings = []setting[Node]{
 		"Minimum interval between reports of all replicas' summaries to the leader (SUMMARY-MATRIX).",
 		func(n *Node) value { return span{&n.Timing.Matrix, 0, time.Minute} }},
 	{"timing", "propose", false,
-		"Minimum interval between the leader's proposals (PRE-PREPAREs). Up to 2ms, an idle leader waits half of it.",
+		"Minimum interval between the leader's proposals. Up to 2ms and 14 replicas, an idle leader waits half of it.",
 		func(n *Node) value { return span{&n.Timing.Propose, 0, time.Minute} }},
 	{"timing", "retransmit", false,
 		"Retransmission interval.",
@@ -273,7 +275,7 @@ var nodeSettings = []setting[Node]{
 		"Handshake timeout.",
 		func(n *Node) value { return span{&n.Network.Handshake, 10 * time.Millisecond, 10 * time.Minute} }},
 	{"network", "handshake_rate", false,
-		"Handshakes per second accepted from one address, for each replica that has this address.",
+		"Handshakes per second and traffic class accepted from one address, for each replica that has this address.",
 		func(n *Node) value { return number{&n.Network.HandshakeRate, 0.1, 10000} }},
 	{"network", "client_conns", false,
 		"Maximum number of client connections.",
@@ -329,13 +331,14 @@ var nodeSettings = []setting[Node]{
 		func(n *Node) value { return integer{&n.Crypto.Cache, 64, 1 << 22} }},
 
 	{"storage", "mode", false,
-		"\"durable\": keep a write-ahead log (WAL), so that the replica can restart. \"ephemeral\": keep none,\n" +
-			"and refuse a second start. Fixed at the first start.",
+		"\"durable\": keep a write-ahead log (WAL), from which the replica restarts. \"ephemeral\": keep none,\n" +
+			"and rejoin with a new key after a restart (rules 7). A durable replica cannot become ephemeral.",
 		func(n *Node) value {
 			return text{(*string)(&n.Storage.Mode), oneOf(string(StorageEphemeral), string(StorageDurable))}
 		}},
 	{"storage", "max_bytes", false,
-		"Maximum WAL size; exceeded, up to 4GiB, if the protocol's state needs that. A full WAL halts the replica.",
+		"Maximum WAL size; exceeded, up to 4GiB, if the protocol's state needs that. A full WAL halts the replica.\n" +
+			"It also limits the history file of an application without snapshots.",
 		func(n *Node) value { return size{&n.Storage.MaxBytes, 16 * mib, 1 << 50} }},
 
 	{"transfer", "strategy", false,

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -28,7 +29,7 @@ func run[T any](ctx context.Context, c Cluster, do func(*call) (T, error)) (none
 	if c.Timeout < 0 {
 		return none, errkind.Invalid(errors.New("--timeout: must be a positive duration, such as 30m"))
 	}
-	result, err := do(&call{ctx: ctx, options: c})
+	result, err := do(&call{ctx: choice.Remember(ctx), options: c})
 	return result, classify(err)
 }
 

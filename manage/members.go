@@ -92,7 +92,7 @@ func (c *runningCluster) voters(ctx context.Context, next config.Cluster, named 
 			now.Quorum(), len(voters), reasons)
 	}
 	if there < then.Quorum() {
-		there += c.newcomers(ctx, next, later)
+		there += c.newcomers(ctx, next, then.Quorum()-there, later)
 	}
 	if there < then.Quorum() {
 		return nil, nil, unavailable("the next epoch would stall: it needs %d of its %d replicas, but only %d would be "+
@@ -118,13 +118,13 @@ func (c *runningCluster) fresh(next config.Cluster) (fresh []config.Replica) {
 }
 
 // newcomers counts the new replicas of the next configuration that run already, or all of them if they have time.
-func (c *runningCluster) newcomers(ctx context.Context, next config.Cluster, later bool) int {
+func (c *runningCluster) newcomers(ctx context.Context, next config.Cluster, needed int, later bool) int {
 	fresh := c.fresh(next)
 	if later {
 		return len(fresh)
 	}
 	count := 0
-	for _, m := range survey.All(ctx, fresh) {
+	for _, m := range survey.Some(ctx, fresh, needed) {
 		if m.Err == nil && m.State.Rules >= next.Rules {
 			count++
 		}
@@ -162,11 +162,7 @@ func (p *plan) returning() error {
 			before = append(before, was)
 		}
 	}
-	for _, m := range p.running.Members { // one might hide something
-		chain, err := p.running.History(p.ctx, m)
-		if err != nil {
-			continue // the others know
-		}
+	for _, chain := range p.running.Histories(p.ctx) { // one replica might hide something
 		for _, d := range chain {
 			before = append(before, d.Change.Next)
 		}

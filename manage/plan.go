@@ -65,7 +65,11 @@ func (p *plan) find() error {
 	p.known = known
 	var running *survey.Running
 	for told := false; ; told = true {
-		running, err = survey.Find(p.ctx, known, operators)
+		if p.survives() {
+			running, err = survey.FindWithin(p.ctx, known, operators, survey.Timeout)
+		} else {
+			running, err = survey.Find(p.ctx, known, operators)
+		}
 		if err != nil || !running.Ending() || p.survives() {
 			break
 		}

@@ -18,7 +18,7 @@ import (
 func (p *plan) left(file string) []string {
 	next := p.next
 	todo := []string{}
-	for _, m := range survey.All(p.ctx, next.Replicas) {
+	for _, m := range survey.All(p.ctx, next) {
 		was := placeOf(m.Replica, p.known)
 		there := m.Err == nil && m.State.Epoch >= next.Epoch
 		if was > 0 && was != m.ID {
@@ -48,7 +48,7 @@ func (p *plan) stopRemoved(r config.Replica) []string {
 	if !slices.ContainsFunc(p.next.Replicas, func(n config.Replica) bool { return address.Same(n.PeerAddress) == at }) {
 		return []string{fmt.Sprintf("r%d at %s was removed: stop it", r.ID, r.PeerAddress)}
 	}
-	if survey.All(p.ctx, []config.Replica{r})[0].Err != nil {
+	if survey.Some(p.ctx, []config.Replica{r}, 0)[0].Err != nil {
 		return nil
 	}
 	return []string{fmt.Sprintf("the previous r%d still runs at %s: stop it before you start its replacement there",

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -68,28 +68,28 @@ func (c *Change) resetMake(p *plan, signers []reconfig.Signer) (*Result, error) 
 
 // tell tells all replicas what is known of the end of their epoch, and hears what they know.
 func (p *plan) tell(roll *reconfig.Roll) {
-	var mu sync.Mutex
-	var all sync.WaitGroup
-	known := roll.Notice()
-	for _, m := range p.running.Members {
-		if m.Err != nil {
-			continue
-		}
-		all.Go(func() {
-			heard, err := survey.Ask(p.ctx, m.Replica, survey.Timeout,
-				func(o *operator.Conn, ctx context.Context) (reconfig.Notice, error) {
-					return o.Reset(ctx, p.running.Epoch, known)
-				})
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				p.say("r%d: %v", m.ID, err)
-				return
-			}
-			roll.Hear(heard)
-		})
+	type answer struct {
+		notice reconfig.Notice
+		err    error
 	}
-	all.Wait()
+	c, known := p.running, roll.Notice()
+	quorum := choice.AtLeast(len(c.Replicas)-c.F-c.K, func(a answer) bool { return a.err == nil })
+	answers := choice.All(p.ctx, operator.Names(c.Replicas), quorum, func(ctx context.Context, i int) (a answer) {
+		if a.err = c.Members[i].Err; a.err == nil {
+			a.notice, a.err = survey.Ask(ctx, c.Replicas[i], survey.Timeout,
+				func(o *operator.Conn, ctx context.Context) (reconfig.Notice, error) {
+					return o.Reset(ctx, c.Epoch, known)
+				})
+		}
+		return a
+	})
+	for i, a := range answers {
+		if a.err == nil {
+			roll.Hear(a.notice)
+		} else if m := c.Members[i]; m.Err == nil {
+			p.say("r%d: %v", m.ID, a.err)
+		}
+	}
 }
 
 // awaitReset waits until a quorum is in the next epoch.
@@ -98,8 +98,7 @@ func (p *plan) awaitReset(roll *reconfig.Roll) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &transition{runningCluster: p.running, call: p.call}
-	there, err := t.await(p.next.Replicas, sizes.Quorum(), p.timeout(epochTimeout), func(m survey.Member) bool {
+	there, err := await(p.ctx, p.next.Replicas, sizes.Quorum(), p.timeout(epochTimeout), func(m survey.Member) bool {
 		return m.State.Epoch >= p.next.Epoch
 	})
 	if err != nil {

@@ -31,8 +31,8 @@ type survivor struct {
 	sealed operator.Sealed // everything that it has executed; zero before it was asked
 }
 
-// choice is the state from which survivors go on.
-type choice struct {
+// selection is the state from which survivors go on.
+type selection struct {
 	operator.Sealed
 	by []int // who has it
 }
@@ -176,25 +176,25 @@ func forgetful(left []*survivor) (ids []int) {
 
 // choose has every survivor make a checkpoint of what it has executed, and chooses the newest that f+1 of them have;
 // or that of one replica, if the operator has named it.
-func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (choice, error) {
+func (p *plan) choose(left []*survivor, key reconfig.Signer, from int) (selection, error) {
 	sizes, err := p.running.Group()
 	if err != nil {
-		return choice{}, err
+		return selection{}, err
 	}
 	appeal, err := key.Appeal(p.running.Cluster)
 	if err != nil {
-		return choice{}, err
+		return selection{}, err
 	}
 	for limit := time.Now().Add(agreeTime); ; {
 		if err := p.seal(left, appeal); err != nil {
-			return choice{}, err
+			return selection{}, err
 		}
 		found := candidates(left)
 		if len(found) == 1 || time.Now().After(limit) || from != 0 {
 			return pick(found, from, sizes.OneCorrect())
 		}
 		if err := pause(p.ctx, statePoll); err != nil {
-			return choice{}, p.stopped(notDecided, err)
+			return selection{}, p.stopped(notDecided, err)
 		}
 	}
 }
@@ -221,20 +221,20 @@ func (p *plan) seal(left []*survivor, appeal reconfig.Appeal) error {
 }
 
 // candidates are the states that survivors have, the newest first.
-func candidates(left []*survivor) (found []choice) {
+func candidates(left []*survivor) (found []selection) {
 	for _, s := range left {
-		i := slices.IndexFunc(found, func(c choice) bool { return c.Sealed == s.sealed })
+		i := slices.IndexFunc(found, func(c selection) bool { return c.Sealed == s.sealed })
 		if i < 0 {
-			i, found = len(found), append(found, choice{Sealed: s.sealed})
+			i, found = len(found), append(found, selection{Sealed: s.sealed})
 		}
 		found[i].by = append(found[i].by, s.ID)
 	}
-	slices.SortStableFunc(found, func(a, b choice) int { return cmp.Compare(b.Ordinal, a.Ordinal) })
+	slices.SortStableFunc(found, func(a, b selection) int { return cmp.Compare(b.Ordinal, a.Ordinal) })
 	return found
 }
 
 // pick takes the newest candidate that so many replicas have, or that of the replica that was named.
-func pick(found []choice, from int, least int) (choice, error) {
+func pick(found []selection, from int, least int) (selection, error) {
 	var had []string
 	for _, c := range found {
 		if from != 0 && slices.Contains(c.by, from) || from == 0 && len(c.by) >= least {
@@ -244,17 +244,17 @@ func pick(found []choice, from int, least int) (choice, error) {
 			c.Ordinal, c.Digest[:4]))
 	}
 	if from != 0 {
-		return choice{}, errkind.Invalid(fmt.Errorf(
+		return selection{}, errkind.Invalid(fmt.Errorf(
 			"--from: r%d is not a survivor; specify one of the survivors (%s)", from,
 			strings.Join(had, "; ")))
 	}
-	return choice{}, errkind.Invalid(fmt.Errorf(
+	return selection{}, errkind.Invalid(fmt.Errorf(
 		"--from: no %d replicas have the same state, so no state can be proven "+
 			"correct (%s); specify the replica that you trust", least, strings.Join(had, "; ")))
 }
 
 // losses is what may be missing if survivors go on from a choice.
-func losses(running config.Cluster, left []*survivor, chosen choice) *Survivors {
+func losses(running config.Cluster, left []*survivor, chosen selection) *Survivors {
 	v := &Survivors{Ordinal: chosen.Ordinal, Vouched: chosen.by, GivenUpBy: []int{},
 		Forgetful: append([]int{}, forgetful(left)...)}
 	proposed := uint64(0)

@@ -46,7 +46,6 @@ func (p *plan) survives() bool {
 
 // submitSurvivors gives the signed change to all survivors, and waits until they have begun the next epoch.
 func (p *plan) submitSurvivors() (*Result, error) {
-	c := &transition{runningCluster: p.running, call: p.call, document: p.document}
 	var (
 		mu       sync.Mutex
 		all      sync.WaitGroup
@@ -78,7 +77,7 @@ func (p *plan) submitSurvivors() (*Result, error) {
 		return p.pending(beingDecided,
 			fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refusals, "; ")))
 	}
-	_, err := c.await(begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
+	_, err := await(p.ctx, begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
 		if m.State.Epoch < p.next.Epoch {
 			return false
 		}
@@ -121,7 +120,7 @@ func (p *plan) give(m survey.Member) error {
 // begun says whether the next epoch orders already.
 func (p *plan) begun() string {
 	there := 0
-	for _, m := range survey.All(p.ctx, p.next.Replicas) {
+	for _, m := range survey.All(p.ctx, p.next) {
 		if m.Err == nil && m.State.Epoch >= p.next.Epoch {
 			there++
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/figures"
 )
@@ -24,7 +25,6 @@ const (
 	statePoll     = 200 * time.Millisecond // between two requests for the state of a replica
 	voteTimeout   = time.Minute            // for a replica to judge a change and to keep it
 	decideTimeout = 30 * time.Second       // for a replica to have a decision ordered
-	graceTime     = 3 * time.Second        // for the last ones to begin the next epoch when a quorum has
 )
 
 // changeStage is how far a change has come.
@@ -50,7 +50,7 @@ type transition struct {
 func (c *transition) submit(limit time.Duration) error {
 	err := c.commit()
 	if err != nil && c.ctx.Err() == nil && !errors.Is(err, errOvertaken) {
-		switch ours, lost := c.outcome(); {
+		switch ours, lost := c.outcome(c.ctx); {
 		case lost != nil:
 			return lost
 		case ours: // another operator has submitted the same change
@@ -138,35 +138,37 @@ func refused(by map[string][]int) error {
 	return unavailable("%s", strings.Join(all, "; "))
 }
 
-// decide has one replica after the other submit the decision, until f+1 say that the epoch ends: the first ones may be
-// compromised and keep it to themselves.
+// decide has replicas submit the decision, until f+1 say that the epoch ends: the first ones may be compromised and
+// keep it to themselves.
 func (c *transition) decide(payload []byte) error {
-	sizes, err := c.Group()
-	if err != nil {
-		return err
-	}
 	c.stage = beingDecided
-	for _, m := range c.voters {
-		_, err = survey.Ask(c.ctx, m.Replica, decideTimeout, func(o *operator.Conn, ctx context.Context) (uint64, error) {
+	lost, err := survey.First(c.ctx, c.voters, func(ctx context.Context, m survey.Member) (lost, err error) {
+		_, err = survey.Ask(ctx, m.Replica, decideTimeout, func(o *operator.Conn, ctx context.Context) (uint64, error) {
 			return o.Decide(ctx, payload)
 		})
 		if err == nil {
-			_, err = c.await(c.Replicas, sizes.OneCorrect(), decideTimeout, func(m survey.Member) bool {
+			_, err = await(ctx, c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool {
 				return m.State.Ending > 0 || m.State.Epoch > c.Epoch
 			})
 		}
-		switch {
-		case err == nil:
-			c.stage = isDecided
-			c.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", c.Epoch)
-			return nil
-		case c.ctx.Err() != nil:
-			return err
+		if err == nil || ctx.Err() != nil {
+			return nil, err
 		}
-		if _, lost := c.outcome(); lost != nil {
-			return lost
+		if ours, lost := c.outcome(ctx); ours || lost != nil || ctx.Err() != nil {
+			return lost, ctx.Err()
 		}
 		c.say("r%d failed to commit the change: %v", m.ID, err)
+		return nil, err
+	})
+	switch {
+	case lost != nil:
+		return lost
+	case err == nil:
+		c.stage = isDecided
+		c.step(StepCommitted, "the change is committed: epoch %d ends at its next checkpoint", c.Epoch)
+		return nil
+	case c.ctx.Err() != nil:
+		return err
 	}
 	return fmt.Errorf("no replica committed the change; check with prime status that the cluster is making progress; "+
 		"the change may still be committed until %s", c.document.Change.Until.Local().Format(time.DateTime))
@@ -179,14 +181,14 @@ func (c *transition) begin(limit time.Duration) error {
 	if err != nil {
 		return err
 	}
-	said, err := c.await(next.Replicas, sizes.Quorum(), limit, func(m survey.Member) bool {
+	said, err := await(c.ctx, next.Replicas, sizes.Quorum(), limit, func(m survey.Member) bool {
 		if m.State.Epoch < next.Epoch {
 			return false
 		}
 		c.say("r%d is running epoch %d", m.ID, m.State.Epoch)
 		return true
 	})
-	if _, lost := c.compare(); lost != nil {
+	if _, lost := c.compare(c.ctx); lost != nil {
 		return lost
 	}
 	if err != nil {
@@ -206,14 +208,17 @@ func (c *transition) begin(limit time.Duration) error {
 			rest = append(rest, m.Replica)
 		}
 	}
-	_, _ = c.await(rest, len(rest), graceTime, func(m survey.Member) bool { return m.State.Epoch >= next.Epoch })
+	choice.All(c.ctx, operator.Names(rest), func([]error) bool { return true }, func(ctx context.Context, i int) error {
+		_, err := await(ctx, rest[i:i+1], 1, limit, func(m survey.Member) bool { return m.State.Epoch >= next.Epoch })
+		return err
+	})
 	return nil
 }
 
 // await asks replicas until so many say what is awaited, and returns these.
-func (c *transition) await(replicas []config.Replica, least int, limit time.Duration,
+func await(ctx context.Context, replicas []config.Replica, least int, limit time.Duration,
 	done func(survey.Member) bool) (said []survey.Member, err error) {
-	ctx, cancel := context.WithTimeoutCause(c.ctx, limit,
+	ctx, cancel := context.WithTimeoutCause(ctx, limit,
 		errkind.Mark(fmt.Errorf("timed out after %s", limit), context.DeadlineExceeded))
 	answers := make(chan survey.Member)
 	var all sync.WaitGroup
@@ -262,9 +267,9 @@ func (c *transition) overtaken() error {
 
 // outcome is compare for an epoch that may not have ended yet. If a change has been committed, it first waits for the
 // next epoch.
-func (c *transition) outcome() (ours bool, lost error) {
+func (c *transition) outcome(ctx context.Context) (ours bool, lost error) {
 	ended := 0
-	for _, m := range survey.All(c.ctx, c.Replicas) {
+	for _, m := range survey.All(ctx, c.Cluster) {
 		if m.Err == nil && (m.State.Ending > 0 || m.State.Epoch > c.Epoch) {
 			ended++
 		}
@@ -273,16 +278,16 @@ func (c *transition) outcome() (ours bool, lost error) {
 		return false, nil
 	}
 	// After a timeout, compare finds nothing.
-	_, _ = c.await(c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool { return m.State.Epoch > c.Epoch })
-	return c.compare()
+	_, _ = await(ctx, c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool { return m.State.Epoch > c.Epoch })
+	return c.compare(ctx)
 }
 
 // compare asks which change has begun the next epoch. ours says that it has the same result as this one, and lost is
 // errOvertaken if it has another. Both are zero if no f+1 replicas give the same answer.
-func (c *transition) compare() (ours bool, lost error) {
+func (c *transition) compare(ctx context.Context) (ours bool, lost error) {
 	want := &c.document.Change
 	for _, cluster := range []*config.Cluster{&c.Cluster, &want.Next} {
-		switch d := following(c.ctx, cluster, c.Epoch); {
+		switch d := following(ctx, cluster, c.Epoch); {
 		case d == nil:
 		case results(want, &d.Change.Next, &d.Change.Operators):
 			return true, nil

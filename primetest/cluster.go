@@ -122,7 +122,7 @@ func (c *Cluster[A]) Config() config.Cluster {
 
 // Client returns a new connected client with its own key, which may submit and query, and whose results can be turned
 // into receipts. It is closed when the test ends. In a cluster that lists its clients or readers, a reconfiguration
-// admits the key first.
+// admits the key first, unless [WithSecure] has listed it.
 func (c *Cluster[A]) Client() *client.Client {
 	c.t.Helper()
 	key := c.admittedKey()
@@ -148,9 +148,12 @@ func (c *Cluster[A]) Operator() (manage.Cluster, ed25519.PrivateKey) {
 func (c *Cluster[A]) admittedKey() ed25519.PrivateKey {
 	c.t.Helper()
 	key, cfg := c.newKey(), c.Config()
+	if listed := c.settings.keys; len(listed) > 0 {
+		key, c.settings.keys = listed[0], listed[1:]
+	}
 	public := [][32]byte{[32]byte(key.Public().(ed25519.PublicKey))}
 	var edits config.Edits
-	if !cfg.AnyClient {
+	if !cfg.AnyClient && !slices.Contains(cfg.Clients, public[0]) {
 		edits.AddClients = public
 	}
 	if !cfg.AnyReader && cfg.Rules >= config.ReaderRules {

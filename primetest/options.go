@@ -1,9 +1,11 @@
 package primetest
 
 import (
+	"crypto/ed25519"
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 )
 
@@ -15,6 +17,7 @@ type settings struct {
 	node    config.Node
 	replica []prime.Option
 	timeout time.Duration
+	keys    []ed25519.PrivateKey // listed from the start, and not yet given to a client
 }
 
 func newSettings(options []Option) settings {
@@ -32,6 +35,22 @@ func newSettings(options []Option) settings {
 // WithSize creates 3f+2k+1 replicas, which tolerate f Byzantine and k unavailable ones. The default is f = 1 and k = 0:
 // four replicas, of which one at a time may be Byzantine, down or isolated.
 func WithSize(f, k int) Option { return func(s *settings) { s.cluster.F, s.cluster.K = f, k } }
+
+// secureKeys is how many clients and followers a secure cluster admits without a reconfiguration.
+const secureKeys = 32
+
+// WithSecure gives the cluster the settings of prime init --secure: see [config.Cluster.Secure]. Submit through
+// [Cluster.Client] or [Cluster.Follower], because a replica's Submit fails with [prime.ErrReplicaUpdates]. The first 32
+// of their keys are listed from the start, and each further one takes a reconfiguration.
+func WithSecure() Option {
+	return func(s *settings) {
+		for range secureKeys {
+			key := client.NewKey()
+			s.cluster.Secure(client.PublicKey(key))
+			s.keys = append(s.keys, key)
+		}
+	}
+}
 
 // WithConfig edits the settings of the cluster and of every replica before their files are written. The defaults are
 // [config.DefaultLimits], [config.Local] and auth = "client", with any key admitted as a client and as a reader. New

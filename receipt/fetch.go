@@ -6,11 +6,13 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // mostFetched is how many bytes of changes Fetch returns, so that a receipt with them can be read.
@@ -20,9 +22,9 @@ const mostFetched = MaxSize / 2
 // first. They are the same for all receipts of that epoch. For the first epoch, it returns nil without contacting a
 // replica.
 //
-// It returns when it has all changes, when all replicas have responded or failed, or when ctx ends. If early changes
-// are missing, it returns the later ones with an error: replicas drop their oldest changes, and lack those from before
-// they joined.
+// It returns when it has all changes, when all replicas have responded or failed, about two seconds after a quorum has
+// responded, or when ctx ends. If early changes are missing, it returns the later ones with an error: replicas drop
+// their oldest changes, and lack those from before they joined.
 func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
 	if c.Epoch <= 1 {
 		return nil, nil
@@ -36,17 +38,19 @@ func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	answers := make(chan []*reconfig.Document)
-	for _, r := range c.Replicas {
-		go func() { answers <- ask(ctx, r, own) }()
-	}
+	defer cancel()
+	var mu sync.Mutex
 	t := told{enough: g.OneCorrect(), epochs: map[uint32][]*telling{}}
-	for range c.Replicas {
-		if t.hear(<-answers); t.settled(c.Epoch) {
+	quorum := choice.AtLeast(g.Quorum(), func(responded bool) bool { return responded })
+	choice.All(ctx, operator.Names(c.Replicas), quorum, func(ctx context.Context, i int) bool {
+		chain := ask(ctx, c.Replicas[i], own)
+		mu.Lock()
+		defer mu.Unlock()
+		if t.hear(chain); t.settled(c.Epoch) {
 			cancel()
 		}
-	}
-	cancel()
+		return len(chain) > 0
+	})
 	changes, lacking := t.upTo(c.Epoch)
 	if lacking > 1 {
 		err = fmt.Errorf("the changes up to epoch %d are missing: fewer than %d replicas report them, or there are too many",

@@ -1,6 +1,6 @@
 module github.com/primebft/prime/cmd/prime-pkcs11
 
-go 1.26.6
+go 1.26.8
 
 require (
 	github.com/ThalesGroup/crypto11 v1.6.2

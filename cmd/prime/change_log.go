@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -106,15 +105,7 @@ func (c *changeLogCmd) chain(g *globals) ([]*reconfig.Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = errors.New("no replica returned the reconfiguration history; set --dir to a replica directory")
-	for _, m := range running.Members {
-		chain, asked := running.History(g.ctx, m)
-		if asked == nil {
-			return chain, nil
-		}
-		err = fmt.Errorf("r%d: %w", m.ID, asked)
-	}
-	return nil, err
+	return running.History(g.ctx)
 }
 
 // former finds the configuration with this digest beside the running one, where prime change leaves it.

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // configCmd is prime config.
@@ -39,6 +41,7 @@ func (c *configCheckCmd) Run(g *globals) error {
 	err := checkDirectory(c.Dir)
 	if !c.JSON {
 		if err == nil {
+			printForgeryNoteOf(g.out, c.Dir)
 			_, err = fmt.Fprintf(g.out, "%s: no fault\n", c.Dir)
 		}
 		return err
@@ -114,8 +117,8 @@ type configImportCmd struct {
 	Spines   string `placeholder:"FILE" help:"The C implementation's spines_address.config."`
 	Dir      string `required:"" placeholder:"DIR" help:"Directory to create. It must not exist."`
 	Name     string `default:"prime" help:"Name of the cluster."`
-	F        *int   `help:"Number of Byzantine replicas to tolerate. Default: as many as possible."`
-	K        *int   `help:"Number of additional unavailable replicas to tolerate. Default: the largest k with 3f+2k+1 <= n."`
+	F        *int   `help:"Number of Byzantine replicas to tolerate. Default: derived from --k, or the maximum."`
+	K        *int   `help:"Additional unavailable replicas to tolerate. Default: derived from n = 3f+2k+1."`
 	BasePort int    `default:"7100" help:"Replica i listens for replicas on this port + 2(i-1), and for clients on the next port."`
 	Preset   string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
 	JSON     bool   `name:"json" help:"Print the result as JSON."`
@@ -144,24 +147,43 @@ func (c *configImportCmd) Run(g *globals) error {
 			return err
 		}
 	}
-	sizes, replicas, notes, err := config.Import(c.BasePort, hosts, spines, [2]string{c.Address, c.Spines})
+	_, replicas, notes, err := config.Import(c.BasePort, hosts, spines, [2]string{c.Address, c.Spines})
 	if err != nil {
 		return err
 	}
-	cluster := config.Cluster{Name: c.Name, F: sizes.F(), K: sizes.K(), Replicas: replicas}
-	if c.F != nil || c.K != nil {
-		cluster.F, cluster.K = 0, 0
-		if c.F != nil {
-			cluster.F = *c.F
-		}
-		if c.K != nil {
-			cluster.K = *c.K
-		}
+	sizes, others, err := c.faultModel(len(replicas))
+	if err != nil {
+		return err
 	}
+	if c.F == nil && c.K == nil && others != "" {
+		fmt.Fprintf(g.err, "chose f = %d, k = %d; %d replicas also allow %s. To keep NUM_F and NUM_K of your def.h, "+
+			"import with --f or --k\n", sizes.F(), sizes.K(), sizes.N(), others)
+	}
+	cluster := config.Cluster{Name: c.Name, F: sizes.F(), K: sizes.K(), Replicas: replicas}
 	preset := config.Preset(c.Preset)
 	cluster.Limits = preset.Limits(len(replicas))
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}
-	return create(g, c.Dir, cluster, c.node(preset, len(cluster.Replicas)), c.JSON, notes)
+	return c.create(g, c.Dir, cluster, c.node(preset, len(cluster.Replicas)), c.JSON, notes)
+}
+
+// faultModel returns the group of n replicas with the largest f that the flags allow, and a list of the other groups.
+func (c *configImportCmd) faultModel(n int) (chosen group.Group, others string, err error) {
+	var rest []string
+	found := false
+	for f := (n - 1) / 3; f >= 0; f-- {
+		switch g, err := group.New(f, (n-1-3*f)/2); {
+		case err != nil || g.N() != n:
+		case !found && (c.F == nil || *c.F == f) && (c.K == nil || *c.K == g.K()):
+			chosen, found = g, true
+		default:
+			rest = append(rest, fmt.Sprintf("f = %d, k = %d", f, g.K()))
+		}
+	}
+	if others = strings.Join(rest, " or "); !found {
+		err = usageError(fmt.Errorf("--f, --k: 3f+2k+1 must be the number of replicas in %s; for %d: %s", c.Address, n,
+			others))
+	}
+	return chosen, others, err
 }

@@ -88,10 +88,16 @@ func TestBenchAttack(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	t.Setenv("TMPDIR", t.TempDir())
+	profiles := filepath.Join(t.TempDir(), "profiles")
 	r := command("bench", "--duration", "500ms", "--outstanding", "2", "--rounds", "1", "--storage", "ephemeral", "--json",
-		"--attack", "leader delay=0s+reconciliation")
+		"--attack", "leader delay=0s+reconciliation", "--profile", profiles)
 	if r.code != exitDone {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
+	}
+	for _, name := range []string{"r2.pprof", "no-attack/r2.pprof"} {
+		if info, err := os.Stat(filepath.Join(profiles, name)); err != nil || info.Size() == 0 {
+			t.Errorf("the profile %s is missing or empty: %v", name, err)
+		}
 	}
 	report := decode[bench.AttackReport](t, r.out)
 	if len(report.Without) != 1 || len(report.With) != 1 || !slices.Equal(report.Attacked, []int{1}) || report.Ratio <= 0 {

@@ -15,12 +15,14 @@ import (
 
 // clusterFlags is what a new cluster is made with, however it is made.
 type clusterFlags struct {
+	Secure bool `help:"Prevent forged updates: clients sign, only listed clients submit, and replicas do not."`
+
 	Auth    string `enum:"replica,client" default:"replica" help:"Who authenticates updates: the replica that introduces them (replica), or each client with a signature (client)."`
-	Storage string `enum:"durable,ephemeral" default:"durable" help:"durable: replicas keep a write-ahead log and can restart. ephemeral: they do not."`
+	Storage string `enum:"durable,ephemeral" default:"durable" help:"durable: replicas keep a write-ahead log. ephemeral: they need a running quorum to restart."`
 	Reset   string `enum:"forbidden,operator,automatic" default:"forbidden" help:"Whether an ephemeral cluster that lost its state may be reset: forbidden, operator or automatic."`
 	Proof   string `enum:"list,bls" default:"list" help:"Proof format in view changes: a list of signatures (list), or one threshold signature (bls)."`
-	Clients string `placeholder:"FILE|any|none" help:"Allowed clients: a file with one public key per line, any, or none. Default: any with preset local, otherwise none."`
-	Readers string `placeholder:"FILE|any|none" default:"none" help:"Allowed readers, who see every update; same format as --clients. Default: none."`
+	Clients string `placeholder:"FILE|any|none" help:"Allowed clients: a file with one public key per line, any, or none. Default: none; for init, a new key with --secure, or else any with preset local."`
+	Readers string `placeholder:"FILE|any|none" help:"Allowed readers, who see every update; same format as --clients. Default: none, or the new key of init --secure."`
 
 	NoReplicasSubmit bool `help:"Reject updates submitted under the replicas' own keys (replicas_submit = false)."`
 }
@@ -40,6 +42,9 @@ func (f clusterFlags) apply(c *config.Cluster, preset config.Preset) error {
 	var errs [2]error
 	c.AnyClient, c.Clients, errs[0] = whoMay("client", f.Clients)
 	c.AnyReader, c.Readers, errs[1] = whoMay("reader", f.Readers)
+	if f.Secure {
+		c.Secure()
+	}
 	return cmp.Or(errs[0], errs[1])
 }
 
@@ -100,8 +105,11 @@ moving private keys at all, use prime keygen and prime join instead.
 
 DIR/operator.key signs reconfigurations (prime change). Keep it, but not on the replicas' machines.
 
+--secure is recommended. Without --clients, it creates DIR/client.key for a first client, which is also a reader
+unless you pass --readers.
+
 Example:
-  prime init --dir demo --f 1 --k 0
+  prime init --dir demo --secure --f 1 --k 0
   prime run --dir demo/r1`
 }
 
@@ -133,7 +141,7 @@ func (c *initCmd) Run(g *globals) error {
 	if err := c.apply(&cluster, preset); err != nil {
 		return err
 	}
-	if err := create(g, c.Dir, cluster, c.node(preset, sizes.N()), c.JSON, nil); err != nil {
+	if err := c.create(g, c.Dir, cluster, c.node(preset, sizes.N()), c.JSON, nil); err != nil {
 		return err
 	}
 	newcluster.Warn(g.err, cluster, hosts != nil)
@@ -141,7 +149,9 @@ func (c *initCmd) Run(g *globals) error {
 }
 
 // create makes a cluster folder and tells what it made; notes are shown in text.
-func create(g *globals, dir string, cluster config.Cluster, node config.Node, asJSON bool, notes []string) error {
+func (f clusterFlags) create(g *globals, dir string, cluster config.Cluster, node config.Node, asJSON bool,
+	notes []string) error {
+	clientKey := f.admitFirstClient(&cluster)
 	secrets, err := newcluster.Shares(&cluster)
 	if err != nil {
 		return err
@@ -156,6 +166,11 @@ func create(g *globals, dir string, cluster config.Cluster, node config.Node, as
 	}
 	made := describe(dir, cluster)
 	made.OperatorKey = key
+	if clientKey != nil {
+		if made.ClientKey, err = writeFirstClient(dir, clientKey); err != nil {
+			return err
+		}
+	}
 	for i := range made.Replicas {
 		made.Replicas[i].Dir = filepath.Join(dir, fmt.Sprintf("r%d", made.Replicas[i].ID))
 	}
@@ -168,9 +183,16 @@ func create(g *globals, dir string, cluster config.Cluster, node config.Node, as
 	fmt.Fprintf(g.out, "created %s: cluster %s, %d replicas (f=%d, k=%d), preset %s\n",
 		dir, cluster.Name, len(cluster.Replicas), cluster.F, cluster.K, node.Preset)
 	fmt.Fprintln(g.out, whoMaySubmit(cluster))
+	printForgeryNote(g.out, cluster)
 	fmt.Fprintln(g.out, clusterdir.Throughput(cluster))
 	fmt.Fprintf(g.out, "%s authorizes changes to the cluster: do not store it on the replicas' machines\n", key)
+	if made.ClientKey != "" {
+		fmt.Fprintf(g.out, "%s is the first client's key: do not store it there either\n", made.ClientKey)
+	}
 	fmt.Fprintln(g.out, "start each replica with:", clusterdir.RunCommand(made.Replicas[0].Dir))
+	if f.Secure {
+		printClientCommands(g.out, made)
+	}
 	return nil
 }
 
@@ -189,6 +211,7 @@ type clusterView struct {
 	Replicas []replicaView `json:"replicas"`
 
 	NoReplicasSubmit bool `json:"no_replicas_submit,omitempty"`
+	Secure           bool `json:"secure"`
 
 	OriginRate   int `json:"origin_rate,omitempty"`   // bytes per second
 	UpdateRate   int `json:"update_rate,omitempty"`   // per second
@@ -197,6 +220,7 @@ type clusterView struct {
 	AnyReader   bool     `json:"any_reader,omitempty"`
 	Readers     []string `json:"readers,omitempty"`
 	OperatorKey string   `json:"operator_key,omitempty"` // file that prime init made
+	ClientKey   string   `json:"client_key,omitempty"`   // likewise, with --secure
 }
 
 type replicaView struct {
@@ -217,7 +241,7 @@ func describe(dir string, c config.Cluster) clusterView {
 	}
 	rates := c.Rates()
 	v.OriginRate, v.UpdateRate, v.ProposalRate = rates.Origin, rates.Updates, rates.Proposals
-	v.AnyReader, v.NoReplicasSubmit = c.AnyReader, c.NoReplicaUpdates
+	v.AnyReader, v.NoReplicasSubmit, v.Secure = c.AnyReader, c.NoReplicaUpdates, c.IsSecure()
 	for _, key := range c.Readers {
 		v.Readers = append(v.Readers, hex.EncodeToString(key[:]))
 	}

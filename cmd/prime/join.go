@@ -23,7 +23,7 @@ type joinCmd struct {
 	K       int    `default:"0" help:"Number of additional unavailable replicas to tolerate."`
 	Preset  string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
 	JSON    bool   `name:"json" help:"Print the result as JSON."`
-	App     string `enum:"echo,digest,store,socket,etcd," default:"" help:"Application (app.kind in node.toml). etcd also applies the cluster settings of prime-etcd. Default: etcd if --running has those settings, otherwise echo."`
+	App     string `enum:"echo,digest,store,socket,etcd,classic," default:"" help:"Application (app.kind in node.toml). etcd also applies the cluster settings of prime-etcd. Default: etcd if --running has those settings, otherwise echo."`
 	Running string `placeholder:"FILE" help:"Join a running cluster, given its new cluster.toml or the change file that adds this replica. Omit the public key files."`
 
 	Limits string `enum:"lan,wan," default:"" help:"Network type for the cluster's rate limits: lan (default) or wan."`
@@ -52,7 +52,7 @@ For prime-etcd, use --app etcd, and concatenate the frontends' front.pub files f
 file gets full access to the store.
 
 Examples:
-  prime join --dir /var/lib/prime/r2 --operator operators.txt --clients clients.txt public/*.public.toml
+  prime join --dir /var/lib/prime/r2 --secure --operator operators.txt --clients clients.txt public/*.public.toml
   prime join --dir r2 --app etcd --operator operators.txt --clients public/frontends.txt public/*.public.toml`
 }
 
@@ -91,6 +91,7 @@ func (c *joinCmd) Run(g *globals) error {
 		view.F, view.K)
 	if c.Running == "" {
 		fmt.Fprintln(g.out, whoMaySubmit(joined.Cluster))
+		printForgeryNote(g.out, joined.Cluster)
 		fmt.Fprintln(g.out, clusterdir.Throughput(joined.Cluster))
 	}
 	if operators == nil {
@@ -154,6 +155,10 @@ func (c *joinCmd) join() (config.Config, error) {
 		cluster, err := c.running()
 		if err != nil {
 			return config.Config{}, err
+		}
+		if c.Secure && !cluster.IsSecure() {
+			return config.Config{}, usageError(fmt.Errorf(
+				"--secure: in the running cluster, %s; reconfigure it first, or omit --secure", cluster.ForgeryWarning()))
 		}
 		if c.App == "" && etcdconf.LooksLikeEtcd(cluster) {
 			node.App.Kind = config.AppEtcd

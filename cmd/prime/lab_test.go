@@ -135,7 +135,6 @@ func TestLabRestartRefused(t *testing.T) {
 		storage, script, says string
 	}{
 		{"auto", "at 500ms attack r2 mute; at 1s restart r2", "compromised"},
-		{"ephemeral", "at 1s restart r2", "has been used"},
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		r := command("lab", "--event", c.script, "--storage", c.storage, "--duration", "2s", "--rate", "50", "--json")
@@ -147,6 +146,17 @@ func TestLabRestartRefused(t *testing.T) {
 		if !strings.Contains(last.Problem, c.says) || last.BackMS != nil || !report.Agreed || report.Lost > 0 {
 			t.Errorf("%s: %+v, agreed %v, lost %d", c.script, last, report.Agreed, report.Lost)
 		}
+	}
+}
+
+// TestLabEphemeralRestart: an ephemeral replica returns with the state of its peers.
+func TestLabEphemeralRestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	r := labJSON(t, "--event", "at 1s restart r2", "--storage", "ephemeral", "--duration", "2s", "--rate", "50")
+	if e := r.Events[0]; e.Problem != "" || e.BackMS == nil || !r.Agreed || r.Lost > 0 {
+		t.Errorf("%+v, agreed %v, lost %d", e, r.Agreed, r.Lost)
 	}
 }
 

@@ -28,6 +28,7 @@ type cli struct {
 	Deal      dealCmd      `cmd:"" group:"Setup commands:" help:"Generate one replica's contribution to the threshold signature keys."`
 	Join      joinCmd      `cmd:"" group:"Setup commands:" help:"Create the cluster configuration from all replicas' public key files."`
 	Operators operatorsCmd `cmd:"" group:"Setup commands:" help:"Generate operator keys, or install them on a replica."`
+	Clients   clientsCmd   `cmd:"" group:"Setup commands:" help:"Generate client keys."`
 	Config    configCmd    `cmd:"" group:"Setup commands:" help:"Validate, show or import a configuration."`
 
 	Run     runCmd     `cmd:"" group:"Operation commands:" help:"Run one replica."`
@@ -104,7 +105,7 @@ func runContext(ctx context.Context, args []string, in io.Reader, out, errOut io
 
 // hintForC is the response to "prime -i ID", which starts a replica in the C implementation of Prime.
 const hintForC = `prime: unknown flag -i: it belongs to the C implementation; start a replica with prime run --dir DIR
-prime: see docs/operate/from-c.md for the equivalents of the C implementation's programs and settings
+prime: see docs/operate/from-c.md for prime-classic, which takes the C implementation's command lines
 `
 
 func globalsOf(on *commandline.Invocation) *globals {

@@ -99,11 +99,16 @@ func (c *operatorsKeygenCmd) Run(g *globals) error {
 	if err := config.WriteOperatorKey(c.File, key); err != nil {
 		return err
 	}
-	if c.JSON {
+	return printPublicKey(g, c.File, public, c.JSON)
+}
+
+// printPublicKey prints the public half of a new key.
+func printPublicKey(g *globals, file string, public ed25519.PublicKey, asJSON bool) (err error) {
+	if asJSON {
 		return g.printJSON(struct {
 			File      string `json:"file"`
 			PublicKey string `json:"public_key"`
-		}{c.File, hex.EncodeToString(public)})
+		}{file, hex.EncodeToString(public)})
 	}
 	_, err = fmt.Fprintln(g.out, hex.EncodeToString(public))
 	return err

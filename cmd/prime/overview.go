@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime"
@@ -23,6 +22,7 @@ import (
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/build"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/figures"
 	"github.com/primebft/prime/internal/sys/lastrun"
 )
@@ -148,13 +148,15 @@ func look(ctx context.Context, dir string, limit time.Duration) (*overview, erro
 	if err != nil {
 		return nil, err
 	}
-	o := &overview{Cluster: cluster.Name, Epoch: cluster.Epoch, Quorum: sizes.Quorum(), members: sizes.N(),
-		Replicas: make([]standing, len(all))}
-	var asking sync.WaitGroup
+	o := &overview{Cluster: cluster.Name, Epoch: cluster.Epoch, Quorum: sizes.Quorum(), members: sizes.N()}
+	names := make([]string, len(all))
 	for i, p := range all {
-		asking.Go(func() { o.Replicas[i] = p.ask(ctx, limit) })
+		names[i] = p.dir + p.member.ClientAddress
 	}
-	asking.Wait()
+	quorum := choice.AtLeast(o.Quorum, func(s standing) bool { return s.Answers && s.Replica != 0 })
+	o.Replicas = choice.All(ctx, names, quorum, func(ctx context.Context, i int) standing {
+		return all[i].ask(ctx, limit)
+	})
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}

@@ -40,3 +40,19 @@ func TestRecoverSharesOutlive(t *testing.T) {
 		}
 	}
 }
+
+// TestRecoverOnlyReplica: the replica would wait forever for peers, so the command refuses and changes nothing.
+func TestRecoverOnlyReplica(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "c")
+	if r := command("init", "--dir", dir, "--f", "0"); r.code != exitDone {
+		t.Fatal(r.err)
+	}
+	replica := filepath.Join(dir, "r1")
+	if r := command("recover", "--dir", replica); r.code != exitUsage || !strings.Contains(r.err, "prime restore") {
+		t.Errorf("exit code %d: %s", r.code, r.err)
+	}
+	if _, err := os.Stat(filepath.Join(replica, prime.RenewalFile)); err == nil {
+		t.Error("a key rotation is pending")
+	}
+}

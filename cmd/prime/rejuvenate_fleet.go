@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/ops/rejuvenate"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // fleet is the replicas of a cluster and what they run on, as an operator reaches them.
@@ -148,7 +149,7 @@ func (w *fleet) Clean(ctx context.Context, r rejuvenate.Replica) error {
 	cmd := exec.CommandContext(ctx, "sh", "-c", w.command)
 	host, _, _ := net.SplitHostPort(r.PeerAddress)
 	cmd.Env = append(os.Environ(), fmt.Sprintf("PRIME_REPLICA=r%d", r.ID), "PRIME_HOST="+host,
-		"PRIME_DIR="+w.folder(r.ID))
+		"PRIME_DIR="+w.folder(r.Replica))
 	cmd.Stdout, cmd.Stderr = w.g.err, w.g.err // results are for scripts
 	cmd.WaitDelay = commandEnds
 	// It has a process group of its own: an interrupt at the terminal does not leave a machine half cleaned,
@@ -168,14 +169,27 @@ func (w *fleet) Clean(ctx context.Context, r rejuvenate.Replica) error {
 	return nil
 }
 
-// folder is that of a replica, if the operator's folder has it; otherwise empty.
-func (w *fleet) folder(id int) string {
-	dir, err := filepath.Abs(filepath.Join(w.dir, fmt.Sprintf("r%d", id)))
-	if err != nil {
-		return ""
+// folder returns the directory of a replica if the operator's directory has it, and otherwise "". A reconfiguration can
+// change the replica's ID, so the identity key decides. The name counts only if that directory's key is unreadable.
+func (w *fleet) folder(r config.Replica) string {
+	named := ""
+	for id := 1; id <= group.MaxReplicas; id++ {
+		dir, err := filepath.Abs(filepath.Join(w.dir, fmt.Sprint("r", id)))
+		if err != nil {
+			return ""
+		}
+		if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err != nil {
+			continue
+		}
+		if _, _, err := config.FindKey(dir, r); err == nil {
+			return dir
+		}
+		if id != r.ID {
+			continue
+		}
+		if _, err := config.ReadPermanent(filepath.Join(dir, config.KeyFile)); err != nil {
+			named = dir
+		}
 	}
-	if _, err := os.Stat(filepath.Join(dir, config.NodeFile)); err != nil {
-		return ""
-	}
-	return dir
+	return named
 }

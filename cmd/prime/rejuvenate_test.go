@@ -69,13 +69,59 @@ func TestRejuvenateDryRun(t *testing.T) {
 	}
 }
 
+// TestRejuvenateFindsRenumberedReplica: r4 has become r2, and the directory of the removed r2 is still there.
+func TestRejuvenateFindsRenumberedReplica(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "cluster")
+	must(t, "init", "--dir", dir)
+	cluster, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := cluster.Replicas[3]
+	r.ID = 2
+	if got, want := (&fleet{dir: dir}).folder(r), filepath.Join(dir, "r4"); got != want {
+		t.Errorf("PRIME_DIR is %q, want %q", got, want)
+	}
+}
+
+// TestRejuvenateSkipsOtherDirectories: PRIME_DIR is neither another replica's directory that has the right name, nor a
+// directory that has only a copy of the key.
+func TestRejuvenateSkipsOtherDirectories(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "cluster")
+	must(t, "init", "--dir", dir)
+	cluster, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, r := &fleet{dir: dir}, cluster.Replicas[3]
+	r.ID = 2
+	key, err := os.ReadFile(filepath.Join(dir, "r4", config.KeyFile))
+	if err := errors.Join(err, os.Remove(filepath.Join(dir, "r1", config.NodeFile)),
+		os.WriteFile(filepath.Join(dir, "r1", config.KeyFile), key, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := w.folder(r), filepath.Join(dir, "r4"); got != want {
+		t.Errorf("PRIME_DIR is %q, want %q", got, want)
+	}
+	if err := errors.Join(os.RemoveAll(filepath.Join(dir, "r1")), os.RemoveAll(filepath.Join(dir, "r4"))); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.folder(r); got != "" {
+		t.Errorf("PRIME_DIR is %q, which belongs to another replica", got)
+	}
+}
+
 // TestRejuvenateCommand: the operator's command gets what it needs to find the replica. When it fails, nobody
 // else is cleaned.
 func TestRejuvenateCommand(t *testing.T) {
 	t.Parallel()
 	c := rejuvenable(t)
 	must(t, "init", "--dir", c.path("made"))
-	if err := os.Rename(c.path("made/r3"), c.path("r3")); err != nil {
+	// Its key belongs to another cluster. Without a readable key, the directory's name decides.
+	err := errors.Join(os.Rename(c.path("made/r3"), c.path("r3")), os.Remove(c.path("r3/"+config.KeyFile)))
+	if err != nil {
 		t.Fatal(err)
 	}
 	r := command("rejuvenate", "--dir", c.dir, "--once", "--command",

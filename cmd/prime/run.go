@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"path/filepath"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime/internal/apps"
@@ -41,9 +42,9 @@ func (c *runCmd) Run(on *commandline.Invocation) error {
 func hasApplication(cfg config.Config) error {
 	p := &config.Problem{File: filepath.Join(cfg.Dir, config.NodeFile), Field: "app.kind"}
 	switch kind := cfg.Node.App.Kind; {
-	case kind == config.AppEtcd:
+	case kind == config.AppEtcd || kind == config.AppClassic:
 		p.What = fmt.Sprintf("%q is not built into this binary", kind)
-		p.Remedy = "start the replica with " + clusterdir.EtcdCommand(cfg.Dir)
+		p.Remedy = "start the replica with " + clusterdir.CommandFor(cfg.Dir, cfg.Node)
 	case kind != "socket" && cfg.Cluster.ApplicationVersion > 0 && etcdconf.LooksLikeEtcd(cfg.Cluster):
 		// The built-in applications have only version 0, so this replica could not start anyway.
 		p.What = fmt.Sprintf("it is %q, but the cluster has the settings of prime-etcd", kind)
@@ -60,7 +61,7 @@ func openApplication(cfg config.Config, log *slog.Logger) (running.Application, 
 	if socket == nil {
 		return running.Application{Application: application}, err
 	}
-	listen := func() error { return socket.Listen(cfg.Dir, cfg.Node.App.Socket) }
+	listen := func(*prime.Replica) error { return socket.Listen(cfg.Dir, cfg.Node.App.Socket) }
 	// Found now, a fault leaves the folder unused.
 	return running.Application{Application: application, Opened: listen}, appsocket.Check(cfg.Dir, cfg.Node.App.Socket)
 }

@@ -69,7 +69,9 @@ func (c *statusCmd) Run(g *globals) error {
 	if err := json.Unmarshal(text, &s); err != nil {
 		return fmt.Errorf("cannot parse the replica's response: %w; use the same version of prime as the replica", err)
 	}
-	return printStatus(g.out, &s)
+	err = printStatus(g.out, &s)
+	printForgeryNoteOf(g.out, c.Dir)
+	return err
 }
 
 // cluster shows all replicas.
@@ -90,6 +92,7 @@ func (c *statusCmd) cluster(g *globals) error {
 			lines = slices.Insert(lines, 1, "restored "+backup.RestoredText(restored))
 		}
 		_, err = fmt.Fprintln(g.out, strings.Join(lines, "\n"))
+		printForgeryNoteOf(g.out, c.Dir)
 	}
 	if err == nil && o.Answering < o.members {
 		return fmt.Errorf("%w: a replica does not respond", errReported)

@@ -26,13 +26,15 @@ const outstanding = 512
 
 // submitCmd is prime submit.
 type submitCmd struct {
-	Dir     string        `required:"" placeholder:"DIR" help:"Directory of a running replica. With --receipt, also a cluster directory or a copy of cluster.toml."`
+	Dir     string        `required:"" placeholder:"DIR" help:"Directory of a running replica. With --key or --receipt, also a cluster directory or cluster.toml."`
 	Text    string        `arg:"" help:"The update, or - to read one update per line from standard input. Put -- before text that starts with a dash."`
 	JSON    bool          `name:"json" help:"Print one JSON object per update, with the result in base64."`
 	Timeout time.Duration `default:"30s" help:"How long to wait for each result."`
 	Number  *updateNumber `placeholder:"N@rI" help:"Resubmit the update with this number at the same replica, without executing it twice. 0: a new update."`
 	Receipt string        `placeholder:"FILE" help:"Write a receipt, signed by f+1 replicas, to this new file. See prime verify."`
-	Key     string        `placeholder:"FILE" help:"With --receipt: the client's private key. Not needed if any client may submit."`
+	Key     string        `placeholder:"FILE" help:"Submit as the client with this private key. Required in a secure cluster."`
+
+	line int // of standard input, if Text came from there
 }
 
 // Help is shown below the flags.
@@ -48,10 +50,12 @@ then contains the update's number. Resubmitting with that number executes the up
 A number is valid only at the replica that assigned it: r2 rejects 7@r1. If r1 is permanently lost, look for the
 update in the stream (prime watch --from) before you submit it as a new update.
 
-With --receipt, one update is submitted to the replicas' client ports under the key given by --key. Its number
-belongs to that key and is valid at all replicas.
+With --key or --receipt, updates go to the replicas' client ports, one at a time, and a result counts when f+1
+replicas agree. A number then belongs to the key and is valid at all replicas. Commands with the same key file take
+turns; no other program may use the key meanwhile.
 
 Example:
+  prime submit --dir demo --key demo/client.key "open breaker 7"
   prime submit --dir demo/r1 "open breaker 7"
   prime submit --dir demo --key client.key --receipt breaker-7.json "open breaker 7"
   seq 1000 | prime submit --dir demo/r1 --json -
@@ -86,14 +90,11 @@ func (c *submitCmd) Run(g *globals) error {
 	if c.Timeout <= 0 {
 		return usageError(errors.New("--timeout: must be a positive duration, such as 30s"))
 	}
-	if c.Receipt != "" {
-		return c.runForReceipt(g)
-	}
-	if c.Key != "" {
-		return usageError(errors.New("--key: requires --receipt; without it, the replica submits under its own key"))
-	}
 	if c.repeated() != 0 && c.Text == "-" {
 		return usageError(errors.New("--number: applies to a single update; specify that update instead of -"))
+	}
+	if c.Receipt != "" || c.Key != "" {
+		return c.runAsClient(g)
 	}
 	client, err := dial(g.ctx, c.Dir, c.Timeout)
 	if err != nil {
@@ -176,28 +177,38 @@ func (c *submitCmd) doubt(g *globals, client *control.Client) {
 
 // send sends the update or updates. At most outstanding of them are under way, because under holds no more.
 func (c *submitCmd) send(client *control.Client, in io.Reader, under chan<- *submission, stop <-chan struct{}) {
-	one := func(line int, payload []byte) bool {
-		s := &submission{line: line, payload: bytes.Clone(payload), sent: time.Now()}
+	one := func(s *submission) bool {
+		s.sent = time.Now()
 		switch {
+		case s.err != nil:
 		case c.Number != nil:
-			s.outcome, s.err = client.SendRepeatable(c.Number.seq, payload, s.number.Store)
+			s.outcome, s.err = client.SendRepeatable(c.Number.seq, s.payload, s.number.Store)
 		case client.Repeats():
-			s.outcome, s.err = client.SendRepeatable(0, payload, s.number.Store)
+			s.outcome, s.err = client.SendRepeatable(0, s.payload, s.number.Store)
 		default:
-			s.outcome, s.err = client.Send(payload)
+			s.outcome, s.err = client.Send(s.payload)
 		}
-		select {
-		case under <- s:
-			return s.err == nil
-		case <-stop:
-			return false
-		}
+		return enqueue(under, s, stop)
 	}
 	if c.Text != "-" {
-		one(0, []byte(c.Text))
+		one(&submission{payload: []byte(c.Text)})
 		return
 	}
-	limit := client.Info().UpdateBytes
+	readUpdates(in, client.Info().UpdateBytes, stop, one)
+}
+
+// enqueue hands a submission over, and reports whether more may follow.
+func enqueue(queue chan<- *submission, s *submission, stop <-chan struct{}) bool {
+	select {
+	case queue <- s:
+		return s.err == nil
+	case <-stop:
+		return false
+	}
+}
+
+// readUpdates calls yield for each line, until it returns false. A line that cannot be read comes with an error.
+func readUpdates(in io.Reader, limit int, stop <-chan struct{}, yield func(*submission) bool) {
 	lines := bufio.NewReaderSize(in, limit+2) // a line that is too long shows as a full buffer
 	for n := 1; ; n++ {
 		select {
@@ -206,25 +217,18 @@ func (c *submitCmd) send(client *control.Client, in io.Reader, under chan<- *sub
 		default:
 		}
 		line, err := lines.ReadSlice('\n')
+		s := &submission{line: n, err: err}
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
-			err = control.Oversize(0, limit)
-		case errors.Is(err, io.EOF):
-			if len(line) > 0 {
-				one(n, line)
-			}
+			s.err = control.Oversize(0, limit)
+		case errors.Is(err, io.EOF) && len(line) == 0:
 			return
-		case err == nil:
-			if !one(n, line[:len(line)-1]) {
-				return
-			}
-			continue
+		case errors.Is(err, io.EOF), err == nil:
+			s.payload, s.err = bytes.Clone(bytes.TrimSuffix(line, []byte("\n"))), nil
 		}
-		select {
-		case under <- &submission{line: n, err: err}:
-		case <-stop:
+		if !yield(s) || err != nil {
+			return
 		}
-		return
 	}
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"crypto/ed25519"
 	"encoding/json"
@@ -10,12 +9,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/ops/clusterdir"
-	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/receipt"
@@ -24,42 +21,21 @@ import (
 // A replica's socket has the word of that replica alone, and no other one takes its key as a client's. So an update
 // that is to have a receipt is submitted as any client's, at the ports of all replicas.
 
-// askNextTime is when another replica is asked. Those that connect after the update is executed say nothing unasked.
-const askNextTime = 300 * time.Millisecond
-
-// runForReceipt submits one update as a client from outside, and writes its receipt.
-func (c *submitCmd) runForReceipt(g *globals) error {
-	cfg, err := c.outsider()
-	if err != nil {
-		return err
-	}
-	result, err := c.submitOutside(g.ctx, cfg)
-	if err != nil {
-		return c.failedOutside(g, result.Seq, err)
-	}
-	if err := c.writeReceipt(g, result); err != nil {
-		return c.failedOutside(g, result.Seq, &unreceipted{err, c.againOutside(result.Seq)})
-	}
-	out := bufio.NewWriter(g.out)
-	return errors.Join(c.print(out, control.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
-		Client: result.Signed.Client, Seq: result.Seq, Result: result.Value}), out.Flush())
-}
-
 // outsider checks the command line before anything is submitted, and is the client that it names.
-func (c *submitCmd) outsider() (none client.Config, err error) {
+func (c *submitCmd) outsider() (none client.Config, updateBytes int, err error) {
 	switch {
-	case c.Text == "-":
-		return none, usageError(errors.New("--receipt: applies to a single update; specify that update instead of -"))
+	case c.Text == "-" && c.Receipt != "":
+		return none, 0, usageError(errors.New("--receipt: applies to a single update; specify that update instead of -"))
 	case c.Number != nil && c.Key == "":
-		return none, usageError(errors.New(
+		return none, 0, usageError(errors.New(
 			"--number: with --receipt, a number belongs to a client; specify that client's --key"))
 	case c.repeated() != 0 && c.Number.replica != 0:
-		return none, usageError(fmt.Errorf("--number: r%d assigned this number to an update of its built-in client, which "+
-			"cannot get a receipt; nothing was submitted", c.Number.replica))
+		return none, 0, usageError(fmt.Errorf("--number: r%d assigned this number to an update of its built-in client, "+
+			"so it is not valid with --key; nothing was submitted", c.Number.replica))
 	}
 	cluster, err := config.LoadCluster(clusterdir.File(c.Dir))
 	if err != nil {
-		return none, err
+		return none, 0, err
 	}
 	var key ed25519.PrivateKey
 	switch {
@@ -69,21 +45,24 @@ func (c *submitCmd) outsider() (none client.Config, err error) {
 		key = client.NewKey()
 	default:
 		err = usageError(errors.New("--receipt: replicas sign results only for allowed clients; " +
-			"specify a client's private key with --key (create one with openssl genpkey -algorithm ed25519, and allow it with " +
+			"specify a client's private key with --key (create one with prime clients keygen, and allow it with " +
 			"prime change --add-client)"))
 	}
 	if err != nil {
-		return none, err
+		return none, 0, err
 	}
 	for _, r := range cluster.Replicas {
 		if public := key.Public().(ed25519.PublicKey); r.PublicKey.Equal(public) || string(r.Permanent()) == string(public) {
-			return none, usageError(fmt.Errorf(
+			return none, 0, usageError(fmt.Errorf(
 				"--key: this is the key of r%d, which other replicas do not accept as a client key; specify a client's key", r.ID))
 		}
 	}
 	cfg := client.FromCluster(cluster, key)
-	cfg.Receipts, cfg.Retry = true, askNextTime
-	return cfg, c.checkReceiptFile()
+	cfg.Receipts = c.Receipt != ""
+	if cfg.Receipts {
+		err = c.checkReceiptFile()
+	}
+	return cfg, cluster.Limits.UpdateBytes, err
 }
 
 // checkReceiptFile demands that the receipt's file can be made.
@@ -100,22 +79,13 @@ func (c *submitCmd) checkReceiptFile() error {
 }
 
 // submitOutside submits the update. With an error, the result has the update's number, if that has one.
-func (c *submitCmd) submitOutside(ctx context.Context, cfg client.Config) (client.Result, error) {
+func (c *submitCmd) submitOutside(ctx context.Context, cl *client.Client) (_ client.Result, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	cl, err := client.Dial(ctx, cfg)
-	if errors.Is(err, client.ErrNotAdmitted) { // once, and not in the words of each replica
-		err = fmt.Errorf("the cluster does not allow client %x; an operator can add it with prime change --add-client",
-			cfg.Key.Public())
-	}
-	if err != nil {
-		return client.Result{Seq: c.repeated()}, err
-	}
-	defer cl.Close()
 	var p *client.Pending
 	if c.repeated() != 0 {
 		p, err = cl.Resume(ctx, c.repeated(), []byte(c.Text), client.Urgent())
-	} else if err = cl.Renumber(ctx); err == nil {
+	} else {
 		p, err = cl.SubmitAsync(ctx, []byte(c.Text), client.Urgent())
 	}
 	if err != nil {
@@ -164,7 +134,11 @@ func (c *submitCmd) againOutside(seq uint64) string {
 	if c.Key == "" {
 		return ""
 	}
-	return c.again(updateNumber{seq: seq}, []byte(c.Text), "--key", shell.Name(c.Key), "--receipt", shell.Name(c.Receipt))
+	flags := []string{"--key", shell.Name(c.Key)}
+	if c.Receipt != "" {
+		flags = append(flags, "--receipt", shell.Name(c.Receipt))
+	}
+	return c.again(updateNumber{seq: seq}, []byte(c.Text), flags...)
 }
 
 // failedOutside says what became of an update without a receipt, as of any other without a result.
@@ -174,7 +148,9 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 	case errors.As(err, new(*unreceipted)):
 		outcome = "executed"
 	case errors.Is(err, client.ErrResultLost), errors.Is(err, client.ErrResultsDiffer):
-		outcome, err = "executed", &unreceipted{why: err}
+		if outcome = "executed"; c.Receipt != "" {
+			err = &unreceipted{why: err}
+		}
 	case c.repeated() != 0 && errors.Is(err, client.ErrSessionExpired):
 		outcome = "expired"
 	case c.repeated() != 0 || errors.Is(err, client.ErrOutcomeUnknown):
@@ -186,6 +162,9 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 		if c.Number != nil {
 			end = errUnknown
 		}
+	}
+	if c.line > 0 {
+		err = fmt.Errorf("line %d: %w", c.line, err)
 	}
 	fmt.Fprintln(g.err, "prime:", err)
 	if !c.JSON || c.Number == nil {

@@ -199,7 +199,7 @@ func (f *networkFlags) operators() (reconfig.Operators, ed25519.PrivateKey, erro
 type topologyImportCmd struct {
 	networkFlags
 	Addresses string        `placeholder:"FILE" help:"The C implementation's spines_address.config, which maps replicas to daemons."`
-	Cost      time.Duration `default:"1ms" help:"Latency that corresponds to a Spines link cost of 1."`
+	Cost      time.Duration `placeholder:"TIME" help:"Latency of a Spines link cost of 1. Default: the cheapest link gets 1ms."`
 	File      string        `arg:"" help:"The spines.conf file."`
 }
 
@@ -209,12 +209,12 @@ func (*topologyImportCmd) Help() string {
 encrypts and signs its traffic, and its limits need no tuning.
 
 Example:
-  prime topology import --dir net --addresses spines_address.config spines.conf`
+  prime topology import --dir net --cluster cluster --addresses spines_address.config spines.conf`
 }
 
 // Run imports.
 func (c *topologyImportCmd) Run(g *globals) error {
-	if c.Cost < time.Microsecond || c.Cost > topology.MaxWeight {
+	if c.Cost != 0 && c.Cost < time.Microsecond || c.Cost > topology.MaxWeight {
 		return usageError(fmt.Errorf("--cost: must be a latency from 1us to %v", topology.MaxWeight))
 	}
 	text, err := readText(c.File)
@@ -237,6 +237,10 @@ func (c *topologyImportCmd) Run(g *globals) error {
 	}
 	notes := []string{fmt.Sprintf("a cost of 1 was converted to %v; if the latencies are wrong, edit %s and sign it again",
 		c.Cost, filepath.Join(c.Dir, topology.FileName))}
+	if c.Cost == 0 {
+		notes[0] = "Spines costs have no unit, so the cheapest link got a latency of 1ms and the others in proportion; " +
+			"if yours are milliseconds, import again with --cost 1ms"
+	}
 	if c.Addresses == "" {
 		notes = append(notes, "no site has replicas; list them in the file, or import again with --addresses")
 	}

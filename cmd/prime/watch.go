@@ -19,7 +19,7 @@ import (
 type watchCmd struct {
 	Dir   string `required:"" placeholder:"DIR" help:"Directory of a running replica, for example demo/r1."`
 	From  uint64 `placeholder:"ORDINAL" help:"First ordinal to print. Default: only new records."`
-	Count uint64 `help:"Exit after this many records, including no-ops. Default: no limit."`
+	Count uint64 `placeholder:"N" help:"Exit after this many records, including no-ops. Default: no limit."`
 	JSON  bool   `name:"json" help:"Print one JSON object per record, with the payload in base64."`
 }
 

@@ -1,6 +1,6 @@
 module example.com/lockservice
 
-go 1.26.6
+go 1.26.8
 
 replace github.com/primebft/prime => ../..
 

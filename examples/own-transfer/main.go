@@ -8,6 +8,7 @@
 //	for i in 1 2 3 4; do go run ./examples/own-transfer demo/r$i 127.0.0.1:790{1,2,3,4} & done
 //
 // The addresses are where the applications of r1, r2, … take states. Type words: each is ordered, and the count is printed.
+// The replicas submit the words themselves, so this cluster is created without --secure.
 package main
 
 import (

@@ -6,7 +6,7 @@ reads the balance, and so may be a query, too (prime_client.py --query). Set kin
 node.toml, start the replica, and attach this program to it:
 
     ./prime_application.py demo/r1/app.sock
-    prime submit --dir demo/r1 --json '{"to": "alice", "amount": 5}'
+    prime submit --dir demo --key demo/client.key --json '{"to": "alice", "amount": 5}'
 
 It keeps nothing on disk, and may be killed and started again at any time: the replica then gives it the newest snapshot
 that it has made, and the records after that. docs/spec/application-socket.md describes everything that is said here.

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Submit an update to a Prime cluster, or ask a query, and print the result. Python's standard library only.
+"""Submit an update to a Prime cluster, or ask a query, and print the result.
 
 This client counts connections: it is connected to f+1 or more replicas over TLS, has checked that each has the key that the
-cluster's configuration gives it, and believes a result when f+1 of them say the same. It is for clusters with
-auth = "replica". docs/spec/client-protocol.md describes everything that is said here.
+cluster's configuration gives it, and believes a result when f+1 of them say the same. Signed updates, as in a
+cluster created with --secure, need the package cryptography; everything else needs only the standard library.
+docs/spec/client-protocol.md describes the protocol. In the directory of prime init --secure:
 
-    openssl req -x509 -newkey ed25519 -nodes -keyout client.key -out client.crt -days 3650 -subj /CN=client
+    openssl req -x509 -key client.key -out client.crt -days 3650 -subj /CN=client
     ./prime_client.py --cert client.crt --key client.key --config cluster.toml "hello"
     ./prime_client.py --cert client.crt --key client.key --config cluster.toml --query '{"of": "alice"}'
 
@@ -16,6 +17,7 @@ Without a cluster.toml, or with a Python older than 3.11, which cannot read it:
 """
 
 import argparse
+import hashlib
 import select
 import socket
 import ssl
@@ -25,7 +27,7 @@ import time
 
 VERSION = 1
 HELLO, WELCOME, REJECT, SUBMIT, REPLY, REFUSED, PING, PONG, QUERY, ANSWER = range(1, 11)
-AUTH_REPLICA = 1
+AUTH_CLIENT = 2
 MAX_FRAME = 5 + 60 + (1 << 20) + 4 + 8 * 32 + 64  # the largest reply
 WHY = {1: "duplicate", 2: "session expired", 3: "overloaded", 4: "oversized", 5: "closing", 6: "bad signature",
        7: "result too large", 8: "the key is no client of the cluster"}
@@ -99,9 +101,9 @@ class Replica:
             code, version, size = struct.unpack_from("<BHH", body)
             raise Failed("r%d: rejected (%d, it speaks version %d): %s" % (ident, code, version, body[5:5 + size].decode()))
         version, theirs, self.epoch, number, f, self.k, auth, _, self.largest = struct.unpack("<H32sIBBBBII", body)
-        if (kind, version, theirs, number, auth) != (WELCOME, VERSION, cluster, ident, AUTH_REPLICA):
-            raise Failed("r%d: not the replica that was expected, or not a cluster with auth = \"replica\"" % ident)
-        self.f = f
+        if (kind, version, theirs, number) != (WELCOME, VERSION, cluster, ident):
+            raise Failed("r%d: not the replica that was expected" % ident)
+        self.f, self.needs_signatures = f, auth == AUTH_CLIENT
         self.conn.setblocking(False)
 
     def wait_frame(self):
@@ -146,9 +148,6 @@ class Replica:
         self.conn.setblocking(True)
         self.conn.sendall(frame(kind, body))
         self.conn.setblocking(False)
-
-    def submit(self, seq, payload):
-        self.send(SUBMIT, struct.pack("<QB", seq, 0) + payload)
 
 
 class Tally:
@@ -220,6 +219,21 @@ class Client:
                 faults.append("r%d: %s" % (ident, fault))
         if len(self.replicas) < f + 1:
             raise Failed("connected to %d replicas, %d are needed: %s" % (len(self.replicas), f + 1, "; ".join(faults)))
+        self.cluster, self.key_file = cluster, key
+        self.signs = sum(r.needs_signatures for r in self.replicas) > f
+
+    def update(self, seq: int, payload: bytes) -> bytes:
+        """Returns the body of a Submit frame."""
+        if not self.signs:
+            return struct.pack("<QB", seq, 0) + payload
+        try:
+            from cryptography.hazmat.primitives.serialization import load_pem_private_key
+        except ImportError:
+            raise Failed("this cluster requires signed updates: install the Python package cryptography") from None
+        with open(self.key_file, "rb") as file:
+            key = load_pem_private_key(file.read(), None)
+        statement = struct.pack("<16s32s32sQ", b"prime-update-v1", self.cluster, self.ident, seq)
+        return struct.pack("<QB", seq, 1) + key.sign(statement + hashlib.sha256(payload).digest()) + payload
 
     def close(self):
         for replica in self.replicas:
@@ -232,7 +246,7 @@ class Client:
     def submit(self, payload, timeout=30.0, retry=2.0):
         """Returns (epoch, ordinal, index, result) of the update once f+1 replicas say the same."""
         seq, self.seq = self.seq, self.seq + 1
-        votes, refusals, asked = {}, {}, 0
+        update, votes, refusals, asked = self.update(seq, payload), {}, {}, 0
         end, again = time.monotonic() + timeout, 0.0
         while len(self.replicas) >= self.f + 1:
             now = time.monotonic()
@@ -245,7 +259,7 @@ class Client:
                 replica = self.replicas[asked % len(self.replicas)]
                 asked, again = asked + 1, now + retry
                 try:
-                    replica.submit(seq, payload)
+                    replica.send(SUBMIT, update)
                 except OSError:
                     self.drop(replica)
                     again = 0.0
@@ -376,8 +390,6 @@ def read_config(path):
     import tomllib  # Python 3.11
     with open(path, "rb") as file:
         config = tomllib.load(file)
-    if config["auth"] != "replica":
-        raise Failed("%s: auth is \"%s\"; this client is for \"replica\"" % (path, config["auth"]))
     replicas = [(r["id"], r["clients"], public_key(r["public_key"])) for r in config["replica"]]
     return bytes.fromhex(config["id"]), config["f"], replicas
 

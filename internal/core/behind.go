@@ -36,7 +36,12 @@ func (r *Replica) watchProgress(now clock.Instant, out *effect.Output) {
 			r.sendStatus(now, out)
 		}
 	}
-	if incomplete := r.change.Incomplete(); incomplete != r.incomplete {
+	incomplete := r.change.Incomplete()
+	// Ask again at the REPLAY, because its signers have every ordinal that its reports need.
+	if r.change.Replayed() && (incomplete > 0 || len(r.change.Missing()) > 0) {
+		incomplete += r.cfg.Group.N()
+	}
+	if incomplete != r.incomplete {
 		more := incomplete > r.incomplete
 		if r.incomplete = incomplete; more {
 			r.await(now)
@@ -101,7 +106,7 @@ func (r *Replica) tellStatus(to group.Set, out *effect.Output) {
 
 // onStatus notes where a peer is, and helps it if it is behind. One that is far behind is told where this replica is,
 // and sent certificates only if it does not get on with that. A peer's statuses are answered once a Fetch interval at
-// most, and one more for each change of views; about f+k+1 of its peers answer each one, in turn, so that it is not
+// most, and two more for each change of views; about f+k+1 of its peers answer each one, in turn, so that it is not
 // helped n times over. In a view change all do, for the others may wait for it.
 func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status, out *effect.Output) {
 	i := env.Sender.Index()
@@ -109,7 +114,7 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 		return
 	}
 	r.catchup.OnStatus(env.Sender, m)
-	changing := m.Installed < m.View && m.View == r.order.View() && m.View > r.helped[i]
+	changing := m.Installed < m.View && m.View == r.order.View() && r.changePhase() > r.helped[i]
 	if now < r.helpAt[i] && !changing {
 		return
 	}
@@ -124,11 +129,11 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 		r.tellStatus(group.SetOf(env.Sender), out) // it catches up when it knows how far others are
 	}
 	if changing {
-		r.helped[i] = m.View
+		r.helped[i] = r.changePhase()
 	} else if turns := r.cfg.Group.N() / r.cfg.Group.Rank(); (r.cfg.Self.Index()+r.rounds[i])%turns != 0 {
 		return
 	}
-	// The first answer of a view change is free, because the view change may wait for it.
+	// The first answer in each phase of a view change is free, because the view change may wait for it.
 	budget, credit, sends := &r.accounts[i].help, answerBytes, len(out.Sends)
 	if !changing {
 		if credit = r.credit(now, budget, proofDivisor); credit == 0 {
@@ -156,6 +161,14 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 	if m.Executed < r.executed() || m.Executed < r.order.Known() {
 		r.order.Help(now, env.Sender, m.Executed, interval, credit, out)
 	}
+}
+
+// changePhase numbers the halves of all view changes: before the leader's REPLAY has arrived, and after.
+func (r *Replica) changePhase() uint64 {
+	if r.change.Replayed() || r.order.Installed() {
+		return 2*r.order.View() + 1
+	}
+	return 2 * r.order.View()
 }
 
 // votesQueued reports whether a replica that has not executed an ordinal probably still has its votes in queues.

@@ -15,9 +15,8 @@ import (
 )
 
 // The tests called TestClaim… and TestDefect… check one claim of the paper or one defect of the original engine each;
-// docs/internals/claims.md lists them. They drive the small world of the golden scripts in its own language, and judge
-// what
-// happened themselves where a script could only show it.
+// docs/internals/claims.md and docs/spec/divergence.md list those. They drive the small world of the golden scripts in
+// its own language, and judge what happened themselves where a script could only show it.
 
 // claim is a world and what was said in it.
 type claim struct {

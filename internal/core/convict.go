@@ -55,15 +55,17 @@ func (r *Replica) onEvidence(m *wire.Evidence, out *effect.Output) {
 	out.Evidence = append(out.Evidence, *m)
 }
 
-// convict acts on the proofs that this step found: the first for each culprit blacklists it and is passed on to everybody;
-// the others are dropped from the output, so that a liar cannot make anybody log or send without limit. Two REPORTs are not passed
-// on: they can be as large as no other message.
+// convict acts on the proofs that this step found: the first for each culprit blacklists it. The others are dropped
+// from the output, so that a Byzantine replica cannot fill the WAL.
 func (r *Replica) convict(from int, out *effect.Output) {
 	kept := from
 	for k := from; k < len(out.Evidence); k++ {
 		e := out.Evidence[k]
 		culprit := Culprit(&e)
-		if culprit == 0 || r.blacklist.Has(culprit) {
+		if culprit == 0 {
+			continue
+		}
+		if r.forwardEvidence(culprit, e, out); r.blacklist.Has(culprit) {
 			continue
 		}
 		r.blacklist = r.blacklist.With(culprit)
@@ -76,10 +78,19 @@ func (r *Replica) convict(from int, out *effect.Output) {
 		out.Evidence[kept] = e
 		kept++
 		out.Emit(trace.Event{Kind: trace.Blacklisted, Peer: culprit})
-		if e.First.Kind != wire.KindReport {
-			out.Sends = append(out.Sends, effect.Send{To: r.cfg.Group.Others(r.cfg.Self), Class: wire.Bounded, Msg: &e})
-		}
 	}
 	clear(out.Evidence[kept:])
 	out.Evidence = out.Evidence[:kept]
+}
+
+// forwardEvidence sends all peers the first proof against a replica, except two REPORTs, which can be too large.
+// A replica that holds another proposal than its peers cannot vote, so they must learn that the leader equivocates even
+// if the first proof was lost. Proofs against the leader are therefore forwarded once per Retransmit interval.
+func (r *Replica) forwardEvidence(culprit group.ID, e wire.Evidence, out *effect.Output) {
+	at := &r.forwardAt[culprit.Index()]
+	if out.Past || e.First.Kind == wire.KindReport || *at != 0 && (culprit != r.order.Leader() || r.now < *at) {
+		return
+	}
+	*at = r.now.Add(r.cfg.Timing.Retransmit)
+	out.Sends = append(out.Sends, effect.Send{To: r.cfg.Group.Others(r.cfg.Self), Class: wire.Bounded, Msg: &e})
 }

@@ -18,7 +18,7 @@ type Machine interface {
 // Input is one thing that happened outside: exactly one field is set, or none, which is a Tick.
 type Input struct {
 	Message *wire.Envelope // a message whose proofs have been checked; from a peer, or our own signed copy
-	Submit  []wire.Update  // updates of this replica's clients, to be introduced
+	Submit  []wire.Update  // updates of this replica's clients, in whole batches, to be introduced
 	Resumed *Resumed       // the replica was away, and has been given again all that it had been given before
 	Done    *effect.Done   // a job of this replica that has been done
 	// Transfer says that the application of this replica waits for a transfer point. The next one of this replica that is

@@ -73,12 +73,13 @@ type Replica struct {
 	viewBehind bool          // help was asked for because others have installed a later view
 	helpAt     []clock.Instant
 	free       freeRecalls
-	helped     []uint64 // the last view in whose change each peer was helped
-	incomplete int      // states of a view change that were incomplete after the last step
+	helped     []uint64 // the last changePhase in which each peer was helped
+	incomplete int      // incomplete reports of a view change after the last step, plus n after the REPLAY
 	met        []bool   // peers of which anything came
 	rounds     []int    // statuses received from each peer, to share the work of helping
 	asked      []uint64 // by peer: one more than it had executed when it asked for help last; 0: its last status asked for none
 	blacklist  group.Set
+	forwardAt  []clock.Instant // by culprit: when evidence may be forwarded again; 0: none has been in this run
 
 	early      [][]*wire.Envelope // messages of the next view, by sender
 	earlyBytes []int              // of these, by sender
@@ -134,8 +135,8 @@ func New(cfg Config) (*Replica, error) {
 		recallAt:  clock.Never,
 		accounts:  make([]accounts, n), dropped: dropped{lanes: make([]window.Gap, n)},
 		early: make([][]*wire.Envelope, n), earlyBytes: make([]int, n), earlyPings: make([]*wire.Envelope, n),
-		helpAt: make([]clock.Instant, n),
-		met:    make([]bool, n), rounds: make([]int, n), asked: make([]uint64, n), helped: make([]uint64, n),
+		helpAt: make([]clock.Instant, n), forwardAt: make([]clock.Instant, n),
+		met: make([]bool, n), rounds: make([]int, n), asked: make([]uint64, n), helped: make([]uint64, n),
 	}
 	r.preorder, r.order = preorder.New(r.preorderConfig()), order.New(view, r.orderConfig())
 	r.change = viewchange.New(view, r.changeConfig())

@@ -28,6 +28,11 @@ func (r *Replica) Checkpoints() *checkpoint.State { return r.checkpoints }
 // SingleStep sets whether a step executes at most one ordinal, so that the owner can take the State after each.
 func (r *Replica) SingleStep(is bool) { r.single = is }
 
+// SessionRefusal returns Duplicate or Expired if an update can never take effect, and otherwise 0.
+func (r *Replica) SessionRefusal(client wire.ClientID, seq uint64) effect.Why {
+	return r.sessions.Executed(client, seq)
+}
+
 // Numbers is, for each client, the number up to which its updates count as used, and the ordered time of the last
 // executed ordinal, Unix nanoseconds.
 func (r *Replica) Numbers(clients []wire.ClientID) (used []uint64, ordered int64) {

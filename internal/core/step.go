@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
@@ -254,21 +255,32 @@ func (r *Replica) adopt(rows wire.Rows, out *effect.Output) {
 	}
 }
 
-// submit refuses what can no longer take effect and queues the rest.
+// submit queues or refuses each batch of a list.
 func (r *Replica) submit(updates []wire.Update, out *effect.Output) {
 	out.Took = updates
-	for i := range updates {
-		u, refused := &updates[i], len(out.Refused)
-		if why := r.sessions.Executed(u.Client, u.Seq); why != 0 {
-			out.Refused = append(out.Refused, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: why})
-		} else {
-			r.preorder.Submit(u, out)
-		}
-		switch all := len(out.Took) == len(updates); {
-		case len(out.Refused) == refused && !all:
-			out.Took = append(out.Took, *u)
-		case len(out.Refused) > refused && all:
-			out.Took = slices.Clone(updates[:i])
+	for at, batch := range wire.Batches(updates) {
+		switch took, all := r.submitBatch(batch, out), len(out.Took) == len(updates); {
+		case took && !all:
+			out.Took = append(out.Took, batch...)
+		case !took && all:
+			out.Took = slices.Clone(updates[:at])
 		}
 	}
+}
+
+// submitBatch queues a batch of which any member can still take effect, and reports whether it did. Execution drops the
+// other members: without them the signature would not verify, and no peer would acknowledge this origin again.
+func (r *Replica) submitBatch(batch wire.Batch, out *effect.Output) bool {
+	var refusal effect.Why
+	if slices.ContainsFunc(batch, func(u wire.Update) bool { return r.sessions.Executed(u.Client, u.Seq) == 0 }) {
+		if refusal = r.preorder.Submit(batch); refusal == 0 {
+			return true
+		}
+	}
+	for i := range batch {
+		u := &batch[i]
+		why := cmp.Or(r.sessions.Executed(u.Client, u.Seq), refusal)
+		out.Refused = append(out.Refused, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: why})
+	}
+	return false
 }

@@ -27,7 +27,8 @@ const maxEarlyBytes = 4 << 20
 
 // judge measures the leader and votes against one that is too slow, or proven faulty.
 func (r *Replica) judge(now clock.Instant, out *effect.Output) {
-	r.suspect.ShortOfVotes(now, r.order.ShortOfVotes())
+	first, last := r.order.ShortOfVotes()
+	r.suspect.ShortOfVotes(now, first, last)
 	if r.monitors() {
 		if !r.preorder.Settled() || r.order.AcceptedTo() > r.executed() {
 			r.suspect.Busy(now)
@@ -96,6 +97,11 @@ func (r *Replica) install(now clock.Instant, w *wire.Window, out *effect.Output)
 		r.change.Start(view, r.executed())
 	}
 	r.order.Install(now, w, out)
+	if !out.Past && !r.change.Committed() { // peers may be waiting for the REPLAY-COMMIT that this replica never sends
+		for id := range r.cfg.Group.Others(r.cfg.Self).All() {
+			r.order.HelpView(id, out)
+		}
+	}
 	r.change.Installed()
 	r.suspect.Normal()
 	out.Emit(trace.Event{Kind: trace.Installed, View: view, Ordinal: w.Resolution.Start})

@@ -12,8 +12,7 @@ import (
 )
 
 // TestDefectiveRules plants the bugs that name tests, those of testdata/mutants that the simulator finds too and those of
-// testdata/rules that only a test is sharp enough for, and expects each of these tests to fail. So every defect that
-// docs/internals/claims.md lists has a test that fails on the defective rule.
+// testdata/rules that only a test is sharp enough for, and expects each of these tests to fail.
 //
 //make:bugs
 func TestDefectiveRules(t *testing.T) {

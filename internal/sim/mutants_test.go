@@ -96,6 +96,8 @@ func TestSharesOfBugs(t *testing.T) {
 // mutant is a planted bug.
 type mutant struct {
 	name  string
+	path  string
+	seed  string // flags of the hunt and a seed that finds the bug; see TestRegressionSeedsFindTheirBugs
 	why   string
 	flags []string // of the hunt
 	fails []string // tests that have to fail because of it: the package, a space, the test's name; see TestDefectiveRules
@@ -105,11 +107,11 @@ type mutant struct {
 // edit replaces the only occurrence of the lines old in file by new.
 type edit struct{ file, old, new string }
 
-// readMutant reads a bug: a line "why: …", perhaps a line "flags: …" for the hunt, any number of lines "fails: …", then for each
-// edit "file: …", a line "--- old", the old text, a line "--- new" and the new text.
+// readMutant reads a bug: a line "why: …", optional lines "flags: …" and "seed: …", any number of lines "fails: …",
+// then for each edit "file: …", a line "--- old", the old text, a line "--- new" and the new text.
 func readMutant(t *testing.T, name string) (m mutant) {
 	t.Helper()
-	m.name = bugName(name)
+	m.name, m.path = bugName(name), name
 	var into *string
 	for _, line := range strings.SplitAfter(readText(t, name), "\n") {
 		switch trimmed := strings.TrimSpace(line); {
@@ -117,6 +119,8 @@ func readMutant(t *testing.T, name string) (m mutant) {
 			m.why = strings.TrimPrefix(trimmed, "why: ")
 		case strings.HasPrefix(line, "flags: "):
 			m.flags = strings.Fields(strings.TrimPrefix(trimmed, "flags: "))
+		case strings.HasPrefix(line, "seed: ") && m.seed == "":
+			m.seed = strings.TrimPrefix(trimmed, "seed: ")
 		case strings.HasPrefix(line, "fails: "):
 			m.fails = append(m.fails, strings.TrimPrefix(trimmed, "fails: "))
 		case strings.HasPrefix(line, "file: "):

@@ -211,7 +211,7 @@ func behaves(tb testing.TB, name string) node.Wrap {
 	return does.Wrap
 }
 
-// TestEphemeralReplicaComesBack: a replica that remembered nothing can start again once it is durable, with a
+// TestEphemeralReplicaComesBack: a replica that remembered nothing can start again as a durable one, with a
 // new key.
 func TestEphemeralReplicaComesBack(t *testing.T) {
 	often(t)
@@ -231,9 +231,6 @@ func TestEphemeralReplicaComesBack(t *testing.T) {
 	}
 	if err := all[1].Close(); err != nil {
 		t.Fatal(err)
-	}
-	if _, err := prime.Open(p.config(t, 2), &ledger{}); !errors.Is(err, prime.ErrFolderUsed) {
-		t.Fatalf("it starts again, and remembers nothing: %v", err)
 	}
 	mode(config.StorageDurable)
 	for range 2 { // the second time it remembers

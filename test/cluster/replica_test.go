@@ -236,13 +236,13 @@ func TestRefusedStart(t *testing.T) {
 	if _, err := prime.Open(cfg, echo, prime.WithListeners(listen(t), listen(t))); len(config.Problems(err)) != 1 {
 		t.Errorf("%v, want one fault of the configuration", err)
 	}
-	cfg = p.config(t, 1)
+	cfg = newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 6 }).config(t, 1) // without rejoining
 	cfg.Node.Storage.Mode = config.StorageEphemeral
 	r, err := prime.Open(cfg, echo, prime.WithListeners(listen(t), listen(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := prime.Open(p.config(t, 1), echo, prime.WithListeners(listen(t), listen(t))); !errors.Is(err, prime.ErrFolderInUse) {
+	if _, err := prime.Open(cfg, echo, prime.WithListeners(listen(t), listen(t))); !errors.Is(err, prime.ErrFolderInUse) {
 		t.Errorf("%v, want ErrFolderInUse", err)
 	}
 	if err := r.CloseNow(); err != nil {

@@ -1,6 +1,6 @@
 module github.com/primebft/prime/test/database
 
-go 1.26.6
+go 1.26.8
 
 require (
 	github.com/primebft/prime v0.0.0

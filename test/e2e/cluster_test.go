@@ -54,7 +54,6 @@ func TestCluster(t *testing.T) {
 
 	c.run[4].signal(syscall.SIGKILL)
 	c.run[4].exit()
-	refuse(t, 1, []string{"run", "--dir", c.folder(4)}, "has been used", "prime init")
 	refuse(t, 1, []string{"submit", "--dir", c.folder(4), "x"}, "no replica runs", "prime run --dir")
 	refuse(t, 1, []string{"status", "--dir", c.folder(4), "--json"}, "no replica runs")
 	must(t, "submit", "--dir", c.folder(2), "after the kill")
@@ -170,7 +169,6 @@ func (c *cluster) stopAll() {
 			t.Errorf("r%d was not ready once:\n%s", i+1, p.said())
 		}
 	}
-	refuse(t, 1, []string{"run", "--dir", c.folder(1)}, "has been used", "prime init")
 }
 
 // TestUpdatesUnderWayAtTheEnd: whoever submitted before a replica is stopped gets the result.

@@ -111,15 +111,38 @@ func TestReset(t *testing.T) {
 	}
 	s.stop()
 	c.agree(20, 1, 2, 3, 4)
-	c.kill(4)
-	c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4))
-	must(t, "submit", "--dir", c.folder(1), "one alone changes nothing")
-	c.says(4, "resetting: it has lost its state of epoch 4 and is waiting for a cluster reset: 1 of the 3 "+
-		"required replicas have lost their state; not known to have lost state: r1 r2 r3")
 }
 
-// TestForgottenCluster: without a policy replicas that remember nothing refuse to start again, and say what
-// can be done.
+// TestEphemeralReplicaRejoins: restarting one replica at a time keeps the state, with and without resets. A second
+// restart of one replica has to wait.
+func TestEphemeralReplicaRejoins(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	for _, policy := range []string{"forbidden", "automatic"} {
+		t.Run(policy, func(t *testing.T) {
+			c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral", "--reset", policy)
+			c.start(1, 2, 3, 4)
+			for i := 1; i <= 4; i++ {
+				must(t, "submit", "--dir", c.folder(i), "kept")
+				c.agree(uint64(i), 1, 2, 3, 4)
+				c.kill(i)
+				c.start(i)
+				for peer := 1; peer <= 4; peer++ {
+					c.inEpoch(peer, uint32(i+1))
+				}
+			}
+			must(t, "submit", "--dir", c.folder(4), "kept")
+			c.agree(5, 1, 2, 3, 4)
+			c.kill(4)
+			c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4))
+			c.says(4, "r4 rotated its session key recently")
+			must(t, "submit", "--dir", c.folder(1), "without r4")
+		})
+	}
+}
+
+// TestForgottenCluster: without a policy, ephemeral replicas that have all restarted wait, and name the remedy.
 func TestForgottenCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -129,9 +152,10 @@ func TestForgottenCluster(t *testing.T) {
 	must(t, "submit", "--dir", c.folder(1), "forgotten")
 	c.kill(1, 2, 3, 4)
 	for i := 1; i <= 4; i++ {
-		refuse(t, 1, []string{"run", "--dir", c.folder(i)}, "has been used",
-			`add reset = "automatic" to each replica's cluster.toml`)
+		c.run[i] = spawn(t, "prime", "run", "--dir", c.folder(i))
 	}
+	c.says(1, `add reset = "automatic" to each replica's cluster.toml`)
+	c.kill(1, 2, 3, 4)
 	for i := 1; i <= 4; i++ {
 		file := filepath.Join(c.folder(i), config.ClusterFile)
 		text, err := os.ReadFile(file)

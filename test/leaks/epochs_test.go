@@ -56,6 +56,9 @@ const (
 	// (queues.watch_bytes and reply_bytes), and the test's file system keeps the names of the changes' files.
 	historyKiB = 12
 	noiseKiB   = 1024 // buffers of connections
+	// Each of the four replicas starts one goroutine when the follower first asks it for records, and one for blocks.
+	// The follower's choice of replicas varies. A goroutine that leaks with each change adds at least 18.
+	onDemandGoroutines = 4 * 2
 )
 
 func heapKiB() int {
@@ -120,7 +123,7 @@ func TestEpochsLevelOff(t *testing.T) {
 	})
 	first := samples[0]
 	for i, u := range samples {
-		if u.goroutines > first.goroutines || u.files > first.files || u.sockets > first.sockets ||
+		if u.goroutines > first.goroutines+onDemandGoroutines || u.files > first.files || u.sockets > first.sockets ||
 			u.heapKiB > first.heapKiB+noiseKiB+i*changes/4*historyKiB {
 			t.Errorf("usage has grown from %+v to %+v in %d changes", first, u, i*changes/4)
 		}

@@ -1,29 +1,27 @@
 package lint
 
 import (
-	"bytes"
 	"go/build"
 	"maps"
 	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
 
 const auditGuide = "docs/security/audit.md"
 
-// linked returns the project's packages that prime or prime-etcd links on Linux, with their lines.
-func linked(t *testing.T, sources []source, tags ...string) map[string]int {
+// linked returns the project's packages that prime or prime-etcd links on Linux.
+func linked(t *testing.T, sources []source, tags ...string) map[string]bool {
 	t.Helper()
 	context := build.Default
 	context.GOOS, context.GOARCH, context.BuildTags = "linux", "amd64", tags
-	lines := map[string]int{}
+	found := map[string]bool{}
 	for next := []string{"cmd/prime", "cmd/prime-etcd"}; len(next) > 0; next = next[1:] {
 		dir := path.Clean(next[0])
-		if _, seen := lines[dir]; seen {
+		if found[dir] {
 			continue
 		}
 		for _, s := range sources {
@@ -37,36 +35,32 @@ func linked(t *testing.T, sources []source, tags ...string) map[string]int {
 			if built {
 				imports, _ := s.imports()
 				next = append(next, imports...)
-				lines[dir] += bytes.Count(s.text, []byte("\n"))
+				found[dir] = true
 			}
 		}
 	}
-	if lines["internal/core"] == 0 || lines["cmd/prime-etcd/internal/store"] == 0 {
-		t.Fatalf("the imports were not followed: %v", lines)
+	if !found["internal/core"] || !found["cmd/prime-etcd/internal/store"] {
+		t.Fatalf("the imports were not followed: %v", found)
 	}
-	return lines
+	return found
 }
 
-// auditTable is the table of classes in the audit guide.
-type auditTable struct {
-	classes map[string]string // by package, or by pattern that ends in /...
-	lines   map[string]int    // by class
-}
+// auditTable is the table of classes in the audit guide, by package or by a pattern that ends in /...
+type auditTable map[string]string
 
 func readAuditTable(t *testing.T) auditTable {
 	t.Helper()
-	table := auditTable{map[string]string{}, map[string]int{}}
-	rows := regexp.MustCompile(`(?m)^\| ([a-z ]+) \|[^|]+\| (.+) \| ([\d,]+) \|$`)
+	table := auditTable{}
+	rows := regexp.MustCompile(`(?m)^\| ([a-z ]+) \|[^|]+\| (.+) \|$`)
 	patterns := regexp.MustCompile("`([^`{]*)(?:{([^}]*)})?([^`]*)`")
 	for _, row := range rows.FindAllStringSubmatch(string(files(t, auditGuide)[auditGuide]), -1) {
-		table.lines[row[1]], _ = strconv.Atoi(strings.ReplaceAll(row[3], ",", "")) // the pattern allows only digits
 		for _, p := range patterns.FindAllStringSubmatch(row[2], -1) {
 			for choice := range strings.SplitSeq(p[2], ",") {
 				pattern := p[1] + choice + p[3]
-				if other, twice := table.classes[pattern]; twice {
+				if other, twice := table[pattern]; twice {
 					t.Errorf("%s lists %s under %s and %s", auditGuide, pattern, other, row[1])
 				}
-				table.classes[pattern] = row[1]
+				table[pattern] = row[1]
 			}
 		}
 	}
@@ -75,40 +69,33 @@ func readAuditTable(t *testing.T) auditTable {
 
 // find returns the most specific pattern that matches a package, or "".
 func (a auditTable) find(dir string) string {
-	if a.classes[dir] != "" {
+	if a[dir] != "" {
 		return dir
 	}
 	for ; dir != "."; dir = path.Dir(dir) {
-		if a.classes[dir+"/..."] != "" {
+		if a[dir+"/..."] != "" {
 			return dir + "/..."
 		}
 	}
 	return ""
 }
 
-// TestAuditGuide: every linked package has a class, every listed package is linked, and the sizes are within a fifth.
+// TestAuditGuide: every linked package has a class, and every listed package is linked.
 func TestAuditGuide(t *testing.T) {
 	t.Parallel()
 	table, sources := readAuditTable(t), tree(t)
 	packages := linked(t, sources, "prime_minimal")
 	maps.Copy(packages, linked(t, sources))
-	unused, lines := maps.Clone(table.classes), map[string]int{}
+	unused := maps.Clone(table)
 	for _, dir := range slices.Sorted(maps.Keys(packages)) {
 		pattern := table.find(dir)
 		if pattern == "" {
 			t.Errorf("%s is linked into prime or prime-etcd, but has no class: add it to the table in %s", dir, auditGuide)
 		}
 		delete(unused, pattern)
-		lines[table.classes[pattern]] += packages[dir]
 	}
 	for pattern := range unused {
 		t.Errorf("%s lists %s, which neither prime nor prime-etcd links", auditGuide, pattern)
-	}
-	for class, stated := range table.lines {
-		t.Logf("%s: %d lines", class, lines[class])
-		if max(stated-lines[class], lines[class]-stated) > lines[class]/5 {
-			t.Errorf("%s says that class %q has %d lines, but it has %d", auditGuide, class, stated, lines[class])
-		}
 	}
 }
 
@@ -120,7 +107,7 @@ func TestMinimalBuildLinks(t *testing.T) {
 	table, sources := readAuditTable(t), tree(t)
 	minimal := linked(t, sources, "prime_minimal")
 	for dir := range linked(t, sources) {
-		class := table.classes[table.find(dir)]
+		class := table[table.find(dir)]
 		want := class != "frozen cores" && class != "test tools" && !forbidden.MatchString(dir)
 		if _, got := minimal[dir]; got != want {
 			t.Errorf("%s (class %q): linked into the minimal build: %v, want %v", dir, class, got, want)

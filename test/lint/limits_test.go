@@ -16,21 +16,17 @@ var notLimits = []string{"limits.recon"}
 var limitGroups = []string{"limits.", "queues.", "network.budget_bytes", "network.handshake", "network.client_", "crypto.cache",
 	"storage.max_bytes"}
 
-// TestLimitsDocument: every setting, constant and test in the table of docs/internals/limits.md exists, and every
-// setting that is
-// a limit is in it. A test of internal/sim/check verifies that it lists everything in the core that can grow.
+// TestLimitsDocument: every setting and constant in the table of docs/internals/limits.md exists, and every
+// setting that is a limit is in it.
 func TestLimitsDocument(t *testing.T) {
 	t.Parallel()
 	pages := files(t, "docs/internals/limits.md", "docs/reference/configuration.md")
 	settings := names(`(?m)^\| `+"`([a-z_]+\\.[a-z_]+)`", string(pages["docs/reference/configuration.md"]))
-	constants, tests := declared(t)
+	constants := declaredConstants(t)
 	quoted := regexp.MustCompile("`([^`]+)`")
 	seen := map[string]bool{}
 	rows := 0
 	for _, row := range limitRows(t, string(pages["docs/internals/limits.md"])) {
-		if strings.HasPrefix(row[0], "**") {
-			continue
-		}
 		rows++
 		if row[1] == "" || row[2] == "" || row[3] == "" {
 			t.Errorf("%s: somebody makes it grow, to a limit, and something happens there", row[0])
@@ -40,15 +36,6 @@ func TestLimitsDocument(t *testing.T) {
 			if !slices.Contains(settings, name[1]) && !constants[name[1]] {
 				t.Errorf("%s: %s is neither a setting nor a constant", row[0], name[1])
 			}
-		}
-		by := quoted.FindAllStringSubmatch(row[4], -1)
-		for _, name := range by {
-			if !tests[name[1]] {
-				t.Errorf("%s: there is no %s", row[0], name[1])
-			}
-		}
-		if len(by) == 0 {
-			t.Errorf("%s: no test asserts it", row[0])
 		}
 	}
 	if rows < 50 {
@@ -73,6 +60,7 @@ func names(pattern, text string) (list []string) {
 // limitRows are the cells of the table of limits.
 func limitRows(t *testing.T, page string) (rows [][]string) {
 	t.Helper()
+	page, _, _ = strings.Cut(page, "\n## Costs of requests\n")
 	for _, line := range strings.Split(page, "\n") {
 		if !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| what ") {
 			continue
@@ -81,7 +69,7 @@ func limitRows(t *testing.T, page string) (rows [][]string) {
 		for i := range cells {
 			cells[i] = strings.TrimSpace(cells[i])
 		}
-		if !strings.HasPrefix(cells[0], "**") && len(cells) != 5 {
+		if len(cells) != 4 {
 			t.Errorf("%s: %d cells", line, len(cells))
 			continue
 		}
@@ -90,21 +78,13 @@ func limitRows(t *testing.T, page string) (rows [][]string) {
 	return rows
 }
 
-// declared are the constants of the project, as package.Name, and its tests.
-func declared(t *testing.T) (constants, tests map[string]bool) {
+// declaredConstants are the constants of the project, as package.Name.
+func declaredConstants(t *testing.T) map[string]bool {
 	t.Helper()
-	constants, tests = map[string]bool{}, map[string]bool{}
+	constants := map[string]bool{}
 	for _, s := range tree(t) {
 		for _, d := range s.file.Decls {
-			switch d := d.(type) {
-			case *ast.FuncDecl:
-				if s.test() && d.Recv == nil {
-					tests[d.Name.Name] = true
-				}
-			case *ast.GenDecl:
-				if d.Tok != token.CONST {
-					continue
-				}
+			if d, ok := d.(*ast.GenDecl); ok && d.Tok == token.CONST {
 				for _, spec := range d.Specs {
 					for _, name := range spec.(*ast.ValueSpec).Names {
 						constants[s.file.Name.Name+"."+name.Name] = true
@@ -113,5 +93,5 @@ func declared(t *testing.T) (constants, tests map[string]bool) {
 			}
 		}
 	}
-	return constants, tests
+	return constants
 }

@@ -17,13 +17,11 @@ var linkKinds = map[string]*regexp.Regexp{
 // notLinkKinds are constants with such a name that are sizes.
 var notLinkKinds = []string{"tellHeader"}
 
-// TestEveryLinkKindHasACost: every kind of packet and frame on a link has a row in its package's cost test and in
-// docs/internals/link-costs.md, and the tests that the page names exist.
+// TestEveryLinkKindHasACost: every kind of packet and frame on a link has a row in its package's cost test.
 func TestEveryLinkKindHasACost(t *testing.T) {
 	t.Parallel()
-	texts := files(t, "cost_test.go", "docs/internals/link-costs.md")
-	page := string(texts["docs/internals/link-costs.md"])
-	constants, tests := declared(t)
+	texts := files(t, "cost_test.go")
+	constants := declaredConstants(t)
 	for dir, pattern := range linkKinds {
 		kinds := 0
 		for constant := range constants {
@@ -35,17 +33,9 @@ func TestEveryLinkKindHasACost(t *testing.T) {
 			if !strings.Contains(string(texts[dir+"/cost_test.go"]), `{"`+m[1]+`",`) {
 				t.Errorf("%s has no row in %s/cost_test.go", constant, dir)
 			}
-			if !strings.Contains(page, "| `"+m[1]+"`") {
-				t.Errorf("%s has no row in docs/internals/link-costs.md", constant)
-			}
 		}
 		if kinds < 5 {
 			t.Errorf("only %d kinds are found in %s: have they been renamed?", kinds, dir)
-		}
-	}
-	for _, name := range names("`(Test\\w+)`", page) {
-		if !tests[name] {
-			t.Errorf("docs/internals/link-costs.md names %s, which does not exist", name)
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package lint
 
 import (
+	"bytes"
+	"fmt"
 	"go/version"
 	"regexp"
 	"testing"
@@ -19,5 +21,21 @@ func TestGoVersion(t *testing.T) {
 	}
 	if got := "go" + string(line[1]); version.Compare(got, leastGo) < 0 {
 		t.Errorf("go.mod allows %s: %s is the first without known faults in crypto/tls", got, leastGo)
+	}
+}
+
+// TestOldestGoIsTested: the workflow tests each module with the oldest Go that its go.mod allows. The library has a job
+// for that, because a higher version would be forced on its users. All other modules require the Go of the main job.
+func TestOldestGoIsTested(t *testing.T) {
+	t.Parallel()
+	workflow := files(t, "ci.yml")[".github/workflows/ci.yml"]
+	image := regexp.MustCompile(`image: golang:(\d+\.\d+\.\d+)`).FindSubmatch(workflow)
+	if image == nil || !bytes.Contains(workflow, []byte("run: make oldest-go\n")) {
+		t.Fatal("the workflow must name an exact version of Go, and run make oldest-go")
+	}
+	for path, text := range files(t, "/go.mod") {
+		if !bytes.Contains(text, fmt.Appendf(nil, "\ngo %s\n", image[1])) {
+			t.Errorf("%s must require Go %s, with which it is tested", path, image[1])
+		}
 	}
 }

@@ -22,7 +22,7 @@ func TestMatrix(t *testing.T) {
 			c.submitReserved()
 			c.checkCheckpoints()
 			for _, r := range c.replicas {
-				if r.limit(restart) == nil {
+				if r.limit(restart) == nil && !r.has(ephemeral) { // see tryRotateKey
 					c.kill(r)
 					c.start(r)
 					c.check()
@@ -144,10 +144,14 @@ func (c *testCluster) awaitExit(r *replica) error {
 	return r.exited()
 }
 
-// tryRotateKey kills a replica, runs prime recover, and starts the replica.
+// tryRotateKey kills a replica, runs prime recover, and starts the replica. An ephemeral one rotates its key at every
+// restart, but only once in ten minutes, so those with even IDs are only restarted.
 func (c *testCluster) tryRotateKey(r *replica) error {
 	c.t.Helper()
 	c.kill(r)
+	if r.has(ephemeral) && r.id%2 == 0 {
+		return c.tryStart(r)
+	}
 	if err := tryPrime(c.t, "recover", "--dir", r.dir); err != nil {
 		return err
 	}

@@ -53,6 +53,9 @@ func (s setup) hasSnapshots() bool   { return s.has(embedded) || s.has(socket) }
 // answersQuestions reports whether the replica has a port at which others can ask for its state or its vote.
 func (s setup) answersQuestions() bool { return s.has(withPort) || s.hasDirectLinks() }
 
+// cannotRejoin reports whether the replica is ephemeral, and cannot get a new key after a restart.
+func (s setup) cannotRejoin() bool { return s.has(ephemeral) && (s.has(own) || !s.answersQuestions()) }
+
 // certifies reports whether the replica votes for the key rotation of another one. A replica with direct links asks at
 // either port, any other only at the client port.
 func (s setup) certifies(other setup) bool {
@@ -87,7 +90,7 @@ func is(v value) func(setup) bool { return func(s setup) bool { return s.has(v) 
 
 // limits lists all refusals. If several apply to an operation, the replica reports the first.
 var limits = []limit{
-	{restart, "ephemeral", is(ephemeral), "data directory has been used",
+	{restart, "ephemeral; own transport, or no port at all", setup.cannotRejoin, "data directory has been used",
 		"Set `storage.mode = \"durable\"`: the replica comes back with a new key.",
 		func(s *setup) { s.storage = durable }},
 	{vote, "no client port", is(noPort), "connection refused",
@@ -98,7 +101,7 @@ var limits = []limit{
 		"its application has no snapshots", "Name the replica in `--absent`.", nil},
 	{follow, "own transport", is(own), "the epoch that the replica's transport serves has ended",
 		"The replica stops. Open it again with a transport for the new configuration.", nil},
-	{rotate, "ephemeral", is(ephemeral), "data directory has been used",
+	{rotate, "ephemeral; own transport, or no port at all", setup.cannotRejoin, "data directory has been used",
 		"Set `storage.mode = \"durable\"`: the replica comes back with a new key.",
 		func(s *setup) { s.storage = durable }},
 	{rotate, "own transport", is(own), "WithTransport",

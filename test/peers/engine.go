@@ -52,7 +52,7 @@ func (s *setup) folder(id int) string { return filepath.Join(s.Dir, fmt.Sprint("
 func (s *setup) address(id int) string { return s.Addresses[2*(id-1)] }
 
 // engines are in the order in which they are measured and shown.
-func engines() []engine { return []engine{primeEngine(), raftEngine(), cometEngine()} }
+func engines() []engine { return []engine{primeEngine(), raftEngine(), cometEngine(), secureEngine()} }
 
 // engineNamed finds an engine.
 func engineNamed(name string) (engine, error) {

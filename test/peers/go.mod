@@ -1,6 +1,6 @@
 module github.com/primebft/prime/test/peers
 
-go 1.26.6
+go 1.26.8
 
 require (
 	github.com/alecthomas/kong v1.17.0

@@ -17,7 +17,7 @@ var (
 	commandLine = regexp.MustCompile(`(?m)^  ([a-z]+(?: [a-z]+)?)  +[A-Z]`)
 	flagLine    = regexp.MustCompile(`(?m)^ +(?:-\w, )?--([a-z-]+(?:=\S+)?)`)
 	// placeholder is help text that stands for a value without a default. Defaults are quoted or numeric.
-	placeholder = regexp.MustCompile(`=[A-Z]+$`)
+	placeholder = regexp.MustCompile(`=[^"\d].*$`)
 )
 
 // TestFlags: prime has every command and flag of release 1, with the same default.

@@ -2,12 +2,16 @@ package sweep
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	dbstore "github.com/primebft/prime/internal/apply/database"
 )
 
 // Application is a kind of application that the sweep runs. It keeps its state in Process.Ledger.
@@ -79,26 +83,28 @@ func Applications() []Application {
 type database struct {
 	process  *Process
 	position []byte
+	ordinal  uint64 // of the last valid position, which the engine invalidates before Clear
 }
 
 // committed is the durable content of a database.
 type committed struct {
 	entries  []entry
 	position []byte
+	ordinal  uint64
 }
 
 func openDatabase(p *Process) (app.Application, error) {
 	stored, _ := p.Disk.Load("database")
 	c, _ := stored.(committed)
 	p.Ledger.set(c.entries)
-	return app.Durable(&database{p, c.position}), nil
+	return app.Durable(&database{p, c.position, c.ordinal}), nil
 }
 
 func (d *database) transact(name string, change func() error) error {
 	err := d.process.Commit(name)
 	if err == nil {
 		err = change()
-		d.process.Disk.Store("database", committed{d.process.Ledger.get(), d.position})
+		d.process.Disk.Store("database", committed{d.process.Ledger.get(), d.position, d.ordinal})
 	}
 	return err
 }
@@ -110,6 +116,9 @@ func (d *database) Snapshot() (app.Snapshot, error) { return d.process.Ledger.Sn
 func (d *database) Apply(batch []app.Record, position []byte) (results [][]byte, err error) {
 	err = d.transact("apply", func() error {
 		results, d.position = d.process.Ledger.Deliver(batch), bytes.Clone(position)
+		if point, err := dbstore.PointOf(position); err == nil {
+			d.ordinal = point.At.Ordinal
+		}
 		return nil
 	})
 	return results, err
@@ -118,10 +127,30 @@ func (d *database) Apply(batch []app.Record, position []byte) (results [][]byte,
 func (d *database) Clear() error {
 	p := d.process
 	c := p.machine.cluster
-	if c.operation.keepsDatabase && !p.unverifiable && c.scenario.Fault != damage && len(p.Ledger.get()) > 0 {
+	if c.operation.keepsDatabase && !p.unverifiable && c.scenario.Fault != damage && len(p.Ledger.get()) > 0 &&
+		!d.lacksDiscardedRecords() {
 		p.Fatalf("an intact database was cleared, although the records that it lacks are available")
 	}
 	return d.transact("clear", func() error { d.process.Ledger.Clear(); return nil })
+}
+
+// lacksDiscardedRecords reports whether this is a follower's database, and f+k+1 replicas no longer hold the records
+// after its position. A replica that restarts from a checkpoint holds none from before it.
+func (d *database) lacksDiscardedRecords() bool {
+	if d.process.ID != 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Microsecond)
+	defer cancel()
+	discarded := 0
+	for _, m := range d.process.machine.cluster.members[:4] {
+		if s := m.up(); s != nil {
+			if _, err := s.replica.Records(ctx, d.ordinal+1); errors.Is(err, prime.ErrRecordsGone) {
+				discarded++
+			}
+		}
+	}
+	return discarded >= 2
 }
 
 func (d *database) Restore(from io.Reader) error {

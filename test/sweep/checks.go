@@ -69,6 +69,8 @@ func (c *cluster) checkStatus(s, other *prime.Status) error {
 		return fmt.Errorf("is not ready: %s", notReady(s))
 	case s.Epoch < c.epoch || s.Epoch != other.Epoch:
 		return fmt.Errorf("is in epoch %d instead of %d", s.Epoch, max(c.epoch, other.Epoch))
+	case s.Epoch > 1 && s.Checkpoints.Stable == 0:
+		return errors.New("knows no stable checkpoint, although its epoch began with one")
 	case s.Connected < 4:
 		return fmt.Errorf("is connected to %d replicas", s.Connected)
 	case s.Ordinal != other.Ordinal || s.StreamDigest != other.StreamDigest:
@@ -128,7 +130,7 @@ func (c *cluster) checkCheckpoints() {
 	c.settle("before the next checkpoint")
 	before := c.members[0].up().replica.Status().Ordinal
 	c.retry("the next checkpoint", func(context.Context) error {
-		c.advance(3)
+		c.advance(8) // with the retries, about twice the input after which a replica takes a protocol snapshot
 		c.settle("at the next checkpoint")
 		for _, m := range c.members[:4] {
 			if s := m.up().replica.Status().Checkpoints; min(s.Stable, s.Last) <= before {

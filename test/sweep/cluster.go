@@ -52,6 +52,8 @@ type cluster struct {
 	node        config.Node
 	epoch       uint32 // that the operation leads to
 	client      *client.Client
+	clientKey   ed25519.PrivateKey
+	connecting  chan struct{} // held while a goroutine reads or creates client
 
 	shared     sync.Map // Process.Shared
 	history    history
@@ -94,6 +96,7 @@ func (c *cluster) setUp() {
 	}
 	c.addMachine(followerName, 0)
 	c.operatorKey, c.node = c.newKey(), config.Local()
+	c.clientKey, c.connecting = c.newKey(), make(chan struct{}, 1)
 	if c.scenario.Variant == variantTLS {
 		c.node.Network.Datagrams = config.DatagramsOff
 	}
@@ -161,6 +164,9 @@ func (c *cluster) create(replicas []*machine) {
 	}
 	if c.scenario.Variant == variantTLS {
 		plan.Auth = config.AuthClient
+	}
+	if c.scenario.Variant == variantSecure {
+		plan.Secure(client.PublicKey(c.clientKey))
 	}
 	for _, m := range replicas {
 		plan.Replicas = append(plan.Replicas, m.replica())

@@ -32,12 +32,13 @@ const (
 	variantTLS       = "tls"       // no datagrams, and clients sign their updates
 	variantLogDisk   = "logdisk"   // the write-ahead log has its own disk
 	variantNames     = "names"     // the directories' names consist of special characters
+	variantSecure    = "secure"    // prime init --secure: one listed client signs all updates
 )
 
 var (
 	faults   = []string{power, eio, kill, enospc, hang, damage}
 	scopes   = []string{scopeOne, scopeDown, scopeAll}
-	variants = []string{variantDatagrams, variantLogDisk, variantTLS, variantNames}
+	variants = []string{variantDatagrams, variantLogDisk, variantTLS, variantNames, variantSecure}
 )
 
 // scenario is one run of a cluster.

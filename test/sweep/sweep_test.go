@@ -3,6 +3,7 @@
 package sweep
 
 import (
+	"encoding/binary"
 	"strings"
 	"sync"
 	"testing"
@@ -30,6 +31,12 @@ func TestSurvivorsCrashAfterSeal(t *testing.T) {
 func TestRecoverWithDamagedMarker(t *testing.T) {
 	Run(t, Options{Applications: Applications(), Scenarios: 1, Workers: 1, Operation: "rotate", Fault: damage,
 		File: "^started$", Site: "datadir.Open"})
+}
+
+// TestDamagedOperators checks that a replica does not wait for a reconfiguration that it cannot verify.
+func TestDamagedOperators(t *testing.T) {
+	Run(t, Options{Applications: Applications(), Scenarios: 2, Workers: 1, Operation: "missed-epochs", Fault: damage,
+		File: "^operators.toml$"})
 }
 
 // TestFailuresAreReported checks that the sweep reports each kind of failure, and continues after it.
@@ -60,7 +67,7 @@ func TestFailuresAreReported(t *testing.T) {
 		o.Applications = append(o.Applications, Application{Name: c.name, New: func(p *Process) (app.Application, error) {
 			return app.Func(func(r app.Record) []byte {
 				c.execute(p.Ledger, r)
-				return entry{1, r.Ordinal, r.Index}.result()
+				return entry{binary.BigEndian.Uint64(r.Payload), r.Ordinal, r.Index}.result()
 			}), nil
 		}})
 	}

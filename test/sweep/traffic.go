@@ -44,19 +44,26 @@ func (c *cluster) loadUntilTruncation() {
 	c.settle("after the load")
 }
 
-// submit submits an update through the client, which must learn the outcome whatever the fault.
-func (c *cluster) submit() {
+// connect creates the client at its first use.
+func (c *cluster) connect() {
+	c.connecting <- struct{}{}
+	defer func() { <-c.connecting }()
 	if c.client == nil {
-		cfg := client.FromCluster(c.config, c.newKey())
+		cfg := client.FromCluster(c.config, c.clientKey)
 		cfg.Home, cfg.Log = 1, c.log.With("on", "client")
 		c.retry("connecting the client", func(ctx context.Context) (err error) {
 			c.client, err = client.Dial(ctx, cfg)
 			return err
 		})
 	}
+}
+
+// submit submits an update through the client, which must learn the outcome whatever the fault.
+func (c *cluster) submit(options ...client.Option) {
+	c.connect()
 	c.retry("an update of the client", func(ctx context.Context) error {
 		update := c.updates.Add(1)
-		r, err := c.client.Submit(ctx, payload(update))
+		r, err := c.client.Submit(ctx, payload(update), options...)
 		switch {
 		case errors.Is(err, client.ErrOverloaded) && !errors.Is(err, client.ErrOutcomeUnknown):
 			c.must(c.history.refuse(update))
@@ -76,7 +83,8 @@ func (c *cluster) closeClient() {
 	}
 }
 
-// submitAt submits an update at a replica. An error means that it was refused, or that its outcome is unknown.
+// submitAt submits an update at a replica. An error means that it was refused, or that its outcome is unknown. In a
+// secure cluster the replica must refuse it, and the client submits one through that replica instead.
 func (c *cluster) submitAt(m *machine) error {
 	s := m.up()
 	if s == nil {
@@ -89,6 +97,11 @@ func (c *cluster) submitAt(m *machine) error {
 	switch {
 	case isClosed(s.killed):
 		return errKilled
+	case c.scenario.Variant == variantSecure:
+		if c.must(c.history.refuse(update)); errors.Is(err, prime.ErrReplicaUpdates) {
+			c.submit(client.Via(m.id))
+			return nil
+		}
 	case err == nil, errors.Is(err, prime.ErrResultLost):
 		if err != nil { // a replica whose application skips the update can report it before any other has executed it
 			c.retry("the execution of an ordered update", func(context.Context) error {

@@ -12,7 +12,7 @@ import (
 )
 
 // TestCostOfEveryKind: a datagram that is not new and authentic is counted, allocates nothing, and is not answered,
-// although its body asks for an answer. Every field of Discards needs a row. docs/internals/link-costs.md has the
+// although its body asks for an answer. Every field of Discards needs a row. docs/internals/limits.md has the
 // table.
 func TestCostOfEveryKind(t *testing.T) {
 	m, err := New(newCluster(t, 2).options(1)) // not started: it has no socket and no goroutine

@@ -106,7 +106,7 @@ func allocatedBy(prepare, run func()) int {
 const copies, readBuffers = 100, 192 << 10
 
 // TestCostOfEveryKind measures the bytes that a replica allocates and sends for each kind of input from a node, while
-// the application takes nothing. docs/internals/link-costs.md has the table, and test/lint checks that no kind is
+// the application takes nothing. docs/internals/limits.md has the table, and test/lint checks that no kind is
 // missing.
 func TestCostOfEveryKind(t *testing.T) {
 	forged := func(e *end, i uint64) []byte {

@@ -2,6 +2,8 @@ package manual
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -13,7 +15,7 @@ func Reference(program *kong.Node) string {
 	var b strings.Builder
 	described := map[string]string{}
 	b.WriteString("## Global flags\n")
-	flagTable(&b, program, described)
+	flagList(&b, program, described)
 	var group string
 	for _, command := range program.Leaves(true) {
 		if g := command.ClosestGroup(); g != nil && g.Title != group {
@@ -22,24 +24,20 @@ func Reference(program *kong.Node) string {
 		}
 		fmt.Fprintf(&b, "\n### %s\n\n%s\n\n", command.FullPath(), markdown(command.Help))
 		fmt.Fprintf(&b, "`%s %s`\n", program.Name, command.Summary())
-		flagTable(&b, command, described)
+		flagList(&b, command, described)
 	}
 	return b.String()
 }
 
-// longHelp is the length above which a flag's help is written only once, to keep the page short.
-const longHelp = 55
-
-// flagTable writes the positional arguments and visible flags of one command. described maps each flag and its help to
-// the first command that has it.
-func flagTable(b *strings.Builder, n *kong.Node, described map[string]string) {
-	b.WriteString("\n| Option | Description |\n|---|---|\n")
-	row := func(name, help string) {
-		fmt.Fprintf(b, "| `%s` | %s |\n", strings.ReplaceAll(name, "|", `\|`), markdown(help))
-	}
+// flagList writes the positional arguments and visible flags of one command. described maps each flag and its help to
+// the first command that has it; later commands refer to that one, unless the flag is required.
+func flagList(b *strings.Builder, n *kong.Node, described map[string]string) {
+	b.WriteString("\n")
+	item := func(name, help string) { b.WriteString(wrapItem("- `" + name + "`: " + markdown(help))) }
 	for _, argument := range n.Positional {
-		row("<"+argument.Name+">", argument.Help)
+		item("<"+argument.Name+">", argument.Help)
 	}
+	shared := map[string][]string{}
 	for _, f := range n.Flags {
 		if f.Hidden {
 			continue
@@ -51,16 +49,29 @@ func flagTable(b *strings.Builder, n *kong.Node, described map[string]string) {
 		if !f.IsBool() {
 			name += "=" + f.FormatPlaceHolder()
 		}
-		if first, ok := described[name+f.Help]; ok && len(f.Help) > longHelp {
-			row(name, "As for `"+first+"`.")
+		if first, ok := described[name+f.Help]; ok && !f.Required && f.Name != "json" {
+			shared[first] = append(shared[first], "--"+f.Name)
 			continue
 		}
 		described[name+f.Help] = n.FullPath()
-		row(name, f.Help)
+		item(name, f.Help)
 	}
+	for _, first := range slices.Sorted(maps.Keys(shared)) {
+		item(strings.Join(shared[first], "`, `"), "As for `"+first+"`.")
+	}
+}
+
+// wrapItem breaks a list item into lines of at most 120 columns.
+func wrapItem(text string) string {
+	if len(text) > 120 {
+		if i := strings.LastIndex(text[:121], " "); i > 1 {
+			return text[:i] + "\n" + wrapItem(" "+text[i:])
+		}
+	}
+	return text + "\n"
 }
 
 // markdown escapes the characters of help text that have a meaning in Markdown.
 func markdown(text string) string {
-	return strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`).Replace(text)
+	return strings.NewReplacer("*", `\*`, "<", `\<`).Replace(text)
 }

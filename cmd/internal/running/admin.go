@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"net"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/admin"
 	"github.com/primebft/prime/config"
@@ -44,8 +46,17 @@ func (f adminFlag) listen(cfg *config.Config) (*adminPort, error) {
 	return &adminPort{listener: l}, nil
 }
 
+// monitored is a replica with its application's metrics.
+type monitored struct {
+	*prime.Replica
+	metrics []prometheus.Collector
+}
+
+// Metrics is called by admin.Handler.
+func (m monitored) Metrics() []prometheus.Collector { return m.metrics }
+
 // serve begins to answer.
-func (p *adminPort) serve(r *prime.Replica, log *slog.Logger) {
+func (p *adminPort) serve(r monitored, log *slog.Logger) {
 	if p.usual != "" {
 		l, err := net.Listen("tcp", p.usual)
 		if err != nil {

@@ -1,5 +1,5 @@
 // Package running runs a replica as a process that serves for years, with the application that its program gives: it
-// is prime run, and prime-etcd replica.
+// is prime run, prime-etcd replica, and the daemon of prime-classic.
 package running
 
 import (
@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
@@ -41,8 +43,11 @@ type Program struct {
 // Application is what runs on top of a replica.
 type Application struct {
 	app.Application
-	Opened func() error // is called once the replica has its folder; it may be nil
-	Close  func() error // is called when the replica has ended, or has not opened; it may be nil
+	Opened func(*prime.Replica) error // is called once the replica has its folder; it may be nil
+	Close  func() error               // is called when the replica has ended, or has not opened; it may be nil
+
+	Troubles func() []prime.Trouble // its own health warnings; it may be nil
+	Metrics  []prometheus.Collector // its own metrics
 }
 
 // close leaves the replica's own error alone, which says whether it starts again.
@@ -74,7 +79,7 @@ func Replica(on *commandline.Invocation, f Flags, p Program) error {
 	c := &runner{Flags: f, program: p, ownProcess: ownProcess(on)}
 	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
 		c.known = known
-		return c.withDeadline(on.Context, func() error { return c.start(on) })
+		return markRemoval(c.withDeadline(on.Context, func() error { return c.start(on) }))
 	})
 }
 
@@ -163,8 +168,12 @@ func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults i
 	if c.WAN != "" {
 		on.Log.Warn("the links to other replicas are emulated", "profile", c.WAN)
 	}
+	troubles := c.known
+	if application.Troubles != nil {
+		troubles = func() []prime.Trouble { return append(c.known(), application.Troubles()...) }
+	}
 	options = append(options, prime.WithLogger(on.Log), prime.WithThreshold(bls.Scheme{}), prime.WithControlSocket(),
-		prime.WithTroubles(c.known), prime.WithConfigCheck(c.program.Check))
+		prime.WithTroubles(troubles), prime.WithConfigCheck(c.program.Check))
 	r, err := prime.Open(cfg, application.Application, options...)
 	if err != nil {
 		return err
@@ -173,9 +182,9 @@ func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults i
 	if c.ownProcess {
 		keepCrashes(cfg.Dir, on.Log)
 	}
-	operators.serve(r, on.Log)
+	operators.serve(monitored{r, application.Metrics}, on.Log)
 	if application.Opened != nil {
-		if err := application.Opened(); err != nil {
+		if err := application.Opened(r); err != nil {
 			return errors.Join(err, r.CloseNow())
 		}
 	}

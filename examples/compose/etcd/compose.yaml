@@ -22,7 +22,9 @@ x-replica: &replica
 
 x-frontend: &frontend
   <<: *container
-  command: [serve, --dir, /run/secrets, --data-dir, /var/lib/prime, --listen, ":2379", --listen-metrics, ":2381"]
+  # Without compaction, the history grows until it fills the quota.
+  command: [serve, --dir, /run/secrets, --data-dir, /var/lib/prime, --listen, ":2379", --listen-metrics, ":2381",
+    --auto-compaction-retention, 1h]
 
 services:
   r1:

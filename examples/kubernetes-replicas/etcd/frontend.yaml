@@ -48,6 +48,7 @@ spec:
             - --dir=/settings
             - --data-dir=/data/frontend
             - --name=front1
+            - --auto-compaction-retention=1h # otherwise the history grows until it fills the quota
             - --listen=:2379
             - --listen-metrics=:2381
             - --advertise-client-urls=https://etcd-front1-0.prime-etcd.default.svc.cluster.local:2379

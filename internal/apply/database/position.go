@@ -45,6 +45,12 @@ func encode(cluster [32]byte, p Point) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
+// PointOf returns the point in a position that a database has stored.
+func PointOf(stored []byte) (Point, error) {
+	p, err := decode(stored)
+	return p.Point, err
+}
+
 func decode(b []byte) (p position, err error) {
 	_, err = binary.Decode(b, binary.LittleEndian, &p)
 	if err != nil || !bytes.Equal(b, encode(p.Cluster, p.Point)) {

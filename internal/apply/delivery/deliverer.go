@@ -93,9 +93,10 @@ type Deliverer struct {
 	// State of DeliverStep.
 	confirmed bool // see confirm
 	turn      turn
-	replies   []reply.Reply   // spare memory
-	recovery  *recovery       // nil unless the application waits for a checkpoint
-	change    <-chan struct{} // after an idle step: closed when Records has changed
+	sums      []reply.Checksum // of the payloads of the batch in delivery; empty during a jump
+	replies   []reply.Reply    // spare memory
+	recovery  *recovery        // nil unless the application waits for a checkpoint
+	change    <-chan struct{}  // after an idle step: closed when Records has changed
 }
 
 // New returns the deliverer of an epoch. That of the previous epoch has ended. The caller checks Err, and runs Record
@@ -330,6 +331,9 @@ func (d *Deliverer) reply(replies []reply.Reply, batch []app.Record, results [][
 			Key: reply.Key{Client: r.Client, Seq: r.Seq}, Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index,
 			Result: results[i],
 		})
+		if i < len(d.sums) {
+			replies[len(replies)-1].Payload = d.sums[i]
+		}
 	}
 	block := make([]byte, 0, size)
 	for i := range replies {

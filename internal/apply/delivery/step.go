@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/primebft/prime/internal/apply/reply"
 )
 
 // RecordStep and DeliverStep contain all the logic of a Deliverer. They start no goroutine, wait on no channel, and
@@ -121,8 +123,11 @@ func (d *Deliverer) take(t *turn) Step {
 	var results [][]byte
 	began := d.o.Clock.Now()
 	err := Guarded(func() (err error) {
-		if t.jump != nil {
+		if d.sums = d.sums[:0]; t.jump != nil {
 			return d.jump(t.jump)
+		}
+		for i := range t.batch { // before the application can modify the payloads
+			d.sums = append(d.sums, reply.Sum(t.batch[i].Payload))
 		}
 		if len(t.batch) > 0 {
 			results, err = d.deliver(t)

@@ -88,6 +88,9 @@ func (s *State) Jump(c Checkpoint) bool {
 
 // Rewind begins again with a checkpoint, for an application that has lost its state.
 func (s *State) Rewind() {
-	s.stream.begun = false
+	if s.stream.presumed {
+		s.stream.sender.liars = 0
+	}
+	s.stream.begun, s.stream.presumed = false, false
 	s.stream.jump(0, [32]byte{})
 }

@@ -29,10 +29,28 @@ func (s *State) TakeOwn(own []app.Record) (count int, wrong bool) {
 	return count, false
 }
 
-// NextSum returns the digest of the stream up to the next ordinal, once f+1 replicas agree on it.
-func (s *State) NextSum() (sum [32]byte, ok bool) {
-	if len(s.stream.certified) == 0 {
-		return sum, false
+// Presume is Jump to a position that no replica has vouched for. The owner must take no records until CheckPresumed
+// has decided. The next ordinal's records confirm the position if they lead from its digest to the certified one, so
+// the replicas need not hold the position's own ordinal.
+func (s *State) Presume(c Checkpoint) bool {
+	s.stream.presumed = s.Jump(c)
+	return s.stream.presumed
+}
+
+// CheckPresumed reports whether the position of Presume is confirmed, and whether that is decided. If it is wrong, or
+// the records that follow it are unavailable, the stream begins again with a checkpoint.
+func (s *State) CheckPresumed() (confirmed, decided bool) {
+	t := &s.stream
+	_, lacks := s.Lacks()
+	switch {
+	case !t.presumed: // the stream was rewound
+	case t.verified > 0:
+		t.presumed = false
+		return true, true
+	case lacks || t.sender.liars.Len() >= s.group.OneCorrect():
+		s.Rewind()
+	default:
+		return false, false
 	}
-	return s.stream.certified[0].Sum, true
+	return false, true
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 // mostHeld is how many bytes of records wait for the application before no more are asked for.
@@ -21,8 +22,16 @@ const (
 // after a pause of the network, and a liar could use all of it for minutes; see wasSlow.
 const slowAnswer = 250 * time.Millisecond
 
-// sender is the replica that is asked for records.
+// harmlessLag is by how much records may follow their certification before other senders get trials.
+const harmlessLag = 2 * time.Millisecond
+
+// sender is the replica that is asked for records. The ranking chooses it. Only one replica sends at a time, and a
+// change discards a partial ordinal, so the time that it gets is the patience instead of the ranking's delay.
 type sender struct {
+	ranking *choice.Ranking
+	attempt choice.Attempt
+	paid    bool // it has sent what it owed, and the ranking has not heard of that
+
 	id     group.ID // 0: there was none yet
 	number uint64   // of the open question; 0: there is none
 	spent  bool     // the next one takes over
@@ -58,10 +67,12 @@ func (t *stream) lied() {
 // askRecords asks the sender for the next records, or the next sender.
 func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 	t, from := &s.stream, &s.stream.sender
-	if from.owes != 0 && now >= from.since.Add(from.patience) {
+	if late := from.owes != 0 && now >= from.deadline(); late && from.attempt.Trial {
+		from.spent = true
+	} else if late {
 		from.spent, from.patience = true, min(2*from.patience, mostPatience)
 	}
-	if (from.spent || from.id == 0 || !s.connected.Has(from.id)) && !s.nextSender() {
+	if !s.chooseSender(now) {
 		return clock.Never
 	}
 	if t.bytes >= mostHeld && t.verified > 0 {
@@ -82,21 +93,48 @@ func (s *State) askRecords(now clock.Instant) (due clock.Instant) {
 	if from.owes == 0 {
 		from.owes, from.since, from.had, from.sent = t.top(), now, t.verifiedTo(), 0
 	}
-	return from.since.Add(from.patience)
+	return from.deadline()
 }
 
-// nextSender lets the next replica send that is connected and has not lied; false if there is none.
-func (s *State) nextSender() bool {
-	t, n := &s.stream, s.group.N()
-	t.dropUnverified()
-	for k := range n {
-		id := group.FromIndex((int(t.sender.id) + k) % n)
-		if s.connected.Has(id) && !t.sender.liars.Has(id) {
-			t.sender.id, t.sender.spent, t.sender.last, t.sender.longest = id, false, 0, 0
-			return true
+// deadline is when the sender loses its place if it still owes records.
+func (f *sender) deadline() clock.Instant {
+	if f.attempt.Trial {
+		return f.since.Add(min(f.patience, f.ranking.Delay()))
+	}
+	return f.since.Add(f.patience)
+}
+
+// chooseSender reports to the ranking how the sender has done, and follows its choice; false if no replica can send.
+func (s *State) chooseSender(instant clock.Instant) bool {
+	t, from, now := &s.stream, &s.stream.sender, time.Duration(instant)
+	able := s.connected.Minus(from.liars)
+	usable := func(i int) bool { return able.Has(group.FromIndex(i)) }
+	failed, paid := from.spent || !able.Has(from.id), from.paid
+	if from.paid, from.attempt.Began = false, now; paid || from.owes != 0 {
+		from.attempt.Began = time.Duration(from.since)
+	}
+	switch {
+	case able == 0:
+		t.dropUnverified()
+		return false
+	case from.spent:
+		from.ranking.Missed(from.attempt, from.attempt.Replica, now)
+	case failed:
+	case paid && len(t.partial.records) == 0:
+		from.ranking.Done(from.attempt, now)
+	default:
+		return true
+	}
+	if from.attempt = from.ranking.Current(now, usable); !failed && from.ranking.Usual() > harmlessLag {
+		if trial, ok := from.ranking.Trial(now, usable); ok {
+			from.attempt = trial
 		}
 	}
-	return false
+	if id := group.FromIndex(from.attempt.Replica); failed || id != from.id {
+		t.dropUnverified()
+		from.id, from.spent, from.last, from.longest = id, false, 0, 0
+	}
+	return true
 }
 
 func (t *stream) hearRecords(now clock.Instant, id group.ID, a *Answer) {
@@ -164,7 +202,7 @@ func (t *stream) verify() {
 	}
 	if from := &t.sender; from.owes != 0 && (t.verifiedTo() >= from.owes || from.sent >= BatchBytes/2) {
 		if from.owes = 0; t.verifiedTo() > from.had {
-			from.patience = max(leastPatience, from.patience-from.patience/64)
+			from.paid, from.patience = true, max(leastPatience, from.patience-from.patience/64)
 		}
 	}
 }

@@ -94,3 +94,11 @@ func TestPatienceGrowsUntilAnOrdinalComes(t *testing.T) {
 		t.Error("an ordinal of 50 answers has not come in 30 s; it takes 15")
 	}
 }
+
+// TestBarelyTimelySenderIsReplaced: r1 answers just within the least patience, and the others at once.
+func TestBarelyTimelySenderIsReplaced(t *testing.T) {
+	t.Parallel()
+	if got := takenIn(connected(FromBeginning), 300, 60, 1, by(18, 1, 1, 1)); got < 60 {
+		t.Errorf("%d of 60 ordinals in 300 ms; r1 alone sends 15", got)
+	}
+}

@@ -64,6 +64,9 @@ func (s *State) Enter(change *reconfig.Change, g group.Group) bool {
 	case change.Survivors != nil:
 		kept = change.Survivors.Ordinal
 	}
+	if kept < s.stream.taken && s.stream.presumed { // the owner has not relied on that position yet
+		s.Rewind()
+	}
 	if kept < s.stream.taken {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 const (
@@ -22,6 +23,8 @@ type stream struct {
 	begun bool     // it is known where the stream goes on
 	taken uint64   // the last ordinal that the owner has
 	sum   [32]byte // of the stream up to it
+
+	presumed bool // sum is the owner's claim, so records that do not match prove nothing about their sender
 
 	certified []Digest  // of the ordinals after it: f+1 replicas say so
 	witnesses []witness // by replica
@@ -51,7 +54,7 @@ type witness struct {
 
 // begin forgets what replicas have said.
 func (t *stream) begin(g group.Group) {
-	t.group, t.sender = g, sender{patience: leastPatience}
+	t.group, t.sender = g, sender{patience: leastPatience, ranking: choice.NewRanking(g.N(), choice.PreferHome)}
 	t.jump(t.taken, t.sum)
 }
 
@@ -163,7 +166,10 @@ type Progress struct {
 
 // Progress says how far the follower is.
 func (s *State) Progress() Progress {
-	t := &s.stream
-	return Progress{Taken: t.taken, Sum: t.sum, Certified: t.top(), Sender: t.sender.id, Liars: t.sender.liars,
-		Connected: s.connected, Diverged: t.sender.liars.Len() >= s.group.OneCorrect()}
+	t, faulty := &s.stream, s.stream.sender.liars
+	if t.presumed {
+		faulty = 0
+	}
+	return Progress{Taken: t.taken, Sum: t.sum, Certified: t.top(), Sender: t.sender.id, Liars: faulty,
+		Connected: s.connected, Diverged: faulty.Len() >= s.group.OneCorrect()}
 }

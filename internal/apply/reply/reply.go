@@ -2,6 +2,8 @@
 package reply
 
 import (
+	"hash/maphash"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -20,8 +22,21 @@ type Key struct {
 type Reply struct {
 	Key
 	Epoch   uint32
-	Ordinal uint64
 	Index   uint32
+	Ordinal uint64
 	Result  []byte
+	Payload Checksum   // of the update that was executed
 	Refused effect.Why // 0: executed; the other fields but Key mean something only then
 }
+
+// Checksum tells apart the payloads of two updates that have the same Key. It is valid only within one process. The
+// zero value means that the payload is not known.
+type Checksum uint64
+
+var seed = maphash.MakeSeed()
+
+// Sum returns the checksum of a payload, which is never zero.
+func Sum(payload []byte) Checksum { return Checksum(maphash.Bytes(seed, payload) | 1) }
+
+// Excludes reports whether the checksum is known, and belongs to another payload.
+func (c Checksum) Excludes(payload []byte) bool { return c != 0 && c != Sum(payload) }

@@ -33,6 +33,8 @@ type Report struct {
 	BeganDigest Digest `json:"began_digest,omitzero"`
 	// Over is the change by which its epoch has ended, if a quorum has the last checkpoint.
 	Over Digest `json:"over,omitzero"`
+	// Pledged is the key rotation for which it holds a pledge in this epoch; see reconfig.Pledge.
+	Pledged Digest `json:"pledged,omitzero"`
 	// Heard is how many summaries it knows each replica to have signed in this epoch, by id from 1. It is
 	// there from rules 2 on, unless the replica asks itself whether it has forgotten something.
 	Heard []uint64 `json:"heard,omitempty"`

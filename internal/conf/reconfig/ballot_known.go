@@ -80,3 +80,9 @@ func (b *Ballot) count(d *Decision) (good bool, verified int) {
 	}
 	return true, verified
 }
+
+// IsCertificate reports whether a payload has the form of a reconfiguration certificate, of any epoch.
+func IsCertificate(payload []byte) bool {
+	_, ok := parseDecision(payload)
+	return ok
+}

@@ -13,7 +13,11 @@ func FirstEpoch(cfg config.Config, c *Chain) uint32 {
 		}
 	}
 	if cfg.Cluster.Reset != config.ResetForbidden { // enabled by hand: nothing from before it counts
-		return running
+		if c == nil || !c.allowsResets() {
+			return running
+		}
+		first, _ := c.first() // only key rotations have followed
+		return min(running, first)
 	}
 	if c != nil && c.joined {
 		return 1
@@ -27,6 +31,12 @@ func FirstEpoch(cfg config.Config, c *Chain) uint32 {
 		return 1
 	}
 	return running
+}
+
+// allowsResets reports whether the chain leads to an epoch that can be reset.
+func (c *Chain) allowsResets() bool {
+	all := c.After(0)
+	return len(all) > 0 && all[len(all)-1].Change.Next.Reset != config.ResetForbidden
 }
 
 // Meant reports whether an update was meant to decide in this epoch or an earlier one, whether it does or not.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // Reset is how an epoch begins when so many replicas have forgotten what they signed that the one before can
@@ -23,12 +24,14 @@ type Reset struct {
 type Resignation struct {
 	Replica   int
 	Signature [ed25519.SignatureSize]byte
+	Pledge    PledgeState
 }
 
 // resignationText is a Resignation as documents and replicas write it.
 type resignationText struct {
-	Replica   int    `json:"replica"`
-	Signature string `json:"signature"`
+	Replica   int         `json:"replica"`
+	Signature string      `json:"signature"`
+	Pledge    PledgeState `json:"pledge,omitempty"`
 }
 
 // resetText is Reset as documents have it.
@@ -54,7 +57,7 @@ func (t *resetText) read() (*Reset, error) {
 func resignationTexts(all []Resignation) []resignationText {
 	text := make([]resignationText, len(all))
 	for i := range all {
-		text[i] = resignationText{all[i].Replica, hex.EncodeToString(all[i].Signature[:])}
+		text[i] = resignationText{all[i].Replica, hex.EncodeToString(all[i].Signature[:]), all[i].Pledge}
 	}
 	return text
 }
@@ -66,7 +69,7 @@ func readResignations(field string, text []resignationText) ([]Resignation, erro
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, Resignation{t.Replica, [ed25519.SignatureSize]byte(sig)})
+		all = append(all, Resignation{t.Replica, [ed25519.SignatureSize]byte(sig), t.Pledge})
 	}
 	return all, nil
 }
@@ -87,7 +90,7 @@ func ofEpoch(domain string, running config.Cluster) []byte {
 // Resign is the resignation of a replica from the running epoch. Nothing may be signed there with the key
 // afterwards.
 func Resign(key ed25519.PrivateKey, running config.Cluster, replica int) Resignation {
-	return Resignation{replica, [ed25519.SignatureSize]byte(ed25519.Sign(key, ofEpoch(domainResigns, running)))}
+	return NoPledge.Resign(key, running, replica)
 }
 
 // valid reports whether the replica has signed the statement of a resignation from the running epoch.
@@ -219,7 +222,8 @@ func NewRoll(running config.Cluster, operators Operators) (*Roll, error) {
 func (r *Roll) Hear(n Notice) (news bool) {
 	for i := range n.Resigned {
 		one := &n.Resigned[i]
-		if !r.Resigned(one.Replica) && one.valid(r.running, r.resigns) {
+		if r.improves(one) && one.valid(r.running, one.Pledge.qualify(r.resigns)) {
+			r.notice.Resigned = slices.DeleteFunc(r.notice.Resigned, one.sameReplica)
 			r.notice.Resigned = append(r.notice.Resigned, *one)
 			news = true
 		}
@@ -236,6 +240,37 @@ func (r *Roll) Hear(n Notice) (news bool) {
 		}
 	}
 	return news
+}
+
+func (r *Resignation) sameReplica(other Resignation) bool { return r.Replica == other.Replica }
+
+// improves reports whether a resignation contributes more to a reset than the known one of its replica.
+func (r *Roll) improves(one *Resignation) bool {
+	known := 0
+	if i := slices.IndexFunc(r.notice.Resigned, one.sameReplica); i >= 0 {
+		known = r.notice.Resigned[i].Pledge.weight()
+	}
+	return one.Pledge.weight() > known && (one.Pledge == NoPledge || feature.Rejoining.In(r.running.Rules))
+}
+
+// count returns how many replicas have resigned with a pledge in one of the states.
+func (r *Roll) count(states ...PledgeState) (n int) {
+	for i := range r.notice.Resigned {
+		if slices.Contains(states, r.notice.Resigned[i].Pledge) {
+			n++
+		}
+	}
+	return n
+}
+
+// Withdraws reports whether a replica has to withdraw its pledge, because too few are left for a quorum of pledges.
+func (r *Roll) Withdraws() bool {
+	return r.allowed() && r.count(NoPledge, PledgeWithdrawn) >= r.hopeless
+}
+
+// complete reports whether the resignations prove that the epoch can neither continue nor end by a key rotation.
+func (r *Roll) complete() bool {
+	return r.count(NoPledge) >= r.quorum || r.count(NoPledge, PledgeWithdrawn) == len(r.running.Replicas)
 }
 
 // Notice is all that was heard.
@@ -264,7 +299,7 @@ func (r *Roll) GivesUp() bool { return r.allowed() && r.Hopeless() }
 // Begins returns the change by which the next epoch begins, as soon as a quorum has resigned: any other
 // quorum of this epoch has a correct replica among those, which signs nothing more in it.
 func (r *Roll) Begins() (*Document, bool) {
-	if !r.allowed() || len(r.notice.Resigned) < r.quorum {
+	if !r.allowed() || !r.complete() {
 		return nil, false
 	}
 	n, next := r.Notice(), AfterReset(r.running)
@@ -281,6 +316,9 @@ func (r *Roll) Lacks() string {
 	case !r.allowed():
 		return fmt.Sprintf("enough replicas have lost their state, and %d of %d operators have approved the reset (prime "+
 			"change --survivors)", len(r.notice.Consent), max(1, r.operators.Quorum))
+	case !r.complete():
+		return fmt.Sprintf("a key rotation was interrupted, so the reset needs all %d replicas; start the missing "+
+			"ones, or create a new cluster if one is lost", len(r.running.Replicas))
 	}
 	return "nothing"
 }

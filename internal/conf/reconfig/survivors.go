@@ -145,7 +145,8 @@ func (d *Document) CheckBegins(executed uint64, now time.Time) error {
 		return fault("until", "create the change again", "it expired at %s", d.Change.Until.Format(time.DateTime))
 	case executed > s.Newest:
 		return fault("survivors.newest",
-			"check with prime status whether the cluster is ordering again; if it is not, create the change again",
+			"check with prime status whether the cluster is ordering again; if it is not, create the change again, or, if "+
+				"another survivor has accepted it, start the new replicas, which this one then follows",
 			"the replica has executed ordinal %d, but the newest was %d when the change was created", executed, s.Newest)
 	}
 	return nil

@@ -191,8 +191,7 @@ func (s *State) forget(g *segment) {
 // choose is whom to ask about a segment, from an ordinal on: of those who are able to answer, one who is not slow if
 // there is any, with the fewest questions, in turn; nobody who is asked about it already. 0: nobody may be asked now.
 func (s *State) choose(g *segment, from uint64) (best group.ID) {
-	all := s.able(from)
-	able := all
+	able := s.able(from)
 	for i := range g.asked {
 		if a := &g.asked[i]; a.open {
 			able = able.Without(a.peer)
@@ -200,8 +199,6 @@ func (s *State) choose(g *segment, from uint64) (best group.ID) {
 	}
 	if fast := s.fast(able); fast != 0 {
 		able = fast
-	} else if s.fast(all) != 0 {
-		return 0 // the only ones that are not slow have been asked
 	}
 	n := len(s.peers)
 	for k := range n {
@@ -217,7 +214,7 @@ func (s *State) choose(g *segment, from uint64) (best group.ID) {
 // fast is those of a set who are not slow.
 func (s *State) fast(set group.Set) (fast group.Set) {
 	for id := range set.All() {
-		if !s.peers[id.Index()].slow {
+		if !s.peers[id.Index()].slow && !s.outpaced(id) {
 			fast = fast.With(id)
 		}
 	}
@@ -233,6 +230,7 @@ func (s *State) expire(now clock.Instant, g *segment) {
 			continue
 		}
 		a.open, p.slow = false, true
+		p.speed.waited += p.wait
 		p.open--
 		s.counters.Late++
 	}
@@ -248,15 +246,17 @@ func (s *State) close(g *segment) {
 	}
 }
 
-// overtaken stops waiting for whoever else was asked for the same. Who is overtaken by somebody who was asked later is slow.
-func (s *State) overtaken(g *segment) {
+// overtaken marks the peers as slow whose question a peer that was asked later has answered.
+// They are credited with that answer, so that they are asked again if the other peer then slows down.
+func (s *State) overtaken(now clock.Instant, g *segment, gained int) {
 	for i := range g.asked {
 		if a := &g.asked[i]; a.open && a.doubled {
+			s.peers[a.peer.Index()].speed.waited += now.Sub(a.at)
+			s.peers[a.peer.Index()].speed.gained += int64(gained)
 			s.peers[a.peer.Index()].slow = true
 			s.counters.Late++
 		}
 	}
-	s.close(g)
 }
 
 // expires is when the next question about a segment is late. That which execution waits for is asked for a second time after a quarter.
@@ -289,6 +289,7 @@ func (s *State) OnSegment(now clock.Instant, env *wire.Envelope, out *effect.Out
 	if a.answered = true; a.open {
 		a.open = false
 		p.open--
+		p.speed.waited += took
 	}
 	link, into := g.place(m)
 	switch {
@@ -299,9 +300,16 @@ func (s *State) OnSegment(now clock.Instant, env *wire.Envelope, out *effect.Out
 		drop(out, env.Sender, "segment that does not lead to the known link")
 	default:
 		p.slow, p.wait = false, min(max(p.wait, 2*took), mostOf)
-		s.askAt = now.Add(patience * s.firstWait())
-		s.overtaken(g)
+		rest := g.rest
 		bytes := g.merge(m, into)
+		if gained := bytes + int(rest-g.rest)*ordinalBytes; gained > 0 { // repeating known contents is no progress
+			p.speed.gained += int64(gained)
+			s.askAt = now.Add(patience * s.firstWait())
+			if _, more := g.need(); !more || gained >= s.segmentBytes()/2 { // a short answer proves no peer slow
+				s.overtaken(now, g, gained)
+			}
+			s.close(g)
+		}
 		s.buffered += bytes
 		s.counters.Segments++
 		s.counters.Bytes += uint64(bytes)

@@ -84,6 +84,7 @@ type peer struct {
 	open                                int    // questions that wait for its answer
 	slow                                bool   // it did not answer one in time
 	wait                                time.Duration
+	speed                               speed // in this round
 }
 
 // agreement is who gave one outline.
@@ -269,12 +270,16 @@ func (s *State) able(from uint64) (able group.Set) {
 }
 
 // failing notes that a round ends without an outline. If something was executed meanwhile, others help in another way.
+// That does not postpone a known checkpoint once a peer has discarded the next ordinal, because a Byzantine peer could
+// send one certificate in each round.
 func (s *State) failing() {
+	discarded := slices.ContainsFunc(s.peers, func(p peer) bool { return p.oldest > s.executed+1 })
 	if s.vain = true; s.executed > s.from {
-		s.failed, s.lonely = 0, 0
-		return
-	}
-	if s.heard {
+		if s.lonely = 0; s.proven <= s.executed || !discarded {
+			s.failed = 0
+			return
+		}
+	} else if s.heard {
 		s.lonely = min(s.lonely+1, hopeless)
 	}
 	if s.alive.Len() >= s.cfg.Group.OneCorrect() {
@@ -314,7 +319,7 @@ func (s *State) abandon() {
 	s.phase, s.outlines, s.links, s.active, s.buffered, s.next = idle, nil, nil, nil, 0, 0
 	s.givers, s.liars = 0, 0
 	for i := range s.peers {
-		s.peers[i].open, s.peers[i].slow, s.peers[i].wait = 0, false, 0
+		s.peers[i].open, s.peers[i].slow, s.peers[i].wait, s.peers[i].speed = 0, false, 0, speed{}
 	}
 }
 

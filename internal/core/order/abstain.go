@@ -34,14 +34,14 @@ func (s *State) OnAbstain(m *wire.Abstain) {
 	}
 }
 
-// ShortOfVotes is the first ordinal that is not ordered, if its proposal is accepted and somebody abstains from it;
-// else 0.
-func (s *State) ShortOfVotes() uint64 {
-	last := min(s.accepted, max(s.abstains, s.abstention))
+// ShortOfVotes returns the accepted ordinals from which a replica abstains, from the first one that is not ordered.
+// Both results are 0 if there is none.
+func (s *State) ShortOfVotes() (first, last uint64) {
+	last = min(s.accepted, max(s.abstains, s.abstention))
 	if last <= s.executed || s.Ordered() >= last {
-		return 0
+		return 0, 0
 	}
-	return s.Ordered() + 1
+	return s.Ordered() + 1, last
 }
 
 // Backs reports whether a proposal for an ordinal is here, or needed no more.

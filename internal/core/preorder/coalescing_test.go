@@ -73,7 +73,7 @@ func TestCoalescing(t *testing.T) {
 				s.Executed(e.at, make(wire.Vector, 4), e.executed)
 			}
 			for range e.submitted {
-				s.Submit(&wire.Update{Seq: 1}, &out)
+				s.Submit(wire.Batch{{Seq: 1}})
 			}
 			s.Advance(e.at, &out)
 			var sent []int

@@ -17,7 +17,7 @@ import (
 
 // Work is measured in bytes.
 const (
-	// signatureWork is the least work of an update that its client has signed.
+	// signatureWork is the least work of a batch that its client has signed.
 	signatureWork = 2 << 10
 	// firstWindow is the work that may be in flight before any latency has been measured.
 	firstWindow = 512 * signatureWork
@@ -51,13 +51,9 @@ type flight struct {
 	sent     clock.Instant
 }
 
-// work returns what updates count against the window, given the sum of their costs. All updates of a cluster are signed
-// or none is, except a transfer point, which is always the first of a request.
-func work(updates []wire.Update, bytes int) int {
-	if len(updates) == 0 || updates[len(updates)-1].Sig == (wire.Signature{}) {
-		return bytes
-	}
-	return max(bytes, min(len(updates), 2*maxWindow/signatureWork)*signatureWork) // no overflow with 32 bits
+// work returns what updates count against the window, given the number of their signatures and their cost.
+func work(checks, bytes int) int {
+	return max(bytes, min(checks, 2*maxWindow/signatureWork)*signatureWork) // no overflow with 32 bits
 }
 
 func (f *flow) window() int { return cmp.Or(f.limit, firstWindow) }
@@ -82,7 +78,7 @@ func (f *flow) target(retransmit time.Duration) time.Duration {
 // further. An origin never waits with at most leastWindow outstanding, or with only a transfer point to send.
 func (s *State) saturated() bool {
 	f := &s.flow
-	outstanding, target := f.inFlight+work(s.pending, s.pendingBytes), f.target(s.cfg.Retransmit)
+	outstanding, target := f.inFlight+work(s.pendingChecks, s.pendingBytes), f.target(s.cfg.Retransmit)
 	if outstanding <= leastWindow || s.pendingBytes == 0 {
 		return false
 	}
@@ -95,7 +91,7 @@ func (s *State) saturated() bool {
 // sent records an own request whose updates cost so many bytes. An offer is neither counted nor timed, because the
 // leader decides how long it takes. Config.OfferBytes limits offers instead.
 func (f *flow) sent(now clock.Instant, m *wire.PreorderRequest, bytes int) {
-	if w := work(m.Updates, bytes); !m.Offered() {
+	if w := work(m.Checks(), bytes); !m.Offered() {
 		f.inFlight += w
 		f.flights = append(f.flights, flight{m.Seq, w, f.inFlight, now})
 	} else if len(f.flights) == 0 {

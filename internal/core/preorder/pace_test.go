@@ -120,7 +120,7 @@ func TestOriginKeepsTheRate(t *testing.T) {
 	t.Parallel()
 	s := newPaced(testRate)
 	for seq := range uint64(40) {
-		s.Submit(&wire.Update{Seq: seq + 1, Payload: make([]byte, testPayload)}, &effect.Output{})
+		s.Submit(wire.Batch{{Seq: seq + 1, Payload: make([]byte, testPayload)}})
 	}
 	for now := after(0); now <= after(900); now = s.Deadline() {
 		s.Advance(now, &effect.Output{})

@@ -22,9 +22,7 @@ func (s *State) RequestSent(i Introduced) (*wire.PreorderRequest, bool) {
 		m.Updates = append(m.Updates, wire.Update{})
 	}
 	m.Updates = append(m.Updates, s.pending[:i.Updates]...)
-	for k := range i.Updates {
-		s.pendingBytes -= cost(&s.pending[k])
-	}
+	s.pendingBytes, s.pendingChecks = s.pendingBytes-cost(m.Updates), s.pendingChecks-m.Checks()
 	s.pending = s.pending[i.Updates:]
 	s.sent = i.Seq
 	return m, true
@@ -55,12 +53,10 @@ func (s *State) SummarySent(m *wire.Summary) bool {
 	return ready
 }
 
-// Take queues updates that this replica took in an earlier life: there was room for them.
+// Take queues updates without checking any limit, such as those that this replica accepted before a restart.
 func (s *State) Take(updates []wire.Update) {
-	for i := range updates {
-		s.pending = append(s.pending, updates[i])
-		s.pendingBytes += cost(&updates[i])
-	}
+	s.pending = append(s.pending, updates...)
+	s.pendingBytes, s.pendingChecks = s.pendingBytes+cost(updates), s.pendingChecks+wire.Signatures(updates)
 }
 
 // TransferWaits reports whether a transfer point waits to be introduced.

@@ -11,17 +11,17 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
-// Submit queues an update of an own client to be introduced, or refuses it if this replica has no room for it.
-func (s *State) Submit(u *wire.Update, out *effect.Output) {
+// Submit queues a batch of an own client to be introduced. It returns 0, or why it refuses the whole batch.
+func (s *State) Submit(batch wire.Batch) effect.Why {
+	limits := wire.BatchLimits{Updates: s.cfg.RequestUpdates, UpdateBytes: s.cfg.UpdateBytes}
 	switch {
-	case len(u.Payload) > s.cfg.UpdateBytes:
-		out.Refused = append(out.Refused, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Oversized})
-	case s.pendingBytes+cost(u) > s.cfg.PendingBytes:
-		out.Refused = append(out.Refused, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Overloaded})
-	default:
-		s.pending = append(s.pending, *u)
-		s.pendingBytes += cost(u)
+	case !limits.Allow(len(batch), batch.PayloadBytes()):
+		return effect.Oversized
+	case s.pendingBytes+cost(batch) > s.cfg.PendingBytes:
+		return effect.Overloaded
 	}
+	s.Take(batch)
+	return 0
 }
 
 // First queues a transfer point before all that wait, whatever room there is. There is one at most: a second one adds
@@ -31,7 +31,6 @@ func (s *State) First(u wire.Update) {
 		return
 	}
 	s.pending = slices.Insert(s.pending, 0, u)
-	s.pendingBytes += cost(&u)
 }
 
 // Beat introduces a request of no updates, so that something is ordered. It does nothing if something is on its way or
@@ -45,12 +44,14 @@ func (s *State) Beat(now clock.Instant, out *effect.Output) {
 // UpdateCost is what an update counts against budgets besides its payload: an empty one is not free.
 const UpdateCost = 128
 
-// cost is what an update counts. Only a transfer point is free, of which one waits at most.
-func cost(u *wire.Update) int {
-	if u.TransferPoint() {
-		return 0
+// cost is what updates count. Only a transfer point is free, of which one waits at most.
+func cost(updates []wire.Update) (bytes int) {
+	for i := range updates {
+		if u := &updates[i]; !u.TransferPoint() {
+			bytes += len(u.Payload) + UpdateCost
+		}
 	}
-	return len(u.Payload) + UpdateCost
+	return bytes
 }
 
 // roomToIntroduce reports whether there is something to introduce and the in-flight windows are open.
@@ -80,9 +81,9 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 	for s.roomToIntroduce() && s.withinRate(now) {
 		s.coalescing.gather(now)
 		crowded := s.crowded()
-		count, bytes := s.cut(crowded)
+		count, bytes, checks := s.cut(crowded)
 		full := count == s.cfg.RequestUpdates || count < len(s.pending)
-		if w := work(s.pending[:count], bytes); w >= min(s.flow.free(), s.flow.batch()) {
+		if w := work(checks, bytes); w >= min(s.flow.free(), s.flow.batch()) {
 			full = 2*w >= s.flow.batch() // unless little of the window is left
 		}
 		if !full && (crowded || s.saturated() || now < s.introduceAt()) {
@@ -97,7 +98,7 @@ func (s *State) introduce(now clock.Instant, out *effect.Output) {
 		if s.pending = s.pending[:left]; left == 0 && cap(s.pending) > mostSpare {
 			s.pending = nil
 		}
-		s.pendingBytes -= bytes
+		s.pendingBytes, s.pendingChecks = s.pendingBytes-bytes, s.pendingChecks-checks
 		s.send(now, m, out)
 		s.flow.sent(now, m, bytes)
 	}
@@ -112,24 +113,22 @@ func (s *State) send(now clock.Instant, m *wire.PreorderRequest, out *effect.Out
 	out.Emit(trace.Event{Kind: trace.RequestSent, Origin: s.cfg.Self, Seq: m.Seq})
 }
 
-// cut is how many of the pending updates fit one request, at least one, and what they cost.
-func (s *State) cut(large bool) (count, bytes int) {
+// cut returns how many of the pending updates fit one request, what they cost, and how many signatures they have. It
+// takes whole batches, at least one.
+func (s *State) cut(large bool) (count, bytes, checks int) {
 	payload, most := 0, s.cfg.RequestBytes
 	if !large {
 		most = s.cfg.EagerBytes
 	}
 	allowed := min(s.flow.batch(), s.flow.free())
-	for i := range s.pending {
-		u := &s.pending[i]
-		if count == s.cfg.RequestUpdates || work(s.pending[:count], bytes) >= allowed ||
-			(count > 0 && payload+len(u.Payload) > most) {
+	for _, batch := range wire.Batches(s.pending) {
+		payload += batch.PayloadBytes()
+		if count+len(batch) > s.cfg.RequestUpdates || work(checks, bytes) >= allowed || count > 0 && payload > most {
 			break
 		}
-		count++
-		payload += len(u.Payload)
-		bytes += cost(u)
+		count, bytes, checks = count+len(batch), bytes+cost(batch), checks+wire.Signatures(batch[:1])
 	}
-	return count, bytes
+	return count, bytes, checks
 }
 
 // OnRequest handles a PO-REQUEST: the first for its number is kept, and acknowledged by a later Advance.
@@ -172,6 +171,9 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 		if at.bound && at.digest == env.Digest {
 			at.request = env
 			out.Emit(trace.Event{Kind: trace.Healed, Origin: env.Sender, Seq: m.Seq})
+			if m.Seq <= l.acked && !out.Past { // a holder gets no fragments, so its certificate may need this ack
+				s.finalAcks = append(s.finalAcks, s.part(i, m.Seq))
+			}
 		}
 	}
 	s.rise(i, out)

@@ -81,9 +81,7 @@ func Load(cfg Config, now clock.Instant, from *section.Sections) (*State, error)
 	s.rows, s.version = r.ByReplica(wire.KindSummary), 1
 	s.sent, s.number, s.lastTime, s.summarized = r.Place(), r.Place(), r.Int(), r.Vector()
 	for range r.Count(len(wire.Update{}.Client)) {
-		u := r.Update()
-		s.pending = append(s.pending, u)
-		s.pendingBytes += cost(&u)
+		s.Take([]wire.Update{r.Update()})
 	}
 	var out effect.Output
 	for i := range s.lanes {

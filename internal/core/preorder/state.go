@@ -57,13 +57,14 @@ type State struct {
 	rows    wire.Rows // newest summary of each replica, our own included
 	version uint64    // rises whenever rows changes
 
-	pending      []wire.Update // of own clients, not yet introduced
-	pendingBytes int
-	sent         uint64 // own requests introduced
-	throttled    bool   // the next request waits for the rate
-	coalescing   coalescing
-	offers       offers
-	flow         flow
+	pending       []wire.Update // of own clients, not yet introduced
+	pendingBytes  int
+	pendingChecks int    // client signatures in pending
+	sent          uint64 // own requests introduced
+	throttled     bool   // the next request waits for the rate
+	coalescing    coalescing
+	offers        offers
+	flow          flow
 
 	summarized wire.Vector   // vector of the last summary we sent
 	number     uint64        // its number
@@ -80,7 +81,7 @@ type State struct {
 	// finalAcks are retransmitted acknowledgements whose requests became preordered in this step, which ends their
 	// retransmission. Advance resends them once. A peer may have lost every earlier copy, and a Byzantine replica can
 	// send the acknowledgement that completes a certificate to this replica alone. Replay never retransmits, so it
-	// adds none.
+	// adds none. A request that replaces an acknowledged one is acknowledged in the same way.
 	finalAcks []wire.AckPart
 }
 

@@ -245,7 +245,9 @@ func (s *State) Stalled(d time.Duration) time.Duration {
 	}
 	s.proof, s.replayed, s.unanswered = s.proof.Add(d), s.replayed.Add(d), s.unanswered.Add(d)
 	s.ordering.since, s.owed = s.ordering.since.Add(d), s.owed.Add(d)
-	s.short.since = s.short.since.Add(d)
+	for k := range s.short.since {
+		s.short.since[k] = s.short.since[k].Add(d)
+	}
 	s.stuck.since = s.stuck.since.Add(d)
 	return d
 }

@@ -20,7 +20,10 @@ const (
 	plainCredit = 1
 	tableCredit = 64
 	buildCost   = 32 * tableCredit
-	maxDebt     = maxTables * buildCost
+
+	// These replace maxTables and minUses in a cache of listed keys.
+	maxListedTables = 512 // 68 MB
+	minListedUses   = 4
 )
 
 type keyID = [ed25519.PublicKeySize]byte
@@ -28,6 +31,9 @@ type keyID = [ed25519.PublicKeySize]byte
 // Cache verifies signatures of any keys, and keeps tables for the keys that sign most often. Its contents affect only
 // the time that a verification takes. The zero value is ready, and is safe for concurrent use.
 type Cache struct {
+	// Listed says that an operator has chosen the keys, so more of them get tables, and sooner. It must not change.
+	Listed bool
+
 	mu      sync.Mutex
 	byKey   map[keyID]*entry
 	entries []*entry      // the values of byKey
@@ -90,7 +96,11 @@ func (c *Cache) record(id keyID, usedTable bool) *entry {
 	}
 	uses := c.counts[id] + 1
 	c.counts[id] = uses
-	if uses < minUses || c.gap > 0 || c.debt+buildCost > maxDebt || !c.makeRoom(uses) {
+	tables, qualifying := maxTables, minUses
+	if c.Listed {
+		tables, qualifying = maxListedTables, minListedUses
+	}
+	if uses < qualifying || c.gap > 0 || c.debt+buildCost > tables*buildCost || !c.makeRoom(tables, uses) {
 		return nil
 	}
 	e := &entry{id: id, uses: uses}
@@ -121,8 +131,8 @@ func (c *Cache) tick(usedTable bool) {
 
 // makeRoom reports whether there is room for a key with so many uses. A full cache evicts its least used key, but only
 // for a key that is more than twice as busy, so that similar keys do not keep replacing each other.
-func (c *Cache) makeRoom(uses int) bool {
-	if len(c.entries) < maxTables {
+func (c *Cache) makeRoom(tables, uses int) bool {
+	if len(c.entries) < tables {
 		return true
 	}
 	least := slices.MinFunc(c.entries, func(a, b *entry) int { return a.recentUses() - b.recentUses() })

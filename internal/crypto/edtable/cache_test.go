@@ -177,3 +177,15 @@ func TestOnlyValidSignaturesCount(t *testing.T) {
 		t.Error("the table is not used")
 	}
 }
+
+// TestListedKeysWithinBudget: equally busy listed keys get tables up to the limit, and do not evict each other.
+func TestListedKeysWithinBudget(t *testing.T) {
+	t.Parallel()
+	for _, keys := range []int{400, 700} {
+		m := meter{Cache: Cache{Listed: true}}
+		m.rotate(1, keys, 100)
+		if want := min(keys, maxListedTables); m.Len() != want || m.builds > want+want/10 {
+			t.Errorf("%d keys have %d tables after %d builds, want %d", keys, m.Len(), m.builds, want)
+		}
+	}
+}

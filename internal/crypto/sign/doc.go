@@ -12,7 +12,7 @@
 //
 // Count is in the statement, index in the leaf, and the length of a path follows from count: nothing of a proof can be
 // changed and still be valid, so a message in a batch has one encoding. The original left both unsigned, and a relay could
-// make two different, valid images of one message (its defect 16, docs/internals/claims.md).
+// make two different, valid images of one message (its defect 16, docs/spec/divergence.md).
 //
 // Since rules 2, what nobody is shown has no signature (wire.Kind.Private): the link that brings it says whose it is.
 //

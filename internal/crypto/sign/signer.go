@@ -83,3 +83,8 @@ func (s *Signer) seal() {
 func SignUpdate(s Scheme, key ed25519.PrivateKey, cluster [32]byte, u *wire.Update) {
 	u.Sig = s.Sign(key, wire.UpdateStatement(cluster, u))
 }
+
+// SignBatch is SignUpdate for a batch whose members have no signatures yet.
+func SignBatch(s Scheme, key ed25519.PrivateKey, cluster [32]byte, batch wire.Batch) {
+	batch[0].Sig = s.Sign(key, batch.AppendStatement(nil, cluster))
+}

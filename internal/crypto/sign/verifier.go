@@ -17,9 +17,10 @@ type Verifier struct {
 	keyring   *Keyring
 	scheme    Scheme
 	quorum    int
-	code      *erasure.Code // nil: the group has none
-	signers   []signer      // by group.ID.Index
-	clients   *edtable.Cache
+	code      *erasure.Code  // nil: the group has none
+	signers   []signer       // by group.ID.Index
+	clients   *edtable.Cache // of keys that the configuration does not list
+	listed    *edtable.Cache
 	updates   updates
 	proofs    known     // threshold signatures
 	inspector sync.Pool // of *inspection
@@ -39,10 +40,14 @@ type signer struct {
 // again nor holds a second set.
 var clientKeys edtable.Cache
 
+// listedKeys is the same for the clients that a configuration lists. Other keys cannot evict their tables.
+var listedKeys = edtable.Cache{Listed: true}
+
 // NewVerifier returns a verifier that remembers about cache verified summaries, an equal part for each signer.
 func NewVerifier(k *Keyring, s Scheme, cache int) *Verifier {
 	n := k.m.Group.N()
 	v := &Verifier{keyring: k, scheme: s, quorum: k.m.Group.Quorum(), signers: make([]signer, n), clients: &clientKeys}
+	v.listed = &listedKeys
 	v.code, _ = erasure.New(k.m.Group)
 	for i := range v.signers {
 		w := &v.signers[i]
@@ -70,8 +75,13 @@ func (v *Verifier) Verify(e *wire.Envelope) error {
 // updates, that it did. The answer is remembered, so that the update is not verified again when it comes back in a request.
 // The error is a Reason.
 func (v *Verifier) VerifyUpdate(introducer group.ID, u *wire.Update) error {
+	return v.VerifyBatch(introducer, wire.Batch{*u})
+}
+
+// VerifyBatch is VerifyUpdate for a batch.
+func (v *Verifier) VerifyBatch(introducer group.ID, batch wire.Batch) error {
 	i := v.inspector.Get().(*inspection)
-	why := i.update(introducer, u)
+	why := i.updates(introducer, batch)
 	v.inspector.Put(i)
 	return why.err()
 }
@@ -104,7 +114,8 @@ type inspection struct {
 }
 
 func (v *Verifier) newInspection() *inspection {
-	return &inspection{v: v, statement: make([]byte, 0, max(statementSize, wire.UpdateStatementSize+len(wire.Signature{})))}
+	size := max(statementSize, wire.BatchStatementSize+len(wire.Signature{}))
+	return &inspection{v: v, statement: make([]byte, 0, size)}
 }
 
 // message checks a whole message.
@@ -256,21 +267,25 @@ func (i *inspection) introduced(introducer group.ID, updates []wire.Update, k in
 	if updates[k].TransferPoint() {
 		return 0
 	}
+	if i.v.keyring.m.ClientAuth && k > 0 && updates[k].Continues(&updates[k-1]) {
+		return 0 // it was checked with the first of its batch
+	}
+	batch := wire.FirstBatch(updates[k:])
 	if shared == nil {
-		return i.update(introducer, &updates[k])
+		return i.updates(introducer, batch)
 	}
 	if k < int(shared.verified.Load()) {
 		return 0
 	}
 	shared.mu.Lock()
 	defer shared.mu.Unlock()
-	if waited := int(shared.verified.Load()) - k; waited > 0 { // this worker was blocked for so many verifications
-		i.cost += waited
+	if verified := int(shared.verified.Load()); verified > k { // this worker was blocked while these were verified
+		i.cost += wire.Signatures(updates[k:min(verified, len(updates))])
 		return 0
 	}
-	why := i.update(introducer, &updates[k])
+	why := i.updates(introducer, batch)
 	if why == 0 {
-		shared.verified.Store(int32(k + 1))
+		shared.verified.Store(int32(k + len(batch)))
 	}
 	return why
 }
@@ -309,20 +324,21 @@ func (i *inspection) segment(m *wire.Segment, at, limit int) int {
 	return whole
 }
 
-// update checks that introducer may introduce u of a client, and u's signature if there has to be one.
-func (i *inspection) update(introducer group.ID, u *wire.Update) Reason {
-	k := i.v.keyring
+// updates checks that introducer may introduce a client's batch, and its signature if there has to be one.
+func (i *inspection) updates(introducer group.ID, batch wire.Batch) Reason {
+	k, u := i.v.keyring, &batch[0]
 	if !k.Admits(&u.Client, introducer) {
 		return UnknownClient
 	}
+	// A key of small order can have a valid signature that is all zero, which no request can carry.
+	if u.Signed() != k.m.ClientAuth {
+		return BadUpdate
+	}
 	if !k.m.ClientAuth {
-		if u.Sig != (wire.Signature{}) {
-			return BadUpdate
-		}
 		return 0
 	}
-	i.units += 2*hashUnits + len(u.Payload)/unitBytes
-	i.statement = wire.AppendUpdateStatement(i.statement[:0], k.m.Cluster, u)
+	i.units += 2*hashUnits + batch.PayloadBytes()/unitBytes
+	i.statement = batch.AppendStatement(i.statement[:0], k.m.Cluster)
 	key := wire.Digest(sha256.Sum256(append(i.statement, u.Sig[:]...)))
 	if i.v.updates.has(&key) {
 		return 0
@@ -340,10 +356,13 @@ func (v *Verifier) signedBy(client *wire.ClientID, statement []byte, sig *wire.S
 	if owner, ok := v.keyring.owners[*client]; ok {
 		return v.signers[owner.Index()].key.verify(statement, sig)
 	}
-	if _, exactly := v.scheme.(Ed25519); exactly {
-		return v.clients.Verify(client[:], statement, sig[:])
+	if _, exactly := v.scheme.(Ed25519); !exactly {
+		return v.scheme.Verify(client[:], statement, sig)
 	}
-	return v.scheme.Verify(client[:], statement, sig)
+	if _, listed := v.keyring.clients[*client]; listed {
+		return v.listed.Verify(client[:], statement, sig[:])
+	}
+	return v.clients.Verify(client[:], statement, sig[:])
 }
 
 // rows checks that row r is empty or a summary of replica r.

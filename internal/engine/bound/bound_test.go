@@ -54,6 +54,7 @@ func TestSpecificationHasTheFigures(t *testing.T) {
 			"B": b.View, "V": b.ViewChange, "P": b.Blacklist, "A + V": b.Abstention + b.ViewChange,
 			"E + B": b.EpochChange(bound.Handoff{Dial: node.Network.DialMin}),
 			"R":     b.Recovery(bound.Outage{}), "R + R_state": b.Recovery(bound.Outage{Checkpoint: true}),
+			"R + R_state + R_retry": b.Recovery(bound.Outage{Checkpoint: true}) + b.Retries(),
 		} {
 			rows[name] += " " + figures.Thousands(figures.Milliseconds(term.Round(ms))) + " |"
 		}

@@ -17,6 +17,7 @@ const (
 	minTimeout      = 100 * time.Millisecond // lower limit of that timeout
 	failedOutlines  = 3                      // catch-up timeouts until a replica fetches a checkpoint instead
 	transferTimeout = 2 * time.Second        // until state transfer replaces a peer that has never responded
+	fallbackRepeats = 8                      // timing.retransmit intervals until a replica tries another checkpoint
 	demandDelay     = 2 * time.Second        // until peers make a checkpoint on demand
 	legacyDelay     = 5 * time.Second        // added to demandDelay before rules 7
 	leavePoll       = 500 * time.Millisecond // between two polls of a replica that is leaving an epoch
@@ -42,8 +43,7 @@ type Outage struct {
 
 // Recovery returns the time from a replica's return until it counts as stable, whether or not it has caught up.
 func (t Terms) Recovery(o Outage) time.Duration {
-	largest := clock.ByteRate{PerSecond: t.originRate}.Time(t.requestBytes)
-	faulty, timeout := time.Duration(t.faulty), max(minTimeout, timeoutFetches*t.fetch, largest)
+	faulty, timeout := time.Duration(t.faulty), t.catchUpTimeout()
 	detect := statusInterval + helpFetches*t.fetch + 2*t.Bounded
 	// One round fetches the missed ordinals, and another those ordered meanwhile. Each faulty peer can time out in both.
 	catchUp := 2 * (4*t.Bounded + faulty*timeout)
@@ -77,6 +77,22 @@ func (t Terms) Recovery(o Outage) time.Duration {
 	return fixed + time.Duration(min(backlog/gain*float64(time.Second), float64(Unbounded-fixed)))
 }
 
+func (t Terms) catchUpTimeout() time.Duration {
+	return max(minTimeout, timeoutFetches*t.fetch, clock.ByteRate{PerSecond: t.originRate}.Time(t.requestBytes))
+}
+
+// Retries returns R_retry: what a recovery from a checkpoint adds if faulty peers make all its timers expire in turn.
+// The checkers do not grant it.
+func (t Terms) Retries() time.Duration {
+	timeout := t.catchUpTimeout()
+	backOff := -failedOutlines * timeout // Recovery has these
+	for i := range failedOutlines {
+		wait := timeout << i // a failure counts only after new STATUS messages
+		backOff += (statusInterval + t.Bounded + wait - 1) / wait * wait
+	}
+	return fallbackRepeats*t.retransmit + 2*(backOff+t.retransmit+helpFetches*t.fetch)
+}
+
 // Handoff describes the local work between two epochs.
 type Handoff struct {
 	Snapshot time.Duration // Δ_state: completing the final checkpoint
@@ -87,9 +103,14 @@ type Handoff struct {
 // EpochChange returns the term for each epoch that ends while an update is in flight: the pause E, and View again
 // because the origin resubmits the update. Leaders that are replaced in the next epoch add ViewChange as usual.
 func (t Terms) EpochChange(h Handoff) time.Duration {
-	last := 2*t.Bounded + max(t.Bounded, t.Ack, t.Parts)
 	checkpoint := 2*t.Bounded + h.Snapshot + t.Bounded // fetch the change, write the checkpoint, and vote
-	leave := leavePoll + 2*t.Bounded
-	connect := h.Dial*3/2 + 12*t.Bounded // two handshakes of three round trips
-	return last + checkpoint + leave + h.Open + connect + t.View
+	leave := max(leavePoll+2*t.Bounded, t.LeaveGrace())
+	connect := h.Dial*3/2 + 12*t.Bounded // four handshakes of three round trips
+	return t.lastOrdinal() + checkpoint + leave + h.Open + connect + t.View
 }
+
+// LeaveGrace returns how long a replica stays in an ended epoch for peers that have yet to execute the last ordinal.
+func (t Terms) LeaveGrace() time.Duration { return max(leavePoll, t.lastOrdinal()) }
+
+// lastOrdinal is the time from one stable replica executing an ordinal until all have.
+func (t Terms) lastOrdinal() time.Duration { return 2*t.Bounded + max(t.Bounded, t.Ack, t.Parts) }

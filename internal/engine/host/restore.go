@@ -74,9 +74,6 @@ func (h *Host) Restore(past *Past, each func(*wal.Entry, *effect.Output) error) 
 		return 0, err
 	}
 	h.end.making = false
-	if s := h.core.Status().Stable; h.end.stable == nil && s != 0 {
-		h.end.stable = &effect.Stable{Ordinal: s} // from an image
-	}
 	h.now = replay.Last()
 	if h.cfg.Rules.Facts {
 		if err := h.takeOver(replay); err != nil {
@@ -129,7 +126,8 @@ func (h *Host) restoreImage(past *Past, replay *wal.Replay, each func(*wal.Entry
 		h.end.state = h.core.State()
 	}
 	jump := effect.Delivery{Ordinal: ordinal, Jump: &effect.State{Ordinal: ordinal}}
-	return each(nil, &effect.Output{Deliver: []effect.Delivery{jump}, Sends: replay.Unsaid()})
+	h.end.stable = stableOf(h.core)
+	return each(nil, &effect.Output{Deliver: []effect.Delivery{jump}, Sends: replay.Unsaid(), Stable: h.end.stable})
 }
 
 // relive gives the core one step of an earlier life again.

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/rules"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/threshold"
@@ -116,6 +117,7 @@ func (s *Shared) Wire() wire.Limits {
 		Threshold: c.Proof != "" && c.Proof != config.ProofList, Plain: rules.Plain(s.rules.Number),
 		Window: core.ViewWindow(l), Recalls: core.MaxRecalls, Enough: s.group.OneCorrect(), Lane: core.LaneWindow(l),
 		Links: catchup.MaxLinks, SegmentBytes: catchup.SegmentBytes, NamedBytes: core.NamedBytes(s.rules.Number, n, l),
+		Batches: c.Auth == config.AuthClient && feature.SignedBatches.In(s.rules.Number),
 	}
 }
 

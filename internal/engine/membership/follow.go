@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // How a replica finds out that the others have left its epoch without it, and by which change.
@@ -282,10 +283,27 @@ func (m *Member) leaves() {
 		m.out.Why = "its epoch has ended, and no peer has sent it the reconfiguration that begins the next one"
 		return
 	}
-	if m.isSpared(host.Ended{Epoch: m.cfg.Cluster.Epoch, Ending: m.self.Ending}, &d.Change.Next) {
+	// Self.Grace falls to its minimum in a new view, until that view has measured the round-trip time.
+	m.overAt, m.grace = min(m.overAt, m.now), max(m.grace, m.self.Grace)
+	leaveAt := m.overAt.Add(m.grace)
+	switch next := &d.Change.Next; {
+	case !m.isSpared(host.Ended{Epoch: m.cfg.Cluster.Epoch, Ending: m.self.Ending}, next):
+	case m.now < leaveAt && m.cfg.IsMember(next) && slices.ContainsFunc(m.others, m.isFinishing):
+		m.out.Wake = min(m.out.Wake, leaveAt)
+	default:
 		m.out.Follow = d
 	}
 	m.reportRemoval(d)
+}
+
+// isFinishing reports whether a connected peer may still need the last ordinal's messages, or the votes. The quorum
+// of isSpared can include faulty replicas, and the next epoch would then wait for that peer's state transfer.
+func (m *Member) isFinishing(p Peer) bool {
+	if m.arrived[p] || !m.self.Linked.Has(group.ID(p.ID)) {
+		return false
+	}
+	r := m.report(p)
+	return r == nil || r.Doing != string(Rekeying)
 }
 
 // reportRemoval says why the replica is still running if a change that has ended its epoch removes it. d may be nil.

@@ -2,10 +2,12 @@ package membership_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // over is a replica whose epoch has ended after ordinal 9 by a change.
@@ -45,6 +47,45 @@ func TestLeavesWhenSpared(t *testing.T) {
 		out := s.settle(over(x.d))
 		if (out.Follow != nil) != x.leaves || out.State != membership.Leaving {
 			t.Errorf("%s: it is %s and follows %+v", name, out.State, out.Follow)
+		}
+	}
+}
+
+// TestWaitsForFinishingPeer: r1 and r2 release the replica, but one of them may be faulty, so the next epoch needs r3.
+func TestWaitsForFinishingPeer(t *testing.T) {
+	t.Parallel()
+	const grace = 333 * time.Millisecond
+	running, has := cluster(t, 1, 0), membership.Report{Epoch: 1, Newest: 9}
+	d := change(t, running, "alice", nil)
+	for name, x := range map[string]struct {
+		r3   *membership.Report
+		down bool
+		want time.Duration
+	}{
+		"lacks the last ordinal": {r3: &membership.Report{Epoch: 1, Executed: 8}, want: grace},
+		"has not answered":       {want: grace},
+		"lacks the votes":        {r3: &membership.Report{Epoch: 1, Executed: 9}, want: grace},
+		"has finished":           {r3: &has},
+		"is rotating its key":    {r3: &membership.Report{Epoch: 1, Doing: string(membership.Rekeying)}},
+		"is down":                {down: true},
+	} {
+		s, self, others := newSubject(t, running, nil), over(d), said{"r1": has, "r2": has}
+		if err := s.changes.Keep(d); err != nil {
+			t.Fatal(err)
+		}
+		if s.answers = reports(others); x.r3 != nil {
+			others["r3"] = *x.r3
+		}
+		if self.Grace, self.Linked = grace, group.SetOf(1, 2); !x.down {
+			self.Linked = self.Linked.With(3)
+		}
+		s.settle(self)
+		self.Grace /= 3 // a new view forgets the round-trip time, which must not shorten the wait
+		for out := s.settle(self); out.Follow == nil && s.now.Sub(0) < time.Minute; out = s.settle(self) {
+			s.now = out.Wake
+		}
+		if got := s.now.Sub(0); got != x.want {
+			t.Errorf("r3 %s: the replica leaves after %v, want %v", name, got, x.want)
 		}
 	}
 }

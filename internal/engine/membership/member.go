@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"crypto/ed25519"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
@@ -54,6 +56,12 @@ type Config struct {
 	Changes   Changes        // nil: the replica learns no change, and never leaves its epoch
 	Roll      *reconfig.Roll // nil: the cluster cannot begin anew
 	Whole     bool           // its application needs all records, so that it begins with the first state of the epoch
+	Rejoins   bool           // see Setup.Rejoins
+	// Resigns is the session key if the replica has lost the epoch of Roll, and must resign from it; otherwise nil.
+	Resigns ed25519.PrivateKey
+	// Pledge is the stored pledge for the epoch of Roll. StorePledge replaces it durably, and reports then show it.
+	Pledge      reconfig.Pledge
+	StorePledge func(reconfig.Pledge) error
 	// LookAround is how often the replica looks whether it lacks others, or the end of its epoch. 0: every three
 	// seconds.
 	LookAround time.Duration
@@ -69,6 +77,10 @@ type Self struct {
 	Memory    *host.Memory // what it remembers, if it may have forgotten something; nil: it has not
 	Forgetful bool         // it has forgotten what it signed in this epoch, and signs nothing more
 	Stateless bool         // it lacks the state of the epoch
+
+	// These are needed only if Over.
+	Linked group.Set     // the peers among Connected
+	Grace  time.Duration // bound.Terms.LeaveGrace
 }
 
 // looksIntact reports whether the replica is in a BoundedCheck, and so will soon take part.
@@ -88,6 +100,7 @@ type Output struct {
 	Why   string // what the replica waits for, for people
 	// Follow is the change by which the replica leaves its epoch; nil: it stays. Reset says that it has to be started
 	// again, because its cluster begins anew or will. After either the owner needs this Member no more.
+	// If the changes up to Follow include a reset, the owner must also restart the replica once it has stored Follow.
 	Follow *reconfig.Document
 	Reset  bool
 	// Removed is not empty if the replica is not a member of the next epoch, and says what it still waits for.
@@ -114,9 +127,12 @@ type Member struct {
 
 	loneliness
 	deadline clock.Instant // of the bounded check; 0 until that begins
+	overAt   clock.Instant // when Self.Grace began; Never until then
+	grace    time.Duration // the longest Self.Grace since overAt
 	released bool          // operators have asked it to go on without those that are lost
 	arrived  map[Peer]bool // who needs this replica no more in its epoch
 	rekeying
+	pledge reconfig.Pledge
 }
 
 // New is a replica that begins an epoch, or is started in it.
@@ -125,7 +141,8 @@ func New(now clock.Instant, cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}}
+	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}, pledge: cfg.Pledge, overAt: clock.Never}
+	m.resign()
 	m.own = []string{string(cfg.Key)}
 	if cfg.IsMember == nil {
 		m.cfg.IsMember = func(c *config.Cluster) bool {
@@ -183,17 +200,20 @@ func (m *Member) decide() {
 	if m.now >= m.lookAt {
 		m.look()
 	}
-	if m.cfg.Roll != nil {
-		m.resets()
-	} else if m.cfg.Changes != nil {
+	if m.cfg.Changes != nil && (m.cfg.Roll == nil || feature.Rejoining.In(m.cfg.Cluster.Rules)) {
 		m.learn()
-		if m.out.Follow = m.next(); m.out.Follow != nil {
+		if m.out.Follow = m.admit(m.next()); m.out.Follow != nil {
+			return
+		}
+	}
+	if m.cfg.Roll != nil {
+		if m.resets(); m.out.Reset {
 			return
 		}
 	}
 	switch s := &m.self; {
 	case s.Forgetful:
-		if m.cfg.Roll == nil {
+		if m.out.State != Resetting {
 			m.rekeys()
 		}
 	case s.looksIntact():
@@ -204,6 +224,7 @@ func (m *Member) decide() {
 		m.joins()
 	case s.Over:
 		m.leaves()
+		m.out.Follow = m.admit(m.out.Follow)
 	}
 }
 

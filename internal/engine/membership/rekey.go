@@ -93,7 +93,12 @@ func (m *Member) collect() string {
 	}
 	said := fmt.Sprintf("%d of the %d required peers have certified its new key", len(m.votes), m.group.Quorum())
 	said = strings.Join(append([]string{said}, why...), "; ")
-	if able < m.group.Quorum() {
+	if able < m.group.Quorum() && m.cfg.Rejoins && m.cfg.Roll == nil {
+		return "too many replicas have lost their state for any of them to get a new key. If some still have it, force a " +
+			`reconfiguration with prime change --survivors. Otherwise add reset = "automatic" to each replica's ` +
+			"cluster.toml, above [limits], and restart them with an empty state. " + said
+	}
+	if able < m.group.Quorum() && m.cfg.Roll == nil {
 		return "too many replicas have lost their state, or the end of their write-ahead logs, for any of them to get a " +
 			"new key. Restore the missing files and restart the replicas; if the files are lost, force a reconfiguration " +
 			"with prime change --survivors. " + said

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"github.com/primebft/prime/internal/conf/peerinfo"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -39,6 +40,13 @@ func WitnessOf(r *Report, id group.ID) host.Witness {
 func SetEnding(r *Report, e host.Ending) {
 	if r.Ending = e.Decided; e.Agreed {
 		r.Over = Digest(e.Change)
+	}
+}
+
+// SetPledge shows the replica's pledge, unless it is withdrawn.
+func SetPledge(r *Report, p reconfig.Pledge) {
+	if p.State == reconfig.PledgeHeld {
+		r.Pledged = p.Change
 	}
 }
 

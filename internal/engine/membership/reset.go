@@ -32,10 +32,14 @@ func (m *Member) Hear(epoch uint32, heard reconfig.Notice) (known reconfig.Notic
 // that. What begins the next epoch is durable then.
 func (m *Member) resets() {
 	roll, resigned := m.cfg.Roll, m.self.Forgetful
+	holds := m.pledge.State == reconfig.PledgeHeld
+	if holds && resigned && roll.Withdraws() {
+		m.setPledge(reconfig.PledgeWithdrawn, m.pledge.Change)
+	}
 	if d, begins := roll.Begins(); begins {
 		m.out.Reset = m.cfg.Changes.Begin(d) == nil
 	} else {
-		m.out.Reset = !resigned && roll.GivesUp()
+		m.out.Reset = !resigned && roll.GivesUp() && (!holds || roll.Withdraws())
 	}
 	if m.out.Reset || !resigned && m.lonely == 0 {
 		return
@@ -43,7 +47,7 @@ func (m *Member) resets() {
 	for _, p := range m.others {
 		m.ask(Question{Topic: AskReset, To: p, Epoch: m.cfg.Cluster.Epoch})
 	}
-	if resigned {
+	if resigned && (!m.cfg.Rejoins || roll.Hopeless()) {
 		m.out.State, m.out.Why = Resetting, m.resetLacks()
 	}
 }

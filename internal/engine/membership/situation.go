@@ -24,6 +24,7 @@ type Setup struct {
 	HasKey       bool // the replica has its session key for the epoch
 	OwnTransport bool // the program supplies the transport, which serves only one epoch
 	NoPort       bool // the replica has no port through which to query its peers
+	Rejoining    bool // the protocol version lets an ephemeral replica rotate its key (rules 7 and later)
 }
 
 // SetupOf returns the setup of a replica with its own links.
@@ -31,7 +32,7 @@ func SetupOf(cfg *config.Config) Setup {
 	c := &cfg.Cluster
 	return Setup{Epoch: c.Epoch, Durable: cfg.Node.Storage.Mode == config.StorageDurable,
 		Resets: c.Reset != config.ResetForbidden, Tracked: feature.StateLossCheck.In(c.Rules),
-		Alone: len(c.Replicas) <= 1, HasKey: cfg.Speaks()}
+		Alone: len(c.Replicas) <= 1, HasKey: cfg.Speaks(), Rejoining: feature.Rejoining.In(c.Rules)}
 }
 
 func (s Setup) hasWitnesses() bool { return s.Tracked && !s.Alone }
@@ -39,7 +40,10 @@ func (s Setup) hasWitnesses() bool { return s.Tracked && !s.Alone }
 func (s Setup) canAsk() bool { return s.hasWitnesses() && !s.NoPort }
 
 // CanRotate reports whether a replica that has lost state gets a new key by itself.
-func (s Setup) CanRotate() bool { return s.canAsk() && !s.OwnTransport && s.Durable }
+func (s Setup) CanRotate() bool { return s.canAsk() && !s.OwnTransport && (s.Durable || s.Rejoining) }
+
+// Rejoins reports whether the replica is ephemeral, and gets a new key after each restart.
+func (s Setup) Rejoins() bool { return !s.Durable && s.CanRotate() }
 
 // Directory is what the data directory shows of earlier runs.
 type Directory struct {
@@ -49,6 +53,8 @@ type Directory struct {
 	Copied bool   // the durable marker is a copy of the file that the replica wrote
 	New    bool   // the directory's creator states that the replica has never run with its key
 	Moved  bool   // the operator states that this copy is current
+	// Pledged says that an earlier run pledged to enter this epoch, so its peers have counted on the state of that run.
+	Pledged bool
 
 	Rotation     Rotation
 	Loss         Loss // the reason for a rotation that is not granted yet

@@ -4,7 +4,7 @@ package membership
 //
 // The invariant is that a replica never signs with a key in an epoch in which it has lost messages signed with that
 // key. So a replica with a known loss is silent, and one whose directory leaves doubt asks its peers or is refused. The
-// exceptions are the cases of accept below. docs/internals/operational-details.md has the resulting table.
+// exceptions are the cases of accept below. docs/reference/data-directory.md has the resulting table.
 func Start(s Situation) Plan {
 	if r := s.CheckMarker(); r != NotRefused {
 		return Plan{Refusal: r}
@@ -33,7 +33,7 @@ func (s *Situation) CheckMarker() Refusal {
 	switch {
 	case !s.first() || s.Marker == NoMarker:
 		return NotRefused
-	case s.Marker == DurableMarker && s.Durable, s.CanRotate():
+	case s.Marker == DurableMarker && s.Durable, s.Marker != DurableMarker && s.CanRotate():
 		return NotRefused
 	case s.Resets && s.NoPort:
 		return CannotAwaitReset
@@ -55,7 +55,7 @@ func (s *Situation) used() bool {
 }
 
 // Begun reports whether the replica has started this epoch before. A durable one must then find its log.
-func (s *Situation) Begun() bool { return s.used() && s.Marked >= s.Epoch }
+func (s *Situation) Begun() bool { return s.used() && (s.Marked >= s.Epoch || s.Pledged) }
 
 func (s *Situation) blank() bool { return !s.used() && !s.New }
 
@@ -146,7 +146,7 @@ func (d *decision) recordLosses() {
 			s.Rotation, s.Loss = RotationPending, l
 		}
 	}
-	if s.first() && s.Marker != NoMarker && !s.used() {
+	if s.first() && s.Marker != NoMarker && !s.used() || s.Rejoins() && s.Begun() {
 		record(NoDurableRun, Loss{Epoch: s.Epoch})
 	}
 	if s.Log != LogUntried {

@@ -11,7 +11,7 @@ const thisEpoch = 3
 
 func allSetups() (all []Setup) {
 	for b := range 1 << 7 {
-		s := Setup{thisEpoch, b&1 != 0, b&2 != 0, b&4 != 0, b&8 != 0, b&16 != 0, b&32 != 0, b&64 != 0}
+		s := Setup{thisEpoch, b&1 != 0, b&2 != 0, b&4 != 0, b&8 != 0, b&16 != 0, b&32 != 0, b&64 != 0, false}
 		if !s.Resets || !s.Durable && s.Tracked { // config.Validate refuses the others
 			all = append(all, s)
 		}
@@ -139,6 +139,33 @@ func TestStartForEveryInput(t *testing.T) {
 	}
 	if t.Logf("%d situations", count); len(refusals) != int(LogRequired)+1 {
 		t.Errorf("only these refusals occur: %v", refusals)
+	}
+}
+
+// TestRejoiningForEveryInput: rules 7 change the start only for ephemeral replicas that can rotate their keys. Those
+// keep the invariants, and are refused only in the directory of a durable replica.
+func TestRejoiningForEveryInput(t *testing.T) {
+	t.Parallel()
+	for old := range allSituations {
+		s := old
+		s.Rejoining = true
+		p := Start(s)
+		switch {
+		case !s.Rejoins():
+			if want := Start(old); p != want {
+				t.Fatalf("%+v:\n got %+v\nwant %+v", s, p, want)
+			}
+		case s.first() && s.Marker == DurableMarker:
+			if p.Refusal != WasDurable {
+				t.Fatalf("%+v is not refused: %+v", s, p)
+			}
+		case p.Refusal != NotRefused:
+			t.Fatalf("%+v is refused: %+v", s, p)
+		case p.Role == Signs && violation(s, p, true) != "":
+			t.Fatalf("%+v: %s: %+v", s, violation(s, p, true), p)
+		case p.Role != Signs && p.Record == NoCause && s.Rotation != RotationPending:
+			t.Fatalf("%+v is silent without a new key: %+v", s, p)
+		}
 	}
 }
 

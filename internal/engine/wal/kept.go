@@ -239,7 +239,8 @@ func (f *found) begin(under *rules.Rules, log storage.Log, s *Start) error {
 	if err := by.Reads(b); err != nil {
 		return fmt.Errorf("%w: %w; start the replica with the version of Prime that wrote it", ErrOther, err)
 	}
-	whole, err := image.Whole(b, log.Extent().Bytes, func(from uint64, each func(uint64, []byte) bool) error {
+	most := 2 * log.Extent().Bytes // an image can name an offer twice: alone, and as part of its proposal
+	whole, err := image.Whole(b, most, func(from uint64, each func(uint64, []byte) bool) error {
 		err := log.Read(from, func(number uint64, r storage.Record) error {
 			if !each(number, r.Data) {
 				return errEnough

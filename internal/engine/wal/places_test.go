@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"runtime"
 	"testing"
 
@@ -87,5 +88,30 @@ func TestPlacesOfWhatIsGone(t *testing.T) {
 	}
 	if len(w.known) > 4*leastKnown {
 		t.Errorf("%d places are known", len(w.known))
+	}
+}
+
+// TestImageNamesAnOfferTwice: an image that names a proposal and the offer inside it is read, although it names more
+// bytes than the log has.
+func TestImageNamesAnOfferTwice(t *testing.T) {
+	t.Parallel()
+	l := newShortLog(t, 0)
+	offer := wire.NewEnvelope(header,
+		&wire.PreorderRequest{Seq: 1, NotBefore: 1, Updates: []wire.Update{{Payload: make([]byte, 20000)}}})
+	offer.Finish(wire.Proof{Count: 1})
+	proposal := wire.NewEnvelope(header, &wire.PrePrepare{View: 1, Ordinal: 1, Offers: []*wire.Envelope{offer}})
+	proposal.Finish(wire.Proof{Count: 1})
+	i := &Image{Ordinal: 8, Back: 1 << 20, Began: l.began, taken: image.OfSections(nil, []*wire.Envelope{proposal, offer})}
+	var w Writer
+	w.Begin(2, true)
+	w.Input(1, core.Input{Message: proposal}, false, false)
+	w.Image(i)
+	if err := errors.Join(l.log.Commit(w.Take()), l.log.Commit(i.Parts(pieceBytes))); err != nil {
+		t.Fatal(err)
+	}
+	s, _, err := Find(newest, l.log, func(uint64) bool { return true })
+	if size := l.log.Extent().Bytes; err != nil || s.Ordinal != 8 || int64(s.Size()) <= size {
+		t.Errorf("the start is after ordinal %d with an image of %d bytes (%v); want ordinal 8 and more than the log's %d",
+			s.Ordinal, s.Size(), err, size)
 	}
 }

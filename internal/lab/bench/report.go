@@ -21,6 +21,7 @@ type Report struct {
 	Origin                  int             `json:"origin,omitempty"` // the replica that got all the load
 	Rate                    float64         `json:"rate,omitempty"`
 	Auth                    config.Auth     `json:"auth"`
+	Secure                  bool            `json:"secure,omitempty"`
 	Storage                 string          `json:"storage"`
 	WAN                     string          `json:"wan,omitempty"` // profile of emulated links
 	DurationS               float64         `json:"duration_s"`
@@ -49,6 +50,10 @@ type Report struct {
 	Late              int     `json:"late"`                // with a fixed rate: not sent before the end
 	Unfinished        bool    `json:"unfinished,omitempty"`
 
+	// Elsewhere is the number of replicas that do not run in the given directory. Their streams and resource use are
+	// not observed. If that is all of them, only the figures of clients are set.
+	Elsewhere int `json:"elsewhere,omitempty"`
+
 	Failures map[string]int `json:"failures,omitempty"` // how often, by reason
 
 	*FloorReport
@@ -72,6 +77,9 @@ type KillReport struct {
 	AtS     float64 `json:"at_s"`
 	After   uint64  `json:"acknowledged_after"` // updates acknowledged since
 }
+
+// ClientsOnly reports whether no replica was observed.
+func (r *Report) ClientsOnly() bool { return r.Elsewhere > 0 && r.Elsewhere == r.Replicas }
 
 // Fill puts in what was measured in one leg.
 func (r *Report) Fill(l *Leg) {

@@ -28,6 +28,9 @@ const (
 // Settle waits until every running replica has delivered everything, which it can do because a cluster with nothing to order
 // creates no ordinals, and compares them: that is the lowest delivered ordinal of all, and the highest.
 func (s *Session) Settle(ctx context.Context) (Outcome, error) {
+	if s.Cluster.Remote() {
+		return Outcome{}, nil
+	}
 	limit := time.Now().Add(settleLimit)
 	for last := uint64(0); ; {
 		list, err := s.Statuses(ctx)
@@ -48,6 +51,11 @@ func (s *Session) Settle(ctx context.Context) (Outcome, error) {
 		// Twice the same: an ordinal that was under way at the first look would have been delivered before the second.
 		if low == high && followed && last == high || time.Now().After(limit) {
 			return s.compare(list, low, high), nil
+		}
+		if len(s.Cluster.Replicas) == 1 { // there is no peer to compare, and other clients may never pause
+			if o := s.compare(list, low, high); o.Lost == 0 {
+				return o, nil
+			}
 		}
 		last = high
 		wait(ctx, settlePeriod)

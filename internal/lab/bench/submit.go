@@ -9,8 +9,6 @@ package bench
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -55,7 +53,16 @@ func ThroughFor(auth config.Auth) Through {
 
 // connect makes client number i (from 0). home is the replica of the client.
 func connect(ctx context.Context, c *procs.Cluster, clients Clients, i int) (s Submitter, home int, err error) {
+	key, listed := client.NewKey(), i < len(c.ClientKeys)
+	if listed {
+		key = c.ClientKeys[i]
+	}
 	running := c.Running()
+	if c.Remote() {
+		for _, r := range c.Config.Replicas {
+			running = append(running, &procs.Replica{ID: r.ID})
+		}
+	}
 	if len(running) == 0 {
 		return nil, 0, errors.New("no replica is running")
 	}
@@ -72,12 +79,8 @@ func connect(ctx context.Context, c *procs.Cluster, clients Clients, i int) (s S
 		}
 		return socketSubmitter{conn}, at.ID, nil
 	}
-	if !c.Config.AnyClient {
+	if !c.Config.AnyClient && !listed {
 		return nil, 0, errors.New("cluster.toml lists its clients: a benchmark through the client port needs clients = \"any\"")
-	}
-	_, key, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		return nil, 0, err
 	}
 	cfg := client.FromCluster(c.Config, key)
 	cfg.Home, cfg.Retry = at.ID, clients.Retry

@@ -7,6 +7,7 @@ package procs
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"os"
@@ -21,7 +22,6 @@ import (
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/sys/ports"
-	"github.com/primebft/prime/internal/sys/shell"
 )
 
 // Options says which cluster to make and how to run it.
@@ -46,6 +46,8 @@ type Options struct {
 	Prepare func(c config.Cluster, dir string) error
 	// AnyReader lets any key read.
 	AnyReader bool
+	// SecureClients, if not 0, makes the cluster secure, with that many listed clients.
+	SecureClients int
 }
 
 // Cluster is the replicas of one cluster on this machine.
@@ -53,6 +55,8 @@ type Cluster struct {
 	Dir      string
 	Config   config.Cluster
 	Replicas []*Replica // by ascending id, 1..n
+
+	ClientKeys []ed25519.PrivateKey // of listed clients
 }
 
 // attempts is how many times Start tries other ports when some are taken.
@@ -82,7 +86,8 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 // errPortTaken means that another program took a port between our looking and a replica's listening.
 var errPortTaken = errors.New("a port was taken")
 
-func (o *Options) start(ctx context.Context, dir string) (*Cluster, error) {
+// create writes the directories of a cluster on free ports.
+func (o *Options) create(dir string) (*Cluster, error) {
 	if o.Node.Admin.Listen == "" {
 		o.Node.Admin.Listen = config.AdminOff // its usual port could be one that another cluster has chosen
 	}
@@ -98,6 +103,15 @@ func (o *Options) start(ctx context.Context, dir string) (*Cluster, error) {
 		Name: config.DefaultName, F: o.Group.F(), K: o.Group.K(), Auth: o.Auth, Proof: o.Proof, AnyClient: true, Limits: o.Limits,
 		Replicas: members, AnyReader: o.AnyReader,
 	}
+	var keys []ed25519.PrivateKey
+	for range o.SecureClients {
+		public, key, err := ed25519.GenerateKey(nil)
+		if err != nil {
+			return nil, err
+		}
+		plan.Secure([32]byte(public))
+		keys = append(keys, key)
+	}
 	var secrets [][]byte
 	if o.Shares != nil {
 		if secrets, err = o.Shares(&plan); err != nil {
@@ -108,16 +122,24 @@ func (o *Options) start(ctx context.Context, dir string) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Dir: dir, Config: made}
-	if err := o.vary(c); err != nil {
+	c := &Cluster{Dir: dir, Config: made, ClientKeys: keys}
+	if len(keys) > 0 { // so that a cluster that is kept can be used
+		err = config.WriteKey(filepath.Join(dir, config.ClientKeyFile), keys[0], "a client")
+	}
+	return c, errors.Join(err, o.vary(c))
+}
+
+func (o *Options) start(ctx context.Context, dir string) (*Cluster, error) {
+	c, err := o.create(dir)
+	if err != nil {
 		return nil, err
 	}
 	if o.Prepare != nil {
-		if err := o.Prepare(made, dir); err != nil {
+		if err := o.Prepare(c.Config, dir); err != nil {
 			return nil, err
 		}
 	}
-	for _, m := range made.Replicas {
+	for _, m := range c.Config.Replicas {
 		args := slices.Clone(o.Command)
 		args = append(args, "run", "--dir", folder(dir, m.ID))
 		if o.RunArgs != nil {
@@ -166,32 +188,33 @@ func (o *Options) vary(c *Cluster) error {
 
 func folder(dir string, id int) string { return filepath.Join(dir, "r"+strconv.Itoa(id)) }
 
-// Attach finds the replicas of the cluster in dir that run on this machine; at least one must. Stop leaves them alone.
+// Attach finds the replicas that run in dir, which is the directory of a cluster or of one replica. There may be
+// none. Stop leaves attached replicas running.
 func Attach(ctx context.Context, dir string) (*Cluster, error) {
 	made, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Dir: dir, Config: made}
+	c, candidates := &Cluster{Dir: dir, Config: made}, []string{dir}
 	for _, m := range made.Replicas {
-		r := &Replica{ID: m.ID, Folder: folder(dir, m.ID)}
-		conn, err := control.Dial(ctx, r.Folder)
-		if errors.Is(err, control.ErrNotRunning) {
+		candidates = append(candidates, folder(dir, m.ID))
+	}
+	for _, at := range candidates {
+		conn, err := control.Dial(ctx, at)
+		if errors.Is(err, control.ErrNotRunning) || errors.Is(err, os.ErrNotExist) {
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("r%d: %w", m.ID, err)
+			return nil, fmt.Errorf("%s: %w", at, err)
 		}
+		c.Replicas = append(c.Replicas, &Replica{ID: conn.Info().Replica, Folder: at, pid: lockHolder(at)})
 		_ = conn.Close()
-		r.pid = lockHolder(r.Folder)
-		c.Replicas = append(c.Replicas, r)
-	}
-	if len(c.Replicas) == 0 {
-		return nil, fmt.Errorf("no replica of %s runs on this machine: start them with %s", dir,
-			shell.Command("prime", "run", "--dir", shell.Name(folder(dir, 1))))
 	}
 	return c, nil
 }
+
+// Remote reports whether no replica of the cluster can be observed on this machine.
+func (c *Cluster) Remote() bool { return len(c.Replicas) == 0 }
 
 // Running are the replicas that have not ended and are not paused, by ascending id.
 func (c *Cluster) Running() []*Replica {

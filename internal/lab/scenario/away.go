@@ -47,6 +47,7 @@ func (l *Log) away(links bool) map[int][]stall.Span {
 		case Restart:
 			a.begin(h.Replicas, "killed", h.At)
 			for _, id := range h.Replicas {
+				a.end(id, "paused", h.At) // the paused process is gone
 				if back := h.back(id); back > 0 {
 					a.end(id, "killed", back)
 				}

@@ -114,3 +114,15 @@ func TestAway(t *testing.T) {
 		t.Errorf("there is no quorum %v, want %v", got, want)
 	}
 }
+
+// TestRestartEndsPause: a restart replaces a paused process, so the replica is back without a resume.
+func TestRestartEndsPause(t *testing.T) {
+	t.Parallel()
+	l := &Log{Group: group.MustNew(1, 0), Happened: []Happened{
+		{Event: Event{Verb: Pause}, At: 20, Replicas: []int{2}},
+		{Event: Event{Verb: Restart}, At: 50, Replicas: []int{2}, Returns: []Return{{Replica: 2, At: 70}}},
+	}}
+	if got, want := l.away(false)[2], []stall.Span{{From: 20, To: 70}}; !slices.Equal(got, want) {
+		t.Errorf("r2 is down %v, want %v", got, want)
+	}
+}

@@ -37,7 +37,7 @@ func saturated(t *testing.T) (*Link, clock.Instant) {
 }
 
 // TestCostOfEveryKind measures the bytes that one datagram of each kind makes a saturated link allocate and send.
-// docs/internals/link-costs.md has the table, and test/lint checks that no kind is missing.
+// docs/internals/limits.md has the table, and test/lint checks that no kind is missing.
 func TestCostOfEveryKind(t *testing.T) {
 	const (
 		ackBytes    = Overhead + ackMaximum

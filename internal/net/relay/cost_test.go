@@ -107,7 +107,7 @@ func measure(b *Relay, now clock.Instant, frame []byte) *cost {
 }
 
 // TestCostOfEveryKind measures the signatures and reply bytes that 100 copies of a frame of each kind cost a saturated
-// node. docs/internals/link-costs.md has the table, and test/lint checks that no kind is missing.
+// node. docs/internals/limits.md has the table, and test/lint checks that no kind is missing.
 func TestCostOfEveryKind(t *testing.T) {
 	t.Parallel()
 	for _, k := range frameKinds {

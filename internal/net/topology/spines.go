@@ -20,14 +20,15 @@ const maxSpines = 256 << 10
 
 // ImportSpines makes a network of the original's spines.conf. Each daemon becomes a node at a site of its own,
 // with the replicas that daemons says it serves, by the daemon's address. cost is the latency that a cost of 1
-// stands for. file is the name in messages.
+// stands for; 0 keeps the ratios, and gives the cheapest link the default latency between sites.
+// file is the name in messages.
 func ImportSpines(file string, data []byte, cost time.Duration, daemons map[string][]int) (*Topology,
 	map[int]ed25519.PrivateKey, error) {
 	if len(data) > maxSpines {
 		return nil, nil, &config.Problem{File: file, What: "it is larger than 256 KiB",
 			Remedy: "is it the right file?"}
 	}
-	s := &spines{topology: Topology{Name: "spines"}, lines: map[string]int{}, cost: cost, hosts: listeners{}}
+	s := &spines{topology: Topology{Name: "spines"}, lines: map[string]int{}, hosts: listeners{}}
 	n := 0
 	for line := range strings.Lines(textfile.Words(data)) {
 		n++
@@ -36,6 +37,7 @@ func ImportSpines(file string, data []byte, cost time.Duration, daemons map[stri
 	if len(s.problems) == 0 && len(s.topology.Nodes) == 0 {
 		s.blame(n, "Hosts", `pass the spines.conf of the C implementation, with "Hosts { … }"`, "it lists no host")
 	}
+	s.scale(cost)
 	for i := range s.topology.Nodes {
 		node := &s.topology.Nodes[i]
 		node.Site = fmt.Sprintf("site-%d", node.ID)
@@ -65,7 +67,6 @@ func ImportSpines(file string, data []byte, cost time.Duration, daemons map[stri
 type spines struct {
 	topology Topology
 	lines    map[string]int // of the nodes and links
-	cost     time.Duration
 	hosts    listeners
 	block    string // the one that the next words are in; "" outside
 	opens    bool   // its brace is still to come
@@ -77,6 +78,19 @@ func (s *spines) blame(line int, field, remedy, format string, args ...any) {
 		p := fault(field, remedy, format, args...)
 		p.Line = line
 		s.problems = append(s.problems, p)
+	}
+}
+
+// scale converts the links' costs to latencies. A value out of range stays so, for New to report.
+func (s *spines) scale(cost time.Duration) {
+	unit, links := float64(cost), s.topology.Links
+	if cost == 0 && len(links) > 0 {
+		cheapest := slices.MinFunc(links, func(a, b Link) int { return cmp.Compare(a.Least, b.Least) })
+		unit = float64(betweenWeight) / float64(max(1, cheapest.Least))
+	}
+	for i := range links {
+		least := min(max(0, unit*float64(links[i].Least)), float64(2*MaxWeight))
+		links[i].Least = time.Duration(least).Round(time.Microsecond)
 	}
 }
 
@@ -128,7 +142,7 @@ func (s *spines) entry(n int, words []string) {
 		}
 		numbers[i] = v
 	}
-	least := time.Duration(min(numbers[2], int(MaxWeight/s.cost)+1)) * s.cost
+	least := time.Duration(numbers[2]) // see scale
 	l := Link{A: min(numbers[0], numbers[1]), B: max(numbers[0], numbers[1]), Least: least}
 	for i := range s.topology.Links { // files with directed edges have both directions
 		if known := &s.topology.Links[i]; known.A == l.A && known.B == l.B {

@@ -4,26 +4,27 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/rpc/reader"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
-// requestEvery is the time after which the next replica is asked for a checkpoint.
+// requestEvery is the least time between two requests to one replica.
 const requestEvery = time.Second
 
-// requester asks one replica after another for a checkpoint, so a replica that is down or ignores the request delays
-// the backup by requestEvery. It does not trust the answers: the read barrier decides when a checkpoint is new enough.
+// requester asks replicas for a checkpoint until it is stopped. It does not trust the answers: the read barrier decides
+// when a checkpoint is new enough.
 type requester struct {
 	o      *Options
 	ctx    context.Context
 	cancel context.CancelFunc
 	asking sync.WaitGroup
-	asked  int
-	last   time.Time
+	busy   atomic.Bool
 }
 
 func newRequester(ctx context.Context, o *Options) *requester {
@@ -32,25 +33,39 @@ func newRequester(ctx context.Context, o *Options) *requester {
 	return r
 }
 
-// ask asks the next replica, unless it is too early for that. It does not block.
+// ask starts a pass over the replicas, unless one is in progress. It does not block.
 func (r *requester) ask(cluster config.Cluster) {
-	if !feature.RequestedCheckpoints.In(cluster.Rules) || time.Since(r.last) < requestEvery {
+	if !feature.RequestedCheckpoints.In(cluster.Rules) || r.busy.Swap(true) {
 		return
 	}
-	to := cluster.Replicas[r.asked%len(cluster.Replicas)]
-	r.asked, r.last = r.asked+1, time.Now()
 	r.asking.Go(func() {
-		ctx, cancel := context.WithTimeout(r.ctx, askTime)
+		defer r.busy.Store(false)
+		ctx, cancel := context.WithTimeout(r.ctx, max(choice.MaxDelay, time.Duration(len(cluster.Replicas))*requestEvery))
 		defer cancel()
-		c, err := operator.Dial(ctx, to.ClientAddress, to.PublicKey, r.o.Key)
-		if err == nil {
-			defer c.Close()
-			err = c.RequestCheckpoint(ctx)
-		}
-		if err != nil && r.ctx.Err() == nil {
-			r.o.Log.Debug("cannot request a checkpoint", "replica", to.ID, "error", err)
+		pause := time.After(requestEvery)
+		_, _ = choice.First(ctx, operator.Names(cluster.Replicas), func(ctx context.Context, i int) (any, error) {
+			return nil, r.request(ctx, cluster.Replicas[i])
+		})
+		select {
+		case <-pause:
+		case <-ctx.Done():
 		}
 	})
+}
+
+// request asks one replica. It returns early only if that fails, because a faulty replica can claim success.
+func (r *requester) request(ctx context.Context, to config.Replica) error {
+	c, err := operator.Dial(ctx, to.ClientAddress, to.PublicKey, r.o.Key)
+	if err == nil {
+		err = c.RequestCheckpoint(ctx)
+		c.Close()
+	}
+	if err != nil && ctx.Err() == nil {
+		r.o.Log.Debug("cannot request a checkpoint", "replica", to.ID, "error", err)
+		return err
+	}
+	<-ctx.Done()
+	return ctx.Err()
 }
 
 // stop ends the requests in flight.

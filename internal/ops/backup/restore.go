@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/sys/dirlock"
@@ -39,6 +40,9 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 		next = f.Cluster
 		next.Name, next.ID, next.Rules, next.Reset = made.Name, made.ID, made.Rules, made.Reset
 		next.F, next.K, next.Replicas, next.Proof = made.F, made.K, made.Replicas, made.Proof
+		if !feature.Rates.In(f.Cluster.Rules) && feature.Rates.In(made.Rules) {
+			addRates(&next.Limits, made)
+		}
 	}
 	for _, edit := range edits {
 		edit(&next)
@@ -57,6 +61,18 @@ func (f *File) Change(made config.Cluster, operators reconfig.Operators, ownSett
 		return nil, fmt.Errorf("the new cluster cannot start from this backup: %w", err)
 	}
 	return d, nil
+}
+
+// addRates gives the new cluster's rates to limits from before rules 7. If the new cluster has none, the backup of a
+// wide-area cluster gets those of config.PresetWAN, as it would from prime change rules=7.
+func addRates(l *config.Limits, made config.Cluster) {
+	var preset config.Limits
+	if l.NamedBytes == config.WANNamedBytes {
+		preset = config.PresetWAN.Limits(len(made.Replicas))
+	}
+	l.OriginRate = cmp.Or(made.Limits.OriginRate, preset.OriginRate)
+	l.ProposalRate = cmp.Or(made.Limits.ProposalRate, preset.ProposalRate)
+	l.UpdateRate, l.CheckpointInterval = made.Limits.UpdateRate, made.Limits.CheckpointInterval
 }
 
 // Application returns a reader of the application's snapshot.

@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
@@ -179,21 +180,18 @@ type answer struct {
 func (o *Options) attest(ctx context.Context, ordinal uint64) []answer {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
-	all := make([]answer, len(o.Cluster.Replicas))
-	var asking sync.WaitGroup
-	for i, r := range o.Cluster.Replicas {
-		asking.Go(func() {
-			a := &all[i]
-			var c *operator.Conn
-			a.replica = r.ID
-			if c, a.err = operator.Dial(ctx, r.ClientAddress, r.PublicKey, o.Key); a.err == nil {
-				defer c.Close()
-				a.Attested, a.err = c.Attest(ctx, ordinal)
-			}
-		})
-	}
-	asking.Wait()
-	return all
+	replicas := o.Cluster.Replicas
+	quorum := choice.AtLeast(len(replicas)-o.Cluster.F-o.Cluster.K, func(a answer) bool { return a.err == nil })
+	return choice.All(ctx, operator.Names(replicas), quorum, func(ctx context.Context, i int) answer {
+		r := replicas[i]
+		c, err := operator.Dial(ctx, r.ClientAddress, r.PublicKey, o.Key)
+		if err != nil {
+			return answer{replica: r.ID, err: err}
+		}
+		defer c.Close()
+		attested, err := c.Attest(ctx, ordinal)
+		return answer{attested, r.ID, err}
+	})
 }
 
 // early asks for signatures while a checkpoint comes. When all of it is here, replicas may have dropped it.

@@ -4,6 +4,7 @@ package clusterdir
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -80,9 +81,15 @@ func Members(dir string) (all []string) {
 }
 
 // RunCommand is the command that starts the replica of a directory.
-func RunCommand(dir string) string {
-	if RunsEtcd(dir) {
+func RunCommand(dir string) string { return CommandFor(dir, settings(dir)) }
+
+// CommandFor is RunCommand for settings that have been read.
+func CommandFor(dir string, node config.Node) string {
+	switch node.App.Kind {
+	case config.AppEtcd:
 		return EtcdCommand(dir)
+	case config.AppClassic:
+		return shell.Command("./prime", "-i", fmt.Sprint(node.ID))
 	}
 	return shell.Command("prime", "run", "--dir", shell.Name(dir))
 }
@@ -93,11 +100,14 @@ func EtcdCommand(dir string) string {
 }
 
 // RunsEtcd reports whether a directory is configured as a replica of prime-etcd.
-func RunsEtcd(dir string) bool {
-	text, err := vfs.ReadFile(filepath.Join(dir, config.NodeFile))
-	if err != nil {
-		return false
+func RunsEtcd(dir string) bool { return settings(dir).App.Kind == config.AppEtcd }
+
+// settings returns a directory's node.toml, or zero values if it is unreadable or invalid.
+func settings(dir string) config.Node {
+	if text, err := vfs.ReadFile(filepath.Join(dir, config.NodeFile)); err == nil {
+		if node, err := config.ParseNode(config.NodeFile, text); err == nil {
+			return node
+		}
 	}
-	node, err := config.ParseNode(config.NodeFile, text)
-	return err == nil && node.App.Kind == config.AppEtcd
+	return config.Node{}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // EtcdVersion is the store version of a new prime-etcd cluster: the newest.
-const EtcdVersion = 1
+const EtcdVersion = 2
 
 // EtcdName is the default name of a prime-etcd cluster.
 const EtcdName = "prime-etcd"

@@ -10,13 +10,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"text/tabwriter"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -83,40 +83,60 @@ func Ask[T any](ctx context.Context, r config.Replica, limit time.Duration,
 	return question(conn, ctx)
 }
 
-// All asks replicas how they are, all at once.
-func All(ctx context.Context, replicas []config.Replica) []Member {
-	return allWithin(ctx, replicas, Timeout)
+// All asks all replicas of a cluster for their state. Once a quorum has responded, the rest get only a grace period.
+func All(ctx context.Context, c config.Cluster) []Member {
+	return Some(ctx, c.Replicas, len(c.Replicas)-c.F-c.K)
 }
 
-// allWithin is All that gives each of them so much time.
-func allWithin(ctx context.Context, replicas []config.Replica, limit time.Duration) []Member {
-	members := make([]Member, len(replicas))
-	var all sync.WaitGroup
-	for i, r := range replicas {
-		all.Go(func() {
-			state, err := Ask(ctx, r, limit, (*operator.Conn).State)
-			members[i] = Member{r, state, err}
-		})
+// Some is like All for any replicas, of which the given number suffice.
+func Some(ctx context.Context, replicas []config.Replica, enough int) []Member {
+	return states(ctx, replicas, Timeout, choice.AtLeast(enough, responded))
+}
+
+func responded(m Member) bool { return m.Err == nil }
+
+func states(ctx context.Context, replicas []config.Replica, limit time.Duration, enough func([]Member) bool) []Member {
+	return choice.All(ctx, operator.Names(replicas), enough, func(ctx context.Context, i int) Member {
+		state, err := Ask(ctx, replicas[i], limit, (*operator.Conn).State)
+		return Member{replicas[i], state, err}
+	})
+}
+
+// First returns the first answer that one of the members gives without an error; see [choice.First].
+func First[T any](ctx context.Context, members []Member, ask func(context.Context, Member) (T, error)) (T, error) {
+	var replicas []config.Replica
+	for _, m := range members {
+		replicas = append(replicas, m.Replica)
 	}
-	all.Wait()
-	return members
+	return choice.First(ctx, operator.Names(replicas), func(ctx context.Context, i int) (T, error) {
+		return ask(ctx, members[i])
+	})
 }
 
 // Find asks the replicas of a cluster which configuration runs. known is the one that the operator has. It may be of an
 // older epoch, and operators are those who could sign changes then, if that is known.
 func Find(ctx context.Context, known config.Cluster, operators *reconfig.Operators) (*Running, error) {
-	return FindWithin(ctx, known, operators, Timeout)
+	return find(ctx, known, operators, Timeout, false)
 }
 
-// FindWithin is Find that gives each replica so much time to answer.
+// FindWithin is Find for a caller that acts on a replica's absence. Each gets the whole limit, even beside a quorum.
 func FindWithin(ctx context.Context, known config.Cluster, operators *reconfig.Operators,
 	limit time.Duration) (*Running, error) {
+	return find(ctx, known, operators, limit, true)
+}
+
+func find(ctx context.Context, known config.Cluster, operators *reconfig.Operators, limit time.Duration,
+	everyone bool) (*Running, error) {
+	ctx = choice.Remember(ctx)
 	for {
 		sizes, err := known.Group()
 		if err != nil {
 			return nil, err
 		}
-		c := &Running{Cluster: known, Members: allWithin(ctx, known.Replicas, limit)}
+		c := &Running{Cluster: known, Members: states(ctx, known.Replicas, limit, func(heard []Member) bool {
+			_, _, agreed := newest(heard, sizes.Quorum())
+			return agreed && !everyone
+		})}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -209,26 +229,24 @@ func vouched(members []Member, least int) *reconfig.Operators {
 // follow gets the changes since the epoch that is known from a replica, and checks them.
 func (c *Running) follow(ctx context.Context, operators *reconfig.Operators,
 	digest [32]byte) (next config.Cluster, then *reconfig.Operators, err error) {
-	err = errors.New("no replica returned the reconfiguration history")
-	for _, m := range c.Members {
-		if m.Err != nil || m.State.Config != digest {
-			continue
-		}
-		var chain []*reconfig.Document
-		chain, err = Ask(ctx, m.Replica, historyTimeout,
-			func(o *operator.Conn, ctx context.Context) ([]*reconfig.Document, error) {
-				return o.Chain(ctx, c.Epoch)
-			})
+	found, err := First(ctx, c.with(digest), func(ctx context.Context, m Member) (*Running, error) {
+		chain, err := changes(ctx, m, c.Epoch)
 		if err != nil {
-			continue
+			return nil, err
 		}
-		cluster, after, followed := reconfig.Follow(c.Cluster, *operators, chain)
-		if err = followed; err == nil && len(chain) > 0 && cluster.Digest() == digest {
-			if c.confirms(ctx, chain[len(chain)-1]) {
-				return cluster, &after, nil
-			}
-			err = errors.New("too few replicas confirm the addresses of the last reconfiguration")
+		cluster, after, err := reconfig.Follow(c.Cluster, *operators, chain)
+		switch {
+		case err != nil:
+			return nil, err
+		case len(chain) == 0 || cluster.Digest() != digest:
+			return nil, errors.New("no replica returned the reconfiguration history")
+		case !c.confirms(ctx, chain[len(chain)-1]):
+			return nil, errors.New("too few replicas confirm the addresses of the last reconfiguration")
 		}
+		return &Running{Cluster: cluster, Operators: &after}, nil
+	})
+	if err == nil {
+		return found.Cluster, found.Operators, nil
 	}
 	return next, nil, fmt.Errorf("%s is from epoch %d, and no valid chain of reconfigurations leads from it to the "+
 		"current configuration (%w); copy it and %s from a replica directory",
@@ -286,15 +304,39 @@ func (c *Running) Print(out io.Writer) {
 	_ = w.Flush()
 }
 
-// History is all changes that a replica knows, if they lead to what runs.
-func (c *Running) History(ctx context.Context, m Member) ([]*reconfig.Document, error) {
-	if m.Err != nil {
-		return nil, m.Err
+// History returns all changes that one of the replicas knows, if they lead to the running configuration.
+func (c *Running) History(ctx context.Context) ([]*reconfig.Document, error) {
+	return First(ctx, c.with(c.Digest()), c.history)
+}
+
+// Histories returns the History of each replica, which is nil if it gives none.
+func (c *Running) Histories(ctx context.Context) [][]*reconfig.Document {
+	chains := make([][]*reconfig.Document, len(c.Members))
+	quorum := choice.AtLeast(len(c.Members)-c.F-c.K, func(err error) bool { return err == nil })
+	choice.All(ctx, operator.Names(c.Replicas), quorum, func(ctx context.Context, i int) (err error) {
+		chains[i], err = c.history(ctx, c.Members[i])
+		return err
+	})
+	return chains
+}
+
+func (c *Running) history(ctx context.Context, m Member) ([]*reconfig.Document, error) {
+	chain, err := changes(ctx, m, 0)
+	if err = cmp.Or(err, reconfig.Linked(chain, c.Cluster)); err != nil {
+		return nil, fmt.Errorf("r%d: %w", m.ID, err)
 	}
-	if m.State.Config != c.Digest() {
-		return nil, errors.New("it has a different configuration")
-	}
-	chain, err := Ask(ctx, m.Replica, historyTimeout,
-		func(o *operator.Conn, ctx context.Context) ([]*reconfig.Document, error) { return o.Chain(ctx, 0) })
-	return chain, cmp.Or(err, reconfig.Linked(chain, c.Cluster))
+	return chain, nil
+}
+
+// with returns the members that report the configuration with a digest.
+func (c *Running) with(digest [32]byte) []Member {
+	return slices.DeleteFunc(slices.Clone(c.Members), func(m Member) bool {
+		return m.Err != nil || m.State.Config != digest
+	})
+}
+
+// changes asks a replica for the reconfigurations after an epoch.
+func changes(ctx context.Context, m Member, after uint32) ([]*reconfig.Document, error) {
+	return Ask(ctx, m.Replica, historyTimeout,
+		func(o *operator.Conn, ctx context.Context) ([]*reconfig.Document, error) { return o.Chain(ctx, after) })
 }

@@ -93,9 +93,14 @@ const (
 	CheckpointSchedule Feature = 7
 	// PredecessorDigests: a reconfiguration names the digest of its predecessor.
 	PredecessorDigests Feature = 7
+	// Rejoining: a restarted ephemeral replica rotates its key, also in a cluster that allows resets
+	// (docs/adr/0084-rejoining.md).
+	Rejoining Feature = 7
 	// PromptTruncation: the log of an application without snapshots is truncated like any other. Earlier releases cannot
 	// open such a log, so under their versions it stays whole up to a quarter of its limit.
 	PromptTruncation Feature = 7
+	// SignedBatches: one signature of a client can cover several updates (docs/adr/0088-signed-batches.md).
+	SignedBatches Feature = 7
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

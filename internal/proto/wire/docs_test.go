@@ -31,7 +31,7 @@ func TestDocumentation(t *testing.T) {
 	want = append(want, fmt.Sprintf("a VC-PARTIAL-SIG has %d bytes, a VC-PROOF and a REPLAY %d", shared.MaxFrame(KindStateShare),
 		shared.MaxFrame(KindReplay)))
 	for _, domain := range []string{domainContent, domainIncarnations, domainUpdate, domainResolution, domainWindow,
-		domainPart, domainPartNode, domainNames} {
+		domainPart, domainPartNode, domainNames, domainUpdates} {
 		want = append(want, `"`+strings.TrimSuffix(domain, "\x00")+`\0"`)
 	}
 	for k := KindPreorderRequest; k <= LastKind; k++ {

@@ -20,6 +20,7 @@ type Limits struct {
 	Threshold      bool // what challenges a new leader is a threshold signature; otherwise a list of signatures
 	Plain          bool // private messages may have no proof
 	SignedUpdates  bool // every update carries its client's signature; otherwise none does
+	Batches        bool // one such signature may cover several updates
 
 	// Examine, if set, is called with every update that is decoded. It is for stored data, which passes no verifier.
 	Examine func(*Update) int

@@ -42,12 +42,7 @@ const (
 func (m *PreorderRequest) Offered() bool { return m.NotBefore != 0 }
 
 // Checks is how many clients' signatures the request has.
-func (m *PreorderRequest) Checks() int {
-	if m.signed() {
-		return len(m.Updates)
-	}
-	return 0
-}
+func (m *PreorderRequest) Checks() int { return Signatures(m.Updates) }
 
 // headSize is the size of what comes before the updates.
 func (m *PreorderRequest) headSize() int {

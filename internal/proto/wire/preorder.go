@@ -95,7 +95,11 @@ func (l *Limits) preorderID(r *Reader) (id PreorderID) {
 	return id
 }
 
-// signed reports whether the updates are written with signatures: all are if any has one. Only that of a transfer point is zero then.
+// continuesBatch is set in the length of an update that continues a batch, and so is written without a signature.
+const continuesBatch = 1 << 31
+
+// signed reports whether the batches are written with signatures: all are if any has one. Only that of a transfer point
+// is zero then.
 func (m *PreorderRequest) signed() bool {
 	for i := range m.Updates {
 		if m.Updates[i].Sig != (Signature{}) {
@@ -108,7 +112,9 @@ func (m *PreorderRequest) signed() bool {
 func (m *PreorderRequest) size() int {
 	n := m.headSize() + len(m.Updates)*updateSize
 	if m.signed() {
-		n += len(m.Updates) * len(Signature{})
+		for range Batches(m.Updates) {
+			n += len(Signature{})
+		}
 	}
 	for i := range m.Updates {
 		n += len(m.Updates[i].Payload)
@@ -121,24 +127,30 @@ func (m *PreorderRequest) appendBody(b []byte) []byte {
 	signed := m.signed()
 	b = m.appendForm(b, signed)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(m.Updates)))
-	for i := range m.Updates {
-		u := &m.Updates[i]
-		b = append(b, u.Client[:]...)
-		b = binary.LittleEndian.AppendUint64(b, u.Seq)
-		b = binary.LittleEndian.AppendUint32(b, uint32(len(u.Payload)))
-		b = append(b, u.Payload...)
+	for _, batch := range Batches(m.Updates) {
+		b = appendUpdate(b, &batch[0], 0)
 		if signed {
-			b = append(b, u.Sig[:]...)
+			b = append(b, batch[0].Sig[:]...)
+		}
+		for i := 1; i < len(batch); i++ {
+			b = appendUpdate(b, &batch[i], continuesBatch)
 		}
 	}
 	return b
+}
+
+func appendUpdate(b []byte, u *Update, flags uint32) []byte {
+	b = append(b, u.Client[:]...)
+	b = binary.LittleEndian.AppendUint64(b, u.Seq)
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(u.Payload))|flags)
+	return append(b, u.Payload...)
 }
 
 func (l *Limits) preorderRequest(r *Reader) *PreorderRequest {
 	m := &PreorderRequest{Seq: r.U64()}
 	r.Check(m.Seq >= 1, "sequence number 0")
 	each, signed := updateSize, l.form(r, m)
-	if signed {
+	if signed && !l.Batches {
 		each += len(Signature{})
 	}
 	r.Check(l.SignedUpdates || !signed, "client signatures missing or not wanted")
@@ -149,19 +161,29 @@ func (l *Limits) preorderRequest(r *Reader) *PreorderRequest {
 	}
 	l.work.Items += n
 	m.Updates = make([]Update, n)
-	total, clients := 0, false
+	total, clients, limits := 0, false, l.BatchLimits()
+	first, before := 0, 0 // index of the current batch, and the payload bytes before it
 	for i := range m.Updates {
 		u := &m.Updates[i]
 		copy(u.Client[:], r.Bytes(len(u.Client)))
 		u.Seq = r.U64()
 		length := r.U32()
+		member := signed && l.Batches && length&continuesBatch != 0
+		if member {
+			length &^= continuesBatch
+		} else {
+			first, before = i, total
+		}
 		if int64(length) > int64(l.UpdateBytes) || int64(length) > int64(l.RequestBytes-total) {
 			r.Fail("payload too long")
 			return m
 		}
 		total += int(length)
 		u.Payload = r.Bytes(int(length))
-		if signed {
+		if member {
+			r.Check(m.Updates[first].Signed() && u.Continues(&m.Updates[i-1]), "update does not continue a batch")
+			r.Check(limits.Allow(i-first+1, total-before), "batch too large")
+		} else if signed {
 			copy(u.Sig[:], r.Bytes(len(u.Sig)))
 		}
 		if u.TransferPoint() {
@@ -171,7 +193,7 @@ func (l *Limits) preorderRequest(r *Reader) *PreorderRequest {
 		if clients = true; l.Examine != nil {
 			l.Examine(u)
 		}
-		r.Check(!signed || u.Sig != (Signature{}), "client signature is zero")
+		r.Check(!signed || member || u.Signed(), "client signature is zero")
 	}
 	r.Check(signed == (clients && l.SignedUpdates), "client signatures missing or not wanted")
 	return m
@@ -189,13 +211,17 @@ func (m *PreorderRequest) within(content []byte) *PreorderRequest {
 	}
 	own := &PreorderRequest{Seq: m.Seq, Updates: slices.Clone(m.Updates), NotBefore: m.NotBefore}
 	at := headerSize + m.headSize()
-	for i := range own.Updates {
-		from := at + updateSize
-		at = from + len(own.Updates[i].Payload)
-		if from < at {
-			own.Updates[i].Payload = content[from:at:at]
+	for _, batch := range Batches(own.Updates) {
+		for i := range batch {
+			from := at + updateSize
+			at = from + len(batch[i].Payload)
+			if from < at {
+				batch[i].Payload = content[from:at:at]
+			}
+			if i == 0 {
+				at += after
+			}
 		}
-		at += after
 	}
 	return own
 }

@@ -12,6 +12,7 @@ const (
 	domainNames        = "prime-names-v1\x00"
 	domainIncarnations = "prime-incarnations-v1\x00"
 	domainUpdate       = "prime-update-v1\x00"
+	domainUpdates      = "prime-updates-v1\x00"
 	domainResolution   = "prime-resolution-v1\x00"
 	domainWindow       = "prime-window-v1\x00"
 	domainPart         = "prime-part-v1\x00"

@@ -136,7 +136,7 @@ func (v Vector) Covers(w Vector) bool {
 }
 
 // Update is one client operation. Client and Seq together name it for ever; Sig is the client's signature over it, all zero
-// in a cluster whose updates are vouched for by their replica.
+// in a cluster whose updates are vouched for by their replica, and in each member of a Batch but the first.
 type Update struct {
 	Client  ClientID
 	Seq     uint64

@@ -312,7 +312,9 @@ func (s *Server) attach(o *owner, a Attach) error {
 // not delivered to it again; their results are unknown. The caller holds the lock.
 func (s *Server) resume(o *owner, a *Attach) error {
 	after := a.After
-	if l := s.earlier; after.Less(s.last) && s.last == l.position() && a.Way == app.EnginesWay && l.open != nil {
+	// The previous restore must not replace a pending one: await would report success.
+	if l := s.earlier; s.jump == nil && after.Less(s.last) && s.last == l.position() && a.Way == app.EnginesWay &&
+		l.open != nil {
 		s.jump = l // it has not kept what it was given
 	}
 	if s.jump != nil { // that decides what becomes of it

@@ -168,8 +168,8 @@ func (o *owner) restore(j *jump) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.has, s.skip, o.acts = j.at, Position{}, 0 // also if another jump has replaced this one meanwhile
 	if s.jump == j {
-		s.has, s.skip, o.acts = j.at, Position{}, 0
 		s.jumped()
 	}
 	return nil

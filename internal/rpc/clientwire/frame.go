@@ -29,7 +29,7 @@ const OperatorALPN = "prime-operator"
 // Kind is the type of a frame. The numbers are part of the format and are never reused.
 type Kind uint8
 
-// The kinds of frames: from a client Hello, Submit, Ping and Query; the others from a replica.
+// The kinds of frames: from a client Hello, Submit, Batch, Ping and Query; the others from a replica.
 const (
 	KindHello   Kind = 1
 	KindWelcome Kind = 2
@@ -41,6 +41,7 @@ const (
 	KindPong    Kind = 8
 	KindQuery   Kind = 9
 	KindAnswer  Kind = 10
+	KindBatch   Kind = 11
 )
 
 // Sizes of frames, in bytes.
@@ -148,6 +149,8 @@ type Welcome struct {
 	Auth        Auth
 	Window      uint32 // sequence numbers that a session remembers
 	UpdateBytes uint32 // largest payload
+
+	BatchUpdates uint16 // most updates of a Batch; 0, and not sent, unless the connection has BatchALPN
 }
 
 // Reject ends a connection and says why.
@@ -246,7 +249,11 @@ func AppendWelcome(b []byte, w Welcome) []byte {
 	b = binary.LittleEndian.AppendUint32(b, w.Epoch)
 	b = append(b, byte(w.Replica), w.Sizes[0], w.Sizes[1], byte(w.Auth))
 	b = binary.LittleEndian.AppendUint32(b, w.Window)
-	return finish(binary.LittleEndian.AppendUint32(b, w.UpdateBytes), from)
+	b = binary.LittleEndian.AppendUint32(b, w.UpdateBytes)
+	if w.BatchUpdates != 0 {
+		b = binary.LittleEndian.AppendUint16(b, w.BatchUpdates)
+	}
+	return finish(b, from)
 }
 
 // ParseWelcome reads the body of a Welcome.
@@ -259,6 +266,10 @@ func ParseWelcome(body []byte) (w Welcome, err error) {
 	w.Sizes = [2]uint8{r.U8(), r.U8()}
 	w.Auth = Auth(r.U8())
 	w.Window, w.UpdateBytes = r.U32(), r.U32()
+	if r.Len() >= 2 {
+		w.BatchUpdates = r.U16()
+		r.Check(w.BatchUpdates >= 2 && w.BatchUpdates <= wire.MaxBatchUpdates, badSize)
+	}
 	r.Check(w.Replica >= 1 && w.Replica <= group.MaxReplicas, badReplica)
 	r.Check(w.Auth == AuthReplica || w.Auth == AuthClient, badFlags)
 	r.Check(w.Window >= 1 && w.UpdateBytes <= MaxPayload, badSize)

@@ -2,6 +2,7 @@ package clientwire
 
 import (
 	"bytes"
+	"crypto/ed25519"
 	"encoding/hex"
 	"flag"
 	"os"
@@ -27,6 +28,14 @@ func sampleReply() Reply {
 		Seq: 0x0102030405060708, Result: []byte("done")}
 }
 
+// sampleBatch is validly signed.
+func sampleBatch() wire.Batch {
+	id := wire.ClientID(replicaKey.Public().(ed25519.PublicKey))
+	b := wire.Batch{{Client: id, Seq: 7, Payload: []byte("op")}, {Client: id, Seq: 8}}
+	b[0].Sig = wire.Signature(ed25519.Sign(replicaKey, b.AppendStatement(nil, [32]byte(numbered(0x20, 32)))))
+	return b
+}
+
 type sample struct {
 	name  string
 	frame []byte
@@ -47,6 +56,9 @@ func samples() []sample {
 		{"submit, empty", AppendSubmit(nil, &Submit{Seq: 1})},
 		{"submit, signed", AppendSubmit(nil, &Submit{Seq: 0x0102030405060708, Signed: true,
 			Sig: wire.Signature(numbered(0xa0, 64)), Payload: []byte("op")})},
+		{"welcome, batches", AppendWelcome(nil, Welcome{Version: 1, Cluster: [32]byte(numbered(0x20, 32)), Epoch: 3,
+			Replica: 4, Sizes: [2]uint8{1, 0}, Auth: AuthClient, Window: 1024, UpdateBytes: 65536, BatchUpdates: 256})},
+		{"updates", AppendBatch(nil, sampleBatch())},
 		{"reply", AppendReply(nil, &plain)},
 		{"reply, signed", AppendReply(nil, &signed)},
 		{"refused", AppendRefused(nil, Refused{Seq: 0x0102030405060708, Why: Overloaded})},
@@ -86,6 +98,12 @@ func again(frame []byte) ([]byte, error) {
 	case KindSubmit:
 		s, err := ParseSubmit(body)
 		return AppendSubmit(nil, &s), err
+	case KindBatch:
+		b, err := ParseBatch(body, wire.ClientID{1}, wire.BatchLimits{Updates: 1024, UpdateBytes: MaxPayload})
+		if err != nil {
+			return nil, err
+		}
+		return AppendBatch(nil, b), nil
 	case KindReply:
 		r, content, err := ParseReply(body)
 		if err == nil && !bytes.Equal(content, AppendContent(nil, &r)) {
@@ -134,7 +152,7 @@ func TestGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(want)) {
-		if !strings.Contains(string(doc), line) {
+		if !strings.Contains(strings.ReplaceAll(string(doc), "\n    ", ""), line) { // long ones are wrapped
 			t.Errorf("docs/spec/client-protocol.md does not have %s", line)
 		}
 	}
@@ -147,11 +165,12 @@ func TestRoundTripAndEveryCut(t *testing.T) {
 			t.Errorf("%s: %v\n%x", s.name, err, b)
 		}
 		open := strings.HasPrefix(s.name, "submit") || s.name == "query" || s.name == "answer" // it ends with "the rest"
+		optional := s.name == "reply, signed" || s.name == "welcome, batches"                  // its last part
 		for n := range s.frame {
 			cut := finish(bytes.Clone(s.frame[:max(n, HeaderSize)]), 0) // with a length that fits
 			if b, err := again(cut); err == nil && !bytes.Equal(b, cut) {
 				t.Errorf("%s cut to %d: accepted and not canonical", s.name, n)
-			} else if err == nil && !open && s.name != "reply, signed" && len(cut) < len(s.frame) {
+			} else if err == nil && !open && !optional && len(cut) < len(s.frame) {
 				t.Errorf("%s cut to %d was accepted", s.name, n)
 			}
 		}
@@ -184,6 +203,12 @@ func TestOutOfRange(t *testing.T) {
 		"welcome, huge update": change(all["welcome"], 54, 1),
 		"reject, code":         change(all["reject"], 5, 99),
 		"reject, not UTF-8":    change(all["reject"], 10, 0xff),
+		"welcome, batch of 0":  change(all["welcome, batches"], 55, 0, 0),
+		"welcome, huge batch":  change(all["welcome, batches"], 55, 1, 1),
+		"updates, overflow":    change(all["updates"], 5, bytes.Repeat([]byte{0xff}, 8)...),
+		"updates, one":         change(change(all["updates"], 13, 1), 79, 6),
+		"updates, too many":    AppendBatch(nil, make(wire.Batch, wire.MaxBatchUpdates+1)),
+		"updates, too large":   AppendBatch(nil, wire.Batch{{}, {Payload: make([]byte, wire.MaxBatchBytes)}}),
 		"submit, flags":        change(all["submit"], 13, 2),
 		"reply, huge result":   change(all["reply"], 61, 1, 0, 16, 0),
 		"reply, count 0":       change(all["reply, signed"], 69, 0),

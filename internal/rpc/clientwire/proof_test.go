@@ -48,6 +48,7 @@ func goldenProof(t testing.TB) string {
 	}
 	u := wire.Update{Client: wire.ClientID(replicaKey.Public().(ed25519.PublicKey)), Seq: 7, Payload: []byte("op")}
 	statement := wire.UpdateStatement(cluster, &u)
+	s += fmt.Sprintf("updates, statement: %x\n", sampleBatch().AppendStatement(nil, cluster))
 	s += fmt.Sprintf("update, statement: %x\n", statement)
 	return s + fmt.Sprintf("update, signature: %x\n", ed25519.Sign(replicaKey, statement))
 }

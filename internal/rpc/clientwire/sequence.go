@@ -2,8 +2,6 @@ package clientwire
 
 import (
 	"time"
-
-	"github.com/primebft/prime/internal/core/session"
 )
 
 // Sequence is the numbers that a client gives to its updates. They start at the calendar time, in microseconds, so
@@ -17,7 +15,7 @@ type Sequence struct {
 
 // Ahead is how far beyond their time replicas take numbers, in microseconds: as far may one of an earlier start be
 // above those of this one, because the clock may have been set back since.
-const Ahead = uint64(session.Ahead / time.Microsecond)
+const Ahead = uint64(10 * time.Minute / time.Microsecond)
 
 // NewSequence starts at a time.
 func NewSequence(now time.Time) Sequence {

@@ -162,7 +162,7 @@ var ErrOlder = errors.New("the replica runs an older release, which cannot repea
 // the update can take effect: if the conversation ends and it was not, the update has not been submitted. seq is 0 the
 // first time, and the number after that. Whatever is sent next waits until the replica has said the number.
 func (c *Client) SendRepeatable(seq uint64, payload []byte, note func(seq uint64)) (<-chan Outcome, error) {
-	if len(payload) > c.info.UpdateBytes {
+	if len(payload) > c.info.UpdateBytes && (seq == 0 || len(payload) > maxUpdate) {
 		return nil, Oversize(len(payload), c.info.UpdateBytes)
 	}
 	if !c.Repeats() {

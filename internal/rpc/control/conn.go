@@ -155,7 +155,8 @@ func (c *conn) room() bool {
 func (c *conn) submit(ctx context.Context, number uint64, u Update) {
 	size := len(u.Payload)
 	c.begin(size)
-	if limit := c.server.replica.Info().UpdateBytes; size > limit {
+	// A repeated update may have been executed before the limit was lowered, which only the replica knows.
+	if limit := c.server.replica.Info().UpdateBytes; size > limit && u.Seq == 0 {
 		c.finish(size, answer{kind: kindFailure, number: number, failure: *Oversize(size, limit)})
 		return
 	}

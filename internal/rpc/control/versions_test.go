@@ -239,3 +239,16 @@ func TestOlderReplica(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestRepeatedUpdateAboveTheLimit: only the replica knows whether it executed the update under a higher limit.
+func TestRepeatedUpdateAboveTheLimit(t *testing.T) {
+	t.Parallel()
+	f, _, dir := serve(t)
+	outcome, err := dial(t, dir).SendRepeatable(7, make([]byte, f.update+1), func(uint64) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if o := <-outcome; o.Err != nil {
+		t.Errorf("want the replica's result, got %v", o.Err)
+	}
+}

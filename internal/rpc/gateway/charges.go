@@ -7,7 +7,7 @@ import (
 )
 
 // Ordering paces new updates. These limits are for the work that an update causes without being ordered, in units of
-// one byte of reply. A correct client stays far below them. See docs/internals/request-costs.md.
+// one byte of reply. A correct client stays far below them. See docs/internals/limits.md.
 const (
 	workRate  = 256 << 20 // a second, shared by package quota
 	workBurst = 32 << 20
@@ -17,6 +17,8 @@ const (
 	// reconfiguration certificate.
 	forgeryCost = 64 << 10
 	voteBytes   = 64
+	// memberCost is charged for answering a member of a batch without ordering it.
+	memberCost = 1 << 10
 )
 
 // partyOf returns who is charged for a session.
@@ -27,20 +29,25 @@ func (g *Gateway) partyOf(s *session) quota.Party {
 	return quota.Address(s.raw.RemoteAddr())
 }
 
-// chargeRepeat charges for a stored result that is sent again.
-func (s *session) chargeRepeat(u *wire.Update, r *reply.Reply) {
-	if extra := len(r.Result) - len(u.Payload); extra > freeResult {
+// chargeRepeat charges for sending the stored result of member i of a batch again. Members after the first cost their
+// client only four bytes, so nothing is free for them.
+func (s *session) chargeRepeat(batch wire.Batch, i int, r *reply.Reply) {
+	if extra := len(r.Result) - len(batch[i].Payload); i > 0 {
+		s.charge(max(extra, 0) + memberCost)
+	} else if extra > freeResult {
 		s.charge(extra)
 	}
 }
 
-// chargeForgery charges for the verification of an update that failed it.
-func (s *session) chargeForgery(u *wire.Update) {
+// chargeForgery charges for the verification of a batch that failed it, and for its refusals.
+func (s *session) chargeForgery(batch wire.Batch) {
 	signatures := 1
-	if votes := s.g.cfg.Votes; votes != nil && votes(u.Payload) {
-		signatures += len(u.Payload) / voteBytes
+	for i := range batch {
+		if votes := s.g.cfg.Votes; votes != nil && votes(batch[i].Payload) {
+			signatures += len(batch[i].Payload) / voteBytes
+		}
 	}
-	s.charge(signatures * forgeryCost)
+	s.charge(signatures*forgeryCost + (len(batch)-1)*memberCost)
 }
 
 func (s *session) charge(cost int) {

@@ -41,7 +41,7 @@ func TestClientDebtSurvivesReconnection(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.SignedUpdates, cfg.ConnsPerClient = true, 1
 		cfg.Listed = func(wire.ClientID) bool { return true }
-		cfg.Verify = func(u *wire.Update) bool { return u.Sig[0] == 1 }
+		cfg.Verify = func(b wire.Batch) bool { return b[0].Sig[0] == 1 }
 	})
 	submit := func(p *peer, seq uint64, signature byte) {
 		p.send(clientwire.AppendSubmit(nil, &clientwire.Submit{Seq: seq, Signed: true, Sig: wire.Signature{signature}}))

@@ -3,11 +3,12 @@ package gateway
 import (
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
@@ -17,14 +18,14 @@ const (
 	pauseMax = 16 * time.Millisecond
 )
 
-// batchPerCPU is how many signed updates leave the queue together, for each CPU that verifies them.
-const batchPerCPU = 16
+// roundPerCPU is how many signed batches leave the queue together, for each CPU that verifies them.
+const roundPerCPU = 16
 
 // dispatch hands updates to the backend in the order of the fair queue. While the backend is overloaded it tries again
 // after a pause, and refuses everything that has waited too long. So one client cannot have another's updates refused
 // by being there first, and no client waits long for an answer.
 func (g *Gateway) dispatch() {
-	var batch []waitingUpdate
+	var round []waitingBatch
 	for g.fair.await() {
 		if !g.cfg.SignedUpdates {
 			if w, ok := g.fair.pop(); ok {
@@ -32,22 +33,22 @@ func (g *Gateway) dispatch() {
 			}
 			continue
 		}
-		full := batchPerCPU * runtime.GOMAXPROCS(0)
-		if batch = g.nextBatch(batch[:0], min(g.awaitCapacity(), full)); len(batch) == full {
+		full := roundPerCPU * runtime.GOMAXPROCS(0)
+		if round = g.nextRound(round[:0], full, g.awaitCapacity()); len(round) == full {
 			g.refuseStale() // verification may be the bottleneck, and then the backend always has capacity
 		}
-		for i, valid := range g.verifyAll(batch) {
+		for i, valid := range g.verifyAll(round) {
 			if valid {
-				g.offer(batch[i])
+				g.offer(round[i])
 			} else {
-				g.answer(batch[i], ErrUnsigned)
+				g.answer(round[i], ErrUnsigned)
 			}
 		}
-		clear(batch)
+		clear(round)
 		runtime.Gosched() // like the workers of sign.Pool, so that urgent messages do not wait for a preemption
 	}
 	for _, w := range g.fair.stale(time.Now().Add(time.Hour)) {
-		w.from.refuse(w.u.Seq, clientwire.Closing)
+		w.from.refuseBatch(w.batch, clientwire.Closing)
 	}
 }
 
@@ -65,35 +66,36 @@ func (g *Gateway) awaitCapacity() int {
 	}
 }
 
-// nextBatch appends up to most updates from the queue. One that another replica has introduced meanwhile, and whose
-// result is known, is answered instead.
-func (g *Gateway) nextBatch(batch []waitingUpdate, most int) []waitingUpdate {
-	for range most {
+// nextRound appends up to most batches from the queue, until they have capacity updates. A batch that another replica
+// has introduced meanwhile, and whose results are all known, is answered instead.
+func (g *Gateway) nextRound(round []waitingBatch, most, capacity int) []waitingBatch {
+	for ; most > 0 && capacity > 0; most-- {
 		w, ok := g.fair.pop()
 		if !ok {
 			break
 		}
-		if r, known := g.replies.Get(reply.Key{Client: w.u.Client, Seq: w.u.Seq}); known {
-			w.from.chargeRepeat(&w.u, &r)
-			w.from.deliver(r)
-		} else {
-			batch = append(batch, w)
+		if slices.ContainsFunc(w.batch, func(u wire.Update) bool { return !g.known(&u) }) {
+			round, capacity = append(round, w), capacity-len(w.batch)
+			continue
+		}
+		for i := range w.batch {
+			w.from.repeat(w.batch, i)
 		}
 	}
-	return batch
+	return round
 }
 
-// verifyAll verifies a batch in parallel, and reports which of its updates are valid.
-func (g *Gateway) verifyAll(batch []waitingUpdate) []bool {
-	valid := make([]bool, len(batch))
+// verifyAll verifies a round in parallel, and reports which of its batches are valid.
+func (g *Gateway) verifyAll(round []waitingBatch) []bool {
+	valid := make([]bool, len(round))
 	var taken atomic.Int64
 	work := func() {
-		for i := int(taken.Add(1)) - 1; i < len(batch); i = int(taken.Add(1)) - 1 {
-			valid[i] = g.cfg.Verify(&batch[i].u)
+		for i := int(taken.Add(1)) - 1; i < len(round); i = int(taken.Add(1)) - 1 {
+			valid[i] = g.cfg.Verify(round[i].batch)
 		}
 	}
 	var others sync.WaitGroup
-	for range min(len(batch), runtime.GOMAXPROCS(0)) - 1 {
+	for range min(len(round), runtime.GOMAXPROCS(0)) - 1 {
 		others.Go(work)
 	}
 	work()
@@ -101,16 +103,16 @@ func (g *Gateway) verifyAll(batch []waitingUpdate) []bool {
 	return valid
 }
 
-// offer submits an update, again and again while the backend is overloaded, until it has waited too long.
-func (g *Gateway) offer(w waitingUpdate) {
+// offer submits a batch, again and again while the backend is overloaded, until it has waited too long.
+func (g *Gateway) offer(w waitingBatch) {
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
-		err := g.backend.Submit(w.u)
+		err := g.backend.Submit(w.batch)
 		if !errors.Is(err, ErrOverloaded) || w.since.Before(g.refuseStale()) {
 			g.answer(w, err)
 			return
 		}
 		if !g.pause(pause) {
-			w.from.refuse(w.u.Seq, clientwire.Closing)
+			w.from.refuseBatch(w.batch, clientwire.Closing)
 			return
 		}
 	}
@@ -138,21 +140,21 @@ func (g *Gateway) pause(d time.Duration) bool {
 }
 
 // answer tells the client what the backend said, unless it took the update: then the result is the answer.
-func (g *Gateway) answer(w waitingUpdate, err error) {
+func (g *Gateway) answer(w waitingBatch, err error) {
 	switch {
 	case err == nil:
-		g.stats.submitted.Add(1)
+		g.stats.submitted.Add(uint64(len(w.batch)))
 	case errors.Is(err, ErrOverloaded):
-		w.from.refuse(w.u.Seq, clientwire.Overloaded)
+		w.from.refuseBatch(w.batch, clientwire.Overloaded)
 	case errors.Is(err, ErrOversized):
-		w.from.refuse(w.u.Seq, clientwire.Oversized)
+		w.from.refuseBatch(w.batch, clientwire.Oversized)
 	case errors.Is(err, ErrUnsigned):
-		w.from.chargeForgery(&w.u)
-		w.from.refuse(w.u.Seq, clientwire.BadSignature)
+		w.from.chargeForgery(w.batch)
+		w.from.refuseBatch(w.batch, clientwire.BadSignature)
 	case errors.Is(err, ErrClosed):
-		w.from.refuse(w.u.Seq, clientwire.Closing)
+		w.from.refuseBatch(w.batch, clientwire.Closing)
 	default:
-		w.from.refuse(w.u.Seq, clientwire.Closing)
+		w.from.refuseBatch(w.batch, clientwire.Closing)
 		g.log.Warn("the replica refused a client's update", cause(err))
 	}
 }

@@ -34,18 +34,20 @@ type lane struct {
 	users   int // sessions
 	bytes   int // reserved and queued
 	deficit int
-	items   []waitingUpdate // the oldest first
-	room    sync.Cond       // bytes or closed has changed
+	items   []waitingBatch // the oldest first
+	room    sync.Cond      // bytes or closed has changed
 }
 
-// waitingUpdate is one update and the session that wants to hear of it.
-type waitingUpdate struct {
-	u     wire.Update
+// waitingBatch is one batch and the session that wants to hear of it.
+type waitingBatch struct {
+	batch wire.Batch
 	from  *session
 	since time.Time
+	cost  int
 }
 
-func (w *waitingUpdate) cost() int { return len(w.u.Payload) + updateCost }
+// laneCost is what count updates, with so many bytes of payload in all, take of a lane.
+func laneCost(count, payloads int) int { return payloads + count*updateCost }
 
 func (q *fairQueue) init(cfg *Config) {
 	q.most, q.least, q.share = cfg.ClientBytes, 2*(cfg.UpdateBytes+updateCost), cfg.AllClientBytes
@@ -80,17 +82,17 @@ func (q *fairQueue) prune(l *lane) {
 	}
 }
 
-// reserve waits for room for a payload of this size; false if the gateway is closing.
-func (l *lane) reserve(size int) bool {
+// reserve waits for room for a batch of this laneCost; false if the gateway is closing.
+func (l *lane) reserve(cost int) bool {
 	l.q.mu.Lock()
 	defer l.q.mu.Unlock()
-	for !l.q.closed && l.bytes+size+updateCost > l.q.bound() {
+	for !l.q.closed && l.bytes+cost > l.q.bound() {
 		l.room.Wait()
 	}
 	if l.q.closed {
 		return false
 	}
-	l.charge(size + updateCost)
+	l.charge(cost)
 	return true
 }
 
@@ -98,11 +100,11 @@ func (l *lane) reserve(size int) bool {
 // take all of it and make the others wait.
 func (q *fairQueue) bound() int { return max(q.least, min(q.most, q.share/max(1, len(q.lanes)))) }
 
-// release gives back what was reserved for a payload that will not be queued.
-func (l *lane) release(size int) {
+// release gives back what was reserved for a batch that will not be queued.
+func (l *lane) release(cost int) {
 	l.q.mu.Lock()
 	defer l.q.mu.Unlock()
-	l.charge(-(size + updateCost))
+	l.charge(-cost)
 }
 
 func (l *lane) charge(n int) {
@@ -113,15 +115,15 @@ func (l *lane) charge(n int) {
 	}
 }
 
-// push queues an update for which there is room; false if the gateway is closing.
-func (l *lane) push(u wire.Update, from *session) bool {
+// push queues a batch for which there is room; false if the gateway is closing.
+func (l *lane) push(batch wire.Batch, from *session) bool {
 	q := l.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return false
 	}
-	l.items = append(l.items, waitingUpdate{u, from, time.Now()})
+	l.items = append(l.items, waitingBatch{batch, from, time.Now(), laneCost(len(batch), batch.PayloadBytes())})
 	if len(l.items) == 1 {
 		q.turn = append(q.turn, l)
 		q.work.Signal()
@@ -139,17 +141,17 @@ func (q *fairQueue) await() bool {
 	return !q.closed
 }
 
-// pop removes the update whose turn it is; false if there is none, or the gateway is closing.
-func (q *fairQueue) pop() (w waitingUpdate, ok bool) {
+// pop removes the batch whose turn it is; false if there is none, or the gateway is closing.
+func (q *fairQueue) pop() (w waitingBatch, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.turn) == 0 || q.closed {
 		return w, false
 	}
 	l := q.turn[0]
-	for l.deficit < l.items[0].cost() {
+	for l.deficit < l.items[0].cost {
 		l.deficit += quantum
-		if l.deficit >= l.items[0].cost() && len(q.turn) == 1 {
+		if l.deficit >= l.items[0].cost && len(q.turn) == 1 {
 			break
 		}
 		copy(q.turn, q.turn[1:])
@@ -159,13 +161,13 @@ func (q *fairQueue) pop() (w waitingUpdate, ok bool) {
 	return q.take(l), true
 }
 
-// take removes the oldest update of a lane that has one.
-func (q *fairQueue) take(l *lane) waitingUpdate {
+// take removes the oldest batch of a lane that has one.
+func (q *fairQueue) take(l *lane) waitingBatch {
 	w := l.items[0]
-	l.items[0] = waitingUpdate{}
+	l.items[0] = waitingBatch{}
 	l.items = l.items[1:]
-	l.deficit = max(0, l.deficit-w.cost())
-	l.charge(-w.cost())
+	l.deficit = max(0, l.deficit-w.cost)
+	l.charge(-w.cost)
 	if len(l.items) == 0 {
 		l.items, l.deficit = nil, 0
 		for i, t := range q.turn {
@@ -182,7 +184,7 @@ func (q *fairQueue) take(l *lane) waitingUpdate {
 }
 
 // stale removes every update that waits since before then.
-func (q *fairQueue) stale(then time.Time) (all []waitingUpdate) {
+func (q *fairQueue) stale(then time.Time) (all []waitingBatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i := 0; i < len(q.turn); {

@@ -18,7 +18,8 @@ func fill(t *testing.T, q *fairQueue, client byte, updates, size int) {
 	t.Helper()
 	l := q.join(wire.ClientID{client})
 	for i := range updates {
-		if !l.reserve(size) || !l.push(wire.Update{Client: l.client, Seq: uint64(i), Payload: make([]byte, size)}, nil) {
+		if !l.reserve(laneCost(1, size)) ||
+			!l.push(wire.Batch{{Client: l.client, Seq: uint64(i), Payload: make([]byte, size)}}, nil) {
 			t.Fatal("closed")
 		}
 	}
@@ -37,7 +38,7 @@ func TestFairInBytes(t *testing.T) {
 	got := make([]int, len(sizes))
 	for range 8000 {
 		w, _ := q.pop()
-		got[w.u.Client[0]] += w.cost()
+		got[w.batch[0].Client[0]] += w.cost
 		for i := range got {
 			for j := range got {
 				if got[i]-got[j] > 2*(quantum+sizes[i]+sizes[j]+2*updateCost) {
@@ -59,7 +60,7 @@ func TestNewcomerIsNext(t *testing.T) {
 	fill(t, q, 2, 1, 10)
 	for n := 1; ; n++ {
 		w, _ := q.pop()
-		if w.u.Client[0] == 2 {
+		if w.batch[0].Client[0] == 2 {
 			return
 		}
 		if n > 2*quantum/(10+updateCost) {
@@ -80,14 +81,14 @@ func TestQueueAgainstCount(t *testing.T) {
 		if waiting == 0 || rng.IntN(100) < 50 {
 			l := q.join(wire.ClientID{byte(c)})
 			size := rng.IntN(20_000)
-			l.reserve(size)
-			l.push(wire.Update{Client: l.client, Seq: put[c], Payload: make([]byte, size)}, nil)
+			l.reserve(laneCost(1, size))
+			l.push(wire.Batch{{Client: l.client, Seq: put[c], Payload: make([]byte, size)}}, nil)
 			put[c]++
 			waiting++
 			q.leave(l)
 			continue
 		}
-		var all []waitingUpdate
+		var all []waitingBatch
 		if rng.IntN(500) == 0 {
 			all = q.stale(time.Now().Add(time.Hour))
 		} else {
@@ -95,9 +96,9 @@ func TestQueueAgainstCount(t *testing.T) {
 			all = append(all, w)
 		}
 		for _, w := range all {
-			c := w.u.Client[0]
-			if w.u.Seq != took[c] {
-				t.Fatalf("client %d: update %d instead of %d", c, w.u.Seq, took[c])
+			c := w.batch[0].Client[0]
+			if w.batch[0].Seq != took[c] {
+				t.Fatalf("client %d: update %d instead of %d", c, w.batch[0].Seq, took[c])
 			}
 			took[c]++
 			waiting--

@@ -40,9 +40,9 @@ var (
 
 // Backend is the replica behind the port.
 type Backend interface {
-	// Submit queues an update to be introduced and never blocks. nil means queued, and that Replies will hear of it.
-	// Otherwise the error is one of this package's.
-	Submit(u wire.Update) error
+	// Submit queues a whole batch to be introduced and never blocks. nil means queued, and that Replies will hear of each
+	// member. Otherwise the error is one of this package's.
+	Submit(batch wire.Batch) error
 	// Replies is where results are found.
 	Replies() *reply.Store
 	// Numbers calls then, from another goroutine that it must not block, with the number above which updates of a client
@@ -66,14 +66,18 @@ type Config struct {
 	Listed        func(wire.ClientID) bool  // which keys have a quota of their own; nil: none
 	SignedUpdates bool                      // updates carry their client's signature
 	Votes         func(payload []byte) bool // whether an update has to have signatures of replicas in it; nil: none has
-	Verify        func(u *wire.Update) bool // whether all are valid; nil: the client's, by the standard library's rule
+	Verify        func(wire.Batch) bool     // whether all are valid; nil: the client's, by the standard library's rule
 
 	// Capacity returns how many more signed updates the backend should be given now. Others wait without being verified.
 	// It is called on the goroutine that calls Backend.Submit. nil: any number.
 	Capacity func() int
+	// RefuseOversized has the backend refuse an update through Replies, as a duplicate if it was executed under a higher
+	// limit. It returns false if the backend is overloaded. nil: the gateway refuses the update itself.
+	RefuseOversized func(client wire.ClientID, seq uint64) bool
 
-	UpdateBytes int // largest payload (64 KiB)
-	Window      int // sequence numbers that a session remembers (1024)
+	UpdateBytes  int // largest payload (64 KiB)
+	Window       int // sequence numbers that a session remembers (1024)
+	BatchUpdates int // most updates under one signature, with SignedUpdates (1)
 
 	Conns            int           // connections of clients, in all (1024)
 	ConnsPerClient   int           // connections of one client; when it opens more, its oldest gives way (8)
@@ -130,8 +134,8 @@ func (c *Config) fill() error {
 	}
 	if c.Verify == nil {
 		cluster, keys := c.Cluster, new(edtable.Cache)
-		c.Verify = func(u *wire.Update) bool {
-			return keys.Verify(u.Client[:], wire.UpdateStatement(cluster, u), u.Sig[:])
+		c.Verify = func(b wire.Batch) bool {
+			return keys.Verify(b[0].Client[:], b.AppendStatement(nil, cluster), b[0].Sig[:])
 		}
 	}
 	if c.UpdateBytes < 1 || c.UpdateBytes > clientwire.MaxPayload {
@@ -198,6 +202,9 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 		return nil, nil // no other configuration
 	}
 	g.tls.NextProtos = []string{clientwire.QueryALPN, clientwire.ALPN} // the first that the client offers
+	if cfg.SignedUpdates && cfg.BatchUpdates > 1 {
+		g.tls.NextProtos = append([]string{clientwire.BatchALPN}, g.tls.NextProtos...)
+	}
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
 	if cfg.Operator != nil {
 		g.asked.Begin(cfg.Operator)

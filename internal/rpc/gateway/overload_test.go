@@ -32,7 +32,7 @@ func TestBacklogOfVerificationIsRefused(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.SignedUpdates, cfg.Patience = true, time.Nanosecond
 		cfg.Capacity = func() int { <-resume; return math.MaxInt }
-		cfg.Verify = func(*wire.Update) bool { return true }
+		cfg.Verify = func(wire.Batch) bool { return true }
 	})
 	p := enter(t, c, "alice", false)
 	p.send(clientwire.AppendPing(signedFrames(1, sent), clientwire.KindPing, 1))
@@ -63,9 +63,9 @@ func TestExcessIsRefusedUnverified(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.SignedUpdates, cfg.Patience = true, time.Millisecond
 		cfg.Capacity = func() int { return capacity - int(verified.Load()) }
-		cfg.Verify = func(u *wire.Update) bool {
+		cfg.Verify = func(b wire.Batch) bool {
 			verified.Add(1)
-			return u.Seq%10 != 0
+			return b[0].Seq%10 != 0
 		}
 	})
 	p := enter(t, c, "alice", false)

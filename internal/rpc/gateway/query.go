@@ -3,6 +3,7 @@ package gateway
 import (
 	"io"
 
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
@@ -10,7 +11,11 @@ import (
 // connection that knows queries: any other client would not understand why its updates are refused.
 func (s *session) admit() bool {
 	cfg := &s.g.cfg
-	s.queries = s.conn.ConnectionState().NegotiatedProtocol == clientwire.QueryALPN
+	protocol := s.conn.ConnectionState().NegotiatedProtocol
+	s.queries = clientwire.HasQueries(protocol)
+	if protocol == clientwire.BatchALPN {
+		s.batches = wire.BatchLimits{Updates: min(cfg.BatchUpdates, wire.MaxBatchUpdates), UpdateBytes: cfg.UpdateBytes}
+	}
 	s.writes = cfg.Admit == nil || cfg.Admit(s.client)
 	s.reads = s.queries && cfg.AdmitReader != nil && cfg.AdmitReader(s.client)
 	return s.writes || s.reads

@@ -52,6 +52,8 @@ type session struct {
 	queries bool // the client knows them
 	writes  bool // its key may submit updates; otherwise it has no lane
 	reads   bool // its key may query
+
+	batches wire.BatchLimits // zero if the client may send none
 }
 
 // greet makes a session of a connection, or says why not, if it can to the client too.
@@ -115,7 +117,7 @@ func (s *session) welcome() clientwire.Welcome {
 	return clientwire.Welcome{
 		Version: clientwire.Version, Cluster: g.cfg.Cluster, Epoch: s.epoch, Replica: g.cfg.Replica,
 		Sizes: [2]uint8{uint8(g.cfg.Group.F()), uint8(g.cfg.Group.K())}, Auth: auth,
-		Window: uint32(g.cfg.Window), UpdateBytes: uint32(g.cfg.UpdateBytes),
+		Window: uint32(g.cfg.Window), UpdateBytes: uint32(g.cfg.UpdateBytes), BatchUpdates: uint16(s.batches.Updates),
 	}
 }
 
@@ -244,6 +246,8 @@ func (s *session) read() error {
 		switch {
 		case kind == clientwire.KindSubmit:
 			err = s.submit(size)
+		case kind == clientwire.KindBatch && s.batches.Updates > 0:
+			err = s.submitBatch(size)
 		case kind == clientwire.KindPing && size == 8:
 			err = s.pong()
 		case kind == clientwire.KindQuery && s.queries:
@@ -299,78 +303,6 @@ func (s *session) differs(seq uint64) {
 // Differ is how many clients have said within the last hour that replicas return different results for one of their
 // updates, and the highest ordinal of these; 0 if none has.
 func (g *Gateway) Differ() (ordinal uint64, clients int) { return g.doubts.last(time.Now()) }
-
-// submit reads one update, whose frame has size bytes after the header. A payload that will not be accepted is skipped, not
-// held; one that will waits, unread, for room in the client's lane.
-func (s *session) submit(size int) error {
-	if !s.awaitQuota() {
-		return errStopped
-	}
-	prefix, err := s.in.Peek(min(size, clientwire.MaxSubmitPrefix))
-	if err != nil {
-		return err
-	}
-	sub, n, err := clientwire.SubmitPrefix(prefix)
-	if err != nil {
-		return err
-	}
-	why := clientwire.Why(0)
-	switch {
-	case !s.writes:
-		why = clientwire.NotClient
-	case size-n > s.g.cfg.UpdateBytes:
-		why = clientwire.Oversized
-	case sub.Signed != s.g.cfg.SignedUpdates:
-		why = clientwire.BadSignature
-	}
-	if why != 0 {
-		s.refuse(sub.Seq, why)
-		_, err = s.in.Discard(size)
-		return err
-	}
-	if _, err = s.in.Discard(n); err != nil {
-		return err
-	}
-	u := wire.Update{Client: s.client, Seq: sub.Seq, Sig: sub.Sig}
-	if !s.lane.reserve(size - n) {
-		s.refuse(u.Seq, clientwire.Closing)
-		_, err = s.in.Discard(size - n)
-		return err
-	}
-	u.Payload = make([]byte, size-n)
-	if _, err = io.ReadFull(s.in, u.Payload); err != nil {
-		s.lane.release(size - n)
-		return err
-	}
-	s.take(u)
-	return nil
-}
-
-// take answers an update whose result is known, and queues any other. A client's signature is verified only when the
-// update leaves the queue, so that an overloaded replica refuses without verifying.
-func (s *session) take(u wire.Update) {
-	if r, ok := s.g.replies.Get(reply.Key{Client: u.Client, Seq: u.Seq}); ok {
-		s.lane.release(len(u.Payload))
-		s.chargeRepeat(&u, &r)
-		s.deliver(r)
-		return
-	}
-	if !s.g.cfg.SignedUpdates && s.g.cfg.Votes != nil && s.g.cfg.Votes(u.Payload) {
-		s.g.verify <- struct{}{}
-		ok := s.g.cfg.Verify(&u)
-		<-s.g.verify
-		if !ok {
-			s.lane.release(len(u.Payload))
-			s.chargeForgery(&u)
-			s.refuse(u.Seq, clientwire.BadSignature)
-			return
-		}
-	}
-	if !s.lane.push(u, s) {
-		s.lane.release(len(u.Payload))
-		s.refuse(u.Seq, clientwire.Closing)
-	}
-}
 
 // tell is deliver for what has just become known.
 func (s *session) tell(r reply.Reply) {

@@ -45,6 +45,14 @@ func Replicas(c *config.Cluster) (all []Address) {
 	return all
 }
 
+// Names returns the names by which package choice remembers replicas.
+func Names(replicas []config.Replica) (names []string) {
+	for _, r := range replicas {
+		names = append(names, string(r.Permanent()))
+	}
+	return names
+}
+
 // Agree asks replicas at once, and returns what so many of them say alike; false if they do not until ctx ends. own
 // proves who asks.
 func Agree[A comparable](ctx context.Context, replicas []Address, enough int, own crypto.Signer,

@@ -20,7 +20,7 @@ import (
 // questionRate is how many questions a second of one connection are answered.
 const questionRate = 50
 
-// Costs of questions, in units of one byte of JSON that is read or written. See docs/internals/request-costs.md.
+// Costs of questions, in units of one byte of JSON that is read or written. See docs/internals/limits.md.
 const (
 	workRate  = 16 << 20 // a second, shared by package quota
 	workBurst = 4 << 20

@@ -16,12 +16,14 @@ import (
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
-// mostAskPause is the longest pause between two times that the replicas are asked how the cluster has changed.
-const mostAskPause = 15 * time.Second
+// reportTime is how long a replica's report of a reconfiguration counts. Reports must not accumulate, because an
+// attacker may control different replicas at different times.
+const reportTime = 15 * time.Second
 
 // epoch is a reader in one configuration of its cluster.
 type epoch struct {
 	cluster config.Cluster
+	number  uint32 // unlike cluster, it can be read without the lock
 	digest  [32]byte
 	group   group.Group
 	links   []*link         // by replica; nil for the reader itself
@@ -30,11 +32,13 @@ type epoch struct {
 	end     context.CancelFunc
 	left    sync.WaitGroup // the agent has let go of the store
 
+	confirmed chan *reconfig.Change // receives the change that ends the epoch; has capacity 1
+	replaced  chan struct{}         // closed when the session has entered the next epoch
+
 	// Under the session's lock.
 	wanted  []follower.Checkpoint // that the agent was asked for, the newest last
 	fetched *snapshot.Checkpoint  // that has come, and the owner has not seen
-	later   group.Set             // who has said that it runs a later epoch
-	hurry   context.CancelFunc    // ends the question for the change, and the pause after it; nil: there was none
+	later   time.Time             // when a replica first said that it runs a later epoch
 	told    bool                  // people know that the change of the cluster cannot be learned
 }
 
@@ -42,8 +46,13 @@ type epoch struct {
 func (s *Session) enter(cluster config.Cluster) {
 	g, _ := cluster.Group()
 	life, end := context.WithCancel(s.life)
-	e := &epoch{cluster: cluster, digest: cluster.Digest(), group: g, links: make([]*link, g.N()),
-		life: life, end: end}
+	e := &epoch{cluster: cluster, number: cluster.Epoch, digest: cluster.Digest(), group: g, links: make([]*link, g.N()),
+		life: life, end: end, confirmed: make(chan *reconfig.Change, 1), replaced: make(chan struct{})}
+	var previous []*link // has no nil, because a Member's session has only one epoch
+	if s.epoch != nil {
+		previous = s.epoch.links
+		defer close(s.epoch.replaced)
+	}
 	s.epoch, s.versions[cluster.Epoch] = e, cluster.ApplicationVersion
 	if s.o.Store != nil {
 		e.agent = s.newAgent(e)
@@ -56,13 +65,14 @@ func (s *Session) enter(cluster config.Cluster) {
 	}
 	for _, r := range cluster.Replicas {
 		if id := group.ID(r.ID); id != self {
-			e.links[id.Index()] = &link{session: s, epoch: e, id: id, address: asker.Address(r), why: Dialing,
-				wake: make(chan struct{}, 1)}
+			p := s.peerAt(asker.Address(r), previous)
+			p.link = &link{session: s, epoch: e, id: id, peer: p, why: Dialing, wake: make(chan struct{}, 1)}
+			e.links[id.Index()] = p.link
 		}
 	}
-	for _, l := range e.links {
-		if l != nil {
-			s.running.Go(func() { l.run(life) })
+	for _, l := range previous {
+		if l.peer.link == l {
+			l.peer.end()
 		}
 	}
 	if e.agent != nil {
@@ -74,47 +84,54 @@ func (s *Session) enter(cluster config.Cluster) {
 	}
 }
 
-// heardOfLater notes that a replica says that it runs a later epoch. Whenever one more does, all are asked at once: a
-// liar that said so first must not put that off. The caller holds the lock.
-func (s *Session) heardOfLater(id group.ID) {
-	e := s.epoch
-	if !e.later.Has(id) && e.hurry != nil {
-		e.hurry()
+// heardOfLater notes that a replica claims to run a later epoch, and warns if that stays unconfirmed. The caller holds
+// the lock.
+func (s *Session) heardOfLater() {
+	switch e := s.epoch; {
+	case e.later.IsZero():
+		e.later = time.Now()
+	case !e.told && s.o.Member == nil && time.Since(e.later) >= reportTime:
+		e.told = true
+		s.o.Log.Warn("a replica reports a reconfiguration that f+1 replicas have not confirmed; if this persists, "+
+			"restart with the "+config.ClusterFile+" of the running cluster", "epoch", e.cluster.Epoch)
 	}
-	e.later = e.later.With(id)
-	signal(s.later)
 }
 
-// followEpochs goes from epoch to epoch with the cluster. One replica's word is enough to ask, for f+1 have to answer.
-func (s *Session) followEpochs() {
-	for pause := leastPause; ; {
+// report counts a replica's claim that d has ended the epoch of l. It returns when the session leaves that epoch, or
+// when the report expires.
+func (s *Session) report(l *link, d *reconfig.Document) {
+	e, digest, matching := l.epoch, d.Digest(), 0
+	s.mu.Lock()
+	l.reported = digest
+	for _, other := range e.links {
+		if other.reported == digest {
+			matching++
+		}
+	}
+	s.mu.Unlock()
+	if matching >= e.group.OneCorrect() && d.Change.Epoch == e.number+1 && d.Change.Before == e.digest {
 		select {
-		case <-s.later:
+		case e.confirmed <- &d.Change:
+		default:
+		}
+	}
+	select {
+	case <-e.life.Done():
+	case <-time.After(reportTime):
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l.reported = [32]byte{}
+}
+
+// followEpochs applies each reconfiguration that f+1 replicas have reported.
+func (s *Session) followEpochs() {
+	for s.life.Err() == nil {
+		select {
+		case c := <-s.epoch.confirmed:
+			s.change(c)
 		case <-s.life.Done():
-			return
 		}
-		calm, hurry := context.WithCancel(s.life)
-		s.mu.Lock()
-		e := s.epoch
-		e.hurry = hurry
-		s.mu.Unlock()
-		ctx, cancel := context.WithTimeout(calm, silence)
-		d := operator.Following(ctx, operator.Replicas(&e.cluster), e.group.OneCorrect(), s.o.Key, e.cluster.Epoch)
-		cancel()
-		if d != nil && d.Change.Before == e.digest {
-			s.change(&d.Change)
-			hurry()
-		}
-		if pause == mostAskPause && calm.Err() == nil && !e.told {
-			e.told = true
-			s.o.Log.Warn("a replica reports a reconfiguration that f+1 replicas have not confirmed; if this persists, "+
-				"restart with the "+config.ClusterFile+" of the running cluster", "epoch", e.cluster.Epoch)
-		}
-		wait(calm, pause)
-		if pause = min(2*pause, mostAskPause); calm.Err() != nil {
-			pause = leastPause
-		}
-		hurry()
 	}
 }
 

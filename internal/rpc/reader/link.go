@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
-	"errors"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -24,36 +23,22 @@ const (
 // mostQueued is how many bytes wait for a replica that does not read before its connection is given up.
 const mostQueued = 1 << 20
 
-// link keeps a reader connected to one replica in one epoch.
+// link is a reader's connection to one replica in one epoch.
 type link struct {
 	session *Session
 	epoch   *epoch
 	id      group.ID
-	address operator.Address
+	peer    *peer
 	wake    chan struct{} // has a token when queue is not empty
 
 	// Under the session's lock.
 	why       string             // it is not connected, for people
 	admission operator.Admission // what the replica said last
+	reported  [32]byte           // digest of the reconfiguration that the replica reports; zero if there is none
 
 	mu    sync.Mutex
 	queue []byte
 	end   context.CancelFunc // of the connection; nil: there is none
-}
-
-// run connects again and again, until the epoch ends.
-func (l *link) run(life context.Context) {
-	for pause := leastPause; life.Err() == nil; pause = min(2*pause, mostPause) {
-		began := time.Now()
-		admission, err := l.connect(life)
-		if life.Err() != nil {
-			return
-		}
-		if l.session.failed(l, admission, err); time.Since(began) > mostPause {
-			pause = leastPause
-		}
-		wait(life, pause)
-	}
 }
 
 // wait waits between half a pause and all of it: all readers lose a replica at the same time.
@@ -64,25 +49,11 @@ func wait(ctx context.Context, pause time.Duration) {
 	}
 }
 
-// connect is the life of one connection.
-func (l *link) connect(life context.Context) (operator.Admission, error) {
-	ctx, cancel := context.WithTimeout(life, silence)
-	defer cancel()
-	c, err := l.address.Dial(ctx, l.session.o.Key)
-	if err != nil {
-		return operator.Admission{}, err
-	}
-	admission, conn, in, err := c.Read(ctx, l.epoch.digest)
-	if err != nil {
-		c.Close()
-		return admission, err
-	}
+// serve uses a connection on which the reader was admitted, until it fails or the epoch ends.
+func (l *link) serve(conn net.Conn, in *bufio.Reader) error {
 	raw := conn.(*tls.Conn).NetConn() // closing that never waits for a replica that does not read
 	defer raw.Close()
-	if admission.Refused != "" {
-		return admission, errors.New(admission.Refused)
-	}
-	ctx, end := context.WithCancel(life)
+	ctx, end := context.WithCancel(l.epoch.life)
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer end()
@@ -95,7 +66,7 @@ func (l *link) connect(life context.Context) (operator.Admission, error) {
 		l.write(ctx, conn)
 	})
 	l.session.connected(l)
-	return admission, l.read(ctx, conn, in)
+	return l.read(ctx, conn, in)
 }
 
 // send queues a frame, unless there is no connection.

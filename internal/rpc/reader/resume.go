@@ -26,7 +26,7 @@ type probe int
 
 const (
 	probeUntried probe = iota
-	probeAsking        // for the digest at the database's position
+	probeAsking        // for the records after the database's position
 	probeOver
 )
 
@@ -36,7 +36,7 @@ const (
 func (f *Follower) resumeStored() (work func() error) {
 	state, stored := f.Session.state, f.adapter.Stored()
 	newest, lacks := state.Lacks()
-	sum, certified := state.NextSum()
+	c := follower.Checkpoint{Ordinal: stored.At.Ordinal, Records: stored.At.Index, Sum: stored.Sum}
 	switch {
 	case f.probe == probeUntried && lacks:
 		f.probe = probeOver
@@ -44,16 +44,15 @@ func (f *Follower) resumeStored() (work func() error) {
 		for epoch := stored.Epoch; usable && epoch <= f.epoch.cluster.Epoch; epoch++ {
 			_, usable = f.versionAt(epoch)
 		}
-		if usable && state.Jump(follower.Checkpoint{Ordinal: stored.At.Ordinal - 1}) {
+		if usable && state.Presume(c) {
 			f.probe = probeAsking
-			state.Replay(true) // ask for digests only
 		}
-	case f.probe == probeAsking && (lacks || certified):
-		f.probe = probeOver
-		state.Replay(false)
-		state.Rewind()
-		c := follower.Checkpoint{Ordinal: stored.At.Ordinal, Records: stored.At.Index, Sum: stored.Sum}
-		if sum == stored.Sum && state.Jump(c) {
+	case f.probe == probeAsking:
+		confirmed, decided := state.CheckPresumed()
+		if decided {
+			f.probe = probeOver
+		}
+		if confirmed {
 			return func() error {
 				err := f.adapter.Install(delivery.Position{}, c, stored.Epoch, 0, nil)
 				if err == nil {

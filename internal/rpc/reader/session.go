@@ -64,7 +64,6 @@ type Session struct {
 	running sync.WaitGroup
 	none    *snapshot.Store // has no checkpoint
 	news    chan struct{}   // has a token when there may be records or a checkpoint for the owner
-	later   chan struct{}   // … when a replica says that it runs a later epoch
 
 	received atomic.Uint64 // see Status.Received
 
@@ -101,7 +100,7 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &Session{o: o, clock: clock.NewReal(), state: follower.New(g, o.Wants), versions: map[uint32]int{},
-		news: news, later: make(chan struct{}, 1), armed: clock.Never}
+		news: news, armed: clock.Never}
 	if s.none, err = snapshot.Open(snapshot.Options{Dir: "none", Disk: snapshot.NewMemory(0)}); err != nil {
 		return nil, err
 	}
@@ -242,7 +241,7 @@ func (s *Session) failed(l *link, admission operator.Admission, err error) {
 	s.state.Connected(l.id, false)
 	s.step()
 	if admission.Epoch > e.cluster.Epoch {
-		s.heardOfLater(l.id)
+		s.heardOfLater()
 	}
 	denied := 0
 	for _, other := range e.links {

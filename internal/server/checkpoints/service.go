@@ -154,7 +154,6 @@ func (s *Service) step(inputs func(*keeper.Keeper)) {
 	before := s.keeper.Stable()
 	inputs(&s.keeper)
 	if stable := s.keeper.Stable(); stable != before {
-		s.stats.Stable = stable.Ordinal
 		s.keepRecords(before.Ordinal) // a follower may still be fetching that one
 		mailbox.Wake(s.news)
 	}
@@ -215,6 +214,6 @@ func (s *Service) Stats() (Stats, transfer.Progress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stats, p := s.stats, s.agent.Progress()
-	stats.Fetched = p.Total
+	stats.Stable, stats.Fetched = s.keeper.Stable().Ordinal, p.Total
 	return stats, p
 }

@@ -44,6 +44,7 @@ type Dir struct {
 
 	chain    *reconfig.Chain
 	chainErr error
+	pledged  pledge       // by an earlier run
 	saving   iolock.Mutex // held by SaveConfig
 
 	mu      sync.Mutex        // never held across I/O
@@ -87,6 +88,7 @@ func Read(path string) (*Dir, error) {
 		return nil, err
 	}
 	d.chain, d.chainErr = reconfig.OpenChain(path)
+	d.pledged, _ = d.pledge() // Pledge reports the damage
 	return d, nil
 }
 

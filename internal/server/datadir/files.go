@@ -17,6 +17,7 @@ const (
 	LogDir          = "journal"
 	RenewalFile     = "renewal.json"
 	EndingFile      = "ending.json"
+	PledgeFile      = "pledge.json"
 	ApplicationFile = "application.json"
 	GivenUpFile     = "given-up.json"
 	MovedFile       = "moved"
@@ -68,7 +69,7 @@ var Files = []File{
 		state: true, Repair: ByOperator, Remedy: "restore it from a copy of the data directory, or run prime recover"},
 	{Names: []string{"checkpoints"}, Content: "checkpoints", Repair: ByReplica,
 		Remedy: "the replica fetches the state from its peers"},
-	{Names: []string{"history", "history-N"}, Content: "all records, for an application without snapshots",
+	{Names: []string{"history", "history-N"}, Content: "all records, for an embedded application without snapshots",
 		Repair: ByReplica, Remedy: "the replica rebuilds or fetches the records"},
 	{Names: []string{"epochs"}, Content: "past and proposed reconfigurations", Repair: ByOperator,
 		Remedy: "copy the file from another replica"},
@@ -77,6 +78,8 @@ var Files = []File{
 	{Names: []string{RenewalFile}, Content: "that this replica needs a new key", state: true, Repair: ByReplica,
 		Remedy: newKey},
 	{Names: []string{EndingFile}, Content: "where an epoch ends", state: true, Repair: ByReplica, Remedy: newKey},
+	{Names: []string{PledgeFile}, Content: "the last key rotation that was to exclude a cluster reset", state: true,
+		Repair: ByOperator, Remedy: "remove it once the other replicas run a later epoch"},
 	{Names: []string{ApplicationFile}, Content: "how the application transfers state", state: true, Repair: ByReplica,
 		Remedy: "the replica rebuilds it when it starts"},
 	{Names: []string{delivery.TrustFile}, Content: "the application states that diverged", state: true,
@@ -89,7 +92,7 @@ var Files = []File{
 		Content: "the substitute for a [mounted file](#mounts)", Repair: ByOperator, Remedy: "update the mounted file"},
 	{Names: []string{config.NewFile, MovedFile},
 		Content: "statements for the [state-loss check](#the-check-for-lost-state); never copy them"},
-	{Names: []string{config.JoinedFile}, Content: "that the replica was added to a running cluster"},
+	{Names: []string{config.JoinedFile}, Content: "that the replica was added to a running cluster, or restored"},
 	{Names: []string{"epochs.before-reset"}, Content: "the reconfigurations from before resets were enabled"},
 	{Names: []string{GivenUpFile},
 		Content: "updates discarded by a [forced reconfiguration](../operate/disaster-recovery.md)"},

@@ -154,6 +154,15 @@ func (d *Dir) writeKey(cfg config.Config, key ed25519.PrivateKey) error {
 // WithdrawLoss removes the record of a loss. The new key stays, because the peers may be certifying it.
 func (d *Dir) WithdrawLoss() error { return d.remove(RenewalFile) }
 
+// DropNewKey removes the key that was requested for a loss in an epoch that has ended without certifying it.
+func (d *Dir) DropNewKey(l *Loss) error {
+	name := config.SessionKeyFile(l.Epoch + 1)
+	if key := d.keyOf(l); key == nil || !key.Equal(d.Keys()[name].Key) {
+		return nil
+	}
+	return errors.Join(d.remove(name), d.reloadKeys())
+}
+
 // Prepare makes the writes that a plan requires before the log is opened. why describes the loss that it records.
 func (d *Dir) Prepare(cfg config.Config, p membership.Plan, why string, log *slog.Logger) error {
 	if p.Record != membership.NoCause {

@@ -56,7 +56,9 @@ func (d *Dir) MarkerSituation(cfg config.Config) (membership.Situation, error) {
 	}
 	if d.chain != nil {
 		if all := d.chain.After(0); len(all) > 0 {
-			s.Chain = all[len(all)-1].Change.Epoch
+			last := all[len(all)-1]
+			s.Chain = last.Change.Epoch
+			s.Pledged = s.Chain == s.Epoch && d.pledged.Epoch+1 == s.Epoch && d.pledged.Change == last.Digest()
 		}
 	}
 	return s, nil

@@ -33,10 +33,15 @@ func (m *Mailbox[T]) Put(weight int, items ...T) {
 
 // Offer adds an item, unless the mailbox is closed or its weight would exceed limit.
 func (m *Mailbox[T]) Offer(item T, weight, limit int) (added, open bool) {
+	return m.OfferAll([]T{item}, weight, limit)
+}
+
+// OfferAll is Offer for items with the given total weight. It adds all or none, and one Take returns them together.
+func (m *Mailbox[T]) OfferAll(items []T, weight, limit int) (added, open bool) {
 	m.mu.Lock()
 	open = !m.closed
 	if added = open && m.weight+weight <= limit; added {
-		m.items = append(m.items, item)
+		m.items = append(m.items, items...)
 		m.weight += weight
 	}
 	m.mu.Unlock()

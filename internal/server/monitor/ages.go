@@ -130,9 +130,25 @@ func (c *peerClock) heard(m *wire.Summary, now time.Time) {
 // forgetClocks discards the measurements of peers' clocks, after this machine's clock was set.
 func (a *ages) forgetClocks() {
 	for i := range a.clocks {
-		a.clocks[i].began = time.Time{}
-		a.clocks[i].lead.Store(0)
+		a.clocks[i].forget()
 	}
+}
+
+// clockExpiry is for how long a measurement of a peer's clock stays valid without a new one.
+const clockExpiry = 5 * time.Minute
+
+// expireClocks discards old measurements. An idle peer sends no new summaries, and its clock may have been corrected.
+func (a *ages) expireClocks(now time.Time) {
+	for i := range a.clocks {
+		if c := &a.clocks[i]; !c.began.IsZero() && now.Sub(c.began) > clockExpiry {
+			c.forget()
+		}
+	}
+}
+
+func (c *peerClock) forget() {
+	c.began = time.Time{}
+	c.lead.Store(0)
 }
 
 // leads is the peers whose clocks are known.

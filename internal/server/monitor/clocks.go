@@ -65,6 +65,7 @@ func (c *clocks) compare(leads []ClockLead) {
 
 // compareClocks compares this machine's clock with ordered time and with the peers' clocks.
 func (m *Monitor) compareClocks() {
+	m.ages.expireClocks(time.Now())
 	warnings := m.opts.Warnings
 	switch lead := m.ages.orderedLead(m.clocks.f).Round(time.Second); {
 	case lead > session.Grace:

@@ -146,6 +146,32 @@ func TestFaultyClocksCauseNoWarning(t *testing.T) {
 	}
 }
 
+// TestClockWarningEndsWhileIdle: an idle cluster sends no new summaries, so it cannot show that a clock was corrected.
+func TestClockWarningEndsWhileIdle(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := newMonitor(t, io.Discard)
+		var number uint64
+		check := func(when string, lead time.Duration, seconds int, want time.Duration) {
+			for range seconds {
+				number++
+				for peer := 1; peer < 4; peer++ {
+					m.ages.clocks[peer].heard(&wire.Summary{Number: number, Time: time.Now().Add(lead).UnixNano()}, time.Now())
+				}
+				<-time.After(time.Second)
+			}
+			m.compareClocks()
+			if got := m.ages.orderedLead(1); got != want {
+				t.Errorf("%s: ordered time leads by %v, want %v", when, got, want)
+			}
+		}
+		check("with wrong clocks", -time.Hour, 15, -time.Hour)
+		<-time.After(10 * time.Minute)
+		check("while idle", 0, 0, 0)
+		check("with corrected clocks", 0, 2, 0)
+	})
+}
+
 // TestHistogram: every duration is counted in the bucket that its bound says.
 func TestHistogram(t *testing.T) {
 	t.Parallel()

@@ -172,14 +172,22 @@ func (u *UpdateStats) status() Updates {
 	return s
 }
 
+// Bound returns the latency bound for the agreed round-trip time, or for suspect.floor while there is none.
+func Bound(shared *host.Shared, cfg *config.Config, j *Judgement) bound.Terms {
+	var roundTrip time.Duration
+	if j.AcceptableMS != nil {
+		roundTrip = time.Duration(*j.AcceptableMS * float64(time.Millisecond))
+	}
+	return bound.Published(bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster))), roundTrip)
+}
+
 // setBound fills in the latency bound for the round-trip time that the replicas have agreed on. That time lies between
 // measurements of correct replicas. It is unknown at the start of a view, and if the leader is not monitored.
 func (s *Updates) setBound(shared *host.Shared, cfg *config.Config, j *Judgement) {
 	if j.AcceptableMS == nil || j.LimitMS == nil {
 		return
 	}
-	settings := bound.SettingsOf(shared.CoreConfig(host.LocalOf(cfg.Node, cfg.Cluster)))
-	t := bound.Published(settings, time.Duration(*j.AcceptableMS*float64(time.Millisecond)))
+	t := Bound(shared, cfg, j)
 	view := milliseconds(t.View)
 	s.BoundMS, s.ViewChangeMS, s.RestartMS = &view, milliseconds(t.ViewChange), milliseconds(t.Abstention+t.ViewChange)
 	s.EpochChangeMS = milliseconds(t.EpochChange(bound.Handoff{Dial: cfg.Node.Network.DialMin}))

@@ -362,8 +362,9 @@ func TestWhyThereIsNoLog(t *testing.T) {
 		says  string
 	}{
 		{config.StorageDurable, config.ResetForbidden, config.NewestRules, "until it has a new session key"},
-		{config.StorageEphemeral, config.ResetOperator, config.NewestRules, "waits for a cluster reset"},
-		{config.StorageEphemeral, config.ResetForbidden, config.NewestRules, `set storage.mode = "durable"`},
+		{config.StorageEphemeral, config.ResetOperator, config.NewestRules, "new session key"},
+		{config.StorageEphemeral, config.ResetOperator, 6, "waits for a cluster reset"},
+		{config.StorageEphemeral, config.ResetForbidden, 6, `set storage.mode = "durable"`},
 		{config.StorageEphemeral, config.ResetForbidden, config.ReleaseRules, "cannot be restarted"},
 	} {
 		n := &Node{mode: c.mode, cfg: config.Config{Cluster: config.Cluster{Reset: c.reset, Rules: c.rules}}}

@@ -40,6 +40,12 @@ func TestRestartFromImage(t *testing.T) {
 		before := c.nodes[id-1].records.Position()
 		c.nodes[id-1].CloseNow()
 		open(id)
+		await(t, func() string { // the core does not announce again the checkpoint that its image has
+			if c.nodes[id-1].checkpoints.Newest().Ordinal == 0 {
+				return "the restarted replica serves no stable checkpoint"
+			}
+			return ""
+		})
 		c.runAll(10, 1, 2, 3, 4)
 		after := c.settle(before.Count, 1, 2, 3, 4) // equal digests and counts
 		if after.Ordinal < before.Ordinal {

@@ -34,6 +34,7 @@ type intake struct {
 	queue        *mailbox.Mailbox[wire.Update]
 	limit        int // of the bytes in queue plus coreBytes
 	numbers      numberQueries
+	oversized    atomic.Int32 // see maxOversized
 
 	submitted, overloaded atomic.Uint64
 	removed               atomic.Bool
@@ -89,6 +90,10 @@ type numberQueries struct {
 	waiting map[wire.ClientID][]func(number uint64)
 	prompt  bool // the next query is answered at once
 }
+
+// Replayed returns the last ordinal that the node has so far executed from its write-ahead log, or 0. An update that is
+// submitted to this node can only be executed at a higher one.
+func (n *Node) Replayed() uint64 { return n.loop.published.replayed.Load() }
 
 // Numbers calls then with the sequence number above which the cluster accepts a client's updates. The call comes from
 // the loop, within about a second, unless the node stops first. It must not block.

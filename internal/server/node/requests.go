@@ -47,6 +47,7 @@ type published struct {
 	ending    atomic.Pointer[host.Ending]
 	over      atomic.Bool
 	replay    atomic.Pointer[Start]  // nil until a replay has completed
+	replayed  atomic.Uint64          // see Node.Replayed
 	report    atomic.Pointer[report] // current only in phases replaying and stopped
 }
 

@@ -97,7 +97,15 @@ func (l *loop) replayLog() (next phase, err error) {
 	past, begun := l.start.past, time.Now()
 	extent, logged := past.Log.Extent(), begun
 	stats := &Start{LogBytes: extent.Bytes, Ordinal: past.Start.Ordinal, ImageBytes: past.Start.Size()}
+	hasState := past.Start.Ordinal > 0 || l.cfg.Cluster.Epoch == l.start.firstEpoch
 	l.start.lastInput, err = l.host.Restore(past, func(e *wal.Entry, out *effect.Output) error {
+		if !hasState && len(out.Deliver) > 0 && out.Deliver[0].Jump != nil {
+			hasState = true // the state with which the replica entered the epoch needs no votes
+			l.checkpoints.Known(l.checkpoints.At(out.Deliver[0].Ordinal))
+		}
+		if n := len(out.Deliver); n > 0 {
+			l.published.replayed.Store(out.Deliver[n-1].Ordinal)
+		}
 		l.deliver(out.Deliver)
 		l.faults.recordEvidence(out.Evidence)
 		if out.Stable != nil {

@@ -107,7 +107,6 @@ func (n *Node) Status() Status {
 	s.CatchUp, s.Ages = monitor.CatchUpOf(&c), n.monitor.Ages()
 	s.Updates = n.monitor.Updates(&s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.Stats()
-	s.Checkpoints.Stable = max(s.Checkpoints.Stable, c.Stable) // that of the core remembers what was before this start
 	s.Queues.SubmitUpdates += c.Pending
 	s.Queues.SubmitBytes += c.Bytes
 	s.Connected = connected(s.Peers)
@@ -136,6 +135,22 @@ func (n *Node) Peers() []transport.Peer {
 
 // Connected is how many replicas this one is connected to, itself included.
 func (n *Node) Connected() int { return connected(n.net.Peers()) }
+
+// Linked returns the connected peers.
+func (n *Node) Linked() (linked group.Set) {
+	for _, p := range n.net.Peers() {
+		if p.Connected {
+			linked = linked.With(group.ID(p.ID))
+		}
+	}
+	return linked
+}
+
+// LeaveGrace returns bound.Terms.LeaveGrace for the round-trip time that the replicas have agreed on.
+func (n *Node) LeaveGrace() time.Duration {
+	j := monitor.JudgementOf(n.loop.fetchReport().Status.Judgement)
+	return monitor.Bound(n.shared, &n.cfg, &j).LeaveGrace()
+}
 
 func connected(peers []transport.Peer) int {
 	count := 1

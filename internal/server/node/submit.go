@@ -21,18 +21,14 @@ func (n *Node) Remove(why string) {
 // admitted and, in a cluster where clients sign, its signature. The outcome goes to Replies. Errors: ErrOverloaded,
 // ErrReplicaUpdates, ErrOversized, ErrFalseDecision, ErrApplication, ErrExcluded, ErrClosed; the update has then not
 // been accepted.
-func (n *Node) Submit(u wire.Update) error {
-	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) &&
-		!n.IsCheckpointRequest(u.Payload) {
-		return fmt.Errorf("%w: this cluster has replicas_submit = false; submit with a client key that was added with "+
-			"prime change --add-client", ErrReplicaUpdates)
-	}
-	if limit := n.cfg.Cluster.Limits.UpdateBytes; len(u.Payload) > limit {
-		return fmt.Errorf("%w: it has %d bytes and the cluster's update_bytes is %d", ErrOversized, len(u.Payload), limit)
-	}
-	if n.Ballot().False(&u) {
-		return fmt.Errorf("%w: the update claims to end epoch %d, but too few replicas have signed it; reconfigure the "+
-			"cluster with prime change", ErrFalseDecision, n.cfg.Cluster.Epoch)
+func (n *Node) Submit(u wire.Update) error { return n.SubmitBatch(wire.Batch{u}) }
+
+// SubmitBatch is Submit for a batch within the cluster's limits. It accepts all members or none.
+func (n *Node) SubmitBatch(batch wire.Batch) error {
+	for i := range batch {
+		if err := n.checkUpdate(&batch[i]); err != nil {
+			return err
+		}
 	}
 	if n.intake.removed.Load() {
 		return errRemoved
@@ -44,26 +40,47 @@ func (n *Node) Submit(u wire.Update) error {
 	if !a.Answers() {
 		return fmt.Errorf("%w: %s; submit to another replica", ErrApplication, n.State())
 	}
-	if err := n.backpressure(&a); err != nil && n.addsWork(&u) {
-		n.intake.overloaded.Add(1)
+	if err := n.backpressure(&a); err != nil && n.addsWork(batch) {
+		n.intake.overloaded.Add(uint64(len(batch)))
 		return err
 	}
 	room := n.intake.limit - int(n.intake.coreBytes.Load())
-	n.updates.Accept(u.Client, u.Seq)
+	for i := range batch {
+		n.updates.Accept(batch[i].Client, batch[i].Seq)
+	}
 	if n.state.stopping() { // between two epochs, the caller resubmits it
 		return ErrClosed
 	}
-	added, open := n.intake.queue.Offer(u, len(u.Payload)+host.UpdateOverhead, room)
+	added, open := n.intake.queue.OfferAll(batch, batch.PayloadBytes()+len(batch)*host.UpdateOverhead, room)
 	switch {
 	case added:
-		n.intake.submitted.Add(1)
+		n.intake.submitted.Add(uint64(len(batch)))
 		return nil
 	case !open:
 		return ErrClosed
 	}
-	n.updates.Drop(effect.Refusal{Client: u.Client, Seq: u.Seq})
-	n.intake.overloaded.Add(1)
+	for i := range batch {
+		n.updates.Drop(effect.Refusal{Client: batch[i].Client, Seq: batch[i].Seq})
+	}
+	n.intake.overloaded.Add(uint64(len(batch)))
 	return n.NotIntroduced()
+}
+
+// checkUpdate returns an error if no replica would introduce an update.
+func (n *Node) checkUpdate(u *wire.Update) error {
+	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) &&
+		!n.IsCheckpointRequest(u.Payload) {
+		return fmt.Errorf("%w: this cluster has replicas_submit = false; submit with a client key that was added with "+
+			"prime change --add-client", ErrReplicaUpdates)
+	}
+	if limit := n.cfg.Cluster.Limits.UpdateBytes; len(u.Payload) > limit {
+		return fmt.Errorf("%w: it has %d bytes and the cluster's update_bytes is %d", ErrOversized, len(u.Payload), limit)
+	}
+	if n.Ballot().False(u) {
+		return fmt.Errorf("%w: the update claims to end epoch %d, but too few replicas have signed it; reconfigure the "+
+			"cluster with prime change", ErrFalseDecision, n.cfg.Cluster.Epoch)
+	}
+	return nil
 }
 
 // backpressure returns an error if the application or the disk could not handle a new update in time.
@@ -78,11 +95,19 @@ func (n *Node) backpressure(a *delivery.Standing) error {
 	return nil
 }
 
-// addsWork reports whether an update is new work for the application. Updates that end an epoch are not, so load cannot
+// addsWork reports whether a batch has new work for the application. Updates that end an epoch are none, so load cannot
 // block a key rotation. Neither is an update that is resubmitted in the next epoch.
-func (n *Node) addsWork(u *wire.Update) bool {
-	return string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) && !n.updates.InFlight(u.Client, u.Seq)
+func (n *Node) addsWork(batch wire.Batch) bool {
+	for _, u := range batch {
+		if string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) && !n.updates.InFlight(u.Client, u.Seq) {
+			return true
+		}
+	}
+	return false
 }
+
+// BatchLimits returns the limits of the batches that peers accept in this epoch.
+func (n *Node) BatchLimits() wire.BatchLimits { return n.shared.Wire().BatchLimits() }
 
 // Silences reports whether a key is a replica's in a cluster whose replicas may not submit.
 func (n *Node) Silences(client wire.ClientID) bool { return n.shared.Silences(client) }

@@ -117,6 +117,8 @@ func (n *Node) storage() Storage {
 		s.LogBytes, s.MaxBytes, s.Start = n.writer.Size(), int64(n.cfg.Node.Storage.MaxBytes), n.loop.published.replay.Load()
 	case n.mode == config.StorageDurable:
 		s.Without = "none until it has a new session key"
+	case feature.Rejoining.In(n.cfg.Cluster.Rules):
+		s.Without = "none; after a restart it needs a new session key from a quorum of its peers"
 	case n.cfg.Cluster.Reset != config.ResetForbidden:
 		s.Without = "none; after a restart it waits for a cluster reset"
 	case feature.KeyRotation.In(n.cfg.Cluster.Rules):

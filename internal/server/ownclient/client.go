@@ -5,6 +5,7 @@ package ownclient
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,7 @@ type Node interface {
 	Submit(wire.Update) error
 	Replies() *reply.Store
 	Numbers(client wire.ClientID, then func(number uint64))
+	Replayed() uint64
 	Keyring() *sign.Keyring
 	IsCheckpointRequest(payload []byte) bool
 	NotIntroduced() error
@@ -59,6 +61,7 @@ type waiter struct {
 	done    func(Result, error)
 	leaver  *leaver // what gives it up when its context ends; nil if that never does
 	again   bool    // it may have been handed in before
+	resumed bool    // the caller has chosen its number
 	payload []byte  // to be handed in again in the next epoch
 	queued  bool    // Submit has passed it to a node, or left it for Move; guarded by resubmitting
 }
@@ -106,7 +109,7 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 	if !q.Given {
 		payload = append([]byte(nil), payload...)
 	}
-	w := &waiter{done: done, again: q.Number != 0, payload: payload}
+	w := &waiter{done: done, again: q.Number != 0, resumed: q.Number != 0, payload: payload}
 	seq, err := c.enter(ctx, q.Number, w)
 	if err != nil {
 		done(Result{}, err)
@@ -118,11 +121,13 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 			return
 		}
 	}
-	if q.Number != 0 {
-		if r, known := c.currentNode().Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
+	if r, known := c.currentNode().Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
+		if w.resumed {
 			c.resolve(r)
-			return
+		} else {
+			c.replaceNumber(seq)
 		}
+		return
 	}
 	if err := c.queue(seq, w); err != nil {
 		c.finish(seq, Result{}, err)
@@ -206,6 +211,10 @@ var ErrReserved = fmt.Errorf("%w: its payload is reserved for ending an epoch or
 func (c *Client) resolve(r reply.Reply) {
 	switch r.Refused {
 	case 0:
+		if c.isOfEarlierRun(r) {
+			c.replaceNumber(r.Seq)
+			return
+		}
 		c.finish(r.Seq, Result{r.Epoch, r.Ordinal, r.Index, r.Client, r.Seq, r.Result}, nil)
 	case effect.Expired:
 		c.expired(r.Seq)
@@ -259,9 +268,13 @@ func (c *Client) finish(seq uint64, result Result, err error) {
 	if stop != nil {
 		stop()
 	}
-	if w != nil {
-		w.done(result, err)
+	if w == nil {
+		return
 	}
+	if w.again && errors.Is(err, node.ErrOversized) && !errors.Is(err, ErrOutcomeUnknown) {
+		err = &OutcomeUnknown{seq, err} // it may have been executed under a higher limit
+	}
+	w.done(result, err)
 }
 
 // advance moves oldest to the first number without an outcome, and lets those in who wait for that. The caller holds

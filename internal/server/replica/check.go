@@ -35,6 +35,9 @@ func Check(cfg config.Config, options Options) (faults []error) {
 		badOperators = nil // a cluster may have none
 	}
 	note(badOperators)
+	if _, err := dir.Pledge(cfg.Cluster.Epoch); resets(cfg) {
+		note(err)
+	}
 	_, badLoss := dir.Loss()
 	_, badChain := dir.Chain()
 	if loss, chain := note(badLoss), note(badChain); !loss || !chain || !note(node.CheckBuild(cfg)) {

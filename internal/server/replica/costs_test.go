@@ -33,14 +33,14 @@ import (
 // giveUp is when the test fails because a request got no answer.
 const giveUp = 2 * time.Minute
 
-// budget is a row of the table in docs/internals/request-costs.md, in bytes.
+// budget is a row of the table in docs/internals/limits.md, in bytes.
 type budget struct{ allocated, reply int }
 
 // budgets returns the rows by protocol and request, such as "client Ping".
 func budgets(t *testing.T) map[string]budget {
 	rows := map[string]budget{}
 	row := "(?m)^\\| (\\w+) \\| `(\\w+)` \\|[^|]*\\| (\\d+) \\| (\\d+) \\|"
-	for _, m := range matches(t, "../../../docs/internals/request-costs.md", row) {
+	for _, m := range matches(t, "../../../docs/internals/limits.md", row) {
 		allocated, _ := strconv.Atoi(m[3])
 		reply, _ := strconv.Atoi(m[4])
 		rows[m[1]+" "+m[2]] = budget{allocated << 10, reply << 10}
@@ -78,7 +78,7 @@ func TestEveryRequestHasACost(t *testing.T) {
 	}
 	slices.Sort(kinds)
 	if rows := slices.Sorted(maps.Keys(budgets(t))); !slices.Equal(rows, kinds) {
-		t.Errorf("docs/internals/request-costs.md has\n%q\nand the code has\n%q", rows, kinds)
+		t.Errorf("docs/internals/limits.md has\n%q\nand the code has\n%q", rows, kinds)
 	}
 }
 
@@ -92,7 +92,7 @@ type costs struct {
 	parties  int
 }
 
-// TestRequestCosts: see docs/internals/request-costs.md. It is not parallel, because it counts the allocations of the
+// TestRequestCosts: see docs/internals/limits.md. It is not parallel, because it counts the allocations of the
 // process.
 //
 //make:gates
@@ -308,7 +308,7 @@ func (c *costs) clientRequests() {
 	})
 	hello := clientwire.Hello{Version: clientwire.Version, Cluster: c.cfg.Cluster.ID, Signed: true}
 	c.measure("client Hello", func() int {
-		conn, _ = c.dial(clientwire.QueryALPN)
+		conn, _ = c.dial(clientwire.BatchALPN)
 		return exchange(clientwire.AppendHello(nil, hello), clientwire.KindWelcome)
 	})
 	send := func(kind string, frame []byte, want clientwire.Kind) {
@@ -328,9 +328,32 @@ func (c *costs) clientRequests() {
 	submit.Payload = nil
 	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindReply) // repeated
 	submit.Payload = make([]byte, clientwire.MaxPayload)
+	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindReply) // oversized, but executed before
+	submit.Seq += 2 * wire.MaxBatchUpdates
 	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindRefused) // oversized
+	c.batchRequests(u.Seq+1, exchange)
 	for _, atLeast := range []uint64{0, 1 << 40} {
 		query := clientwire.Query{AtLeast: atLeast, Payload: u.Payload}
 		send("Query", clientwire.AppendQuery(nil, &query), clientwire.KindAnswer)
+	}
+}
+
+// batchRequests measures the batch with the most members: forged, new and repeated.
+func (c *costs) batchRequests(first uint64, exchange func([]byte, clientwire.Kind) int) {
+	batch, client := make(wire.Batch, wire.MaxBatchUpdates), wire.ClientID(publicKey("client"))
+	for i := range batch {
+		batch[i] = wire.Update{Client: client, Seq: first + uint64(i), Payload: []byte{1}}
+	}
+	batch[0].Sig = wire.Signature{1}
+	for _, want := range []clientwire.Kind{clientwire.KindRefused, clientwire.KindReply, clientwire.KindReply} {
+		frame := clientwire.AppendBatch(nil, batch)
+		c.measure("client Batch", func() int {
+			size := exchange(frame, want)
+			for range len(batch) - 1 {
+				size += exchange(nil, want)
+			}
+			return size
+		})
+		batch[0].Sig = wire.Signature(ed25519.Sign(gatewaytest.Key("client"), batch.AppendStatement(nil, c.cfg.Cluster.ID)))
 	}
 }

@@ -135,11 +135,17 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		Listed:        func(c wire.ClientID) bool { return t.ports.listed[c] },
 		SignedUpdates: t.cfg.Cluster.Auth == config.AuthClient,
 		Votes:         ballot.Claims,
-		Verify: func(u *wire.Update) bool {
-			return verifier.VerifyUpdate(self, u) == nil && !ballot.False(u)
+		Verify: func(batch wire.Batch) bool {
+			valid := verifier.VerifyBatch(self, batch) == nil
+			for i := range batch {
+				valid = valid && !ballot.False(&batch[i])
+			}
+			return valid
 		},
-		UpdateBytes: t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
-		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
+		BatchUpdates: t.node.BatchLimits().Updates,
+		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
+		RefuseOversized: t.node.RefuseOversized,
+		Conns:           conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort,
 	}
 }
@@ -150,10 +156,12 @@ type backend struct {
 	admission *node.Admission
 }
 
-func (b backend) Submit(u wire.Update) error {
-	switch err := b.node.Submit(u); {
+func (b backend) Submit(batch wire.Batch) error {
+	switch err := b.node.SubmitBatch(batch); {
 	case err == nil:
-		b.admission.Count()
+		for range batch {
+			b.admission.Count()
+		}
 		return nil
 	case errors.Is(err, node.ErrOversized):
 		return gateway.ErrOversized

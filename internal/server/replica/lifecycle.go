@@ -50,15 +50,15 @@ func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *life
 	l.stateLost.Store(plan.Role != membership.Signs)
 	m := membership.Config{Cluster: cfg.Cluster, Former: o.dir.Former(cfg), Self: cfg.Node.ID,
 		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(r.app, cfg.Cluster.ApplicationVersion),
-		Changes: notifyingChain{r.changes, l.stored},
+		Changes: notifyingChain{r.changes, l.stored}, Rejoins: o.setup(cfg).Rejoins(),
 		IsMember: func(c *config.Cluster) bool {
 			next := cfg
 			next.Cluster = *c
 			return o.dir.Keys().FindSelf(&next)
 		},
 		Operators: func() (reconfig.Operators, error) { return readOperators(cfg) }}
-	if r.epoch.Load() == nil { // the roll is that of the epoch in which the replica was opened
-		m.Roll = r.roll
+	if err := o.configureResets(&m, cfg); err != nil {
+		return nil, err
 	}
 	l.Driver, err = memberloop.NewDriver(o.began, &memberloop.Requests{Own: cfg.Key, Asker: o.asker(cfg)}, m)
 	return l, err
@@ -123,11 +123,15 @@ func (l *lifecycle) findCheckpoint(ctx context.Context) (transfer.Target, bool) 
 // describeSelf returns the input of a step of the membership machine.
 func (t *epochRuntime) describeSelf() membership.Self {
 	l, over := t.lifecycle, t.node.Over() // first, because the node publishes Ending before it
-	return membership.Self{
+	self := membership.Self{
 		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: over,
 		Newest: t.node.Checkpoints().Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory.Load(),
 		Forgetful: l.stateLost.Load(), Stateless: l.needsState.Load() && t.node.Restoring(),
 	}
+	if over {
+		self.Linked, self.Grace = t.node.Linked(), t.node.LeaveGrace()
+	}
+	return self
 }
 
 // applyDecision carries out the output of a step, on the machine's goroutine. An error stops the replica.
@@ -148,7 +152,7 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 			o.Log.Info("the cluster was reconfigured without this replica; catching up with the new epoch",
 				"epoch", out.Follow.Change.Epoch)
 		}
-	case out.Reset, r.roll != nil && out.Memory == host.Forgotten:
+	case out.Reset, resets(t.cfg) && out.Memory == host.Forgotten:
 		if len(r.changes.After(t.cfg.Cluster.Epoch)) > 0 {
 			return t.errReset()
 		}

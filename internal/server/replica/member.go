@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/ownclient"
 )
@@ -37,6 +38,8 @@ func (m member) State() operator.State {
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
 	s.Time, s.Health = m.node.OrderedTime(), string(status.Health.Condition)
 	membership.SetEnding(&s, m.node.Ending())
+	pledge, _ := m.replica.opening.dir.Pledge(s.Epoch) // a damaged one has failed the start
+	membership.SetPledge(&s, pledge)
 	newest := m.node.Checkpoints().Newest()
 	if !m.node.Silent() {
 		witness, doubtful := m.node.Testimony()
@@ -163,17 +166,29 @@ func (m member) ready() error {
 	}
 }
 
-// canChange returns why the replica takes part in no reconfiguration or key rotation of any kind; nil if it does.
+// canChange returns why the replica takes part in no reconfiguration by operators; nil if it does.
 func (m member) canChange() error {
-	switch id := m.cfg.Node.ID; {
-	case resets(m.cfg): // a reset and a decision could both begin the next epoch
-		return fmt.Errorf("r%d cannot be reconfigured: it belongs to a cluster of ephemeral replicas with reset = %q; "+
-			"create a new cluster", id, m.cfg.Cluster.Reset)
+	if resets(m.cfg) {
+		return m.errResets()
+	}
+	return m.canRotate()
+}
+
+// canRotate returns why the replica does not vote for a peer's new key; nil if it does.
+func (m member) canRotate() error {
+	switch {
+	case resets(m.cfg) && !feature.Rejoining.In(m.cfg.Cluster.Rules): // a reset could begin the same epoch
+		return m.errResets()
 	case m.replica.opening.Transport != nil:
 		return fmt.Errorf("r%d cannot be reconfigured: it was opened with WithTransport, and that transport serves only "+
-			"the current epoch; open the replicas without WithTransport for the reconfiguration", id)
+			"the current epoch; open the replicas without WithTransport for the reconfiguration", m.cfg.Node.ID)
 	}
 	return nil
+}
+
+func (m member) errResets() error {
+	return fmt.Errorf("r%d cannot be reconfigured: it belongs to a cluster of ephemeral replicas with reset = %q; "+
+		"create a new cluster", m.cfg.Node.ID, m.cfg.Cluster.Reset)
 }
 
 // noVotes warns that the replica would refuse its vote, in a cluster whose operators can ask for one; empty if it would

@@ -10,7 +10,7 @@ import (
 // Renew implements operator.Renewer.
 func (m member) Renew(text []byte, challenge [32]byte, proof []byte) (reconfig.Vote, error) {
 	vote := reconfig.Vote{}
-	if err := m.canChange(); err != nil {
+	if err := m.canRotate(); err != nil {
 		return vote, err
 	}
 	d, err := reconfig.ParseRenewal(text, m.cfg.Cluster, challenge, proof)

@@ -37,7 +37,6 @@ import (
 type Replica struct {
 	opening *opening        // the options, the data directory and the listeners
 	changes *reconfig.Chain // the known reconfigurations
-	roll    *reconfig.Roll  // the replicas that have lost the epoch; nil if the cluster cannot be reset
 
 	// Each node borrows these, so the application, watchers and callers of Submit do not notice an epoch change.
 	app     app.Application
@@ -132,6 +131,10 @@ func (r *Replica) openFirstEpoch(cfg config.Config) (*epochRuntime, error) {
 	if err != nil {
 		return nil, err
 	}
+	// With a damaged file, the replica could follow no reconfiguration that it has missed, and would wait forever.
+	if _, err := reconfig.ReadOperators(cfg.Dir); len(config.Problems(err)) > 0 {
+		return nil, fmt.Errorf("%w; or copy the file from another replica", err)
+	}
 	if o.Transport != nil && cfg.Cluster.Epoch != given { // the transport was made for other members, ids or keys
 		return nil, o.refuse(errEpochEnded(cfg))
 	}
@@ -139,9 +142,6 @@ func (r *Replica) openFirstEpoch(cfg config.Config) (*epochRuntime, error) {
 		return nil, fmt.Errorf("%w: %w", node.ErrStorage, err)
 	}
 	r.changes, _ = o.dir.Chain() // Resume has returned its error
-	if r.roll, err = openRoll(cfg, o.dir); err != nil {
-		return nil, err
-	}
 	q := &cfg.Node.Queues
 	// If the write-ahead log turns out to be damaged or missing, the start is planned again with that knowledge.
 	for try, again := (attempt{}), false; ; {

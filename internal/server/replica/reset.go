@@ -9,7 +9,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/server/datadir"
 )
 
 // What an ephemeral replica does that has run before, in a cluster that may begin anew
@@ -22,30 +21,39 @@ var ErrReset = errors.New("the cluster is being reset to an empty state")
 // resets reports whether a replica's cluster can be reset.
 func resets(cfg config.Config) bool { return cfg.Cluster.Reset != config.ResetForbidden }
 
-// openRoll returns the list of replicas that are known to have lost the epoch; nil if the cluster cannot be reset.
-func openRoll(cfg config.Config, dir *datadir.Dir) (*reconfig.Roll, error) {
+// configureResets adds the part of the membership machine's configuration that concerns resets, if they are allowed.
+func (o *opening) configureResets(m *membership.Config, cfg config.Config) error {
 	if !resets(cfg) {
-		return nil, nil
+		return nil
 	}
 	operators, err := reconfig.ReadOperators(cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+		return err
 	}
-	s, err := dir.MarkerSituation(cfg)
+	s, err := o.dir.MarkerSituation(cfg)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	roll, err := reconfig.NewRoll(cfg.Cluster, operators)
-	if err == nil && s.Begun() {
-		own := reconfig.Resign(cfg.Key, cfg.Cluster, cfg.Node.ID)
-		roll.Hear(reconfig.Notice{Resigned: []reconfig.Resignation{own}})
+	if s.Begun() {
+		m.Resigns = cfg.Key
 	}
-	return roll, err
+	if m.Pledge, err = o.dir.Pledge(s.Epoch); err != nil {
+		return err
+	}
+	m.StorePledge = func(p reconfig.Pledge) error {
+		err := o.dir.SetPledge(s.Epoch, p)
+		if err != nil {
+			o.Log.Warn("cannot record a key rotation; the data directory must be writable and have free space", "error", err)
+		}
+		return err
+	}
+	m.Roll, err = reconfig.NewRoll(cfg.Cluster, operators)
+	return err
 }
 
 // Reset implements operator.Resetter.
 func (m member) Reset(epoch uint32, heard reconfig.Notice) (known reconfig.Notice, err error) {
-	if m.replica.roll == nil {
+	if !resets(m.cfg) {
 		return heard, fmt.Errorf("r%d cannot reset the cluster: reset is forbidden in its %s", m.cfg.Node.ID,
 			config.ClusterFile)
 	}

@@ -21,8 +21,14 @@ func Forget(cfg config.Config, why string) error {
 		return err
 	}
 	s, err := dir.MarkerSituation(cfg)
-	if !s.Durable || s.Marker != membership.DamagedMarker { // a new key is also the remedy for a damaged marker
+	// A new key is also the remedy for a damaged marker, and for an ephemeral run.
+	if !(s.Durable && s.Marker == membership.DamagedMarker || s.Rejoins() && s.Marker != membership.DurableMarker) {
 		err = cmp.Or(err, dir.MarkerError(s.Durable))
+	}
+	if s.Durable && s.Alone {
+		err = &config.Problem{File: cfg.Dir,
+			What:   "cannot recover the only replica of a cluster: no other replica has its state",
+			Remedy: "create a new cluster with prime init, and load a backup into it with prime restore"}
 	}
 	if err == nil {
 		err = dir.RecordLoss(cfg, membership.Loss{}, why)
@@ -48,6 +54,8 @@ func (o *opening) finishStart(cfg config.Config, p membership.Plan, a attempt) {
 	if loss, _ := o.dir.Loss(); p.Withdraw {
 		if loss.Epoch == 0 || loss.Epoch >= cfg.Cluster.Epoch {
 			o.Log.Info("the write-ahead log is available again; this replica has lost no state")
+		} else if o.setup(cfg).Rejoins() {
+			_ = o.dir.DropNewKey(loss) // otherwise the next key rotation removes it
 		} else {
 			o.Log.Info("this replica resumes because it no longer needs the missing write-ahead log",
 				"epoch", cfg.Cluster.Epoch)

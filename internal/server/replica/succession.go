@@ -134,6 +134,10 @@ func (r *Replica) changeEpoch(t *epochRuntime, change *reconfig.Document) {
 	if err == nil {
 		cfg, err = r.commitChange(t, change)
 	}
+	if err == nil && resets(cfg) && reconfig.FirstEpoch(cfg, r.changes) > t.cfg.Cluster.Epoch { // it has missed a reset
+		r.abortEpoch(t, t.errReset())
+		return
+	}
 	if err == nil {
 		err = r.openNextEpoch(cfg, t, change)
 	}

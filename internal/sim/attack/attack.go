@@ -69,7 +69,7 @@ func Named(name string) (Behaviour, bool) {
 	if kind, ok := strings.CutPrefix(name, "flood:"); ok {
 		return floodOf(kind)
 	}
-	for _, b := range Behaviours() {
+	for _, b := range append(Behaviours(), alterBatches()) {
 		if b.Name == name {
 			return b, true
 		}

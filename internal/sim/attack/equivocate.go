@@ -1,6 +1,8 @@
 package attack
 
 import (
+	"slices"
+
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -44,7 +46,9 @@ func otherRequest(m *wire.PreorderRequest) *wire.PreorderRequest {
 		other.Updates = []wire.Update{{}} // a transfer point: nobody has to sign it
 		return other
 	}
-	if u := &other.Updates[last]; u.Sig == (wire.Signature{}) {
+	if first := wire.FirstBatch(m.Updates); len(first) > 1 {
+		other.Updates = slices.Concat(first, wire.Batch{{}})
+	} else if u := &other.Updates[last]; u.Sig == (wire.Signature{}) {
 		u.Payload = append([]byte(nil), u.Payload...)
 		if len(u.Payload) == 0 {
 			u.Seq++

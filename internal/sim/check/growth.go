@@ -53,7 +53,7 @@ var growths = map[string]func(Sizes) int{
 	"met":       perReplica,
 	"past.told": func(Sizes) int { return 0 }, // while a replica lives there is no past
 	"helpAt":    perReplica, "helped": perReplica, "accounts": perReplica, "dropped.lanes": perReplica,
-	"early":      perReplica,
+	"early": perReplica, "forwardAt": perReplica,
 	"earlyBytes": perReplica, "earlyPings": perReplica, "checkpoints.votes": perReplica, "checkpoints.passed": perReplica, "checkpoints.answerAt": perReplica, "transfers.last": perReplica,
 	"asked": perReplica, "catchup.peers": perReplica, "catchup.askers": perReplica, "catchup.outlines": perReplica,
 
@@ -87,6 +87,7 @@ var growths = map[string]func(Sizes) int{
 	"sessions.sessions":                 Sizes.runs,
 	"sessions.places":                   Sizes.runs,
 	"suspect.challenges":                func(Sizes) int { return suspect.MaxChallenges },
+	"suspect.short.since":               func(s Sizes) int { return 2 * s.view() },
 	"reports.instances[].held":          func(Sizes) int { return 3 },
 	"reports.instances[].tallies":       func(s Sizes) int { return 2 * s.Group.N() },
 	"change.lists":                      perReplica,

@@ -59,6 +59,7 @@ func (t *term) report() *membership.Report {
 		r.Operators = &operators
 	}
 	membership.SetEnding(r, t.Host.Ending())
+	membership.SetPledge(r, s.pledges[t.reign])
 	if c := t.newest(); c != nil {
 		r.Newest, r.Digest = c.Ordinal, membership.Digest(c.Digest)
 	}

@@ -26,6 +26,12 @@ func (c *court) allows() time.Duration {
 	return check.AfterFaults(s, bound.Delays{Bounded: p.net.LatencyMax, Timely: p.net.TimelyMax, Commit: p.commit})
 }
 
+// leaveGrace is membership.Self.Grace.
+func (t *term) leaveGrace() time.Duration {
+	s := bound.SettingsOf(t.reign.Shared.CoreConfig(t.Settings))
+	return bound.Published(s, 2*t.world.plan.net.TimelyMax).LeaveGrace()
+}
+
 // works reports whether every correct member of the last epoch has shown that it works: it has executed an
 // update within the bound.
 func (c *court) works() bool {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -177,7 +176,7 @@ func (y *dynasty) forge() {
 	}
 	y.council.forged = max(y.council.forged+1, uint64(y.calendar())/1000)
 	u := wire.Update{Client: kernel.ClientID(1000), Seq: y.council.forged, Payload: payload}
-	s.term.Give(core.Input{Submit: []wire.Update{u}})
+	s.submit(u)
 }
 
 // began notes that the first correct replica has come to an epoch. Liars follow when they like.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/driver"
@@ -66,7 +67,7 @@ func (t *term) leave(next *reign) {
 		y.report.Ephemeral++
 	}
 	y.began(next)
-	y.enter(s, false)
+	y.enter(s, next.first() != t.reign.first()) // a reset restarts the process
 }
 
 // enter starts the replica of a machine in the epoch that it has come to, if it is a member. started: the process
@@ -113,12 +114,21 @@ func (s *site) own(y *dynasty, payload []byte) {
 	s.submit(u)
 }
 
-// submit gives an update to the machine's replica.
-func (s *site) submit(u wire.Update) {
-	if t := s.term; t != nil {
-		t.world.anew.submitted(&u)
-		t.Give(core.Input{Submit: []wire.Update{u}})
+// submit gives an update, or the members of a batch, to the machine's replica.
+func (s *site) submit(batch ...wire.Update) {
+	t := s.term
+	if t == nil {
+		return
 	}
+	for i := range batch {
+		t.world.anew.submitted(&batch[i])
+	}
+	if r := t.reign; r.Wire.SignedUpdates {
+		batch = slices.Clone(batch)
+		key := slices.Repeat(batch[0].Client[:], 2) // kernel.Checksum uses only the public half
+		sign.SignBatch(r.Scheme, key, r.Cluster.ID, batch)
+	}
+	t.Give(core.Input{Submit: batch})
 }
 
 // away stops the replica of a machine, and starts it again later.

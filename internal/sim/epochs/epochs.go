@@ -9,6 +9,8 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/check"
 	"github.com/primebft/prime/internal/sim/driver"
 	"github.com/primebft/prime/internal/sim/kernel"
@@ -98,6 +100,9 @@ type epochsPlan struct {
 	cleans   time.Duration // in the storm, from one that needs a new key to the next, about; 0: there are few
 	off      time.Duration // how wrong the clock of one correct replica is
 	bare     bool          // nothing happens but what a test does, and links keep what they cannot bring yet
+
+	attacks  []string           // of every Byzantine replica; nil: they are drawn
+	executed func(*wire.Update) // sees each update that takes effect; may be nil
 }
 
 // drawEpochs makes the plan of a dynasty.
@@ -270,7 +275,7 @@ func (y *dynasty) schedule() {
 	}
 	y.drawBackups()
 	y.drawDisaster()
-	if y.anew == nil {
+	if y.anew == nil || feature.Rejoining.In(y.plan.first.Rules) {
 		y.after(kernel.Span(y.rng, 0, 4*y.plan.trouble), y.scheme)
 	}
 	y.at(y.plan.storm, y.quieten)

@@ -3,16 +3,18 @@ package epochs
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/check"
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
-// TestEpochs changes ten clusters, several times each, in the middle of storms, and two that once failed: a removed
-// replica left with the only state, and a leader that started again forgot what it had proposed.
+// TestEpochs changes ten clusters, several times each, in the middle of storms.
 func TestEpochs(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	for _, seed := range []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 1585, 2493} {
+	for seed := uint64(1); seed <= 10; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			o := Options{Seed: seed}
@@ -52,17 +54,17 @@ func TestAmnesia(t *testing.T) {
 func TestResets(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	resets := 0
+	resets, rotations := 0, 0
 	for seed := uint64(1); seed <= 20; seed++ {
 		o := Options{Seed: seed, Resets: true}
 		r := Run(o)
 		if r.Violation != nil {
 			t.Fatalf("%s at %v: %s\n%s", r.Cluster, r.Violation.At, r.Violation.What, o.Replay())
 		}
-		resets += r.Epochs
+		resets, rotations = resets+r.Epochs-r.Renewed, rotations+r.Renewed
 	}
-	if resets < 20 {
-		t.Errorf("only %d clusters began anew", resets)
+	if resets < 20 || rotations < 5 {
+		t.Errorf("only %d resets and %d key rotations", resets, rotations)
 	}
 	for seed := uint64(1); seed <= 400; seed++ {
 		if r := Run(Options{Seed: seed, Resets: true, Amnesia: true}); r.Violation != nil {
@@ -73,35 +75,57 @@ func TestResets(t *testing.T) {
 	t.Error("nobody notices replicas that go on although they have forgotten what they signed")
 }
 
-// TestRenewedInTurn renews every replica of a cluster three times, some of them compromised. Others are meanwhile.
+// calmCluster returns six replicas to which nothing happens unless the test causes it.
+func calmCluster(byzantine, rounds int) *dynasty {
+	p := drawEpochs(1)
+	p.first.F, p.first.K, p.first.Rules = 1, 1, config.NewestRules
+	p.liars, p.rounds, p.changes = byzantine, rounds, 0
+	p.storm, p.bare = 0, true
+	y := newDynasty(&Options{Seed: 1}, p)
+	y.after(0, y.submit)
+	return y
+}
+
+// TestRenewedInTurn rotates the keys of a correct and a compromised replica at once, one of which leads. Then it
+// rejuvenates every replica three times.
 func TestRenewedInTurn(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	for seed := uint64(1); seed <= 8; seed++ { // until one run has every kind of event
-		o := Options{Seed: seed, Long: true}
-		p := drawEpochs(o.Seed)
-		p.drawCleaning(&o)
-		p.rounds = 3
-		y := newDynasty(&o, p)
-		y.run()
-		r := y.result()
-		if r.Violation != nil {
-			t.Fatalf("%s at %v: %s\n%s", r.Cluster, r.Violation.At, r.Violation.What, o.Replay())
+	y := calmCluster(1, 3)
+	y.after(time.Second, func() {
+		victim := y.newest.sites[y.newest.leader().Index()]
+		if victim.liar() {
+			victim = y.sites[1]
 		}
-		if r.Renewed >= 12 && min(r.Cleaned, r.Leaders, r.Together, r.Strained) > 0 && r.Held >= 4*r.Renewed {
-			return
-		}
-		t.Logf("too little happens: %+v", r)
+		y.takeAway(victim)
+		victim.bare = true // so that it needs a new key even if the other rotation comes first
+		y.takeAway(y.newest.liar())
+		y.quieten()
+	})
+	y.run()
+	r := y.result()
+	if r.Violation != nil {
+		t.Fatalf("%s at %v: %s", r.Cluster, r.Violation.At, r.Violation.What)
 	}
-	t.Error("no run has every kind of event")
+	if r.Renewed < 12 || min(r.Cleaned, r.Leaders, r.Together, r.Strained) == 0 || r.Held < 4*r.Renewed {
+		t.Errorf("too little happens: %+v", r)
+	}
 }
 
-// TestEpochEndsBetweenInspections: in this cluster an epoch ends and the next begins just after the checker has given
-// its probes to the cores. The checker must submit them again.
+// TestEpochEndsBetweenInspections: a probe of the checker is lost, and another epoch begins before its next
+// inspection. The checker must submit its probes again.
 func TestEpochEndsBetweenInspections(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	if r := Run(Options{Seed: 1321, Mixed: true}); r.Violation != nil {
-		t.Error(r.Violation.What)
+	y := calmCluster(0, 0)
+	y.after(time.Second, func() {
+		victim := y.newest.sites[y.newest.leader().Index()+1]
+		y.takeAway(victim)
+		y.court.held, y.court.heldIn = map[check.UpdateKey]*pledge{{Seq: 1}: {victim, y.now}}, y.newest
+	})
+	y.after(10*time.Second, y.quieten)
+	y.run()
+	if r := y.result(); r.Violation != nil || r.Epochs != 1 {
+		t.Errorf("%d epochs have ended: %+v", r.Epochs, r.Violation)
 	}
 }

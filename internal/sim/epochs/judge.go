@@ -25,6 +25,7 @@ type court struct {
 	moved    clock.Instant                                 // when the storm ended, or the last epoch began after that
 	held     map[check.UpdateKey]*pledge                   // with which each member shows that the cluster works
 	heldIn   *reign                                        // the epoch in which works submitted them
+	forced   *reign                                        // the epoch that operators have forced; nil if there is none
 }
 
 // verdict is what correct replicas have executed up to an ordinal.
@@ -99,6 +100,9 @@ func (c *court) executes(t *term, e *effect.Delivery) {
 		y.anew.executes(t, e)
 		return
 	}
+	if c.discards(r, e.Ordinal) {
+		return
+	}
 	c.redeem(t, e)
 	if cut := r.ended.Cut; cut != 0 && e.Ordinal > cut {
 		y.fail("%s executes ordinal %d, and its epoch has ended after %d", t, e.Ordinal, cut)
@@ -144,6 +148,9 @@ func (c *court) takes(t *term, ordinal uint64, u *wire.Update) {
 		c.y.fail("%s delivers a replica-internal update to the application in ordinal %d", t, ordinal)
 	}
 	c.y.clients.executed(key)
+	if c.y.plan.executed != nil {
+		c.y.plan.executed(u)
+	}
 }
 
 // jumped checks the state that a replica goes on with, and had something else before.

@@ -82,6 +82,9 @@ func (y *dynasty) falseReport(asks *term) *membership.Report {
 	if next := y.never(asks.reign); next != nil {
 		r.Over = next.change
 	}
+	if y.anew != nil && y.rng.IntN(2) == 0 { // although it also resigns
+		r.Pledged = asks.reign.ended.Change
+	}
 	switch y.rng.IntN(8) {
 	case 0: // it has heard more than there was, or of more than there are
 		r.Heard = slices.Repeat([]uint64{1 << 60}, len(r.Heard)+y.rng.IntN(2))

@@ -30,7 +30,9 @@ func (t *term) newMember() (err error) {
 		cfg.Former = &r.before.Cluster
 	}
 	if o := t.world.anew; o != nil {
-		cfg.Roll = o.rolls[s]
+		if err := o.configure(t, &cfg); err != nil {
+			return err
+		}
 	}
 	t.member, err = membership.New(t.world.now, cfg)
 	return err
@@ -39,6 +41,9 @@ func (t *term) newMember() (err error) {
 // self is what a replica knows of itself.
 func (t *term) self() membership.Self {
 	self := membership.Self{Connected: t.connected(), Ending: t.Host.Ending(), Over: t.over}
+	if t.over {
+		self.Linked, self.Grace = t.linked(), t.leaveGrace()
+	}
 	if c := t.newest(); c != nil {
 		self.Newest = c.Ordinal
 	}
@@ -61,7 +66,7 @@ func (t *term) newest() *driver.Checkpoint {
 		return nil // a node learns of checkpoints only from its own log, and once it has begun its epoch
 	}
 	c, before := t.site.newest, t.reign.before
-	if c == nil || before != nil && c.Ordinal < before.ended.Cut {
+	if c == nil || t.reign.first() != t.reign && c.Ordinal < before.ended.Cut {
 		return nil
 	}
 	if here := t.site.states.Find(c.Ordinal); here == nil || here.Digest != c.Digest {
@@ -135,7 +140,7 @@ func (t *term) follow(d *reconfig.Document) {
 		y.note("%s: %s learns that epoch %d has begun", t.site, t, next.Cluster.Epoch)
 		y.report.Followed++
 	}
-	t.leave(next)
+	t.leaveOrRestart(next)
 }
 
 // reignOf is the epoch that a change begins.
@@ -260,6 +265,9 @@ func (s *site) extend(next *reign) {
 		s.begun, s.unserved = append(s.begun, s.bridge...), append(s.unserved, s.bridge...)
 	}
 	s.begun, s.bridge = append(s.begun, next), nil
+	if o := s.world.anew; o != nil {
+		o.began(next)
+	}
 	s.unserved = slices.DeleteFunc(s.unserved, func(r *reign) bool { return r == next })
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/driver"
 )
@@ -16,6 +17,9 @@ func (t *term) Send(sends []effect.Send, signed []*wire.Envelope) {
 	for i, env := range signed {
 		s := sends[i]
 		y.spy.hears(t, env)
+		if r := t.reign; r.Wire.Batches && env.Kind == wire.KindPreorderRequest && !t.site.lied(r) && !r.Accepts(t.ID, env) {
+			y.fail("%s sends a request that its peers refuse", t)
+		}
 		for to := range s.To.All() {
 			if to == t.ID {
 				y.after(0, func() { t.Step(func(now clock.Instant) { t.Host.Own(now, env, s.Msg) }) })
@@ -64,13 +68,16 @@ func (y *dynasty) reaches(a, b *site) bool {
 }
 
 // connected is how many replicas of its epoch the replica is connected to, itself included.
-func (t *term) connected() (count int) {
-	for _, other := range t.reign.sites {
-		if other == t.site || other.term != nil && other.term.reign == t.reign && t.world.reaches(t.site, other) {
-			count++
+func (t *term) connected() int { return t.linked().Len() + 1 }
+
+// linked returns the connected peers.
+func (t *term) linked() (peers group.Set) {
+	for i, other := range t.reign.sites {
+		if other != t.site && other.term != nil && other.term.reign == t.reign && t.world.reaches(t.site, other) {
+			peers = peers.With(group.FromIndex(i))
 		}
 	}
-	return count
+	return peers
 }
 
 // settled notes a checkpoint that a quorum has, if there is one.

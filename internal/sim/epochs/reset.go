@@ -7,8 +7,10 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/check"
@@ -17,107 +19,146 @@ import (
 
 // A forgetful dynasty is a cluster of replicas that remember nothing: whoever loses power has forgotten its
 // epoch. When too many have, the cluster begins anew, by the rule that replicas run (reconfig.Roll). See
-// docs/adr/0040-resets.md.
+// docs/adr/0040-resets.md. Until then, a restarted replica rotates its key (docs/adr/0084-rejoining.md).
 
 // oblivion is what is particular to a forgetful dynasty.
 type oblivion struct {
 	y        *dynasty
-	rolls    map[*site]*reconfig.Roll
+	stopped  map[*reign]group.Set // correct machines that have lost power there
 	streams  map[*reign]*stream
 	born     map[check.UpdateKey]clock.Instant // when an update was submitted first
 	heard    []reconfig.Notice                 // which liars repeat
 	willing  map[*site]bool                    // it ended by the rule, and not because it lost power
 	ordinals uint64
+	rejoins  int               // restarts of a single replica after the fault phase
+	fuse     int               // the writes of a key rotation that remain until a power loss; 0 if none is planned
 	restart  clock.Instant     // when all were started last, after the storm
 	last     []check.UpdateKey // which show that the last epoch works
 }
 
-// stream is what correct replicas have executed in one epoch.
+// stream is what correct replicas have executed from one reset to the next.
 type stream struct {
 	chains   [][32]byte // after each ordinal
 	executed map[check.UpdateKey]bool
-	stopped  group.Set     // correct machines that have lost power there
-	over     clock.Instant // when the next epoch began; 0: it has not
+	over     clock.Instant // when the next reset began; 0: it has not
 }
 
 func newOblivion(y *dynasty) *oblivion {
 	c := &y.plan.first
-	c.Rules = config.NewestRules
+	c.Rules = kernel.Choose(y.rng, feature.Rejoining.Since()-1, config.NewestRules, config.NewestRules,
+		config.NewestRules)
 	c.Reset = kernel.Choose(y.rng, config.ResetAutomatic, config.ResetAutomatic, config.ResetOperator)
-	return &oblivion{y: y, rolls: map[*site]*reconfig.Roll{}, streams: map[*reign]*stream{},
+	return &oblivion{y: y, stopped: map[*reign]group.Set{}, streams: map[*reign]*stream{},
 		born: map[check.UpdateKey]clock.Instant{}, willing: map[*site]bool{}}
 }
 
 func (o *oblivion) stream(r *reign) *stream {
-	if o.streams[r] == nil {
+	if r = r.first(); o.streams[r] == nil {
 		o.streams[r] = &stream{executed: map[check.UpdateKey]bool{}}
 	}
 	return o.streams[r]
 }
 
-// open starts the replica of a machine, which signs nothing in an epoch that it has begun before.
-func (o *oblivion) open(s *site) error {
-	y, r := o.y, s.running
-	t, err := y.newTerm(s, true)
-	if err != nil {
-		return err
+// open prepares the start of an epoch. started says that the process starts, and so has nothing in memory.
+func (o *oblivion) open(s *site, started bool) {
+	if !started {
+		return
 	}
-	s.term, s.states, s.newest = t, nil, nil
-	if o.rolls[s], err = reconfig.NewRoll(r.Cluster, y.council.operators()); err != nil {
-		return err
+	s.states, s.newest, s.ending, s.under = nil, nil, host.Ended{}, nil
+	for _, r := range []*reign{s.running.before, s.running} {
+		if p, ok := s.pledges[r]; ok {
+			s.pledged = p.Change
+		}
 	}
-	if s.liar() {
-		return y.corrupt(t, nil)
+	if o.y.options.Amnesia {
+		s.marked, s.admitted = 0, false
 	}
-	t.plan = membership.Start(s.situation())
-	t.silent = t.plan.Role == membership.Silent && !y.options.Amnesia
-	t.waits = t.silent
-	if t.silent {
-		own := reconfig.Resign(s.keyIn(r), r.Cluster, int(t.ID))
-		o.rolls[s].Hear(reconfig.Notice{Resigned: []reconfig.Resignation{own}})
-		if !o.willing[s] {
-			o.stream(r).stopped = o.stream(r).stopped.With(s.number)
+}
+
+// configure adds the part of a correct replica's configuration that concerns resets.
+func (o *oblivion) configure(t *term, cfg *membership.Config) (err error) {
+	y, s, r := o.y, t.site, t.reign
+	now := s.situation()
+	if now.Begun() {
+		if cfg.Resigns = s.keyIn(r); !o.willing[s] {
+			o.stopped[r] = o.stopped[r].With(s.number)
 		}
 	}
 	delete(o.willing, s)
-	if t.plan.MarkEarly && !y.writes(s, t.writeMarker) {
+	cfg.Rejoins, cfg.Pledge = now.Rejoins(), s.pledges[r]
+	cfg.StorePledge = func(p reconfig.Pledge) error {
+		if t.Ended || !y.writes(s, func() { s.pledges[r] = p }) {
+			return errFallen
+		}
+		y.note("%s: the pledge of %s is %s", s, t, p.State)
+		o.interrupt()
 		return nil
 	}
-	if err := t.Start(); err != nil {
-		return err
-	}
-	if !t.silent {
-		o.began(r)
-		t.beginCheck()
-	}
 	y.after(kernel.Span(y.rng, 0, y.plan.look), func() { o.consent(t) })
-	t.lives()
-	return t.newMember()
+	cfg.Roll, err = reconfig.NewRoll(r.Cluster, y.council.operators())
+	return err
 }
 
-// began notes that a correct replica takes part in an epoch.
-func (o *oblivion) began(r *reign) {
-	y, before := o.y, r.before
-	if before == nil || before.next == r {
+// races is how many key rotations after the fault phase are interrupted. The next one must complete without a reset.
+const races = 3
+
+// interrupt is called when a replica has stored a pledge or a change. If the fuse has run out, it cuts the power of
+// most machines, so that a reset races the key rotation.
+func (o *oblivion) interrupt() {
+	y := o.y
+	if o.fuse == 0 {
 		return
 	}
-	was := o.stream(before)
-	if k := before.Group.K(); was.stopped.Len() <= k {
-		y.fail("epoch %d begins with a reset, although only %d replicas have stopped and the cluster tolerates %d",
-			r.Cluster.Epoch, was.stopped.Len(), k)
+	if o.fuse--; o.fuse > 0 {
+		return
 	}
-	before.next, y.newest, was.over = r, r, y.now
-	y.report.Epochs++
-	y.note("epoch %d begins with a reset; %s had stopped", r.Cluster.Epoch, was.stopped)
-	for _, s := range r.sites {
-		if s.liar() && y.rng.IntN(4) > 0 {
-			y.after(kernel.Span(y.rng, 0, 300*time.Millisecond), func() {
-				y.end(s)
-				s.running = r
-				o.start(s)
-			})
+	y.note("a power loss interrupts the key rotation")
+	for _, s := range y.sites {
+		if y.rng.IntN(5) > 0 {
+			y.after(0, func() { y.away(s, kernel.Span(y.rng, 0, 400*time.Millisecond)) })
 		}
 	}
+}
+
+// began checks an epoch that a correct replica has stored as the next one.
+func (o *oblivion) began(r *reign) {
+	y, before := o.y, r.before
+	o.interrupt()
+	switch stopped, k := o.stopped[before], before.Group.K(); {
+	case before.next == r:
+		return
+	case before.next != nil:
+		y.fail("epoch %d has two successors", before.Cluster.Epoch)
+	case r.first() != r && before.ended.Change != r.change:
+		y.fail("epoch %d begins by a key rotation that was never decided", r.Cluster.Epoch)
+	case r.first() != r:
+		y.report.Renewed++
+		y.note("epoch %d begins with a new key for r%d", r.Cluster.Epoch, r.document.Change.Renewal.Replica)
+	case stopped.Len() <= k || o.rejoins > races:
+		y.fail("epoch %d begins with a reset, although only %d replicas have stopped and the cluster tolerates %d",
+			r.Cluster.Epoch, stopped.Len(), k)
+	default:
+		o.stream(before).over = y.now
+		y.note("epoch %d begins with a reset; %s had stopped", r.Cluster.Epoch, stopped)
+	}
+	before.next, y.newest = r, r
+	y.report.Epochs++
+	for _, s := range r.sites {
+		if s.liar() && y.rng.IntN(4) > 0 {
+			y.after(kernel.Span(y.rng, 0, 300*time.Millisecond), func() { o.follow(s, r) })
+		}
+	}
+}
+
+// follow moves a Byzantine replica to an epoch.
+func (o *oblivion) follow(s *site, r *reign) {
+	if r.first() != r {
+		o.y.follow(s, r)
+		return
+	}
+	o.y.end(s)
+	s.running = r
+	o.start(s)
 }
 
 // start starts a machine in the newest epoch that its folder knows of.
@@ -129,7 +170,7 @@ func (o *oblivion) start(s *site) {
 	if n := len(s.begun); n > 0 && !s.liar() {
 		s.running = s.begun[n-1]
 	}
-	if err := o.open(s); err != nil {
+	if err := o.y.open(s, nil, true); err != nil {
 		o.y.fail("%s cannot start: %v", s, err)
 	}
 }
@@ -141,7 +182,7 @@ func (o *oblivion) consent(t *term) {
 		return
 	}
 	y.after(y.plan.look, func() { o.consent(t) })
-	if o.rolls[t.site].Hopeless() && y.rng.IntN(3) == 0 {
+	if t.member.Config().Roll.Hopeless() && y.rng.IntN(3) == 0 {
 		_, _ = t.member.Hear(t.reign.Cluster.Epoch, reconfig.Consent(y.council.key, t.reign.Cluster)) // it is of this epoch
 		t.live()
 	}
@@ -152,7 +193,8 @@ func (o *oblivion) consent(t *term) {
 func (o *oblivion) lie(s *site, r *reign) (n reconfig.Notice) {
 	switch rng := o.y.rng; rng.IntN(4) {
 	case 0:
-		n.Resigned = append(n.Resigned, reconfig.Resign(s.keyIn(r), r.Cluster, int(r.id(s))))
+		state := kernel.Choose(rng, reconfig.NoPledge, reconfig.PledgeHeld, reconfig.PledgeWithdrawn)
+		n.Resigned = append(n.Resigned, state.Resign(s.keyIn(r), r.Cluster, int(r.id(s))))
 	case 1:
 		for id := range r.sites {
 			n.Resigned = append(n.Resigned, reconfig.Resign(s.keyIn(r), r.Cluster, id+1))
@@ -239,13 +281,16 @@ func (o *oblivion) await() {
 	wrong := o.wrong()
 	switch took := y.now.Sub(y.court.moved); {
 	case wrong == "" && o.last != nil:
-		y.report.Slowest, y.over = took, true
+		y.report.Slowest = max(y.report.Slowest, took)
+		if y.over = o.rejoins > races || !o.rejoin(); !y.over {
+			y.after(50*time.Millisecond, o.await)
+		}
 		return
 	case took > settles:
 		y.fail("%v after the fault phase: %s", took, wrong)
 		return
 	}
-	if y.now.Sub(o.restart) > stuck {
+	if y.now.Sub(o.restart) > stuck && o.rejoins <= races {
 		o.wipe()
 	}
 	if wrong == "" {
@@ -260,6 +305,24 @@ func (o *oblivion) await() {
 		}
 	}
 	y.after(50*time.Millisecond, o.await)
+}
+
+// rejoin restarts one replica of a working cluster, and returns false if the cluster could not tolerate that.
+func (o *oblivion) rejoin() bool {
+	y, r := o.y, o.y.newest
+	if !feature.Rejoining.In(r.Cluster.Rules) || r.Group.F()+r.Group.K() <= y.plan.liars {
+		return false
+	}
+	s := y.sites[len(y.sites)-1] // the Byzantine ones come first
+	y.note("%s is restarted, and has to rejoin", s)
+	o.last, o.restart, y.court.moved = nil, y.now, y.now
+	if o.rejoins++; o.rejoins <= races {
+		o.fuse = 1 + y.rng.IntN(r.Group.Quorum()+2)
+	} else {
+		o.fuse = 0
+	}
+	y.away(s, time.Millisecond)
+	return true
 }
 
 // wrong is what is not well yet; empty if nothing is.

@@ -60,6 +60,14 @@ func (y *dynasty) newReign(c config.Cluster, d *reconfig.Document) (*reign, erro
 	return r, nil
 }
 
+// first returns the epoch in which the stream of r began: the cluster's first, or that of the last reset.
+func (r *reign) first() *reign {
+	for r.before != nil && r.document.Change.Reset == nil {
+		r = r.before
+	}
+	return r
+}
+
 // id is a site's in an epoch; 0 if it has no replica there.
 func (r *reign) id(s *site) group.ID {
 	if i := slices.Index(r.sites, s); i >= 0 {
@@ -108,12 +116,15 @@ type site struct {
 	bridge   []*reign            // see Bridge
 	unserved []*reign            // of begun, those whose changes are unconfirmed
 	marked   uint32              // epoch in which it has begun a log
-	newest   *driver.Checkpoint  // the newest checkpoint that a quorum has
+	pledges  map[*reign]reconfig.Pledge
+	pledged  [32]byte           // the change of its last pledge before the current process
+	newest   *driver.Checkpoint // the newest checkpoint that a quorum has
 }
 
 // build makes a machine.
 func (y *dynasty) build(lies bool) *site {
-	s := &site{world: y, number: group.FromIndex(len(y.sites)), node: y.drawNode()}
+	s := &site{world: y, number: group.FromIndex(len(y.sites)), node: y.drawNode(),
+		pledges: map[*reign]reconfig.Pledge{}}
 	s.keys = []ed25519.PrivateKey{s.seeded(0)}
 	s.disk = fault.New(rand.New(rand.NewPCG(y.options.Seed, 500+uint64(s.number))))
 	if lies {
@@ -125,6 +136,9 @@ func (y *dynasty) build(lies bool) *site {
 
 // lies draws what a liar does.
 func (y *dynasty) lies() []string {
+	if y.plan.attacks != nil {
+		return y.plan.attacks
+	}
 	attacks := driver.DrawAttacks(y.rng, false)
 	if y.rng.IntN(2) == 0 {
 		attacks = append(attacks, kernel.Choose(y.rng, "wrong-checkpoints", "two-checkpoints", "no-checkpoints"))

@@ -35,6 +35,7 @@ func (s *site) situation() membership.Situation {
 	now := membership.Situation{Setup: membership.SetupOf(&config.Config{Cluster: r.Cluster, Node: s.node}),
 		Directory: membership.Directory{Marked: s.marked, Copied: s.copied, New: !s.blank && !s.admitted}}
 	now.HasKey, now.Durable = s.speaks(r), now.Durable && !now.Resets
+	now.Pledged = r.document != nil && s.pledged == r.change
 	switch {
 	case s.marked == 0:
 	case now.Durable:
@@ -65,7 +66,7 @@ func (s *site) isRenewed(r *reign) bool {
 // process begins, and not the next epoch alone.
 func (y *dynasty) open(s *site, from *driver.Checkpoint, started bool) error {
 	if y.anew != nil {
-		return y.anew.open(s)
+		y.anew.open(s, started)
 	}
 	if slices.Contains(s.begun, s.running) {
 		s.stranger = false // the change that began the epoch names them
@@ -160,7 +161,7 @@ func (t *term) mute() error {
 // replay creates the host of a replica, from its log if it has one. begun says that the log must exist.
 func (t *term) replay(begun bool) error {
 	s := t.site
-	if t.recollect(); s.ephemeral() {
+	if t.recollect(); s.ephemeral() || t.world.anew != nil {
 		return t.Start()
 	}
 	o := file.Options{SegmentBytes: 256 << 10, Disk: s.disk, MaxBytes: 64 << 20, Salt: t.reign.Cluster.Epoch}

@@ -130,6 +130,7 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 	}
 	next.called = true
 	y.note("operators force %v to continue after ordinal %d in epoch %d", left, from.Ordinal, next.Cluster.Epoch)
+	y.court.forced = next
 	y.court.givesUp(from.Ordinal)
 	y.call(next, left, rng)
 }
@@ -206,7 +207,7 @@ func (y *dynasty) call(next *reign, left []*site, rng *rand.Rand) {
 		missing = true
 		if t := s.term; t != nil && t.reign == next.before {
 			if rng.IntN(3) > 0 {
-				if err := t.survive(next); err != nil && !errors.Is(err, errFallen) {
+				if err := t.survive(next); err != nil && !errors.Is(err, errFallen) && !t.mustFollow(next, left) {
 					y.fail("%s does not continue: %v", t, err)
 				}
 			}
@@ -222,6 +223,19 @@ func (y *dynasty) call(next *reign, left []*site, rng *rand.Rand) {
 	}
 }
 
+// mustFollow reports whether a survivor has executed an ordinal that was in flight when the operators signed, after
+// another survivor accepted their change. It has to refuse the change, and to follow once f+1 replicas have begun it.
+func (t *term) mustFollow(next *reign, left []*site) bool {
+	executed, _, _ := t.Host.Core().Progress()
+	return executed > next.document.Change.Survivors.Newest &&
+		slices.ContainsFunc(left, func(s *site) bool { return slices.Contains(s.begun, next) })
+}
+
+// discards reports whether a forced reconfiguration, which the operators have submitted, discards an ordinal.
+func (c *court) discards(r *reign, ordinal uint64) bool {
+	return c.forced != nil && c.forced.before == r && ordinal > c.forced.document.Change.Survivors.Ordinal
+}
+
 // survive has a replica begin the next epoch by the operators' word: see package replica, Survive.
 func (t *term) survive(next *reign) error {
 	s, d := t.site, next.document
@@ -235,13 +249,20 @@ func (t *term) survive(next *reign) error {
 	if err := s.Begin(d); err != nil {
 		return err
 	}
-	if executed > d.Change.Survivors.Ordinal { // it has to start again, with the state of the others
-		t.world.end(s)
-		t.world.after(kernel.Span(t.world.rng, 0, 50*time.Millisecond), func() { t.world.start(s) })
-		return nil
-	}
-	t.leave(next)
+	t.leaveOrRestart(next)
 	return nil
+}
+
+// leaveOrRestart is leave, unless a forced reconfiguration discards ordinals that the replica has executed. Then its
+// process restarts: see checkRollback in package replica.
+func (t *term) leaveOrRestart(next *reign) {
+	y, s, forced := t.world, t.site, next.document.Change.Survivors
+	if executed, _, _ := t.Host.Core().Progress(); forced == nil || executed <= forced.Ordinal {
+		t.leave(next)
+	} else if s.Begin(next.document) == nil { // otherwise it has crashed
+		y.end(s)
+		y.after(kernel.Span(y.rng, 0, 50*time.Millisecond), func() { y.start(s) })
+	}
 }
 
 // givesUp forgets what was executed after an ordinal: survivors go on without that.

@@ -66,7 +66,7 @@ func (y *dynasty) newTerm(s *site, started bool) (t *term, err error) {
 // begin gives a core that has seen nothing of its epoch the state with which that began, if this machine has it.
 func (t *term) begin() {
 	s := t.site
-	if t.world.anew != nil || t.Host.Begins(1) { // after a reset, an epoch begins without a state
+	if t.Host.Begins(t.reign.first().Cluster.Epoch) {
 		t.Arm()
 		return
 	}

@@ -29,7 +29,7 @@ type Costs struct {
 	VerifyReplica time.Duration
 }
 
-// DefaultCosts were measured with Calibrate, and rounded. docs/internals/benchmarks.md lists them.
+// DefaultCosts were measured with Calibrate, and rounded. docs/reference/performance.md lists them.
 func DefaultCosts() Costs {
 	return Costs{
 		Sign: 23 * time.Microsecond, Verify: 50 * time.Microsecond, VerifyReplica: 17 * time.Microsecond,

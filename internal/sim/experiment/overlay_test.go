@@ -33,19 +33,7 @@ func TestOverlay(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			e := PaperExperiment(12, 12)
-			e.Group = group.MustNew(1, 4)
-			e.Every, e.WarmUp, e.Measure = 97*time.Millisecond, 2*time.Second, 5*time.Second
-			e.Overlay = &Overlay{Sites: 4, Nodes: 2, Least: 4 * time.Millisecond, Rate: 100e6, Paths: 2}
-			if c.cut != "" {
-				e.Overlay.Absent = []int{8}
-				e.Overlay.Trouble = func(n *virtual.Network) {
-					if err := n.CutOff(c.cut, true); err != nil {
-						t.Error(err)
-					}
-					n.Compromise(3, func(virtual.Frame) []virtual.Lie { return nil })
-				}
-			}
+			e := fourSiteExperiment(t, c.cut)
 			x, err := e.trial()
 			if err != nil {
 				t.Fatal(err)
@@ -70,4 +58,22 @@ func TestOverlay(t *testing.T) {
 			}
 		})
 	}
+}
+
+// fourSiteExperiment is the experiment of TestOverlay. It has no faults if cut names no site.
+func fourSiteExperiment(t *testing.T, cut string) Experiment {
+	e := PaperExperiment(12, 12)
+	e.Group = group.MustNew(1, 4)
+	e.Every, e.WarmUp, e.Measure = 97*time.Millisecond, 2*time.Second, 5*time.Second
+	e.Overlay = &Overlay{Sites: 4, Nodes: 2, Least: 4 * time.Millisecond, Rate: 100e6, Paths: 2}
+	if cut != "" {
+		e.Overlay.Absent = []int{8}
+		e.Overlay.Trouble = func(n *virtual.Network) {
+			if err := n.CutOff(cut, true); err != nil {
+				t.Error(err)
+			}
+			n.Compromise(3, func(virtual.Frame) []virtual.Lie { return nil })
+		}
+	}
+	return e
 }

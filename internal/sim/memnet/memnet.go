@@ -31,6 +31,8 @@ var localhost = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 type Network struct {
 	// Latency is the one-way delay of TCP and UDP. Set it before the network is used.
 	Latency time.Duration
+	// Unbounded lets writes to streams never block. Virtual time stops if a blocked writer holds a contended mutex.
+	Unbounded bool
 
 	mu        sync.Mutex // guards the network and all its hosts and sockets
 	hosts     map[netip.Addr]*Host

@@ -104,7 +104,7 @@ func (s *stream) Write(b []byte) (int, error) {
 			return 0, opError("write", to.local, syscall.EPIPE)
 		case len(b) == 0:
 			return 0, nil
-		case to.unread < bufferBytes:
+		case to.unread < bufferBytes || s.host.net.Unbounded:
 			if len(to.inbox) == 0 {
 				to.readable.notify()
 			}

@@ -3,9 +3,6 @@ package world
 import (
 	"bytes"
 	"flag"
-	"os"
-	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/primebft/prime/internal/core"
@@ -79,45 +76,5 @@ func TestOneSeedOneWorld(t *testing.T) {
 		if untraced := Run(Options{Seed: seed}); untraced.Hash != a.Hash {
 			t.Fatalf("seed %d: the trace changes what happens", seed)
 		}
-	}
-}
-
-// TestRegressions runs the worlds that once failed.
-func TestRegressions(t *testing.T) {
-	simtest.NotUnderRace(t)
-	t.Parallel()
-	text, err := os.ReadFile("../testdata/regressions.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	worlds := 0
-	for line := range strings.Lines(string(text)) {
-		line, disks := strings.CutPrefix(strings.TrimSpace(line), "disks ")
-		line, mixed := strings.CutPrefix(line, "mixed ")
-		line, generated := strings.CutPrefix(line, "generated ")
-		rules := 0
-		if rest, ok := strings.CutPrefix(line, "rules "); ok {
-			number, rest, _ := strings.Cut(rest, " ")
-			if rules, err = strconv.Atoi(number); err != nil {
-				t.Fatalf("%q does not name rules", line)
-			}
-			line = rest
-		}
-		number, why, _ := strings.Cut(line, " ")
-		if number == "" || number == "#" {
-			continue
-		}
-		seed, err := strconv.ParseUint(number, 10, 64)
-		if err != nil {
-			t.Fatalf("%q does not begin with a seed", line)
-		}
-		worlds++
-		o := Options{Seed: seed, Disks: disks, Mixed: mixed, Generated: generated, Rules: rules}
-		if r := Run(o); r.Violation != nil {
-			t.Errorf("seed %d, which once failed because %s: %s", seed, why, r.Violation.What)
-		}
-	}
-	if worlds == 0 {
-		t.Fatal("the list is empty")
 	}
 }

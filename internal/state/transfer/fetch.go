@@ -451,29 +451,6 @@ func (f *Fetcher) forgive(now clock.Instant) {
 	f.due = clock.Never
 }
 
-// lost reports whether the target cannot be had any more: all who do not lie say that they do not have it, or nothing useful has come
-// for long, or for very long from no more than f.
-func (f *Fetcher) lost(now clock.Instant) bool {
-	if now >= f.patience() {
-		return true
-	}
-	for i := range f.helpers {
-		if h := &f.helpers[i]; group.ID(i+1) != f.o.Self && !h.liar && now >= h.away {
-			return false
-		}
-	}
-	return true
-}
-
-// patience is until when the target is fetched although another one is known and nobody says that it does not have the target.
-func (f *Fetcher) patience() clock.Instant {
-	until := f.useful.Add(stuckLimit)
-	if f.givers.Len() <= f.o.F {
-		until = min(until, f.began.Add(aloneLimit))
-	}
-	return until
-}
-
 // flushed is the frames to be sent since it was called last.
 func (f *Fetcher) flushed() []outgoing {
 	out := f.out

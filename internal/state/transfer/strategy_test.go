@@ -91,11 +91,19 @@ func TestBlacklistIsKept(t *testing.T) {
 // the fetching replica from the newer one that correct replicas have.
 func TestDripped(t *testing.T) {
 	t.Parallel()
+	t.Run("2f+k peers refuse", func(t *testing.T) { testDripped(t, 0, 10*time.Second) })
+	t.Run("one of them is down", func(t *testing.T) { testDripped(t, 3, aloneLimit+time.Minute) })
+}
+
+func testDripped(t *testing.T, down group.ID, limit time.Duration) {
 	const blocks = 1000
 	app := state(1, blocks*testBlock)
 	newer := slices.Clone(app)
 	newer[0] ^= 1
 	r, target := newRig(t, 4, 1, Options{}, app)
+	if down != 0 {
+		r.liars[down] = silent
+	}
 	var last clock.Instant
 	r.liars[2] = func(r *rig, at clock.Instant, answer []byte) ([][]byte, time.Duration) {
 		last = max(at, last).Add(9 * time.Second)
@@ -111,7 +119,7 @@ func TestDripped(t *testing.T) {
 	r.fetcher.Start(r.now, target)
 	r.fetcher.Start(r.now, next)
 	took, done := r.run(time.Hour)
-	if !done || took > aloneLimit+time.Minute {
+	if !done || took > limit {
 		t.Fatalf("after %v: %+v, %v", took, r.fetcher.Progress(r.now), r.fetcher.Err())
 	}
 	if p := r.fetcher.Progress(r.now); p.Ordinal != 20 || p.Lies > 0 {

@@ -20,8 +20,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app/remote"
-	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/mesh"
@@ -90,8 +90,9 @@ func open(cfg prime.Config, options []prime.Option) (*prime.Replica, error) {
 		return prime.Open(cfg, new(hasher).application(), options...)
 	}
 	changes, _ := reconfig.OpenChain(cfg.Dir) // prime.Open reports the error
+	setup := membership.SetupOf(&cfg)
 	socket := appsocket.New(appsocket.Info{Replica: cfg.Node.ID, Cluster: cfg.Cluster.ID,
-		Epoch: reconfig.FirstEpoch(cfg, changes), Replays: cfg.Node.Storage.Mode == config.StorageDurable}, slog.Default())
+		Epoch: reconfig.FirstEpoch(cfg, changes), Replays: setup.Durable || setup.Rejoins()}, slog.Default())
 	r, err := prime.Open(cfg, socket, options...)
 	if err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/figures"
@@ -26,8 +27,9 @@ func New(cfg config.Config, log *slog.Logger) (app.Application, *appsocket.Serve
 		if err != nil { // a wrong first epoch would make the application discard its state
 			return nil, nil, err
 		}
+		setup := membership.SetupOf(&cfg)
 		s := appsocket.New(appsocket.Info{Replica: cfg.Node.ID, Cluster: cfg.Cluster.ID,
-			Epoch: reconfig.FirstEpoch(cfg, changes), Replays: cfg.Node.Storage.Mode == config.StorageDurable}, log)
+			Epoch: reconfig.FirstEpoch(cfg, changes), Replays: setup.Durable || setup.Rejoins()}, log)
 		return s, s, nil
 	case "digest":
 		return new(Digest), nil, nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -104,9 +105,16 @@ func (c *Command) underAttack(on *commandline.Invocation) error {
 
 // attackLeg measures one cluster, of which some replicas are compromised before the load begins.
 func (c *Command) attackLeg(on *commandline.Invocation, sizes group.Group, x corrupted) (*bench.Report, string, error) {
+	own := *c
+	if c.Profile != "" && len(x.ids) == 0 { // so that the run with the attack does not overwrite these profiles
+		own.Profile = filepath.Join(c.Profile, "no-attack")
+	}
+	if err := own.createProfileDir(); err != nil {
+		return nil, "", err
+	}
 	pulls := newPulls()
 	stage, err := load.NewStage(on, "", sizes, &c.Flags, func(o *procs.Options) {
-		c.equip(o)
+		own.equip(o)
 		args := o.RunArgs
 		o.RunArgs = func(id int) []string { return append([]string{"--puppet"}, args(id)...) }
 		o.Heard = pulls.heard

@@ -29,7 +29,8 @@ type Command struct {
 	transferFlags
 	attackFlag
 	idleFlags
-	Dir     string `placeholder:"DIR" help:"Directory of a cluster that is running on this machine. Default: a temporary cluster."`
+	Dir     string `placeholder:"DIR" help:"Directory of a running cluster or replica, or with a copy of cluster.toml."`
+	Key     string `placeholder:"FILE" help:"With --dir: submit as the one client that has this private key."`
 	Floor   bool   `help:"Alternate with a baseline that broadcasts the same updates without ordering them."`
 	Rounds  int    `default:"2" help:"With --floor, --attack or --transfer: number of alternating rounds."`
 	Profile string `placeholder:"DIR" help:"Write a CPU profile of each replica of the temporary cluster to DIR."`
@@ -48,9 +49,16 @@ disagree or have lost an acknowledged update. With --auth client, clients sign t
 port. With --auth replica, the load goes through the replicas' control sockets. docs/reference/performance.md
 explains the figures.
 
+Without --dir, it creates a temporary cluster. With --dir, the cluster's application executes the generated updates,
+so do not use it in production. Only replicas that run in DIR get load and are checked. If there are none, the load
+goes to all client ports. No other program may use --key meanwhile; with --secure it defaults to DIR/client.key.
+
 Example:
+  prime bench --secure
   prime bench --outstanding 1000 --floor --json
   prime bench --dir demo --rate 500 --duration 1m
+  prime bench --dir demo/r2
+  prime bench --dir . --key client.key
   prime bench --overload
   prime bench --idle --duration 10m
   prime bench --transfer 1GiB --kill-half
@@ -83,6 +91,12 @@ func (c *Command) Run(on *commandline.Invocation) error {
 	if c.Origin != 0 && (c.Idle || c.Transfer != 0 || c.Table || c.Overload || c.Floor || len(c.Attack) > 0) {
 		return commandline.UsageError(errors.New(
 			"--origin: applies to a plain run; omit --idle, --transfer, --table, --overload, --floor and --attack"))
+	}
+	if c.Secure && (c.Transfer != 0 || c.Through == string(bench.Socket)) {
+		return commandline.UsageError(errors.New("--secure: measures signed updates; omit --transfer and --through"))
+	}
+	if c.Key != "" && c.Dir == "" {
+		return commandline.UsageError(errors.New("--key: applies to a running cluster; add --dir"))
 	}
 	if c.Idle {
 		return c.idle(on)
@@ -136,6 +150,8 @@ func (c *Command) bench(on *commandline.Invocation) (*bench.Report, string, erro
 	switch {
 	case c.Through != "":
 		through = bench.Through(c.Through)
+	case stage.Cluster.Remote() || len(stage.Cluster.ClientKeys) > 0 || stage.Cluster.Config.NoReplicaUpdates:
+		through = bench.Port
 	case !stage.Cluster.Config.AnyClient: // then only the replicas' own keys are ours to use
 		through = bench.Socket
 	}
@@ -147,7 +163,10 @@ func (c *Command) bench(on *commandline.Invocation) (*bench.Report, string, erro
 	defer session.Close()
 	report := c.Report(stage.Cluster)
 	report.Storage, report.Origin = c.Storage, clients.Origin
-	m := &measurement{g: on, stage: stage, session: session, load: c.Load(len(stage.Cluster.Replicas)), rounds: 1}
+	if stage.Cluster.Remote() {
+		report.Storage = "unknown"
+	}
+	m := &measurement{g: on, stage: stage, session: session, load: c.Load(origins(stage.Cluster)), rounds: 1}
 	m.load.WarmUp = benchWarmUp
 	if c.Single {
 		m.load.InFlight, report.Single = 1, true
@@ -165,6 +184,9 @@ func (c *Command) bench(on *commandline.Invocation) (*bench.Report, string, erro
 	outcome, err := session.Settle(ctx)
 	if err != nil {
 		return nil, "", commandline.Cause(ctx, err)
+	}
+	if stage.Cluster.Remote() && session.Acknowledged() == 0 {
+		return nil, "", errors.New("no update was acknowledged; check the cluster with prime status")
 	}
 	report.Fill(bench.Merge(m.legs))
 	report.Settle(outcome)
@@ -184,10 +206,8 @@ func (c *Command) stage(on *commandline.Invocation) (*load.Stage, error) {
 		if err := c.Check(sizes.N(), config.DefaultLimits(), benchDuration); err != nil {
 			return nil, err
 		}
-		if c.Profile != "" {
-			if err := os.MkdirAll(c.Profile, 0o755); err != nil {
-				return nil, commandline.UsageError(fmt.Errorf("--profile: %w", err))
-			}
+		if err := c.createProfileDir(); err != nil {
+			return nil, err
 		}
 		return load.NewStage(on, "", sizes, &c.Flags, c.equip)
 	}
@@ -195,15 +215,18 @@ func (c *Command) stage(on *commandline.Invocation) (*load.Stage, error) {
 		return nil, commandline.UsageError(errors.New(
 			"--dir: uses an existing cluster; omit --replicas, --f, --k, --wan and --profile"))
 	}
-	l, err := load.AttachStage(on, c.Dir)
-	if err != nil {
-		return nil, err
+	return c.attach(on)
+}
+
+// createProfileDir creates the directory of --profile, if that flag is set.
+func (c *Command) createProfileDir() error {
+	if c.Profile == "" {
+		return nil
 	}
-	if err := c.Check(len(l.Cluster.Config.Replicas), l.Cluster.Config.Limits, benchDuration); err != nil {
-		l.Close()
-		return nil, err
+	if err := os.MkdirAll(c.Profile, 0o755); err != nil {
+		return commandline.UsageError(fmt.Errorf("--profile: %w", err))
 	}
-	return l, nil
+	return nil
 }
 
 // equip is how the replicas of an own cluster run.

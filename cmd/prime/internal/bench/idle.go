@@ -41,7 +41,11 @@ func (c *Command) idle(on *commandline.Invocation) error {
 	stage.Detector = nil
 	ctx, cancel := stage.Guard(on.Context, nil)
 	defer cancel()
-	session, err := bench.Open(ctx, stage.Cluster, bench.Clients{Count: 1, Through: bench.Socket}, nil)
+	clients := bench.Clients{Count: 1, Through: bench.Socket}
+	if c.Secure {
+		clients.Through = bench.Port
+	}
+	session, err := bench.Open(ctx, stage.Cluster, clients, nil)
 	if err != nil {
 		return commandline.Cause(ctx, err)
 	}

@@ -24,10 +24,14 @@ func (c *Command) table(on *commandline.Invocation) error {
 	if c.Replicas != 0 {
 		sizes = []int{c.Replicas}
 	}
+	auths := []string{"replica", "client"}
+	if c.Secure {
+		auths = auths[1:]
+	}
 	var failed error
 	var rows []*bench.Report
 	for _, n := range sizes {
-		for _, auth := range []string{"replica", "client"} {
+		for _, auth := range auths {
 			for _, outstanding := range []int{1, 10, 100, 1000} {
 				leg := *c
 				leg.Replicas, leg.Auth, leg.Outstanding, leg.Floor, leg.Clients = n, auth, outstanding, true, 0

@@ -30,7 +30,7 @@ type Command struct {
 	Event      []string             `sep:"none" placeholder:"EVENT" help:"An event, such as \"at 5s kill leader\". Repeatable; separate several events with semicolons."`
 	Script     string               `placeholder:"FILE" help:"Read events from a file, one per line. # starts a comment."`
 	Plot       string               `placeholder:"FILE" help:"Plot latency, throughput and leader turnaround time to this .svg or .png file."`
-	Storage    string               `enum:"auto,ephemeral,durable" default:"auto" help:"durable, ephemeral or auto. With auto, the correct replicas are durable if the script restarts a replica."`
+	Storage    string               `enum:"auto,ephemeral,durable" default:"auto" help:"durable, ephemeral or auto. With auto, correct replicas are durable if the script restarts one or slows a disk."`
 	History    int                  `placeholder:"N" help:"Number of executed ordinals that replicas keep for catch-up. Default: 32,768."`
 	Checkpoint int                  `placeholder:"N" help:"Number of ordinals between checkpoints. Default: 2,000, or 64 MiB of updates."`
 	App        string               `enum:"echo,digest,store" default:"echo" help:"Application: echo or digest (almost no state), or store (--state bytes)."`
@@ -55,7 +55,7 @@ disagree or have lost an acknowledged update. See docs/internals/lab.md.
 
 Example:
   prime lab --event "at 5s attack leader delay; at 10s kill leader" --plot lab.svg
-  prime lab --wan us-wide --rate 100 --script examples/lab/attacks.txt --duration 40s --json
+  prime lab --wan us-wide --rate 100 --script examples/lab/attack.txt --duration 40s --json
   prime lab --event "at 3s kill leader" --duration 6s --trials 20
   prime lab --topology examples/overlay/four-sites.toml --f 1 --k 4 --event "at 5s attack n3 black-hole"`
 }

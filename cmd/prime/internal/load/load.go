@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/inject"
 	"github.com/primebft/prime/cmd/internal/newcluster"
@@ -32,9 +34,15 @@ type Flags struct {
 	Rate        float64       `placeholder:"N" help:"Instead of --outstanding: total updates per second (open-loop load)."`
 	Duration    time.Duration `placeholder:"TIME" help:"How long to measure."`
 	Auth        string        `enum:"replica,client" default:"replica" help:"Who authenticates updates: replica or client."`
+	Secure      bool          `help:"Use signed updates, listed clients and no updates from replicas."`
 	Proof       string        `enum:"list,bls" default:"list" help:"Proof format in view changes: list or bls."`
 	JSON        bool          `name:"json" help:"Print the final report as JSON."`
 	inject.WANFlag
+}
+
+// Validate refuses flags that contradict --secure. The parser calls it.
+func (f *Flags) Validate(line *kong.Context) error {
+	return commandline.CheckSecure(line, f.Secure, f.Auth)
 }
 
 // StorageFlag is whether the replicas of a measurement remember.
@@ -96,6 +104,7 @@ func (f *Flags) Report(c *procs.Cluster) bench.Report {
 	return bench.Report{
 		Replicas: len(c.Config.Replicas), F: c.Config.F, K: c.Config.K, PayloadBytes: f.Payload, Clients: f.Clients,
 		Outstanding: f.Outstanding, Rate: f.Rate, Auth: c.Config.Auth, Storage: "none", WAN: f.WAN,
+		Secure: c.Config.IsSecure(), Elsewhere: len(c.Config.Replicas) - len(c.Replicas),
 	}
 }
 
@@ -134,6 +143,9 @@ func NewStage(on *commandline.Invocation, dir string, sizes group.Group, f *Flag
 		Command: []string{self, "--log-level", "warn"}, Dir: dir, Group: sizes, Auth: config.Auth(f.Auth), Node: node,
 		Proof: config.Proof(f.Proof), Shares: newcluster.Shares,
 		Limits: config.DefaultLimits(), RunArgs: func(int) []string { return wanArgs }, Ready: ReadyLimit,
+	}
+	if f.Secure {
+		o.SecureClients = f.Clients
 	}
 	if node.Preset == config.PresetWAN {
 		links, err := f.WANProfile(sizes.N())
@@ -207,7 +219,7 @@ func (l *Stage) Guard(ctx context.Context, excused func(id int) bool) (context.C
 
 // Verdict is the error of a report that is not what it should be.
 func Verdict(r *bench.Report, why string) error {
-	if r.Agreed && r.Lost == 0 {
+	if r.Agreed && r.Lost == 0 || r.ClientsOnly() {
 		return nil
 	}
 	return fmt.Errorf("the consistency check failed: agreed %v, lost %d: %s", r.Agreed, r.Lost, why)
@@ -226,6 +238,9 @@ func Print(w io.Writer, r *bench.Report) {
 	}
 	fmt.Fprintf(w, "%d replicas (f=%d, k=%d), updates of %d bytes authenticated by %s, %d clients, %s, %.1f s\n",
 		r.Replicas, r.F, r.K, r.PayloadBytes, r.Auth, r.Clients, LoadText(r), r.DurationS)
+	if r.Secure {
+		row("secure", "only listed clients may submit, and they sign their updates")
+	}
 	if r.WAN != "" {
 		row("links", "emulated between replicas: %s", r.WAN)
 	}
@@ -233,8 +248,14 @@ func Print(w io.Writer, r *bench.Report) {
 		figures.Thousands(r.ThroughputPerS), figures.Thousands(r.ThroughputPerSUnstalled), r.StalledS, 100*r.HostStallShare)
 	l := r.LatencyMS
 	row("latency", "mean %.2f  p50 %.2f  p90 %.2f  p99 %.2f  p99.9 %.2f  max %.2f ms", l.Mean, l.P50, l.P90, l.P99, l.P999, l.Max)
-	row("longest gap", "%.1f ms without a delivery at some replica", r.MaxGapMS)
-	if r.CPUUsPerUpdate > 0 {
+	if r.Elsewhere > 0 {
+		row("observed", "%d of %d replicas; the streams and resource use of the others are unknown", r.Replicas-r.Elsewhere,
+			r.Replicas)
+	}
+	if !r.ClientsOnly() {
+		row("longest gap", "%.1f ms without a delivery at some replica", r.MaxGapMS)
+	}
+	if r.CPUUsPerUpdate > 0 && r.Elsewhere == 0 {
 		row("used", "%.0f µs CPU and %.0f bytes sent per update, by all replicas together", r.CPUUsPerUpdate, r.BytesSentPerUpdate)
 	}
 	if f := r.FloorReport; f != nil {
@@ -253,8 +274,13 @@ func Print(w io.Writer, r *bench.Report) {
 			row("", "%d: %s", count, why)
 		}
 	}
+	if r.ClientsOnly() {
+		return
+	}
 	row("view", "%d, after %d view changes", r.View, r.ViewChanges)
-	if r.Agreed {
+	if r.Agreed && r.Elsewhere > 0 {
+		row("stream", "digest %.16s… at every observed replica", r.StreamDigest)
+	} else if r.Agreed {
 		row("agreed", "yes: every running replica delivered the same stream, digest %.16s…", r.StreamDigest)
 	} else {
 		row("agreed", "NO")

@@ -16,7 +16,7 @@ import (
 // epochsFlag lets prime sim change clusters, and forget them.
 type epochsFlag struct {
 	Epochs bool `help:"Simulate reconfigurations and disk loss during faults. With --life: then rotate every replica's session key ten times."`
-	Resets bool `help:"Like --epochs, with ephemeral replicas, power loss and cluster resets."`
+	Resets bool `help:"Like --epochs, with ephemeral replicas, power loss, key rotations and cluster resets."`
 }
 
 // epochsSum is what prime sim --epochs --json ends with.
@@ -104,7 +104,9 @@ func (c *Command) changeClusters(on *commandline.Invocation, first, last uint64)
 		fmt.Fprintf(on.Out, "%d epochs ended; %d ordinals with %d updates; %d replicas joined, %d were removed\n",
 			sum.Epochs,
 			sum.Ordinals, sum.Updates, sum.Joined, sum.Removed)
-		if s := &sum; !c.Resets { // where replicas remember nothing there are neither disks nor keys
+		if s := &sum; c.Resets {
+			fmt.Fprintf(on.Out, "%d epochs began with a key rotation, and %d with a reset\n", s.Renewed, s.Epochs-s.Renewed)
+		} else {
 			fmt.Fprintf(on.Out, "%d disks were lost, %d others restored from older copies; %d replicas got new keys: "+
 				"%d after a compromise, %d as leader, %d concurrently, %d while f others were Byzantine and k were down\n",
 				s.Lost, s.Restored, s.Renewed, s.Cleaned, s.Leaders, s.Together, s.Strained)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/commandline/commandtest"
+	"github.com/primebft/prime/sim"
 )
 
 // TestSimEpochs: clusters change, and scripts read what became of them.
@@ -26,9 +27,11 @@ func TestSimEpochs(t *testing.T) {
 // TestSimMixed: --mixed reaches the simulator, and is refused where it would have no effect.
 func TestSimMixed(t *testing.T) {
 	t.Parallel()
-	sum := commandtest.Decode[epochsSum](t, prime.Must(t, "sim", "--epochs", "--mixed", "--seeds", "3-5", "--json"))
-	if sum.Clusters != 3 || sum.Ephemeral == 0 || len(sum.Violations) != 0 {
-		t.Errorf("%+v", sum)
+	sum := commandtest.Decode[epochsSum](t, prime.Must(t, "sim", "--epochs", "--mixed", "--seeds", "3", "--json"))
+	want := sim.Epochs(sim.EpochsOptions{Seed: 3, Mixed: true})
+	if sum.Ordinals != want.Ordinals || sum.Updates != want.Updates || sum.Starts != want.Starts ||
+		sum.Ephemeral != want.Ephemeral || len(sum.Violations) != 0 {
+		t.Errorf("got %+v, want %+v", sum, want)
 	}
 	if r := prime.Run("sim", "--mixed", "--life", "--seeds", "1"); r.Code != commandline.ExitUsage {
 		t.Errorf("exit code %d: %s", r.Code, r.Err)

@@ -21,9 +21,9 @@ import (
 
 // experimentFlags are those of prime sim that belong to experiments.
 type experimentFlags struct {
-	Experiment string        `enum:",paper,lan,scale" default:"" placeholder:"paper" help:"Instead of --seeds, measure in virtual time: paper (the paper's wide-area setup), lan (one site) or scale (up to 64 replicas)."`
-	Replicas   []int         `placeholder:"N,…" help:"Experiment: cluster sizes. Default: 4 and 7; 4 to 64 for scale."`
-	Clients    []int         `placeholder:"N,…" help:"Experiment: client counts, each with one update in flight. Default: 1 to 2,400; up to 30,000 for lan; 1,000 for scale."`
+	Experiment string        `enum:",paper,lan,scale" default:"" placeholder:"NAME" help:"Instead of --seeds, measure in virtual time: paper (the paper's wide-area setup), lan (one site) or scale (up to 64 replicas)."`
+	Replicas   []int         `placeholder:"N" help:"Experiment: cluster sizes. Default: 4 and 7; 4 to 64 for scale."`
+	Clients    []int         `placeholder:"N" help:"Experiment: client counts, each with one update in flight. Default: 1 to 2,400; 30,000 for lan; 1,000 for scale."`
 	Auth       string        `enum:"replica,client" default:"replica" help:"Experiment: who authenticates updates: replica or client."`
 	Cores      int           `placeholder:"1" help:"Experiment: CPU cores per replica. Default: 1; 4 for scale."`
 	Propose    time.Duration `placeholder:"DURATION" help:"Experiment: timing.propose, with suspect.delta shifted by the same amount. Default: the preset's; longer in large clusters for scale."`

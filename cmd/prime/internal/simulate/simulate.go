@@ -179,6 +179,7 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		return err
 	}
 	defer stop()
+	c.warnIgnored(on.Err)
 	switch {
 	case (c.Seeds == "") == (c.Experiment == ""):
 		return commandline.UsageError(errors.New(
@@ -227,7 +228,6 @@ func (c *Command) Run(on *commandline.Invocation) error {
 		return err
 	}
 	report := c.runAll(on, first, last, links)
-	slices.SortFunc(report.Violations, func(a, b violation) int { return cmp.Compare(a.Seed, b.Seed) })
 	if c.JSON {
 		if err := on.PrintJSON(report); err != nil {
 			return err
@@ -397,5 +397,6 @@ func (c *Command) gather(w io.Writer, reports <-chan sim.Report, total uint64) r
 		fmt.Fprint(w, "\r\x1b[K")
 	}
 	sum.Repair = repair(sent)
+	slices.SortFunc(sum.Violations, func(a, b violation) int { return cmp.Compare(a.Seed, b.Seed) })
 	return sum
 }

@@ -147,21 +147,27 @@ func (r *Replica) Query(_ wire.ClientID, q clientwire.Query, then func(clientwir
 	then(a)
 }
 
-// Submit implements gateway.Backend: the update is executed at once, everywhere.
-func (r *Replica) Submit(u wire.Update) error {
-	if r.OnSubmit != nil {
-		switch err := r.OnSubmit(u); err {
+// Submit implements gateway.Backend: the batch is executed at once, everywhere.
+func (r *Replica) Submit(batch wire.Batch) error {
+	var taken []wire.Update
+	for _, u := range batch {
+		var err error
+		if r.OnSubmit != nil {
+			err = r.OnSubmit(u)
+		}
+		switch err {
 		case nil:
+			taken = append(taken, u)
 		case ErrSwallow:
-			return nil
 		case ErrExpired:
 			r.store.Refuse([]effect.Refusal{{Client: u.Client, Seq: u.Seq, Why: effect.Expired}})
-			return nil
 		default:
 			return err
 		}
 	}
-	r.cluster.execute(r, u)
+	for _, u := range taken {
+		r.cluster.execute(r, u)
+	}
 	return nil
 }
 

@@ -1,0 +1,151 @@
+package client
+
+import (
+	"cmp"
+	"crypto"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// Updates that are in flight together share signatures (docs/adr/0088-signed-batches.md). Each link forms its own
+// batches, from the updates that it is given and within its replica's limits. So a retry never contains an update that
+// had its outcome before, and a replica that knows no batches gets single updates.
+
+const (
+	// batchShare is the fraction of the client's pending updates that a link gathers before it signs them. The wait is
+	// about that fraction of their latency, and a client with no more pending updates than this never waits.
+	batchShare = 4
+	// maxGather is the longest that an update waits for others.
+	maxGather = 2 * time.Millisecond
+)
+
+// outgoing is an update that a link has yet to write.
+type outgoing struct {
+	p        *Pending // the writer reads only its number and size
+	frame    []byte
+	deferred bool // see Pending
+}
+
+// gathering is the updates that wait for a link's writer. It is guarded by link.mu.
+type gathering struct {
+	updates []outgoing
+	bytes   int
+	due     time.Time // when they are to be written; zero: at once
+}
+
+// take removes the updates if they are due. Otherwise it returns how long they may still wait.
+func (g *gathering) take(spare []outgoing) (updates []outgoing, wait time.Duration) {
+	if !g.due.IsZero() {
+		if wait = time.Until(g.due); wait > 0 {
+			return spare[:0], wait
+		}
+	}
+	updates, *g = g.updates, gathering{updates: spare[:0]}
+	return updates, 0
+}
+
+// batchable reports whether the signature of an update is left to the links. Replicas refuse the whole batch around an
+// invalid reconfiguration certificate, so a payload of that form goes alone.
+func (c *Client) batchable(p *Pending, payload []byte) bool {
+	if reconfig.IsCertificate(payload) {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.open) == 1 || p.urgent || p.again {
+		return false
+	}
+	willing := 0
+	for _, l := range c.links {
+		l.mu.Lock()
+		if l.batches.Allow(2, 2*p.size) {
+			willing++
+		}
+		l.mu.Unlock()
+		if willing == c.enough() {
+			return true
+		}
+	}
+	return false
+}
+
+// submit queues an update; false if the link is not ready. The caller holds c.mu.
+func (l *link) submit(p *Pending) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.accepts() {
+		return false
+	}
+	l.concurrent.Store(len(l.c.open) > 1)
+	g := &l.gathering
+	if !p.deferred && len(g.updates) == 0 { // it overtakes no other update
+		l.buf = append(l.buf, p.frame...)
+		signal(l.wake)
+		return true
+	}
+	g.updates, g.bytes = append(g.updates, outgoing{p, p.frame, p.deferred}), g.bytes+len(p.frame)
+	count, retry := len(g.updates), p.asked != 0
+	switch {
+	case !p.deferred || retry || count*batchShare >= len(l.c.open) || !l.batches.Allow(count+1, g.bytes+p.size):
+		g.due = time.Time{}
+		signal(l.wake)
+	case count == 1:
+		g.due = time.Now().Add(maxGather)
+		signal(l.wake)
+	}
+	return true
+}
+
+// appendUpdates appends the frames of updates, and signs those that need it. The caller holds no lock.
+func (c *Client) appendUpdates(b []byte, updates []outgoing, limits wire.BatchLimits) []byte {
+	// Concurrent calls reach the link in another order than they were numbered in.
+	slices.SortFunc(updates, func(x, y outgoing) int { return cmp.Compare(x.p.seq, y.p.seq) })
+	batch := make(wire.Batch, 0, min(len(updates), wire.MaxBatchUpdates))
+	for len(updates) > 0 {
+		if !updates[0].deferred {
+			b, updates = append(b, updates[0].frame...), updates[1:]
+			continue
+		}
+		batch = c.cutBatch(batch[:0], updates, limits)
+		if err := c.sign(batch); err == nil {
+			b = clientwire.AppendBatch(b, batch)
+		} else {
+			for _, u := range updates[:len(batch)] { // another link may have sent them
+				c.resolve(u.p, &OutcomeUnknownError{u.p.seq, err})
+			}
+		}
+		updates = updates[len(batch):]
+	}
+	return b
+}
+
+// cutBatch appends the first update, and as many of the next as can share its signature.
+func (c *Client) cutBatch(batch wire.Batch, updates []outgoing, limits wire.BatchLimits) wire.Batch {
+	payloads := 0
+	for i, u := range updates {
+		payloads += u.p.size
+		if i > 0 && (!u.deferred || u.p.seq != batch[i-1].Seq+1 || !limits.Allow(i+1, payloads)) {
+			break
+		}
+		batch = append(batch, wire.Update{Client: c.id, Seq: u.p.seq, Payload: u.frame[len(u.frame)-u.p.size:]})
+	}
+	return batch
+}
+
+// sign sets the signature of a batch.
+func (c *Client) sign(batch wire.Batch) error {
+	cfg := c.config()
+	statement := batch.AppendStatement(make([]byte, 0, wire.BatchStatementSize), cfg.Cluster)
+	sig, err := cfg.Key.Sign(rand.Reader, statement, crypto.Hash(0))
+	if err != nil {
+		return fmt.Errorf("client: signing an update: %w", err)
+	}
+	copy(batch[0].Sig[:], sig)
+	return nil
+}

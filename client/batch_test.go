@@ -1,0 +1,116 @@
+package client
+
+import (
+	"crypto"
+	"crypto/ed25519"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// batchingClient returns a client with so many pending updates, numbered from 0, and one link that has no writer.
+func batchingClient(pending int) (*Client, *link) {
+	var key crypto.Signer = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	c := &Client{open: map[uint64]*Pending{}, id: wire.ClientID(key.Public().(ed25519.PublicKey))}
+	c.cfg.Store(&Config{Key: key, BufferBytes: 1 << 20})
+	c.links = []*link{{c: c, up: true, batches: wire.BatchLimits{Updates: 4, UpdateBytes: 4096}}}
+	for seq := range uint64(pending) {
+		c.open[seq] = &Pending{seq: seq, size: 1, frame: []byte{byte(seq)}, deferred: true}
+	}
+	return c, c.links[0]
+}
+
+func TestWhenUpdatesWaitForABatch(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for name, x := range map[string]struct {
+			pending, queued int
+			last            func(*Pending)
+			wait            time.Duration
+		}{
+			"light load":     {4, 1, nil, 0},
+			"small share":    {12, 2, nil, maxGather},
+			"a quarter":      {12, 3, nil, 0},
+			"full batch":     {100, 4, nil, 0},
+			"retry":          {100, 2, func(p *Pending) { p.asked = 2 }, 0},
+			"signed already": {100, 2, func(p *Pending) { p.deferred = false }, 0},
+		} {
+			c, l := batchingClient(x.pending)
+			if x.last != nil {
+				x.last(c.open[uint64(x.queued-1)])
+			}
+			for seq := range uint64(x.queued) {
+				l.submit(c.open[seq])
+			}
+			updates, wait := l.gathering.take(nil)
+			if wait > 0 {
+				<-time.After(wait)
+				updates, _ = l.gathering.take(nil)
+			}
+			if wait != x.wait || len(updates) != x.queued {
+				t.Errorf("%s: %d updates after %v, want %d after %v", name, len(updates), wait, x.queued, x.wait)
+			}
+		}
+	})
+}
+
+func TestWhichUpdatesGoAlone(t *testing.T) {
+	t.Parallel()
+	idle, _ := batchingClient(1)
+	busy, _ := batchingClient(2)
+	certificate := reconfig.Decision{Epoch: 2, Until: time.Unix(1, 0), Votes: []reconfig.Vote{{Replica: 1}}}.Payload()
+	got := []bool{busy.batchable(&Pending{}, nil), idle.batchable(&Pending{}, nil),
+		busy.batchable(&Pending{urgent: true}, nil), busy.batchable(&Pending{again: true}, nil),
+		busy.batchable(&Pending{size: 2048}, nil), busy.batchable(&Pending{}, certificate)}
+	if !got[0] || slices.Contains(got[1:], true) {
+		t.Errorf("ordinary, lone, urgent, resumed, large, certificate: batched %v", got)
+	}
+}
+
+// TestBatchesOfALink: a batch has exactly the consecutive updates that the link was given, within its replica's limit.
+func TestBatchesOfALink(t *testing.T) {
+	t.Parallel()
+	for limit, want := range map[int][]int{4: {4, 1, 2}, 0: {1, 1, 1, 1, 1, 1, 1}} {
+		c, l := batchingClient(10)
+		l.batches.Updates = limit
+		for _, seq := range []uint64{2, 1, 3, 4, 5, 7, 8} {
+			l.submit(c.open[seq])
+		}
+		var got []int
+		for rest := c.appendUpdates(nil, l.gathering.updates, l.batches); len(rest) > 0; {
+			kind, size, _ := clientwire.ParseHeader(rest, clientwire.MaxSubmit)
+			body := rest[clientwire.HeaderSize:][:size]
+			b, _ := clientwire.ParseBatch(body, c.id, l.batches)
+			if kind == clientwire.KindSubmit {
+				s, _ := clientwire.ParseSubmit(body)
+				b = wire.Batch{{Client: c.id, Seq: s.Seq, Payload: s.Payload, Sig: s.Sig}}
+			}
+			if !ed25519.Verify(c.id[:], b.AppendStatement(nil, [32]byte{}), b[0].Sig[:]) ||
+				slices.ContainsFunc(b, func(u wire.Update) bool { return u.Payload[0] != byte(u.Seq) }) {
+				t.Errorf("invalid batch %v", b)
+			}
+			got, rest = append(got, len(b)), rest[clientwire.HeaderSize+size:]
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("limit %d: batches of %v, want %v", limit, got, want)
+		}
+	}
+}
+
+func TestSignedRepliesAreExplicit(t *testing.T) {
+	t.Parallel()
+	cfg := FromCluster(config.Cluster{Auth: config.AuthClient}, nil)
+	if cfg.SignedReplies || !cfg.SignedUpdates {
+		t.Errorf("by default: %+v", cfg)
+	}
+	cfg.SignedReplies = true
+	if cfg.enter(config.Cluster{Auth: config.AuthReplica}); !cfg.SignedReplies {
+		t.Error("a reconfiguration has turned SignedReplies off")
+	}
+}

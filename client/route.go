@@ -1,0 +1,157 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/sys/choice"
+)
+
+const (
+	// An early copy, which is one before Config.Retry, is paid for by copyCost results. The client may owe copyBurst.
+	copyCost, copyBurst = 16, 8
+	// headStart is the fraction of the usual latency after which a replica on trial gets its copy. It can then only
+	// introduce the update if it is much faster.
+	headStart = 4
+	// copyTick groups the timers of early copies, because each review visits all pending updates.
+	copyTick = 5 * time.Millisecond
+)
+
+// router chooses the replica that introduces an update. Its indexes are those of Client.links.
+type router struct {
+	*choice.Ranking
+	policy choice.Policy
+	start  time.Time
+	debt   int // results owed for early copies
+}
+
+func newRouter(cfg *Config) router {
+	policy := choice.PreferHome
+	if cfg.Quiet && cfg.Home == 0 { // there are few such clients, and each serves many users
+		policy = choice.Fastest
+	}
+	return router{Ranking: choice.NewRanking(len(cfg.Replicas), policy), policy: policy, start: time.Now()}
+}
+
+func (r *router) now() time.Duration { return time.Since(r.start) }
+
+// timing is the state of an update as a measurement of a replica.
+type timing uint8
+
+const (
+	untimed    timing = iota
+	trialWaits        // the replica on trial has not got its copy yet
+	timed
+	missed // the replica refused the update or was late, and another was asked
+)
+
+// miss notes that the update goes to another replica because of the one that is measured.
+func (p *Pending) miss() {
+	if p.timing != untimed {
+		p.timing = missed
+	}
+}
+
+func (c *Client) usable(i int) bool { return c.links[i].ready() }
+
+// route returns the index of the link that gets an update first.
+func (c *Client) route(p *Pending) int {
+	if i := slices.IndexFunc(c.links, func(l *link) bool { return int(l.id) == p.via }); i >= 0 {
+		return i
+	}
+	r, now := &c.router, c.router.now()
+	p.attempt = r.Current(now, c.usable)
+	first := p.attempt.Replica
+	if p.urgent || p.again || !c.usable(first) {
+		return first
+	}
+	p.timing = timed
+	trial, ok := r.Trial(now, func(i int) bool { return (i == 0 || c.mayCopy(p)) && c.usable(i) })
+	if !ok {
+		return first
+	}
+	if p.attempt = trial; trial.Replica == 0 || r.policy == choice.Fastest {
+		return trial.Replica
+	}
+	p.timing = trialWaits
+	return first
+}
+
+// spare is f+k, the number of replicas that may be faulty or unavailable.
+func (c *Client) spare() int { return max(c.config().F, (len(c.links)-c.config().F-1)/2) }
+
+// mayCopy reports whether an early copy is allowed and could help. Among f+k+1 replicas that hold an update, one works.
+func (c *Client) mayCopy(p *Pending) bool {
+	return c.config().adaptive && p.via == 0 && p.busy().Len() < c.enough() && !c.throttled() &&
+		p.asked.Intersect(p.unsure).Minus(p.executedBy()).Len() <= c.spare()
+}
+
+// scheduleCopy sets the time at which copyEarly looks at an update.
+func (c *Client) scheduleCopy(p *Pending, now time.Time) {
+	if !c.config().adaptive {
+		return
+	}
+	if p.timing == trialWaits {
+		p.copyAt = now.Add(c.router.Usual() / headStart)
+	} else {
+		p.copyAt = c.router.start.Add((now.Sub(c.router.start) + c.router.Delay()).Truncate(copyTick))
+	}
+	if p.copyAt.Before(c.reviewAt) {
+		signal(c.due)
+	}
+}
+
+// copyEarly sends an update to the replica on trial, or a late update to one more replica.
+func (c *Client) copyEarly(p *Pending, now time.Time) {
+	defer c.scheduleCopy(p, now)
+	r, trial := &c.router, p.timing == trialWaits
+	if trial {
+		p.timing = untimed
+	}
+	if p.frame == nil || !c.mayCopy(p) {
+		return
+	}
+	if trial {
+		if l := c.links[p.attempt.Replica]; !p.tried().Has(l.id) && c.sendTo(l, p) {
+			p.timing = timed
+		}
+		return
+	}
+	cost := copyCost
+	if p.timing == timed && p.asked.Len() == 1 && r.Abandoned(p.attempt.Replica, r.now()) {
+		cost = 0 // the load only moves
+	}
+	if r.debt+cost > copyBurst*copyCost {
+		return
+	}
+	l := c.links[r.Current(r.now(), c.usable).Replica]
+	if p.tried().Has(l.id) {
+		l = c.nextLink(p)
+	}
+	if retry := c.nextRetry(p); l != nil && !p.tried().Has(l.id) && c.sendTo(l, p) {
+		r.debt, p.retry = r.debt+cost, retry
+		p.miss()
+	}
+}
+
+// learn tells the ranking how an update has ended. A quiet client cancels the updates that it has seen executed.
+func (c *Client) learn(p *Pending, err error) {
+	r, executed := &c.router, err == nil || c.config().Quiet && errors.Is(err, context.Canceled)
+	if executed {
+		r.debt = max(0, r.debt-1)
+	}
+	switch {
+	case p.timing == untimed, p.timing == trialWaits, p.busy().Len() >= c.enough():
+	case executed && p.timing == timed:
+		r.Done(p.attempt, r.now())
+	case executed, errors.Is(err, context.DeadlineExceeded):
+		r.Missed(p.attempt, max(0, c.lastAsked(p)), r.now())
+	}
+}
+
+// lastAsked returns the index of the link that got an update last, or -1.
+func (c *Client) lastAsked(p *Pending) int {
+	return slices.IndexFunc(c.links, func(l *link) bool { return l.id == p.last })
+}

@@ -1,0 +1,103 @@
+package client
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// elapse runs the client's timers for a span of virtual time.
+func elapse(c *Client, span time.Duration) {
+	for end := time.Now().Add(span); time.Now().Before(end); {
+		c.review(<-time.After(10 * time.Millisecond))
+	}
+}
+
+func extraCopies(updates []*Pending) (count int) {
+	for _, p := range updates {
+		count += p.asked.Len() - 1
+	}
+	return count
+}
+
+// TestEarlyCopiesAreLimited checks that a stalled cluster gets few copies, and that the updates at a silent replica
+// follow those that have succeeded elsewhere.
+func TestEarlyCopiesAreLimited(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		adaptive        bool
+		succeeded, want int
+	}{{false, 0, 0}, {true, 0, copyBurst}, {true, 1, 500}} {
+		synctest.Test(t, func(t *testing.T) {
+			client := unconnected(t, 1000)
+			client.config().adaptive = c.adaptive
+			succeed(client, submitAll(t, client, 1)[0])
+			updates := submitAll(t, client, 500)
+			elapse(client, 60*time.Millisecond)
+			for _, p := range updates[:c.succeeded] {
+				succeed(client, p)
+			}
+			if elapse(client, 1900*time.Millisecond); extraCopies(updates) != c.want {
+				t.Errorf("%+v: %d copies", c, extraCopies(updates))
+			}
+		})
+	}
+}
+
+func TestNoEarlyCopiesUnderOverload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 100)
+		c.config().adaptive = true
+		updates := submitAll(t, c, 10)
+		refuseAsOverloaded(c, updates[0], 1, 2, 3, 4)
+		refuseAsOverloaded(c, updates[1], 3) // which was not asked
+		if elapse(c, 1900*time.Millisecond); extraCopies(updates[1:]) != 0 {
+			t.Errorf("%d copies", extraCopies(updates[1:]))
+		}
+	})
+}
+
+// TestReconnectingReplicaPreventsNoVerdict has r4 drop its connection whenever it is asked for the result.
+func TestReconnectingReplicaPreventsNoVerdict(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		p := submitAll(t, c, 1)[0]
+		for _, l := range c.links[:3] {
+			c.refused(l, clientwire.Refused{Seq: p.seq, Why: clientwire.Duplicate})
+		}
+		for range 4 {
+			c.linkDown(c.links[3])
+			c.linkUp()
+			elapse(c, c.config().Retry/4)
+		}
+		if !errors.Is(p.err, ErrResultLost) {
+			t.Errorf("the outcome is %v", p.err)
+		}
+	})
+}
+
+// TestEachSilentReplicaCostsOneRetry checks the client's term of the latency bound with f = 3.
+func TestEachSilentReplicaCostsOneRetry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		for c.config().F = 3; len(c.links) < 10; {
+			l, _ := newLink(c, Replica{ID: len(c.links) + 1})
+			l.up, c.links = true, append(c.links, l)
+		}
+		p, asked := submitAll(t, c, 1)[0], []int(nil)
+		for range 5 {
+			elapse(c, c.config().Retry)
+			asked = append(asked, p.asked.Len())
+		}
+		if !slices.Equal(asked, []int{2, 3, 4, 4, 5}) {
+			t.Errorf("replicas asked after each interval: %v", asked)
+		}
+	})
+}

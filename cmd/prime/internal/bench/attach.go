@@ -1,0 +1,81 @@
+package bench
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime/internal/load"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/bench"
+	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/ops/survey"
+)
+
+// attach finds the running cluster of --dir.
+func (c *Command) attach(on *commandline.Invocation) (*load.Stage, error) {
+	if filepath.Base(c.Dir) == config.ClusterFile {
+		c.Dir = filepath.Dir(c.Dir)
+	}
+	l, err := load.AttachStage(on, c.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if l.Cluster.Remote() {
+		err = c.reach(on, l.Cluster)
+	}
+	if err == nil {
+		err = c.loadClientKey(l.Cluster)
+	}
+	if err == nil {
+		err = c.Check(origins(l.Cluster), l.Cluster.Config.Limits, benchDuration)
+	}
+	if err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+// origins returns the number of replicas that get load.
+func origins(c *procs.Cluster) int { return cmp.Or(len(c.Replicas), len(c.Config.Replicas)) }
+
+// reach fetches the current configuration of a cluster that runs elsewhere.
+func (c *Command) reach(on *commandline.Invocation, remote *procs.Cluster) error {
+	if c.Floor || c.Through == string(bench.Socket) {
+		return commandline.UsageError(fmt.Errorf("no replica runs in %s; omit --floor and --through", c.Dir))
+	}
+	found, err := survey.Find(on.Context, remote.Config, nil)
+	if errors.Is(err, survey.ErrUnavailable) {
+		return fmt.Errorf("no replica runs in %s, and too few answer at the addresses in its %s; start them with prime "+
+			"run, or see prime status", c.Dir, config.ClusterFile)
+	}
+	if err == nil {
+		remote.Config = found.Cluster
+	}
+	return err
+}
+
+// loadClientKey reads the key under which the load is submitted, if it needs a particular one.
+func (c *Command) loadClientKey(running *procs.Cluster) error {
+	cluster, file := &running.Config, c.Key
+	if c.Secure {
+		file = cmp.Or(file, filepath.Join(c.Dir, config.ClientKeyFile))
+	}
+	switch {
+	case c.Secure && !cluster.IsSecure():
+		return commandline.UsageError(fmt.Errorf("--secure: in this cluster, %s; omit --secure", cluster.ForgeryWarning()))
+	case file == "" && !cluster.AnyClient && (running.Remote() || cluster.NoReplicaUpdates):
+		return commandline.UsageError(errors.New(
+			"--dir: only listed clients may submit to this cluster; pass the private key of one with --key"))
+	case file == "":
+		return nil
+	case c.Clients > 1:
+		return commandline.UsageError(fmt.Errorf("--clients: %s is the key of one client; omit --clients", file))
+	}
+	key, err := config.ReadKey(file)
+	c.Clients, running.ClientKeys = 1, append(running.ClientKeys, key)
+	return err
+}

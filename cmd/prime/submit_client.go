@@ -1,0 +1,112 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/rpc/control"
+)
+
+// runAsClient submits at the replicas' client ports. Each update waits for the previous one, to keep them in order.
+func (c *submitCmd) runAsClient(g *globals) error {
+	cfg, limit, err := c.outsider()
+	if err != nil {
+		return err
+	}
+	if c.Key != "" {
+		lock, err := c.lockKey(g.ctx)
+		if err != nil {
+			return c.failedOutside(g, c.repeated(), err)
+		}
+		defer lock.Close()
+	}
+	cl, err := c.connect(g.ctx, cfg)
+	if err != nil {
+		return c.failedOutside(g, c.repeated(), err)
+	}
+	defer cl.Close()
+	if c.Text != "-" {
+		return c.submitAsClient(g, cl)
+	}
+	defer notifyBrokenPipe()()
+	lines, stop := make(chan *submission), make(chan struct{})
+	defer close(stop)
+	go func() {
+		defer close(lines)
+		readUpdates(g.in, limit, stop, func(s *submission) bool { return enqueue(lines, s, stop) })
+	}()
+	for {
+		select {
+		case <-g.ctx.Done():
+			return context.Cause(g.ctx)
+		case s, more := <-lines:
+			if !more {
+				return nil
+			}
+			if s.err != nil {
+				return fmt.Errorf("line %d: %w", s.line, s.err)
+			}
+			one := *c
+			one.Text, one.line = string(s.payload), s.line
+			if err := one.submitAsClient(g, cl); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// lockKey makes commands with the same key file take turns, because they could give two updates the same number. On a
+// file system without locks it does not wait.
+func (c *submitCmd) lockKey(ctx context.Context) (*os.File, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	f, err := os.Open(c.Key)
+	for err == nil && errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		if pause(ctx, startPoll) != nil {
+			return nil, errors.Join(fmt.Errorf("another prime submit is using %s; give each its own key", c.Key), f.Close())
+		}
+	}
+	return f, err
+}
+
+// connect returns a client whose next number is unused, whatever this machine's clock says.
+func (c *submitCmd) connect(ctx context.Context, cfg client.Config) (*client.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	cl, err := client.Dial(ctx, cfg)
+	if errors.Is(err, client.ErrNotAdmitted) { // once, and not in the words of each replica
+		err = fmt.Errorf("the cluster does not allow client %x; an operator can add it with prime change --add-client",
+			cfg.Key.Public())
+	}
+	if err != nil || c.repeated() != 0 {
+		return cl, err
+	}
+	if err := cl.Renumber(ctx); err != nil {
+		return nil, errors.Join(err, cl.Close())
+	}
+	return cl, nil
+}
+
+// submitAsClient submits one update, writes its receipt if one is wanted, and prints its result.
+func (c *submitCmd) submitAsClient(g *globals, cl *client.Client) error {
+	result, err := c.submitOutside(g.ctx, cl)
+	out := bufio.NewWriter(g.out)
+	if c.Receipt == "" && c.repeated() != 0 && errors.Is(err, client.ErrResultLost) {
+		return errors.Join(c.printExecuted(g, out), out.Flush())
+	}
+	if err != nil {
+		return c.failedOutside(g, result.Seq, err)
+	}
+	if c.Receipt != "" {
+		if err := c.writeReceipt(g, result); err != nil {
+			return c.failedOutside(g, result.Seq, &unreceipted{err, c.againOutside(result.Seq)})
+		}
+	}
+	return errors.Join(c.print(out, control.Result{Epoch: result.Epoch, Ordinal: result.Ordinal, Index: result.Index,
+		Client: cl.ID(), Seq: result.Seq, Result: result.Value}), out.Flush())
+}

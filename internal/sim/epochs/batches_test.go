@@ -1,0 +1,117 @@
+package epochs
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/kernel"
+	"github.com/primebft/prime/internal/sim/simtest"
+)
+
+var batchSeeds = flag.Uint64("batch-seeds", 40, "number of seeds in TestSignedBatches")
+
+// batchClients are two clients that sign batches. The correct one retries parts of its batches at other replicas. The
+// Byzantine one signs overlapping batches with different payloads, some of them too large or too far ahead.
+type batchClients struct {
+	y       *dynasty
+	last    uint64
+	signed  map[string]bool
+	members int // executed updates that had no signature of their own
+}
+
+var correctClient, byzantineClient = kernel.ClientID(3000), kernel.ClientID(3001)
+
+func nameOf(u *wire.Update) string { return fmt.Sprint(u.Client, u.Seq, " ", string(u.Payload)) }
+
+func (c *batchClients) batch(client wire.ClientID, first uint64, count int) (b wire.Batch) {
+	for i := range count {
+		b = append(b, wire.Update{Client: client, Seq: first + uint64(i), Payload: kernel.Payload(c.y.rng, 40)})
+		c.signed[nameOf(&b[i])] = true
+	}
+	return b
+}
+
+func (c *batchClients) submit() {
+	y, rng := c.y, c.y.rng
+	if !y.storm() && y.content() {
+		return
+	}
+	y.after(kernel.Span(rng, 0, 200*time.Millisecond), c.submit)
+	home := kernel.Choose(rng, y.newest.sites...)
+	for range 1 + rng.IntN(4) { // together they can exceed a request
+		b := c.batch(correctClient, c.last+1, 2+rng.IntN(6))
+		c.last += uint64(len(b))
+		for _, u := range b { // the run does not end before they are executed
+			y.clients.all[0].open = append(y.clients.all[0].open, &asked{u, y.now})
+		}
+		home.submit(b...)
+		c.retry(b)
+	}
+	first := kernel.Choose(rng, c.last, c.last, c.last, 1<<62) - rng.Uint64N(8)
+	for range 3 {
+		kernel.Choose(rng, y.newest.sites...).submit(c.batch(byzantineClient, first+rng.Uint64N(3), 1+rng.IntN(10))...)
+	}
+}
+
+// retry submits a part of a batch again, and repeats that until all members are executed.
+func (c *batchClients) retry(b wire.Batch) {
+	y := c.y
+	y.after(kernel.Span(y.rng, 0, 150*time.Millisecond), func() {
+		from := y.rng.IntN(len(b))
+		kernel.Choose(y.rng, y.newest.sites...).submit(kernel.Choose(y.rng, b, b[from:], b[:from+1])...)
+		if slices.ContainsFunc(y.clients.all[0].open, func(a *asked) bool {
+			return a.update.Client == correctClient && a.update.Seq-b[0].Seq < uint64(len(b))
+		}) {
+			c.retry(b)
+		}
+	})
+}
+
+func (c *batchClients) executed(u *wire.Update) {
+	if u.Client != correctClient && u.Client != byzantineClient {
+		return
+	}
+	if !c.signed[nameOf(u)] {
+		c.y.fail("update %d is executed with a payload that its client did not sign", u.Seq)
+	}
+	if !u.Signed() {
+		c.members++
+	}
+}
+
+// TestSignedBatches runs batches through retries, crashes and epoch changes, beside a Byzantine origin and client. The
+// checkers of every run demand that no update is executed twice, that peers accept every request of a correct origin,
+// and that in the end each correct origin has an update executed within the latency bound.
+func TestSignedBatches(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	members, epochs, starts := 0, 0, 0
+	for seed := uint64(1); seed <= *batchSeeds; seed++ {
+		p := drawEpochs(seed)
+		p.first.Auth, p.first.Rules, p.first.F, p.first.K, p.liars = config.AuthClient, config.NewestRules, 1, 0, 1
+		p.changes, p.storm, p.pause = 1, clock.Instant(400*time.Millisecond), 100*time.Millisecond
+		p.attacks = []string{"alter-batches", []string{"agree", "hide", "equivocate", "replay"}[seed%4]}
+		y := newDynasty(&Options{Seed: seed}, p)
+		c := &batchClients{y: y, last: uint64(y.calendar()) / 1000, signed: map[string]bool{}}
+		p.executed = c.executed
+		y.after(0, c.submit)
+		y.run()
+		r := y.result()
+		if r.Violation != nil {
+			t.Errorf("seed %d, %s at %v: %s", seed, r.Cluster, r.Violation.At, r.Violation.What)
+		} else if r.Epochs == 0 || r.Held == 0 {
+			t.Errorf("too little happens: %+v", r)
+		}
+		members, epochs, starts = members+c.members, epochs+r.Epochs, starts+r.Starts
+	}
+	t.Logf("%d updates executed under another's signature, %d epoch changes, %d starts", members, epochs, starts)
+	if members < 10*int(*batchSeeds) {
+		t.Error("too few batches are executed")
+	}
+}

@@ -1,0 +1,227 @@
+// Package choice decides which replica a caller uses, and how long it waits before it turns to another.
+//
+// A caller with a stream of requests keeps a [Ranking]. A command asks once, with [First] if any replica's answer
+// suffices, and with [All] if it wants to hear every replica. Replicas are indexes from 0. The package affects only
+// latency: callers verify the answers. See docs/adr/0087-choosing-replicas.md.
+package choice
+
+import "time"
+
+const (
+	// A request is late after lateFactor times the usual latency, within minDelay and MaxDelay.
+	lateFactor = 4
+	minDelay   = 50 * time.Millisecond
+	firstDelay = 300 * time.Millisecond // before the first measurement
+	// MaxDelay is the longest wait for one replica while another could be asked.
+	MaxDelay = 2 * time.Second
+
+	// A replica that has lost waits for spacing rounds per member, so that trials of all faulty replicas together slow
+	// less than one request in 24. The wait doubles with each loss, but the excess ends after forgetAfter.
+	spacing      = 8
+	maxDoublings = 5
+	forgetAfter  = 30 * time.Second
+	// restRounds without trials follow the start and each lost trial, both of which disturb the measurement.
+	restRounds = 4
+	// goodRounds of service cancel a replica's earlier losses.
+	goodRounds = 256
+
+	// A replica on trial takes over at winningScore, and has lost at losingScore. A clear win scores clearWin.
+	winningScore, losingScore, clearWin = 10, -3, 4
+)
+
+// Policy says which replica a Ranking looks for.
+type Policy int
+
+const (
+	// PreferHome stays with replica 0 unless another is clearly faster, which keeps many callers spread out.
+	PreferHome Policy = iota
+	// Fastest also follows small differences.
+	Fastest
+)
+
+// Ranking remembers how replicas have served a caller. Requests go to the current replica, which loses its place if it
+// misses a request or another wins a trial. Trials keep a faulty replica from holding a caller by being barely on time.
+//
+// Latency is averaged per round, which ends when a request that began in it completes, so that a burst counts once.
+// Times are readings of any monotonic clock. A Ranking is deterministic, and not safe for concurrent use.
+type Ranking struct {
+	policy   Policy
+	replicas []record
+	current  int
+	since    int           // round in which it became current
+	returnAt time.Duration // from when home may return from a disconnection without a trial
+	standIn  bool          // the current replica replaces a disconnected home
+
+	usual, last time.Duration // latency: the moving average of rounds, and the last round
+	round       int
+	began, sum  time.Duration // start of this round, and its latencies
+	count       int
+	nextTrial   int // the first round that may have one
+}
+
+// record is the memory of one replica.
+type record struct {
+	took   time.Duration // its latency when it was last used
+	at     time.Duration // when that was
+	round  int           // likewise
+	due    int           // round of its next trial
+	losses int
+	score  int // of the trial in progress
+}
+
+// Attempt is a request whose outcome the caller reports with Done or Missed, or not at all.
+type Attempt struct {
+	Replica int
+	Trial   bool
+	Began   time.Duration
+}
+
+// NewRanking returns a ranking of n replicas that starts with replica 0.
+func NewRanking(n int, policy Policy) *Ranking {
+	return &Ranking{policy: policy, replicas: make([]record, n), nextTrial: restRounds}
+}
+
+// Usual returns the average latency, or 0 if it is unknown.
+func (r *Ranking) Usual() time.Duration { return r.usual }
+
+// Delay returns the time after which a request is late.
+func (r *Ranking) Delay() time.Duration {
+	if r.round == 0 && r.usual == 0 {
+		return firstDelay
+	}
+	return lateAfter(r.usual)
+}
+
+func lateAfter(usual time.Duration) time.Duration {
+	return min(max(lateFactor*usual, minDelay), MaxDelay)
+}
+
+// Current returns an attempt with the current replica, which is replaced if it is not usable and another one is.
+func (r *Ranking) Current(now time.Duration, usable func(int) bool) Attempt {
+	if r.standIn && usable(0) {
+		r.returnAt = now + forgetAfter // a faulty home must not escape its trials by reconnecting
+		r.promote(0, now)
+	}
+	for step := range r.replicas {
+		if i := (r.current + step) % len(r.replicas); usable(i) {
+			if step > 0 {
+				standIn := r.standIn || r.policy == PreferHome && r.current == 0 && now >= r.returnAt
+				r.promote(i, now)
+				r.standIn = standIn
+			}
+			break
+		}
+	}
+	return Attempt{Replica: r.current, Began: now}
+}
+
+// Trial returns an attempt with another replica if one is due, at most once per round.
+func (r *Ranking) Trial(now time.Duration, usable func(int) bool) (a Attempt, ok bool) {
+	if r.round < r.nextTrial {
+		return a, false
+	}
+	r.nextTrial = r.round + 1
+	for i := range r.replicas {
+		if x := &r.replicas[i]; i != r.current && r.isDue(x, now) && (!ok || x.due < r.replicas[a.Replica].due) &&
+			usable(i) {
+			a, ok = Attempt{Replica: i, Trial: true, Began: now}, true
+		}
+	}
+	if ok { // until its outcome is known
+		r.postpone(&r.replicas[a.Replica], forgetAfter, now)
+	}
+	return a, ok
+}
+
+func (r *Ranking) isDue(x *record, now time.Duration) bool {
+	forgotten := r.round >= x.round+spacing*len(r.replicas) && now >= x.at+forgetAfter
+	return r.round >= x.due || forgotten || 3*x.took < 2*r.usual
+}
+
+// Done records that a request has completed in time.
+func (r *Ranking) Done(a Attempt, now time.Duration) {
+	took := now - a.Began
+	if r.replicas[a.Replica].at = now; a.Replica != r.current {
+		if a.Trial {
+			r.judge(a.Replica, took, now)
+		}
+		return
+	}
+	if r.sum, r.count = r.sum+took, r.count+1; a.Began < r.began {
+		return
+	}
+	switch r.last = r.sum / time.Duration(r.count); r.round {
+	case r.since:
+		r.usual = r.last
+	case 1: // the very first request also waits for things to start
+		r.usual = min(r.usual, r.last)
+	default:
+		r.usual += (r.last - r.usual) / 4
+	}
+	r.round, r.began, r.sum, r.count = r.round+1, now, 0, 0
+}
+
+// judge scores one request of a trial.
+func (r *Ranking) judge(i int, took, now time.Duration) {
+	x, home := &r.replicas[i], r.policy == PreferHome
+	switch x.took, x.due = took, r.round; {
+	case home && i == 0 && 2*took <= 3*r.usual:
+		x.score = winningScore
+	case home && 5*took < 4*r.usual, 2*took < r.usual:
+		x.score, x.due = x.score+clearWin, -1
+	case home || took > 2*r.usual:
+		x.score = losingScore
+	case took < r.last:
+		x.score++
+	default:
+		x.score--
+	}
+	if x.score >= winningScore {
+		r.replace(i, r.usual, now)
+	} else if x.score <= losingScore {
+		r.lose(x, took, now)
+	}
+}
+
+// Missed records that the caller had to turn to replica by. If that is the attempt's own, the next one takes over.
+func (r *Ranking) Missed(a Attempt, by int, now time.Duration) {
+	took := max(now-a.Began, r.usual)
+	if a.Replica == r.current {
+		if by == a.Replica {
+			by = (by + 1) % len(r.replicas)
+		}
+		r.usual = took // all replicas may have become this slow
+		r.replace(by, max(took, minDelay), now)
+	} else if a.Trial {
+		r.lose(&r.replicas[a.Replica], max(took, r.Delay()), now)
+	}
+}
+
+// Abandoned reports whether a replica is not current, and has completed nothing for the Delay.
+func (r *Ranking) Abandoned(i int, now time.Duration) bool {
+	return i != r.current && now >= r.replicas[i].at+r.Delay()
+}
+
+// replace demotes the current replica, whose latency was took.
+func (r *Ranking) replace(by int, took, now time.Duration) {
+	x := &r.replicas[r.current]
+	if r.round-r.since >= goodRounds {
+		x.losses = 0
+	}
+	r.lose(x, took, now)
+	r.promote(by, now)
+}
+
+func (r *Ranking) promote(i int, now time.Duration) {
+	r.current, r.since, r.standIn, r.replicas[i].score = i, r.round, false, 0
+	r.began, r.sum, r.count, r.nextTrial = now, 0, 0, r.round+1
+}
+
+func (r *Ranking) lose(x *record, took, now time.Duration) {
+	r.postpone(x, took, now)
+	x.score, x.losses, r.nextTrial = 0, min(x.losses+1, maxDoublings), r.round+restRounds
+}
+
+func (r *Ranking) postpone(x *record, took, now time.Duration) {
+	x.took, x.at, x.round, x.due = took, now, r.round, r.round+spacing*len(r.replicas)<<x.losses
+}

@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/server/datadir"
+)
+
+// resettable starts ephemeral replicas with automatic resets, which have executed one update.
+func resettable(t *testing.T, k int) []*resident {
+	all := newPlan(t, 1, k, func(c *config.Cluster, n *config.Node) {
+		quick(c, n)
+		c.Reset, n.Storage.Mode = config.ResetAutomatic, config.StorageEphemeral
+	}).residents(t)
+	submitRounds(t, all[0], "before", 1)
+	wantExecuted(t, 1, all...)
+	return all
+}
+
+// pollUntil polls a condition for which a replica has no event.
+func pollUntil(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for ctx := within(t); !holds(); <-tick.C {
+		if ctx.Err() != nil {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// restartInto opens stopped replicas, and reopens them after each ErrReset, until all run in an epoch.
+func restartInto(t *testing.T, epoch uint32, all ...*resident) {
+	t.Helper()
+	for _, r := range all {
+		r.open(t)
+	}
+	pollUntil(t, "the reset", func() bool {
+		arrived := true
+		for _, r := range all {
+			if r.Err() != nil {
+				wantEnded(t, r.Replica, prime.ErrReset)
+				r.open(t)
+			}
+			arrived = arrived && r.Status().Epoch == epoch
+		}
+		return arrived
+	})
+	reachAll(t, all, epoch)
+}
+
+// TestPowerLossDuringRejoin halts the key rotation of r4 by making one file unwritable at r2 and r3, or at r3 alone.
+// Then all replicas lose power. They must agree on the successor of epoch 1, and order again.
+func TestPowerLossDuringRejoin(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	const change = "epochs/2.json"
+	for name, x := range map[string]struct {
+		file    string
+		writers int // the replicas that can write it
+		epoch   uint32
+	}{
+		"two have pledged":     {datadir.PledgeFile, 2, 2},
+		"a quorum has pledged": {change, 1, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			all := resettable(t, 0)
+			for _, r := range all[x.writers:3] {
+				if err := os.MkdirAll(filepath.Join(r.dir, x.file, "obstacle"), 0o755); err != nil {
+					t.Fatal(err)
+				}
+			}
+			lose(t, all[3])
+			all[3].open(t)
+			pollUntil(t, x.file, func() bool {
+				_, first := os.Stat(filepath.Join(all[0].dir, x.file))
+				_, last := os.Stat(filepath.Join(all[x.writers-1].dir, x.file))
+				// A replica stops if it cannot store the change, perhaps before r1 has seen its pledge.
+				return errors.Join(first, last) == nil || all[1].Err() != nil || all[2].Err() != nil
+			})
+			for _, r := range all {
+				_ = r.CloseNow() // it may have failed already
+			}
+			for _, r := range all[x.writers:3] {
+				if err := os.RemoveAll(filepath.Join(r.dir, x.file)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			restartInto(t, x.epoch, all...)
+			submitRounds(t, all[3], "after", 2)
+			wantExecuted(t, 2, all...)
+		})
+	}
+}
+
+// TestRejoinAfterMissedReset: a replica is down during a reset, after which all its peers rotate their keys.
+func TestRejoinAfterMissedReset(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	all := resettable(t, 1)
+	lose(t, all...)
+	peers, late := all[:5], all[5]
+	restartInto(t, 2, peers...)
+	if unused, _ := filepath.Glob(filepath.Join(all[0].dir, config.SessionKeys)); len(unused) > 0 {
+		t.Errorf("the reset has left %v", unused)
+	}
+	for i, r := range peers {
+		lose(t, r)
+		r.open(t)
+		reachAll(t, peers, uint32(3+i))
+		submitRounds(t, r, r.name, 1)
+		wantExecuted(t, i+1, peers...)
+	}
+	late.open(t)
+	wantEnded(t, late.Replica, prime.ErrReset)
+	restartInto(t, 7, late)
+	wantExecuted(t, len(peers), all...)
+}
