@@ -15,7 +15,8 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 .PHONY: build dist packages test race gates tokens bugs upgrades rejuvenation years reads fuzz sim cross lint nightly
 .PHONY: attacks database help tags explore latency vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
-.PHONY: etcd-upgrade etcd-compaction lockservice sweep leaks
+.PHONY: classic etcd-upgrade etcd-compaction lockservice sweep leaks
+.PHONY: etcd-relist oldest-go
 
 .DEFAULT_GOAL := build
 
@@ -34,6 +35,13 @@ build: ## Build bin/prime (the default target; TAGS=prime_minimal for the minima
 etcd: ## Build bin/prime-etcd
 	cd cmd/prime-etcd && $(BUILD) -tags '$(TAGS)' -o ../../bin/prime-etcd .
 
+# One program under the three names of the C implementation. An existing address.config is kept.
+classic: ## Build gen_keys, prime and client of the C implementation's manual into bin/classic
+	$(BUILD) -o bin/classic/prime ./cmd/prime-classic
+	ln -sf prime bin/classic/gen_keys
+	ln -sf prime bin/classic/client
+	test -e bin/classic/address.config || cp cmd/prime-classic/address.config bin/classic
+
 # $(call programs,NAME,SYSTEMS) builds cmd/NAME into dist/programs for each system, and for Linux its minimal build too.
 programs = set -e; cd cmd/$1; for system in $2; do \
 	export GOOS=$${system%-*} GOARCH=$${system\#*-}; out=../../dist/programs/$$system/$1; \
@@ -46,12 +54,15 @@ programs = set -e; cd cmd/$1; for system in $2; do \
 SYSTEMS := linux-amd64 linux-arm64 darwin-amd64 darwin-arm64
 # The systems whose files also get prime-etcd. A release needs all; CI names one, as etcd takes minutes to compile.
 ETCD_SYSTEMS := $(SYSTEMS)
-dist: export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' cmd/dist/go.mod)
+dist: export GOTOOLCHAIN := $(shell sed -n 's/^go /go/p' cmd/dist/go.mod)
 dist: override TAGS := # the programs in bin/ write the manual pages of the full build
 dist: build etcd ## Build release archives, packages and images into dist/
 	rm -rf dist
 	$(call programs,prime,$(SYSTEMS))
 	$(call programs,prime-etcd,$(filter $(ETCD_SYSTEMS),$(SYSTEMS)))
+	set -e; for system in $(filter linux-%,$(SYSTEMS)); do \
+		GOOS=linux GOARCH=$${system#*-} $(BUILD) -o dist/programs/$$system/prime-classic ./cmd/prime-classic; \
+	done
 	cd cmd/dist && CGO_ENABLED=0 GOFLAGS=-trimpath $(GO) run -buildvcs=false .
 
 # What people install is opened, installed, upgraded and removed, on a Debian that is booted for it. With
@@ -134,12 +145,21 @@ database: ## Kill replicas whose application has 1 GiB in bbolt; needs 15 GB of 
 attacks: ## Run every attack in a cluster of real replicas
 	PRIME_EVERY_ATTACK=1 $(GO) test -timeout 60m $(call marked,attacks)
 
+.PHONY: figures
+figures: ## Regenerate the simulated tables of the manual
+	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m ./internal/sim/experiment -run '^TestManualFigures$$' -rewrite
+
 sizes: ## Simulate the cost of attacks, including the largest experiments
 	PRIME_EVERY_SIZE=1 $(GO) test -timeout 60m $(call marked,sizes)
 
 # Every planted bug, in every way that it has to be found; `make test-all` takes a fortieth of them.
 bugs: ## Check that the simulator or the tests find every planted bug
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -timeout 90m $(call marked,bugs)
+
+SEEDS ?= 10000
+.PHONY: seeds
+seeds: ## Replace the regression seeds that no longer find their planted bugs (SEEDS=10000)
+	$(GO) test -count=1 -v -timeout 0 ./internal/sim -run TestRegressionSeedsFindTheirBugs -reseed $(SEEDS)
 
 # docs/internals/explorer.md states the bounds; `make test-all` runs a small instance.
 explore: ## Explore all runs with few faults around view changes and early votes
@@ -198,9 +218,9 @@ STATE ?= 1GiB
 etcd-large: ## Measure time and memory of prime-etcd with a large state (STATE=1GiB)
 	PRIME_ETCD_LARGE=$(STATE) $(ETCDLONG) TestLargeState
 
-# Both build release 3 from the repository's history.
-etcd-upgrade: ## Check histories during a rolling upgrade of prime-etcd from release 3
-	PRIME_ETCD_UPGRADE=1 $(ETCDLONG) TestUpgradeFromRelease3
+# Both build earlier releases from the repository's history.
+etcd-upgrade: ## Check histories during rolling upgrades of prime-etcd from releases 3 and 4
+	PRIME_ETCD_UPGRADE=1 $(ETCDLONG) TestUpgradeFromRelease
 
 KEYS ?= 1000000
 etcd-compaction: ## Measure a compaction in prime-etcd and in its release 3 (KEYS=1000000)
@@ -213,9 +233,10 @@ etcd-move: ## Test migration from etcd to prime-etcd and back (CHANGES=10000)
 
 # So many random operations have to get the same answers from a front as from etcd.
 OPERATIONS ?= 10000
-etcd-equal: ## Compare the responses of prime-etcd and etcd to random operations (OPERATIONS=10000)
-	PRIME_ETCD_OPERATIONS=$(OPERATIONS) CGO_ENABLED=0 $(GO) -C cmd/prime-etcd test -count=1 -vet=off -v -timeout 0 \
-		./test/equal
+STEPS ?= 1000
+etcd-equal: ## Compare prime-etcd and etcd in random operations and life cycles (OPERATIONS=10000 STEPS=1000)
+	PRIME_ETCD_OPERATIONS=$(OPERATIONS) PRIME_ETCD_STEPS=$(STEPS) CGO_ENABLED=0 \
+		$(GO) -C cmd/prime-etcd test -count=1 -vet=off -v -timeout 0 ./test/equal
 
 # The tests of etcd and of Kubernetes' storage, against fronts. It fetches their modules.
 etcd-suites: ## Run the test suites of etcd and of Kubernetes storage against prime-etcd
@@ -228,6 +249,15 @@ etcd-kubernetes: ## Time a Kubernetes workload on etcd and on prime-etcd (SCRIPT
 	@test -n "$(SCRIPT)" || { echo "name the script: make etcd-kubernetes SCRIPT=FILE K8S=DIR"; exit 2; }
 	PRIME_ETCD_SCRIPT=$(abspath $(SCRIPT)) PRIME_ETCD_ATTACKS=$(ATTACKS) K8S=$(abspath $(K8S)) \
 		$(ETCDLONG) TestControlPlanes
+
+# It runs in real time, with a round trip of 200 ms between the frontend and the replicas.
+etcd-relist: ## Check that kube-apiserver lists nothing again during rejuvenation and a replacement (K8S=DIR)
+	PRIME_ETCD_RELIST=1 K8S=$(abspath $(K8S)) $(ETCDLONG) TestAPIServerListsNothingAgain
+
+# Only the library allows an older Go than the one that CI and releases use: see TestOldestGoIsTested.
+PACKAGES ?= ./...
+oldest-go: ## Run the library's quick tests with the oldest Go that go.mod allows; downloads that Go
+	CGO_ENABLED=0 GOTOOLCHAIN=go$$(sed -n 's/^go //p' go.mod)+auto $(GO) $(QUICK) $(PACKAGES)
 
 # Every fuzz target for FUZZTIME each, but those in folders called FUZZSKIP; `make nightly` gives them a minute.
 # A number of inputs is too few for coverage to guide them, so for that nothing is compiled once more to measure it.
@@ -277,7 +307,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
 nightly: test test-all race sizes packages bugs explore latency upgrades cross ## Run both tiers and the long checks
-	$(MAKE) attacks sweep leaks
+	$(MAKE) oldest-go attacks sweep leaks
 	$(MAKE) fuzz FUZZTIME=60s
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000

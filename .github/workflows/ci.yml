@@ -5,7 +5,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # vulnerabilities are also published while the code does not change
+    - cron: "17 4 * * *" # make nightly, and vulnerabilities that are published while the code does not change
 
 permissions:
   contents: read
@@ -15,13 +15,33 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
-    if: github.event_name != 'schedule'
+  unprivileged:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
-    # .ci/run expects to be root on Debian: it installs packages, creates network namespaces and boots systemd.
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, quick, fuzz, sim]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: cmd/dist/go.mod
+      - run: .ci/run ${{ matrix.stage }}
+
+  privileged:
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' || '["race","long","etcd","packages"]') }}
+    # These stages expect to be root on Debian: they install packages, create network namespaces and boot systemd.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.26.8-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -30,7 +50,21 @@ jobs:
           persist-credentials: false
       - name: Let git read a checkout that belongs to another user
         run: git config --global --add safe.directory '*'
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stage }}
+
+  oldest-go:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: make oldest-go
 
   govulncheck:
     runs-on: ubuntu-latest

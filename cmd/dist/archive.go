@@ -71,6 +71,10 @@ func writeFile(t *tar.Writer, name string, f file, date time.Time) error {
 		return t.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: 0o1000 | int64(f.mode.Perm()),
 			ModTime: date})
 	}
+	if f.mode.Type() == os.ModeSymlink {
+		return t.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: f.from,
+			Mode: int64(f.mode.Perm()), ModTime: date})
+	}
 	if f.mode.IsDir() { // an empty one, for whoever runs in the container
 		return t.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: int64(f.mode.Perm()), Uid: user,
 			Gid: user, ModTime: date})

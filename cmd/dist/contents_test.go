@@ -37,7 +37,7 @@ func must(t *testing.T, args ...string) string {
 
 // TestRPM: the package for Red Hat's systems has the same as Debian's, as rpm reads it.
 func TestRPM(t *testing.T) {
-	path := made(t, "prime-*.x86_64.rpm")
+	path := made(t, "prime-[0-9]*.x86_64.rpm")
 	tool(t, "rpm", "rpm2cpio", "cpio")
 	must(t, "rpm", "--checksig", "--nosignature", path)
 	listed := strings.Fields(must(t, "rpm", "-qlp", path))
@@ -99,7 +99,7 @@ func TestImages(t *testing.T) {
 		if !linux {
 			continue
 		}
-		path := made(t, "prime-*-image-"+arch+".tar")
+		path := made(t, "prime-[0-9]*-image-"+arch+".tar")
 		tool(t, "skopeo", "umoci")
 		for _, format := range []string{"oci-archive:", "docker-archive:"} {
 			var image struct{ Architecture, Os string }

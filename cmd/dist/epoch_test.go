@@ -20,7 +20,7 @@ func TestDebianEpoch(t *testing.T) {
 
 // TestRPMEpoch: rpm upgrades a package with the name and version of release 3, and refuses the opposite direction.
 func TestRPMEpoch(t *testing.T) {
-	path := made(t, "prime-*.x86_64.rpm")
+	path := made(t, "prime-[0-9]*.x86_64.rpm")
 	tool(t, "rpm")
 	dir := t.TempDir()
 	old := filepath.Join(dir, "old.rpm")

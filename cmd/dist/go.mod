@@ -1,9 +1,7 @@
 module github.com/primebft/prime/cmd/dist
 
-go 1.26.6
-
 // All that people install is built by this one, so that a revision gives the same bytes everywhere.
-toolchain go1.26.8
+go 1.26.8
 
 require (
 	github.com/google/go-containerregistry v0.22.1

@@ -23,17 +23,17 @@ import (
 const user = 65532
 
 // image writes an image with nothing in it but the programs, for docker load, podman load and skopeo.
-func (r *release) image(name string, programs []file, arch string) error {
+func (r *release) image(name string, v variant, arch string) error {
 	work, err := os.MkdirTemp("", "prime-image-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
-	image, err := r.container(programs, arch)
+	image, err := r.container(v, arch)
 	if err != nil {
 		return err
 	}
-	tag := "prime:" + r.version
+	tag := v.name + ":" + r.version
 	folder, err := layout.Write(work, mutate.IndexMediaType(empty.Index, types.OCIImageIndex))
 	if err != nil {
 		return err
@@ -63,9 +63,9 @@ func (r *release) image(name string, programs []file, arch string) error {
 }
 
 // container is the image itself.
-func (r *release) container(programs []file, arch string) (v1.Image, error) {
+func (r *release) container(v variant, arch string) (v1.Image, error) {
 	files := []file{{"", "tmp", os.ModeDir | os.ModeSticky | 0o777}, {"", "var/lib/prime", os.ModeDir | 0o700}}
-	for _, p := range programs {
+	for _, p := range v.programs {
 		files = append(files, file{p.from, "usr/bin/" + p.to, p.mode})
 	}
 	var content bytes.Buffer
@@ -93,7 +93,7 @@ func (r *release) container(programs []file, arch string) (v1.Image, error) {
 	config.Config = v1.Config{User: fmt.Sprintf("%d:%[1]d", user), Entrypoint: []string{"/usr/bin/prime"},
 		Cmd: []string{"run", "--dir", "/var/lib/prime"}, Env: []string{"PATH=/usr/bin"}, WorkingDir: "/",
 		StopSignal: "SIGTERM", Labels: map[string]string{
-			"org.opencontainers.image.title":    "prime",
+			"org.opencontainers.image.title":    v.name,
 			"org.opencontainers.image.version":  r.version,
 			"org.opencontainers.image.licenses": "Apache-2.0",
 			"org.opencontainers.image.source":   "https://github.com/primebft/prime",

@@ -22,7 +22,7 @@ const module = "github.com/primebft/prime"
 // licences writes LICENSES.libraries for the libraries that are in any of the programs below the directory programs.
 func (r *release) licences(programs, out string) error {
 	dirs, goVersion := map[string]string{}, "" // by "PATH VERSION"
-	for _, name := range programNames {
+	for _, name := range append([]string{classicProgram}, programNames...) {
 		built, err := filepath.Glob(filepath.Join(programs, "*", name))
 		if err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -33,9 +34,18 @@ var programNames = []string{"prime", "prime-etcd"}
 
 // file is one file of a package.
 type file struct {
-	from string // on this machine
+	from string // on this machine; for a symbolic link, its target
 	to   string // below the folder of documents, or the archive's
 	mode os.FileMode
+}
+
+// variant is the full or the minimal build. Both install the same paths, so they share the units. Their packages
+// conflict, and neither replaces or provides the other, so an upgrade never switches between them.
+type variant struct {
+	name, conflicts string // package names
+	note            string // ends the package's description
+	programs        []file // for the PATH
+	libraries       []file // for libraryDir; images do not have them
 }
 
 func main() {
@@ -97,25 +107,26 @@ func (r *release) forSystem(dir, system, arch string) ([]string, error) {
 		}
 		full, minimal = append(full, file{program, name, 0o755}), append(minimal, file{program + "-minimal", name, 0o755})
 	}
-	name := fmt.Sprintf("prime-%s-%s-%s", r.version, system, arch)
-	names := []string{name + ".tar.gz"}
-	if err := r.archive(name, full); err != nil {
-		return nil, err
-	}
 	if system != "linux" {
-		return names, nil
+		name := fmt.Sprintf("prime-%s-%s-%s", r.version, system, arch)
+		return []string{name + ".tar.gz"}, r.archive(name, full)
 	}
-	name = fmt.Sprintf("prime-minimal-%s-%s-%s", r.version, system, arch)
-	names = append(names, name+".tar.gz")
-	if err := r.archive(name, minimal); err != nil {
-		return nil, err
+	var names []string
+	for _, v := range []variant{
+		{name: "prime", conflicts: "prime-minimal", programs: full, libraries: r.classic(dir)},
+		{name: "prime-minimal", conflicts: "prime", programs: minimal,
+			note: "\nThis build omits the simulator, benchmarks, fault injection and old protocols."},
+	} {
+		archive := fmt.Sprintf("%s-%s-linux-%s", v.name, r.version, arch)
+		image := fmt.Sprintf("%s-%s-image-%s.tar", v.name, r.version, arch)
+		packages, err := r.packages(v, arch)
+		err = errors.Join(err, r.archive(archive, slices.Concat(v.programs, v.libraries)), r.image(image, v, arch))
+		if err != nil {
+			return nil, err
+		}
+		names = append(append(names, packages...), archive+".tar.gz", image)
 	}
-	packages, err := r.packages(full, arch)
-	if err != nil {
-		return nil, err
-	}
-	image := fmt.Sprintf("prime-%s-image-%s.tar", r.version, arch)
-	return append(append(names, packages...), image), r.image(image, full, arch)
+	return names, nil
 }
 
 // describe asks the program for its version, and the clone for the date.

@@ -38,7 +38,7 @@ type container struct {
 // those namespaces it returns an engine.
 func newEngine(t *testing.T) *engine {
 	t.Helper()
-	image := made(t, "prime-*-image-"+runtime.GOARCH+".tar")
+	image := made(t, "prime-[0-9]*-image-"+runtime.GOARCH+".tar")
 	tool(t, "skopeo", "umoci", "unshare", "setpriv", "ip")
 	if os.Getenv("PRIME_ISOLATED") == "" {
 		unshare := []string{"--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -13,6 +14,9 @@ import (
 
 // documents is where packages put what is to be read.
 const documents = "/usr/share/doc/prime"
+
+// libraryDir is where packages put programs that are not in the PATH.
+const libraryDir = "/usr/lib/prime"
 
 // manualPages is where packages put the sections of the manual pages.
 const manualPages = "/usr/share/man/"
@@ -26,18 +30,18 @@ var units = []string{"prime@.service", "prime-etcd-replica@.service", "prime-etc
 const packageEpoch = "1"
 
 // packages makes the .deb and the .rpm for one architecture, and returns their names.
-func (r *release) packages(programs []file, arch string) ([]string, error) {
+func (r *release) packages(v variant, arch string) ([]string, error) {
 	var names []string
 	for _, format := range []string{"deb", "rpm"} {
 		packager, err := nfpm.Get(format)
 		if err != nil {
 			return nil, err
 		}
-		contents, err := r.contents(programs, format)
+		contents, err := r.contents(v, format)
 		if err != nil {
 			return nil, err
 		}
-		info := nfpm.WithDefaults(r.info(contents, arch, format))
+		info := nfpm.WithDefaults(r.info(v, contents, arch, format))
 		if err := nfpm.PrepareForPackager(info, format); err != nil {
 			return nil, err
 		}
@@ -52,17 +56,17 @@ func (r *release) packages(programs []file, arch string) ([]string, error) {
 }
 
 // info says what a package is and has.
-func (r *release) info(contents files.Contents, arch, format string) *nfpm.Info {
+func (r *release) info(v variant, contents files.Contents, arch, format string) *nfpm.Info {
 	info := &nfpm.Info{
-		Name: "prime", Arch: arch, Platform: "linux", Epoch: packageEpoch, Version: r.version, Release: "1",
+		Name: v.name, Arch: arch, Platform: "linux", Epoch: packageEpoch, Version: r.version, Release: "1",
 		Section: "net", Priority: "optional",
 		Maintainer: maintainer, Homepage: "https://github.com/primebft/prime",
 		License: "Apache-2.0", MTime: r.date, DisableGlobbing: true,
 		Description: "Byzantine replication with bounded delay, even while under attack\n" +
 			"Prime replicates a service over machines some of which may be compromised.\n" +
-			"The package includes prime-etcd, an etcd-compatible store built on Prime.",
+			"The package includes prime-etcd, an etcd-compatible store built on Prime." + v.note,
 		Overridables: nfpm.Overridables{
-			Contents: contents,
+			Contents: contents, Conflicts: []string{v.conflicts},
 			Scripts: nfpm.Scripts{PostInstall: r.own("postinstall.sh"), PreRemove: r.own("preremove.sh"),
 				PostRemove: r.own("postremove.sh")},
 			Depends: []string{"passwd"},
@@ -81,14 +85,20 @@ func (r *release) own(name string) string {
 }
 
 // contents lists the files of a package.
-func (r *release) contents(programs []file, format string) (files.Contents, error) {
+func (r *release) contents(v variant, format string) (files.Contents, error) {
 	var contents files.Contents
 	add := func(f file, kind string) {
 		contents = append(contents, &files.Content{Source: f.from, Destination: f.to, Type: kind,
 			FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: f.mode, MTime: r.date}})
 	}
 	list := []file{{r.own("tpm.conf"), documents + "/examples/prime@.service.d/tpm.conf", 0o644}}
-	for _, p := range programs {
+	if own := "/usr/share/doc/" + v.name; own != documents {
+		list = append(list, file{filepath.Base(documents), own, os.ModeSymlink | 0o777})
+	}
+	for _, f := range v.libraries {
+		list = append(list, file{f.from, libraryDir + "/" + f.to, f.mode})
+	}
+	for _, p := range v.programs {
 		list = append(list, file{p.from, "/usr/bin/" + p.to, p.mode})
 	}
 	for _, unit := range units {
@@ -98,14 +108,19 @@ func (r *release) contents(programs []file, format string) (files.Contents, erro
 		list = append(list, file{f.from, installed(f.to, format), f.mode})
 	}
 	if format == "deb" {
-		add(file{r.own("needrestart.conf"), "/etc/needrestart/conf.d/prime.conf", 0o644}, files.TypeConfigNoReplace)
+		settings := "/etc/needrestart/conf.d/" + v.name + ".conf"
+		add(file{r.own("needrestart.conf"), settings, 0o644}, files.TypeConfigNoReplace)
 		var err error
 		if list, err = r.forDebian(list); err != nil {
 			return nil, err
 		}
 	}
 	for _, f := range list {
-		add(f, files.TypeFile)
+		if f.mode.Type() == os.ModeSymlink {
+			add(file{f.from, f.to, f.mode.Perm()}, files.TypeSymlink)
+		} else {
+			add(f, files.TypeFile)
+		}
 	}
 	return contents, nil
 }

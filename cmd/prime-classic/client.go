@@ -1,0 +1,153 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rsa"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/netip"
+	"time"
+
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+)
+
+// maxOutstanding is below the daemon's queue length, so the client can send all its updates before it reads.
+const maxOutstanding = 4096
+
+type clientCmd struct {
+	Local       netip.Addr    `short:"l" placeholder:"IP" help:"This machine's address. It has no effect."`
+	ID          int           `short:"i" required:"" help:"Client ID, from 1 to 119."`
+	Server      int           `short:"s" required:"" help:"ID of a server on this machine (its -g, if given)."`
+	Count       uint          `short:"c" help:"Number of updates. Default: until interrupted."`
+	Outstanding int           `short:"n" default:"1" help:"Updates in flight (NUM_CLIENTS_TO_EMULATE)."`
+	Timeout     time.Duration `default:"1m" help:"Fail if no update is answered for this long."`
+	ipcFlags
+}
+
+// Help is shown below the flags.
+func (*clientCmd) Help() string {
+	return `The client takes the place of the server's application. It prints its totals every second, and at the end.
+
+Example:
+  ./client -l 127.0.0.1 -i 1 -s 1 -c 1000 --outstanding 40`
+}
+
+// Run submits updates until the count is reached, or the process is interrupted.
+func (c *clientCmd) Run(on *commandline.Invocation) error {
+	if err := cmp.Or(inRange("-i", c.ID, ipc.MaxSender-ipc.ClientOffset), inRange("-s", c.Server, ipc.MaxServers),
+		inRange("--outstanding", c.Outstanding, maxOutstanding)); err != nil {
+		return err
+	}
+	if c.Timeout <= 0 {
+		return usagef("--timeout: %v is not positive; use a value such as 1m", c.Timeout)
+	}
+	key, err := ipc.Client(ipc.ClientOffset + c.ID).ReadPrivate(keysDir)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(on.Context)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(c.Timeout, func() {
+		cancel(fmt.Errorf("no response from server %d for %v; check that it runs on this machine, and read its log",
+			c.Server, c.Timeout))
+	})
+	defer watchdog.Stop()
+	in, out, err := c.connect(ctx, on.Err)
+	if err == nil {
+		t, printed := totals{start: time.Now()}, time.Now()
+		err = c.exchange(in, out, key, func(latency time.Duration) {
+			watchdog.Reset(c.Timeout)
+			t.count, t.sum, t.longest = t.count+1, t.sum+latency, max(t.longest, latency)
+			if time.Since(printed) >= time.Second {
+				fmt.Fprintln(on.Out, t)
+				printed = time.Now()
+			}
+		})
+		fmt.Fprintln(on.Out, t)
+	}
+	if err == nil || on.Context.Err() != nil {
+		return nil
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+// connect waits for the daemon. Both sockets are closed when ctx ends.
+func (c *clientCmd) connect(ctx context.Context, messages io.Writer) (io.Reader, io.Writer, error) {
+	in, err := ipc.Listen(ipc.ApplicationPath(c.Sockets, c.Server))
+	if err != nil {
+		return nil, nil, err
+	}
+	context.AfterFunc(ctx, func() { _ = in.Close() })
+	path := ipc.DaemonPath(c.Sockets, c.Server)
+	for first := true; ; first = false {
+		out, err := ipc.Dial(path)
+		if err == nil {
+			context.AfterFunc(ctx, func() { _ = out.Close() })
+			return in, out, nil
+		}
+		if !errors.Is(err, fs.ErrNotExist) || commandline.Pause(ctx, 100*time.Millisecond) != nil {
+			return nil, nil, err
+		}
+		if first {
+			fmt.Fprintf(messages, "waiting for server %d at %s\n", c.Server, path)
+		}
+	}
+}
+
+func (c *clientCmd) exchange(in io.Reader, out io.Writer, key *rsa.PrivateKey, answered func(time.Duration)) error {
+	// Sequence numbers start at the microsecond, so that a second run within the same second is not dropped as old.
+	now := time.Now()
+	number := uint64(now.Unix())<<32 | uint64(now.Nanosecond()/1000)
+	sender := uint32(ipc.ClientOffset + c.ID)
+	pending := map[uint64]time.Time{}
+	buffer := make([]byte, ipc.MaxDatagram)
+	for sent := uint(0); ; {
+		for ; len(pending) < c.Outstanding && (c.Count == 0 || sent < c.Count); sent++ {
+			number++
+			pending[number] = time.Now()
+			e := ipc.Event{Sender: sender, Incarnation: uint32(number >> 32), Seq: uint32(number)}
+			update, err := c.layout().EncodeUpdate(e, key)
+			if err != nil {
+				return err
+			}
+			if _, err := out.Write(update); err != nil {
+				return fmt.Errorf("server %d has stopped; restart it, and then the client", c.Server)
+			}
+		}
+		if len(pending) == 0 {
+			return nil
+		}
+		n, err := in.Read(buffer)
+		if errors.Is(err, ipc.ErrOtherUser) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		d, err := c.layout().ParseDelivery(buffer[:n])
+		if err != nil {
+			return err
+		}
+		got := d.Number()
+		if since, ok := pending[got]; ok && d.Sender == sender {
+			delete(pending, got)
+			answered(time.Since(since))
+		}
+	}
+}
+
+// totals summarizes the answered updates.
+type totals struct {
+	start        time.Time
+	count        int
+	sum, longest time.Duration
+}
+
+func (t totals) String() string {
+	return fmt.Sprintf("%d updates answered, %.0f per second; latency: mean %.2f ms, max %.2f ms", t.count,
+		float64(t.count)/time.Since(t.start).Seconds(), 1000*t.sum.Seconds()/float64(max(t.count, 1)),
+		1000*t.longest.Seconds())
+}

@@ -1,0 +1,249 @@
+// Package bridge is the replicated application that connects a replica to a program written for the C daemon.
+//
+// Such a program keeps its state in memory, transfers it to its peers by itself, and acknowledges nothing. The bridge
+// turns every record into one event, and never repeats old ones. Bridges order notes to agree on when a program needs
+// a transfer, and when so many have lost the state that all must be reset. See docs/adr/0083-c-applications.md.
+package bridge
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/throttle"
+)
+
+// Config describes a bridge. All fields are required.
+type Config struct {
+	Self   int
+	Group  group.Group // at most ipc.MaxServers replicas
+	Layout ipc.Layout
+	Keys   ipc.Keys
+	Dial   func() (ipc.Sender, error) // connects to the application
+	Log    *slog.Logger
+}
+
+// debt is a confirmation that is due when the application has read an item.
+type debt struct{ nonce, item uint64 }
+
+// Bridge is an app.Snapshotter. Call Serve when its replica is open.
+type Bridge struct {
+	Config
+	metrics
+	fingerprint uint64
+	started     time.Time
+	limited     *throttle.Log
+	troubles    *health.List
+	ctx         context.Context
+	stop        context.CancelFunc
+	workers     sync.WaitGroup
+
+	// replay is the nonce of the hello before which records are old and yield no events; 0 once it has been ordered.
+	replay atomic.Uint64
+
+	mu      sync.Mutex // never held while waiting
+	state   state
+	out     *outlet   // nil without an application
+	request note      // this replica's request, until it is accepted
+	retryAt time.Time // when to submit it again
+	debts   [ipc.MaxServers + 1]debt
+	refresh refresh
+}
+
+// New returns a bridge in its initial state.
+func New(c Config) *Bridge {
+	b := &Bridge{Config: c, metrics: newMetrics(), fingerprint: c.Keys.Fingerprint(c.Layout), started: time.Now(),
+		limited: throttle.New(c.Log), troubles: health.New(c.Log), state: state{Version: stateVersion}}
+	b.ctx, b.stop = context.WithCancel(context.Background())
+	b.replay.Store(nonce())
+	return b
+}
+
+func nonce() uint64 { return rand.Uint64() | 1 }
+
+// Interrupt implements app.Interrupter.
+func (b *Bridge) Interrupt() { b.stop() }
+
+// Close ends Serve and disconnects the application.
+func (b *Bridge) Close() error {
+	b.stop()
+	b.workers.Wait()
+	return nil
+}
+
+// Deliver implements app.Application.
+func (b *Bridge) Deliver(batch []app.Record) [][]byte {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.replay.Load() == 0 {
+		b.connect() // an application that has just started expects the response to its first update
+	}
+	for _, r := range batch {
+		if o := b.out; b.forwarding() && o.full() {
+			b.mu.Unlock()
+			room := o.awaitRoom()
+			b.mu.Lock()
+			o.stalled = o.stalled || !room
+		}
+		b.state.advance(r)
+		if n, ok := parseNote(r.Payload); ok && b.state.apply(n, r.Origin, r.Time, b.Group.F()) {
+			b.noted(n, r.Origin)
+		} else if admitted := b.state.admit(r, b.Group.N()); b.forwarding() {
+			b.send(b.event(r, admitted), false)
+		}
+		if r.Index == r.Total && b.state.resetIfLost(b.Group.Quorum()) && b.replay.Load() == 0 {
+			b.Log.Warn("system reset: a quorum of applications has no state", "ordinal", r.Ordinal)
+			b.resets.Inc()
+			b.request, b.refresh = note{}, refresh{}
+			b.sendReset(resetPause)
+		}
+	}
+	return make([][]byte, len(batch))
+}
+
+// event returns the update in a record, or a no-op. It checks the signature again, because the origin may be faulty.
+func (b *Bridge) event(r app.Record, admitted bool) ipc.Event {
+	if admitted {
+		if e, err := b.Layout.ParseUpdate(r.Payload, b.Keys); err == nil && e.Signal() == 0 {
+			return e
+		}
+	}
+	if _, isNote := parseNote(r.Payload); r.Update() && !isNote {
+		b.drop(droppedOrdered, fmt.Errorf("r%d introduced an invalid update, or too many old ones", r.Origin))
+	}
+	return ipc.NoOp.From(b.Self)
+}
+
+// noted reacts to an accepted note, and sends its event.
+func (b *Bridge) noted(n note, origin int) {
+	own := origin == b.Self
+	current := own && n == b.request // otherwise, an own request was made for an earlier run of the application
+	switch {
+	case current:
+		b.request = note{}
+	case own && n.Kind == hello && n.Nonce == b.replay.Load():
+		b.connect()
+		b.replay.Store(0)
+	case own && n.Kind == confirm && b.debts[n.Value].nonce == n.Nonce:
+		b.debts[n.Value] = debt{}
+	}
+	if !b.forwarding() {
+		return
+	}
+	e := ipc.NoOp.From(b.Self)
+	if (n.Kind == need || n.Kind == ask) && (current || !own) {
+		e = ipc.Transfer.From(origin)
+		b.transfers.Inc()
+	}
+	owed := (n.Kind == need || n.Kind == probe) && !own && b.request.Kind != need
+	b.send(e, owed)
+	if owed {
+		b.debts[origin] = debt{n.Nonce, b.out.pushed}
+	}
+	b.followProbe(n, origin, current)
+}
+
+// forwarding reports whether records reach an application.
+func (b *Bridge) forwarding() bool { return b.out != nil && !b.out.stalled && b.replay.Load() == 0 }
+
+// hasState reports whether the application has the state, as far as a daemon can know.
+func (b *Bridge) hasState() bool {
+	return b.forwarding() && b.request.Kind != need && b.state.Members[b.Self].Waiting == 0
+}
+
+func (b *Bridge) datagram(e ipc.Event, at ipc.Position) []byte {
+	d := ipc.Delivery{Daemon: uint32(b.Self), Started: uint32(b.started.Unix()), Position: at, Event: e}
+	if s := e.Signal(); s == ipc.NoOp || s == ipc.Reset {
+		d.Incarnation = d.Started
+	}
+	return b.Layout.EncodeDelivery(d)
+}
+
+func (b *Bridge) send(e ipc.Event, tracked bool) {
+	b.out.push(item{datagram: b.datagram(e, b.state.Position), tracked: tracked})
+}
+
+// sendReset makes the application forget its state and any transfer that it waits for.
+func (b *Bridge) sendReset(after time.Duration) {
+	clear(b.debts[:])
+	if b.out == nil || b.out.stalled {
+		return
+	}
+	before := resetPause
+	if b.out.pushed == 0 { // only the daemon's previous run can have sent events
+		before -= time.Since(b.started)
+	}
+	b.out.push(item{b.datagram(ipc.Reset.From(b.Self), ipc.Position{Index: 1, Total: 1}), before, after, true})
+	b.out.resetAt = b.out.pushed
+}
+
+// discard resets the application and requests its peers' state. Every recovery takes this path.
+func (b *Bridge) discard() {
+	b.sendReset(0)
+	b.refresh.nonce = 0
+	b.request, b.retryAt = note{Kind: need, Nonce: nonce()}, time.Time{}
+}
+
+// connect notices that the application has ended, started or resumed reading.
+func (b *Bridge) connect() {
+	if b.ctx.Err() != nil {
+		return
+	}
+	if b.out != nil && (b.out.ctx.Err() != nil || b.out.conn.Replaced()) {
+		b.Log.Info("the application has disconnected")
+		b.out.close()
+		b.out = nil
+	}
+	if b.out == nil {
+		if conn, err := b.Dial(); err == nil {
+			b.Log.Info("the application has connected")
+			b.out = newOutlet(b.ctx, conn)
+			b.discard()
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			b.limited.Warn("refused the application's socket", slog.Any("why", err))
+		}
+	} else if b.out.stalled && len(b.out.queue) == 0 {
+		b.out.stalled = false
+		b.discard()
+	}
+}
+
+// Snapshot implements app.Snapshotter.
+func (b *Bridge) Snapshot() (app.Snapshot, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	data, err := binary.Append(nil, binary.LittleEndian, &b.state)
+	return app.Bytes(data), err
+}
+
+// Restore implements app.Snapshotter. The application has missed events, so it needs a transfer.
+func (b *Bridge) Restore(from io.Reader) error {
+	var s state
+	data, err := io.ReadAll(io.LimitReader(from, int64(binary.Size(s))+1))
+	if err != nil {
+		return err
+	}
+	if n, err := binary.Decode(data, binary.LittleEndian, &s); err != nil || n != len(data) || s.Version != stateVersion {
+		return errors.New("the checkpoint was not written by this version of prime-classic; " +
+			"run the same program as the other replicas")
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.state = s
+	if b.replay.Swap(nonce()) == 0 { // otherwise, the application has had no event since its last reset
+		b.discard()
+	}
+	return nil
+}

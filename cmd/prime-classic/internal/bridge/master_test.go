@@ -1,0 +1,264 @@
+package bridge
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/rsa"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+const client = 32
+
+// key signs for all senders.
+var key = sync.OnceValue(func() *rsa.PrivateKey {
+	k, err := rsa.GenerateKey(rand.Reader, 1024)
+	if err != nil {
+		panic(err)
+	}
+	return k
+})
+
+func signed(e ipc.Event) []byte {
+	b, err := ipc.V4.EncodeUpdate(e, key())
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+// plant is a master's replicated state.
+type plant struct{ seq, applied uint32 }
+
+// copyOf identifies equal states that peers have sent.
+type copyOf struct {
+	at ipc.Position
+	plant
+}
+
+// memory is everything that a reset erases.
+type memory struct {
+	plant
+	at       ipc.Position
+	waiting  bool           // for the state at position at
+	buffered []ipc.Delivery // while waiting
+	copies   map[copyOf]int
+	mute     bool // it has missed signature shares, and answers no client until its next transfer
+}
+
+// master models the rules by which Spire's SCADA master consumes events.
+type master struct {
+	memory
+	id                int
+	lastEvent         time.Time     // zero before the first
+	stopped           chan struct{} // while not nil, the master does not read
+	resets, transfers int
+	updates           int // including duplicates
+}
+
+// site holds the masters, and the sockets of their daemons.
+type site struct {
+	t *testing.T
+	g group.Group
+
+	mu      sync.Mutex
+	masters map[int]*master
+	inputs  map[int]chan []byte
+	cut     int // the replica in a partition
+	seq     uint32
+}
+
+func newSite(t *testing.T, f, k int) *site {
+	g, err := group.New(f, k)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &site{t: t, g: g, masters: map[int]*master{}, inputs: map[int]chan []byte{}}
+	for id := 1; id <= g.N(); id++ {
+		s.inputs[id] = make(chan []byte, 2*queueLength)
+		s.restartMaster(id)
+	}
+	return s
+}
+
+func (s *site) locked(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+func (s *site) restartMaster(id int) {
+	s.locked(func() { s.masters[id] = &master{id: id, memory: memory{copies: map[copyOf]int{}}} })
+}
+
+func (s *site) master(id int) (m master) {
+	s.locked(func() { m = *s.masters[id] })
+	return m
+}
+
+func (s *site) newBridge(id int, log io.Writer) *Bridge {
+	keys := ipc.Keys{}
+	for sender := range uint32(client) {
+		keys[sender+1] = &key().PublicKey
+	}
+	return New(Config{Self: id, Group: s.g, Layout: ipc.V4, Keys: keys, Log: slog.New(slog.NewTextHandler(log, nil)),
+		Dial: func() (ipc.Sender, error) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if s.masters[id] == nil {
+				return nil, fs.ErrNotExist
+			}
+			return &pipe{s, s.masters[id], make(chan struct{})}, nil
+		}})
+}
+
+func (s *site) serve(b *Bridge, r Replica) { b.Serve(r, input{s.inputs[b.Self], b.ctx.Done()}) }
+
+// submit sends the client's next update through some daemons.
+func (s *site) submit(ids ...int) {
+	s.seq++
+	for _, id := range ids {
+		s.inputs[id] <- signed(ipc.Event{Sender: client, Incarnation: 1, Seq: s.seq})
+	}
+}
+
+// disagreement describes a master that has not applied exactly this many updates, up to the last one.
+func (s *site) disagreement(applied uint32, ids ...int) string {
+	for _, id := range ids {
+		if m := s.master(id); m.plant != (plant{s.seq, applied}) || m.waiting || m.at != s.master(ids[0]).at {
+			return fmt.Sprintf("master %d has %+v at %v, waiting: %v; want %d updates up to %d",
+				id, m.plant, m.at, m.waiting, applied, s.seq)
+		}
+	}
+	return ""
+}
+
+func follows(p, q ipc.Position) bool {
+	if p.Index < p.Total {
+		return q == ipc.Position{Ordinal: p.Ordinal, Index: p.Index + 1, Total: p.Total}
+	}
+	return q.Ordinal == p.Ordinal+1 && q.Index == 1
+}
+
+func (s *site) receive(m *master, d ipc.Delivery) {
+	if d.Signal() == ipc.Reset {
+		if d.Ordinal != 0 || time.Since(m.lastEvent) < 100*time.Millisecond {
+			s.t.Errorf("master %d aborts: reset at %v, %v after an event", m.id, d.Position, time.Since(m.lastEvent))
+		}
+		m.memory = memory{copies: map[copyOf]int{}}
+		m.resets++
+		return
+	}
+	if m.lastEvent.IsZero() && !follows(m.at, d.Position) {
+		s.inputs[m.id] <- signed(ipc.Transfer.From(m.id))
+	}
+	m.lastEvent = time.Now()
+	if d.Signal() == ipc.Transfer {
+		m.transfers++
+	} else if d.Signal() == 0 {
+		m.updates++
+	}
+	s.process(m, d)
+}
+
+func (s *site) process(m *master, d ipc.Delivery) {
+	switch transfer := d.Signal() == ipc.Transfer; {
+	case cmp.Or(cmp.Compare(d.Ordinal, m.at.Ordinal), cmp.Compare(d.Index, m.at.Index)) <= 0:
+		s.t.Errorf("master %d got %v after %v", m.id, d.Position, m.at)
+	case m.waiting:
+		m.buffered = append(m.buffered, d)
+	case !follows(m.at, d.Position):
+		if transfer && int(d.Sender) == m.id {
+			m.at, m.waiting = d.Position, true
+			s.install(m)
+		}
+	default:
+		m.at = d.Position
+		if to := s.masters[int(d.Sender)]; transfer && to != nil && to != m && s.cut != m.id && s.cut != to.id {
+			to.copies[copyOf{m.at, m.plant}]++
+			s.install(to)
+		} else if d.Sender == client && d.Seq > m.seq {
+			m.plant = plant{d.Seq, m.applied + 1}
+			if isolated := s.masters[s.cut]; isolated != nil {
+				isolated.mute = true
+			}
+		}
+	}
+}
+
+// install completes a transfer if f+1 equal states have arrived.
+func (s *site) install(m *master) {
+	for c, count := range m.copies {
+		if m.waiting && c.at == m.at && count > s.g.F() {
+			buffered := m.buffered
+			m.plant, m.waiting, m.buffered, m.mute = c.plant, false, nil, false
+			for _, d := range buffered {
+				s.process(m, d)
+			}
+			return
+		}
+	}
+}
+
+// pipe is a daemon's connection to one run of a master.
+type pipe struct {
+	*site
+	m      *master
+	closed chan struct{}
+}
+
+func (p *pipe) Write(b []byte) (int, error) {
+	var stopped chan struct{}
+	if p.locked(func() { stopped = p.m.stopped }); stopped != nil {
+		select {
+		case <-stopped:
+		case <-p.closed:
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	d, err := ipc.V4.ParseDelivery(b)
+	if err != nil || p.masters[p.m.id] != p.m {
+		return 0, net.ErrClosed
+	}
+	p.receive(p.m, d)
+	return len(b), nil
+}
+
+func (p *pipe) Replaced() (replaced bool) {
+	p.locked(func() { replaced = p.masters[p.m.id] != nil && p.masters[p.m.id] != p.m })
+	return replaced
+}
+
+func (p *pipe) Unread() bool { return false }
+
+func (p *pipe) Close() error {
+	close(p.closed)
+	return nil
+}
+
+// input is a daemon's socket.
+type input struct {
+	datagrams <-chan []byte
+	closed    <-chan struct{}
+}
+
+func (i input) Read(b []byte) (int, error) {
+	select {
+	case datagram := <-i.datagrams:
+		return copy(b, datagram), nil
+	case <-i.closed:
+		return 0, net.ErrClosed
+	}
+}
+
+func (input) Close() error { return nil }

@@ -1,0 +1,168 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+)
+
+const (
+	tick = 100 * time.Millisecond
+	// maxInFlight is the number of unordered updates at which the daemon stops reading, so that the application blocks.
+	maxInFlight = 512
+)
+
+// Replica is the part of *prime.Replica that a bridge uses.
+type Replica interface {
+	Submit(ctx context.Context, payload []byte) (prime.Result, error)
+	SubmitAsync(ctx context.Context, payload []byte, done func(prime.Result, error))
+	Status() prime.Status
+}
+
+// Serve starts to submit notes, and the datagrams that it reads from in. Close closes in.
+func (b *Bridge) Serve(r Replica, in io.ReadCloser) {
+	updates := make(chan []byte)
+	b.workers.Go(func() { b.receive(in, updates) })
+	b.workers.Go(func() { b.submitUpdates(r, updates) })
+	b.workers.Go(func() { b.submitNotes(r) })
+	b.workers.Go(func() {
+		defer in.Close()
+		for sleep(b.ctx, 2*tick) {
+			connected := r.Status().Connected
+			b.mu.Lock()
+			b.connect()
+			b.watchLinks(connected)
+			b.report()
+			b.mu.Unlock()
+		}
+	})
+}
+
+// receive validates the application's datagrams, and passes on its updates.
+func (b *Bridge) receive(in io.Reader, updates chan<- []byte) {
+	newest := map[uint32]uint64{} // by sender with a key
+	// This pace stays within the replicated limit, even if the updates in flight are ordered at once.
+	own := rate.NewLimiter(rate.Every(2*ownInterval), (ownBurst-maxInFlight)/2)
+	for {
+		datagram := make([]byte, ipc.MaxDatagram)
+		n, err := in.Read(datagram)
+		switch {
+		case b.ctx.Err() != nil:
+			return
+		case errors.Is(err, ipc.ErrOtherUser):
+			b.drop(droppedUser, err)
+			continue
+		case err != nil:
+			b.limited.Warn("cannot read from the application", slog.Any("why", err))
+			sleep(b.ctx, tick)
+			continue
+		}
+		e, err := b.Layout.ParseUpdate(datagram[:n], b.Keys)
+		switch number := e.Number(); {
+		case errors.Is(err, ipc.ErrSignature):
+			b.drop(droppedSignature, err)
+		case err != nil:
+			b.drop(droppedMalformed, err)
+		case e.Signal() == ipc.Transfer && int(e.Sender) == b.Self:
+			b.asked()
+		case e.Signal() != 0:
+			b.drop(droppedMalformed, fmt.Errorf("sender %d used the reserved content type %d", e.Sender, e.Signal()))
+		case number <= newest[e.Sender]:
+			b.drop(droppedOld, fmt.Errorf("sender %d has already sent a higher incarnation or sequence number", e.Sender))
+		default:
+			newest[e.Sender] = number
+			if int(e.Sender) <= b.Group.N() {
+				_ = own.Wait(b.ctx) // fails only when the bridge stops
+			}
+			select {
+			case updates <- datagram[:n]:
+			case <-b.ctx.Done():
+			}
+		}
+	}
+}
+
+// asked handles the application's request for a transfer. A pending need or ask already covers it.
+func (b *Bridge) asked() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.request.Kind != need && b.request.Kind != ask {
+		b.request = note{Kind: ask, Nonce: nonce()}
+	}
+}
+
+// submitUpdates retries refused updates before it takes new ones, because C clients never retry.
+func (b *Bridge) submitUpdates(r Replica, updates <-chan []byte) {
+	outcomes := make(chan []byte, maxInFlight) // the update if it was refused, otherwise nil
+	for inFlight := 0; ; {
+		next := updates
+		if inFlight == maxInFlight || len(outcomes) > 0 {
+			next = nil
+		}
+		var update []byte
+		select {
+		case <-b.ctx.Done():
+			return
+		case update = <-next:
+			inFlight++
+		case update = <-outcomes:
+			if update == nil {
+				inFlight--
+				continue
+			}
+			sleep(b.ctx, tick/10)
+		}
+		for b.replay.Load() != 0 && b.ctx.Err() == nil { // the update would be ordered, but not delivered here
+			sleep(b.ctx, tick/10)
+		}
+		r.SubmitAsync(b.ctx, update, func(_ prime.Result, err error) {
+			if err == nil || b.ctx.Err() != nil || errors.Is(err, prime.ErrOutcomeUnknown) ||
+				errors.Is(err, prime.ErrResultLost) || errors.Is(err, prime.ErrFalseDecision) {
+				outcomes <- nil
+				return
+			}
+			b.limited.Warn("the replica refused an update; retrying", slog.Any("why", err))
+			outcomes <- update
+		})
+	}
+}
+
+// submitNotes submits each note until Deliver has seen it accepted. Duplicates have no effect.
+func (b *Bridge) submitNotes(r Replica) {
+	for ok := true; ok; ok = sleep(b.ctx, tick) {
+		for _, n := range b.dueNotes() {
+			ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
+			if _, err := r.Submit(ctx, n.encode()); err != nil {
+				b.Log.Debug("failed to order a note; retrying", "why", err)
+			}
+			cancel()
+		}
+	}
+}
+
+func (b *Bridge) dueNotes() (notes []note) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if nonce := b.replay.Load(); nonce != 0 {
+		return []note{{hello, nonce, b.fingerprint}}
+	}
+	for id, d := range b.debts {
+		if d.nonce != 0 && b.hasState() && b.out.read.Load() >= d.item {
+			notes = append(notes, note{confirm, d.nonce, uint64(id)})
+		}
+	}
+	// The application must read its reset first, which would otherwise erase the states that its peers send.
+	if b.request.Kind != 0 && time.Now().After(b.retryAt) && b.forwarding() && b.out.read.Load() >= b.out.resetAt {
+		b.request.Value = b.state.Resets
+		notes, b.retryAt = append(notes, b.request), time.Now().Add(time.Second)
+	}
+	return notes
+}
