@@ -12,7 +12,7 @@ import (
 type apiFlags struct {
 	CompactionMode      string `name:"auto-compaction-mode" enum:"periodic,revision" default:"periodic" help:"How to interpret --auto-compaction-retention: periodic or revision."`
 	CompactionRetention string `name:"auto-compaction-retention" default:"0" help:"History to keep: a duration such as 30m (hours without a unit), or in revision mode a number of revisions. 0 disables automatic compaction."`
-	MemberList          string `enum:"all,self" default:"all" help:"Frontends to show in the member list: all that are running, or only this one (self)."`
+	MemberList          string `enum:"all,self" default:"all" help:"Frontends to show in the member list: all, or only this one (self)."`
 }
 
 // compaction parses the two flags of automatic compaction.

@@ -16,8 +16,8 @@ type bumpCmd struct {
 
 // Help is shown below the flags.
 func (*bumpCmd) Help() string {
-	return `Raises the revision to the current time in microseconds and marks it compacted, like etcdutl snapshot restore
---bump-revision --mark-compacted. Keys and values are unchanged, the history is discarded, and every watcher lists
+	return `Raises the revision to a number derived from the clock and marks it compacted, like etcdutl snapshot
+restore --bump-revision --mark-compacted. Keys and values are unchanged, the history is discarded, and watchers list
 again. Use it after restoring a backup of store version 0, or after importing a database that lacks recent writes.
 After the restore of a newer backup, the first frontend does this automatically.
 

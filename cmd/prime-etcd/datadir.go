@@ -70,6 +70,9 @@ func (f frontFlag) lock() (release func(), err error) {
 		}
 	}
 	locked, err := dirlock.Lock(data)
+	if err := foreignFile(err, data); err != nil {
+		return nil, err
+	}
 	if cause, is := errors.AsType[*fs.PathError](err); is && !separate {
 		return nil, fmt.Errorf("cannot write to %s: %w; pass --data-dir a writable directory for the frontend's copy, "+
 			"the same in all commands", f.Dir, cause.Err)

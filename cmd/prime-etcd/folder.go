@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,11 +54,17 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	release, err := f.lock()
+	data, separate := f.dataDir()
+	restoreOwner := keepOwner(data, log)
+	unlock, err := f.lock()
 	if err != nil {
+		restoreOwner()
 		return nil, err
 	}
-	data, separate := f.dataDir()
+	release := func() {
+		restoreOwner()
+		unlock()
+	}
 	if separate {
 		cfg.ClusterFile = filepath.Join(data, config.ClusterFile)
 		if cfg.Cluster, err = f.newerCluster(cfg.Cluster, cfg.ClusterFile); err != nil {
@@ -73,7 +80,7 @@ func (f frontFlag) open(log *slog.Logger) (*folder, error) {
 func (f *folder) follow(use func(*verified.Store) error) error {
 	// A process that was killed has left its temporary files.
 	if err := errors.Join(os.RemoveAll(f.cfg.Dir), os.Mkdir(f.cfg.Dir, 0o700)); err != nil {
-		return err
+		return f.explain(err)
 	}
 	s, err := verified.Start(f.cfg)
 	if err != nil {
@@ -87,10 +94,10 @@ func (f *folder) follow(use func(*verified.Store) error) error {
 	return f.explain(err)
 }
 
-// explain adds the remedy to the error of a front that the cluster does not know.
+// explain adds the remedy to the error of a frontend that the cluster does not know, or that cannot open its files.
 func (f *folder) explain(err error) error {
 	if !errors.Is(err, follow.ErrNotReader) {
-		return err
+		return cmp.Or(foreignFile(err, f.cfg.DataDir), err)
 	}
 	return fmt.Errorf("the cluster does not allow the key in %s; an operator can add it with %s", f.dir,
 		admitCommand(publicText(f.cfg.Key)))

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -79,6 +80,7 @@ func (c *serveCmd) run(on *commandline.Invocation, compaction front.Compaction) 
 	if err != nil {
 		return err
 	}
+	c.warnOfUnusedValues(on.Log)
 	var stopTracing func()
 	if o.Tracing, stopTracing, err = c.startTracing(on.Log); err != nil {
 		return err
@@ -120,32 +122,32 @@ func (c *serveCmd) run(on *commandline.Invocation, compaction front.Compaction) 
 
 // check finds what is wrong with the flags, except for those that checkNetwork checks.
 func (c *serveCmd) check() error {
-	switch {
-	case c.Progress <= 0:
-		return usage("--watch-progress-notify-interval: must be a positive duration, such as 5s")
-	case min(c.SlowCall, c.SlowApply) < 0:
-		return usage("--warning-unary-request-duration, --warning-apply-duration: must not be negative")
-	case c.TokenTTL == 0:
-		return usage("--auth-token-ttl: must be a positive number of seconds")
-	case c.BcryptCost < bcrypt.MinCost || c.BcryptCost > bcrypt.MaxCost:
-		return usage("--bcrypt-cost %d: must be from %d to %d", c.BcryptCost, bcrypt.MinCost, bcrypt.MaxCost)
+	var p problems
+	if c.Progress <= 0 {
+		p.add("--watch-progress-notify-interval: must be a positive duration, such as 5s")
 	}
-	return nil
+	if min(c.SlowCall, c.SlowApply) < 0 {
+		p.add("--warning-unary-request-duration, --warning-apply-duration: must not be negative")
+	}
+	if c.TokenTTL == 0 {
+		p.add("--auth-token-ttl: must be a positive number of seconds")
+	}
+	if c.BcryptCost < bcrypt.MinCost || c.BcryptCost > bcrypt.MaxCost {
+		p.add("--bcrypt-cost %d: must be from %d to %d", c.BcryptCost, bcrypt.MinCost, bcrypt.MaxCost)
+	}
+	return p.err()
 }
 
 // checkNetwork checks the flags of listeners, gRPC, HTTP and TLS. It sets o.Transport, and returns the addresses to
 // listen on and the settings of TLS.
 func (c *serveCmd) checkNetwork(o *front.Options) (all []endpoint, files certs.Options, err error) {
-	if o.Transport, err = c.transport(); err == nil {
-		files, err = c.tlsFlags.options()
-	}
-	if err == nil {
-		all, err = c.endpoints(c.secure())
-	}
-	if err == nil {
+	var badTransport, badTLS error
+	o.Transport, badTransport = c.transport()
+	files, badTLS = c.tlsFlags.options()
+	if all, err = c.endpoints(c.secure()); err == nil {
 		err = c.checkEndpoints(o.Log, all)
 	}
-	return all, files, err
+	return all, files, errors.Join(badTransport, badTLS, err)
 }
 
 // loadCertificates sets TLS in o, if the flags ask for it. The data directory must be locked: --auto-tls writes there.
@@ -156,6 +158,13 @@ func (c *serveCmd) loadCertificates(o *front.Options, files certs.Options, all [
 	if c.AutoTLS {
 		data, _ := c.dataDir()
 		if files.CertFile, files.KeyFile, err = c.selfSigned(data, all); err != nil {
+			return err
+		}
+		files.Renew = func() error {
+			if err := os.RemoveAll(files.CertFile); err != nil {
+				return err
+			}
+			_, _, err := c.selfSigned(data, all)
 			return err
 		}
 	}

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -16,6 +18,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/logqueue"
+	"github.com/primebft/prime/internal/sys/textfile"
 	"github.com/primebft/prime/internal/sys/throttle"
 )
 
@@ -72,20 +75,33 @@ func (f logFlags) openLogFile(path string) (io.WriteCloser, error) {
 	if !info.Mode().IsRegular() {
 		return nil, usage("--enable-log-rotation: %s is not a regular file; specify one in --log-outputs", path)
 	}
-	rotated := new(lumberjack.Logger)
-	if f.Rotation != "" {
-		d := json.NewDecoder(strings.NewReader(f.Rotation))
-		d.DisallowUnknownFields()
-		if err = d.Decode(rotated); err == nil && min(rotated.MaxSize, rotated.MaxAge, rotated.MaxBackups) < 0 {
-			err = errors.New("a number is negative")
-		}
+	return f.rotation()
+}
+
+// rotation checks the flags of rotation, and returns the rotated file, which is not open yet. It returns nil if
+// rotation is disabled.
+func (f logFlags) rotation() (io.WriteCloser, error) {
+	if !f.LogRotation {
+		return nil, nil
 	}
-	if err != nil {
-		return nil, usage(`--log-rotation-config-json: %v; specify an object such as {"maxsize": 100, "maxbackups": 5}`,
-			err)
+	files, _, _ := f.logTargets()
+	if len(files) != 1 {
+		return nil, usage("--enable-log-rotation: requires exactly one file in --log-outputs")
 	}
-	rotated.Filename = path
-	return rotated, nil
+	rotated := &lumberjack.Logger{Filename: files[0]}
+	text := []byte(cmp.Or(f.Rotation, "{}"))
+	// As in etcd, keys are not case-sensitive. The first pass finds unknown and repeated ones.
+	err := cmp.Or(textfile.JSON(bytes.ToLower(text), new(lumberjack.Logger)), json.Unmarshal(text, rotated))
+	switch {
+	case err != nil:
+	case min(rotated.MaxSize, rotated.MaxAge, rotated.MaxBackups) < 0:
+		err = errors.New("a number is negative")
+	case rotated.Filename != files[0]:
+		err = errors.New("filename differs from --log-outputs")
+	default:
+		return rotated, nil
+	}
+	return nil, usage(`--log-rotation-config-json: %v; specify an object such as {"maxsize": 100, "maxbackups": 5}`, err)
 }
 
 // reopenLogFile makes a result of openLogFile write to the file that path names now.
@@ -115,8 +131,8 @@ func (o logOutput) Write(line []byte) (int, error) {
 // Each output has its own queue, so that a slow one delays neither requests nor the others.
 func (f logFlags) withLog(on *commandline.Invocation, serve func() error) error {
 	files, stderr, stdout := f.logTargets()
-	if f.LogRotation && len(files) != 1 {
-		return usage("--enable-log-rotation: requires exactly one file in --log-outputs")
+	if _, err := f.rotation(); err != nil {
+		return err
 	}
 	options := &slog.HandlerOptions{Level: slog.LevelDebug}
 	for level := slog.LevelDebug; level < slog.LevelError && !on.Log.Enabled(on.Context, level); level++ {

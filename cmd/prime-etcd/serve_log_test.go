@@ -35,7 +35,8 @@ func TestLogOutputs(t *testing.T) {
 
 func TestLogRotation(t *testing.T) {
 	dir := t.TempDir()
-	file, err := logFlags{LogRotation: true, Rotation: `{"maxsize": 1}`}.openLogFile(filepath.Join(dir, "etcd.log"))
+	path := filepath.Join(dir, "etcd.log")
+	file, err := logFlags{LogOutputs: []string{path}, LogRotation: true, Rotation: `{"maxsize": 1}`}.openLogFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +78,7 @@ func TestInvalidLogSettings(t *testing.T) {
 func TestLogFileIsReopened(t *testing.T) {
 	for _, rotation := range []bool{false, true} {
 		path := filepath.Join(t.TempDir(), "log")
-		file, err := logFlags{LogRotation: rotation}.openLogFile(path)
+		file, err := logFlags{LogOutputs: []string{path}, LogRotation: rotation}.openLogFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,10 +47,13 @@ type endpoint struct {
 
 func (e endpoint) forClients() bool { return e.GRPC || e.HTTP }
 
+// hasExtras reports whether a URL has parts that mean nothing to a server.
+func hasExtras(u *url.URL) bool { return u.User != nil || u.RawQuery != "" || u.Fragment != "" }
+
 // parseURL reads a URL in one of etcd's four schemes.
 func parseURL(flag, text string) (endpoint, error) {
 	e := endpoint{flag: flag}
-	if u, err := url.Parse(text); err == nil {
+	if u, err := url.Parse(text); err == nil && !hasExtras(u) {
 		e.TLS = u.Scheme == "https" || u.Scheme == "unixs"
 		e.Plain = !e.TLS
 		switch u.Scheme {
@@ -70,8 +73,9 @@ func parseURL(flag, text string) (endpoint, error) {
 
 // endpoints checks the flags, and returns the addresses to listen on. secure says whether there is a certificate.
 func (f listenFlags) endpoints(secure bool) (all []endpoint, err error) {
+	var p problems
 	if len(f.Listen) > 0 && len(f.ClientURLs) > 0 {
-		return nil, usage("--listen, --listen-client-urls: specify only one of them")
+		p.add("--listen, --listen-client-urls: specify only one of them")
 	}
 	clients := oneport.Port{GRPC: true, HTTP: len(f.HTTPURLs) == 0, TLS: secure, Plain: !secure}
 	if len(f.Listen) == 0 && len(trimmed(f.ClientURLs)) == 0 {
@@ -85,9 +89,7 @@ func (f listenFlags) endpoints(secure bool) (all []endpoint, err error) {
 			Port: oneport.Port{Plain: true}})
 	}
 	for _, e := range all {
-		if err := checkAddress(e.flag, e.address); err != nil {
-			return nil, err
-		}
+		p = append(p, checkAddress(e.flag, e.address))
 	}
 	for _, list := range []struct {
 		flag       string
@@ -98,9 +100,9 @@ func (f listenFlags) endpoints(secure bool) (all []endpoint, err error) {
 		for _, text := range trimmed(list.urls) {
 			e, err := parseURL(list.flag, text)
 			if err != nil {
-				return nil, err
+				p = append(p, err)
 			} else if e.TLS && !secure {
-				return nil, usage("%s %s: TLS requires --cert-file and --key-file", list.flag, text)
+				p.add("%s %s: TLS requires --cert-file and --key-file", list.flag, text)
 			}
 			e.GRPC, e.HTTP = list.grpc, list.http
 			all = merge(all, e)
@@ -111,10 +113,10 @@ func (f listenFlags) endpoints(secure bool) (all []endpoint, err error) {
 			continue // it may have a path
 		}
 		if _, err := parseURL("--advertise-client-urls", text); err != nil {
-			return nil, err
+			p = append(p, err)
 		}
 	}
-	return all, nil
+	return all, p.err()
 }
 
 // merge adds an endpoint. As in etcd, a client address that is listed with and without TLS accepts both.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -19,6 +20,12 @@ import (
 // runWithSettings executes a command line together with etcd's variables and configuration file.
 func runWithSettings(on *commandline.Invocation, args []string) int {
 	r, err := settings.Resolve(args, os.Environ())
+	if r.Command == "serve" {
+		// The command itself reports a single problem, but would stop there.
+		if more := serveProblems(r.Args); err != nil || more != nil && strings.Contains(more.Error(), "\n") {
+			err = errors.Join(err, more)
+		}
+	}
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			fmt.Fprintln(on.Err, name+":", line)
@@ -54,8 +61,9 @@ func (f transportFlags) transport() (front.Transport, error) {
 	t := front.Transport{MaxStreams: f.MaxStreams, PingMinTime: f.PingMinTime, PingInterval: f.PingInterval,
 		PingTimeout: f.PingTimeout, CORS: trimmed(f.CORS), Hosts: trimmed(f.Hosts), NoGateway: !f.Gateway,
 		Profiling: f.Pprof}
+	var p problems
 	if min(f.PingMinTime, f.PingInterval, f.PingTimeout) < 0 {
-		return t, usage("--grpc-keepalive-min-time, -interval, -timeout: must not be negative")
+		p.add("--grpc-keepalive-min-time, -interval, -timeout: must not be negative")
 	}
 	if f.PingMinTime == 0 {
 		t.PingMinTime = 5 * time.Minute // etcd then leaves gRPC's default in place
@@ -64,11 +72,11 @@ func (f transportFlags) transport() (front.Transport, error) {
 		t.PingInterval = math.MaxInt64
 	}
 	for _, origin := range t.CORS {
-		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || u.Path != "") {
-			return t, usage("--cors %q: must be * or an origin such as https://example.com", origin)
+		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || u.Path != "" || hasExtras(u)) {
+			p.add("--cors %q: must be * or an origin such as https://example.com", origin)
 		}
 	}
-	return t, nil
+	return t, p.err()
 }
 
 // trimmed returns the items of a comma-separated list without blanks.

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
@@ -52,37 +53,44 @@ func (f tlsFlags) clientRule() string {
 // options checks the flags, and refuses any that would have no effect. It reads no file.
 func (f tlsFlags) options() (o certs.Options, err error) {
 	o = certs.Options{CertFile: f.CertFile, KeyFile: f.KeyFile, CAFile: f.TrustedCAFile, CRLFile: f.CRLFile,
-		Hostnames: f.AllowedHostnames, CommonNames: f.AllowedCNs}
+		Hostnames: trimmed(f.AllowedHostnames)}
+	for _, name := range f.AllowedCNs { // an empty item would admit certificates without a common name
+		if name = strings.TrimSpace(name); name != "" {
+			o.CommonNames = append(o.CommonNames, name)
+		}
+	}
+	var p problems
 	wanted := f.secure() || f.clientRule() != "" || len(f.CipherSuites) > 0 || f.MinVersion+f.MaxVersion != ""
 	switch {
 	case f.AutoTLS && f.CertFile+f.KeyFile != "":
-		return o, usage("--auto-tls, --cert-file: specify only one of them")
+		p.add("--auto-tls, --cert-file: specify only one of them")
 	case f.AutoTLS && (f.AutoTLSYears < 1 || f.AutoTLSYears > 100):
-		return o, usage("--self-signed-cert-validity: must be from 1 to 100 years")
+		p.add("--self-signed-cert-validity: must be from 1 to 100 years")
 	case wanted && !f.AutoTLS && (f.CertFile == "" || f.KeyFile == ""):
-		return o, usage("--cert-file, --key-file: TLS requires both; specify them, or remove the other TLS settings")
-	case f.clientRule() != "" && f.TrustedCAFile == "":
-		return o, usage("%s: requires --trusted-ca-file", f.clientRule())
+		p.add("--cert-file, --key-file: TLS requires both; specify them, or remove the other TLS settings")
+	}
+	if f.clientRule() != "" && f.TrustedCAFile == "" {
+		p.add("%s: requires --trusted-ca-file", f.clientRule())
 	}
 	if o.MinVersion, err = tlsutil.GetTLSVersion(f.MinVersion); err != nil {
-		return o, usage("--tls-min-version %q: must be TLS1.2 or TLS1.3", f.MinVersion)
+		p.add("--tls-min-version %q: must be TLS1.2 or TLS1.3", f.MinVersion)
 	}
 	if o.MaxVersion, err = tlsutil.GetTLSVersion(f.MaxVersion); err != nil {
-		return o, usage("--tls-max-version %q: must be TLS1.2 or TLS1.3", f.MaxVersion)
+		p.add("--tls-max-version %q: must be TLS1.2 or TLS1.3", f.MaxVersion)
 	}
 	if o.MaxVersion != 0 && o.MinVersion > o.MaxVersion {
-		return o, usage("--tls-min-version: must not be higher than --tls-max-version")
+		p.add("--tls-min-version: must not be higher than --tls-max-version")
 	}
 	if len(f.CipherSuites) == 0 {
-		return o, nil
+		return o, p.err()
 	}
 	if o.MinVersion == tls.VersionTLS13 {
-		return o, usage("--cipher-suites: the suites of TLS 1.3 cannot be chosen; remove it, or allow TLS1.2")
+		p.add("--cipher-suites: the suites of TLS 1.3 cannot be chosen; remove it, or allow TLS1.2")
 	}
 	if o.CipherSuites, err = tlsutil.GetCipherSuites(trimmed(f.CipherSuites)); err != nil {
-		return o, usage("--cipher-suites: %v; use names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", err)
+		p.add("--cipher-suites: %v; use names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", err)
 	}
-	return o, nil
+	return o, p.err()
 }
 
 // checkEndpoints refuses TLS settings that no endpoint would use, and warns of each client endpoint without them.

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"log/slog"
-	"net"
 	"time"
 
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
@@ -25,15 +24,11 @@ const flushTimeout = 2 * time.Second
 
 // startTracing returns the gRPC handler that creates spans, or nil if tracing is disabled. stop exports the last ones.
 func (f tracingFlags) startTracing(log *slog.Logger) (handler stats.Handler, stop func(), err error) {
-	const million = 1_000_000
 	if !f.Tracing {
 		return nil, func() {}, nil
 	}
-	if f.TracingRate < 0 || f.TracingRate > million {
-		return nil, nil, usage("--distributed-tracing-sampling-rate: must be from 0 to %d", million)
-	}
-	if _, _, err := net.SplitHostPort(f.TracingAddress); err != nil {
-		return nil, nil, usage("--distributed-tracing-address %q: must be HOST:PORT", f.TracingAddress)
+	if err := f.checkTracing(); err != nil {
+		return nil, nil, err
 	}
 	exporter, err := otlptracegrpc.New(context.Background(), otlptracegrpc.WithInsecure(),
 		otlptracegrpc.WithEndpoint(f.TracingAddress))

@@ -5,7 +5,6 @@ package certs
 import (
 	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -28,6 +27,9 @@ type Options struct {
 
 	CipherSuites           []uint16
 	MinVersion, MaxVersion uint16 // 0: TLS 1.2, and the highest
+
+	// Renew replaces CertFile and KeyFile when the certificate has expired. If it is nil, a warning is logged instead.
+	Renew func() error
 }
 
 // Files follows the files of TLS. It compares their text, because a file that is swapped may have any timestamp.
@@ -45,10 +47,13 @@ type Files struct {
 // Load reads and checks the files.
 func Load(o Options, log *slog.Logger) (*Files, error) {
 	f := &Files{o: o, log: log, revoked: revocations{file: o.CRLFile}}
-	if err := f.reload(); err != nil {
+	if err := errors.Join(f.reload(), f.revoked.check(nil)); err != nil {
 		return nil, err
 	}
-	return f, f.revoked.check(nil)
+	if time.Now().After(f.config.Certificates[0].Leaf.NotAfter) {
+		f.current() // renews it, or warns
+	}
+	return f, nil
 }
 
 // Config returns the configuration of a server.
@@ -63,13 +68,30 @@ func (f *Files) Expiry() time.Time { return f.current().Certificates[0].Leaf.Not
 func (f *Files) current() *tls.Config {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.reload(); err == nil {
+	warning, err := "cannot reload the certificates; keeping the previous ones", f.reload()
+	if expiry := f.config.Certificates[0].Leaf.NotAfter; time.Now().After(expiry) {
+		warning, err = "the certificate has expired", errors.Join(err, f.renew(expiry))
+	}
+	if err == nil {
 		f.fault = ""
 	} else if err.Error() != f.fault {
 		f.fault = err.Error()
-		f.log.Warn("cannot reload the certificates; keeping the previous ones", "why", err)
+		f.log.Warn(warning, "why", err)
 	}
 	return f.config
+}
+
+// renew replaces the expired certificate if the options allow that.
+func (f *Files) renew(expiry time.Time) error {
+	if f.o.Renew == nil {
+		return fmt.Errorf("--cert-file %s: valid until %s; replace it", f.o.CertFile, expiry.Format(time.RFC3339))
+	}
+	if err := f.o.Renew(); err != nil {
+		return err
+	}
+	f.log.Warn("replaced the expired self-signed certificate; give the new one to clients that verify it",
+		"file", f.o.CertFile)
+	return f.reload()
 }
 
 func read(flag, file string) ([]byte, error) {
@@ -86,32 +108,27 @@ func (f *Files) reload() error {
 	if f.o.CAFile != "" {
 		files = append(files, [2]string{"--trusted-ca-file", f.o.CAFile})
 	}
-	var texts [][]byte
-	for _, file := range files {
-		text, err := read(file[0], file[1])
-		if err != nil {
-			return err
-		}
-		texts = append(texts, text)
+	texts, unreadable := make([][]byte, len(files)), make([]error, len(files))
+	for i, file := range files {
+		texts[i], unreadable[i] = read(file[0], file[1])
+	}
+	if err := errors.Join(unreadable...); err != nil {
+		return err
 	}
 	if slices.EqualFunc(texts, f.texts, bytes.Equal) {
 		return nil
 	}
-	pair, err := tls.X509KeyPair(texts[0], texts[1])
-	if err == nil {
-		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
-	}
-	if err != nil {
-		return fmt.Errorf("--cert-file, --key-file: %w; specify a certificate and its private key in PEM format", err)
-	}
+	pair, badPair := f.o.keyPair(texts[0], texts[1])
+	var badCA error
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: max(f.o.MinVersion, tls.VersionTLS12),
 		MaxVersion: f.o.MaxVersion, CipherSuites: f.o.CipherSuites}
 	if f.o.CAFile != "" {
-		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
+		config.ClientAuth = tls.RequireAndVerifyClientCert
 		config.VerifyConnection = f.verifyClient // unlike VerifyPeerCertificate, it also sees resumed sessions
-		if !config.ClientCAs.AppendCertsFromPEM(texts[2]) {
-			return fmt.Errorf("--trusted-ca-file %s: no certificate found; specify CA certificates in PEM format", f.o.CAFile)
-		}
+		config.ClientCAs, badCA = f.o.authorities(texts[2])
+	}
+	if err := errors.Join(badPair, badCA); err != nil {
+		return err
 	}
 	if f.config != nil {
 		f.log.Info("reloaded the certificates for new connections")

@@ -138,3 +138,35 @@ func TestVersionsAndCipherSuites(t *testing.T) {
 		t.Error(expiry)
 	}
 }
+
+func TestNoBlockIsSkipped(t *testing.T) {
+	a, o := newAuthority(t)
+	good, private := string(inPEM("CERTIFICATE", a.Raw)), string(must(os.ReadFile("key")))
+	for _, test := range []struct{ extra, refusal string }{
+		{good[:len(good)-40], "damaged"},
+		{good[40:], "damaged"},
+		{strings.Replace(good, "\n", "\n!", 1), "damaged"},
+		{"  " + good, "damaged"},
+		{string(a.Raw), "DER"},
+		{string(inPEM("CERTIFICATE", a.Raw[:50])), "PEM block 2"},
+		{string(inPEM("TRUSTED CERTIFICATE", a.Raw)), "not supported"},
+		{string(inPEM("X509 CRL", a.revoke(1))), "--client-crl-file"},
+	} {
+		a.write("crt", []byte(good+test.extra))
+		if _, err := Load(o, slog.Default()); err == nil || strings.Count(err.Error(), test.refusal) != 2 {
+			t.Errorf("%q: %v; want %q for the certificate and for the authorities", test.extra, err, test.refusal)
+		}
+	}
+	saved := "\ufeff" + strings.ReplaceAll(strings.TrimSpace(good), "\n", "\r\n")
+	a.write("crt", []byte(saved+saved+"\nsubject=CA\n# -----BEGIN CERTIFICATE-----\n"+private))
+	if chain := connect(t, load(o), a.client("ada", 1), ""); len(chain.VerifiedChains) == 0 {
+		t.Error("the client is not verified")
+	}
+	if n := len(must(Load(o, slog.Default())).current().Certificates[0].Certificate); n != 2 {
+		t.Errorf("%d of 2 certificates are served", n)
+	}
+	a.write("key", []byte(private+private))
+	if _, err := Load(o, slog.Default()); err == nil {
+		t.Error("a second key is accepted")
+	}
+}

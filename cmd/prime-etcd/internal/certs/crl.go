@@ -3,7 +3,6 @@ package certs
 import (
 	"bytes"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"sync"
@@ -48,12 +47,13 @@ func (r *revocations) check(certificates []*x509.Certificate) error {
 
 // parseLists returns the serial numbers in one list in DER format, or in several in PEM format.
 func parseLists(text []byte) (map[string]bool, error) {
-	var lists [][]byte
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		lists = append(lists, block.Bytes)
+	blocks, err := decodePEM(text)
+	if err != nil {
+		return nil, err
 	}
-	if len(lists) != bytes.Count(text, []byte("-----BEGIN")) { // pem.Decode skips a damaged block
-		return nil, errors.New("a PEM block is damaged")
+	var lists [][]byte
+	for _, block := range blocks {
+		lists = append(lists, block.Bytes)
 	}
 	if len(lists) == 0 {
 		lists = [][]byte{text}

@@ -36,13 +36,13 @@ func (a authService) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	err := s.inTurn(ctx, s.passwords, func() (err error) {
 		for ctx.Err() == nil {
 			v := s.store.View()
-			c.Stamp = stamp(v, r.Name)
+			c.Stamp = v.Stamp(r.Name)
 			if cost, _ := bcrypt.Cost(v.Password(r.Name)); cost > max(highestCost, s.o.BcryptCost) {
 				return status.Errorf(codes.FailedPrecondition, "prime-etcd: cannot check the password: its hash has "+
 					"bcrypt cost %d; set the password again, or raise --bcrypt-cost to that value", cost)
 			}
 			c.Revision, err = v.Auth.CheckPassword(r.Name, r.Password)
-			if c.Stamp == stamp(s.store.View(), r.Name) { // so it is that of the password which was checked
+			if c.Stamp == s.store.View().Stamp(r.Name) { // so it is that of the password which was checked
 				return err
 			}
 		}

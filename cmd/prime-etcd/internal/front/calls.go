@@ -70,8 +70,8 @@ func (s *Server) admit(ctx context.Context, method string) (needsLeader bool, er
 		err = errCatchingUp
 	case !utf8.ValidString(sent(ctx, rpctypes.MetadataClientAPIVersionKey)):
 		err = rpctypes.ErrGRPCInvalidClientAPIVersion
-	case needsLeader && !s.standing.hasLeader():
-		err = rpctypes.ErrGRPCNoLeader
+	case needsLeader:
+		err = s.standing.awaitLeader(ctx)
 	}
 	return needsLeader, err
 }

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -114,9 +113,7 @@ func newServer(o Options, l limits) (*Server, error) {
 	s.clusterID = binary.BigEndian.Uint64(s.cluster[:]) >> 1 // some clients keep it in a signed number
 	s.memberID = store.MemberID([32]byte(o.Store.Key().Public().(ed25519.PublicKey)))
 	s.standing.init(o.Store.Status)
-	s.tokens = token.NewChecker(s.cluster, func(signer [32]byte) bool {
-		return slices.Contains(s.standing.recent().Cluster.Clients, signer)
-	})
+	s.tokens = token.NewChecker(s.cluster, s.store.Admits)
 	s.watches = watch.New(watch.Options{
 		Store: func() watch.Source {
 			v := s.store.View()
@@ -124,6 +121,7 @@ func newServer(o Options, l limits) (*Server, error) {
 		},
 		Barrier: s.userBarrier, Permit: s.permitWatch, Header: s.header, Refused: s.logWatchRefusal,
 		SendTimeout: watchSendTimeout, Guard: s.store.Guard,
+		RightsChanged: s.store.RightsChanged, Recheck: s.recheckWatches,
 		Progress: o.ProgressInterval, FragmentBytes: s.messageLimit, OfStream: l.watchesOfStream, InAll: l.watches,
 	})
 	if err := s.startServers(); err != nil {

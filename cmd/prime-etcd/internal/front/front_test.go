@@ -27,7 +27,7 @@ type running struct {
 func serve(t *testing.T, o Options, change ...func(*limits)) running {
 	t.Helper()
 	l := usualLimits()
-	l.request, l.quorum = time.Minute, time.Minute // the machine may be busy
+	l.request, l.quorum, l.reconnect = time.Minute, time.Minute, time.Minute // the machine may be busy
 	for _, f := range change {
 		f(&l)
 	}

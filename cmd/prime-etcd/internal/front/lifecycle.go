@@ -47,6 +47,7 @@ func (l *lifecycle) notServing() error {
 
 // Ready starts serving calls. Call it when the store has caught up, if the options have CatchingUp.
 func (s *Server) Ready() {
+	s.standing.stalled.Store(false) // catching up ends with a barrier
 	s.acceptCalls()
 	s.upkeep.serve()
 }
@@ -79,7 +80,6 @@ func (s *Server) Shutdown() error {
 	ctx, cancel := context.WithTimeout(s.life, s.limits.request)
 	defer cancel()
 	s.store.StopServing()
-	s.withdraw()
 	s.health.Shutdown()
 	s.port.StopAccepting()
 	var stopping sync.WaitGroup

@@ -38,10 +38,11 @@ type limits struct {
 	hashing, waitingToHash   int // passwords
 	snapshots                int
 
-	greeting time.Duration // for a handshake, for headers, and for a body
-	request  time.Duration // for a barrier or a write
-	quorum   time.Duration // for a barrier, before the front says that it has no leader
-	probe    time.Duration // between barriers that ask only that
+	greeting  time.Duration // for a handshake, for headers, and for a body
+	request   time.Duration // for a barrier or a write
+	quorum    time.Duration // for a barrier, before the front says that it has no leader
+	reconnect time.Duration // the same, if too few replicas are connected
+	probe     time.Duration // between barriers that ask only that
 }
 
 func usualLimits() limits {
@@ -56,6 +57,7 @@ func usualLimits() limits {
 		greeting:  20 * time.Second,
 		request:   7 * time.Second, // etcd's, with its usual election timeout
 		quorum:    4 * time.Second,
+		reconnect: 3 * time.Second, // etcd ends streams after three election timeouts
 		probe:     time.Second,
 	}
 }

@@ -137,7 +137,8 @@ func TestFrontWithoutReplicasSaysSoAtOnce(t *testing.T) {
 	cfg := verifiedtest.Replicas(t, 1, func() net.Listener { return hangingUp{verifiedtest.Listen(t)} })[0]
 	s := must(verified.Start(cfg))
 	t.Cleanup(func() { s.Close() })
-	f, ctx := serve(t, Options{Store: s}, func(l *limits) { l.quorum, l.probe, l.request = time.Hour, 1, 1 }), patient(t)
+	f := serve(t, Options{Store: s}, func(l *limits) { l.quorum, l.reconnect, l.probe, l.request = time.Hour, 1, 1, 1 })
+	ctx := patient(t)
 	stream, release := f.standing.whileLeader(ctx)
 	defer release()
 	<-stream.Done()

@@ -1,6 +1,7 @@
 package front
 
 import (
+	"cmp"
 	"context"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -31,6 +32,13 @@ func (unrenewed) KeepAlive(context.Context, clientv3.LeaseID) (<-chan *clientv3.
 	return none, nil
 }
 
+// lostRights returns the reason why the caller may not wait for a lock or an election, or nil. etcd's servers drop the
+// reason why their watch has ended, and clients need it to log in again.
+func (s *Server) lostRights(ctx context.Context, name []byte) error {
+	prefix := string(name) + "/"
+	return s.recheck(ctx, mayRead([]byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix))), nil)
+}
+
 type lockService struct {
 	v3lockpb.UnimplementedLockServer
 	s *Server
@@ -45,7 +53,11 @@ func (l lockService) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 	ctx = lasting(ctx)
 	c := l.s.clientFor(ctx)
 	defer c.Close()
-	return v3lock.NewLockServer(c).Lock(ctx, r)
+	answer, err := v3lock.NewLockServer(c).Lock(ctx, r)
+	if err != nil {
+		return nil, cmp.Or(l.s.lostRights(ctx, r.Name), err)
+	}
+	return answer, nil
 }
 
 func (l lockService) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
@@ -58,7 +70,11 @@ func (e electionService) Campaign(ctx context.Context, r *epb.CampaignRequest) (
 	ctx = lasting(ctx)
 	c := e.s.clientFor(ctx)
 	defer c.Close()
-	return v3election.NewElectionServer(c).Campaign(ctx, r)
+	answer, err := v3election.NewElectionServer(c).Campaign(ctx, r)
+	if err != nil {
+		return nil, cmp.Or(e.s.lostRights(ctx, r.Name), err)
+	}
+	return answer, nil
 }
 
 func (e electionService) Proclaim(ctx context.Context, r *epb.ProclaimRequest) (*epb.ProclaimResponse, error) {
@@ -82,5 +98,6 @@ func (e electionService) Resign(ctx context.Context, r *epb.ResignRequest) (*epb
 func (e electionService) Observe(r *epb.LeaderRequest, client epb.Election_ObserveServer) error {
 	c := e.s.clientFor(client.Context())
 	defer c.Close()
-	return v3election.NewElectionServer(c).Observe(r, client)
+	err := v3election.NewElectionServer(c).Observe(r, client)
+	return cmp.Or(e.s.lostRights(client.Context(), r.Name), err)
 }

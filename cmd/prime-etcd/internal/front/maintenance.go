@@ -121,12 +121,14 @@ func (m maintenanceService) Snapshot(_ *pb.SnapshotRequest, client pb.Maintenanc
 		if err := m.s.store.Export(path); err != nil {
 			return err
 		}
-		return sendFile(path, m.s.upkeep.sendTimeout, client)
+		return m.sendFile(path, client)
 	})
 }
 
-// sendFile ends the call if the client stops reading for the timeout, or falls that far behind the slowest rate.
-func sendFile(path string, timeout time.Duration, client pb.Maintenance_SnapshotServer) error {
+// sendFile ends the call if the client loses its rights, stops reading for the timeout, or falls that far behind the
+// slowest rate.
+func (m maintenanceService) sendFile(path string, client pb.Maintenance_SnapshotServer) error {
+	timeout := m.s.upkeep.sendTimeout
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -138,6 +140,9 @@ func sendFile(path string, timeout time.Duration, client pb.Maintenance_Snapshot
 	}
 	sum, due := sha256.New(), time.Now().Add(timeout)
 	send := func(r *pb.SnapshotResponse) error {
+		if err := m.s.recheck(client.Context(), rootOnly, nil); err != nil {
+			return err
+		}
 		due = due.Add(time.Second * blobBytes / slowestSnapshot)
 		return sendWithin(min(timeout, time.Until(due)), client.Send, r)
 	}

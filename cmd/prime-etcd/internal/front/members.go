@@ -15,7 +15,7 @@ type clusterService struct {
 	s *Server
 }
 
-// MemberList names this frontend, the other running frontends, and the replicas. Replicas have no client URLs, since
+// MemberList names this frontend, the other frontends, and the replicas. Replicas have no client URLs, since
 // clients dial all that they find.
 func (c clusterService) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
 	s := c.s
@@ -25,7 +25,7 @@ func (c clusterService) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	self, cluster := s.self(), s.standing.now().Cluster
 	members := []*pb.Member{{ID: s.memberID, Name: self.Name, ClientURLs: self.URLs}}
 	if !s.o.ListOnlySelf {
-		members = append(members, otherFrontends(self, s.o.TLS != nil, s.store.Frontends(), cluster.Clients)...)
+		members = append(members, otherFrontends(self, s.o.TLS != nil, s.knownFrontends(&cluster), cluster.Clients)...)
 	}
 	for _, replica := range cluster.Replicas {
 		members = append(members, &pb.Member{ID: uint64(replica.ID), Name: fmt.Sprintf("r%d", replica.ID),

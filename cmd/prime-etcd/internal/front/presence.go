@@ -1,7 +1,6 @@
 package front
 
 import (
-	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/hex"
@@ -17,9 +16,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/config"
 )
 
-// announceEvery lets a frontend miss one announcement and stay in the member list.
+// announceEvery lets a frontend miss one announcement and stay in the member list of store version 1.
 const announceEvery = store.FrontendLifetime / 3
 
 // hostID is equal for processes that share a loopback interface: on Linux, those in one network namespace of one
@@ -58,16 +58,32 @@ func isLocal(text string) bool {
 		strings.HasSuffix(host, ".localhost") || ip.IsLoopback() || ip.IsUnspecified()
 }
 
-// otherFrontends returns the running frontends that the cluster still admits, with the URLs that a client of self can
+// knownFrontends returns the entries in the store. From store version 2 on, it adds an entry without a name for each
+// frontend that has never run, as etcd does for an unstarted member.
+func (s *Server) knownFrontends(c *config.Cluster) []store.Frontend {
+	known := s.store.Frontends()
+	for _, key := range c.Clients {
+		if c.ApplicationVersion >= 2 && c.AdmitsReader(key) && indexOf(known, key) < 0 {
+			known = append(known, store.Frontend{Key: key})
+		}
+	}
+	return known
+}
+
+func indexOf(list []store.Frontend, key [32]byte) int {
+	return slices.IndexFunc(list, func(f store.Frontend) bool { return f.Key == key })
+}
+
+// otherFrontends returns the known frontends that the cluster still admits, with the URLs that a client of self can
 // use. A client has one TLS setting for all endpoints, and must not be led from TLS to a plain port.
-func otherFrontends(self store.Frontend, secure bool, running []store.Frontend, admitted [][32]byte) []*pb.Member {
+func otherFrontends(self store.Frontend, secure bool, known []store.Frontend, admitted [][32]byte) []*pb.Member {
 	// A proxy may terminate TLS for a frontend that has none.
 	secure = secure || slices.ContainsFunc(self.URLs, func(u string) bool { return strings.HasPrefix(u, "https://") })
 	localClients := slices.ContainsFunc(self.URLs, isLocal)
 	// A client that uses plain HTTP only on loopback must not begin to send its password over the network.
 	remote := secure || slices.ContainsFunc(self.URLs, func(u string) bool { return !isLocal(u) })
 	var members []*pb.Member
-	for _, f := range running {
+	for _, f := range known {
 		if f.Key == self.Key || !slices.Contains(admitted, f.Key) {
 			continue
 		}
@@ -87,45 +103,53 @@ func otherFrontends(self store.Frontend, secure bool, running []store.Frontend, 
 	return members
 }
 
-// stayListed keeps this frontend in the member list of the others, from when it serves until it withdraws.
+// stayListed keeps this frontend's entry in the store current while it serves. The entry omits Unix sockets.
 func (s *Server) stayListed() {
-	ctx := s.upkeep.listed
 	select {
 	case <-s.upkeep.serving:
-	case <-ctx.Done():
+	case <-s.life.Done():
 		return
 	}
 	var last time.Time
-	announced := false
-	for running := true; running; running = pause(ctx, upkeepEvery) {
-		self := s.self()
-		listed := slices.ContainsFunc(s.store.Frontends(), func(f store.Frontend) bool { return f.Key == self.Key })
-		// A cluster with a single frontend key stays idle.
-		if !s.shares() || len(s.standing.recent().Cluster.Clients) < 2 ||
-			listed && time.Since(last) < announceEvery {
-			continue
+	for running := true; running; running = pause(s.life, upkeepEvery) {
+		self, now := s.self(), time.Now()
+		self.URLs = slices.DeleteFunc(self.URLs, func(u string) bool { return !strings.HasPrefix(u, "http") })
+		request := announcement(self, s.store.Frontends(), &s.standing.recent().Cluster, now.Sub(last))
+		if request != nil && s.announce(self, request) == nil {
+			last = now
 		}
-		announced = true
-		if begun := time.Now(); s.announce(ctx, self) == nil {
-			last = begun
-		}
-	}
-	if announced {
-		s.beforeExit(func(ctx context.Context) { _ = s.share(ctx, store.Withdraw()) }) // otherwise the entry expires
 	}
 }
 
-// announce lists this frontend, without its Unix sockets.
-func (s *Server) announce(ctx context.Context, self store.Frontend) error {
-	self.URLs = slices.DeleteFunc(self.URLs, func(u string) bool { return !strings.HasPrefix(u, "http") })
+// announcement returns the request that is due at some time after the last one, or nil.
+func announcement(self store.Frontend, list []store.Frontend, c *config.Cluster, after time.Duration) store.Request {
+	i, expires := indexOf(list, self.Key), c.ApplicationVersion == 1
+	current := i >= 0 && list[i].Name == self.Name && list[i].Host == self.Host && slices.Equal(list[i].URLs, self.URLs)
+	switch {
+	case c.ApplicationVersion == 0, i >= 0 && after < announceEvery, current && !expires:
+		return nil
+	case expires && len(c.Clients) < 2: // a cluster with a single frontend stays idle
+		return nil
+	case !expires && len(list) >= store.MaxFrontends:
+		for _, f := range list {
+			if !slices.Contains(c.Clients, f.Key) {
+				return store.AnnounceReplacing(self, f.Key)
+			}
+		}
+	}
+	return store.Announce(self)
+}
+
+// announce orders an announcement of self.
+func (s *Server) announce(self store.Frontend, request store.Request) error {
 	if err := self.Check(); err != nil {
 		s.refusals.log("announcement", "other frontends cannot list this one: change --name or "+
 			"--advertise-client-urls", "error", err)
 		return err
 	}
-	err := s.share(ctx, store.Announce(self))
+	err := s.share(s.life, request)
 	if errors.Is(err, store.ErrFrontendsFull) {
-		s.refusals.log("announcement", "other frontends cannot list this one: stop frontends that are not needed",
+		s.refusals.log("announcement", "other frontends cannot list this one: revoke frontends that are not needed",
 			"error", err)
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/follow"
 )
@@ -14,8 +15,8 @@ import (
 // statusAge is how old the follower's status may be when a call uses it. Asking takes the follower's lock.
 const statusAge = 100 * time.Millisecond
 
-// standing is what the front knows of its place in the cluster. To etcd's clients, a front that reaches a quorum of
-// replicas has a leader.
+// standing is what the front knows of its place in the cluster. To etcd's clients, a frontend has a leader until a
+// probe fails. Lost connections alone do not count, because every reconfiguration closes them all.
 type standing struct {
 	ask     func() follow.Status
 	last    atomic.Pointer[sample]
@@ -24,7 +25,6 @@ type standing struct {
 
 	mu      sync.Mutex
 	streams map[context.Context]context.CancelCauseFunc // that are to end without a leader
-	wanted  chan struct{}                               // there is such a stream
 }
 
 type sample struct {
@@ -35,8 +35,8 @@ type sample struct {
 }
 
 func (st *standing) init(ask func() follow.Status) {
-	st.ask, st.streams, st.wanted = ask, map[context.Context]context.CancelCauseFunc{}, make(chan struct{}, 1)
-	st.now()
+	st.ask, st.streams = ask, map[context.Context]context.CancelCauseFunc{}
+	st.stalled.Store(!st.now().quorum)
 }
 
 func (st *standing) now() *sample {
@@ -61,8 +61,20 @@ func (st *standing) recent() *sample {
 
 func (st *standing) epoch() uint64 { return uint64(st.recent().Cluster.Epoch) }
 
-func (st *standing) hasLeader() bool {
-	return !st.stalled.Load() && (st.recent().quorum || st.now().quorum)
+func (st *standing) hasLeader() bool { return !st.stalled.Load() }
+
+// awaitLeader holds a call that requires a leader while too few replicas are connected, until they reconnect or a probe
+// fails. The call is not submitted meanwhile, so ErrGRPCNoLeader means that it has had no effect.
+func (st *standing) awaitLeader(ctx context.Context) error {
+	for st.hasLeader() {
+		if st.recent().quorum {
+			return nil
+		}
+		if !pause(ctx, statusAge) {
+			return status.FromContextError(ctx.Err()).Err()
+		}
+	}
+	return rpctypes.ErrGRPCNoLeader
 }
 
 // whileLeader returns a context that ends with ErrGRPCNoLeader as its cause when the quorum is lost.
@@ -71,10 +83,6 @@ func (st *standing) whileLeader(parent context.Context) (ctx context.Context, re
 	st.mu.Lock()
 	st.streams[ctx] = end
 	st.mu.Unlock()
-	select {
-	case st.wanted <- struct{}{}:
-	default:
-	}
 	return ctx, func() {
 		st.mu.Lock()
 		delete(st.streams, ctx)
@@ -98,41 +106,37 @@ func (st *standing) stall() {
 	}
 }
 
-// probeQuorum takes barriers while a stream wants to know that it is not cut off: connections that are silent look
-// as good as any. Without such a stream it does nothing.
+// probeQuorum takes barriers while too few replicas are connected. It also does while a stream requires a leader,
+// because a silent connection looks like a working one.
 func (s *Server) probeQuorum() {
 	st := &s.standing
-	for {
-		var due <-chan time.Time
-		wanted := st.wanted
-		if st.needsProbes() {
-			due, wanted = time.After(s.limits.probe), nil
-		}
-		select {
-		case <-s.life.Done():
-			return
-		case <-wanted:
-			continue
-		case <-due:
-		}
-		if st.passed.Swap(false) {
+	for active := true; active; active = pause(s.life, s.limits.probe) {
+		if passed := st.passed.Swap(false); st.now().quorum && (passed || !st.needsProbes()) {
 			continue
 		}
-		patience := s.limits.quorum
-		if !st.now().quorum { // it is enough for connections that were lost to come back
-			patience = min(patience, s.limits.probe)
-		}
-		ctx, cancel := context.WithTimeout(s.life, patience)
-		err := s.store.Barrier(ctx)
-		cancel()
-		switch {
+		switch err := s.probeOnce(); {
 		case err != nil && s.life.Err() == nil:
 			if !st.stalled.Load() {
 				s.o.Log.Warn("no quorum: streams that require a leader are ended", "error", err)
 			}
 			st.stall()
 		case err == nil && st.stalled.Swap(false):
-			s.o.Log.Info("quorum restored")
+			s.o.Log.Info("a quorum of replicas is responding")
+		}
+	}
+}
+
+// probeOnce takes a barrier. A new epoch restarts its time limit, because it proves that the cluster has made progress.
+func (s *Server) probeOnce() error {
+	for {
+		before, limit := s.standing.now(), s.limits.quorum
+		if !before.quorum {
+			limit = s.limits.reconnect
+		}
+		ctx, cancel := context.WithTimeout(s.life, limit)
+		err := s.store.Barrier(ctx)
+		if cancel(); err == nil || s.standing.now().Cluster.Epoch == before.Cluster.Epoch {
+			return err
 		}
 	}
 }

@@ -82,13 +82,17 @@ func (t *sessions) take(now int64) (uses []store.TokenUse) {
 // useToken extends a token, and reports whether the call may use it. A call that may outlive its token is judged as of
 // its beginning, but does not revive a token that has expired since.
 func (s *Server) useToken(ctx context.Context, c token.Claims) bool {
+	accepted, lasts := ctx.Value(acceptedKey{}).(*atomic.Bool)
+	if lasts && accepted.Load() && ctx.Value(recheckKey{}) != nil {
+		return true
+	}
 	at := time.Now()
 	expires := s.upkeep.sessions.use(c, at)
 	if began, ok := ctx.Value(beganKey{}).(time.Time); ok {
 		at = began
 	}
 	valid := !at.After(expires)
-	if accepted, ok := ctx.Value(acceptedKey{}).(*atomic.Bool); ok { // the tables drop expired tokens
+	if lasts { // the tables drop expired tokens
 		if valid {
 			accepted.Store(true)
 		}

@@ -24,8 +24,6 @@ type upkeep struct {
 	sessions *sessions
 	serving  chan struct{} // closed by serve
 	serve    func()        // reports that the frontend has caught up and accepts clients
-	listed   context.Context
-	withdraw context.CancelFunc // ends listed
 
 	hashes *turns // of the whole store
 
@@ -37,7 +35,6 @@ func (s *Server) startUpkeep() {
 	u := &s.upkeep
 	u.sessions, u.serving = newSessions(s.o.TokenTTL, s.store.Tokens), make(chan struct{})
 	u.serve = sync.OnceFunc(func() { close(u.serving) })
-	u.listed, u.withdraw = context.WithCancel(s.life)
 	u.hashes, u.exitTimeout, u.sendTimeout = newTurns(2, 64), exitTimeout, sendTimeout
 	s.refusals.to = s.o.Log
 	s.running.Go(s.shareTokens)
@@ -45,9 +42,6 @@ func (s *Server) startUpkeep() {
 	s.running.Go(s.compactAutomatically)
 	s.running.Go(s.logAlarms)
 }
-
-// withdraw starts to remove this frontend from the member list of the others. Close waits for the result.
-func (s *Server) withdraw() { s.upkeep.withdraw() }
 
 // shares reports whether the store's version lets frontends share token uses and the member list.
 func (s *Server) shares() bool { return s.standing.recent().Cluster.ApplicationVersion >= 1 }

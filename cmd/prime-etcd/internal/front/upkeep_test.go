@@ -102,16 +102,15 @@ func TestExtendedTokenIsValidAtEveryFrontend(t *testing.T) {
 	is(t, errorOf(b.Get(bearing(ctx, text), "ada")), rpctypes.ErrInvalidAuthToken)
 }
 
-func TestMemberListNamesRunningFrontends(t *testing.T) {
+func TestMemberListNamesAllFrontends(t *testing.T) {
 	long(t)
 	t.Parallel()
-	stores, ctx := verifiedtest.Start(t, 2), patient(t)
+	stores, ctx := verifiedtest.Start(t, 3), patient(t) // the third never serves
 	a, b := serve(t, Options{Store: stores[0], Name: "a"}), serve(t, Options{Store: stores[1], Name: "b"})
-	b.upkeep.exitTimeout = time.Minute
 	until(ctx, t, func() bool { return len(stores[0].Frontends()) == 2 })
 	list := must(a.client(t).MemberList(ctx)).Members
-	if len(list) != 6 || list[0].ID != a.memberID || list[1].ID != b.memberID || list[1].Name != "b" ||
-		!slices.Equal(list[1].ClientURLs, []string{b.url}) {
+	if len(list) != 7 || list[0].ID != a.memberID || list[1].ID != b.memberID || list[1].Name != "b" ||
+		!slices.Equal(list[1].ClientURLs, []string{b.url}) || list[2].Name != "" {
 		t.Fatal(list)
 	}
 	alone := serve(t, Options{Store: stores[0], ListOnlySelf: true})
@@ -119,7 +118,7 @@ func TestMemberListNamesRunningFrontends(t *testing.T) {
 		t.Error(list)
 	}
 	b.Close()
-	if list := must(a.client(t).MemberList(ctx)).Members; len(list) != 5 {
+	if list := must(a.client(t).MemberList(ctx)).Members; len(list) != 7 || list[1].Name != "b" {
 		t.Error(list)
 	}
 }

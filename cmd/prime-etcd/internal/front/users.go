@@ -3,7 +3,6 @@ package front
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"strings"
@@ -16,11 +15,13 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/watch"
 )
 
 type (
 	beganKey    struct{} // a time.Time
 	acceptedKey struct{} // an *atomic.Bool: the token had not expired when the call began
+	recheckKey  struct{} // set by recheck
 )
 
 // lasting marks a call that may outlive its token. A client cannot change the token of an open stream, so expiry is
@@ -61,7 +62,7 @@ func (s *Server) user(ctx context.Context, v *store.View) (string, error) {
 		return s.certified(ctx), nil
 	}
 	c, ok := s.tokens.Check(text)
-	if !ok || c.Stamp != stamp(v, c.User) || !s.useToken(ctx, c) {
+	if !ok || c.Stamp != v.Stamp(c.User) || !s.useToken(ctx, c) {
 		return "", auth.ErrInvalidAuthToken
 	}
 	return c.User, nil
@@ -153,7 +154,7 @@ func (s *Server) read(ctx context.Context, fresh bool, may rule, get func(*store
 // users, or another frontend may have extended it.
 func (s *Server) mayBeValid(ctx context.Context, v *store.View, revision uint64) bool {
 	c, ok := s.tokens.Check(tokenOf(ctx))
-	return ok && (c.Revision > revision || s.shares() && c.Stamp == stamp(v, c.User))
+	return ok && (c.Revision > revision || s.shares() && c.Stamp == v.Stamp(c.User))
 }
 
 func (s *Server) permitWatch(ctx context.Context, key, end []byte) error {
@@ -162,6 +163,29 @@ func (s *Server) permitWatch(ctx context.Context, key, end []byte) error {
 	return err
 }
 
-// stamp stands for a user's password in a token. Its hash has a salt, so the stamp changes whenever the password is
-// set, and when the user is deleted and added again.
-func stamp(v *store.View, user string) [32]byte { return sha256.Sum256(v.Password(user)) }
+// recheck is a local read that checks an open call again. The client has sent nothing, so its token is not extended.
+func (s *Server) recheck(ctx context.Context, may rule, get func(*store.View) error) error {
+	return s.read(context.WithValue(ctx, recheckKey{}, true), serializable, may, get)
+}
+
+// recheckWatches implements watch.Options.Recheck.
+func (s *Server) recheckWatches(ctx context.Context, ranges []watch.Range) (refusals map[int]error, err error) {
+	var caller auth.AuthInfo
+	err = s.recheck(ctx, func(v *store.View, who *auth.AuthInfo) error {
+		caller = *who
+		return anyUser(v, who)
+	}, func(v *store.View) error {
+		refusals = map[int]error{}
+		rights := v.ReadAuth()
+		for i, r := range ranges {
+			if err := rights.IsRangePermitted(&caller, r.Key, r.End); err != nil {
+				refusals[i] = outward(err)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, outward(err)
+	}
+	return refusals, nil
+}

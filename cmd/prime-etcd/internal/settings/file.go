@@ -5,11 +5,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
 	"strings"
 
+	goyaml "go.yaml.in/yaml/v2"
 	"sigs.k8s.io/yaml"
 
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -42,8 +44,10 @@ func readFile(path string) ([]given, []error) {
 			fsutil.Reason(err))}
 	}
 	var keys map[string]any
-	if text, err = yaml.YAMLToJSONStrict(textfile.Text(text)); err == nil {
-		d := json.NewDecoder(bytes.NewReader(text))
+	text = textfile.Text(text)
+	first, err := yaml.YAMLToJSONStrict(text)
+	if err == nil {
+		d := json.NewDecoder(bytes.NewReader(first))
 		d.UseNumber()
 		err = d.Decode(&keys)
 	}
@@ -53,7 +57,40 @@ func readFile(path string) ([]given, []error) {
 	}
 	var f fileReader
 	f.read(keys, path+": ", "")
+	if !isOneDocument(text) {
+		f.problems = append(f.problems, fmt.Errorf("--config-file %s: has text after the first YAML document; merge "+
+			"the settings into one document, without \"---\" or \"...\" between them", path))
+	}
 	return f.settings, f.problems
+}
+
+// isOneDocument reports whether only comments and empty documents follow the first YAML document.
+func isOneDocument(text []byte) bool {
+	d := goyaml.NewDecoder(bytes.NewReader(text))
+	for first := true; ; first = false {
+		var document any
+		if err := d.Decode(&document); err != nil || document != nil && !first {
+			return err == io.EOF
+		}
+	}
+}
+
+// listProblem returns why a setting cannot take a value that is a list, or "".
+func listProblem(s Setting, value any) string {
+	items, _ := value.([]any)
+	if len(items) > 1 && s.list == noList {
+		return "takes one value; remove the others"
+	}
+	for _, item := range items {
+		switch item.(type) {
+		case []any, map[string]any:
+			return "has a nested item; specify a list of values, and quote those that contain a colon"
+		}
+	}
+	if len(items) > 0 && s.security && flagValue(value, false) == "" {
+		return "the list has only empty items; specify a value, or remove the setting"
+	}
+	return ""
 }
 
 func (f *fileReader) read(keys map[string]any, place, flagPrefix string) {
@@ -65,7 +102,9 @@ func (f *fileReader) read(keys map[string]any, place, flagPrefix string) {
 		}
 		s, known := find(cmp.Or(renamed[flagPrefix+key], flagPrefix+key))
 		value := flagValue(keys[key], s.duration)
-		switch {
+		switch problem := listProblem(s, keys[key]); {
+		case known && s.Instead == "" && problem != "":
+			f.problems = append(f.problems, fmt.Errorf("%s%s: %s", place, key, problem))
 		case value == "":
 		case !known || s.Flag == configFile:
 			f.problems = append(f.problems, fmt.Errorf("%s%s: unknown setting; see docs/etcd/configuration.md", place, key))

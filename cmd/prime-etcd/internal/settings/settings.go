@@ -19,6 +19,7 @@ var serviceVariable = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT
 
 // Result is a command line that includes the settings from other sources.
 type Result struct {
+	Command  string // empty if no server is started
 	Args     []string
 	Sources  []string // the variables, or the file, that settings were taken from
 	Warnings []string
@@ -37,6 +38,12 @@ func newGiven(s Setting, value, source string) given {
 	return given{s, value, source, []string{"--" + s.Flag + "=" + value}}
 }
 
+// isOff reports whether the value is empty or false.
+func (g given) isOff() bool {
+	on, notBool := strconv.ParseBool(g.value)
+	return g.value == "" || notBool == nil && !on
+}
+
 // Resolve applies etcd's settings to a command line of prime-etcd. The environment is in the form of os.Environ.
 // Commands that start no server are returned unchanged. The error has one line for each setting that is refused.
 func Resolve(args, environ []string) (Result, error) {
@@ -45,13 +52,16 @@ func Resolve(args, environ []string) (Result, error) {
 		slices.Contains(args, "--help") || slices.Contains(args, "-h") {
 		return Result{Args: args}, nil
 	}
-	var r Result
-	flags := r.readFlags(args)
-	variables, problems := r.notOverridden(r.readVariables(environ), flags)
+	r := Result{Command: command}
+	flags, repeatedFlags := r.mergeRepeated(r.readFlags(args))
+	variables, repeatedVariables := r.mergeRepeated(r.readVariables(environ))
+	variables, conflicts := r.notOverridden(variables, flags)
+	problems := slices.Concat(repeatedFlags, repeatedVariables, conflicts)
 	chosen := slices.Concat(flags, variables)
 	if i := slices.IndexFunc(chosen, func(g given) bool { return g.Flag == configFile && g.value != "" }); i >= 0 &&
 		command == "serve" {
-		chosen, problems = r.overrideWithFile(chosen[i].value, chosen)
+		chosen, conflicts = r.overrideWithFile(chosen[i].value, chosen)
+		problems = append(problems, conflicts...)
 	} else {
 		for _, v := range variables {
 			r.Sources = append(r.Sources, v.source)
@@ -59,6 +69,10 @@ func Resolve(args, environ []string) (Result, error) {
 	}
 	for _, g := range chosen {
 		problems = append(problems, r.apply(command, g))
+		enables := func(other given) bool { return other.Flag == g.needs && !other.isOff() }
+		if command == "serve" && g.needs != "" && !slices.ContainsFunc(chosen, enables) {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s has no effect without --%s", g.source, g.needs))
+		}
 	}
 	return r, errors.Join(problems...)
 }
@@ -68,16 +82,10 @@ func Resolve(args, environ []string) (Result, error) {
 // security setting.
 func (r *Result) notOverridden(variables, flags []given) (rest []given, problems []error) {
 	for _, v := range variables {
-		var values []string // a list may be given in several flags
-		for _, f := range flags {
-			if f.Flag == v.Flag {
-				values = append(values, f.value)
-			}
-		}
-		switch {
-		case values == nil || v.Instead != "":
+		switch i := slices.IndexFunc(flags, func(f given) bool { return f.Flag == v.Flag }); {
+		case i < 0 || v.Instead != "":
 			rest = append(rest, v)
-		case strings.Join(values, ",") == v.value:
+		case flags[i].value == v.value:
 		case v.security || v.Flag == configFile:
 			problems = append(problems, fmt.Errorf("%s: conflicts with --%s, and a security setting cannot be ignored; "+
 				"set only one of them", v.source, v.Flag))
@@ -108,7 +116,7 @@ func (r *Result) readFlags(args []string) (flags []given) {
 			r.Args = append(r.Args, args[i])
 			continue
 		}
-		g := given{s, value, "--" + name, []string{"--" + text}}
+		g := given{s, value, "--" + name, []string{"--" + s.Flag + text[len(name):]}}
 		if !hasValue && i+1 < len(args) && !strings.HasPrefix(args[i+1], "-") {
 			i++
 			g = newGiven(s, args[i], g.source)
@@ -122,14 +130,14 @@ func (r *Result) readFlags(args []string) (flags []given) {
 
 // readVariables returns etcd's variables that are not empty, and warns of unknown ones.
 func (r *Result) readVariables(environ []string) (variables []given) {
-	all := All()
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")
 		if !strings.HasPrefix(name, prefix) || value == "" {
 			continue
 		}
-		if i := slices.IndexFunc(all, func(s Setting) bool { return s.Variable() == name }); i >= 0 {
-			variables = append(variables, newGiven(all[i], value, name))
+		flag := strings.ToLower(strings.ReplaceAll(name[len(prefix):], "_", "-"))
+		if s, known := find(flag); known && name == (Setting{Flag: flag}).Variable() {
+			variables = append(variables, newGiven(s, value, name))
 		} else if !serviceVariable.MatchString(name) {
 			r.Warnings = append(r.Warnings, "unrecognized environment variable "+name)
 		}
@@ -141,14 +149,12 @@ func (r *Result) readVariables(environ []string) (variables []given) {
 // security setting is never dropped that way, and neither is one that has to be refused.
 func (r *Result) overrideWithFile(path string, others []given) (chosen []given, problems []error) {
 	chosen, problems = readFile(path)
-	if len(problems) > 0 {
-		return chosen, problems
-	}
+	unreadable := len(chosen) == 0 && len(problems) > 0
 	r.Sources = []string{path}
 	for _, g := range others {
 		switch {
 		case g.Flag == configFile:
-		case g.Instead != "":
+		case g.Instead != "" || unreadable:
 			chosen = append(chosen, g)
 		case slices.ContainsFunc(chosen, func(f given) bool { return f.Flag == g.Flag && f.value == g.value }):
 		case g.security:
@@ -164,10 +170,10 @@ func (r *Result) overrideWithFile(path string, others []given) (chosen []given, 
 
 // apply adds a setting to the command line, or returns why it is refused.
 func (r *Result) apply(command string, g given) error {
-	switch on, notBool := strconv.ParseBool(g.value); {
+	switch {
 	case g.Instead != "":
-		off := notBool == nil && !on && g.value != "0" // a limit of 0 is not the absence of a limit
-		if g.value != "" && !off && !slices.Contains(g.Accepts, g.value) {
+		off := g.isOff() && g.value != "0" // a limit of 0 is not the absence of a limit
+		if !off && !slices.Contains(g.Accepts, g.value) {
 			return fmt.Errorf("%s: not supported: %s", g.source, g.Instead)
 		}
 	case g.Flag == logLevel:
@@ -175,13 +181,15 @@ func (r *Result) apply(command string, g given) error {
 			g = newGiven(g.Setting, "error", g.source)
 		}
 		r.LogLevel, r.Args = g.value, append(r.Args, g.args...)
-	case command != "serve" && g.source == g.Variable() && !g.security && g.Flag != configFile:
+	case command != "serve" && strings.HasPrefix(g.source, prefix) && !g.security && g.Flag != configFile:
 		if command == "replica" { // the frontend of local inherits the variable
 			r.Warnings = append(r.Warnings, g.source+" has no effect on a replica; set it for prime-etcd serve")
 		}
 	case command != "serve":
 		return fmt.Errorf("%s: prime-etcd %s does not take the settings of a frontend; remove it, and pass it to "+
 			"prime-etcd serve", g.source, command)
+	case g.security && g.list != noList && g.value != "" && len(g.items()) == 0:
+		return fmt.Errorf("%s: the list has only empty items; specify a value, or remove the setting", g.source)
 	default:
 		r.Args = append(r.Args, g.args...)
 	}

@@ -124,6 +124,7 @@ func (s *Store) etcd(c call, encoded []byte) (outcome Outcome) {
 	if err != nil {
 		return Outcome{Err: err}
 	}
+	defer s.noteAuthChange(s.authState())
 	if r.Compaction != nil {
 		defer s.beginCompaction()
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/codec"
 )
 
-// Limits of the list of running frontends.
+// Limits of the list of frontends.
 const (
 	// MaxFrontends is the length of the list.
 	MaxFrontends = 256
-	// FrontendLifetime is how long a frontend stays in the list after its last announcement, in ordered time.
+	// FrontendLifetime is how long version 1 lists a frontend after its last announcement, in ordered time.
 	FrontendLifetime = 30 * time.Second
 
 	frontendURLs      = 16
@@ -24,9 +24,9 @@ const (
 )
 
 // ErrFrontendsFull reports that an announcement was refused, because MaxFrontends other frontends are listed.
-var ErrFrontendsFull = errors.New("256 other frontends are running")
+var ErrFrontendsFull = errors.New("256 other frontends are listed")
 
-// Frontend is an entry in the list of running frontends.
+// Frontend is an entry in the list of frontends.
 type Frontend struct {
 	Key  [32]byte // set by the store, from the signature of the update
 	Seen int64    // set by the store: the ordered time of the last announcement, in Unix milliseconds
@@ -83,31 +83,51 @@ func Announce(f Frontend) Request {
 	return Request(w)
 }
 
-// Withdraw is the request by which a frontend removes itself from the list. It needs store version 1.
+// Withdraw is the request by which a frontend of release 4 removes its entry when it stops. Only version 1 accepts it.
 func Withdraw() Request {
 	w := codec.Writer{frontendKind}
 	w.Bool(false)
 	return Request(w)
 }
 
-// Frontends returns the running frontends, sorted by key. The list may include a frontend whose key has been revoked
-// since its last announcement.
-func (s *Store) Frontends() []Frontend {
-	oldest := s.Time() - FrontendLifetime.Milliseconds()
-	return slices.DeleteFunc(slices.Clone(*s.frontends.list.Load()), func(f Frontend) bool { return f.Seen < oldest })
+// AnnounceReplacing is Announce for a full list. The store does not know which frontends have been revoked, so the
+// request names one. It needs store version 2.
+func AnnounceReplacing(f Frontend, revoked [32]byte) Request {
+	w := codec.Writer(Announce(f))
+	w.Bytes(revoked[:])
+	return Request(w)
 }
 
-// announce executes Announce and Withdraw. A frontend can change only its own entry.
+// Frontends returns the frontends that have announced themselves, sorted by key, including revoked ones. In version 1,
+// an entry expires after FrontendLifetime.
+func (s *Store) Frontends() []Frontend {
+	list := slices.Clone(*s.frontends.list.Load())
+	if s.CurrentVersion() >= 2 {
+		return list
+	}
+	oldest := s.Time() - FrontendLifetime.Milliseconds()
+	return slices.DeleteFunc(list, func(f Frontend) bool { return f.Seen < oldest })
+}
+
+// announce executes an announcement, or in version 1 the withdrawal of a frontend that stops. A frontend can remove
+// another's entry only if the list is full and it has no entry itself.
 func (s *Store) announce(c call, r *codec.Reader) Outcome {
 	var f Frontend
-	running := r.Bool()
+	var revoked []byte
+	running, permanent := r.Bool(), s.CurrentVersion() >= 2
 	if running {
 		f = decodeFrontend(r)
 	}
-	if r.End() != nil {
+	if permanent && r.More() {
+		revoked = r.Bytes()
+	}
+	if r.End() != nil || permanent && !running {
 		return Outcome{Err: errNoRequest}
 	}
 	list := slices.DeleteFunc(s.Frontends(), func(old Frontend) bool { return old.Key == c.front })
+	if len(list) >= MaxFrontends {
+		list = slices.DeleteFunc(list, func(old Frontend) bool { return bytes.Equal(old.Key[:], revoked) })
+	}
 	if running {
 		if len(list) >= MaxFrontends {
 			return Outcome{Err: ErrFrontendsFull}

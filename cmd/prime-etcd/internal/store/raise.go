@@ -26,11 +26,19 @@ const (
 // fallbackStep is added to a revision that is already ahead of the clock.
 const fallbackStep = 1_000_000_000
 
+// From version 2 on, a raised revision counts ticks since 2025. It has at most 14 digits until 2056, which is the
+// precision of Lua's JSON encoder.
+const (
+	firstTick        = 1_735_689_600_000_000 // in Unix microseconds
+	tickMicroseconds = 10
+	longRevision     = 100_000_000_000_000 // the first with 15 digits
+)
+
 var errRevisionLimit = status.Error(codes.OutOfRange, "prime-etcd: the revision is too high to be raised")
 
-// Raise is the request that raises the revision to the clock in Unix microseconds, and marks it compacted. No store
-// writes a million revisions per second, so the result is above every revision that an earlier restore of the same
-// backup has served. forced is as for RolledBack.
+// Raise is the request that raises the revision to a number derived from the clock, and marks it compacted. That number
+// grows faster than a store writes, so the result is above every revision that an earlier restore of the same backup
+// has served. forced is as for RolledBack.
 func Raise(mode RaiseMode, forced uint32, clock time.Time) Request {
 	w := codec.Writer{raiseKind}
 	w.Int(int64(mode))
@@ -109,18 +117,24 @@ func (s *Store) raise(c call, r *codec.Reader) Outcome {
 			return Outcome{Err: err}
 		}
 	}
+	if _, own := s.CheckedEpoch(); !own && s.CurrentVersion() >= 2 {
+		s.frontends.reset() // the backup's URLs may lead to the original cluster
+	}
 	s.origin.state.Store(&originState{s.o.Cluster, s.origin.epoch})
 	return Outcome{}
 }
 
-// raiseTo replaces the view, so that open watches find their revisions compacted.
-func (s *Store) raiseTo(revision int64) error {
+// raiseTo replaces the view, so that open watches find their revisions compacted. clock is in Unix microseconds.
+func (s *Store) raiseTo(clock int64) error {
 	v := s.View()
 	m, err := v.metadata()
 	if err != nil {
 		return err
 	}
-	old := v.kv.Rev()
+	old, revision := v.kv.Rev(), clock
+	if s.CurrentVersion() >= 2 && old < longRevision { // a store that version 1 has raised keeps counting microseconds
+		revision = (max(clock, firstTick) - firstTick) / tickMicroseconds
+	}
 	if revision <= old+1 { // a watcher that has seen old resumes at old+1, which must be compacted
 		revision = old + fallbackStep
 	}

@@ -93,7 +93,7 @@ func TestRaiseModes(t *testing.T) {
 	if got := g.raise(RaiseAlways, time.Unix(0, 0)); got != 3+fallbackStep {
 		t.Errorf("with a clock that is behind: %d", got)
 	}
-	if got := g.raise(RaiseAlways, time.UnixMicro(math.MaxInt64)); got > g.now.Add(time.Second).UnixMicro() {
+	if got := g.raise(RaiseAlways, time.UnixMicro(math.MaxInt64)); got != 6_431_040_000_100 {
 		t.Errorf("with a clock that is ahead: %d", got)
 	}
 	for _, r := range []Request{Raise(RaiseChecked+1, 0, g.now), Raise(RaiseAlways, 1, g.now), {raiseKind}} {

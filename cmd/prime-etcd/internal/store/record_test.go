@@ -23,7 +23,7 @@ func init() {
 
 // TestRecord records the history and the digests of a version that has not been released:
 //
-//	PRIME_ETCD_RECORD=1 go test -run 'TestRecord$' ./internal/store
+//	PRIME_ETCD_RECORD=2 go test -run 'TestRecord$' ./internal/store
 func TestRecord(t *testing.T) {
 	version, err := strconv.Atoi(os.Getenv("PRIME_ETCD_RECORD"))
 	if err != nil {
@@ -149,7 +149,7 @@ func (g *group) recordAuth() {
 	}
 }
 
-// recordVersion1 has the request kinds of version 1, which version 0 refuses.
+// recordVersion1 has the request kinds from version 1 on, which version 0 refuses.
 func (g *group) recordVersion1() {
 	g.must(grantLease(100, 60))
 	g.must(put("expires", nil, 100))
@@ -158,7 +158,7 @@ func (g *group) recordVersion1() {
 		SetLimits("", Limits{2 << 20, 200}), Expire(g.front.View().LeaseTimers()),
 		ExtendTokens(now, []TokenUse{{ID: TokenID{1}, Used: now, Expires: now + 300_000}}),
 		Announce(Frontend{Name: "a", URLs: []string{"http://a:1"}}), Withdraw(), Announce(Frontend{Name: "b"}),
-		Raise(RaiseAlways, 0, g.now),
+		Raise(RaiseAlways, 0, g.now), AnnounceReplacing(Frontend{Name: "c"}, frontKey),
 	} {
 		g.execute(r)
 	}

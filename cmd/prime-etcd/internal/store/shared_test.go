@@ -74,6 +74,7 @@ func TestOneUserCannotDisplaceTheTokensOfOthers(t *testing.T) {
 
 func TestFrontendsAreListedWhileTheyRun(t *testing.T) {
 	g := newGroup(t, 2)
+	g.version = 1
 	expect := func(names ...string) {
 		t.Helper()
 		g.same()

@@ -99,6 +99,7 @@ func (s *Store) restore(from io.Reader) error {
 	}
 	s.time.Store(now)
 	s.quota.Store(quota)
+	s.authDisabled.Store(t.authDisabled) // before the new view can be read with a token that has ended
 	m.compacting = t.compacting()
 	s.install(revisions, &m)
 	return s.restoreTrailer(t)

@@ -73,6 +73,9 @@ type Store struct {
 	tokens    Tokens
 	frontends frontendList
 
+	authDisabled atomic.Int64                  // how often authentication was disabled in version 2
+	rights       atomic.Pointer[chan struct{}] // see RightsChanged; not part of the state
+
 	leaseCounts leaseCounters
 	warnings    *throttle.Log
 	slow        atomic.Int64 // see WarnAfter
@@ -96,6 +99,7 @@ func Open(o Options) (*Store, error) {
 	s.quota.Store(DefaultQuota)
 	s.compactor.store, s.compactor.began = s, make(chan struct{}, 1)
 	s.resetSections()
+	s.NotifyRights()
 	s.install(&segments.State{}, &metadata{compacted: neverCompacted})
 	return s, nil
 }

@@ -12,7 +12,7 @@ import (
 
 // NewestVersion is the newest store version that this build executes, and the version of new clusters. A released
 // version never changes: TestRecordedHistories pins each (docs/adr/0061-store-versions.md).
-const NewestVersion = 1
+const NewestVersion = 2
 
 // ErrVersion is the outcome of a request that exists only from version 1 on, in a cluster at version 0.
 var ErrVersion = status.Error(codes.FailedPrecondition, "prime-etcd: this request needs store version 1; upgrade all "+
@@ -25,7 +25,7 @@ const (
 	limitsKind   = endKind + 1 + iota // user, request bytes, transaction operations
 	expireKind                        // any number of: lease, deadline
 	tokensKind                        // wall clock, uses of tokens
-	frontendKind                      // running; if so: name, host, URLs
+	frontendKind                      // running; if so: name, host, URLs, and from version 2 on optionally a key
 	raiseKind                         // mode, forced epoch, wall clock
 )
 
@@ -71,7 +71,7 @@ func (s *Store) sections() []section {
 // NewestVersion implements app.Versioned.
 func (*Store) NewestVersion() int { return NewestVersion }
 
-// Version implements app.Versioned. A return to version 0 discards the state that only later versions have.
+// Version implements app.Versioned. A return to an earlier version discards the state that only later ones have.
 func (s *Store) Version(version int, from uint64) error {
 	if err := checkVersion(int64(version)); err != nil {
 		return err
@@ -83,6 +83,9 @@ func (s *Store) Version(version int, from uint64) error {
 		return nil
 	}
 	s.o.Log.Info("store version changed", "version", version, "from_ordinal", from)
+	if version < 2 && s.authDisabled.Swap(0) > 0 {
+		s.NotifyRights()
+	}
 	if version == 0 {
 		s.compactor.finish()
 		s.resetSections()
@@ -109,8 +112,9 @@ func (s *Store) resetSections() {
 
 // trailer is the end of a snapshot: the version and its sections. Version 0 has none.
 type trailer struct {
-	version  int64
-	sections [][]byte
+	version      int64
+	sections     [][]byte
+	authDisabled int64 // from version 2 on
 }
 
 // compacting reports whether the snapshot was taken during a compaction.
@@ -126,6 +130,9 @@ func (s *Store) encodeTrailer(w *codec.Writer) {
 		section.encode(&encoded)
 		w.Bytes(encoded)
 	}
+	if s.CurrentVersion() >= 2 {
+		w.Int(s.authDisabled.Load())
+	}
 }
 
 // decodeTrailer reads the rest of a snapshot.
@@ -139,6 +146,9 @@ func (s *Store) decodeTrailer(r *codec.Reader) (t trailer, err error) {
 	}
 	for range s.sections() {
 		t.sections = append(t.sections, r.Bytes())
+	}
+	if t.version >= 2 {
+		t.authDisabled = r.Int()
 	}
 	return t, r.End()
 }

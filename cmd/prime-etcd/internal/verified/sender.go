@@ -26,8 +26,6 @@ const (
 	// queueBytes is the most that waits for that in one queue, each request with queueOverhead.
 	queueBytes    = 64 << 20
 	queueOverhead = 1 << 10
-	// retry is when an update goes to another replica, too.
-	retry = 500 * time.Millisecond
 	// patience is how long an update is followed up, and how long the copy may be behind its result.
 	patience = 30 * time.Second
 	lag      = time.Second
@@ -64,15 +62,13 @@ func (c *call) tell(o store.Outcome) {
 // sender gathers requests into updates. An outcome comes only from the front's own copy, by the request's random
 // number. Replicas are asked for no result unless an update is late there.
 type sender struct {
-	s       *Store
-	key     [32]byte
-	dialed  chan struct{} // closed when client is set
-	client  *client.Client
-	most    atomic.Int64 // the cluster's limits.update_bytes
-	origins origins
-	fresh   atomic.Pointer[time.Time] // when an update last went to f+1 replicas, and so brought a fresh ordered time
-	ticks   singleflight.Group
-	members atomic.Int64 // the cluster's number of replicas
+	s      *Store
+	key    [32]byte
+	dialed chan struct{} // closed when client is set
+	client *client.Client
+	most   atomic.Int64              // the cluster's limits.update_bytes
+	fresh  atomic.Pointer[time.Time] // when an update last went to f+1 replicas, and so brought a fresh ordered time
+	ticks  singleflight.Group
 
 	mu      sync.Mutex
 	calls   map[uint64]*call
@@ -98,7 +94,6 @@ func newSender(s *Store) *sender {
 // follow takes a configuration up.
 func (d *sender) follow(c config.Cluster) {
 	d.most.Store(int64(c.Limits.UpdateBytes))
-	d.members.Store(int64(len(c.Replicas)))
 }
 
 // room is the largest request that fits into an update.
@@ -213,7 +208,7 @@ func (d *sender) dial() bool {
 		cluster := d.s.Status().Cluster
 		cfg := client.FromCluster(cluster, d.s.cfg.Key)
 		cfg.SignedReplies, cfg.Quiet = false, true
-		cfg.Retry, cfg.Timeout, cfg.Log = retry, patience, d.s.cfg.Log
+		cfg.Timeout, cfg.Log = patience, d.s.cfg.Log
 		ctx, cancel := context.WithTimeout(d.s.life, 5*time.Second)
 		c, err := client.Dial(ctx, cfg)
 		if err == nil {
@@ -243,24 +238,21 @@ func (d *sender) send(calls []*call) error {
 		d.fresh.Store(&begun)
 		return d.order(d.s.life, items, client.Urgent())
 	}
-	via := d.origins.choose(begun, int(d.members.Load()))
-	err := d.order(d.s.life, items, client.Via(via))
-	d.origins.ended(via, begun, time.Now(), err)
-	return err
+	return d.order(d.s.life, items)
 }
 
 // errSeen says that the copy has come to an update.
 var errSeen = errors.New("the update is in the frontend's copy")
 
 // order submits items until the copy has come to them, or f+1 replicas say what became of them.
-func (d *sender) order(ctx context.Context, items []store.Item, how client.Option) error {
+func (d *sender) order(ctx context.Context, items []store.Item, how ...client.Option) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	d.mu.Lock()
 	d.updates[items[0].ID] = end
 	d.mu.Unlock()
 	sent := time.Now()
-	_, err := d.client.Submit(ctx, store.EncodeUpdate(d.s.clock.stamp(), items), how)
+	_, err := d.client.Submit(ctx, store.EncodeUpdate(d.s.clock.stamp(), items), how...)
 	d.mu.Lock()
 	delete(d.updates, items[0].ID)
 	d.mu.Unlock()

@@ -37,6 +37,7 @@ type Store struct {
 	large    chan struct{} // a token for each request that is under way in parts
 
 	stopwatches stopwatches
+	admitted    atomic.Pointer[[][32]byte] // the clients of the newest known configuration
 
 	life    context.Context
 	end     context.CancelCauseFunc
@@ -66,6 +67,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	s.sender = newSender(s)
 	s.rollback.searched, s.rollback.wake = make(chan struct{}), make(chan struct{}, 1)
 	s.rollback.note(cfg.Cluster)
+	s.admitted.Store(&cfg.Cluster.Clients)
 	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting,
 		Damaged: s.end})
 	if err != nil {
@@ -95,6 +97,8 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 func (s *Store) changed(c config.Cluster) {
 	s.sender.follow(c)
 	s.rollback.note(c)
+	s.admitted.Store(&c.Clients)
+	s.store.NotifyRights()
 	if s.cfg.OnChange != nil {
 		s.cfg.OnChange(c)
 	}

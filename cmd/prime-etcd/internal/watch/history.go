@@ -80,6 +80,9 @@ func (st *stream) step(w *watch, to int64) error {
 	visited := 0
 	events, next := w.read(history, first, min(to, w.next+stepSpan), &visited)
 	st.s.visited.Add(int64(visited))
+	if err := st.recheckIfChanged(); err != nil || w.over {
+		return err
+	}
 	sent, err := st.report(w, events, to)
 	if sent {
 		w.next = max(w.next, next)

@@ -39,8 +39,13 @@ type Options struct {
 	Barrier func(context.Context) error
 	// Permit says why the caller may not read a range. Its error's text is the reason of the watch's cancellation.
 	Permit func(ctx context.Context, key, end []byte) error
-	Header func(revision int64) *pb.ResponseHeader
-	// Refused is told when a watch exceeds a limit.
+	// RightsChanged returns a channel that is closed when rights change, before the store executes another write.
+	RightsChanged func() <-chan struct{}
+	// Recheck returns an error if the caller's credentials are invalid. Otherwise it returns Permit's errors for the
+	// ranges, by index.
+	Recheck func(context.Context, []Range) (refusals map[int]error, err error)
+	Header  func(revision int64) *pb.ResponseHeader
+	// Refused is told when a watch exceeds a limit or loses its permission.
 	Refused func(context.Context, error)
 	// Guard runs the goroutine that reads a stream's events, and returns an error if that finds a damaged file.
 	Guard func(read func() error) error
@@ -63,12 +68,6 @@ type Server struct {
 // New makes a Server.
 func New(o Options) *Server { return &Server{o: o} }
 
-// request is what a client asks, with the answer if that is no.
-type request struct {
-	*pb.WatchRequest
-	refusal error
-}
-
 // Watch serves one stream. One goroutine owns its watches and sends. While that waits for a slow client, the watches
 // overflow their queue, and later read what they have missed from history.
 func (s *Server) Watch(client pb.Watch_WatchServer) error {
@@ -89,14 +88,17 @@ func (s *Server) Watch(client pb.Watch_WatchServer) error {
 func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err error) {
 	ctx, end := context.WithCancelCause(client.Context())
 	defer end(nil)
-	requests := make(chan request)
+	st := newStream(s, client, stalled)
+	defer st.close()
+	if err := st.recheck(); err != nil {
+		return err
+	}
+	requests := make(chan *pb.WatchRequest)
 	go func() {
 		if err := s.receive(ctx, client, requests); !errors.Is(err, io.EOF) { // who has said all may still listen
 			end(err)
 		}
 	}()
-	st := newStream(s, client, stalled)
-	defer st.close()
 	// Clients that started together are not all notified together.
 	notify := time.NewTicker(s.o.Progress + rand.N(s.o.Progress/10+1))
 	defer notify.Stop()
@@ -116,6 +118,8 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 			err = st.handle(r)
 		case <-notify.C:
 			err = st.notifyQuiet()
+		case <-st.rightsChanged:
+			err = st.recheck()
 		case <-st.Replaced:
 			err = st.move()
 		case <-ctx.Done():
@@ -126,24 +130,19 @@ func (s *Server) serve(client pb.Watch_WatchServer, stalled *time.Timer) (err er
 }
 
 // receive does what a request may have to wait for, so that the stream's other watches go on meanwhile.
-func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, requests chan<- request) error {
+func (s *Server) receive(ctx context.Context, client pb.Watch_WatchServer, requests chan<- *pb.WatchRequest) error {
 	for {
-		asked, err := client.Recv()
+		r, err := client.Recv()
 		if err != nil {
 			return err
 		}
-		r := request{WatchRequest: asked}
-		if create := asked.GetCreateRequest(); create != nil {
-			// The client may have heard of later revisions from another front. "Now" is after these. And rights
-			// are checked only here, so they must be those that hold.
+		if create := r.GetCreateRequest(); create != nil {
+			// The client may have learned of later revisions or rights from another frontend.
 			if err := s.o.Barrier(ctx); err != nil {
 				return err
 			}
 			if len(create.Key) == 0 {
 				create.Key = []byte{0}
-			}
-			if r.refusal = rpctypes.ErrCompacted; create.StartRevision >= 0 {
-				r.refusal = s.o.Permit(ctx, create.Key, create.RangeEnd)
 			}
 		}
 		select {

@@ -48,6 +48,9 @@ type stream struct {
 	queue  *queue
 	behind backlog
 
+	rightsChanged <-chan struct{} // closed if rights have changed since the last recheck
+	authenticated bool            // the stream's credentials have been valid
+
 	byID   map[int64]*watch
 	nextID int64
 	weight int
@@ -76,6 +79,9 @@ func (st *stream) send(r *pb.WatchResponse) error {
 // drain sends the events that are queued, and returns how far that has brought the live watches.
 func (st *stream) drain() (position, error) {
 	notices, at := st.KV.take(st.queue)
+	if err := st.recheckIfChanged(); err != nil {
+		return at, err
+	}
 	for i, n := range notices {
 		notices[i] = notice{} // releases the events
 		w := n.watch
@@ -112,21 +118,11 @@ func (st *stream) move() error {
 	}
 	st.Source, st.queue = st.s.o.Store(), &queue{ready: make(chan struct{}, 1)}
 	for _, w := range st.byID {
-		if w.over {
-			continue
-		}
-		refusal := st.s.o.Permit(st.client.Context(), w.Key, w.rangeEnd)
-		if refusal == nil {
+		if !w.over {
 			st.resume(w)
-			continue
-		}
-		st.remove(w)
-		if err := st.send(&pb.WatchResponse{Header: st.s.o.Header(st.KV.Rev()), WatchId: w.id, Canceled: true,
-			CancelReason: refusal.Error()}); err != nil {
-			return err
 		}
 	}
-	return nil
+	return st.recheck()
 }
 
 func (st *stream) isReplaced() bool {
@@ -154,7 +150,7 @@ func (st *stream) remove(w *watch) {
 	watchesGauge.Dec()
 }
 
-func (st *stream) handle(r request) error {
+func (st *stream) handle(r *pb.WatchRequest) error {
 	if st.isReplaced() {
 		if err := st.move(); err != nil {
 			return err
@@ -166,14 +162,17 @@ func (st *stream) handle(r request) error {
 	}
 	switch {
 	case r.GetCreateRequest() != nil:
+		refusal, err := st.permit(r.GetCreateRequest())
+		if err != nil {
+			return err
+		}
 		now := st.KV.Rev()
 		answer := &pb.WatchResponse{Header: st.s.o.Header(now), Created: true}
-		err := r.refusal
-		if err == nil {
-			answer.WatchId, err = st.create(r.GetCreateRequest(), now)
+		if refusal == nil {
+			answer.WatchId, refusal = st.create(r.GetCreateRequest(), now)
 		}
-		if err != nil {
-			answer.WatchId, answer.Canceled, answer.CancelReason = noWatch, true, err.Error()
+		if refusal != nil {
+			answer.WatchId, answer.Canceled, answer.CancelReason = noWatch, true, refusal.Error()
 		}
 		return st.send(answer)
 	case r.GetCancelRequest() != nil:

@@ -38,11 +38,13 @@ func newWorld(t *testing.T) *world {
 			defer w.mu.Unlock()
 			return Source{w.kv.Feed, w.kv.history, w.replaced}
 		},
-		Barrier: func(context.Context) error { return nil },
-		Permit:  func(context.Context, []byte, []byte) error { return nil },
-		Header:  func(revision int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: revision} },
-		Guard:   func(read func() error) error { return read() },
-		Refused: func(context.Context, error) {}, SendTimeout: time.Hour,
+		Barrier:       func(context.Context) error { return nil },
+		Permit:        func(context.Context, []byte, []byte) error { return nil },
+		RightsChanged: func() <-chan struct{} { return nil },
+		Recheck:       func(context.Context, []Range) (map[int]error, error) { return nil, nil },
+		Header:        func(revision int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: revision} },
+		Guard:         func(read func() error) error { return read() },
+		Refused:       func(context.Context, error) {}, SendTimeout: time.Hour,
 		Progress: time.Hour, FragmentBytes: func() int { return 250 }, OfStream: 3, InAll: 4,
 	})
 	return w

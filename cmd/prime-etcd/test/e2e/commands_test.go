@@ -80,7 +80,7 @@ func TestBadInput(t *testing.T) {
 		"must be a URL":                     serve("--advertise-client-urls", "here"),
 		"--bcrypt-cost 3":                   serve("--bcrypt-cost", "3"),
 		"TLS requires both":                 serve("--cert-file", file),
-		"requires --trusted-ca-file":        serve("--cert-file", file, "--key-file", file, "--client-cert-auth"),
+		"requires --trusted-ca-file":        serve("--auto-tls", "--client-cert-auth"),
 		"a certificate and its private key": serve("--cert-file", file, "--key-file", file),
 		"a file that this user can read":    serve("--cert-file", in("none"), "--key-file", file),
 	} {

@@ -32,7 +32,7 @@ func TestCompactionCost(t *testing.T) {
 		t.Skip("only in make etcd-compaction, which sets PRIME_ETCD_COMPACTION")
 	}
 	var cpu [2]time.Duration
-	t.Run("release3", func(t *testing.T) { _, cpu[0] = measureCompaction(t, buildRelease3(t, release3Source(t)), keys) })
+	t.Run("release3", func(t *testing.T) { _, cpu[0] = measureCompaction(t, buildRelease(t, release3.source(t)), keys) })
 	t.Run("today", func(t *testing.T) {
 		var slowest time.Duration
 		if slowest, cpu[1] = measureCompaction(t, "", keys); slowest > 100*time.Millisecond {

@@ -317,7 +317,7 @@ func TestForcedEpochThatNoFrontendSaw(t *testing.T) {
 	}
 	change(5003)
 	raised := write()
-	if raised < 1e15 {
+	if raised < 1e9 || raised >= 1e14 {
 		t.Fatalf("after a forced reconfiguration: revision %d", raised)
 	}
 	if got := write(); got != raised+1 {

@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,16 +18,26 @@ import (
 	"github.com/primebft/prime/config"
 )
 
-const release3Commit = "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"
+// release is an earlier release of prime-etcd.
+type release struct {
+	commit  string
+	version int    // its newest store version
+	refusal string // of store version 2
+}
 
-// release3Source unpacks release 3 from the repository's history, and returns the directory of its prime-etcd.
-func release3Source(t *testing.T) string {
+var (
+	release3 = release{"5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce", 0, "knows versions up to 0, and not version 2"}
+	release4 = release{"33281785ef8903ff16f519a9727dd6ec2f376970", 1, "supports versions up to 1, not version 2"}
+)
+
+// source unpacks the release from the repository's history, and returns the directory of its prime-etcd.
+func (r release) source(t *testing.T) string {
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "source.zip")
-	git := exec.Command("git", "archive", "--format=zip", "--output="+archive, release3Commit)
+	git := exec.Command("git", "archive", "--format=zip", "--output="+archive, r.commit)
 	git.Dir = filepath.Join("..", "..", "..", "..")
 	if _, err := testcluster.Output(git); err != nil {
-		t.Fatalf("cannot read release 3; get the whole history with git fetch --unshallow: %v", err)
+		t.Fatalf("cannot read the release; get the whole history with git fetch --unshallow: %v", err)
 	}
 	files := must(zip.OpenReader(archive))
 	defer files.Close()
@@ -44,17 +55,18 @@ func goIn(t *testing.T, dir string, args ...string) string {
 	return out
 }
 
-// buildRelease3 builds prime-etcd in a result of release3Source.
-func buildRelease3(t *testing.T, source string) string {
+// buildRelease builds prime-etcd in a result of release.source.
+func buildRelease(t *testing.T, source string) string {
 	goIn(t, source, "build", "-trimpath", "-buildvcs=false", "-o", "prime-etcd", ".")
 	return filepath.Join(source, "prime-etcd")
 }
 
-// replayInRelease3 checks the recorded digests of store version 0 against the code of release 3.
-func replayInRelease3(t *testing.T, source string) {
+// replay checks the recorded digests of the release's store version against its code.
+func (r release) replay(t *testing.T, source string) {
 	const store = "internal/store"
-	check(t, os.Mkdir(filepath.Join(source, store, "testdata"), 0o755))
-	for _, name := range []string{"replay_test.go", "testdata/version0.history.gz", "testdata/version0.digests"} {
+	check(t, os.MkdirAll(filepath.Join(source, store, "testdata"), 0o755))
+	recorded := fmt.Sprint("testdata/version", r.version)
+	for _, name := range []string{"replay_test.go", recorded + ".history.gz", recorded + ".digests"} {
 		content := must(os.ReadFile(filepath.Join("..", "..", store, name)))
 		check(t, os.WriteFile(filepath.Join(source, store, name), content, 0o644))
 	}
@@ -64,23 +76,29 @@ func replayInRelease3(t *testing.T, source string) {
 	}
 }
 
-// TestUpgradeFromRelease3: six clients and three watches run while the replicas and then the frontends of release 3 are
-// upgraded one at a time, and while the store switches to its newest version. The history is linearizable, also across
-// compactions, checkpoints and later restarts. A frontend that was not upgraded stops at the switch.
-func TestUpgradeFromRelease3(t *testing.T) {
+func TestUpgradeFromRelease3(t *testing.T) { upgradeFrom(t, release3) }
+func TestUpgradeFromRelease4(t *testing.T) { upgradeFrom(t, release4) }
+
+// upgradeFrom runs six clients and three watches while the replicas and then the frontends of a release are upgraded
+// one at a time, and while the protocol and the store switch to their newest versions. The history is linearizable,
+// also across compactions, checkpoints and later restarts, and a token of the release stays valid.
+func upgradeFrom(t *testing.T, old release) {
 	if os.Getenv("PRIME_ETCD_UPGRADE") == "" {
 		t.Skip("only in make etcd-upgrade, which sets PRIME_ETCD_UPGRADE")
 	}
-	source, prime, installed := release3Source(t), buildPrime(t), filepath.Join(t.TempDir(), "prime-etcd")
-	replayInRelease3(t, source)
-	check(t, os.Symlink(buildRelease3(t, source), installed))
+	source, prime, installed := old.source(t), buildPrime(t), filepath.Join(t.TempDir(), "prime-etcd")
+	old.replay(t, source)
+	check(t, os.Symlink(buildRelease(t, source), installed))
 	c := testcluster.Start(t, testcluster.Options{Fronts: 3, Program: installed,
-		Limits: func(l *config.Limits) { l.CheckpointOrdinals = 100 }})
+		ServeFlags: []string{"--bcrypt-cost", "4", "--auth-token-ttl", "86400"},
+		Limits:     func(l *config.Limits) { l.CheckpointOrdinals = 100 }})
 	upgraded, forgotten := c.Fronts[:2], c.Fronts[2]
 	var clients []*clientv3.Client
-	watchers := []*watcher{watchAll(t, testcluster.Client(t, upgraded[0].URL, upgraded[1].URL))}
+	token := enableRoot(testcluster.Within(t), testcluster.Client(t, forgotten.URL))
+	watchers := []*watcher{watchAll(t, testcluster.ClientWith(t, clientv3.Config{Endpoints: c.Endpoints()[:2],
+		Token: token}))}
 	for _, f := range upgraded {
-		client := testcluster.Client(t, f.URL)
+		client := rootClient(t, f.URL)
 		clients, watchers = append(clients, client, client, client), append(watchers, watchAll(t, client))
 	}
 	h := &history{t: t, begun: time.Now(), told: map[int64]string{}, failed: map[string]int{}}
@@ -104,27 +122,42 @@ func TestUpgradeFromRelease3(t *testing.T) {
 		upgraded[1].Process} {
 		step("the upgrade of "+p.Name(), restart(p))
 	}
-	refused(t, 1, "application_version=1", "limits", "--dir", upgraded[0].Dir, "--max-txn-ops", "500")
-	step("the switch", func(context.Context) error {
-		_, err := testcluster.Output(prime("change", "--dir", c.Dir, "--operator-key", filepath.Join(c.Dir, "operator.key"),
-			"--yes", "application_version=1"))
-		return err
-	})
+	if old.version == 0 {
+		refused(t, 1, "application_version=1", "limits", "--dir", upgraded[0].Dir, "--max-txn-ops", "500")
+	}
+	change := func(setting string) {
+		step(setting, func(context.Context) error {
+			_, err := testcluster.Output(prime("change", "--dir", c.Dir, "--operator-key",
+				filepath.Join(c.Dir, "operator.key"), "--yes", setting))
+			return err
+		})
+	}
+	change("application_version=2")
+	old.checkForgotten(t, c, forgotten) // first, because a released frontend cannot read a change to rules 7
+	change("rules=7")
 	step("a restart of r1", restart(c.Replica(1)))
 	step("a restart of front1", restart(upgraded[0].Process))
 
 	testcluster.PrimeEtcd.Must(t, "limits", "--dir", upgraded[0].Dir, "--max-txn-ops", "500")
+	t.Logf("linearizable: %d operations in %d rounds; failed: %v", h.answered, h.rounds, h.failed)
+}
+
+// checkForgotten checks that only the frontend that was not upgraded has stopped. It stays in the member list if its
+// release announces frontends.
+func (r release) checkForgotten(t *testing.T, c *testcluster.Cluster, forgotten *testcluster.Front) {
 	select {
 	case <-forgotten.Ended():
 	case <-testcluster.Within(t).Done():
 	}
-	if want := "knows versions up to 0, and not version 1"; !strings.Contains(forgotten.LastWords(), want) {
-		t.Errorf("the frontend of release 3 did not stop with %q", want)
+	if !strings.Contains(forgotten.LastWords(), r.refusal) {
+		t.Errorf("the old frontend did not stop with %q", r.refusal)
 	}
 	for _, p := range c.Processes() {
 		if p != forgotten.Process && !p.Running() {
 			t.Errorf("%s has stopped", p.Name())
 		}
 	}
-	t.Logf("linearizable: %d operations in %d rounds; failed: %v", h.answered, h.rounds, h.failed)
+	if urls := listedURLs(testcluster.Within(t), rootClient(t, c.Fronts[0].URL)); len(urls) != 2+min(r.version, 1) {
+		t.Errorf("the member list has %v", urls)
+	}
 }

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/cmd/prime-etcd/internal/certs"
+	"github.com/primebft/prime/cmd/prime-etcd/internal/front"
+)
+
+func TestOneStartReportsAllRefusals(t *testing.T) {
+	wrong := []string{"--snapshot-count=1", "--experimental-memory-mlock", "--unknown-one=1", "--unknown-two",
+		"--bcrypt-cost=99", "--auth-token-ttl=0", "--log-format=xml", "--grpc-keepalive-timeout=soon", "--cors=a",
+		"--tls-min-version=1", "--tls-max-version=2", "--listen-client-urls=https://user:password@127.0.0.1:0",
+		"--listen-metrics-urls=http://127.0.0.1:0?tls", "--auto-compaction-retention=x", "--enable-log-rotation",
+		"--cert-file=missing", "--key-file=missing"}
+	var out bytes.Buffer
+	code := run(t.Context(), append([]string{"serve", "--dir", "none"}, wrong...), nil, &out, &out)
+	for _, arg := range wrong {
+		flag, _, _ := strings.Cut(arg, "=")
+		if code != 2 || !strings.Contains(out.String(), flag) || strings.Count(out.String(), "\n") != len(wrong) {
+			t.Fatalf("exit %d; want 2, and one line each for %s and the others:\n%s", code, flag, &out)
+		}
+	}
+}
+
+func TestRotationSettingsAreReadWhole(t *testing.T) {
+	for text, valid := range map[string]bool{`{"MaxSize": 1}`: true, `{"maxsize": 1} {"maxage": 1}`: false,
+		`{"maxsize": 1, "MaxSize": 2}`: false, `{"filename": "other"}`: false} {
+		f := logFlags{LogRotation: true, LogOutputs: []string{"log"}, Rotation: text}
+		if _, err := f.rotation(); (err == nil) != valid {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestExpiredCertificateIsReplacedOrReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const overAYear = 400 * 24 * time.Hour
+		var log bytes.Buffer
+		c := serveCmd{frontFlag: frontFlag{Dir: t.TempDir()}, tlsFlags: tlsFlags{AutoTLS: true, AutoTLSYears: 1}}
+		o := front.Options{Log: slog.New(slog.NewTextHandler(&log, nil))}
+		start := func() {
+			if err := c.loadCertificates(&o, certs.Options{CertFile: c.CertFile, KeyFile: c.KeyFile}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		start()
+		for i, event := range []func(){start, func() { o.CertificateExpiry() }} {
+			<-time.After(overAYear)
+			event()
+			if strings.Count(log.String(), "replaced the expired") != i+1 || o.CertificateExpiry().Before(time.Now()) {
+				t.Fatalf("the certificate is valid until %v:\n%s", o.CertificateExpiry(), &log)
+			}
+		}
+		<-time.After(overAYear)
+		dir := filepath.Join(c.Dir, "fixtures", "client")
+		c.tlsFlags = tlsFlags{CertFile: filepath.Join(dir, "cert.pem"), KeyFile: filepath.Join(dir, "key.pem")}
+		if start(); !strings.Contains(log.String(), "the certificate has expired") {
+			t.Errorf("no warning of an expired --cert-file:\n%s", &log)
+		}
+	})
+}
+
+func TestRootKeepsTheOwner(t *testing.T) {
+	const user = 65534
+	dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "secret")
+	if os.Geteuid() != 0 || os.Chown(dir, user, user) != nil {
+		t.Skip("needs root")
+	}
+	t.Chdir(dir)
+	restore := keepOwner("new/data", slog.Default())
+	if err := os.MkdirAll("new/data", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	restore()
+	if info, err := os.Stat("new"); err != nil || stat(info).Uid != user {
+		t.Errorf("a new directory does not go to the owner of its parent: %v", err)
+	}
+	restore = keepOwner(dir, slog.Default())
+	if err := errors.Join(os.Mkdir("follower", 0o700), os.WriteFile("follower/new", nil, 0o600),
+		os.WriteFile("old", nil, 0o600), os.Chtimes("old", time.Time{}, time.Unix(1, 0)),
+		os.WriteFile(outside, nil, 0o600), os.Link(outside, "hard"), os.Symlink(filepath.Dir(outside), "soft"),
+		os.Rename(dir, dir+".moved"), os.Symlink(filepath.Dir(outside), dir)); err != nil {
+		t.Fatal(err)
+	}
+	restore()
+	for path, want := range map[string]uint32{"follower": user, "follower/new": user, "old": 0, "hard": 0, "soft": 0} {
+		if info, err := os.Stat(path); err != nil || stat(info).Uid != want {
+			t.Errorf("%s does not belong to user %d: %v", path, want, err)
+		}
+	}
+}
