@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,6 +37,7 @@ func pollUntil(t *testing.T, what string, holds func() bool) {
 }
 
 // restartInto opens stopped replicas, and reopens them after each ErrReset, until all run in an epoch.
+// A replica that has reached the epoch but is still starting counts as stopped, so it is too early to stop another.
 func restartInto(t *testing.T, epoch uint32, all ...*resident) {
 	t.Helper()
 	for _, r := range all {
@@ -48,11 +50,11 @@ func restartInto(t *testing.T, epoch uint32, all ...*resident) {
 				wantEnded(t, r.Replica, prime.ErrReset)
 				r.open(t)
 			}
-			arrived = arrived && r.Status().Epoch == epoch
+			s := r.Status()
+			arrived = arrived && s.Epoch == epoch && s.State == "running"
 		}
 		return arrived
 	})
-	reachAll(t, all, epoch)
 }
 
 // TestPowerLossDuringRejoin halts the key rotation of r4 by making one file unwritable at r2 and r3, or at r3 alone.
@@ -121,4 +123,30 @@ func TestRejoinAfterMissedReset(t *testing.T) {
 	wantEnded(t, late.Replica, prime.ErrReset)
 	restartInto(t, 7, late)
 	wantExecuted(t, len(peers), all...)
+}
+
+// TestRotationWaitsForStartingPeer: r1 restarts while r6 is down and r5 has not finished its start, which is one fault
+// too many. r1 must report why r5 does not vote, and the cluster must recover when r6 returns.
+func TestRotationWaitsForStartingPeer(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	all := resettable(t, 1)
+	lose(t, all...)
+	restartInto(t, 2, all[:4]...)
+	submitRounds(t, all[0], "after the reset", 1)
+	wantExecuted(t, 1, all[:4]...)
+	for _, r := range all[4:] { // they store the reset
+		r.open(t)
+		wantEnded(t, r.Replica, prime.ErrReset)
+	}
+	lose(t, all[0])
+	all[4].open(t)
+	all[0].open(t)
+	pollUntil(t, "r1 to report why r5 does not vote", func() bool {
+		return strings.Contains(all[0].Status().State, "r5 is not ready: starting")
+	})
+	all[5].open(t)
+	reachAll(t, all, 3)
+	submitRounds(t, all[0], "after the rotation", 1)
+	wantExecuted(t, 2, all...)
 }

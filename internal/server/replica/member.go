@@ -75,7 +75,7 @@ func (m member) Vote(d *reconfig.Document) (reconfig.Vote, error) {
 	if d.Change.Survivors != nil {
 		return vote, errors.New("this is a forced reconfiguration, on which replicas do not vote")
 	}
-	if err := m.ready(); err != nil {
+	if err := m.ready(readyLong); err != nil {
 		return vote, err
 	}
 	if err := delivery.CheckVersion(m.replica.app, d.Change.Next.ApplicationVersion, true); err != nil {
@@ -137,19 +137,23 @@ func readOperators(cfg config.Config) (reconfig.Operators, error) {
 	return operators, err
 }
 
-// readyTime is how long operators wait for a replica that is not ready: it may have begun its epoch a moment
-// ago.
-const readyTime = 5 * time.Second
+// How long a request for a vote waits if the replica is not ready, because it may have begun its epoch a moment ago.
+// A peer that asks for a new key waits only for membership.AnswerTime. The sum of readyShort and aheadShort must be
+// less, or that peer reports a timeout instead of the reason for the refusal.
+const (
+	readyLong  = 5 * time.Second
+	readyShort = membership.AnswerTime / 4
+)
 
-// ready says what keeps the replica from going on in another epoch.
-func (m member) ready() error {
+// ready waits until the replica can continue in another epoch, and returns what still prevents that.
+func (m member) ready(wait time.Duration) error {
 	if err := m.node.CheckLastCheckpoint(m.replica.app); err != nil {
 		return err
 	}
 	if err := m.comparison.Load().checkApplications(); err != nil {
 		return err
 	}
-	again, enough := time.NewTicker(readyPoll), time.After(readyTime)
+	again, enough := time.NewTicker(readyPoll), time.After(wait)
 	defer again.Stop()
 	for {
 		err := m.lifecycle.Config().CheckReady(m.node.Connected(), m.node.State())

@@ -23,7 +23,7 @@ func (m member) Renew(text []byte, challenge [32]byte, proof []byte) (reconfig.V
 	if err := m.replica.renewals.check(m.lifecycle, d); err != nil {
 		return vote, err
 	}
-	if err := m.ready(); err != nil {
+	if err := m.ready(readyShort); err != nil {
 		return vote, err
 	}
 	if err := m.ahead(aheadShort); err != nil {
