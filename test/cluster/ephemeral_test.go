@@ -303,6 +303,8 @@ func TestResetAfterReconfiguration(t *testing.T) {
 	stale := p.config(t, 1)
 	running := o.change(t, stale.Cluster, config.Edits{})
 	reachAll(t, all, 2)
+	submitRounds(t, all[0], "before", 1)
+	wantExecuted(t, 1, all...)
 	lose(t, all...)
 	stale.Cluster.Reset, running.Reset = config.ResetAutomatic, config.ResetAutomatic
 	_, err := prime.Open(stale, &ledger{})

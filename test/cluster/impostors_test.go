@@ -90,6 +90,7 @@ func TestWithdrawnEmergency(t *testing.T) {
 	all := p.residents(t)
 	running := p.config(t, 1).Cluster
 	submitRounds(t, all[0], "before", 3)
+	wantExecuted(t, 3, all...)
 	lose(t, all[2:]...)
 	from := o.seal(t, running, 1, 2)
 	next := running

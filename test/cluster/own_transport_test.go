@@ -91,6 +91,7 @@ func TestMostDisksAreLostWithOwnTransport(t *testing.T) {
 	t.Parallel()
 	e := newEmbedded(t, false, quick)
 	submitRounds(t, e.all[0], "before", 1)
+	wantExecuted(t, 1, e.all...)
 	lose(t, e.all...)
 	for i, r := range e.all[:3] {
 		r.identityOnly(t)
@@ -360,6 +361,7 @@ func TestResetWithOwnTransport(t *testing.T) {
 
 	e = newEmbedded(t, true, automatic)
 	submitRounds(t, e.all[0], "before", 1)
+	wantExecuted(t, 1, e.all...)
 	lose(t, e.all...)
 	for i := range e.all {
 		e.start(t, i)

@@ -155,6 +155,7 @@ func TestSurvivors(t *testing.T) {
 	all := p.residents(t)
 	running := p.config(t, 1).Cluster
 	submitRounds(t, all[2], "before", 10)
+	wantExecuted(t, 10, all...)
 	lose(t, all[2:]...)
 	waiting := make(chan error, 1)
 	go func() { waiting <- submitMany(within(t), all[0].Replica, "waiting", 5) }()
