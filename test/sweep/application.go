@@ -33,8 +33,9 @@ type Process struct {
 
 	machine  *machine
 	killed   chan struct{}
-	hit      atomic.Bool // one of its calls has failed or hung
-	closing  atomic.Bool // the sweep has begun its shutdown
+	hit      atomic.Bool            // one of its calls has failed or hung
+	closing  atomic.Bool            // the sweep has begun its shutdown
+	unsynced atomic.Pointer[string] // the segment of its log in which a commit has failed to sync
 	cleanups []func()
 	// unverifiable says that the host cannot trust a stored state, which the contract lets it clear. A follower's socket
 	// carries no digest, and cannot invalidate a state that has diverged.

@@ -233,6 +233,20 @@ func (m *machine) checkLogs(epoch uint32) error {
 	return nil
 }
 
+// checkLogUnused checks that a process appends nothing to a log after a failed sync. The kernel may have dropped the
+// unsynced records, and a later sync would not report that.
+func (m *machine) checkLogUnused(file string) {
+	m.mu.Lock()
+	p := m.process
+	m.mu.Unlock()
+	if p == nil {
+		return
+	}
+	if failed := p.unsynced.Load(); failed != nil && *failed == file && inCommit() {
+		p.Fatalf("the replica continues to write %s after a failed sync", file)
+	}
+}
+
 // checkHung checks a replica whose disk has not responded for a while: it must not be ready, and must be able to stop.
 func (c *cluster) checkHung(s *service) {
 	limit := time.AfterFunc(time.Second, func() { s.Fatalf("Status does not return while the disk hangs") })

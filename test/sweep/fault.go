@@ -51,6 +51,9 @@ func applies(fault string, p point) bool {
 
 func isSync(kind string) bool { return vfs.Kind(kind) == vfs.KindSync }
 
+// inCommit reports whether the current file operation is part of appending records to a write-ahead log.
+func inCommit() bool { return slices.Contains(callers(), "file.Log.write") }
+
 // injector injects the scenario's fault at its point. In a scenario without a fault, it lists the points.
 type injector struct {
 	cluster *cluster
@@ -134,6 +137,7 @@ func (in *injector) delay(f func()) {
 func (m *machine) hook() {
 	m.fs.SetHook(func(op memfs.Op) error {
 		m.cluster.checkLoss(m, op.To)
+		m.checkLogUnused(op.Path)
 		return m.cluster.injector.before(m, string(op.Kind), cmp.Or(op.To, op.Path))
 	})
 }
@@ -254,6 +258,9 @@ func (in *injector) fail(m *machine, kind, file string) error {
 	}
 	in.hit[m] = true
 	p.hit.Store(true)
+	if c.scenario.Fault != hang && isSync(kind) && inCommit() {
+		p.unsynced.Store(&file)
+	}
 	switch c.scenario.Fault {
 	case eio:
 		return syscall.EIO
