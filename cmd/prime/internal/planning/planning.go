@@ -18,12 +18,12 @@ import (
 // Command is prime model.
 type Command struct {
 	Strength      *chance  `placeholder:"P" help:"Assumed probability that one replica stays correct for a year, such as 0.9 or 90%."`
-	Rejuvenations *float64 `placeholder:"N" help:"Replicas rejuvenated per day; 0 for none. Default: 1."`
-	F             *int     `placeholder:"N" help:"Byzantine replicas to tolerate. Default: 1."`
+	Rejuvenations *float64 `placeholder:"N" help:"Replicas rejuvenated per day; 0 for none. Default: 1, or solved for."`
+	F             *int     `placeholder:"N" help:"Byzantine replicas to tolerate. Default: 1, or solved for."`
 	K             *int     `placeholder:"N" help:"Additional unavailable replicas to tolerate. Default: 0."`
 	Replicas      int      `placeholder:"N" help:"Instead of --f and --k: number of replicas, with the largest possible f."`
-	Lifetime      *float64 `placeholder:"YEARS" help:"Years for which the system should stay correct. Default: 30."`
-	Probability   *chance  `placeholder:"P" help:"Target probability that the system stays correct. Default: 0.95."`
+	Lifetime      *float64 `placeholder:"YEARS" help:"Years for which the system should stay correct. Default: 30, or solved for."`
+	Probability   *chance  `placeholder:"P" help:"Target probability that the system stays correct. Default: 0.95, or solved for."`
 	Sites         []int    `placeholder:"N" help:"Spread replicas over this many sites, or check a layout such as 4,4,4."`
 	Plot          string   `placeholder:"FILE" help:"Plot the required strength against the rejuvenation rate to this .svg or .png file."`
 	JSON          bool     `name:"json" help:"Print one JSON object."`
