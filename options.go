@@ -57,8 +57,8 @@ func WithoutClients() Option { return func(o *options) { o.NoClients = true } }
 // watch and submit use. By default, the replica only logs such a failure.
 func WithControlSocket() Option { return func(o *options) { o.Control = replica.ControlAlways } }
 
-// WithoutControlSocket disables the control socket. When enabled, it is accessible only to the data directory's owner
-// and root.
+// WithoutControlSocket disables the control socket. When enabled, it is accessible only to root and to the user
+// that runs the replica.
 func WithoutControlSocket() Option { return func(o *options) { o.Control = replica.ControlNever } }
 
 // WithTroubles adds the program's own health warnings to Status.Troubles. The replica calls known for each status.
