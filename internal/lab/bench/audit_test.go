@@ -8,10 +8,12 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/bench/stall"
 	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/rpc/control"
@@ -45,6 +47,7 @@ type replica struct {
 	records []app.Record
 	oldest  uint64 // it has nothing before
 	digest  string
+	polled  func() // if not nil, runs before each status request
 }
 
 // skip has it go on from a checkpoint: it has nothing before oldest.
@@ -89,6 +92,12 @@ func (r *replica) Watch(ctx context.Context, from uint64, emit func([]app.Record
 }
 
 func (r *replica) Status() (any, error) {
+	r.mu.Lock()
+	polled := r.polled
+	r.mu.Unlock()
+	if polled != nil {
+		polled()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return json.RawMessage(mustJSON(map[string]any{"replica": r.id, "view": 1, "leader": 1, "ordinal": len(r.records),
@@ -175,6 +184,27 @@ func TestSettle(t *testing.T) {
 				t.Errorf("digest %q", o.Digest)
 			}
 		})
+	}
+}
+
+// TestSettleWaitsForLocalReplicas: replicas on other machines have acknowledged an update that no local one has yet.
+func TestSettleWaitsForLocalReplicas(t *testing.T) {
+	t.Parallel()
+	s, replicas := session(t)
+	s.Cluster.Config.Replicas = make([]config.Replica, 4)
+	s.recorder.done(0, 0, Ack{Client: [32]byte{1}, Seq: 1}, nil)
+	for _, r := range replicas {
+		var polls atomic.Int32
+		r.mu.Lock()
+		r.polled = func() {
+			if polls.Add(1) == 5 {
+				r.deliver(1)
+			}
+		}
+		r.mu.Unlock()
+	}
+	if o, err := s.Settle(t.Context()); err != nil || !o.Agreed || o.Lost != 0 {
+		t.Errorf("outcome %+v, error %v; want agreement and no lost update", o, err)
 	}
 }
 

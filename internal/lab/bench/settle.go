@@ -49,10 +49,13 @@ func (s *Session) Settle(ctx context.Context) (Outcome, error) {
 			return Outcome{}, err
 		}
 		// Twice the same: an ordinal that was under way at the first look would have been delivered before the second.
-		if low == high && followed && last == high || time.Now().After(limit) {
+		level := low == high && followed && last == high
+		if level && len(s.Cluster.Replicas) >= len(s.Cluster.Config.Replicas) || time.Now().After(limit) {
 			return s.compare(list, low, high), nil
 		}
-		if len(s.Cluster.Replicas) == 1 { // there is no peer to compare, and other clients may never pause
+		// Replicas on other machines can acknowledge an update before any local one delivers it. A single local replica
+		// has no peer to compare, and other clients may never let it come to rest.
+		if level || len(s.Cluster.Replicas) == 1 {
 			if o := s.compare(list, low, high); o.Lost == 0 {
 				return o, nil
 			}
