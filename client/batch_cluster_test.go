@@ -36,7 +36,7 @@ func TestBatchesAreRetriedInParts(t *testing.T) {
 	all(t, c)
 	var pending []*client.Pending
 	for i := range 300 {
-		p, err := c.SubmitAsync(t.Context(), fmt.Append(nil, i))
+		p, err := c.SubmitAsync(t.Context(), fmt.Append(nil, i), client.Via(1))
 		if err != nil {
 			t.Fatal(err)
 		}

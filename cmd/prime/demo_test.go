@@ -89,7 +89,8 @@ func TestBenchAttack(t *testing.T) {
 	}
 	t.Setenv("TMPDIR", t.TempDir())
 	profiles := filepath.Join(t.TempDir(), "profiles")
-	r := command("bench", "--duration", "500ms", "--outstanding", "2", "--rounds", "1", "--storage", "ephemeral", "--json",
+	// The measurement is much longer than a freeze of the machine, so that each run counts some updates.
+	r := command("bench", "--duration", "3s", "--outstanding", "2", "--rounds", "1", "--storage", "ephemeral", "--json",
 		"--attack", "leader delay=0s+reconciliation", "--profile", profiles)
 	if r.code != exitDone {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
