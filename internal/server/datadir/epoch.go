@@ -129,7 +129,7 @@ func (d *Dir) KeepStarted(cfg config.Config) error {
 	if d.has(config.StartedFile) {
 		return nil
 	}
-	return d.create(config.StartedFile, cfg.KeepStarted)
+	return d.Write(config.StartedFile, cfg.Cluster.Encode())
 }
 
 // readFormer reads the previous configuration. It only helps to find peers, so a damaged one is ignored.
