@@ -162,6 +162,26 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 	}
 }
 
+// TestInterruptedCopyLeavesNoFile: a start removes what an interrupted write of cluster.started.toml has left. No later
+// write need replace it, because the next epoch also supplies that file.
+func TestInterruptedCopyLeavesNoFile(t *testing.T) {
+	m := fullMachine(t)
+	must(t, m.with(func(d *Dir, _ config.Config) error { return d.remove(config.StartedFile) }))
+	for _, crash := range m.crashes() {
+		m.eachFault(crash, func() { _ = m.with((*Dir).KeepStarted) }, func(op memfs.Op) {
+			must(t, m.with(func(d *Dir, _ config.Config) error {
+				err := d.Migrate()
+				for _, name := range d.names() {
+					if name != config.StartedFile && strings.HasPrefix(name, config.StartedFile) {
+						t.Errorf("after %+v: %s is left", op, name)
+					}
+				}
+				return err
+			}))
+		})
+	}
+}
+
 // TestOpenSyncsWhatItReads: what a start finds after a kill, in the chain or beside it, survives a power loss.
 func TestOpenSyncsWhatItReads(t *testing.T) {
 	m := fullMachine(t)
