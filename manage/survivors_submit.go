@@ -47,7 +47,7 @@ func (p *plan) survives() bool {
 
 // submitSurvivors gives the signed change to all survivors, and waits until they have begun the next epoch.
 func (p *plan) submitSurvivors() (*Result, error) {
-	// The survivors may have stopped since the change was signed. Those that miss it learn of it from the next epoch.
+	// The survivors may have stopped since the change was signed.
 	survivor := func(m survey.Member) bool { return m.Err == nil && goesOn(m.Replica, p.next) }
 	if !slices.ContainsFunc(p.running.Members, survivor) {
 		return nil, unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
