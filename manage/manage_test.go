@@ -259,22 +259,6 @@ func TestReplaceAndSurvive(t *testing.T) {
 	wantState(t, replicas[0], "d", "abcd")
 }
 
-// TestForcedChangeNeedsASurvivor submits a signed forced reconfiguration while its only survivor is stopped.
-func TestForcedChangeNeedsASurvivor(t *testing.T) {
-	key := newKey()
-	l, replicas := running(t, 1, 1, key)
-	for _, lost := range replicas[1:] {
-		lost.CloseNow()
-	}
-	ctx, c, file := t.Context(), manage.Cluster{Dir: l.dir, Confirm: accept}, filepath.Join(t.TempDir(), "change.json")
-	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, manage.Change{Survivors: true, From: 1, Out: file}, key))
-	replicas[0].CloseNow()
-	fails(t, manage.ErrUnavailable)(c.Submit(ctx, file))
-	if kept := must(config.LoadCluster(filepath.Join(l.dir, config.ClusterFile))); kept.Epoch != 1 {
-		t.Fatalf("the operator's cluster.toml has epoch %d, which no replica knows", kept.Epoch)
-	}
-}
-
 // TestCheckpoint checks that a requested checkpoint includes the last update, and needs a reader.
 func TestCheckpoint(t *testing.T) {
 	key := newKey()

@@ -36,6 +36,8 @@ type plan struct {
 	absent   []int               // replicas that need not vote
 	document *reconfig.Document  // nil before it is signed
 
+	unconfirmed bool // running is the operator's copy, which fewer than f+1 replicas confirm
+
 	emergency bool       // too few replicas are left to commit the change
 	survivors *Survivors // then: what may be lost
 	reset     bool       // the cluster discards its state

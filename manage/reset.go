@@ -59,15 +59,20 @@ func (c *Change) resetMake(p *plan, signers []reconfig.Signer) (*Result, error) 
 		}
 		roll.Hear(consent)
 	}
-	p.tell(roll)
+	responded := p.tell(roll)
 	if left := p.then.Quorum - len(roll.Notice().Consent); left > 0 {
+		if responded == 0 {
+			return nil, unavailable("no replica confirmed that it received the approval (see above); start the " +
+				"replicas, and repeat the command")
+		}
 		return p.result(OutcomeSigned, fmt.Sprintf("%d more operators must confirm the reset with this command", left))
 	}
 	return p.awaitReset(roll)
 }
 
-// tell tells all replicas what is known of the end of their epoch, and hears what they know.
-func (p *plan) tell(roll *reconfig.Roll) {
+// tell tells all replicas what is known of the end of their epoch, and hears what they know. It returns how many of
+// them responded.
+func (p *plan) tell(roll *reconfig.Roll) (responded int) {
 	type answer struct {
 		notice reconfig.Notice
 		err    error
@@ -86,10 +91,12 @@ func (p *plan) tell(roll *reconfig.Roll) {
 	for i, a := range answers {
 		if a.err == nil {
 			roll.Hear(a.notice)
+			responded++
 		} else if m := c.Members[i]; m.Err == nil {
 			p.say("r%d: %v", m.ID, a.err)
 		}
 	}
+	return responded
 }
 
 // awaitReset waits until a quorum is in the next epoch.

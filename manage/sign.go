@@ -70,6 +70,9 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 			return nil, err
 		}
 		if o := p.running.Operators; o != nil && results(&p.document.Change, &p.running.Cluster, o) {
+			if p.unconfirmed {
+				return p.resubmitSurvivors()
+			}
 			return p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch))
 		}
 		if err := p.fits(file); err != nil {
@@ -82,16 +85,19 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 			return nil, err
 		}
 		var voters []survey.Member
-		if !p.survives() {
-			if voters, _, err = p.running.voters(ctx, p.next, p.absent, false); err != nil {
-				return nil, err
-			}
+		if p.survives() {
+			err = p.checkSurvivors()
+		} else {
+			voters, _, err = p.running.voters(ctx, p.next, p.absent, false)
+		}
+		if err != nil {
+			return nil, err
 		}
 		if err := p.confirm("submit this change?"); err != nil {
 			return nil, err
 		}
 		if p.survives() {
-			return p.submitSurvivors()
+			return p.submitSurvivors(p.running.Members)
 		}
 		return p.submit(voters)
 	})

@@ -73,6 +73,11 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 	p.then = p.running.Operators
 	p.next.Epoch++
 	p.show()
+	if c.Out == "" { // otherwise more survivors may be started before the change is submitted
+		if err := p.checkSurvivors(); err != nil {
+			return nil, err
+		}
+	}
 	if c.DryRun {
 		for _, m := range left {
 			p.say("r%d has executed up to ordinal %d", m.ID, m.State.Executed)
@@ -106,7 +111,7 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 	if c.Out != "" {
 		return p.write(c.Out)
 	}
-	return p.submitSurvivors()
+	return p.submitSurvivors(p.running.Members)
 }
 
 // lose removes the replicas that do not answer, unless they are to stay as members or are replaced, and finds f and k

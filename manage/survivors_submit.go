@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // findLeft takes the operator's copy of the configuration for what runs, because too few replicas are left to say so
@@ -30,10 +30,12 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 			if operators == nil {
 				operators = m.State.Operators
 			}
+		case p.document != nil && m.State.Config == p.document.Change.Before: // it has missed the change
 		default:
 			m.Err = fmt.Errorf("it is in epoch %d, with a different configuration (%x)", m.State.Epoch, m.State.Config[:8])
 		}
 	}
+	p.unconfirmed = true
 	if c.Operators = operators; operators == nil {
 		return clusterdir.ErrNoOperators
 	}
@@ -45,13 +47,72 @@ func (p *plan) survives() bool {
 	return p.emergency || p.document != nil && p.document.Change.Survivors != nil
 }
 
-// submitSurvivors gives the signed change to all survivors, and waits until they have begun the next epoch.
-func (p *plan) submitSurvivors() (*Result, error) {
-	// The survivors may have stopped since the change was signed.
-	survivor := func(m survey.Member) bool { return m.Err == nil && goesOn(m.Replica, p.next) }
-	if !slices.ContainsFunc(p.running.Members, survivor) {
-		return nil, unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
+// checkSurvivors refuses a forced reconfiguration that the whole next epoch could never follow. A survivor cannot take
+// back its acceptance, and an absent one follows only after f+1 replicas of the next epoch have started it.
+func (p *plan) checkSurvivors() error {
+	if err := p.checkCompeting(); err != nil {
+		return err
 	}
+	responding := 0
+	for _, m := range p.running.Members {
+		if m.Err == nil && goesOn(m.Replica, p.next) {
+			responding++
+		}
+	}
+	if responding == 0 {
+		return unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
+	}
+	if reached := responding + len(p.running.fresh(p.next)); reached <= p.next.F {
+		return unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
+			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
+	}
+	return nil
+}
+
+// checkCompeting refuses a forced reconfiguration if one of its members has already left the epoch by another change.
+func (p *plan) checkCompeting() error {
+	for _, m := range p.running.Members {
+		if goesOn(m.Replica, p.next) && m.State.Epoch >= p.next.Epoch && m.State.Config != p.next.Digest() {
+			return errkind.Mark(fmt.Errorf("r%d is in epoch %d with another configuration (%x), so this change could "+
+				"split the cluster; complete the other change instead, or stop r%d if it is faulty", m.ID, m.State.Epoch,
+				m.State.Config[:8], m.ID), ErrConflict)
+		}
+	}
+	return nil
+}
+
+// resubmitSurvivors repeats a forced reconfiguration whose result the operator's copy of the configuration has, but too
+// few replicas confirm. The survivors that missed the change cannot follow so few, so it gives them the change.
+func (p *plan) resubmitSurvivors() (*Result, error) {
+	var started bool
+	var missed []survey.Member
+	for _, m := range p.running.Members {
+		switch {
+		case m.Err != nil:
+		case m.State.Config == p.next.Digest():
+			started = true
+		default:
+			missed = append(missed, m)
+		}
+	}
+	if !started {
+		return nil, unavailable("%s is from epoch %d, but no replica that responds is in that epoch (see above); start "+
+			"the survivors that accepted the change, and repeat the command", p.file, p.next.Epoch)
+	}
+	if len(missed) == 0 {
+		return p.already(OutcomeRunning, p.begun())
+	}
+	if err := p.checkCompeting(); err != nil {
+		return nil, err
+	}
+	if err := p.confirm("submit this change?"); err != nil {
+		return nil, err
+	}
+	return p.submitSurvivors(missed)
+}
+
+// submitSurvivors gives the signed change to the members that respond, and waits until they have begun the next epoch.
+func (p *plan) submitSurvivors(members []survey.Member) (*Result, error) {
 	var (
 		mu       sync.Mutex
 		all      sync.WaitGroup
@@ -59,7 +120,7 @@ func (p *plan) submitSurvivors() (*Result, error) {
 		begins   []config.Replica // those that go on at once
 	)
 	ordinal := p.document.Change.Survivors.Ordinal
-	for _, m := range p.running.Members {
+	for _, m := range members {
 		if m.Err != nil {
 			continue
 		}
@@ -82,6 +143,10 @@ func (p *plan) submitSurvivors() (*Result, error) {
 	if len(refusals) > 0 {
 		return p.pending(beingDecided,
 			fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refusals, "; ")))
+	}
+	if len(begins) == 0 {
+		return p.pending(isDecided, fmt.Errorf("the survivors accepted the change, but start epoch %d only after a "+
+			"restart; restart them, and repeat the command", p.next.Epoch))
 	}
 	_, err := await(p.ctx, begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
 		if m.State.Epoch < p.next.Epoch {

@@ -117,6 +117,22 @@ func TestSurvivorsThatDiffer(t *testing.T) {
 	}
 }
 
+// TestOnlySurvivorMustRestart checks that the command reports no new epoch while the only survivor that has the change
+// must first discard updates.
+func TestOnlySurvivorMustRestart(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 1))
+	c.seats[1].executed = 120
+	c.away(3, 4)
+	file := c.path("change.json")
+	wantResult(t, c.change(append(c.replacements(t, 3, 4), "--survivors", "--from", "r1", "--out", file)...), exitDone)
+	c.away(1)
+	r := command("change", "submit", "--yes", "--dir", c.dir, file)
+	if r.code != exitFailed || !strings.Contains(r.err, "start epoch 2 only after a restart") {
+		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
+	}
+}
+
 // TestSurvivorsWithoutTheEndOfTheirLogs: all replicas answer, and yet can decide nothing, because their logs have lost
 // their ends. They are survivors, and the command says that ordinals may be missing of which nobody knows.
 func TestSurvivorsWithoutTheEndOfTheirLogs(t *testing.T) {
