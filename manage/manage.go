@@ -36,7 +36,8 @@ var (
 	ErrSignatures = errors.New("the change lacks valid signatures")
 	// ErrUnavailable means that too few replicas respond, or that a replica whose vote is needed cannot or does not vote.
 	ErrUnavailable = survey.ErrUnavailable
-	// ErrConflict means that another change was committed first, or that the change has expired. Create it again.
+	// ErrConflict means that another change was committed first, or that the change has expired. Create it again,
+	// unless the error says to complete another forced reconfiguration.
 	ErrConflict = errors.New("the change can no longer be committed")
 	// ErrPending means that replicas have received the signed change, so it has taken effect or may still do so: even if
 	// the vote failed, a faulty replica can submit it until Plan.Until, or until another change is committed. It is the

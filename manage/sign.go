@@ -71,7 +71,7 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 		}
 		if o := p.running.Operators; o != nil && results(&p.document.Change, &p.running.Cluster, o) {
 			if p.unconfirmed {
-				return p.resubmitSurvivors()
+				return p.alreadyForced()
 			}
 			return p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch))
 		}
@@ -86,7 +86,7 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 		}
 		var voters []survey.Member
 		if p.survives() {
-			err = p.checkSurvivors()
+			err = p.checkSubmission()
 		} else {
 			voters, _, err = p.running.voters(ctx, p.next, p.absent, false)
 		}
@@ -97,7 +97,7 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 			return nil, err
 		}
 		if p.survives() {
-			return p.submitSurvivors(p.running.Members)
+			return p.submitSurvivors()
 		}
 		return p.submit(voters)
 	})

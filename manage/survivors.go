@@ -63,6 +63,9 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 		return nil, errkind.Invalid(errors.New(
 			"--survivors: operators cannot be changed in a forced reconfiguration; change them afterwards"))
 	}
+	if err := p.checkCompeting(p.running.Epoch+1, c.givesUp); err != nil {
+		return nil, err
+	}
 	left, edits, err := c.lose(p.running, c.Edits)
 	if err != nil {
 		return nil, err
@@ -73,15 +76,17 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 	p.then = p.running.Operators
 	p.next.Epoch++
 	p.show()
-	if c.Out == "" { // otherwise more survivors may be started before the change is submitted
-		if err := p.checkSurvivors(); err != nil {
-			return nil, err
-		}
-	}
 	if c.DryRun {
 		for _, m := range left {
 			p.say("r%d has executed up to ordinal %d", m.ID, m.State.Executed)
 		}
+	}
+	if c.Out == "" { // otherwise more survivors may be started before the change is submitted
+		if err := p.checkReach(); err != nil {
+			return nil, err
+		}
+	}
+	if c.DryRun {
 		return p.result(OutcomePlanned, "nothing has changed")
 	}
 	if err := c.checkSigners(p, signers); err != nil {
@@ -111,7 +116,13 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 	if c.Out != "" {
 		return p.write(c.Out)
 	}
-	return p.submitSurvivors(p.running.Members)
+	return p.submitSurvivors()
+}
+
+// givesUp reports whether the operator has named a replica for removal or replacement.
+func (c *Change) givesUp(m survey.Member) bool {
+	return slices.Contains(c.Remove, m.ID) ||
+		slices.ContainsFunc(c.Replace, func(r config.Replica) bool { return r.ID == m.ID })
 }
 
 // lose removes the replicas that do not answer, unless they are to stay as members or are replaced, and finds f and k
@@ -121,15 +132,12 @@ func (c *Change) lose(running *runningCluster, edits config.Edits) ([]*survivor,
 	if err != nil {
 		return nil, edits, err
 	}
-	replaced := func(id int) bool {
-		return slices.ContainsFunc(edits.Replace, func(r config.Replica) bool { return r.ID == id })
-	}
 	edits.Remove = slices.Clone(edits.Remove)
 	var left []*survivor
 	var kept []int // members that are away
 	for _, m := range running.Members {
 		switch {
-		case replaced(m.ID) || slices.Contains(edits.Remove, m.ID):
+		case c.givesUp(m):
 		case m.Err == nil:
 			left = append(left, &survivor{Member: m})
 		case !slices.Contains(c.Absent, m.ID):

@@ -12,7 +12,6 @@ import (
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
-	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // findLeft takes the operator's copy of the configuration for what runs, because too few replicas are left to say so
@@ -30,7 +29,6 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 			if operators == nil {
 				operators = m.State.Operators
 			}
-		case p.document != nil && m.State.Config == p.document.Change.Before: // it has missed the change
 		default:
 			m.Err = fmt.Errorf("it is in epoch %d, with a different configuration (%x)", m.State.Epoch, m.State.Config[:8])
 		}
@@ -47,72 +45,8 @@ func (p *plan) survives() bool {
 	return p.emergency || p.document != nil && p.document.Change.Survivors != nil
 }
 
-// checkSurvivors refuses a forced reconfiguration that the whole next epoch could never follow. A survivor cannot take
-// back its acceptance, and an absent one follows only after f+1 replicas of the next epoch have started it.
-func (p *plan) checkSurvivors() error {
-	if err := p.checkCompeting(); err != nil {
-		return err
-	}
-	responding := 0
-	for _, m := range p.running.Members {
-		if m.Err == nil && goesOn(m.Replica, p.next) {
-			responding++
-		}
-	}
-	if responding == 0 {
-		return unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
-	}
-	if reached := responding + len(p.running.fresh(p.next)); reached <= p.next.F {
-		return unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
-			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
-	}
-	return nil
-}
-
-// checkCompeting refuses a forced reconfiguration if one of its members has already left the epoch by another change.
-func (p *plan) checkCompeting() error {
-	for _, m := range p.running.Members {
-		if goesOn(m.Replica, p.next) && m.State.Epoch >= p.next.Epoch && m.State.Config != p.next.Digest() {
-			return errkind.Mark(fmt.Errorf("r%d is in epoch %d with another configuration (%x), so this change could "+
-				"split the cluster; complete the other change instead, or stop r%d if it is faulty", m.ID, m.State.Epoch,
-				m.State.Config[:8], m.ID), ErrConflict)
-		}
-	}
-	return nil
-}
-
-// resubmitSurvivors repeats a forced reconfiguration whose result the operator's copy of the configuration has, but too
-// few replicas confirm. The survivors that missed the change cannot follow so few, so it gives them the change.
-func (p *plan) resubmitSurvivors() (*Result, error) {
-	var started bool
-	var missed []survey.Member
-	for _, m := range p.running.Members {
-		switch {
-		case m.Err != nil:
-		case m.State.Config == p.next.Digest():
-			started = true
-		default:
-			missed = append(missed, m)
-		}
-	}
-	if !started {
-		return nil, unavailable("%s is from epoch %d, but no replica that responds is in that epoch (see above); start "+
-			"the survivors that accepted the change, and repeat the command", p.file, p.next.Epoch)
-	}
-	if len(missed) == 0 {
-		return p.already(OutcomeRunning, p.begun())
-	}
-	if err := p.checkCompeting(); err != nil {
-		return nil, err
-	}
-	if err := p.confirm("submit this change?"); err != nil {
-		return nil, err
-	}
-	return p.submitSurvivors(missed)
-}
-
-// submitSurvivors gives the signed change to the members that respond, and waits until they have begun the next epoch.
-func (p *plan) submitSurvivors(members []survey.Member) (*Result, error) {
+// submitSurvivors gives the signed change to all survivors, and waits until they have begun the next epoch.
+func (p *plan) submitSurvivors() (*Result, error) {
 	var (
 		mu       sync.Mutex
 		all      sync.WaitGroup
@@ -120,7 +54,7 @@ func (p *plan) submitSurvivors(members []survey.Member) (*Result, error) {
 		begins   []config.Replica // those that go on at once
 	)
 	ordinal := p.document.Change.Survivors.Ordinal
-	for _, m := range members {
+	for _, m := range p.running.Members {
 		if m.Err != nil {
 			continue
 		}
@@ -149,7 +83,7 @@ func (p *plan) submitSurvivors(members []survey.Member) (*Result, error) {
 			"restart; restart them, and repeat the command", p.next.Epoch))
 	}
 	_, err := await(p.ctx, begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
-		if m.State.Epoch < p.next.Epoch {
+		if !p.reached(m) {
 			return false
 		}
 		p.say("r%d has started epoch %d", m.ID, m.State.Epoch)
@@ -188,11 +122,16 @@ func (p *plan) give(m survey.Member) error {
 	return err
 }
 
+// reached reports whether a replica runs the configuration that the change results in, or a later one.
+func (p *plan) reached(m survey.Member) bool {
+	return m.State.Config == p.next.Digest() || m.State.Epoch > p.next.Epoch
+}
+
 // begun says whether the next epoch orders already.
 func (p *plan) begun() string {
 	there := 0
 	for _, m := range survey.All(p.ctx, p.next) {
-		if m.Err == nil && m.State.Epoch >= p.next.Epoch {
+		if m.Err == nil && p.reached(m) {
 			there++
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,19 +65,16 @@ func TestRepeatedForcedChange(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(l.dir, config.ClusterFile), next.Encode(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 {
-		ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, file))
-		if epoch := epochOf(t, l, 2); epoch != 2 {
-			t.Fatalf("r2 is in epoch %d", epoch)
-		}
+	r := ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, file))
+	if !strings.Contains(r.Summary, "needs 2 more") || len(r.Left) != 1 || !strings.HasPrefix(r.Left[0], "r2 has missed") {
+		t.Errorf("%s; left: %q", r.Summary, r.Left)
 	}
 	replicas[0].CloseNow()
-	ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, file))
-	replicas[1].CloseNow()
 	fails(t, manage.ErrUnavailable)(c.Submit(ctx, file))
 }
 
-// TestCompetingForcedChanges checks that r2 is not given one forced reconfiguration after r1 has accepted another.
+// TestCompetingForcedChanges checks that r2 is not given one forced reconfiguration after r1 has accepted another,
+// and that both remedies in the error work.
 func TestCompetingForcedChanges(t *testing.T) {
 	key := newKey()
 	l, replicas := running(t, 1, 1, key)
@@ -89,7 +87,15 @@ func TestCompetingForcedChanges(t *testing.T) {
 	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, second, key))
 	forceAtFirst(t, l, manage.Change{Absent: []int{3, 4}}, key)
 	fails(t, manage.ErrConflict)(c.Submit(ctx, second.Out))
+	// Without r1, which is in another epoch, this change would leave r2 as a cluster of one.
+	fails(t, manage.ErrConflict)(c.Reconfigure(ctx, manage.Change{Survivors: true, From: 2}, key))
 	if epoch := epochOf(t, l, 2); epoch != 1 {
+		t.Fatalf("r2 is in epoch %d", epoch)
+	}
+	alone := manage.Change{Edits: config.Edits{Remove: []int{1}}, Survivors: true, From: 2, DryRun: true}
+	ends(t, manage.OutcomePlanned, 2)(c.Reconfigure(ctx, alone, key))
+	ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, filepath.Join(l.dir, "r1", "epochs", "2.json")))
+	if epoch := epochOf(t, l, 2); epoch != 2 {
 		t.Errorf("r2 is in epoch %d", epoch)
 	}
 }

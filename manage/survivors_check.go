@@ -1,0 +1,96 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/errkind"
+)
+
+// A survivor cannot take back its acceptance of a forced reconfiguration, so these checks precede the submission.
+
+// checkReach refuses a forced reconfiguration that the absent members of the next epoch could never follow. They
+// follow only after f+1 replicas of that epoch have started it.
+func (p *plan) checkReach() error {
+	responding := 0
+	for _, m := range p.running.Members {
+		if m.Err == nil && goesOn(m.Replica, p.next) {
+			responding++
+		}
+	}
+	if responding == 0 {
+		return unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
+	}
+	if reached := responding + len(p.running.fresh(p.next)); reached <= p.next.F {
+		return unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
+			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
+	}
+	return nil
+}
+
+// checkCompeting refuses a forced reconfiguration if a replica has accepted another one for the same epoch, unless the
+// operator treats that replica as lost. The replica must show the signed change: its word alone blocks nothing.
+func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error {
+	next := func(o *operator.Conn, ctx context.Context) ([]*reconfig.Document, error) { return o.Next(ctx, epoch-1) }
+	for _, m := range p.running.Members {
+		if m.State.Epoch == 0 || lost(m) { // findLeft sets Err for a replica in another epoch, although it responds
+			continue
+		}
+		chain, err := survey.Ask(p.ctx, m.Replica, survey.Timeout, next)
+		if err != nil || len(chain) == 0 || !p.competes(chain[0], epoch) {
+			continue
+		}
+		return errkind.Mark(fmt.Errorf("r%d has accepted another forced reconfiguration, so this one would split the "+
+			"cluster; complete that one with prime change submit and the file epochs/%d.json from the directory of r%d, "+
+			"or give up r%d in a new change with --remove-replica or --replace-replica", m.ID, epoch, m.ID, m.ID),
+			ErrConflict)
+	}
+	return p.stopped(notDecided, p.ctx.Err())
+}
+
+// competes reports whether the operators have signed d as another forced reconfiguration into an epoch.
+func (p *plan) competes(d *reconfig.Document, epoch uint32) bool {
+	c := &d.Change
+	return c.Survivors != nil && c.Cluster == p.running.ID && c.Epoch == epoch &&
+		(p.document == nil || d.Digest() != p.document.Digest()) &&
+		p.running.Operators != nil && d.CheckSigned(*p.running.Operators) == nil
+}
+
+// checkSubmission checks a signed forced reconfiguration against the replicas' current state.
+func (p *plan) checkSubmission() error {
+	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
+		return err
+	}
+	return p.checkReach()
+}
+
+// removes reports whether the change removes or replaces a replica.
+func (p *plan) removes(m survey.Member) bool { return !goesOn(m.Replica, p.next) }
+
+// alreadyForced ends the submission of a forced reconfiguration whose result the operator's copy of the configuration
+// has, but fewer than f+1 replicas confirm. It sends nothing, for the reason given at excluded.
+func (p *plan) alreadyForced() (*Result, error) {
+	epoch := p.next.Epoch
+	if d := following(p.ctx, &p.next, epoch-1); d != nil && d.Digest() != p.document.Digest() {
+		return nil, errkind.Mark(p.excluded(), ErrConflict)
+	}
+	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(p.running.Members, p.reached) {
+		return nil, unavailable("the local cluster.toml has this change, but no replica that responds does (see " +
+			"above); start the survivors that accepted it, and repeat the command")
+	}
+	var left []string
+	for _, m := range p.running.Members {
+		if m.State.Config == p.document.Change.Before {
+			left = append(left, fmt.Sprintf("r%d has missed the change; it follows once %d replicas run epoch %d, or if "+
+				"you submit the change with its own cluster.toml", m.ID, p.next.F+1, epoch))
+		}
+	}
+	return p.result(OutcomeRunning, p.begun(), left...)
+}
