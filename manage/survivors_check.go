@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
@@ -41,23 +42,44 @@ func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error
 			continue
 		}
 		chain, err := survey.Ask(p.ctx, m.Replica, survey.Timeout, next)
-		if err != nil || len(chain) == 0 || !p.competes(chain[0], epoch) {
-			continue
+		switch {
+		case err == nil && len(chain) > 0 && p.competes(chain[0], epoch):
+			return competitionError(m.ID, &chain[0].Change, time.Now())
+		case m.State.Epoch >= epoch && m.State.Config != p.next.Digest():
+			p.warn("r%d reports epoch %d, so it may have a newer state; make sure that it cannot run, or cancel and "+
+				"use the cluster.toml from its directory", m.ID, m.State.Epoch)
 		}
-		return errkind.Mark(fmt.Errorf("r%d has accepted another forced reconfiguration, so this one would split the "+
-			"cluster; complete that one with prime change submit and the file epochs/%d.json from the directory of r%d, "+
-			"or give up r%d in a new change with --remove-replica or --replace-replica", m.ID, epoch, m.ID, m.ID),
-			ErrConflict)
 	}
 	return p.stopped(notDecided, p.ctx.Err())
+}
+
+// competitionError says that a replica has accepted another forced reconfiguration, and how to proceed.
+func competitionError(id int, accepted *reconfig.Change, now time.Time) error {
+	complete := fmt.Sprintf("submit the file epochs/%d.json from the directory of r%d with prime change submit before %s",
+		accepted.Epoch, id, accepted.Until.Local().Format(time.DateTime))
+	if now.After(accepted.Until) {
+		complete = fmt.Sprintf("copy cluster.toml from the directory of r%d and start the new replicas, which the other "+
+			"survivors follow once %d replicas run", id, accepted.Next.F+1)
+	}
+	return errkind.Mark(fmt.Errorf("r%d has accepted another forced reconfiguration, so this one would split the "+
+		"cluster; to complete that one, %s; to abandon it, stop r%d and its new replicas permanently, and name r%d in "+
+		"--remove-replica or --replace-replica", id, complete, id, id), ErrConflict)
 }
 
 // competes reports whether the operators have signed d as another forced reconfiguration into an epoch.
 func (p *plan) competes(d *reconfig.Document, epoch uint32) bool {
 	c := &d.Change
 	return c.Survivors != nil && c.Cluster == p.running.ID && c.Epoch == epoch &&
-		(p.document == nil || d.Digest() != p.document.Digest()) &&
-		p.running.Operators != nil && d.CheckSigned(*p.running.Operators) == nil
+		!p.isOwn(d) && p.running.Operators != nil && d.CheckSigned(*p.running.Operators) == nil
+}
+
+// isOwn reports whether d is the plan's change. While the change is still to be sent, it must be the same document,
+// because absent members follow only f+1 replicas that show one document. Afterwards the same result is enough.
+func (p *plan) isOwn(d *reconfig.Document) bool {
+	if p.running.Epoch >= d.Change.Epoch {
+		return results(&d.Change, &p.next, p.then)
+	}
+	return p.document != nil && d.Digest() == p.document.Digest()
 }
 
 // checkSubmission checks a signed forced reconfiguration against the replicas' current state.
@@ -75,7 +97,7 @@ func (p *plan) removes(m survey.Member) bool { return !goesOn(m.Replica, p.next)
 // has, but fewer than f+1 replicas confirm. It sends nothing, for the reason given at excluded.
 func (p *plan) alreadyForced() (*Result, error) {
 	epoch := p.next.Epoch
-	if d := following(p.ctx, &p.next, epoch-1); d != nil && d.Digest() != p.document.Digest() {
+	if d := following(p.ctx, &p.next, epoch-1); d != nil && !p.isOwn(d) {
 		return nil, errkind.Mark(p.excluded(), ErrConflict)
 	}
 	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
@@ -92,5 +114,6 @@ func (p *plan) alreadyForced() (*Result, error) {
 				"you submit the change with its own cluster.toml", m.ID, p.next.F+1, epoch))
 		}
 	}
+	p.updateNames()
 	return p.result(OutcomeRunning, p.begun(), left...)
 }

@@ -47,6 +47,10 @@ func (p *plan) survives() bool {
 
 // submitSurvivors gives the signed change to all survivors, and waits until they have begun the next epoch.
 func (p *plan) submitSurvivors() (*Result, error) {
+	// A survivor may have accepted another change during the confirmation.
+	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
+		return nil, err
+	}
 	var (
 		mu       sync.Mutex
 		all      sync.WaitGroup
@@ -63,9 +67,11 @@ func (p *plan) submitSurvivors() (*Result, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
+			case err != nil && p.removes(m):
+				p.warn("r%d, which the change removes, did not accept it: %v", m.ID, err)
 			case err != nil:
 				refusals = append(refusals, fmt.Sprintf("r%d: %v", m.ID, err))
-			case !goesOn(m.Replica, p.next):
+			case p.removes(m):
 			case m.State.Executed > ordinal && m.State.Epoch < p.next.Epoch:
 				p.say("r%d discarded the updates that it executed after ordinal %d: restart it", m.ID, ordinal)
 			default:

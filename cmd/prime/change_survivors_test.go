@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/ed25519"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -129,6 +130,19 @@ func TestOnlySurvivorMustRestart(t *testing.T) {
 	c.away(1)
 	r := command("change", "submit", "--yes", "--dir", c.dir, file)
 	if r.code != exitFailed || !strings.Contains(r.err, "start epoch 2 only after a restart") {
+		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
+	}
+}
+
+// TestRemovedReplicaRefuses checks that a replica that the change replaces cannot make the command fail.
+func TestRemovedReplicaRefuses(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 1))
+	c.seats[2].changeable = new(changeable)
+	c.seats[2].operators = &reconfig.Operators{Quorum: 1, Keys: []ed25519.PublicKey{c.public(5).PublicKey}}
+	c.away(4)
+	r := c.change(append(c.replacements(t, 3, 4), "--survivors")...)
+	if r.code != exitDone || !strings.Contains(r.err, "r3, which the change removes, did not accept it") {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 }
