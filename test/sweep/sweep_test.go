@@ -39,6 +39,13 @@ func TestDamagedOperators(t *testing.T) {
 		File: "^operators.toml$"})
 }
 
+// TestFollowerKeepsDatabaseDuringSlowFetch checks that a follower resumes its database if the cluster makes a newer
+// checkpoint while the follower is fetching one that its database already contains.
+func TestFollowerKeepsDatabaseDuringSlowFetch(t *testing.T) {
+	Run(t, Options{Applications: Applications(), Scenarios: 2, Workers: 1, Operation: "restart", Application: "database",
+		Variant: variantDatagrams, Fault: hang, Machine: followerName, File: `\.have$`})
+}
+
 // TestFailuresAreReported checks that the sweep reports each kind of failure, and continues after it.
 func TestFailuresAreReported(t *testing.T) {
 	cases := []struct {

@@ -38,9 +38,10 @@ func (f *Follower) resumeStored() (work func() error) {
 	newest, lacks := state.Lacks()
 	c := follower.Checkpoint{Ordinal: stored.At.Ordinal, Records: stored.At.Index, Sum: stored.Sum}
 	switch {
-	case f.probe == probeUntried && lacks:
+	case f.probe == probeUntried && lacks && stored.At.Ordinal < newest.Ordinal:
+		// An older checkpoint ends the attempt only when it is installed: a newer one may replace it during the fetch.
 		f.probe = probeOver
-		usable := stored.Sum != [32]byte{} && stored.At.Ordinal < newest.Ordinal
+		usable := stored.Sum != [32]byte{}
 		for epoch := stored.Epoch; usable && epoch <= f.epoch.cluster.Epoch; epoch++ {
 			_, usable = f.versionAt(epoch)
 		}
@@ -93,6 +94,7 @@ func (f *Follower) install(e *epoch, c follower.Checkpoint, here *snapshot.Check
 	if jumped {
 		s.state.Replay(kept)
 		f.replaying, f.own, f.lastEpoch = kept, nil, 0
+		f.probe = probeOver // it needs a follower that has applied nothing
 		s.step()
 	}
 	s.mu.Unlock()
