@@ -154,7 +154,14 @@ func TestReplayedReportDoesNotCutLink(t *testing.T) {
 		d.expectNoLoss()
 		for _, age := range []int{1, 4, 8, 16} {
 			one, two := d.reports[0][len(d.reports[0])-age], d.reports[1][len(d.reports[1])-age]
-			d.after = func(*end) { d.r2.hear(d.now, one); d.r1.hear(d.now, two) }
+			d.after = func(*end) {
+				answer := d.r2.other.answer
+				d.r2.hear(d.now, one)
+				d.r1.hear(d.now, two)
+				if d.r2.other.answer != answer {
+					t.Fatalf("a replayed report of age %d has changed the challenge that r2 answers", age)
+				}
+			}
 			d.expectNoLoss()
 		}
 	})

@@ -217,6 +217,17 @@ func TestSilentHelpers(t *testing.T) {
 	}
 }
 
+// TestOvertakenHelperIsAvoided checks that a helper that answers just before its timeout is not asked again after
+// another has answered in its place. No timeout has expired by then, and the others are too slow to outpace it.
+func TestOvertakenHelperIsAvoided(t *testing.T) {
+	t.Parallel()
+	r := newRace(t, newPast(3000, 1, 100))
+	r.helpers[1].late, r.helpers[2].late, r.helpers[3].late = fetch, fetches*fetch-fetch/2, fetch
+	if took := r.run(3000, 10*time.Second); r.executed != 3000 || r.asked[2] > Outstanding {
+		t.Errorf("%d executed after %v, asked %v", r.executed, took, r.asked)
+	}
+}
+
 // TestWrongSegments: whatever is changed in a segment, it is found out; its sender is asked nothing more in the round.
 func TestWrongSegments(t *testing.T) {
 	t.Parallel()

@@ -99,7 +99,9 @@ func TestFloodersShareOfTheLog(t *testing.T) {
 // TestRepeatedUpdates: a client that repeats what has been executed, after its results are forgotten, makes no log
 // longer.
 func TestRepeatedUpdates(t *testing.T) {
-	c := smallLogs(t, 16<<20)
+	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { // a truncation would hide the growth
+		n.Storage.Mode, n.Storage.MaxBytes = config.StorageDurable, 1<<30
+	})
 	c.openAll()
 	n := c.nodes[0]
 	u := c.update(1, make([]byte, 60_000))
@@ -128,7 +130,7 @@ func TestRepeatedUpdates(t *testing.T) {
 	})
 	c.runAll(1, 1) // its own request leaves only when all before it is in the log
 	c.settle(1, 1, 2, 3, 4)
-	if grown := n.writer.Size() - before; grown > 150*60_000/10 {
+	if grown := n.writer.Size() - before; grown <= 0 || grown > 150*60_000/10 {
 		t.Errorf("the log has grown by %d bytes", grown)
 	}
 }
