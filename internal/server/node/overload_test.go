@@ -137,7 +137,9 @@ func TestAdmissionFollowsTheWindow(t *testing.T) {
 		}
 	}
 	const window = 512
-	for range window + 100 {
+	// The first updates may leave as offers, which do not count against the window. How many do depends on scheduling.
+	const mostOffered = wire.MostChecks / 4
+	for range mostOffered + window + 100 {
 		if err := n.Submit(c.signedUpdate(1, key)); err != nil {
 			t.Fatal(err)
 		}
