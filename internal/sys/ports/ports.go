@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 const (
@@ -90,7 +92,7 @@ func (h *holder) withNextBlock() []int {
 func first(block int) int { return lowest + block/perRange*2000 + block%perRange*blockSize }
 
 func listen(port int) (net.Listener, error) {
-	return net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+	return vnet.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 }
 
 func free(base, count int) bool {

@@ -1,0 +1,61 @@
+// Package vtime runs tests in virtual time, on a network in memory. The clock advances only when all goroutines of the
+// test are blocked, so a slow or frozen machine cannot make a deadline expire.
+//
+// The network is global to the process. A test that uses this package must not call t.Parallel, and neither must its
+// parent. A goroutine that waits for a mutex does not count as blocked: to make an application hang, use a channel.
+package vtime
+
+import (
+	"os"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sys/vnet"
+)
+
+// active is true while a test has replaced the network.
+var active atomic.Bool
+
+// Test runs a test in virtual time. If the environment variable PRIME_REAL_TIME is set, it runs the same test in real
+// time and on real sockets instead, in parallel with others.
+func Test(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	if os.Getenv("PRIME_REAL_TIME") != "" {
+		t.Parallel()
+		test(t)
+		return
+	}
+	TestOn(t, NewNetwork(), test)
+}
+
+// Run is [Test] for a subtest. The parent itself must not run in virtual time.
+func Run(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { Test(t, test) })
+}
+
+// NewNetwork returns the kind of network that [Test] uses. Its writes never block.
+func NewNetwork() *memnet.Network {
+	network := memnet.New()
+	network.Unbounded = true
+	return network
+}
+
+// TestOn always runs a test in virtual time. It is for tests that control the network, sleep, or assert durations.
+func TestOn(t *testing.T, network vnet.Network, test func(*testing.T)) {
+	t.Helper()
+	if active.Swap(true) {
+		t.Fatal("vtime: another test has replaced the network; remove t.Parallel from both tests and their parents")
+	}
+	defer active.Store(false)
+	defer vnet.Use(network)()
+	synctest.Test(t, func(t *testing.T) {
+		// Virtual time starts in 2000, which replicas report as a wrong clock.
+		time.Sleep(time.Until(time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)))
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // lets the last timeouts expire
+		test(t)
+	})
+}
