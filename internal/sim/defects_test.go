@@ -24,7 +24,7 @@ func TestDefectiveRules(t *testing.T) {
 	if len(bugs) < 20 {
 		t.Errorf("%d bugs name tests: there should be twenty at least", len(bugs))
 	}
-	bugs = slices.DeleteFunc(bugs, func(m mutant) bool { return !planted(m.name, 9) })
+	bugs = slices.DeleteFunc(bugs, func(m mutant) bool { return !planted(m.name) })
 	builds, slots := newBuilds(t, bugs), make(chan struct{}, runtime.GOMAXPROCS(0))
 	for _, m := range bugs {
 		t.Run(m.name, func(t *testing.T) {

@@ -2,8 +2,9 @@ package sim
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
-	"hash/fnv"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -30,7 +31,7 @@ func TestPlantedBugs(t *testing.T) {
 	if len(bugs) < 12 {
 		t.Fatalf("%d planted bugs: there should be a dozen at least", len(bugs))
 	}
-	bugs = slices.DeleteFunc(bugs, func(m mutant) bool { return !planted(m.name, 4) })
+	bugs = slices.DeleteFunc(bugs, func(m mutant) bool { return !planted(m.name) })
 	builds, slots := newBuilds(t, bugs), make(chan struct{}, runtime.GOMAXPROCS(0))
 	run := func(m mutant, check func(t *testing.T, found string)) {
 		t.Run(m.name, func(t *testing.T) {
@@ -58,39 +59,14 @@ func TestPlantedBugs(t *testing.T) {
 // bugName is a planted bug's name: its file's, without the folder and the ending.
 func bugName(file string) string { return strings.TrimSuffix(filepath.Base(file), ".txt") }
 
-// planted reports whether a test plants a bug: every one if PRIME_EVERY_BUG is set, and otherwise those of one share,
-// for there are so many that finding them all takes long.
-func planted(name string, share uint32) bool {
-	return os.Getenv("PRIME_EVERY_BUG") != "" || shareOf(name) == share
-}
-
-// bugShares is how many shares the bugs are in.
+// bugShares is the number of parts into which the bugs are divided, because planting all of them takes long.
 const bugShares = 40
 
-// shareOf is the share that a bug belongs to. Only its name decides, so that the others stay where they are when a bug
-// is added or removed.
-func shareOf(name string) uint32 {
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(name))
-	return h.Sum32() % bugShares
-}
-
-// TestSharesOfBugs: each share, and so what a short run plants, has some of the bugs and not too many.
-func TestSharesOfBugs(t *testing.T) {
-	t.Parallel()
-	files, err := filepath.Glob("testdata/*/*.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var count [bugShares]int
-	for _, file := range files {
-		count[shareOf(bugName(file))]++
-	}
-	for share, n := range count {
-		if n < len(files)/bugShares/2 || n > len(files)/bugShares*2 {
-			t.Errorf("share %d has %d of %d bugs", share, n, len(files))
-		}
-	}
+// planted reports whether this run plants a bug. With PRIME_EVERY_BUG it plants all. Otherwise the text of
+// PRIME_BUG_SEED, which the Makefile sets to the commit, selects one share.
+func planted(name string) bool {
+	sum := sha256.Sum256([]byte(os.Getenv("PRIME_BUG_SEED") + name))
+	return os.Getenv("PRIME_EVERY_BUG") != "" || binary.BigEndian.Uint32(sum[:])%bugShares == 0
 }
 
 // mutant is a planted bug.

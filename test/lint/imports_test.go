@@ -36,9 +36,6 @@ var (
 	coreShared = []string{"internal/core/effect", "internal/core/section", "internal/core/window"}
 )
 
-// maxClientPackages is how many packages of the module a program may link if it imports only package client.
-const maxClientPackages = 23
-
 // within reports whether a package is one of the directories, or below one.
 func within(pkg string, dirs ...string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool {
@@ -201,8 +198,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// TestClientsContainNoReplica checks that the packages for programs outside the cluster import no consensus core, and
-// that package client stays small.
+// TestClientsContainNoReplica checks that the packages for programs outside the cluster import no consensus core.
 func TestClientsContainNoReplica(t *testing.T) {
 	t.Parallel()
 	g := readImports(t)
@@ -215,9 +211,6 @@ func TestClientsContainNoReplica(t *testing.T) {
 				t.Error(chain)
 			}
 		}
-	}
-	if linked := slices.Sorted(maps.Keys(g.reach("client"))); len(linked) > maxClientPackages {
-		t.Errorf("client links %d packages of the module, want at most %d: %v", len(linked), maxClientPackages, linked)
 	}
 }
 

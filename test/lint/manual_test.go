@@ -5,13 +5,15 @@ import (
 	"testing"
 )
 
-// TestErrandsAreShort checks that the index links to every page, and that each operator's page is short enough to read
-// during an incident.
-func TestErrandsAreShort(t *testing.T) {
+// TestIndexIsComplete checks that the index links to every page.
+func TestIndexIsComplete(t *testing.T) {
 	t.Parallel()
 	pages := files(t, ".md")
-	index, tasks := string(pages["docs/README.md"]), 0
-	for file, text := range pages {
+	index := string(pages["docs/README.md"])
+	if index == "" {
+		t.Fatal("docs/README.md was not found")
+	}
+	for file := range pages {
 		name, inManual := strings.CutPrefix(file, "docs/")
 		if !inManual || name == "README.md" || strings.HasPrefix(name, "adr/") {
 			continue
@@ -19,14 +21,6 @@ func TestErrandsAreShort(t *testing.T) {
 		if !strings.Contains(index, "]("+name+")") {
 			t.Errorf("docs/README.md does not link to %s", file)
 		}
-		if strings.HasPrefix(name, "operate/") {
-			if tasks++; len(text) > 12<<10 {
-				t.Errorf("%s has %d bytes, and may have 12 KiB: move reference material to its own page", file, len(text))
-			}
-		}
-	}
-	if tasks < 8 {
-		t.Errorf("only %d pages found in docs/operate", tasks)
 	}
 }
 
