@@ -29,6 +29,9 @@ var monitoring = filepath.Join("..", "examples", "monitoring")
 // promtool finds the program that checks what Prometheus reads. CI installs it.
 func promtool(t *testing.T) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("needs promtool: make test-all runs it")
+	}
 	path, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("promtool is not here: install Prometheus (Debian: apt-get install prometheus)")

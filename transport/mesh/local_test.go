@@ -20,9 +20,14 @@ func severalAddresses(t *testing.T, listen func(host string) string) *cluster {
 	t.Helper()
 	c := &cluster{}
 	for id, host := range []string{"127.0.0.2", "127.0.0.3"} {
-		l, err := net.Listen("tcp", net.JoinHostPort(listen(host), "0"))
+		probe, err := net.Listen("tcp", net.JoinHostPort(host, "0")) // listen(host) may be the wildcard address
 		if err != nil {
 			t.Skipf("this machine has no %s: %v", host, err)
+		}
+		_ = probe.Close()
+		l, err := net.Listen("tcp", net.JoinHostPort(listen(host), "0"))
+		if err != nil {
+			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = l.Close() })
 		_, port, _ := net.SplitHostPort(l.Addr().String())

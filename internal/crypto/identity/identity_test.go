@@ -57,6 +57,9 @@ esac`
 // TestProgram: a script can speak to a device. The folder of a replica moves to it, and from then on its key
 // signs.
 func TestProgram(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs openssl: make test-all runs it")
+	}
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("openssl is not here")
 	}
@@ -117,6 +120,9 @@ func signed(t *testing.T, r config.Replica, device bool, dir string) {
 
 // TestBadPrograms: whatever a program does, the error names it and what it said.
 func TestBadPrograms(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs openssl: make test-all runs it")
+	}
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("openssl is not here")
 	}

@@ -8,6 +8,9 @@ import (
 
 // TestRevision: a variant says what it was built from, also when that is a tree with changes or one that nobody keeps.
 func TestRevision(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs git: make test-all runs it")
+	}
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("git is not installed")
 	}

@@ -8,6 +8,9 @@ import (
 // TestCommand: a shell gives back the words that a command was made of.
 func TestCommand(t *testing.T) {
 	t.Parallel()
+	if testing.Short() {
+		t.Skip("needs bash: make test-all runs it")
+	}
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("there is no bash here")

@@ -14,6 +14,9 @@ import (
 // swtpm the test is skipped.
 func Start(tb testing.TB) string {
 	tb.Helper()
+	if testing.Short() {
+		tb.Skip("needs swtpm: make test-all runs it")
+	}
 	program, err := exec.LookPath("swtpm")
 	if err != nil {
 		tb.Skip("swtpm is not here: install it to test keys in a TPM")
