@@ -16,10 +16,12 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // forger has a replica's key, and uses it for TLS only: its replies are signed by somebody else.
@@ -34,8 +36,9 @@ func (f forger) Sign(r io.Reader, message []byte, o crypto.SignerOpts) ([]byte, 
 
 // TestForgedSignatures: replies that their replica did not sign never count, though they are true and come over its own
 // connection.
-func TestForgedSignatures(t *testing.T) {
-	t.Parallel()
+func TestForgedSignatures(t *testing.T) { vtime.Test(t, testForgedSignatures) }
+
+func testForgedSignatures(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), func(id group.ID, cfg *gateway.Config) {
 		if id <= 3 {
 			cfg.Key = forger{gatewaytest.Key(id.String())}
@@ -61,7 +64,7 @@ func TestForgedSignatures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "all forgers are caught", func() bool {
+	wait.Until(t, "all forgers are caught", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(caught) == 3
@@ -80,8 +83,9 @@ type lines func(string)
 func (l lines) Write(b []byte) (int, error) { l(string(b)); return len(b), nil }
 
 // TestOneForger: f forgers do not keep the others' replies from counting.
-func TestOneForger(t *testing.T) {
-	t.Parallel()
+func TestOneForger(t *testing.T) { vtime.Test(t, testOneForger) }
+
+func testOneForger(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), func(id group.ID, cfg *gateway.Config) {
 		if id == 1 {
 			cfg.Key = forger{gatewaytest.Key(id.String())}
@@ -99,8 +103,9 @@ func TestOneForger(t *testing.T) {
 
 // TestColludingLiarsFirst: f replicas tell the same lie at once, for every update, and the correct replicas speak only long
 // after them.
-func TestColludingLiarsFirst(t *testing.T) {
-	t.Parallel()
+func TestColludingLiarsFirst(t *testing.T) { vtime.Test(t, testColludingLiarsFirst) }
+
+func testColludingLiarsFirst(t *testing.T) {
 	cluster := gatewaytest.New(t, group.MustNew(2, 0), nil)
 	var mu sync.Mutex
 	var late []func()
@@ -129,10 +134,10 @@ func TestColludingLiarsFirst(t *testing.T) {
 		}
 		pending = append(pending, p)
 	}
-	eventually(t, "the liars have lied", func() bool {
+	wait.Until(t, "the liars have lied", func() bool {
 		return cluster.Replicas[0].Stats().Replies == 20 && cluster.Replicas[1].Stats().Replies == 20
 	})
-	eventually(t, "all others could tell", func() bool { // what comes later would never be told
+	wait.Until(t, "all others could tell", func() bool { // what comes later would never be told
 		mu.Lock()
 		defer mu.Unlock()
 		return len(late) == 20*(len(cluster.Replicas)-2)
@@ -157,8 +162,9 @@ func TestColludingLiarsFirst(t *testing.T) {
 }
 
 // TestResultLost: f+1 replicas have executed the update and nobody has its result any more.
-func TestResultLost(t *testing.T) {
-	t.Parallel()
+func TestResultLost(t *testing.T) { vtime.Test(t, testResultLost) }
+
+func testResultLost(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	for _, r := range cluster.Replicas {
 		r.OnReply = func(*reply.Reply) bool { return false }
@@ -171,8 +177,9 @@ func TestResultLost(t *testing.T) {
 }
 
 // TestOverloadedIsSure: a replica that may have taken the update when it was first asked does not count as one that refused it.
-func TestOverloadedIsSure(t *testing.T) {
-	t.Parallel()
+func TestOverloadedIsSure(t *testing.T) { vtime.Test(t, testOverloadedIsSure) }
+
+func testOverloadedIsSure(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) { cfg.Patience = time.Millisecond })
 	var asked atomic.Int64
 	for i, r := range cluster.Replicas {
@@ -191,7 +198,7 @@ func TestOverloadedIsSure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "all have refused, the first again and again", func() bool { return asked.Load() > 4 })
+	wait.Until(t, "all have refused, the first again and again", func() bool { return asked.Load() > 4 })
 	cancel()
 	if _, err := p.Result(); errors.Is(err, client.ErrOverloaded) || !errors.Is(err, client.ErrOutcomeUnknown) {
 		t.Fatal(err)
@@ -199,8 +206,9 @@ func TestOverloadedIsSure(t *testing.T) {
 }
 
 // TestTimeout: without a deadline of its own an update gives up after Config.Timeout, and Close does not wait for it.
-func TestTimeout(t *testing.T) {
-	t.Parallel()
+func TestTimeout(t *testing.T) { vtime.Test(t, testTimeout) }
+
+func testTimeout(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	for _, r := range cluster.Replicas {
 		r.OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow }
@@ -215,8 +223,9 @@ func TestTimeout(t *testing.T) {
 
 // TestResultsDiffer: when correct replicas return different results the client says so, and does not wait until its time is over; the
 // replicas tell their operators once.
-func TestResultsDiffer(t *testing.T) {
-	t.Parallel()
+func TestResultsDiffer(t *testing.T) { vtime.Test(t, testResultsDiffer) }
+
+func testResultsDiffer(t *testing.T) {
 	for _, silent := range []int{0, 1} {
 		var said atomic.Int64
 		cluster := gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) {
@@ -242,7 +251,9 @@ func TestResultsDiffer(t *testing.T) {
 				t.Fatalf("%d replicas are silent: %v", silent, err)
 			}
 		}
-		eventually(t, "every replica that replied tells it", func() bool { return said.Load() >= int64(len(cluster.Replicas)-silent) })
+		wait.Until(t, "every replica that replied tells it", func() bool {
+			return said.Load() >= int64(len(cluster.Replicas)-silent)
+		})
 		if said.Load() > int64(len(cluster.Replicas)) {
 			t.Errorf("it is said %d times", said.Load())
 		}

@@ -10,11 +10,13 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestBatchesAreRetriedInParts: the home replica drops members of each batch, and the next one knows no batches.
-func TestBatchesAreRetriedInParts(t *testing.T) {
-	t.Parallel()
+func TestBatchesAreRetriedInParts(t *testing.T) { vtime.Test(t, testBatchesAreRetriedInParts) }
+
+func testBatchesAreRetriedInParts(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), func(id group.ID, cfg *gateway.Config) {
 		if cfg.SignedUpdates = true; id != 2 {
 			cfg.BatchUpdates = 16

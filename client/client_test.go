@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,10 +16,12 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -46,7 +49,7 @@ func dial(t testing.TB, cfg client.Config) *client.Client {
 
 func all(t testing.TB, c *client.Client) {
 	t.Helper()
-	eventually(t, "all replicas are connected", func() bool {
+	wait.Until(t, "all replicas are connected", func() bool {
 		for _, r := range c.Replicas() {
 			if !r.Connected {
 				return false
@@ -54,11 +57,6 @@ func all(t testing.TB, c *client.Client) {
 		}
 		return true
 	})
-}
-
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	gatewaytest.Eventually(t, what, cond)
 }
 
 func four() group.Group { return group.MustNew(1, 0) }
@@ -70,10 +68,8 @@ var modes = []struct {
 }{{"connections", false, false}, {"signed replies", false, true}, {"signed both", true, true}}
 
 func TestSubmit(t *testing.T) {
-	t.Parallel()
 	for _, mode := range modes {
-		t.Run(mode.name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, mode.name, func(t *testing.T) {
 			cluster := gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) { cfg.SignedUpdates = mode.signedUpdates })
 			cfg := configOf(cluster, "alice")
 			cfg.SignedUpdates, cfg.SignedReplies = mode.signedUpdates, mode.signedReplies
@@ -105,10 +101,8 @@ func TestSubmit(t *testing.T) {
 
 // TestLiar: one replica's different result is never believed, however often it says it and however slow the others are.
 func TestLiar(t *testing.T) {
-	t.Parallel()
 	for _, mode := range modes {
-		t.Run(mode.name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, mode.name, func(t *testing.T) {
 			cluster := gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) { cfg.SignedUpdates = mode.signedUpdates })
 			var told atomic.Int64
 			lie := cluster.Replicas[0]
@@ -139,8 +133,9 @@ func TestLiar(t *testing.T) {
 }
 
 // TestLiarsAlone: f liars with everybody else silent give no result at all.
-func TestLiarsAlone(t *testing.T) {
-	t.Parallel()
+func TestLiarsAlone(t *testing.T) { vtime.Test(t, testLiarsAlone) }
+
+func testLiarsAlone(t *testing.T) {
 	cluster := gatewaytest.New(t, group.MustNew(2, 0), nil)
 	for i, r := range cluster.Replicas {
 		if i < 2 {
@@ -162,8 +157,9 @@ func TestLiarsAlone(t *testing.T) {
 }
 
 // TestRetry: an update that its replica swallows is executed through another, once.
-func TestRetry(t *testing.T) {
-	t.Parallel()
+func TestRetry(t *testing.T) { vtime.Test(t, testRetry) }
+
+func testRetry(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	swallowed := atomic.Int64{}
 	cluster.Replicas[0].OnSubmit = func(wire.Update) error { swallowed.Add(1); return gatewaytest.ErrSwallow }
@@ -180,7 +176,6 @@ func TestRetry(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	t.Parallel()
 	for _, x := range []struct {
 		name   string
 		refuse []error // by replica
@@ -195,8 +190,7 @@ func TestRefusals(t *testing.T) {
 		{"two say oversized", []error{gateway.ErrOversized, gateway.ErrOversized, nil, nil}, client.ErrOversized},
 		{"two differ", []error{gatewaytest.ErrExpired, gateway.ErrOversized, nil, nil}, nil},
 	} {
-		t.Run(x.name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, x.name, func(t *testing.T) {
 			cluster := gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) { cfg.Patience = time.Millisecond })
 			for i, err := range x.refuse {
 				cluster.Replicas[i].OnSubmit = func(wire.Update) error { return err }
@@ -214,8 +208,9 @@ func TestRefusals(t *testing.T) {
 }
 
 // TestExpiredGoesOn: after an expired session the next number is above every number that may have been forgotten.
-func TestExpiredGoesOn(t *testing.T) {
-	t.Parallel()
+func TestExpiredGoesOn(t *testing.T) { vtime.Test(t, testExpiredGoesOn) }
+
+func testExpiredGoesOn(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	floor := uint64(time.Now().Add(100 * time.Millisecond).UnixMicro())
 	for _, r := range cluster.Replicas {
@@ -227,7 +222,7 @@ func TestExpiredGoesOn(t *testing.T) {
 		}
 	}
 	c := dial(t, configOf(cluster, "alice"))
-	eventually(t, "an update after the session expired", func() bool {
+	wait.Until(t, "an update after the session expired", func() bool {
 		_, err := c.Submit(context.Background(), []byte("x"))
 		if err != nil && !errors.Is(err, client.ErrSessionExpired) {
 			t.Fatal(err)
@@ -236,8 +231,9 @@ func TestExpiredGoesOn(t *testing.T) {
 	})
 }
 
-func TestOversizedIsNotSent(t *testing.T) {
-	t.Parallel()
+func TestOversizedIsNotSent(t *testing.T) { vtime.Test(t, testOversizedIsNotSent) }
+
+func testOversizedIsNotSent(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	cfg := configOf(cluster, "alice")
 	cfg.UpdateBytes = 10
@@ -255,8 +251,9 @@ func TestOversizedIsNotSent(t *testing.T) {
 }
 
 // TestResume: an update whose outcome is unknown is asked for again by its number and executed once.
-func TestResume(t *testing.T) {
-	t.Parallel()
+func TestResume(t *testing.T) { vtime.Test(t, testResume) }
+
+func testResume(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	var open atomic.Bool
 	for _, r := range cluster.Replicas {
@@ -297,8 +294,9 @@ func TestResume(t *testing.T) {
 }
 
 // TestWindow: an update without an outcome holds back numbers that would push it out of the session's window, and no others.
-func TestWindow(t *testing.T) {
-	t.Parallel()
+func TestWindow(t *testing.T) { vtime.Test(t, testWindow) }
+
+func testWindow(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	var once sync.Once
 	var stuck atomic.Uint64
@@ -323,7 +321,7 @@ func TestWindow(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the others are executed", func() bool { return cluster.Executed() == 1023 })
+	wait.Until(t, "the others are executed", func() bool { return cluster.Executed() == 1023 })
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := c.SubmitAsync(ctx, nil); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrOutcomeUnknown) {
@@ -339,8 +337,9 @@ func TestWindow(t *testing.T) {
 }
 
 // TestReplicasComeAndGo closes and opens ports under load; every update gets its result once.
-func TestReplicasComeAndGo(t *testing.T) {
-	t.Parallel()
+func TestReplicasComeAndGo(t *testing.T) { vtime.Test(t, testReplicasComeAndGo) }
+
+func testReplicasComeAndGo(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	c := dial(t, configOf(cluster, "alice"))
 	stop := make(chan struct{})
@@ -366,7 +365,7 @@ func TestReplicasComeAndGo(t *testing.T) {
 		r := cluster.Replicas[round]
 		r.Close()
 		before := done.Load()
-		eventually(t, "progress without a replica", func() bool { return done.Load() > before+20 || t.Failed() })
+		wait.Until(t, "progress without a replica", func() bool { return done.Load() > before+20 || t.Failed() })
 		r.Start(t)
 		all(t, c)
 	}
@@ -379,8 +378,9 @@ func TestReplicasComeAndGo(t *testing.T) {
 
 // TestAllReplicasLost: the replica that was asked is lost with what it was asked for, and so are all others. Those that are back are
 // asked, without a wait for the time after which others are asked.
-func TestAllReplicasLost(t *testing.T) {
-	t.Parallel()
+func TestAllReplicasLost(t *testing.T) { vtime.Test(t, testAllReplicasLost) }
+
+func testAllReplicasLost(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	cfg := configOf(cluster, "alice")
 	cfg.Retry, cfg.Timeout = time.Hour, time.Hour
@@ -403,12 +403,11 @@ func TestAllReplicasLost(t *testing.T) {
 }
 
 func TestDialSaysWhy(t *testing.T) {
-	t.Parallel()
-	cluster := gatewaytest.New(t, four(), func(_ group.ID, cfg *gateway.Config) {
+	onlyAlice := func(_ group.ID, cfg *gateway.Config) {
 		cfg.Admit = func(id wire.ClientID) bool {
 			return id == wire.ClientID(gatewaytest.Key("alice").Public().(ed25519.PublicKey))
 		}
-	})
+	}
 	for _, x := range []struct {
 		name   string
 		change func(*client.Config)
@@ -433,32 +432,26 @@ func TestDialSaysWhy(t *testing.T) {
 		{"one replica twice", func(c *client.Config) { c.Replicas[1].PublicKey = c.Replicas[0].PublicKey }, "same public key"},
 		{"too few", func(c *client.Config) { c.Replicas = c.Replicas[:1] }, "at least f+1"},
 	} {
-		t.Run(x.name, func(t *testing.T) {
-			t.Parallel()
-			cfg := configOf(cluster, "alice")
+		vtime.Run(t, x.name, func(t *testing.T) {
+			cfg := configOf(gatewaytest.New(t, four(), onlyAlice), "alice")
 			x.change(&cfg)
-			// Cancelled only when the reason was heard, or rejected at once.
-			for wait := 100 * time.Millisecond; ; wait *= 2 {
-				ctx, cancel := context.WithTimeout(context.Background(), wait)
-				c, err := client.Dial(ctx, cfg)
-				cancel()
-				if err == nil {
-					c.Close()
-					t.Fatal("connected")
-				}
-				if bytes.Contains([]byte(err.Error()), []byte(x.want)) {
-					return
-				}
-				if wait > 30*time.Second {
-					t.Fatal(err)
-				}
+			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+			defer cancel()
+			c, err := client.Dial(ctx, cfg)
+			if err == nil {
+				c.Close()
+				t.Fatal("connected")
+			}
+			if !strings.Contains(err.Error(), x.want) {
+				t.Fatal(err)
 			}
 		})
 	}
 }
 
-func TestClose(t *testing.T) {
-	t.Parallel()
+func TestClose(t *testing.T) { vtime.Test(t, testClose) }
+
+func testClose(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	for _, r := range cluster.Replicas {
 		r.OnSubmit = func(wire.Update) error { return gatewaytest.ErrSwallow }

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // teller is a replica that clients ask for changes of the cluster.
@@ -92,8 +93,9 @@ func (c *changing) follower(t *testing.T) (*client.Client, chan config.Cluster) 
 
 // TestUpdateGoesAlong: an update without a result is handed in again in the next epoch, also if clients sign there and
 // did not before.
-func TestUpdateGoesAlong(t *testing.T) {
-	t.Parallel()
+func TestUpdateGoesAlong(t *testing.T) { vtime.Test(t, testUpdateGoesAlong) }
+
+func testUpdateGoesAlong(t *testing.T) {
 	c := newChanging(t)
 	var runs atomic.Bool // the next epoch
 	for _, r := range c.Replicas {
@@ -126,8 +128,9 @@ func TestUpdateGoesAlong(t *testing.T) {
 
 // TestLiarsDoNotLeadClients: f replicas that speak of another epoch are not even asked, and what they say of a change
 // does not count.
-func TestLiarsDoNotLeadClients(t *testing.T) {
-	t.Parallel()
+func TestLiarsDoNotLeadClients(t *testing.T) { vtime.Test(t, testLiarsDoNotLeadClients) }
+
+func testLiarsDoNotLeadClients(t *testing.T) {
 	c := newChanging(t)
 	alice, heard := c.follower(t)
 	first, liar := c.first(), c.members[3]

@@ -7,12 +7,14 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestNoted: a program has the number of an update before it can take effect, and an update whose number is lost is not
 // submitted.
-func TestNoted(t *testing.T) {
-	t.Parallel()
+func TestNoted(t *testing.T) { vtime.Test(t, testNoted) }
+
+func testNoted(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	c := dial(t, configOf(cluster, "alice"))
 	reason := errors.New("disk is full")

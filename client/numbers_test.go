@@ -9,12 +9,14 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestNumbersWhereTheyAreTaken: a client whose clock is wrong, or was, has one update refused at most, whatever a
 // liar says of numbers.
-func TestNumbersWhereTheyAreTaken(t *testing.T) {
-	t.Parallel()
+func TestNumbersWhereTheyAreTaken(t *testing.T) { vtime.Test(t, testNumbersWhereTheyAreTaken) }
+
+func testNumbersWhereTheyAreTaken(t *testing.T) {
 	now := uint64(time.Now().UnixMicro())
 	const minute = uint64(time.Minute / time.Microsecond)
 	for name, taken := range map[string]struct{ above, upTo uint64 }{
@@ -51,8 +53,9 @@ func TestNumbersWhereTheyAreTaken(t *testing.T) {
 
 // TestResumeOfAnEarlierStart: updates whose numbers are ahead of the clock, because that was set back since, can be
 // asked for again, as long as the client has submitted nothing new.
-func TestResumeOfAnEarlierStart(t *testing.T) {
-	t.Parallel()
+func TestResumeOfAnEarlierStart(t *testing.T) { vtime.Test(t, testResumeOfAnEarlierStart) }
+
+func testResumeOfAnEarlierStart(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	c := dial(t, configOf(cluster, "alice"))
 	earlier := uint64(time.Now().Add(9 * time.Minute).UnixMicro())
@@ -72,8 +75,9 @@ func TestResumeOfAnEarlierStart(t *testing.T) {
 
 // TestRenumber: while ordered time is ten years ahead, a client that asks first has no update refused, and resumes
 // those of an earlier start, whatever a faulty replica answers.
-func TestRenumber(t *testing.T) {
-	t.Parallel()
+func TestRenumber(t *testing.T) { vtime.Test(t, testRenumber) }
+
+func testRenumber(t *testing.T) {
 	ordered := uint64(time.Now().AddDate(10, 0, 0).UnixMicro())
 	for _, lie := range []uint64{0, 1, 1<<62 - 1} {
 		cluster := gatewaytest.New(t, four(), nil)
@@ -99,8 +103,9 @@ func TestRenumber(t *testing.T) {
 }
 
 // TestRenumberWithoutAnswers: Renumber ends although too few replicas answer.
-func TestRenumberWithoutAnswers(t *testing.T) {
-	t.Parallel()
+func TestRenumberWithoutAnswers(t *testing.T) { vtime.Test(t, testRenumberWithoutAnswers) }
+
+func testRenumberWithoutAnswers(t *testing.T) {
 	cluster := gatewaytest.New(t, four(), nil)
 	for _, r := range cluster.Replicas {
 		r.OnNumbers = func(wire.ClientID, func(uint64)) {}

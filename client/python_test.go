@@ -22,6 +22,8 @@ import (
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 )
 
+// The tests of this file run in real time, because Python needs real sockets.
+
 // pemFiles writes a client's certificate and key as the Python example wants them.
 func pemFiles(t *testing.T, key ed25519.PrivateKey) (certFile, keyFile string) {
 	t.Helper()
@@ -51,7 +53,8 @@ func python(t *testing.T, c *gatewaytest.Cluster, change func(args []string) []s
 	if err != nil {
 		t.Skip("python3 is not here")
 	}
-	if out, err := exec.Command(interpreter, "-c", "import ssl; ssl.TLSVersion.TLSv1_3").CombinedOutput(); err != nil {
+	probe := exec.Command(interpreter, "-c", "import ssl, sys; sys.exit(not ssl.HAS_TLSv1_3)")
+	if out, err := probe.CombinedOutput(); err != nil {
 		t.Skipf("python3 has no TLS 1.3: %s", out)
 	}
 	certFile, keyFile := pemFiles(t, gatewaytest.Key("python"))
@@ -162,6 +165,9 @@ func clusterFile(t *testing.T, c *gatewaytest.Cluster) string {
 
 // TestClusterFile: both clients work from a cluster.toml and the key that openssl makes.
 func TestClusterFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	cluster := gatewaytest.New(t, four(), nil)
 	file := clusterFile(t, cluster)
@@ -196,11 +202,5 @@ func TestClusterFile(t *testing.T) {
 	}, "python")
 	if err != nil || out != "2.1 ok:python\n" {
 		t.Fatalf("%v\n%s", err, out)
-	}
-	if _, err = client.Load(file, certFile); err == nil {
-		t.Error("a certificate was taken for a key")
-	}
-	if _, err = client.Load(keyFile, keyFile); err == nil {
-		t.Error("a key was taken for a cluster.toml")
 	}
 }

@@ -21,6 +21,8 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 type (
@@ -79,7 +81,6 @@ func stale(i int, q query, a *answer) {
 
 // TestQuery: whatever one replica says, the answer is the true one, and nothing is ordered.
 func TestQuery(t *testing.T) {
-	t.Parallel()
 	first := func(s clientwire.Status) func(int, query, *answer) {
 		return func(i int, _ query, a *answer) {
 			if i == 0 {
@@ -91,8 +92,7 @@ func TestQuery(t *testing.T) {
 		"all are correct": nil, "too much": claimsTooMuch, "stale": stale, "silent": first(0),
 		"empty": first(clientwire.Answered), "no query": first(clientwire.NoQuery), "refuses": first(clientwire.NotReader),
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			cluster := readable(t, four(), true, change)
 			cfg := configOf(cluster, "alice")
 			cfg.Retry = cfg.Retry << 20 // answers alone bring the next round
@@ -114,8 +114,9 @@ func TestQuery(t *testing.T) {
 }
 
 // TestQueryAfterLiarsBarrier: a client that has asked for an ordinal which a liar made up does not wait for that.
-func TestQueryAfterLiarsBarrier(t *testing.T) {
-	t.Parallel()
+func TestQueryAfterLiarsBarrier(t *testing.T) { vtime.Test(t, testQueryAfterLiarsBarrier) }
+
+func testQueryAfterLiarsBarrier(t *testing.T) {
 	misled := make(chan struct{})
 	once := sync.OnceFunc(func() { close(misled) })
 	cluster := readable(t, four(), true, func(i int, q query, a *answer) {
@@ -142,8 +143,9 @@ func TestQueryAfterLiarsBarrier(t *testing.T) {
 }
 
 // TestQueryIsOrdered: answers that do not become equal end in an update. A key that may only read asks on.
-func TestQueryIsOrdered(t *testing.T) {
-	t.Parallel()
+func TestQueryIsOrdered(t *testing.T) { vtime.Test(t, testQueryIsOrdered) }
+
+func testQueryIsOrdered(t *testing.T) {
 	cluster := readable(t, four(), true, unequal)
 	a, err := dial(t, configOf(cluster, "alice")).Query(t.Context(), []byte("q"))
 	if err != nil || string(a.Value) != "ok:q" || !a.Ordered || a.Ordinal != 1 || cluster.Executed() != 1 {
@@ -164,8 +166,9 @@ func TestQueryIsOrdered(t *testing.T) {
 }
 
 // TestReaderGivesUp: a key that may only read is told by name that the answers did not become equal in its time.
-func TestReaderGivesUp(t *testing.T) {
-	t.Parallel()
+func TestReaderGivesUp(t *testing.T) { vtime.Test(t, testReaderGivesUp) }
+
+func testReaderGivesUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cluster := readable(t, four(), false, func(i int, q query, a *answer) {
@@ -181,8 +184,9 @@ func TestReaderGivesUp(t *testing.T) {
 }
 
 // TestQueryFails: what correct replicas refuse has its error, and is never submitted as an update.
-func TestQueryFails(t *testing.T) {
-	t.Parallel()
+func TestQueryFails(t *testing.T) { vtime.Test(t, testQueryFails) }
+
+func testQueryFails(t *testing.T) {
 	var status atomic.Uint32
 	cluster := readable(t, four(), true, func(i int, _ query, a *answer) {
 		if i > 0 {
@@ -207,8 +211,9 @@ func TestQueryFails(t *testing.T) {
 }
 
 // TestQueryWithoutAnswers: while only one replica takes the payload for a query, it is asked again and never ordered.
-func TestQueryWithoutAnswers(t *testing.T) {
-	t.Parallel()
+func TestQueryWithoutAnswers(t *testing.T) { vtime.Test(t, testQueryWithoutAnswers) }
+
+func testQueryWithoutAnswers(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var asked atomic.Int64
@@ -227,8 +232,9 @@ func TestQueryWithoutAnswers(t *testing.T) {
 }
 
 // TestQueryNeedsAllReplicas: four of six replicas look like a group with k = 0, whose quorum would be too small.
-func TestQueryNeedsAllReplicas(t *testing.T) {
-	t.Parallel()
+func TestQueryNeedsAllReplicas(t *testing.T) { vtime.Test(t, testQueryNeedsAllReplicas) }
+
+func testQueryNeedsAllReplicas(t *testing.T) {
 	cluster := readable(t, group.MustNew(1, 1), true, nil)
 	for count, want := range map[int]error{6: nil, 5: client.ErrQueriesUnsupported, 4: client.ErrQueriesUnsupported} {
 		cfg := configOf(cluster, "alice")
@@ -240,8 +246,9 @@ func TestQueryNeedsAllReplicas(t *testing.T) {
 }
 
 // TestQueryGoesAlong: a query is asked anew in the next epoch, and answers from there count only once the client is.
-func TestQueryGoesAlong(t *testing.T) {
-	t.Parallel()
+func TestQueryGoesAlong(t *testing.T) { vtime.Test(t, testQueryGoesAlong) }
+
+func testQueryGoesAlong(t *testing.T) {
 	c := newChanging(t)
 	for _, r := range c.Replicas {
 		r.Again(t, func(cfg *gateway.Config) { cfg.AdmitReader = anybody })
@@ -263,7 +270,7 @@ func beforeQueries(t *testing.T, c *gatewaytest.Cluster, r *gatewaytest.Replica)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := tls.Listen("tcp", "127.0.0.1:0", clientwire.ServerTLS(cert))
+	ln, err := vnet.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -286,14 +293,15 @@ func beforeQueries(t *testing.T, c *gatewaytest.Cluster, r *gatewaytest.Replica)
 	}
 	wg.Go(func() {
 		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
-			wg.Go(func() { serve(conn) })
+			wg.Go(func() { serve(tls.Server(conn, clientwire.ServerTLS(cert))) })
 		}
 	})
 }
 
 // TestQueryAtOldReplicas: replicas that know no queries get none, and if they are too many the error says so.
-func TestQueryAtOldReplicas(t *testing.T) {
-	t.Parallel()
+func TestQueryAtOldReplicas(t *testing.T) { vtime.Test(t, testQueryAtOldReplicas) }
+
+func testQueryAtOldReplicas(t *testing.T) {
 	cluster := readable(t, four(), true, nil)
 	beforeQueries(t, cluster, cluster.Replicas[0])
 	if a, err := dial(t, configOf(cluster, "alice")).Query(t.Context(), nil); err != nil {
@@ -308,6 +316,7 @@ func TestQueryAtOldReplicas(t *testing.T) {
 }
 
 // TestPythonQuery: the example counts as package client does.
+// It runs in real time, because Python needs real sockets.
 func TestPythonQuery(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

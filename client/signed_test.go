@@ -9,10 +9,12 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // signers are the replicas whose signatures a result has. Each has to be under that result.
@@ -37,8 +39,9 @@ func signers(t *testing.T, r client.Result) (all group.Set) {
 }
 
 // TestSignaturesAreKept: a result has the signatures of the f+1 replicas that said it, and none of a liar's.
-func TestSignaturesAreKept(t *testing.T) {
-	t.Parallel()
+func TestSignaturesAreKept(t *testing.T) { vtime.Test(t, testSignaturesAreKept) }
+
+func testSignaturesAreKept(t *testing.T) {
 	c := newChanging(t)
 	c.Replicas[0].OnReply = func(r *reply.Reply) bool { r.Result = []byte("a lie"); return true }
 	cfg := client.FromCluster(c.first(), gatewaytest.Key("bob"))
@@ -69,8 +72,9 @@ func TestSignaturesAreKept(t *testing.T) {
 }
 
 // TestSignaturesOfTheirEpoch: a result of an epoch that the client does not know yet is counted with the keys of that.
-func TestSignaturesOfTheirEpoch(t *testing.T) {
-	t.Parallel()
+func TestSignaturesOfTheirEpoch(t *testing.T) { vtime.Test(t, testSignaturesOfTheirEpoch) }
+
+func testSignaturesOfTheirEpoch(t *testing.T) {
 	c := newChanging(t)
 	for _, r := range c.Replicas {
 		r.OnReply = func(r *reply.Reply) bool { r.Epoch = 2; return true }
@@ -84,7 +88,7 @@ func TestSignaturesOfTheirEpoch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the update is executed", func() bool { return c.Executed() == 1 })
+	wait.Until(t, "the update is executed", func() bool { return c.Executed() == 1 })
 	changes := []*reconfig.Document{document(t, c.first(), config.Edits{Settings: []string{"limits.sessions=20000"}})}
 	for _, m := range c.members {
 		m.changes.Store(&changes)

@@ -6,12 +6,15 @@ import (
 	"log/slog"
 	"net"
 	"testing"
+
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestAskedBeforeItAnswers: those who ask a replica that is starting wait until it answers, but only as many of them as
 // there are places. After the end nobody is answered.
-func TestAskedBeforeItAnswers(t *testing.T) {
-	t.Parallel()
+func TestAskedBeforeItAnswers(t *testing.T) { vtime.Test(t, testAskedBeforeItAnswers) }
+
+func testAskedBeforeItAnswers(t *testing.T) {
 	a := NewAsked(slog.New(slog.DiscardHandler))
 	const beyond = 10
 	gone := make(chan struct{}, mostAsking+beyond+1)

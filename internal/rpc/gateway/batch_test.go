@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // enterBatching starts a replica with the given limit of members, and connects a client that offers batches.
@@ -38,8 +39,9 @@ func (p *peer) sendBatch(cluster [32]byte, first uint64, count, size int) {
 }
 
 // TestBatchStaysWhole: the backend gets executed members too, and each member gets its own answer.
-func TestBatchStaysWhole(t *testing.T) {
-	t.Parallel()
+func TestBatchStaysWhole(t *testing.T) { vtime.Test(t, testBatchStaysWhole) }
+
+func testBatchStaysWhole(t *testing.T) {
 	var taken atomic.Int64
 	c, p := enterBatching(t, 8, func(u wire.Update) error {
 		if u.Seq == 6 {
@@ -80,8 +82,9 @@ func TestBatchStaysWhole(t *testing.T) {
 	}
 }
 
-func TestBatchBeyondLimits(t *testing.T) {
-	t.Parallel()
+func TestBatchBeyondLimits(t *testing.T) { vtime.Test(t, testBatchBeyondLimits) }
+
+func testBatchBeyondLimits(t *testing.T) {
 	for name, x := range map[string]struct{ limit, count, size int }{
 		"not negotiated": {0, 2, 1}, "too many": {8, 9, 1}, "too large": {8, 2, 32 << 10},
 	} {

@@ -2,48 +2,57 @@ package gateway_test
 
 import (
 	"fmt"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
+
+// Tests of full queues run on memnet.New, where a write blocks until the peer reads.
 
 // TestSlowReader: who does not read what it asked for is cut off when its queue is full; others get theirs.
 func TestSlowReader(t *testing.T) {
-	t.Parallel()
 	for _, signed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("signed=%v", signed), func(t *testing.T) {
-			t.Parallel()
-			c := gatewaytest.New(t, one(), nil)
-			slow, good := enter(t, c, "slow", signed), enter(t, c, "good", signed)
-			slow.submit(1, "x")
-			slow.reply()
-			result := make([]byte, 500<<10)
-			put := 0
-			eventually(t, "the slow reader is cut off", func() bool {
-				put++
-				c.Replicas[0].Replies().Put([]reply.Reply{{Key: reply.Key{Client: slow.id, Seq: uint64(put + 1)}, Result: result}})
-				return c.Replicas[0].Stats().Slow == 1
-			})
-			eventually(t, "its session has ended", func() bool { return c.Replicas[0].Stats().Connections == 1 })
-			good.submit(1, "x")
-			if r := good.reply(); string(r.Result) != "ok:x" {
-				t.Fatalf("%+v", r)
-			}
+			vtime.TestOn(t, memnet.New(), func(t *testing.T) { testSlowReader(t, signed) })
 		})
 	}
 }
 
+func testSlowReader(t *testing.T, signed bool) {
+	c := gatewaytest.New(t, one(), nil)
+	slow, good := enter(t, c, "slow", signed), enter(t, c, "good", signed)
+	slow.submit(1, "x")
+	slow.reply()
+	result := make([]byte, 500<<10)
+	put := 0
+	wait.Until(t, "the slow reader is cut off", func() bool {
+		put++
+		key := reply.Key{Client: slow.id, Seq: uint64(put + 1)}
+		c.Replicas[0].Replies().Put([]reply.Reply{{Key: key, Result: result}})
+		return c.Replicas[0].Stats().Slow == 1
+	})
+	wait.Until(t, "its session has ended", func() bool { return c.Replicas[0].Stats().Connections == 1 })
+	good.submit(1, "x")
+	if r := good.reply(); string(r.Result) != "ok:x" {
+		t.Fatalf("%+v", r)
+	}
+}
+
 // TestSlowestGivesWay: when all queues together are too long, the longest is cut off, and nobody who reads.
-func TestSlowestGivesWay(t *testing.T) {
-	t.Parallel()
+func TestSlowestGivesWay(t *testing.T) { vtime.TestOn(t, memnet.New(), testSlowestGivesWay) }
+
+func testSlowestGivesWay(t *testing.T) {
 	const each, all = 32 << 20, 8 << 20
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.QueueBytes, cfg.AllQueueBytes = each, all })
 	good := enter(t, c, "good", false)
@@ -55,7 +64,7 @@ func TestSlowestGivesWay(t *testing.T) {
 	}
 	result := make([]byte, 500<<10)
 	put := 0
-	eventually(t, "one is cut off", func() bool {
+	wait.Until(t, "one is cut off", func() bool {
 		put++
 		for i := range slow {
 			if i == 0 || put%4 == 0 { // the first gets most
@@ -67,7 +76,7 @@ func TestSlowestGivesWay(t *testing.T) {
 	if put*(500<<10) > each {
 		t.Errorf("cut off after %d replies: not by the bound on all", put)
 	}
-	eventually(t, "its session has ended", func() bool { return c.Replicas[0].Stats().Connections == 4 })
+	wait.Until(t, "its session has ended", func() bool { return c.Replicas[0].Stats().Connections == 4 })
 	if _, _, err := slow[1].next(); err != nil {
 		t.Errorf("another one was cut off: %v", err)
 	}
@@ -75,8 +84,9 @@ func TestSlowestGivesWay(t *testing.T) {
 	good.reply()
 }
 
-func TestConnectionsOfOneClient(t *testing.T) {
-	t.Parallel()
+func TestConnectionsOfOneClient(t *testing.T) { vtime.Test(t, testConnectionsOfOneClient) }
+
+func testConnectionsOfOneClient(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.Conns, cfg.ConnsPerClient = 5, 3 })
 	var greedy []*peer
 	for range 4 {
@@ -107,8 +117,9 @@ func TestConnectionsOfOneClient(t *testing.T) {
 
 // TestBoundedLane: a client that submits faster than the backend takes is not read beyond its budget, and when the backend
 // comes back everything is there.
-func TestBoundedLane(t *testing.T) {
-	t.Parallel()
+func TestBoundedLane(t *testing.T) { vtime.TestOn(t, memnet.New(), testBoundedLane) }
+
+func testBoundedLane(t *testing.T) {
 	const limit, updates = 300 << 10, 400
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.ClientBytes = limit })
 	gate := make(chan struct{})
@@ -127,12 +138,10 @@ func TestBoundedLane(t *testing.T) {
 			}
 		}
 	})
-	eventually(t, "the lane is full", func() bool { return c.Replicas[0].Stats().QueuedBytes > limit-12<<10 })
-	for range 100 {
-		if n := c.Replicas[0].Stats().QueuedBytes; n > limit {
-			t.Fatalf("%d bytes wait", n)
-		}
-		runtime.Gosched()
+	wait.Until(t, "the lane is full", func() bool { return c.Replicas[0].Stats().QueuedBytes > limit-12<<10 })
+	<-time.After(100 * time.Millisecond) // the gateway reads all that it will
+	if n := c.Replicas[0].Stats().QueuedBytes; n > limit {
+		t.Fatalf("%d bytes wait", n)
 	}
 	open.Do(func() { close(gate) })
 	for range updates {

@@ -9,13 +9,15 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/quota"
 )
 
 // TestOnlyAmplificationIsCharged: new updates, repeats and pings of a correct client cost no quota. A short repeat that
 // fetches a long result costs the difference.
-func TestOnlyAmplificationIsCharged(t *testing.T) {
-	t.Parallel()
+func TestOnlyAmplificationIsCharged(t *testing.T) { vtime.Test(t, testOnlyAmplificationIsCharged) }
+
+func testOnlyAmplificationIsCharged(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	p, work, long := enter(t, c, "alice", false), c.Replicas[0].Work(), strings.Repeat("x", 10_000)
 	for i := range uint64(100) {
@@ -37,7 +39,10 @@ func TestOnlyAmplificationIsCharged(t *testing.T) {
 // TestClientDebtSurvivesReconnection: a forged signature is charged. The updates of a key that is in debt are not read,
 // on its old connection or on a new one, and another key is served.
 func TestClientDebtSurvivesReconnection(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testClientDebtSurvivesReconnection)
+}
+
+func testClientDebtSurvivesReconnection(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.SignedUpdates, cfg.ConnsPerClient = true, 1
 		cfg.Listed = func(wire.ClientID) bool { return true }

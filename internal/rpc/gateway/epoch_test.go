@@ -9,11 +9,13 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestHelloOfEarlierEpochs: a client hears the epoch that it knows, and who knows none hears the one that runs.
-func TestHelloOfEarlierEpochs(t *testing.T) {
-	t.Parallel()
+func TestHelloOfEarlierEpochs(t *testing.T) { vtime.Test(t, testHelloOfEarlierEpochs) }
+
+func testHelloOfEarlierEpochs(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.Epoch = 7 })
 	for _, x := range []struct{ says, hears uint32 }{{0, 7}, {1, 1}, {7, 7}} {
 		p := knock(t, c.Replicas[0], "alice")
@@ -27,8 +29,9 @@ func TestHelloOfEarlierEpochs(t *testing.T) {
 
 // TestSilentUpdate: the client of an update that has no place in the stream hears that it was executed, and that there
 // is no result.
-func TestSilentUpdate(t *testing.T) {
-	t.Parallel()
+func TestSilentUpdate(t *testing.T) { vtime.Test(t, testSilentUpdate) }
+
+func testSilentUpdate(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	r := c.Replicas[0]
 	r.OnSubmit = func(u wire.Update) error {
@@ -43,8 +46,9 @@ func TestSilentUpdate(t *testing.T) {
 }
 
 // TestMove: when the replica goes to the next epoch, updates that wait are not refused, and the client connects again.
-func TestMove(t *testing.T) {
-	t.Parallel()
+func TestMove(t *testing.T) { vtime.Test(t, testMove) }
+
+func testMove(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	r := c.Replicas[0]
 	asked := make(chan struct{}, 1000)

@@ -10,10 +10,13 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 const halfOpenCount = 10_000
@@ -43,6 +46,7 @@ func openHalf(address string) {
 }
 
 // TestHalfOpenConnections: ten thousand connections that never speak neither grow the replica nor keep a client out.
+// It runs in real time, because its subject is real sockets that another process opens.
 func TestHalfOpenConnections(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -95,7 +99,7 @@ func TestHalfOpenConnections(t *testing.T) {
 		}
 		tries += comeIn(t, c, uint64(clients+1))
 	}
-	eventually(t, "all are accepted", func() bool { return r.Stats().Accepted >= uint64(halfOpenCount+tries) })
+	wait.Until(t, "all are accepted", func() bool { return r.Stats().Accepted >= uint64(halfOpenCount+tries) })
 	if s := r.Stats(); s.Evicted < 1000 || s.HalfOpen > limit {
 		t.Errorf("%+v", s)
 	}
@@ -127,10 +131,11 @@ func comeIn(t *testing.T, c *gatewaytest.Cluster, seq uint64) (tries int) {
 }
 
 // TestTalkativeStranger: a handshake message that grows and grows ends at the limit for strangers.
-func TestTalkativeStranger(t *testing.T) {
-	t.Parallel()
+func TestTalkativeStranger(t *testing.T) { vtime.Test(t, testTalkativeStranger) }
+
+func testTalkativeStranger(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
-	conn, err := net.Dial("tcp", c.Replicas[0].Address)
+	conn, err := vnet.Dial(t.Context(), nil, "tcp", c.Replicas[0].Address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,5 +144,5 @@ func TestTalkativeStranger(t *testing.T) {
 	more := append([]byte{22, 3, 1, 0x3f, 0xff}, make([]byte, 0x3fff)...)
 	_, _ = conn.Write(record)
 	_, _ = conn.Write(more)
-	eventually(t, "it is refused", func() bool { return c.Replicas[0].Stats().Refused == 1 })
+	wait.Until(t, "it is refused", func() bool { return c.Replicas[0].Stats().Refused == 1 })
 }

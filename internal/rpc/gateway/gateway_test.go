@@ -19,11 +19,15 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 func TestMain(m *testing.M) {
@@ -35,11 +39,6 @@ func TestMain(m *testing.M) {
 }
 
 func one() group.Group { return group.MustNew(0, 0) }
-
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	gatewaytest.Eventually(t, what, cond)
-}
 
 // peer speaks the protocol frame by frame.
 type peer struct {
@@ -58,14 +57,14 @@ func knock(t testing.TB, r *gatewaytest.Replica, name string, protocols ...strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw, err := net.Dial("tcp", r.Address)
+	raw, err := vnet.Dial(t.Context(), nil, "tcp", r.Address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := clientwire.ClientTLS(cert, r.Key.Public().(ed25519.PublicKey))
 	cfg.NextProtos = append(protocols, cfg.NextProtos...)
 	conn := tls.Client(raw, cfg)
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(wait.Timeout))
 	t.Cleanup(func() { raw.Close() })
 	return &peer{t: t, conn: conn, in: bufio.NewReader(conn), id: wire.ClientID(key.Public().(ed25519.PublicKey)), key: key}
 }
@@ -149,8 +148,9 @@ func (p *peer) reject() clientwire.Reject {
 	return j
 }
 
-func TestHelloIsJudged(t *testing.T) {
-	t.Parallel()
+func TestHelloIsJudged(t *testing.T) { vtime.Test(t, testHelloIsJudged) }
+
+func testHelloIsJudged(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.Admit = func(id wire.ClientID) bool {
 			return id == wire.ClientID(gatewaytest.Key("alice").Public().(ed25519.PublicKey))
@@ -173,13 +173,11 @@ func TestHelloIsJudged(t *testing.T) {
 		{"long", "alice", []byte{0, 0, 0, 1, 1}, clientwire.BadFrame, "frame length"},
 		{"flags", "alice", append(clientwire.AppendHello(nil, good)[:43], 4), clientwire.BadFrame, "flags"},
 	} {
-		t.Run(x.name, func(t *testing.T) {
-			p := knock(t, c.Replicas[0], x.client)
-			p.send(x.first)
-			if j := p.reject(); j.Code != x.code || j.Version != clientwire.Version || !strings.Contains(j.Text, x.text) {
-				t.Fatalf("%+v", j)
-			}
-		})
+		p := knock(t, c.Replicas[0], x.client)
+		p.send(x.first)
+		if j := p.reject(); j.Code != x.code || j.Version != clientwire.Version || !strings.Contains(j.Text, x.text) {
+			t.Errorf("%s: %+v", x.name, j)
+		}
 	}
 	enter(t, c, "alice", false)
 	if s := c.Replicas[0].Stats(); s.Refused != 8 || s.Connections != 1 || s.Clients != 1 {
@@ -188,8 +186,9 @@ func TestHelloIsJudged(t *testing.T) {
 }
 
 // TestFramesOfAllKinds is a session with everything in it.
-func TestFramesOfAllKinds(t *testing.T) {
-	t.Parallel()
+func TestFramesOfAllKinds(t *testing.T) { vtime.Test(t, testFramesOfAllKinds) }
+
+func testFramesOfAllKinds(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	p := enter(t, c, "alice", false)
 	p.submit(7, "a")
@@ -234,8 +233,9 @@ func TestFramesOfAllKinds(t *testing.T) {
 }
 
 // TestMalformedFrames: each ends its own session, with a reason; another client notices nothing.
-func TestMalformedFrames(t *testing.T) {
-	t.Parallel()
+func TestMalformedFrames(t *testing.T) { vtime.Test(t, testMalformedFrames) }
+
+func testMalformedFrames(t *testing.T) {
 	var lines atomic.Int64
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.Log = slog.New(slog.NewTextHandler(writer(func(b []byte) { lines.Add(int64(bytes.Count(b, []byte("\n")))) }), nil))
@@ -276,7 +276,7 @@ func TestMalformedFrames(t *testing.T) {
 	if s := c.Replicas[0].Stats(); s.Malformed != 10 {
 		t.Errorf("%+v", s)
 	}
-	eventually(t, "the others are gone", func() bool { return c.Replicas[0].Stats().Connections == 1 })
+	wait.Until(t, "the others are gone", func() bool { return c.Replicas[0].Stats().Connections == 1 })
 	if n := lines.Load(); n < 1 || n > 20 {
 		t.Errorf("%d lines were logged", n)
 	}
@@ -286,8 +286,9 @@ type writer func([]byte)
 
 func (w writer) Write(b []byte) (int, error) { w(b); return len(b), nil }
 
-func TestSignedUpdates(t *testing.T) {
-	t.Parallel()
+func TestSignedUpdates(t *testing.T) { vtime.Test(t, testSignedUpdates) }
+
+func testSignedUpdates(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.SignedUpdates = true })
 	p := enter(t, c, "alice", true)
 	sign := func(seq uint64, cluster [32]byte, key ed25519.PrivateKey) clientwire.Submit {
@@ -313,15 +314,16 @@ func TestSignedUpdates(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	// The reply can overtake the counter.
-	eventually(t, "the update is counted", func() bool { return c.Replicas[0].Stats().Submitted > 0 })
+	wait.Until(t, "the update is counted", func() bool { return c.Replicas[0].Stats().Submitted > 0 })
 	if s := c.Replicas[0].Stats(); s.Submitted != 1 || s.QueuedBytes != 0 {
 		t.Fatalf("%+v", s)
 	}
 }
 
 // TestBatchesOfSignatures: many replies share a signature, and each can be verified with it.
-func TestBatchesOfSignatures(t *testing.T) {
-	t.Parallel()
+func TestBatchesOfSignatures(t *testing.T) { vtime.Test(t, testBatchesOfSignatures) }
+
+func testBatchesOfSignatures(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	p := enter(t, c, "alice", true)
 	const updates = 1000
@@ -348,8 +350,9 @@ func TestBatchesOfSignatures(t *testing.T) {
 }
 
 // TestOverloaded: what has waited long enough is refused, and when the backend takes updates again they are taken.
-func TestOverloaded(t *testing.T) {
-	t.Parallel()
+func TestOverloaded(t *testing.T) { vtime.Test(t, testOverloaded) }
+
+func testOverloaded(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.Patience = 20 * time.Millisecond })
 	var full atomic.Bool
 	full.Store(true)
@@ -378,8 +381,9 @@ func TestOverloaded(t *testing.T) {
 }
 
 // TestClose: replies that are queued arrive before the goodbye.
-func TestClose(t *testing.T) {
-	t.Parallel()
+func TestClose(t *testing.T) { vtime.TestOn(t, memnet.New(), testClose) }
+
+func testClose(t *testing.T) {
 	for _, signed := range []bool{false, true} {
 		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) { cfg.Flush = 30 * time.Second })
 		p := enter(t, c, "alice", signed)
@@ -402,15 +406,16 @@ func TestClose(t *testing.T) {
 		}
 		p.conn.Close()
 		closed.Wait()
-		if _, err := net.Dial("tcp", c.Replicas[0].Address); err == nil {
+		if _, err := vnet.Dial(t.Context(), nil, "tcp", c.Replicas[0].Address); err == nil {
 			t.Fatal("the port is still open")
 		}
 	}
 }
 
-func TestConfigIsChecked(t *testing.T) {
-	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+func TestConfigIsChecked(t *testing.T) { vtime.Test(t, testConfigIsChecked) }
+
+func testConfigIsChecked(t *testing.T) {
+	ln, err := vnet.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,10 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // offer makes a TLS connection that offers these protocols.
@@ -25,7 +28,7 @@ func offer(t *testing.T, r *gatewaytest.Replica, name string, protocols ...strin
 	}
 	cfg := clientwire.ClientTLS(cert, r.Key.Public().(ed25519.PublicKey))
 	cfg.NextProtos = protocols
-	raw, err := net.Dial("tcp", r.Address)
+	raw, err := vnet.Dial(t.Context(), nil, "tcp", r.Address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,8 +39,9 @@ func offer(t *testing.T, r *gatewaytest.Replica, name string, protocols ...strin
 }
 
 // TestOperators: who offers the protocol of operators gets to them, and clients of all sorts to the replica.
-func TestOperators(t *testing.T) {
-	t.Parallel()
+func TestOperators(t *testing.T) { vtime.Test(t, testOperators) }
+
+func testOperators(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.Operator = func(conn net.Conn) { _, _ = io.Copy(conn, conn) }
 	})
@@ -68,8 +72,9 @@ func TestOperators(t *testing.T) {
 }
 
 // TestNoOperators: without Config.Operator the protocol is refused, as release 1 does.
-func TestNoOperators(t *testing.T) {
-	t.Parallel()
+func TestNoOperators(t *testing.T) { vtime.Test(t, testNoOperators) }
+
+func testNoOperators(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	if _, err := offer(t, c.Replicas[0], "alice", clientwire.OperatorALPN); err == nil {
 		t.Error("the handshake succeeded")
@@ -77,8 +82,9 @@ func TestNoOperators(t *testing.T) {
 }
 
 // TestTooManyOperators: there are only so many connections of operators, and they take no place of a client.
-func TestTooManyOperators(t *testing.T) {
-	t.Parallel()
+func TestTooManyOperators(t *testing.T) { vtime.Test(t, testTooManyOperators) }
+
+func testTooManyOperators(t *testing.T) {
 	var mu sync.Mutex
 	now, ended := 0, 0
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
@@ -100,7 +106,7 @@ func TestTooManyOperators(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the oldest have given way", func() bool {
+	wait.Until(t, "the oldest have given way", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return now == gateway.MostAsking && ended == beyond
@@ -118,7 +124,10 @@ func TestTooManyOperators(t *testing.T) {
 
 // TestOperatorsAreAnsweredWhileItMoves: who asks where the replica is hears that until the next epoch has begun there.
 func TestOperatorsAreAnsweredWhileItMoves(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testOperatorsAreAnsweredWhileItMoves)
+}
+
+func testOperatorsAreAnsweredWhileItMoves(t *testing.T) {
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.Operator = func(conn net.Conn) { _, _ = io.Copy(conn, conn) }
 	})

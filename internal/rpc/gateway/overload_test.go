@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // signedFrames returns the frames of count signed updates, numbered from first.
@@ -26,7 +27,10 @@ func signedFrames(first, count uint64) (frames []byte) {
 // TestBacklogOfVerificationIsRefused checks that updates are refused when they have waited too long for verification,
 // although the backend has capacity for them.
 func TestBacklogOfVerificationIsRefused(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testBacklogOfVerificationIsRefused)
+}
+
+func testBacklogOfVerificationIsRefused(t *testing.T) {
 	batch := uint64(16 * runtime.GOMAXPROCS(0))
 	sent, resume := 3*batch, make(chan struct{})
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
@@ -56,8 +60,9 @@ func TestBacklogOfVerificationIsRefused(t *testing.T) {
 
 // TestExcessIsRefusedUnverified: of 300 signed updates the backend has capacity for 100. These are verified once and
 // submitted in order, except for those with a wrong signature. The others are refused as overloaded, and not verified.
-func TestExcessIsRefusedUnverified(t *testing.T) {
-	t.Parallel()
+func TestExcessIsRefusedUnverified(t *testing.T) { vtime.Test(t, testExcessIsRefusedUnverified) }
+
+func testExcessIsRefusedUnverified(t *testing.T) {
 	const capacity, sent = 100, 300
 	var verified atomic.Int64
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {

@@ -6,6 +6,7 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // ping sends a Ping.
@@ -25,8 +26,9 @@ func (p *peer) pong(want uint64) {
 
 // TestQuestionsAreLimited: a client that asks how to number updates, again and again, has one question at the replica,
 // and gets one answer; then it may ask again.
-func TestQuestionsAreLimited(t *testing.T) {
-	t.Parallel()
+func TestQuestionsAreLimited(t *testing.T) { vtime.Test(t, testQuestionsAreLimited) }
+
+func testQuestionsAreLimited(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	asked := make(chan func(uint64), 100)
 	c.Replicas[0].OnNumbers = func(_ wire.ClientID, then func(uint64)) { asked <- then }
@@ -49,8 +51,9 @@ func TestQuestionsAreLimited(t *testing.T) {
 
 // TestOneClientsWord: a client that says without end that results differ does not hide that others say it, and what it
 // says of updates that it never had counts for nothing.
-func TestOneClientsWord(t *testing.T) {
-	t.Parallel()
+func TestOneClientsWord(t *testing.T) { vtime.Test(t, testOneClientsWord) }
+
+func testOneClientsWord(t *testing.T) {
 	c := gatewaytest.New(t, one(), nil)
 	says := func(p *peer, seq uint64, ordinal uint64, clients int) {
 		t.Helper()

@@ -7,11 +7,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // among admits the keys of these names.
@@ -66,8 +69,9 @@ func (p *peer) answer() clientwire.Answer {
 }
 
 // TestQueries: an answer has the epoch that runs, whatever the client's is; a query that is too large is skipped.
-func TestQueries(t *testing.T) {
-	t.Parallel()
+func TestQueries(t *testing.T) { vtime.Test(t, testQueries) }
+
+func testQueries(t *testing.T) {
 	p := querier(t, withReaders(t, 0), "alice")
 	p.submit(1, "x")
 	p.reply()
@@ -91,8 +95,9 @@ func TestQueries(t *testing.T) {
 }
 
 // TestRightsAreApart: to read and to write are two rights, and a client that knows no queries meets nothing new.
-func TestRightsAreApart(t *testing.T) {
-	t.Parallel()
+func TestRightsAreApart(t *testing.T) { vtime.Test(t, testRightsAreApart) }
+
+func testRightsAreApart(t *testing.T) {
 	c := withReaders(t, 0)
 	rita := querier(t, c, "rita")
 	rita.submit(1, "x")
@@ -119,8 +124,9 @@ func TestRightsAreApart(t *testing.T) {
 }
 
 // TestReadersGiveWay: keys that only read cannot take the places of those that write.
-func TestReadersGiveWay(t *testing.T) {
-	t.Parallel()
+func TestReadersGiveWay(t *testing.T) { vtime.Test(t, testReadersGiveWay) }
+
+func testReadersGiveWay(t *testing.T) {
 	c := withReaders(t, 1)
 	rita := querier(t, c, "rita")
 	if j := hello(t, c, "ruth").reject(); j.Code != clientwire.TooMany {
@@ -136,8 +142,9 @@ func TestReadersGiveWay(t *testing.T) {
 }
 
 // TestReadersDisplaceNoWriter: a client keeps its second connection, against a reader and while a reader has a place.
-func TestReadersDisplaceNoWriter(t *testing.T) {
-	t.Parallel()
+func TestReadersDisplaceNoWriter(t *testing.T) { vtime.Test(t, testReadersDisplaceNoWriter) }
+
+func testReadersDisplaceNoWriter(t *testing.T) {
 	c := withReaders(t, 3)
 	first := querier(t, c, "alice")
 	querier(t, c, "alice")
@@ -155,8 +162,9 @@ func TestReadersDisplaceNoWriter(t *testing.T) {
 }
 
 // TestLargeAnswers: answers that a client does not read in time are left out, and it keeps its connection.
-func TestLargeAnswers(t *testing.T) {
-	t.Parallel()
+func TestLargeAnswers(t *testing.T) { vtime.TestOn(t, memnet.New(), testLargeAnswers) }
+
+func testLargeAnswers(t *testing.T) {
 	const count = 100
 	c, large := withReaders(t, 0), make([]byte, clientwire.MaxResult+1)
 	var said atomic.Int64
@@ -169,7 +177,7 @@ func TestLargeAnswers(t *testing.T) {
 	for i := range uint64(count) {
 		p.query(i, 0, "x")
 	}
-	eventually(t, "all are answered", func() bool { return said.Load() == count })
+	wait.Until(t, "all are answered", func() bool { return said.Load() == count })
 	statuses := map[clientwire.Status]int{}
 	for range count {
 		statuses[p.answer().Status]++

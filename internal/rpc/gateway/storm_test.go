@@ -7,16 +7,19 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestAllComeBackTogether: when as many clients as a replica serves connect at once, before any has proved its key,
 // nobody's handshake gives way to another's.
-func TestAllComeBackTogether(t *testing.T) {
-	t.Parallel()
+func TestAllComeBackTogether(t *testing.T) { vtime.Test(t, testAllComeBackTogether) }
+
+func testAllComeBackTogether(t *testing.T) {
 	network := config.LAN().Network
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.Conns, cfg.ConnsPerClient, cfg.Handshakes = network.ClientConns, network.ClientConns, network.ClientHandshake
@@ -26,7 +29,7 @@ func TestAllComeBackTogether(t *testing.T) {
 	for i := range all {
 		all[i] = knock(t, c.Replicas[0], "client")
 	}
-	eventually(t, "all have connected", func() bool { return c.Replicas[0].Stats().HalfOpen == len(all) })
+	wait.Until(t, "all have connected", func() bool { return c.Replicas[0].Stats().HalfOpen == len(all) })
 	for _, p := range all {
 		_ = p.conn.SetDeadline(time.Now().Add(time.Minute)) // an error shows in the handshake
 		p.send(clientwire.AppendHello(nil, clientwire.Hello{Version: clientwire.Version, Cluster: c.ID}))
@@ -51,8 +54,9 @@ func (l *lines) Write(b []byte) (int, error) {
 }
 
 // TestHealthChecks: somebody who looks again and again whether the port takes connections is logged once in a while.
-func TestHealthChecks(t *testing.T) {
-	t.Parallel()
+func TestHealthChecks(t *testing.T) { vtime.Test(t, testHealthChecks) }
+
+func testHealthChecks(t *testing.T) {
 	var said lines
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
 		cfg.Log = slog.New(slog.NewTextHandler(&said, nil))
@@ -61,7 +65,7 @@ func TestHealthChecks(t *testing.T) {
 	for range checks {
 		knock(t, c.Replicas[0], "checker").conn.NetConn().Close()
 	}
-	eventually(t, "all are refused", func() bool { return c.Replicas[0].Stats().Refused == checks })
+	wait.Until(t, "all are refused", func() bool { return c.Replicas[0].Stats().Refused == checks })
 	if n := said.Load(); n < 1 || n > checks/10 {
 		t.Errorf("%d lines about %d checks", n, checks)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/server/ownclient"
@@ -132,7 +133,7 @@ func (m *fullMember) fillStream(t *testing.T) {
 	for range 40 {
 		submit(strings.Repeat("x", m.cfg.Cluster.Limits.UpdateBytes))
 	}
-	gatewaytest.Eventually(t, "a checkpoint is stable", func() bool {
+	wait.Until(t, "a checkpoint is stable", func() bool {
 		c, _ := m.node.Checkpoint()
 		return c.Ordinal > 0
 	})

@@ -1,5 +1,6 @@
 // Package gatewaytest runs the client ports of a whole cluster in one process, with a plain sequencer in place of the
-// protocol, so that clients in any language can be tested against real sockets and replicas that lie, stall or refuse.
+// protocol, so that clients in any language can be tested against replicas that send false data, stall or refuse.
+// The ports are real sockets, unless the test runs in virtual time.
 package gatewaytest
 
 import (
@@ -7,7 +8,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,6 +20,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // Cluster is n client ports over one order. The result of an update is "ok:" and its payload.
@@ -94,16 +95,14 @@ func New(t testing.TB, g group.Group, change func(id group.ID, cfg *gateway.Conf
 	return c
 }
 
-// Start opens the replica's port, again if it was closed.
+// Start opens the replica's port, again if it was closed. Reopen a port only in virtual time: a child process that
+// another test is starting can hold a copy of a real socket.
 func (r *Replica) Start(t testing.TB) {
 	t.Helper()
-	var ln net.Listener
-	var err error
-	// A program that another test starts holds a copy of the closed socket until it runs.
-	Eventually(t, r.Address+" is free", func() bool {
-		ln, err = net.Listen("tcp", r.Address)
-		return err == nil
-	})
+	ln, err := vnet.Listen("tcp", r.Address)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if r.Gateway, err = gateway.Start(ln, r.config, r); err != nil {
 		t.Fatal(err)
 	}
