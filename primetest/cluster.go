@@ -5,10 +5,8 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"io"
-	"net"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"testing"
 
@@ -16,8 +14,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/sys/ports"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
@@ -52,19 +49,14 @@ func New[A app.Application](t testing.TB, newApp func(id int, dir string) (A, er
 	c := &Cluster[A]{t: t, newApp: newApp, settings: newSettings(options), root: t.TempDir()}
 	c.members.Store(new([]*member))
 	t.Cleanup(c.cleanup)
-	plan := c.settings.cluster
-	size, err := group.New(plan.F, plan.K)
+	created, err := testcluster.Create(t, testcluster.Options{
+		F: c.settings.cluster.F, K: c.settings.cluster.K, Dir: c.clusterDir(), Configure: c.settings.configure,
+	})
 	c.check(err, "create the cluster")
-	plan.Replicas = nil
-	for id := 1; id <= size.N(); id++ {
-		plan.Replicas = append(plan.Replicas, c.addresses(id))
-	}
-	c.config, err = config.Create(c.clusterDir(), plan, c.settings.node)
-	c.check(err, "create the cluster")
-	c.operator = c.newKey()
+	c.config, c.operator = created.Config, c.newKey()
 	c.check(manage.InstallOperators(c.clusterDir(), c.operators()), "install the operator's key")
 	for _, r := range c.config.Replicas {
-		c.addMember(r, filepath.Join(c.clusterDir(), fmt.Sprint("r", r.ID)))
+		c.addMember(r, created.ReplicaDir(r.ID))
 	}
 	members := c.listed(c.config)
 	c.members.Store(&members)
@@ -72,7 +64,7 @@ func New[A app.Application](t testing.TB, newApp func(id int, dir string) (A, er
 		c.start(m, i+1)
 	}
 	c.Wait("all replicas to start and connect", func() bool {
-		return c.allHealthy(func(s *prime.Status) bool { return isRunning(s) && s.Connected == size.N() })
+		return c.allHealthy(func(s *prime.Status) bool { return isRunning(s) && s.Connected == len(members) })
 	})
 	return c
 }
@@ -170,15 +162,6 @@ func (c *Cluster[A]) newKey() ed25519.PrivateKey {
 	_, key, err := ed25519.GenerateKey(nil)
 	c.check(err, "generate a key")
 	return key
-}
-
-// addresses returns a replica without a key, with two ports that stay reserved while it is down.
-func (c *Cluster[A]) addresses(id int) config.Replica {
-	c.t.Helper()
-	port, err := ports.Reserve(2)
-	c.check(err, "reserve ports")
-	at := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
-	return config.Replica{ID: id, PeerAddress: at(port), ClientAddress: at(port + 1)}
 }
 
 func (c *Cluster[A]) clusterDir() string { return filepath.Join(c.root, "cluster") }

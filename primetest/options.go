@@ -32,6 +32,13 @@ func newSettings(options []Option) settings {
 	return s
 }
 
+// configure replaces all settings of a new cluster, but keeps its replicas.
+func (s *settings) configure(c *config.Cluster, n *config.Node) {
+	replicas := c.Replicas
+	*c, *n = s.cluster, s.node
+	c.Replicas = replicas
+}
+
 // WithSize creates 3f+2k+1 replicas, which tolerate f Byzantine and k unavailable ones. The default is f = 1 and k = 0:
 // four replicas, of which one at a time may be Byzantine, down or isolated.
 func WithSize(f, k int) Option { return func(s *settings) { s.cluster.F, s.cluster.K = f, k } }

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
@@ -108,7 +109,9 @@ func (c *Cluster[A]) Replace(id int) {
 func (c *Cluster[A]) newReplica(id int) config.Replica {
 	c.t.Helper()
 	dir := filepath.Join(c.root, fmt.Sprint("added", len(c.all)+1))
-	r, _, err := config.Keygen(dir, c.addresses(id))
+	r, err := testcluster.Addresses(id)
+	c.check(err, "reserve ports")
+	r, _, err = config.Keygen(dir, r)
 	c.check(err, "create a replica")
 	c.addMember(r, dir)
 	return r

@@ -9,7 +9,6 @@ import (
 	"reflect"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/primebft/prime"
@@ -17,9 +16,9 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/byzantine"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/storage/file"
 	"github.com/primebft/prime/transport"
 )
@@ -162,15 +161,12 @@ func (c *Cluster[A]) start(m *member, id int) {
 	m.run.Store(r)
 }
 
-// listen opens a reserved port. A child process that another test is starting can hold the previous socket briefly.
+// listen opens a reserved port.
 func (c *Cluster[A]) listen(address string) net.Listener {
 	c.t.Helper()
-	var l net.Listener
-	var err error
-	c.poll(func() bool {
-		l, err = vnet.Listen("tcp", address)
-		return !errors.Is(err, syscall.EADDRINUSE)
-	})
+	ctx, cancel := c.context()
+	defer cancel()
+	l, err := testcluster.Listen(ctx, address)
 	c.check(err, "listen on "+address)
 	return l
 }

@@ -13,17 +13,16 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/server/node"
 )
 
-const (
-	// maxPollInterval is the longest pause between two evaluations of a condition. The first pauses are shorter.
-	maxPollInterval = 32 * time.Millisecond
-	// probeInterval is the time between two requests that give a leader something to order.
-	probeInterval = 100 * time.Millisecond
-)
+// probeInterval is the time between two requests that give a leader something to order.
+const probeInterval = 100 * time.Millisecond
+
+var errUnmet = errors.New("the condition is not met")
 
 // Wait calls condition repeatedly, with pauses of a few milliseconds, until it returns true. what completes the
 // failure message "timed out waiting for ...", for example "the lease to expire".
@@ -31,10 +30,14 @@ func (c *Cluster[A]) Wait(what string, condition func() bool) {
 	c.t.Helper()
 	var stop error
 	met := false
-	c.poll(func() bool {
+	ctx, cancel := c.context()
+	defer cancel()
+	_ = wait.Poll(ctx, func() error {
 		stop = c.unexpectedStop() // first, so that a condition can wait for a replica to stop
-		met = condition()
-		return met || stop != nil
+		if met = condition(); met || stop != nil {
+			return nil
+		}
+		return errUnmet
 	})
 	switch {
 	case met:
@@ -42,15 +45,6 @@ func (c *Cluster[A]) Wait(what string, condition func() bool) {
 		c.t.Fatalf("primetest: while waiting for %s, %v\n%s", what, stop, c)
 	default:
 		c.t.Fatalf("primetest: timed out after %v waiting for %s\n%s", c.settings.timeout, what, c)
-	}
-}
-
-// poll returns when done is true, or after the timeout.
-func (c *Cluster[A]) poll(done func() bool) {
-	c.t.Helper()
-	deadline := time.Now().Add(c.settings.timeout)
-	for pause := time.Millisecond; !done() && time.Now().Before(deadline); pause = min(2*pause, maxPollInterval) {
-		time.Sleep(pause)
 	}
 }
 
