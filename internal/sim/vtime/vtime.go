@@ -52,10 +52,23 @@ func TestOn(t *testing.T, network vnet.Network, test func(*testing.T)) {
 	}
 	defer active.Store(false)
 	defer vnet.Use(network)()
+	skipped := false
 	synctest.Test(t, func(t *testing.T) {
+		defer func() { skipped = t.Skipped() }()
 		// Virtual time starts in 2000, which replicas report as a wrong clock.
 		time.Sleep(time.Until(time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)))
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // lets the last timeouts expire
 		test(t)
 	})
+	if skipped { // synctest would report that the test has passed
+		t.SkipNow()
+	}
+}
+
+// Elapse accounts for the duration of work, such as a restart, which takes no virtual time by itself. In a test that
+// runs in real time, it does nothing.
+func Elapse(d time.Duration) {
+	if active.Load() {
+		time.Sleep(d)
+	}
 }
