@@ -3,8 +3,6 @@ package config_test
 import (
 	"context"
 	"fmt"
-	"net"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -12,11 +10,11 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/transport"
-	"github.com/primebft/prime/transport/transporttest"
 )
 
 // reachesCore reports whether an extreme changes what the protocol core is given, were it not for Safe.
@@ -194,33 +192,16 @@ func TestExtremesSurviveLeaderFailureOnSockets(t *testing.T) {
 }
 
 // openCluster starts four replicas on loopback.
-func openCluster(t *testing.T, set func(*config.Node)) (replicas []*prime.Replica) {
+func openCluster(t *testing.T, set func(*config.Node)) []*prime.Replica {
 	t.Helper()
-	c := config.Cluster{Name: "test", F: 1, Auth: config.AuthReplica, AnyClient: true, Limits: smallLimits()}
-	var listeners [4][2]net.Listener
-	for i := range listeners {
-		listeners[i] = [2]net.Listener{transporttest.Listen(t), transporttest.Listen(t)}
-		c.Replicas = append(c.Replicas, config.Replica{ID: i + 1, PeerAddress: listeners[i][0].Addr().String(),
-			ClientAddress: listeners[i][1].Addr().String()})
-	}
-	dir := filepath.Join(t.TempDir(), "c")
-	if _, err := config.Create(dir, c, config.Local()); err != nil {
-		t.Fatal(err)
-	}
-	for i, l := range listeners {
-		cfg, err := config.Load(filepath.Join(dir, fmt.Sprint("r", i+1)))
-		if err != nil {
-			t.Fatal(err)
-		}
+	c := testcluster.New(t, testcluster.Options{F: 1, Configure: func(c *config.Cluster, _ *config.Node) {
+		c.Limits = smallLimits()
+	}})
+	return testcluster.Start(c, func(cfg config.Config) (*prime.Replica, error) {
 		set(&cfg.Node)
-		r, err := prime.Open(cfg, app.Func(func(r app.Record) []byte { return r.Payload }), prime.WithListeners(l[0], l[1]))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { r.CloseNow() })
-		replicas = append(replicas, r)
-	}
-	return replicas
+		echo := app.Func(func(r app.Record) []byte { return r.Payload })
+		return prime.Open(cfg, echo, prime.WithListeners(c.Listeners(cfg.Node.ID)))
+	})
 }
 
 // submitAndCompare submits updates at every replica, and compares the digests of their streams.

@@ -6,13 +6,13 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/primetest"
@@ -83,8 +83,7 @@ func run(t *testing.T, name string, test func(*testing.T, *cluster)) {
 		n := &network{Network: memnet.New()}
 		n.Latency = linkDelay
 		defer vfs.Mount("/m", memfs.New("/m"))()
-		defer vnet.Use(n)()
-		synctest.Test(t, func(t *testing.T) {
+		vtime.TestOn(t, n, func(t *testing.T) {
 			c := primetest.New(inMemory{t}, func(int, string) (*origins, error) { return new(origins), nil })
 			test(t, &cluster{c, t, n})
 		})

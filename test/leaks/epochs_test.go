@@ -20,8 +20,8 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/primetest"
 	"github.com/primebft/prime/receipt"
 )
@@ -95,9 +95,8 @@ func TestEpochsLevelOff(t *testing.T) {
 	}
 	disk, network := memfs.New("/m"), memnet.New()
 	defer vfs.Mount("/m", disk)()
-	defer vnet.Use(network)()
 	var samples []usage
-	synctest.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, network, func(t *testing.T) {
 		c := primetest.New(inMemory{t}, func(int, string) (*counter, error) { return &counter{}, nil },
 			primetest.WithReplicaOptions(prime.WithLogger(slog.New(slog.DiscardHandler))))
 		client := c.Client()

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -172,11 +173,13 @@ func (c *cluster) create(replicas []*machine) {
 		plan.Replicas = append(plan.Replicas, m.replica())
 	}
 	dir := filepath.Join(operatorRoot, c.name(replicas[0].name))
-	created, err := config.Create(dir, plan, c.node)
+	files, err := testcluster.Create(nil, testcluster.Options{F: plan.F, Dir: dir,
+		Configure: func(shared *config.Cluster, node *config.Node) { *shared, *node = plan, c.node }})
 	c.must(err)
+	created := files.Config
 	c.must(manage.InstallOperators(dir, c.operators()))
 	for _, m := range replicas {
-		from := filepath.Join(dir, fmt.Sprint("r", m.id))
+		from := files.ReplicaDir(m.id)
 		m.install(c.readTree(from))
 		c.must(vfs.RemoveAll(from))
 	}

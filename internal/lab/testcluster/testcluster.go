@@ -14,7 +14,6 @@ import (
 	"net"
 	"path/filepath"
 	"syscall"
-	"testing"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -22,6 +21,13 @@ import (
 	"github.com/primebft/prime/internal/sys/ports"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
+
+// TB is the part of testing.TB that this package needs. The examples of etcd's client have no testing.TB.
+type TB interface {
+	wait.T
+	Cleanup(func())
+	TempDir() string
+}
 
 // Options describes a cluster. The zero value is a single replica.
 type Options struct {
@@ -42,21 +48,21 @@ type Cluster struct {
 	Config config.Cluster // of the first epoch
 	Node   config.Node    // the settings of every replica, without an ID
 
-	tb testing.TB
+	tb TB
 }
 
 // New creates a cluster. It starts no replica, and leaves no socket open.
-func New(tb testing.TB, o Options) *Cluster {
+func New(tb TB, o Options) *Cluster {
 	tb.Helper()
 	c, err := Create(tb, o)
 	if err != nil {
-		tb.Fatalf("cannot create the cluster: %v", err)
+		tb.Fatal(fmt.Sprintf("cannot create the cluster: %v", err))
 	}
 	return c
 }
 
-// Create is [New] for a caller that reports errors itself.
-func Create(tb testing.TB, o Options) (*Cluster, error) {
+// Create is [New] for a caller that reports errors itself. A caller that only needs the files in o.Dir may pass nil.
+func Create(tb TB, o Options) (*Cluster, error) {
 	size, err := group.New(o.F, o.K)
 	if err != nil {
 		return nil, err
@@ -160,11 +166,11 @@ func Start[R Replica](c *Cluster, open func(cfg config.Config) (R, error)) []R {
 }
 
 // Open starts or restarts one replica, and closes it when the test ends. It does not wait until the replica runs.
-func Open[R Replica](tb testing.TB, cfg config.Config, open func(config.Config) (R, error)) R {
+func Open[R Replica](tb TB, cfg config.Config, open func(config.Config) (R, error)) R {
 	tb.Helper()
 	r, err := open(cfg)
 	if err != nil {
-		tb.Fatalf("cannot open r%d: %v", cfg.Node.ID, err)
+		tb.Fatal(fmt.Sprintf("cannot open r%d: %v", cfg.Node.ID, err))
 	}
 	tb.Cleanup(func() { _ = r.CloseNow() }) // a test that cares about the error closes the replica itself
 	return r
@@ -172,13 +178,13 @@ func Open[R Replica](tb testing.TB, cfg config.Config, open func(config.Config) 
 
 // WaitRunning waits until all given replicas run. A successful update does not show that: it needs only a quorum, and a
 // replica that is still checking for lost state may never finish if the test then stops one of its peers.
-func WaitRunning[R Replica](tb testing.TB, replicas ...R) {
+func WaitRunning[R Replica](tb TB, replicas ...R) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), wait.Timeout)
 	defer cancel()
 	for i, r := range replicas {
 		if err := r.Ready(ctx); err != nil {
-			tb.Fatalf("replica %d of %d does not run: %v", i+1, len(replicas), err)
+			tb.Fatal(fmt.Sprintf("replica %d of %d does not run: %v", i+1, len(replicas), err))
 		}
 	}
 }

@@ -23,6 +23,8 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
@@ -101,9 +103,9 @@ func newSite(t *testing.T) *site {
 		plan.Replicas = append(plan.Replicas, addresses(i+1, i+1))
 		s.replicas[i] = replica{dir: filepath.Join(s.manager.Dir, fmt.Sprint("r", i+1)), storeDir: t.TempDir()}
 	}
-	var err error
-	s.cluster, err = config.Create(s.manager.Dir, plan, s.node)
-	s.check(errors.Join(err, manage.InstallOperators(s.manager.Dir, s.operators())))
+	s.cluster = testcluster.New(t, testcluster.Options{F: plan.F, Dir: s.manager.Dir,
+		Configure: func(c *config.Cluster, n *config.Node) { *c, *n = plan, s.node }}).Config
+	s.check(manage.InstallOperators(s.manager.Dir, s.operators()))
 	for i := range s.replicas {
 		s.start(&s.replicas[i])
 	}
@@ -131,8 +133,9 @@ func (s *site) start(r *replica) {
 	log := s.log.With("on", filepath.Base(r.dir))
 	state, err := store.Open(store.Options{Dir: r.storeDir, Keep: true, Cluster: cfg.Cluster.ID, Log: log})
 	s.check(err)
-	running, err := prime.Open(cfg, state, prime.WithLogger(log), prime.WithoutControlSocket())
-	s.check(err)
+	running := testcluster.Open(s.t, cfg, func(cfg config.Config) (*prime.Replica, error) {
+		return prime.Open(cfg, state, prime.WithLogger(log), prime.WithoutControlSocket())
+	})
 	r.Replica, r.stop = running, s.stopper(func() {
 		log.Info("stopped", "error", errors.Join(running.Close(), state.Close()))
 	})
@@ -141,18 +144,14 @@ func (s *site) start(r *replica) {
 // awaitReplicas waits until all replicas are running, connected to each other, and not behind.
 func (s *site) awaitReplicas() {
 	for _, r := range s.replicas {
-		for {
+		wait.Until(s.t, r.dir+" runs and is connected", func() bool {
 			status := r.Status()
 			ready := status.State == "running" && status.Epoch >= s.cluster.Epoch
 			for _, peer := range status.Peers {
 				ready = ready && peer.Connected
 			}
-			if ready {
-				break
-			}
-			<-time.After(roundTrip)
-			s.check(s.ctx.Err())
-		}
+			return ready
+		})
 	}
 	for _, r := range s.replicas {
 		s.check(r.Barrier(s.ctx))

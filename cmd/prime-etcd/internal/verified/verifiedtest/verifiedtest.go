@@ -4,7 +4,6 @@ package verifiedtest
 import (
 	"context"
 	"crypto/ed25519"
-	"fmt"
 	"net"
 	"path/filepath"
 	"testing"
@@ -15,17 +14,13 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/testcluster"
 )
 
 const replicas = 4
 
-// TB is what is needed of a test. The examples of etcd's client have no testing.TB.
-type TB interface {
-	Helper()
-	Fatal(...any)
-	Cleanup(func())
-	TempDir() string
-}
+// TB is the part of testing.TB that this package needs.
+type TB = testcluster.TB
 
 func must(t TB, err error) {
 	t.Helper()
@@ -63,38 +58,35 @@ func Start(t testing.TB, fronts int) []*verified.Store {
 // forClients makes their ports for clients, r1's first.
 func Replicas(t TB, fronts int, forClients func() net.Listener, options ...prime.Option) []follow.Config {
 	t.Helper()
-	c := config.Cluster{Name: "test", F: 1, Auth: config.AuthClient, NoReplicaUpdates: true,
-		Limits: config.DefaultLimits(), ApplicationVersion: store.NewestVersion}
 	var keys []ed25519.PrivateKey
-	for range fronts {
-		public, key, err := ed25519.GenerateKey(nil)
-		must(t, err)
-		keys, c.Clients = append(keys, key), append(c.Clients, [32]byte(public))
-	}
-	c.Readers = c.Clients
 	var listeners [replicas][2]net.Listener
-	for i := range listeners {
-		listeners[i] = [2]net.Listener{Listen(t), forClients()}
-		c.Replicas = append(c.Replicas, config.Replica{ID: i + 1, PeerAddress: listeners[i][0].Addr().String(),
-			ClientAddress: listeners[i][1].Addr().String()})
-	}
-	dir, node := filepath.Join(t.TempDir(), "cluster"), prime.LocalConfig()
-	node.Storage.Mode = config.StorageEphemeral
-	node.Admin.Listen = config.AdminOff // its usual port may be one of those that were chosen
-	c, err := config.Create(dir, c, node)
-	must(t, err)
-	for i, l := range listeners {
-		cfg, err := prime.LoadConfig(filepath.Join(dir, fmt.Sprintf("r%d", i+1)))
+	c := testcluster.New(t, testcluster.Options{F: 1, Configure: func(c *config.Cluster, node *config.Node) {
+		c.Auth, c.AnyClient, c.NoReplicaUpdates = config.AuthClient, false, true
+		c.ApplicationVersion = store.NewestVersion
+		for range fronts {
+			public, key, err := ed25519.GenerateKey(nil)
+			must(t, err)
+			keys, c.Clients = append(keys, key), append(c.Clients, [32]byte(public))
+		}
+		c.Readers = c.Clients
+		for i := range listeners {
+			peers, clients := Listen(t), forClients()
+			listeners[i] = [2]net.Listener{peers, clients}
+			c.Replicas[i].PeerAddress, c.Replicas[i].ClientAddress = peers.Addr().String(), clients.Addr().String()
+		}
+		node.Storage.Mode = config.StorageEphemeral
+		node.Admin.Listen = config.AdminOff // its usual port may be one of those that were chosen
+	}})
+	testcluster.Start(c, func(cfg config.Config) (*prime.Replica, error) {
+		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, "store"), Cluster: c.Config.ID})
 		must(t, err)
-		s, err := store.Open(store.Options{Dir: filepath.Join(cfg.Dir, "store"), Cluster: c.ID})
-		must(t, err)
-		r, err := prime.Open(cfg, s, append(options, prime.WithListeners(l[0], l[1]), prime.WithoutControlSocket())...)
-		must(t, err)
-		t.Cleanup(func() { _, _ = r.CloseNow(), s.Close() }) // work that is left does not matter
-	}
+		t.Cleanup(func() { _ = s.Close() }) // work that is left does not matter
+		l := listeners[cfg.Node.ID-1]
+		return prime.Open(cfg, s, append(options, prime.WithListeners(l[0], l[1]), prime.WithoutControlSocket())...)
+	})
 	var configs []follow.Config
 	for _, key := range keys {
-		configs = append(configs, follow.Config{Cluster: c, Key: key, Dir: dir})
+		configs = append(configs, follow.Config{Cluster: c.Config, Key: key, Dir: c.Dir})
 	}
 	return configs
 }
