@@ -16,7 +16,8 @@ LDFLAGS := -X github.com/primebft/prime/internal/sys/build.revision=$(REVISION) 
 .PHONY: attacks database help tags explore latency vet test-all test-race sizes bench-table peers hosts
 .PHONY: etcd etcd-test etcd-histories etcd-speed etcd-scale etcd-large etcd-move etcd-kubernetes etcd-equal etcd-suites
 .PHONY: classic etcd-upgrade etcd-compaction lockservice sweep leaks
-.PHONY: etcd-relist oldest-go
+.PHONY: etcd-relist oldest-go test-virtual test-programs race-packages real-time
+.PHONY: nightly-tests nightly-models nightly-sim
 
 .DEFAULT_GOAL := build
 
@@ -74,44 +75,69 @@ packages: dist ## Test installation, upgrade and removal of the packages in dist
 tags: ## Create the git tags of a release, also for the nested modules; pushes nothing
 	cmd/dist/tag.sh
 
-# Packages whose tests do without the race detector here: most start no goroutine, or processes that are built without
-# it, and their tests would take ten times as long. `make race` runs it on everything.
-PLAIN := . ./sim/... ./test/... ./cmd/... ./config ./manage ./storage/file ./threshold/... ./transport/overlay/virtual \
+# Packages whose tests run clusters, clients and gateways in virtual time.
+VIRTUAL := ./test/cluster ./primetest ./internal/server/node ./manage ./client ./internal/rpc/gateway \
+	./test/clients ./test/health ./test/leaks
+
+# Packages whose long tests run clusters in real time, mostly as processes.
+REALTIME := ./cmd/... ./internal/lab/bench/bulk $(addprefix ./test/,e2e hosts manual matrix reads releases years)
+
+# Packages whose long tests mostly compute. The race detector would make them ten times slower.
+PLAIN := . ./sim/... ./test/lint ./test/sweep ./config ./storage/file ./threshold/... ./transport/overlay/virtual \
 	./internal/apply/follower ./internal/compat/release1/... ./internal/conf/reconfig ./internal/core/... \
-	./internal/engine/host ./internal/engine/rules ./internal/lab/bench/bulk ./internal/lab/chart \
+	./internal/engine/host ./internal/engine/rules ./internal/lab/chart \
 	./internal/net/datagram ./internal/net/fairqueue ./internal/net/relay ./internal/ops/planner ./internal/proto/wire \
 	./apptest ./internal/sim $(addprefix ./internal/sim/,check attack/shape epochs experiment latency soak world)
 
-# Packages whose tests run whole clusters in one process. All their tests run without the race detector, and those
-# marked //make:test-race also run with it.
-CLUSTERS := ./primetest ./test/cluster ./internal/server/node
+# $(call except,PACKAGES) expands to all other packages of the main module.
+except = $$($(GO) list ./... | grep -vxF "$$($(GO) list $1)")
 
 # $(call marked,TARGET) expands to the arguments of `go test` that select the tests with the line //make:TARGET in
 # their doc comment.
 marked-files = $(or $(shell grep -rlx --include='*_test.go' '//make:$1' .),$(error no test is marked //make:$1))
 marked-names = sed -n '/^\/\/make:$1$$/,/^func /s/^func \(Test[A-Za-z0-9_]*\).*/\1/p' $(marked-files)
-marked = -run '^($(shell $(marked-names) | paste -sd'|' -))$$' $(sort $(dir $(marked-files)))
+marked-pattern = '^($(shell $(marked-names) | paste -sd'|' -))$$'
+marked-packages = $(sort $(dir $(marked-files)))
+marked = -run $(marked-pattern) $(marked-packages)
 
-# The quick tier: long tests skip themselves under -short. Many tests wait for timers, so four packages run at a time.
-# Results are not cached, because the go command does not notice changes in the binaries that tests build.
-QUICK := test -short -count=1 -vet=off -p 4
-test: export CGO_ENABLED := 0
-test: ## Run the quick tests of all packages, a short simulation, a real cluster and prime-etcd; needs only Go
-	$(GO) $(QUICK) ./...
+# In the gate, property tests have a fixed seed. In all other targets they draw one, and print it if they fail.
+test test-virtual test-race test-programs oldest-go: export RAPID_SEED := 1
+test test-virtual test-programs gates real-time: export CGO_ENABLED := 0
+
+# Long tests, and tests that need a tool, skip themselves under -short. Many tests wait for timers, so four packages
+# run at a time; the real cluster runs alone. Go caches the results, but does not notice changes outside a test's
+# module, so the comparison of prime-etcd's settings with the manual always runs.
+QUICK := test -short -vet=off -p 4
+test: ## Run the quick tests of Prime and prime-etcd, and one real cluster; needs only Go
+	$(GO) $(QUICK) $(call except,./test/e2e ./test/sweep)
 	$(GO) -C cmd/prime-etcd $(QUICK) ./...
-	$(GO) run ./cmd/prime sim --seeds 1-4 --mixed
+	$(GO) -C cmd/prime-etcd $(QUICK) -count=1 -run Manual ./internal/settings
+	$(GO) $(QUICK) ./test/e2e
 
-test-all: vet test-race tokens gates etcd-test lockservice ## Run the long tests and race detector; needs a C compiler
+FRESH := test -count=1 -vet=off -timeout 30m
+test-virtual: ## Run the clusters in virtual time, and a short fault sweep
+	$(GO) $(FRESH) -skip $(call marked-pattern,real-time) $(VIRTUAL)
+	$(GO) $(FRESH) -short ./test/sweep
+
+test-race: ## Run selected cluster tests under the race detector; needs a C compiler
+	CGO_ENABLED=1 $(GO) $(FRESH) -race -p 1 $(call marked,test-race)
+
+# The packages are in several modules, and run one at a time.
+test-programs: ## Check stored data, the API, and one real cluster of each program; needs the git history
+	status=0; for dir in $(call marked-packages,test-programs); do \
+		$(GO) -C $$dir $(FRESH) -run $(call marked-pattern,test-programs) . || status=1; \
+	done; exit $$status
+
+test-all: vet test-virtual test-race race-packages tokens gates real-time
+test-all: etcd-test lockservice ## Run the long tests and the race detector; needs a C compiler
 
 vet: ## Check formatting and run go vet
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); \
 		if [ -n "$$unformatted" ]; then echo "gofmt would change: $$unformatted"; exit 1; fi
 	$(GO) vet ./...
 
-test-race: ## Run the part of test-all that uses the race detector
-	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m \
-		$$($(GO) list ./... | grep -vxF "$$($(GO) list $(CLUSTERS) $(PLAIN))")
-	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m $(call marked,test-race)
+race-packages: ## Run the concurrent packages under the race detector
+	CGO_ENABLED=1 $(GO) $(FRESH) -race $(call except,$(VIRTUAL) $(REALTIME) $(PLAIN)) ./client ./internal/rpc/gateway
 
 race: ## Run all packages under the race detector
 	CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 90m ./...
@@ -126,12 +152,18 @@ lockservice: ## Test examples/lockservice
 	cd examples/lockservice && export CGO_ENABLED=0 && $(GO) vet ./... && $(GO) test -count=1 -vet=off ./...
 
 # Signature verification has three implementations of its field arithmetic, so the two other ones are tested as well.
-gates: ## Run the part of test-all without the race detector: simulations, real processes, reconfigurations
-	CGO_ENABLED=0 $(GO) test -vet=off -timeout 30m $(CLUSTERS) $(PLAIN)
-	CGO_ENABLED=0 $(GO) test -vet=off $(call marked,gates)
-	CGO_ENABLED=0 GODEBUG=cpu.adx=off $(GO) test -count=1 -vet=off ./internal/crypto/edtable
-	CGO_ENABLED=0 $(GO) test -tags purego -vet=off ./internal/crypto/edtable
-	CGO_ENABLED=0 $(GO) -C test/database test -count=1 -timeout 30m ./...
+gates: export PRIME_BUG_SEED ?= $(REVISION)
+gates: ## Run the long simulations, the fault sweep, and the planted bugs that the commit selects
+	$(GO) $(FRESH) $(PLAIN)
+	$(GO) $(FRESH) $(call marked,gates)
+	GODEBUG=cpu.adx=off $(GO) $(FRESH) ./internal/crypto/edtable
+	$(GO) $(FRESH) -tags purego ./internal/crypto/edtable
+
+real-time: ## Run the suites of real processes, and the virtual clusters again on real sockets
+	$(GO) $(FRESH) $(REALTIME)
+	$(GO) $(FRESH) $(call marked,real-time)
+	PRIME_REAL_TIME=1 $(GO) $(FRESH) ./test/cluster ./primetest
+	$(GO) -C test/database $(FRESH) ./...
 
 # docs/internals/sweep.md lists the flags. `make test-all` runs the first few hundred scenarios.
 SWEEP ?= -complete
@@ -306,9 +338,11 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 		(cd test/database && $$tool ./...) && (cd examples/lockservice && $$tool ./...) && \
 		(cd cmd/prime-etcd && $$tool ./...) && cd test/peers && $$tool ./... && cd ../../cmd/dist && $$tool ./...
 
-nightly: test test-all race sizes packages bugs explore latency upgrades cross ## Run both tiers and the long checks
-	$(MAKE) oldest-go attacks sweep leaks
-	$(MAKE) fuzz FUZZTIME=60s
+# The workflow runs each part as a job, because a job may take at most six hours.
+nightly: nightly-tests bugs nightly-models fuzz nightly-sim ## Run all tests and the long checks
+nightly-tests: test test-all race packages upgrades cross oldest-go attacks leaks ## Part of nightly: all test suites
+nightly-models: sizes explore latency sweep ## Part of nightly: experiments, explorer, latency bound and fault sweep
+nightly-sim: ## Part of nightly: long simulations
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m

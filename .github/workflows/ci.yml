@@ -15,30 +15,42 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  unprivileged:
+  gate:
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        stage: [lint, quick, fuzz, sim]
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0
+          fetch-depth: 0 # the API is compared with earlier releases
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
           go-version-file: cmd/dist/go.mod
-      - run: .ci/run ${{ matrix.stage }}
+      - run: .ci/run
 
-  privileged:
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: cmd/dist/go.mod
+      - run: make test
+
+  # The stages that `.ci/run all` adds to the gate, or on schedule the parts of `make nightly`.
+  second-tier:
     runs-on: ubuntu-latest
     timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        stage: ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' || '["race","long","etcd","packages"]') }}
+        part: >-
+          ${{ fromJSON(github.event_name == 'schedule'
+          && '["nightly-tests","bugs","nightly-models","fuzz","nightly-sim"]'
+          || '["long-race","long","real-time","etcd","packages","fuzz random-sim"]') }}
     # These stages expect to be root on Debian: they install packages, create network namespaces and boot systemd.
     container:
       image: golang:1.26.8-bookworm
@@ -50,7 +62,9 @@ jobs:
           persist-credentials: false
       - name: Let git read a checkout that belongs to another user
         run: git config --global --add safe.directory '*'
-      - run: .ci/run ${{ matrix.stage }}
+      - run: .ci/run ${{ github.event_name == 'schedule' && 'nightly' || matrix.part }}
+        env:
+          NIGHTLY: ${{ matrix.part }}
 
   oldest-go:
     if: github.event_name != 'schedule'

@@ -35,7 +35,7 @@ func TestMakeHelp(t *testing.T) {
 // would silently leave its test out of the target.
 func TestMakeMarks(t *testing.T) {
 	t.Parallel()
-	makefile := string(files(t, "Makefile")["Makefile"])
+	selected := names(`\$\(call marked[a-z-]*,([a-z-]+)\)`, string(files(t, "Makefile")["Makefile"]))
 	mark := regexp.MustCompile(`^// ?make:(.*)`)
 	for _, s := range tree(t) {
 		var testDocs []*ast.CommentGroup
@@ -51,7 +51,7 @@ func TestMakeMarks(t *testing.T) {
 				case match == nil:
 				case !slices.Contains(testDocs, group):
 					t.Errorf("%s:%d: %s is not in the doc comment of a test", s.path, s.line(c.Pos()), c.Text)
-				case c.Text != "//make:"+match[1] || !strings.Contains(makefile, "$(call marked,"+match[1]+")"):
+				case c.Text != "//make:"+match[1] || !slices.Contains(selected, match[1]):
 					t.Errorf("%s:%d: the Makefile selects no tests by %q", s.path, s.line(c.Pos()), c.Text)
 				}
 			}
