@@ -38,7 +38,7 @@ var (
 	// ErrResultLost means that the update was executed earlier, and this replica no longer has its result.
 	ErrResultLost = ownclient.ErrResultLost
 	// ErrSessionExpired means that the replicas no longer remember enough of the client's session to tell whether the
-	// update is new, or that an earlier run has used the update's number. They do not execute it.
+	// update is new, or that another update has used its number. They do not execute it.
 	ErrSessionExpired = ownclient.ErrSessionExpired
 	// ErrRecordsGone means that the replica no longer has the requested records. Use errors.As with [*RecordsGone] to
 	// find the oldest available ordinal.

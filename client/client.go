@@ -10,7 +10,8 @@
 // Sequence numbers start at the local clock, in microseconds since 1970, and increase by one for each update, so a
 // restarted client continues above its earlier numbers. If its clock is wrong or was set back, the replicas refuse an
 // update with [ErrSessionExpired] and report the valid range; submitting the update again then succeeds. A program that
-// cannot resubmit calls [Client.Renumber] first.
+// cannot resubmit calls [Client.Renumber] first. So does a program whose clock can repeat, because the replicas detect
+// a reused number only while they store its result, and only if the payloads differ.
 package client
 
 import (
@@ -235,8 +236,8 @@ func (c *Client) SubmitAsync(ctx context.Context, payload []byte, opts ...Option
 	return c.submit(ctx, 0, payload, opts)
 }
 
-// Resume retries an update whose outcome is unknown. Pass the original number and payload: a number that was already
-// executed returns its first result, whatever the payload.
+// Resume retries an update whose outcome is unknown. Pass the original number and payload. If the replicas store
+// the result of another payload under that number, the update fails with [ErrSessionExpired].
 func (c *Client) Resume(ctx context.Context, number uint64, payload []byte, opts ...Option) (*Pending, error) {
 	if number == 0 {
 		return nil, fmt.Errorf("client: update 0 does not exist")

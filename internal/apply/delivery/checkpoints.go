@@ -67,6 +67,7 @@ type jump struct {
 	sum     [32]byte                      // digest of the stream up to it
 	time    int64                         // agreed timestamp there
 	begins  uint32                        // epoch that begins after it; 0 if none does
+	prepare func([]app.Record)            // sees replayed records before the application does; may be nil
 	publish func([]app.Record, [][]byte)  // takes the results of replayed records; may be nil
 }
 
@@ -76,5 +77,5 @@ func (c *Checkpoint) jump() *jump {
 	if content == Unlabelled && c.Due.State.Begins == 0 { // only the last checkpoint of an epoch can have a history
 		content = Snapshot
 	}
-	return &jump{c.Due.At(), c.Open, content, c.Due.Digest, c.Due.State.Time, c.Due.State.Begins, nil}
+	return &jump{c.Due.At(), c.Open, content, c.Due.Digest, c.Due.State.Time, c.Due.State.Begins, nil, nil}
 }

@@ -93,7 +93,7 @@ type Deliverer struct {
 	// State of DeliverStep.
 	confirmed bool // see confirm
 	turn      turn
-	sums      []reply.Checksum // of the payloads of the batch in delivery; empty during a jump
+	sums      []reply.Checksum // of the payloads of the batch in delivery
 	replies   []reply.Reply    // spare memory
 	recovery  *recovery        // nil unless the application waits for a checkpoint
 	change    <-chan struct{}  // after an idle step: closed when Records has changed
@@ -205,6 +205,7 @@ func (d *Deliverer) install(to jump) error {
 	a, call := d.adapter, d.beginCall("Restore")
 	defer d.call.Store(nil)
 	a.version, a.excluded, to.open = noVersion, 0, call.watch(to.open)
+	to.prepare = d.sumPayloads
 	to.publish = func(batch []app.Record, results [][]byte) {
 		call.advance()
 		d.replies = d.reply(d.replies[:0], batch, results, nil)
@@ -309,6 +310,14 @@ func (d *Deliverer) sayBehind() {
 	default:
 		d.o.Log.Warn("the application is too far behind and must catch up as after an outage; this replica refuses "+
 			"clients until then", "missed_from", b.until+1, "way", d.traits().way.String())
+	}
+}
+
+// sumPayloads records the checksums for the replies to a batch, before the application can modify the payloads.
+func (d *Deliverer) sumPayloads(batch []app.Record) {
+	d.sums = d.sums[:0]
+	for i := range batch {
+		d.sums = append(d.sums, reply.Sum(batch[i].Payload))
 	}
 }
 

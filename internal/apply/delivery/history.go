@@ -125,6 +125,9 @@ func (a *Adapter) replay(c *jump) error {
 		if a.keepsRecent() {
 			a.recent.Add(batch, r.Version(), a.position.Index)
 		}
+		if c.prepare != nil {
+			c.prepare(batch)
+		}
 		results, err := a.deliver(batch, r.Version())
 		if err != nil || a.interrupted.Load() {
 			return cmp.Or(err, errEnding)

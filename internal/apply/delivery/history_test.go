@@ -76,7 +76,8 @@ func TestRecordsOfEarlierEpochs(t *testing.T) {
 		if got := d.o.History.Base(); got != uint64(ordinals) || d.o.Records.Waiting() != 0 {
 			t.Errorf("the history goes on after %d, and %d bytes wait", got, d.o.Records.Waiting())
 		}
-		if r, ok := d.o.Replies.Get(reply.Key{Client: [32]byte{1}, Seq: 15}); !ok || r.Ordinal != 15 {
+		r, ok := d.o.Replies.Get(reply.Key{Client: [32]byte{1}, Seq: 15})
+		if !ok || r.Ordinal != 15 || r.Payload != reply.Sum([]byte{15}) {
 			t.Errorf("the result of an earlier update is %+v", r)
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/primebft/prime/internal/apply/reply"
 )
 
 // RecordStep and DeliverStep contain all the logic of a Deliverer. They start no goroutine, wait on no channel, and
@@ -123,12 +121,10 @@ func (d *Deliverer) take(t *turn) Step {
 	var results [][]byte
 	began := d.o.Clock.Now()
 	err := Guarded(func() (err error) {
-		if d.sums = d.sums[:0]; t.jump != nil {
+		if t.jump != nil {
 			return d.jump(t.jump)
 		}
-		for i := range t.batch { // before the application can modify the payloads
-			d.sums = append(d.sums, reply.Sum(t.batch[i].Payload))
-		}
+		d.sumPayloads(t.batch)
 		if len(t.batch) > 0 {
 			results, err = d.deliver(t)
 		}

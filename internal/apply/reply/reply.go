@@ -3,6 +3,7 @@ package reply
 
 import (
 	"hash/maphash"
+	"io"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -38,5 +39,13 @@ var seed = maphash.MakeSeed()
 // Sum returns the checksum of a payload, which is never zero.
 func Sum(payload []byte) Checksum { return Checksum(maphash.Bytes(seed, payload) | 1) }
 
-// Excludes reports whether the checksum is known, and belongs to another payload.
-func (c Checksum) Excludes(payload []byte) bool { return c != 0 && c != Sum(payload) }
+// ReadSum is Sum for the next size bytes of r, which it does not hold in memory.
+func ReadSum(r io.Reader, size int) (Checksum, error) {
+	var h maphash.Hash
+	h.SetSeed(seed)
+	_, err := io.CopyN(&h, r, int64(size))
+	return Checksum(h.Sum64() | 1), err
+}
+
+// Excludes reports whether c is known, and differs from the checksum of a submitted payload.
+func (c Checksum) Excludes(submitted Checksum) bool { return c != 0 && c != submitted }

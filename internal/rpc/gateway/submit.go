@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
@@ -27,7 +28,8 @@ func (s *session) submit(size int) error {
 	case !s.writes:
 		return s.skip(size, sub.Seq, 1, clientwire.NotClient)
 	case size-n > s.g.cfg.UpdateBytes:
-		return s.skipOversized(size, sub.Seq)
+		_, _ = s.in.Discard(n) // Peek has buffered them
+		return s.skipOversized(size-n, sub.Seq)
 	case sub.Signed != s.g.cfg.SignedUpdates:
 		return s.skip(size, sub.Seq, 1, clientwire.BadSignature)
 	case !s.lane.reserve(cost):
@@ -82,10 +84,17 @@ func (s *session) skip(size int, first uint64, count int, why clientwire.Why) er
 	return err
 }
 
-// skipOversized answers and discards an update above the limit, which may have been higher when it was first submitted.
+// skipOversized discards a payload of size bytes, and answers its update. The limit may have been higher when the
+// update was first submitted.
 func (s *session) skipOversized(size int, seq uint64) error {
+	if r, known := s.g.replies.Get(reply.Key{Client: s.client, Seq: seq}); known {
+		sum, err := reply.ReadSum(s.in, size)
+		if err == nil {
+			s.answerRepeat(wire.Batch{{Client: s.client, Seq: seq}}, 0, sum, r)
+		}
+		return err
+	}
 	switch refuse := s.g.cfg.RefuseOversized; {
-	case s.repeat(wire.Batch{{Client: s.client, Seq: seq}}, 0):
 	case refuse == nil:
 		s.refuse(seq, clientwire.Oversized)
 	case !refuse(s.client, seq):
@@ -128,14 +137,23 @@ func (s *session) take(batch wire.Batch) bool {
 	return queued
 }
 
-// repeat sends the stored result of member i of a batch; false if there is none.
+// repeat answers member i of a batch if a result is stored under its number, and reports whether it did.
 func (s *session) repeat(batch wire.Batch, i int) bool {
 	r, known := s.g.replies.Get(reply.Key{Client: s.client, Seq: batch[i].Seq})
 	if known {
-		s.chargeRepeat(batch, i, &r)
-		s.deliver(r)
+		s.answerRepeat(batch, i, reply.Sum(batch[i].Payload), r)
 	}
 	return known
+}
+
+// answerRepeat sends the stored result r for member i, whose payload has the checksum sum. If another payload has used
+// the number, the member can never be executed. It is refused as expired, which makes clients choose new numbers.
+func (s *session) answerRepeat(batch wire.Batch, i int, sum reply.Checksum, r reply.Reply) {
+	if r.Payload.Excludes(sum) {
+		r = reply.Reply{Key: r.Key, Refused: effect.Expired}
+	}
+	s.chargeRepeat(batch, i, &r)
+	s.deliver(r)
 }
 
 // refuseBatch refuses the members of a batch, except those whose results are known: the client must not conclude that

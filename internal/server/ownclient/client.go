@@ -211,8 +211,7 @@ var ErrReserved = fmt.Errorf("%w: its payload is reserved for ending an epoch or
 func (c *Client) resolve(r reply.Reply) {
 	switch r.Refused {
 	case 0:
-		if c.isOfEarlierRun(r) {
-			c.replaceNumber(r.Seq)
+		if c.failIfReused(r) {
 			return
 		}
 		c.finish(r.Seq, Result{r.Epoch, r.Ordinal, r.Index, r.Client, r.Seq, r.Result}, nil)

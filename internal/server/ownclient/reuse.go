@@ -10,14 +10,23 @@ import (
 // update can therefore get the number of an earlier run's update. The replicas never execute it, so it must not get
 // that update's result. Submit does not wait for the report, because the replay may be waiting for Submit's caller.
 
-// isOfEarlierRun reports whether a new update waits for a result that belongs to another update with the same number:
-// one that the replay has executed, or one with another payload, which was in flight or whose log was lost.
-func (c *Client) isOfEarlierRun(r reply.Reply) bool {
+// failIfReused ends a waiting update if the result belongs to another update with the same number, and reports whether
+// it did. That update has another payload, or the replay has executed it although the waiting update is new.
+func (c *Client) failIfReused(r reply.Reply) bool {
 	c.mu.Lock()
 	w := c.waiting[r.Seq]
 	replayed := w != nil && !w.again && r.Ordinal <= c.currentNode().Replayed() // no other node has had the update
 	c.mu.Unlock()
-	return replayed || w != nil && !w.resumed && r.Payload.Excludes(w.payload)
+	switch {
+	case w == nil, !replayed && !r.Payload.Excludes(reply.Sum(w.payload)):
+		return false
+	case w.resumed:
+		c.finish(r.Seq, Result{}, fmt.Errorf("%w: update %d was executed with another payload; check that the number "+
+			"and the payload are the original ones", ErrSessionExpired, r.Seq))
+	default:
+		c.replaceNumber(r.Seq)
+	}
+	return true
 }
 
 // replaceNumber ends a new update whose number another update has used, and skips the numbers that may have been in

@@ -319,16 +319,21 @@ func (c *costs) clientRequests() {
 	}
 	next, err := clientwire.ParsePing(c.buffer[:8])
 	check(c.t, err)
-	u := wire.Update{Client: wire.ClientID(publicKey("client")), Seq: next&^clientwire.Numbers + 1,
+	u := wire.Update{Client: wire.ClientID(publicKey("client")), Seq: next&^clientwire.Numbers + 2,
 		Payload: append([]byte("large"), make([]byte, c.cfg.Cluster.Limits.UpdateBytes-5)...)}
 	submit := clientwire.Submit{Seq: u.Seq, Signed: true, Payload: u.Payload}
 	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindRefused) // forged
 	submit.Sig = wire.Signature(ed25519.Sign(gatewaytest.Key("client"), wire.UpdateStatement(c.cfg.Cluster.ID, &u)))
 	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindReply) // new
+	short := wire.Update{Client: u.Client, Seq: u.Seq - 1, Payload: []byte("large")}
+	repeated := clientwire.AppendSubmit(nil, &clientwire.Submit{Seq: short.Seq, Signed: true, Payload: short.Payload,
+		Sig: wire.Signature(ed25519.Sign(gatewaytest.Key("client"), wire.UpdateStatement(c.cfg.Cluster.ID, &short)))})
+	exchange(repeated, clientwire.KindReply)
+	send("Submit", repeated, clientwire.KindReply)
 	submit.Payload = nil
-	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindReply) // repeated
+	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindRefused) // a used number
 	submit.Payload = make([]byte, clientwire.MaxPayload)
-	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindReply) // oversized, but executed before
+	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindRefused) // oversized, with a used number
 	submit.Seq += 2 * wire.MaxBatchUpdates
 	send("Submit", clientwire.AppendSubmit(nil, &submit), clientwire.KindRefused) // oversized
 	c.batchRequests(u.Seq+1, exchange)
