@@ -9,15 +9,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/admin"
 	"github.com/primebft/prime/internal/server/monitor"
-	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -26,10 +24,7 @@ func virtual(t *testing.T, test func(*testing.T)) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(vnet.Use(memnet.New()))
-		test(t)
-	})
+	vtime.TestOn(t, vtime.NewNetwork(), test)
 }
 
 func passes(r *prime.Replica, probe string) bool {
