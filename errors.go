@@ -12,8 +12,9 @@ import (
 // Errors that callers can test for with errors.Is, which also matches the errors of the same name in the packages api,
 // client and follow. The returned errors add details and a remedy.
 var (
-	// ErrOverloaded means that a queue is full. The update was not accepted; try again later. Use errors.As with
-	// [*Overloaded] to find the setting that limits the queue.
+	// ErrOverloaded means that a queue is full, or that the call has no deadline and the replica's disk or application
+	// hangs. The update was not accepted; try again later. Use errors.As with [*Overloaded] to find the setting that
+	// limits a full queue.
 	ErrOverloaded = node.ErrOverloaded
 	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster. It was not
 	// accepted, unless the error also matches [ErrOutcomeUnknown].

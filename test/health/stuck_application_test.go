@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/primetest"
@@ -99,8 +97,8 @@ func TestNotReadyWithAHungApplication(t *testing.T) {
 		if _, err := c.Replica(4).Submit(t.Context(), nil); !errors.Is(err, prime.ErrOverloaded) {
 			t.Errorf("an update for the hung application: %v", err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
+		ctx, cancel := context.WithCancel(t.Context()) // a deadline would exempt any update
+		time.AfterFunc(time.Second, cancel)
 		if _, err := c.Replica(4).Submit(ctx, []byte(host.Filler)); errors.Is(err, prime.ErrOverloaded) {
 			t.Errorf("an update that helps an epoch to end: %v", err)
 		}
@@ -109,44 +107,5 @@ func TestNotReadyWithAHungApplication(t *testing.T) {
 		c.App(4).blocked.Store(false)
 		<-time.After(10 * time.Second)
 		want(t, c.Replica(4), "ok", 0)
-	})
-}
-
-// The application does 50 updates a second and is offered 150 for 20 s, by callers that wait five seconds each.
-func TestSlowApplicationRefusesExcessLoad(t *testing.T) {
-	virtual(t, func(t *testing.T) {
-		c := primetest.New(t, newStickyApp)
-		for _, id := range c.IDs() {
-			c.App(id).perRecord.Store(int64(20 * time.Millisecond))
-		}
-		conn := c.Client()
-		submit := func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			_, err := conn.Submit(ctx, []byte("update"))
-			return err
-		}
-		var answered, refused, late atomic.Int64
-		var callers sync.WaitGroup
-		for range 100 {
-			for range 30 {
-				callers.Go(func() {
-					switch err := submit(); {
-					case err == nil:
-						answered.Add(1)
-					case errors.Is(err, client.ErrOverloaded):
-						refused.Add(1)
-					default:
-						late.Add(1)
-					}
-				})
-			}
-			<-time.After(200 * time.Millisecond)
-		}
-		callers.Wait()
-		t.Logf("%d answered, %d refused, %d timed out", answered.Load(), refused.Load(), late.Load())
-		if err := submit(); err != nil || answered.Load() < 800 {
-			t.Errorf("want 80%% of the application's capacity answered, and then a lone update, which returned %v", err)
-		}
 	})
 }

@@ -19,6 +19,7 @@ type Standing struct {
 
 	Call        string        // the running call of the application: Deliver, Restore, Snapshot, Query or none
 	CallAge     time.Duration // since that call began, or last read from its checkpoint
+	CallWork    time.Duration // estimated time to execute the records of that call
 	Restoring   bool          // a checkpoint or history has yet to be installed, so the state is not that of Ordinal
 	Detached    bool          // the application is a separate process, and is not connected
 	BacklogAge  time.Duration // of the oldest unfinished record, counted from the end of the last restore at most
@@ -38,6 +39,7 @@ func (d *Deliverer) Standing() Standing {
 		s.Ordinal, s.MissedFrom = min(b.taken, b.until), b.until+1
 	} else if s.Restoring = b.next != nil || b.jumping || b.early; !s.Restoring && b.taken < r.last {
 		s.BacklogAge, s.BacklogWork = r.measureBacklog(now)
+		s.CallWork = b.estimate(b.open)
 	}
 	r.mu.Unlock()
 	if err := d.adapter.Err(); err != nil {
@@ -60,7 +62,12 @@ func (r *Records) measureBacklog(now time.Duration) (age, work time.Duration) {
 			queued = e.queued
 		}
 	}
-	return max(0, now-max(queued, b.restored)), time.Duration(float64(count) * float64(b.spent) / max(b.executed, 1))
+	return max(0, now-max(queued, b.restored)), b.estimate(count)
+}
+
+// estimate returns the time that the application needs for so many records, at its recent speed.
+func (b *backlog) estimate(records uint64) time.Duration {
+	return time.Duration(float64(records) * float64(b.spent) / max(b.executed, 1))
 }
 
 // noteWork records the duration of a turn. One without records has installed a checkpoint.

@@ -80,7 +80,7 @@ func (w *Work) Assess() Health {
 	case w.CallS >= hungAfter+w.BacklogWorkS: // a large batch, which any origin can cause, is no fault
 		h.Add(Unhealthy, "the application has not returned from %s for %.0f s; check the application", w.Call, w.CallS)
 	case w.backlogged() || w.CallS >= hungAfter:
-		h.Add(Busy, "the application is %.0f s behind, so new updates are refused; reduce the load", w.backlog())
+		h.Add(Busy, "the application is %.0f s behind, so new updates wait; reduce the load", w.backlog())
 	}
 	switch {
 	case w.UpdatesS < stalledAfter || w.LogS >= hungAfter:
@@ -100,14 +100,14 @@ func (w *Work) backlogged() bool {
 	return w.BacklogS >= maxBacklogAge || w.BacklogS >= minBacklogAge && w.BacklogWorkS > maxBacklogWork
 }
 
-// Refusal returns why a new update could not be answered in time; empty if it can be accepted.
-func (w *Work) Refusal() string {
+// Hang describes the log write or application call that hangs; empty if none does. The call is allowed the estimated
+// time of its own records. That of the whole backlog would grow for as long as the cluster orders updates.
+func (m *Monitor) Hang(a *delivery.Standing) string {
+	w := m.Work(a)
 	switch {
 	case w.LogS >= hungAfter:
 		return fmt.Sprintf("a write to its write-ahead log has not finished for %.0f s", w.LogS)
-	case w.backlogged():
-		return fmt.Sprintf("its application is behind by %.0f s", w.backlog())
-	case w.CallS >= hungAfter:
+	case w.CallS >= hungAfter+a.CallWork.Seconds():
 		return fmt.Sprintf("its application has not returned from %s for %.0f s", w.Call, w.CallS)
 	}
 	return ""

@@ -226,7 +226,6 @@ func TestSlowApplication(t *testing.T) {
 	payload := make([]byte, 60<<10)
 	ask := func() {
 		switch _, err := c.submit(2, []byte("x")); {
-		case errors.Is(err, ErrOverloaded) && !errors.As(err, new(*Overloaded)): // a slow machine meets the age limit first
 		case errors.Is(err, ErrOverloaded):
 			limitIs(t, err, "queues.deliver_bytes")
 			overloaded.Store(true)

@@ -25,23 +25,8 @@ func (n *Node) Submit(u wire.Update) error { return n.SubmitBatch(wire.Batch{u})
 
 // SubmitBatch is Submit for a batch within the cluster's limits. It accepts all members or none.
 func (n *Node) SubmitBatch(batch wire.Batch) error {
-	for i := range batch {
-		if err := n.checkUpdate(&batch[i]); err != nil {
-			return err
-		}
-	}
-	if n.intake.removed.Load() {
-		return errRemoved
-	}
-	if why := n.intake.exclusion(); why != "" {
-		return fmt.Errorf("%w: %s; submit to another replica", ErrExcluded, why)
-	}
 	a := n.deliver.Standing()
-	if !a.Answers() {
-		return fmt.Errorf("%w: %s; submit to another replica", ErrApplication, n.State())
-	}
-	if err := n.backpressure(&a); err != nil && n.addsWork(batch) {
-		n.intake.overloaded.Add(uint64(len(batch)))
+	if err := n.checkBatch(batch, &a); err != nil {
 		return err
 	}
 	room := n.intake.limit - int(n.intake.coreBytes.Load())
@@ -66,6 +51,30 @@ func (n *Node) SubmitBatch(batch wire.Batch) error {
 	return n.NotIntroduced()
 }
 
+// checkBatch returns an error if this replica cannot accept a batch. Only the size of the application's backlog counts,
+// not its age: the caller decides how long to wait.
+func (n *Node) checkBatch(batch wire.Batch, a *delivery.Standing) error {
+	for i := range batch {
+		if err := n.checkUpdate(&batch[i]); err != nil {
+			return err
+		}
+	}
+	if n.intake.removed.Load() {
+		return errRemoved
+	}
+	if why := n.intake.exclusion(); why != "" {
+		return fmt.Errorf("%w: %s; submit to another replica", ErrExcluded, why)
+	}
+	if !a.Answers() {
+		return fmt.Errorf("%w: %s; submit to another replica", ErrApplication, n.State())
+	}
+	if a.Bytes > n.cfg.Node.Queues.DeliverBytes && n.addsWork(batch) {
+		n.intake.overloaded.Add(uint64(len(batch)))
+		return n.behind(a.Bytes)
+	}
+	return nil
+}
+
 // checkUpdate returns an error if no replica would introduce an update.
 func (n *Node) checkUpdate(u *wire.Update) error {
 	if n.Silences(u.Client) && string(u.Payload) != host.Filler && !n.Ballot().Meant(u.Payload) &&
@@ -83,16 +92,19 @@ func (n *Node) checkUpdate(u *wire.Update) error {
 	return nil
 }
 
-// backpressure returns an error if the application or the disk could not handle a new update in time.
-func (n *Node) backpressure(a *delivery.Standing) error {
-	if a.Bytes > n.cfg.Node.Queues.DeliverBytes {
-		return n.behind(a.Bytes)
+// RefuseIfHung returns ErrOverloaded, or a more specific error of Submit, if a new update would wait for a disk or an
+// application that hangs. It is for callers without a deadline. The update needs no number or signature yet.
+func (n *Node) RefuseIfHung(u wire.Update) error {
+	a := n.deliver.Standing()
+	why := n.monitor.Hang(&a)
+	if why == "" || !n.addsWork(wire.Batch{u}) {
+		return nil
 	}
-	work := n.monitor.Work(a)
-	if why := work.Refusal(); why != "" {
-		return fmt.Errorf("%w: %s; try again later, or submit to another replica", ErrOverloaded, why)
+	if err := n.checkBatch(wire.Batch{u}, &a); err != nil {
+		return err
 	}
-	return nil
+	n.intake.overloaded.Add(1)
+	return fmt.Errorf("%w: %s; try again later, or submit to another replica", ErrOverloaded, why)
 }
 
 // addsWork reports whether a batch has new work for the application. Updates that end an epoch are none, so load cannot

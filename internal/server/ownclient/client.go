@@ -23,6 +23,7 @@ import (
 // Node is the part of an epoch's node that a Client uses. No method blocks.
 type Node interface {
 	Submit(wire.Update) error
+	RefuseIfHung(wire.Update) error
 	Replies() *reply.Store
 	Numbers(client wire.ClientID, then func(number uint64))
 	Replayed() uint64
@@ -72,6 +73,7 @@ type Request struct {
 	Given   bool               // the payload: the caller does not keep it
 	Number  uint64             // 0: the next one
 	Note    func(uint64) error // is told the number before the update can take effect, and may prevent it; may be nil
+	Timed   bool               // the caller has a timeout that the context does not show
 }
 
 // New is the client of a replica whose node takes updates. scheme is what clients sign with; nil if they do not.
@@ -106,6 +108,10 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 		done(Result{}, ErrReserved)
 		return
 	}
+	if err := c.refuseEndlessWait(ctx, &q); err != nil {
+		done(Result{}, err)
+		return
+	}
 	if !q.Given {
 		payload = append([]byte(nil), payload...)
 	}
@@ -136,6 +142,22 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 	if ctx.Done() != nil {
 		c.attach(ctx, seq)
 	}
+}
+
+// refuseEndlessWait returns an error for a call without a deadline while the disk or the application hangs. It precedes
+// the wait for the window, which a hang keeps full.
+func (c *Client) refuseEndlessWait(ctx context.Context, q *Request) error {
+	if _, timed := ctx.Deadline(); timed || q.Timed {
+		return nil
+	}
+	c.mu.Lock()
+	ended := c.ended != nil || ctx.Err() != nil
+	c.mu.Unlock()
+	n := c.currentNode()
+	if _, known := n.Replies().Get(reply.Key{Client: c.id, Seq: q.Number}); known || ended {
+		return nil // the call does not wait
+	}
+	return n.RefuseIfHung(wire.Update{Client: c.id, Seq: q.Number, Payload: q.Payload})
 }
 
 // Do is Submit that waits for the outcome. ctx alone bounds the wait.
