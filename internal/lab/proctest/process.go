@@ -1,8 +1,6 @@
 package proctest
 
 import (
-	"context"
-	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -47,6 +45,7 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 // TryStart is [Start] for other goroutines than the test's, and for commands that the system may refuse.
 func TryStart(t testing.TB, cmd *exec.Cmd) (p *Process, err error) {
 	p = &Process{Cmd: cmd, Timeout: wait.Timeout, t: t, ended: make(chan struct{})}
+	p.output.grown = make(chan struct{}, 1)
 	if cmd.SysProcAttr == nil {
 		procs.Child(cmd)
 	}
@@ -120,23 +119,22 @@ func (p *Process) WaitExit() int {
 }
 
 // WaitOutput waits until ok accepts the captured output. It fails the test if the process ends first.
+// It does not poll, so that a test can inject a fault at the step that a line announces.
 func (p *Process) WaitOutput(what string, ok func(output string) bool) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), p.Timeout)
-	defer cancel()
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	missing := errors.New("missing output: " + what)
-	if err := wait.Poll(ctx, func() error {
-		if ok(p.Output()) {
-			return nil
+	timeout := time.After(p.Timeout)
+	for cause := ""; !ok(p.Output()); {
+		if cause != "" {
+			p.t.Fatalf("%s: %s: missing output: %s", p, cause, what)
+			return
 		}
-		if !p.Running() {
-			stop(errors.New(p.Cmd.ProcessState.String())) // Poll checks once more, with the complete output
+		select {
+		case <-p.output.grown:
+		case <-p.ended:
+			cause = p.Cmd.ProcessState.String()
+		case <-timeout:
+			cause = "timed out after " + p.Timeout.String()
 		}
-		return missing
-	}); err != nil {
-		p.t.Fatalf("%s: %v", p, err)
 	}
 }
 
@@ -173,6 +171,9 @@ func (p *Process) Output() string {
 	return p.output.text.String()
 }
 
+// Capture returns the writer behind [Process.Output], for a test that relays the output itself.
+func (p *Process) Capture() io.Writer { return &p.output }
+
 // Lines returns the complete lines of [Process.Output], without their newlines. The caller must not modify them.
 func (p *Process) Lines() []string {
 	o := &p.output
@@ -205,6 +206,8 @@ func (p *Process) tail() string {
 
 // output collects the text that a process prints.
 type output struct {
+	grown chan struct{} // wakes the test after a write
+
 	mu    sync.Mutex
 	text  strings.Builder
 	lines []string
@@ -214,5 +217,9 @@ type output struct {
 func (o *output) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	select {
+	case o.grown <- struct{}{}:
+	default:
+	}
 	return o.text.Write(b)
 }

@@ -38,7 +38,13 @@ func Poll(ctx context.Context, check func() error) error {
 // For calls check until it returns nil. After [Timeout], it fails the test with the last error.
 func For(t T, check func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(context.Background(), Timeout, fmt.Errorf("timed out after %v", Timeout))
+	Within(t, Timeout, check)
+}
+
+// Within is [For] with another timeout, for work that can take longer, such as the transfer of a large state.
+func Within(t T, timeout time.Duration, check func() error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeoutCause(context.Background(), timeout, fmt.Errorf("timed out after %v", timeout))
 	defer cancel()
 	if err := Poll(ctx, check); err != nil {
 		t.Fatal(err)
