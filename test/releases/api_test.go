@@ -26,8 +26,13 @@ func harmless(line string) bool {
 		line == "- package "+module+"test/release1: removed" // it had only tests
 }
 
-// TestAPI: a program that compiles with the public packages of any release compiles with the current ones.
-func TestAPI(t *testing.T) {
+// TestAPI: a program that compiles with the public packages of the latest release compiles with the current ones.
+func TestAPI(t *testing.T) { compareAPI(t, latest) }
+
+// TestAPIOfEarlierReleases is TestAPI for all other releases.
+func TestAPIOfEarlierReleases(t *testing.T) { compareAPI(t, released[:len(released)-1]...) }
+
+func compareAPI(t *testing.T, releases ...*release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -44,7 +49,7 @@ func TestAPI(t *testing.T) {
 		return file
 	}
 	current, packages := export(t, root), publicPackages(t, root)
-	for _, r := range released {
+	for _, r := range releases {
 		t.Run(r.name, func(t *testing.T) {
 			r.need(t)
 			changes, err := exec.Command(tool, "-m", "-incompatible", export(t, r.source), current).Output()

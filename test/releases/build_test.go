@@ -33,11 +33,15 @@ var (
 	release2 = &release{name: "release 2", commit: "9becc7550992fcb0dd0cca132c87e72982e9cfc5"}
 	release3 = &release{name: "release 3", commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
 	release4 = &release{name: "release 4", commit: "33281785ef8903ff16f519a9727dd6ec2f376970"}
+	release5 = &release{name: "release 5", commit: "c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9"}
 	today    = &release{name: "today"}
 )
 
 // released lists all releases, the oldest first.
-var released = []*release{release1, release2, release3, release4}
+var released = []*release{release1, release2, release3, release4, release5}
+
+// latest is the newest release. Tests marked for make test-programs build no other one.
+var latest = released[len(released)-1]
 
 // built is the folder of all that is built.
 var built string

@@ -21,13 +21,18 @@ var (
 )
 
 // TestFlags: prime has every command and flag of release 1, with the same default.
-func TestFlags(t *testing.T) {
+func TestFlags(t *testing.T) { testFlags(t, release1) }
+
+// TestFlagsOfLatestRelease is TestFlags for the latest release.
+func TestFlagsOfLatestRelease(t *testing.T) { testFlags(t, latest) }
+
+func testFlags(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	release1.need(t)
+	old.need(t)
 	commands := [][]string{nil}
-	for _, m := range commandLine.FindAllStringSubmatch(release1.prime(t, "--help"), -1) {
+	for _, m := range commandLine.FindAllStringSubmatch(old.prime(t, "--help"), -1) {
 		commands = append(commands, strings.Fields(m[1]))
 	}
 	if len(commands) < 16 {
@@ -35,7 +40,7 @@ func TestFlags(t *testing.T) {
 	}
 	for _, command := range commands {
 		has := flags(today.prime(t, append(command, "--help")...))
-		for flag := range flags(release1.prime(t, append(command, "--help")...)) {
+		for flag := range flags(old.prime(t, append(command, "--help")...)) {
 			if !has[flag] {
 				t.Errorf("prime %s had the flag --%s, and has %v", strings.Join(command, " "), flag, slices.Sorted(maps.Keys(has)))
 			}
@@ -52,17 +57,22 @@ func flags(help string) map[string]bool {
 }
 
 // TestExitCodes: scripts see the same codes as from release 1.
-func TestExitCodes(t *testing.T) {
+func TestExitCodes(t *testing.T) { testExitCodes(t, release1) }
+
+// TestExitCodesOfLatestRelease is TestExitCodes for the latest release.
+func TestExitCodesOfLatestRelease(t *testing.T) { testExitCodes(t, latest) }
+
+func testExitCodes(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	release1.need(t)
+	old.need(t)
 	for _, command := range []string{
 		"version", "nothing", "init", "init --dir DIR/new", "init --dir DIR/new --f 99", "config check --dir DIR",
 		"config check --dir DIR/new", "run --dir DIR", "status", "status --dir DIR/new",
 		"submit --dir DIR --timeout 0s x", "submit --dir DIR --timeout 1ms x",
 	} {
-		if was, is := release1.code(t, command), today.code(t, command); was != is {
+		if was, is := old.code(t, command), today.code(t, command); was != is {
 			t.Errorf("prime %s ended with exit code %d, and ends with %d", command, was, is)
 		}
 	}
@@ -82,21 +92,26 @@ func (r *release) code(t *testing.T, command string) int {
 
 // TestJSON: whatever release 1 prints as JSON has the same fields with values of the same kind, whichever release's
 // command asks whichever release's replica.
-func TestJSON(t *testing.T) {
+func TestJSON(t *testing.T) { testJSON(t, release1) }
+
+// TestJSONOfLatestRelease is TestJSON for the latest release.
+func TestJSONOfLatestRelease(t *testing.T) { testJSON(t, latest) }
+
+func testJSON(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, release1)
-	c.start(release1, c.all...)
-	was := c.fields(release1)
+	c := newCluster(t, old)
+	c.start(old, c.all...)
+	was := c.fields(old)
 	if len(was) < 50 {
 		t.Fatalf("only %d fields found: %v", len(was), was)
 	}
-	c.demand(was, today, "today's command at a replica of release 1")
+	c.demand(was, today, "today's command at a replica of "+old.name)
 	c.stop(c.all...)
 	c.start(today, c.all...)
 	c.demand(was, today, "today's command")
-	c.demand(was, release1, "the command of release 1 at a replica of today")
+	c.demand(was, old, "the command of "+old.name+" at a replica of today")
 }
 
 // demand waits until a release's command prints some fields: a replica says some things only once it has measured them.

@@ -6,19 +6,29 @@ import (
 )
 
 // TestClients: a client that was built with release 1 works with replicas of today, and where today's rules hold.
-func TestClients(t *testing.T) {
+func TestClients(t *testing.T) { testClients(t, release1) }
+
+// TestClientsOfLatestRelease is TestClients for the latest release.
+func TestClientsOfLatestRelease(t *testing.T) { testClients(t, latest) }
+
+func testClients(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
 	c := newCluster(t, today)
 	c.start(today, c.all...)
-	client := c.client(release1, 4, 100)
+	client := c.client(old, 4, 100)
 	client.more(100)
 	c.check(client.end())
 }
 
 // TestSocketApplications: applications that were built with release 1 run at the sockets of replicas of today.
-func TestSocketApplications(t *testing.T) {
+func TestSocketApplications(t *testing.T) { testSocketApplications(t, release1) }
+
+// TestSocketApplicationsOfLatestRelease is TestSocketApplications for the latest release.
+func TestSocketApplicationsOfLatestRelease(t *testing.T) { testSocketApplications(t, latest) }
+
+func testSocketApplications(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -27,25 +37,30 @@ func TestSocketApplications(t *testing.T) {
 	c.start(today, c.all...)
 	for _, id := range c.all {
 		folder := c.folder(id)
-		spawn(t, release1.program(t, "app-socket"), filepath.Join(folder, "app.sock"), filepath.Join(folder, "words"))
+		spawn(t, old.program(t, "app-socket"), filepath.Join(folder, "app.sock"), filepath.Join(folder, "words"))
 	}
-	client := c.client(release1, 4, 100)
+	client := c.client(old, 4, 100)
 	client.more(100)
 	c.check(client.end())
 }
 
 // TestEmbeddedReplicas: a replica in a program that was built with release 1 orders together with replicas of today,
 // and goes on in the same program built today.
-func TestEmbeddedReplicas(t *testing.T) {
+func TestEmbeddedReplicas(t *testing.T) { testEmbeddedReplicas(t, release1) }
+
+// TestEmbeddedReplicasOfLatestRelease is TestEmbeddedReplicas for the latest release.
+func TestEmbeddedReplicasOfLatestRelease(t *testing.T) { testEmbeddedReplicas(t, latest) }
+
+func testEmbeddedReplicas(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, release1)
+	c := newCluster(t, old)
 	c.application("echo")
 	c.start(today, c.all[1:]...)
 	c.program = []string{"replica"}
-	c.start(release1, 1)
-	client := c.client(release1, 4, 100)
+	c.start(old, 1)
+	client := c.client(old, 4, 100)
 	client.more(100)
 	c.stop(1)
 	c.start(today, 1)

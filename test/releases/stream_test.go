@@ -26,7 +26,7 @@ type update struct {
 	At      int64  `json:"at"`
 }
 
-// client begins to submit, with a program of a release. Release 1 does not know the setting rules, and later ones
+// client begins to submit, with a program of a release. Release 1 does not know the setting rules, and releases 2 to 4
 // do not know its newest value. No client needs it.
 func (c *replicas) client(r *release, atOnce, bytes int) *process {
 	c.t.Helper()
@@ -35,7 +35,7 @@ func (c *replicas) client(r *release, atOnce, bytes int) *process {
 		c.t.Fatal(err)
 	}
 	file := filepath.Join(c.t.TempDir(), "cluster.toml")
-	if r == release1 || r != today && regexp.MustCompile(`(?m)^rules = 7`).Match(text) {
+	if r == release1 || r != today && r != release5 && regexp.MustCompile(`(?m)^rules = 7`).Match(text) {
 		text = regexp.MustCompile(`(?m)^rules = .*$`).ReplaceAll(text, nil)
 	}
 	if err := os.WriteFile(file, text, 0o600); err != nil {

@@ -20,7 +20,8 @@ func TestVersions(t *testing.T) {
 		5: {feature.EarlyVotes},
 		6: {feature.CheckpointContent, feature.TransfersAtTimeZero, feature.SequencedReports, feature.OneExecutionRule,
 			feature.RequestedCheckpoints, feature.LateVotes},
-		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests, feature.PromptTruncation},
+		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests, feature.PromptTruncation,
+			feature.Rejoining, feature.SignedBatches},
 	} {
 		for i, f := range features {
 			if f.Since() != since || f.In(0) || f.In(since-1) || !f.In(since) || !f.In(feature.Newest) {

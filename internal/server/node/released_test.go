@@ -35,9 +35,12 @@ import (
 
 var recordDigests = flag.Bool("record", false, "store inputs and digests for protocol versions that have none")
 
+// newestReleased is the newest protocol version that must have stored digests.
+const newestReleased = 7
+
 // TestReleasedDigests gives a replica stored messages, and compares its stream and checkpoints with those that a
-// release computed from them. Release 4 recorded protocol versions 1 to 6. The messages contain the votes of a quorum,
-// so the result does not depend on when, or whether, the replica votes.
+// release computed from them. Release 4 recorded protocol versions 1 to 6, and release 5 version 7. The messages
+// contain the votes of a quorum, so the result does not depend on when, or whether, the replica votes.
 //
 // A release adds its protocol version with -record, which never replaces a file. Until then, the newest version is
 // only checked to compute the same at two speeds.
@@ -49,7 +52,7 @@ func TestReleasedDigests(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				path := filepath.Join("testdata", "released", name)
 				inputs, want, err := readRecording(path)
-				if errors.Is(err, fs.ErrNotExist) && (*recordDigests || version == feature.Newest) {
+				if errors.Is(err, fs.ErrNotExist) && (*recordDigests || version > newestReleased) {
 					inputs = generateInputs(t, c)
 					if want, err = computeDigests(t, c, inputs, 0, time.Millisecond), nil; *recordDigests {
 						err = writeRecording(path, inputs, want)

@@ -22,12 +22,13 @@ import (
 type release struct {
 	commit  string
 	version int    // its newest store version
-	refusal string // of store version 2
+	refusal string // of store version 2; empty if the release supports it
 }
 
 var (
 	release3 = release{"5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce", 0, "knows versions up to 0, and not version 2"}
 	release4 = release{"33281785ef8903ff16f519a9727dd6ec2f376970", 1, "supports versions up to 1, not version 2"}
+	release5 = release{"c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9", 2, ""}
 )
 
 // source unpacks the release from the repository's history, and returns the directory of its prime-etcd.
@@ -78,6 +79,7 @@ func (r release) replay(t *testing.T, source string) {
 
 func TestUpgradeFromRelease3(t *testing.T) { upgradeFrom(t, release3) }
 func TestUpgradeFromRelease4(t *testing.T) { upgradeFrom(t, release4) }
+func TestUpgradeFromRelease5(t *testing.T) { upgradeFrom(t, release5) }
 
 // upgradeFrom runs six clients and three watches while the replicas and then the frontends of a release are upgraded
 // one at a time, and while the protocol and the store switch to their newest versions. The history is linearizable,
@@ -132,9 +134,14 @@ func upgradeFrom(t *testing.T, old release) {
 			return err
 		})
 	}
-	change("application_version=2")
-	old.checkForgotten(t, c, forgotten) // first, because a released frontend cannot read a change to rules 7
-	change("rules=7")
+	if old.refusal == "" { // both versions are already the newest, so the old frontend keeps serving
+		clients = append(clients, rootClient(t, forgotten.URL))
+		change("limits.sessions=12345")
+	} else {
+		change("application_version=2")
+		old.checkForgotten(t, c, forgotten) // first, because a released frontend cannot read a change to rules 7
+		change("rules=7")
+	}
 	step("a restart of r1", restart(c.Replica(1)))
 	step("a restart of front1", restart(upgraded[0].Process))
 
