@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // internalPackage matches the qualifier of a type from an internal package. No program outside the module can name
@@ -27,6 +29,8 @@ func harmless(line string) bool {
 }
 
 // TestAPI: a program that compiles with the public packages of the latest release compiles with the current ones.
+//
+//make:test-programs
 func TestAPI(t *testing.T) { compareAPI(t, latest) }
 
 // TestAPIOfEarlierReleases is TestAPI for all other releases.
@@ -36,11 +40,7 @@ func compareAPI(t *testing.T, releases ...*release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	path, err := exec.Command("go", "tool", "-n", "apidiff").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	tool := strings.TrimSpace(string(path))
+	tool := proctest.Build(t, proctest.Program{Package: "golang.org/x/exp/cmd/apidiff"})
 	export := func(t *testing.T, source string) string {
 		file := filepath.Join(t.TempDir(), "api")
 		if err := run(source, tool, "-m", "-w", file, strings.TrimSuffix(module, "/")); err != nil {
@@ -51,8 +51,7 @@ func compareAPI(t *testing.T, releases ...*release) {
 	current, packages := export(t, root), publicPackages(t, root)
 	for _, r := range releases {
 		t.Run(r.name, func(t *testing.T) {
-			r.need(t)
-			changes, err := exec.Command(tool, "-m", "-incompatible", export(t, r.source), current).Output()
+			changes, err := exec.Command(tool, "-m", "-incompatible", export(t, r.source(t)), current).Output()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -65,7 +64,7 @@ func compareAPI(t *testing.T, releases ...*release) {
 			if was := releasedClaims[r]; was != "" {
 				want = []string{"Relay.Claims: changed from " + was + " to func(args ...any) PublicKey"}
 			}
-			if got := exposedChanges(publicPackages(t, r.source), packages); !slices.Equal(got, want) {
+			if got := exposedChanges(publicPackages(t, r.source(t)), packages); !slices.Equal(got, want) {
 				t.Errorf("the incompatible changes are %q, want %q", got, want)
 			}
 		})
@@ -85,17 +84,15 @@ func TestExamples(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	release1.need(t)
-	today.need(t)
 	replace := map[string]string{} // today's files by those of release 1; "" is none
 	for _, pattern := range []string{"*_test.go", "client/*_test.go", "sim/*_test.go", "examples/*/*.go"} {
 		for i, r := range []*release{today, release1} {
-			files, err := filepath.Glob(filepath.Join(r.source, pattern))
+			files, err := filepath.Glob(filepath.Join(r.source(t), pattern))
 			if err != nil || len(files) == 0 {
 				t.Fatalf("no %s: %v", pattern, err)
 			}
 			for _, f := range files {
-				name, err := filepath.Rel(r.source, f)
+				name, err := filepath.Rel(r.source(t), f)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // TestGoingBack: under rules 1 both releases go on with folders in which today's program has written every kind of
@@ -52,7 +54,7 @@ func TestGoingBack(t *testing.T) {
 // beganWithImage reports whether a replica that runs has said that it went on from an image in its log.
 func (c *replicas) beganWithImage() bool {
 	said := regexp.MustCompile(`has run before and continues.* from_ordinal=[1-9]`).MatchString
-	return slices.ContainsFunc(c.all, func(id int) bool { return slices.ContainsFunc(c.running[id].said(), said) })
+	return slices.ContainsFunc(c.all, func(id int) bool { return slices.ContainsFunc(c.running[id].Lines(), said) })
 }
 
 // TestGoingBackUnderRules2: release 2 does not read today's logs, but a replica goes back to it with a new key and the
@@ -62,7 +64,6 @@ func TestGoingBackUnderRules2(t *testing.T) {
 		t.Skip(onlyEvery)
 	}
 	const id = 2
-	today.need(t) // before there is load
 	c := newCluster(t, release2)
 	c.start(release2, c.all...)
 	client := c.client(release2, 4, 100)
@@ -74,7 +75,7 @@ func TestGoingBackUnderRules2(t *testing.T) {
 	c.stop(id)
 	release2.prime(t, "recover", "--dir", c.folder(id))
 	c.running[id] = spawn(t, release2.program(t, "prime"), "run", "--dir", c.folder(id))
-	c.running[id].until("ready", func(lines []string) bool { return slices.Contains(lines, "ready") })
+	proctest.WaitReady(c.running[id])
 	client.more(20)
 	c.stop(3) // from now on nothing is ordered without the one that went back
 	c.watch(4)

@@ -19,7 +19,7 @@ func TestSigningClients(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	for _, r := range released {
-		r.need(t) // before there is load
+		r.program(t, "client") // before there is load
 	}
 	c := newCluster(t, today, "--auth", "client")
 	c.start(today, c.all...)
@@ -43,7 +43,6 @@ func TestSigningClientAcrossUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	today.need(t) // before there is load
 	c := newCluster(t, release4, "--auth", "client")
 	c.start(release4, c.all...)
 	client := c.client(today, 8, 100)
@@ -60,14 +59,8 @@ func TestSignedCost(t *testing.T) {
 	if *costPairs == 0 {
 		t.Skip("a measurement: run it with -cost-pairs 5 -v")
 	}
-	source, err := filepath.Abs("testdata/load/main.go")
 	for _, r := range []*release{release4, today} {
-		if r.need(t); err == nil {
-			err = run(r.source, "go", "build", "-o", r.program(t, "load"), source)
-		}
-	}
-	if err != nil {
-		t.Fatal(err)
+		r.program(t, "load") // before any measurement
 	}
 	for _, l := range []closedLoop{{8, 50, 60_000}, {400, 1, 40_000}} {
 		t.Run(fmt.Sprint(l.clients, "x", l.outstanding), func(t *testing.T) {
@@ -110,7 +103,7 @@ func (l closedLoop) measure(t *testing.T, r *release, auth string) (perSecond, m
 			t.Fatal(err)
 		}
 		c.running[id] = spawn(t, r.program(t, "prime"), "run", "--dir", c.folder(id))
-		args = append(args, fmt.Sprint(c.running[id].cmd.Process.Pid))
+		args = append(args, fmt.Sprint(c.running[id].Cmd.Process.Pid))
 	}
 	defer c.kill(c.all...)
 	for _, id := range c.all {

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // root is the project's folder.
@@ -21,9 +23,8 @@ type release struct {
 	commit string   // the last one of it; "": the sources that are here
 	flags  []string // of go build
 	once   sync.Once
-	source string // folder of its sources
-	bin    string // folder of its programs
-	absent string // why there is nothing to build; "" if there is
+	dir    string // of its unpacked source
+	absent bool   // the history lacks the commit
 	err    error
 }
 
@@ -43,62 +44,62 @@ var released = []*release{release1, release2, release3, release4, release5}
 // latest is the newest release. Tests marked for make test-programs build no other one.
 var latest = released[len(released)-1]
 
-// built is the folder of all that is built.
-var built string
-
 const onlyEvery = "only in make upgrades, which sets PRIME_EVERY_UPGRADE"
 
 // every reports whether all tests are to run. They take a quarter of an hour.
 func every() bool { return os.Getenv("PRIME_EVERY_UPGRADE") != "" }
 
-func TestMain(m *testing.M) { os.Exit(runAll(m)) }
+func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 
-func runAll(m *testing.M) int {
-	var err error
-	if built, err = os.MkdirTemp("", "prime-releases-"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(built)
-	return m.Run()
+// programs has the package of each program: a release's own, and those that users wrote for it.
+var programs = map[string]string{
+	"prime":      "./cmd/prime",
+	"app-socket": "./examples/app-socket",
+	"client":     "./test/releases/testdata/client",
+	"load":       "./test/releases/testdata/load",
+	"replica":    "./test/releases/testdata/replica",
 }
 
-// need builds a release if that was not done yet, and skips the test where the history lacks it.
+// need builds the programs that run a release's replicas, so that a test does not build them under load.
 func (r *release) need(t *testing.T) {
 	t.Helper()
-	r.once.Do(func() { r.err = r.build() })
-	if r.err != nil {
-		t.Fatalf("%s cannot be built: %v", r.name, r.err)
-	}
-	if r.absent != "" {
-		t.Skip(r.absent)
-	}
+	r.program(t, "prime")
+	r.program(t, "replica")
 }
 
-// build builds a release's programs, and those that users wrote for it.
-func (r *release) build() error {
-	dir, err := os.MkdirTemp(built, "")
-	if err != nil {
-		return err
+// program returns the path of one of a release's programs.
+func (r *release) program(t *testing.T, name string) string {
+	t.Helper()
+	// With -trimpath, each release is compiled once, wherever it is unpacked.
+	flags := append([]string{"-trimpath"}, r.flags...)
+	return proctest.Build(t, proctest.Program{Package: programs[name], Dir: r.source(t), Flags: flags})
+}
+
+// source returns the directory of a release's source. It skips the test if the history lacks the release.
+func (r *release) source(t *testing.T) string {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
 	}
-	r.source, r.bin = root, filepath.Join(dir, "bin")
-	if r.commit != "" {
-		if run(root, "git", "cat-file", "-e", r.commit) != nil {
-			r.absent = r.name + ", commit " + r.commit + ", is not in this copy of the repository: get its whole " +
-				"history, with git fetch --unshallow"
-			return nil
+	if r.commit == "" {
+		return root
+	}
+	r.once.Do(func() {
+		if r.absent = run(root, "git", "cat-file", "-e", r.commit) != nil; r.absent {
+			return
 		}
-		r.source = filepath.Join(dir, "source")
-		if err := unpack(r.commit, filepath.Join(dir, "source.zip"), r.source); err != nil {
-			return err
+		if r.dir, r.err = proctest.TempDir(); r.err == nil {
+			r.err = unpack(r.commit, filepath.Join(t.TempDir(), "source.zip"), r.dir)
 		}
+	})
+	if r.err != nil {
+		t.Fatalf("cannot unpack %s: %v", r.name, r.err)
 	}
-	args := append([]string{"build", "-trimpath", "-buildvcs=false", "-o", r.bin + string(filepath.Separator)}, r.flags...)
-	args = append(args, "./cmd/prime", "./test/releases/testdata/replica")
-	if r.flags == nil { // otherwise it is another build of a release, whose replicas alone matter
-		args = append(args, "./examples/app-socket", "./test/releases/testdata/client")
+	if r.absent {
+		t.Skipf("%s, commit %s, is not in this copy of the repository: get its whole history, with "+
+			"git fetch --unshallow", r.name, r.commit)
 	}
-	return run(r.source, "go", args...)
+	return r.dir
 }
 
 // unpack puts the sources of a release into a folder, with the programs of users as they are here.
@@ -118,7 +119,7 @@ func unpack(commit, archive, dir string) error {
 	if err := os.CopyFS(dir, files); err != nil {
 		return err
 	}
-	for _, program := range []string{"client", "replica"} {
+	for _, program := range []string{"client", "load", "replica"} {
 		to := filepath.Join(dir, "test", "releases", "testdata", program)
 		if err := os.RemoveAll(to); err != nil {
 			return err

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -24,16 +26,16 @@ type replicas struct {
 	program  []string         // that the replicas run in, and its arguments but the folder
 	more     map[int][]string // arguments after that, by replica
 	kind     string           // of the application
-	running  map[int]*process
-	operator string     // public key that was installed, of whoever may change the cluster; "": none
-	since    status     // what is known of the stream before anything was watched: its state at an ordinal
-	watchers []*process // each prints a part of the stream; the newest, what its end is
+	running  map[int]*proctest.Process
+	operator string              // public key that was installed, of whoever may change the cluster; "": none
+	since    status              // what is known of the stream before anything was watched: its state at an ordinal
+	watchers []*proctest.Process // each prints a part of the stream; the newest, what its end is
 }
 
 // newCluster has a release make a cluster. The results of its application are digests of the whole stream.
 func newCluster(t *testing.T, by *release, flags ...string) *replicas {
 	t.Helper()
-	c := &replicas{t: t, dir: filepath.Join(t.TempDir(), "c"), running: map[int]*process{},
+	c := &replicas{t: t, dir: filepath.Join(t.TempDir(), "c"), running: map[int]*proctest.Process{},
 		program: []string{"prime", "run", "--dir"}}
 	base, err := ports.Reserve(2 * 6)
 	if err != nil {
@@ -125,7 +127,7 @@ func (c *replicas) watch(id int) {
 func (c *replicas) ready(id int) {
 	c.t.Helper()
 	anew := func(line string) bool { return strings.Contains(line, "takes part in nothing") }
-	lines := c.running[id].until("ready", func(lines []string) bool {
+	lines := c.running[id].WaitLines("ready", func(lines []string) bool {
 		return slices.Contains(lines, "ready") || slices.ContainsFunc(lines, anew)
 	})
 	if i := slices.IndexFunc(lines, anew); i >= 0 {
@@ -138,26 +140,19 @@ func (c *replicas) someone(texts ...string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	found := make(chan bool, len(c.running))
-	for _, p := range c.running {
-		go func() {
-			seen := 0
-			_, ok := p.wait(ctx, func(lines []string) bool {
-				fresh := lines[seen:]
-				seen = len(lines)
-				return slices.ContainsFunc(fresh, func(line string) bool {
-					return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(line, text) })
-				})
-			})
-			if ok {
-				found <- true
+	seen := map[int]int{} // lines, by replica
+	if err := wait.Poll(ctx, func() error {
+		for id, p := range c.running {
+			for _, line := range p.Lines()[seen[id]:] {
+				if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(line, text) }) {
+					return nil
+				}
+				seen[id]++
 			}
-		}()
-	}
-	select {
-	case <-found:
-	case <-ctx.Done():
-		c.t.Fatalf("no replica says one of %q", texts)
+		}
+		return fmt.Errorf("no replica says one of %q", texts)
+	}); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
@@ -165,10 +160,10 @@ func (c *replicas) someone(texts ...string) {
 func (c *replicas) kill(ids ...int) {
 	c.t.Helper()
 	for _, id := range ids {
-		_ = c.running[id].cmd.Process.Kill()
+		c.running[id].Signal(syscall.SIGKILL)
 	}
 	for _, id := range ids {
-		c.running[id].exit()
+		c.running[id].WaitExit()
 		delete(c.running, id)
 	}
 }
@@ -177,10 +172,10 @@ func (c *replicas) kill(ids ...int) {
 func (c *replicas) stop(ids ...int) {
 	c.t.Helper()
 	for _, id := range ids {
-		_ = c.running[id].cmd.Process.Signal(syscall.SIGTERM)
+		c.running[id].Signal(syscall.SIGTERM)
 	}
 	for _, id := range ids {
-		if code := c.running[id].exit(); code != 0 {
+		if code := c.running[id].WaitExit(); code != 0 {
 			c.t.Errorf("r%d: exit code %d", id, code)
 		}
 		delete(c.running, id)

@@ -10,7 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 var (
@@ -24,13 +25,14 @@ var (
 func TestFlags(t *testing.T) { testFlags(t, release1) }
 
 // TestFlagsOfLatestRelease is TestFlags for the latest release.
+//
+//make:test-programs
 func TestFlagsOfLatestRelease(t *testing.T) { testFlags(t, latest) }
 
 func testFlags(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	old.need(t)
 	commands := [][]string{nil}
 	for _, m := range commandLine.FindAllStringSubmatch(old.prime(t, "--help"), -1) {
 		commands = append(commands, strings.Fields(m[1]))
@@ -60,13 +62,14 @@ func flags(help string) map[string]bool {
 func TestExitCodes(t *testing.T) { testExitCodes(t, release1) }
 
 // TestExitCodesOfLatestRelease is TestExitCodes for the latest release.
+//
+//make:test-programs
 func TestExitCodesOfLatestRelease(t *testing.T) { testExitCodes(t, latest) }
 
 func testExitCodes(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	old.need(t)
 	for _, command := range []string{
 		"version", "nothing", "init", "init --dir DIR/new", "init --dir DIR/new --f 99", "config check --dir DIR",
 		"config check --dir DIR/new", "run --dir DIR", "status", "status --dir DIR/new",
@@ -95,6 +98,8 @@ func (r *release) code(t *testing.T, command string) int {
 func TestJSON(t *testing.T) { testJSON(t, release1) }
 
 // TestJSONOfLatestRelease is TestJSON for the latest release.
+//
+//make:test-programs
 func TestJSONOfLatestRelease(t *testing.T) { testJSON(t, latest) }
 
 func testJSON(t *testing.T, old *release) {
@@ -117,18 +122,15 @@ func testJSON(t *testing.T, old *release) {
 // demand waits until a release's command prints some fields: a replica says some things only once it has measured them.
 func (c *replicas) demand(fields map[string]bool, r *release, who string) {
 	c.t.Helper()
-	for end := time.Now().Add(patience); ; {
+	wait.For(c.t, func() error {
 		is := c.fields(r)
 		missing := maps.Clone(fields)
 		maps.DeleteFunc(missing, func(field string, _ bool) bool { return is[field] })
-		if len(missing) == 0 {
-			return
+		if len(missing) > 0 {
+			return fmt.Errorf("%s does not print %v", who, slices.Sorted(maps.Keys(missing)))
 		}
-		if time.Now().After(end) {
-			c.t.Errorf("%s does not print %v", who, slices.Sorted(maps.Keys(missing)))
-			return
-		}
-	}
+		return nil
+	})
 }
 
 // fields is what a release's command prints of r1: each field, and each with the kind of its value.

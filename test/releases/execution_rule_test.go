@@ -54,7 +54,7 @@ func (c *replicas) submit(id int, payload string) update {
 func (c *replicas) checkDelivered(id int, updates []update) {
 	c.t.Helper()
 	last := updates[len(updates)-1].Ordinal
-	lines := c.running[id].until("the last update", func(lines []string) bool {
+	lines := c.running[id].WaitLines("the last update", func(lines []string) bool {
 		return slices.ContainsFunc(parsed[watched](c.t, lines), func(w watched) bool { return w.Ordinal >= last })
 	})
 	delivered := parsed[watched](c.t, lines)

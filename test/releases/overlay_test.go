@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -31,7 +31,7 @@ func (c *replicas) startOverlay(r *release) {
 	r.prime(c.t, "topology", "make", "--dir", network, "--cluster", c.dir, file)
 	for _, name := range []string{"n1", "n2"} {
 		node := spawn(c.t, r.program(c.t, "prime"), "overlay", "--dir", filepath.Join(network, name))
-		node.until("ready", func(lines []string) bool { return slices.Contains(lines, "ready") })
+		proctest.WaitReady(node)
 	}
 	c.set("overlay", `"../net/topology.toml"`)
 	c.set("direct", "false")

@@ -1,10 +1,10 @@
 package releases
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // newRelease3Cluster creates a cluster of four with release 3. Both versions are built first, so that no build runs
@@ -31,7 +31,7 @@ func (c *replicas) embed(ownTransport bool) {
 }
 
 // roll restarts replicas with the current version, one at a time, while a client submits updates.
-func (c *replicas) roll(client *process, ids ...int) {
+func (c *replicas) roll(client *submitter, ids ...int) {
 	c.t.Helper()
 	for _, id := range ids {
 		c.stop(id)
@@ -43,7 +43,7 @@ func (c *replicas) roll(client *process, ids ...int) {
 }
 
 // finishUpgrade changes the cluster to the newest rules under load, and checks every acknowledged update.
-func (c *replicas) finishUpgrade(client *process) {
+func (c *replicas) finishUpgrade(client *submitter) {
 	c.t.Helper()
 	c.renew()
 	client.more(50)
@@ -87,7 +87,7 @@ func TestUpgradeFromRelease3WithEphemeralReplica(t *testing.T) {
 	client.more(20)
 	c.setIn(c.folder(ephemeral), "mode", `"durable"`)
 	c.running[ephemeral] = spawn(t, today.program(t, "prime"), "run", "--dir", c.folder(ephemeral))
-	c.running[ephemeral].until("ready", func(lines []string) bool { return slices.Contains(lines, "ready") })
+	proctest.WaitReady(c.running[ephemeral])
 	if epoch := c.status(ephemeral).Epoch; epoch != 2 {
 		t.Fatalf("r%d is ready in epoch %d, want a new key in epoch 2", ephemeral, epoch)
 	}

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // TestUpgradeFromRelease4: a rolling upgrade and the change from rules 6 to the newest rules, both under load, lose no
@@ -16,7 +16,6 @@ func TestUpgradeFromRelease4(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	today.need(t) // before there is load
 	c := newCluster(t, release4)
 	c.set("checkpoint_ordinals", "64") // the smallest valid value
 	if cfg, err := config.Load(c.folder(1)); err != nil || cfg.Cluster.Rules != 6 {
@@ -55,7 +54,7 @@ func TestRelease4HonorsRecordedLoss(t *testing.T) {
 	c.stop(2)
 	today.prime(t, "recover", "--dir", c.folder(2))
 	c.running[2] = spawn(t, release4.program(t, "prime"), "run", "--dir", c.folder(2))
-	c.running[2].until("ready", func(lines []string) bool { return slices.Contains(lines, "ready") })
+	proctest.WaitReady(c.running[2])
 	if cfg, err := config.Load(c.folder(2)); err != nil || cfg.Cluster.Epoch != 2 {
 		t.Fatalf("release 4 is ready without a new key: %v", err)
 	}

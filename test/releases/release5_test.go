@@ -8,7 +8,6 @@ func TestUpgradeFromRelease5(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	today.need(t) // before there is load
 	c := newCluster(t, release5)
 	c.set("checkpoint_ordinals", "64") // the smallest valid value
 	c.start(release5, c.all...)

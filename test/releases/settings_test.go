@@ -19,7 +19,7 @@ func TestRelease3DirectoryWithPingZero(t *testing.T) {
 			client.more(20)
 			c.stop(c.all...) // release 3 would not replace a leader that is being upgraded
 			c.start(today, c.all...)
-			c.running[4].until("a warning", func(lines []string) bool {
+			c.running[4].WaitLines("a warning", func(lines []string) bool {
 				return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, "suspect.ping") })
 			})
 			for _, id := range c.all[:2] { // the leader of view 1, and that of view 2

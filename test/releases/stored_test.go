@@ -13,11 +13,15 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // TestStored: today's program opens the folders in testdata/stored, which released builds wrote. Each replica goes on
 // with its own, in the epoch that it was in. Everything that was acknowledged is there in its place, and was executed
 // once; ordering goes on, and operators can change the cluster. All that holds again when all replicas were killed.
+//
+//make:test-programs
 func TestStored(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -78,7 +82,7 @@ type archived struct {
 // openArchived prepares the replicas in a folder.
 func openArchived(t *testing.T, dir string) *archived {
 	t.Helper()
-	s := &archived{replicas: &replicas{t: t, dir: dir, running: map[int]*process{}}, words: map[int]*words{}}
+	s := &archived{replicas: &replicas{t: t, dir: dir, running: map[int]*proctest.Process{}}, words: map[int]*words{}}
 	s.build = today
 	text, err := os.ReadFile(filepath.Join(dir, "acknowledged.json"))
 	if err == nil {
@@ -215,11 +219,14 @@ func (s *archived) executed() {
 		var count map[string]int
 		switch s.kind {
 		case "socket":
-			count = s.words[id].until(s.t, newest)
+			wait.Until(s.t, fmt.Sprintf("the application of r%d has executed %q", id, newest), func() bool {
+				count = s.words[id].counts()
+				return count[newest] > 0
+			})
 		case "echo":
 			payload := base64.StdEncoding.EncodeToString([]byte(newest))
 			there := func(line string) bool { return strings.Contains(line, payload) }
-			lines := s.running[id].until(newest, func(lines []string) bool { return slices.ContainsFunc(lines, there) })
+			lines := s.running[id].WaitLines(newest, func(lines []string) bool { return slices.ContainsFunc(lines, there) })
 			count = map[string]int{}
 			for _, w := range parsed[watched](s.t, lines) {
 				count[string(w.Payload)]++

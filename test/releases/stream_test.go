@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // update is one that was acknowledged, as the program client prints it.
@@ -26,10 +27,17 @@ type update struct {
 	At      int64  `json:"at"`
 }
 
+// submitter runs the program client, which prints a line for each acknowledged update.
+type submitter struct {
+	*proctest.Process
+	t *testing.T
+}
+
 // client begins to submit, with a program of a release. Release 1 does not know the setting rules, and releases 2 to 4
 // do not know its newest value. No client needs it.
-func (c *replicas) client(r *release, atOnce, bytes int) *process {
+func (c *replicas) client(r *release, atOnce, bytes int) *submitter {
 	c.t.Helper()
+	today.need(c.t) // before there is load
 	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.toml"))
 	if err != nil {
 		c.t.Fatal(err)
@@ -41,28 +49,28 @@ func (c *replicas) client(r *release, atOnce, bytes int) *process {
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		c.t.Fatal(err)
 	}
-	return spawn(c.t, r.program(c.t, "client"), file, fmt.Sprint(atOnce), fmt.Sprint(bytes))
+	return &submitter{spawn(c.t, r.program(c.t, "client"), file, fmt.Sprint(atOnce), fmt.Sprint(bytes)), c.t}
 }
 
 // more waits until so many more updates were acknowledged.
-func (p *process) more(count int) {
+func (p *submitter) more(count int) {
 	p.t.Helper()
-	count += len(p.said())
-	p.until(fmt.Sprint(count, " acknowledged updates"), func(lines []string) bool { return len(lines) >= count })
+	count += len(p.Lines())
+	p.WaitLines(fmt.Sprint(count, " acknowledged updates"), func(lines []string) bool { return len(lines) >= count })
 }
 
 // end lets a client end, and returns what was acknowledged.
-func (p *process) end() []update {
+func (p *submitter) end() []update {
 	p.t.Helper()
-	_ = p.in.Close()
-	if code := p.exit(); code != 0 {
+	_ = p.Stdin.Close()
+	if code := p.WaitExit(); code != 0 {
 		p.t.Fatalf("a client ended with exit code %d", code)
 	}
 	return p.updates()
 }
 
 // updates is what was acknowledged so far.
-func (p *process) updates() []update { return parsed[update](p.t, p.said()) }
+func (p *submitter) updates() []update { return parsed[update](p.t, p.Lines()) }
 
 // parsed reads lines of JSON; others are what a program says to people.
 func parsed[T any](t *testing.T, lines []string) (all []T) {
@@ -198,13 +206,17 @@ func (c *replicas) follow(newest uint64, acknowledged map[app.Position]update) m
 // records puts together what the watchers have seen, once the newest of them has seen an ordinal.
 func (c *replicas) records(newest uint64) map[app.Position]app.Record {
 	c.t.Helper()
-	c.watchers[len(c.watchers)-1].until(fmt.Sprint("ordinal ", newest), func(lines []string) bool {
-		last := parsed[watched](c.t, lines[max(0, len(lines)-1):])
-		return len(last) > 0 && last[0].Ordinal >= newest && last[0].Index == last[0].Total
+	c.watchers[len(c.watchers)-1].WaitLines(fmt.Sprint("ordinal ", newest), func(lines []string) bool {
+		for _, line := range slices.Backward(lines) { // log lines may follow the last record
+			if last := parsed[watched](c.t, []string{line}); len(last) > 0 {
+				return last[0].Ordinal >= newest && last[0].Index == last[0].Total
+			}
+		}
+		return false
 	})
 	records := map[app.Position]app.Record{}
 	for _, p := range c.watchers {
-		for _, w := range parsed[watched](c.t, p.said()) {
+		for _, w := range parsed[watched](c.t, p.Lines()) {
 			r := w.record(c.t)
 			other, seen := records[r.Position()]
 			if seen && !bytes.Equal(other.AppendCanonical(nil), r.AppendCanonical(nil)) {

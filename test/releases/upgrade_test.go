@@ -32,7 +32,6 @@ func TestUpgrade(t *testing.T) {
 
 // upgrade replaces a release's program at all replicas, or at half of them for a while.
 func upgrade(t *testing.T, from *release, k int, back bool) {
-	today.need(t) // before there is load
 	c := newCluster(t, from, "--k", fmt.Sprint(k))
 	c.start(from, c.all...)
 	client := c.client(from, 4, 100)

@@ -24,12 +24,11 @@ type words struct {
 
 	mu    sync.Mutex
 	count map[string]int
-	grown chan struct{} // closed when there are more
 }
 
 // attach makes a new one the application of a replica, until detach is called.
 func attach(t *testing.T, folder string, pad int) *words {
-	w := &words{pad: pad, count: map[string]int{}, grown: make(chan struct{})}
+	w := &words{pad: pad, count: map[string]int{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -47,17 +46,10 @@ func attach(t *testing.T, folder string, pad int) *words {
 func (w *words) Deliver(batch []app.Record) [][]byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	defer w.tell()
 	return app.Func(func(r app.Record) []byte {
 		w.count[string(r.Payload)]++
 		return fmt.Append(nil, w.count[string(r.Payload)])
 	}).Deliver(batch)
-}
-
-// tell wakes whoever waits for more.
-func (w *words) tell() {
-	close(w.grown)
-	w.grown = make(chan struct{})
 }
 
 // Snapshot implements app.Snapshotter, with the bytes that the program wrote that has made the stored clusters: another
@@ -86,26 +78,12 @@ func (w *words) Restore(from io.Reader) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.count = count
-	w.tell()
 	return nil
 }
 
-// until waits for an update, and returns how often each was executed.
-func (w *words) until(t *testing.T, word string) map[string]int {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for {
-		w.mu.Lock()
-		count, grown := maps.Clone(w.count), w.grown
-		w.mu.Unlock()
-		if count[word] > 0 {
-			return count
-		}
-		select {
-		case <-grown:
-		case <-ctx.Done():
-			t.Fatalf("an application waits in vain for %q", word)
-		}
-	}
+// counts returns how often each update was executed.
+func (w *words) counts() map[string]int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return maps.Clone(w.count)
 }
