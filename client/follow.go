@@ -23,7 +23,7 @@ const mostPause = 15 * time.Second
 func (c *Client) follow(life context.Context) {
 	first := c.config().BackoffMax / 4
 	for pause := first; life.Err() == nil; {
-		if !c.outdated() {
+		if !c.outdated() && !c.config().translated() {
 			select {
 			case <-c.news:
 			case <-life.Done():
@@ -54,7 +54,11 @@ func (c *Client) outdated() bool {
 	return said >= c.enough()
 }
 
-// advance goes to the next epoch of the cluster; false if f+1 replicas do not say that there is one.
+// translated reports whether the configuration is one that an older client has saved.
+func (c *Config) translated() bool { return c.source != nil && reconfig.IsTranslation(c.source) }
+
+// advance enters the next epoch, or replaces a translation of the running one with its original. It returns false
+// unless f+1 replicas return the same configuration.
 func (c *Client) advance(life context.Context) bool {
 	cfg := c.config()
 	ctx, cancel := context.WithTimeout(life, 4*cfg.Dial)
@@ -63,7 +67,11 @@ func (c *Client) advance(life context.Context) bool {
 	for _, r := range cfg.Replicas {
 		replicas = append(replicas, operator.Address{Clients: r.Address, PublicKey: r.PublicKey})
 	}
-	d := operator.Following(ctx, replicas, c.enough(), cfg.Key, cfg.Epoch)
+	after := cfg.Epoch
+	if cfg.translated() && !c.outdated() {
+		after--
+	}
+	d := operator.Following(ctx, replicas, c.enough(), cfg.Key, after)
 	if d == nil || d.Change.Cluster != cfg.Cluster {
 		return false
 	}

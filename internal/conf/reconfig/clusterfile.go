@@ -34,7 +34,8 @@ func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
 	}
 }
 
-// saveCluster atomically replaces a file that has an earlier epoch of the same cluster, or creates a missing one.
+// saveCluster atomically replaces a file that has an earlier epoch of the same cluster or a translation of next, or
+// creates a missing one.
 func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	if err := managed(file); err != nil {
 		return err
@@ -68,13 +69,15 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 		if err == nil && saved.ID != next.ID {
 			err = errors.New("it now describes another cluster, and was left unchanged")
 		}
-		if err != nil || saved.Epoch >= next.Epoch {
+		if err != nil || LastOriginal(&saved) >= next.Epoch {
 			return err
 		}
 		if past, err = readSpans(file); err != nil {
 			return err
 		}
-		past = past.with(&saved, &next)
+		if saved.Epoch < next.Epoch {
+			past = past.with(&saved, &next)
+		}
 	}
 	if err := replaceLike(file, past.appendTo(next.Encode()), old); err != nil {
 		return err

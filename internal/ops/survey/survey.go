@@ -128,6 +128,7 @@ func FindWithin(ctx context.Context, known config.Cluster, operators *reconfig.O
 func find(ctx context.Context, known config.Cluster, operators *reconfig.Operators, limit time.Duration,
 	everyone bool) (*Running, error) {
 	ctx = choice.Remember(ctx)
+	known = original(ctx, known)
 	for {
 		sizes, err := known.Group()
 		if err != nil {
@@ -163,6 +164,24 @@ func find(ctx context.Context, known config.Cluster, operators *reconfig.Operato
 			return c, err
 		}
 	}
+}
+
+// original returns the configuration of which known is a translation, if f+1 replicas agree on it, and otherwise known.
+func original(ctx context.Context, known config.Cluster) config.Cluster {
+	if !reconfig.IsTranslation(&known) {
+		return known
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	_, own, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return known
+	}
+	d := operator.Following(ctx, operator.Replicas(&known), known.F+1, own, known.Epoch-1)
+	if d == nil || d.Change.Cluster != known.ID {
+		return known
+	}
+	return d.Change.Next
 }
 
 // traced is the change that has begun the running epoch, if most replicas have other keys by now than those of a

@@ -95,6 +95,9 @@ type Config struct {
 	// Operator serves a connection whose TLS handshake chose clientwire.OperatorALPN, until it ends. The gateway closes it
 	// in Close, and when there are too many. nil: the handshake refuses that protocol.
 	Operator func(net.Conn)
+	// Connected is called for each client connection that has proved its key, before Welcome or Reject, with the protocol
+	// names that it offered in TLS. The gateway calls end when the connection has ended. It may be nil.
+	Connected func(key [32]byte, offered []string) (end func())
 
 	Log *slog.Logger // nil: none
 }
@@ -128,6 +131,9 @@ func (c *Config) fill() error {
 	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxReply)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
+	}
+	if c.Connected == nil {
+		c.Connected = func([32]byte, []string) func() { return func() {} }
 	}
 	if c.Capacity == nil {
 		c.Capacity = func() int { return math.MaxInt }
@@ -198,6 +204,7 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	g.tls.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if m, ok := hello.Conn.(*meter); ok {
 			m.h.Spoke.Store(true)
+			m.offered = hello.SupportedProtos
 		}
 		return nil, nil // no other configuration
 	}
@@ -321,6 +328,7 @@ func (g *Gateway) serve(raw net.Conn) {
 		g.asked.serve(raw, s.conn)
 		return
 	}
+	defer s.disconnected()
 	defer g.clients.remove(s)
 	s.run()
 }

@@ -16,6 +16,7 @@ type meter struct {
 	left      int           // -1: as many as it likes
 	compute   chan struct{} // as many tokens as may compute
 	computing bool
+	offered   []string // protocol names in the ClientHello
 }
 
 // Read implements net.Conn.

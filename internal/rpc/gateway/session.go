@@ -54,10 +54,12 @@ type session struct {
 	reads   bool // its key may query
 
 	batches wire.BatchLimits // zero if the client may send none
+
+	disconnected func() // see Config.Connected
 }
 
 // greet makes a session of a connection, or says why not, if it can to the client too.
-func (g *Gateway) greet(raw net.Conn, h *preauth.Conn) (*session, error) {
+func (g *Gateway) greet(raw net.Conn, h *preauth.Conn) (_ *session, err error) {
 	deadline := time.Now().Add(g.cfg.HandshakeTimeout)
 	if err := raw.SetDeadline(deadline); err != nil {
 		return nil, err
@@ -70,7 +72,6 @@ func (g *Gateway) greet(raw net.Conn, h *preauth.Conn) (*session, error) {
 	if err := s.conn.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("TLS handshake: %w", err)
 	}
-	var err error
 	if s.client, err = clientwire.PeerKey(s.conn.ConnectionState()); err != nil {
 		return nil, err
 	}
@@ -78,6 +79,12 @@ func (g *Gateway) greet(raw net.Conn, h *preauth.Conn) (*session, error) {
 		m.left = -1
 		return s, raw.SetDeadline(time.Time{})
 	}
+	s.disconnected, m.offered = g.cfg.Connected(s.client, m.offered), nil
+	defer func() {
+		if err != nil {
+			s.disconnected()
+		}
+	}()
 	s.in = bufio.NewReaderSize(s.conn, 8<<10)
 	if j := g.judge(s); j != nil {
 		return nil, s.reject(j)

@@ -124,7 +124,7 @@ func (c *Conn) Next(ctx context.Context, after uint32) ([]*reconfig.Document, er
 // chain is Chain for another limit than maxChain.
 func (c *Conn) chain(ctx context.Context, after uint32, most int) (chain []*reconfig.Document, err error) {
 	for size := 0; size < most; {
-		a, err := c.ask(ctx, &question{Ask: askChain, After: after}, maxFrame)
+		a, err := c.ask(ctx, &question{Ask: askChain, After: after, Original: true}, maxFrame)
 		if err != nil {
 			return nil, err
 		}

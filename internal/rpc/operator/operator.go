@@ -88,6 +88,7 @@ type question struct {
 	Change   json.RawMessage `json:"change,omitempty"`   // vote
 	Decision []byte          `json:"decision,omitempty"` // decide
 	After    uint32          `json:"after,omitempty"`    // chain: the epoch
+	Original bool            `json:"original,omitempty"` // chain: never send a translation
 	Appeal   *appeal         `json:"appeal,omitempty"`   // seal
 	Digest   *Digest         `json:"digest,omitempty"`   // find: of the change
 	Proof    []byte          `json:"proof,omitempty"`    // renew

@@ -29,7 +29,8 @@ type pipes struct {
 // inVirtualTime runs a test with a new server.
 func inVirtualTime(t *testing.T, m *member, test func(*testing.T, *pipes)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pipes{t: t, server: operator.NewServer(config.Cluster{}), member: m, gone: make(chan struct{})}
+		server := operator.NewServer(config.Cluster{}, new(operator.Programs))
+		p := &pipes{t: t, server: server, member: m, gone: make(chan struct{})}
 		t.Cleanup(func() {
 			close(p.gone)
 			p.serving.Wait()

@@ -44,11 +44,13 @@ type Server struct {
 	work       *quota.Limiter
 	large      largeSlots
 	configCost int
+	cluster    config.Cluster
+	programs   *Programs
 }
 
-// NewServer returns the server of a replica in one epoch.
-func NewServer(cluster config.Cluster) *Server {
-	return &Server{work: quota.New(workRate, workBurst),
+// NewServer returns the server of a replica in one epoch. The servers of all its epochs share programs.
+func NewServer(cluster config.Cluster, programs *Programs) *Server {
+	return &Server{work: quota.New(workRate, workBurst), cluster: cluster, programs: programs,
 		configCost: listedKeyCost * (len(cluster.Clients) + len(cluster.Readers))}
 }
 
@@ -68,11 +70,13 @@ type conversation struct {
 	// challenge is what a replica has to sign that wants to be renewed; nil: none was asked for.
 	challenge *[32]byte
 	reader    func(*bufio.Reader) // takes the connection over after this answer; nil: nobody does
+	// askedToRead shows that the peer is a follower, even if it was not admitted.
+	askedToRead bool
 }
 
 // Serve is Server.Serve for a connection that shares its limits with no other.
 func Serve(conn net.Conn, m Member) error {
-	return NewServer(config.Cluster{}).Serve(conn, m, quota.Party{}, nil)
+	return NewServer(config.Cluster{}, new(Programs)).Serve(conn, m, quota.Party{}, nil)
 }
 
 // Serve answers the questions on a connection, whose TLS handshake is done, until the other side ends it or breaks a
@@ -89,7 +93,9 @@ func (s *Server) Serve(conn net.Conn, m Member, party quota.Party, gone <-chan s
 			err = <-c.next
 		}
 		if c.reader != nil {
+			end := s.currentConnected(c.key())
 			c.reader(c.in)
+			end()
 			return nil
 		}
 	}
@@ -215,8 +221,9 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 	case askDecide:
 		a.Ordinal, err = c.member.Decide(ctx, q.Decision)
 	case askChain:
-		err = c.showNext(q.After, a)
+		err = c.showNext(q.After, c.supportedRules(q), a)
 	case askRead:
+		c.askedToRead = true
 		err = c.admit(q, a)
 	case askCheckpoint:
 		err = c.requestCheckpoint(a)

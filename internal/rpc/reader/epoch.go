@@ -24,6 +24,7 @@ const reportTime = 15 * time.Second
 type epoch struct {
 	cluster config.Cluster
 	number  uint32 // unlike cluster, it can be read without the lock
+	after   uint32 // number, or one less if cluster is a translation; see reconfig.LastOriginal
 	digest  [32]byte
 	group   group.Group
 	links   []*link         // by replica; nil for the reader itself
@@ -47,7 +48,8 @@ func (s *Session) enter(cluster config.Cluster) {
 	g, _ := cluster.Group()
 	life, end := context.WithCancel(s.life)
 	e := &epoch{cluster: cluster, number: cluster.Epoch, digest: cluster.Digest(), group: g, links: make([]*link, g.N()),
-		life: life, end: end, confirmed: make(chan *reconfig.Change, 1), replaced: make(chan struct{})}
+		life: life, end: end, confirmed: make(chan *reconfig.Change, 1), replaced: make(chan struct{}),
+		after: reconfig.LastOriginal(&cluster)}
 	var previous []*link // has no nil, because a Member's session has only one epoch
 	if s.epoch != nil {
 		previous = s.epoch.links
@@ -109,9 +111,9 @@ func (s *Session) report(l *link, d *reconfig.Document) {
 		}
 	}
 	s.mu.Unlock()
-	if matching >= e.group.OneCorrect() && d.Change.Epoch == e.number+1 && d.Change.Before == e.digest {
+	if c := e.successor(d); matching >= e.group.OneCorrect() && c != nil && c.Next.ID == s.o.Cluster.ID {
 		select {
-		case e.confirmed <- &d.Change:
+		case e.confirmed <- c:
 		default:
 		}
 	}
@@ -122,6 +124,18 @@ func (s *Session) report(l *link, d *reconfig.Document) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l.reported = [32]byte{}
+}
+
+// successor returns the change by which d replaces this configuration, or nil if it does not.
+func (e *epoch) successor(d *reconfig.Document) *reconfig.Change {
+	switch c := &d.Change; {
+	case c.Epoch != e.after+1:
+	case c.Epoch == e.number: // the original of a translation; a rollback in it precedes this session
+		return &reconfig.Change{Epoch: c.Epoch, Next: c.Next}
+	case c.Before == e.digest:
+		return c
+	}
+	return nil
 }
 
 // followEpochs applies each reconfiguration that f+1 replicas have reported.

@@ -103,7 +103,7 @@ func (p *peer) advance(c *operator.Conn, l *link) bool {
 	e := l.epoch
 	if p.session.o.Member == nil && e.life.Err() == nil {
 		ctx, cancel := context.WithTimeout(p.life, silence)
-		chain, err := c.Next(ctx, e.number)
+		chain, err := c.Next(ctx, e.after)
 		if cancel(); err == nil && len(chain) > 0 {
 			p.session.report(l, chain[0])
 		}

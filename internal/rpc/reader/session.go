@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
@@ -98,6 +99,10 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
+	}
+	if reconfig.IsTranslation(&o.Cluster) {
+		o.Log.Warn("the configuration was saved by an older client; fetching the original; if that does not complete, "+
+			"restart with the "+config.ClusterFile+" of the running cluster", "epoch", o.Cluster.Epoch)
 	}
 	s := &Session{o: o, clock: clock.NewReal(), state: follower.New(g, o.Wants), versions: map[uint32]int{},
 		news: news, armed: clock.Never}

@@ -50,7 +50,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 	if err != nil {
 		return nil, fmt.Errorf("r%d cannot run epoch %d: %w", cfg.Node.ID, cfg.Cluster.Epoch, err)
 	}
-	t := &epochRuntime{cfg: cfg, plan: plan, asked: gateway.NewAsked(o.Log), ports: newPorts(cfg.Cluster),
+	t := &epochRuntime{cfg: cfg, plan: plan, asked: gateway.NewAsked(o.Log), ports: newPorts(cfg.Cluster, &r.programs),
 		aborted: make(chan error, 1)}
 	if t.group, err = cfg.Cluster.Group(); err == nil && cfg.Cluster.Auth == config.AuthClient {
 		t.scheme, err = sign.ForRule(cfg.Cluster.Verification)
@@ -146,7 +146,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
 		RefuseOversized: t.node.RefuseOversized,
 		Conns:           conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
-		Log: r.opening.Log, Operator: member{t, r}.serveClientPort,
+		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}
 }
 

@@ -17,8 +17,8 @@ type ports struct {
 	digest    [32]byte          // of the configuration, which takes too long to compute for each request
 }
 
-func newPorts(cluster config.Cluster) ports {
-	p := ports{operators: operator.NewServer(cluster), listed: map[[32]byte]bool{}, digest: cluster.Digest()}
+func newPorts(cluster config.Cluster, programs *operator.Programs) ports {
+	p := ports{operators: operator.NewServer(cluster, programs), listed: map[[32]byte]bool{}, digest: cluster.Digest()}
 	for _, r := range cluster.Replicas {
 		p.listed[[32]byte(r.PublicKey)] = true
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/events"
 	"github.com/primebft/prime/internal/server/monitor"
@@ -50,6 +51,7 @@ type Replica struct {
 	events   *events.Feed
 	control  *control.Server // nil if the replica serves no control socket
 	renewals renewals
+	programs operator.Programs
 
 	epoch     atomic.Pointer[epochRuntime] // never nil after Open; during a change, the epoch that has ended
 	epochLock chan struct{}                // full during an epoch change, and for good once Close drains an epoch
