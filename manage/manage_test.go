@@ -22,11 +22,14 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/ops/backup"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
 )
 
-// TestMain leaves out the examples under -short, because they run clusters and cannot skip themselves.
+// TestMain leaves out the examples under -short, because they cannot skip themselves. They run clusters in real time
+// and on real sockets, as a user's program does.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if testing.Short() && flag.Lookup("test.skip").Value.String() == "" {
@@ -51,26 +54,43 @@ func (d *device) Sign(random io.Reader, message []byte, opts crypto.SignerOpts) 
 	return d.key.Sign(random, message, opts)
 }
 
-// running starts a cluster of 3f+1 replicas. It skips the test under -short.
-func running(t *testing.T, f, quorum int, keys ...ed25519.PrivateKey) (*local, []*prime.Replica) {
+// newCluster creates a cluster of 3f+1 replicas with the given operators.
+func newCluster(t *testing.T, f, quorum int, keys ...ed25519.PrivateKey) *testcluster.Cluster {
+	t.Helper()
+	l := testcluster.New(t, testcluster.Options{F: f,
+		Configure: func(c *config.Cluster, _ *config.Node) { c.AnyReader = true }})
+	if err := manage.InstallOperators(l.Dir, operatorsOf(quorum, keys...)); err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func operatorsOf(quorum int, keys ...ed25519.PrivateKey) manage.Operators {
+	operators := manage.Operators{Quorum: quorum}
+	for _, key := range keys {
+		operators.Keys = append(operators.Keys, key.Public().(ed25519.PublicKey))
+	}
+	return operators
+}
+
+// running starts a cluster of 3f+1 replicas, and waits until all run. It skips the test under -short.
+func running(t *testing.T, f, quorum int, keys ...ed25519.PrivateKey) (*testcluster.Cluster, []*prime.Replica) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
-	l := create(t.TempDir(), f, quorum, keys...)
-	var replicas []*prime.Replica
-	for n := range l.peers {
-		replicas = append(replicas, start(t, l, n+1))
-	}
+	l := newCluster(t, f, quorum, keys...)
+	replicas := testcluster.Start(l, open)
 	wantState(t, replicas[0], "a", "a")
 	return l, replicas
 }
 
-func start(t *testing.T, l *local, n int) *prime.Replica {
-	r := l.start(n)
-	t.Cleanup(func() { r.CloseNow() })
-	return r
+func open(cfg config.Config) (*prime.Replica, error) { return prime.Open(cfg, new(text)) }
+
+// start opens the replica in directory rN.
+func start(t *testing.T, l *testcluster.Cluster, n int) *prime.Replica {
+	t.Helper()
+	return testcluster.Open(t, l.Load(n), open)
 }
 
 // wantState submits an update, and checks the application's state after it.
@@ -116,10 +136,12 @@ func setting(text string) manage.Change {
 func accept(string, manage.Plan) error { return nil }
 
 // TestSignaturesOfSeveralOperators collects two signatures through a file, and then in one call.
-func TestSignaturesOfSeveralOperators(t *testing.T) {
+func TestSignaturesOfSeveralOperators(t *testing.T) { vtime.Test(t, testSignaturesOfSeveralOperators) }
+
+func testSignaturesOfSeveralOperators(t *testing.T) {
 	anna, ben := newKey(), &device{key: newKey()}
 	l, _ := running(t, 0, 2, anna, ben.key)
-	ctx, c, change := t.Context(), manage.Cluster{Dir: l.dir}, setting("limits.sessions=20000")
+	ctx, c, change := t.Context(), manage.Cluster{Dir: l.Dir}, setting("limits.sessions=20000")
 	fails(t, manage.ErrInvalid, manage.ErrSignatures)(c.Reconfigure(ctx, change, anna, anna))
 	file, stale := filepath.Join(t.TempDir(), "change.json"), setting("limits.sessions=30000")
 	change.Out, stale.Out = file, file+".stale"
@@ -153,17 +175,19 @@ func TestSignaturesOfSeveralOperators(t *testing.T) {
 	c.Confirm = nil
 	r := ends(t, manage.OutcomeRunning, 3)(c.Reconfigure(ctx,
 		manage.Change{Quorum: 1, RemoveOperators: []ed25519.PublicKey{anna.Public().(ed25519.PublicKey)}}, anna, ben))
-	if saved := must(config.LoadCluster(filepath.Join(l.dir, config.ClusterFile))); saved.Digest() != r.Next.Digest() {
+	if saved := must(config.LoadCluster(filepath.Join(l.Dir, config.ClusterFile))); saved.Digest() != r.Next.Digest() {
 		t.Errorf("cluster.toml is from epoch %d", saved.Epoch)
 	}
 	fails(t, manage.ErrInvalid, manage.ErrNotOperator)(c.Reconfigure(ctx, setting("limits.sessions=30000"), anna))
 }
 
 // TestRefusals checks arguments that no command line can express. None may change the cluster.
-func TestRefusals(t *testing.T) {
+func TestRefusals(t *testing.T) { vtime.Test(t, testRefusals) }
+
+func testRefusals(t *testing.T) {
 	key := newKey()
 	l, _ := running(t, 0, 1, key)
-	ctx, c, valid := t.Context(), manage.Cluster{Dir: l.dir}, setting("limits.sessions=20000")
+	ctx, c, valid := t.Context(), manage.Cluster{Dir: l.Dir}, setting("limits.sessions=20000")
 	invalid := fails(t, manage.ErrInvalid)
 	invalid(c.Reconfigure(ctx, valid))
 	for _, bad := range []crypto.Signer{nil, (*device)(nil), key[:5],
@@ -176,32 +200,34 @@ func TestRefusals(t *testing.T) {
 		{Edits: config.Edits{Replace: []config.Replica{{ID: 1, PublicKey: []byte{1}}}}}} {
 		invalid(c.Reconfigure(ctx, bad, key))
 	}
-	invalid(manage.Cluster{Dir: l.dir, Timeout: -1}.Reconfigure(ctx, valid, key))
+	invalid(manage.Cluster{Dir: l.Dir, Timeout: -1}.Reconfigure(ctx, valid, key))
 	invalid(manage.Cluster{Dir: t.TempDir()}.Reconfigure(ctx, valid, key))
 	invalid(c.Checkpoint(ctx, key[:5]))
 	invalid(c.Checkpoint(ctx, (*device)(nil)))
 	other := manage.Operators{Quorum: 1, Keys: []ed25519.PublicKey{newKey().Public().(ed25519.PublicKey)}}
-	invalid(nil, manage.InstallOperators(l.dir, other))
+	invalid(nil, manage.InstallOperators(l.Dir, other))
 	invalid(nil, manage.InstallOperators(t.TempDir(), other))
-	invalid(nil, manage.InstallOperators(l.dir, manage.Operators{}))
+	invalid(nil, manage.InstallOperators(l.Dir, manage.Operators{}))
 	valid.DryRun = true
 	ends(t, manage.OutcomePlanned, 2)(c.Reconfigure(ctx, valid))
 }
 
 // TestInterruptedChange ends the context before the signature, during the vote and after the commit.
-func TestInterruptedChange(t *testing.T) {
+func TestInterruptedChange(t *testing.T) { vtime.Test(t, testInterruptedChange) }
+
+func testInterruptedChange(t *testing.T) {
 	key := &device{key: newKey()}
 	l, _ := running(t, 0, 1, key.key)
 	change := setting("limits.sessions=20000")
 	ctx, cancel := context.WithCancel(t.Context())
-	c := manage.Cluster{Dir: l.dir, Confirm: func(string, manage.Plan) error { cancel(); return nil }}
+	c := manage.Cluster{Dir: l.Dir, Confirm: func(string, manage.Plan) error { cancel(); return nil }}
 	if fails(t, context.Canceled)(c.Reconfigure(ctx, change, key)); key.signed != 0 {
 		t.Error("the change was signed")
 	}
 	for _, at := range []string{"r1 voted", "the change is committed"} {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		c = manage.Cluster{Dir: l.dir, Progress: func(p manage.Progress) {
+		c = manage.Cluster{Dir: l.Dir, Progress: func(p manage.Progress) {
 			if strings.HasPrefix(p.Text, at) {
 				cancel()
 			}
@@ -215,18 +241,20 @@ func TestInterruptedChange(t *testing.T) {
 			t.Errorf("%s: %v", at, err)
 		}
 	}
-	ends(t, manage.OutcomeUnchanged, 2)(manage.Cluster{Dir: l.dir}.Reconfigure(t.Context(), change, key))
+	ends(t, manage.OutcomeUnchanged, 2)(manage.Cluster{Dir: l.Dir}.Reconfigure(t.Context(), change, key))
 }
 
 // TestReplaceAndSurvive replaces a replica that is down, and then forces a reconfiguration after the quorum is lost.
-func TestReplaceAndSurvive(t *testing.T) {
+func TestReplaceAndSurvive(t *testing.T) { vtime.Test(t, testReplaceAndSurvive) }
+
+func testReplaceAndSurvive(t *testing.T) {
 	key := newKey()
 	l, replicas := running(t, 1, 1, key)
 	var steps []manage.Step
 	ctx := t.Context()
-	c := manage.Cluster{Dir: l.dir, Progress: func(p manage.Progress) { steps = append(steps, p.Step) }}
-	dir := filepath.Join(l.dir, "r5")
-	replacement, _, err := config.Keygen(dir, l.listen(4))
+	c := manage.Cluster{Dir: l.Dir, Progress: func(p manage.Progress) { steps = append(steps, p.Step) }}
+	dir := filepath.Join(l.Dir, "r5")
+	replacement, _, err := config.Keygen(dir, must(testcluster.Addresses(4)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -260,10 +288,12 @@ func TestReplaceAndSurvive(t *testing.T) {
 }
 
 // TestCheckpoint checks that a requested checkpoint includes the last update, and needs a reader.
-func TestCheckpoint(t *testing.T) {
+func TestCheckpoint(t *testing.T) { vtime.Test(t, testCheckpoint) }
+
+func testCheckpoint(t *testing.T) {
 	key := newKey()
 	l, replicas := running(t, 1, 1, key)
-	ctx, c := t.Context(), manage.Cluster{Dir: l.dir}
+	ctx, c := t.Context(), manage.Cluster{Dir: l.Dir}
 	last := must(replicas[0].Submit(ctx, []byte("b"))).Ordinal
 	if ordinal, err := c.Checkpoint(ctx, nil); err != nil || ordinal < last {
 		t.Errorf("checkpoint of ordinal %d (%v), want at least %d", ordinal, err, last)
@@ -274,32 +304,34 @@ func TestCheckpoint(t *testing.T) {
 }
 
 // TestBackupAndRestore restores a backup with the signatures of two operators, one replica directory at a time.
-func TestBackupAndRestore(t *testing.T) {
+func TestBackupAndRestore(t *testing.T) { vtime.Test(t, testBackupAndRestore) }
+
+func testBackupAndRestore(t *testing.T) {
 	anna, ben := newKey(), &device{key: newKey()}
 	old, _ := running(t, 0, 1, anna)
 	ctx, file := t.Context(), filepath.Join(t.TempDir(), "backup")
-	taken, err := manage.Cluster{Dir: old.dir}.Backup(ctx, file, manage.BackupOptions{Key: ben})
+	taken, err := manage.Cluster{Dir: old.Dir}.Backup(ctx, file, manage.BackupOptions{Key: ben})
 	if err != nil {
 		t.Fatal(err)
 	}
-	fails(t, manage.ErrInvalid, fs.ErrExist)(manage.Cluster{Dir: old.dir}.Backup(ctx, file, manage.BackupOptions{}))
+	fails(t, manage.ErrInvalid, fs.ErrExist)(manage.Cluster{Dir: old.Dir}.Backup(ctx, file, manage.BackupOptions{}))
 	if b, err := manage.CheckBackup(ctx, file, ""); err != nil || b.Trusted || b.Digest != taken.Digest {
 		t.Errorf("%+v, %v", b, err)
 	}
-	fresh := create(t.TempDir(), 1, 2, anna, ben.key)
+	fresh := newCluster(t, 1, 2, anna, ben.key)
 	damaged := must(os.ReadFile(file))
 	damaged[len(damaged)-1] ^= 1
 	if err := os.WriteFile(file+".damaged", damaged, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	fails(t, manage.ErrBadBackup)(manage.CheckBackup(ctx, file+".damaged", old.dir))
-	fails(t, manage.ErrUntrusted)(manage.CheckBackup(ctx, file, fresh.dir))
+	fails(t, manage.ErrBadBackup)(manage.CheckBackup(ctx, file+".damaged", old.Dir))
+	fails(t, manage.ErrUntrusted)(manage.CheckBackup(ctx, file, fresh.Dir))
 	fails(t, manage.ErrInvalid, fs.ErrNotExist)(manage.CheckBackup(ctx, file+".missing", ""))
 
-	c := manage.Cluster{Dir: filepath.Join(fresh.dir, "r1")}
+	c := manage.Cluster{Dir: filepath.Join(fresh.Dir, "r1")}
 	options := manage.RestoreOptions{Signed: file + ".json"}
 	fails(t, manage.ErrInvalid)(c.Restore(ctx, file, options, anna)) // neither Trust nor Confirm
-	fails(t, manage.ErrInvalid, manage.ErrSignatures)(c.Restore(ctx, file, manage.RestoreOptions{Trust: old.dir}, anna))
+	fails(t, manage.ErrInvalid, manage.ErrSignatures)(c.Restore(ctx, file, manage.RestoreOptions{Trust: old.Dir}, anna))
 	c.Confirm = accept
 	if r, err := c.Restore(ctx, file, options, anna); err != nil || r.Outcome != manage.OutcomeSigned {
 		t.Fatalf("%+v, %v", r, err)
@@ -310,7 +342,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	first := start(t, fresh, 1)
 	for n := 2; n <= 4; n++ {
-		r, err := manage.Cluster{Dir: filepath.Join(fresh.dir, fmt.Sprint("r", n))}.Restore(ctx, "", options)
+		r, err := manage.Cluster{Dir: filepath.Join(fresh.Dir, fmt.Sprint("r", n))}.Restore(ctx, "", options)
 		if err != nil || r.Ordinal != taken.Ordinal || r.SourceID != taken.Cluster.ID {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -321,30 +353,31 @@ func TestBackupAndRestore(t *testing.T) {
 
 // TestSignedRestoreOfEtcd checks that a replica refuses settings under which prime-etcd would not start, also when the
 // authorization comes from an operator whose tool did not check them.
-func TestSignedRestoreOfEtcd(t *testing.T) {
+func TestSignedRestoreOfEtcd(t *testing.T) { vtime.Test(t, testSignedRestoreOfEtcd) }
+
+func testSignedRestoreOfEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	key, file := newKey(), filepath.Join(t.TempDir(), "backup")
-	old, fresh := create(t.TempDir(), 0, 1, key), create(t.TempDir(), 0, 1, key)
+	old, fresh := newCluster(t, 0, 1, key), newCluster(t, 0, 1, key)
 	wantState(t, start(t, old, 1), "prime-etcd snapshot 1", "prime-etcd snapshot 1")
-	if _, err := (manage.Cluster{Dir: old.dir}).Backup(t.Context(), file, manage.BackupOptions{}); err != nil {
+	if _, err := (manage.Cluster{Dir: old.Dir}).Backup(t.Context(), file, manage.BackupOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	from, made := must(backup.Open(file)), must(backup.ReadFolder(fresh.dir))
+	from, made := must(backup.Open(file)), must(backup.ReadFolder(fresh.Dir))
 	defer from.Close()
 	authorization := must(from.Change(made.Cluster, made.Operators, true))
 	authorization.Sign(key)
-	options := manage.RestoreOptions{Signed: file + ".json", Trust: old.dir}
+	options := manage.RestoreOptions{Signed: file + ".json", Trust: old.Dir}
 	if err := os.WriteFile(options.Signed, authorization.Encode(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, err := manage.Cluster{Dir: fresh.dir}.Restore(t.Context(), file, options)
+	_, err := manage.Cluster{Dir: fresh.Dir}.Restore(t.Context(), file, options)
 	if !errors.Is(err, manage.ErrInvalid) || !strings.Contains(err.Error(), "the backup is of prime-etcd") {
 		t.Errorf("restore: %v", err)
 	}
-	if after := must(backup.ReadFolder(fresh.dir)); after.Cluster.Epoch != 1 {
+	if after := must(backup.ReadFolder(fresh.Dir)); after.Cluster.Epoch != 1 {
 		t.Errorf("the directory is in epoch %d", after.Cluster.Epoch)
 	}
 }

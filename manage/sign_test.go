@@ -9,14 +9,19 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
 )
 
 // Two changes of operators have the same configuration digest. Only the one that took effect counts as submitted.
 func TestSubmitOfAnOvertakenOperatorChange(t *testing.T) {
+	vtime.Test(t, testSubmitOfAnOvertakenOperatorChange)
+}
+
+func testSubmitOfAnOvertakenOperatorChange(t *testing.T) {
 	anna, ben := newKey(), newKey()
 	l, _ := running(t, 0, 1, anna, ben)
-	ctx, c := t.Context(), manage.Cluster{Dir: l.dir}
+	ctx, c := t.Context(), manage.Cluster{Dir: l.Dir}
 	remove := manage.Change{RemoveOperators: []ed25519.PublicKey{ben.Public().(ed25519.PublicKey)},
 		Out: filepath.Join(t.TempDir(), "remove.json")}
 	add := manage.Change{AddOperators: []ed25519.PublicKey{newKey().Public().(ed25519.PublicKey)},
@@ -35,27 +40,29 @@ func meanwhile(dir string, do func()) manage.Cluster {
 }
 
 // A call does not overwrite a signature, a change or a configuration that was written during its confirmation.
-func TestFilesThatChangeDuringACall(t *testing.T) {
+func TestFilesThatChangeDuringACall(t *testing.T) { vtime.Test(t, testFilesThatChangeDuringACall) }
+
+func testFilesThatChangeDuringACall(t *testing.T) {
 	anna, ben, cleo := newKey(), newKey(), newKey()
 	l, _ := running(t, 0, 3, anna, ben, cleo)
-	ctx, c, file := t.Context(), manage.Cluster{Dir: l.dir}, filepath.Join(t.TempDir(), "change.json")
+	ctx, c, file := t.Context(), manage.Cluster{Dir: l.Dir}, filepath.Join(t.TempDir(), "change.json")
 	first, second := setting("limits.sessions=20000"), setting("limits.sessions=30000")
 	first.Out, second.Out = file, file+".second"
 	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, first, anna))
 	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, second, anna))
 	other := must(os.ReadFile(second.Out))
-	fails(t, manage.ErrConflict)(meanwhile(l.dir, func() { must(0, os.Rename(second.Out, file)) }).Sign(ctx, file, ben))
+	fails(t, manage.ErrConflict)(meanwhile(l.Dir, func() { must(0, os.Rename(second.Out, file)) }).Sign(ctx, file, ben))
 	if !bytes.Equal(must(os.ReadFile(file)), other) {
 		t.Fatal("the other change was overwritten")
 	}
-	ends(t, manage.OutcomeSigned, 2)(meanwhile(l.dir, func() {
+	ends(t, manage.OutcomeSigned, 2)(meanwhile(l.Dir, func() {
 		ends(t, manage.OutcomeSigned, 2)(c.Sign(ctx, file, cleo))
 	}).Sign(ctx, file, ben))
 
-	saved := filepath.Join(l.dir, config.ClusterFile)
+	saved := filepath.Join(l.Dir, config.ClusterFile)
 	restored, warnings := must(config.LoadCluster(saved)), ""
 	restored.ID[0]++
-	c = meanwhile(l.dir, func() { must(0, os.WriteFile(saved, restored.Encode(), 0o600)) })
+	c = meanwhile(l.Dir, func() { must(0, os.WriteFile(saved, restored.Encode(), 0o600)) })
 	c.Progress = func(p manage.Progress) {
 		if p.Step == manage.StepWarning {
 			warnings += p.Text
@@ -69,13 +76,17 @@ func TestFilesThatChangeDuringACall(t *testing.T) {
 
 // Two operators who authorize a restore at the same time keep each other's signatures.
 func TestConcurrentAuthorizationsOfARestore(t *testing.T) {
+	vtime.Test(t, testConcurrentAuthorizationsOfARestore)
+}
+
+func testConcurrentAuthorizationsOfARestore(t *testing.T) {
 	anna, ben := newKey(), newKey()
 	old, _ := running(t, 0, 1, anna)
 	ctx, file := t.Context(), filepath.Join(t.TempDir(), "backup")
-	must(manage.Cluster{Dir: old.dir}.Backup(ctx, file, manage.BackupOptions{}))
-	fresh, options := create(t.TempDir(), 0, 2, anna, ben), manage.RestoreOptions{Signed: file + ".json", Trust: old.dir}
-	r, err := meanwhile(fresh.dir, func() {
-		must(manage.Cluster{Dir: fresh.dir}.Restore(ctx, file, options, anna))
+	must(manage.Cluster{Dir: old.Dir}.Backup(ctx, file, manage.BackupOptions{}))
+	fresh, options := newCluster(t, 0, 2, anna, ben), manage.RestoreOptions{Signed: file + ".json", Trust: old.Dir}
+	r, err := meanwhile(fresh.Dir, func() {
+		must(manage.Cluster{Dir: fresh.Dir}.Restore(ctx, file, options, anna))
 	}).Restore(ctx, file, options, ben)
 	if err != nil || r.Outcome != manage.OutcomeRestored {
 		t.Errorf("%+v, %v", r, err)
