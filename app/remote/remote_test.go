@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vnet"
@@ -386,17 +387,12 @@ func TestKilledApplication(t *testing.T) {
 	t.Parallel()
 	s, socket := start(t)
 	state := filepath.Join(t.TempDir(), "state.json")
-	spawn := func() *exec.Cmd {
+	spawn := func() *proctest.Process {
 		c := exec.Command(os.Args[0])
 		c.Env = append(os.Environ(), childSocket+"="+socket, childState+"="+state)
-		c.Stderr = os.Stderr
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
-		return c
+		return proctest.Start(t, c)
 	}
 	c := spawn()
-	defer func() { _ = c.Process.Kill(); _ = c.Wait() }()
 	const rounds, per = 5, 200
 	next := uint64(1)
 	for range rounds {
@@ -411,10 +407,7 @@ func TestKilledApplication(t *testing.T) {
 		from := next
 		go func() { done <- s.Deliver(batch(from, from)) }()
 		next++
-		if err := c.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		_ = c.Wait()
+		c.Kill()
 		c = spawn()
 		// The result is lost if the process was killed between writing its state and answering.
 		if r := <-done; len(r) != 1 || len(r[0]) > 0 && string(r[0]) != fmt.Sprint(from*(from+1)/2) {

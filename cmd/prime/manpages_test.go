@@ -56,6 +56,9 @@ var completed = map[string]string{
 
 // TestCompletion: the shells themselves offer commands, flags and values where they can be typed.
 func TestCompletion(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	must(t, "manpages", "--out", dir)

@@ -116,6 +116,9 @@ func TestRejuvenateSkipsOtherDirectories(t *testing.T) {
 // TestRejuvenateCommand: the operator's command gets what it needs to find the replica. When it fails, nobody
 // else is cleaned.
 func TestRejuvenateCommand(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs sh: make test-all runs it")
+	}
 	t.Parallel()
 	c := rejuvenable(t)
 	must(t, "init", "--dir", c.path("made"))

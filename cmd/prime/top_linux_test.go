@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/transport/transporttest"
 )
 
@@ -89,9 +90,7 @@ func TestTopInATerminal(t *testing.T) {
 		top.Env = append(os.Environ(), asPrime+"=1", "TERM=xterm")
 		top.Stdin, top.Stdout, top.Stderr = x.program, x.program, x.program
 		top.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-		if err := top.Start(); err != nil {
-			t.Fatal(err)
-		}
+		p := proctest.Start(t, top)
 		transporttest.Eventually(t, "the whole page", func() bool {
 			return strings.Contains(x.shown(), "start it with prime run")
 		})
@@ -102,8 +101,8 @@ func TestTopInATerminal(t *testing.T) {
 		if _, err := x.user.WriteString(key); err != nil {
 			t.Fatal(err)
 		}
-		if err := top.Wait(); err != nil {
-			t.Errorf("%q ends it with %v:\n%q", key, err, x.shown())
+		if p.WaitExit() != 0 {
+			t.Errorf("%q ends it with %v:\n%q", key, top.ProcessState, x.shown())
 		}
 		after, err := unix.IoctlGetTermios(int(x.program.Fd()), unix.TCGETS)
 		if err != nil || *after != *before {

@@ -9,9 +9,10 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // TestOperators: whoever watches a cluster sees that a replica is ready, and that it is not when too many others are
@@ -34,6 +35,7 @@ func TestOperators(t *testing.T) {
 	c.run[1] = spawn(t, "prime", "run", "--dir", c.folder(1), "--admin", own)
 	c.run[4] = spawn(t, "prime", "run", "--dir", c.folder(4), "--admin", "off")
 	c.start(2, 3) // r3 does without
+	proctest.WaitReady(c.run[1:]...)
 	awaitPage(t, own, "/readyz", http.StatusOK, "ok")
 	awaitPage(t, own, "/metrics", http.StatusOK, "\nprime_connected_replicas 4\n")
 	awaitPage(t, usual(2), "/", http.StatusOK, "<h1>r2 is")
@@ -43,22 +45,26 @@ func TestOperators(t *testing.T) {
 		t.Errorf("r4 was to serve nobody: %v", err)
 	}
 	for _, i := range []int{3, 4} {
-		c.run[i].signal(syscall.SIGKILL)
-		c.run[i].exit()
+		c.run[i].Kill()
 	}
 	awaitPage(t, own, "/readyz", http.StatusServiceUnavailable, "connected to 2 replicas, itself included, and needs 3")
 	awaitPage(t, own, "/healthz", http.StatusOK, "ok")
 }
 
 // A replica of a cluster on one machine uses a quarter of the CPUs, unless GOMAXPROCS says otherwise.
+//
+//make:test-programs
 func TestLocalReplicasShareCPUs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	if os.Getenv("GOMAXPROCS") != "" {
 		t.Skip("GOMAXPROCS hides the number of available CPUs")
 	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	expect := func(id, cpus int) {
 		admin := fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1))
-		spawn(t, "prime", "run", "--dir", c.folder(id), "--admin", admin).until("the metrics address",
+		spawn(t, "prime", "run", "--dir", c.folder(id), "--admin", admin).WaitOutput("the metrics address",
 			func(text string) bool { return strings.Contains(text, admin) })
 		awaitPage(t, admin, "/metrics", http.StatusOK, fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", cpus))
 	}
@@ -71,8 +77,7 @@ func TestLocalReplicasShareCPUs(t *testing.T) {
 func awaitPage(t *testing.T, at, path string, code int, text string) {
 	t.Helper()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
-	var last string
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+	wait.For(t, func() error {
 		answer, err := client.Get("http://" + at + path)
 		if err != nil {
 			t.Fatal(err)
@@ -82,10 +87,9 @@ func awaitPage(t *testing.T, at, path string, code int, text string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if last = string(body); answer.StatusCode == code && strings.Contains(last, text) {
-			return
+		if answer.StatusCode == code && strings.Contains(string(body), text) {
+			return nil
 		}
-		<-time.After(50 * time.Millisecond)
-	}
-	t.Fatalf("%s%s does not become %d %q: %s", at, path, code, text, last)
+		return fmt.Errorf("%s%s does not become %d %q: %s", at, path, code, text, body)
+	})
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // moment is from when a backup is, as commands say it.
@@ -63,7 +65,7 @@ func (c *cluster) backUpUnderLoad(dir, file string) (taken moment, updates uint6
 	load := c.stream(2)
 	step := func() {
 		load.send(3)
-		load.p.until("results", func(text string) bool { return strings.Count(text, "\n") >= load.sent })
+		load.p.WaitOutput("results", func(text string) bool { return strings.Count(text, "\n") >= load.sent })
 	}
 	for range 10 {
 		step()
@@ -72,17 +74,17 @@ func (c *cluster) backUpUnderLoad(dir, file string) (taken moment, updates uint6
 	backup := spawn(t, "prime", "backup", "--dir", dir, "--timeout", patience.String(), file)
 	for running := true; running; step() {
 		select {
-		case <-backup.ended:
+		case <-backup.Ended():
 			running = false
 		default:
 		}
 	}
 	load.end()
-	if code := backup.exit(); code != 0 {
+	if code := backup.WaitExit(); code != 0 {
 		t.Fatalf("prime backup: exit %d", code)
 	}
 	taken = decoded[moment](t, "backup", "check", "--trust", dir, file)
-	for line := range strings.Lines(load.p.said()) {
+	for line := range strings.Lines(load.p.Output()) {
 		var ordinal, index uint64
 		if _, err := fmt.Sscanf(line, "%d.%d", &ordinal, &index); err == nil && ordinal <= taken.Ordinal {
 			updates++
@@ -140,7 +142,7 @@ func TestBackupAndRestore(t *testing.T) {
 // separateMachines restores a backup where no key travels, two operators have to sign, and only r1 gets the file.
 func separateMachines(t *testing.T, file string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	desk := t.TempDir()
 	signed, join := filepath.Join(desk, "restore.json"), []string{"join", "--preset", "local", "--quorum", "2"}
 	keys := []string{filepath.Join(desk, "anna.key"), filepath.Join(desk, "bert.key")}

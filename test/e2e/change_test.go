@@ -38,10 +38,10 @@ func TestChangeIsKilled(t *testing.T) {
 		if step.who > 0 {
 			speaker = c.run[step.who]
 		}
-		speaker.until(step.says, func(text string) bool { return strings.Contains(text, step.says) })
-		change.signal(syscall.SIGKILL)
+		speaker.WaitOutput(step.says, func(text string) bool { return strings.Contains(text, step.says) })
+		change.Signal(syscall.SIGKILL)
 		c.kill(1, 2, 3, 4)
-		change.exit()
+		change.WaitExit()
 
 		c.start(1, 2, 3, 4)
 		submit()

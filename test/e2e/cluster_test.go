@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -13,7 +12,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // numbered is so many updates, one per line.
@@ -26,6 +27,9 @@ func numbered(name string, count int) string {
 }
 
 // TestCluster is the main job: four replicas order what is submitted at each of them, one is killed, and they go on.
+// It is the only test of this package that runs under -short.
+//
+//make:test-programs
 func TestCluster(t *testing.T) {
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--storage", "ephemeral")
 	c.start(1, 2, 3, 4)
@@ -52,8 +56,7 @@ func TestCluster(t *testing.T) {
 	c.watchAll(place)
 	c.secondProcess()
 
-	c.run[4].signal(syscall.SIGKILL)
-	c.run[4].exit()
+	c.run[4].Kill()
 	refuse(t, 1, []string{"submit", "--dir", c.folder(4), "x"}, "no replica runs", "prime run --dir")
 	refuse(t, 1, []string{"status", "--dir", c.folder(4), "--json"}, "no replica runs")
 	must(t, "submit", "--dir", c.folder(2), "after the kill")
@@ -144,29 +147,30 @@ func (c *cluster) stopAll() {
 	t := c.t
 	t.Helper()
 	watch := spawn(t, "prime", "watch", "--dir", c.folder(1), "--from", "1")
-	watch.until("a record", func(text string) bool { return strings.Contains(text, "after the kill") })
-	watch.signal(syscall.SIGINT)
-	if code := watch.exit(); code != 0 {
+	watch.WaitOutput("a record", func(text string) bool { return strings.Contains(text, "after the kill") })
+	watch.Signal(syscall.SIGINT)
+	if code := watch.WaitExit(); code != 0 {
 		t.Errorf("watch after SIGINT: exit %d", code)
 	}
 	watch = spawn(t, "prime", "watch", "--dir", c.folder(1), "--from", "1")
-	watch.until("a record", func(text string) bool { return strings.Contains(text, "after the kill") })
+	watch.WaitOutput("a record", func(text string) bool { return strings.Contains(text, "after the kill") })
 	defer func() {
-		if code := watch.exit(); code != 1 || !strings.Contains(watch.said(), "prime: r1 has stopped: watch another replica\n") {
+		if code := watch.WaitExit(); code != 1 ||
+			!strings.Contains(watch.Output(), "prime: r1 has stopped: watch another replica\n") {
 			t.Errorf("watch of a replica that stops: exit %d", code)
 		}
 	}()
 	for i, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGTERM} {
 		p := c.run[i+1]
-		p.signal(s)
-		if code := p.exit(); code != 0 {
-			t.Errorf("r%d after %v: exit %d\n%s", i+1, s, code, p.said())
+		p.Signal(s)
+		if code := p.WaitExit(); code != 0 {
+			t.Errorf("r%d after %v: exit %d\n%s", i+1, s, code, p.Output())
 		}
 		if _, err := os.Lstat(filepath.Join(c.folder(i+1), "control.sock")); !os.IsNotExist(err) {
 			t.Errorf("r%d left its socket: %v", i+1, err)
 		}
-		if strings.Count("\n"+p.said(), "\nready\n") != 1 {
-			t.Errorf("r%d was not ready once:\n%s", i+1, p.said())
+		if strings.Count("\n"+p.Output(), "\nready\n") != 1 {
+			t.Errorf("r%d was not ready once:\n%s", i+1, p.Output())
 		}
 	}
 }
@@ -190,9 +194,9 @@ func TestUpdatesUnderWayAtTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.agree(some, 2)
-	c.run[2].signal(syscall.SIGTERM)
-	if code := c.run[2].exit(); code != 0 {
-		t.Errorf("exit %d\n%s", code, c.run[2].said())
+	c.run[2].Signal(syscall.SIGTERM)
+	if code := c.run[2].WaitExit(); code != 0 {
+		t.Errorf("exit %d\n%s", code, c.run[2].Output())
 	}
 	_, _ = write.WriteString("too late\n")
 	_ = write.Close()
@@ -212,30 +216,19 @@ func TestSecondSignal(t *testing.T) {
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	for _, i := range []int{1, 3} {
-		c.run[i].signal(syscall.SIGKILL)
-		c.run[i].exit()
+		c.run[i].Kill()
 	}
 	submit := spawn(t, "prime", "submit", "--dir", c.folder(2), "x")
-	for deadline := time.Now().Add(patience); c.status(2).Counters.Submitted == 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("the update was not accepted")
-		}
+	wait.Until(t, "the update is accepted", func() bool { return c.status(2).Counters.Submitted > 0 })
+	wait.Until(t, "r2 has ended", func() bool {
+		c.run[2].Signal(syscall.SIGTERM)
+		return !c.run[2].Running()
+	})
+	if ws := c.run[2].Cmd.ProcessState.Sys().(syscall.WaitStatus); !ws.Signaled() || ws.Signal() != syscall.SIGTERM {
+		t.Errorf("it ended by itself: exit %d\n%s", ws.ExitStatus(), c.run[2].Output())
 	}
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
-	for ended := false; !ended; {
-		c.run[2].signal(syscall.SIGTERM)
-		select {
-		case <-c.run[2].ended:
-			ended = true
-		case <-again.C:
-		}
-	}
-	if ws := c.run[2].cmd.ProcessState.Sys().(syscall.WaitStatus); !ws.Signaled() || ws.Signal() != syscall.SIGTERM {
-		t.Errorf("it ended by itself: exit %d\n%s", ws.ExitStatus(), c.run[2].said())
-	}
-	if code := submit.exit(); code != 1 || !strings.Contains(submit.said(), "prime: ") {
-		t.Errorf("submit: exit %d: %s", code, submit.said())
+	if code := submit.WaitExit(); code != 1 || !strings.Contains(submit.Output(), "prime: ") {
+		t.Errorf("submit: exit %d: %s", code, submit.Output())
 	}
 }
 
@@ -252,8 +245,8 @@ func TestLongPath(t *testing.T) {
 	c.start(1, 2, 3, 4)
 	must(t, "submit", "--dir", c.folder(1), "x")
 	c.agree(1, 1, 2, 3, 4)
-	c.run[1].signal(syscall.SIGTERM)
-	if code := c.run[1].exit(); code != 0 {
+	c.run[1].Signal(syscall.SIGTERM)
+	if code := c.run[1].WaitExit(); code != 0 {
 		t.Errorf("exit %d", code)
 	}
 }
@@ -271,16 +264,11 @@ func TestWatchIntoClosedPipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = in.Close()
-	p := &process{t: t, name: "watch", ended: make(chan struct{}), changed: make(chan struct{})}
-	var errs bytes.Buffer
-	p.cmd = command("watch", "--dir", c.folder(1), "--from", "1")
-	p.cmd.Stdout, p.cmd.Stderr = out, &errs
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	watch := command(t, "watch", "--dir", c.folder(1), "--from", "1")
+	watch.Stdout = out
+	p := proctest.Start(t, watch)
 	_ = out.Close()
-	go func() { defer close(p.ended); _ = p.cmd.Wait() }()
-	if code := p.exit(); code != 0 || errs.Len() > 0 {
-		t.Errorf("exit %d: %s", code, errs.String())
+	if code := p.WaitExit(); code != 0 || p.Output() != "" {
+		t.Errorf("exit %d: %s", code, p.Output())
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/crypto/identity/tpm/tpmtest"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // TestKeyInTPM: a replica whose permanent key is in a TPM loses its disk, and comes back by prime run alone.
@@ -27,15 +28,15 @@ func TestKeyInTPM(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.run[3].signal(syscall.SIGTERM)
-	c.run[3].exit()
+	c.run[3].Signal(syscall.SIGTERM)
+	c.run[3].WaitExit()
 	must(t, "recover", "--dir", c.folder(3), "--device", device)
 	c.start(3)
 	c.inEpoch(3, 3)
 	must(t, "submit", "--dir", c.folder(3), "moved")
 	c.agree(3, 1, 2, 3, 4)
-	c.run[3].signal(syscall.SIGTERM)
-	c.run[3].exit()
+	c.run[3].Signal(syscall.SIGTERM)
+	c.run[3].WaitExit()
 	moved, err := os.ReadFile(filepath.Join(c.folder(3), "replica.key"))
 	if err != nil || strings.Contains(string(moved), "BEGIN PRIVATE KEY") || c.keys(3)["device_key"] == "" {
 		t.Errorf("the permanent key of r3 has not moved: %v, %v\n%s", err, c.keys(3), moved)
@@ -54,13 +55,8 @@ func TestKeyInToken(t *testing.T) {
 	}
 	dir := t.TempDir()
 	uri := softToken(t, dir)
-	build := exec.Command("go", "build", "-o", dir, ".")
-	build.Dir = filepath.Join("..", "..", "cmd", "prime-pkcs11")
-	build.Env = append(build.Environ(), "CGO_ENABLED=1")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	t.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	signer := proctest.Build(t, proctest.Program{Package: ".", Dir: "../../cmd/prime-pkcs11", Cgo: true})
+	t.Setenv("PATH", filepath.Dir(signer)+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	lostWithDevice(t, uri)
 }
 
@@ -110,7 +106,7 @@ func lostWithDevice(t *testing.T, device string) *cluster {
 // some.
 func joined(t *testing.T, devices map[int]string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: t.TempDir(), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	var public []string
 	for i := 1; i <= 4; i++ {
 		args := []string{"keygen", "--dir", c.folder(i), "--id", fmt.Sprint(i), "--base-port",

@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // TestDifferencesBetweenPeers: an address that r1 spells differently, and operators that r3 lacks, show in the status
@@ -24,15 +26,13 @@ func TestDifferencesBetweenPeers(t *testing.T) {
 	}
 	shows := func(id int, text string, want bool, flags ...string) {
 		t.Helper()
-		for end := time.Now().Add(patience); ; {
+		wait.For(t, func() error {
 			status := must(t, append([]string{"status", "--dir", c.folder(id)}, flags...)...)
 			if regexp.MustCompile(text).MatchString(status) == want {
-				return
+				return nil
 			}
-			if time.Now().After(end) {
-				t.Fatalf("r%d: %q in the status is not %v:\n%s", id, text, want, status)
-			}
-		}
+			return fmt.Errorf("r%d: %q in the status is not %v:\n%s", id, text, want, status)
+		})
 	}
 	file, operators := filepath.Join(c.folder(1), "cluster.toml"), filepath.Join(c.folder(3), "operators.toml")
 	original, err := os.ReadFile(file)
@@ -49,7 +49,7 @@ func TestDifferencesBetweenPeers(t *testing.T) {
 	shows(2, `DIFFERS +r1 has other addresses for peers of r4 \(here "127.0.0.1:`, true)
 	shows(2, `"peer-addresses"`, true, "--json")
 	shows(2, `DIFFERS +r3 has no readable operators.toml`, true)
-	c.run[2].until("the warning", func(log string) bool { return strings.Contains(log, "r1 has other addresses") })
+	c.run[2].WaitOutput("the warning", func(log string) bool { return strings.Contains(log, "r1 has other addresses") })
 
 	shows(1, `DIFFERS +r3 has no readable operators.toml`, true)
 	write(file, original)

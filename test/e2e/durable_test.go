@@ -7,12 +7,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // durable makes the folder of a cluster of four replicas that keep logs.
 func durable(t *testing.T) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--storage", "durable")
 	return c
 }
@@ -21,10 +23,10 @@ func durable(t *testing.T) *cluster {
 func (c *cluster) kill(ids ...int) {
 	c.t.Helper()
 	for _, i := range ids {
-		c.run[i].signal(syscall.SIGKILL)
+		c.run[i].Signal(syscall.SIGKILL)
 	}
 	for _, i := range ids {
-		c.run[i].exit()
+		c.run[i].WaitExit()
 	}
 }
 
@@ -74,7 +76,12 @@ func TestKillAndRestartOne(t *testing.T) {
 
 // TestKillAndRestartAll: all replicas are killed at once under load, several times, and started again: ordering continues, what
 // was acknowledged is there once, and all streams are equal.
+//
+//make:test-programs
 func TestKillAndRestartAll(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := durable(t)
 	var acknowledged []string
 	for round := range 3 {
@@ -92,9 +99,9 @@ func TestKillAndRestartAll(t *testing.T) {
 		c.agree(uint64(len(acknowledged)+50), 1) // some are ordered, others under way
 		c.kill(1, 2, 3, 4)
 		for _, s := range streams {
-			_ = s.in.Close()
-			s.p.exit()
-			for n := range len(positions.FindAllString(s.p.said(), -1)) {
+			_ = s.p.Stdin.Close()
+			s.p.WaitExit()
+			for n := range len(positions.FindAllString(s.p.Output(), -1)) {
 				acknowledged = append(acknowledged, fmt.Sprintf("%s %d", s.name, n+1))
 			}
 		}

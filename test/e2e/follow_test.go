@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // readerKey writes a new private key as openssl does, and returns the file and the public key.
@@ -44,11 +46,11 @@ func TestFollow(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	stream := spawn(t, "prime", follow...)
-	stream.line("ready")
+	proctest.WaitReady(stream)
 	must(t, "submit", "--dir", c.folder(2), "open breaker 7")
-	stream.until("the update", func(text string) bool { return strings.Contains(text, " open breaker 7\n") })
-	if stream.signal(syscall.SIGINT); stream.exit() != 0 {
-		t.Errorf("after SIGINT: %s", stream.said())
+	stream.WaitOutput("the update", func(text string) bool { return strings.Contains(text, " open breaker 7\n") })
+	if stream.Signal(syscall.SIGINT); stream.WaitExit() != 0 {
+		t.Errorf("after SIGINT: %s", stream.Output())
 	}
 	place := c.agree(1, 1, 2, 3, 4)
 	r := prime(t, nil, append(follow, "--app", "echo", "--once", "--json")...)

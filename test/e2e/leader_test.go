@@ -2,13 +2,13 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // leaderOf is the leader of a view in a cluster of four.
@@ -16,48 +16,48 @@ func leaderOf(view uint64) int { return int((view-1)%4) + 1 }
 
 // stream is a series of updates at one replica.
 type stream struct {
+	t    *testing.T
 	name string
-	p    *process
-	in   *os.File
+	p    *proctest.Process
 	sent int
 }
 
 func (c *cluster) stream(replica int) *stream {
 	c.t.Helper()
-	read, write, err := os.Pipe()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = write.Close() })
-	s := &stream{name: fmt.Sprintf("stream of r%d", replica), in: write}
-	s.p = spawnWith(c.t, read, "prime", "submit", "--timeout", patience.String(), "--dir", c.folder(replica), "-")
+	s := &stream{t: c.t, name: fmt.Sprintf("stream of r%d", replica)}
+	s.p = spawn(c.t, "prime", "submit", "--timeout", patience.String(), "--dir", c.folder(replica), "-")
 	return s
 }
 
 // send sends so many more updates.
 func (s *stream) send(count int) {
-	s.p.t.Helper()
+	s.t.Helper()
 	for range count {
 		s.sent++
-		if _, err := fmt.Fprintf(s.in, "%s %d\n", s.name, s.sent); err != nil {
-			s.p.t.Fatal(err)
+		if _, err := fmt.Fprintf(s.p.Stdin, "%s %d\n", s.name, s.sent); err != nil {
+			s.t.Fatal(err)
 		}
 	}
 }
 
 // end closes the stream, and waits until every update is acknowledged.
 func (s *stream) end() {
-	s.p.t.Helper()
-	_ = s.in.Close()
-	if code := s.p.exit(); code != 0 || strings.Count(s.p.said(), "\n") != s.sent {
-		s.p.t.Errorf("%s: exit %d, %d results of %d\n%s", s.name, code, strings.Count(s.p.said(), "\n"), s.sent, s.p.said())
+	s.t.Helper()
+	_ = s.p.Stdin.Close()
+	if code := s.p.WaitExit(); code != 0 || len(s.p.Lines()) != s.sent {
+		s.t.Errorf("%s: exit %d, %d results of %d\n%s", s.name, code, len(s.p.Lines()), s.sent, s.p.Output())
 	}
-	inOrder(s.p.t, s.p.said())
+	inOrder(s.t, s.p.Output())
 }
 
 // TestDeadLeader: the leader is killed under load. The others replace it and go on, in one stream, and nothing that was
 // acknowledged is lost: not before, not while, not after the change.
+//
+//make:test-programs
 func TestDeadLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"))
 	c.start(1, 2, 3, 4)
 	streams := []*stream{c.stream(2), c.stream(3), c.stream(4)}
@@ -94,16 +94,11 @@ func TestDeadLeader(t *testing.T) {
 func (c *cluster) secondLeader(place status, left []int) {
 	t := c.t
 	t.Helper()
-	c.run[place.Leader].signal(syscall.SIGKILL)
-	c.run[place.Leader].exit()
+	c.run[place.Leader].Kill()
 	left = slices.DeleteFunc(left, func(i int) bool { return i == place.Leader })
 	submit := spawn(t, "prime", "submit", "--timeout", patience.String(), "--dir", c.folder(left[0]), "no quorum")
-	for deadline := time.Now().Add(patience); c.status(left[0]).Counters.Submitted == 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("the update was not accepted")
-		}
-	}
-	if said := submit.said(); said != "" {
+	wait.Until(t, "the update is accepted", func() bool { return c.status(left[0]).Counters.Submitted > 0 })
+	if said := submit.Output(); said != "" {
 		t.Errorf("without a quorum: %s", said)
 	}
 	c.agree(place.Delivered, left...)
@@ -113,8 +108,7 @@ func (c *cluster) secondLeader(place status, left []int) {
 func (c *cluster) killLeader(before status, streams []*stream, left []int) (after status) {
 	c.t.Helper()
 	leader := before.Leader
-	c.run[leader].signal(syscall.SIGKILL)
-	c.run[leader].exit()
+	c.run[leader].Kill()
 	sent := uint64(0)
 	for _, s := range streams {
 		s.send(50) // ordered only if there is a leader again

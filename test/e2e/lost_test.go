@@ -97,6 +97,6 @@ func comeBack(t *testing.T, c *cluster, at int) {
 // end stops a replica as its operator does.
 func (c *cluster) end(id int) {
 	c.t.Helper()
-	c.run[id].signal(syscall.SIGTERM)
-	c.run[id].exit()
+	c.run[id].Signal(syscall.SIGTERM)
+	c.run[id].WaitExit()
 }

@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -16,6 +17,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // What the machine around a replica may lack at any moment, with real processes, mounts and limits.
@@ -57,11 +61,12 @@ func (c *cluster) lacks(i int) []string {
 // untilLacks waits until a replica has a trouble, or has it no more.
 func (c *cluster) untilLacks(i int, name string, want bool) {
 	c.t.Helper()
-	for end := time.Now().Add(patience); slices.Contains(c.lacks(i), name) != want; {
-		if time.Now().After(end) {
-			c.t.Fatalf("r%d: trouble %s is to be %v: %v", i, name, want, c.lacks(i))
+	wait.For(c.t, func() error {
+		if troubles := c.lacks(i); slices.Contains(troubles, name) != want {
+			return fmt.Errorf("r%d: trouble %s is to be %v: %v", i, name, want, troubles)
 		}
-	}
+		return nil
+	})
 }
 
 // TestHungByItsWatchdog: a process that is ended because it hangs ends by a signal, and not with the exit code of a
@@ -72,9 +77,9 @@ func TestHungByItsWatchdog(t *testing.T) {
 	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--f", "0")
 	c.start(1)
-	c.run[1].signal(syscall.SIGABRT)
-	c.run[1].exit()
-	how := c.run[1].cmd.ProcessState.Sys().(syscall.WaitStatus)
+	c.run[1].Signal(syscall.SIGABRT)
+	c.run[1].WaitExit()
+	how := c.run[1].Cmd.ProcessState.Sys().(syscall.WaitStatus)
 	if !how.Signaled() || how.Signal() != syscall.SIGABRT {
 		t.Errorf("it ended by %v, exit code %d", how.Signal(), how.ExitStatus())
 	}
@@ -109,17 +114,13 @@ func TestMountedClusterFile(t *testing.T) {
 		"limits.sessions=20000")
 	for range 2 {
 		for i := 1; i <= 4; i++ {
-			for end := time.Now().Add(patience); c.status(i).Epoch != 2; {
-				if time.Now().After(end) {
-					t.Fatalf("r%d is not in the next epoch", i)
-				}
-			}
+			c.inEpoch(i, 2)
 			c.untilLacks(i, "cluster-file", true)
 		}
 		must(t, "submit", "--dir", c.folder(1), "x")
 		for i := 1; i <= 4; i++ {
-			c.run[i].signal(syscall.SIGTERM)
-			c.run[i].exit()
+			c.run[i].Signal(syscall.SIGTERM)
+			c.run[i].WaitExit()
 		}
 		c.start(1, 2, 3, 4)
 	}
@@ -147,13 +148,12 @@ func newTroubled(t *testing.T) *troubled {
 	mount(t, "tmpfs", r.disk, "tmpfs", 0, "size=600m,mode=700")
 	copyFolder(t, kept+"/.", r.disk)
 	r.permit(0o700)
-	for dir := filepath.Dir(r.disk); len(dir) > len(os.TempDir()); dir = filepath.Dir(dir) {
-		if err := os.Chmod(dir, 0o755); err != nil { // the way there
-			t.Fatal(err)
+	for _, path := range []string{r.disk, program(t, "prime")} {
+		for dir := filepath.Dir(path); len(dir) > len(os.TempDir()); dir = filepath.Dir(dir) {
+			if err := os.Chmod(dir, 0o755); err != nil { // the way there
+				t.Fatal(err)
+			}
 		}
-	}
-	if err := os.Chmod(binaries, 0o755); err != nil {
-		t.Fatal(err)
 	}
 	return r
 }
@@ -190,26 +190,10 @@ func (r *troubled) begin() {
 	if r.log, r.in, err = os.Pipe(); err != nil {
 		r.t.Fatal(err)
 	}
-	p := &process{t: r.t, name: "r4", ended: make(chan struct{}), changed: make(chan struct{})}
-	p.cmd = exec.Command("sh", "-c", `ulimit -n 256; exec "$0" run --dir "$1" --admin off`,
-		filepath.Join(binaries, "prime"), r.disk)
-	p.cmd.Stderr = r.in
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-	if err := p.cmd.Start(); err != nil {
-		r.t.Fatal(err)
-	}
-	go func() {
-		defer close(p.ended)
-		_ = p.cmd.Wait()
-	}()
-	r.run[r.id] = p
-	r.t.Cleanup(func() {
-		p.signal(syscall.SIGKILL)
-		<-p.ended
-		if r.t.Failed() {
-			r.t.Logf("r4 said:\n%s", p.said())
-		}
-	})
+	cmd := exec.Command("sh", "-c", `ulimit -n 256; exec "$0" run --dir "$1" --admin off`, program(r.t, "prime"), r.disk)
+	cmd.Stderr = r.in
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+	r.run[r.id] = proctest.Start(r.t, cmd)
 	r.listen()
 }
 
@@ -219,13 +203,7 @@ func (r *troubled) listen() {
 		r.t.Fatal(err)
 	}
 	r.reading.Go(func() {
-		for b := make([]byte, 4096); ; {
-			n, err := r.log.Read(b)
-			if err != nil {
-				return
-			}
-			_, _ = r.run[r.id].Write(b[:n])
-		}
+		_, _ = io.Copy(r.run[r.id].Capture(), r.log)
 	})
 }
 
@@ -254,7 +232,7 @@ func TestOneTroubleAfterAnother(t *testing.T) {
 	r := newTroubled(t)
 	r.begin()
 	r.start(1, 2, 3)
-	r.run[4].line("ready")
+	proctest.WaitReady(r.run[4])
 	r.load("before", 100, 50)
 
 	// Nobody reads: the pipe is full, and there is something to log.
@@ -285,31 +263,25 @@ func TestOneTroubleAfterAnother(t *testing.T) {
 		_ = conn.Close()
 	}
 
+	seen := 0 // bytes of output before the current fault
 	for name, trouble := range map[string]struct{ begin, end func() }{
 		"read-only folder": {func() { r.permit(0o500) }, func() { r.permit(0o700) }},
 		"full disk":        {func() { r.occupy() }, func() { _ = os.Remove(filepath.Join(r.disk, "other")) }},
 	} {
 		trouble.begin()
 		r.untilLacks(4, "folder", true)
-		for i := 0; !strings.Contains(r.run[4].said(), "when its data directory is writable again"); i++ {
+		for i := 0; !strings.Contains(r.run[4].Output()[seen:], "when its data directory is writable again"); i++ {
 			if i == 20 {
 				t.Fatalf("%s: the replica never needed its disk", name)
 			}
 			r.load(fmt.Sprint(name, i), 60_000, 300)
 		}
 		trouble.end()
-		r.run[4].forget()
-		r.run[4].line("ready")
+		seen = len(r.run[4].Output())
+		r.run[4].WaitOutput("ready again", func(text string) bool { return strings.Contains("\n"+text[seen:], "\nready\n") })
 		r.load(name+" is over", 100, 10)
 		r.agree(r.status(1).Delivered, 1, 2, 3, 4)
 	}
-}
-
-// forget forgets what a process has printed.
-func (p *process) forget() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.text.Reset()
 }
 
 // fill fills a pipe, of which others go on to wait for room.

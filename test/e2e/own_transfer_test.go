@@ -2,17 +2,15 @@ package e2e
 
 import (
 	"fmt"
-	"os"
+	"io"
 	"strings"
-	"syscall"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // speaker is a replica whose application moves its state in its own way (examples/own-transfer): it counts words.
-type speaker struct {
-	*process
-	in *os.File
-}
+type speaker struct{ *proctest.Process }
 
 // speakers are the replicas of a cluster of such.
 type speakers struct {
@@ -24,21 +22,14 @@ type speakers struct {
 // begin runs one of them.
 func (s *speakers) begin(i int) speaker {
 	s.t.Helper()
-	read, write, err := os.Pipe()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() { _ = write.Close() })
-	s.of[i] = speaker{spawnWith(s.t, read, "own-transfer", append([]string{s.folder(i)}, s.args...)...), write}
+	s.of[i] = speaker{spawn(s.t, "own-transfer", append([]string{s.folder(i)}, s.args...)...)}
 	return s.of[i]
 }
 
 // end kills one of them.
 func (s *speakers) end(i int) {
 	s.t.Helper()
-	s.of[i].signal(syscall.SIGKILL)
-	s.of[i].exit()
-	_ = s.of[i].in.Close()
+	s.of[i].Kill()
 }
 
 // refused is what an application prints of an update while it waits for state: it was not taken.
@@ -50,11 +41,11 @@ func (s *speakers) say(i int, word string, times, want int) {
 	s.t.Helper()
 	p, line := s.of[i], fmt.Sprintf("\n%s: %d\n", word, want)
 	for said := false; !said; {
-		before := strings.Count(p.said(), refused)
-		if _, err := p.in.WriteString(strings.Repeat(word+"\n", times)); err != nil {
+		before := strings.Count(p.Output(), refused)
+		if _, err := io.WriteString(p.Stdin, strings.Repeat(word+"\n", times)); err != nil {
 			s.t.Fatal(err)
 		}
-		p.until(strings.TrimSpace(line), func(text string) bool {
+		p.WaitOutput(strings.TrimSpace(line), func(text string) bool {
 			said = strings.Contains("\n"+text, line)
 			return said || times == 1 && strings.Count(text, refused) > before
 		})
@@ -63,8 +54,9 @@ func (s *speakers) say(i int, word string, times, want int) {
 
 // gap waits until an application has been told that records are lost.
 func (p speaker) gap() {
-	p.t.Helper()
-	p.until("a gap", func(text string) bool { return strings.Contains(text, "are lost; waiting for the state of others") })
+	p.WaitOutput("a gap", func(text string) bool {
+		return strings.Contains(text, "are lost; waiting for the state of others")
+	})
 }
 
 // TestOwnTransfer: applications that move their state themselves. One that was away until nobody holds what it missed is told so, and takes
@@ -106,7 +98,7 @@ func TestOwnTransfer(t *testing.T) {
 	s.say(4, "word", 1, 526)
 
 	for _, i := range []int{3, 4} { // asked for, although nothing is missing
-		if _, err := s.of[i].in.WriteString("!\n"); err != nil {
+		if _, err := io.WriteString(s.of[i].Stdin, "!\n"); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,11 +14,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -28,29 +28,15 @@ var every = os.Getenv("PRIME_EVERY_RENEWAL") != ""
 // patience is how long a test waits for something that has to happen. A slow disk writes 6 GiB in minutes.
 var patience = map[bool]time.Duration{false: 90 * time.Second, true: 10 * time.Minute}[every]
 
-// binaries has the built commands.
-var binaries string
+func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
-
-func buildAndRun(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "prime-e2e-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+// program returns the path of prime, or of the example with this name.
+func program(t *testing.T, name string) string {
+	t.Helper()
+	if name == "prime" {
+		return proctest.Build(t, proctest.Prime)
 	}
-	defer os.RemoveAll(dir)
-	binaries = dir
-	build := exec.Command("go", "build", "-o", dir+string(filepath.Separator),
-		"./cmd/prime", "./examples/app-socket", "./examples/own-transfer")
-	build.Dir = filepath.Join("..", "..")
-	build.Env = append(build.Environ(), "CGO_ENABLED=0") // as it is shipped
-	build.Stderr = os.Stderr
-	if err := build.Run(); err != nil {
-		fmt.Fprintln(os.Stderr, "building the commands:", err)
-		return 1
-	}
-	return m.Run()
+	return proctest.Build(t, proctest.Program{Package: proctest.Module + "/examples/" + name})
 }
 
 // result is what a command did.
@@ -68,10 +54,11 @@ func prime(t *testing.T, in io.Reader, args ...string) result {
 // primeFor is prime for a command that may take longer.
 func primeFor(t *testing.T, limit time.Duration, in io.Reader, args ...string) result {
 	t.Helper()
+	path := program(t, "prime")
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	var out, errs bytes.Buffer
-	c := exec.CommandContext(ctx, filepath.Join(binaries, "prime"), args...)
+	c := exec.CommandContext(ctx, path, args...)
 	c.Stdin, c.Stdout, c.Stderr = in, &out, &errs
 	err := c.Run()
 	var exit *exec.ExitError
@@ -112,110 +99,12 @@ func refuse(t *testing.T, code int, args []string, says ...string) {
 	}
 }
 
-// process is one that runs on.
-type process struct {
-	t     *testing.T
-	name  string
-	cmd   *exec.Cmd
-	ended chan struct{}
-
-	mu      sync.Mutex
-	text    strings.Builder
-	changed chan struct{} // closed when text grows
-}
-
-// spawn starts a command, which is killed when the test ends if it still runs.
-func spawn(t *testing.T, command string, args ...string) *process {
+// spawn starts a program, which is killed when the test ends if it still runs.
+func spawn(t *testing.T, name string, args ...string) *proctest.Process {
 	t.Helper()
-	return spawnWith(t, nil, command, args...)
-}
-
-// spawnWith is spawn with something to read, which is closed here.
-func spawnWith(t *testing.T, in *os.File, command string, args ...string) *process {
-	t.Helper()
-	p := &process{t: t, name: command + " " + strings.Join(args, " "), ended: make(chan struct{}), changed: make(chan struct{})}
-	p.cmd = exec.Command(filepath.Join(binaries, command), args...)
-	p.cmd.Stdout, p.cmd.Stderr = p, p
-	if in != nil {
-		p.cmd.Stdin = in
-		defer in.Close()
-	}
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		defer close(p.ended)
-		_ = p.cmd.Wait()
-	}()
-	t.Cleanup(func() {
-		p.signal(syscall.SIGKILL)
-		<-p.ended
-		if t.Failed() {
-			t.Logf("%s said:\n%s", p.name, p.said())
-		}
-	})
+	p := proctest.Start(t, exec.Command(program(t, name), args...))
+	p.Timeout = patience
 	return p
-}
-
-// Write takes what the process prints.
-func (p *process) Write(b []byte) (int, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.text.Write(b)
-	close(p.changed)
-	p.changed = make(chan struct{})
-	return len(b), nil
-}
-
-func (p *process) said() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.text.String()
-}
-
-// line waits until the process has printed a line that is exactly this.
-func (p *process) line(want string) {
-	p.t.Helper()
-	p.until("line "+want, func(text string) bool { return strings.Contains("\n"+text, "\n"+want+"\n") })
-}
-
-// until waits for what the process prints.
-func (p *process) until(what string, ok func(text string) bool) {
-	p.t.Helper()
-	timeout := time.After(patience)
-	for {
-		p.mu.Lock()
-		text, changed := p.text.String(), p.changed
-		p.mu.Unlock()
-		if ok(text) {
-			return
-		}
-		select {
-		case <-changed:
-		case <-p.ended:
-			if !ok(p.said()) {
-				p.t.Fatalf("%s ended without: %s", p.name, what)
-			}
-			return
-		case <-timeout:
-			p.t.Fatalf("%s: waited in vain for: %s", p.name, what)
-		}
-	}
-}
-
-// signal sends a signal, if the process still runs.
-func (p *process) signal(s syscall.Signal) { _ = p.cmd.Process.Signal(s) }
-
-// exit waits for the end and returns the exit code, -1 if it was killed.
-func (p *process) exit() int {
-	p.t.Helper()
-	select {
-	case <-p.ended:
-		return p.cmd.ProcessState.ExitCode()
-	case <-time.After(patience):
-		p.t.Fatalf("%s does not end", p.name)
-		return 0
-	}
 }
 
 // freePorts returns the first of count free ports in a row.
@@ -233,28 +122,28 @@ type cluster struct {
 	t    *testing.T
 	dir  string
 	base int
-	run  []*process // by replica, from 1; nil: it was not started
+	run  []*proctest.Process // by replica, from 1; nil: it was not started
 }
 
 // newCluster makes the folder of a cluster of four.
 func newCluster(t *testing.T, dir string, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: dir, base: freePorts(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: dir, base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	must(t, append([]string{"init", "--dir", dir, "--base-port", fmt.Sprint(c.base)}, flags...)...)
 	return c
 }
 
 func (c *cluster) folder(i int) string { return filepath.Join(c.dir, fmt.Sprintf("r%d", i)) }
 
-// start runs replicas, and waits until they are ready if all are running then.
+// start starts replicas, and waits until all of them run.
 func (c *cluster) start(ids ...int) {
 	c.t.Helper()
+	var started []*proctest.Process
 	for _, i := range ids {
 		c.run[i] = spawn(c.t, "prime", "run", "--dir", c.folder(i))
+		started = append(started, c.run[i])
 	}
-	for _, i := range ids {
-		c.run[i].line("ready")
-	}
+	proctest.WaitReady(started...)
 }
 
 // status is the part of prime status --json that tests look at.
@@ -295,10 +184,11 @@ func (c *cluster) status(i int) status {
 }
 
 // agree waits until these replicas have delivered at least so many records and are at the same place of the same stream.
-func (c *cluster) agree(delivered uint64, ids ...int) status {
+func (c *cluster) agree(delivered uint64, ids ...int) (first status) {
 	c.t.Helper()
-	for deadline := time.Now().Add(patience); ; {
-		first, equal := c.status(ids[0]), true
+	wait.Within(c.t, patience, func() error {
+		first = c.status(ids[0])
+		equal := true
 		for _, i := range ids[1:] {
 			s := c.status(i)
 			if s.Ordinal == first.Ordinal && s.Epoch == first.Epoch && (s.Digest != first.Digest || s.Delivered != first.Delivered) {
@@ -307,10 +197,9 @@ func (c *cluster) agree(delivered uint64, ids ...int) status {
 			equal = equal && s.Ordinal == first.Ordinal
 		}
 		if equal && first.Delivered >= delivered {
-			return first
+			return nil
 		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("replicas %v do not come to the same place after %d records: %+v", ids, delivered, first)
-		}
-	}
+		return fmt.Errorf("replicas %v do not come to the same place after %d records: %+v", ids, delivered, first)
+	})
+	return first
 }

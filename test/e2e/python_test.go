@@ -20,7 +20,7 @@ func TestPythonClient(t *testing.T) {
 	if err != nil {
 		t.Skip("python3 is not here")
 	}
-	if exec.Command(interpreter, "-c", "import cryptography, ssl, tomllib; ssl.TLSVersion.TLSv1_3").Run() != nil {
+	if exec.Command(interpreter, "-c", "import cryptography, ssl, tomllib; assert ssl.HAS_TLSv1_3").Run() != nil {
 		t.Skip("python3 lacks TLS 1.3, tomllib or the package cryptography")
 	}
 	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure")
@@ -44,7 +44,7 @@ func TestPythonClient(t *testing.T) {
 	if out := submit("hello", "world"); !strings.Contains(out, "hello") || !strings.Contains(out, "world") {
 		t.Errorf("the echo application's results are missing:\n%s", out)
 	}
-	_ = c.run[4].cmd.Process.Kill()
+	c.run[4].Kill()
 	if out := submit("once more"); !strings.Contains(out, "once more") {
 		t.Errorf("the result is missing:\n%s", out)
 	}

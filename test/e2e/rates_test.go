@@ -1,11 +1,14 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // TestRateLimitsAreVisible: a change of the rates prints what they allow, and the status shows the origin that they
@@ -30,16 +33,16 @@ func TestRateLimitsAreVisible(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer updates.Close()
-	spawnWith(t, updates, "prime", "submit", "--dir", c.folder(2), "-")
-	for deadline := time.Now().Add(patience); ; {
+	submit := command(t, "submit", "--dir", c.folder(2), "-")
+	submit.Stdin = updates
+	proctest.Start(t, submit)
+	wait.For(t, func() error {
 		out := must(t, "status", "--dir", c.folder(2))
 		if strings.Contains(out, "requests of r2; see limits.origin_rate") {
-			break
+			return nil
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the status does not show that r2 is rate limited:\n%s", out)
-		}
-	}
+		return fmt.Errorf("the status does not show that r2 is rate limited:\n%s", out)
+	})
 	must(t, "submit", "--dir", c.folder(3), "not delayed")
 	c.kill(1, 2, 3, 4)
 }

@@ -11,8 +11,9 @@ import (
 	"testing"
 )
 
-func command(args ...string) *exec.Cmd {
-	return exec.Command(filepath.Join(binaries, "prime"), args...)
+func command(t *testing.T, args ...string) *exec.Cmd {
+	t.Helper()
+	return exec.Command(program(t, "prime"), args...)
 }
 
 // keyFile finds the one file with key in its name.
@@ -115,22 +116,21 @@ func TestApplicationSocket(t *testing.T) {
 	count("MQ==") // 1 in base64
 	count("Mg==")
 	second := spawn(t, "app-socket", socket, state+"2")
-	if code := second.exit(); code != 1 || !strings.Contains(second.said(), "another process") {
-		t.Errorf("a second application: exit %d: %s", code, second.said())
+	if code := second.WaitExit(); code != 1 || !strings.Contains(second.Output(), "another process") {
+		t.Errorf("a second application: exit %d: %s", code, second.Output())
 	}
 	count("Mw==")
-	application.signal(syscall.SIGKILL)
-	application.exit()
+	application.Kill()
 	must(t, "submit", "--dir", c.folder(3), "without it, the others go on")
 	application = spawn(t, "app-socket", socket, state)
 	count("NA==")
 	for i := 1; i <= 2; i++ { // the application of r2 never came
-		c.run[i].signal(syscall.SIGTERM)
-		if code := c.run[i].exit(); code != 0 {
-			t.Errorf("r%d: exit %d\n%s", i, code, c.run[i].said())
+		c.run[i].Signal(syscall.SIGTERM)
+		if code := c.run[i].WaitExit(); code != 0 {
+			t.Errorf("r%d: exit %d\n%s", i, code, c.run[i].Output())
 		}
 	}
-	if code := application.exit(); code != 0 {
-		t.Errorf("the application, when its replica stopped: exit %d: %s", code, application.said())
+	if code := application.WaitExit(); code != 0 {
+		t.Errorf("the application, when its replica stopped: exit %d: %s", code, application.Output())
 	}
 }

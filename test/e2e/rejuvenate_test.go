@@ -20,6 +20,8 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // cleaning is an operator's command for prime rejuvenate: it stops the replica, leaves nothing in its folder
@@ -66,7 +68,7 @@ func (c *cluster) variants() {
 	seeds := map[uint64]bool{}
 	for id := 1; id < len(c.run); id++ {
 		r := primeFor(c.t, 10*time.Minute, nil, "variant", "--source", filepath.Join("..", ".."), "--compare",
-			filepath.Join(binaries, "prime"), "--out", c.folder(id)+".prime", "--json")
+			program(c.t, "prime"), "--out", c.folder(id)+".prime", "--json")
 		var v struct{ Seed uint64 }
 		if err := json.Unmarshal([]byte(r.out), &v); err != nil || r.code != 0 || v.Seed == 0 || seeds[v.Seed] {
 			c.t.Fatalf("exit %d: %v\n%s%s", r.code, err, r.out, r.err)
@@ -79,7 +81,8 @@ func (c *cluster) variants() {
 func newGroup(t *testing.T, f, k int) *cluster {
 	t.Helper()
 	n := 3*f + 2*k + 1
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 2*n), run: make([]*process, n+1)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 2*n),
+		run: make([]*proctest.Process, n+1)}
 	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--f", fmt.Sprint(f), "--k",
 		fmt.Sprint(k))
 	return c
@@ -88,16 +91,11 @@ func newGroup(t *testing.T, f, k int) *cluster {
 // compromise starts a replica that misbehaves until it is cleaned.
 func (c *cluster) compromise(id int, how string) {
 	c.t.Helper()
-	read, write, err := os.Pipe()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = write.Close() })
-	c.run[id] = spawnWith(c.t, read, "prime", "run", "--dir", c.folder(id), "--puppet")
-	fmt.Fprintf(write, "1 attack %d %s\n", id, how)
-	c.run[id].until("obeys", func(text string) bool { return strings.Contains(text, `"number":1`) })
-	if strings.Contains(c.run[id].said(), `"problem"`) {
-		c.t.Fatal(c.run[id].said())
+	c.run[id] = spawn(c.t, "prime", "run", "--dir", c.folder(id), "--puppet")
+	fmt.Fprintf(c.run[id].Stdin, "1 attack %d %s\n", id, how)
+	c.run[id].WaitOutput("obeys", func(text string) bool { return strings.Contains(text, `"number":1`) })
+	if strings.Contains(c.run[id].Output(), `"problem"`) {
+		c.t.Fatal(c.run[id].Output())
 	}
 }
 
@@ -115,7 +113,7 @@ func rejuvenate(t *testing.T, c *cluster, first, second int) {
 	seen := c.follow(first, second)
 	load := submitAll(t, c, 4)
 	r := primeFor(t, 20*time.Minute, nil, "rejuvenate", "--dir", c.dir, "--once", "--json", "--command",
-		fmt.Sprintf(cleaning, filepath.Join(binaries, "prime")))
+		fmt.Sprintf(cleaning, program(t, "prime")))
 	if r.code != 0 {
 		t.Fatalf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
@@ -155,7 +153,7 @@ func (c *cluster) follow(replicas ...int) *follower {
 
 // watch reads the stream of a replica until that stops.
 func (f *follower) watch(ctx context.Context, replica int) {
-	watch := exec.CommandContext(ctx, filepath.Join(binaries, "prime"), "watch", "--dir", f.c.folder(replica),
+	watch := exec.CommandContext(ctx, program(f.t, "prime"), "watch", "--dir", f.c.folder(replica),
 		"--from", strconv.FormatUint(max(f.last[0], 1), 10))
 	out, err := watch.StdoutPipe()
 	if err = errors.Join(err, watch.Start()); err != nil {
@@ -182,7 +180,7 @@ func (f *follower) watch(ctx context.Context, replica int) {
 // demand waits until these payloads are in the stream, each once.
 func (f *follower) demand(payloads []string) {
 	f.t.Helper()
-	for deadline := time.Now().Add(patience); ; f.c.status(1) {
+	wait.Within(f.t, patience, func() error {
 		f.mu.Lock()
 		lacks := ""
 		for _, payload := range payloads {
@@ -194,12 +192,10 @@ func (f *follower) demand(payloads []string) {
 		}
 		f.mu.Unlock()
 		if lacks == "" || f.t.Failed() {
-			return
+			return nil
 		}
-		if time.Now().After(deadline) {
-			f.t.Fatalf("%q was acknowledged and is lost", lacks)
-		}
-	}
+		return fmt.Errorf("%q was acknowledged and is lost", lacks)
+	})
 }
 
 // endAll ends the replicas that a command has started.

@@ -6,7 +6,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // TestRenewals: a replica whose log is gone, and one that its operator does not trust, come back by prime run
@@ -31,8 +32,8 @@ func TestRenewals(t *testing.T) {
 	c.start(3)
 	c.inEpoch(3, 2)
 	refuse(t, 1, []string{"recover", "--dir", c.folder(2)}, "stop it first")
-	c.run[2].signal(syscall.SIGTERM)
-	c.run[2].exit()
+	c.run[2].Signal(syscall.SIGTERM)
+	c.run[2].WaitExit()
 	must(t, "recover", "--dir", c.folder(2), "--why", "it was cleaned")
 	c.start(2)
 	c.inEpoch(2, 3)
@@ -56,9 +57,10 @@ func TestRenewals(t *testing.T) {
 // inEpoch waits until a replica is in an epoch: it is ready as soon as it answers, and may join a moment later.
 func (c *cluster) inEpoch(id int, epoch uint32) {
 	c.t.Helper()
-	for deadline := time.Now().Add(patience); c.status(id).Epoch != epoch; {
-		if s := c.status(id); time.Now().After(deadline) {
-			c.t.Fatalf("r%d is %s in epoch %d, want %d", id, s.State, s.Epoch, epoch)
+	wait.Within(c.t, patience, func() error {
+		if s := c.status(id); s.Epoch != epoch {
+			return fmt.Errorf("r%d is %s in epoch %d, want %d", id, s.State, s.Epoch, epoch)
 		}
-	}
+		return nil
+	})
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // customer is a client that submits one update after the other.
@@ -77,15 +79,12 @@ func (c *cluster) served(s *customer, epoch uint32) {
 // says waits until prime status of a replica says something.
 func (c *cluster) says(id int, what string) {
 	c.t.Helper()
-	for deadline := time.Now().Add(patience); ; {
-		r := prime(c.t, nil, "status", "--dir", c.folder(id))
-		if strings.Contains(r.out, what) {
-			return
+	wait.Within(c.t, patience, func() error {
+		if r := prime(c.t, nil, "status", "--dir", c.folder(id)); !strings.Contains(r.out, what) {
+			return fmt.Errorf("r%d does not say %q:\n%s%s", id, what, r.out, r.err)
 		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("r%d does not say %q:\n%s%s", id, what, r.out, r.err)
-		}
-	}
+		return nil
+	})
 }
 
 // TestReset: replicas that remember nothing all lose power under load. They begin anew by themselves, and
@@ -179,7 +178,7 @@ func TestForgottenCluster(t *testing.T) {
 		t.Errorf("exit %d\n%s%s", r.code, r.out, r.err)
 	}
 	for i := 1; i <= 3; i++ {
-		c.run[i].line("ready")
+		proctest.WaitReady(c.run[i])
 	}
 	c.start(4) // it has missed all of that
 	if r := prime(t, nil, change...); r.code != 1 || !strings.Contains(r.err, "epoch 2 may still be able to continue") {

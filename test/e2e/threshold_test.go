@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // TestThresholdLeader: in a cluster whose proofs are threshold signatures, the leader is killed under load; the others prove with
@@ -24,7 +26,7 @@ func TestCeremony(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	all := []int{1, 2, 3, 4}
 	var files []string
 	for _, i := range all {

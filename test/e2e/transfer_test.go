@@ -7,7 +7,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // set gives a setting another value in a file of every replica's folder.
@@ -32,7 +34,7 @@ func (c *cluster) set(file, name, value string) {
 // forgetful makes a cluster whose replicas keep the history of few ordinals and make checkpoints often.
 func forgetful(t *testing.T, mode, application string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*process, 5)}
+	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "c"), base: freePorts(t, 8), run: make([]*proctest.Process, 5)}
 	must(t, "init", "--dir", c.dir, "--base-port", fmt.Sprint(c.base), "--storage", mode)
 	c.set("cluster.toml", "ordinal_window", "16")
 	c.set("cluster.toml", "history", "16")
@@ -63,15 +65,18 @@ func (c *cluster) proceed(ordinals uint64, at ...int) {
 func (c *cluster) back(id int, others ...int) {
 	c.t.Helper()
 	c.agree(1, append([]int{id}, others...)...)
-	for deadline := time.Now().Add(patience); ; {
+	wait.Within(c.t, patience, func() error {
 		before := c.status(id).Checkpoints
 		c.proceed(40, others...)
-		if s := c.status(id); s.State != "running" || time.Now().After(deadline) {
+		s := c.status(id)
+		if s.State != "running" {
 			c.t.Fatalf("r%d: %+v", id, s)
-		} else if s.Checkpoints.Made > before.Made && s.Checkpoints.Stable > before.Stable {
-			break
 		}
-	}
+		if s.Checkpoints.Made > before.Made && s.Checkpoints.Stable > before.Stable {
+			return nil
+		}
+		return fmt.Errorf("r%d has no new stable checkpoint: %+v", id, s)
+	})
 	c.agree(1, append([]int{id}, others...)...)
 }
 

@@ -19,7 +19,7 @@ func TestVariant(t *testing.T) {
 	t.Parallel()
 	const seed = 5000600070
 	out := filepath.Join(t.TempDir(), "variant")
-	usual := filepath.Join(binaries, "prime")
+	usual := program(t, "prime")
 	r := prime(t, nil, "variant", "--source", filepath.Join("..", ".."), "--out", out, "--seed", strconv.Itoa(seed),
 		"--compare", usual, "--json")
 	var made, told struct {

@@ -1,7 +1,6 @@
 package hosts
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/rpc/control"
 )
 
@@ -32,7 +32,7 @@ type cluster struct {
 	t       *testing.T
 	dir     string // with the folder c for the replicas, and net for the nodes
 	clients []*control.Client
-	ends    []func()
+	running []*proctest.Process
 }
 
 // start starts a cluster, as the manual says for replicas at several sites, and waits until it executes
@@ -53,6 +53,7 @@ func (n *internet) start(t *testing.T, l links) *cluster {
 	for i, h := range n.hosts {
 		c.run(h, "run", "--dir", c.replica(i+1))
 	}
+	proctest.WaitReady(c.running...)
 	for i := range machines {
 		c.clients = append(c.clients, c.connect(i+1))
 	}
@@ -114,7 +115,7 @@ func (c *cluster) write(name, text string) {
 // prime runs a command that has to succeed.
 func (c *cluster) prime(args ...string) {
 	c.t.Helper()
-	if out, err := exec.Command(primeFile, args...).CombinedOutput(); err != nil {
+	if out, err := exec.Command(proctest.Build(c.t, proctest.Prime), args...).CombinedOutput(); err != nil {
 		c.t.Fatalf("prime %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 }
@@ -122,19 +123,15 @@ func (c *cluster) prime(args ...string) {
 // run runs a command on a machine until the cluster is stopped.
 func (c *cluster) run(h *host, args ...string) {
 	c.t.Helper()
-	var said bytes.Buffer // read when the process has ended
-	p := exec.Command(primeFile, args...)
-	p.Stdout, p.Stderr = &said, &said
-	if err := h.in(p.Start); err != nil {
-		c.t.Fatal(err)
+	cmd := exec.Command(proctest.Build(c.t, proctest.Prime), args...)
+	var p *proctest.Process
+	if err := h.in(func() (err error) {
+		p, err = proctest.TryStart(c.t, cmd)
+		return err
+	}); err != nil {
+		c.t.Fatalf("%s: %v", h.name, err)
 	}
-	c.ends = append(c.ends, func() {
-		_ = p.Process.Kill()
-		_ = p.Wait()
-		if c.t.Failed() {
-			c.t.Logf("%s: prime %s:\n%s", h.name, strings.Join(args, " "), said.String())
-		}
-	})
+	c.running = append(c.running, p)
 }
 
 // stop ends all processes.
@@ -142,10 +139,10 @@ func (c *cluster) stop() {
 	for _, client := range c.clients {
 		_ = client.Close()
 	}
-	for _, end := range c.ends {
-		end()
+	for _, p := range c.running {
+		p.Kill()
 	}
-	c.clients, c.ends = nil, nil
+	c.clients, c.running = nil, nil
 }
 
 // connect returns the replica's own client, at its machine.
@@ -153,17 +150,11 @@ func (c *cluster) connect(id int) *control.Client {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	for {
-		client, err := control.Dial(ctx, c.replica(id))
-		if err == nil {
-			return client
-		}
-		select {
-		case <-ctx.Done():
-			c.t.Fatalf("r%d does not answer: %v", id, err)
-		case <-time.After(10 * time.Millisecond):
-		}
+	client, err := control.Dial(ctx, c.replica(id))
+	if err != nil {
+		c.t.Fatalf("r%d does not answer: %v", id, err)
 	}
+	return client
 }
 
 // send submits an update at a replica. The channel has its outcome.

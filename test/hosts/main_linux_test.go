@@ -4,15 +4,15 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // within is set in the environment of the process that runs the tests, inside the namespaces.
@@ -21,9 +21,6 @@ const within = "PRIME_HOSTS_WITHIN"
 // scratch exists on every Linux. The tests see a file system of their own there, which goes with the
 // namespaces.
 const scratch = "/dev/shm"
-
-// primeFile is the built command, inside the namespaces.
-const primeFile = scratch + "/prime"
 
 // lacking says what this machine lacks or refuses; "" if the tests can run.
 var lacking string
@@ -38,15 +35,16 @@ func TestMain(m *testing.M) {
 	if os.Getenv(within) != "" {
 		if err := settle(); err != nil {
 			lacking = err.Error()
+			os.Exit(m.Run())
 		}
-		os.Exit(m.Run())
+		os.Exit(proctest.Main(m))
 	}
-	program, err := build()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
+	// This downloads the modules of prime, because the build inside the namespaces has no network.
+	if out, err := exec.Command("go", "list", "-deps", proctest.Prime.Package).CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "go list: %v\n%s", err, out)
 		os.Exit(1)
 	}
-	err = enter(program)
+	err := enter()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		lacking = "this user may not make namespaces here: " + err.Error()
@@ -57,31 +55,12 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// build builds the command as it is shipped. It is an open file without a name, so that nothing is left of it.
-func build() (*os.File, error) {
-	dir, err := os.MkdirTemp("", "prime-hosts-")
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(dir)
-	name := filepath.Join(dir, "prime")
-	c := exec.Command("go", "build", "-o", name, "./cmd/prime")
-	c.Dir = filepath.Join("..", "..")
-	c.Env = append(c.Environ(), "CGO_ENABLED=0")
-	c.Stderr = os.Stderr
-	if err := c.Run(); err != nil {
-		return nil, fmt.Errorf("building prime: %w", err)
-	}
-	return os.Open(name)
-}
-
 // enter runs this program with the same arguments in namespaces of its own, and waits for its end.
-func enter(program *os.File) error {
+func enter() error {
 	runtime.LockOSThread() // the kernel ends the process with the thread that started it
 	c := exec.Command("/proc/self/exe", os.Args[1:]...)
 	c.Env = append(os.Environ(), within+"=1", "TMPDIR="+scratch)
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
-	c.ExtraFiles = []*os.File{program}
 	c.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWNET,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
@@ -106,13 +85,5 @@ func settle() error {
 	if err != nil {
 		return fmt.Errorf("routers cannot be made: %w", err)
 	}
-	_ = tun.Close()
-	program := os.NewFile(3, "prime") // the first of enter's ExtraFiles
-	defer program.Close()
-	to, err := os.OpenFile(primeFile, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o755)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(to, program)
-	return errors.Join(err, to.Close())
+	return tun.Close()
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // scriptVariable names the script that a copy of the test binary runs inside the namespaces.
@@ -35,7 +37,7 @@ func TestMain(m *testing.M) {
 		fmt.Println(execScript(script))
 		os.Exit(noNamespaces)
 	}
-	os.Exit(m.Run())
+	os.Exit(proctest.Main(m))
 }
 
 // TestShellBlocksRun follows the pages as a reader would.
@@ -45,8 +47,8 @@ func TestShellBlocksRun(t *testing.T) {
 	}
 	t.Parallel()
 	// This build also downloads the modules: the scripts have no network.
-	installed := t.TempDir()
-	runGo(t, root, "build", "-o", installed, "./cmd/prime")
+	prime := proctest.Program{Package: proctest.Prime.Package, Flags: []string{"-trimpath"}} // as in goEnv
+	installed := filepath.Dir(proctest.Build(t, prime))
 	for _, page := range []struct {
 		path, sections string
 		blocks         int    // the least number of shell blocks

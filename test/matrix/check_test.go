@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/control"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
@@ -197,7 +198,7 @@ func (c *testCluster) status(r *replica) prime.Status {
 // awaitRunning waits until a replica is running in the cluster's epoch.
 func (c *testCluster) awaitRunning(r *replica) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	wait.Within(c.t, patience, func() error {
 		if s := c.status(r); s.State != "running" || s.Epoch != c.epoch {
 			return fmt.Errorf("%v is %q in epoch %d, want running in epoch %d", r, s.State, s.Epoch, c.epoch)
 		}
@@ -245,7 +246,7 @@ func (c *testCluster) check() {
 // awaitApplication waits until a replica's application has printed a result of an ordinal.
 func (c *testCluster) awaitApplication(r *replica, ordinal uint64) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	wait.Within(c.t, patience, func() error {
 		c.seen.mu.Lock()
 		applied := c.seen.applied[fmt.Sprint("r", r.id)]
 		c.seen.mu.Unlock()
@@ -299,7 +300,7 @@ func (c *testCluster) checkCheckpoints() {
 	}
 	for submit() <= before+checkpointOrdinals {
 	}
-	eventually(c.t, func() error {
+	wait.Within(c.t, patience, func() error {
 		submit() // a replica skips a checkpoint while it writes the previous one, so another may be needed
 		var want checkpoint
 		for i, r := range running {

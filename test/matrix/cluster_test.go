@@ -1,9 +1,11 @@
 package matrix
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,7 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -23,8 +25,8 @@ type replica struct {
 	setup   // as of its next start
 	id      int
 	dir     string
-	process *procs.Replica // nil while it is down
-	app     *procs.Replica // the application's process; nil if there is none
+	process *proctest.Process // nil while it is down
+	app     *proctest.Process // the application's process; nil if there is none
 
 	snapshotsSince int // the application version that added snapshots
 }
@@ -36,8 +38,8 @@ type testCluster struct {
 	t        *testing.T
 	dir      string
 	replicas []*replica
-	nodes    []*procs.Replica // of the overlay network
-	epoch    uint32           // in which the replicas must be
+	nodes    []*proctest.Process // of the overlay network
+	epoch    uint32              // in which the replicas must be
 	seen     observations
 	began    time.Time
 }
@@ -49,7 +51,7 @@ func newCluster(t *testing.T, setups ...setup) *testCluster {
 		t.Skip("long test: make test-all runs it")
 	}
 	c := &testCluster{t: t, dir: filepath.Join(t.TempDir(), "c"), epoch: 1, seen: newObservations()}
-	t.Cleanup(c.close)
+	program(t, "member") // build it before any process runs
 	base, err := ports.Reserve(2 * len(setups))
 	must(t, err)
 	must(t, tryPrime(t, "init", "--dir", c.dir, "--k", fmt.Sprint((len(setups)-4)/2), "--base-port", fmt.Sprint(base)))
@@ -103,22 +105,36 @@ func (c *testCluster) startNodes() {
 	c.nodes = nil
 	for _, name := range []string{"n1", "n2"} {
 		dir := filepath.Join(c.dir, "net", name)
-		c.nodes = append(c.nodes, c.launch(name, dir, program(c.t, "prime"), "overlay", "--dir", dir))
+		c.nodes = append(c.nodes, c.launch(name, program(c.t, "prime"), "overlay", "--dir", dir))
 	}
-	for _, node := range c.nodes {
-		must(c.t, node.Ready(within(c.t)))
-	}
+	proctest.WaitReady(c.nodes...)
 }
 
-// launch starts a process whose log goes to a directory. Its standard output is that of an application.
-func (c *testCluster) launch(name, dir string, command ...string) *procs.Replica {
+// launch starts a process. Its standard output is that of an application.
+func (c *testCluster) launch(name string, command ...string) *proctest.Process {
 	c.t.Helper()
-	must(c.t, os.MkdirAll(dir, 0o700))
+	cmd := exec.Command(command[0], command[1:]...)
 	// With a dozen processes on a few cores, more threads only cost time.
-	p, err := procs.Launch(name, 0, dir, command, []string{"GOMAXPROCS=1"},
-		func(line []byte) { c.seen.addPrinted(name, line) })
-	must(c.t, err)
+	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1")
+	cmd.Stdout = &lineWriter{each: func(line []byte) { c.seen.addPrinted(name, line) }}
+	p := proctest.Start(c.t, cmd)
+	p.Timeout = patience
 	return p
+}
+
+// lineWriter calls a function with each complete line.
+type lineWriter struct {
+	each func(line []byte)
+	rest []byte
+}
+
+func (w *lineWriter) Write(b []byte) (int, error) {
+	lines := bytes.Split(append(w.rest, b...), []byte("\n"))
+	w.rest = lines[len(lines)-1]
+	for _, line := range lines[:len(lines)-1] {
+		w.each(line)
+	}
+	return len(b), nil
 }
 
 // configure writes a replica's node.toml.
@@ -154,9 +170,9 @@ func (c *testCluster) spawn(r *replica) {
 	if r.usesSocket() && r.transport != own && r.port == withPort {
 		command = []string{program(c.t, "prime"), "run", "--dir", r.dir}
 	}
-	r.process = c.launch(name, r.dir+"-log", command...)
+	r.process = c.launch(name, command...)
 	if r.usesSocket() && r.app == nil {
-		r.app = c.launch(name, r.dir+"-app", member, "application", "--dir", r.dir, snapshots, since)
+		r.app = c.launch(name, member, "application", "--dir", r.dir, snapshots, since)
 	}
 }
 
@@ -167,7 +183,7 @@ func (c *testCluster) start(replicas ...*replica) {
 		c.spawn(r)
 	}
 	for _, r := range replicas {
-		must(c.t, r.process.Ready(within(c.t)))
+		proctest.WaitReady(r.process)
 	}
 }
 
@@ -175,12 +191,9 @@ func (c *testCluster) start(replicas ...*replica) {
 func (c *testCluster) tryStart(r *replica) error {
 	c.t.Helper()
 	c.spawn(r)
-	ctx := within(c.t)
-	err := r.process.Ready(ctx)
-	if ctx.Err() != nil {
-		c.t.Fatalf("%v neither starts nor exits: it is %q", r, c.status(r).State)
-	}
-	if err != nil {
+	ready := func() bool { return slices.Contains(r.process.Lines(), "ready") }
+	r.process.WaitOutput("ready, or an exit", func(string) bool { return ready() || !r.process.Running() })
+	if !ready() {
 		return r.exited()
 	}
 	return nil
@@ -189,7 +202,7 @@ func (c *testCluster) tryStart(r *replica) error {
 // exited notes that a replica's process has exited, and returns its last line, which is the error of prime.Open or of
 // the running replica.
 func (r *replica) exited() error {
-	lines := strings.Split(r.process.LastWords(), "\n")
+	lines := strings.Split(strings.TrimSpace(r.process.Output()), "\n")
 	r.process = nil
 	return errors.New(lines[len(lines)-1])
 }
@@ -199,7 +212,7 @@ func (c *testCluster) kill(replicas ...*replica) {
 	c.t.Helper()
 	for _, r := range replicas {
 		if r.process != nil {
-			must(c.t, r.process.Kill())
+			r.process.Kill()
 			r.process = nil
 		}
 	}
@@ -209,7 +222,7 @@ func (c *testCluster) kill(replicas ...*replica) {
 func (c *testCluster) killApplication(r *replica) {
 	c.t.Helper()
 	if r.app != nil {
-		must(c.t, r.app.Kill())
+		r.app.Kill()
 		r.app = nil
 	}
 }
@@ -225,22 +238,4 @@ func (c *testCluster) layout() (all layout) {
 		all = append(all, r.setup)
 	}
 	return all
-}
-
-// close kills all processes. After a failure it logs their last lines.
-func (c *testCluster) close() {
-	all := slices.Clone(c.nodes)
-	for _, r := range c.replicas {
-		all = append(all, r.process, r.app)
-	}
-	for _, p := range all {
-		if p != nil && c.t.Failed() {
-			c.t.Logf("%s:\n%s", filepath.Base(p.Folder), p.LastWords())
-		}
-	}
-	for _, p := range all {
-		if p != nil {
-			_ = p.Kill()
-		}
-	}
 }

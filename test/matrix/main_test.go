@@ -9,9 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // patience limits the wait for something that must happen.
@@ -23,37 +24,13 @@ const overlayVariable = "PRIME_MATRIX_OVERLAY"
 // root is the module's directory.
 var root = filepath.Join("..", "..")
 
-// binaries is the directory of the built programs.
-var binaries string
+func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 
-func TestMain(m *testing.M) {
-	var err error
-	if binaries, err = os.MkdirTemp("", "prime-matrix-"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	defer os.RemoveAll(binaries)
-	m.Run()
-}
-
-// build builds prime and member, when the first test needs them.
-var build = sync.OnceValue(func() error {
-	c := exec.Command("go", "build", "-overlay="+os.Getenv(overlayVariable), "-o", binaries+string(filepath.Separator),
-		"./cmd/prime", "./test/matrix/member")
-	c.Dir, c.Env = root, append(os.Environ(), "CGO_ENABLED=0")
-	if text, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", c, err, text)
-	}
-	return nil
-})
-
-// program is the path of a built program.
+// program returns the path of prime or of member.
 func program(t *testing.T, name string) string {
 	t.Helper()
-	if err := build(); err != nil {
-		t.Fatal(err)
-	}
-	return filepath.Join(binaries, name)
+	pkg := map[string]string{"prime": proctest.Prime.Package, "member": "./member"}[name]
+	return proctest.Build(t, proctest.Program{Package: pkg, Flags: []string{"-overlay=" + os.Getenv(overlayVariable)}})
 }
 
 // within is a context for something that must happen.
@@ -77,19 +54,5 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually polls until check returns nil.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	ctx, poll := within(t), time.NewTicker(20*time.Millisecond)
-	defer poll.Stop()
-	for err := check(); err != nil; err = check() {
-		select {
-		case <-poll.C:
-		case <-ctx.Done():
-			t.Fatalf("timed out: %v", err)
-		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // stateLoss is in the error of a replica that refuses to run because of its data directory.
@@ -81,11 +82,11 @@ func (c *testCluster) awaitWitnesses(blank []*replica) {
 		c.spawn(r)
 	}
 	for _, r := range blank {
-		eventually(c.t, func() error {
+		wait.Within(c.t, patience, func() error {
 			_, err := c.tryStatus(r)
 			return err
 		})
-		eventually(c.t, func() error {
+		wait.Within(c.t, patience, func() error {
 			s := c.status(r)
 			if s.State == "running" {
 				c.t.Fatalf("a blank replica takes part in epoch %d: %v", s.Epoch, r)
@@ -149,13 +150,13 @@ func (c *testCluster) refuseUndeclaredSnapshots(r *replica) {
 	var refusal string
 	if r.usesSocket() {
 		c.spawn(r)
-		eventually(c.t, func() error {
+		wait.Within(c.t, patience, func() error {
 			if r.app.Running() {
 				return fmt.Errorf("the application of %v is not refused", r)
 			}
 			return nil
 		})
-		refusal = r.app.LastWords()
+		refusal = r.app.Output()
 	} else if err := c.tryStart(r); err != nil {
 		refusal = err.Error()
 	} else {
@@ -173,7 +174,7 @@ func TestOverlayNodesMissKeyRotations(t *testing.T) {
 	s := setup{durable, overlay, embedded, withPort}
 	c := newCluster(t, s, s, s, s)
 	for _, node := range c.nodes {
-		must(t, node.Kill())
+		node.Kill()
 	}
 	c.reconfigure("limits.sessions=20000")
 	for _, r := range c.replicas[:3] {

@@ -5,11 +5,9 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -22,36 +20,14 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/proto/group"
 )
 
 // patience is how long a test waits for something that has to happen.
 const patience = 3 * time.Minute
 
-// program is the built command.
-var program string
-
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
-
-func buildAndRun(m *testing.M) int {
-	if flag.Parse(); testing.Short() {
-		return m.Run() // only long tests need the binary
-	}
-	dir, err := os.MkdirTemp("", "prime-reads-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	program = filepath.Join(dir, "prime")
-	build := exec.Command("go", "build", "-o", program, "../../cmd/prime")
-	build.Env, build.Stderr = append(build.Environ(), "CGO_ENABLED=0"), os.Stderr
-	if err := build.Run(); err != nil {
-		fmt.Fprintln(os.Stderr, "building the command:", err)
-		return 1
-	}
-	return m.Run()
-}
+func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 
 func within(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -75,6 +51,7 @@ func newKey() ed25519.PrivateKey {
 // it has had.
 func start(t *testing.T, f, k int, change func(*procs.Options)) *procs.Cluster {
 	t.Helper()
+	program := proctest.Build(t, proctest.Prime)
 	o := procs.Options{Command: []string{program}, Dir: filepath.Join(t.TempDir(), "c"), Group: group.MustNew(f, k),
 		Auth: config.AuthReplica, Node: config.Local(), Limits: config.DefaultLimits(), Ready: patience, AnyReader: true}
 	o.Node.Storage.Mode, o.Node.App.Kind, o.Node.App.StoreBytes = config.StorageDurable, "store", 4<<10

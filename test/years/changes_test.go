@@ -235,8 +235,8 @@ func (w *world) rejuvenate(m *member) {
 	done := w.event("rejuvenated", m.name+": cleaned, because it is its turn")
 	key, turn := m.key, filepath.Join(w.dir, "turn")
 	said := &words{}
-	schedule, err := procs.Launch("prime rejuvenate", 0, w.dir, []string{program, "rejuvenate", "--dir", w.dir, "--once",
-		"--json", "--command", fmt.Sprintf(cleaning, turn)}, nil, said.hear)
+	schedule, err := procs.Launch("prime rejuvenate", 0, w.dir, []string{w.program, "rejuvenate", "--dir", w.dir,
+		"--once", "--json", "--command", fmt.Sprintf(cleaning, turn)}, nil, said.hear)
 	w.need(err)
 	w.t.Cleanup(func() { _ = os.Remove(turn); _ = schedule.Kill() })
 	w.until(patience, "it is its turn", func() string {

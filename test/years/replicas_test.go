@@ -176,7 +176,7 @@ func (w *world) start(m *member) {
 	if err := os.MkdirAll(logs, 0o700); err != nil {
 		w.t.Fatal(err)
 	}
-	command := []string{program, "run", "--dir", m.folder, "--admin", "off"}
+	command := []string{w.program, "run", "--dir", m.folder, "--admin", "off"}
 	var heard func([]byte)
 	if m.lies != "" {
 		command = append(command, "--puppet")
@@ -253,7 +253,7 @@ func (w *world) refused(m *member, says string) {
 func (w *world) prime(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, w.program, args...).CombinedOutput()
 	if ctx.Err() != nil {
 		err = errors.Join(ctx.Err(), err)
 	}

@@ -5,18 +5,21 @@
 package years
 
 import (
+	"context"
 	"encoding/binary"
-	"flag"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // What make years says. Without a duration a few events are tried that every change of the project has to pass.
@@ -32,32 +35,7 @@ const mostFaults = 10
 // patience is how long all replicas may take to be running again.
 const patience = 3 * time.Minute
 
-// program is the built prime.
-var program string
-
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
-
-func buildAndRun(m *testing.M) int {
-	if flag.Parse(); testing.Short() {
-		return m.Run() // only long tests need the binary
-	}
-	dir, err := os.MkdirTemp("", "prime-years-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	program = filepath.Join(dir, "prime")
-	build := exec.Command("go", "build", "-o", program, "./cmd/prime")
-	build.Dir = filepath.Join("..", "..")
-	build.Env = append(build.Environ(), "CGO_ENABLED=0") // as it is shipped
-	build.Stderr = os.Stderr
-	if err := build.Run(); err != nil {
-		fmt.Fprintln(os.Stderr, "building prime:", err)
-		return 1
-	}
-	return m.Run()
-}
+func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 
 // TestYears is the whole trial: events that a seed draws, for as long as PRIME_YEARS says.
 func TestYears(t *testing.T) {
@@ -102,6 +80,7 @@ func TestFewEvents(t *testing.T) {
 // world is a cluster, its clients and its operators.
 type world struct {
 	t       *testing.T
+	program string // the path of prime
 	draws   *rand.Rand
 	dir     string // of the operators
 	begun   time.Time
@@ -125,8 +104,9 @@ func newWorld(t *testing.T, seed uint64) *world {
 	}
 	var first [32]byte // of the draws: seeds that follow each other have nothing else in common
 	binary.LittleEndian.PutUint64(first[:], seed)
+	program := proctest.Build(t, proctest.Prime)
 	w := &world{t: t, draws: rand.New(rand.NewChaCha8(first)), dir: filepath.Join(dir, "cluster"), begun: time.Now(),
-		absence: shortly}
+		absence: shortly, program: program}
 	w.figures.made()
 	w.say("seed %d, in %s", seed, w.dir)
 	w.members.said, w.members.wrong = w.say, w.wrong
@@ -167,17 +147,16 @@ func (w *world) wrong(format string, args ...any) {
 // once it has.
 func (w *world) until(limit time.Duration, what string, instead func() string) {
 	w.t.Helper()
-	look := time.NewTicker(100 * time.Millisecond)
-	defer look.Stop()
-	for deadline := time.Now().Add(limit); ; <-look.C {
-		is := instead()
-		if is == "" {
-			return
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	if err := wait.Poll(ctx, func() error {
+		if is := instead(); is != "" {
+			return errors.New(is)
 		}
-		if time.Now().After(deadline) {
-			w.members.tell(w.t)
-			w.t.Fatalf("%8s  WRONG: waited %s in vain until %s: %s", time.Since(w.begun).Round(time.Second), limit, what, is)
-		}
+		return nil
+	}); err != nil {
+		w.members.tell(w.t)
+		w.t.Fatalf("%8s  WRONG: waited %s in vain until %s: %v", time.Since(w.begun).Round(time.Second), limit, what, err)
 	}
 }
 
