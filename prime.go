@@ -130,7 +130,8 @@ func (r *Replica) Submit(ctx context.Context, payload []byte) (Result, error) {
 }
 
 // Resume retries an update whose outcome is unknown, even after a restart. The update is executed at most once. Pass
-// the original payload, and the number from [OutcomeUnknownError] or [Replica.SubmitNoted].
+// the original payload, and the number from [OutcomeUnknownError] or [Replica.SubmitNoted]. If the replica stores the
+// result of another payload under that number, Resume fails with [ErrSessionExpired].
 //
 // Call Resume before the program submits 1,024 other updates, and after a restart, before it submits any. Otherwise it
 // fails with [ErrSessionExpired], and the outcome stays unknown. [ErrResultLost] means that the update was executed,

@@ -18,8 +18,8 @@ var (
 	// the client has not sent this one. No correct replica has introduced it.
 	ErrOverloaded = errkind.Overloaded.New("client: every replica is overloaded")
 	// ErrSessionExpired means that the update's number is older than the session that the cluster remembers, or was
-	// used for another payload. The update can no longer be executed, but in the first case may have been executed
-	// earlier. The next update gets a valid number.
+	// used for another payload. The update can no longer be executed, but may have been executed earlier. The next
+	// update gets a valid number.
 	ErrSessionExpired = errkind.SessionExpired.New("client: session expired")
 	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster.
 	ErrOversized = errkind.Oversized.New("client: update too large")
