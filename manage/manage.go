@@ -85,7 +85,7 @@ type Step string
 // The steps. Later versions may add more.
 const (
 	StepInfo      Step = "info"      // the replicas' states, a vote, or a replica that has started the next epoch
-	StepWarning   Step = "warning"   // a local file could not be updated; the call continues
+	StepWarning   Step = "warning"   // a problem, such as a local file that was not updated; the call continues
 	StepPlanned   Step = "planned"   // the change is known; Text is that of its Plan
 	StepCommitted Step = "committed" // the cluster has committed the change, and applies it even if the call ends
 	StepBackup    Step = "backup"    // a backup is waiting for a checkpoint or downloading it

@@ -26,6 +26,9 @@ func (p *plan) left(file string) []string {
 		}
 		switch {
 		case there:
+		case was > 0 && p.lacksWitnesses():
+			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch, and too few replicas can confirm the change "+
+				"to it; %s", m.ID, reconfig.CopyRemedy(next.Epoch)))
 		case was > 0:
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
 		default:

@@ -4,25 +4,22 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/figures"
 )
 
 // A survivor cannot take back its acceptance of a forced reconfiguration, so these checks precede the submission.
 
-// checkReach refuses a forced reconfiguration that the absent members of the next epoch could never follow. They
-// follow only after f+1 replicas of that epoch have started it.
+// checkReach applies the two thresholds of reconfig.Witnesses to the absent members of the next epoch. It refuses a
+// forced reconfiguration that too few members of that epoch would start, and warns if too few of them are survivors.
 func (p *plan) checkReach() error {
-	responding := 0
-	for _, m := range p.running.Members {
-		if m.Err == nil && goesOn(m.Replica, p.next) {
-			responding++
-		}
-	}
+	responding, absent := p.staying()
 	if responding == 0 {
 		return unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
 	}
@@ -30,7 +27,32 @@ func (p *plan) checkReach() error {
 		return unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
 			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
 	}
+	if p.lacksWitnesses() {
+		p.warn("%s cannot catch up automatically while fewer than %d replicas of epoch %d have the change; for an "+
+			"absent replica, %s", strings.Join(figures.Replicas(absent), " "),
+			p.running.F+1, p.running.Epoch, reconfig.CopyRemedy(p.next.Epoch))
+	}
 	return nil
+}
+
+// staying returns how many members of both epochs respond, and the IDs of the others.
+func (p *plan) staying() (responding int, absent []int) {
+	for _, m := range p.running.Members {
+		switch {
+		case p.removes(m):
+		case m.Err == nil:
+			responding++
+		default:
+			absent = append(absent, m.ID)
+		}
+	}
+	return responding, absent
+}
+
+// lacksWitnesses reports whether the change keeps absent members, and at most f others that could confirm it to them.
+func (p *plan) lacksWitnesses() bool {
+	responding, absent := p.staying()
+	return len(absent) > 0 && responding <= p.running.F
 }
 
 // checkCompeting refuses a forced reconfiguration if a replica has accepted another one for the same epoch, unless the
@@ -58,8 +80,8 @@ func competitionError(id int, accepted *reconfig.Change, now time.Time) error {
 	complete := fmt.Sprintf("submit the file epochs/%d.json from the directory of r%d with prime change submit before %s",
 		accepted.Epoch, id, accepted.Until.Local().Format(time.DateTime))
 	if now.After(accepted.Until) {
-		complete = fmt.Sprintf("copy cluster.toml from the directory of r%d and start the new replicas, which the other "+
-			"survivors follow once %d replicas run", id, accepted.Next.F+1)
+		complete = fmt.Sprintf("copy cluster.toml from the directory of r%d and start the new replicas (if another "+
+			"survivor does not follow, %s)", id, reconfig.CopyRemedy(accepted.Epoch))
 	}
 	return errkind.Mark(fmt.Errorf("r%d has accepted another forced reconfiguration, so this one would split the "+
 		"cluster; to complete that one, %s; to abandon it, stop r%d and its new replicas permanently, and name r%d in "+
@@ -110,8 +132,8 @@ func (p *plan) alreadyForced() (*Result, error) {
 	var left []string
 	for _, m := range p.running.Members {
 		if m.State.Config == p.document.Change.Before {
-			left = append(left, fmt.Sprintf("r%d has missed the change; it follows once %d replicas run epoch %d, or if "+
-				"you submit the change with its own cluster.toml", m.ID, p.next.F+1, epoch))
+			left = append(left, fmt.Sprintf("r%d has missed the change; submit the change with its own cluster.toml, or %s",
+				m.ID, reconfig.CopyRemedy(epoch)))
 		}
 	}
 	p.updateNames()

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/primebft/prime"
@@ -203,6 +204,10 @@ func TestSurvivorAlone(t *testing.T) {
 	from := o.seal(t, running, 1)
 	d := o.emergency(t, running, from, from.Ordinal, config.Edits{Settings: []string{"f=0", "k=1"}, Remove: []int{4}})
 	if err := o.survive(t, running, 1, d); err != nil {
+		t.Fatal(err)
+	}
+	// One witness is too few for r2, so the operator copies the change.
+	if err := os.CopyFS(filepath.Join(all[1].dir, "epochs"), fstest.MapFS{"2.json": {Data: d.Encode()}}); err != nil {
 		t.Fatal(err)
 	}
 	all[1].open(t)

@@ -156,8 +156,7 @@ func Follow(from config.Cluster, operators Operators, chain []*Document) (config
 // sign.
 func FollowUnsigned(from config.Cluster, chain []*Document) (config.Cluster, error) {
 	var unknown Operators
-	signed := func(d *Document) bool { return d.Change.Renewal == nil && d.Change.Reset == nil }
-	if len(chain) > 0 && !slices.ContainsFunc(chain, signed) {
+	if len(chain) > 0 && !slices.ContainsFunc(chain, (*Document).ByOperators) {
 		unknown = chain[0].Change.Operators // what replicas alone decide leaves them as they are
 	}
 	next, _, err := Follow(from, unknown, chain)

@@ -37,12 +37,29 @@ func (c *Chain) Served(epoch uint32) []*Document {
 	})
 }
 
+// Rollback returns the earliest state to which a forced reconfiguration returns, on the way from an epoch to the one
+// that d begins; nil if there is none. It may be called before or after Begin(d).
+func (c *Chain) Rollback(epoch uint32, d *Document) (earliest *Survivors) {
+	defer c.lockWrites()()
+	for _, step := range slices.Concat(c.After(epoch), c.bridged(d)) {
+		if s := step.Change.Survivors; s != nil && (earliest == nil || s.Ordinal < earliest.Ordinal) {
+			earliest = s
+		}
+	}
+	return earliest
+}
+
+// bridged returns d, after the bridge if that leads to it. The caller holds writing.
+func (c *Chain) bridged(d *Document) []*Document {
+	if n := len(c.bridge); n > 0 && follows(c.bridge[n-1], d) == nil {
+		return slices.Concat(c.bridge, []*Document{d})
+	}
+	return []*Document{d}
+}
+
 // extend appends a confirmed document, after the bridge if that leads to it. The caller holds writing.
 func (c *Chain) extend(d *Document) error {
-	all := []*Document{d}
-	if n := len(c.bridge); n > 0 && follows(c.bridge[n-1], d) == nil {
-		all = slices.Concat(c.bridge, all)
-	}
+	all := c.bridged(d)
 	var last []*Document
 	if n := len(c.begun); n > 0 {
 		last = append(last, c.begun[n-1].document)

@@ -21,6 +21,9 @@ import (
 // lookAround is Config.LookAround of real replicas.
 const lookAround = 3 * time.Second
 
+// witnessLooks is for how many looks a replica waits for witnesses before it sets Output.Unwitnessed.
+const witnessLooks = 3
+
 // loneliness is for how long a replica has lacked others.
 type loneliness struct {
 	lookAt clock.Instant // when it looks next
@@ -28,6 +31,9 @@ type loneliness struct {
 	lonely int           // looks in a row at which it was connected to too few others
 
 	settleAt clock.Instant // when it stops waiting for a fully confirmed chain; 0 before it has seen any chain
+
+	unwitnessed      bool // since the last look, a peer has shown an operators' change that too few witnesses confirm
+	unwitnessedLooks int  // looks in a row at which that was so
 }
 
 // look notes for how long the replica has lacked others.
@@ -39,6 +45,10 @@ func (m *Member) look() {
 	if m.self.Ending.Cut != 0 {
 		m.ended++
 	}
+	if m.unwitnessedLooks++; !m.unwitnessed {
+		m.unwitnessedLooks = 0
+	}
+	m.unwitnessed = false
 }
 
 // learn gets the change that the cluster has decided, if it is not here: this replica was away when the others voted.
@@ -86,7 +96,7 @@ func (m *Member) leftBehind() *reconfig.Document {
 	return d
 }
 
-// epochEnd is the change that has ended the epoch, as f+1 others say, or by which survivors have begun the next one.
+// epochEnd is the change that has ended the epoch, as f+1 others say.
 // stranded: those count, too, that are still there, because this replica cannot go with them to the end.
 func (m *Member) epochEnd(stranded bool) *reconfig.Document {
 	shown := map[[32]byte][]*Answer{}
@@ -115,13 +125,6 @@ func (m *Member) epochEnd(stranded bool) *reconfig.Document {
 			}
 		}
 	}
-	for _, p := range m.others { // f+1 of this epoch may not be there any more
-		a := m.ask(Question{Topic: AskNext, To: p, Epoch: m.cfg.Cluster.Epoch})
-		d := a.first(m.cfg.Cluster.Epoch + 1)
-		if d != nil && d.Change.Survivors != nil && m.follows(a) && m.hasBegun(&d.Change.Next, a.digest) {
-			return d
-		}
-	}
 	return nil
 }
 
@@ -133,7 +136,7 @@ func (m *Member) believes(a *Answer) bool {
 	if _, err := m.cfg.Operators(); errors.Is(err, fs.ErrNotExist) && c.Renewal == nil && c.Reset == nil {
 		return true // this replica cannot know who may sign it
 	}
-	return m.follows(a) && (c.Survivors == nil || m.hasBegun(&c.Next, a.digest))
+	return m.follows(a) && (c.Survivors == nil || m.witnessed(a.Changes[0]))
 }
 
 // follows reports whether the changes of an answer can follow the epoch. Each answer is judged by itself: others may
@@ -145,22 +148,24 @@ func (m *Member) follows(a *Answer) bool {
 	return a.next != nil
 }
 
-// hasBegun reports whether f+1 replicas of an epoch say, and prove with the keys that they have there, that a change
-// has begun it. That operators have signed it is not enough: they may have thought better of it, and correct replicas
-// may have refused it.
-func (m *Member) hasBegun(next *config.Cluster, change [32]byte) bool {
-	_, ok := agree(m.without(PeersOf(next)), next.F+1, func(p Peer) (is bool, ok bool) {
-		a := m.ask(Question{Topic: AskNext, To: p, Epoch: next.Epoch - 1})
-		return true, a.first(next.Epoch) != nil && a.digest == change
+// witnessed reports whether enough replicas confirm that the last change of a valid chain has begun its epoch.
+func (m *Member) witnessed(chain ...*reconfig.Document) bool {
+	last := chain[len(chain)-1]
+	epoch, change := last.Change.Epoch, last.Digest()
+	return reconfig.WitnessesOf(&m.cfg.Cluster, chain...).Confirm(func(r config.Replica) bool {
+		if slices.Contains(m.own, string(r.PublicKey)) {
+			return false
+		}
+		a := m.ask(Question{Topic: AskNext, To: peerOf(&r), Epoch: epoch - 1})
+		return a.first(epoch) != nil && a.digest == change
 	})
-	return ok
 }
 
 // trace is the change with which the running epoch has begun, if the others have other keys by now than this replica
 // knows, which was away for long; nil if none can be proven. The changes before that one are kept.
 //
 // Anybody may tell them: each is signed by those whom the one before names. Whether the cluster has decided them nobody
-// can tell from that. So f+1 replicas have to prove that the last one has begun their epoch. The earlier ones
+// can tell from that. So witnesses have to confirm that the last one has begun their epoch. The earlier ones
 // need confirmation too, but members that joined later do not have them. So the replica takes a chain with unconfirmed
 // changes if no peer shows a better one.
 func (m *Member) trace() *reconfig.Document {
@@ -175,8 +180,8 @@ func (m *Member) trace() *reconfig.Document {
 			a.Changes = nil // they may be large, and are of no use
 			continue
 		}
-		last := a.Changes[len(a.Changes)-1]
-		if !m.hasBegun(a.next, last.Digest()) {
+		if !m.witnessed(a.Changes...) {
+			m.unwitnessed = m.unwitnessed || slices.ContainsFunc(a.Changes, (*reconfig.Document).ByOperators)
 			continue
 		}
 		t := m.confirm(a)
@@ -188,6 +193,7 @@ func (m *Member) trace() *reconfig.Document {
 		}
 	}
 	if best.changes == nil {
+		m.out.Unwitnessed = m.unwitnessed && m.unwitnessedLooks >= witnessLooks
 		return nil
 	}
 	if m.settleAt == 0 { // a faulty peer can always cause another question, by showing another chain

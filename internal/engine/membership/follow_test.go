@@ -121,13 +121,13 @@ func TestFollowsWithoutOperators(t *testing.T) {
 }
 
 // TestFollowsSurvivors: operators have signed a change by which survivors go on, and perhaps have thought better
-// of it. A replica that others show it follows only if f+1 members of the next epoch have begun that.
+// of it. A replica that others show it follows only if f+1 members of both epochs have begun the next one.
 func TestFollowsSurvivors(t *testing.T) {
 	t.Parallel()
 	running := cluster(t, 1, 0)
 	d := change(t, running, "alice", func(c *reconfig.Change) {
 		c.Next.Limits = running.Limits
-		c.Next.Replicas[1].PublicKey, c.Next.Replicas[2].PublicKey = public("r5"), public("r6") // r2 and r3 are lost
+		c.Next.Replicas[2].PublicKey = public("r5") // r3 is lost
 		c.Survivors = &reconfig.Survivors{Ordinal: 7, Digest: [32]byte{7}, Newest: 7, Form: reconfig.FormOf(running)}
 		c.Next.Survivors = c.Survivors.Digest
 	})
@@ -135,10 +135,10 @@ func TestFollowsSurvivors(t *testing.T) {
 		by      []string
 		follows bool
 	}{
-		"a survivor has begun it":                 {[]string{"r1"}, false},
-		"two show it that are none of its epoch":  {[]string{"r2", "r3"}, false},
-		"three show it, one of them of its epoch": {[]string{"r1", "r2", "r3"}, false},
-		"a survivor and a new member have":        {[]string{"r1", "r5"}, true},
+		"a survivor has begun it":               {[]string{"r1"}, false},
+		"two show it, one of them of its epoch": {[]string{"r1", "r3"}, false},
+		"a survivor and a new member have":      {[]string{"r1", "r5"}, false},
+		"two survivors have":                    {[]string{"r1", "r2"}, true},
 	} {
 		s, shown := newSubject(t, running, nil), changesBy{}
 		for _, by := range x.by {

@@ -105,6 +105,9 @@ type Output struct {
 	Reset  bool
 	// Removed is not empty if the replica is not a member of the next epoch, and says what it still waits for.
 	Removed string
+	// Unwitnessed says that a peer keeps showing an operators' change that too few witnesses confirm. Only an operator
+	// can tell whether the replica has missed that change, or the peer is faulty.
+	Unwitnessed bool
 	// Memory is whether a replica that doubted that has forgotten something. By shows it.
 	Memory host.Verdict
 	By     group.ID

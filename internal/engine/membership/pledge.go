@@ -22,7 +22,7 @@ func (m *Member) admit(decided *reconfig.Document) *reconfig.Document {
 		m.setPledge(reconfig.PledgeHeld, change)
 	}
 	holds := m.pledge == reconfig.Pledge{State: reconfig.PledgeHeld, Change: change}
-	if holds && m.pledges(change) >= m.group.Quorum() || m.hasBegun(&decided.Change.Next, change) {
+	if holds && m.pledges(change) >= m.group.Quorum() || m.witnessed(decided) {
 		return decided
 	}
 	return nil

@@ -19,10 +19,13 @@ type Peer struct {
 func PeersOf(c *config.Cluster) []Peer {
 	all := make([]Peer, len(c.Replicas))
 	for i := range c.Replicas {
-		r := &c.Replicas[i]
-		all[i] = Peer{ID: r.ID, Key: string(r.PublicKey), Links: r.PeerAddress, Clients: r.ClientAddress}
+		all[i] = peerOf(&c.Replicas[i])
 	}
 	return all
+}
+
+func peerOf(r *config.Replica) Peer {
+	return Peer{ID: r.ID, Key: string(r.PublicKey), Links: r.PeerAddress, Clients: r.ClientAddress}
 }
 
 // Topic is what a question is about.

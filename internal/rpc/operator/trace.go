@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"crypto"
+	"sync"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -13,8 +14,7 @@ import (
 // is known; nil: only what replicas alone have to sign can be followed. own proves who asks.
 //
 // Anybody may tell the changes: each is signed by those whom the one before names. Whether the cluster has decided
-// them nobody can tell from that. So f+1 replicas have to say that the last one began their epoch, and prove the keys
-// that it gives them.
+// them nobody can tell from that. So the last one needs [reconfig.Witnesses].
 func Trace(ctx context.Context, known config.Cluster, operators *reconfig.Operators,
 	own crypto.Signer) []*reconfig.Document {
 	addresses := Replicas(&known)
@@ -27,8 +27,7 @@ func Trace(ctx context.Context, known config.Cluster, operators *reconfig.Operat
 		if err != nil || len(chain) == 0 {
 			return nil, false
 		}
-		next, err := follow(known, operators, chain)
-		return &traced{chain}, err == nil && began(ctx, next, chain[len(chain)-1], own)
+		return &traced{chain}, checkChain(known, operators, chain) == nil && askWitnesses(ctx, &known, chain, own)
 	})
 	if !ok {
 		return nil
@@ -36,24 +35,40 @@ func Trace(ctx context.Context, known config.Cluster, operators *reconfig.Operat
 	return found.chain
 }
 
-// follow is reconfig.Follow for somebody who may not know the operators.
-func follow(known config.Cluster, operators *reconfig.Operators, chain []*reconfig.Document) (config.Cluster, error) {
+// checkChain verifies a chain for a caller that may not know the operators.
+func checkChain(known config.Cluster, operators *reconfig.Operators, chain []*reconfig.Document) (err error) {
 	if operators == nil {
-		return reconfig.FollowUnsigned(known, chain)
+		_, err = reconfig.FollowUnsigned(known, chain)
+	} else {
+		_, _, err = reconfig.Follow(known, *operators, chain)
 	}
-	next, _, err := reconfig.Follow(known, *operators, chain)
-	return next, err
+	return err
 }
 
-// began reports whether f+1 replicas of the next epoch say, and prove with the keys that they have there, that a change
-// has begun it.
-func began(ctx context.Context, next config.Cluster, last *reconfig.Document, own crypto.Signer) bool {
-	digest, ok := Agree(ctx, Replicas(&next), next.F+1, own, func(ctx context.Context, c *Conn) (d [32]byte, ok bool) {
-		chain, err := c.chain(ctx, next.Epoch-1, 1)
-		if err != nil || len(chain) == 0 || chain[0].Change.Epoch != next.Epoch {
-			return d, false
-		}
-		return chain[0].Digest(), true
-	})
-	return ok && digest == last.Digest()
+// askWitnesses asks all witnesses of a valid chain at once, and reports whether they confirm its last change.
+func askWitnesses(ctx context.Context, known *config.Cluster, chain []*reconfig.Document, own crypto.Signer) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		mu     sync.Mutex
+		asking sync.WaitGroup
+		said   = map[int]bool{}
+	)
+	witnesses, last := reconfig.WitnessesOf(known, chain...), chain[len(chain)-1]
+	says := func(r config.Replica) bool { return said[r.ID] }
+	for _, r := range witnesses.Contacts() {
+		asking.Go(func() {
+			d := Following(ctx, []Address{{Clients: r.ClientAddress, PublicKey: r.PublicKey}}, 1, own, last.Change.Epoch-1)
+			if d == nil || d.Digest() != last.Digest() {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if said[r.ID] = true; witnesses.Confirm(says) {
+				cancel()
+			}
+		})
+	}
+	asking.Wait()
+	return witnesses.Confirm(says)
 }

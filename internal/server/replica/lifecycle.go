@@ -42,6 +42,7 @@ type lifecycle struct {
 	stateLost    atomic.Bool // the replica must not sign again with its current key
 	rotating     atomic.Bool // proposeRotation is running
 	cannotRotate string      // why a replica that has lost state stays silent; owned by applyDecision
+	warned       bool        // warnUnwitnessed has logged; owned by applyDecision
 }
 
 func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *lifecycle, err error) {
@@ -146,6 +147,9 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 	default:
 		t.node.SetActivity(out.State, out.Why)
 	}
+	if out.Unwitnessed {
+		r.warnUnwitnessed(t)
+	}
 	switch memory := l.memory.Load(); {
 	case out.Follow != nil: // runEpoch returns it
 		if out.State != membership.Leaving {
@@ -178,6 +182,19 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 		t.workers.Go(func() { r.proposeRotation(ctx, t, operators) })
 	}
 	return nil
+}
+
+// warnUnwitnessed logs once per epoch, and nothing that the peer has sent, because a Byzantine peer can cause the call.
+func (r *Replica) warnUnwitnessed(t *epochRuntime) {
+	if t.lifecycle.warned {
+		return
+	}
+	t.lifecycle.warned = true
+	c := &t.cfg.Cluster
+	r.opening.Log.Warn("a peer shows a reconfiguration that too few replicas confirm", "epoch", c.Epoch,
+		"remedy", "ask the operators. If they did not complete that change, the peer is faulty: copy nothing. "+
+			"If they did and this replica stays behind, "+reconfig.CopyRemedy(c.Epoch+1)+
+			". If it was restored from saved keys, restore it again with the current cluster.toml and operators.toml instead")
 }
 
 // handleStateLoss begins a key rotation after the peers have shown that the replica has lost state.

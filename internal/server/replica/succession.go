@@ -181,7 +181,7 @@ func (r *Replica) commitChange(t *epochRuntime, change *reconfig.Document) (cfg 
 		return cfg, err
 	}
 	cfg, err = r.opening.dir.Adopt(t.cfg)
-	return cfg, cmp.Or(err, t.checkRollback(change))
+	return cfg, cmp.Or(err, t.checkRollback(r.changes, change))
 }
 
 // openNextEpoch opens and starts the epoch of cfg, and resubmits the program's updates that have no result.

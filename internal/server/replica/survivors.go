@@ -92,7 +92,7 @@ func (m member) Survive(d *reconfig.Document) (follow func(), err error) {
 
 // storeChange durably stores the change that ends the epoch, after the updates that it rolls back.
 func (t *epochRuntime) storeChange(changes *reconfig.Chain, d *reconfig.Document) error {
-	if s := d.Change.Survivors; s != nil {
+	if s := changes.Rollback(t.cfg.Cluster.Epoch, d); s != nil {
 		if _, err := t.node.SaveRolledBack(s.Ordinal); err != nil {
 			return err
 		}
@@ -102,8 +102,8 @@ func (t *epochRuntime) storeChange(changes *reconfig.Chain, d *reconfig.Document
 
 // checkRollback returns ErrGivenUp if a forced reconfiguration discards updates that the replica has executed. Only a
 // restart can undo them.
-func (t *epochRuntime) checkRollback(d *reconfig.Document) error {
-	s := d.Change.Survivors
+func (t *epochRuntime) checkRollback(changes *reconfig.Chain, d *reconfig.Document) error {
+	s := changes.Rollback(t.cfg.Cluster.Epoch, d)
 	if s == nil {
 		return nil
 	}

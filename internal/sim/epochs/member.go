@@ -92,6 +92,8 @@ func (t *term) live() {
 	switch {
 	case out.Follow != nil:
 		t.follow(out.Follow)
+	case out.Unwitnessed && t.needsOperator():
+		t.copyChanges()
 	case out.Reset:
 		y.anew.ends(t)
 	case t.check != membership.NoCheck && !t.forgot && out.Memory != host.Undecided:

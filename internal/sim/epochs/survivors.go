@@ -224,7 +224,7 @@ func (y *dynasty) call(next *reign, left []*site, rng *rand.Rand) {
 }
 
 // mustFollow reports whether a survivor has executed an ordinal that was in flight when the operators signed, after
-// another survivor accepted their change. It has to refuse the change, and to follow once f+1 replicas have begun it.
+// another survivor accepted their change. It has to refuse the change, and to follow witnesses or an operator later.
 func (t *term) mustFollow(next *reign, left []*site) bool {
 	executed, _, _ := t.Host.Core().Progress()
 	return executed > next.document.Change.Survivors.Newest &&
@@ -256,8 +256,13 @@ func (t *term) survive(next *reign) error {
 // leaveOrRestart is leave, unless a forced reconfiguration discards ordinals that the replica has executed. Then its
 // process restarts: see checkRollback in package replica.
 func (t *term) leaveOrRestart(next *reign) {
-	y, s, forced := t.world, t.site, next.document.Change.Survivors
-	if executed, _, _ := t.Host.Core().Progress(); forced == nil || executed <= forced.Ordinal {
+	y, s, discards := t.world, t.site, false
+	executed, _, _ := t.Host.Core().Progress()
+	for r := next; r.Cluster.Epoch > t.reign.Cluster.Epoch; r = r.before {
+		forced := r.document.Change.Survivors
+		discards = discards || forced != nil && executed > forced.Ordinal
+	}
+	if !discards {
 		t.leave(next)
 	} else if s.Begin(next.document) == nil { // otherwise it has crashed
 		y.end(s)

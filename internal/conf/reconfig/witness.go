@@ -1,0 +1,105 @@
+package reconfig
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/primebft/prime/config"
+)
+
+// Witnesses are the replicas that can confirm that the last change of a chain has begun its epoch. Valid signatures do
+// not prove that: a Byzantine replica may have kept a change that was refused, or never decided.
+type Witnesses struct {
+	members        []witness // of the last epoch
+	anchorF, lastF int
+}
+
+// witness is a member of an epoch in a chain.
+type witness struct {
+	config.Replica                 // with the addresses that operators signed last, or else those in the anchor
+	inAnchor       *config.Replica // nil if it joined later
+}
+
+// WitnessesOf traces the members of the anchor, which is the configuration that the caller trusts, through a chain
+// that Follow has accepted.
+func WitnessesOf(anchor *config.Cluster, chain ...*Document) *Witnesses {
+	w := &Witnesses{anchorF: anchor.F}
+	for _, r := range anchor.Replicas {
+		w.members = append(w.members, witness{r, &r})
+	}
+	for _, d := range chain {
+		var next []witness
+		for _, r := range d.Change.Next.Replicas {
+			next = append(next, w.successor(d, r))
+		}
+		w.members, w.lastF = next, d.Change.Next.F
+	}
+	return w
+}
+
+// successor traces a member of the epoch that d begins. Operators can change IDs, and a rotation can change both keys.
+func (w *Witnesses) successor(d *Document, r config.Replica) witness {
+	for _, was := range w.members {
+		switch {
+		case d.ByOperators() && sameKeys(was.Replica, r):
+			return witness{r, was.inAnchor}
+		case !d.ByOperators() && was.ID == r.ID: // no signature covers the addresses in d
+			r.PeerAddress, r.ClientAddress = was.PeerAddress, was.ClientAddress
+			return witness{r, was.inAnchor}
+		}
+	}
+	return witness{Replica: r}
+}
+
+// sameKeys includes the identity key, because its holder can replace the session key.
+func sameKeys(a, b config.Replica) bool {
+	return a.PublicKey.Equal(b.PublicKey) && bytes.Equal(a.Permanent(), b.Permanent()) &&
+		bytes.Equal(a.DeviceKey, b.DeviceKey)
+}
+
+// ByOperators reports whether the change is an ordinary or forced reconfiguration, whose whole text operators sign.
+func (d *Document) ByOperators() bool { return d.Change.Renewal == nil && d.Change.Reset == nil }
+
+// contacts returns the witness once for each of its known addresses.
+func (m *witness) contacts() []config.Replica {
+	r, was := m.Replica, m.inAnchor
+	if was == nil || was.PeerAddress == r.PeerAddress && was.ClientAddress == r.ClientAddress {
+		return []config.Replica{r}
+	}
+	r.PeerAddress, r.ClientAddress = was.PeerAddress, was.ClientAddress
+	return []config.Replica{m.Replica, r}
+}
+
+// Contacts returns the addresses to ask, each with the key that must answer there. A replica can appear twice.
+func (w *Witnesses) Contacts() (all []config.Replica) {
+	for i := range w.members {
+		all = append(all, w.members[i].contacts()...)
+	}
+	return all
+}
+
+// Confirm reports whether the last epoch has begun. says reports whether one of the Contacts has stated that.
+//
+// More than the anchor's f of its own members must say so, because an abandoned change can have a smaller f, and its
+// new members repeat what a single peer tells them. The last epoch's threshold applies too, because f may have grown.
+func (w *Witnesses) Confirm(says func(config.Replica) bool) bool {
+	ofAnchor, ofLast := 0, 0
+	for i := range w.members {
+		m := &w.members[i]
+		if !slices.ContainsFunc(m.contacts(), says) {
+			continue
+		}
+		if ofLast++; m.inAnchor != nil {
+			ofAnchor++
+		}
+	}
+	return ofAnchor > w.anchorF && ofLast > w.lastF
+}
+
+// CopyRemedy tells an operator how to bring a replica into an epoch for which it has too few witnesses.
+func CopyRemedy(epoch uint32) string {
+	return fmt.Sprintf("stop it, copy %s/%s and the files of later epochs into its data directory from a replica that "+
+		"you trust, and only then start it or any other replica of the old epoch, which could otherwise resume (see "+
+		`"Too few witnesses" in docs/operate/disaster-recovery.md)`, chainFolder, begunFile(epoch))
+}

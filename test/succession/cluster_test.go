@@ -1,0 +1,163 @@
+// Package succession tests, in virtual time, when replicas and commands accept that a later epoch has begun.
+package succession
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/manage"
+	"github.com/primebft/prime/primetest"
+)
+
+const (
+	root       = "/m" // in memory
+	changeFile = root + "/change.json"
+)
+
+// counter is an application whose result is the number of updates so far.
+type counter struct {
+	app.Pages
+	last atomic.Uint64 // result
+}
+
+func (a *counter) Deliver(batch []app.Record) (results [][]byte) {
+	for _, r := range batch {
+		count := make([]byte, 8)
+		if _, _ = a.ReadAt(count, 0); r.Update() {
+			binary.BigEndian.PutUint64(count, binary.BigEndian.Uint64(count)+1)
+			_, _ = a.WriteAt(count, 0)
+			a.last.Store(binary.BigEndian.Uint64(count))
+		}
+		results = append(results, count)
+	}
+	return results
+}
+
+type inMemory struct{ testing.TB }
+
+func (inMemory) TempDir() string { return root }
+
+type cluster struct {
+	*primetest.Cluster[*counter]
+	t *testing.T
+}
+
+func run(t *testing.T, test func(*testing.T, cluster), options ...primetest.Option) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	network := vtime.NewNetwork()
+	network.Latency = time.Millisecond
+	defer vfs.Mount(root, memfs.New(root))()
+	vtime.TestOn(t, network, func(t *testing.T) {
+		newApp := func(int, string) (*counter, error) { return new(counter), nil }
+		test(t, cluster{primetest.New(inMemory{t}, newApp, options...), t})
+	})
+}
+
+func (c cluster) must(err error) {
+	if c.t.Helper(); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// add submits updates, and returns the last count.
+func (c cluster) add(conn *client.Client, updates int) (last uint64) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	defer cancel()
+	for range updates {
+		r, err := conn.Submit(ctx, []byte("add"))
+		c.must(err)
+		last = binary.BigEndian.Uint64(r.Value)
+	}
+	return last
+}
+
+// sign has the operator sign a change into changeFile.
+func (c cluster) sign(change manage.Change) (manage.Cluster, *reconfig.Document) {
+	c.t.Helper()
+	manager, key := c.Operator()
+	manager.Confirm = func(string, manage.Plan) error { return nil }
+	change.Out = changeFile
+	_, err := manager.Reconfigure(c.t.Context(), change, key)
+	c.must(err)
+	d, err := clusterdir.ReadChange(changeFile)
+	c.must(err)
+	return manager, d
+}
+
+// claim makes a replica Byzantine. It changes only its own directory, and says that d has begun the next epoch.
+func (c cluster) claim(id int, d *reconfig.Document) {
+	c.t.Helper()
+	c.Kill(id)
+	chain, err := reconfig.OpenChain(c.Dir(id))
+	c.must(err)
+	c.must(chain.Begin(d))
+	c.Restart(id)
+}
+
+func spareDir(id int) string { return fmt.Sprint(root, "/spare", id) }
+
+// newSpare creates the keys of a new machine.
+func (c cluster) newSpare(id int) config.Replica {
+	c.t.Helper()
+	r, err := testcluster.Addresses(id)
+	c.must(err)
+	r, _, err = config.Keygen(spareDir(id), r)
+	c.must(err)
+	return r
+}
+
+// startSpare starts a new machine from a signed change.
+func (c cluster) startSpare(id int, d *reconfig.Document) {
+	c.t.Helper()
+	cfg, err := prime.LoadConfig(c.Dir(id))
+	c.must(err)
+	cfg, err = config.JoinRunning(spareDir(id), d.Change.Next, cfg.Node)
+	c.must(err)
+	c.must(manage.InstallOperators(cfg.Dir, manage.Operators{Quorum: 1, Keys: d.Change.Operators.Keys}))
+	spare, err := prime.Open(cfg, new(counter), prime.WithoutControlSocket(),
+		prime.WithLogger(slog.New(slog.DiscardHandler)))
+	c.must(err)
+	c.t.Cleanup(func() { _ = spare.CloseNow() })
+}
+
+// wantFirstEpoch checks that replicas still run in epoch 1.
+func (c cluster) wantFirstEpoch(ids ...int) {
+	c.t.Helper()
+	for _, id := range ids {
+		if r := c.Replica(id); r.Err() != nil || r.Status().Epoch != 1 {
+			c.t.Fatalf("r%d has followed a change without enough witnesses; its error: %v", id, r.Err())
+		}
+	}
+}
+
+// waitCount waits until a replica has computed a result.
+func (c cluster) waitCount(id int, want uint64) {
+	c.t.Helper()
+	c.Wait(fmt.Sprintf("r%d to count %d", id, want), func() bool { return c.App(id).last.Load() == want })
+}
+
+// wantCount checks that the state has a number of updates, by submitting one more.
+func (c cluster) wantCount(conn *client.Client, want uint64) {
+	c.t.Helper()
+	if next := c.add(conn, 1); next != want+1 {
+		c.t.Errorf("after %d updates, the next one has the count %d", want, next)
+	}
+}
