@@ -52,6 +52,7 @@ type cluster struct {
 	t      *testing.T
 	root   string
 	config config.Cluster
+	opened []embedded
 	client *client.Client
 	sent   atomic.Int64 // updates, each of which appends to a key of its own
 
@@ -62,7 +63,7 @@ type cluster struct {
 func newCluster(t *testing.T, edit func(*config.Limits)) *cluster {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("runs real replicas")
+		t.Skip("long test: make test-all runs it")
 	}
 	base, err := ports.Reserve(8)
 	must(t, err)
@@ -79,20 +80,17 @@ func newCluster(t *testing.T, edit func(*config.Limits)) *cluster {
 	node.Admin.Listen = config.AdminOff
 	c.config, err = config.Create(c.root, plan, node)
 	must(t, err)
-	t.Cleanup(func() {
-		logs, _ := filepath.Glob(filepath.Join(c.root, "*.log"))
-		for i := 0; i < len(logs) && t.Failed(); i++ {
-			text, _ := os.ReadFile(logs[i])
-			t.Logf("the end of %s:\n%s", logs[i], text[max(0, len(text)-3000):])
-		}
-	})
 	return c
 }
 
 func (c *cluster) dir(id int) string { return filepath.Join(c.root, fmt.Sprint("r", id)) }
 
+// connect waits until all replicas in this process run, and creates the client.
 func (c *cluster) connect() {
 	c.t.Helper()
+	for _, e := range c.opened {
+		must(c.t, e.Ready(within(c.t)))
+	}
 	var err error
 	c.client, err = client.Dial(within(c.t), client.FromCluster(c.config, client.NewKey()))
 	must(c.t, err)

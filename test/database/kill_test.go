@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // killer runs a cluster of processes. Its victim is r4.
 type killer struct {
 	*cluster
-	replicas [5]*process // by ID
+	replicas [5]*proctest.Process // by ID
 	kills    int
 }
 
@@ -27,7 +28,7 @@ func (k *killer) checkpoint() { k.submit(checkpointBytes/60000+1, 60000)() }
 func (k *killer) start(id int, kill string) { k.replicas[id] = startProcess(k.t, k.dir(id), kill) }
 
 func (k *killer) kill(id int) {
-	k.replicas[id].kill()
+	k.replicas[id].Kill()
 	k.kills++
 }
 
@@ -35,7 +36,7 @@ func (k *killer) kill(id int) {
 func (k *killer) killAt(point string) {
 	k.t.Helper()
 	k.start(victim, point)
-	for deadline := time.Now().Add(patience); !k.replicas[victim].killed(k.t); k.submit(4, 100)() {
+	for deadline := time.Now().Add(patience); !k.killed(victim); k.submit(4, 100)() {
 		if time.Now().After(deadline) || k.t.Failed() {
 			k.t.Fatalf("r%d has not reached %s", victim, point)
 		}
@@ -46,11 +47,8 @@ func (k *killer) killAt(point string) {
 // awaitKill waits until the victim has killed itself at a point.
 func (k *killer) awaitKill(point string) {
 	k.t.Helper()
-	select {
-	case <-k.replicas[victim].ended:
-	case <-within(k.t).Done():
-	}
-	if k.kills++; !k.replicas[victim].killed(k.t) {
+	k.replicas[victim].WaitExit()
+	if k.kills++; !k.killed(victim) {
 		k.t.Fatalf("r%d has not reached %s", victim, point)
 	}
 }
@@ -58,7 +56,7 @@ func (k *killer) awaitKill(point string) {
 // resumes checks that a restarted replica has each update once, and has not rebuilt its database.
 func (k *killer) resumes(when string, id int) report {
 	k.t.Helper()
-	r := k.replicas[id].ask(k.t, "census")
+	r := k.ask(id, "census")
 	if k.exactlyOnce(when, r.Census); r.Clears != 0 || r.Restores != 0 {
 		k.t.Fatalf("%s: r%d has rebuilt its database: %+v", when, id, r)
 	}
@@ -80,22 +78,25 @@ func TestKill(t *testing.T) {
 	for id := 1; id <= 4; id++ {
 		k.start(id, "")
 	}
+	for id := 1; id <= 4; id++ {
+		k.ask(id, "") // it reports only once it runs
+	}
 	k.connect()
 	k.submit(4, 100)()
-	k.replicas[victim].ask(t, "")
+	k.ask(victim, "")
 	k.kill(victim)
 	outdated, err := os.ReadFile(k.dir(victim) + ".db")
 	must(t, err)
 	k.start(victim, "")
 	for i := 0; large && i < 64; i++ {
 		k.submit(32, expanded)()
-		k.replicas[victim].ask(t, "")
+		k.ask(victim, "")
 	}
 	k.killAroundTransactions(large)
 	k.killAtAnyMoment()
 	k.killInRestore(outdated, large)
 	for id := 1; id <= 4; id++ {
-		k.exactlyOnce(fmt.Sprintf("r%d at the end", id), k.replicas[id].ask(t, "census").Census)
+		k.exactlyOnce(fmt.Sprintf("r%d at the end", id), k.ask(id, "census").Census)
 	}
 	t.Logf("%d kills, %d updates", k.kills, k.sent.Load())
 }
@@ -115,7 +116,7 @@ func (k *killer) killAroundTransactions(large bool) {
 	k.kill(victim)
 	began := time.Now()
 	k.start(victim, "")
-	k.replicas[victim].ask(k.t, "")
+	k.ask(victim, "")
 	took := time.Since(began)
 	r := k.resumes("without new updates", victim)
 	if k.t.Logf("%d MiB: a barrier passed %v after the restart", r.Census.Bytes>>20, took); r.Updates != 0 {
@@ -128,9 +129,9 @@ func (k *killer) killAtAnyMoment() {
 	for _, ids := range [][]int{{victim}, {1}, {1, 2, 3, 4}} {
 		k.crashing = len(ids) > 1
 		wait := k.submit(24, 100)
-		k.replicas[ids[0]].ask(k.t, "")
+		k.ask(ids[0], "")
 		for _, id := range ids {
-			_ = k.replicas[id].cmd.Process.Kill()
+			k.replicas[id].Signal(os.Kill)
 		}
 		for _, id := range ids {
 			k.kill(id)
@@ -146,13 +147,13 @@ func (k *killer) killAtAnyMoment() {
 
 // killInRestore gives the victim a database from before its checkpoint, and kills it at each step of the rebuild.
 func (k *killer) killInRestore(outdated []byte, large bool) {
-	for k.replicas[victim].ask(k.t, "").Start == 0 { // until its log no longer begins at ordinal 1
+	for k.ask(victim, "").Start == 0 { // until its log no longer begins at ordinal 1
 		if large {
 			k.checkpoint()
 		} else {
 			k.submit(40, 100)()
 		}
-		k.replicas[victim].ask(k.t, "checkpoint")
+		k.ask(victim, "checkpoint")
 		k.kill(victim)
 		k.start(victim, "")
 	}

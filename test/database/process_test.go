@@ -5,20 +5,23 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/test/database/kv"
 )
 
@@ -166,9 +169,12 @@ func child(dir string) error {
 		if start := r.Status().Storage.Start; start != nil {
 			out.Start = start.Ordinal
 		}
-		for again := time.Tick(10 * time.Millisecond); in.Text() == "checkpoint" && r.Status().Checkpoints.Made == 0; {
-			<-again
-		}
+		_ = wait.Poll(context.Background(), func() error { // the parent has the timeout
+			if in.Text() == "checkpoint" && r.Status().Checkpoints.Made == 0 {
+				return errors.New("no checkpoint")
+			}
+			return nil
+		})
 		if in.Text() == "census" {
 			out.Census = takeCensus(store)
 		}
@@ -179,66 +185,40 @@ func child(dir string) error {
 	return nil
 }
 
-// process is a replica in a process of its own.
-type process struct {
-	cmd   *exec.Cmd
-	in    io.Writer
-	out   *os.File
-	ended chan struct{}
-}
-
 // startProcess starts the replica of a data directory. kill is the value of childKill.
-func startProcess(t *testing.T, dir, kill string) *process {
+func startProcess(t *testing.T, dir, kill string) *proctest.Process {
 	t.Helper()
-	p := &process{cmd: exec.Command(os.Args[0]), ended: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), childDir+"="+dir, childKill+"="+kill)
-	log, err := os.OpenFile(dir+".log", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	must(t, err)
-	defer log.Close()
-	out, theirs, err := os.Pipe()
-	must(t, err)
-	defer theirs.Close()
-	p.out, p.cmd.Stdout, p.cmd.Stderr = out, theirs, log
-	p.in, err = p.cmd.StdinPipe()
-	must(t, err)
-	must(t, p.cmd.Start())
-	go func() {
-		_ = p.cmd.Wait()
-		close(p.ended)
-	}()
-	t.Cleanup(func() {
-		p.kill()
-		_ = out.Close()
-	})
+	cmd := exec.Command(os.Args[0], filepath.Base(dir)) // the argument names the process in failure messages
+	cmd.Env = append(os.Environ(), childDir+"="+dir, childKill+"="+kill)
+	p := proctest.Start(t, cmd)
+	p.Timeout = patience
 	return p
 }
 
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill()
-	<-p.ended
-}
-
-// killed reports whether the process has ended, and fails the test unless a signal ended it.
-func (p *process) killed(t *testing.T) bool {
-	t.Helper()
-	select {
-	case <-p.ended:
-		if p.cmd.ProcessState.Exited() {
-			t.Fatalf("the replica has ended by itself: %v", p.cmd.ProcessState)
-		}
-		return true
-	default:
+// killed reports whether a replica has ended, and fails the test unless a signal ended it.
+func (k *killer) killed(id int) bool {
+	k.t.Helper()
+	p := k.replicas[id]
+	if p.Running() {
 		return false
 	}
+	if p.Cmd.ProcessState.Exited() {
+		k.t.Fatalf("the replica has ended by itself: %v", p.Cmd.ProcessState)
+	}
+	return true
 }
 
-// ask returns the replica's report. The command "census" also reads the whole database, and "checkpoint" first waits
+// ask returns a replica's report. The command "census" also reads the whole database, and "checkpoint" first waits
 // until the process has written one.
-func (p *process) ask(t *testing.T, command string) (r report) {
-	t.Helper()
-	_, err := fmt.Fprintln(p.in, command)
-	must(t, err)
-	must(t, p.out.SetReadDeadline(time.Now().Add(patience)))
-	must(t, json.NewDecoder(p.out).Decode(&r))
+func (k *killer) ask(id int, command string) (r report) {
+	k.t.Helper()
+	p := k.replicas[id]
+	seen := len(p.Lines())
+	_, err := fmt.Fprintln(p.Stdin, command)
+	must(k.t, err)
+	isReport := func(line string) bool { return strings.HasPrefix(line, "{") } // the others are log lines
+	lines := p.WaitLines("a report", func(all []string) bool { return slices.ContainsFunc(all[seen:], isReport) })
+	lines = lines[seen:]
+	must(k.t, json.Unmarshal([]byte(lines[slices.IndexFunc(lines, isReport)]), &r))
 	return r
 }

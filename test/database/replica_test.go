@@ -49,6 +49,7 @@ func (c *cluster) open(id int, at func(point string) error) embedded {
 	c.t.Helper()
 	e, err := open(c.t, c.dir(id), c.dir(id)+".db", at)
 	must(c.t, err)
+	c.opened = append(c.opened, e)
 	return e
 }
 
