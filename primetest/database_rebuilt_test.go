@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -38,7 +39,10 @@ func newTape(int, string) (app.Application, error) { return app.Durable(new(tape
 
 // A database is not restored if it lacks no update, or if the replicas still hold the updates that it lacks.
 func TestCurrentDatabaseIsNotRestored(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testCurrentDatabaseIsNotRestored)
+}
+
+func testCurrentDatabaseIsNotRestored(t *testing.T) {
 	databases := [5]tapeDatabase{}
 	c := primetest.New(t, func(id int, _ string) (app.Application, error) { return app.Durable(&databases[id]), nil })
 	if _, err := c.Client().Submit(t.Context(), []byte("one update")); err != nil {
@@ -76,7 +80,10 @@ func TestCurrentDatabaseIsNotRestored(t *testing.T) {
 
 // Data without a position stays until f+1 replicas have answered.
 func TestFailedOpenKeepsExistingData(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testFailedOpenKeepsExistingData)
+}
+
+func testFailedOpenKeepsExistingData(t *testing.T) {
 	c := primetest.New(t, newTape)
 	cfg := follow.Config{Cluster: c.Config(), Key: client.NewKey(), DataDir: t.TempDir()}
 	for _, id := range c.IDs() {

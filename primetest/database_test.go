@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -50,7 +51,9 @@ func (db *database) Apply(batch []app.Record, position []byte) ([][]byte, error)
 }
 
 // TestDatabase checks that a database is closed, and resumes from its own files after a restart.
-func TestDatabase(t *testing.T) {
+func TestDatabase(t *testing.T) { vtime.Test(t, testDatabase) }
+
+func testDatabase(t *testing.T) {
 	long(t)
 	c := primetest.New(t, openDatabase, primetest.WithSize(0, 0))
 	conn := c.Client()

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -39,7 +40,9 @@ func watch(t *testing.T, r *prime.Replica) func(kinds ...prime.EventKind) prime.
 }
 
 // TestEvents causes each kind of event at a real replica.
-func TestEvents(t *testing.T) {
+func TestEvents(t *testing.T) { vtime.Test(t, testEvents) }
+
+func testEvents(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
 		c.Limits.OrdinalWindow, c.Limits.CheckpointOrdinals = 16, 32

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -19,7 +20,10 @@ func (failingVersion) NewestVersion() int          { return 0 }
 func (a failingVersion) Version(int, uint64) error { return <-a.outcome }
 
 func TestWaitingCallsEndWithTheFailure(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testWaitingCallsEndWithTheFailure)
+}
+
+func testWaitingCallsEndWithTheFailure(t *testing.T) {
 	c := primetest.New(t, func(id int, _ string) (failingVersion, error) {
 		a := failingVersion{func(app.Record) []byte { return nil }, make(chan error)}
 		if id != 1 {

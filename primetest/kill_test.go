@@ -9,10 +9,9 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sim/memfs"
-	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/lastrun"
 	"github.com/primebft/prime/internal/sys/vfs"
-	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
 	"github.com/primebft/prime/receipt"
@@ -27,8 +26,7 @@ func (inMemory) TempDir() string { return "/m" }
 func TestKillStopsAllWrites(t *testing.T) {
 	disk := memfs.New("/m")
 	defer vfs.Mount("/m", disk)()
-	defer vnet.Use(memnet.New())()
-	synctest.Test(t, func(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
 		c := primetest.New(inMemory{t}, newCounter)
 		dir, begun := c.Dir(4), make(chan struct{})
 		var once atomic.Bool
@@ -65,7 +63,9 @@ func TestKillStopsAllWrites(t *testing.T) {
 	})
 }
 
-func TestOperatorAndFollower(t *testing.T) {
+func TestOperatorAndFollower(t *testing.T) { vtime.Test(t, testOperatorAndFollower) }
+
+func testOperatorAndFollower(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter)
 	manager, key := c.Operator()

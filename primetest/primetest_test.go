@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 	"github.com/primebft/prime/sim"
 )
@@ -27,13 +28,12 @@ type cluster = primetest.Cluster[*counter]
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// long marks a parallel test that the quick tier skips.
+// long marks a test that the quick tier skips.
 func long(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 }
 
 // wantTotal waits for convergence, and checks the applications of the given replicas.
@@ -59,7 +59,9 @@ func wantOutput(t *testing.T, output string, parts ...string) {
 // TestLifecycle checks that a passing test prints nothing, and that each application is closed once.
 //
 //make:test-race
-func TestLifecycle(t *testing.T) {
+func TestLifecycle(t *testing.T) { vtime.Test(t, testLifecycle) }
+
+func testLifecycle(t *testing.T) {
 	long(t)
 	var apps []*counter
 	output, failed := record(func(t testing.TB) {
@@ -92,7 +94,9 @@ func TestLifecycle(t *testing.T) {
 }
 
 // TestKillIsUnclean checks that replicas find no clean shutdown in their logs, and lose nothing.
-func TestKillIsUnclean(t *testing.T) {
+func TestKillIsUnclean(t *testing.T) { vtime.Test(t, testKillIsUnclean) }
+
+func testKillIsUnclean(t *testing.T) {
 	long(t)
 	output, _ := record(func(tb testing.TB) {
 		c := primetest.New(tb, newCounter)
@@ -111,7 +115,9 @@ func TestKillIsUnclean(t *testing.T) {
 }
 
 // TestWithoutSnapshots checks an application that has only Deliver, whose replica stores all records for it.
-func TestWithoutSnapshots(t *testing.T) {
+func TestWithoutSnapshots(t *testing.T) { vtime.Test(t, testWithoutSnapshots) }
+
+func testWithoutSnapshots(t *testing.T) {
 	long(t)
 	output, _ := record(func(t testing.TB) {
 		c := primetest.New(t, func(int, string) (app.Func, error) {
@@ -129,7 +135,9 @@ func TestWithoutSnapshots(t *testing.T) {
 	wantOutput(t, output, "the count is 2", "Checkpoint needs an app.Snapshotter")
 }
 
-func TestCutLinks(t *testing.T) {
+func TestCutLinks(t *testing.T) { vtime.Test(t, testCutLinks) }
+
+func testCutLinks(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter)
 	conn, old := c.Client(), c.Leader()
@@ -160,7 +168,9 @@ func TestCutLinks(t *testing.T) {
 	wantTotal(t, c, 2, c.IDs()...)
 }
 
-func TestCheckpointAndLostDisk(t *testing.T) {
+func TestCheckpointAndLostDisk(t *testing.T) { vtime.Test(t, testCheckpointAndLostDisk) }
+
+func testCheckpointAndLostDisk(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter)
 	conn := c.Client()
@@ -187,7 +197,9 @@ func TestCheckpointAndLostDisk(t *testing.T) {
 	wantTotal(t, c, 6, c.IDs()...)
 }
 
-func TestReconfigure(t *testing.T) {
+func TestReconfigure(t *testing.T) { vtime.Test(t, testReconfigure) }
+
+func testReconfigure(t *testing.T) {
 	long(t)
 	c := primetest.New(t, newCounter, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {
 		c.AnyClient, c.AnyReader = false, false
@@ -229,8 +241,7 @@ func TestAttacks(t *testing.T) {
 		}
 	}
 	for _, name := range names {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			c := primetest.New(t, newCounter)
 			conn, old := c.Client(), c.AttackLeader(name)
 			correct := slices.Delete(c.IDs(), old-1, old)
@@ -246,7 +257,9 @@ func TestAttacks(t *testing.T) {
 }
 
 // TestMisuse checks the messages for calls that a cluster refuses. They leave it usable.
-func TestMisuse(t *testing.T) {
+func TestMisuse(t *testing.T) { vtime.Test(t, testMisuse) }
+
+func testMisuse(t *testing.T) {
 	long(t)
 	output, _ := record(func(t testing.TB) {
 		c := primetest.New(t, newCounter)
@@ -295,8 +308,7 @@ func TestStoppedReplica(t *testing.T) {
 			c.Checkpoint()
 		}, "to become stable, r2 has stopped"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			output, failed := record(func(t testing.TB) {
 				test.do(primetest.New(t, newCounter, primetest.WithSize(test.f, 0)))
 			})
@@ -308,7 +320,9 @@ func TestStoppedReplica(t *testing.T) {
 }
 
 // TestFailuresOfNew checks clusters that do not start.
-func TestFailuresOfNew(t *testing.T) {
+func TestFailuresOfNew(t *testing.T) { vtime.Test(t, testFailuresOfNew) }
+
+func testFailuresOfNew(t *testing.T) {
 	long(t)
 	output, _ := record(func(t testing.TB) { primetest.New(t, newCounter, primetest.WithSize(-1, 0)) })
 	wantOutput(t, output, "cannot create the cluster")
@@ -326,7 +340,9 @@ func TestFailuresOfNew(t *testing.T) {
 	}
 }
 
-func TestTimeout(t *testing.T) {
+func TestTimeout(t *testing.T) { vtime.Test(t, testTimeout) }
+
+func testTimeout(t *testing.T) {
 	long(t)
 	output, _ := record(func(t testing.TB) { // on a slow machine, New is the one that times out
 		c := primetest.New(t, newCounter, primetest.WithSize(0, 0), primetest.WithTimeout(time.Millisecond))

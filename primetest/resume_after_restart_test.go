@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/api"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -19,10 +20,13 @@ func (*silentPages) Deliver(batch []app.Record) [][]byte { return make([][]byte,
 // After a rolling restart, Resume reaches its verdict within the default timeout, because the client does not back off
 // from replicas that have answered.
 func TestResumeLearnsThatResultIsLost(t *testing.T) {
+	vtime.Test(t, testResumeLearnsThatResultIsLost)
+}
+
+func testResumeLearnsThatResultIsLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := primetest.New(t, func(int, string) (*silentPages, error) { return new(silentPages), nil })
 	conn := c.Client().Conn()
 	first, err := conn.Submit(t.Context(), []byte("pay"))

@@ -7,11 +7,13 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
-func TestWithSecure(t *testing.T) {
-	t.Parallel()
+func TestWithSecure(t *testing.T) { vtime.Test(t, testWithSecure) }
+
+func testWithSecure(t *testing.T) {
 	c := primetest.New(t, func(int, string) (app.Snapshotter, error) {
 		return app.WithMap(map[string]string{}, func(r app.Record) []byte { return []byte("ok") }), nil
 	}, primetest.WithSecure())

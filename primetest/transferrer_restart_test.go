@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -31,8 +32,9 @@ func (k *keptCounter) TransferPoint(app.Position, int) error {
 	return errors.New("no transfer is needed")
 }
 
-func TestTransferrerAfterRestarts(t *testing.T) {
-	t.Parallel()
+func TestTransferrerAfterRestarts(t *testing.T) { vtime.Test(t, testTransferrerAfterRestarts) }
+
+func testTransferrerAfterRestarts(t *testing.T) {
 	var apps [5]keptCounter
 	c := primetest.New(t, func(id int, _ string) (*keptCounter, error) { return &apps[id], nil },
 		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) {

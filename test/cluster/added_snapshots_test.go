@@ -10,14 +10,15 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // headcount counts updates and returns the count. It has no snapshots.
@@ -90,6 +91,13 @@ func newCounting(t *testing.T, p *plan) *counting {
 // open starts or restarts the replica of index i with an application.
 func (c *counting) open(i int, a app.Application) {
 	c.t.Helper()
+	c.launch(i, a)
+	c.opened(c.t, i+1, c.all[i].Replica)
+}
+
+// launch is open without any wait, for an application that has yet to attach.
+func (c *counting) launch(i int, a app.Application) {
+	c.t.Helper()
 	var options []prime.Option
 	if c.all[i].Replica == nil {
 		options = append(options, prime.WithListeners(c.peers[i], c.clients[i]))
@@ -113,25 +121,11 @@ func (c *counting) submit(at ...int) {
 	c.t.Helper()
 	for _, i := range at {
 		r := c.all[i]
-		c.await(r.name+" accepts updates", func() bool { return r.Status().State == node.StateRunning })
+		wait.Until(c.t, r.name+" accepts updates", func() bool { return r.Status().State == node.StateRunning })
 		c.count++
 		result, err := r.Submit(within(c.t), []byte("count"))
 		if err != nil || string(result.Result) != fmt.Sprint(c.count) {
 			c.t.Fatalf("%s counts %q, want %d; error %v", r.name, result.Result, c.count, err)
-		}
-	}
-}
-
-// await waits for a condition.
-func (c *counting) await(what string, holds func() bool) {
-	c.t.Helper()
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for ctx := within(c.t); !holds(); {
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			c.t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -142,7 +136,7 @@ func (c *counting) agree(replicas ...int) {
 	for _, i := range replicas {
 		r := c.all[i]
 		from := r.Status().Executed
-		c.await(r.name+" has a stable checkpoint", func() bool {
+		wait.Until(c.t, r.name+" has a stable checkpoint", func() bool {
 			c.submit(i)
 			s := r.Status().Checkpoints
 			return s.Stable > from && s.Last == s.Stable
@@ -178,10 +172,8 @@ func (c *counting) forgetWay(i int) {
 
 // eachHead runs a test with the checkpoint heads of release 3 and with those that label their content.
 func eachHead(t *testing.T, test func(t *testing.T, rules int)) {
-	t.Parallel()
 	for _, rules := range []int{5, config.NewestRules} {
-		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			test(t, rules)
 		})
 	}
@@ -219,7 +211,7 @@ func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
 			}
 		}
 		c.agree(0, 1, 2, 3)
-		c.await("r2 restarts from a snapshot", func() bool { // once its log has been shortened
+		wait.Until(t, "r2 restarts from a snapshot", func() bool { // once its log has been shortened
 			a := &lateHeadcount{}
 			c.agree(1)
 			c.open(1, a)
@@ -236,9 +228,10 @@ func TestSnapshotsAreAddedAfterAChange(t *testing.T) {
 
 // TestSnapshotsAreAddedOneByOne: a program with snapshots is installed at one replica of a cluster that has made no
 // checkpoint yet. It is refused unless it names a version. If it does, its checkpoints equal those of its peers.
-func TestSnapshotsAreAddedOneByOne(t *testing.T) {
+func TestSnapshotsAreAddedOneByOne(t *testing.T) { vtime.Test(t, testSnapshotsAreAddedOneByOne) }
+
+func testSnapshotsAreAddedOneByOne(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
 	for i := range c.all {
 		c.open(i, &headcount{})
@@ -252,8 +245,9 @@ func TestSnapshotsAreAddedOneByOne(t *testing.T) {
 }
 
 // TestSnapshotsAreRemoved: a replica does not start with an application that has lost its snapshots.
-func TestSnapshotsAreRemoved(t *testing.T) {
-	t.Parallel()
+func TestSnapshotsAreRemoved(t *testing.T) { vtime.Test(t, testSnapshotsAreRemoved) }
+
+func testSnapshotsAreRemoved(t *testing.T) {
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
 	for i := range c.all {
 		c.open(i, &savedHeadcount{})
@@ -277,9 +271,10 @@ func startWithHistory(t *testing.T, p *plan) *counting {
 }
 
 // TestFollowerIsGivenAHistory: a follower with snapshots that begins with a history replays it.
-func TestFollowerIsGivenAHistory(t *testing.T) {
+func TestFollowerIsGivenAHistory(t *testing.T) { vtime.Test(t, testFollowerIsGivenAHistory) }
+
+func testFollowerIsGivenAHistory(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p, cfg := planForReader(t, 1)
 	c := startWithHistory(t, p)
 	cfg.Cluster = c.config(t, 1).Cluster
@@ -294,9 +289,10 @@ func TestFollowerIsGivenAHistory(t *testing.T) {
 
 // TestBackupOfAHistory: a backup that is taken before the first checkpoint with a snapshot contains the history. A new
 // cluster that begins with it replays that.
-func TestBackupOfAHistory(t *testing.T) {
+func TestBackupOfAHistory(t *testing.T) { vtime.Test(t, testBackupOfAHistory) }
+
+func testBackupOfAHistory(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p, reader := planForReader(t, 1)
 	c := startWithHistory(t, p)
 	path := filepath.Join(t.TempDir(), "backup")
@@ -340,8 +336,11 @@ func (*versionedHeadcount) Version(int, uint64) error { return nil }
 // TestSnapshotsSinceTheRunningVersion: in a data directory of release 3, snapshots cannot begin with the version that
 // already runs without them.
 func TestSnapshotsSinceTheRunningVersion(t *testing.T) {
+	vtime.Test(t, testSnapshotsSinceTheRunningVersion)
+}
+
+func testSnapshotsSinceTheRunningVersion(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		frequentCheckpoints(5)(c, n)
 		c.ApplicationVersion = 1
@@ -358,8 +357,11 @@ func TestSnapshotsSinceTheRunningVersion(t *testing.T) {
 // TestLateFollowerBeforeTheChange: a follower gets the program with snapshots before they are enabled, and follows the
 // cluster through that change.
 func TestLateFollowerBeforeTheChange(t *testing.T) {
+	vtime.Test(t, testLateFollowerBeforeTheChange)
+}
+
+func testLateFollowerBeforeTheChange(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p, cfg := planForReader(t, 1)
 	c, o := newCounting(t, p), p.newOperators(t)
 	for i := range c.all {
@@ -382,8 +384,11 @@ func TestLateFollowerBeforeTheChange(t *testing.T) {
 // TestSnapshotsSinceTheVersionThatHasJustBegun: the newest checkpoint of a release 3 directory is the history with
 // which application version 1 began. The peers run that version without snapshots, so this replica must, too.
 func TestSnapshotsSinceTheVersionThatHasJustBegun(t *testing.T) {
+	vtime.Test(t, testSnapshotsSinceTheVersionThatHasJustBegun)
+}
+
+func testSnapshotsSinceTheVersionThatHasJustBegun(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 }))
 	o := c.newOperators(t)
 	for i := range c.all {

@@ -9,9 +9,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/survey"
-	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // rotationOf returns a key rotation of a replica, after edit has changed it, and the new key.
@@ -40,10 +41,8 @@ func TestTracedChangesAreTheDecidedOnes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for _, rules := range []int{6, config.NewestRules} {
-		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			traceAlteredRotation(t, rules)
 		})
 	}
@@ -80,7 +79,7 @@ func traceAlteredRotation(t *testing.T, rules int) {
 	correct.serve(t, first.Replicas[1].ClientAddress, p.config(t, 2).Key)
 
 	r4 := p.open(t, 4, &savedHeadcount{})
-	gatewaytest.Eventually(t, "r4 is in epoch 3", func() bool { return r4.Status().Epoch == 3 })
+	wait.Until(t, "r4 is in epoch 3", func() bool { return r4.Status().Epoch == 3 })
 	d := operator.Following(within(t), operator.Replicas(&first), first.F+1, o.key, first.Epoch) // as a client does
 	if d != nil && d.Digest() != second.Digest() {
 		t.Errorf("f+1 replicas confirm a change that was never decided: it moves r2 from %s to %s",
@@ -90,11 +89,12 @@ func traceAlteredRotation(t *testing.T, rules int) {
 
 // TestExpiredRotationsAreLimited checks that a replica gets votes for three keys in an epoch, whatever deadline is
 // in its rotations. Each vote costs a trial of the next epoch and a synced file.
-func TestExpiredRotationsAreLimited(t *testing.T) {
+func TestExpiredRotationsAreLimited(t *testing.T) { vtime.Test(t, testExpiredRotationsAreLimited) }
+
+func testExpiredRotationsAreLimited(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules })
 	o, all := p.newOperators(t), p.residents(t)
 	if _, err := all[0].Submit(within(t), []byte("first")); err != nil {
@@ -122,7 +122,10 @@ func TestExpiredRotationsAreLimited(t *testing.T) {
 // TestSurveyIgnoresAlteredAddresses checks that the operator's tools do not take addresses from one replica's copy of a
 // key rotation. Under rules 6 the altered copy leads to the digest of the running configuration.
 func TestSurveyIgnoresAlteredAddresses(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testSurveyIgnoresAlteredAddresses)
+}
+
+func testSurveyIgnoresAlteredAddresses(t *testing.T) {
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
 		c.Rules, c.Limits.OriginRate, c.Limits.ProposalRate, c.Limits.CheckpointInterval = 6, 0, 0, 0
 	})

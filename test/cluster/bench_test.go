@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/transport/memory"
 )
 
@@ -32,23 +33,15 @@ func BenchmarkCluster(b *testing.B) {
 func benchmark(b *testing.B, link string, auth config.Auth, outstanding int) {
 	p := newPlan(b, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = auth })
 	network := memory.NewNetwork(4)
-	var all []*prime.Replica
-	for i := 1; i <= 4; i++ {
+	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
+		i := cfg.Node.ID
 		options := []prime.Option{prime.WithListeners(p.peers[i-1], p.clients[i-1])}
 		if link == "memory" {
 			options = []prime.Option{prime.WithTransport(network.Endpoint(i)), prime.WithoutClients()}
 		}
-		r, err := prime.Open(p.config(b, i), app.Func(func(app.Record) []byte { return nil }), options...)
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { r.CloseNow() })
-		all = append(all, r)
-	}
+		return prime.Open(cfg, app.Func(func(app.Record) []byte { return nil }), options...)
+	})
 	for _, r := range all {
-		if err := r.Ready(within(b)); err != nil {
-			b.Fatal(err)
-		}
 		if _, err := r.Submit(within(b), nil); err != nil {
 			b.Fatal(err)
 		}

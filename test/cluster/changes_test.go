@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // operators changes clusters in tests.
@@ -112,8 +113,9 @@ func reach(tb testing.TB, r *prime.Replica, epoch uint32) {
 // programs that submit nor the applications notice anything; a replica that starts again goes on in the new epoch.
 //
 //make:test-race
-func TestClusterChanges(t *testing.T) {
-	t.Parallel()
+func TestClusterChanges(t *testing.T) { vtime.Test(t, testClusterChanges) }
+
+func testClusterChanges(t *testing.T) {
 	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		n.Storage.Mode = config.StorageDurable
 		c.Limits.CheckpointOrdinals = 100

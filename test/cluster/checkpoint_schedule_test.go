@@ -9,6 +9,8 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // reluctant provides no snapshots while skips is set. A full disk has the same effect.
@@ -65,13 +67,13 @@ func afterCheckpointAtRest(t *testing.T, rules int) (*counting, *operators, []re
 	}
 	skip(true)
 	c.submitUntil(5*scheduleInterval + scheduleInterval/2)
-	c.await("all applications have passed the last checkpoint", func() bool {
+	wait.Until(t, "all applications have passed the last checkpoint", func() bool {
 		return apps[1].count.Load() == uint64(c.count) && apps[2].count.Load() == uint64(c.count)
 	})
 	skip(false)
 	apps[3].count.Store(0)
 	c.open(3, &apps[3])
-	c.await("r4 has caught up", func() bool { return apps[3].count.Load() == uint64(c.count) })
+	wait.Until(t, "r4 has caught up", func() bool { return apps[3].count.Load() == uint64(c.count) })
 	if at := c.all[3].Status().Checkpoints.Restored; at%scheduleInterval == 0 {
 		t.Fatalf("r4 has installed the checkpoint of ordinal %d, want an unscheduled one", at)
 	}
@@ -81,22 +83,24 @@ func afterCheckpointAtRest(t *testing.T, rules int) (*counting, *operators, []re
 
 // TestCheckpointsStayAligned checks that such a replica makes the same checkpoints as its peers, so that they still
 // become stable while another replica is down.
-func TestCheckpointsStayAligned(t *testing.T) {
-	t.Parallel()
+func TestCheckpointsStayAligned(t *testing.T) { vtime.Test(t, testCheckpointsStayAligned) }
+
+func testCheckpointsStayAligned(t *testing.T) {
 	c, _, _ := afterCheckpointAtRest(t, config.NewestRules)
 	c.stop(2)
 	before := c.all[0].Status().Executed
 	c.submitUntil(before + 3*scheduleInterval)
-	c.await("a later checkpoint is stable", func() bool { return c.all[0].Status().Checkpoints.Stable > before })
+	wait.Until(t, "a later checkpoint is stable", func() bool { return c.all[0].Status().Checkpoints.Stable > before })
 }
 
 // TestEpochEndsAtOneOrdinal checks that such a replica ends an epoch of rules 1 at the same ordinal as its peers. There
 // the last ordinal is that of the next checkpoint that is due.
-func TestEpochEndsAtOneOrdinal(t *testing.T) {
+func TestEpochEndsAtOneOrdinal(t *testing.T) { vtime.Test(t, testEpochEndsAtOneOrdinal) }
+
+func testEpochEndsAtOneOrdinal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("under protocol version 1, peers wait five seconds before they make an unscheduled checkpoint")
 	}
-	t.Parallel()
 	c, o, apps := afterCheckpointAtRest(t, 1)
 	c.submitUntil(6*scheduleInterval + scheduleInterval/2 + 1)
 	o.change(t, c.config(t, 1).Cluster, config.Edits{Settings: []string{fmt.Sprint("rules=", config.NewestRules)}})
@@ -109,13 +113,13 @@ func TestEpochEndsAtOneOrdinal(t *testing.T) {
 			}
 		})
 	}
-	c.await("the next epoch runs", func() bool {
+	wait.Until(t, "the next epoch runs", func() bool {
 		first, last := c.all[0].Status(), c.all[3].Status()
 		return first.Epoch == 2 && last.Epoch == 2 && last.Executed > 9*scheduleInterval
 	})
 	cancel()
 	load.Wait()
-	c.await("r1 and r4 have equal counts", func() bool { return apps[0].count.Load() == apps[3].count.Load() })
+	wait.Until(t, "r1 and r4 have equal counts", func() bool { return apps[0].count.Load() == apps[3].count.Load() })
 	for i := range c.all {
 		_ = c.all[i].CloseNow()
 	}

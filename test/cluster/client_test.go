@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -23,10 +24,8 @@ func TestClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for _, auth := range []config.Auth{config.AuthReplica, config.AuthClient} {
-		t.Run(string(auth), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, string(auth), func(t *testing.T) {
 			const clients, each = 3, 8
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = auth })
 			all := p.openAll(t)
@@ -82,8 +81,9 @@ func useClient(t *testing.T, shared config.Cluster, number, count int) error {
 
 // TestResultsDiffer: a client of a cluster whose application is not deterministic says so, and every replica's status
 // does.
-func TestResultsDiffer(t *testing.T) {
-	t.Parallel()
+func TestResultsDiffer(t *testing.T) { vtime.Test(t, testResultsDiffer) }
+
+func testResultsDiffer(t *testing.T) {
 	c := primetest.New(t, func(id int, _ string) (app.Func, error) {
 		return func(app.Record) []byte { return []byte{byte(id)} }, nil
 	}, primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }))

@@ -8,9 +8,11 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // customer is an external client that submits updates, one after the other, until it is told to stop.
@@ -71,6 +73,7 @@ func (c *customer) begin() {
 				c.err <- fmt.Errorf("%s, after %d updates: %w", c.name, c.count, err)
 				return
 			}
+			vtime.Elapse(5 * time.Millisecond) // otherwise each virtual second costs a thousand updates
 		}
 		c.err <- nil
 	}()
@@ -108,9 +111,10 @@ func planFor(tb testing.TB, customers ...*customer) *plan {
 // TestClientsThroughChanges: clients submit while two of four replicas are replaced, one after the other. Every update
 // has its result and exactly one effect. One client is admitted by a change, another removed, and who was away for both
 // changes goes from one to the next.
-func TestClientsThroughChanges(t *testing.T) {
+func TestClientsThroughChanges(t *testing.T) { vtime.Test(t, testClientsThroughChanges) }
+
+func testClientsThroughChanges(t *testing.T) {
 	often(t)
-	t.Parallel()
 	busy := []*customer{newCustomer(t, "anna"), newCustomer(t, "bob"), newCustomer(t, "carol")}
 	late, away, leaves := newCustomer(t, "late"), newCustomer(t, "away"), newCustomer(t, "leaves")
 	p := planFor(t, append(busy, away, leaves)...)

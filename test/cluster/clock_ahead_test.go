@@ -16,11 +16,13 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // statesTime is a replica whose summaries have at least a given time.
@@ -97,9 +99,10 @@ func moveTimeAhead(t *testing.T, all []*resident, running config.Cluster) {
 
 // TestClocksWereAhead: a cluster whose ordered time is ten years ahead says so, serves new clients, is reconfigured by
 // the time that it reports, rotates a key, and continues after the loss of its quorum.
-func TestClocksWereAhead(t *testing.T) {
+func TestClocksWereAhead(t *testing.T) { vtime.Test(t, testClocksWereAhead) }
+
+func testClocksWereAhead(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) {
 		quick(c, n)
 		c.Rules, c.Limits.Sessions = 3, 1 // without offers, every ordinal has fresh summaries
@@ -109,17 +112,16 @@ func TestClocksWereAhead(t *testing.T) {
 	moveTimeAhead(t, all, running)
 	for epoch := uint32(2); epoch <= 3; epoch++ { // after a restart, and at the start of an epoch
 		all[0].warns(t, "clock", "ahead of this machine's clock")
-		for ctx := within(t); ; {
+		wait.Until(t, "r1 reports the ordered time", func() bool {
 			state, err := askReplica(t, o, running, 1, func(ctx context.Context, c *operator.Conn) (operator.State, error) {
 				return c.State(ctx)
 			})
-			if err != nil || ctx.Err() != nil {
+			if err != nil {
 				t.Fatalf("r1 reports the time %v: %v", o.now, err)
 			}
-			if o.now = time.Unix(0, state.Time); o.now.After(time.Now().AddDate(9, 0, 0)) {
-				break
-			}
-		}
+			o.now = time.Unix(0, state.Time)
+			return o.now.After(time.Now().AddDate(9, 0, 0))
+		})
 		running = o.change(t, running, config.Edits{Settings: []string{fmt.Sprint("rules=", 2*epoch)}})
 		reachAll(t, all, epoch)
 	}
@@ -156,9 +158,10 @@ func TestClocksWereAhead(t *testing.T) {
 
 // TestBackupFromTheFuture: a cluster that is restored from a backup whose ordered time is ten years ahead warns, and
 // serves new clients.
-func TestBackupFromTheFuture(t *testing.T) {
+func TestBackupFromTheFuture(t *testing.T) { vtime.Test(t, testBackupFromTheFuture) }
+
+func testBackupFromTheFuture(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	public, key, _ := ed25519.GenerateKey(nil)
 	settings := func(c *config.Cluster, n *config.Node) {
 		quick(c, n)
@@ -171,11 +174,7 @@ func TestBackupFromTheFuture(t *testing.T) {
 		wrap: func(_ node.WrapContext, m core.Machine) core.Machine { return statesTime{m, &stated} }}
 	r.open(t)
 	submitRounds(t, r, "before", 40)
-	wait := time.NewTicker(10 * time.Millisecond)
-	defer wait.Stop()
-	for ctx := within(t); r.Status().Checkpoints.Stable == 0 && ctx.Err() == nil; {
-		<-wait.C
-	}
+	wait.Until(t, "a checkpoint is stable", func() bool { return r.Status().Checkpoints.Stable > 0 })
 	path := filepath.Join(t.TempDir(), "backup")
 	options := backup.Options{Cluster: p.config(t, 1).Cluster, Key: key, Log: slog.New(slog.DiscardHandler)}
 	if err := backup.Take(within(t), path, options); err != nil {

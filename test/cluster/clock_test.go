@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestWrongClock: whatever a replica's clock showed before, or when it started, its updates are accepted, at the latest
@@ -19,10 +20,8 @@ func TestWrongClock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for rules := 1; rules <= config.NewestRules; rules++ {
-		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 0, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
 			r := p.open(t, 1, echo)
 			for _, ahead := range []time.Duration{0, 9 * time.Minute, -time.Hour, 20 * time.Minute, -9 * time.Minute, 0} {
@@ -61,10 +60,8 @@ func TestClientAfterWrongClock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for rules := 1; rules <= config.NewestRules; rules++ {
-		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
 			p.openAll(t)
 			_, key, err := ed25519.GenerateKey(rand.Reader)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -28,7 +29,10 @@ func (a *hangingApp) Interrupt()                      { close(a.interrupted) }
 
 // TestCloseNowWithAHungApplicationAfterAnEpochEnds: CloseNow interrupts an epoch change that waits for the application.
 func TestCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testCloseNowWithAHungApplicationAfterAnEpochEnds)
+}
+
+func testCloseNowWithAHungApplicationAfterAnEpochEnds(t *testing.T) {
 	c := primetest.New(t, func(int, string) (*hangingApp, error) {
 		return &hangingApp{interrupted: make(chan struct{})}, nil
 	}, primetest.WithSize(1, 1))

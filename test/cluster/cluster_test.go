@@ -3,10 +3,12 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
-	"path/filepath"
-	"strconv"
+	"slices"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -15,7 +17,10 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/threshold/bls"
 	"github.com/primebft/prime/transport/transporttest"
 )
@@ -25,44 +30,37 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // patience is how long a test waits for something that has to happen.
 const patience = 60 * time.Second
 
-// plan is a cluster that has not been started: its folders, and sockets that nobody else can take.
+// plan is a test cluster whose ports are already open. The call that starts its last replica waits until all run.
 type plan struct {
-	group   group.Group
-	dir     string
-	peers   []net.Listener
-	clients []net.Listener
+	cluster  *testcluster.Cluster
+	group    group.Group
+	dir      string
+	peers    []net.Listener
+	clients  []net.Listener
+	starting []*prime.Replica // by index; nil once all have run
 }
 
 // newPlan makes the folders of a cluster on loopback.
 func newPlan(tb testing.TB, f, k int, change func(*config.Cluster, *config.Node)) *plan {
 	tb.Helper()
-	p := &plan{group: group.MustNew(f, k), dir: filepath.Join(tb.TempDir(), "cluster")}
-	c := config.Cluster{Name: "test", F: f, K: k, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits()}
-	for i := range p.group.N() {
-		p.peers, p.clients = append(p.peers, listen(tb)), append(p.clients, listen(tb))
-		c.Replicas = append(c.Replicas, config.Replica{
-			ID: i + 1, PeerAddress: p.peers[i].Addr().String(), ClientAddress: p.clients[i].Addr().String(),
-		})
-	}
-	n := config.Local()
-	if change != nil {
-		change(&c, &n)
-	}
-	var secrets [][]byte
-	if c.Proof == config.ProofBLS {
-		keys, err := bls.Deal(p.group.N(), p.group.Quorum())
-		if err != nil {
-			tb.Fatal(err)
-		}
-		for i := range c.Replicas {
-			c.Replicas[i].ShareKey = keys.Public[i]
-		}
-		secrets = keys.Secrets
-	}
-	if _, err := config.CreateWith(p.dir, c, n, secrets); err != nil {
-		tb.Fatal(err)
+	c := testcluster.New(tb, testcluster.Options{F: f, K: k, Configure: change, Deal: dealShares})
+	p := &plan{cluster: c, group: c.Group, dir: c.Dir, starting: make([]*prime.Replica, c.Group.N())}
+	for i := range c.Group.N() {
+		peers, clients := c.Listeners(i + 1)
+		p.peers, p.clients = append(p.peers, peers), append(p.clients, clients)
 	}
 	return p
+}
+
+func dealShares(c *config.Cluster) ([][]byte, error) {
+	keys, err := bls.Deal(len(c.Replicas), group.MustNew(c.F, c.K).Quorum())
+	if err != nil {
+		return nil, err
+	}
+	for i := range c.Replicas {
+		c.Replicas[i].ShareKey = keys.Public[i]
+	}
+	return keys.Secrets, nil
 }
 
 func listen(tb testing.TB) net.Listener {
@@ -73,23 +71,42 @@ func listen(tb testing.TB) net.Listener {
 // config is the configuration of replica i, 1..n.
 func (p *plan) config(tb testing.TB, i int) prime.Config {
 	tb.Helper()
-	cfg, err := prime.LoadConfig(filepath.Join(p.dir, "r"+strconv.Itoa(i)))
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return cfg
+	return p.cluster.Load(i)
 }
 
 // open starts replica i, which is closed when the test ends.
 func (p *plan) open(tb testing.TB, i int, a app.Application, options ...prime.Option) *prime.Replica {
 	tb.Helper()
 	options = append([]prime.Option{prime.WithListeners(p.peers[i-1], p.clients[i-1]), prime.WithChecks()}, options...)
-	r, err := prime.Open(p.config(tb, i), a, options...)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { r.CloseNow() })
+	r := openReplica(tb, p.config(tb, i), a, options...)
+	p.opened(tb, i, r)
 	return r
+}
+
+// opened records that replica i, 1..n, has been opened. If that completes the cluster's first start, it waits until all
+// replicas run.
+func (p *plan) opened(tb testing.TB, i int, r *prime.Replica) {
+	tb.Helper()
+	if p.starting == nil {
+		return
+	}
+	if p.starting[i-1] = r; !slices.Contains(p.starting, nil) {
+		testcluster.WaitRunning(tb, p.starting...)
+		p.starting = nil
+	}
+}
+
+// openReplica starts or restarts a replica, which is closed when the test ends.
+func openReplica(tb testing.TB, cfg prime.Config, a app.Application, options ...prime.Option) *prime.Replica {
+	tb.Helper()
+	vtime.Elapse(time.Millisecond) // a replica numbers its updates from the microsecond of its start
+	return testcluster.Open(tb, cfg, func(cfg prime.Config) (r *prime.Replica, err error) {
+		wait.Until(tb, "the replica's ports are free", func() bool { // another test may be probing them
+			r, err = prime.Open(cfg, a, options...)
+			return !errors.Is(err, syscall.EADDRINUSE)
+		})
+		return r, err
+	})
 }
 
 // openAll starts all replicas with applications that return what they are given.
@@ -166,3 +183,16 @@ func settle(tb testing.TB, all []*prime.Replica, updates int) {
 		}
 	}
 }
+
+// latch is a mutex that lets virtual time advance while a goroutine waits for it. The zero value is unlocked.
+type latch struct {
+	once sync.Once
+	held chan struct{}
+}
+
+func (l *latch) Lock() {
+	l.once.Do(func() { l.held = make(chan struct{}, 1) })
+	l.held <- struct{}{}
+}
+
+func (l *latch) Unlock() { <-l.held }

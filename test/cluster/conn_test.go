@@ -20,19 +20,20 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/receipt"
 )
 
 // register counts the updates "add". Its state has no lock, so the race detector checks which goroutine queries it.
 type register struct {
 	count, version int
-	answer         []byte       // reused by each query
-	paused         sync.RWMutex // Deliver waits while a test holds it
+	answer         []byte // reused by each query
+	paused         latch  // Deliver waits while a test holds it
 }
 
 func (r *register) Deliver(batch []app.Record) [][]byte {
-	r.paused.RLock()
-	defer r.paused.RUnlock()
+	r.paused.Lock()
+	defer r.paused.Unlock()
 	return app.Func(func(record app.Record) []byte {
 		if string(record.Payload) == "add" {
 			r.count++
@@ -153,8 +154,9 @@ func wantAnswer(t *testing.T, name string, c api.Conn, want string) api.Answer {
 // TestConn: a replica, a follower and a client give the same results and errors.
 //
 //make:test-race
-func TestConn(t *testing.T) {
-	t.Parallel()
+func TestConn(t *testing.T) { vtime.Test(t, testConn) }
+
+func testConn(t *testing.T) {
 	e, ctx, count := newEndpoints(t), within(t), 0
 	answers := map[string]api.Answer{} // by their value
 	for name, c := range e.conns() {
@@ -199,8 +201,9 @@ func TestConn(t *testing.T) {
 }
 
 // TestQueryWhileBehind: a replica or follower that lacks acknowledged updates answers only when it has them.
-func TestQueryWhileBehind(t *testing.T) {
-	t.Parallel()
+func TestQueryWhileBehind(t *testing.T) { vtime.Test(t, testQueryWhileBehind) }
+
+func testQueryWhileBehind(t *testing.T) {
 	e := newEndpoints(t)
 	e.last.paused.Lock()
 	e.copy.paused.Lock()
@@ -235,9 +238,10 @@ func TestQueryWhileBehind(t *testing.T) {
 
 // TestConnsFollowReconfiguration: queries see the new application version before any update does, the files are kept
 // current, and a follower's receipt verifies against the first configuration.
-func TestConnsFollowReconfiguration(t *testing.T) {
+func TestConnsFollowReconfiguration(t *testing.T) { vtime.Test(t, testConnsFollowReconfiguration) }
+
+func testConnsFollowReconfiguration(t *testing.T) {
 	often(t)
-	t.Parallel()
 	e, ctx := newEndpoints(t), within(t)
 	first, replaying := e.config(t, 1).Cluster, e.loadFollower(t)
 	withoutSnapshots := openFollower(t, replaying, &register{})
@@ -293,8 +297,9 @@ func TestConnsFollowReconfiguration(t *testing.T) {
 }
 
 // TestQueriesUnsupportedLocally covers applications without Query, and followers without a state.
-func TestQueriesUnsupportedLocally(t *testing.T) {
-	t.Parallel()
+func TestQueriesUnsupportedLocally(t *testing.T) { vtime.Test(t, testQueriesUnsupportedLocally) }
+
+func testQueriesUnsupportedLocally(t *testing.T) {
 	p, cfg := planForReader(t, 0)
 	conns := []api.Conn{p.open(t, 1, echo).Conn(), openFollower(t, cfg, echo).Conn()}
 	cfg.Stateless = true
@@ -305,8 +310,9 @@ func TestQueriesUnsupportedLocally(t *testing.T) {
 	}
 }
 
-func TestFollowerMetrics(t *testing.T) {
-	t.Parallel()
+func TestFollowerMetrics(t *testing.T) { vtime.Test(t, testFollowerMetrics) }
+
+func testFollowerMetrics(t *testing.T) {
 	p, cfg := planForReader(t, 0)
 	p.open(t, 1, echo)
 	f := openFollower(t, cfg, echo)

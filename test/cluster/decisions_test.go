@@ -9,16 +9,18 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
 // TestFalseDecisionsAreRefused: what looks like the decision of a change and has not the votes for it is refused where
 // it is submitted, at a replica and at its port for clients, and everything else goes on.
-func TestFalseDecisionsAreRefused(t *testing.T) {
+func TestFalseDecisionsAreRefused(t *testing.T) { vtime.Test(t, testFalseDecisionsAreRefused) }
+
+func testFalseDecisionsAreRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	cluster := primetest.New(t, func(int, string) (app.Func, error) { return echo, nil },
 		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthReplica }),
 		primetest.WithReplicaOptions(prime.WithChecks()))

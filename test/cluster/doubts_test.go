@@ -10,15 +10,17 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestDoubtSurvivesRestarts: a replica is put back from an old copy of its folder, and started twice before anybody
 // answers it. It has signed something since the copy was made, and needs a new key whenever it learns that.
-func TestDoubtSurvivesRestarts(t *testing.T) {
+func TestDoubtSurvivesRestarts(t *testing.T) { vtime.Test(t, testDoubtSurvivesRestarts) }
+
+func testDoubtSurvivesRestarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	backup := filepath.Join(t.TempDir(), "backup")
@@ -57,11 +59,12 @@ func TestDoubtSurvivesRestarts(t *testing.T) {
 
 // TestHalfOfTheMachinesMove: all replicas are stopped, one after the other, and two of four are moved. The others have
 // seen a little more than these, and could not renew them: two are no quorum. The cluster goes on.
-func TestHalfOfTheMachinesMove(t *testing.T) {
+func TestHalfOfTheMachinesMove(t *testing.T) { vtime.Test(t, testHalfOfTheMachinesMove) }
+
+func testHalfOfTheMachinesMove(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
@@ -101,11 +104,12 @@ func TestHalfOfTheMachinesMove(t *testing.T) {
 
 // TestCopyOfWhoWaitsForItsKey: the folder of a replica is copied while that waits for a new key, and put back after it
 // has signed with that key. It needs another one.
-func TestCopyOfWhoWaitsForItsKey(t *testing.T) {
+func TestCopyOfWhoWaitsForItsKey(t *testing.T) { vtime.Test(t, testCopyOfWhoWaitsForItsKey) }
+
+func testCopyOfWhoWaitsForItsKey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := all[1].Close(); err != nil {
@@ -134,11 +138,12 @@ func TestCopyOfWhoWaitsForItsKey(t *testing.T) {
 // TestDiskComesBackTooLate: the disk of a replica's log is not there at a start, so it gets a new key. Then the disk is
 // there again, with the log of the former epoch. The replica goes on with its new key, and with the log that it has had
 // since.
-func TestDiskComesBackTooLate(t *testing.T) {
+func TestDiskComesBackTooLate(t *testing.T) { vtime.Test(t, testDiskComesBackTooLate) }
+
+func testDiskComesBackTooLate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 func skipIfShort(t *testing.T) {
@@ -93,7 +94,10 @@ func TestMixedStorageKeepsAcknowledgedUpdates(t *testing.T) {
 // TestMixedStorageDeliversOneStream: an update that has the form of a decision is the same record at durable and
 // ephemeral replicas.
 func TestMixedStorageDeliversOneStream(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testMixedStorageDeliversOneStream)
+}
+
+func testMixedStorageDeliversOneStream(t *testing.T) {
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 4)
 	all := p.residents(t)
@@ -143,8 +147,11 @@ func TestJoinedEphemeralReplica(t *testing.T) {
 // TestTwoEphemeralReplicasAtAChange: four of six replicas are durable, and operators change the cluster without the two
 // others, which could give a client f+1 equal results. Every acknowledged update is executed once by every replica.
 func TestTwoEphemeralReplicasAtAChange(t *testing.T) {
+	vtime.Test(t, testTwoEphemeralReplicasAtAChange)
+}
+
+func testTwoEphemeralReplicasAtAChange(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 1, quick)
 	p.setStorage(t, config.StorageEphemeral, 5, 6)
 	o, all := p.newOperators(t), p.residentsOf(t, true)
@@ -205,8 +212,11 @@ func TestEphemeralClusterChanges(t *testing.T) {
 // TestKeyRotationWithEphemeralReplica: a replica that has lost its disk needs the votes of all three others, one of
 // which is ephemeral.
 func TestKeyRotationWithEphemeralReplica(t *testing.T) {
+	vtime.Test(t, testKeyRotationWithEphemeralReplica)
+}
+
+func testKeyRotationWithEphemeralReplica(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 4)
 	all := p.residents(t)
@@ -222,8 +232,11 @@ func TestKeyRotationWithEphemeralReplica(t *testing.T) {
 // TestEphemeralReplicaStopsBeforeClusterFile: an ephemeral replica signs in epoch 2 and stops while its cluster.toml
 // is still that of epoch 1. Started as a durable replica, it needs a new key for epoch 2, without asking its peers.
 func TestEphemeralReplicaStopsBeforeClusterFile(t *testing.T) {
+	vtime.Test(t, testEphemeralReplicaStopsBeforeClusterFile)
+}
+
+func testEphemeralReplicaStopsBeforeClusterFile(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 4)
 	o, all := p.newOperators(t), p.residents(t)
@@ -240,9 +253,10 @@ func TestEphemeralReplicaStopsBeforeClusterFile(t *testing.T) {
 }
 
 // TestEphemeralSurvivors: two ephemeral replicas survive the loss of the other two, and continue with new ones.
-func TestEphemeralSurvivors(t *testing.T) {
+func TestEphemeralSurvivors(t *testing.T) { vtime.Test(t, testEphemeralSurvivors) }
+
+func testEphemeralSurvivors(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 1, 2)
 	o, all := p.newOperators(t), p.residents(t)
@@ -294,9 +308,10 @@ func wantEnded(tb testing.TB, r *prime.Replica, want error) {
 
 // TestResetAfterReconfiguration: an ephemeral cluster that was reconfigured and has stopped can still be given reset.
 // That takes the configuration of its last epoch. From then on it refuses reconfigurations.
-func TestResetAfterReconfiguration(t *testing.T) {
+func TestResetAfterReconfiguration(t *testing.T) { vtime.Test(t, testResetAfterReconfiguration) }
+
+func testResetAfterReconfiguration(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 1, 2, 3, 4)
 	o, all := p.newOperators(t), p.residents(t)

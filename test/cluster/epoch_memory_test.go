@@ -13,8 +13,10 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // openCheckpoints lists the checkpoint files below dir that this process has open, once for each descriptor. The list
@@ -33,11 +35,15 @@ func openCheckpoints(dir string) (paths []string) {
 // TestEndedEpochsAreFreed checks that a replica retains neither the core nor the checkpoint files of any ended epoch.
 // It suspends the garbage collector, which also closes files, so it must not run in parallel with other tests.
 func TestEndedEpochsAreFreed(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), testEndedEpochsAreFreed)
+}
+
+func testEndedEpochsAreFreed(t *testing.T) {
 	often(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	for _, withoutSnapshots := range []*bare{nil, {}} {
 		p, cfg := planForReader(t, 0)
-		o, c := p.newOperators(t), newCounting(t, p)
+		o := p.newOperators(t)
 		var cores atomic.Int64
 		r := &resident{name: "r1", dir: filepath.Join(p.dir, "r1"), peers: p.peers[0], clients: p.clients[0],
 			bare: withoutSnapshots, wrap: func(_ node.WrapContext, m core.Machine) core.Machine {
@@ -51,11 +57,11 @@ func TestEndedEpochsAreFreed(t *testing.T) {
 			reachAll(t, []*resident{r}, running.Epoch)
 			submitRounds(t, r, fmt.Sprint("epoch ", running.Epoch), 1)
 		}
-		c.await("only the running epoch has checkpoint files open", func() bool {
+		wait.Until(t, "only the running epoch has checkpoint files open", func() bool {
 			open := openCheckpoints(r.dir)
 			return !strings.Contains(fmt.Sprint(open), "(deleted)") && len(open) == len(slices.Compact(open))
 		})
-		c.await("only the running epoch has a core", func() bool {
+		wait.Until(t, "only the running epoch has a core", func() bool {
 			runtime.GC()
 			return cores.Load() == 1
 		})

@@ -10,6 +10,8 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport/memory"
 )
 
@@ -27,6 +29,7 @@ func runOverMemory(t *testing.T, p *plan, payloads ...[]byte) (last uint64, dige
 		defer r.Close()
 		all = append(all, r)
 	}
+	testcluster.WaitRunning(t, all...)
 	for _, payload := range payloads {
 		result, err := all[1].Submit(within(t), payload)
 		if err != nil {
@@ -41,7 +44,10 @@ func runOverMemory(t *testing.T, p *plan, payloads ...[]byte) (last uint64, dige
 // TestStreamDoesNotDependOnTransport: a durable replica delivers the same records again at its next start, whatever
 // transport it has then.
 func TestStreamDoesNotDependOnTransport(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testStreamDoesNotDependOnTransport)
+}
+
+func testStreamDoesNotDependOnTransport(t *testing.T) {
 	for _, rules := range []int{5, config.NewestRules} {
 		p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
 		certificateShaped := append([]byte("prime-change-decision-v1"), make([]byte, 46)...)
@@ -61,10 +67,13 @@ func TestStreamDoesNotDependOnTransport(t *testing.T) {
 // TestExecutionRuleIsRecordedOnce: only the first start on a log without a recorded rule takes the rule from its
 // options, and a record that cannot be read stops the start.
 func TestExecutionRuleIsRecordedOnce(t *testing.T) {
+	vtime.Test(t, testExecutionRuleIsRecordedOnce)
+}
+
+func testExecutionRuleIsRecordedOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = 5 })
 	runOverMemory(t, p, []byte("first"))
 	file := filepath.Join(p.config(t, 2).Dir, "journal.rule")

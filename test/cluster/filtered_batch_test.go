@@ -11,6 +11,8 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // filtering counts deposits and returns empty results. It skips other records with slices.DeleteFunc, which zeroes the
@@ -35,8 +37,11 @@ func (a *filtering) Deliver(batch []app.Record) [][]byte {
 
 // TestApplicationThatFiltersItsBatch checks that an update is delivered once to an application that modifies its batch.
 func TestApplicationThatFiltersItsBatch(t *testing.T) {
+	vtime.Test(t, testApplicationThatFiltersItsBatch)
+}
+
+func testApplicationThatFiltersItsBatch(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules }))
 	apps, busy := make([]filtering, 4), make(chan struct{})
 	for i := range apps {
@@ -56,12 +61,12 @@ func TestApplicationThatFiltersItsBatch(t *testing.T) {
 		before := c.all[0].Status().Executed
 		go conn.Submit(ctx, []byte(payload))
 		for _, r := range c.all {
-			c.await("it is ordered", func() bool { return r.Status().Executed > before })
+			wait.Until(t, "it is ordered", func() bool { return r.Status().Executed > before })
 		}
 	}
 	close(busy)
 	for i, r := range c.all {
-		c.await("the deposit is delivered", func() bool { return apps[i].deposits.Load() > 0 })
+		wait.Until(t, "the deposit is delivered", func() bool { return apps[i].deposits.Load() > 0 })
 		if _, err := r.Submit(within(t), []byte("last")); err != nil {
 			t.Fatal(err)
 		}

@@ -8,18 +8,19 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // tape is an application whose state is all payloads in a row.
 type tape struct {
-	mu    sync.Mutex
+	mu    latch
 	bytes []byte
 }
 
@@ -77,14 +78,15 @@ func (c *taped) submit(t *testing.T) uint64 {
 	return c.last
 }
 
-// until takes barriers until a condition holds, or the follower has stopped.
-func until(t *testing.T, f *follow.Follower, holds func() bool) error {
-	for ctx := within(t); !holds(); {
-		if err := f.Barrier(ctx); err != nil {
-			return err
+// wantVerified waits until a follower has found the checkpoint of an ordinal equal to its state.
+func wantVerified(t *testing.T, f *follow.Follower, ordinal uint64) {
+	t.Helper()
+	wait.Until(t, fmt.Sprint("the follower has verified checkpoint ", ordinal), func() bool {
+		if err := f.Barrier(within(t)); err != nil {
+			t.Fatal(err)
 		}
-	}
-	return nil
+		return f.Status().Verified == ordinal
+	})
 }
 
 // checkpoint orders updates up to the next checkpoint, waits until that is stable, and returns its ordinal.
@@ -93,11 +95,7 @@ func (c *taped) checkpoint(t *testing.T) uint64 {
 	next := c.last/8*8 + 8
 	for c.submit(t) < next {
 	}
-	for ctx := within(t); c.Status().Checkpoints.Stable < next; {
-		if err := c.Barrier(ctx); err != nil {
-			t.Fatal(err)
-		}
-	}
+	wait.Until(t, "the checkpoint is stable", func() bool { return c.Status().Checkpoints.Stable >= next })
 	return next
 }
 
@@ -129,9 +127,10 @@ func (c *taped) flip(t *testing.T, pattern string) {
 }
 
 // TestFollowerResumes counts what a follower fetches after a restart, also with damaged and foreign files.
-func TestFollowerResumes(t *testing.T) {
+func TestFollowerResumes(t *testing.T) { vtime.Test(t, testFollowerResumes) }
+
+func testFollowerResumes(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newTaped(t)
 	want := func(after string, least, most int) {
 		t.Helper()
@@ -154,10 +153,7 @@ func TestFollowerResumes(t *testing.T) {
 	c.submit(t)
 	c.submit(t)
 	c.submit(t)
-	saved := func() bool { return f.Status().Verified == last }
-	if err := errors.Join(until(t, f, saved), f.Barrier(within(t))); err != nil {
-		t.Fatal(err)
-	}
+	wantVerified(t, f, last)
 	crashed := t.TempDir() // what kill -9 would leave
 	if err := errors.Join(os.CopyFS(crashed, os.DirFS(c.cfg.DataDir)), f.Close()); err != nil {
 		t.Fatal(err)
@@ -190,8 +186,11 @@ func TestFollowerResumes(t *testing.T) {
 // TestFollowerDropsDiscardedHistory checks that a copy with updates that survivors have discarded does not bring them
 // back.
 func TestFollowerDropsDiscardedHistory(t *testing.T) {
+	vtime.Test(t, testFollowerDropsDiscardedHistory)
+}
+
+func testFollowerDropsDiscardedHistory(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p, cfg := planForReader(t, 0)
 	cfg.DataDir = t.TempDir()
 	o, r := p.newOperators(t), p.residents(t)[0]
@@ -221,9 +220,10 @@ func (a *indexed) Snapshot() (app.Snapshot, error) { return a.snapshot() }
 
 // TestFollowerComparesItsState checks that one wrong bit stops a follower at the next checkpoint, even if the stream
 // has continued, and that applications with other snapshots keep running unless the follower is strict.
-func TestFollowerComparesItsState(t *testing.T) {
+func TestFollowerComparesItsState(t *testing.T) { vtime.Test(t, testFollowerComparesItsState) }
+
+func testFollowerComparesItsState(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newTaped(t)
 	c.cfg.DataDir = ""
 	stub := openFollower(t, c.cfg, &indexed{snapshot: func() (app.Snapshot, error) { return app.Bytes(nil), nil }})
@@ -250,9 +250,7 @@ func TestFollowerComparesItsState(t *testing.T) {
 	wantEnd(t, diverged, follow.ErrDiverged)
 	wantEnd(t, strict, follow.ErrDiverged)
 	last := c.checkpoint(t)
-	if err := until(t, right, func() bool { return right.Status().Verified == last }); err != nil {
-		t.Fatal(err)
-	}
+	wantVerified(t, right, last)
 	for i, f := range tolerated {
 		if err := f.Barrier(within(t)); err != nil || f.Status().Verified != 0 {
 			t.Errorf("follower %d with other snapshots: %v, verified %d", i, err, f.Status().Verified)

@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // planForReader is a cluster with frequent checkpoints that one key may read, and what follows it with that key.
@@ -60,9 +61,10 @@ func wantEnd(t *testing.T, f *follow.Follower, want error) {
 
 // TestFollower: a follower begins with a checkpoint, reads what clients were told, goes on without its sender and in
 // the next epoch, and ends when operators take its right away.
-func TestFollower(t *testing.T) {
+func TestFollower(t *testing.T) { vtime.Test(t, testFollower) }
+
+func testFollower(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p, cfg := planForReader(t, 1)
 	o, all := p.newOperators(t), p.residents(t)
 	told := 0
@@ -120,8 +122,9 @@ func TestFollower(t *testing.T) {
 // follows a checkpoint, and a key that is no reader nothing.
 //
 //make:test-race
-func TestFollowersWithoutState(t *testing.T) {
-	t.Parallel()
+func TestFollowersWithoutState(t *testing.T) { vtime.Test(t, testFollowersWithoutState) }
+
+func testFollowersWithoutState(t *testing.T) {
 	p, cfg := planForReader(t, 0)
 	r := p.residents(t)[0]
 	told := 0
@@ -143,9 +146,10 @@ func TestFollowersWithoutState(t *testing.T) {
 }
 
 // TestFollowerOfSurvivors: a follower ends that has what survivors give up.
-func TestFollowerOfSurvivors(t *testing.T) {
+func TestFollowerOfSurvivors(t *testing.T) { vtime.Test(t, testFollowerOfSurvivors) }
+
+func testFollowerOfSurvivors(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p, cfg := planForReader(t, 0)
 	o, r := p.newOperators(t), p.residents(t)[0]
 	submitRounds(t, r, "kept", 1)
@@ -179,8 +183,9 @@ func (g gated) Deliver(batch []app.Record) [][]byte {
 // TestReplicaBarrier: a replica's barrier waits until its application has what another replica has told a client.
 //
 //make:test-race
-func TestReplicaBarrier(t *testing.T) {
-	t.Parallel()
+func TestReplicaBarrier(t *testing.T) { vtime.Test(t, testReplicaBarrier) }
+
+func testReplicaBarrier(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	slow := gated{&ledger{}, make(chan struct{})}
 	reader, writer := p.open(t, 4, slow), p.open(t, 1, echo)

@@ -3,12 +3,12 @@ package cluster
 import (
 	"io"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // lockedTape keeps its lock from Snapshot to Release, as a read transaction of bbolt does against a writer that has to
@@ -32,8 +32,11 @@ func (c *taped) verifiedBy(t *testing.T, f *follow.Follower) {
 }
 
 func TestFollowerOfApplicationThatWaitsForRelease(t *testing.T) {
+	vtime.Test(t, testFollowerOfApplicationThatWaitsForRelease)
+}
+
+func testFollowerOfApplicationThatWaitsForRelease(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c, a := newTaped(t), &lockedTape{}
 	f := openFollower(t, c.cfg, a)
 	a.mu.Lock() // so that records after the checkpoint are waiting when the follower takes its snapshot
@@ -54,7 +57,7 @@ func TestFollowerOfApplicationThatWaitsForRelease(t *testing.T) {
 type bufferedTape struct {
 	tape
 	buffer     []byte
-	slow       sync.Mutex // WriteTo waits for it
+	slow       latch // WriteTo waits for it
 	unreleased atomic.Int64
 }
 
@@ -73,8 +76,11 @@ func (a *bufferedTape) WriteTo(to io.Writer) (int64, error) {
 func (a *bufferedTape) Release() { a.unreleased.Add(-1) }
 
 func TestFollowerOfApplicationThatReusesItsBuffer(t *testing.T) {
+	vtime.Test(t, testFollowerOfApplicationThatReusesItsBuffer)
+}
+
+func testFollowerOfApplicationThatReusesItsBuffer(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c, a := newTaped(t), &bufferedTape{}
 	c.cfg.Strict = true
 	f := openFollower(t, c.cfg, a)

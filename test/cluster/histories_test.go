@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/checkpoints"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // bare is a ledger without snapshots. It knows the digest of all that it was given.
@@ -54,10 +55,8 @@ func (r *resident) complete(tb testing.TB) {
 
 // eachKind runs a test with both kinds of applications.
 func eachKind(t *testing.T, test func(t *testing.T, simple bool)) {
-	t.Parallel()
 	for name, simple := range map[string]bool{"snapshots": false, "all records": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			test(t, simple)
 		})
 	}
@@ -72,8 +71,11 @@ func quick(c *config.Cluster, n *config.Node) {
 // TestApplicationWithoutSnapshots: a cluster whose application only has Deliver changes twice, and all replicas are
 // killed. Whenever they start again, their applications get every record of all epochs once, in order.
 func TestApplicationWithoutSnapshots(t *testing.T) {
+	vtime.Test(t, testApplicationWithoutSnapshots)
+}
+
+func testApplicationWithoutSnapshots(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	all := p.residentsOf(t, true)
@@ -107,9 +109,10 @@ func TestApplicationWithoutSnapshots(t *testing.T) {
 
 // TestRecordsFromOthers: replicas whose files with the records of earlier epochs are damaged or gone get them from the
 // others when they start.
-func TestRecordsFromOthers(t *testing.T) {
+func TestRecordsFromOthers(t *testing.T) { vtime.Test(t, testRecordsFromOthers) }
+
+func testRecordsFromOthers(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	all := p.residentsOf(t, true)
@@ -165,11 +168,12 @@ func damage(tb testing.TB, path string) bool {
 
 // TestOperatorsInstalledLater: a replica has kept the records that its application needs, although it started
 // without operators.
-func TestOperatorsInstalledLater(t *testing.T) {
+func TestOperatorsInstalledLater(t *testing.T) { vtime.Test(t, testOperatorsInstalledLater) }
+
+func testOperatorsInstalledLater(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	r := p.open(t, 1, &bare{ledger: &ledger{}})
 	o, running := p.newOperators(t), p.config(t, 1).Cluster

@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,6 +14,8 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // impostor answers what replicas ask, with the key of one that is compromised.
@@ -53,7 +54,7 @@ func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) 
 	}
 	cfg := clientwire.ServerTLS(cert)
 	cfg.NextProtos = []string{clientwire.OperatorALPN}
-	l, err := net.Listen("tcp", address)
+	l, err := vnet.Listen("tcp", address)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -80,11 +81,12 @@ func (m *impostor) serve(tb testing.TB, address string, key ed25519.PrivateKey) 
 // TestWithdrawnEmergency: operators took r3 and r4 for lost, and signed a change with which r1 and r2 go on. They came
 // back, so all correct replicas refused it, and it expired. r2 is compromised and has kept it. In the next moment
 // without a quorum it shows it to r1 and r3, which stay where they are.
-func TestWithdrawnEmergency(t *testing.T) {
+func TestWithdrawnEmergency(t *testing.T) { vtime.Test(t, testWithdrawnEmergency) }
+
+func testWithdrawnEmergency(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, durableReplicas)
 	o := p.newOperators(t)
 	all := p.residents(t)
@@ -134,8 +136,9 @@ func TestWithdrawnEmergency(t *testing.T) {
 
 // TestKeysOfFormerEpochs: with f+1 keys of an epoch, most of which are worth nothing any more, an attacker shows a
 // replica that was away a change that no operator has signed. It is not believed.
-func TestKeysOfFormerEpochs(t *testing.T) {
-	t.Parallel()
+func TestKeysOfFormerEpochs(t *testing.T) { vtime.Test(t, testKeysOfFormerEpochs) }
+
+func testKeysOfFormerEpochs(t *testing.T) {
 	p := newPlan(t, 1, 1, quick)
 	o := p.newOperators(t)
 	running := p.config(t, 1).Cluster

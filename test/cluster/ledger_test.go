@@ -3,17 +3,18 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"sync"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // ledger is an application that remembers how often it has executed each update, and returns that with it.
 type ledger struct {
 	mu      sync.Mutex
 	entries map[string]int
-	changed chan struct{}
 }
 
 func (l *ledger) Deliver(batch []app.Record) [][]byte {
@@ -29,15 +30,7 @@ func (l *ledger) Deliver(batch []app.Record) [][]byte {
 			results[i] = batch[i].Payload
 		}
 	}
-	l.tell()
 	return results
-}
-
-func (l *ledger) tell() {
-	if l.changed != nil {
-		close(l.changed)
-		l.changed = nil
-	}
 }
 
 func (l *ledger) Snapshot() (app.Snapshot, error) {
@@ -51,26 +44,21 @@ func (l *ledger) Restore(from io.Reader) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = nil
-	defer l.tell()
 	return json.NewDecoder(from).Decode(&l.entries)
 }
 
 // wait waits until so many updates have been executed, and says how many were, each once: -1 if one was not.
 func (l *ledger) wait(ctx context.Context, count int) int {
+	_ = wait.Poll(ctx, func() error { // the caller compares the count
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if len(l.entries) < count {
+			return errors.New("updates are missing")
+		}
+		return nil
+	})
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for len(l.entries) < count && ctx.Err() == nil {
-		if l.changed == nil {
-			l.changed = make(chan struct{})
-		}
-		changed := l.changed
-		l.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-		l.mu.Lock()
-	}
 	for _, times := range l.entries {
 		if times != 1 {
 			return -1

@@ -1,24 +1,27 @@
 package cluster
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestCheckpointsAreLost: a replica whose epoch began with a checkpoint that is gone comes back by itself, as one whose
 // log is.
-func TestCheckpointsAreLost(t *testing.T) {
+func TestCheckpointsAreLost(t *testing.T) { vtime.Test(t, testCheckpointsAreLost) }
+
+func testCheckpointsAreLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := prime.Forget(closed(t, all[1]), "it is cleaned"); err != nil {
@@ -55,11 +58,12 @@ func closed(tb testing.TB, r *resident) prime.Config {
 
 // TestLogComesLate: two of four replicas are started while the disk of their logs is not there. The others cannot give
 // them new keys. Started again with their logs, they go on as if nothing had happened.
-func TestLogComesLate(t *testing.T) {
+func TestLogComesLate(t *testing.T) { vtime.Test(t, testLogComesLate) }
+
+func testLogComesLate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
@@ -101,11 +105,12 @@ func TestLogComesLate(t *testing.T) {
 
 // TestMostDisksAreLost: three of four replicas have only the copies of their keys left, and the fourth is not there
 // yet. They do not begin the cluster anew.
-func TestMostDisksAreLost(t *testing.T) {
+func TestMostDisksAreLost(t *testing.T) { vtime.Test(t, testMostDisksAreLost) }
+
+func testMostDisksAreLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	all := p.residents(t)
 	if err := submitMany(within(t), all[0].Replica, "before", 5); err != nil {
@@ -128,16 +133,14 @@ func TestMostDisksAreLost(t *testing.T) {
 // says waits until a replica's state has some words in it. It must not begin its work before.
 func (r *resident) says(tb testing.TB, words string) {
 	tb.Helper()
-	again, ctx := time.NewTicker(10*time.Millisecond), within(tb)
-	defer again.Stop()
-	for !strings.Contains(r.Status().State, words) {
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			tb.Fatalf("%s is %s", r.name, r.Status().State)
-		}
-		if s := r.Status(); s.State == "running" {
+	wait.For(tb, func() error {
+		s := r.Status()
+		if s.State == "running" {
 			tb.Fatalf("%s runs, and has executed %d", r.name, s.Executed)
 		}
-	}
+		if !strings.Contains(s.State, words) {
+			return fmt.Errorf("%s is %s", r.name, s.State)
+		}
+		return nil
+	})
 }

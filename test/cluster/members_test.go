@@ -8,14 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/node"
 )
 
@@ -69,25 +68,10 @@ func (r *resident) open(tb testing.TB) {
 // openWith starts the replica with any application.
 func (r *resident) openWith(tb testing.TB, cfg prime.Config, a app.Application, options ...prime.Option) {
 	tb.Helper()
-	running, err := prime.Open(cfg, a, options...)
-	// Where it listened before, another test may have a connection for a moment.
-	again, ctx := time.NewTicker(10*time.Millisecond), within(tb)
-	defer again.Stop()
-	for errors.Is(err, syscall.EADDRINUSE) && ctx.Err() == nil {
-		select {
-		case <-again.C:
-			running, err = prime.Open(cfg, a, options...)
-		case <-ctx.Done():
-		}
-	}
-	if err != nil {
-		tb.Fatalf("%s: %v", r.name, err)
-	}
-	r.Replica = running
-	tb.Cleanup(func() { running.CloseNow() })
+	r.Replica = openReplica(tb, cfg, a, options...)
 }
 
-// residents are the replicas with which a cluster begins.
+// residents are the replicas with which a cluster begins. All of them run when it returns.
 func (p *plan) residents(tb testing.TB) (all []*resident) { return p.residentsOf(tb, false) }
 
 // residentsOf are residents; simple: their applications have no snapshots.
@@ -102,6 +86,7 @@ func (p *plan) residentsOf(tb testing.TB, simple bool) (all []*resident) {
 		r.open(tb)
 		all = append(all, r)
 	}
+	testcluster.WaitRunning(tb, all...)
 	return all
 }
 

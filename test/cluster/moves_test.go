@@ -6,15 +6,19 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestReplicasMoveToOtherAddresses: a change gives all replicas other addresses. They go on without being started
 // again, and a client that knows only the former addresses finds them.
 func TestReplicasMoveToOtherAddresses(t *testing.T) {
+	vtime.Test(t, testReplicasMoveToOtherAddresses)
+}
+
+func testReplicasMoveToOtherAddresses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	free := func() string {

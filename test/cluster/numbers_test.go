@@ -6,14 +6,16 @@ import (
 	"testing"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestResume: an update is executed once, however often it is submitted under its number, and gives the result of the
 // first time.
 //
 //make:test-race
-func TestResume(t *testing.T) {
-	t.Parallel()
+func TestResume(t *testing.T) { vtime.Test(t, testResume) }
+
+func testResume(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	r := p.open(t, 1, echo)
 	type outcome struct {
@@ -59,8 +61,9 @@ func TestResume(t *testing.T) {
 }
 
 // TestNumberNotNoted: an update whose number cannot be written down is not submitted.
-func TestNumberNotNoted(t *testing.T) {
-	t.Parallel()
+func TestNumberNotNoted(t *testing.T) { vtime.Test(t, testNumberNotNoted) }
+
+func testNumberNotNoted(t *testing.T) {
 	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
 	reason, ended := errors.New("disk is full"), make(chan error, 1)
 	r.SubmitNoted(within(t), nil, func(uint64) error { return reason }, func(_ prime.Result, err error) { ended <- err })
@@ -73,8 +76,9 @@ func TestNumberNotNoted(t *testing.T) {
 }
 
 // TestResumeAfterKill: what was under way when a replica ended is executed once, although it is also submitted again.
-func TestResumeAfterKill(t *testing.T) {
-	t.Parallel()
+func TestResumeAfterKill(t *testing.T) { vtime.Test(t, testResumeAfterKill) }
+
+func testResumeAfterKill(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	r := p.open(t, 1, echo) // alone, it can accept, and not order
 	ctx, cancel := context.WithCancel(within(t))

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -35,10 +36,8 @@ func TestResumeWhenOneReplicaHasTheResult(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for name, restarted := range map[string][]int{"none has it": {1, 2, 3, 4}, "one has it": {2, 3, 4}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			c := resumeCluster(t)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()

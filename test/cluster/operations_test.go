@@ -4,33 +4,29 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/backup"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/storage/file"
 )
 
-func long(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	t.Parallel()
-}
-
 // TestBackupOfQuietCluster: a backup has the last acknowledged update although no checkpoint is due, and the replica
 // that it asks first is down. Neither another key nor a replica's program can request a checkpoint.
-func TestBackupOfQuietCluster(t *testing.T) {
-	long(t)
+func TestBackupOfQuietCluster(t *testing.T) { vtime.Test(t, testBackupOfQuietCluster) }
+
+func testBackupOfQuietCluster(t *testing.T) {
+	skipIfShort(t)
 	public, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -73,8 +69,10 @@ func TestBackupOfQuietCluster(t *testing.T) {
 }
 
 // TestNoVoteAgainstProgramCheck: a replica does not vote for a configuration with which its program would not start.
-func TestNoVoteAgainstProgramCheck(t *testing.T) {
-	long(t)
+func TestNoVoteAgainstProgramCheck(t *testing.T) { vtime.Test(t, testNoVoteAgainstProgramCheck) }
+
+func testNoVoteAgainstProgramCheck(t *testing.T) {
+	skipIfShort(t)
 	p := newPlan(t, 1, 0, quick)
 	o, running := p.newOperators(t), p.config(t, 1).Cluster
 	tooMany := errors.New("too many sessions for this program")
@@ -102,9 +100,10 @@ func TestNoVoteAgainstProgramCheck(t *testing.T) {
 }
 
 // TestRemovedReplicaSaysSo: a removed replica that stays for an absent one reports that, and refuses updates.
-func TestRemovedReplicaSaysSo(t *testing.T) {
+func TestRemovedReplicaSaysSo(t *testing.T) { vtime.Test(t, testRemovedReplicaSaysSo) }
+
+func testRemovedReplicaSaysSo(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 1, quick)
 	o, all := p.newOperators(t), p.residents(t)
 	if err := submitMany(within(t), all[0].Replica, "before", 1); err != nil {
@@ -113,25 +112,23 @@ func TestRemovedReplicaSaysSo(t *testing.T) {
 	all[2].CloseNow()
 	o.change(t, p.config(t, 1).Cluster, config.Edits{Settings: []string{"k=0"}, Remove: []int{5, 6}}, 3)
 	removed, ctx := all[4], within(t)
-	for tick := time.Tick(10 * time.Millisecond); ; {
+	wait.For(t, func() error {
 		state := removed.Status().State
 		if strings.HasPrefix(state, "leaving: it was removed") && strings.HasSuffix(state, "(waiting for r3)") {
-			break
+			return nil
 		}
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			t.Fatalf("the removed replica is %s", state)
-		}
-	}
+		return fmt.Errorf("the removed replica is %s", state)
+	})
 	if _, err := removed.Submit(ctx, []byte("late")); !errors.Is(err, prime.ErrRemoved) {
 		t.Errorf("an update at the removed replica: %v", err)
 	}
 }
 
 // TestDataDirectoryDeleted: a replica whose directory is gone stops, and acknowledges nothing more.
-func TestDataDirectoryDeleted(t *testing.T) {
-	long(t)
+func TestDataDirectoryDeleted(t *testing.T) { vtime.Test(t, testDataDirectoryDeleted) }
+
+func testDataDirectoryDeleted(t *testing.T) {
+	skipIfShort(t)
 	p := newPlan(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	dir, r := p.config(t, 1).Dir, p.open(t, 1, echo)
 	if err := errors.Join(submitMany(within(t), r, "before", 1), os.Rename(dir, dir+".gone")); err != nil {

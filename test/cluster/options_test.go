@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/emulate"
 	"github.com/primebft/prime/transport/emulate/wan"
@@ -14,27 +17,23 @@ import (
 )
 
 // TestWrappedTransport: replicas whose links are emulated order updates, and their frames have gone through the emulation.
-func TestWrappedTransport(t *testing.T) {
-	t.Parallel()
+func TestWrappedTransport(t *testing.T) { vtime.Test(t, testWrappedTransport) }
+
+func testWrappedTransport(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	network := memory.NewNetwork(4)
 	profile := wan.Profile{Link: wan.Link{Delay: 5 * time.Millisecond, Loss: wan.Bernoulli(0.01)}}
-	var all []*prime.Replica
 	var links []*emulate.Transport
-	for i := 1; i <= 4; i++ {
+	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
+		i := cfg.Node.ID
 		wrap := func(inner transport.Transport) (transport.Transport, error) {
 			l, err := emulate.Wrap(inner, profile, emulate.Options{Self: i, Replicas: 4})
 			links = append(links, l)
 			return l, err
 		}
-		r, err := prime.Open(p.config(t, i), echo, prime.WithTransport(network.Endpoint(i)), prime.WithWrappedTransport(wrap),
+		return prime.Open(cfg, echo, prime.WithTransport(network.Endpoint(i)), prime.WithWrappedTransport(wrap),
 			prime.WithoutClients())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { r.CloseNow() })
-		all = append(all, r)
-	}
+	})
 	submitAll(t, all, 20)
 	settle(t, all, 80)
 	for i, l := range links {
@@ -45,10 +44,11 @@ func TestWrappedTransport(t *testing.T) {
 }
 
 // TestFailedWrap: a transport that cannot be wrapped is closed, and the replica does not start.
-func TestFailedWrap(t *testing.T) {
-	t.Parallel()
+func TestFailedWrap(t *testing.T) { vtime.Test(t, testFailedWrap) }
+
+func testFailedWrap(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
-	peers, err := net.Listen("tcp", "127.0.0.1:0")
+	peers, err := vnet.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -49,10 +50,8 @@ func TestOwnUpdatesKeepTheirOrderAcrossEpochs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for _, auth := range []config.Auth{config.AuthReplica, config.AuthClient} {
-		t.Run(string(auth), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, string(auth), func(t *testing.T) {
 			ending, entering := make(chan chan struct{}), make(epochEntries, 100)
 			a := pausingApp{func(app.Record) []byte { return nil }, func() {
 				submitted := make(chan struct{})

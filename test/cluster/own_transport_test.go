@@ -9,12 +9,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport/memory"
 	"github.com/primebft/prime/transport/mesh"
 )
@@ -38,6 +40,7 @@ func newEmbedded(t *testing.T, ports bool, change func(*config.Cluster, *config.
 		e.all = append(e.all, &resident{name: fmt.Sprint("r", i+1), dir: e.config(t, i+1).Dir})
 		e.start(t, i)
 	}
+	testcluster.WaitRunning(t, e.all...)
 	return e
 }
 
@@ -88,7 +91,10 @@ func touch(t *testing.T, dir, name string) {
 
 // TestMostDisksAreLostWithOwnTransport: three replicas that have only their keys left do not begin the cluster again.
 func TestMostDisksAreLostWithOwnTransport(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testMostDisksAreLostWithOwnTransport)
+}
+
+func testMostDisksAreLostWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, false, quick)
 	submitRounds(t, e.all[0], "before", 1)
 	wantExecuted(t, 1, e.all...)
@@ -103,8 +109,9 @@ func TestMostDisksAreLostWithOwnTransport(t *testing.T) {
 
 // TestDiskIsLostWithOwnTransport: a replica that has lost its disk learns so at its peers' client ports. It signs
 // nothing, and stops because it cannot get a new key.
-func TestDiskIsLostWithOwnTransport(t *testing.T) {
-	t.Parallel()
+func TestDiskIsLostWithOwnTransport(t *testing.T) { vtime.Test(t, testDiskIsLostWithOwnTransport) }
+
+func testDiskIsLostWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, true, quick)
 	submitRounds(t, e.all[1], "before", 3)
 	wantExecuted(t, 3, e.all...)
@@ -125,7 +132,10 @@ func TestDiskIsLostWithOwnTransport(t *testing.T) {
 // TestConfigurationInCodeWithOwnTransport: an empty directory counts as new if the program keeps the configuration. The
 // cluster starts so, and a replica that comes back so is stopped by what its peers have heard.
 func TestConfigurationInCodeWithOwnTransport(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testConfigurationInCodeWithOwnTransport)
+}
+
+func testConfigurationInCodeWithOwnTransport(t *testing.T) {
 	e := &embedded{plan: newPlan(t, 1, 0, quick), network: memory.NewNetwork(4), ports: true}
 	inCode := func(id int) prime.Config {
 		cfg := e.config(t, id)
@@ -139,6 +149,7 @@ func TestConfigurationInCodeWithOwnTransport(t *testing.T) {
 		e.all = append(e.all, &resident{name: fmt.Sprint("r", i+1), ledger: &ledger{}})
 		e.all[i].openWith(t, inCode(i+1), e.all[i].ledger, e.options(i)...)
 	}
+	testcluster.WaitRunning(t, e.all...)
 	submitRounds(t, e.all[1], "before", 3)
 	wantExecuted(t, 3, e.all...)
 	lose(t, e.all[1])
@@ -151,11 +162,12 @@ func TestConfigurationInCodeWithOwnTransport(t *testing.T) {
 
 // TestMoveWithOwnTransport: a copy that lags behind its peers cannot be told from one that has lost state. The replica
 // stops, and still starts once the operator says that the directory was moved.
-func TestMoveWithOwnTransport(t *testing.T) {
+func TestMoveWithOwnTransport(t *testing.T) { vtime.Test(t, testMoveWithOwnTransport) }
+
+func testMoveWithOwnTransport(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux shows that a directory is a copy")
 	}
-	t.Parallel()
 	e := newEmbedded(t, true, quick)
 	r := e.all[1]
 	submitRounds(t, r, "before", 1)
@@ -173,8 +185,9 @@ func TestMoveWithOwnTransport(t *testing.T) {
 }
 
 // TestFirstStartWithoutMarker: a directory that was assembled by hand starts once it is marked as new.
-func TestFirstStartWithoutMarker(t *testing.T) {
-	t.Parallel()
+func TestFirstStartWithoutMarker(t *testing.T) { vtime.Test(t, testFirstStartWithoutMarker) }
+
+func testFirstStartWithoutMarker(t *testing.T) {
 	e := &embedded{plan: newPlan(t, 1, 0, quick), network: memory.NewNetwork(4)}
 	for i := range 4 {
 		r := &resident{name: fmt.Sprint("r", i+1), dir: e.config(t, i+1).Dir}
@@ -190,8 +203,9 @@ func TestFirstStartWithoutMarker(t *testing.T) {
 
 // TestRestartWithOwnTransport: a replica without any port restarts in its directory. In a copy it starts only if the
 // operator says that the directory was moved, and that statement counts once.
-func TestRestartWithOwnTransport(t *testing.T) {
-	t.Parallel()
+func TestRestartWithOwnTransport(t *testing.T) { vtime.Test(t, testRestartWithOwnTransport) }
+
+func testRestartWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, false, quick)
 	r := e.all[1]
 	submitRounds(t, r, "first", 1)
@@ -214,7 +228,10 @@ func TestRestartWithOwnTransport(t *testing.T) {
 
 // TestKeyRotationWithOwnTransport: a replica that needs a new key refuses to start instead of waiting for ever.
 func TestKeyRotationWithOwnTransport(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testKeyRotationWithOwnTransport)
+}
+
+func testKeyRotationWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, true, quick)
 	lose(t, e.all[1])
 	if err := prime.Forget(e.config(t, 2), "its key was read"); err != nil {
@@ -224,9 +241,10 @@ func TestKeyRotationWithOwnTransport(t *testing.T) {
 }
 
 // TestBarrierWithOwnTransport: a barrier passes if the replicas have client ports, and otherwise says why it cannot.
-func TestBarrierWithOwnTransport(t *testing.T) {
+func TestBarrierWithOwnTransport(t *testing.T) { vtime.Test(t, testBarrierWithOwnTransport) }
+
+func testBarrierWithOwnTransport(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	with := newEmbedded(t, true, quick)
 	submitRounds(t, with.all[0], "first", 1)
 	if err := with.all[1].Barrier(within(t)); err != nil {
@@ -242,8 +260,9 @@ func TestBarrierWithOwnTransport(t *testing.T) {
 }
 
 // TestChangeWithOwnTransport: a durable replica refuses its vote because of its transport, not its storage.
-func TestChangeWithOwnTransport(t *testing.T) {
-	t.Parallel()
+func TestChangeWithOwnTransport(t *testing.T) { vtime.Test(t, testChangeWithOwnTransport) }
+
+func testChangeWithOwnTransport(t *testing.T) {
 	e := newEmbedded(t, true, quick)
 	o, running := e.newOperators(t), e.config(t, 1).Cluster
 	_, err := o.vote(t, running, 1, o.draft(t, running, "limits.sessions=20000"))
@@ -271,9 +290,10 @@ func withOwnLinks(t *testing.T, cfg prime.Config) prime.Option {
 
 // TestEpochEndsWithOwnTransport: the other replicas reconfigure the cluster. The replica with a transport of its own
 // stops, and continues in the next epoch when it is opened with another.
-func TestEpochEndsWithOwnTransport(t *testing.T) {
+func TestEpochEndsWithOwnTransport(t *testing.T) { vtime.Test(t, testEpochEndsWithOwnTransport) }
+
+func testEpochEndsWithOwnTransport(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o, all := p.newOperators(t), p.residents(t)
 	r := all[3]
@@ -318,9 +338,10 @@ func (p *plan) decisionWithoutChange(t *testing.T) []byte {
 
 // TestEpochCannotEnd: no replica can learn the change that was decided. One with a transport of its own stops, and any
 // other shows the cause in its status.
-func TestEpochCannotEnd(t *testing.T) {
+func TestEpochCannotEnd(t *testing.T) { vtime.Test(t, testEpochCannotEnd) }
+
+func testEpochCannotEnd(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	const cause = "has supplied the change"
 	e, p := newEmbedded(t, false, quick), newPlan(t, 1, 0, quick)
 	linked := p.residents(t)[0]
@@ -334,24 +355,23 @@ func TestEpochCannotEnd(t *testing.T) {
 // warns waits until the replica's status has a warning that contains text.
 func (r *resident) warns(t *testing.T, name, text string) {
 	t.Helper()
-	again, ctx := time.NewTicker(50*time.Millisecond), within(t)
-	defer again.Stop()
-	for !slices.ContainsFunc(r.Status().Troubles, func(w prime.Trouble) bool {
-		return w.Name == name && strings.Contains(w.Text, text)
-	}) {
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			t.Fatalf("%s is %s, with warnings %v", r.name, r.Status().State, r.Status().Troubles)
+	wait.For(t, func() error {
+		s := r.Status()
+		for _, w := range s.Troubles {
+			if w.Name == name && strings.Contains(w.Text, text) {
+				return nil
+			}
 		}
-	}
+		return fmt.Errorf("%s is %s, with warnings %v", r.name, s.State, s.Troubles)
+	})
 }
 
 // TestResetWithOwnTransport: ephemeral replicas reset their cluster through their client ports. Without those, a second
 // start is refused for that reason.
-func TestResetWithOwnTransport(t *testing.T) {
+func TestResetWithOwnTransport(t *testing.T) { vtime.Test(t, testResetWithOwnTransport) }
+
+func testResetWithOwnTransport(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	automatic := func(c *config.Cluster, n *config.Node) {
 		c.Reset, n.Storage.Mode = config.ResetAutomatic, config.StorageEphemeral
 	}
@@ -373,8 +393,9 @@ func TestResetWithOwnTransport(t *testing.T) {
 
 // TestDiskIsLostWithoutPorts: a replica on an overlay network with neither direct links nor a client port cannot ask
 // its peers. With only its keys left, it refuses to start.
-func TestDiskIsLostWithoutPorts(t *testing.T) {
-	t.Parallel()
+func TestDiskIsLostWithoutPorts(t *testing.T) { vtime.Test(t, testDiskIsLostWithoutPorts) }
+
+func testDiskIsLostWithoutPorts(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	cfg := p.config(t, 1)
 	(&resident{dir: cfg.Dir}).identityOnly(t)
@@ -388,13 +409,11 @@ func TestDiskIsLostWithoutPorts(t *testing.T) {
 // TestDiskIsLostWithoutWitnesses: under rules 1, and in a cluster of one, no peer counts what a replica has signed. A
 // replica that has only its keys left refuses to start.
 func TestDiskIsLostWithoutWitnesses(t *testing.T) {
-	t.Parallel()
 	for name, c := range map[string]struct {
 		f, rules int
 		cause    string
 	}{"rules 1": {1, config.ReleaseRules, "under rules 1"}, "one replica": {0, config.NewestRules, "no peer"}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			p := newPlan(t, c.f, 0, func(cluster *config.Cluster, _ *config.Node) { cluster.Rules = c.rules })
 			all := p.residents(t)
 			submitRounds(t, all[0], "before", 1)

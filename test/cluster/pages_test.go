@@ -4,15 +4,17 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // shelved is how many pages a shelf has: so many that the files of its checkpoints are used again.
@@ -70,28 +72,27 @@ func (s shelfAt) WriteTo(to io.Writer) (int64, error) {
 // makeCheckpoints has a replica make so many more checkpoints, each stable before the next is due.
 func makeCheckpoints(t *testing.T, r *prime.Replica, count uint64) {
 	t.Helper()
-	again, ctx := time.NewTicker(5*time.Millisecond), within(t)
-	defer again.Stop()
+	ctx := within(t)
 	for until := r.Status().Checkpoints.Made + count; r.Status().Checkpoints.Made < until; {
 		if _, err := r.Submit(ctx, nil); err != nil {
 			t.Fatal(err)
 		}
 		// planForReader has one due every 8 ordinals.
-		for s := r.Status(); s.Ordinal >= s.Checkpoints.Stable+8; s = r.Status() {
-			select {
-			case <-again.C:
-			case <-ctx.Done():
-				t.Fatalf("at ordinal %d: %+v", s.Ordinal, s.Checkpoints)
+		wait.For(t, func() error {
+			if s := r.Status(); s.Ordinal >= s.Checkpoints.Stable+8 {
+				return fmt.Errorf("at ordinal %d: %+v", s.Ordinal, s.Checkpoints)
 			}
-		}
+			return nil
+		})
 	}
 }
 
 // TestPages: a replica loads pages only for the first few files of its checkpoints, also when it starts again. That
 // start reads none of them, and a follower can skip them, too.
-func TestPages(t *testing.T) {
+func TestPages(t *testing.T) { vtime.Test(t, testPages) }
+
+func testPages(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p, cfg := planForReader(t, 0)
 	first := &shelf{}
 	r := p.open(t, 1, first)

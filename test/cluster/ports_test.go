@@ -2,11 +2,13 @@ package cluster
 
 import (
 	"fmt"
-	"net"
 	"path/filepath"
 	"testing"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vnet"
 )
 
 // TestReplicasAskAtPortsForReplicas: no replica reaches another one's port for clients. One that has lost its disk
@@ -16,13 +18,11 @@ func TestReplicasAskAtPortsForReplicas(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Run("nothing gets through to ports for clients", func(t *testing.T) {
-		t.Parallel()
+	vtime.Run(t, "nothing gets through to ports for clients", func(t *testing.T) {
 		// Nobody takes connections at the addresses in cluster.toml.
 		askAtPortsForReplicas(t, func(r *resident) { r.clients = listen(t) })
 	})
-	t.Run("there are none", func(t *testing.T) {
-		t.Parallel()
+	vtime.Run(t, "there are none", func(t *testing.T) {
 		askAtPortsForReplicas(t, func(r *resident) { r.options = []prime.Option{prime.WithoutClients()} })
 	})
 }
@@ -37,13 +37,14 @@ func askAtPortsForReplicas(t *testing.T, prepare func(*resident)) {
 		r.open(t)
 		all = append(all, r)
 	}
+	testcluster.WaitRunning(t, all...)
 	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil {
 		t.Fatal(err)
 	}
 	lose(t, all[1])
 	all[1].identityOnly(t)
 	var err error
-	if all[1].peers, err = net.Listen("tcp", p.peers[1].Addr().String()); err != nil {
+	if all[1].peers, err = vnet.Listen("tcp", p.peers[1].Addr().String()); err != nil {
 		t.Fatal(err)
 	}
 	prepare(all[1])

@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // turnstile counts the updates "add". Their result is the count, as is that of "get", which is a query.
@@ -39,8 +40,9 @@ func (s *turnstile) Query(payload []byte) ([]byte, bool) {
 // may only read does so and nothing else, and one that may only write does not read.
 //
 //make:test-race
-func TestQueries(t *testing.T) {
-	t.Parallel()
+func TestQueries(t *testing.T) { vtime.Test(t, testQueries) }
+
+func testQueries(t *testing.T) {
 	writer, reader, other := newCustomer(t, "writer"), newCustomer(t, "reader"), newCustomer(t, "other")
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
 		c.AnyClient, c.Clients, c.Readers = false, [][32]byte{writer.id}, [][32]byte{reader.id, other.id}

@@ -6,11 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // resettable starts ephemeral replicas with automatic resets, which have executed one update.
@@ -24,18 +25,6 @@ func resettable(t *testing.T, k int) []*resident {
 	return all
 }
 
-// pollUntil polls a condition for which a replica has no event.
-func pollUntil(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for ctx := within(t); !holds(); <-tick.C {
-		if ctx.Err() != nil {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 // restartInto opens stopped replicas, and reopens them after each ErrReset, until all run in an epoch.
 // A replica that has reached the epoch but is still starting counts as stopped, so it is too early to stop another.
 func restartInto(t *testing.T, epoch uint32, all ...*resident) {
@@ -43,7 +32,7 @@ func restartInto(t *testing.T, epoch uint32, all ...*resident) {
 	for _, r := range all {
 		r.open(t)
 	}
-	pollUntil(t, "the reset", func() bool {
+	wait.Until(t, "all run after the reset", func() bool {
 		arrived := true
 		for _, r := range all {
 			if r.Err() != nil {
@@ -61,7 +50,6 @@ func restartInto(t *testing.T, epoch uint32, all ...*resident) {
 // Then all replicas lose power. They must agree on the successor of epoch 1, and order again.
 func TestPowerLossDuringRejoin(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	const change = "epochs/2.json"
 	for name, x := range map[string]struct {
 		file    string
@@ -71,7 +59,7 @@ func TestPowerLossDuringRejoin(t *testing.T) {
 		"two have pledged":     {datadir.PledgeFile, 2, 2},
 		"a quorum has pledged": {change, 1, 3},
 	} {
-		t.Run(name, func(t *testing.T) {
+		vtime.Run(t, name, func(t *testing.T) {
 			all := resettable(t, 0)
 			for _, r := range all[x.writers:3] {
 				if err := os.MkdirAll(filepath.Join(r.dir, x.file, "obstacle"), 0o755); err != nil {
@@ -80,7 +68,7 @@ func TestPowerLossDuringRejoin(t *testing.T) {
 			}
 			lose(t, all[3])
 			all[3].open(t)
-			pollUntil(t, x.file, func() bool {
+			wait.Until(t, x.file+" is written", func() bool {
 				_, first := os.Stat(filepath.Join(all[0].dir, x.file))
 				_, last := os.Stat(filepath.Join(all[x.writers-1].dir, x.file))
 				// A replica stops if it cannot store the change, perhaps before r1 has seen its pledge.
@@ -102,9 +90,10 @@ func TestPowerLossDuringRejoin(t *testing.T) {
 }
 
 // TestRejoinAfterMissedReset: a replica is down during a reset, after which all its peers rotate their keys.
-func TestRejoinAfterMissedReset(t *testing.T) {
+func TestRejoinAfterMissedReset(t *testing.T) { vtime.Test(t, testRejoinAfterMissedReset) }
+
+func testRejoinAfterMissedReset(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	all := resettable(t, 1)
 	lose(t, all...)
 	peers, late := all[:5], all[5]
@@ -128,8 +117,11 @@ func TestRejoinAfterMissedReset(t *testing.T) {
 // TestRotationWaitsForStartingPeer: r1 restarts while r6 is down and r5 has not finished its start, which is one fault
 // too many. r1 must report why r5 does not vote, and the cluster must recover when r6 returns.
 func TestRotationWaitsForStartingPeer(t *testing.T) {
+	vtime.Test(t, testRotationWaitsForStartingPeer)
+}
+
+func testRotationWaitsForStartingPeer(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	all := resettable(t, 1)
 	lose(t, all...)
 	restartInto(t, 2, all[:4]...)
@@ -142,7 +134,7 @@ func TestRotationWaitsForStartingPeer(t *testing.T) {
 	lose(t, all[0])
 	all[4].open(t)
 	all[0].open(t)
-	pollUntil(t, "r1 to report why r5 does not vote", func() bool {
+	wait.Until(t, "r1 reports why r5 does not vote", func() bool {
 		return strings.Contains(all[0].Status().State, "r5 is not ready: starting")
 	})
 	all[5].open(t)

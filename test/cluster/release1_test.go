@@ -12,15 +12,14 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestRelease1Opens: a replica that release 1 wrote, and that was killed then, has all that it once acknowledged,
 // whether it goes through its whole log or begins with an image of the core.
 func TestRelease1Opens(t *testing.T) {
-	t.Parallel()
 	for name, a := range map[string]app.Application{"log": echo, "image": stateless{echo}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			dir := t.TempDir()
 			unpack(t, filepath.Join("testdata", "release1", "echo-r2.tar.gz"), dir)
 			cfg, err := prime.LoadConfig(filepath.Join(dir, "r2"))

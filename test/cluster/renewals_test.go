@@ -11,8 +11,10 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/byzantine"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // identityOnly leaves in a replica's folder what a copy of its keys has: the disk was lost.
@@ -39,13 +41,11 @@ func TestDiskIsLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Run("n=4", func(t *testing.T) {
-		t.Parallel()
+	vtime.Run(t, "n=4", func(t *testing.T) {
 		diskIsLost(t, 0, "")
 	})
-	t.Run("n=6", func(t *testing.T) {
+	vtime.Run(t, "n=6", func(t *testing.T) {
 		often(t)
-		t.Parallel()
 		diskIsLost(t, 1, "mute")
 	})
 }
@@ -65,6 +65,7 @@ func diskIsLost(t *testing.T, k int, does string) {
 		r.open(t)
 		all = append(all, r)
 	}
+	testcluster.WaitRunning(t, all...)
 	if err := submitMany(within(t), all[1].Replica, "before", 5); err != nil {
 		t.Fatal(err)
 	}
@@ -97,9 +98,10 @@ func diskIsLost(t *testing.T, k int, does string) {
 
 // TestFormerSelfIsNobody: whoever has all that a replica had before its renewal, but for its permanent key,
 // has no say in the cluster any more.
-func TestFormerSelfIsNobody(t *testing.T) {
+func TestFormerSelfIsNobody(t *testing.T) { vtime.Test(t, testFormerSelfIsNobody) }
+
+func testFormerSelfIsNobody(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.newOperators(t)
 	all := p.residents(t)
@@ -143,9 +145,10 @@ func TestFormerSelfIsNobody(t *testing.T) {
 
 // TestDiskIsLostAgain: the permanent key and the first cluster.toml are enough, however often the replica has
 // had another key since. Its former folder, put back, is enough, too.
-func TestDiskIsLostAgain(t *testing.T) {
+func TestDiskIsLostAgain(t *testing.T) { vtime.Test(t, testDiskIsLostAgain) }
+
+func testDiskIsLostAgain(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.newOperators(t)
 	all := p.residents(t)
@@ -213,9 +216,10 @@ func behaves(tb testing.TB, name string) node.Wrap {
 
 // TestEphemeralReplicaComesBack: a replica that remembered nothing can start again as a durable one, with a
 // new key.
-func TestEphemeralReplicaComesBack(t *testing.T) {
+func TestEphemeralReplicaComesBack(t *testing.T) { vtime.Test(t, testEphemeralReplicaComesBack) }
+
+func testEphemeralReplicaComesBack(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	mode := func(m config.StorageMode) {
 		cfg := p.config(t, 2)

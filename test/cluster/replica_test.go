@@ -14,6 +14,8 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport/memory"
 )
 
@@ -25,8 +27,7 @@ func TestCluster(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	for _, size := range []struct{ f, k int }{{0, 0}, {1, 0}, {1, 1}, {2, 0}} {
-		t.Run(fmt.Sprintf("f=%d k=%d", size.f, size.k), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, fmt.Sprintf("f=%d k=%d", size.f, size.k), func(t *testing.T) {
 			const each = 100
 			slowClose := func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = patience } // for a busy machine
 			all := newPlan(t, size.f, size.k, slowClose).openAll(t)
@@ -61,8 +62,9 @@ func submitAll(t *testing.T, all []*prime.Replica, each int) {
 // TestClientAuth: in a cluster where clients sign, a replica signs the updates of its own client.
 //
 //make:test-race
-func TestClientAuth(t *testing.T) {
-	t.Parallel()
+func TestClientAuth(t *testing.T) { vtime.Test(t, testClientAuth) }
+
+func testClientAuth(t *testing.T) {
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
 	all := p.openAll(t)
 	submitAll(t, all, 20)
@@ -86,8 +88,9 @@ func hasReason(list []prime.Drop, reason string) bool {
 // TestKilled: the replicas that are left go on, and those that want its service are told that it has ended.
 //
 //make:test-race
-func TestKilled(t *testing.T) {
-	t.Parallel()
+func TestKilled(t *testing.T) { vtime.Test(t, testKilled) }
+
+func testKilled(t *testing.T) {
 	all := newPlan(t, 1, 0, nil).openAll(t)
 	submitAll(t, all, 50)
 	if err := all[3].CloseNow(); err != nil {
@@ -104,8 +107,9 @@ func TestKilled(t *testing.T) {
 // failure.
 //
 //make:test-race
-func TestOutcomeUnknown(t *testing.T) {
-	t.Parallel()
+func TestOutcomeUnknown(t *testing.T) { vtime.Test(t, testOutcomeUnknown) }
+
+func testOutcomeUnknown(t *testing.T) {
 	r := newPlan(t, 1, 0, nil).open(t, 1, echo) // alone, it can accept, and not order
 	ctx, cancel := context.WithCancel(within(t))
 	ended := make(chan error, 2)
@@ -126,8 +130,9 @@ func TestOutcomeUnknown(t *testing.T) {
 // TestWindow: a session has a bounded number of updates under way; more wait, and go on when there is room.
 //
 //make:test-race
-func TestWindow(t *testing.T) {
-	t.Parallel()
+func TestWindow(t *testing.T) { vtime.Test(t, testWindow) }
+
+func testWindow(t *testing.T) {
 	window := config.DefaultLimits().SessionWindow
 	p := newPlan(t, 1, 0, nil)
 	all := []*prime.Replica{p.open(t, 1, echo)}
@@ -156,8 +161,9 @@ func TestWindow(t *testing.T) {
 // TestWatch: watchers see the whole stream, each at its own pace.
 //
 //make:test-race
-func TestWatch(t *testing.T) {
-	t.Parallel()
+func TestWatch(t *testing.T) { vtime.Test(t, testWatch) }
+
+func testWatch(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	r := p.open(t, 1, echo)
 	if err := submitMany(within(t), r, "a", 20); err != nil {
@@ -193,8 +199,9 @@ func TestWatch(t *testing.T) {
 }
 
 // A caller that modifies its records changes nothing for later readers, which include checkpoints.
-func TestRecordsAreCopies(t *testing.T) {
-	t.Parallel()
+func TestRecordsAreCopies(t *testing.T) { vtime.Test(t, testRecordsAreCopies) }
+
+func testRecordsAreCopies(t *testing.T) {
 	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
 	result, err := r.Submit(within(t), []byte("original"))
 	if err != nil {
@@ -211,8 +218,9 @@ func TestRecordsAreCopies(t *testing.T) {
 }
 
 // TestRefusedStart: what is wrong is named with its remedy, and the folder stays usable.
-func TestRefusedStart(t *testing.T) {
-	t.Parallel()
+func TestRefusedStart(t *testing.T) { vtime.Test(t, testRefusedStart) }
+
+func testRefusedStart(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	for _, c := range []struct {
 		whom    string
@@ -255,8 +263,9 @@ func TestRefusedStart(t *testing.T) {
 }
 
 // TestFolderInUse: a second start of a folder is told so, and not that somebody has its port.
-func TestFolderInUse(t *testing.T) {
-	t.Parallel()
+func TestFolderInUse(t *testing.T) { vtime.Test(t, testFolderInUse) }
+
+func testFolderInUse(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	p.open(t, 1, echo)
 	if _, err := prime.Open(p.config(t, 1), echo); !errors.Is(err, prime.ErrFolderInUse) {
@@ -266,8 +275,9 @@ func TestFolderInUse(t *testing.T) {
 
 // TestChangedCluster: a replica whose cluster.toml is not what it was says what differs, and not that its log is
 // another's.
-func TestChangedCluster(t *testing.T) {
-	t.Parallel()
+func TestChangedCluster(t *testing.T) { vtime.Test(t, testChangedCluster) }
+
+func testChangedCluster(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	if err := p.open(t, 1, echo).CloseNow(); err != nil {
 		t.Fatal(err)
@@ -300,8 +310,9 @@ func TestChangedCluster(t *testing.T) {
 // TestCancelledSubmit: an update whose context has ended is not executed.
 //
 //make:test-race
-func TestCancelledSubmit(t *testing.T) {
-	t.Parallel()
+func TestCancelledSubmit(t *testing.T) { vtime.Test(t, testCancelledSubmit) }
+
+func testCancelledSubmit(t *testing.T) {
 	r := newPlan(t, 0, 0, nil).open(t, 1, echo)
 	ctx, cancel := context.WithCancel(within(t))
 	cancel()
@@ -317,8 +328,9 @@ func TestCancelledSubmit(t *testing.T) {
 // TestListenersClosed: whatever becomes of a start, the sockets that it was given are closed.
 //
 //make:test-race
-func TestListenersClosed(t *testing.T) {
-	t.Parallel()
+func TestListenersClosed(t *testing.T) { vtime.Test(t, testListenersClosed) }
+
+func testListenersClosed(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	for _, end := range []func(peers, clients net.Listener){
 		func(peers, clients net.Listener) {
@@ -347,19 +359,14 @@ func TestListenersClosed(t *testing.T) {
 }
 
 // TestInMemory: a cluster whose replicas are connected in memory and serve no other clients opens no port.
-func TestInMemory(t *testing.T) {
-	t.Parallel()
+func TestInMemory(t *testing.T) { vtime.Test(t, testInMemory) }
+
+func testInMemory(t *testing.T) {
 	p := newPlan(t, 1, 0, nil)
 	network := memory.NewNetwork(4)
-	var all []*prime.Replica
-	for i := 1; i <= 4; i++ {
-		r, err := prime.Open(p.config(t, i), echo, prime.WithTransport(network.Endpoint(i)), prime.WithoutClients())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { r.CloseNow() })
-		all = append(all, r)
-	}
+	all := testcluster.Start(p.cluster, func(cfg prime.Config) (*prime.Replica, error) {
+		return prime.Open(cfg, echo, prime.WithTransport(network.Endpoint(cfg.Node.ID)), prime.WithoutClients())
+	})
 	submitAll(t, all, 100)
 	settle(t, all, 400)
 }
@@ -367,8 +374,9 @@ func TestInMemory(t *testing.T) {
 // TestHungApplication: an application that never returns cannot keep a replica from ending.
 //
 //make:test-race
-func TestHungApplication(t *testing.T) {
-	t.Parallel()
+func TestHungApplication(t *testing.T) { vtime.Test(t, testHungApplication) }
+
+func testHungApplication(t *testing.T) {
 	release, called, returned := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	hung := app.Func(func(app.Record) []byte {
 		close(called)
@@ -393,8 +401,9 @@ func TestHungApplication(t *testing.T) {
 // TestPanic: a program whose application panics learns it: the replica ends, says why, and leaves nobody waiting.
 //
 //make:test-race
-func TestPanic(t *testing.T) {
-	t.Parallel()
+func TestPanic(t *testing.T) { vtime.Test(t, testPanic) }
+
+func testPanic(t *testing.T) {
 	r := newPlan(t, 0, 0, nil).open(t, 1, app.Func(func(app.Record) []byte { panic("no such account") }))
 	ctx := within(t)
 	if _, err := r.Submit(ctx, nil); !errors.Is(err, prime.ErrOutcomeUnknown) || !errors.Is(err, prime.ErrCrashed) {

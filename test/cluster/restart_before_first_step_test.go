@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -22,10 +23,9 @@ func (firstStepSnapshots) Restore(from io.Reader) error {
 // that epoch's first state. The replay must not wait for the earlier records, which are fetched only after it.
 func TestRestartBeforeTheFirstStepOfAnEpoch(t *testing.T) {
 	often(t)
-	t.Parallel()
 	plain := app.Func(func(app.Record) []byte { return nil })
 	for name, a := range map[string]app.Application{"control": firstStepSnapshots{plain}, "without snapshots": plain} {
-		t.Run(name, func(t *testing.T) {
+		vtime.Run(t, name, func(t *testing.T) {
 			c := primetest.New(t, func(int, string) (app.Application, error) { return a, nil })
 			if _, err := c.Replica(4).Submit(t.Context(), []byte("first")); err != nil {
 				t.Fatal(err)

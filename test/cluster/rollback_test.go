@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/dirlock"
 )
 
@@ -18,10 +19,8 @@ func TestCopyRestoredInPlace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for name, epoch := range map[string]uint32{"same epoch": 1, "earlier epoch": 2} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			p := newPlan(t, 1, 0, quick)
 			o, all := p.newOperators(t), p.residents(t)
 			r, old := all[1], filepath.Join(t.TempDir(), "old")

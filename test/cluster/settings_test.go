@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestOnePingZeroKeepsDeadLeader: r4 is opened with suspect.ping = 0. It warns, and votes against the dead leader like
@@ -21,18 +22,13 @@ func TestOnePingZeroKeepsDeadLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for _, rules := range []int{config.ReleaseRules, config.NewestRules} {
-		t.Run(fmt.Sprint("rules ", rules), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, fmt.Sprint("rules ", rules), func(t *testing.T) {
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = rules })
 			cfg := p.config(t, 4)
 			cfg.Node.Suspect.Ping = 0
-			r4, err := prime.Open(cfg, echo, prime.WithListeners(p.peers[3], p.clients[3]))
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { r4.CloseNow() })
+			r4 := openReplica(t, cfg, echo, prime.WithListeners(p.peers[3], p.clients[3]))
+			p.opened(t, 4, r4)
 			all := []*prime.Replica{p.open(t, 1, echo), p.open(t, 2, echo), p.open(t, 3, echo), r4}
 			submitAll(t, all, 1)
 			all[0].CloseNow() // the first leader
@@ -51,7 +47,6 @@ func TestOnePingZeroKeepsDeadLeader(t *testing.T) {
 
 // TestEveryOptionHasAVerdict fails when an option of Open is missing from the table in docs/reference/configuration.md.
 func TestEveryOptionHasAVerdict(t *testing.T) {
-	t.Parallel()
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs/reference/configuration.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -80,8 +75,9 @@ func TestEveryOptionHasAVerdict(t *testing.T) {
 }
 
 // TestNilOptions: nil selects the default, in place of an option and as the argument of each.
-func TestNilOptions(t *testing.T) {
-	t.Parallel()
+func TestNilOptions(t *testing.T) { vtime.Test(t, testNilOptions) }
+
+func testNilOptions(t *testing.T) {
 	p := newPlan(t, 0, 0, nil)
 	//lint:ignore SA1019 a deprecated option must keep working
 	noMachine := prime.WithMachine(nil)

@@ -8,15 +8,19 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/rpc/control"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestClusterWhoseReplicasDoNotSubmit: operators take the right to submit from replicas, which say so from then on.
 // A renewal, survivors and another change go on all the same, and the application sees nothing of any.
 func TestClusterWhoseReplicasDoNotSubmit(t *testing.T) {
+	vtime.Test(t, testClusterWhoseReplicasDoNotSubmit)
+}
+
+func testClusterWhoseReplicasDoNotSubmit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := newCustomer(t, "client")
 	p := newPlan(t, 1, 0, func(cluster *config.Cluster, n *config.Node) {
 		quick(cluster, n)

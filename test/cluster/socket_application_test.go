@@ -14,7 +14,9 @@ import (
 	"github.com/primebft/prime/app/remote"
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // openSocket starts or restarts the replica of index i as prime run does with app.kind = "socket".
@@ -23,7 +25,7 @@ func (c *counting) openSocket(i int) {
 	cfg := c.config(c.t, i+1)
 	info := appsocket.Info{Replica: i + 1, Cluster: cfg.Cluster.ID, Epoch: 1, Replays: true}
 	s := appsocket.New(info, slog.New(slog.DiscardHandler))
-	c.open(i, s)
+	c.launch(i, s)
 	if err := s.Listen(cfg.Dir, ""); err != nil {
 		c.t.Fatal(err)
 	}
@@ -56,14 +58,19 @@ func (c *counting) serve(i int, a app.Application, after app.Position) (detach f
 func (c *counting) pair(i int, a app.Application, h *headcount) (detach func()) {
 	c.t.Helper()
 	c.openSocket(i)
-	return c.serve(i, a, h.after)
+	detach = c.serve(i, a, h.after)
+	c.opened(c.t, i+1, c.all[i].Replica)
+	return detach
 }
 
 // TestResultAfterRestartsBesideSockets: the replicas restart one after the other, and their applications keep their
 // state. No replica has the result of an earlier update then, and a client that asks for it is told so.
 func TestResultAfterRestartsBesideSockets(t *testing.T) {
+	vtime.Test(t, testResultAfterRestartsBesideSockets)
+}
+
+func testResultAfterRestartsBesideSockets(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Rules = config.NewestRules }))
 	apps := make([]savedHeadcount, 4)
 	for i := range apps {
@@ -103,7 +110,10 @@ func TestResultAfterRestartsBesideSockets(t *testing.T) {
 // TestSnapshotOfAProcessThatIsAhead: a replica that has restarted is behind its application, which gives no snapshot
 // until the replica has caught up.
 func TestSnapshotOfAProcessThatIsAhead(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testSnapshotOfAProcessThatIsAhead)
+}
+
+func testSnapshotOfAProcessThatIsAhead(t *testing.T) {
 	dir := t.TempDir()
 	s := appsocket.New(appsocket.Info{Replica: 1, Epoch: 1, Replays: true}, slog.New(slog.DiscardHandler))
 	if err := s.Listen(dir, ""); err != nil {
@@ -145,10 +155,8 @@ func TestSnapshotOfAProcessThatIsAhead(t *testing.T) {
 // application has no snapshots, wherever that runs. It then takes part in the next reconfiguration.
 func TestAbsentWithoutSnapshots(t *testing.T) {
 	often(t)
-	t.Parallel()
 	for name, sockets := range map[string]int{"in the process": 0, "at the socket": 4, "mixed": 2} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, name, func(t *testing.T) {
 			c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
 			o, apps := c.newOperators(t), make([]headcount, 4)
 			open := func(i int) {
@@ -182,9 +190,10 @@ func TestAbsentWithoutSnapshots(t *testing.T) {
 
 // TestAbsentBesideSockets: a replica with the application in its process misses a reconfiguration, and its peers have
 // theirs at the socket. They keep the history for it, also after later checkpoints and a restart.
-func TestAbsentBesideSockets(t *testing.T) {
+func TestAbsentBesideSockets(t *testing.T) { vtime.Test(t, testAbsentBesideSockets) }
+
+func testAbsentBesideSockets(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
 	o, apps := c.newOperators(t), make([]headcount, 3)
 	for i := range apps {
@@ -209,9 +218,10 @@ func TestAbsentBesideSockets(t *testing.T) {
 // TestSocketClusterOfRelease3: a cluster of processes without snapshots changes from rules 5 to rules 6. Its replicas
 // agree on the recent records although one has restarted, its logs are still shortened, and a replica can miss a
 // change.
-func TestSocketClusterOfRelease3(t *testing.T) {
+func TestSocketClusterOfRelease3(t *testing.T) { vtime.Test(t, testSocketClusterOfRelease3) }
+
+func testSocketClusterOfRelease3(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
 	o, apps := c.newOperators(t), make([]headcount, 4)
 	for i := range apps {
@@ -224,7 +234,7 @@ func TestSocketClusterOfRelease3(t *testing.T) {
 	c.change(o, "rules=6")
 	c.submit(0, 1, 2, 3)
 	began := c.all[1].Status().Executed
-	c.await("r2 restarts after a checkpoint", func() bool {
+	wait.Until(t, "r2 restarts after a checkpoint", func() bool {
 		c.agree(1)
 		c.pair(1, &apps[1], &apps[1])
 		c.submit(1)
@@ -242,8 +252,11 @@ func TestSocketClusterOfRelease3(t *testing.T) {
 // TestSnapshotsAreAddedAtTheSocket: a process that adds snapshots is refused unless it names a version. If it does, a
 // process without any state can attach after the change, before and after the first checkpoint with a snapshot.
 func TestSnapshotsAreAddedAtTheSocket(t *testing.T) {
+	vtime.Test(t, testSnapshotsAreAddedAtTheSocket)
+}
+
+func testSnapshotsAreAddedAtTheSocket(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(config.NewestRules)))
 	o, apps, detach := c.newOperators(t), make([]lateHeadcount, 4), make([]func(), 4)
 	for i := range apps {
@@ -265,7 +278,7 @@ func TestSnapshotsAreAddedAtTheSocket(t *testing.T) {
 		detach[i]()
 		blank := &lateHeadcount{}
 		c.serve(i, blank, app.Position{})
-		c.await("the new process has the state", func() bool { return blank.count.Load() == uint64(c.count) })
+		wait.Until(t, "the new process has the state", func() bool { return blank.count.Load() == uint64(c.count) })
 		if c.submit(i); blank.restores.Load() != restores {
 			t.Fatalf("r%d: %d calls of Restore, want %d", i+1, blank.restores.Load(), restores)
 		}
@@ -277,8 +290,11 @@ func TestSnapshotsAreAddedAtTheSocket(t *testing.T) {
 // replica's process, and with nothing at the socket. With two of each no checkpoint would become stable, so the
 // replicas warn and refuse to vote.
 func TestMixedApplicationsRefuseAChange(t *testing.T) {
+	vtime.Test(t, testMixedApplicationsRefuseAChange)
+}
+
+func testMixedApplicationsRefuseAChange(t *testing.T) {
 	often(t)
-	t.Parallel()
 	c := newCounting(t, newPlan(t, 1, 0, frequentCheckpoints(5)))
 	o, apps := c.newOperators(t), make([]headcount, 4)
 	for i := range 2 {
@@ -286,7 +302,7 @@ func TestMixedApplicationsRefuseAChange(t *testing.T) {
 		c.pair(i+2, &apps[i+2], &apps[i+2])
 	}
 	c.submit(0, 1, 2, 3)
-	c.await("r1 warns of both peers", func() bool {
+	wait.Until(t, "r1 warns of both peers", func() bool {
 		return strings.Contains(fmt.Sprint(c.all[0].Status()), "r3, r4 have another kind of application")
 	})
 	running := c.config(t, 1).Cluster

@@ -6,17 +6,19 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestSubmitWhileReplicaStarts: an update that comes before the application has gone on from a checkpoint, after a
 // start, waits for that and has its result. Nothing that the application is not given can have executed it.
 //
 //make:test-race
-func TestSubmitWhileReplicaStarts(t *testing.T) {
+func TestSubmitWhileReplicaStarts(t *testing.T) { vtime.Test(t, testSubmitWhileReplicaStarts) }
+
+func testSubmitWhileReplicaStarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 0, 0, quick)
 	o := p.newOperators(t)
 	r := p.residents(t)[0]

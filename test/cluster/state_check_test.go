@@ -2,42 +2,46 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport/memory"
 )
 
 // wantNoSignature demands that a replica with lost state signs nothing in an epoch, until it has a new key or stops.
 func wantNoSignature(t *testing.T, r *resident, epoch uint32) {
 	t.Helper()
-	tick, ctx := time.NewTicker(20*time.Millisecond), within(t)
-	defer tick.Stop()
-	for s := r.Status(); s.Epoch <= epoch; s = r.Status() {
-		if s.Epoch == epoch && s.Counters.Signed > 0 {
+	wait.For(t, func() error {
+		s := r.Status()
+		switch {
+		case s.Epoch > epoch:
+		case s.Epoch == epoch && s.Counters.Signed > 0:
 			t.Fatalf("%s signs in epoch %d with its old key", r.name, epoch)
-		}
-		select {
-		case <-tick.C:
-		case <-r.Done():
+		case r.Err() != nil:
 			wantEnded(t, r.Replica, prime.ErrStateLoss)
-			return
-		case <-ctx.Done():
-			t.Fatalf("%s is still %s", r.name, s.State)
+		default:
+			return fmt.Errorf("%s is still %s", r.name, s.State)
 		}
-	}
+		return nil
+	})
 }
 
 // TestOldRulesDirectoryAfterUpgrade: a directory from the time of rules 1 is restored after the replica has signed
 // under newer rules. With only its keys the replica is refused, and in a copy it gets a new key.
 func TestOldRulesDirectoryAfterUpgrade(t *testing.T) {
+	vtime.Test(t, testOldRulesDirectoryAfterUpgrade)
+}
+
+func testOldRulesDirectoryAfterUpgrade(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Rules = config.ReleaseRules })
 	o, all := p.newOperators(t), p.residents(t)
 	r := all[3]
@@ -75,8 +79,11 @@ func TestOldRulesDirectoryAfterUpgrade(t *testing.T) {
 // TestOldRulesCopyMissesTwoChanges: a copy from the time of rules 1 is still checked as a copy in the running epoch if
 // it first has to pass through an earlier one.
 func TestOldRulesCopyMissesTwoChanges(t *testing.T) {
+	vtime.Test(t, testOldRulesCopyMissesTwoChanges)
+}
+
+func testOldRulesCopyMissesTwoChanges(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 1, func(c *config.Cluster, n *config.Node) { quick(c, n); c.Rules = config.ReleaseRules })
 	o, all := p.newOperators(t), p.residents(t)
 	r, others := all[5], all[:5]
@@ -100,8 +107,11 @@ func TestOldRulesCopyMissesTwoChanges(t *testing.T) {
 // TestConfigurationInCodeAfterChange: a replica loses its disk in epoch 2, and its program has the configuration of
 // epoch 1. Answers from another epoch do not confirm that the empty directory is new.
 func TestConfigurationInCodeAfterChange(t *testing.T) {
+	vtime.Test(t, testConfigurationInCodeAfterChange)
+}
+
+func testConfigurationInCodeAfterChange(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o, all := p.newOperators(t), p.residents(t)
 	r, cfg := all[3], p.config(t, 4)
@@ -126,9 +136,10 @@ func TestConfigurationInCodeAfterChange(t *testing.T) {
 
 // TestUnfinishedCheckIsRepeated: a replica that has lost its disk is stopped while it asks its peers, and is opened
 // again with WithTransport. Its directory has a marker by then, which proves nothing.
-func TestUnfinishedCheckIsRepeated(t *testing.T) {
+func TestUnfinishedCheckIsRepeated(t *testing.T) { vtime.Test(t, testUnfinishedCheckIsRepeated) }
+
+func testUnfinishedCheckIsRepeated(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	e := newEmbedded(t, true, quick)
 	r, cfg := e.all[1], e.config(t, 2)
 	submitRounds(t, r, "before", 3)
@@ -149,9 +160,10 @@ func TestUnfinishedCheckIsRepeated(t *testing.T) {
 
 // TestResetWithEmptyDirectories: replicas that return in empty directories learn that they have lost the epoch. At
 // their next start they resign from it, so the cluster resets.
-func TestResetWithEmptyDirectories(t *testing.T) {
+func TestResetWithEmptyDirectories(t *testing.T) { vtime.Test(t, testResetWithEmptyDirectories) }
+
+func testResetWithEmptyDirectories(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	e := newEmbedded(t, true, func(c *config.Cluster, n *config.Node) {
 		c.Reset, n.Storage.Mode = config.ResetAutomatic, config.StorageEphemeral
 	})
@@ -180,8 +192,11 @@ func TestResetWithEmptyDirectories(t *testing.T) {
 // TestEphemeralWithOwnTransportAtEpochEnd: an ephemeral replica that has stopped with ErrEpochEnded starts in the next
 // epoch, once.
 func TestEphemeralWithOwnTransportAtEpochEnd(t *testing.T) {
+	vtime.Test(t, testEphemeralWithOwnTransportAtEpochEnd)
+}
+
+func testEphemeralWithOwnTransportAtEpochEnd(t *testing.T) {
 	skipIfShort(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.setStorage(t, config.StorageEphemeral, 4)
 	o := p.newOperators(t)
@@ -197,6 +212,7 @@ func TestEphemeralWithOwnTransportAtEpochEnd(t *testing.T) {
 		r.open(t)
 		all = append(all, r)
 	}
+	testcluster.WaitRunning(t, all...)
 	r := all[3]
 	submitRounds(t, r, "before", 1)
 	o.change(t, p.config(t, 1).Cluster, config.Edits{}, 4)
@@ -204,7 +220,7 @@ func TestEphemeralWithOwnTransportAtEpochEnd(t *testing.T) {
 	cfg := p.config(t, 4)
 	if cfg.Cluster.Epoch == 1 { // on a slow machine it may stop before it has stored the change
 		wantRefusal(t, r.Err(), "as a durable replica")
-		return
+		t.Skip("the replica stopped before it had stored the change")
 	}
 	r.options = []prime.Option{withOwnLinks(t, cfg)}
 	r.open(t)
@@ -219,12 +235,13 @@ func TestEphemeralWithOwnTransportAtEpochEnd(t *testing.T) {
 
 // TestMovedOutlastsFailedStart: the operator's statement still counts after a start that fails for another reason, also
 // in a directory that says that its log was missing.
-func TestMovedOutlastsFailedStart(t *testing.T) {
+func TestMovedOutlastsFailedStart(t *testing.T) { vtime.Test(t, testMovedOutlastsFailedStart) }
+
+func testMovedOutlastsFailedStart(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux shows that a directory is a copy")
 	}
 	skipIfShort(t)
-	t.Parallel()
 	e := newEmbedded(t, false, quick)
 	r, cfg := e.all[1], e.config(t, 2)
 	submitRounds(t, r, "before", 1)

@@ -21,8 +21,10 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // durableReplicas is for clusters that can change.
@@ -50,8 +52,9 @@ func askReplica[A any](tb testing.TB, o *operators, c config.Cluster, id int,
 // seal is the checkpoint that all these replicas have of everything that they have executed.
 func (o *operators) seal(tb testing.TB, running config.Cluster, ids ...int) operator.Sealed {
 	tb.Helper()
-	for ctx := within(tb); ctx.Err() == nil; {
-		var sealed []operator.Sealed
+	var sealed []operator.Sealed
+	wait.For(tb, func() error {
+		sealed = nil
 		for _, id := range ids {
 			s, err := askReplica(tb, o, running, id, func(ctx context.Context, c *operator.Conn) (operator.Sealed, error) {
 				return c.Seal(ctx, reconfig.NewAppeal(o.key, running))
@@ -61,17 +64,12 @@ func (o *operators) seal(tb testing.TB, running config.Cluster, ids ...int) oper
 			}
 			sealed = append(sealed, s)
 		}
-		equal := true
-		for _, s := range sealed {
-			equal = equal && s == sealed[0]
+		if sealed = slices.Compact(sealed); len(sealed) > 1 {
+			return fmt.Errorf("the survivors have different states: %v", sealed)
 		}
-		if equal {
-			return sealed[0]
-		}
-		tb.Log(sealed) // they catch up with each other
-	}
-	tb.Fatal("the survivors do not come to the same state")
-	return operator.Sealed{}
+		return nil
+	})
+	return sealed[0]
 }
 
 // emergency is a change by which survivors go on from a checkpoint.
@@ -100,20 +98,20 @@ func (o *operators) emergency(tb testing.TB, running config.Cluster, from operat
 func (o *operators) survive(tb testing.TB, running config.Cluster, id int, d *reconfig.Document) error {
 	tb.Helper()
 	r, _ := running.Replica(id)
-	ctx, tick := within(tb), time.NewTicker(20*time.Millisecond)
-	defer tick.Stop()
-	for ; ; <-tick.C {
-		conn, err := operator.Dial(ctx, r.ClientAddress, r.PublicKey, o.key)
+	ctx := within(tb)
+	var err error
+	wait.Until(tb, "the survivor answers", func() bool {
+		var conn *operator.Conn
+		conn, err = operator.Dial(ctx, r.ClientAddress, r.PublicKey, o.key)
 		if err == nil {
 			err = conn.Survive(ctx, d)
 			_ = conn.Close()
 		}
 		// A replica that has fetched the change from a peer closes its connections when it enters the next epoch.
 		_, broken := errors.AsType[*net.OpError](err)
-		if !broken && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) || ctx.Err() != nil {
-			return err
-		}
-	}
+		return !broken && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) || ctx.Err() != nil
+	})
+	return err
 }
 
 // submitRounds submits updates one after the other, so that each has an ordinal of its own.
@@ -148,9 +146,10 @@ func wantExecuted(tb testing.TB, want int, all ...*resident) {
 
 // TestSurvivors: two of four replicas are lost for good. The two that are left go on with two new ones, with everything
 // that either had executed, and what was under way is executed once.
-func TestSurvivors(t *testing.T) {
+func TestSurvivors(t *testing.T) { vtime.Test(t, testSurvivors) }
+
+func testSurvivors(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, durableReplicas)
 	o := p.newOperators(t)
 	all := p.residents(t)
@@ -189,9 +188,10 @@ func TestSurvivors(t *testing.T) {
 
 // TestSurvivorAlone: one of four replicas is left. It begins an epoch for which it needs another one, and those that
 // come back follow it, because operators have signed that. One that is not a member any more ends.
-func TestSurvivorAlone(t *testing.T) {
+func TestSurvivorAlone(t *testing.T) { vtime.Test(t, testSurvivorAlone) }
+
+func testSurvivorAlone(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, durableReplicas)
 	o := p.newOperators(t)
 	all := p.residents(t)
@@ -219,9 +219,10 @@ func TestSurvivorAlone(t *testing.T) {
 
 // TestSurvivorsGiveUp: operators go on from an earlier state than a survivor has. What that had executed more is in a
 // file, and gone when it has started again.
-func TestSurvivorsGiveUp(t *testing.T) {
+func TestSurvivorsGiveUp(t *testing.T) { vtime.Test(t, testSurvivorsGiveUp) }
+
+func testSurvivorsGiveUp(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 0, 0, durableReplicas)
 	o := p.newOperators(t)
 	r := p.residents(t)[0]
@@ -269,9 +270,10 @@ func TestSurvivorsGiveUp(t *testing.T) {
 
 // TestSecondEmergency: a survivor refuses a change that operators have not signed, and every other one after the first.
 // Killed at any moment, it ends in the epoch of the first.
-func TestSecondEmergency(t *testing.T) {
+func TestSecondEmergency(t *testing.T) { vtime.Test(t, testSecondEmergency) }
+
+func testSecondEmergency(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 0, 0, durableReplicas)
 	o := p.newOperators(t)
 	r := p.residents(t)[0]
@@ -326,9 +328,10 @@ func (r *resident) keepLog(tb testing.TB) (back func()) {
 
 // TestLogsWithoutTheirEnds: all replicas are put back from a backup that was taken while they ran, so that the end of
 // each log is missing. None can get a new key from the others. Operators go on with the newest state that one has.
-func TestLogsWithoutTheirEnds(t *testing.T) {
+func TestLogsWithoutTheirEnds(t *testing.T) { vtime.Test(t, testLogsWithoutTheirEnds) }
+
+func testLogsWithoutTheirEnds(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, durableReplicas)
 	o := p.newOperators(t)
 	all := p.residents(t)
@@ -388,9 +391,10 @@ func TestLogsWithoutTheirEnds(t *testing.T) {
 }
 
 // TestLogWithoutItsEnd: one replica lacks the end of its log, and gets a new key from the others.
-func TestLogWithoutItsEnd(t *testing.T) {
+func TestLogWithoutItsEnd(t *testing.T) { vtime.Test(t, testLogWithoutItsEnd) }
+
+func testLogWithoutItsEnd(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, durableReplicas)
 	p.newOperators(t)
 	all := p.residents(t)

@@ -7,16 +7,18 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/threshold/bls"
 )
 
 // TestThreshold: a program that embeds a replica of a cluster with threshold signatures has to name the scheme; then the cluster
 // replaces a leader that stops.
-func TestThreshold(t *testing.T) {
+func TestThreshold(t *testing.T) { vtime.Test(t, testThreshold) }
+
+func testThreshold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Proof = config.ProofBLS })
 	if _, err := prime.Open(p.config(t, 1), echo, prime.WithListeners(listen(t), listen(t))); err == nil ||
 		!strings.Contains(err.Error(), "prime.WithThreshold") {

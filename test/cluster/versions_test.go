@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,7 +14,9 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // tally counts updates: one by one, and by tens as version 2.
@@ -25,7 +26,6 @@ type tally struct {
 	step   int
 	count  int
 	given  map[string]int // what the count was after each update
-	news   chan struct{}  // has a token when that may have changed
 }
 
 func (c *tally) Deliver(batch []app.Record) [][]byte {
@@ -39,26 +39,7 @@ func (c *tally) Deliver(batch []app.Record) [][]byte {
 			results[i] = r.Payload
 		}
 	}
-	c.tell()
 	return results
-}
-
-func (c *tally) tell() {
-	select {
-	case c.news <- struct{}{}:
-	default:
-	}
-}
-
-// wait waits until so many updates have been counted, and returns what after has.
-func (c *tally) wait(ctx context.Context, updates int) map[string]int {
-	for len(c.after()) < updates && ctx.Err() == nil {
-		select {
-		case <-c.news:
-		case <-ctx.Done():
-		}
-	}
-	return c.after()
 }
 
 func (c *tally) NewestVersion() int { return c.newest }
@@ -91,7 +72,6 @@ func (k kept) Snapshot() (app.Snapshot, error) {
 func (k kept) Restore(from io.Reader) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	defer k.tell()
 	clear(k.given)
 	err := json.NewDecoder(from).Decode(&k.given)
 	k.step, k.count = 0, 0
@@ -102,7 +82,7 @@ func (k kept) Restore(from io.Reader) error {
 }
 
 func newTally(newest int, simple bool) (*tally, app.Application) {
-	c := &tally{newest: newest, given: map[string]int{}, news: make(chan struct{}, 1)}
+	c := &tally{newest: newest, given: map[string]int{}}
 	if simple {
 		return c, c
 	}
@@ -144,7 +124,8 @@ func applicationVersions(t *testing.T, simple bool) {
 	var want map[string]int
 	for start := range 2 {
 		for i, r := range all {
-			got := tallies[i].wait(within(t), updates)
+			wait.Until(t, "all updates are counted", func() bool { return len(tallies[i].after()) >= updates })
+			got := tallies[i].after()
 			if want == nil {
 				want = got
 			}
@@ -178,9 +159,10 @@ func applicationVersions(t *testing.T, simple bool) {
 }
 
 // TestOldProgramRefuses: a replica whose program does not know a version of the application does not vote for it.
-func TestOldProgramRefuses(t *testing.T) {
+func TestOldProgramRefuses(t *testing.T) { vtime.Test(t, testOldProgramRefuses) }
+
+func testOldProgramRefuses(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 0, 0, quick)
 	o := p.newOperators(t)
 	_, a := newTally(1, false)

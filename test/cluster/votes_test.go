@@ -14,7 +14,9 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // draft is a change to the next epoch with other settings, which the operator has signed.
@@ -37,20 +39,20 @@ func (o *operators) draft(tb testing.TB, running config.Cluster, settings ...str
 // vote asks a replica for its vote for a change of the operator.
 func (o *operators) vote(tb testing.TB, running config.Cluster, id int, d *reconfig.Document) (reconfig.Vote, error) {
 	tb.Helper()
-	return askReplica(tb, o, running, id, func(ctx context.Context, c *operator.Conn) (reconfig.Vote, error) {
-		for {
-			v, err := c.Vote(ctx, d)
-			if !errors.Is(err, operator.ErrLater) {
-				return v, err
-			}
-		}
+	return askReplica(tb, o, running, id, func(ctx context.Context, c *operator.Conn) (v reconfig.Vote, err error) {
+		wait.Until(tb, "the replica is ready to vote", func() bool {
+			v, err = c.Vote(ctx, d)
+			return !errors.Is(err, operator.ErrLater)
+		})
+		return v, err
 	})
 }
 
 // TestNoVotesForKeysOfOthers: a compromised replica cannot take a client's key for its next session key. The others
 // would take that client for it, and refuse what the client submits.
-func TestNoVotesForKeysOfOthers(t *testing.T) {
-	t.Parallel()
+func TestNoVotesForKeysOfOthers(t *testing.T) { vtime.Test(t, testNoVotesForKeysOfOthers) }
+
+func testNoVotesForKeysOfOthers(t *testing.T) {
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	all := p.residents(t)
@@ -88,11 +90,12 @@ func TestNoVotesForKeysOfOthers(t *testing.T) {
 
 // TestWhatHasVotesIsThere: an operator has several changes voted for, and submits none. As long as the first can be
 // decided, all replicas have it.
-func TestWhatHasVotesIsThere(t *testing.T) {
+func TestWhatHasVotesIsThere(t *testing.T) { vtime.Test(t, testWhatHasVotesIsThere) }
+
+func testWhatHasVotesIsThere(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	all := p.residents(t)
@@ -128,10 +131,13 @@ func TestWhatHasVotesIsThere(t *testing.T) {
 
 // TestNoVoteForWhatCannotBeOpened: a replica that could not go on after a change says so before there is one.
 func TestNoVoteForWhatCannotBeOpened(t *testing.T) {
+	vtime.Test(t, testNoVoteForWhatCannotBeOpened)
+}
+
+func testNoVoteForWhatCannotBeOpened(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	o := p.newOperators(t)
 	cfg := p.config(t, 2)
@@ -153,7 +159,6 @@ func TestNoVoteForWhatCannotBeOpened(t *testing.T) {
 // TestNextKeyIsLost: a replica that waits for a key whose private half is gone from its folder gets another one from
 // prime recover.
 func TestNextKeyIsLost(t *testing.T) {
-	t.Parallel()
 	cfg := newPlan(t, 1, 0, quick).config(t, 1)
 	next, renewal := filepath.Join(cfg.Dir, config.SessionKeyFile(2)), filepath.Join(cfg.Dir, prime.RenewalFile)
 	var said []string
@@ -179,9 +184,10 @@ func TestNextKeyIsLost(t *testing.T) {
 
 // TestWayBackByAnothersFolder: a replica that was away for longer than the others keep changes comes back with its own
 // keys and the cluster.toml of another one, also if it has had another session key than its first.
-func TestWayBackByAnothersFolder(t *testing.T) {
+func TestWayBackByAnothersFolder(t *testing.T) { vtime.Test(t, testWayBackByAnothersFolder) }
+
+func testWayBackByAnothersFolder(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 0, quick)
 	p.newOperators(t)
 	all := p.residents(t)
@@ -221,15 +227,20 @@ func TestWayBackByAnothersFolder(t *testing.T) {
 // TestEditedAddressesDoNotShutOut: r6 was away when r2 got a new key. Its cluster.toml has another address of r1, as
 // anybody may edit it. It goes on in the next epoch.
 func TestEditedAddressesDoNotShutOut(t *testing.T) {
+	vtime.Test(t, testEditedAddressesDoNotShutOut)
+}
+
+func testEditedAddressesDoNotShutOut(t *testing.T) {
 	often(t)
-	t.Parallel()
 	p := newPlan(t, 1, 1, quick)
 	p.newOperators(t)
 	all := p.residents(t)
 	submitRounds(t, all[0], "before", 3)
 	lose(t, all[5])
 	cfg := p.config(t, 6)
-	cfg.Cluster.Replicas[0].ClientAddress = "127.0.0.1:1"
+	unused := listen(t)
+	cfg.Cluster.Replicas[0].ClientAddress = unused.Addr().String()
+	_ = unused.Close()
 	if err := os.WriteFile(filepath.Join(cfg.Dir, config.ClusterFile), cfg.Cluster.Encode(), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -10,10 +10,13 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/threshold/bls"
 )
 
@@ -61,12 +64,11 @@ func TestLeaderThatShowsItsProofIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for _, x := range []struct {
 		proof config.Proof
 		shows bool
 	}{{config.ProofList, true}, {config.ProofBLS, false}, {config.ProofBLS, true}} {
-		t.Run(fmt.Sprintf("%s, VC-PROOF sent %v", x.proof, x.shows), func(t *testing.T) {
+		vtime.Run(t, fmt.Sprintf("%s, VC-PROOF sent %v", x.proof, x.shows), func(t *testing.T) {
 			p := newPlan(t, 1, 0, func(c *config.Cluster, _ *config.Node) {
 				c.Rules, c.Proof = config.NewestRules, x.proof
 			})
@@ -85,6 +87,7 @@ func TestLeaderThatShowsItsProofIsReplaced(t *testing.T) {
 			for _, r := range c.all {
 				r.open(t)
 			}
+			testcluster.WaitRunning(t, c.all...)
 			for _, r := range c.all {
 				if _, err := r.Submit(within(t), []byte("before")); err != nil {
 					t.Fatal(err)
@@ -94,8 +97,10 @@ func TestLeaderThatShowsItsProofIsReplaced(t *testing.T) {
 				t.Skip("the view has changed too early")
 			}
 			c.stop(0)
-			c.await("r2 has a proof", proved.Load)
-			c.await("r3 and r4 have the proof", func() bool { return !x.shows || seen[0].Load() && seen[1].Load() })
+			wait.Until(t, "r2 has a proof", proved.Load)
+			wait.Until(t, "r3 and r4 have the proof", func() bool {
+				return !x.shows || seen[0].Load() && seen[1].Load()
+			})
 			_ = c.all[1].CloseNow()
 			c.all[0].open(t)
 
