@@ -2,20 +2,32 @@ package node
 
 import (
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // TestAges: a durable replica says how its disk does, and when a checkpoint became stable.
-func TestAges(t *testing.T) {
+func TestAges(t *testing.T) { vtime.Test(t, testAges) }
+
+func testAges(t *testing.T) {
 	c := forgetful(t, func(n *config.Node) { n.Storage.Mode = config.StorageDurable })
+	t.Cleanup(vfs.Intercept(c.ReplicaDir(1), func(op vfs.Op) (func(), error) {
+		if op.Kind == vfs.KindSync && strings.HasSuffix(op.Path, ".log") {
+			<-time.After(time.Millisecond) // otherwise a commit takes no virtual time
+		}
+		return nil, nil
+	}))
 	c.openAll()
 	n := c.nodes[0]
 	start := float64(n.monitor.Started().UnixNano()) / 1e9
@@ -23,12 +35,12 @@ func TestAges(t *testing.T) {
 		got.BehindOrdinals != 2*16 || got.Clocks == nil {
 		t.Errorf("at the start: %+v", got)
 	}
-	await(t, func() string {
+	wait.For(t, func() error {
 		c.runAll(20, 1, 2, 3, 4)
 		if got := n.Status(); got.Ages.Stable <= start || got.Ages.Commits.Nanos == 0 || len(got.Ages.Commits.Times) == 0 {
-			return fmt.Sprintf("at ordinal %d: %+v", got.Ordinal, got.Ages)
+			return fmt.Errorf("at ordinal %d: %+v", got.Ordinal, got.Ages)
 		}
-		return ""
+		return nil
 	})
 }
 

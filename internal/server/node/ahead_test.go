@@ -11,6 +11,7 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/server/checkpoints"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 const largeState = 32 << 20
@@ -30,11 +31,12 @@ func (l *large) Deliver(batch []app.Record) [][]byte {
 
 // TestStateIsWrittenAhead: before a replica votes for a change its state is on the disk; that is no checkpoint, and the
 // next one, which is written over it, is right.
-func TestStateIsWrittenAhead(t *testing.T) {
+func TestStateIsWrittenAhead(t *testing.T) { vtime.Test(t, testStateIsWrittenAhead) }
+
+func testStateIsWrittenAhead(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	a := new(large)
 	n := c.open(1, a, Options{Check: true})
@@ -67,8 +69,9 @@ func TestStateIsWrittenAhead(t *testing.T) {
 }
 
 // TestNothingIsWrittenAhead: an application that has no snapshot just now keeps nobody from voting.
-func TestNothingIsWrittenAhead(t *testing.T) {
-	t.Parallel()
+func TestNothingIsWrittenAhead(t *testing.T) { vtime.Test(t, testNothingIsWrittenAhead) }
+
+func testNothingIsWrittenAhead(t *testing.T) {
 	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	n := c.open(1, &saved{err: app.ErrNoSnapshot}, Options{Check: true})
 	if !n.checkpoints.Ahead(patience) { // and before anything was executed

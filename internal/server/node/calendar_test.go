@@ -3,12 +3,12 @@ package node
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestCalendarMoves: machines whose calendars were wrong until now, or that slept, take updates of clients who number
@@ -17,38 +17,34 @@ func TestCalendarMoves(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for name, jump := range map[string]clock.Jumps{
 		"set forward": {Set: 11 * time.Minute}, "slept": {Slept: 11 * time.Minute}, "set back": {Set: -11 * time.Minute},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 1, 0, nil)
-				c.openAll()
-				c.runAll(50, 1, 2, 3, 4)
-				for _, n := range c.nodes {
-					n.loop.clock.Pretend(jump)
+		vtime.Run(t, name, func(t *testing.T) {
+			c := newCluster(t, 1, 0, nil)
+			c.openAll()
+			c.runAll(50, 1, 2, 3, 4)
+			for _, n := range c.nodes {
+				n.loop.clock.Pretend(jump)
+			}
+			for id, n := range c.nodes {
+				u := wire.Update{Client: wire.ClientID{byte(id + 1)},
+					Seq: uint64(time.Now().Add(jump.Set + jump.Slept).UnixMicro())}
+				outcome := make(chan reply.Reply, 1)
+				n.Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcome <- r })
+				if err := n.Submit(u); err != nil {
+					t.Fatal(err)
 				}
-				for id, n := range c.nodes {
-					u := wire.Update{Client: wire.ClientID{byte(id + 1)},
-						Seq: uint64(time.Now().Add(jump.Set + jump.Slept).UnixMicro())}
-					outcome := make(chan reply.Reply, 1)
-					n.Replies().Wait(reply.Key{Client: u.Client, Seq: u.Seq}, func(r reply.Reply) { outcome <- r })
-					if err := n.Submit(u); err != nil {
-						t.Fatal(err)
-					}
-					if r := <-outcome; r.Refused != 0 {
-						t.Errorf("r%d refuses a client whose clock is right: %+v", id+1, r)
-					}
+				if r := <-outcome; r.Refused != 0 {
+					t.Errorf("r%d refuses a client whose clock is right: %+v", id+1, r)
 				}
-				for id, n := range c.nodes {
-					if s := n.Status(); s.View != c.nodes[0].Status().View || s.ViewChanges > 0 || s.Judgement.Suspected {
-						t.Errorf("r%d has changed its leader: %s", id+1, fmt.Sprintf("%+v", s))
-					}
-					n.CloseNow()
+			}
+			for id, n := range c.nodes {
+				if s := n.Status(); s.View != c.nodes[0].Status().View || s.ViewChanges > 0 || s.Judgement.Suspected {
+					t.Errorf("r%d has changed its leader: %s", id+1, fmt.Sprintf("%+v", s))
 				}
-			})
+				n.CloseNow()
+			}
 		})
 	}
 }

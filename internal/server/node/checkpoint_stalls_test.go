@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -12,16 +13,19 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // TestCheckpointOnFullDisk: a replica with no disk space for checkpoints still votes, orders and delivers, and its
 // peers make their checkpoints stable without it. It logs the remedy, and writes the next one once space is free.
-func TestCheckpointOnFullDisk(t *testing.T) {
+func TestCheckpointOnFullDisk(t *testing.T) { vtime.Test(t, testCheckpointOnFullDisk) }
+
+func testCheckpointOnFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := forgetful(t, func(n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	var noSpace atomic.Bool
 	noSpace.Store(true)
@@ -36,12 +40,12 @@ func TestCheckpointOnFullDisk(t *testing.T) {
 	}
 	full := c.nodes[3]
 	stable := func(least uint64) {
-		await(t, func() string {
+		wait.For(t, func() error {
 			c.runAll(5, 1, 4)
 			if s := full.Status(); s.Checkpoints.Stable < least {
-				return fmt.Sprintf("%+v", s.Checkpoints)
+				return fmt.Errorf("%+v", s.Checkpoints)
 			}
-			return ""
+			return nil
 		})
 	}
 	stable(32)
@@ -76,11 +80,12 @@ func (s *stubborn) WriteTo(io.Writer) (int64, error) {
 // TestEndDuringSnapshot: a replica ends although its application does not end the snapshot that it writes.
 //
 //make:test-race
-func TestEndDuringSnapshot(t *testing.T) {
+func TestEndDuringSnapshot(t *testing.T) { vtime.Test(t, testEndDuringSnapshot) }
+
+func testEndDuringSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := forgetful(t, nil)
 	s := &stubborn{begun: make(chan struct{}), let: make(chan struct{})}
 	defer close(s.let)
@@ -88,13 +93,13 @@ func TestEndDuringSnapshot(t *testing.T) {
 	for id := 2; id <= 4; id++ {
 		c.open(id, new(locked), Options{Check: true})
 	}
-	await(t, func() string {
+	wait.For(t, func() error {
 		c.runAll(5, 2, 3, 4)
 		select {
 		case <-s.begun:
-			return ""
+			return nil
 		default:
-			return "no snapshot has begun"
+			return errors.New("no snapshot has begun")
 		}
 	})
 	ended := make(chan error, 1)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport"
 )
 
@@ -80,13 +83,13 @@ func (c *cluster) forget(t *testing.T) {
 	for c.nodes[0].Status().Executed < 100 && !t.Failed() {
 		c.runAll(10, 1, 2, 3)
 	}
-	await(t, func() string {
+	wait.For(t, func() error {
 		for _, n := range c.nodes[:3] {
 			if s := n.Status(); s.Checkpoints.Stable < 64 {
-				return fmt.Sprintf("%+v, executed %d", s.Checkpoints, s.Executed)
+				return fmt.Errorf("%+v, executed %d", s.Checkpoints, s.Executed)
 			}
 		}
-		return ""
+		return nil
 	})
 	c.runAll(10, 1, 2, 3)
 }
@@ -99,10 +102,8 @@ func TestStateTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for _, strategy := range []config.Strategy{config.StrategyBandwidth, config.StrategyLatency} {
-		t.Run(string(strategy), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, string(strategy), func(t *testing.T) {
 			c := forgetful(t, func(n *config.Node) { n.Transfer.Strategy = strategy })
 			apps := make([]*locked, 4)
 			for i := range 3 {
@@ -113,22 +114,24 @@ func TestStateTransfer(t *testing.T) {
 			apps[3] = new(locked)
 			away := c.open(4, apps[3], Options{Check: true})
 			c.runAll(20, 1, 2, 3)
-			await(t, func() string {
+			wait.For(t, func() error {
 				s := away.Status()
 				if s.Checkpoints.Restored == 0 || s.Ordinal < c.nodes[0].Status().Ordinal {
-					return fmt.Sprintf("%s %+v %+v at %d of %d\n%s", s.State, s.Checkpoints, s.Transfer, s.Ordinal, c.nodes[0].Status().Ordinal, c.logs[3])
+					return fmt.Errorf("%s %+v %+v at %d of %d\n%s",
+						s.State, s.Checkpoints, s.Transfer, s.Ordinal, c.nodes[0].Status().Ordinal, c.logs[3])
 				}
-				return ""
+				return nil
 			})
 			c.runAll(20, 1, 2, 3) // with so little history r4 may be left behind again, and miss results of its own
 			c.settle(1, 1, 2, 3, 4)
-			await(t, func() string {
+			wait.For(t, func() error {
 				for i := range apps {
 					if apps[i].content() != apps[0].content() {
-						return fmt.Sprintf("the application of r%d has %d bytes of %d", i+1, len(apps[i].content()), len(apps[0].content()))
+						return fmt.Errorf("the application of r%d has %d bytes of %d",
+							i+1, len(apps[i].content()), len(apps[0].content()))
 					}
 				}
-				return ""
+				return nil
 			})
 			if s := away.Status(); s.Oldest <= 1 || s.Delivered < s.Ordinal || s.Application.Way != "engine" {
 				t.Errorf("%+v", s)
@@ -139,11 +142,12 @@ func TestStateTransfer(t *testing.T) {
 
 // TestTransferPointsInCluster: the same for applications of their own way: the transfer point is ordered, and what
 // comes after it is what the others see.
-func TestTransferPointsInCluster(t *testing.T) {
+func TestTransferPointsInCluster(t *testing.T) { vtime.Test(t, testTransferPointsInCluster) }
+
+func testTransferPointsInCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := forgetful(t, nil)
 	h := &meeting{states: map[app.Position]string{}}
 	open := func(id int) { c.open(id, &resident{meeting: h, self: id}, Options{Check: true}) }
@@ -153,16 +157,17 @@ func TestTransferPointsInCluster(t *testing.T) {
 	c.forget(t)
 	open(4)
 	c.runAll(20, 1, 2, 3)
-	await(t, func() string {
+	wait.For(t, func() error {
 		s := c.nodes[3].Status()
 		if s.State != StateRunning || s.Checkpoints.Restored == 0 || s.Application.Ordinal < c.nodes[0].Status().Ordinal {
-			return fmt.Sprintf("%s: %+v %+v at %d of %d\n%s", s.State, s.Checkpoints, s.Application, s.Ordinal, c.nodes[0].Status().Ordinal, c.logs[3])
+			return fmt.Errorf("%s: %+v %+v at %d of %d\n%s",
+				s.State, s.Checkpoints, s.Application, s.Ordinal, c.nodes[0].Status().Ordinal, c.logs[3])
 		}
-		return ""
+		return nil
 	})
 	c.runAll(20, 1, 2, 3)
 	c.settle(1, 1, 2, 3, 4)
-	await(t, h.differ)
+	wait.For(t, h.differ)
 	if h.gaps == 0 {
 		t.Error("r4 had no gap")
 	}
@@ -177,15 +182,15 @@ type meeting struct {
 	changed sync.Cond
 }
 
-func (m *meeting) differ() string {
+func (m *meeting) differ() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id := 2; id <= 4; id++ {
 		if m.now[id] != m.now[1] {
-			return fmt.Sprintf("r%d has %d bytes, r1 %d", id, len(m.now[id]), len(m.now[1]))
+			return fmt.Errorf("r%d has %d bytes, r1 %d", id, len(m.now[id]), len(m.now[1]))
 		}
 	}
-	return ""
+	return nil
 }
 
 // resident is an application of its own way, whose state is the payloads.
@@ -231,11 +236,12 @@ func (r *resident) TransferPoint(at app.Position, requester int) error {
 }
 
 // TestNoWayInCluster: an application that has no way to what it misses fails and says why; its replica orders on.
-func TestNoWayInCluster(t *testing.T) {
+func TestNoWayInCluster(t *testing.T) { vtime.Test(t, testNoWayInCluster) }
+
+func testNoWayInCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := forgetful(t, nil)
 	for id := range 3 {
 		c.open(id+1, echo, Options{Check: true})
@@ -243,11 +249,11 @@ func TestNoWayInCluster(t *testing.T) {
 	c.forget(t)
 	away := c.open(4, echo, Options{Check: true})
 	c.runAll(20, 1, 2, 3)
-	await(t, func() string {
+	wait.For(t, func() error {
 		if s := away.Status(); !strings.HasPrefix(s.State, StateApplicationFailed) || s.Ordinal < c.nodes[0].Status().Ordinal {
-			return s.State + c.logs[3].String()
+			return errors.New(s.State + c.logs[3].String())
 		}
-		return ""
+		return nil
 	})
 	if !strings.Contains(away.State(), "app.Snapshotter") {
 		t.Error(away.State())
@@ -269,19 +275,20 @@ func (*other) String() string { return "app.kind = \"other\" of node.toml" }
 
 // TestOtherApplication: a replica that runs another application than the rest stops at the first checkpoint, and says
 // what it runs and what to do; the others go on.
-func TestOtherApplication(t *testing.T) {
-	t.Parallel()
+func TestOtherApplication(t *testing.T) { vtime.Test(t, testOtherApplication) }
+
+func testOtherApplication(t *testing.T) {
 	c := forgetful(t, nil)
 	for id := range 3 {
 		c.open(id+1, new(locked), Options{Check: true})
 	}
 	odd := c.open(4, new(other), Options{Check: true})
-	await(t, func() string {
+	wait.For(t, func() error {
 		c.runAll(10, 1, 2, 3)
 		if s := odd.State(); !strings.HasPrefix(s, StateCrashed) {
-			return s
+			return errors.New(s)
 		}
-		return ""
+		return nil
 	})
 	for _, want := range []string{"app.kind = \"other\"", "with the same [app] section"} {
 		if !strings.Contains(odd.State(), want) {

@@ -5,8 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
-	"strconv"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +17,8 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/transport/memory"
@@ -26,13 +27,12 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience is how long a test waits for something that has to happen.
-const patience = 60 * time.Second
+const patience = wait.Timeout
 
 // cluster is a cluster in memory whose replicas are opened one by one.
 type cluster struct {
+	*testcluster.Cluster
 	tb    testing.TB
-	group group.Group
-	dir   string
 	net   *memory.Network
 	nodes []*Node // nil until opened
 	seqs  []uint64
@@ -44,21 +44,11 @@ type cluster struct {
 
 func newCluster(tb testing.TB, f, k int, change func(*config.Cluster, *config.Node)) *cluster {
 	tb.Helper()
-	g := group.MustNew(f, k)
-	c := &cluster{tb: tb, group: g, dir: filepath.Join(tb.TempDir(), "c"), net: memory.NewNetwork(g.N()),
-		nodes: make([]*Node, g.N()), seqs: make([]uint64, g.N()), logs: make([]*logBuffer, g.N())}
-	shared := config.Cluster{Name: "test", F: f, K: k, Auth: config.AuthReplica, AnyClient: true, Limits: config.DefaultLimits()}
-	own := config.Local()
-	for i := range g.N() {
-		shared.Replicas = append(shared.Replicas, config.Replica{ID: i + 1,
-			PeerAddress: fmt.Sprint("127.0.0.1:", 10001+2*i), ClientAddress: fmt.Sprint("127.0.0.1:", 10002+2*i)})
-		c.logs[i] = new(logBuffer)
-	}
-	if change != nil {
-		change(&shared, &own)
-	}
-	if _, err := config.Create(c.dir, shared, own); err != nil {
-		tb.Fatal(err)
+	c := &cluster{Cluster: testcluster.New(tb, testcluster.Options{F: f, K: k, Configure: change}), tb: tb}
+	n := c.Group.N()
+	c.net, c.nodes, c.seqs = memory.NewNetwork(n), make([]*Node, n), make([]uint64, n)
+	for range n {
+		c.logs = append(c.logs, new(logBuffer))
 	}
 	return c
 }
@@ -66,26 +56,25 @@ func newCluster(tb testing.TB, f, k int, change func(*config.Cluster, *config.No
 // config is the configuration of replica id.
 func (c *cluster) config(id int) config.Config {
 	c.tb.Helper()
-	cfg, err := config.Load(filepath.Join(c.dir, "r"+strconv.Itoa(id)))
-	if err != nil {
-		c.tb.Fatal(err)
-	}
-	return cfg
+	return c.Load(id)
 }
 
-// open starts replica id, which is closed when the test ends.
+// open starts replica id, which is closed when the test ends. The call that completes the cluster waits until all
+// replicas run. A restart does not wait.
 func (c *cluster) open(id int, a app.Application, o Options) *Node {
 	c.tb.Helper()
 	if o.timing = c.timing; o.Transport == nil {
 		o.Transport = c.net.Endpoint(id)
 	}
 	o.Log = slog.New(slog.NewTextHandler(c.logs[id-1], nil))
-	n, err := startNode(c.config(id), a, o, c.hooks)
-	if err != nil {
-		c.tb.Fatal(err)
-	}
+	n := testcluster.Open(c.tb, c.Load(id), func(cfg config.Config) (*Node, error) {
+		return startNode(cfg, a, o, c.hooks)
+	})
+	first := c.nodes[id-1] == nil
 	c.nodes[id-1] = n
-	c.tb.Cleanup(func() { n.CloseNow() })
+	if first && !slices.Contains(c.nodes, nil) {
+		testcluster.WaitRunning(c.tb, c.nodes...)
+	}
 	return n
 }
 
@@ -174,33 +163,14 @@ func (c *cluster) agree(ids ...int) {
 	}
 	for _, id := range ids {
 		n := c.nodes[id-1]
-		await(c.tb, func() string {
+		wait.For(c.tb, func() error {
 			if p := n.Records().Position(); p.Ordinal < top.Ordinal {
-				return fmt.Sprintf("r%d is at ordinal %d of %d", id, p.Ordinal, top.Ordinal)
+				return fmt.Errorf("r%d is at ordinal %d of %d", id, p.Ordinal, top.Ordinal)
 			}
-			return ""
+			return nil
 		})
 		if sum, ok := n.Records().DigestAt(top.Ordinal); !ok || sum != top.Digest {
 			c.tb.Errorf("r%d: digest at %d is %x (%v), want %x", id, top.Ordinal, sum, ok, top.Digest)
-		}
-	}
-}
-
-// await waits until missing returns nothing.
-func await(tb testing.TB, missing func() string) {
-	tb.Helper()
-	deadline := time.After(patience)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		what := missing()
-		if what == "" {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-deadline:
-			tb.Fatalf("waited in vain: %s", what)
 		}
 	}
 }
@@ -224,14 +194,3 @@ func (l *logBuffer) String() string {
 }
 
 var errTest = errors.New("test")
-
-// awaitThat waits until a condition holds.
-func awaitThat(tb testing.TB, what string, holds func() bool) {
-	tb.Helper()
-	await(tb, func() string {
-		if holds() {
-			return ""
-		}
-		return "until " + what
-	})
-}

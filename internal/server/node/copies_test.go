@@ -7,13 +7,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/storage"
 )
 
 // TestCopyCutShort: a replica whose log ends early, because a copy of its folder did, does not start, and says what to
 // do; the others have no reason to convict it.
-func TestCopyCutShort(t *testing.T) {
+func TestCopyCutShort(t *testing.T) { vtime.Test(t, testCopyCutShort) }
+
+func testCopyCutShort(t *testing.T) {
 	c := durableCluster(t)
 	c.openAll()
 	c.runAll(20, 1, 2, 3, 4)
@@ -46,7 +49,9 @@ func TestCopyCutShort(t *testing.T) {
 }
 
 // TestPutBack: a copied directory is no copy once the replica has run there.
-func TestPutBack(t *testing.T) {
+func TestPutBack(t *testing.T) { vtime.Test(t, testPutBack) }
+
+func testPutBack(t *testing.T) {
 	c := durableCluster(t)
 	c.openAll()
 	c.runAll(5, 1, 2, 3, 4)

@@ -9,12 +9,14 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestLoopVerifiesNoFalseDecisions: r1 introduces updates that look like decisions, as a liar or release 2 does. The
 // others verify the votes in them before their loops see them, and go on. No correct replica introduces such an update.
-func TestLoopVerifiesNoFalseDecisions(t *testing.T) {
-	t.Parallel()
+func TestLoopVerifiesNoFalseDecisions(t *testing.T) { vtime.Test(t, testLoopVerifiesNoFalseDecisions) }
+
+func testLoopVerifiesNoFalseDecisions(t *testing.T) {
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	for id := 1; id <= 4; id++ {
 		chain, err := reconfig.OpenChain(c.config(id).Dir)

@@ -12,6 +12,8 @@ import (
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/delivery"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // faulty is an application that adds something to its state while it has a defect.
@@ -38,7 +40,9 @@ func (f *faulty) Snapshot() (app.Snapshot, error) {
 // TestContradictedState: a replica whose state f+1 others contradicted stops, and never restores that state: it takes
 // over theirs. If they contradict what it makes of that, too, it does not start before somebody has looked after the
 // application.
-func TestContradictedState(t *testing.T) {
+func TestContradictedState(t *testing.T) { vtime.Test(t, testContradictedState) }
+
+func testContradictedState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -59,35 +63,35 @@ func TestContradictedState(t *testing.T) {
 	}
 	stops := func(n *Node) {
 		t.Helper()
-		await(t, func() string {
+		wait.For(t, func() error {
 			c.runAll(5, 1, 2, 3)
 			select {
 			case <-n.Done():
-				return ""
+				return nil
 			default:
-				return "the replica does not notice that its state is wrong: " + n.State()
+				return errors.New("the replica does not notice that its state is wrong: " + n.State())
 			}
 		})
 	}
 	equal := func(n *Node, trust string) {
 		t.Helper()
-		await(t, func() string {
+		wait.For(t, func() error {
 			c.runAll(5, 1, 2, 3)
 			if s := n.State(); s != StateRunning {
-				return s + c.logs[3].String()
+				return errors.New(s + c.logs[3].String())
 			}
-			text, err := os.ReadFile(filepath.Join(c.dir, "r4", delivery.TrustFile))
+			text, err := os.ReadFile(filepath.Join(c.Dir, "r4", delivery.TrustFile))
 			if err != nil || !strings.Contains(string(text), trust) {
-				return fmt.Sprintf("%s, %v", text, err)
+				return fmt.Errorf("%s, %v", text, err)
 			}
-			return ""
+			return nil
 		})
 		c.settle(1, 1, 2, 3, 4)
-		await(t, func() string {
+		wait.For(t, func() error {
 			if got, want := latest.content(), right.content(); got != want {
-				return fmt.Sprintf("the state has %d bytes, and should have %d", len(got), len(want))
+				return fmt.Errorf("the state has %d bytes, and should have %d", len(got), len(want))
 			}
-			return ""
+			return nil
 		})
 	}
 	defect.Store(true)
@@ -103,7 +107,7 @@ func TestContradictedState(t *testing.T) {
 		t.Fatalf("%v, want ErrDiffers and the file that says more", err)
 	}
 	defect.Store(false)
-	if err := os.Remove(filepath.Join(c.dir, "r4", delivery.DownFile)); err != nil {
+	if err := os.Remove(filepath.Join(c.Dir, "r4", delivery.DownFile)); err != nil {
 		t.Fatal(err)
 	}
 	equal(start(), `"sound"`)

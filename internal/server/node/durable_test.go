@@ -14,7 +14,9 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/storage"
@@ -22,8 +24,7 @@ import (
 	"github.com/primebft/prime/storage/file"
 )
 
-// durableCluster is a cluster of durable replicas. Its tests run one after the other: together with those of other clusters they are
-// more than a small machine under the race detector can do in time.
+// durableCluster is a cluster of durable replicas.
 func durableCluster(t *testing.T) *cluster {
 	return newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 }
@@ -38,20 +39,22 @@ func (c *cluster) reopen(id int) *Node {
 func (c *cluster) settle(least uint64, ids ...int) delivery.Position {
 	c.tb.Helper()
 	var place delivery.Position
-	await(c.tb, func() string {
+	wait.For(c.tb, func() error {
 		place = c.nodes[ids[0]-1].records.Position()
 		for _, id := range ids {
 			if p := c.nodes[id-1].records.Position(); p != place || p.Count < least {
-				return fmt.Sprintf("r%d is at %+v, r%d at %+v", id, p, ids[0], place)
+				return fmt.Errorf("r%d is at %+v, r%d at %+v", id, p, ids[0], place)
 			}
 		}
-		return ""
+		return nil
 	})
 	return place
 }
 
 // TestRestartOne: a replica that ends at any time, and starts again, takes part as before, and its stream is whole.
-func TestRestartOne(t *testing.T) {
+func TestRestartOne(t *testing.T) { vtime.Test(t, testRestartOne) }
+
+func testRestartOne(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -98,7 +101,9 @@ func TestRestartOne(t *testing.T) {
 }
 
 // TestRestartAll: all replicas end and start again, several times; every update that was answered is there.
-func TestRestartAll(t *testing.T) {
+func TestRestartAll(t *testing.T) { vtime.Test(t, testRestartAll) }
+
+func testRestartAll(t *testing.T) {
 	c := durableCluster(t)
 	for round := range 3 {
 		for id := 1; id <= 4; id++ {
@@ -122,7 +127,9 @@ func TestRestartAll(t *testing.T) {
 }
 
 // TestModesAreFixed: a folder that was used in one mode is refused in the other, and so is one whose log is gone.
-func TestModesAreFixed(t *testing.T) {
+func TestModesAreFixed(t *testing.T) { vtime.Test(t, testModesAreFixed) }
+
+func testModesAreFixed(t *testing.T) {
 	c := durableCluster(t)
 	c.reopen(1).CloseNow()
 	open := func(cfg config.Config) error {
@@ -159,7 +166,9 @@ func TestModesAreFixed(t *testing.T) {
 // TestDeafWhileRestoring: what comes while a replica goes through its log would be old afterwards, and stand before
 // what helps it on. So it is not taken, and the replica asks for what it lacks. It is no witness, either: it would take
 // others for new of which it has heard.
-func TestDeafWhileRestoring(t *testing.T) {
+func TestDeafWhileRestoring(t *testing.T) { vtime.Test(t, testDeafWhileRestoring) }
+
+func testDeafWhileRestoring(t *testing.T) {
 	c := durableCluster(t)
 	c.openAll()
 	c.runAll(40, 1, 2, 3, 4)
@@ -192,7 +201,9 @@ func TestDeafWhileRestoring(t *testing.T) {
 // TestDiskFull: a replica whose disk is full says so and stops; the others go on, and it continues when there is room.
 //
 //make:test-race
-func TestDiskFull(t *testing.T) {
+func TestDiskFull(t *testing.T) { vtime.Test(t, testDiskFull) }
+
+func testDiskFull(t *testing.T) {
 	c := durableCluster(t)
 	disk := &lockedDisk{disk: fault.New(rand.New(rand.NewPCG(1, 1)))}
 	for id := 1; id <= 3; id++ {
@@ -330,7 +341,9 @@ func (m *counter) Step(now clock.Instant, in core.Input, out *effect.Output) {
 }
 
 // TestWrappedAndDurable: what a replica remembers is given to its core, and only what comes after to what wraps it.
-func TestWrappedAndDurable(t *testing.T) {
+func TestWrappedAndDurable(t *testing.T) { vtime.Test(t, testWrappedAndDurable) }
+
+func testWrappedAndDurable(t *testing.T) {
 	c := durableCluster(t)
 	var lives []*counter
 	open := func() {
@@ -341,7 +354,9 @@ func TestWrappedAndDurable(t *testing.T) {
 	}
 	open()
 	c.openAll()
-	c.runAll(200, 1, 2, 3)
+	for range 20 { // each round takes several steps, however its updates are batched
+		c.runAll(10, 1, 2, 3)
+	}
 	c.settle(600, 1, 2, 3, 4)
 	c.nodes[1].CloseNow()
 	open()

@@ -10,9 +10,11 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // contradictor says two things to the others, once, that no correct replica says both.
@@ -70,11 +72,11 @@ func (c *cluster) putBack(id int, saved string) {
 // excludes waits until a replica says why it is excluded, and that it takes no updates.
 func (c *cluster) excludes(id int, why string) {
 	c.tb.Helper()
-	await(c.tb, func() string {
+	wait.For(c.tb, func() error {
 		if _, err := c.submit(id, nil); !errors.Is(err, ErrExcluded) || !strings.Contains(fmt.Sprint(err), why) {
-			return fmt.Sprintf("%v, want that it is excluded: %s", err, why)
+			return fmt.Errorf("%v, want that it is excluded: %s", err, why)
 		}
-		return ""
+		return nil
 	})
 	if s := c.nodes[id-1].Status(); !strings.Contains(s.Excluded, why) {
 		c.tb.Errorf("its status says %q, want %q", s.Excluded, why)
@@ -83,7 +85,9 @@ func (c *cluster) excludes(id int, why string) {
 
 // TestConvictedKnows: a replica that the others have proven faulty says so, also after a start, and after one in a
 // folder that knows nothing of it. What proves nothing is not believed.
-func TestConvictedKnows(t *testing.T) {
+func TestConvictedKnows(t *testing.T) { vtime.Test(t, testConvictedKnows) }
+
+func testConvictedKnows(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -120,7 +124,9 @@ func TestConvictedKnows(t *testing.T) {
 
 // TestForgetfulKnows: a replica whose folder was put back from a backup, and that no other has proven faulty, says why
 // it is of no use, instead of letting its clients wait for ever.
-func TestForgetfulKnows(t *testing.T) {
+func TestForgetfulKnows(t *testing.T) { vtime.Test(t, testForgetfulKnows) }
+
+func testForgetfulKnows(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}

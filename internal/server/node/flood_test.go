@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -9,18 +10,21 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/jobqueue"
 	"github.com/primebft/prime/internal/sim/attack"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestFlooderFillsNothing: a replica that floods everything that it can fills no queue beyond its limit, keeps nobody from being
 // served, and makes nobody write more than a line. (What the core holds is asserted in the simulator.)
-func TestFlooderFillsNothing(t *testing.T) {
+func TestFlooderFillsNothing(t *testing.T) { vtime.Test(t, testFlooderFillsNothing) }
+
+func testFlooderFillsNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	const watch, replies, ingress = 128 << 10, 64 << 10, 1 << 20
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) {
 		n.Queues.WatchBytes, n.Queues.ReplyBytes, n.Queues.IngressBytes = watch, replies, ingress
@@ -97,8 +101,9 @@ func (n *Node) within(t *testing.T, ingress, watch, replies int) {
 // TestJobsHoldBack: with many jobs waiting nothing new is taken, until they are done.
 //
 //make:test-race
-func TestJobsHoldBack(t *testing.T) {
-	t.Parallel()
+func TestJobsHoldBack(t *testing.T) { vtime.Test(t, testJobsHoldBack) }
+
+func testJobsHoldBack(t *testing.T) {
 	enough := make(chan struct{})
 	j := jobqueue.New(func(job effect.Job) effect.Done {
 		<-enough
@@ -117,11 +122,11 @@ func TestJobsHoldBack(t *testing.T) {
 		t.Error("that many jobs hold back nobody")
 	}
 	close(enough)
-	await(t, func() string {
+	wait.For(t, func() error {
 		if done, _ := j.Results().Load(); l.congested() || done <= jobsLimit {
-			return "jobs to be done"
+			return errors.New("jobs to be done")
 		}
-		return ""
+		return nil
 	})
 	close(stop)
 	<-ended

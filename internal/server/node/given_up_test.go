@@ -9,12 +9,14 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestGivenUpUpdatesAreWrittenDown: survivors go on from an earlier state than a replica has. What that has executed
 // since is in a file, and nothing else.
-func TestGivenUpUpdatesAreWrittenDown(t *testing.T) {
-	t.Parallel()
+func TestGivenUpUpdatesAreWrittenDown(t *testing.T) { vtime.Test(t, testGivenUpUpdatesAreWrittenDown) }
+
+func testGivenUpUpdatesAreWrittenDown(t *testing.T) {
 	c := newCluster(t, 0, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	n, file := c.open(1, echo, Options{Check: true}), filepath.Join(c.config(1).Dir, datadir.GivenUpFile)
 	c.runAll(2, 1)

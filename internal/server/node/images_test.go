@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/wal"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/storage"
 	"github.com/primebft/prime/storage/file"
 )
@@ -15,7 +18,9 @@ import (
 // TestRestartFromImage: replicas whose application has snapshots shorten their logs, and start again from an image of
 // the core: count and digest of the stream go on, the application has its state, and the log stays small however long
 // the replica runs.
-func TestRestartFromImage(t *testing.T) {
+func TestRestartFromImage(t *testing.T) { vtime.Test(t, testRestartFromImage) }
+
+func testRestartFromImage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -40,24 +45,24 @@ func TestRestartFromImage(t *testing.T) {
 		before := c.nodes[id-1].records.Position()
 		c.nodes[id-1].CloseNow()
 		open(id)
-		await(t, func() string { // the core does not announce again the checkpoint that its image has
+		wait.For(t, func() error { // the core does not announce again the checkpoint that its image has
 			if c.nodes[id-1].checkpoints.Newest().Ordinal == 0 {
-				return "the restarted replica serves no stable checkpoint"
+				return errors.New("the restarted replica serves no stable checkpoint")
 			}
-			return ""
+			return nil
 		})
 		c.runAll(10, 1, 2, 3, 4)
 		after := c.settle(before.Count, 1, 2, 3, 4) // equal digests and counts
 		if after.Ordinal < before.Ordinal {
 			t.Errorf("r%d was at %+v and is at %+v", id, before, after)
 		}
-		await(t, func() string {
+		wait.For(t, func() error {
 			for other := range apps {
 				if apps[other].content() != apps[0].content() {
-					return fmt.Sprintf("the application of r%d has %q", other+1, apps[other].content())
+					return fmt.Errorf("the application of r%d has %q", other+1, apps[other].content())
 				}
 			}
-			return ""
+			return nil
 		})
 		if c.nodes[id-1].loop.start.past.Start.Ordinal > 0 {
 			fromImage++
@@ -75,7 +80,9 @@ func TestRestartFromImage(t *testing.T) {
 
 // TestNoSnapshotsNoImages: under released protocol versions, the small log of an application without snapshots stays
 // whole, so that a downgrade remains possible.
-func TestNoSnapshotsNoImages(t *testing.T) {
+func TestNoSnapshotsNoImages(t *testing.T) { vtime.Test(t, testNoSnapshotsNoImages) }
+
+func testNoSnapshotsNoImages(t *testing.T) {
 	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {
 		cl.Rules = 6
 		n.Storage.Mode = config.StorageDurable

@@ -8,17 +8,17 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/invariant"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/transport"
 )
@@ -27,10 +27,8 @@ import (
 //
 //make:test-race
 func TestOrder(t *testing.T) {
-	t.Parallel()
 	for _, size := range []struct{ f, k int }{{1, 0}, {1, 1}, {2, 0}} {
-		t.Run(fmt.Sprintf("f=%d,k=%d", size.f, size.k), func(t *testing.T) {
-			t.Parallel()
+		vtime.Run(t, fmt.Sprintf("f=%d,k=%d", size.f, size.k), func(t *testing.T) {
 			c := newCluster(t, size.f, size.k, nil)
 			c.openAll()
 			var ids []int
@@ -54,8 +52,9 @@ func TestOrder(t *testing.T) {
 // TestStopped: the others go on without a replica that has been closed.
 //
 //make:test-race
-func TestStopped(t *testing.T) {
-	t.Parallel()
+func TestStopped(t *testing.T) { vtime.Test(t, testStopped) }
+
+func testStopped(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	c.openAll()
 	c.runAll(50, 1, 2, 3, 4)
@@ -70,8 +69,9 @@ func TestStopped(t *testing.T) {
 }
 
 // TestLate: a replica that is cut off while others order catches up when it is back.
-func TestLate(t *testing.T) {
-	t.Parallel()
+func TestLate(t *testing.T) { vtime.Test(t, testLate) }
+
+func testLate(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	c.openAll()
 	for _, id := range []int{1, 2, 3} {
@@ -89,8 +89,9 @@ func TestLate(t *testing.T) {
 // TestDrain: an end that drains leaves no accepted update without its result.
 //
 //make:test-race
-func TestDrain(t *testing.T) {
-	t.Parallel()
+func TestDrain(t *testing.T) { vtime.Test(t, testDrain) }
+
+func testDrain(t *testing.T) {
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = patience })
 	c.openAll()
 	var outcomes []<-chan reply.Reply
@@ -120,8 +121,9 @@ func TestDrain(t *testing.T) {
 }
 
 // TestDrainInVain: an end that cannot drain says so, and ends.
-func TestDrainInVain(t *testing.T) {
-	t.Parallel()
+func TestDrainInVain(t *testing.T) { vtime.Test(t, testDrainInVain) }
+
+func testDrainInVain(t *testing.T) {
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = 20 * time.Millisecond })
 	n := c.open(1, echo, Options{})
 	if _, err := c.submit(1, []byte("alone")); err != nil {
@@ -140,8 +142,9 @@ func TestDrainInVain(t *testing.T) {
 // TestOverload: a replica that cannot order accepts a bounded amount of updates, then refuses them.
 //
 //make:test-race
-func TestOverload(t *testing.T) {
-	t.Parallel()
+func TestOverload(t *testing.T) { vtime.Test(t, testOverload) }
+
+func testOverload(t *testing.T) {
 	c := newCluster(t, 1, 0, func(s *config.Cluster, n *config.Node) {
 		s.Limits.UpdateBytes, s.Limits.RequestBytes, s.Limits.InFlight = 1024, 4096, 8
 		n.Queues.SubmitBytes = 64 << 10
@@ -149,12 +152,12 @@ func TestOverload(t *testing.T) {
 	n := c.open(1, echo, Options{})
 	accepted := 0
 	var full error
-	await(t, func() string {
+	wait.For(t, func() error {
 		for {
 			_, err := c.submit(1, make([]byte, 1000))
 			if errors.Is(err, ErrOverloaded) {
 				full = err
-				return ""
+				return nil
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -187,8 +190,9 @@ func limitIs(t *testing.T, err error, setting string) {
 }
 
 // TestExcluded: a replica that the others exclude says so, and takes no updates that nobody would order.
-func TestExcluded(t *testing.T) {
-	t.Parallel()
+func TestExcluded(t *testing.T) { vtime.Test(t, testExcluded) }
+
+func testExcluded(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	n := c.open(1, echo, Options{})
 	why := "it contradicted what it had signed"
@@ -201,145 +205,24 @@ func TestExcluded(t *testing.T) {
 	}
 }
 
-// TestSlowApplication: an application that takes nothing first costs its replica's own clients their service, then is given
-// up; the protocol goes on at this replica too, and the application gets a prefix of the stream without a gap.
-//
-//make:test-race
-func TestSlowApplication(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	t.Parallel()
-	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Queues.DeliverBytes, n.Queues.WatchBytes = 1<<20, 80<<10 })
-	release := make(chan struct{})
-	var seen []uint64
-	slow := app.Func(func(r app.Record) []byte {
-		<-release
-		if len(seen) == 0 || seen[len(seen)-1] != r.Ordinal {
-			seen = append(seen, r.Ordinal)
-		}
-		return nil
-	})
-	n := c.open(2, slow, Options{Check: true})
-	c.openAll()
-	var overloaded, behind atomic.Bool
-	payload := make([]byte, 60<<10)
-	ask := func() {
-		switch _, err := c.submit(2, []byte("x")); {
-		case errors.Is(err, ErrOverloaded):
-			limitIs(t, err, "queues.deliver_bytes")
-			overloaded.Store(true)
-		case errors.Is(err, ErrApplication):
-			behind.Store(true)
-		case err != nil:
-			t.Fatal(err)
-		}
-	}
-	await(t, func() string {
-		var outcomes []<-chan reply.Reply
-		for range 8 {
-			outcome, err := c.submit(1, payload)
-			if err != nil {
-				t.Fatal(err)
-			}
-			outcomes = append(outcomes, outcome)
-		}
-		for _, outcome := range outcomes {
-			if r := <-outcome; r.Refused != 0 {
-				t.Fatalf("%+v", r)
-			}
-		}
-		ask()
-		if s := n.Status(); !behind.Load() || int(s.Application.MissedRecords)*len(payload) < 5<<20 { // or it resumes
-			return fmt.Sprintf("the application is not behind: %+v", s.Application)
-		}
-		return ""
-	})
-	if !overloaded.Load() {
-		t.Error("the replica's own clients were never told that it is overloaded")
-	}
-	c.runAll(20, 1, 3, 4)
-	c.agree(1, 2, 3, 4)
-	s := n.Status()
-	if want := fmt.Sprintf("application-behind: missed from ordinal %d", s.Application.MissedFrom); s.State != want {
-		t.Errorf("state %q, want %q", s.State, want)
-	}
-	if s.Application.MissedFrom < 2 || s.Application.MissedRecords == 0 {
-		t.Errorf("%+v", s.Application)
-	}
-	close(release)
-	<-n.AppDone()
-	if uint64(len(seen)) != s.Application.MissedFrom-1 || seen[0] != 1 || seen[len(seen)-1] != s.Application.MissedFrom-1 {
-		t.Errorf("the application got %d ordinals, up to %d; it misses those from %d on", len(seen), seen[len(seen)-1],
-			s.Application.MissedFrom)
-	}
-}
-
-// TestDefectiveApplication: an application that breaks its contract ends its replica, which says why, and nobody waits for it.
-func TestDefectiveApplication(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	t.Parallel()
-	for _, kind := range []struct {
-		name, says string
-		app        app.Application
-	}{
-		{"panic", "the application panicked: test", app.Func(func(app.Record) []byte { panic(errTest) })},
-		{"results", "must return one for each", wrong{}},
-	} {
-		t.Run(kind.name, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, 1, 0, nil)
-			n := c.open(3, kind.app, Options{Check: true})
-			c.openAll()
-			c.runAll(20, 1, 2, 4)
-			select {
-			case <-n.Done():
-			case <-time.After(patience):
-				t.Fatalf("the replica goes on: %s", n.State())
-			}
-			if err := n.Err(); !errors.Is(err, ErrCrashed) || !strings.Contains(err.Error(), kind.says) {
-				t.Errorf("%v, want ErrCrashed and %q", err, kind.says)
-			}
-			s := n.Status()
-			if !strings.HasPrefix(s.State, StateCrashed+": ") || !strings.Contains(s.State, kind.says) || strings.Contains(s.State, "\n") ||
-				s.Application.MissedFrom != 1 {
-				t.Errorf("%q %+v", s.State, s.Application)
-			}
-			if _, err := c.submit(3, nil); !errors.Is(err, ErrApplication) {
-				t.Errorf("update: %v, want ErrApplication", err)
-			}
-			if err := n.Close(); err != nil {
-				t.Error(err)
-			}
-			c.runAll(20, 1, 2, 4)
-		})
-	}
-}
-
-// wrong is an application that returns too few results.
-type wrong struct{}
-
-func (wrong) Deliver(batch []app.Record) [][]byte { return make([][]byte, len(batch)-1) }
-
 // TestCrash: a replica that finds itself to be wrong stops alone, says once what happened, and the others go on.
 //
 //make:test-race
-func TestCrash(t *testing.T) {
-	t.Parallel()
+func TestCrash(t *testing.T) { vtime.Test(t, testCrash) }
+
+func testCrash(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	n := c.open(4, echo, Options{Wrap: func(_ WrapContext, m core.Machine) core.Machine {
 		return &fragile{Machine: m, steps: 60}
 	}})
 	c.openAll()
 	c.runAll(100, 1, 2, 3)
-	await(t, func() string {
+	wait.For(t, func() error {
 		select {
 		case <-n.Done():
-			return ""
+			return nil
 		default:
-			return "the fragile replica has not crashed"
+			return errors.New("the fragile replica has not crashed")
 		}
 	})
 	if err := n.Err(); !errors.Is(err, ErrCrashed) || !strings.Contains(err.Error(), "the moon is made of cheese") {
@@ -372,11 +255,12 @@ func (f *fragile) Step(now clock.Instant, in core.Input, out *effect.Output) {
 }
 
 // TestFolder: the folder of an ephemeral replica is marked before anything is signed, used once, and by one replica at a time.
-func TestFolder(t *testing.T) {
-	t.Parallel()
+func TestFolder(t *testing.T) { vtime.Test(t, testFolder) }
+
+func testFolder(t *testing.T) {
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageEphemeral })
 	n := c.open(1, echo, Options{})
-	if _, err := os.Stat(filepath.Join(c.dir, "r1", dirlock.MarkerFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(c.Dir, "r1", dirlock.MarkerFile)); err != nil {
 		t.Error(err)
 	}
 	again := func() error {
@@ -406,8 +290,9 @@ func (d *deaf) Peers() []transport.Peer       { return nil }
 func (d *deaf) Close() error                  { d.closed = true; return nil }
 
 // TestFailedStart: a start that fails before it signs leaves the folder usable, and nothing running.
-func TestFailedStart(t *testing.T) {
-	t.Parallel()
+func TestFailedStart(t *testing.T) { vtime.Test(t, testFailedStart) }
+
+func testFailedStart(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	d := new(deaf)
 	if _, err := openNode(c.config(1), echo, Options{Transport: d}); !errors.Is(err, errTest) || !d.closed {
@@ -433,8 +318,9 @@ func TestFailedStart(t *testing.T) {
 }
 
 // TestStatusJSON: scripts find what they rely on, and lists are never null.
-func TestStatusJSON(t *testing.T) {
-	t.Parallel()
+func TestStatusJSON(t *testing.T) { vtime.Test(t, testStatusJSON) }
+
+func testStatusJSON(t *testing.T) {
 	c := newCluster(t, 0, 0, nil)
 	n := c.open(1, echo, Options{})
 	b, err := json.Marshal(n.Status())
@@ -457,32 +343,3 @@ func TestStatusJSON(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-// TestAbsentApplication: an end neither waits for an application that is not there, if nothing of its own clients needs it,
-// nor leaves its goroutine behind.
-func TestAbsentApplication(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Timing.Drain = patience })
-	n := c.open(2, &absent{end: make(chan struct{})}, Options{})
-	c.openAll()
-	c.runAll(20, 1, 3, 4)
-	c.agree(1, 2, 3, 4)
-	if a := n.Status().Application; a.Ordinal != 0 || a.BacklogBytes == 0 {
-		t.Errorf("%+v", a)
-	}
-	if err := n.Close(); err != nil {
-		t.Error(err)
-	}
-	if s := n.State(); s != StateClosed {
-		t.Errorf("state %q", s)
-	}
-	if log := c.logs[1].String(); strings.Contains(log, "failed") {
-		t.Errorf("log: %s", log)
-	}
-}
-
-// absent is an application that waits until it is interrupted.
-type absent struct{ end chan struct{} }
-
-func (a *absent) Deliver([]app.Record) [][]byte { <-a.end; return nil }
-func (a *absent) Interrupt()                    { close(a.end) }

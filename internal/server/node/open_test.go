@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/monitor"
@@ -85,6 +86,16 @@ func (n *Node) owner() *owner {
 }
 
 func (n *Node) Done() <-chan struct{} { return n.owner().done }
+
+// Ready implements testcluster.Replica. A node that has stopped counts as ready, because tests make nodes crash.
+func (n *Node) Ready(ctx context.Context) error {
+	return wait.Poll(ctx, func() error {
+		if n.state.phase() < running {
+			return errors.New(n.State())
+		}
+		return nil
+	})
+}
 
 func (n *Node) CloseNow() error {
 	n.Stop()

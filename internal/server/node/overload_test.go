@@ -9,8 +9,10 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/crypto/sign"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport"
 )
 
@@ -39,11 +41,11 @@ func (c *cluster) impersonate(id int, ring *sign.Keyring) (send func(m wire.Mess
 // awaitExecuted waits until a replica has executed so many requests of an origin.
 func (c *cluster) awaitExecuted(id, origin int, requests uint64) {
 	c.tb.Helper()
-	await(c.tb, func() string {
+	wait.For(c.tb, func() error {
 		if l := c.nodes[id-1].Status().Lanes[origin-1]; l.Executed < requests {
-			return fmt.Sprintf("r%d has of r%d: %+v", id, origin, l)
+			return fmt.Errorf("r%d has of r%d: %+v", id, origin, l)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -51,10 +53,13 @@ func (c *cluster) awaitExecuted(id, origin int, requests uint64) {
 // one before them. Then it sends SEGMENTs with others, which cost no verification, and r3 restarts. When r4 sends
 // the missing request, no replica verifies a signature in its loop.
 func TestInvalidDecisionsDoNotStallReplicas(t *testing.T) {
+	vtime.Test(t, testInvalidDecisionsDoNotStallReplicas)
+}
+
+func testInvalidDecisionsDoNotStallReplicas(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { n.Storage.Mode = config.StorageDurable })
 	for id := 1; id <= 3; id++ {
 		c.open(id, echo, Options{})
@@ -75,11 +80,11 @@ func TestInvalidDecisionsDoNotStallReplicas(t *testing.T) {
 		return m
 	}
 	handled := func(id int, frames uint64) {
-		await(t, func() string {
+		wait.For(t, func() error {
 			if s := c.nodes[id-1].pool.Stats()[3]; s.Accepted < frames || s.Bytes > 0 {
-				return fmt.Sprintf("r%d has of r4: %+v", id, s)
+				return fmt.Errorf("r%d has of r4: %+v", id, s)
 			}
-			return ""
+			return nil
 		})
 	}
 	const requests, segments = 4, 4
@@ -116,21 +121,22 @@ func (c *cluster) signedUpdate(id int, key ed25519.PrivateKey) wire.Update {
 
 // TestAdmissionFollowsTheWindow: a replica without a quorum admits one window of signed updates beyond those in flight,
 // whatever its own program has submitted, and has capacity again when they are executed.
-func TestAdmissionFollowsTheWindow(t *testing.T) {
+func TestAdmissionFollowsTheWindow(t *testing.T) { vtime.Test(t, testAdmissionFollowsTheWindow) }
+
+func testAdmissionFollowsTheWindow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
 	n, key := c.open(1, echo, Options{}), c.config(1).Key
 	a := n.Admission()
 	capacity := func(waiting int64, want int) {
 		t.Helper()
-		await(t, func() string {
+		wait.For(t, func() error {
 			if queued, _ := n.intake.queue.Load(); queued > 0 || n.intake.coreUpdates.Load() < waiting {
-				return fmt.Sprintf("%d updates wait in the core, want %d", n.intake.coreUpdates.Load(), waiting)
+				return fmt.Errorf("%d updates wait in the core, want %d", n.intake.coreUpdates.Load(), waiting)
 			}
-			return ""
+			return nil
 		})
 		if got := a.Capacity(); got != want {
 			t.Fatalf("the capacity is %d, want %d", got, want)
@@ -153,18 +159,21 @@ func TestAdmissionFollowsTheWindow(t *testing.T) {
 	}
 	capacity(100+window, 0)
 	c.openAll()
-	await(t, func() string {
+	wait.For(t, func() error {
 		if got := a.Capacity(); len(a.places) > 0 || got < leastAdmitted {
-			return fmt.Sprintf("the capacity is %d", got)
+			return fmt.Errorf("the capacity is %d", got)
 		}
-		return ""
+		return nil
 	})
 }
 
 // TestCertifiedRequestReachesTheVerifier: r1 gets a quorum of acknowledgements before their request, and then accepts
 // the request without verifying its updates. Only a test that holds three keys can show that with a forged update.
 func TestCertifiedRequestReachesTheVerifier(t *testing.T) {
-	t.Parallel()
+	vtime.Test(t, testCertifiedRequestReachesTheVerifier)
+}
+
+func testCertifiedRequestReachesTheVerifier(t *testing.T) {
 	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
 	n := c.open(1, echo, Options{})
 	var peers []func(wire.Message, ...int) *wire.Envelope
@@ -179,13 +188,13 @@ func TestCertifiedRequestReachesTheVerifier(t *testing.T) {
 	id := wire.PreorderID{Origin: 2, Position: wire.Position{Incarnation: 1, Seq: 1}}
 	ack := &wire.PreorderAck{Incarnations: wire.HashIncarnations(n.cfg.Cluster.Epoch, []uint32{1, 1, 1, 1}),
 		Parts: []wire.AckPart{{ID: id, Digest: request.Digest}}}
-	await(t, func() string {
+	wait.For(t, func() error {
 		for _, send := range peers {
 			send(ack, 1)
 		}
 		if err := n.verifier.Verify(request); err != nil {
-			return err.Error()
+			return err
 		}
-		return ""
+		return nil
 	})
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,21 +12,24 @@ import (
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/app/remote"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/appsocket"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestProcessWithoutMemory: an application process that keeps nothing is killed and started again while its replica
 // goes on, before there is a checkpoint and later: it gets the newest state and what followed that, and its replica
 // answers.
-func TestProcessWithoutMemory(t *testing.T) {
-	t.Parallel()
+func TestProcessWithoutMemory(t *testing.T) { vtime.Test(t, testProcessWithoutMemory) }
+
+func testProcessWithoutMemory(t *testing.T) {
 	c := forgetful(t, nil)
 	right := new(barred)
 	c.open(1, right, Options{Check: true})
 	for id := 2; id <= 3; id++ {
 		c.open(id, new(barred), Options{Check: true})
 	}
-	folder := filepath.Join(c.dir, "r4")
+	folder := filepath.Join(c.Dir, "r4")
 	info := appsocket.Info{Replica: 4, Cluster: c.config(4).Cluster.ID, Epoch: 1}
 	server := appsocket.New(info, slog.New(slog.NewTextHandler(c.logs[3], nil)))
 	n := c.open(4, server, Options{Check: true})
@@ -38,29 +42,29 @@ func TestProcessWithoutMemory(t *testing.T) {
 		go func() {
 			ended <- remote.Serve(ctx, filepath.Join(folder, appsocket.SocketName), process, remote.Options{})
 		}()
-		await(t, func() string {
+		wait.For(t, func() error {
 			if n.State() == StateRunning && server.Attached() && n.Status().Application.BacklogBytes == 0 {
-				return ""
+				return nil
 			}
 			if n.Status().Checkpoints.Stable == 0 {
-				return n.State() // more updates would make the first checkpoint
+				return errors.New(n.State()) // more updates would make the first checkpoint
 			}
 			c.runAll(1, 1, 2, 3)
-			return n.State()
+			return errors.New(n.State())
 		})
 		c.runAll(updates, 1, 2, 3)
-		await(t, func() string {
+		wait.For(t, func() error {
 			if err := c.run(4, 1); err != nil {
-				return err.Error()
+				return err
 			}
-			return ""
+			return nil
 		})
 		c.settle(1, 1, 2, 3, 4)
-		await(t, func() string {
+		wait.For(t, func() error {
 			if got, want := process.content(), right.content(); got != want {
-				return fmt.Sprintf("the process has %d bytes, and should have %d\n%s", len(got), len(want), c.logs[3])
+				return fmt.Errorf("the process has %d bytes, and should have %d\n%s", len(got), len(want), c.logs[3])
 			}
-			return ""
+			return nil
 		})
 		kill()
 		<-ended
@@ -130,11 +134,12 @@ func (l *late) Release() {
 // for one than it takes until the next checkpoint is due, goes on to make some.
 //
 //make:test-race
-func TestOneSnapshotAtATime(t *testing.T) {
+func TestOneSnapshotAtATime(t *testing.T) { vtime.Test(t, testOneSnapshotAtATime) }
+
+func testOneSnapshotAtATime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	c := forgetful(t, nil)
 	for id := 1; id <= 3; id++ {
 		c.open(id, new(barred), Options{Check: true})
@@ -142,11 +147,11 @@ func TestOneSnapshotAtATime(t *testing.T) {
 	slow := &single{change: sync.Cond{L: new(sync.Mutex)}}
 	defer slow.end()
 	n := c.open(4, slow, Options{Check: true})
-	await(t, func() string {
+	wait.For(t, func() error {
 		c.runAll(10, 1, 2, 3)
 		if s := n.Status().Checkpoints; s.Made < 4 {
-			return fmt.Sprintf("%+v at %d\n%s", s, n.Status().Ordinal, c.logs[3])
+			return fmt.Errorf("%+v at %d\n%s", s, n.Status().Ordinal, c.logs[3])
 		}
-		return ""
+		return nil
 	})
 }

@@ -7,12 +7,16 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // TestLongWithoutQuorum: while two of four replicas are away nothing is executed, and the others remember what they
 // say to each other. Their logs are shortened all the same, however long that lasts, and when a quorum is back it
 // orders. Pings are short here, so that weeks become seconds.
-func TestLongWithoutQuorum(t *testing.T) {
+func TestLongWithoutQuorum(t *testing.T) { vtime.Test(t, testLongWithoutQuorum) }
+
+func testLongWithoutQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -36,11 +40,11 @@ func TestLongWithoutQuorum(t *testing.T) {
 			if n.Err() != nil || x.Bytes > 8<<20 {
 				t.Fatalf("%s: %v, its log is %+v", n.self, n.Err(), x)
 			}
-			await(t, func() string {
+			wait.For(t, func() error {
 				if n.Err() == nil && n.wal.Extent() == x {
-					return fmt.Sprintf("the log of %s stays at %+v", n.self, x)
+					return fmt.Errorf("the log of %s stays at %+v", n.self, x)
 				}
-				return ""
+				return nil
 			})
 		}
 	}

@@ -7,9 +7,11 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // hider keeps the requests of its own clients from r4.
@@ -32,19 +34,20 @@ func (h *hider) Step(now clock.Instant, in core.Input, out *effect.Output) {
 
 // TestHiddenRequestsComeInParts: with real signatures, jobs on goroutines and messages as bytes. Nobody asks for anything: that would
 // take a minute.
-func TestHiddenRequestsComeInParts(t *testing.T) {
-	t.Parallel()
+func TestHiddenRequestsComeInParts(t *testing.T) { vtime.Test(t, testHiddenRequestsComeInParts) }
+
+func testHiddenRequestsComeInParts(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	c.timing = func(t *core.Timing) { t.Fetch = time.Minute }
 	c.open(2, echo, Options{Check: true, Wrap: func(_ WrapContext, m core.Machine) core.Machine { return &hider{m} }})
 	c.openAll()
 	c.runAll(300, 2, 3)
 	c.agree(1, 2, 3, 4)
-	await(t, func() string { // the last part may come after the record
+	wait.For(t, func() error { // the last part may come after the record
 		if r := c.nodes[3].Status().Repair; r.Reconciled == 0 || r.Received < 2*r.Reconciled {
-			return fmt.Sprintf("r4 got %+v", r)
+			return fmt.Errorf("r4 got %+v", r)
 		}
-		return ""
+		return nil
 	})
 	if r := c.nodes[3].Status().Repair; r.Spoiled > 0 {
 		t.Errorf("parts of correct replicas gave nothing: %+v", r)

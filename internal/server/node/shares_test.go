@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -9,9 +10,11 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // smallLogs is a cluster of durable replicas whose logs may have so many bytes.
@@ -44,7 +47,9 @@ func (m *wordy) Step(now clock.Instant, in core.Input, out *effect.Output) {
 // TestFloodersShareOfTheLog: a replica that sends what has to be remembered, while nothing is ordered that would
 // shorten the logs, fills its share of them and no more, also across restarts; the others order, and when their logs
 // have been shortened it is listened to again.
-func TestFloodersShareOfTheLog(t *testing.T) {
+func TestFloodersShareOfTheLog(t *testing.T) { vtime.Test(t, testFloodersShareOfTheLog) }
+
+func testFloodersShareOfTheLog(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -66,13 +71,14 @@ func TestFloodersShareOfTheLog(t *testing.T) {
 		return 0
 	}
 	full := func() {
-		await(t, func() string {
+		wait.For(t, func() error {
 			for id := 1; id <= 3; id++ {
 				if n := c.nodes[id-1]; n.Err() == nil && refused(id) < 20 {
-					return fmt.Sprintf("r%d has a log of %d bytes and refused %d messages", id, n.writer.Size(), refused(id))
+					return fmt.Errorf("r%d has a log of %d bytes and refused %d messages",
+						id, n.writer.Size(), refused(id))
 				}
 			}
-			return ""
+			return nil
 		})
 	}
 	full()
@@ -84,12 +90,13 @@ func TestFloodersShareOfTheLog(t *testing.T) {
 			t.Fatalf("r%d: %v, a log of %d bytes", id, n.Err(), n.writer.Size())
 		}
 	}
-	await(t, func() string {
+	wait.For(t, func() error {
 		c.runAll(1, 1)
 		if size := c.nodes[0].writer.Size(); size > most/2 {
-			return fmt.Sprintf("the log of r1 is not shortened: %d bytes; %+v %+v", size, c.nodes[0].Status().Checkpoints, c.nodes[0].Status())
+			return fmt.Errorf("the log of r1 is not shortened: %d bytes; %+v %+v",
+				size, c.nodes[0].Status().Checkpoints, c.nodes[0].Status())
 		}
-		return ""
+		return nil
 	})
 	if err := flooder.Err(); err != nil {
 		t.Error(err)
@@ -98,7 +105,9 @@ func TestFloodersShareOfTheLog(t *testing.T) {
 
 // TestRepeatedUpdates: a client that repeats what has been executed, after its results are forgotten, makes no log
 // longer.
-func TestRepeatedUpdates(t *testing.T) {
+func TestRepeatedUpdates(t *testing.T) { vtime.Test(t, testRepeatedUpdates) }
+
+func testRepeatedUpdates(t *testing.T) {
 	c := newCluster(t, 1, 0, func(_ *config.Cluster, n *config.Node) { // a truncation would hide the growth
 		n.Storage.Mode, n.Storage.MaxBytes = config.StorageDurable, 1<<30
 	})
@@ -122,11 +131,11 @@ func TestRepeatedUpdates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	await(t, func() string {
+	wait.For(t, func() error {
 		if n.monitor.Counters().Steps["submit"] == done || n.waitingSubmits() > 0 {
-			return "updates wait"
+			return errors.New("updates wait")
 		}
-		return ""
+		return nil
 	})
 	c.runAll(1, 1) // its own request leaves only when all before it is in the log
 	c.settle(1, 1, 2, 3, 4)

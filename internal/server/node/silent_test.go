@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
@@ -16,7 +15,9 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport"
 )
 
@@ -41,13 +42,13 @@ func (w *witness) Deliver(batch []app.Record) [][]byte {
 func (w *witness) sees(t *testing.T, who string) {
 	t.Helper()
 	var seen []string
-	await(t, func() string {
+	wait.For(t, func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if seen = slices.Clone(w.seen); !slices.Contains(seen, `"last"`) {
-			return fmt.Sprint(who, " has ", seen)
+			return fmt.Errorf("%s has %v", who, seen)
 		}
-		return ""
+		return nil
 	})
 	if !slices.Equal(seen, []string{`"between"`, `"last"`}) {
 		t.Errorf("%s has %v", who, seen)
@@ -74,7 +75,7 @@ func (c *cluster) force(updates ...wire.Update) (why []effect.Why) {
 	}
 	c.nodes[0].intake.queue.Put(0, updates...)
 	for _, outcome := range outcomes {
-		await(c.tb, func() string { return strings.Repeat("r1 has not executed it", 1-len(outcome)) })
+		wait.Until(c.tb, "r1 has executed it", func() bool { return len(outcome) > 0 })
 		why = append(why, (<-outcome).Refused)
 	}
 	return why
@@ -97,12 +98,8 @@ func TestReplicaThatSubmitsAllTheSame(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	for _, mode := range []config.StorageMode{config.StorageDurable, config.StorageEphemeral} {
-		t.Run(string(mode), func(t *testing.T) {
-			t.Parallel()
-			submitAllTheSame(t, mode)
-		})
+		vtime.Run(t, string(mode), func(t *testing.T) { submitAllTheSame(t, mode) })
 	}
 }
 

@@ -2,19 +2,24 @@ package node
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/transport"
 )
 
 // TestCopyOfKeysStaysOne: the folder of a replica is made anew from a copy of its keys. Nobody answers its first start.
 // That has begun a log, but the next start knows no better than the first what the replica has signed.
-func TestCopyOfKeysStaysOne(t *testing.T) {
+func TestCopyOfKeysStaysOne(t *testing.T) { vtime.Test(t, testCopyOfKeysStaysOne) }
+
+func testCopyOfKeysStaysOne(t *testing.T) {
 	c := durableCluster(t)
 	if err := c.config(1).Begun(); err != nil {
 		t.Fatal(err)
@@ -33,11 +38,11 @@ func TestCopyOfKeysStaysOne(t *testing.T) {
 			t.Errorf("start %d: the replica is new: %t; it remembers to have said %d", start+1, m.New, m.Said)
 		}
 		if start == 2 {
-			await(t, func() string {
+			wait.For(t, func() error {
 				if c.nodes[0].Uncertain() {
-					return "it still doubts"
+					return errors.New("it still doubts")
 				}
-				return ""
+				return nil
 			})
 		}
 		c.nodes[0].CloseNow()
@@ -71,8 +76,9 @@ func TestTransitions(t *testing.T) {
 
 // TestDoubtBeforeItAsks: a node that stops before its check has passed signs nothing and stays uncertain, so that the
 // next epoch repeats the check. If it stops during its replay, it does not testify either.
-func TestDoubtBeforeItAsks(t *testing.T) {
-	t.Parallel()
+func TestDoubtBeforeItAsks(t *testing.T) { vtime.Test(t, testDoubtBeforeItAsks) }
+
+func testDoubtBeforeItAsks(t *testing.T) {
 	c := durableCluster(t)
 	c.hooks.CheckState = func(ctx context.Context, _ host.Memory) bool {
 		<-ctx.Done()

@@ -9,8 +9,10 @@ import (
 
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport"
 )
 
@@ -34,10 +36,11 @@ func (s *statusCounter) Step(now clock.Instant, in core.Input, out *effect.Outpu
 	}
 }
 
-// TestStatusCannotCrashReplicas checks that replicas keep ordering after r4 has sent each of them, over real sockets,
+// TestStatusCannotCrashReplicas checks that replicas keep ordering after r4 has sent each of them
 // a STATUS that asks for help after the highest sequence number.
-func TestStatusCannotCrashReplicas(t *testing.T) {
-	t.Parallel()
+func TestStatusCannotCrashReplicas(t *testing.T) { vtime.Test(t, testStatusCannotCrashReplicas) }
+
+func testStatusCannotCrashReplicas(t *testing.T) {
 	const turns = 4 // replicas take turns to answer
 	c := newCluster(t, 1, 0, nil)
 	var handled [3]atomic.Int64
@@ -53,7 +56,7 @@ func TestStatusCannotCrashReplicas(t *testing.T) {
 	m.Preorders[0] = wire.Position{Incarnation: 1, Seq: math.MaxUint64}
 	env := wire.NewEnvelope(byzantine.keyring.Header(4), m)
 	env.Finish(wire.Proof{})
-	await(t, func() string {
+	wait.For(t, func() error {
 		for id := 1; id <= 3; id++ {
 			byzantine.net.Send(id, transport.Frame{Class: wire.Bounded, Source: 4, Yields: env.Kind.Yields(), Bytes: env.Raw})
 		}
@@ -62,10 +65,10 @@ func TestStatusCannotCrashReplicas(t *testing.T) {
 				t.Fatalf("r%d has stopped: %v", i+1, err)
 			}
 			if count := handled[i].Load(); count < turns {
-				return fmt.Sprintf("r%d has handled %d messages", i+1, count)
+				return fmt.Errorf("r%d has handled %d messages", i+1, count)
 			}
 		}
-		return ""
+		return nil
 	})
 	c.runAll(5, 1, 2, 3)
 	c.agree(1, 2, 3)

@@ -12,7 +12,9 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -50,10 +52,11 @@ func decideChange(t *testing.T, hook vfs.Hook) *Node {
 
 // TestNoSealAtTheEnd: the last checkpoint of an epoch that has ended by a decided change has the state with which the
 // next one begins. Survivors cannot go on from that by another change.
-func TestNoSealAtTheEnd(t *testing.T) {
-	t.Parallel()
+func TestNoSealAtTheEnd(t *testing.T) { vtime.Test(t, testNoSealAtTheEnd) }
+
+func testNoSealAtTheEnd(t *testing.T) {
 	n := decideChange(t, func(vfs.Op) (func(), error) { return nil, nil })
-	awaitThat(t, "the epoch is over", n.Over)
+	wait.Until(t, "the epoch is over", n.Over)
 	if cut, executed := n.Ending().Cut, n.Status().Executed; cut != executed {
 		t.Fatalf("it has executed ordinal %d, and the last is %d", executed, cut)
 	}
@@ -64,8 +67,9 @@ func TestNoSealAtTheEnd(t *testing.T) {
 
 // TestEndingIsDurableFirst: while the end of the epoch is being written, the node reports its status. If the write
 // fails, the node stops, and the output that depends on it has no effect.
-func TestEndingIsDurableFirst(t *testing.T) {
-	t.Parallel()
+func TestEndingIsDurableFirst(t *testing.T) { vtime.Test(t, testEndingIsDurableFirst) }
+
+func testEndingIsDurableFirst(t *testing.T) {
 	var writing atomic.Bool
 	release := make(chan struct{})
 	n := decideChange(t, func(op vfs.Op) (func(), error) {
@@ -76,7 +80,7 @@ func TestEndingIsDurableFirst(t *testing.T) {
 		}
 		return nil, nil
 	})
-	awaitThat(t, "the end is being written", writing.Load)
+	wait.Until(t, "the end is being written", writing.Load)
 	executed := n.Status().Executed
 	close(release)
 	<-n.Done()

@@ -10,12 +10,15 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/server/datadir"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/transport/memory"
 )
 
 // TestUsageIsRecordedAtTheStart: a new directory has ApplicationFile before its application has executed anything, so a
 // checkpoint that the replica fetches is not taken for one that it has made.
-func TestUsageIsRecordedAtTheStart(t *testing.T) {
+func TestUsageIsRecordedAtTheStart(t *testing.T) { vtime.Test(t, testUsageIsRecordedAtTheStart) }
+
+func testUsageIsRecordedAtTheStart(t *testing.T) {
 	cfg := durableCluster(t).config(1)
 	n, err := openNode(cfg, echo, Options{Transport: memory.NewNetwork(4).Endpoint(1)})
 	if err != nil {

@@ -6,15 +6,17 @@ import (
 
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
-func leaderOf(c *cluster, view uint64) int { return int(c.group.Leader(view)) }
+func leaderOf(c *cluster, view uint64) int { return int(c.Group.Leader(view)) }
 
 // TestDeadLeader: replicas whose leader stops replace it, and say so.
 //
 //make:test-race
-func TestDeadLeader(t *testing.T) {
-	t.Parallel()
+func TestDeadLeader(t *testing.T) { vtime.Test(t, testDeadLeader) }
+
+func testDeadLeader(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	c.openAll()
 	if err := c.run(2, 20); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/vtime"
 )
 
 // speaker says a signed message of its own to everybody, itself included, again and again.
@@ -52,8 +53,9 @@ func listen(heard chan<- *wire.Envelope, in core.Input) {
 
 // TestSeat: whoever wraps a machine knows where it sits, and what it signs is taken by its peers, and by the replica itself, as
 // that replica's own. A twin is another machine that has seen nothing.
-func TestSeat(t *testing.T) {
-	t.Parallel()
+func TestSeat(t *testing.T) { vtime.Test(t, testSeat) }
+
+func testSeat(t *testing.T) {
 	c := newCluster(t, 1, 0, nil)
 	own, other := make(chan *wire.Envelope, 10), make(chan *wire.Envelope, 10)
 	seats := make(chan WrapContext, 1)
