@@ -10,16 +10,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/rpc/appsocket"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vnet"
@@ -47,11 +46,7 @@ func startReplaying(t *testing.T) (*appsocket.Server, string) {
 // attached waits until a process is.
 func attached(t *testing.T, s *appsocket.Server) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !s.Attached(); runtime.Gosched() {
-		if time.Now().After(deadline) {
-			t.Fatal("no process attaches")
-		}
-	}
+	wait.Until(t, "a process is attached", s.Attached)
 }
 
 func listen(t *testing.T, info appsocket.Info) (*appsocket.Server, string) {

@@ -7,12 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // patience is how long a test waits for what must happen.
-const patience = 30 * time.Second
+const patience = wait.Timeout
 
 // gate is a scheme that notes whose signatures are verified, in order, and can be held shut.
 type gate struct {
@@ -96,20 +97,6 @@ func collect(tb testing.TB, p *Pool, n int) (got []*wire.Envelope) {
 	return got
 }
 
-// until waits for a condition.
-func until(tb testing.TB, what string, ok func() bool) {
-	tb.Helper()
-	again, deadline := time.NewTicker(time.Millisecond), time.After(patience)
-	defer again.Stop()
-	for !ok() {
-		select {
-		case <-again.C:
-		case <-deadline:
-			tb.Fatalf("never: %s", what)
-		}
-	}
-}
-
 func TestPoolKeepsOrderPerPeerAndClass(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, Ed25519{}, nil)
@@ -186,7 +173,7 @@ func TestFloodDelaysOthersByOneTurn(t *testing.T) {
 	p.Offer(3, wire.Timely, timely)
 	scheme.set(false)
 	collect(t, p, 2)
-	until(t, "all verified", func() bool { return p.Stats()[0].Accepted == 12 })
+	wait.Until(t, "all verified", func() bool { return p.Stats()[0].Accepted == 12 })
 	if got := scheme.position(t, c.keyring.PublicKey(3)); got > 2*slice {
 		t.Errorf("%d verifications came before the TIMELY message: want one turn of at most %d", got, 2*slice)
 	}
@@ -210,7 +197,7 @@ func TestPeersTakeTurns(t *testing.T) {
 		p.Offer(3, wire.Bounded, c.one(3, c.status(uint64(i))).Raw)
 	}
 	scheme.set(false)
-	until(t, "all verified", func() bool { s := p.Stats(); return s[0].Accepted == 10 && s[2].Accepted == 2 })
+	wait.Until(t, "all verified", func() bool { s := p.Stats(); return s[0].Accepted == 10 && s[2].Accepted == 2 })
 	if got := scheme.position(t, c.keyring.PublicKey(3)); got > 1 {
 		t.Errorf("%d verifications came before the other peer's message: want the one that was under way", got)
 	}
@@ -251,7 +238,7 @@ func TestCostlyMessagesAreChargedInFull(t *testing.T) {
 		p.Offer(14, wire.Bounded, raw)
 	}
 	scheme.set(false)
-	until(t, "all statuses verified", func() bool { return p.Stats()[13].Accepted == others })
+	wait.Until(t, "all statuses verified", func() bool { return p.Stats()[13].Accepted == others })
 	const cost = 1 + 1 + 16 + 11 // certificate, proposal, rows, commits
 	last, key := 0, c.keyring.PublicKey(14)
 	scheme.mu.Lock()
@@ -314,7 +301,7 @@ func TestRefusedMessagesNeedNoConsumer(t *testing.T) {
 	}
 	large := make([]byte, 1<<16)
 	p.Offer(1, wire.Recon, large) // larger than the budget, but alone
-	until(t, "everything refused", func() bool { return p.Stats()[0].Refused[Malformed] == 201 })
+	wait.Until(t, "everything refused", func() bool { return p.Stats()[0].Refused[Malformed] == 201 })
 	p.Offer(0, wire.Bounded, large)
 	p.Offer(5, wire.Bounded, large)
 	p.Offer(1, 0, large)
@@ -339,7 +326,7 @@ func TestWhoMayBringWhat(t *testing.T) {
 	p.Offer(2, wire.Bounded, c.one(3, &wire.NewLeader{View: 2}).Raw)
 	p.Offer(2, wire.Bounded, c.one(3, &wire.StateShare{Resolution: c.resolution(2)}).Raw)
 	collect(t, p, 7)
-	until(t, "six misdirected", func() bool { return p.Stats()[1].Refused[Misdirected] == 6 })
+	wait.Until(t, "six misdirected", func() bool { return p.Stats()[1].Refused[Misdirected] == 6 })
 }
 
 func TestWaitingDuplicatesAreDropped(t *testing.T) {
@@ -349,11 +336,11 @@ func TestWaitingDuplicatesAreDropped(t *testing.T) {
 	p := c.pool(t, 2, 1<<20)
 	raw := c.one(1, c.status(1)).Raw
 	p.Offer(1, wire.Bounded, raw)
-	until(t, "accepted", func() bool { return p.Stats()[0].Accepted == 1 })
+	wait.Until(t, "accepted", func() bool { return p.Stats()[0].Accepted == 1 })
 	for range 10 {
 		p.Offer(1, wire.Bounded, raw)
 	}
-	until(t, "duplicates dropped", func() bool { return p.Stats()[0].Refused[Duplicate] == 10 })
+	wait.Until(t, "duplicates dropped", func() bool { return p.Stats()[0].Refused[Duplicate] == 10 })
 	collect(t, p, 1)
 	p.Offer(1, wire.Bounded, raw) // repeated after we had it: perhaps we had no use for it then
 	collect(t, p, 1)

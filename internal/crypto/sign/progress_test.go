@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -36,7 +37,7 @@ func TestUselessMessages(t *testing.T) {
 		from := c.one(1, m.msg)
 		before := p.Stats()[0]
 		p.Offer(1, wire.Bounded, from.Raw)
-		until(t, "a verdict", func() bool {
+		wait.Until(t, "a verdict", func() bool {
 			after := p.Stats()[0]
 			return after.Accepted+after.Refused[Superseded] > before.Accepted+before.Refused[Superseded]
 		})
@@ -56,7 +57,10 @@ func TestUselessMessages(t *testing.T) {
 		}
 	}
 	p.Offer(1, wire.Bounded, forged)
-	until(t, "a forged vote refused", func() bool { s := p.Stats()[0]; return s.Refused[BadSignature]+s.Refused[Malformed] == 1 })
+	wait.Until(t, "a forged vote refused", func() bool {
+		s := p.Stats()[0]
+		return s.Refused[BadSignature]+s.Refused[Malformed] == 1
+	})
 }
 
 // TestMessagesBeyondTheWindowAreReported: of what a peer brings beyond the window, the consumer is given one message

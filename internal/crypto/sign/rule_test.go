@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -84,7 +85,7 @@ func TestSplittingSignatureIsRefusedOnEveryPath(t *testing.T) {
 	for _, e := range evil.sign(2, c.statuses(5)...) {
 		p.Offer(2, wire.Bounded, e.Raw)
 	}
-	until(t, "all refused by the pool", func() bool { return p.Stats()[1].Refused[BadSignature] == 5 })
+	wait.Until(t, "all refused by the pool", func() bool { return p.Stats()[1].Refused[BadSignature] == 5 })
 }
 
 // With a component of order 8 in the public key a signature is good for cofactored verifiers always, and by our rule only if

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/threshold"
@@ -256,12 +257,12 @@ func TestSupersededShares(t *testing.T) {
 	p.Offer(1, wire.Bounded, list[0].Raw)
 	forged := c.one(3, &wire.StateProof{Resolution: c.resolution(9), Sig: new(wire.Threshold)})
 	p.Offer(3, wire.Timely, forged.Raw)
-	until(t, "the forged proof refused", func() bool { return p.Stats()[2].Refused[BadShare] == 1 })
+	wait.Until(t, "the forged proof refused", func() bool { return p.Stats()[2].Refused[BadShare] == 1 })
 	p.Offer(4, wire.Timely, c.said(4, &wire.Replay{Proof: proof}).Raw)
 	p.Offer(4, wire.Timely, c.said(4, &proof).Raw)
 	collect(t, p, 3)
 	p.Offer(3, wire.Bounded, list[2].Raw)
-	until(t, "a verdict", func() bool { s := p.Stats()[2]; return s.Accepted+s.Refused[Superseded] == 1 })
+	wait.Until(t, "a verdict", func() bool { s := p.Stats()[2]; return s.Accepted+s.Refused[Superseded] == 1 })
 	if len(p.Take(nil, wire.Bounded, 1)) != 1 {
 		t.Fatal("a share is dropped that the consumer needs")
 	}
@@ -270,7 +271,7 @@ func TestSupersededShares(t *testing.T) {
 	p.Offer(2, wire.Bounded, c.shares(3, 2)[0].Raw)
 	p.Offer(2, wire.Bounded, c.shares(5, 2)[0].Raw)
 	collect(t, p, 1)
-	until(t, "two superseded", func() bool { return p.Stats()[1].Refused[Superseded] == 2 })
+	wait.Until(t, "two superseded", func() bool { return p.Stats()[1].Refused[Superseded] == 2 })
 	p.Offer(2, wire.Bounded, c.one(2, &wire.StateShare{Resolution: c.resolution(5), Share: new(wire.Threshold)}).Raw)
-	until(t, "a false share refused", func() bool { return p.Stats()[1].Refused[BadShare] == 1 })
+	wait.Until(t, "a false share refused", func() bool { return p.Stats()[1].Refused[BadShare] == 1 })
 }

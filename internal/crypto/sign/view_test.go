@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -213,7 +214,7 @@ func TestReportIsCheckedInSlices(t *testing.T) {
 	p.Offer(3, wire.Timely, timely)
 	scheme.set(false)
 	got := collect(t, p, 3)
-	until(t, "all accepted", func() bool { return p.Stats()[3].Accepted == 1 })
+	wait.Until(t, "all accepted", func() bool { return p.Stats()[3].Accepted == 1 })
 	if i := slices.IndexFunc(got, func(e *wire.Envelope) bool { return e.Kind == wire.KindReport }); i != 2 {
 		t.Errorf("the report came as number %d, before what costs less", i)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/sys/unixsock"
 )
@@ -80,7 +81,7 @@ func TestAnswersComeInAnyOrder(t *testing.T) {
 		}
 		outcomes = append(outcomes, o)
 	}
-	f.await(t, "all updates", func() bool { return len(f.held) == 100 })
+	wait.Until(t, "all updates are held", f.locked(func() bool { return len(f.held) == 100 }))
 	if text, err := c.Status(t.Context()); err != nil || string(text) != `{"ordinal":100}` {
 		t.Fatalf("status between updates: %s, %v", text, err)
 	}
@@ -105,13 +106,15 @@ func TestFloodIsHeldBack(t *testing.T) {
 			}
 		}
 	}()
-	f.await(t, "the flood", func() bool { return f.calls == maxWaiting })
+	wait.Until(t, "the flood reaches its limit", f.locked(func() bool { return f.calls == maxWaiting }))
 	other := dial(t, dir)
 	o, err := other.Send([]byte("other"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.await(t, "the other's update", func() bool { return string(f.records[len(f.records)-1].Payload) == "other" })
+	wait.Until(t, "the other's update is executed", f.locked(func() bool {
+		return string(f.records[len(f.records)-1].Payload) == "other"
+	}))
 	if f.calls != maxWaiting+1 {
 		t.Fatalf("%d updates were let in", f.calls)
 	}
@@ -119,7 +122,7 @@ func TestFloodIsHeldBack(t *testing.T) {
 	if r := <-o; r.Err != nil {
 		t.Fatal(r.Err)
 	}
-	f.await(t, "more of the flood, after answers", func() bool { return f.calls > maxWaiting+1 })
+	wait.Until(t, "the flood continues", f.locked(func() bool { return f.calls > maxWaiting+1 }))
 }
 
 func TestBytesAreHeldBack(t *testing.T) {
@@ -134,7 +137,7 @@ func TestBytesAreHeldBack(t *testing.T) {
 			}
 		}
 	}()
-	f.await(t, "the first updates", func() bool { return f.calls == maxBytes/maxUpdate })
+	wait.Until(t, "the first updates arrive", f.locked(func() bool { return f.calls == maxBytes/maxUpdate }))
 	if _, err := dial(t, dir).Status(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +145,7 @@ func TestBytesAreHeldBack(t *testing.T) {
 		t.Fatalf("%d large updates were let in", f.calls)
 	}
 	f.release()
-	f.await(t, "the rest", func() bool { return f.calls == 2*maxBytes/maxUpdate })
+	wait.Until(t, "the rest arrives", f.locked(func() bool { return f.calls == 2*maxBytes/maxUpdate }))
 }
 
 func TestWatch(t *testing.T) {
@@ -160,7 +163,7 @@ func TestWatch(t *testing.T) {
 			}
 		}
 	})
-	f.await(t, "some records", func() bool { return len(f.records) > 10 })
+	wait.Until(t, "there are some records", f.locked(func() bool { return len(f.records) > 10 }))
 	next := uint64(3)
 	done := errors.New("enough")
 	err := dial(t, dir).Watch(t.Context(), 3, func(records []app.Record) error {

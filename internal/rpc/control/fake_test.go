@@ -81,23 +81,12 @@ func (f *fake) release() {
 	}
 }
 
-func (f *fake) await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), generous)
-	defer cancel()
-	stop := context.AfterFunc(ctx, func() {
+// locked returns a condition that is evaluated under the replica's lock.
+func (f *fake) locked(condition func() bool) func() bool {
+	return func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.changed.Broadcast()
-	})
-	defer stop()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for !ok() {
-		if ctx.Err() != nil {
-			t.Fatal("waited in vain for " + what)
-		}
-		f.changed.Wait()
+		return condition()
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/sys/unixsock"
 )
@@ -29,7 +30,7 @@ func TestRepeatable(t *testing.T) {
 	if seq := <-numbers; seq != 1 {
 		t.Errorf("number %d", seq)
 	}
-	f.await(t, "the update", func() bool { return len(f.held) == 1 })
+	wait.Until(t, "the update is held", f.locked(func() bool { return len(f.held) == 1 }))
 	f.release()
 	if o := <-outcome; o.Err != nil || o.Result.Seq != 1 {
 		t.Errorf("%+v", o)

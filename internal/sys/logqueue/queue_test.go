@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/logqueue"
 )
@@ -35,7 +35,9 @@ func TestReaderHangs(t *testing.T) {
 			t.Fatal(n, err)
 		}
 	}
-	await(t, func() bool { return len(lacks.All()) == 1 && lacks.All()[0].Name == health.LogReader })
+	wait.Until(t, "the reader is reported", func() bool {
+		return len(lacks.All()) == 1 && lacks.All()[0].Name == health.LogReader
+	})
 	all := bufio.NewReader(r)
 	got, missing := 0, 0 // there are several gaps if the queue was full before the pipe was
 	for text := ""; text != "back\n"; {
@@ -54,7 +56,7 @@ func TestReaderHangs(t *testing.T) {
 	if got < 1000 || missing == 0 || got+missing != lines {
 		t.Errorf("of %d lines %d are read, and %d said to be missing", lines, got, missing)
 	}
-	await(t, func() bool { return len(lacks.All()) == 0 })
+	wait.Until(t, "the warning ends", func() bool { return len(lacks.All()) == 0 })
 	if err := q.Close(); err != nil {
 		t.Error(err)
 	}
@@ -74,7 +76,7 @@ func TestReaderGone(t *testing.T) {
 	if _, err := q.Write([]byte("lost\n")); err != nil {
 		t.Fatal(err)
 	}
-	await(t, func() bool { return len(lacks.All()) == 1 })
+	wait.Until(t, "there is a warning", func() bool { return len(lacks.All()) == 1 })
 	if _, err := q.Write([]byte("there\n")); err != nil {
 		t.Fatal(err)
 	}
@@ -102,18 +104,5 @@ func (b *broken) Write(line []byte) (int, error) {
 		return 0, io.ErrClosedPipe
 	default:
 		return b.text.Write(line)
-	}
-}
-
-func await(t *testing.T, condition func() bool) {
-	t.Helper()
-	again, late := time.NewTicker(10*time.Millisecond), time.After(time.Minute)
-	defer again.Stop()
-	for !condition() {
-		select {
-		case <-again.C:
-		case <-late:
-			t.Fatal("it never came about")
-		}
 	}
 }

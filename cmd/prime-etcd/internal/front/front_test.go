@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -117,16 +116,5 @@ func is(t *testing.T, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {
 		t.Errorf("%v; want %v", got, want)
-	}
-}
-
-// until waits for what other goroutines of this process are about to do.
-func until(ctx context.Context, t *testing.T, done func() bool) {
-	t.Helper()
-	for !done() {
-		if ctx.Err() != nil {
-			t.Fatal("it has not come about")
-		}
-		runtime.Gosched()
 	}
 }

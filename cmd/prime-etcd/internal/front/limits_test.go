@@ -18,6 +18,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // messageBytes is the limit on gRPC messages with the cluster's default settings.
@@ -39,12 +40,12 @@ func TestSizesAreLimited(t *testing.T) {
 }
 
 func TestConnectionsAreLimited(t *testing.T) {
-	f, ctx := start(t, func(l *limits) { l.connections, l.greeting = 1, time.Hour })
+	f, _ := start(t, func(l *limits) { l.connections, l.greeting = 1, time.Hour })
 	first, second := must(net.Dial("tcp", f.address)), must(net.Dial("tcp", f.address))
 	defer second.Close()
 	is(t, errorOf(second.Read(make([]byte, 1))), io.EOF)
 	first.Close()
-	until(ctx, t, func() bool { return f.port.Open() == 0 })
+	wait.Until(t, "all connections are closed", func() bool { return f.port.Open() == 0 })
 	says(t, f.fetch(t, nil, "/metrics", ""), 200, "prime_etcd_connections_refused_total 1\n")
 
 	impatient := serve(t, Options{Store: f.store}, func(l *limits) { l.greeting = 50 * time.Millisecond })
@@ -67,7 +68,7 @@ func TestCallsAreLimited(t *testing.T) {
 	b.Watch(ctx, "k")
 	is(t, errorOf(c.Get(ctx, "k")), rpctypes.ErrTooManyRequests)
 	b.Close()
-	until(ctx, t, func() bool { return f.calls.Load() == 1 })
+	wait.Until(t, "only one call is open", func() bool { return f.calls.Load() == 1 })
 	must(c.Get(ctx, "k"))
 }
 
@@ -78,7 +79,7 @@ func TestPasswordsAndSnapshotsTakeTurns(t *testing.T) {
 	waited := make(chan error)
 	f.passwords.do(ctx, func() error {
 		go func() { waited <- errorOf(root.Authenticate(ctx, "ada", "ada")) }()
-		until(ctx, t, func() bool { return f.passwords.here.Load() == 2 })
+		wait.Until(t, "two password checks are pending", func() bool { return f.passwords.here.Load() == 2 })
 		is(t, errorOf(root.Authenticate(ctx, "ada", "ada")), rpctypes.ErrTooManyRequests)
 		is(t, errorOf(root.UserAdd(ctx, "eve", "eve")), rpctypes.ErrTooManyRequests)
 		return nil

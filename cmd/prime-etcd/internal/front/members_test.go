@@ -10,6 +10,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // Sync replaces a client's endpoints by the member list. Vault calls it once, when it starts. A client that does so
@@ -22,7 +23,7 @@ func TestSyncDuringARestartKeepsTheFrontend(t *testing.T) {
 	url := "http://" + port.Addr().String()
 	a := serve(t, Options{Store: stores[0], Name: "a"})
 	b := serve(t, Options{Store: stores[1], Name: "b", Advertise: []string{url}})
-	until(ctx, t, func() bool { return len(stores[0].Frontends()) == 2 })
+	wait.Until(t, "two frontends are registered", func() bool { return len(stores[0].Frontends()) == 2 })
 	b.Close()
 	client := must(clientv3.New(clientv3.Config{Endpoints: []string{a.url, url}, Logger: quiet}))
 	defer client.Close()

@@ -1,7 +1,6 @@
 package front
 
 import (
-	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // A front that has not heard yet that auth is enabled grants no watch: it would last.
@@ -50,8 +50,6 @@ func TestCallsWithoutTheirMessage(t *testing.T) {
 			t.Errorf("call %d: %v, want %v", i, err, want)
 		}
 	}
-	for f.arriving.Load() > 0 && ctx.Err() == nil { // their places are free a moment after they have ended
-		runtime.Gosched()
-	}
+	wait.Until(t, "the ended calls have freed their slots", func() bool { return f.arriving.Load() == 0 })
 	must(c.Get(ctx, "a"))
 }

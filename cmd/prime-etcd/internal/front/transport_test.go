@@ -31,6 +31,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // longStore starts a cluster for a test that the quick tier skips.
@@ -332,7 +333,7 @@ func TestShutdownAnswersCallsInFlight(t *testing.T) {
 		calls.Go(func() { is(t, errorOf(pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("k")})), nil) })
 	}
 	calls.Go(func() { says(t, plain.fetch(t, nil, "/v3/kv/put", `{"key":"aw=="}`), 200) })
-	until(ctx, t, func() bool { return f.calls.Load() == 7 })
+	wait.Until(t, "seven calls are open", func() bool { return f.calls.Load() == 7 })
 	calls.Go(func() { is(t, f.Shutdown(), nil) })
 	<-f.draining.Done()
 	if conn, err := net.Dial("tcp", f.address); err == nil {
@@ -353,7 +354,7 @@ func TestShutdownHasADeadline(t *testing.T) {
 	s, ctx := longStore(t)
 	f := serve(t, Options{Store: s}, func(l *limits) { l.request, l.greeting = 50*time.Millisecond, time.Hour })
 	call := must(f.connect(t, nil).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, "/etcdserverpb.KV/Put"))
-	until(ctx, t, func() bool { return f.arriving.Load() == 1 }) // its message never comes
+	wait.Until(t, "a call is arriving", func() bool { return f.arriving.Load() == 1 }) // its message never comes
 	is(t, f.Shutdown(), nil)
 	if err := call.RecvMsg(&pb.PutResponse{}); err == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		t.Error(err, ctx.Err())

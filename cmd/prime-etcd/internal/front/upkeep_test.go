@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/token"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 func long(t *testing.T) {
@@ -79,7 +80,7 @@ func TestExtendedTokenIsValidAtEveryFrontend(t *testing.T) {
 		return text, claims.ID()
 	}
 	text, id := usedOnce(time.Second)
-	until(ctx, t, func() bool { return stores[0].Tokens().Get(id).ID == id })
+	wait.Until(t, "the token is stored", func() bool { return stores[0].Tokens().Get(id).ID == id })
 	must(b.Get(bearing(ctx, text), "ada", clientv3.WithSerializable()))
 	must(b.Put(bearing(ctx, text), "ada", ""))
 
@@ -107,7 +108,7 @@ func TestMemberListNamesAllFrontends(t *testing.T) {
 	t.Parallel()
 	stores, ctx := verifiedtest.Start(t, 3), patient(t) // the third never serves
 	a, b := serve(t, Options{Store: stores[0], Name: "a"}), serve(t, Options{Store: stores[1], Name: "b"})
-	until(ctx, t, func() bool { return len(stores[0].Frontends()) == 2 })
+	wait.Until(t, "two frontends are registered", func() bool { return len(stores[0].Frontends()) == 2 })
 	list := must(a.client(t).MemberList(ctx)).Members
 	if len(list) != 7 || list[0].ID != a.memberID || list[1].ID != b.memberID || list[1].Name != "b" ||
 		!slices.Equal(list[1].ClientURLs, []string{b.url}) || list[2].Name != "" {
@@ -212,7 +213,7 @@ func TestFullStoreIsLoggedAndCompacted(t *testing.T) {
 		t.Errorf("log: %s", &log.text)
 	}
 	serve(t, Options{Store: stores[1], Compaction: Compaction{Period: time.Millisecond}})
-	until(ctx, t, func() bool { return stores[0].View().KV.FirstRev() == 4 })
+	wait.Until(t, "the history is compacted", func() bool { return stores[0].View().KV.FirstRev() == 4 })
 	must(root.Defragment(ctx, f.url))
 	must(root.AlarmDisarm(ctx, &clientv3.AlarmMember{}))
 	must(root.Put(ctx, "k", strings.Repeat("v", 3000)))
