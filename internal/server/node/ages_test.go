@@ -2,7 +2,7 @@ package node
 
 import (
 	"fmt"
-	"strings"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -22,8 +22,8 @@ func TestAges(t *testing.T) { vtime.Test(t, testAges) }
 
 func testAges(t *testing.T) {
 	c := forgetful(t, func(n *config.Node) { n.Storage.Mode = config.StorageDurable })
-	t.Cleanup(vfs.Intercept(c.ReplicaDir(1), func(op vfs.Op) (func(), error) {
-		if op.Kind == vfs.KindSync && strings.HasSuffix(op.Path, ".log") {
+	t.Cleanup(vfs.Intercept(filepath.Join(c.ReplicaDir(1), LogFolder), func(op vfs.Op) (func(), error) {
+		if op.Kind == vfs.KindSync {
 			<-time.After(time.Millisecond) // otherwise a commit takes no virtual time
 		}
 		return nil, nil

@@ -44,7 +44,12 @@ type cluster struct {
 
 func newCluster(tb testing.TB, f, k int, change func(*config.Cluster, *config.Node)) *cluster {
 	tb.Helper()
-	c := &cluster{Cluster: testcluster.New(tb, testcluster.Options{F: f, K: k, Configure: change}), tb: tb}
+	return newClusterWith(tb, testcluster.Options{F: f, K: k, Configure: change})
+}
+
+func newClusterWith(tb testing.TB, o testcluster.Options) *cluster {
+	tb.Helper()
+	c := &cluster{Cluster: testcluster.New(tb, o), tb: tb}
 	n := c.Group.N()
 	c.net, c.nodes, c.seqs = memory.NewNetwork(n), make([]*Node, n), make([]uint64, n)
 	for range n {

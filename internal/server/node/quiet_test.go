@@ -2,13 +2,17 @@ package node
 
 import (
 	"fmt"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/testcluster"
 	"github.com/primebft/prime/internal/lab/wait"
+	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // TestLongWithoutQuorum: while two of four replicas are away nothing is executed, and the others remember what they
@@ -20,11 +24,14 @@ func testLongWithoutQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, 1, 0, func(cl *config.Cluster, n *config.Node) {
+	dir := t.TempDir()
+	t.Cleanup(vfs.Mount(dir, memfs.New(dir))) // the test syncs its logs thousands of times
+	configure := func(cl *config.Cluster, n *config.Node) {
 		n.Storage.Mode, n.Storage.MaxBytes = config.StorageDurable, 16<<20
 		cl.Limits.OrdinalWindow, cl.Limits.CheckpointOrdinals = 4, 8
 		cl.Rules = 3 // under later rules idle replicas remember nothing, and those that wait remember less
-	})
+	}
+	c := newClusterWith(t, testcluster.Options{F: 1, Dir: filepath.Join(dir, "cluster"), Configure: configure})
 	c.timing = func(t *core.Timing) { t.Suspect.Ping, t.Suspect.Check = 2*time.Millisecond, time.Millisecond }
 	open := func(id int) { c.open(id, new(locked), Options{SegmentBytes: 1 << 18}) }
 	for id := 1; id <= 3; id++ {
