@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
-	"github.com/primebft/prime/internal/lab/wait"
+	labwait "github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/sys/unixsock"
 )
@@ -81,7 +81,7 @@ func TestAnswersComeInAnyOrder(t *testing.T) {
 		}
 		outcomes = append(outcomes, o)
 	}
-	wait.Until(t, "all updates are held", f.locked(func() bool { return len(f.held) == 100 }))
+	labwait.Until(t, "all updates are held", f.locked(func() bool { return len(f.held) == 100 }))
 	if text, err := c.Status(t.Context()); err != nil || string(text) != `{"ordinal":100}` {
 		t.Fatalf("status between updates: %s, %v", text, err)
 	}
@@ -106,13 +106,13 @@ func TestFloodIsHeldBack(t *testing.T) {
 			}
 		}
 	}()
-	wait.Until(t, "the flood reaches its limit", f.locked(func() bool { return f.calls == maxWaiting }))
+	labwait.Until(t, "the flood reaches its limit", f.locked(func() bool { return f.calls == maxWaiting }))
 	other := dial(t, dir)
 	o, err := other.Send([]byte("other"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	wait.Until(t, "the other's update is executed", f.locked(func() bool {
+	labwait.Until(t, "the other's update is executed", f.locked(func() bool {
 		return string(f.records[len(f.records)-1].Payload) == "other"
 	}))
 	if f.calls != maxWaiting+1 {
@@ -122,7 +122,7 @@ func TestFloodIsHeldBack(t *testing.T) {
 	if r := <-o; r.Err != nil {
 		t.Fatal(r.Err)
 	}
-	wait.Until(t, "the flood continues", f.locked(func() bool { return f.calls > maxWaiting+1 }))
+	labwait.Until(t, "the flood continues", f.locked(func() bool { return f.calls > maxWaiting+1 }))
 }
 
 func TestBytesAreHeldBack(t *testing.T) {
@@ -137,7 +137,7 @@ func TestBytesAreHeldBack(t *testing.T) {
 			}
 		}
 	}()
-	wait.Until(t, "the first updates arrive", f.locked(func() bool { return f.calls == maxBytes/maxUpdate }))
+	labwait.Until(t, "the first updates arrive", f.locked(func() bool { return f.calls == maxBytes/maxUpdate }))
 	if _, err := dial(t, dir).Status(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -145,7 +145,7 @@ func TestBytesAreHeldBack(t *testing.T) {
 		t.Fatalf("%d large updates were let in", f.calls)
 	}
 	f.release()
-	wait.Until(t, "the rest arrives", f.locked(func() bool { return f.calls == 2*maxBytes/maxUpdate }))
+	labwait.Until(t, "the rest arrives", f.locked(func() bool { return f.calls == 2*maxBytes/maxUpdate }))
 }
 
 func TestWatch(t *testing.T) {
@@ -163,7 +163,7 @@ func TestWatch(t *testing.T) {
 			}
 		}
 	})
-	wait.Until(t, "there are some records", f.locked(func() bool { return len(f.records) > 10 }))
+	labwait.Until(t, "there are some records", f.locked(func() bool { return len(f.records) > 10 }))
 	next := uint64(3)
 	done := errors.New("enough")
 	err := dial(t, dir).Watch(t.Context(), 3, func(records []app.Record) error {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/internal/lab/wait"
+	labwait "github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/frame"
 	"github.com/primebft/prime/internal/sys/unixsock"
 )
@@ -30,7 +30,7 @@ func TestRepeatable(t *testing.T) {
 	if seq := <-numbers; seq != 1 {
 		t.Errorf("number %d", seq)
 	}
-	wait.Until(t, "the update is held", f.locked(func() bool { return len(f.held) == 1 }))
+	labwait.Until(t, "the update is held", f.locked(func() bool { return len(f.held) == 1 }))
 	f.release()
 	if o := <-outcome; o.Err != nil || o.Result.Seq != 1 {
 		t.Errorf("%+v", o)
