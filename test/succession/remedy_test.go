@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -75,8 +74,9 @@ func (c cluster) force(change manage.Change, wantRemedy bool) {
 	c.must(vfs.WriteFile(filepath.Join(manager.Dir, config.ClusterFile), before.Encode(), 0o644))
 	r, err := manager.Submit(c.t.Context(), changeFile)
 	c.must(err)
-	listed := slices.ContainsFunc(r.Left, func(step string) bool { return strings.Contains(step, remedy) })
-	if warned != wantRemedy || listed != wantRemedy {
+	left := strings.Join(r.Left, "\n")
+	listed, retired := strings.Contains(left, remedy), strings.Contains(left, "delete their data directories")
+	if warned != wantRemedy || listed != wantRemedy || retired != wantRemedy {
 		c.t.Errorf("warned %v, want %v; remaining steps: %q", warned, wantRemedy, r.Left)
 	}
 	for _, spare := range change.Replace {

@@ -7,9 +7,13 @@ func (t *term) needsOperator() bool {
 	if y.storm() || t.reign.next == nil || y.newest.id(t.site) == 0 {
 		return false
 	}
-	witnesses := 0
+	witnesses, forced := 0, false
+	for r := t.reign.next; r != nil; r = r.next {
+		forced = forced || r.Forced != nil
+	}
 	for _, s := range t.reign.sites {
-		if !s.liar() && !s.gone && s.running == y.newest {
+		arrives := s.running == y.newest || !forced && y.newest.id(s) != 0 // a survivor may have refused a forced change
+		if s != t.site && !s.liar() && !s.gone && arrives {
 			witnesses++
 		}
 	}
