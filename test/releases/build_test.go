@@ -57,6 +57,7 @@ var programs = map[string]string{
 	"app-socket": "./examples/app-socket",
 	"client":     "./test/releases/testdata/client",
 	"load":       "./test/releases/testdata/load",
+	"querier":    "./test/releases/testdata/querier",
 	"replica":    "./test/releases/testdata/replica",
 }
 
@@ -119,7 +120,7 @@ func unpack(commit, archive, dir string) error {
 	if err := os.CopyFS(dir, files); err != nil {
 		return err
 	}
-	for _, program := range []string{"client", "load", "replica"} {
+	for _, program := range []string{"client", "load", "querier", "replica"} {
 		to := filepath.Join(dir, "test", "releases", "testdata", program)
 		if err := os.RemoveAll(to); err != nil {
 			return err
