@@ -46,7 +46,8 @@ type Config struct {
 	// cluster.toml in a replica's or an operator's directory is never written. Empty means that nothing is saved.
 	ClusterFile string
 	// OnChange, if not nil, is called with the new configuration after a reconfiguration, when ClusterFile has been
-	// written. It must not call Close.
+	// written. It is also called, with the same epoch, when the original replaces a configuration that an older client
+	// has saved. It must not call Close.
 	OnChange func(config.Cluster)
 
 	Log *slog.Logger // receives connection events; nil disables logging

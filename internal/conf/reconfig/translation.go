@@ -51,8 +51,10 @@ func (d *Document) Translate(rules int) *Document {
 }
 
 // IsTranslation reports whether a configuration comes from Translate. Its replicas and client settings are correct, but
-// its digest is not the cluster's.
-func IsTranslation(c *config.Cluster) bool { return c.Name == translatedName }
+// its digest is not the cluster's. The name alone does not decide, because an operator may have copied it.
+func IsTranslation(c *config.Cluster) bool {
+	return c.Name == translatedName && c.Epoch > 1 && !feature.PredecessorDigests.In(c.Rules)
+}
 
 // LastOriginal returns the epoch after which the holder of c should request reconfigurations: that of c, or the one
 // before if c is a translation, so that the first answer replaces it.
