@@ -159,7 +159,7 @@ func TestTranslationsEndWithTheOldClient(t *testing.T) {
 		f.key = client.NewKey()
 		f.connect(release4)()
 		f.want(5, "a removed client", chain(2))
-		time.Sleep(15 * time.Second)
+		<-time.After(15 * time.Second)
 		f.want(7, "the key of a stopped client", chain(2))
 	})
 }
@@ -171,7 +171,7 @@ func TestKeySharedWithOldClient(t *testing.T) {
 			f.change("rules=7", fmt.Sprint("limits.sessions=", 20000+i))
 			f.connect(release4)
 			f.want(7, "a running program of release 5", chain(1+i))
-			time.Sleep(3 * time.Second)
+			<-time.After(3 * time.Second)
 			start()
 			f.want(7, "a late follower of release 5", read([32]byte{}), chain(1+i))
 			f.want(5, "the old client", chain(1+i))

@@ -17,7 +17,7 @@ func TestEndedConnectionsAreBounded(t *testing.T) {
 		if len(c.count) != maxEnded+1 || len(c.ended) != maxEnded {
 			t.Errorf("%d keys and %d ended connections, want %d and %d", len(c.count), len(c.ended), maxEnded+1, maxEnded)
 		}
-		time.Sleep(oldClientTime)
+		<-time.After(oldClientTime)
 		if !c.has([32]byte{}, queryRules) || len(c.count) != 1 {
 			t.Errorf("%d keys remain, want only that of the open connection", len(c.count))
 		}
