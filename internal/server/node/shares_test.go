@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/reply"
@@ -71,7 +72,8 @@ func testFloodersShareOfTheLog(t *testing.T) {
 		return 0
 	}
 	full := func() {
-		wait.For(t, func() error {
+		// The limit is short, because each virtual second of this flood is expensive.
+		wait.Within(t, 10*time.Second, func() error {
 			for id := 1; id <= 3; id++ {
 				if n := c.nodes[id-1]; n.Err() == nil && refused(id) < 20 {
 					return fmt.Errorf("r%d has a log of %d bytes and refused %d messages",
