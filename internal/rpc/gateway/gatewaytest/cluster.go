@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
@@ -193,19 +192,4 @@ func (c *Cluster) Executed() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.executed)
-}
-
-// Eventually waits until cond holds.
-func Eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	look := time.NewTicker(time.Millisecond)
-	defer look.Stop()
-	late := time.After(30 * time.Second)
-	for !cond() {
-		select {
-		case <-look.C:
-		case <-late:
-			t.Fatalf("never: %s", what)
-		}
-	}
 }
