@@ -43,8 +43,8 @@ func (p *plan) left(file string) []string {
 	}
 	responding, absent := p.staying()
 	if p.survives() && responding <= p.running.F && responding+len(absent) < len(p.running.Members) {
-		todo = append(todo, "too few replicas are left to tell the removed ones of this change: delete their data "+
-			"directories before they can start again, or they may resume the old epoch")
+		todo = append(todo, "too few replicas are left to tell the removed ones of this change: move their data "+
+			"directories away before they can start again, or they may resume the old epoch")
 	}
 	return append(todo, p.etcdRollback()...)
 }

@@ -75,7 +75,7 @@ func (c cluster) force(change manage.Change, wantRemedy bool) {
 	r, err := manager.Submit(c.t.Context(), changeFile)
 	c.must(err)
 	left := strings.Join(r.Left, "\n")
-	listed, retired := strings.Contains(left, remedy), strings.Contains(left, "delete their data directories")
+	listed, retired := strings.Contains(left, remedy), strings.Contains(left, "move their data directories")
 	if warned != wantRemedy || listed != wantRemedy || retired != wantRemedy {
 		c.t.Errorf("warned %v, want %v; remaining steps: %q", warned, wantRemedy, r.Left)
 	}
