@@ -55,7 +55,7 @@ func TestOn(t *testing.T, network vnet.Network, test func(*testing.T)) {
 	skipped := false
 	synctest.Test(t, func(t *testing.T) {
 		defer func() { skipped = t.Skipped() }()
-		// Virtual time starts in 2000, which replicas report as a wrong clock.
+		// Virtual time starts in 2000, but some values, such as etcd's raised revisions, count from 2025.
 		time.Sleep(time.Until(time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)))
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // lets the last timeouts expire
 		test(t)
