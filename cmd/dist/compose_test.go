@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // composeFile has the parts of a Compose file that decide how its containers run.
@@ -61,7 +63,7 @@ func TestComposeEtcd(t *testing.T) {
 	first, second := "http://"+containers["front1"].address, "http://"+containers["front2"].address
 	request(t, nil, first+":2381/readyz", "")
 	servesPut(t, nil, first+":2379", second+":2379")
-	eventually(t, "the health check of r1", func() error {
+	wait.For(t, func() error {
 		_, err := output(e.exec(containers["r1"], file.Services["r1"].Healthcheck.Test[1:]...))
 		return err
 	})

@@ -16,9 +16,12 @@ import (
 	"testing"
 )
 
-// tool skips the test if a program is missing.
+// tool skips the test if a program is missing. Under -short, only make packages uses other programs.
 func tool(t *testing.T, names ...string) {
 	t.Helper()
+	if testing.Short() && os.Getenv("PRIME_DIST") == "" {
+		t.Skip("long test: make packages runs it")
+	}
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
 			t.Skip(name + " is not installed")

@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"strings"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // The units of the prime-etcd cluster. Its replicas are in /var/lib/prime/e1 to e4, beside those of the other cluster.
@@ -27,7 +29,9 @@ func (m *machine) installsEtcd() {
 	if owners != "prime 600\nprime-etcd 700\nprime-etcd 600" {
 		m.t.Errorf("the replica's key, and the frontend's directory and key, are %s", owners)
 	}
-	m.until("the frontend serves a put", func() bool { return strings.Contains(m.etcd("put", putGreeting), " 200 OK") })
+	wait.Until(m.t, "the frontend serves a put", func() bool {
+		return strings.Contains(m.etcd("put", putGreeting), " 200 OK")
+	})
 	m.hasGreeting()
 }
 
@@ -40,7 +44,9 @@ func (m *machine) etcd(call, body string) string {
 
 func (m *machine) hasGreeting() {
 	m.t.Helper()
-	m.until("the frontend has the key", func() bool { return strings.Contains(m.etcd("range", getGreeting), greeting) })
+	wait.Until(m.t, "the frontend has the key", func() bool {
+		return strings.Contains(m.etcd("range", getGreeting), greeting)
+	})
 }
 
 // supervisesEtcd checks that the units feed their watchdogs, stop cleanly, and restart a frontend that was killed.
@@ -49,7 +55,9 @@ func (m *machine) supervisesEtcd() {
 	units := []string{etcdUnits[0], frontendUnit}
 	fed := []string{m.property(units[0], "WatchdogTimestampMonotonic"), m.property(units[1], "WatchdogTimestampMonotonic")}
 	for i, unit := range units {
-		m.until(unit+" feeds its watchdog", func() bool { return m.property(unit, "WatchdogTimestampMonotonic") != fed[i] })
+		wait.Until(m.t, unit+" feeds its watchdog", func() bool {
+			return m.property(unit, "WatchdogTimestampMonotonic") != fed[i]
+		})
 		restarts := m.property(unit, "NRestarts")
 		m.run("systemctl", "stop", unit)
 		if result := m.property(unit, "Result"); result != "success" || restarts != "0" {
@@ -58,6 +66,6 @@ func (m *machine) supervisesEtcd() {
 		m.run("systemctl", "start", unit)
 	}
 	m.run("sh", "-c", "kill -KILL "+m.property(frontendUnit, "MainPID"))
-	m.until("the frontend is restarted", func() bool { return m.property(frontendUnit, "NRestarts") == "1" })
+	wait.Until(m.t, "the frontend is restarted", func() bool { return m.property(frontendUnit, "NRestarts") == "1" })
 	m.hasGreeting()
 }

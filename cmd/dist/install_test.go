@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // made finds a file that make dist has written.
@@ -79,7 +81,7 @@ func (m *machine) startsAlone() {
 func (m *machine) hangs() {
 	m.t.Helper()
 	m.run("sh", "-c", "kill -STOP "+m.show("r1", "MainPID"))
-	m.until("r1 is started again", func() bool { return m.restarts("r1") > 0 })
+	wait.Until(m.t, "r1 is started again", func() bool { return m.restarts("r1") > 0 })
 	m.works("r1")
 }
 

@@ -18,6 +18,8 @@ import (
 	policy "k8s.io/api/policy/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // domain is the suffix of service names in the namespace default.
@@ -92,9 +94,9 @@ func startAPIServer(t *testing.T) {
 	t.Setenv("KUBECACHEDIR", dir+"/cache")
 	for _, args := range [][]string{{"get", "--raw", "/readyz"},
 		{"label", "--overwrite", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted"}} {
-		eventually(t, "kubectl "+args[0], func() error {
+		wait.For(t, func() error {
 			if text, err := exec.CommandContext(t.Context(), "kubectl", args...).CombinedOutput(); err != nil {
-				return fmt.Errorf("%w: %s", err, text)
+				return fmt.Errorf("kubectl %s: %w: %s", args[0], err, text)
 			}
 			return nil
 		})

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -10,11 +9,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
-)
 
-// patience is how long a test waits for what has to happen.
-const patience = 3 * time.Minute
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
+)
 
 // machine is a Debian that runs with its own systemd.
 type machine struct {
@@ -49,25 +47,11 @@ func boot(t *testing.T) *machine {
 		}
 	}
 	group := m.controlGroup()
-	c := exec.Command("testdata/boot.sh", m.root, group)
-	var log bytes.Buffer
-	c.Stdout, c.Stderr = &log, &log
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- c.Wait() }()
-	t.Cleanup(func() {
-		_ = c.Process.Kill() // and with it all that is in its namespaces
-		<-ended
-	})
-	children := fmt.Sprintf("/proc/%d/task/%[1]d/children", c.Process.Pid)
-	m.until("systemd runs", func() bool {
-		select {
-		case err := <-ended:
-			ended <- err
-			t.Skipf("no systemd can be booted here: %v\n%s", err, &log)
-		default:
+	p := proctest.Start(t, exec.Command("testdata/boot.sh", m.root, group)) // its namespaces end with it
+	children := fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Cmd.Process.Pid)
+	wait.Until(m.t, "systemd runs", func() bool {
+		if !p.Running() {
+			t.Skipf("no systemd can be booted here: %v\n%s", p.Cmd.ProcessState, p.Output())
 		}
 		text, _ := os.ReadFile(children)
 		m.init = strings.TrimSpace(string(text))
@@ -79,7 +63,7 @@ func boot(t *testing.T) *machine {
 			t.Log(m.try("journalctl", "--no-pager", "--output=cat", "--lines=100"))
 		}
 	})
-	m.until("the machine is up", func() bool {
+	wait.Until(m.t, "the machine is up", func() bool {
 		return strings.Contains("running degraded", m.try("systemctl", "is-system-running"))
 	})
 	return m
@@ -96,7 +80,7 @@ func (m *machine) controlGroup() string {
 		m.t.Skipf("no control group can be made here: %v", err)
 	}
 	m.t.Cleanup(func() {
-		m.until("the control group is empty", func() bool {
+		wait.Until(m.t, "the control group is empty", func() bool {
 			_ = exec.Command("find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", ";").Run()
 			_, err := os.Stat(group)
 			return os.IsNotExist(err)
@@ -136,19 +120,6 @@ func (m *machine) try(args ...string) string {
 	return strings.TrimSpace(string(text))
 }
 
-func (m *machine) until(what string, done func() bool) {
-	m.t.Helper()
-	end, again := time.After(patience), time.NewTicker(100*time.Millisecond)
-	defer again.Stop()
-	for !done() {
-		select {
-		case <-again.C:
-		case <-end:
-			m.t.Fatalf("%s: not within %s", what, patience)
-		}
-	}
-}
-
 // show is a property of a replica's unit.
 func (m *machine) show(replica, property string) string {
 	m.t.Helper()
@@ -184,7 +155,7 @@ func (m *machine) status(replica string) (s struct {
 func (m *machine) works(replicas ...string) {
 	m.t.Helper()
 	for _, r := range replicas {
-		m.until(r+" takes part", func() bool { return m.status(r).State == "running" })
+		wait.Until(m.t, r+" takes part", func() bool { return m.status(r).State == "running" })
 		m.run("prime", "submit", "--dir", "/var/lib/prime/"+r, "open breaker 7")
 	}
 }

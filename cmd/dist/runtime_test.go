@@ -12,8 +12,11 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
-	"time"
+
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // engine runs containers from the unpacked image, each with its own address, in the namespaces of one test.
@@ -95,40 +98,14 @@ func (e *engine) start(c *container) {
 // background runs a command until the test ends. The test fails if the command ends first.
 func background(t *testing.T, name string, c *exec.Cmd) {
 	t.Helper()
-	var log strings.Builder
-	c.Stdout, c.Stderr = &log, &log
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		if err := c.Wait(); t.Context().Err() == nil {
-			t.Errorf("%s has ended: %v", name, err)
-		}
-	}()
-	t.Cleanup(func() {
-		if <-ended; t.Failed() {
-			t.Logf("%s:\n%s", name, log.String()[max(0, log.Len()-1500):])
+	p := proctest.Start(t, c)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if <-p.Ended(); t.Context().Err() == nil {
+			t.Errorf("%s has ended: %v", name, p.Cmd.ProcessState)
 		}
 	})
-}
-
-// eventually repeats try until it succeeds. It stops early if the test has failed for another reason.
-func eventually(t *testing.T, what string, try func() error) {
-	t.Helper()
-	end, again := time.After(patience), time.NewTicker(200*time.Millisecond)
-	defer again.Stop()
-	for err := try(); err != nil; err = try() {
-		select {
-		case <-again.C:
-			if !t.Failed() {
-				continue
-			}
-		case <-end:
-		}
-		t.Fatalf("%s: %v", what, err)
-	}
+	t.Cleanup(watching.Wait) // the command has the test's context, which ends first
 }
 
 // request repeats a GET, or a POST if there is a body, until the status is 200. It returns the response's body.
@@ -139,8 +116,8 @@ func request(t *testing.T, secure *tls.Config, url, body string) (response strin
 	if body != "" {
 		method = http.MethodPost
 	}
-	eventually(t, url, func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+	wait.For(t, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Timeout)
 		defer cancel()
 		req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 		if err != nil {
@@ -153,7 +130,7 @@ func request(t *testing.T, secure *tls.Config, url, body string) (response strin
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)
 		if response = string(text); resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s: %s", resp.Status, text)
+			return fmt.Errorf("%s: %s: %s", url, resp.Status, text)
 		}
 		return err
 	})

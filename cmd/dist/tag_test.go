@@ -20,6 +20,7 @@ type releaseClone struct {
 
 func newReleaseClone(t *testing.T) releaseClone {
 	t.Helper()
+	tool(t, "git", "make")
 	c := releaseClone{t, filepath.Join(t.TempDir(), "clone")}
 	must(t, "git", "clone", "-q", "--no-tags", "../..", c.dir)
 	c.git("config", "user.name", "test")
