@@ -99,7 +99,6 @@ require (
 )
 
 tool (
-	github.com/primebft/prime/cmd/prime-etcd
 	go.etcd.io/etcd/etcdctl/v3
 	go.etcd.io/etcd/etcdutl/v3
 	go.etcd.io/etcd/server/v3

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/backoff"
 
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -91,8 +92,8 @@ func (m *Members) awaitHealth(ctx context.Context) error {
 		go p.Watch(ctx, func(lastWords string) { end(fmt.Errorf("%s has ended: %s", p.Name(), lastWords)) })
 	}
 	for _, url := range m.Endpoints {
-		if err := Until(ctx, func() error { return Healthy(ctx, url) }); err != nil {
-			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		if err := wait.Poll(ctx, func() error { return Healthy(ctx, url) }); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // Patience is how long a test waits for something that has to happen.
 const Patience = 3 * time.Minute
 
-// Program is one of the tools in go.mod. The go command keeps them built, so all tests share one copy.
+// Program is prime-etcd or one of the tools in go.mod.
 type Program string
 
 // The programs.
@@ -27,23 +27,14 @@ const (
 	Etcdutl   Program = "go.etcd.io/etcd/etcdutl/v3"
 )
 
-// builders has a function for each Program that has been asked for.
-var builders sync.Map
-
-// Path builds the program if that is needed, and says where it is.
+// Path builds the program at the first call, and returns its path. TestMain must call proctest.Main.
 func (p Program) Path(t testing.TB) string {
 	t.Helper()
-	build, _ := builders.LoadOrStore(p, sync.OnceValues(func() (string, error) {
-		cmd := exec.Command("go", "tool", "-n", string(p))
-		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
-		return Output(cmd)
-	}))
-	path, err := build.(func() (string, error))()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.TrimSpace(path)
+	return proctest.Build(t, proctest.Program{Package: string(p), Flags: []string{Stripped}})
 }
+
+// Stripped is the flag of go build that omits debug information, so that linking is faster.
+const Stripped = "-ldflags=-s -w"
 
 // Command is the program with arguments. It does not outlive the test.
 func (p Program) Command(t testing.TB, args ...string) *exec.Cmd {
@@ -77,21 +68,4 @@ func Within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// Until asks again and again until check returns nil. When ctx ends first, it returns the last that check said.
-func Until(ctx context.Context, check func() error) error {
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", ctx.Err(), err)
-		}
-	}
 }

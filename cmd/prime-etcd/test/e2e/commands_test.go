@@ -13,6 +13,8 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -53,7 +55,12 @@ func rewrite(t *testing.T, file, old, with string) {
 }
 
 // TestBadInput: one line says what is wrong, and what to do.
+//
+//make:test-programs
 func TestBadInput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	top := t.TempDir()
 	in := func(names ...string) string { return filepath.Join(append([]string{top}, names...)...) }
@@ -99,7 +106,12 @@ func TestBadInput(t *testing.T) {
 
 // TestLocal: the commands of docs/etcd/getting-started.md.
 // What was put is there at the next start, and nothing runs in between.
+//
+//make:test-programs
 func TestLocal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	t.Parallel()
 	top, port := t.TempDir(), must(ports.Reserve(9))
 	dir, address := filepath.Join(top, "demo"), fmt.Sprint("127.0.0.1:", port+8)
@@ -127,10 +139,8 @@ func TestLocal(t *testing.T) {
 
 // buildPrime builds the operators' program, in its own module.
 func buildPrime(t *testing.T) func(args ...string) *exec.Cmd {
-	program := filepath.Join(t.TempDir(), "prime")
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "./cmd/prime")
-	build.Dir, build.Env = filepath.Join("..", "..", "..", ".."), append(build.Environ(), "CGO_ENABLED=0")
-	must(testcluster.Output(build))
+	program := proctest.Build(t, proctest.Program{Package: "./cmd/prime", Dir: filepath.Join("..", "..", "..", ".."),
+		Flags: []string{testcluster.Stripped}})
 	return func(args ...string) *exec.Cmd { return exec.CommandContext(testcluster.Within(t), program, args...) }
 }
 
@@ -164,7 +174,7 @@ func TestWithPrime(t *testing.T) {
 	if got := must(testcluster.Client(t, added.URL).Delete(ctx, "before")); got.Deleted != 1 {
 		t.Errorf("the new front deletes %d keys", got.Deleted)
 	}
-	check(t, testcluster.Until(ctx, func() error {
+	check(t, wait.Poll(ctx, func() error {
 		if known := must(config.LoadCluster(filepath.Join(first.Dir, config.ClusterFile))); len(known.Clients) != 2 {
 			return errors.New("the first front has not written the change down")
 		}

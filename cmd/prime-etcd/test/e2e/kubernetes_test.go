@@ -16,6 +16,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sim/attack"
 	"github.com/primebft/prime/internal/sys/ports"
 )
@@ -196,7 +197,7 @@ func executed(ctx context.Context, c *testcluster.Cluster, more uint64) error {
 	if err != nil {
 		return err
 	}
-	return testcluster.Until(ctx, func() error {
+	return wait.Poll(ctx, func() error {
 		<-time.After(100 * time.Millisecond) // a status costs the processor that is being measured
 		s, err := c.Status(ctx, 2)
 		if err == nil && s.Ordinal < first.Ordinal+more {

@@ -17,6 +17,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 const (
@@ -112,7 +113,7 @@ func (l *large) write(count int, key func(int) int) {
 					must(random.Read(value))
 					puts = append(puts, clientv3.OpPut(fmt.Sprintf("large/%09d", key(i)), string(value)))
 				}
-				errs[who] = testcluster.Until(l.ctx, func() error {
+				errs[who] = wait.Poll(l.ctx, func() error {
 					_, err := l.client.Txn(l.ctx).Then(puts...).Commit()
 					return err
 				})
@@ -127,7 +128,7 @@ func (l *large) write(count int, key func(int) int) {
 // how long it took to write that.
 func (l *large) checkpoint() (took time.Duration) {
 	due := must(l.Status(l.ctx, 1)).Ordinal
-	l.check(testcluster.Until(l.ctx, func() error {
+	l.check(wait.Poll(l.ctx, func() error {
 		for range 32 {
 			if _, err := l.client.Put(l.ctx, "small", ""); err != nil {
 				return err
@@ -158,7 +159,7 @@ func (l *large) again(r testcluster.Process, ordinal uint64) {
 	l.check(r.Again(l.ctx))
 	l.reach(r, ordinal)
 	ordinal = must(l.Status(l.ctx, 1)).Ordinal
-	l.check(testcluster.Until(l.ctx, func() error {
+	l.check(wait.Poll(l.ctx, func() error {
 		_, err := l.client.Put(l.ctx, "small", "")
 		return err
 	}))
@@ -166,7 +167,7 @@ func (l *large) again(r testcluster.Process, ordinal uint64) {
 }
 
 func (l *large) reach(r testcluster.Process, ordinal uint64) {
-	l.check(testcluster.Until(l.ctx, func() error {
+	l.check(wait.Poll(l.ctx, func() error {
 		s, err := l.Status(l.ctx, r.ID)
 		if err == nil && s.Application.Ordinal < ordinal {
 			err = fmt.Errorf("%s is %s, at ordinal %d of %d", r.Name(), s.State, s.Application.Ordinal, ordinal)
@@ -186,7 +187,7 @@ func (l *large) measure(name string, p testcluster.Process, do func() time.Durat
 	ctx, done := context.WithCancel(l.ctx)
 	defer done()
 	var looking sync.WaitGroup
-	looking.Go(func() { _ = testcluster.Until(ctx, look) })
+	looking.Go(func() { _ = wait.Poll(ctx, look) })
 	took := do()
 	done()
 	looking.Wait()

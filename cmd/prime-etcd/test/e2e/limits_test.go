@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // TestLiveSettings: the limits and the quota change while frontends run, through a running and a stopped one.
@@ -46,8 +47,8 @@ func TestLiveSettings(t *testing.T) {
 		t.Errorf("the settings are %v", got)
 	}
 	// A write may time out on a busy machine.
-	check(t, testcluster.Until(ctx, wide))
-	check(t, testcluster.Until(ctx, func() error { return putLarge(ctx, client) }))
+	check(t, wait.Poll(ctx, wide))
+	check(t, wait.Poll(ctx, func() error { return putLarge(ctx, client) }))
 }
 
 // putLarge writes 4 MB, which is more than the client's default limit.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
-	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/proctest"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -18,12 +18,9 @@ func TestMinimalBuild(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	top := t.TempDir()
-	program, dir := filepath.Join(top, "prime-etcd"), filepath.Join(top, "c")
-	build := exec.Command("go", "build", "-tags", "prime_minimal", "-ldflags=-s -w", "-o", program,
-		string(testcluster.PrimeEtcd))
-	build.Env = append(build.Environ(), "CGO_ENABLED=0")
-	must(testcluster.Output(build))
+	dir := filepath.Join(t.TempDir(), "c")
+	program := proctest.Build(t, proctest.Program{Package: string(testcluster.PrimeEtcd),
+		Flags: []string{"-tags=prime_minimal", testcluster.Stripped}})
 	command := func(args ...string) *exec.Cmd { return exec.CommandContext(testcluster.Within(t), program, args...) }
 
 	port := must(ports.Reserve(9))
@@ -38,16 +35,16 @@ func TestMinimalBuild(t *testing.T) {
 	must(testcluster.Output(command("init", "--dir", dir, "--base-port", fmt.Sprint(port))))
 	refusedBy(t, command("replica", "--dir", filepath.Join(dir, "r1"), "--puppet"), 2, "full build")
 
-	launch := func(name, verb string, flags ...string) testcluster.Process {
-		line := append([]string{program, verb, "--dir", filepath.Join(dir, name)}, flags...)
-		p := testcluster.Process{Replica: must(procs.Launch(name, 0, filepath.Join(dir, name), line, nil, nil))}
-		t.Cleanup(p.Stop)
-		return p
+	launch := func(name, verb string, flags ...string) *proctest.Process {
+		args := append([]string{verb, "--dir", filepath.Join(dir, name)}, flags...)
+		return proctest.Start(t, exec.Command(program, args...))
 	}
+	var replicas []*proctest.Process
 	for _, name := range []string{"r1", "r2", "r3", "r4"} {
-		launch(name, "replica")
+		replicas = append(replicas, launch(name, "replica"))
 	}
-	check(t, launch("front1", "serve", "--listen", address).Ready(testcluster.Within(t)))
+	proctest.WaitReady(replicas...)
+	proctest.WaitReady(launch("front1", "serve", "--listen", address))
 	long := testcluster.Patience.String()
 	endpoint := []string{"--endpoints", address, "--dial-timeout", long, "--command-timeout", long}
 	testcluster.Etcdctl.Must(t, append(endpoint, "put", "greeting", "hello")...)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // spans is an OpenTelemetry collector that keeps what it receives as text.
@@ -61,7 +62,7 @@ func TestSlowRequestsAndTraces(t *testing.T) {
 	client := testcluster.Client(t, c.Fronts[0].URL)
 	must(client.Put(ctx, "some-key", "secret"))
 	must(client.UserAdd(ctx, "user", "secret"))
-	check(t, testcluster.Until(ctx, func() error {
+	check(t, wait.Poll(ctx, func() error {
 		received.mu.Lock()
 		defer received.mu.Unlock()
 		log := string(must(os.ReadFile(file)))

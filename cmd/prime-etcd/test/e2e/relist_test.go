@@ -22,6 +22,8 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/proctest"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -36,20 +38,14 @@ func startAPIServer(t *testing.T, endpoints []string) *apiServer {
 	a := &apiServer{t, t.TempDir(), fmt.Sprint("https://127.0.0.1:", port), rand.Text()}
 	check(t, os.WriteFile(filepath.Join(a.dir, "tokens"), []byte(a.token+",admin,admin,system:masters\n"), 0o600))
 	check(t, exec.Command("openssl", "genrsa", "-out", filepath.Join(a.dir, "key")).Run())
-	cmd := script(t.Context(), filepath.Join(kubernetes(t), "kube-apiserver"), strings.Fields(fmt.Sprintf(
+	cmd := exec.Command(filepath.Join(kubernetes(t), "kube-apiserver"), strings.Fields(fmt.Sprintf(
 		`--etcd-servers %s --secure-port %d --bind-address 127.0.0.1 --advertise-address 127.0.0.1 --cert-dir .
 		--endpoint-reconciler-type none --service-cluster-ip-range 10.96.0.0/24 --token-auth-file tokens
 		--service-account-issuer https://example.invalid --service-account-key-file key
 		--service-account-signing-key-file key`, strings.Join(endpoints, ","), port))...)
-	var log strings.Builder
-	cmd.Dir, cmd.Stderr, cmd.WaitDelay = a.dir, &log, time.Second
-	check(t, cmd.Start())
-	t.Cleanup(func() {
-		if _ = cmd.Wait(); t.Failed() {
-			t.Logf("kube-apiserver:\n%s", log.String()[max(0, log.Len()-8000):])
-		}
-	})
-	check(t, testcluster.Until(testcluster.Within(t), func() error {
+	cmd.Dir = a.dir
+	proctest.Start(t, cmd)
+	check(t, wait.Poll(testcluster.Within(t), func() error {
 		<-time.After(time.Second)
 		_, err := a.call(http.MethodGet, "/readyz", "")
 		return err
@@ -116,7 +112,7 @@ func rejuvenateAll(s *site, c *testcluster.Cluster) {
 	check(s.t, cmd.Start())
 	for range c.Replicas {
 		var id int
-		check(s.t, testcluster.Until(testcluster.Within(s.t), func() error {
+		check(s.t, wait.Poll(testcluster.Within(s.t), func() error {
 			name, _ := os.ReadFile(s.path("turn"))
 			_, err := fmt.Sscanf(string(name), "r%d", &id)
 			return err
@@ -168,7 +164,7 @@ func TestAPIServerListsNothingAgain(t *testing.T) {
 	c.Replica(3).Stop()
 	<-time.After(50 * time.Second) // a cache tries for 30 s to resume its watch
 	check(t, errors.Join(c.Replica(2).Restart(), c.Replica(3).Restart()))
-	check(t, testcluster.Until(testcluster.Within(t), func() error {
+	check(t, wait.Poll(testcluster.Within(t), func() error {
 		if <-time.After(time.Second); slices.Equal(a.lists(), before) {
 			return errors.New("no cache lists again after the loss of the quorum")
 		}

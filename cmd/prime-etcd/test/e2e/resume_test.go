@@ -17,6 +17,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // frontendMetric reads one metric of a frontend.
@@ -57,7 +58,7 @@ func TestFrontendResumes(t *testing.T) {
 		}
 	}
 	put(0, keys)
-	check(t, testcluster.Until(testcluster.Within(t), func() error {
+	check(t, wait.Poll(testcluster.Within(t), func() error {
 		s, err := c.Status(ctx, 1)
 		if verified := frontendMetric(f, "prime_etcd_verified_ordinal"); verified == 0 ||
 			uint64(verified) != max(s.Checkpoints.Stable, s.Checkpoints.Last) {

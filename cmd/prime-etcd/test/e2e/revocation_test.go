@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // enableRoot enables authentication, and returns a token of root.
@@ -51,7 +52,7 @@ func TestRevokedFrontendEndsItsTokens(t *testing.T) {
 
 	must(testcluster.Output(prime("change", "--dir", c.Dir, "--operator-key", filepath.Join(c.Dir, "operator.key"),
 		"--yes", "--remove-frontend", "front2")))
-	check(t, testcluster.Until(ctx, func() error { return testcluster.Healthy(ctx, first) }))
+	check(t, wait.Poll(ctx, func() error { return testcluster.Healthy(ctx, first) }))
 	revision := must(rightful.Put(ctx, "k", "v")).Header.Revision
 	if r := <-ending; r.Err() == nil || !strings.Contains(r.Err().Error(), rpctypes.ErrInvalidAuthToken.Error()) {
 		t.Errorf("the watch with the revoked token gets %v, %v", r.Events, r.Err())

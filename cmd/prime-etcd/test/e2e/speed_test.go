@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // What is measured with.
@@ -104,7 +105,7 @@ func connect(t *testing.T, endpoints ...string) (kvs []*clientv3.Client) {
 // leaderOf is the endpoint of the member of etcd that leads.
 func leaderOf(t *testing.T, m *testcluster.Members) (leader string) {
 	ctx, client := testcluster.Within(t), testcluster.Client(t, m.Endpoints...)
-	err := testcluster.Until(ctx, func() error {
+	err := wait.Poll(ctx, func() error {
 		for _, leader = range m.Endpoints {
 			if s, err := client.Status(ctx, leader); err == nil && s.Leader == s.Header.MemberId {
 				return nil

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -49,7 +50,7 @@ func TestCertificates(t *testing.T) {
 		"--trusted-ca-file", cert, "--client-cert-auth", "--listen-metrics", metrics}})
 	ctx := testcluster.Within(t)
 	must(testcluster.ClientWith(t, clientv3.Config{Endpoints: c.Endpoints(), TLS: first.Clone()}).Put(ctx, "k", "v"))
-	check(t, testcluster.Until(ctx, func() error { return testcluster.Healthy(ctx, "http://"+metrics) }))
+	check(t, wait.Poll(ctx, func() error { return testcluster.Healthy(ctx, "http://"+metrics) }))
 	served := func(who string, client *tls.Config, want bool) {
 		t.Helper()
 		transport := &http.Transport{TLSClientConfig: client, DisableKeepAlives: true}

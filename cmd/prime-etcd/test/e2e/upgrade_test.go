@@ -16,6 +16,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // release is an earlier release of prime-etcd.
@@ -58,8 +59,7 @@ func goIn(t *testing.T, dir string, args ...string) string {
 
 // buildRelease builds prime-etcd in a result of release.source.
 func buildRelease(t *testing.T, source string) string {
-	goIn(t, source, "build", "-trimpath", "-buildvcs=false", "-o", "prime-etcd", ".")
-	return filepath.Join(source, "prime-etcd")
+	return proctest.Build(t, proctest.Program{Package: ".", Dir: source, Flags: []string{"-trimpath"}})
 }
 
 // replay checks the recorded digests of the release's store version against its code.

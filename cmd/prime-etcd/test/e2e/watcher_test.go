@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // firstRevision is that of the first change of a new store.
@@ -58,7 +58,7 @@ func (w *watcher) take(events []*clientv3.Event, err error) {
 // upTo waits for all changes up to a revision.
 func (w *watcher) upTo(ctx context.Context, revision int64) (changes []string, fault error) {
 	count := int(revision) - firstRevision + 1
-	err := testcluster.Until(ctx, func() error {
+	err := wait.Poll(ctx, func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if changes, fault = w.changes, w.fault; fault == nil && len(changes) < count {

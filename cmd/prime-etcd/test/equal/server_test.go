@@ -19,6 +19,7 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/testcluster"
 	"github.com/primebft/prime/internal/lab/procs"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
@@ -72,7 +73,7 @@ func (s *server) start(flags ...string) error {
 	s.t.Cleanup(func() { _, _ = conn.Close(), p.Kill() })
 	ctx := testcluster.Within(s.t)
 	var exited error
-	err := testcluster.Until(ctx, func() error {
+	err := wait.Poll(ctx, func() error {
 		select {
 		case <-p.Ended():
 			exited = errors.New(p.LastWords())
@@ -129,7 +130,7 @@ func TestMemberListIsEtcds(t *testing.T) {
 			}
 		}} {
 			step()
-			if err := testcluster.Until(ctx, func() error { return listsAll(ctx, client, m.Endpoints) }); err != nil {
+			if err := wait.Poll(ctx, func() error { return listsAll(ctx, client, m.Endpoints) }); err != nil {
 				t.Fatalf("%s, step %d: %v", m.Processes[0].Name(), i, err)
 			}
 		}
