@@ -102,6 +102,12 @@ func TestJSON(t *testing.T) { testJSON(t, release1) }
 //make:test-programs
 func TestJSONOfLatestRelease(t *testing.T) { testJSON(t, latest) }
 
+// incidental matches the fields that a status has only during or after some event, such as a file operation. A second
+// run need not have the same events. TestAPI compares the names and types of these fields.
+var incidental = regexp.MustCompile(`^status\.(` +
+	`(troubles|unavailable_peers|health\.reasons|counters\.(ignored|refused))\[\]|` +
+	`(work\.(file|call)|peers\[\]\.why(_tls)?)\b)`)
+
 func testJSON(t *testing.T, old *release) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -109,6 +115,9 @@ func testJSON(t *testing.T, old *release) {
 	c := newCluster(t, old)
 	c.start(old, c.all...)
 	was := c.fields(old)
+	if old != release1 {
+		maps.DeleteFunc(was, func(field string, _ bool) bool { return incidental.MatchString(field) })
+	}
 	if len(was) < 50 {
 		t.Fatalf("only %d fields found: %v", len(was), was)
 	}

@@ -7,6 +7,7 @@ import (
 	"go/types"
 	"io"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -86,7 +87,27 @@ func (c *typeComparison) matches(old, current types.Type) bool {
 			c.compareObjects(a.Obj().Name(), m, found)
 		}
 	}
+	keys := jsonKeys(b)
+	for field, key := range jsonKeys(a) {
+		if keys[field] != key {
+			c.changes = append(c.changes, fmt.Sprintf("%s.%s: JSON key changed from %q to %q", a.Obj().Name(), field,
+				key, keys[field]))
+		}
+	}
 	return c.matches(a.Underlying(), b.Underlying())
+}
+
+// jsonKeys returns the keys in a struct's JSON tags, by field name.
+func jsonKeys(t types.Type) map[string]string {
+	keys := map[string]string{}
+	if s, ok := t.Underlying().(*types.Struct); ok {
+		for i := range s.NumFields() {
+			if key, _, _ := strings.Cut(reflect.StructTag(s.Tag(i)).Get("json"), ","); key != "" {
+				keys[s.Field(i).Name()] = key
+			}
+		}
+	}
+	return keys
 }
 
 func membersOf(t types.Type) (all []types.Object) {

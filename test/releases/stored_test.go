@@ -226,7 +226,7 @@ func (s *archived) executed() {
 		case "echo":
 			payload := base64.StdEncoding.EncodeToString([]byte(newest))
 			there := func(line string) bool { return strings.Contains(line, payload) }
-			lines := s.running[id].WaitLines(newest, func(lines []string) bool { return slices.ContainsFunc(lines, there) })
+			lines := s.running[id].WaitLines(newest, func(all []string) bool { return slices.ContainsFunc(all, there) })
 			count = map[string]int{}
 			for _, w := range parsed[watched](s.t, lines) {
 				count[string(w.Payload)]++
