@@ -19,6 +19,8 @@ import (
 	"github.com/cometbft/cometbft/privval"
 	"github.com/cometbft/cometbft/proxy"
 	"github.com/cometbft/cometbft/types"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // cometEngine withstands liars, as Prime does.
@@ -116,7 +118,12 @@ func openComet(ctx context.Context, s setup, l *ledger) (replica, error) {
 		return nil, err
 	}
 	r.pool = n.Mempool()
-	return r, until(ctx, func() bool { return n.Switch().Peers().Size() == replicas-1 })
+	return r, wait.Poll(ctx, func() error {
+		if peers := n.Switch().Peers().Size(); peers != replicas-1 {
+			return fmt.Errorf("connected to %d of %d peers", peers, replicas-1)
+		}
+		return nil
+	})
 }
 
 // cometReplica is a node of CometBFT with its example of an application, a store of keys and values. It tells the

@@ -3,13 +3,13 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/primebft/prime/internal/lab/bench/stall"
+	"github.com/primebft/prime/internal/lab/proctest"
 )
 
 // TestMain lets this binary be what the command is: replicas are processes of it.
@@ -18,11 +18,14 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	os.Exit(m.Run())
+	os.Exit(proctest.Main(m))
 }
 
 // TestEngines: on every engine all updates are answered, and all replicas execute the same ones in the same order.
 func TestEngines(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	for _, e := range engines() {
 		for _, durable := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s durable=%v", e.name, durable), func(t *testing.T) {
@@ -56,12 +59,11 @@ func TestEngines(t *testing.T) {
 
 // TestSlowLeaders: both engines that withstand one can be measured with one.
 func TestSlowLeaders(t *testing.T) {
-	b := bench{self: os.Args[0], prime: filepath.Join(t.TempDir(), "prime"), payload: 300, duration: time.Second}
-	build := exec.Command("go", "build", "-o", b.prime, "./cmd/prime")
-	build.Dir = filepath.Join("..", "..")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
 	}
+	prime := proctest.Build(t, proctest.Program{Package: "./cmd/prime", Dir: filepath.Join("..", "..")})
+	b := bench{self: os.Args[0], prime: prime, payload: 300, duration: time.Second}
 	var err error
 	if b.detector, err = stall.Start(b.self, "stall-watch"); err != nil {
 		t.Fatal(err)
@@ -83,6 +85,9 @@ func TestSlowLeaders(t *testing.T) {
 
 // TestQuiet: every engine answers after a time without updates, and has its column.
 func TestQuiet(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
 	b := bench{self: os.Args[0], payload: 300, quiet: 100 * time.Millisecond}
 	runs, err := b.patiently(t.Context(), part{name: quietPart})
 	if err != nil || len(runs) != len(engines()) {

@@ -34,8 +34,7 @@ type answer struct {
 const (
 	readyLimit  = 60 * time.Second // connecting, and electing a leader
 	settleLimit = 60 * time.Second // executing what others have executed
-	readyPoll   = 10 * time.Millisecond
-	heap        = 1 << 30 // about what a busy replica's heap grows to
+	heap        = 1 << 30          // about what a busy replica's heap grows to
 )
 
 // serve is a replica's process. Every engine gets the huge pages that prime run asks for.
@@ -91,20 +90,6 @@ func obey(id int, r replica, l *ledger, o order) (a answer) {
 	}
 	a.Count, a.Sum = l.state()
 	return a
-}
-
-// until waits for a condition of which an engine does not tell.
-func until(ctx context.Context, met func() bool) error {
-	tick := time.NewTicker(readyPoll)
-	defer tick.Stop()
-	for !met() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return fmt.Errorf("the replicas do not find each other: %w", ctx.Err())
-		}
-	}
-	return nil
 }
 
 // runReplica is serve for main.

@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
+
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // raftEngine trusts all its replicas. Its users send updates to its leader.
@@ -71,7 +73,12 @@ func openRaft(ctx context.Context, s setup, l *ledger) (replica, error) {
 	if err := node.BootstrapCluster(members).Error(); err != nil {
 		return nil, err
 	}
-	return raftReplica{node}, until(ctx, func() bool { at, _ := node.LeaderWithID(); return at != "" })
+	return raftReplica{node}, wait.Poll(ctx, func() error {
+		if at, _ := node.LeaderWithID(); at == "" {
+			return errors.New("no leader")
+		}
+		return nil
+	})
 }
 
 type raftReplica struct{ *raft.Raft }
