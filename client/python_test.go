@@ -74,6 +74,8 @@ func python(t *testing.T, c *gatewaytest.Cluster, change func(args []string) []s
 }
 
 // TestPython: the example submits and believes what f+1 replicas say, past one that lies and swallows and one that is gone.
+//
+//make:real-time
 func TestPython(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -90,6 +92,8 @@ func TestPython(t *testing.T) {
 }
 
 // TestPythonResultsDiffer: the example says that correct replicas returned different results.
+//
+//make:real-time
 func TestPythonResultsDiffer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -105,6 +109,8 @@ func TestPythonResultsDiffer(t *testing.T) {
 }
 
 // TestPythonResultLost: the example reaches a verdict when only one replica has the result.
+//
+//make:real-time
 func TestPythonResultLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -120,6 +126,8 @@ func TestPythonResultLost(t *testing.T) {
 }
 
 // TestPythonPinsKeys: a replica with another key than the configured one does not count.
+//
+//make:real-time
 func TestPythonPinsKeys(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
@@ -164,6 +172,8 @@ func clusterFile(t *testing.T, c *gatewaytest.Cluster) string {
 }
 
 // TestClusterFile: both clients work from a cluster.toml and the key that openssl makes.
+//
+//make:real-time
 func TestClusterFile(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
 )
@@ -41,18 +42,18 @@ func abandonChange(t *testing.T, forced bool) {
 				t.Fatal("a cluster that is alive has accepted a forced reconfiguration")
 			}
 		}
-		time.Sleep(2 * time.Minute)
+		vtime.Elapse(2 * time.Minute)
 		acknowledged := c.add(conn, 40)
 
 		c.claim(3, d)
 		c.Isolate(1, 2)
-		time.Sleep(10 * time.Second)
+		vtime.Elapse(10 * time.Second)
 		c.Heal()
 		c.wantFirstEpoch(1, 2, 4, 5, 6)
 		if operator.Trace(t.Context(), anchor, &d.Change.Operators, client.NewKey()) != nil {
 			t.Error("commands and overlay nodes follow the change")
 		}
-		time.Sleep(20 * time.Second)
+		vtime.Elapse(20 * time.Second)
 		c.wantCount(conn, acknowledged)
 		c.Kill(3)
 	}, primetest.WithSize(1, 1))
@@ -80,16 +81,16 @@ func TestSpareDoesNotConfirmAbandonedChange(t *testing.T) {
 		if _, err := manager.Submit(t.Context(), changeFile); err == nil || d.Change.Next.F != 1 {
 			t.Fatalf("the change, to f = %d, was not refused: %v", d.Change.Next.F, err)
 		}
-		time.Sleep(40 * time.Second)
+		vtime.Elapse(40 * time.Second)
 		acknowledged := c.add(conn, 40)
 
 		c.claim(2, d)
-		time.Sleep(5 * time.Second)
+		vtime.Elapse(5 * time.Second)
 		c.Isolate(4)
-		time.Sleep(10 * time.Second)
+		vtime.Elapse(10 * time.Second)
 		c.Heal()
 		c.wantFirstEpoch(1, 3, 4)
-		time.Sleep(20 * time.Second)
+		vtime.Elapse(20 * time.Second)
 		c.wantCount(conn, acknowledged)
 		c.Kill(2)
 	})

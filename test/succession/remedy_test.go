@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 	"github.com/primebft/prime/primetest"
@@ -38,7 +39,7 @@ func (l *remedyLog) option() primetest.Option {
 func (c cluster) wantStuck(id int, log *remedyLog) {
 	c.t.Helper()
 	c.Restart(id)
-	time.Sleep(30 * time.Second)
+	vtime.Elapse(30 * time.Second)
 	if c.wantFirstEpoch(id); log.Load() != 1 {
 		c.t.Fatalf("the remedy was logged %d times, want once", log.Load())
 	}
@@ -94,7 +95,7 @@ func TestRemedyAfterSingleSurvivor(t *testing.T) {
 				conn := c.Client()
 				kept := c.add(conn, 5)
 				c.Checkpoint()
-				time.Sleep(5 * time.Second) // a crash can lose the most recent ordinal
+				vtime.Elapse(5 * time.Second) // a crash can lose the most recent ordinal
 				c.Kill(1)
 				if c.add(conn, ahead); ahead > 0 {
 					c.Checkpoint()
@@ -103,7 +104,7 @@ func TestRemedyAfterSingleSurvivor(t *testing.T) {
 					c.Kill(id)
 				}
 				c.Restart(1)
-				time.Sleep(5 * time.Second)
+				vtime.Elapse(5 * time.Second)
 				c.force(manage.Change{Absent: []int{2, 3}, Edits: config.Edits{Replace: []config.Replica{c.newSpare(4)}}}, true)
 				c.wantStuck(2, &log)
 				c.copyFiles(2, "epochs/2.json")
@@ -111,7 +112,7 @@ func TestRemedyAfterSingleSurvivor(t *testing.T) {
 				c.waitCount(2, kept+1)
 				if ahead == 0 {
 					c.Restart(3)
-					time.Sleep(10 * time.Second)
+					vtime.Elapse(10 * time.Second)
 					c.wantCount(c.Client(), kept+1)
 					c.waitCount(3, kept+2)
 				}
@@ -143,35 +144,35 @@ func TestRollbackInsideChain(t *testing.T) {
 		conn := c.Client()
 		kept := c.add(conn, 5)
 		c.Checkpoint()
-		time.Sleep(5 * time.Second) // a crash can lose the most recent ordinal
+		vtime.Elapse(5 * time.Second) // a crash can lose the most recent ordinal
 		c.Kill(1)
 		c.Kill(2)
 		c.add(conn, 3)
 		c.WaitConverged()
-		time.Sleep(5 * time.Second)
+		vtime.Elapse(5 * time.Second)
 		for id := 3; id <= 6; id++ {
 			c.Kill(id)
 		}
 		c.Restart(1)
 		c.Restart(2)
-		time.Sleep(5 * time.Second)
+		vtime.Elapse(5 * time.Second)
 		spares := []config.Replica{c.newSpare(3), c.newSpare(5), c.newSpare(6)}
 		c.force(manage.Change{Absent: []int{4}, Edits: config.Edits{Replace: spares}}, false)
 		c.wantCount(c.Client(), kept)
-		time.Sleep(10 * time.Second)
+		vtime.Elapse(10 * time.Second)
 		c.LoseDisk(2)
 		c.Restart(2)
 		c.Wait("the key rotation", func() bool { return c.Replica(2).Status().Epoch == 3 })
 
 		c.Restart(4)
-		time.Sleep(30 * time.Second)
+		vtime.Elapse(30 * time.Second)
 		saved, _ := vfs.ReadFile(filepath.Join(c.Dir(4), "given-up.json"))
 		if err := c.Replica(4).Err(); !errors.Is(err, prime.ErrGivenUp) || bytes.Count(saved, []byte("\n")) != 3 {
 			t.Fatalf("r4 has the error %v, want ErrGivenUp and 3 saved updates:\n%s", err, saved)
 		}
 		c.Kill(4)
 		c.Restart(4)
-		time.Sleep(10 * time.Second)
+		vtime.Elapse(10 * time.Second)
 		c.wantCount(c.Client(), kept+1)
 		c.waitCount(4, kept+2)
 	}, primetest.WithSize(1, 1))

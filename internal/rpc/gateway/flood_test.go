@@ -47,6 +47,8 @@ func openHalf(address string) {
 
 // TestHalfOpenConnections: ten thousand connections that never speak neither grow the replica nor keep a client out.
 // It runs in real time, because its subject is real sockets that another process opens.
+//
+//make:real-time
 func TestHalfOpenConnections(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
