@@ -317,6 +317,8 @@ func testQueryAtOldReplicas(t *testing.T) {
 
 // TestPythonQuery: the example counts as package client does.
 // It runs in real time, because Python needs real sockets.
+//
+//make:real-time
 func TestPythonQuery(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

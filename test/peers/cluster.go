@@ -12,19 +12,20 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/primebft/prime/internal/lab/procs"
 	"github.com/primebft/prime/internal/sys/ports"
 )
 
 // cluster is the replicas of one engine, each in a process of its own.
 type cluster struct {
 	dir       string
-	processes []*process
+	processes []*member
 }
 
-// process is one replica, seen from whoever measures.
-type process struct {
-	cmd     *exec.Cmd
-	in      io.Closer
+// member is the connection to the process of one replica.
+type member struct {
+	*procs.Process
+	out     io.Closer
 	orders  *gob.Encoder
 	answers *gob.Decoder
 	takes   bool
@@ -86,20 +87,22 @@ func (c *cluster) add(ctx context.Context, self string, s setup) error {
 	if err != nil {
 		return err
 	}
-	out, err := cmd.StdoutPipe()
+	out, childOut, err := os.Pipe() // unlike StdoutPipe, it keeps the last answer of a process that has ended
 	if err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
-		return err
+	defer childOut.Close()
+	cmd.Stdout = childOut
+	p := &member{out: out, orders: gob.NewEncoder(in), answers: gob.NewDecoder(out)}
+	if p.Process, err = procs.Spawn(cmd, nil); err != nil {
+		return errors.Join(err, out.Close())
 	}
-	p := &process{cmd: cmd, in: in, orders: gob.NewEncoder(in), answers: gob.NewDecoder(out)}
 	c.processes = append(c.processes, p)
 	return p.orders.Encode(s)
 }
 
 // answer waits for the next one.
-func (p *process) answer() (answer, error) {
+func (p *member) answer() (answer, error) {
 	var a answer
 	if err := p.answers.Decode(&a); err != nil {
 		return a, fmt.Errorf("the process of a replica has ended: %w", err)
@@ -165,11 +168,11 @@ func (c *cluster) compare(count uint64) error {
 // close ends the processes and removes what they have written.
 func (c *cluster) close() {
 	for _, p := range c.processes {
-		_ = p.cmd.Process.Kill()
+		p.Signal(os.Kill)
 	}
 	for _, p := range c.processes {
-		_ = p.in.Close()
-		_ = p.cmd.Wait()
+		<-p.Ended()
+		_ = p.out.Close()
 	}
 	_ = os.RemoveAll(c.dir)
 }

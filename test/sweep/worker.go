@@ -16,6 +16,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/primebft/prime/internal/lab/procs"
 )
 
 const (
@@ -43,7 +45,7 @@ type outcome struct {
 type worker struct {
 	args     []string
 	log      *os.File
-	cmd      *exec.Cmd
+	process  *procs.Process
 	requests *os.File
 	replies  *os.File
 }
@@ -57,18 +59,20 @@ func (w *worker) start() error {
 	}
 	defer stdin.Close()
 	defer out.Close()
-	w.cmd, w.requests, w.replies = exec.Command(binary, w.args...), requests, replies
+	w.requests, w.replies = requests, replies
+	cmd := exec.Command(binary, w.args...)
 	// The post-quantum key exchange would cost CPU time, and tests only the standard library.
-	w.cmd.Env = append(os.Environ(), workerVariable+"=1", "GOMAXPROCS=1", "GOGC=300",
+	cmd.Env = append(os.Environ(), workerVariable+"=1", "GOMAXPROCS=1", "GOGC=300",
 		"GODEBUG=tlsmlkem=0,madvdontneed=0,gcshrinkstackoff=1")
-	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr, w.cmd.ExtraFiles = stdin, w.log, w.log, []*os.File{out}
-	return w.cmd.Start()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = stdin, w.log, w.log, []*os.File{out}
+	w.process, err = procs.Spawn(cmd, nil)
+	return err
 }
 
 func (w *worker) stop() (err error) {
-	if w.cmd != nil {
-		err = errors.Join(w.requests.Close(), w.cmd.Wait(), w.replies.Close())
-		w.cmd = nil
+	if w.process != nil {
+		err = errors.Join(w.requests.Close(), w.process.Wait(), w.replies.Close())
+		w.process = nil
 	}
 	return err
 }
@@ -78,7 +82,7 @@ var panicLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
 func (w *worker) run(s scenario) outcome {
 	o := outcome{scenario: s}
 	err := w.log.Truncate(0)
-	if err == nil && w.cmd == nil {
+	if err == nil && w.process == nil {
 		err = w.start()
 	}
 	if err == nil {

@@ -80,7 +80,7 @@ func (r *Replica) now() *child {
 // Running reports whether the process has not ended, as far as is known of one that Start has not begun, and is not paused.
 func (r *Replica) Running() bool {
 	c := r.now()
-	return c == nil || !c.over() && !c.killed.Load() && !c.paused.Load()
+	return c == nil || c.Running() && !c.killed.Load() && !c.paused.Load()
 }
 
 // Ended is closed when the process has ended; never for one that Start has not begun. Once the replica is started again it is about
@@ -125,7 +125,7 @@ func (r *Replica) Kill() error {
 		return fmt.Errorf("%s was not started by this command: stop it where it was started", r.Name())
 	}
 	c.killed.Store(true)
-	err := c.cmd.Process.Kill()
+	err := c.Cmd.Process.Kill()
 	<-c.ended
 	if errors.Is(err, os.ErrProcessDone) {
 		err = nil
@@ -140,7 +140,7 @@ func (r *Replica) Restart() error {
 	switch {
 	case old == nil:
 		return fmt.Errorf("%s was not started here: it is left alone", r.Name())
-	case !old.over():
+	case old.Running():
 		return fmt.Errorf("%s still runs", r.Name())
 	}
 	c, err := spawn(r.command, r.env, filepath.Join(r.Folder, LogFile), r.heard)
@@ -162,8 +162,7 @@ func (r *Replica) Answers(ctx context.Context) error {
 		return fmt.Errorf("%s was not started here", r.Name())
 	}
 	if err := c.waitAnswers(ctx, r.Folder); err != nil {
-		_ = c.cmd.Process.Kill()
-		<-c.ended
+		c.Kill()
 		return err
 	}
 	c.killed.Store(false)
@@ -187,13 +186,13 @@ func (r *Replica) freeze(paused bool, signal os.Signal) error {
 	if c == nil {
 		return fmt.Errorf("%s was not started here: it is left alone", r.Name())
 	}
-	if c.over() {
+	if !c.Running() {
 		return fmt.Errorf("%s has ended", r.Name())
 	}
 	if paused { // before nobody expects an answer any more
 		c.paused.Store(true)
 	}
-	if err := c.cmd.Process.Signal(signal); err != nil {
+	if err := c.Cmd.Process.Signal(signal); err != nil {
 		return fmt.Errorf("%s: %w", r.Name(), err)
 	}
 	c.paused.Store(paused)
@@ -213,7 +212,7 @@ func (r *Replica) Tell(line string) error {
 // Pid is the process id; 0 if it is not known.
 func (r *Replica) Pid() int {
 	if c := r.now(); c != nil {
-		return c.cmd.Process.Pid
+		return c.Cmd.Process.Pid
 	}
 	return r.pid
 }
@@ -244,10 +243,9 @@ const tailLines = 20
 
 // child is a process that we began.
 type child struct {
-	cmd   *exec.Cmd
+	*Process
 	input io.Writer     // its standard input; nil if that is not used
 	ready chan struct{} // closed at the line "ready"
-	ended chan struct{} // closed when the process has ended and was waited for
 
 	killed   atomic.Bool
 	paused   atomic.Bool
@@ -270,9 +268,9 @@ func spawn(command, env []string, logFile string, heard func([]byte)) (*child, e
 	if err != nil {
 		return nil, err
 	}
-	cmd := Child(exec.Command(command[0], command[1:]...))
+	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), env...)
-	c := &child{cmd: cmd, ready: make(chan struct{}), ended: make(chan struct{}), followed: make(chan struct{})}
+	c := &child{ready: make(chan struct{}), followed: make(chan struct{})}
 	stderr, err := cmd.StderrPipe()
 	var stdout io.Reader
 	if err == nil && heard != nil {
@@ -281,23 +279,20 @@ func spawn(command, env []string, logFile string, heard func([]byte)) (*child, e
 		}
 	}
 	if err == nil {
-		err = cmd.Start()
+		c.Process, err = Spawn(cmd, func() {
+			var listening sync.WaitGroup
+			if heard != nil {
+				listening.Go(func() { listen(stdout, heard) })
+			}
+			c.follow(stderr, log)
+			listening.Wait()
+			_ = log.Close()
+		})
 	}
 	if err != nil {
 		_ = log.Close()
 		return nil, err
 	}
-	go func() {
-		defer close(c.ended)
-		var listening sync.WaitGroup
-		if heard != nil {
-			listening.Go(func() { listen(stdout, heard) })
-		}
-		c.follow(stderr, log)
-		listening.Wait()
-		_ = cmd.Wait() // how it ended is in its last words
-		_ = log.Close()
-	}()
 	return c, nil
 }
 
@@ -380,18 +375,8 @@ func (c *child) waitAnswers(ctx context.Context, folder string) error {
 // answerPeriod is how often a starting process is tried.
 const answerPeriod = 5 * time.Millisecond
 
-// over reports whether the process has ended.
-func (c *child) over() bool {
-	select {
-	case <-c.ended:
-		return true
-	default:
-		return false
-	}
-}
-
 // terminate asks the process to stop, and lets it if it is paused.
 func (c *child) terminate() {
-	_ = c.cmd.Process.Signal(syscall.SIGTERM)
-	_ = c.cmd.Process.Signal(syscall.SIGCONT)
+	c.Signal(syscall.SIGTERM)
+	c.Signal(syscall.SIGCONT)
 }

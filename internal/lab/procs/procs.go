@@ -255,8 +255,7 @@ func (c *Cluster) Stop() {
 		case <-child.ended:
 		case <-limit:
 			limit = closed() // the time is over for the others, too
-			_ = child.cmd.Process.Kill()
-			<-child.ended
+			child.Kill()
 		}
 	}
 }

@@ -2,7 +2,6 @@ package proctest
 
 import (
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -22,12 +21,11 @@ const loggedLines = 60
 // Process is a program that a test has started. The methods named Wait... can fail that test, so only its goroutine
 // may call them. The others are safe for concurrent use.
 type Process struct {
-	Cmd     *exec.Cmd      // its ProcessState is valid once the process has ended
+	*procs.Process
 	Stdin   io.WriteCloser // a pipe to the process; nil if the command had its own standard input
 	Timeout time.Duration  // of each wait; initially wait.Timeout
 
 	t      testing.TB
-	ended  chan struct{}
 	output output
 }
 
@@ -44,11 +42,8 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 
 // TryStart is [Start] for other goroutines than the test's, and for commands that the system may refuse.
 func TryStart(t testing.TB, cmd *exec.Cmd) (p *Process, err error) {
-	p = &Process{Cmd: cmd, Timeout: wait.Timeout, t: t, ended: make(chan struct{})}
+	p = &Process{Timeout: wait.Timeout, t: t}
 	p.output.grown = make(chan struct{}, 1)
-	if cmd.SysProcAttr == nil {
-		procs.Child(cmd)
-	}
 	if cmd.Stdout == nil {
 		cmd.Stdout = &p.output
 	}
@@ -60,13 +55,9 @@ func TryStart(t testing.TB, cmd *exec.Cmd) (p *Process, err error) {
 			return nil, err
 		}
 	}
-	if err := cmd.Start(); err != nil {
+	if p.Process, err = procs.Spawn(cmd, nil); err != nil {
 		return nil, err
 	}
-	go func() {
-		defer close(p.ended)
-		_ = cmd.Wait() // the outcome is in cmd.ProcessState
-	}()
 	t.Cleanup(func() {
 		p.Kill()
 		if t.Failed() && p.Output() != "" {
@@ -81,37 +72,20 @@ func (p *Process) String() string {
 	return strings.Join(append([]string{filepath.Base(p.Cmd.Path)}, p.Cmd.Args[1:]...), " ")
 }
 
-// Signal sends a signal, unless the process has ended.
-func (p *Process) Signal(s os.Signal) { _ = p.Cmd.Process.Signal(s) }
-
 // Kill kills the process and waits until it has ended. If it leads a process group, as it does by default, Kill also
 // kills its children, which would keep the output open.
 func (p *Process) Kill() {
 	if p.Running() && p.Cmd.SysProcAttr.Setpgid {
 		_ = syscall.Kill(-p.Cmd.Process.Pid, syscall.SIGKILL)
 	}
-	p.Signal(syscall.SIGKILL)
-	<-p.ended
-}
-
-// Ended returns a channel that is closed when the process has ended and its output is complete.
-func (p *Process) Ended() <-chan struct{} { return p.ended }
-
-// Running reports whether the process has not ended yet.
-func (p *Process) Running() bool {
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
+	p.Process.Kill()
 }
 
 // WaitExit waits until the process has ended. It returns the exit code, or -1 if a signal ended the process.
 func (p *Process) WaitExit() int {
 	p.t.Helper()
 	select {
-	case <-p.ended:
+	case <-p.Ended():
 	case <-time.After(p.Timeout):
 		p.t.Fatalf("%s did not end within %v", p, p.Timeout)
 	}
@@ -130,7 +104,7 @@ func (p *Process) WaitOutput(what string, ok func(output string) bool) {
 		}
 		select {
 		case <-p.output.grown:
-		case <-p.ended:
+		case <-p.Ended():
 			cause = p.Cmd.ProcessState.String()
 		case <-timeout:
 			cause = "timed out after " + p.Timeout.String()
