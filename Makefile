@@ -115,8 +115,12 @@ test: ## Run the quick tests of Prime and prime-etcd, and one real cluster; need
 	$(GO) $(QUICK) ./test/e2e
 
 FRESH := test -count=1 -vet=off -timeout 30m
+
+# Tests in virtual time run one after another, and would spend half of their time on syncs. If /dev/shm has 2 GB free,
+# their files go there.
+IN_MEMORY = $(if $(shell df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 && $$4 > 2000000'),-exec 'env TMPDIR=/dev/shm')
 test-virtual: ## Run the clusters in virtual time, and a short fault sweep
-	$(GO) $(FRESH) -skip $(call marked-pattern,real-time) $(VIRTUAL)
+	$(GO) $(FRESH) $(IN_MEMORY) -skip $(call marked-pattern,real-time) $(VIRTUAL)
 	$(GO) $(FRESH) -short ./test/sweep
 
 test-race: ## Run selected cluster tests under the race detector; needs a C compiler
