@@ -64,7 +64,7 @@ func bypasses(file *ast.File) (names []string) {
 func TestSeams(t *testing.T) {
 	t.Parallel()
 	exempt := []string{"internal/sys/vfs", "internal/sys/vnet",
-		"internal/sys/ports", "internal/crypto/identity/tpm/tpmtest", "internal/rpc/gateway/gatewaytest"} // test tools
+		"internal/sys/ports", "internal/crypto/identity/tpm/tpmtest"} // test tools
 	// These read statistics from the kernel, and no file of a replica.
 	statistics := []string{"admin: os.DirFS", "internal/ops/bundle: golang.org/x/sys/unix.Statfs"}
 	for _, s := range tree(t) {

@@ -15,6 +15,7 @@ import (
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified"
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
+	"github.com/primebft/prime/internal/lab/wait"
 )
 
 const (
@@ -119,15 +120,7 @@ func TestLeasesWhileTimeIsAhead(t *testing.T) {
 		t.Errorf("a lease of an hour has %v left", l.Deadline.Sub(c.Now()))
 	}
 	grant(2, 2)
-	again := time.NewTicker(50 * time.Millisecond)
-	defer again.Stop()
-	for len(c.View().Leases()) > 1 {
-		select {
-		case <-again.C:
-		case <-c.ctx.Done():
-			t.Fatal("the lease does not expire")
-		}
-	}
+	wait.Until(t, "the lease expires", func() bool { return len(c.View().Leases()) <= 1 })
 }
 
 // TestWrongClockOfAFrontend: a frontend whose clock is behind writes, one whose clock is ahead does not, and both warn
