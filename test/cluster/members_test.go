@@ -25,7 +25,7 @@ func often(t *testing.T) {
 		t.Skip("long test: make test-all runs it")
 	}
 	if underRace {
-		t.Skip("only without the race detector: make gates")
+		t.Skip("only without the race detector: make test-virtual")
 	}
 }
 

@@ -2,6 +2,6 @@
 
 package cluster
 
-// underRace: clusters that change again and again take minutes with the race detector. `make gates` runs them without
-// it, and TestClusterChanges is for the detector.
+// underRace skips the tests with many reconfigurations, which take minutes with the race detector.
+// `make test-virtual` runs them without it.
 const underRace = true

@@ -3,10 +3,10 @@ package checkpoints
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -32,8 +32,6 @@ func TestFetchedCheckpointStays(t *testing.T) {
 				return a, s
 			}
 			server, store := agent(1, func(group.ID, []byte) {})
-			look, end := time.NewTicker(time.Millisecond), time.After(time.Minute)
-			defer look.Stop()
 			targets := map[uint64]transfer.Target{}
 			for o := uint64(1); o <= 9; o++ {
 				w, _ := store.Begin(o, 1, 2, 3, 4, 5, 6)
@@ -49,13 +47,9 @@ func TestFetchedCheckpointStays(t *testing.T) {
 				a, _ := agent(self, func(_ group.ID, b []byte) { server.Deliver(t.Context(), self, b) })
 				a.Fetch(targets[o])
 			}
-			for !slices.Equal(server.InUse(), run.fetched) {
-				select {
-				case <-look.C:
-				case <-end:
-					t.Fatal("in use:", server.InUse())
-				}
-			}
+			wait.Until(t, "the fetched checkpoints are in use", func() bool {
+				return slices.Equal(server.InUse(), run.fetched)
+			})
 			s := &Service{store: store, agent: server}
 			stable := &effect.Stable{Ordinal: 9}
 			s.keeper.Handle(needs(run.needed), &host.Output{Output: effect.Output{Stable: stable}})
