@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
@@ -114,6 +115,11 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 				y.end(s)
 				s.gone = true
 			}
+			if t != nil && t.reign == r && there > 0 && t.offersNoState() {
+				y.note("%s cannot finish its start, has executed nothing, and counts as lost", s)
+				y.end(s)
+				s.gone = true
+			}
 			again(r)
 			return
 		}
@@ -133,6 +139,14 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 	y.court.forced = next
 	y.court.givesUp(from.Ordinal)
 	y.call(next, left, rng)
+}
+
+// offersNoState reports whether a survivor that restarted with an empty log still waits for its lost peers to rule out
+// state loss. The real command does not wait for such a replica, and tells the operator to remove it.
+func (t *term) offersNoState() bool {
+	y := t.world
+	return t.check == membership.FullCheck && t.emptyLog() && t.Host.Core().Status().Executed == 0 &&
+		y.now.Sub(max(y.rescued, y.plan.storm)) > lateSurvivor
 }
 
 // sealed is the newest checkpoint of survivors, and the last ordinal that one has executed; false: they are not ready.

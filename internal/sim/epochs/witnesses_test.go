@@ -42,3 +42,17 @@ func TestOperatorCopiesMissedChange(t *testing.T) {
 		t.Errorf("%d epochs have ended, and operators copied %d times, want 1 and 1: %+v", r.Epochs, copies, r.Violation)
 	}
 }
+
+// TestSurvivorWithEmptyLog runs a seed in which a survivor restarts with an empty log, after most of its peers are
+// lost. The operators must remove it, and the others must continue.
+func TestSurvivorWithEmptyLog(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	var trace strings.Builder
+	if r := Run(Options{Seed: 702914703, Mixed: true, Trace: &trace}); r.Violation != nil {
+		t.Fatal(r.Violation)
+	}
+	if !strings.Contains(trace.String(), "cannot finish its start") {
+		t.Errorf("the seed no longer has such a survivor:\n%s", &trace)
+	}
+}
