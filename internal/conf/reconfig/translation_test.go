@@ -58,7 +58,7 @@ func TestTranslation(t *testing.T) {
 				got.Survivors != want.Survivors || got.ApplicationVersion != 3 || !reflect.DeepEqual(got.Replicas, want.Replicas) {
 				t.Errorf("document %d for rules %d: %s", i, tc.rules, text)
 			}
-			if got.Rules = 7; reconfig.IsTranslation(got) {
+			if got.Rules = 8; reconfig.IsTranslation(got) {
 				t.Error("a cluster with the name of a translation counts as one")
 			}
 			if string(d.Translate(7).Encode()) != original {

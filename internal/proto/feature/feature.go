@@ -12,7 +12,7 @@ package feature
 type Feature int
 
 // Newest is the highest protocol version that this program implements. New clusters use it.
-const Newest = 7
+const Newest = 8
 
 // Version 1 is the protocol of release 1 and has none of these features. Its replicas run the frozen core in
 // internal/compat/release1, and their files must stay readable by release 1.
@@ -101,6 +101,14 @@ const (
 	PromptTruncation Feature = 7
 	// SignedBatches: one signature of a client can cover several updates (docs/adr/0088-signed-batches.md).
 	SignedBatches Feature = 7
+)
+
+// Features of version 8.
+const (
+	// RebasedChanges: a change that operators have signed stays valid across key rotations.
+	RebasedChanges Feature = 8
+	// SharedKeys: many processes can use one client key, and one key cannot fill the session table.
+	SharedKeys Feature = 8
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

@@ -42,8 +42,9 @@ const (
 
 // Programs remembers which kinds of programs use each key, across epochs. The zero value is ready for use.
 type Programs struct {
-	old     connections[int]    // old clients, by the protocol version that they can parse
-	current connections[uint32] // other clients and followers, by epoch
+	old     connections[int]    // clients up to release 4, by the protocol version that they can parse
+	batch   connections[int]    // later clients; after release 5, they ask for originals
+	current connections[uint32] // later clients and followers, by epoch
 }
 
 // connections counts the connections that are open or have ended recently, by key and tag.
@@ -118,7 +119,11 @@ func (s *Server) ClientConnected(key [32]byte, offered []string) (end func()) {
 	switch {
 	case slices.Contains(offered, clientwire.BatchALPN):
 		s.programs.old.forgetEnded(key) // the program may have been upgraded
-		return s.currentConnected(key)
+		endCurrent, endOld := s.currentConnected(key), s.programs.batch.add(key, batchRules, oldClientTime)
+		return func() {
+			endCurrent()
+			endOld()
+		}
 	case slices.Contains(offered, clientwire.QueryALPN):
 		return s.programs.old.add(key, queryRules, oldClientTime)
 	case slices.Contains(offered, clientwire.ALPN):
@@ -147,10 +152,13 @@ func (c *conversation) supportedRules(q *question) int {
 	case q.Original, c.askedToRead, slices.ContainsFunc(s.cluster.Replicas, isReplica):
 	case s.cluster.Rules < batchRules: // followers of release 4 still work, and look like its clients
 	case s.programs.current.has(key, q.After):
+		return batchRules
 	case s.programs.old.has(key, plainRules):
 		return plainRules
 	case s.programs.old.has(key, queryRules):
 		return queryRules
+	case s.programs.batch.has(key, batchRules):
+		return batchRules
 	}
 	return config.NewestRules
 }
@@ -169,7 +177,7 @@ func (c *conversation) showTranslated(d *reconfig.Document, rules int, a *answer
 
 // showArchivedTranslated is showArchived for a peer that supports the given protocol version.
 func (c *conversation) showArchivedTranslated(old *reconfig.Archived, rules int, a *answer) error {
-	if err := c.showArchived(old, a); err != nil || rules == config.NewestRules {
+	if err := c.showArchived(old, a); err != nil || rules >= c.server.cluster.Rules {
 		return err
 	}
 	c.server.work.Charge(c.party, parseCost*old.Size())
