@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"math/bits"
 	"slices"
 
 	"github.com/primebft/prime/internal/proto/feature"
@@ -87,8 +88,11 @@ func (r right) write(b *bytes.Buffer) {
 		fmt.Fprintf(b, "%s = []\n", r.name)
 	default:
 		fmt.Fprintf(b, "%s = [\n", r.name)
+		line := fmt.Appendf(nil, "  \"%x\",\n", [32]byte{})
+		b.Grow(len(line) * len(*r.keys))
 		for _, key := range *r.keys {
-			fmt.Fprintf(b, "  %s,\n", quote(hex.EncodeToString(key[:])))
+			hex.Encode(line[len(`  "`):], key[:])
+			b.Write(line)
 		}
 		b.WriteString("]\n")
 	}
@@ -99,7 +103,7 @@ func (r right) check() (problems []*Problem) {
 	if *r.anyKey && len(*r.keys) > 0 {
 		problems = append(problems, fault(r.name, "choose one", "\"any\" and a list exclude each other"))
 	}
-	seen := map[[32]byte]int{}
+	seen := make(map[[32]byte]int, len(*r.keys))
 	for i, key := range *r.keys {
 		if first, again := seen[key]; again {
 			problems = append(problems, fault(element(r.name, i+1), "remove it", "it is the same key as %s",
@@ -127,21 +131,30 @@ func (r right) edit(add, remove [][32]byte) (problems []*Problem) {
 		return []*Problem{fault(r.name, "set "+r.name+"=none as well, and add each permitted key",
 			"any client may %s, whether it is listed or not", r.may)}
 	}
+	listed := r.listed()
 	for _, key := range remove {
-		i := slices.Index(*r.keys, key)
-		if i < 0 {
+		if !listed[key] {
 			problems = append(problems, fault(r.name, "prime config show lists the current keys",
 				"%x is not listed", key))
-			continue
 		}
-		*r.keys = slices.Delete(*r.keys, i, i+1)
+		delete(listed, key)
 	}
+	*r.keys = slices.DeleteFunc(*r.keys, func(key [32]byte) bool { return !listed[key] })
 	for _, key := range add {
-		if !slices.Contains(*r.keys, key) {
-			*r.keys = append(*r.keys, key)
+		if !listed[key] {
+			listed[key], *r.keys = true, append(*r.keys, key)
 		}
 	}
 	return problems
+}
+
+// listed returns the keys as a set. Searching the list for each of its keys would take seconds with 10,000.
+func (r right) listed() map[[32]byte]bool {
+	set := make(map[[32]byte]bool, len(*r.keys))
+	for _, key := range *r.keys {
+		set[key] = true
+	}
+	return set
 }
 
 func (r right) equal(other right) bool {
@@ -153,13 +166,14 @@ func (r right) differences(next right) (found []Difference) {
 	if *r.anyKey != *next.anyKey {
 		found = append(found, Difference{r.name, r.whoMay(), next.whoMay()})
 	}
+	before, after := r.listed(), next.listed()
 	for _, key := range *r.keys {
-		if !slices.Contains(*next.keys, key) {
+		if !after[key] {
 			found = append(found, Difference{Setting: r.name, From: hex.EncodeToString(key[:])})
 		}
 	}
 	for _, key := range *next.keys {
-		if !slices.Contains(*r.keys, key) {
+		if !before[key] {
 			found = append(found, Difference{Setting: r.name, To: hex.EncodeToString(key[:])})
 		}
 	}
@@ -179,11 +193,37 @@ func (r right) appendTo(b []byte) []byte {
 	if b = append(b, 0); *r.anyKey {
 		b[len(b)-1] = 1
 	}
-	keys := slices.Clone(*r.keys)
-	slices.SortFunc(keys, func(x, y [32]byte) int { return bytes.Compare(x[:], y[:]) })
-	b = binary.LittleEndian.AppendUint64(b, uint64(len(keys)))
-	for _, key := range keys {
+	b = binary.LittleEndian.AppendUint64(slices.Grow(b, 8+32*len(*r.keys)), uint64(len(*r.keys)))
+	for _, key := range sortedKeys(*r.keys) {
 		b = append(b, key[:]...)
 	}
 	return b
+}
+
+// sortedKeys returns a sorted copy. Public keys are evenly distributed, so a counting sort by their first bits leaves
+// about one key in each bucket, and the time is linear.
+func sortedKeys(keys [][32]byte) [][32]byte {
+	width := min(bits.Len(uint(len(keys))), 16)
+	bucket := func(key *[32]byte) int { return int(binary.BigEndian.Uint16(key[:]) >> (16 - width)) }
+	next := make([]int, 1<<width+1) // the position of each bucket's next key
+	for i := range keys {
+		next[bucket(&keys[i])+1]++
+	}
+	for i := 1; i < len(next); i++ {
+		next[i] += next[i-1]
+	}
+	sorted := make([][32]byte, len(keys))
+	for i := range keys {
+		at := &next[bucket(&keys[i])]
+		sorted[*at] = keys[i]
+		*at++
+	}
+	start := 0
+	for _, end := range next {
+		if end-start > 1 {
+			slices.SortFunc(sorted[start:end], func(x, y [32]byte) int { return bytes.Compare(x[:], y[:]) })
+		}
+		start = end
+	}
+	return sorted
 }
