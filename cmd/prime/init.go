@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -25,10 +26,32 @@ type clusterFlags struct {
 	Readers string `placeholder:"FILE|any|none" help:"Allowed readers, who see every update; same format as --clients. Default: none, or the new key of init --secure."`
 
 	NoReplicasSubmit bool `help:"Reject updates submitted under the replicas' own keys (replicas_submit = false)."`
+
+	Rules *int `placeholder:"N" help:"Protocol version, such as 7 for programs of 1.5.0. Default: the newest."`
+}
+
+// checkRulesFlag refuses a value of --rules that is not a protocol version.
+func checkRulesFlag(rules int) error {
+	if rules < 1 || rules > config.NewestRules {
+		return usageError(fmt.Errorf("--rules: %d is not a protocol version of this release; specify 1 to %d",
+			rules, config.NewestRules))
+	}
+	return nil
 }
 
 // apply puts the flags into a cluster.
 func (f clusterFlags) apply(c *config.Cluster, preset config.Preset) error {
+	if f.Rules != nil {
+		if err := checkRulesFlag(*f.Rules); err != nil {
+			return err
+		}
+		needsReaders := f.Secure || f.NoReplicasSubmit || f.Readers != "" && f.Readers != "none"
+		if needsReaders && *f.Rules < config.ReaderRules {
+			return usageError(fmt.Errorf("--rules: --secure, --readers and --no-replicas-submit need version %d or later",
+				config.ReaderRules))
+		}
+		c.Rules, c.Limits = *f.Rules, reconfig.SupportedLimits(c.Limits, *f.Rules)
+	}
 	c.Auth, c.Proof = config.Auth(f.Auth), config.Proof(f.Proof)
 	c.NoReplicaUpdates = f.NoReplicasSubmit
 	if f.Reset != "forbidden" {

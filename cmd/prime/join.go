@@ -160,6 +160,10 @@ func (c *joinCmd) join() (config.Config, error) {
 			return config.Config{}, usageError(fmt.Errorf(
 				"--secure: in the running cluster, %s; reconfigure it first, or omit --secure", cluster.ForgeryWarning()))
 		}
+		if c.Rules != nil && *c.Rules != max(cluster.Rules, config.ReleaseRules) {
+			return config.Config{}, usageError(errors.New(
+				"--rules: the running cluster has another protocol version; omit --rules"))
+		}
 		if c.App == "" && etcdconf.LooksLikeEtcd(cluster) {
 			node.App.Kind = config.AppEtcd
 		}

@@ -131,13 +131,13 @@ func TestOldClientsGetTranslations(t *testing.T) {
 		f.change("limits.sessions=20000")
 		f.connect(release4)
 		f.want(6, "a frontend of release 4 under rules 6", chain(1))
-		f.change("rules=7")
+		f.change("rules=8")
 		for i := range 5 { // replicas archive the first changes
 			f.change(fmt.Sprint("limits.sessions=", 20001+i))
 		}
 		for rules, protocols := range map[int][]string{2: release2, 5: release4, 7: release5} {
 			f.key = client.NewKey()
-			f.want(7, "a tool", chain(2))
+			f.want(8, "a tool", chain(2))
 			f.connect(protocols)
 			f.want(min(rules, 6), protocols[0], chain(1))
 			for after := 2; after < 8; after++ {
@@ -196,12 +196,15 @@ func TestKeySharedWithOldClient(t *testing.T) {
 // TestSavedTranslationIsRepaired: current programs start from a translation of the running epoch or an earlier one.
 func TestSavedTranslationIsRepaired(t *testing.T) {
 	run(t, func(f *fixture) {
-		f.change("rules=7")
-		f.connect(release4)
-		translated := f.want(5, "the old client", chain(1))
-		f.startFrom(translated)
-		f.change("limits.sessions=20000")
-		f.startFrom(translated)
+		for rules, protocols := range map[int][]string{5: release4, 7: release5} {
+			f.key = client.NewKey()
+			f.change("rules=8", "limits.sessions=20001")
+			f.connect(protocols)
+			translated := f.want(rules, "the old client", chain(int(f.Config().Epoch)-1))
+			f.startFrom(translated)
+			f.change("limits.sessions=20000")
+			f.startFrom(translated)
+		}
 	})
 }
 

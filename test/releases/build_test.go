@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/lab/proctest"
 )
 
@@ -21,6 +22,7 @@ var root = filepath.Join("..", "..")
 type release struct {
 	name   string
 	commit string   // the last one of it; "": the sources that are here
+	rules  int      // its newest protocol version
 	flags  []string // of go build
 	once   sync.Once
 	dir    string // of its unpacked source
@@ -30,12 +32,12 @@ type release struct {
 
 // Releases, the next one last, and today's sources.
 var (
-	release1 = &release{name: "release 1", commit: "ea8039abfb5a71611a8b64083f647e94c9aa1b80"}
-	release2 = &release{name: "release 2", commit: "9becc7550992fcb0dd0cca132c87e72982e9cfc5"}
-	release3 = &release{name: "release 3", commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
-	release4 = &release{name: "release 4", commit: "33281785ef8903ff16f519a9727dd6ec2f376970"}
-	release5 = &release{name: "release 5", commit: "c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9"}
-	today    = &release{name: "today"}
+	release1 = &release{name: "release 1", rules: 1, commit: "ea8039abfb5a71611a8b64083f647e94c9aa1b80"}
+	release2 = &release{name: "release 2", rules: 2, commit: "9becc7550992fcb0dd0cca132c87e72982e9cfc5"}
+	release3 = &release{name: "release 3", rules: 5, commit: "5dac647c8bfbb275dd752bf8d4d88cd2c2ab2fce"}
+	release4 = &release{name: "release 4", rules: 6, commit: "33281785ef8903ff16f519a9727dd6ec2f376970"}
+	release5 = &release{name: "release 5", rules: 7, commit: "c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9"}
+	today    = &release{name: "today", rules: config.NewestRules}
 )
 
 // released lists all releases, the oldest first.

@@ -6,9 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -33,22 +30,11 @@ type submitter struct {
 	t *testing.T
 }
 
-// client begins to submit, with a program of a release. Release 1 does not know the setting rules, and releases 2 to 4
-// do not know its newest value. No client needs it.
+// client begins to submit, with a program of a release.
 func (c *replicas) client(r *release, atOnce, bytes int) *submitter {
 	c.t.Helper()
 	today.need(c.t) // before there is load
-	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.toml"))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	file := filepath.Join(c.t.TempDir(), "cluster.toml")
-	if r == release1 || r != today && r != release5 && regexp.MustCompile(`(?m)^rules = 7`).Match(text) {
-		text = regexp.MustCompile(`(?m)^rules = .*$`).ReplaceAll(text, nil)
-	}
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		c.t.Fatal(err)
-	}
+	file := c.export(c.dir, r)
 	return &submitter{spawn(c.t, r.program(c.t, "client"), file, fmt.Sprint(atOnce), fmt.Sprint(bytes)), c.t}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,9 +15,8 @@ import (
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
-// TestRelease4ClientFollows: a client of 1.4.0 writes, queries and gets valid receipts through the change to the newest
-// rules and a rotation of every key, and restarts from the file that it has saved. A client and a follower of 1.5.0
-// share its key.
+// TestRelease4ClientFollows: a client of 1.4.0 writes, queries and gets valid receipts through the change to rules 7
+// and a key rotation, and restarts from the file that it has saved. A client and a follower of 1.5.0 share its key.
 func TestRelease4ClientFollows(t *testing.T) {
 	querier4, querier5 := release4.program(t, "querier"), release5.program(t, "querier")
 	prime5 := release5.program(t, "prime")
@@ -36,19 +36,63 @@ func TestRelease4ClientFollows(t *testing.T) {
 	}
 	c.useQuerier(old)
 	c.useQuerier(newer)
-	c.renew()
+	c.changeSettings("rules=7")
 	c.waitForEpoch(2)
 	check()
-	for _, id := range c.all {
-		c.rotateKey(id)
-		check()
-	}
+	c.rotateKey(1)
+	check()
 	if _ = old.Stdin.Close(); old.WaitExit() != 0 {
 		t.Fatal("the client of 1.4.0 has failed")
 	}
 	c.useQuerier(spawn(t, querier4, saved, key))
 	today.prime(t, "follow", "--cluster", saved, "--key", key, "--once")
 	release5.prime(t, "follow", "--cluster", saved, "--key", key, "--once") // needs the repaired file
+}
+
+// TestReleasedClientsFollowNewestRules: clients of 1.4.0 and 1.5.0 write, query and get valid receipts through the
+// change to the newest rules and two rounds of key rotations. They then start from their saved files, and from exports.
+func TestReleasedClientsFollowNewestRules(t *testing.T) {
+	releases := []*release{release4, release5}
+	programs := []string{release4.program(t, "querier"), release5.program(t, "querier")}
+	c := newCluster(t, today, "--auth", "client", "--readers", "any", "--rules", "6")
+	c.application("echo")
+	c.start(today, c.all...)
+	saved, anchor := []string{c.copyClusterFile(), c.copyClusterFile()}, c.copyTrustAnchor()
+	clients := []*proctest.Process{spawn(t, programs[0], saved[0], newClientKey(t)),
+		spawn(t, programs[1], saved[1], newClientKey(t))}
+	check := func() {
+		for _, p := range clients {
+			today.prime(t, "verify", "--dir", anchor, "--changes", c.folder(1), c.useQuerier(p))
+		}
+	}
+	check()
+	c.renew()
+	c.waitForEpoch(2)
+	check()
+	for _, id := range slices.Repeat(c.all, 2) {
+		c.rotateKey(id)
+		check()
+	}
+	for i, r := range releases {
+		for _, file := range []string{saved[i], c.export(c.folder(1), r)} {
+			c.useQuerier(spawn(t, programs[i], file, newClientKey(t)))
+		}
+	}
+}
+
+// TestExportsLoad: a client of every release works from the export of a cluster that has the later settings.
+func TestExportsLoad(t *testing.T) {
+	c := newCluster(t, today, "--auth", "client", "--readers", "any", "--no-replicas-submit")
+	c.application("echo")
+	c.start(today, c.all...)
+	c.changeSettings("limits.named_bytes=8KiB", "limits.proposal_rate=500")
+	c.waitForEpoch(2)
+	c.rotateKey(1)
+	for _, r := range released {
+		p := &submitter{spawn(t, r.program(t, "client"), c.export(c.folder(1), r), "1", "100"), t}
+		p.more(2)
+		p.end()
+	}
 }
 
 // TestRelease2And3ClientsFollow: these clients follow through rules 6, the newest rules and a key rotation.
@@ -60,19 +104,32 @@ func TestRelease2And3ClientsFollow(t *testing.T) {
 	c.start(today, c.all...)
 	writer, reader := c.client(release2, 1, 100), spawn(t, querier3, c.copyClusterFile(), newClientKey(t))
 	writer.more(2)
-	change := func(settings ...string) {
-		command := []string{"change", "--dir", c.folder(1), "--operator-key", c.operatorKey(), "--yes"}
-		today.prime(t, append(command, settings...)...)
-	}
-	change("rules=6", "readers=any", "limits.named_bytes=8KiB")
+	c.changeSettings("rules=6", "readers=any", "limits.named_bytes=8KiB")
 	c.renew()
 	c.waitForEpoch(3)
 	c.useQuerier(reader)
 	c.rotateKey(2)
-	change("auth=client") // a client that stayed in an earlier epoch could no longer write
+	c.changeSettings("auth=client") // a client that stayed in an earlier epoch could no longer write
 	c.waitForEpoch(5)
 	c.useQuerier(reader)
 	writer.more(10)
+}
+
+func (c *replicas) changeSettings(settings ...string) {
+	c.t.Helper()
+	command := []string{"change", "--dir", c.folder(1), "--operator-key", c.operatorKey(), "--yes"}
+	today.prime(c.t, append(command, settings...)...)
+}
+
+// export returns a new file with the configuration in dir, which a client of the release can load.
+func (c *replicas) export(dir string, r *release) string {
+	c.t.Helper()
+	file := filepath.Join(c.t.TempDir(), config.ClusterFile)
+	text := today.prime(c.t, "config", "export", "--dir", dir, "--rules", fmt.Sprint(r.rules))
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	return file
 }
 
 func newClientKey(t *testing.T) string {
