@@ -16,7 +16,7 @@ import (
 
 // A survivor cannot take back its acceptance of a forced reconfiguration, so these checks precede the submission.
 
-// checkReach applies the two thresholds of reconfig.Witnesses to the absent members of the next epoch. It refuses a
+// checkReach applies the two thresholds of succession.Witnesses to the absent members of the next epoch. It refuses a
 // forced reconfiguration that too few members of that epoch would start, and warns if too few of them are survivors.
 func (p *plan) checkReach() error {
 	responding, absent := p.staying()

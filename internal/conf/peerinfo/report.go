@@ -56,6 +56,8 @@ type Report struct {
 	Time int64 `json:"time,omitempty"`
 	// Health is its monitor.Condition. Release 4 does not send it.
 	Health string `json:"health,omitempty"`
+	// Collecting says that it has not yet exchanged signed rosters with its peers. Release 5 does not send it.
+	Collecting bool `json:"collecting,omitempty"`
 }
 
 // Digest is a digest that JSON has in hexadecimal digits.

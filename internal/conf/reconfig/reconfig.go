@@ -38,3 +38,6 @@ func short(s string) string {
 	}
 	return s
 }
+
+// ByOperators reports whether the change is an ordinary or forced reconfiguration, whose whole text operators sign.
+func (d *Document) ByOperators() bool { return d.Change.Renewal == nil && d.Change.Reset == nil }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -152,7 +153,7 @@ func (m *Member) follows(a *Answer) bool {
 func (m *Member) witnessed(chain ...*reconfig.Document) bool {
 	last := chain[len(chain)-1]
 	epoch, change := last.Change.Epoch, last.Digest()
-	return reconfig.WitnessesOf(&m.cfg.Cluster, chain...).Confirm(func(r config.Replica) bool {
+	return succession.WitnessesOf(&m.cfg.Cluster, chain...).Confirm(func(r config.Replica) bool {
 		if slices.Contains(m.own, string(r.PublicKey)) {
 			return false
 		}

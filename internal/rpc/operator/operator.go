@@ -94,6 +94,7 @@ type question struct {
 	Proof    []byte          `json:"proof,omitempty"`    // renew
 	Reset    *notice         `json:"reset,omitempty"`    // reset
 	Ordinal  uint64          `json:"ordinal,omitempty"`  // attest: of the checkpoint
+	Rosters  *rosterQuestion `json:"rosters,omitempty"`  // rosters, stored-rosters
 }
 
 type answer struct {
@@ -111,6 +112,8 @@ type answer struct {
 	Challenge *Digest         `json:"challenge,omitempty"` // challenge
 	Reset     *notice         `json:"reset,omitempty"`     // reset
 	Admission *Admission      `json:"admission,omitempty"` // read
+	Rosters   []byte          `json:"rosters,omitempty"`   // rosters, stored-rosters: a succession.Chain
+	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
 
 	then func() // is called when the answer has left; nil: nothing is
 }

@@ -222,6 +222,8 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		a.Ordinal, err = c.member.Decide(ctx, q.Decision)
 	case askChain:
 		err = c.showNext(q.After, c.supportedRules(q), a)
+	case askRosters, askStoredRosters:
+		err = c.showRosters(q, a)
 	case askRead:
 		c.askedToRead = true
 		err = c.admit(q, a)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 )
 
 // Trace finds the changes that lead from an epoch to the one that runs, for whoever was away for so long that replicas
@@ -14,7 +15,7 @@ import (
 // is known; nil: only what replicas alone have to sign can be followed. own proves who asks.
 //
 // Anybody may tell the changes: each is signed by those whom the one before names. Whether the cluster has decided
-// them nobody can tell from that. So the last one needs [reconfig.Witnesses].
+// them nobody can tell from that. So the last one needs [succession.Witnesses].
 func Trace(ctx context.Context, known config.Cluster, operators *reconfig.Operators,
 	own crypto.Signer) []*reconfig.Document {
 	addresses := Replicas(&known)
@@ -54,7 +55,7 @@ func askWitnesses(ctx context.Context, known *config.Cluster, chain []*reconfig.
 		asking sync.WaitGroup
 		said   = map[int]bool{}
 	)
-	witnesses, last := reconfig.WitnessesOf(known, chain...), chain[len(chain)-1]
+	witnesses, last := succession.WitnessesOf(known, chain...), chain[len(chain)-1]
 	says := func(r config.Replica) bool { return said[r.ID] }
 	for _, r := range witnesses.Contacts() {
 		asking.Go(func() {

@@ -1,7 +1,7 @@
 package epochs
 
 // needsOperator reports whether a member of the newest epoch cannot learn of that epoch by itself, because at most f
-// correct members of its own epoch are there. It deliberately does not use reconfig.Witnesses, which it checks.
+// correct members of its own epoch are there. It deliberately does not use succession.Witnesses, which it checks.
 func (t *term) needsOperator() bool {
 	y := t.world
 	if y.storm() || t.reign.next == nil || y.newest.id(t.site) == 0 {

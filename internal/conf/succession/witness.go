@@ -1,11 +1,11 @@
-package reconfig
+package succession
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // Witnesses are the replicas that can confirm that the last change of a chain has begun its epoch. Valid signatures do
@@ -13,6 +13,10 @@ import (
 type Witnesses struct {
 	members        []witness // of the last epoch
 	anchorF, lastF int
+
+	anchor *config.Cluster
+	last   *reconfig.Document
+	proven bool // see Prove
 }
 
 // witness is a member of an epoch in a chain.
@@ -22,9 +26,9 @@ type witness struct {
 }
 
 // WitnessesOf traces the members of the anchor, which is the configuration that the caller trusts, through a chain
-// that Follow has accepted.
-func WitnessesOf(anchor *config.Cluster, chain ...*Document) *Witnesses {
-	w := &Witnesses{anchorF: anchor.F}
+// that reconfig.Follow has accepted.
+func WitnessesOf(anchor *config.Cluster, chain ...*reconfig.Document) *Witnesses {
+	w := &Witnesses{anchorF: anchor.F, anchor: anchor}
 	for _, r := range anchor.Replicas {
 		w.members = append(w.members, witness{r, &r})
 	}
@@ -33,13 +37,13 @@ func WitnessesOf(anchor *config.Cluster, chain ...*Document) *Witnesses {
 		for _, r := range d.Change.Next.Replicas {
 			next = append(next, w.successor(d, r))
 		}
-		w.members, w.lastF = next, d.Change.Next.F
+		w.members, w.lastF, w.last = next, d.Change.Next.F, d
 	}
 	return w
 }
 
 // successor traces a member of the epoch that d begins. Operators can change IDs, and a rotation can change both keys.
-func (w *Witnesses) successor(d *Document, r config.Replica) witness {
+func (w *Witnesses) successor(d *reconfig.Document, r config.Replica) witness {
 	for _, was := range w.members {
 		switch {
 		case d.ByOperators() && sameKeys(was.Replica, r):
@@ -57,9 +61,6 @@ func sameKeys(a, b config.Replica) bool {
 	return a.PublicKey.Equal(b.PublicKey) && bytes.Equal(a.Permanent(), b.Permanent()) &&
 		bytes.Equal(a.DeviceKey, b.DeviceKey)
 }
-
-// ByOperators reports whether the change is an ordinary or forced reconfiguration, whose whole text operators sign.
-func (d *Document) ByOperators() bool { return d.Change.Renewal == nil && d.Change.Reset == nil }
 
 // contacts returns the witness once for each of its known addresses.
 func (m *witness) contacts() []config.Replica {
@@ -79,6 +80,17 @@ func (w *Witnesses) Contacts() (all []config.Replica) {
 	return all
 }
 
+// Prove reports whether signed rosters lead from the anchor to the last change. If so, they replace the statements of
+// the anchor's members in Confirm.
+func (w *Witnesses) Prove(rosters Chain) bool {
+	if len(rosters) == 0 || w.last == nil || !rosters[len(rosters)-1].Equal(RosterAfter(w.last)) {
+		return false
+	}
+	_, err := RosterOf(w.anchor).Follow(rosters)
+	w.proven = w.proven || err == nil
+	return err == nil
+}
+
 // Confirm reports whether the last epoch has begun. says reports whether one of the Contacts has stated that.
 //
 // More than the anchor's f of its own members must say so, because an abandoned change can have a smaller f, and its
@@ -94,12 +106,5 @@ func (w *Witnesses) Confirm(says func(config.Replica) bool) bool {
 			ofAnchor++
 		}
 	}
-	return ofAnchor > w.anchorF && ofLast > w.lastF
-}
-
-// CopyRemedy tells an operator how to bring a replica into an epoch for which it has too few witnesses.
-func CopyRemedy(epoch uint32) string {
-	return fmt.Sprintf("stop it, copy %s/%s and the files of later epochs into its data directory from a replica that "+
-		"you trust, and only then start it or any other replica of the old epoch, which could otherwise resume (see "+
-		`"Too few witnesses" in docs/operate/disaster-recovery.md)`, chainFolder, begunFile(epoch))
+	return (w.proven || ofAnchor > w.anchorF) && ofLast > w.lastF
 }
