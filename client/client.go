@@ -95,7 +95,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	life, stop := context.WithCancel(context.Background())
 	c := &Client{
 		life: life, stop: stop, id: wire.ClientID(cfg.Key.Public().(ed25519.PublicKey)), tls: cert,
-		numbers: clientwire.NewSequence(time.Now()),
+		numbers: clientwire.NewSequence(clientwire.Clock(ctx)()),
 		open:    map[uint64]*Pending{},
 		change:  make(chan struct{}, 1),
 		due:     make(chan struct{}, 1),

@@ -142,30 +142,6 @@ func (c *Client) enterEpoch(next config.Cluster) error {
 	return nil
 }
 
-// reconsider looks at the updates without a result when the configuration has changed. It returns those that have to be
-// made anew, because clients sign them now or do not any more, with their payloads. The caller holds c.mu.
-func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
-	same := before.F == now.F && slices.EqualFunc(before.Replicas, now.Replicas, Replica.equal)
-	again = map[*Pending][]byte{}
-	for p := c.queue.first; p != nil; {
-		at := p
-		p = p.next          // before at is removed
-		at.timing = untimed // the ranking may be a new one
-		switch {
-		case c.removed:
-			c.end(at, Result{}, &OutcomeUnknownError{at.seq, ErrNotAdmitted})
-		case before.SignedUpdates != now.SignedUpdates:
-			if at.anew(); at.frame != nil {
-				again[at], at.frame = at.frame[len(at.frame)-at.size:], nil
-			}
-		case !same || at.early:
-			at.anew()
-			c.ask(at)
-		}
-	}
-	return again
-}
-
 func (r Replica) equal(other Replica) bool {
 	return r.ID == other.ID && r.Address == other.Address && r.PublicKey.Equal(other.PublicKey)
 }

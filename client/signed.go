@@ -12,6 +12,10 @@ type Signed struct {
 	Client     [32]byte    // the client's public key
 	Signatures []Signature // of f+1 replicas
 
+	// Update is the SHA-256 of the update's payload, if all signatures cover it. It is zero if one of them is from a
+	// replica of version 1.5 or earlier.
+	Update [32]byte
+
 	// Configuration contains the signing keys. It is the client's configuration when the result arrived, from the
 	// result's epoch or a later one. It is shared and must not be modified. It is nil if the Config did not come from
 	// FromCluster or Load, and the client has not followed a reconfiguration since.

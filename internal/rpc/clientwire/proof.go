@@ -23,6 +23,7 @@ const (
 	domainReply = "prime-reply-v1\x00"
 	tagLeaf     = 0
 	tagNode     = 1
+	tagPayload  = 2
 )
 
 // Proof shows that a reply is number Index of Count replies that a replica signed together. Path has the sibling of every
@@ -31,6 +32,19 @@ type Proof struct {
 	Count, Index uint16
 	Path         []wire.Digest
 	Sig          wire.Signature
+}
+
+// Names reports whether a proof that Verifier.Verify accepts also shows that the reply answers an update whose payload
+// has the given SHA-256. The leaf after the reply's commits to it, so verifiers that do not know this accept the proof.
+func (p *Proof) Names(payload wire.Digest) bool {
+	return p.Index%2 == 0 && len(p.Path) > 0 && p.Path[0] == payloadLeaf(payload)
+}
+
+// payloadLeaf is SHA-256(2, digest of the payload).
+func payloadLeaf(payload wire.Digest) wire.Digest {
+	b := [1 + len(payload)]byte{tagPayload}
+	copy(b[1:], payload[:])
+	return sha256.Sum256(b[:])
 }
 
 func pathLen(count uint16) int { return bits.Len16(count - 1) }
@@ -104,16 +118,30 @@ type Tree struct {
 // Build makes the tree of these reply contents (see AppendContent), 1 to MaxBatch of them. Missing leaves, up to a power of
 // two, are zero digests.
 func (t *Tree) Build(contents [][]byte) {
+	t.build(len(contents), func(i int) wire.Digest { return t.hash.leaf(t.count, uint16(i), contents[i]) })
+}
+
+// BuildNamed is Build for 1 to MaxBatch/2 replies with the digests of their updates' payloads. Reply i is leaf 2i.
+func (t *Tree) BuildNamed(contents [][]byte, payloads []wire.Digest) {
+	t.build(2*len(contents), func(i int) wire.Digest {
+		if i%2 == 1 {
+			return payloadLeaf(payloads[i/2])
+		}
+		return t.hash.leaf(t.count, uint16(i), contents[i/2])
+	})
+}
+
+func (t *Tree) build(count int, leaf func(i int) wire.Digest) {
 	if t.hash.h == nil {
 		t.hash = newHasher()
 		t.digest = make([]wire.Digest, 2*MaxBatch)
 	}
-	t.count = uint16(len(contents))
+	t.count = uint16(count)
 	t.width = 1 << pathLen(t.count)
-	for i, c := range contents {
-		t.digest[t.width+i] = t.hash.leaf(t.count, uint16(i), c)
+	for i := range count {
+		t.digest[t.width+i] = leaf(i)
 	}
-	clear(t.digest[t.width+len(contents) : 2*t.width])
+	clear(t.digest[t.width+count : 2*t.width])
 	for i := t.width - 1; i >= 1; i-- {
 		t.digest[i] = t.hash.node(&t.digest[2*i], &t.digest[2*i+1])
 	}

@@ -1,6 +1,7 @@
 package clientwire
 
 import (
+	"context"
 	"time"
 )
 
@@ -58,4 +59,20 @@ func (q *Sequence) Follow(refused, next uint64) bool {
 		*q = Sequence{first: lower + 1, last: lower}
 		return true
 	}
+}
+
+type clockKey struct{}
+
+// WithClock returns a context that gives the client dialled with it another calendar clock. Tests need it, because
+// virtual time is the same for all goroutines.
+func WithClock(ctx context.Context, now func() time.Time) context.Context {
+	return context.WithValue(ctx, clockKey{}, now)
+}
+
+// Clock returns the clock of WithClock, or time.Now.
+func Clock(ctx context.Context) func() time.Time {
+	if now, ok := ctx.Value(clockKey{}).(func() time.Time); ok {
+		return now
+	}
+	return time.Now
 }
