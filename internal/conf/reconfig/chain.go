@@ -104,6 +104,9 @@ func OpenChain(dir string) (*Chain, error) {
 	slices.SortFunc(c.proposed, func(a, b proposal) int { return a.number - b.number })
 	slices.SortFunc(c.begun, func(a, b entry) int { return cmp.Compare(a.epoch, b.epoch) })
 	c.readMarkers(entries)
+	if err := c.readCompletions(); err != nil {
+		return nil, err
+	}
 	for i, e := range c.begun[min(1, len(c.begun)):] {
 		if err := follows(c.begun[i].document, e.document); err != nil {
 			path := filepath.Join(c.dir, begunFile(c.begun[i].epoch))
@@ -302,10 +305,13 @@ func (c *Chain) find(digest [32]byte) *Document {
 }
 
 // Begin notes that the epoch of a confirmed change has begun. It is durable when Begin returns. Epochs begin in order.
+// A repeated call can add the completion of a forced reconfiguration.
 func (c *Chain) Begin(d *Document) error {
 	defer c.lockWrites()()
-	if begun, err := c.has(d); begun || err != nil {
+	if begun, err := c.has(d); err != nil {
 		return err
+	} else if begun {
+		return c.addCompletion(d)
 	}
 	if err := c.extend(d); err != nil {
 		return err

@@ -52,6 +52,7 @@ type Document struct {
 	Change     Change
 	next       string // the cluster.toml of Change.Next, as it was signed
 	signatures Signatures
+	completion []byte // verified; see WithCompletion
 }
 
 // documentText is a document as it is written.
@@ -60,6 +61,8 @@ type documentText struct {
 	Change     json.RawMessage `json:"change"`     // changeText
 	Next       string          `json:"next"`       // cluster.toml
 	Signatures json.RawMessage `json:"signatures"` // []SignatureText
+
+	SubmissionKey string `json:"submission_key,omitempty"` // only in an operator's file; a Document never has it
 }
 
 type changeText struct {
@@ -112,7 +115,9 @@ func (c *Change) check() error {
 }
 
 // Encode writes the document as JSON, indented.
-func (d *Document) Encode() []byte {
+func (d *Document) Encode() []byte { return encode(d.text()) }
+
+func (d *Document) text() documentText {
 	c := &d.Change
 	form := 1
 	switch {
@@ -121,14 +126,14 @@ func (d *Document) Encode() []byte {
 	case c.Survivors != nil || c.Renewal != nil || c.Reset != nil:
 		form = 2
 	}
-	return encode(documentText{
+	return documentText{
 		Version: form, Next: d.next, Signatures: encode(d.signatures.Text()),
 		Change: encode(changeText{
 			Cluster: hex.EncodeToString(c.Cluster[:]), Epoch: c.Epoch, Before: hex.EncodeToString(c.Before[:]),
 			Until: c.Until.UTC(), Absent: c.Absent, Operators: c.Operators.text(), Survivors: c.Survivors.text(),
 			Renewal: c.Renewal.text(), Reset: c.Reset.text(),
 		}),
-	})
+	}
 }
 
 // Size is about how many bytes Encode returns.

@@ -84,6 +84,7 @@ func (c *Chain) shorten() {
 	for _, d := range old {
 		_ = vfs.Remove(filepath.Join(c.dir, begunFile(d.epoch))) // the next start tries again
 		_ = vfs.Remove(filepath.Join(c.dir, markerFile(d.epoch)))
+		_ = vfs.Remove(filepath.Join(c.dir, completionFile(d.epoch)))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

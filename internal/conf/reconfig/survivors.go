@@ -146,7 +146,7 @@ func (d *Document) CheckBegins(executed uint64, now time.Time) error {
 	case executed > s.Newest:
 		return fault("survivors.newest",
 			"check with prime status whether the cluster is ordering again; if it is not, create the change again, or, if "+
-				"another survivor has accepted it, start the new replicas: this one then follows, or its log says what to do",
+				"another survivor has accepted it, stop this replica, submit the change again, and then start this replica",
 			"the replica has executed ordinal %d, but the newest was %d when the change was created", executed, s.Newest)
 	}
 	return nil

@@ -75,6 +75,9 @@ func (c *Chain) extend(d *Document) error {
 				return err
 			}
 		}
+		if err := c.writeCompletion(next); err != nil {
+			return err
+		}
 		text := next.encodeStored()
 		if err := c.write(begunFile(next.Change.Epoch), text); err != nil {
 			return err

@@ -43,20 +43,26 @@ func Load(file string) (config.Cluster, *reconfig.Operators, error) {
 
 // ReadChange reads a signed change.
 func ReadChange(file string) (*reconfig.Document, error) {
+	d, _, err := ReadChangeWithKey(file)
+	return d, err
+}
+
+// ReadChangeWithKey is ReadChange, and also returns the submission key if the file contains one.
+func ReadChangeWithKey(file string) (*reconfig.Document, *reconfig.SubmissionKey, error) {
 	f, err := vfs.Open(file)
 	if err != nil {
-		return nil, errkind.Invalid(err)
+		return nil, nil, errkind.Invalid(err)
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, reconfig.MaxDocument+1))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	d, err := reconfig.ParseDocument(text)
+	d, key, err := reconfig.ParseWithKey(text)
 	for _, p := range config.Problems(err) {
 		p.File = file
 	}
-	return d, err
+	return d, key, err
 }
 
 // memberName matches the names of replica directories.

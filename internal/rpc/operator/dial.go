@@ -140,7 +140,7 @@ func (c *Conn) chain(ctx context.Context, after uint32, most int) (chain []*reco
 		}
 		after = d.Change.Epoch
 		size += len(a.Change)
-		chain = append(chain, d)
+		chain = append(chain, d.WithCompletion(a.Completion))
 	}
 	return chain, nil
 }

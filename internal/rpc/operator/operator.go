@@ -115,6 +115,8 @@ type answer struct {
 	Rosters   []byte          `json:"rosters,omitempty"`   // rosters, stored-rosters: a succession.Chain
 	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
 
+	Completion []byte `json:"completion,omitempty"` // of Change, if that is a completed forced reconfiguration
+
 	then func() // is called when the answer has left; nil: nothing is
 }
 

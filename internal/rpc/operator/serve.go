@@ -72,6 +72,7 @@ type conversation struct {
 	reader    func(*bufio.Reader) // takes the connection over after this answer; nil: nobody does
 	// askedToRead shows that the peer is a follower, even if it was not admitted.
 	askedToRead bool
+	offered     reconfig.Challenge // for the acceptance of a forced reconfiguration
 }
 
 // Serve is Server.Serve for a connection that shares its limits with no other.
@@ -229,6 +230,8 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 		err = c.admit(q, a)
 	case askCheckpoint:
 		err = c.requestCheckpoint(a)
+	case askOffer, askAccept, askComplete:
+		err = c.submission(q, a)
 	case askFind:
 		if q.Digest == nil {
 			return a, errors.New("the request lacks the digest of a change")
@@ -258,7 +261,7 @@ func (c *conversation) show(d *reconfig.Document, a *answer) error {
 	if err := c.acquireSlot(d.Size()); err != nil {
 		return err
 	}
-	a.Change = d.Encode()
+	a.Change, a.Completion = d.Encode(), d.Completion()
 	return nil
 }
 
