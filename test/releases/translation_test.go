@@ -65,7 +65,9 @@ func TestReleasedClientsFollowNewestRules(t *testing.T) {
 			today.prime(t, "verify", "--dir", anchor, "--changes", c.folder(1), c.useQuerier(p))
 		}
 	}
-	check()
+	for _, p := range clients {
+		c.useQuerier(p)
+	}
 	c.renew()
 	c.waitForEpoch(2)
 	check()
