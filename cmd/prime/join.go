@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"time"
 
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/config"
@@ -71,6 +72,10 @@ func (c *joinCmd) Run(g *globals) error {
 		return err
 	}
 	newcluster.Warn(g.err, joined.Cluster, false)
+	if c.change != nil && time.Now().After(c.change.Until) {
+		fmt.Fprintln(g.err, "warning: the change has expired; unless it was committed in time, the cluster admits this "+
+			"replica only after operators have signed it again")
+	}
 	if c.Running == "" && c.Limits == "" && joined.Node.Preset == config.PresetWAN {
 		fmt.Fprintln(g.err, "warning: the cluster has the rate limits of one site, which do not protect slower links; "+
 			"join with --limits wan on every machine, or lower them with prime change")

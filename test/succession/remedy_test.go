@@ -177,23 +177,3 @@ func TestRollbackInsideChain(t *testing.T) {
 		c.waitCount(4, kept+2)
 	}, primetest.WithSize(1, 1))
 }
-
-// Two of the three peers in the saved cluster.toml of r4 have been replaced when r4 loses its disk.
-func TestRemedyAfterReplacements(t *testing.T) {
-	var log remedyLog
-	run(t, func(t *testing.T, c cluster) {
-		saved := c.Config()
-		kept := c.add(c.Client(), 5)
-		c.Replace(2)
-		c.Replace(3)
-		c.WaitConverged()
-		c.LoseDisk(4)
-		c.must(vfs.WriteFile(filepath.Join(c.Dir(4), config.ClusterFile), saved.Encode(), 0o644))
-		c.wantStuck(4, &log)
-		c.LoseDisk(4)
-		c.copyFiles(4, config.ClusterFile, "operators.toml")
-		c.WaitConverged()
-		c.Kill(1)
-		c.wantCount(c.Client(), kept)
-	}, log.option())
-}

@@ -1,6 +1,9 @@
 package succession
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // Window is the largest number of consecutive epochs whose rosters a replica requests at once.
 const Window = 64
@@ -133,7 +136,7 @@ func (l *Ledger) Gap(from, to uint32) uint32 {
 		if !ok || s.Kind == Forced || l.complete(s.Epoch) {
 			continue
 		}
-		if _, bridged := l.farthest(previous.Roster, to); !bridged {
+		if _, bridged := l.farthest(previous.Roster, math.MaxUint32); !bridged {
 			return s.Epoch
 		}
 	}

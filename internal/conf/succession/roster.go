@@ -38,8 +38,14 @@ type Roster struct {
 
 // RosterOf returns the roster of a trusted configuration.
 func RosterOf(c *config.Cluster) Roster {
-	r := Roster{Cluster: c.ID, Epoch: c.Epoch, F: c.F, K: c.K, Config: c.Digest(),
-		ApplicationVersion: c.ApplicationVersion}
+	r := MembersOf(c)
+	r.Config = c.Digest()
+	return r
+}
+
+// MembersOf is RosterOf without Config, whose cost grows with the client lists. It suffices for Next and Agreed.
+func MembersOf(c *config.Cluster) Roster {
+	r := Roster{Cluster: c.ID, Epoch: c.Epoch, F: c.F, K: c.K, ApplicationVersion: c.ApplicationVersion}
 	byID := func(a, b config.Replica) int { return a.ID - b.ID }
 	for _, member := range slices.SortedFunc(slices.Values(c.Replicas), byID) {
 		r.Keys = append(r.Keys, member.PublicKey)

@@ -14,9 +14,10 @@ type Witnesses struct {
 	members        []witness // of the last epoch
 	anchorF, lastF int
 
-	anchor *config.Cluster
-	last   *reconfig.Document
-	proven bool // see Prove
+	anchor   *config.Cluster
+	last     *reconfig.Document
+	provable bool // the last change by operators is an ordinary one
+	proven   bool // see Prove
 }
 
 // witness is a member of an epoch in a chain.
@@ -38,6 +39,9 @@ func WitnessesOf(anchor *config.Cluster, chain ...*reconfig.Document) *Witnesses
 			next = append(next, w.successor(d, r))
 		}
 		w.members, w.lastF, w.last = next, d.Change.Next.F, d
+		if d.ByOperators() {
+			w.provable = d.Change.Survivors == nil
+		}
 	}
 	return w
 }
@@ -80,13 +84,20 @@ func (w *Witnesses) Contacts() (all []config.Replica) {
 	return all
 }
 
-// Prove reports whether signed rosters lead from the anchor to the last change. If so, they replace the statements of
-// the anchor's members in Confirm.
+// ProofStart returns the roster from which Prove needs a chain, and whether one can help. It cannot if operators have
+// changed nothing, because all members are witnesses then. Nor can it after a forced reconfiguration, whose new members
+// may run although it was abandoned.
+func (w *Witnesses) ProofStart() (start Roster, useful bool) {
+	return MembersOf(w.anchor), w.provable
+}
+
+// Prove reports whether signed rosters lead from ProofStart to the last change. If so, Confirm also counts the members
+// that joined after the anchor.
 func (w *Witnesses) Prove(rosters Chain) bool {
-	if len(rosters) == 0 || w.last == nil || !rosters[len(rosters)-1].Equal(RosterAfter(w.last)) {
+	if len(rosters) == 0 || !w.provable || !rosters[len(rosters)-1].Equal(RosterAfter(w.last)) {
 		return false
 	}
-	_, err := RosterOf(w.anchor).Follow(rosters)
+	_, err := MembersOf(w.anchor).Follow(rosters)
 	w.proven = w.proven || err == nil
 	return err == nil
 }
@@ -102,9 +113,9 @@ func (w *Witnesses) Confirm(says func(config.Replica) bool) bool {
 		if !slices.ContainsFunc(m.contacts(), says) {
 			continue
 		}
-		if ofLast++; m.inAnchor != nil {
+		if ofLast++; m.inAnchor != nil || w.proven {
 			ofAnchor++
 		}
 	}
-	return (w.proven || ofAnchor > w.anchorF) && ofLast > w.lastF
+	return ofAnchor > w.anchorF && ofLast > w.lastF
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
-	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
@@ -101,7 +100,7 @@ func (m *Member) leftBehind() *reconfig.Document {
 // stranded: those count, too, that are still there, because this replica cannot go with them to the end.
 func (m *Member) epochEnd(stranded bool) *reconfig.Document {
 	shown := map[[32]byte][]*Answer{}
-	change, ok := agree(m.others, m.group.OneCorrect(), func(p Peer) ([32]byte, bool) {
+	change, ok := agree(m, &m.cfg.Cluster, func(p Peer) ([32]byte, bool) {
 		a := m.ask(Question{Topic: AskNext, To: p, Epoch: m.cfg.Cluster.Epoch})
 		if a.first(m.cfg.Cluster.Epoch+1) != nil {
 			shown[a.digest] = append(shown[a.digest], a)
@@ -149,19 +148,6 @@ func (m *Member) follows(a *Answer) bool {
 	return a.next != nil
 }
 
-// witnessed reports whether enough replicas confirm that the last change of a valid chain has begun its epoch.
-func (m *Member) witnessed(chain ...*reconfig.Document) bool {
-	last := chain[len(chain)-1]
-	epoch, change := last.Change.Epoch, last.Digest()
-	return succession.WitnessesOf(&m.cfg.Cluster, chain...).Confirm(func(r config.Replica) bool {
-		if slices.Contains(m.own, string(r.PublicKey)) {
-			return false
-		}
-		a := m.ask(Question{Topic: AskNext, To: peerOf(&r), Epoch: epoch - 1})
-		return a.first(epoch) != nil && a.digest == change
-	})
-}
-
 // trace is the change with which the running epoch has begun, if the others have other keys by now than this replica
 // knows, which was away for long; nil if none can be proven. The changes before that one are kept.
 //
@@ -181,7 +167,7 @@ func (m *Member) trace() *reconfig.Document {
 			a.Changes = nil // they may be large, and are of no use
 			continue
 		}
-		if !m.witnessed(a.Changes...) {
+		if !m.established(p, a) {
 			m.unwitnessed = m.unwitnessed || slices.ContainsFunc(a.Changes, (*reconfig.Document).ByOperators)
 			continue
 		}
@@ -215,16 +201,13 @@ type tracedChain struct {
 
 // confirm compares a chain with those of the replicas of the epoch that it leads to.
 func (m *Member) confirm(a *Answer) tracedChain {
-	t, peers := tracedChain{changes: a.Changes}, m.without(PeersOf(a.next))
+	t := tracedChain{changes: a.Changes}
 	t.confirmed = reconfig.Confirmed(a.Changes, func(i int) bool {
-		count := 0
-		for _, p := range peers {
+		shows := func(p Peer) bool {
 			shown := m.ask(Question{Topic: AskChain, To: p, Epoch: m.cfg.Cluster.Epoch})
-			if shown != nil && shown.digests[a.digestOf(i)] {
-				count++
-			}
+			return shown != nil && shown.digests[a.digestOf(i)]
 		}
-		if count > a.next.F {
+		if m.attested(a.next, shows) {
 			return true
 		}
 		t.unconfirmed++
@@ -320,6 +303,9 @@ func (m *Member) reportRemoval(d *reconfig.Document) {
 		return bytes.Equal(r.Permanent(), self.Permanent())
 	}) {
 		return
+	}
+	if m.attested(&d.Change.Next, func(p Peer) bool { return m.arrived[p] }) {
+		m.out.RemovedBy = d
 	}
 	var missing []string
 	for i, p := range PeersOf(&d.Change.Next) {

@@ -105,6 +105,9 @@ type Output struct {
 	Reset  bool
 	// Removed is not empty if the replica is not a member of the next epoch, and says what it still waits for.
 	Removed string
+	// RemovedBy is the change that removes the replica, once a correct member has entered its epoch. The replica signs
+	// that roster now, because a Byzantine member can keep it from ever following the change.
+	RemovedBy *reconfig.Document
 	// Unwitnessed says that a peer keeps showing an operators' change that too few witnesses confirm. Only an operator
 	// can tell whether the replica has missed that change, or the peer is faulty.
 	Unwitnessed bool
@@ -269,19 +272,4 @@ func (m *Member) complete(r *Request) {
 	case AskReset:
 		r.Notice = m.cfg.Roll.Notice()
 	}
-}
-
-// agree is what so many of others say alike; false if they do not.
-func agree[A comparable](peers []Peer, enough int, says func(Peer) (A, bool)) (agreed A, ok bool) {
-	count := map[A]int{}
-	for _, p := range peers {
-		a, known := says(p)
-		if !known {
-			continue
-		}
-		if count[a]++; count[a] == enough && !ok {
-			agreed, ok = a, true // the rest is asked, too: another rule may want to know
-		}
-	}
-	return agreed, ok
 }

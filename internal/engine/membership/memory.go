@@ -54,11 +54,10 @@ func (m *Member) superseded() bool {
 	if !m.self.looksIntact() || m.self.Ending.Decided != 0 {
 		return false
 	}
-	_, later := agree(m.others, m.group.OneCorrect(), func(p Peer) (struct{}, bool) {
+	return m.attested(&m.cfg.Cluster, func(p Peer) bool {
 		r := m.report(p)
-		return struct{}{}, r != nil && r.Epoch > m.cfg.Cluster.Epoch
+		return r != nil && r.Epoch > m.cfg.Cluster.Epoch
 	})
-	return later
 }
 
 // confirmsMemory asks the others whether they have heard more of the replica, or of the epoch, than it remembers. It
@@ -90,9 +89,10 @@ func (m *Member) joins() {
 	m.out.State = Joining
 	m.out.Why = "it is fetching the cluster's state from its peers"
 	c := &m.cfg.Cluster
-	newest, ok := agree(m.others, m.group.OneCorrect(), func(p Peer) (t Target, ok bool) {
+	running := Digest(c.Digest())
+	newest, ok := agree(m, &m.cfg.Cluster, func(p Peer) (t Target, ok bool) {
 		r := m.report(p)
-		if r == nil || r.Epoch != c.Epoch {
+		if r == nil || r.Config != running {
 			return t, false
 		}
 		if t = (Target{r.Newest, r.Digest}); m.cfg.Whole {
@@ -125,13 +125,14 @@ func (m *Member) formerState() (Target, bool) {
 	if former == nil || former.Epoch+1 != m.cfg.Cluster.Epoch {
 		return Target{}, false
 	}
-	return agree(m.without(PeersOf(former)), former.F+1, func(p Peer) (t Target, ok bool) {
+	before, running := Digest(former.Digest()), Digest(m.cfg.Cluster.Digest())
+	return agree(m, former, func(p Peer) (t Target, ok bool) {
 		r := m.report(p)
 		if r == nil {
 			return t, false
 		}
-		begun := r.Epoch == former.Epoch+1 && r.Newest > 0
-		ended := r.Epoch == former.Epoch && r.Ending > 0 && r.Newest >= r.Ending // no later checkpoint is made there
+		begun := r.Config == running && r.Newest > 0
+		ended := r.Config == before && r.Ending > 0 && r.Newest >= r.Ending // no later checkpoint is made there
 		return Target{r.Newest, r.Digest}, begun || ended
 	})
 }

@@ -96,13 +96,18 @@ func TestJoinsWithTheStateOfMany(t *testing.T) {
 	t.Parallel()
 	running := cluster(t, 1, 0)
 	at := func(epoch uint32, ordinal uint64) membership.Report {
+		c := running
+		c.Epoch = epoch
 		return membership.Report{Epoch: epoch, Newest: ordinal, Digest: [32]byte{byte(ordinal)}, Began: 3,
-			BeganDigest: [32]byte{3}}
+			BeganDigest: [32]byte{3}, Config: c.Digest()}
 	}
 	former := running
 	former.Epoch = 0
 	ended := at(0, 5)
 	ended.Ending = 5
+	forked, endedFork := at(1, 7), ended
+	forked.Config[0]++
+	endedFork.Config[0]++
 	for name, x := range map[string]struct {
 		others said
 		whole  bool
@@ -116,6 +121,8 @@ func TestJoinsWithTheStateOfMany(t *testing.T) {
 		"two have one of another epoch":      {said{"r1": at(2, 7), "r2": at(2, 7)}, false, nil, 0},
 		"its application needs all records":  {said{"r1": at(1, 7), "r2": at(1, 8)}, true, nil, 3},
 		"two have ended the epoch before":    {said{"r1": ended, "r2": ended}, false, &former, 5},
+		"two have another configuration":     {said{"r1": forked, "r2": forked}, false, &former, 0},
+		"two have ended another one":         {said{"r1": endedFork, "r2": endedFork}, false, &former, 0},
 		"one has":                            {said{"r1": ended}, false, &former, 0},
 		"two are still in the one before":    {said{"r1": at(0, 5), "r2": at(0, 5)}, false, &former, 0},
 		"one has ended it, and one has come": {said{"r1": ended, "r2": at(1, 5)}, false, &former, 5},

@@ -5,6 +5,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 )
 
 // Peer is a replica of an epoch, as others can ask it.
@@ -40,14 +41,16 @@ const (
 	AskVote                      // its vote for the renewal Question.Change, which Request.Renewal is
 	AskDecision                  // that it submits Request.Decision, which decides Question.Change
 	AskReset                     // what it knows of the end of Question.Epoch by a reset; it is told Request.Notice
+	AskRosters                   // signed rosters that lead from Question.Trusted to Question.Epoch
 )
 
 // Question is one that a replica asks another one.
 type Question struct {
-	Topic  Topic
-	To     Peer
-	Epoch  uint32
-	Change [32]byte
+	Topic   Topic
+	To      Peer
+	Epoch   uint32
+	Change  [32]byte
+	Trusted string // an encoded succession.Roster
 }
 
 // Request is a question that has to be asked now, and what goes with it.
@@ -66,12 +69,16 @@ type Answer struct {
 	Changes []*reconfig.Document // to AskNext, AskChain and AskFind; there may be none
 	Vote    reconfig.Vote        // to AskVote
 	Notice  reconfig.Notice      // to AskReset
+	Rosters succession.Chain     // to AskRosters
 
 	digest  [32]byte          // of the first change
 	digests map[[32]byte]bool // of all changes, if a replica has proved its key for AskChain; Changes is dropped then
 	next    *config.Cluster   // to which the changes lead; nil: they lead nowhere, or nobody has looked yet
 	hashed  [][32]byte        // see digestOf
 	judged  bool              // somebody has
+
+	witnesses *succession.Witnesses // of the changes; see established
+	proof     *Answer               // the rosters that were last verified for them
 }
 
 // first is the change that began an epoch, if the answer says so.

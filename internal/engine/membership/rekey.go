@@ -117,7 +117,7 @@ func (m *Member) operators() (o reconfig.Operators, ok bool) {
 		return o, false
 	}
 	known, none := map[string]*reconfig.Operators{}, 0
-	text, ok := agree(m.others, m.group.OneCorrect(), func(p Peer) (string, bool) {
+	text, ok := agree(m, &m.cfg.Cluster, func(p Peer) (string, bool) {
 		r := m.report(p)
 		if r != nil && r.Operators == nil {
 			none++

@@ -43,6 +43,8 @@ type Cluster struct {
 	Away     int       // how many replicas may be away at a time, the one that is cleaned among them
 	Changing bool      // another epoch is about to begin
 	Stalled  bool      // a correct replica reports that the cluster orders nothing, so no key could be rotated
+	// Collecting says that a replica, which may be faulty, has not finished copying signed rosters.
+	Collecting bool
 }
 
 // Judge says how the replicas of a cluster are, from what each has answered, by id. What f of them say about
@@ -57,6 +59,7 @@ func Judge(c config.Cluster, said []Answer) (Cluster, error) {
 	now := Cluster{Epoch: c.Epoch, Away: max(sizes.K(), 1)}
 	now.Changing = j.say(func(s Answer) bool { return s.Ending > 0 })
 	now.Stalled = j.say(func(s Answer) bool { return monitor.Condition(s.Health) == monitor.Stalled })
+	now.Collecting = j.count(func(s Answer) bool { return s.Collecting }) > 0
 	then := int(sizes.Leader(group.FirstView(c.Epoch + 1)))
 	for i, r := range c.Replicas {
 		leads := j.say(func(s Answer) bool { return s.Leader == r.ID })

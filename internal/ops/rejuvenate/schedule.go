@@ -160,9 +160,13 @@ func after(noted time.Time, long time.Duration) time.Time {
 	return noted.Add(long)
 }
 
+// rosterTime is how long a rejuvenation waits for replicas that are copying signed rosters.
+const rosterTime = 15 * time.Second
+
 // calm waits until a replica can be taken away.
 func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
 	tell := s.teller("waiting until a replica can be taken offline", 0)
+	rostersDue := time.Now().Add(min(rosterTime, s.Patience))
 	for end := time.Now().Add(s.Patience); ; {
 		c, err := s.World.Look(ctx)
 		if ctx.Err() != nil {
@@ -173,6 +177,7 @@ func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
 			trouble = err.Error()
 		}
 		switch {
+		case trouble == "" && c.Collecting && time.Now().Before(rostersDue): // the next disk may have one of f+1 copies
 		case trouble == "":
 			return c, nil
 		case err == nil && c.bearable() && (c.hopeless() || !time.Now().Before(end)):
@@ -181,7 +186,9 @@ func (s *Schedule) calm(ctx context.Context) (Cluster, error) {
 		default:
 			return c, fmt.Errorf("no replica can be taken offline: %s; fix that, and restart the schedule", trouble)
 		}
-		tell(trouble)
+		if trouble != "" {
+			tell(trouble)
+		}
 		if err := pause(ctx, look); err != nil {
 			return c, err
 		}

@@ -116,13 +116,23 @@ func (c *Conn) Chain(ctx context.Context, after uint32) ([]*reconfig.Document, e
 	return c.chain(ctx, after, maxChain)
 }
 
+// ChainWithProgress is Chain, and calls received after each document.
+func (c *Conn) ChainWithProgress(ctx context.Context, after uint32, received func()) ([]*reconfig.Document, error) {
+	return c.readChain(ctx, after, maxChain, received)
+}
+
 // Next is like Chain, but returns at most the first reconfiguration.
 func (c *Conn) Next(ctx context.Context, after uint32) ([]*reconfig.Document, error) {
 	return c.chain(ctx, after, 1)
 }
 
 // chain is Chain for another limit than maxChain.
-func (c *Conn) chain(ctx context.Context, after uint32, most int) (chain []*reconfig.Document, err error) {
+func (c *Conn) chain(ctx context.Context, after uint32, most int) ([]*reconfig.Document, error) {
+	return c.readChain(ctx, after, most, func() {})
+}
+
+func (c *Conn) readChain(ctx context.Context, after uint32, most int, received func()) (chain []*reconfig.Document,
+	err error) {
 	for size := 0; size < most; {
 		a, err := c.ask(ctx, &question{Ask: askChain, After: after, Original: true}, maxFrame)
 		if err != nil {
@@ -140,6 +150,7 @@ func (c *Conn) chain(ctx context.Context, after uint32, most int) (chain []*reco
 		}
 		after = d.Change.Epoch
 		size += len(a.Change)
+		received()
 		chain = append(chain, d.WithCompletion(a.Completion))
 	}
 	return chain, nil

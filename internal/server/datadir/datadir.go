@@ -25,6 +25,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/sys/dirlock"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -44,8 +45,9 @@ type Dir struct {
 
 	chain    *reconfig.Chain
 	chainErr error
-	pledged  pledge       // by an earlier run
-	saving   iolock.Mutex // held by SaveConfig
+	rosters  *succession.Store // nil before Resume
+	pledged  pledge            // by an earlier run
+	saving   iolock.Mutex      // held by SaveConfig
 
 	mu      sync.Mutex        // never held across I/O
 	files   map[string][]byte // the entries of the directory; state files have their content
@@ -135,6 +137,9 @@ func (d *Dir) Situation(cfg config.Config) (membership.Situation, error) {
 	}
 	return s, err
 }
+
+// Joined reports whether the replica was added to a running cluster, or restored.
+func (d *Dir) Joined() bool { return d.has(config.JoinedFile) }
 
 // temporary matches the end of the name of a file that is being written.
 var temporary = regexp.MustCompile(`(` + regexp.QuoteMeta(dirlock.TempSuffix) + `[0-9]+)+$`)

@@ -34,6 +34,9 @@ func (d *Dir) Resume(cfg config.Config) (config.Config, error) {
 	if err := d.enableReset(cfg); err != nil {
 		return cfg, err
 	}
+	if err := d.openRosters(cfg); err != nil {
+		return cfg, err
+	}
 	cfg, err := d.Adopt(cfg)
 	if err != nil {
 		return cfg, err
@@ -69,6 +72,7 @@ func (d *Dir) Adopt(cfg config.Config) (config.Config, error) {
 	if len(later) == 0 {
 		return cfg, nil
 	}
+	d.SignRosters(cfg, d.chain.Served(cfg.Cluster.Epoch)...)
 	former, change := cfg.Cluster, &later[len(later)-1].Change
 	if len(later) > 1 {
 		former = later[len(later)-2].Change.Next

@@ -198,7 +198,7 @@ func (d *Dir) Prepare(cfg config.Config, p membership.Plan, why string, log *slo
 // removeOldKeys removes the keys that a rotation has replaced.
 func (d *Dir) removeOldKeys(cfg config.Config) error {
 	self, _ := cfg.Cluster.Replica(cfg.Node.ID)
-	errs := []error{identity.Settle(d.path, self)}
+	errs := []error{d.SaveRosters(), identity.Settle(d.path, self)} // the old keys cannot sign the rosters again
 	for name, p := range d.Keys() {
 		if session, _ := filepath.Match(config.SessionKeys, name); session && !cfg.Key.Equal(p.Key) {
 			errs = append(errs, d.remove(name))

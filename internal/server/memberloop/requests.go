@@ -6,8 +6,10 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
@@ -32,37 +34,65 @@ func (q *Requests) SignWith(sign func([]byte) ([]byte, error)) {
 }
 
 // Ask asks one question, and returns the answer, or why there is none.
-func (q *Requests) Ask(ctx context.Context, r *membership.Request) membership.Answer {
+func (q *Requests) Ask(ctx context.Context, r *membership.Request) (a membership.Answer) {
+	if r.Topic == membership.AskChain {
+		return q.askChain(ctx, r)
+	}
 	ctx, cancel := context.WithTimeout(ctx, r.Patience)
 	defer cancel()
-	c, sign := q.take(&r.To)
-	if c != nil {
-		if a := request(ctx, c, r, sign); a.Err == nil || !c.Broken() {
-			q.give(&r.To, c)
-			return a
-		}
-		c.Close() // the replica has begun another epoch since, or has been started again
-	}
-	c, err := q.dial(ctx, &r.To)
-	if err != nil {
-		return membership.Answer{Err: err}
-	}
-	a := request(ctx, c, r, sign)
-	if c.Broken() {
-		c.Close()
-	} else {
-		q.give(&r.To, c)
-	}
+	q.mu.Lock()
+	sign := q.sign
+	q.mu.Unlock()
+	a.Err = q.with(ctx, &r.To, func(c *operator.Conn) error {
+		a = request(ctx, c, r, sign)
+		return a.Err
+	})
 	return a
 }
 
-// take is a connection that has been used before, nil if there is none, and what signs with the permanent key.
-func (q *Requests) take(p *membership.Peer) (*operator.Conn, func([]byte) ([]byte, error)) {
+// askChain allows the request's patience for each document, because a peer sends only 50 a second.
+func (q *Requests) askChain(ctx context.Context, r *membership.Request) (a membership.Answer) {
+	dialing, cancel := context.WithTimeout(ctx, r.Patience)
+	defer cancel()
+	a.Err = q.with(dialing, &r.To, func(c *operator.Conn) (err error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		stalled := time.AfterFunc(r.Patience, cancel)
+		defer stalled.Stop()
+		a.Changes, err = c.ChainWithProgress(ctx, r.Epoch, func() { stalled.Reset(r.Patience) })
+		return err
+	})
+	return a
+}
+
+// with calls use with a connection to a peer, and again with a new one if an idle connection has broken.
+func (q *Requests) with(ctx context.Context, p *membership.Peer, use func(*operator.Conn) error) error {
+	if c := q.take(p); c != nil {
+		if err := use(c); err == nil || !c.Broken() {
+			q.give(p, c)
+			return err
+		}
+		c.Close() // the replica has begun another epoch since, or has been started again
+	}
+	c, err := q.dial(ctx, p)
+	if err != nil {
+		return err
+	}
+	if err = use(c); c.Broken() {
+		c.Close()
+	} else {
+		q.give(p, c)
+	}
+	return err
+}
+
+// take returns an idle connection, or nil.
+func (q *Requests) take(p *membership.Peer) *operator.Conn {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c := q.idle[*p]
 	delete(q.idle, *p)
-	return c, q.sign
+	return c
 }
 
 // dial is a new connection.
@@ -91,11 +121,18 @@ func (q *Requests) give(p *membership.Peer, c *operator.Conn) {
 // Close closes the connections that nobody uses.
 func (q *Requests) Close() {
 	q.mu.Lock()
+	q.closed = true
+	q.mu.Unlock()
+	q.closeIdle()
+}
+
+func (q *Requests) closeIdle() {
+	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, c := range q.idle {
 		c.Close()
 	}
-	q.idle, q.closed = nil, true
+	q.idle = nil
 }
 
 // request asks one question of a Member.
@@ -108,8 +145,11 @@ func request(ctx context.Context, c *operator.Conn, r *membership.Request, sign 
 		a.Report = &report
 	case membership.AskNext:
 		a.Changes, a.Err = c.Next(ctx, r.Epoch)
-	case membership.AskChain:
-		a.Changes, a.Err = c.Chain(ctx, r.Epoch)
+	case membership.AskRosters:
+		var trusted succession.Roster
+		if trusted, a.Err = succession.ParseRoster([]byte(r.Trusted)); a.Err == nil {
+			a.Rosters, a.Err = c.Rosters(ctx, trusted, r.Epoch)
+		}
 	case membership.AskFind:
 		var d *reconfig.Document
 		if d, a.Err = c.Find(ctx, r.Change); d != nil {

@@ -43,6 +43,7 @@ type lifecycle struct {
 	rotating     atomic.Bool // proposeRotation is running
 	cannotRotate string      // why a replica that has lost state stays silent; owned by applyDecision
 	warned       bool        // warnUnwitnessed has logged; owned by applyDecision
+	handingOver  bool        // handOverRoster has started; owned by applyDecision
 }
 
 func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *lifecycle, err error) {
@@ -146,6 +147,10 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 		t.node.SetActivity(membership.Rekeying, l.cannotRotate)
 	default:
 		t.node.SetActivity(out.State, out.Why)
+	}
+	if removal := out.RemovedBy; removal != nil && out.Follow == nil && !l.handingOver {
+		l.handingOver = true
+		t.workers.Go(func() { r.handOverRoster(ctx, t, removal) })
 	}
 	if out.Unwitnessed {
 		r.warnUnwitnessed(t)

@@ -37,6 +37,7 @@ func (m member) State() operator.State {
 	s.Application = cmp.Or(string(m.node.ApplicationKind()), unattached)
 	s.Doing, _, _ = strings.Cut(status.State, ":") // what follows is not for strangers
 	s.Time, s.Health = m.node.OrderedTime(), string(status.Health.Condition)
+	s.Collecting = !m.replica.rosters.Finished(s.Epoch)
 	membership.SetEnding(&s, m.node.Ending())
 	pledge, _ := m.replica.opening.dir.Pledge(s.Epoch) // a damaged one has failed the start
 	membership.SetPledge(&s, pledge)

@@ -24,6 +24,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/events"
+	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/server/ownclient"
@@ -38,6 +39,7 @@ import (
 type Replica struct {
 	opening *opening        // the options, the data directory and the listeners
 	changes *reconfig.Chain // the known reconfigurations
+	rosters memberloop.Collector
 
 	// Each node borrows these, so the application, watchers and callers of Submit do not notice an epoch change.
 	app     app.Application
@@ -56,7 +58,7 @@ type Replica struct {
 	epoch     atomic.Pointer[epochRuntime] // never nil after Open; during a change, the epoch that has ended
 	epochLock chan struct{}                // full during an epoch change, and for good once Close drains an epoch
 	forced    chan *reconfig.Document      // a forced reconfiguration that the replica has accepted
-	retiring  sync.WaitGroup               // closes the remains of ended epochs
+	retiring  sync.WaitGroup               // closes the remains of ended epochs, and saves their rosters
 
 	// The stages of a shutdown, in order.
 	failure  atomic.Pointer[error] // see fail
@@ -114,6 +116,7 @@ func Open(cfg config.Config, a app.Application, options Options) (*Replica, erro
 		r.fail(err)
 	}
 	t.workers.Go(func() { r.removeOldLogs(t) })
+	r.retiring.Go(r.keepRosters)
 	go r.supervise()
 	if err != nil {
 		return nil, errors.Join(err, r.CloseNow())
@@ -144,6 +147,7 @@ func (r *Replica) openFirstEpoch(cfg config.Config) (*epochRuntime, error) {
 		return nil, fmt.Errorf("%w: %w", node.ErrStorage, err)
 	}
 	r.changes, _ = o.dir.Chain() // Resume has returned its error
+	r.rosters.Ledger = o.dir.Rosters()
 	q := &cfg.Node.Queues
 	// If the write-ahead log turns out to be damaged or missing, the start is planned again with that knowledge.
 	for try, again := (attempt{}), false; ; {

@@ -95,6 +95,9 @@ func (r *Replica) release(t *epochRuntime) error {
 	r.records.Close()
 	t.workers.Wait()
 	r.retiring.Wait()
+	if err := o.dir.SaveRosters(); err != nil {
+		o.Log.Warn("cannot store the signed rosters; the next start requests them again", "error", err)
+	}
 	r.closeLog(t)
 	// The application's goroutine also writes files. It may be abandoned inside the application, but not inside a write.
 	for !isClosed(t.node.AppDone()) && o.files.Busy() {

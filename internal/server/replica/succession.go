@@ -85,6 +85,7 @@ func (r *Replica) runEpoch(t *epochRuntime) (*reconfig.Document, error) {
 		return err != nil || out.Follow != nil
 	}
 	t.workers.Go(r.comparePeers(ctx, t))
+	t.workers.Go(func() { r.collectRosters(ctx, t) })
 	t.workers.Go(func() { t.lifecycle.Run(ctx) })
 	for appDone := t.node.AppDone(); ; {
 		select {
@@ -146,6 +147,9 @@ func (r *Replica) changeEpoch(t *epochRuntime, change *reconfig.Document) {
 		return
 	case errors.Is(err, ErrRemoved):
 		log.Warn("operators removed this replica from the cluster; it is stopping")
+		ctx, cancel := context.WithTimeout(r.ctx, handOverTime)
+		defer cancel()
+		r.handOverRoster(ctx, t, change)
 	case errors.Is(err, ErrGivenUp), errors.Is(err, ErrEpochEnded):
 		log.Warn("this replica must be restarted", "why", err)
 	default:

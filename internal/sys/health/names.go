@@ -22,4 +22,6 @@ const (
 	EpochEnd        = "epoch-end"         // the epoch has its last ordinal, and its last checkpoint is overdue
 	CheckpointRoom  = "checkpoint-memory" // the checkpoints of an ephemeral replica do not fit in memory
 	NoVotes         = "no-votes"          // the replica will refuse to vote for reconfigurations and key rotations
+	RosterGap       = "roster-gap"        // too few replicas have signed the roster of an epoch
+	NotAdmitted     = "not-admitted"      // the change that adds the replica has not taken effect
 )

@@ -1,0 +1,118 @@
+package replica
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/memberloop"
+	"github.com/primebft/prime/internal/sys/health"
+)
+
+// Package datadir signs the rosters, and memberloop.Collector exchanges them (docs/spec/succession.md). Neither
+// ordering nor recovery waits for the work in this file.
+
+const (
+	saveRostersEvery = time.Second      // so that one write usually has all signatures of an epoch
+	checkGapsEvery   = 30 * time.Second // an epoch has at least this long to get its signatures
+	handOverTime     = 3 * time.Second  // for which a removed replica delays its stop
+	// admissionTime is how long a replica waits for its first epoch to begin before it raises a warning.
+	admissionTime = 10 * time.Minute
+)
+
+// Rosters implements operator.RosterKeeper.
+func (m member) Rosters() *succession.Ledger { return m.replica.rosters.Ledger }
+
+var _ operator.RosterCollector = member{}
+
+// OfferRoster implements operator.RosterCollector. A key that has left the cluster will not sign again, so its
+// signature is durable before the answer confirms it.
+func (m member) OfferRoster(s succession.Signed) error {
+	hasLeft := func(one succession.Signature) bool { return s.ID(one.Key[:]) == 0 }
+	if slices.ContainsFunc(m.Rosters().AddSignatures(s), hasLeft) && m.replica.opening.dir.SaveRosters() != nil {
+		return errors.New("the replica cannot store the signature") // keepRosters logs the cause
+	}
+	return nil
+}
+
+func (r *Replica) newRequests(t *epochRuntime) *memberloop.Requests {
+	return &memberloop.Requests{Own: t.cfg.Key, Asker: r.opening.asker(t.cfg)}
+}
+
+// collectRosters exchanges rosters with the members of an epoch.
+func (r *Replica) collectRosters(ctx context.Context, t *epochRuntime) {
+	if !r.opening.answers(t.cfg) {
+		return
+	}
+	requests := r.newRequests(t)
+	defer requests.Close()
+	r.rosters.Run(ctx, requests, &t.cfg.Cluster, t.cfg.Node.ID)
+}
+
+// handOverRoster signs the roster of a change that has removed the replica, and delivers the signature.
+func (r *Replica) handOverRoster(ctx context.Context, t *epochRuntime, removal *reconfig.Document) {
+	r.opening.dir.SignRosters(t.cfg, removal)
+	requests := r.newRequests(t)
+	defer requests.Close()
+	r.rosters.HandOver(ctx, requests, &removal.Change.Next, t.cfg.Key.Public().(ed25519.PublicKey))
+}
+
+// keepRosters saves the ledger and maintains the warnings about epochs, until the shutdown begins.
+func (r *Replica) keepRosters() {
+	o := r.opening
+	save, check := time.NewTicker(saveRostersEvery), time.NewTicker(checkGapsEvery)
+	defer save.Stop()
+	defer check.Stop()
+	since := r.epoch.Load().cfg.Cluster.Epoch
+	for settled, failing := since, false; ; {
+		select {
+		case <-save.C:
+			err := o.dir.SaveRosters()
+			if err != nil && !failing {
+				o.Log.Warn("cannot store the signed rosters; retrying", "error", err)
+			}
+			failing = err != nil
+		case <-check.C:
+			t := r.epoch.Load()
+			running := t.cfg.Cluster.Epoch
+			if r.rosters.Mixed() || o.Transport != nil || !o.answers(t.cfg) { // gaps are expected
+				since = running + 1
+			}
+			r.warnOfGap(r.rosters.Ledger.Gap(since, settled))
+			r.warnIfNotAdmitted(t)
+			settled = running
+		case <-r.ctx.Done():
+			return
+		}
+	}
+}
+
+func (r *Replica) warnOfGap(epoch uint32) {
+	if epoch == 0 {
+		r.opening.lacks.End(health.RosterGap)
+		return
+	}
+	r.opening.lacks.Begin(health.RosterGap, fmt.Sprintf("too few replicas have signed that epoch %d began, so programs "+
+		"with an older cluster.toml may not find the cluster or verify its receipts: start and upgrade all replicas; if "+
+		"this warning stays, give those programs the current file", epoch))
+}
+
+// warnIfNotAdmitted covers a replica that was set up from a change file. It cannot tell an abandoned change from one
+// that operators are still signing, so it keeps running.
+func (r *Replica) warnIfNotAdmitted(t *epochRuntime) {
+	o, c := r.opening, &t.cfg.Cluster
+	waits := t.lifecycle.memory.Load() != nil || t.lifecycle.needsState.Load() && t.lifecycle.checkpoint.Load() == nil
+	if !waits || !o.dir.Joined() || r.rosters.Ledger.Count(c.Epoch, c.Epoch) > 0 || time.Since(o.began) < admissionTime {
+		o.lacks.End(health.NotAdmitted)
+		return
+	}
+	o.lacks.Begin(health.NotAdmitted, fmt.Sprintf("too few replicas confirm that epoch %d began with this replica's "+
+		"configuration: submit the change that adds it; if that change has expired or was abandoned, stop this replica, "+
+		"and join again with a new change", c.Epoch))
+}
