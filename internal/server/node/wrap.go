@@ -25,6 +25,8 @@ type WrapContext struct {
 	Sign func(wire.Message) *wire.Envelope
 	// Twin returns a second, empty core of this replica; nil if none can be created.
 	Twin func() core.Machine
+	// Valid reports whether peers accept a client's batch in a request of this replica.
+	Valid func(wire.Batch) bool
 }
 
 // bindWrap supplies a Wrap, which may be nil, with its context.
@@ -42,6 +44,7 @@ func bindWrap(wrap Wrap, cfg config.Config, shared *host.Shared, local host.Loca
 			cachingSigner{signer, verifier}.Sign([]*wire.Envelope{env})
 			return env
 		},
+		Valid: func(b wire.Batch) bool { return verifier.VerifyBatch(local.Self, b) == nil },
 		Twin: func() core.Machine {
 			twin, err := shared.NewCore(local)
 			if err != nil {
