@@ -66,6 +66,10 @@ type Cluster struct {
 
 	// NoReplicaUpdates is replicas_submit = false: the application gets no update under a replica's own key.
 	NoReplicaUpdates bool
+
+	// RotatedFrom is the Digest of the configuration since which only key rotations and resets have begun epochs. It lets
+	// a signed change survive rotations. It is zero before rules 8, in a new cluster, and after a change by operators.
+	RotatedFrom [32]byte
 }
 
 // Replica is one member of the cluster.

@@ -58,6 +58,10 @@ func (c Cluster) Digest() [32]byte {
 		str("begun_by")
 		b = append(b, c.BegunBy[:]...)
 	}
+	if c.RotatedFrom != [32]byte{} {
+		str("rotated_from")
+		b = append(b, c.RotatedFrom[:]...)
+	}
 	if c.ApplicationVersion != 0 {
 		str("application_version")
 		u64(c.ApplicationVersion)

@@ -30,7 +30,7 @@ type Edits struct {
 func (c Cluster) Edit(e Edits) (Cluster, error) {
 	before := c
 	c.Clients, c.Readers, c.Replicas = slices.Clone(c.Clients), slices.Clone(c.Readers), slices.Clone(c.Replicas)
-	c.Survivors, c.BegunBy = [32]byte{}, [32]byte{} // the next epoch begins in another way
+	c.Survivors, c.BegunBy, c.RotatedFrom = [32]byte{}, [32]byte{}, [32]byte{} // the next epoch begins in another way
 	var problems []*Problem
 	for _, text := range e.Settings {
 		problems = append(problems, c.change(text)...)
@@ -66,6 +66,8 @@ var fixedSettings = map[string]string{
 	"survivors": "leave it out: prime change --survivors sets it",
 	"begun_by":  "omit it: every change sets it",
 	"reset":     "make a new cluster of ephemeral replicas with prime init --reset",
+
+	"rotated_from": "omit it: key rotations set it",
 }
 
 // change sets one setting, written as name=value.

@@ -114,7 +114,7 @@ func (p *plan) refresh(operators *reconfig.Operators) {
 // differences is everything that the change would make different.
 func (p *plan) differences() []config.Difference {
 	next := p.next
-	next.BegunBy = p.running.BegunBy // derived from the rest
+	next.BegunBy, next.RotatedFrom = p.running.BegunBy, p.running.RotatedFrom // derived from the rest
 	return append(p.running.Differences(next), clusterdir.OperatorDifferences(p.running.Operators, p.then)...)
 }
 

@@ -63,7 +63,7 @@ func (c *changeLogCmd) Run(g *globals) error {
 			was, known = c.former(d.Change.Before)
 		}
 		if all[i].Known = known; known {
-			was.BegunBy = d.Change.Next.BegunBy // derived from the rest
+			was.BegunBy, was.RotatedFrom = d.Change.Next.BegunBy, d.Change.Next.RotatedFrom // derived from the rest
 			all[i].Changed = append(all[i].Changed, was.Differences(d.Change.Next)...)
 			all[i].Changed = append(all[i].Changed, clusterdir.OperatorDifferences(operators, &d.Change.Operators)...)
 		}

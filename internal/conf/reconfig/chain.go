@@ -35,6 +35,9 @@ const (
 	mostRenewals = 256
 )
 
+// TooManyPending is part of the error with which a replica of any release refuses to vote for one more change.
+const TooManyPending = "changes have votes and are still pending"
+
 // Chain is the changes that a replica knows, in its folder. It may be used by several goroutines.
 //
 // A change holds writing throughout, and mu only while it updates the fields. So lookups never wait for the disk.
@@ -214,7 +217,7 @@ func (c *Chain) full(d *Document, ordered int64) error {
 	if first, count := c.ofOperators(); d.Change.Renewal == nil && count >= maxProposed {
 		return fault("votes", fmt.Sprintf("complete one of them with prime change submit, or wait until the cluster has "+
 			"ordered an update after %s, when the first of them expires",
-			first.Format(time.DateTime)), "%d changes have votes and are still pending", count)
+			first.Format(time.DateTime)), "%d %s", count, TooManyPending)
 	}
 	return nil
 }

@@ -34,6 +34,9 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 	if err := d.CheckSigned(operators); err != nil {
 		return err
 	}
+	if err := d.checkRebased(&running); err != nil {
+		return err
+	}
 	g, err := running.Group()
 	if err != nil {
 		return err
@@ -59,7 +62,7 @@ func (d *Document) Check(running config.Cluster, operators Operators) error {
 
 // CheckSigned demands the signatures of enough operators, and no others.
 func (d *Document) CheckSigned(operators Operators) error {
-	return d.signatures.Check("signatures", d.statement(), operators)
+	return d.signatures.Check("signatures", d.signed().statement(), operators)
 }
 
 // checkAbsent demands that enough replicas vote.

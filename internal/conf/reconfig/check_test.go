@@ -161,7 +161,7 @@ func TestOtherFiles(t *testing.T) {
 		"nothing":         {"", "not a reconfiguration document"},
 		"a cluster.toml":  {string(cluster(t, 0, 0).Encode()), "not a reconfiguration document"},
 		"an empty object": {"{}", "it has no version"},
-		"a later form":    {`{"version": 4, "change": 1, "next": []}`, "use a newer version of Prime"},
+		"a later form":    {`{"version": 5, "change": 1, "next": []}`, "use a newer version of Prime"},
 		"many signatures": {strings.Replace(string(good), list, list+strings.Repeat("{},", 1<<15), 1), "more than 128 KiB"},
 		"a long file":     {strings.Repeat(" ", reconfig.MaxDocument) + string(good), "too large for"},
 		"half a file":     {string(good[:len(good)/2]), "not a reconfiguration document"},

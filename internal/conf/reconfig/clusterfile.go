@@ -48,14 +48,11 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	if err := managed(file); err != nil {
 		return err
 	}
-	dir, err := vfs.Open(filepath.Dir(file))
+	unlock, err := LockDirectory(filepath.Dir(file), wait)
 	if err != nil {
 		return err
 	}
-	defer dir.Close() // releases the lock
-	if !lockDirectory(dir, wait) {
-		return fmt.Errorf("another process has locked %s", dir.Name())
-	}
+	defer unlock()
 	var past PastVersions
 	old, err := vfs.Stat(file)
 	switch {
@@ -82,7 +79,21 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	if err := replaceLike(file, past.appendTo(next.Encode()), old); err != nil {
 		return err
 	}
-	return fsutil.SyncFolder(dir.Name())
+	return fsutil.SyncFolder(filepath.Dir(file))
+}
+
+// LockDirectory excludes other processes that update configuration files in a directory.
+func LockDirectory(path string, wait time.Duration) (unlock func(), err error) {
+	dir, err := vfs.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	unlock = func() { _ = dir.Close() }
+	if !lockDirectory(dir, wait) {
+		unlock()
+		return nil, fmt.Errorf("another process has locked %s", path)
+	}
+	return unlock, nil
 }
 
 // managed returns an error if a file is the cluster.toml of a directory with one of the managers.

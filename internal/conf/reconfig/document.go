@@ -26,10 +26,10 @@ const (
 	maxRest = 64 << 10
 )
 
-// version is the latest form of documents that this program reads. Only those that name a backup need it. Renewals,
-// resets and what survivors begin have form 2, all others form 1. Unknown fields are refused, so a new field needs a
-// new version.
-const version = 3
+// version is the latest form of documents that this program reads. Only those that name a series need it, and those
+// that name a backup have form 3. Renewals, resets and what survivors begin have form 2, all others form 1. Unknown
+// fields are refused, so a new field needs a new version.
+const version = 4
 
 const domainChange = "prime-change-v1\x00"
 
@@ -45,6 +45,7 @@ type Change struct {
 	Survivors *Survivors     // nil: the cluster decides the change
 	Renewal   *Renewal       // of one replica; nil: operators want the change
 	Reset     *Reset         // the cluster begins anew; nil: it goes on with its state
+	Series    [32]byte       // whose later epochs it can end, too (see AllowRebase); zero if there is none
 }
 
 // Document is a change as operators sign it. It does not change but for signatures.
@@ -52,7 +53,8 @@ type Document struct {
 	Change     Change
 	next       string // the cluster.toml of Change.Next, as it was signed
 	signatures Signatures
-	completion []byte // verified; see WithCompletion
+	original   *Document // that it was rebased from, without signatures; otherwise nil
+	completion []byte    // verified; see WithCompletion
 }
 
 // documentText is a document as it is written.
@@ -61,6 +63,8 @@ type documentText struct {
 	Change     json.RawMessage `json:"change"`     // changeText
 	Next       string          `json:"next"`       // cluster.toml
 	Signatures json.RawMessage `json:"signatures"` // []SignatureText
+
+	Original *originalText `json:"original,omitempty"`
 
 	SubmissionKey string `json:"submission_key,omitempty"` // only in an operator's file; a Document never has it
 }
@@ -76,6 +80,7 @@ type changeText struct {
 	Survivors *survivorsText `json:"survivors,omitempty"`
 	Renewal   *renewalText   `json:"renewal,omitempty"`
 	Reset     *resetText     `json:"reset,omitempty"`
+	Series    string         `json:"series,omitempty"`
 }
 
 // NewDocument makes the document of a change, which nobody has signed yet.
@@ -85,6 +90,9 @@ func NewDocument(c Change) (*Document, error) {
 	}
 	if c.Survivors != nil {
 		c.Next.Survivors = c.Survivors.Digest
+	}
+	if c.Renewal == nil && c.Reset == nil {
+		c.Next.RotatedFrom = [32]byte{}
 	}
 	c.Next.BegunBy = BegunBy(c)
 	d := Document{Change: c, next: string(c.Next.EncodeSigned())}
@@ -121,8 +129,10 @@ func (d *Document) text() documentText {
 	c := &d.Change
 	form := 1
 	switch {
-	case d.Restored() != nil:
+	case c.Series != [32]byte{}:
 		form = version
+	case d.Restored() != nil:
+		form = 3
 	case c.Survivors != nil || c.Renewal != nil || c.Reset != nil:
 		form = 2
 	}
@@ -131,13 +141,19 @@ func (d *Document) text() documentText {
 		Change: encode(changeText{
 			Cluster: hex.EncodeToString(c.Cluster[:]), Epoch: c.Epoch, Before: hex.EncodeToString(c.Before[:]),
 			Until: c.Until.UTC(), Absent: c.Absent, Operators: c.Operators.text(), Survivors: c.Survivors.text(),
-			Renewal: c.Renewal.text(), Reset: c.Reset.text(),
+			Renewal: c.Renewal.text(), Reset: c.Reset.text(), Series: c.seriesText(),
 		}),
+		Original: d.originalText(),
 	}
 }
 
 // Size is about how many bytes Encode returns.
-func (d *Document) Size() int { return len(d.next) }
+func (d *Document) Size() int {
+	if d.original != nil {
+		return len(d.next) + len(d.original.next)
+	}
+	return len(d.next)
+}
 
 // encode is the JSON of values that all have one, for people.
 func encode(v any) []byte {
@@ -201,6 +217,9 @@ func parseOutside(text []byte) (*Document, error) {
 	if err := d.parseChange(t.Change); err != nil {
 		return nil, err
 	}
+	if err := d.parseOriginal(t.Original); err != nil {
+		return nil, err
+	}
 	if err := d.parseSignatures(t.Signatures); err != nil {
 		return nil, err
 	}
@@ -243,6 +262,9 @@ func (d *Document) parseChange(text []byte) error {
 	}
 	d.Change = Change{Cluster: [32]byte(cluster), Epoch: t.Epoch, Before: [32]byte(before), Until: t.Until.UTC(),
 		Absent: t.Absent, Operators: operators, Survivors: survivors, Renewal: renewal, Reset: reset}
+	if err := d.Change.parseSeries(t.Series); err != nil {
+		return err
+	}
 	return d.Change.check()
 }
 
@@ -269,6 +291,9 @@ func (d *Document) parseNext() error {
 			next.Epoch, c.Epoch)
 	}
 	c.Next = next
+	if err := d.checkOriginal(); err != nil {
+		return err
+	}
 	return d.checkBegunBy()
 }
 
@@ -300,11 +325,11 @@ func (d *Document) statement() []byte {
 	for _, key := range c.Operators.Keys {
 		b = append(b, key...)
 	}
-	return c.Reset.statement(c.Renewal.statement(c.Survivors.statement(b)))
+	return c.Reset.statement(c.Renewal.statement(c.Survivors.statement(d.seriesStatement(b))))
 }
 
 // Digest names the change. Signatures make no difference to it.
 func (d *Document) Digest() [32]byte { return sha256.Sum256(d.statement()) }
 
 // Sign adds an operator's signature, unless it is there.
-func (d *Document) Sign(key ed25519.PrivateKey) { d.signatures.Sign(key, d.statement()) }
+func (d *Document) Sign(key ed25519.PrivateKey) { d.signatures.Sign(key, d.signed().statement()) }

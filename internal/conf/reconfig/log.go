@@ -11,7 +11,7 @@ import (
 
 // Signers are the operators whose signature the document has, and it is theirs.
 func (d *Document) Signers() (keys []ed25519.PublicKey) {
-	statement := d.statement()
+	statement := d.signed().statement()
 	for _, one := range d.signatures {
 		if ed25519.Verify(one.operator, statement, one.signature) {
 			keys = append(keys, one.operator)

@@ -38,7 +38,7 @@ func BegunBy(c Change) [32]byte {
 func hashChange(c Change, next string) [32]byte {
 	if c.Renewal == nil {
 		// Operators may sign an expired change again, after a new replica has been set up from the first document.
-		c.Until, c.Absent = Forever, nil
+		c.Until, c.Absent, c.Series = Forever, nil, [32]byte{}
 	}
 	d := Document{Change: c, next: next}
 	return sha256.Sum256(append([]byte(domainBegunBy), d.statement()...))

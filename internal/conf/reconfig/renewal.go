@@ -76,9 +76,12 @@ const (
 
 // SessionStatement is what certifies a session key: it is one of a replica in the epoch after running, and in no other.
 func SessionStatement(running config.Cluster, replica int, session ed25519.PublicKey) []byte {
-	before := running.Digest()
-	b := append([]byte(domainSession), running.ID[:]...)
-	b = binary.LittleEndian.AppendUint32(b, running.Epoch+1)
+	return sessionStatement(running.ID, running.Epoch+1, running.Digest(), replica, session)
+}
+
+func sessionStatement(cluster [32]byte, epoch uint32, before [32]byte, replica int, session []byte) []byte {
+	b := append([]byte(domainSession), cluster[:]...)
+	b = binary.LittleEndian.AppendUint32(b, epoch)
 	b = append(append(b, before[:]...), byte(replica))
 	return append(b, session...)
 }
@@ -86,7 +89,11 @@ func SessionStatement(running config.Cluster, replica int, session ed25519.Publi
 // certified is what the permanent key signs of a replica's keys in the next epoch; moves: the replica gets
 // another permanent key then, which signs the same.
 func certified(running config.Cluster, was, now config.Replica) (statement []byte, moves bool) {
-	b := SessionStatement(running, was.ID, now.PublicKey)
+	return withMove(SessionStatement(running, was.ID, now.PublicKey), was, now)
+}
+
+// withMove extends a SessionStatement if the replica gets another identity key.
+func withMove(b []byte, was, now config.Replica) (statement []byte, moves bool) {
 	if bytes.Equal(was.DeviceKey, now.DeviceKey) {
 		return b, false
 	}
@@ -106,7 +113,7 @@ var Forever = time.Unix(0, 1<<63-1).UTC()
 // Renewed is the configuration with which an epoch goes on in which a replica has a new session key.
 func Renewed(running config.Cluster, replica int, session ed25519.PublicKey) (config.Cluster, error) {
 	next := running
-	next.Epoch, next.Survivors = running.Epoch+1, [32]byte{}
+	next.Epoch, next.Survivors, next.RotatedFrom = running.Epoch+1, [32]byte{}, SeriesOf(&running)
 	next.Replicas = slices.Clone(running.Replicas)
 	i := slices.IndexFunc(next.Replicas, func(r config.Replica) bool { return r.ID == replica })
 	if i < 0 {

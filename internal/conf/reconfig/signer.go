@@ -51,7 +51,7 @@ func (s Signer) Sign(d *Document) error {
 	if d.signedBy(s.Public) {
 		return nil
 	}
-	one, err := s.sign(d.statement())
+	one, err := s.sign(d.signed().statement())
 	if err == nil {
 		d.signatures = append(d.signatures, one)
 	}
@@ -64,7 +64,7 @@ func (d *Document) signedBy(operator ed25519.PublicKey) bool {
 
 // Merge adds the signatures that only another copy of the document has. It returns false for a different change.
 func (d *Document) Merge(other *Document) bool {
-	if d.Digest() != other.Digest() {
+	if d.signed().Digest() != other.signed().Digest() {
 		return false
 	}
 	for _, one := range other.signatures {

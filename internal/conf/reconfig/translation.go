@@ -22,7 +22,7 @@ func (d *Document) Translate(rules int) *Document {
 		return d
 	}
 	c := d.Change
-	c.Before, c.Next = [32]byte{}, TranslateCluster(c.Next, rules)
+	c.Before, c.Series, c.Next = [32]byte{}, [32]byte{}, TranslateCluster(c.Next, rules)
 	if r := c.Renewal; r != nil { // release 2 does not know introductions
 		c.Renewal = &Renewal{Replica: r.Replica, Certificate: r.Certificate, Consent: r.Consent}
 	}
@@ -43,6 +43,9 @@ func TranslateCluster(c config.Cluster, rules int) config.Cluster {
 		return c
 	}
 	c.Name, c.Rules, c.Limits = translatedName, rules, SupportedLimits(c.Limits, rules)
+	if !feature.RebasedChanges.In(rules) {
+		c.RotatedFrom = [32]byte{}
+	}
 	if !feature.PredecessorDigests.In(rules) {
 		c.BegunBy = [32]byte{}
 	}

@@ -125,11 +125,14 @@ type Output struct {
 type Member struct {
 	cfg    Config
 	group  group.Group
+	digest Digest   // of cfg.Cluster
 	own    []string // session keys that it has, or had in this epoch
 	others []Peer   // of the epoch
 	inquiry
 	self Self
 	out  Output
+
+	histories map[Peer]*peerHistory // see admission
 
 	loneliness
 	deadline clock.Instant // of the bounded check; 0 until that begins
@@ -148,6 +151,7 @@ func New(now clock.Instant, cfg Config) (*Member, error) {
 		return nil, err
 	}
 	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}, pledge: cfg.Pledge, overAt: clock.Never}
+	m.digest = cfg.Cluster.Digest()
 	m.resign()
 	m.own = []string{string(cfg.Key)}
 	if cfg.IsMember == nil {
@@ -241,6 +245,9 @@ func (m *Member) next() *reconfig.Document {
 		if d := m.cfg.Changes.Find(e.Change); d != nil && m.cfg.IsMember(&d.Change.Next) {
 			return d
 		}
+	}
+	if d := m.admission(); d != nil {
+		return d
 	}
 	d := m.leftBehind()
 	if d != nil && m.isReplaced(d) {

@@ -19,7 +19,6 @@ func (m *Member) checksRollback() {
 	if m.deadline == 0 {
 		m.deadline = m.now.Add(RollbackTime)
 	}
-	running := Digest(m.cfg.Cluster.Digest())
 	own, heard, missing := m.self.Memory, 0, 0
 	for _, p := range m.others {
 		r := m.report(p)
@@ -28,7 +27,7 @@ func (m *Member) checksRollback() {
 			continue
 		}
 		switch w := WitnessOf(r, group.ID(p.ID)); {
-		case r.Config != running: // it is in another epoch, or another change has begun this one
+		case r.Config != m.digest: // it is in another epoch, or another change has begun this one
 		case len(w.Heard) != m.group.N(): // it is still replaying its log
 			missing++
 		case w.Heard[own.Self.Index()] > own.Said:
@@ -68,7 +67,7 @@ func (m *Member) confirmsMemory() {
 	var silent []string
 	for _, p := range m.others {
 		r := m.report(p)
-		if r == nil || r.Epoch != m.cfg.Cluster.Epoch {
+		if !m.inEpoch(r) {
 			silent = append(silent, group.ID(p.ID).String())
 			continue
 		}
@@ -89,10 +88,9 @@ func (m *Member) joins() {
 	m.out.State = Joining
 	m.out.Why = "it is fetching the cluster's state from its peers"
 	c := &m.cfg.Cluster
-	running := Digest(c.Digest())
 	newest, ok := agree(m, &m.cfg.Cluster, func(p Peer) (t Target, ok bool) {
 		r := m.report(p)
-		if r == nil || r.Config != running {
+		if !m.inEpoch(r) {
 			return t, false
 		}
 		if t = (Target{r.Newest, r.Digest}); m.cfg.Whole {

@@ -149,6 +149,9 @@ func (s *subject) settle(self membership.Self) membership.Output {
 			if a == nil {
 				a = &membership.Answer{Err: errSilent}
 			}
+			if own := &s.Config().Cluster; a.Report != nil && a.Report.Epoch == own.Epoch && a.Report.Config == [32]byte{} {
+				a.Report.Config = own.Digest() // tests name it only if it differs
+			}
 			s.Answered(s.now, r.Question, *a)
 		}
 	}

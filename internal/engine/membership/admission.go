@@ -1,0 +1,107 @@
+package membership
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/feature"
+)
+
+// A new replica can be set up from a change file. If key rotations come before that change, the epoch of its
+// cluster.toml never begins: the rebased change begins a later one, in which its peers may all have other keys.
+
+// peerHistory is how far a new replica has read the reconfigurations of one peer.
+type peerHistory struct {
+	peer  config.Replica // with the last keys that its identity key has certified
+	epoch uint32         // begun by the last document that was read
+	// change is the first change by operators if that admits the replica in a later epoch, and otherwise nil.
+	change *reconfig.Document
+	digest [32]byte // of change
+	ended  bool     // the first change by operators is another one
+}
+
+// admission returns the rebased change that has made the replica a member, or nil. It must have the replica's own
+// configuration except for rotations, and f+1 members of that configuration must show it, each at its signed address
+// and with a session key that its identity key has certified.
+func (m *Member) admission() *reconfig.Document {
+	if !m.mayAwaitAdmission() {
+		m.histories = nil
+		return nil
+	}
+	if m.histories == nil {
+		m.histories = map[Peer]*peerHistory{}
+	}
+	var shown []*peerHistory
+	digest, ok := agree(m, &m.cfg.Cluster, func(p Peer) ([32]byte, bool) {
+		h := m.readHistory(p)
+		if h.change == nil {
+			return h.digest, false
+		}
+		shown = append(shown, h)
+		epoch := h.change.Change.Epoch
+		a := m.ask(Question{Topic: AskNext, To: peerOf(&h.peer), Epoch: epoch - 1})
+		return h.digest, a.first(epoch) != nil && a.digest == h.digest
+	})
+	if !ok {
+		return nil
+	}
+	// The digest does not cover signatures. They can be checked only if the signers are still operators.
+	shown = slices.DeleteFunc(shown, func(h *peerHistory) bool { return h.digest != digest })
+	signed := slices.IndexFunc(shown, func(h *peerHistory) bool {
+		return h.change.CheckSigned(h.change.Change.Operators) == nil
+	})
+	return shown[max(signed, 0)].change
+}
+
+// mayAwaitAdmission reports whether the replica has taken no part in an epoch that an ordinary change was to begin, and
+// has no record that it began.
+func (m *Member) mayAwaitAdmission() bool {
+	c, s := &m.cfg.Cluster, &m.self
+	return (s.Stateless || s.Forgetful || s.Memory != nil) && s.Newest == 0 && feature.RebasedChanges.In(c.Rules) &&
+		c.BegunBy != [32]byte{} && c.RotatedFrom == [32]byte{} && m.cfg.Roll == nil && len(m.cfg.Changes.After(0)) == 0
+}
+
+// readHistory continues to read a peer's reconfigurations. It asks for one at a time, so a history of any length needs
+// neither more memory nor a longer timeout. Gaps do no harm unless they hide the peer's own keys.
+func (m *Member) readHistory(p Peer) *peerHistory {
+	c, h := &m.cfg.Cluster, m.histories[p]
+	if h == nil {
+		h = &peerHistory{epoch: c.Epoch - 1}
+		h.peer, _ = c.Replica(p.ID)
+		m.histories[p] = h
+	}
+	for p.Key = ""; !h.ended; {
+		a := m.ask(Question{Topic: AskNext, To: p, Epoch: h.epoch})
+		if a == nil || len(a.Changes) == 0 {
+			break
+		}
+		d := a.Changes[0]
+		if d.Change.Epoch <= h.epoch || d.Change.Cluster != c.ID {
+			break
+		}
+		switch h.epoch, h.peer = d.Change.Epoch, d.RotatedKeys(h.peer); {
+		case !d.ByOperators() || h.change != nil:
+		case m.admitsLater(&d.Change):
+			h.change, h.digest = d, a.digest
+		default:
+			h.ended = true
+		}
+	}
+	return h
+}
+
+// admitsLater reports whether a change gives a later epoch the configuration and operators that the replica has.
+func (m *Member) admitsLater(c *reconfig.Change) bool {
+	operators, err := m.cfg.Operators()
+	return c.Epoch > m.cfg.Cluster.Epoch && c.Survivors == nil &&
+		reconfig.EqualExceptRotations(m.cfg.Cluster, c.Next) &&
+		(err != nil || bytes.Equal(operators.Encode(), c.Operators.Encode()))
+}
+
+// inEpoch reports whether a peer runs the replica's epoch. The number alone does not decide: another change may have
+// begun an epoch with the number for which a new replica was set up. r may be nil.
+func (m *Member) inEpoch(r *Report) bool {
+	return r != nil && r.Epoch == m.cfg.Cluster.Epoch && r.Config == m.digest
+}
