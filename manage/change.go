@@ -28,7 +28,7 @@ type Change struct {
 	// Edits are the changes to settings, replicas, clients and readers.
 	config.Edits
 	// Adjust, if not nil, can extend the edits once the running configuration is known. The change takes effect only in
-	// that configuration, so a decision that depends on it cannot race with another operator.
+	// that configuration, so a decision that depends on it cannot race with another operator. A retry calls it again.
 	Adjust func(running config.Cluster, edits *config.Edits) error
 
 	AddOperators    []ed25519.PublicKey // may sign later changes
@@ -38,6 +38,7 @@ type Change struct {
 	// Absent lists the IDs of replicas that need not vote. A replica that is down and stays a member must be listed.
 	Absent []int
 	// Out names a new file. The signed change is written to it for Sign and Submit, instead of being submitted.
+	// From rules 8 on, the file stays valid when replicas rotate their keys.
 	Out string
 	// Valid is how long the signed change can be committed. The default is 15 minutes, or 72 hours with Out.
 	Valid time.Duration
@@ -54,6 +55,9 @@ type Change struct {
 
 // Reconfigure plans a change, signs it with the keys, submits it, and waits until a quorum runs the next epoch. It is
 // prime change. Without Change.Out, the keys must be those of enough operators.
+//
+// If key rotations or edits of other keys in the lists of clients and readers come first, it signs the change again and
+// retries until Cluster.Timeout, without another call of Cluster.Confirm. Any other change causes ErrConflict.
 //
 // A change that is already in effect succeeds with OutcomeUnchanged, so most calls can be repeated after ErrPending.
 // Removals cannot: check with DryRun whether they took effect, because a replica's ID passes to another replica.
@@ -86,10 +90,9 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 	if err := p.find(); err != nil {
 		return nil, err
 	}
-	if c.Adjust != nil {
-		if err := c.Adjust(cloneCluster(p.running.Cluster), &c.Edits); err != nil {
-			return nil, err
-		}
+	own := ownChange{*c, signers}
+	if err := c.adjust(p); err != nil {
+		return nil, err
 	}
 	if c.Survivors && p.running.Reset != config.ResetForbidden {
 		return c.resetMake(p, signers)
@@ -97,25 +100,49 @@ func (c *Change) make(p *plan, keys []crypto.Signer) (_ *Result, err error) {
 	if c.Survivors {
 		return c.surviveMake(p, signers)
 	}
-	if p.next, err = p.running.Edit(p.running.without(c.Edits)); err != nil {
-		return nil, err
-	}
-	if err := cmp.Or(p.returning(), etcdconf.CheckLastFrontend(p.running.Cluster, p.next)); err != nil {
-		return nil, err
-	}
-	if p.then, err = c.operators(p.running.Operators); err != nil {
+	if err := c.edit(p); err != nil {
 		return nil, err
 	}
 	if len(p.differences()) == 0 {
 		return p.already(OutcomeUnchanged, "nothing to change: the cluster already has this configuration")
 	}
-	p.next.Epoch++
-	p.next.BegunBy = reconfig.BegunBy(p.change())
+	p.advance()
 	p.show()
 	if c.DryRun {
 		return p.result(OutcomePlanned, "nothing has changed")
 	}
-	return c.carryOut(p, signers)
+	return own.carryOut(p)
+}
+
+// adjust calls Adjust with a copy of the edits, because a retry needs the original ones.
+func (c *Change) adjust(p *plan) error {
+	if c.Adjust == nil {
+		return nil
+	}
+	c.Settings, c.Remove = slices.Clone(c.Settings), slices.Clone(c.Remove)
+	c.Add, c.Replace = slices.Clone(c.Add), slices.Clone(c.Replace)
+	for _, keys := range []*[][32]byte{&c.AddClients, &c.RemoveClients, &c.AddReaders, &c.RemoveReaders} {
+		*keys = slices.Clone(*keys)
+	}
+	return c.Adjust(cloneCluster(p.running.Cluster), &c.Edits)
+}
+
+// edit applies an ordinary change to the running configuration and operators.
+func (c *Change) edit(p *plan) (err error) {
+	if p.next, err = p.running.Edit(p.running.without(c.Edits)); err != nil {
+		return err
+	}
+	if err := cmp.Or(p.returning(), etcdconf.CheckLastFrontend(p.running.Cluster, p.next)); err != nil {
+		return err
+	}
+	p.then, err = c.operators(p.running.Operators)
+	return err
+}
+
+// advance makes the edited configuration that of the next epoch.
+func (p *plan) advance() {
+	p.next.Epoch++
+	p.next.BegunBy = reconfig.BegunBy(p.change())
 }
 
 // change returns the planned change, without a deadline and absent replicas.
@@ -128,34 +155,29 @@ func (p *plan) change() reconfig.Change {
 }
 
 // carryOut signs the change and submits it, or writes it to a file.
-func (c *Change) carryOut(p *plan, signers []reconfig.Signer) (*Result, error) {
-	if err := c.checkSigners(p, signers); err != nil {
+func (o ownChange) carryOut(p *plan) (*Result, error) {
+	const question = "sign this change?"
+	if err := o.change.checkSigners(p, o.signers); err != nil {
 		return nil, err
 	}
-	voters, absent, err := p.running.voters(p.ctx, p.next, c.Absent, c.Out != "")
-	if err != nil {
-		return nil, err
-	}
-	p.absent = absent
 	if lead := time.Until(p.running.Now()).Round(time.Second); lead > session.Grace {
 		p.say("the cluster's agreed time is %s ahead of the local clock; the change expires by the agreed time", lead)
 	}
-	if err := p.confirm("sign this change?"); err != nil {
+	if o.change.Out == "" {
+		return p.commit(o, question)
+	}
+	if _, err := p.awaitVoters(o, 0); errors.Is(err, errInEffect) {
+		return p.finish()
+	} else if err != nil {
+		return nil, p.stopped(notDecided, err)
+	}
+	if err := p.confirm(question); err != nil {
 		return nil, err
 	}
-	change := p.change()
-	change.Until, change.Absent = c.until(p.running.Now()), absent
-	p.document, err = reconfig.NewDocument(change)
-	if err != nil {
+	if err := o.sign(p); err != nil {
 		return nil, err
 	}
-	if err := signAll(p.document, signers); err != nil {
-		return nil, err
-	}
-	if c.Out != "" {
-		return p.write(c.Out)
-	}
-	return p.submit(voters)
+	return p.write(o.change.Out)
 }
 
 // checkSigners refuses keys that are not those of operators, or too few to submit the change.

@@ -40,8 +40,10 @@ var (
 	// unless the error says to complete another forced reconfiguration.
 	ErrConflict = errors.New("the change can no longer be committed")
 	// ErrPending means that replicas have received the signed change, so it has taken effect or may still do so: even if
-	// the vote failed, a faulty replica can submit it until Plan.Until, or until another change is committed. It is the
-	// only error that comes with a Result. After any other error, the call has not changed the cluster.
+	// the vote failed, a faulty replica can submit it until Plan.Until, or until another change is committed. The
+	// deadline is in the cluster's agreed time, and a change that was proposed before it can take effect after it. So
+	// waiting does not resolve the error: repeat Submit until it succeeds or returns ErrConflict, or see Reconfigure.
+	// It is the only error that comes with a Result. After any other error, the call has not changed the cluster.
 	ErrPending = errors.New("the change may still take effect")
 	// ErrNoCheckpoint means that the cluster has nothing to back up yet.
 	ErrNoCheckpoint = reader.ErrNoCheckpoint
@@ -55,7 +57,7 @@ var (
 const epochTimeout = 10 * time.Minute
 
 // Cluster is an operator's access to a cluster. Only Dir is required. It holds no connections and needs no closing.
-// Calls may run concurrently, but of two changes for the same epoch only one takes effect.
+// Calls may run concurrently, but of two changes for the same epoch only one takes effect; Reconfigure may retry.
 type Cluster struct {
 	// Dir is a directory with cluster.toml and operators.toml, or the path of cluster.toml. The files may be from an
 	// earlier epoch. Reconfigure, Sign and Submit update them, except in the directory of a replica.

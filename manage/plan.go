@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/primebft/prime/config"
@@ -43,14 +42,9 @@ type plan struct {
 	reset     bool       // the cluster discards its state
 }
 
-// operatorFiles keeps concurrent calls from mixing cluster.toml and operators.toml of different epochs, and from losing
-// each other's signatures in a change file.
-var operatorFiles sync.Mutex
-
 // load reads the operator's copy of the configuration.
 func load(file string) (config.Cluster, *reconfig.Operators, error) {
-	operatorFiles.Lock()
-	defer operatorFiles.Unlock()
+	defer clusterdir.Lock(filepath.Dir(file))()
 	return clusterdir.Load(file)
 }
 
@@ -127,6 +121,7 @@ func (p *plan) describe() string {
 	for _, d := range p.differences() {
 		lines = append(lines, d.String())
 	}
+	lines = append(lines, p.remainingRights()...)
 	if p.document == nil {
 		return strings.Join(lines, "\n")
 	}
@@ -215,7 +210,7 @@ func (p *plan) stopped(at changeStage, err error) error {
 }
 
 // pending ends a call that has failed after it sent signatures to replicas. Any replica that has a signed change can
-// collect the votes and submit it, so only its deadline or another change ends it.
+// collect the votes and submit it, so only another change or the cluster's agreed time ends it (see isPast).
 func (p *plan) pending(at changeStage, err error) (*Result, error) {
 	if errors.Is(err, errOvertaken) {
 		return nil, err
@@ -257,18 +252,15 @@ func (p *plan) nextStep(file string) string {
 	return "next: " + shell.Command(append(words, shell.Name(file))...)
 }
 
-// submit has the change decided and waits for the next epoch.
-func (p *plan) submit(voters []survey.Member) (*Result, error) {
-	c := &transition{runningCluster: p.running, call: p.call, document: p.document, voters: voters}
-	if err := c.submit(p.timeout(epochTimeout)); err != nil {
-		return p.pending(c.stage, err)
-	}
+// finish ends a call whose change has begun an epoch.
+func (p *plan) finish() (*Result, error) {
 	file, err := p.keep(p.next, p.then)
 	if err != nil {
 		p.warn("cannot update the local copy of the configuration: %v", err)
 	}
 	p.updateNames()
-	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", p.next.Epoch), p.left(file)...)
+	return p.result(OutcomeRunning, fmt.Sprintf("epoch %d is running", p.next.Epoch),
+		append(p.left(file), p.remainingRights()...)...)
 }
 
 // already ends the call because the cluster runs what it was to run. That may be the work of a call that was
@@ -294,8 +286,7 @@ func (p *plan) keep(now config.Cluster, operators *reconfig.Operators) (file str
 	if _, err := vfs.Stat(filepath.Join(dir, config.NodeFile)); err == nil {
 		return file, nil
 	}
-	operatorFiles.Lock()
-	defer operatorFiles.Unlock()
+	defer clusterdir.Lock(dir)()
 	copied, err := config.LoadCluster(file)
 	if err == nil && copied.ID != now.ID { // as after a restore
 		err = fmt.Errorf("%s now describes another cluster, and was left unchanged", file)
@@ -325,8 +316,7 @@ func (p *plan) updateNames() {
 	if p.dryRun {
 		return
 	}
-	operatorFiles.Lock()
-	defer operatorFiles.Unlock()
+	defer clusterdir.Lock(filepath.Dir(p.file))()
 	if err := etcdconf.UpdateFrontends(filepath.Dir(p.file), p.known, p.next); err != nil {
 		p.warn("cannot update the list of frontends: %v", err)
 	}

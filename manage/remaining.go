@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sys/address"
 	"github.com/primebft/prime/internal/sys/shell"
 )
@@ -31,6 +32,10 @@ func (p *plan) left(file string) []string {
 				"to it; %s", m.ID, reconfig.CopyRemedy(next.Epoch)))
 		case was > 0:
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
+		case m.Err == nil && feature.RebasedChanges.In(next.Rules):
+			todo = append(todo, fmt.Sprintf("r%d was set up for epoch %d, and follows automatically if only key rotations "+
+				"came between; if it keeps waiting, stop it, copy epochs/%d.json from a replica that you trust into its data "+
+				"directory, and start it", m.ID, m.State.Epoch, next.Epoch))
 		default:
 			todo = append(todo, fmt.Sprintf("r%d is new: copy %s and the %s next to it to the new machine, and run prime join "+
 				"--running there, which prints the start command", m.ID, file, reconfig.OperatorsFile))

@@ -24,7 +24,8 @@ import (
 // RestoreOptions are the flags of prime restore.
 type RestoreOptions struct {
 	// Trust is a cluster.toml of the cluster from which the backup must come, or its directory. If it is empty, a backup
-	// of any cluster is accepted, and signing requires Cluster.Confirm.
+	// of any cluster is accepted, and signing requires Cluster.Confirm. If it is newer than the backup, its clients and
+	// readers replace the backup's, and a restore that would list a key revoked in between is refused.
 	Trust string
 	// Signed names the authorization file for other operators and machines. With keys, their signatures are added to it,
 	// and it is created if necessary. Without keys, it is only read.
@@ -188,11 +189,11 @@ func (c *restorer) sign(folders []*backup.Folder, from *backup.File) (*reconfig.
 	if err := maySign(&made.Operators, c.signers); err != nil {
 		return nil, err
 	}
-	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.frontendKeys(made.Cluster, from))
+	d, err := from.Change(made.Cluster, made.Operators, c.OwnSettings, c.access(made.Cluster, from))
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(fitsAll(folders, d), c.checkEtcd(d.Change.Next)); err != nil {
+	if err := cmp.Or(fitsAll(folders, d), c.checkEtcd(d.Change.Next), c.checkRevoked(&d.Change.Next, from)); err != nil {
 		return nil, err
 	}
 	if c.Signed == "" && (made.Operators.Quorum > len(c.signers) || len(elsewhere(made.Cluster, folders)) > 0) {
@@ -233,11 +234,7 @@ func (c *restorer) plan(made config.Cluster, d *reconfig.Document, from *backup.
 	}
 	lines = append(lines, "later updates of the original cluster are not in the backup; "+
 		"if that cluster is still running, the two will diverge")
-	if c.etcd && !c.OwnSettings {
-		lines = append(lines, "frontends that were revoked after the backup have access again, unless --trust is a "+
-			"configuration from after the revocation; review the keys above, or use --own-settings")
-	}
-	p.Text = strings.Join(lines, "\n")
+	p.Text = strings.Join(append(lines, c.accessNote(from)...), "\n")
 	return p
 }
 
@@ -274,7 +271,7 @@ func (c *restorer) read(folders []*backup.Folder, from *backup.File) (*reconfig.
 			"%s is not the backup that the operators authorized; they authorized a restore %s",
 			c.file, backup.RestoredText(d.Restored())))
 	}
-	return d, cmp.Or(err, c.checkEtcd(d.Change.Next))
+	return d, cmp.Or(err, c.checkEtcd(d.Change.Next), c.checkRevoked(&d.Change.Next, from))
 }
 
 // restoreDifferences is what a change makes different in a new cluster, but for the checkpoint that it names.

@@ -25,27 +25,6 @@ func (c *restorer) isEtcd(folders []*backup.Folder, from *backup.File) (bool, er
 	return is, err
 }
 
-// frontendKeys returns the edit that authorizes the frontends of both the old and the new cluster. If the trusted
-// configuration is newer than the backup, its lists apply, so that the restore undoes no revocation.
-func (c *restorer) frontendKeys(made config.Cluster, from *backup.File) func(*config.Cluster) {
-	if !c.etcd || c.OwnSettings {
-		return func(*config.Cluster) {}
-	}
-	old := from.Cluster
-	if c.trusted.Epoch > old.Epoch {
-		old = c.trusted
-	}
-	if !etcdconf.LooksLikeEtcd(made) { // its clients were not meant to get root access to the store
-		made = config.Cluster{}
-	}
-	return func(next *config.Cluster) {
-		next.Clients = etcdconf.Union(made.Clients, old.Clients)
-		if next.AnyReader, next.Readers = old.AnyReader, nil; !old.AnyReader {
-			next.Readers = etcdconf.Union(made.Readers, old.Readers)
-		}
-	}
-}
-
 // updateFrontends gives the restored configuration to the new cluster's frontends that are in its directory.
 func (c *restorer) updateFrontends(next config.Cluster) (dirs []string, err error) {
 	entries, err := vfs.ReadDir(c.options.Dir)

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
-	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/sys/errkind"
 	"github.com/primebft/prime/internal/sys/fsutil"
 )
@@ -29,7 +29,10 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(p.fits(file), maySign(p.running.Operators, signers)); err != nil {
+		if r, err := p.checkFile(file); r != nil || err != nil {
+			return r, err
+		}
+		if err := maySign(p.running.Operators, signers); err != nil {
 			return nil, err
 		}
 		if err := p.confirm("sign this change?"); err != nil {
@@ -38,7 +41,7 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 		if err := signAll(p.document, signers); err != nil {
 			return nil, err
 		}
-		if err := saveSignatures(file, p.document); err != nil {
+		if err := saveSignatures(file, p.document.Original()); err != nil {
 			return nil, err
 		}
 		return p.result(OutcomeSigned, "signed; nothing has changed yet", p.nextStep(file))
@@ -48,8 +51,7 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 // saveSignatures writes a signed change to its file. It first adds the signatures that other operators have written
 // there in the meantime, such as during the confirmation.
 func saveSignatures(file string, d *reconfig.Document) error {
-	operatorFiles.Lock()
-	defer operatorFiles.Unlock()
+	defer clusterdir.Lock(filepath.Dir(file))()
 	switch current, err := clusterdir.ReadChange(file); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -62,7 +64,8 @@ func saveSignatures(file string, d *reconfig.Document) error {
 }
 
 // Submit submits a change file that enough operators have signed, and waits until a quorum runs the next epoch. It is
-// prime change submit, and needs no key. It succeeds if the change is already in effect, so it can be repeated.
+// prime change submit, and needs no key. It succeeds if the change has been committed, so it can be repeated.
+// From rules 8 on, key rotations before or during the call do not invalidate the file.
 func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 	return run(ctx, c, func(call *call) (*Result, error) {
 		p, err := call.open(file)
@@ -75,8 +78,8 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 			}
 			return p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch))
 		}
-		if err := p.fits(file); err != nil {
-			return nil, err
+		if r, err := p.checkFile(file); r != nil || err != nil {
+			return r, err
 		}
 		if err := p.document.Check(p.running.Cluster, *p.running.Operators); err != nil {
 			if p.document.CheckSigned(*p.running.Operators) != nil {
@@ -84,22 +87,16 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 			}
 			return nil, err
 		}
-		var voters []survey.Member
-		if p.survives() {
-			err = p.checkSubmission()
-		} else {
-			voters, _, err = p.running.voters(ctx, p.next, p.absent, false)
+		if !p.survives() {
+			return p.commit(signedFile{}, "submit this change?")
 		}
-		if err != nil {
+		if err := p.checkSubmission(); err != nil {
 			return nil, err
 		}
 		if err := p.confirm("submit this change?"); err != nil {
 			return nil, err
 		}
-		if p.survives() {
-			return p.submitSurvivors()
-		}
-		return p.submit(voters)
+		return p.submitSurvivors()
 	})
 }
 
@@ -122,8 +119,25 @@ func (c *call) open(file string) (*plan, error) {
 	if d.Change.Cluster != p.running.ID {
 		return nil, errkind.Invalid(fmt.Errorf("%s is for another cluster; set --dir to that cluster's directory", file))
 	}
+	if err := p.rebase(); err != nil {
+		return nil, err
+	}
 	p.show()
 	return p, nil
+}
+
+// checkFile ends the call with a result or an error, unless the change can still be committed.
+func (p *plan) checkFile(file string) (*Result, error) {
+	if !p.survives() && p.document.ByOperators() && p.running.Operators != nil {
+		if r, err := p.concluded(file); r != nil || err != nil {
+			return r, err
+		}
+	}
+	err := p.fits(file)
+	if errors.Is(err, ErrPending) {
+		return p.pending(beingDecided, err)
+	}
+	return nil, err
 }
 
 // fits refuses a change that the cluster cannot decide any more.
@@ -134,13 +148,10 @@ func (p *plan) fits(file string) error {
 		return clusterdir.ErrNoOperators
 	case d.Survivors != nil && p.running.Epoch >= d.Epoch:
 		return errkind.Mark(p.excluded(), ErrConflict)
-	case d.Before != p.running.Digest():
-		return errkind.Invalid(fmt.Errorf(
-			"%s is not based on the configuration of the current epoch %d; create the change again",
-			file, p.running.Epoch), ErrConflict)
+	case d.Before != p.running.Digest() || !p.document.InSeries(&p.running.Cluster):
+		return p.notBased(file)
 	case time.Now().After(d.Until), d.Survivors == nil && p.running.Now().After(d.Until):
-		return errkind.Invalid(fmt.Errorf("%s expired at %s; create the change again with a longer --valid",
-			file, p.until()), ErrConflict)
+		return p.expired(file)
 	}
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/figures"
 )
 
 const (
@@ -77,65 +75,12 @@ func (c *transition) commit() error {
 	return c.decide(decision.Payload())
 }
 
-// collect asks the voters for their votes, and needs all of them.
-func (c *transition) collect() (votes []reconfig.Vote, err error) {
-	type answer struct {
-		replica int
-		vote    reconfig.Vote
-		err     error
-	}
-	answers := make(chan answer, len(c.voters))
-	for _, m := range c.voters {
-		go func() {
-			v, err := c.vote(m)
-			if err == nil && v.Replica != m.ID {
-				err = fmt.Errorf("it voted as r%d", v.Replica)
-			}
-			answers <- answer{m.ID, v, cmp.Or(err, v.Check(c.Cluster, c.document))}
-		}()
-	}
-	refusals := map[string][]int{} // who, by the reason
-	for range c.voters {
-		a := <-answers
-		if a.err != nil {
-			refusals[a.err.Error()] = append(refusals[a.err.Error()], a.replica)
-			continue
-		}
-		c.say("r%d voted for the change", a.replica)
-		votes = append(votes, a.vote)
-	}
-	if len(refusals) > 0 {
-		return nil, refused(refusals)
-	}
-	return votes, nil
-}
-
-// vote asks a replica for its vote, until it is ready to vote.
-func (c *transition) vote(m survey.Member) (v reconfig.Vote, err error) {
-	for said := false; ; said = true {
-		v, err = survey.Ask(c.ctx, m.Replica, voteTimeout,
-			func(o *operator.Conn, ctx context.Context) (reconfig.Vote, error) {
-				return o.Vote(ctx, c.document)
-			})
-		if !errors.Is(err, operator.ErrLater) || pause(c.ctx, statePoll) != nil {
-			return v, err
-		}
-		if !said {
-			c.say("r%d: %v", m.ID, err)
-		}
-	}
-}
-
-// refused is that replicas do not vote, by the reason.
-func refused(by map[string][]int) error {
-	var all []string
-	for why, who := range by {
-		slices.Sort(who)
-		all = append(all, fmt.Sprintf("%s did not vote for the change: %s",
-			strings.Join(figures.Replicas(who), ", "), why))
-	}
-	slices.Sort(all)
-	return unavailable("%s", strings.Join(all, "; "))
+// awaitEnd waits until f+1 replicas report that a change has been committed.
+func (c *transition) awaitEnd(ctx context.Context) error {
+	_, err := await(ctx, c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool {
+		return m.State.Ending > 0 || m.State.Epoch > c.Epoch
+	})
+	return err
 }
 
 // decide has replicas submit the decision, until f+1 say that the epoch ends: the first ones may be compromised and
@@ -147,9 +92,7 @@ func (c *transition) decide(payload []byte) error {
 			return o.Decide(ctx, payload)
 		})
 		if err == nil {
-			_, err = await(ctx, c.Replicas, c.F+1, decideTimeout, func(m survey.Member) bool {
-				return m.State.Ending > 0 || m.State.Epoch > c.Epoch
-			})
+			err = c.awaitEnd(ctx)
 		}
 		if err == nil || ctx.Err() != nil {
 			return nil, err
@@ -188,7 +131,8 @@ func (c *transition) begin(limit time.Duration) error {
 		c.say("r%d is running epoch %d", m.ID, m.State.Epoch)
 		return true
 	})
-	if _, lost := c.compare(c.ctx); lost != nil {
+	ours, lost := c.compare(c.ctx)
+	if lost != nil {
 		return lost
 	}
 	if err != nil {
@@ -196,11 +140,10 @@ func (c *transition) begin(limit time.Duration) error {
 			len(said), next.Epoch, sizes.Quorum(), err)
 	}
 	digest := next.Digest()
-	others := slices.DeleteFunc(said, func(m survey.Member) bool {
-		return m.State.Config == digest || m.State.Epoch > next.Epoch
-	})
-	if len(others) >= sizes.OneCorrect() {
-		return c.overtaken()
+	same := slices.DeleteFunc(said, func(m survey.Member) bool { return m.State.Config != digest })
+	if !ours && len(same) < sizes.OneCorrect() {
+		return unavailable("too few replicas show which change began epoch %d; run prime change --dry-run to see whether "+
+			"this one took effect", next.Epoch)
 	}
 	var rest []config.Replica
 	for _, m := range c.voters {
@@ -260,7 +203,7 @@ func await(ctx context.Context, replicas []config.Replica, least int, limit time
 // errOvertaken means that the change can no longer be committed.
 var errOvertaken = errkind.Mark(errors.New("another change was committed first"), ErrConflict)
 
-func (c *transition) overtaken() error {
+func (c *runningCluster) overtaken() error {
 	return fmt.Errorf("%w and started epoch %d; this change had no effect: create this change again", errOvertaken,
 		c.Epoch+1)
 }

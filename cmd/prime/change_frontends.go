@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/etcdconf"
 )
 
@@ -75,6 +76,7 @@ func (c *frontendEdit) saveNames(inEffect bool) {
 	if len(c.named) == 0 {
 		return
 	}
+	defer clusterdir.Lock(c.dir)()
 	known, err := etcdconf.KnownFrontends(c.dir)
 	if err == nil {
 		for _, f := range c.named {

@@ -79,6 +79,11 @@ func (d *Document) Original() *Document {
 	return &original
 }
 
+// InSeries reports whether the change names the series of running, or none.
+func (d *Document) InSeries(running *config.Cluster) bool {
+	return d.Change.Series == [32]byte{} || d.Change.Series == SeriesOf(running)
+}
+
 // CanRebase reports whether the change names a series, and running is a later epoch of it than the change's base.
 func (d *Document) CanRebase(running *config.Cluster) bool {
 	c := &d.signed().Change
@@ -105,10 +110,12 @@ func (d *Document) rebased(epoch uint32, before [32]byte, keys *config.Cluster) 
 // and Before, and checkOriginal everything that does not depend on the running configuration.
 func (d *Document) checkRebased(running *config.Cluster) error {
 	switch {
-	case d.original == nil:
-	case !d.CanRebase(running):
+	case !d.InSeries(running):
 		return fault("series", "create the change again from the running "+config.ClusterFile,
 			"more than key rotations has changed since the operators signed it")
+	case d.original == nil:
+	case d.original.Change.Epoch >= d.Change.Epoch:
+		return fault("original.epoch", useOriginal, "a change can be rebased only to a later epoch")
 	case !slices.EqualFunc(withKeysOf(d.original.Change.Next.Replicas, running), d.Change.Next.Replicas, sameKeys):
 		return fault("next.replica", useOriginal, "the replicas' keys are neither the running ones nor the signed ones")
 	}

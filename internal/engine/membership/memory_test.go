@@ -175,7 +175,7 @@ func TestRollbackCheck(t *testing.T) {
 	more := membership.Report{Epoch: 1, Heard: []uint64{9, 9, 9, 4}}
 	later, replays := membership.Report{Epoch: 2, Heard: more.Heard}, membership.Report{Epoch: 1}
 	other, digest := more, cluster(t, 1, 0).Digest()
-	same.Config, more.Config, replays.Config = digest, digest, digest
+	same.Config, more.Config, replays.Config, other.Config = digest, digest, digest, membership.Digest{1}
 	for name, c := range map[string]struct {
 		others said
 		want   host.Verdict

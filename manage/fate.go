@@ -1,0 +1,113 @@
+package manage
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/survey"
+	"github.com/primebft/prime/internal/sys/errkind"
+)
+
+// fate is what later epochs have made of a signed ordinary change. ErrConflict tells the operator to create the change
+// again, and a second removal would remove another replica. So that error needs evidence.
+type fate int
+
+const (
+	undecided  fate = iota // no later epoch rules it out
+	inEffect               // the cluster has its configuration and operators, except for key rotations
+	committed              // it began an epoch, and operators have changed the cluster since
+	superseded             // another change was committed first
+	untraced               // it is committed or superseded, and too few replicas have the history
+)
+
+// fateOf finds out what has become of a change.
+func (c *runningCluster) fateOf(ctx context.Context, d *reconfig.Document) fate {
+	change := &d.Original().Change
+	switch {
+	case c.Epoch < d.Change.Epoch || d.CanRebase(&c.Cluster):
+		return undecided
+	case c.Operators != nil && leadsTo(change, &c.Cluster, c.Operators):
+		return inEffect
+	}
+	for epoch := change.Epoch; epoch < c.Epoch; epoch++ {
+		switch began := following(ctx, &c.Cluster, epoch-1); {
+		case began == nil:
+			return untraced
+		case !began.ByOperators() && change.Series != [32]byte{}:
+		case leadsTo(change, &began.Change.Next, &began.Change.Operators):
+			return committed
+		default:
+			return superseded
+		}
+	}
+	return superseded
+}
+
+// leadsTo is like results, but ignores key rotations.
+func leadsTo(change *reconfig.Change, c *config.Cluster, operators *reconfig.Operators) bool {
+	return reconfig.EqualExceptRotations(change.Next, *c) && sameOperators(&change.Operators, operators)
+}
+
+func sameOperators(a, b *reconfig.Operators) bool {
+	return a != nil && b != nil && bytes.Equal(a.Encode(), b.Encode())
+}
+
+// concluded ends Sign or Submit for a change file that can no longer be committed. Both results are nil if it can.
+func (p *plan) concluded(file string) (*Result, error) {
+	summary := fmt.Sprintf("epoch %d is already running", p.running.Epoch)
+	switch p.running.fateOf(p.ctx, p.document) {
+	case undecided:
+		return nil, nil
+	case superseded:
+		return nil, p.notBased(file)
+	case untraced:
+		return nil, p.stopped(notDecided, unavailable("%s can no longer be committed, and too few replicas show whether "+
+			"it was; compare it with prime config show before you create another change", file))
+	case committed:
+		summary = fmt.Sprintf("the change was already committed; epoch %d is running, with later changes", p.running.Epoch)
+	}
+	p.next, p.then = p.running.Cluster, p.running.Operators
+	return p.already(OutcomeRunning, summary)
+}
+
+func (p *plan) notBased(file string) error {
+	return errkind.Invalid(fmt.Errorf(
+		"%s is not based on the configuration of the current epoch %d; create the change again",
+		file, p.running.Epoch), ErrConflict)
+}
+
+// expired returns the error for a change file whose deadline has passed by some clock.
+func (p *plan) expired(file string) error {
+	if p.survives() || p.running.isPast(p.ctx, p.document.Change.Until) {
+		return errkind.Invalid(fmt.Errorf("%s expired at %s; create the change again with a longer --valid",
+			file, p.until()), ErrConflict)
+	}
+	return errkind.Invalid(fmt.Errorf("%s expired at %s, but no quorum confirms that the cluster has passed that time "+
+		"without committing it; check the clocks and prime status, and repeat the command", file, p.until()), ErrPending)
+}
+
+// isPast reports whether the running epoch can no longer commit a change with this deadline. The agreed time of the
+// proposal counts, and a proposal can be executed much later. So a quorum must have passed the deadline, and then have
+// executed all proposals that it knew by then.
+func (c *runningCluster) isPast(ctx context.Context, deadline time.Time) bool {
+	sizes, err := c.Group()
+	if err != nil {
+		return false
+	}
+	proposed := map[int]uint64{}
+	_, err = await(ctx, c.Replicas, sizes.Quorum(), survey.Timeout, func(m survey.Member) bool {
+		s := &m.State
+		if s.Epoch != c.Epoch || s.Ending > 0 || s.Time != 0 && s.Time <= deadline.UnixNano() { // 0: it has no agreed time
+			return false
+		}
+		if _, known := proposed[m.ID]; !known {
+			proposed[m.ID] = s.Proposed
+		}
+		return s.Executed >= proposed[m.ID]
+	})
+	return err == nil
+}
