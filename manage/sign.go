@@ -106,6 +106,7 @@ func (c *call) open(file string) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	d = d.Original() // an operator must see the text that the signature covers, and not a result that the file claims
 	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: d.Change.Absent,
 		reset: d.Change.Reset != nil}
 	if s := d.Change.Survivors; s != nil {

@@ -86,3 +86,10 @@ func TestReplacementAtTheSameAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaCannotRefuseItsRemoval(t *testing.T) {
+	t.Parallel()
+	c := serveChangeable(t, group.MustNew(1, 1))
+	c.seats[1].vote = func() error { return errors.New("it refuses") }
+	wantResult(t, c.change(c.replacements(t, 2)...), exitDone)
+}

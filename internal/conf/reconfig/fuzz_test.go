@@ -26,6 +26,8 @@ func brief(t *testing.T, err error) {
 func FuzzDocument(f *testing.F) {
 	c := next(cluster(f, 0, 0))
 	f.Add(document(f, c, "alice").Encode())
+	base := cluster(f, 0, 0)
+	f.Add(rebased(f, changeFile(f, base, nil), rotated(f, base, 1)).Encode())
 	c.Absent = []int{1}
 	f.Add(bytes.ReplaceAll(document(f, c, "alice", "bob").Encode(), []byte("\n"), []byte("\r\n")))
 	f.Add([]byte(`{"version": 1, "change": {"operators": {"quorum": 1, "keys": ["x"]}}, "signatures": [{}], "next": ""}`))

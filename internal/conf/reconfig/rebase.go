@@ -113,10 +113,10 @@ func (d *Document) checkRebased(running *config.Cluster) error {
 	case !d.InSeries(running):
 		return fault("series", "create the change again from the running "+config.ClusterFile,
 			"more than key rotations has changed since the operators signed it")
-	case d.original == nil:
-	case d.original.Change.Epoch >= d.Change.Epoch:
+	case d.Change.Series == [32]byte{}:
+	case d.original != nil && d.original.Change.Epoch >= d.Change.Epoch:
 		return fault("original.epoch", useOriginal, "a change can be rebased only to a later epoch")
-	case !slices.EqualFunc(withKeysOf(d.original.Change.Next.Replicas, running), d.Change.Next.Replicas, sameKeys):
+	case !slices.EqualFunc(withKeysOf(d.signed().Change.Next.Replicas, running), d.Change.Next.Replicas, sameKeys):
 		return fault("next.replica", useOriginal, "the replicas' keys are neither the running ones nor the signed ones")
 	}
 	return nil

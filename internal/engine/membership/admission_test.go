@@ -1,0 +1,51 @@
+package membership_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/membership"
+)
+
+// A new r4 is set up from a file. r1 and r2 rotate their keys before the change is committed.
+func TestAdmissionByRebasedChange(t *testing.T) {
+	t.Parallel()
+	base := cluster(t, 1, 0)
+	replace := func(c *reconfig.Change) { c.Next.Replicas[3].PublicKey = public("r5"); c.AllowRebase(&base) }
+	file, first := change(t, base, "alice", replace), renewal(t, base, 1, "r1 renewed")
+	second, forged := renewal(t, first.Change.Next, 2, "r2 renewed"), renewal(t, first.Change.Next, 2, "r2 renewed")
+	forged.Change.Renewal.Certificate[0] ^= 1
+	rebased, err := file.Rebase(&second.Change.Next)
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := change(t, second.Change.Next, "alice", func(c *reconfig.Change) { replace(c); c.Next.AnyClient = true })
+	type history = []*reconfig.Document
+	both := []string{"r1 renewed", "r2 renewed"}
+	for name, x := range map[string]struct {
+		shown history
+		keys  []string // that peers can prove
+		want  *reconfig.Document
+	}{
+		"two witnesses":      {history{first, second, rebased}, both, rebased},
+		"pruned history":     {history{second, rebased}, []string{"r2 renewed", "r3"}, rebased},
+		"one witness":        {history{first, second, rebased}, both[:1], nil},
+		"retired keys":       {history{first, second, rebased}, []string{"r1", "r2", "r3", "r4"}, nil},
+		"forged certificate": {history{first, forged, rebased}, both, nil},
+		"another change":     {history{first, second, other}, both, nil},
+		"not committed":      {history{first, second}, both, nil},
+	} {
+		s := newSubject(t, file.Change.Next, nil)
+		s.answers = func(by string, r *membership.Request) *membership.Answer {
+			i := slices.IndexFunc(x.shown, func(d *reconfig.Document) bool { return d.Change.Epoch > r.Epoch })
+			if r.Topic != membership.AskNext || i < 0 || by != "" && !slices.Contains(x.keys, by) {
+				return nil
+			}
+			return &membership.Answer{Changes: x.shown[i : i+1]}
+		}
+		if out := s.looks(3, membership.Self{Connected: 1, Stateless: true}); out.Follow != x.want {
+			t.Errorf("%s: follows a change: %v", name, out.Follow != nil)
+		}
+	}
+}
