@@ -10,12 +10,16 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/sys/textfile"
 )
 
 const (
-	// Version is the file format that Encode writes. Read accepts it and all earlier formats.
+	// Version is the file format that Encode writes, unless the receipt is compact. Read accepts both.
 	Version = 1
+	// compactVersion is the file format of the receipts from GetCompact.
+	compactVersion = 2
 	// MaxSize is the size in bytes of the largest file that Read accepts: three times the reconfiguration history that
 	// a replica keeps.
 	MaxSize = 96 << 20
@@ -32,19 +36,31 @@ type heading struct {
 	Version int    `json:"version"`
 }
 
-// fileText is a receipt as it is written.
-type fileText struct {
+// signedText has the signed reply, which is the same in both versions.
+type signedText struct {
 	heading
-	Cluster       digest            `json:"cluster"`
-	Epoch         uint32            `json:"epoch"`
-	Ordinal       uint64            `json:"ordinal"`
-	Index         uint32            `json:"index"`
-	Client        digest            `json:"client"`
-	Seq           uint64            `json:"seq"`
-	Result        []byte            `json:"result"` // base64
-	Signatures    []signatureText   `json:"signatures"`
+	Cluster    digest          `json:"cluster"`
+	Epoch      uint32          `json:"epoch"`
+	Ordinal    uint64          `json:"ordinal"`
+	Index      uint32          `json:"index"`
+	Client     digest          `json:"client"`
+	Seq        uint64          `json:"seq"`
+	Result     []byte          `json:"result"` // base64
+	Signatures []signatureText `json:"signatures"`
+}
+
+// fullText is a receipt of version 1.
+type fullText struct {
+	signedText
 	Configuration string            `json:"configuration,omitempty"` // cluster.toml
 	Changes       []json.RawMessage `json:"changes" max:"65536"`     // a replica keeps at most 16,384
+}
+
+// compactText is a receipt of version 2.
+type compactText struct {
+	signedText
+	Update  *digest  `json:"update,omitempty"`
+	Rosters []string `json:"rosters" max:"32768"` // more than fit into succession.MaxAnnotated
 }
 
 type signatureText struct {
@@ -75,11 +91,10 @@ func unhex(to, text []byte) error {
 	return fmt.Errorf("%.20q is not %d hexadecimal digits", text, 2*len(to))
 }
 
-// Encode returns the receipt's file content, as indented JSON.
-func (r *Receipt) Encode() []byte {
-	t := fileText{heading: heading{format, Version}, Cluster: r.Cluster, Epoch: r.Epoch, Ordinal: r.Ordinal,
-		Index: r.Index, Client: r.Client, Seq: r.Seq, Result: append([]byte{}, r.Result...),
-		Signatures: []signatureText{}, Changes: []json.RawMessage{}}
+// text returns the receipt as it is written.
+func (r *Receipt) text() any {
+	t := signedText{heading: heading{format, Version}, Cluster: r.Cluster, Epoch: r.Epoch, Ordinal: r.Ordinal,
+		Index: r.Index, Client: r.Client, Seq: r.Seq, Result: append([]byte{}, r.Result...), Signatures: []signatureText{}}
 	for _, s := range r.Signatures {
 		one := signatureText{s.Replica, s.Count, s.Index, []digest{}, s.Signature}
 		for _, sibling := range s.Path {
@@ -87,17 +102,32 @@ func (r *Receipt) Encode() []byte {
 		}
 		t.Signatures = append(t.Signatures, one)
 	}
+	e := evidenceOf(r.Changes, false)
+	if r.compact {
+		compact := compactText{signedText: t, Rosters: append([]string{}, e.Rosters.Texts(succession.MaxAnnotated)...)}
+		if compact.Version = compactVersion; r.Update != [32]byte{} {
+			compact.Update = (*digest)(&r.Update)
+		}
+		return compact
+	}
+	full := fullText{signedText: t, Changes: []json.RawMessage{}}
 	if r.Configuration != nil {
-		t.Configuration = string(r.Configuration.Encode())
+		full.Configuration = e.Annotate(r.Configuration)
 	}
-	for _, d := range documents(r.Changes) {
-		t.Changes = append(t.Changes, d.Encode())
+	for _, d := range e.Changes {
+		full.Changes = append(full.Changes, d.Encode())
 	}
+	return full
+}
+
+// Encode returns the receipt's file content, as indented JSON. A compact receipt stays compact: its file has no
+// configuration and no documents.
+func (r *Receipt) Encode() []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
-	if err := e.Encode(t); err != nil {
+	if err := e.Encode(r.text()); err != nil {
 		panic(err) // all of these values have a JSON
 	}
 	return b.Bytes()
@@ -121,25 +151,29 @@ func Read(from io.Reader) (*Receipt, error) {
 }
 
 func parse(text []byte) (*Receipt, error) {
-	var t fileText
-	err := json.Unmarshal(text, &t.heading)
+	var t heading
+	err := json.Unmarshal(text, &t)
 	switch {
-	case t.Format == format && t.Version > Version:
+	case t.Format == format && t.Version > compactVersion:
 		return nil, fmt.Errorf("its version is %d, but this binary supports receipts up to version %d: use a newer "+
-			"version of Prime", t.Version, Version)
+			"version of Prime", t.Version, compactVersion)
 	case err != nil:
 		return nil, err
 	case t.Format != format || t.Version < 1:
 		return nil, fmt.Errorf("it lacks \"format\": %q or a version", format)
 	}
+	var file interface{ read() (*Receipt, error) } = new(fullText)
+	if t.Version == compactVersion {
+		file = new(compactText)
+	}
 	// Readers of a valid receipt would take an extra "payload" or a second "result" for signed.
-	if err := textfile.JSON(text, &t); err != nil {
+	if err := textfile.JSON(text, file); err != nil {
 		return nil, err
 	}
-	return t.read()
+	return file.read()
 }
 
-func (t *fileText) read() (*Receipt, error) {
+func (t *signedText) receipt() *Receipt {
 	r := &Receipt{Cluster: t.Cluster, Epoch: t.Epoch, Ordinal: t.Ordinal, Index: t.Index, Client: t.Client, Seq: t.Seq,
 		Result: t.Result}
 	for _, s := range t.Signatures {
@@ -149,6 +183,11 @@ func (t *fileText) read() (*Receipt, error) {
 		}
 		r.Signatures = append(r.Signatures, one)
 	}
+	return r
+}
+
+func (t *fullText) read() (*Receipt, error) {
+	r := t.receipt()
 	if t.Configuration != "" {
 		c, err := config.ParseCluster("configuration", []byte(t.Configuration))
 		if err != nil {
@@ -156,12 +195,34 @@ func (t *fileText) read() (*Receipt, error) {
 		}
 		r.Configuration = &c
 	}
+	var e succession.Evidence
 	for i, text := range t.Changes {
-		var c Change
-		if err := c.UnmarshalJSON(text); err != nil {
+		d, err := reconfig.ParseDocument(text)
+		if err != nil {
 			return nil, fmt.Errorf("changes[%d]: %s", i+1, line(err))
 		}
-		r.Changes = append(r.Changes, c)
+		e.Changes = append(e.Changes, d)
 	}
+	if err := e.ReadAnnotations(t.Configuration); err != nil {
+		return nil, fmt.Errorf("configuration: %w", err)
+	}
+	r.Changes = changesOf(e, false)
+	return r, nil
+}
+
+func (t *compactText) read() (*Receipt, error) {
+	r := t.receipt()
+	if t.Update != nil {
+		if r.Update = *t.Update; r.Update == [32]byte{} { // Verify would take it for absent
+			return nil, errors.New("update: it is zero")
+		}
+	}
+	var e succession.Evidence
+	for i, text := range t.Rosters {
+		if err := e.ReadRoster(text); err != nil {
+			return nil, fmt.Errorf("rosters[%d]: %w", i+1, err)
+		}
+	}
+	r.compact, r.Changes = true, changesOf(e, false)
 	return r, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 )
 
 // Basis is the reason why a verifier trusts a configuration.
@@ -18,132 +19,131 @@ type Basis string
 const (
 	// Trusted means that the Trust contains the configuration, or one of its changes names it.
 	Trusted Basis = "trusted"
-	// Forward means that the configuration is later than the Trust, and each change in between is signed by keys that
-	// the preceding configuration authorizes. This does not prove that the cluster adopted the changes.
+	// Forward means that the configuration is later than the Trust. Either signatures prove that its epoch began, or
+	// signed changes lead to it and the receipt's signers would suffice even if those were abandoned.
 	Forward Basis = "forward"
 	// Backward means that the configuration is earlier than the Trust, and each change in between names its predecessor
 	// and is signed by the trusted operators, or by the replicas whose keys it changes.
 	Backward Basis = "backward"
 )
 
-// believed is a configuration, and why.
-type believed struct {
-	*config.Cluster
+// derived is an epoch that follows from a Trust.
+type derived struct {
+	succession.Candidate
 	basis Basis
 }
 
-// lineage is the configurations that follow from a Trust, with the help of what anybody has shown.
+// lineage is the epochs that follow from a Trust, with the help of the evidence in a receipt.
 type lineage struct {
-	epochs  []believed           // ascending
-	changes []*reconfig.Document // that began some of them
-	// Why there are no earlier ones, and no later ones.
+	epochs []derived // ascending; an epoch can appear more than once
+	// begun are the rosters after changes that are known to have taken effect, and doubtful those after changes that
+	// the backward derivation uses without such proof.
+	begun, doubtful []succession.Roster
+	// Why there are no earlier epochs, and no later ones.
 	noEarlier, noLater error
 
 	shown map[uint32][]*reconfig.Document // by the epoch that they begin
 	named map[[32]byte]*config.Cluster    // all configurations at hand, by digest
 }
 
-// newLineage finds what can be believed of the epochs from that of a receipt on.
+// newLineage derives the epochs from that of a receipt on.
 func newLineage(t *Trust, r *Receipt) (*lineage, error) {
 	operators, err := t.operators()
 	if err != nil {
 		return nil, fmt.Errorf("the trusted operators: %w", err)
 	}
-	l := &lineage{epochs: []believed{{&t.Cluster, Trusted}}, changes: documents(t.Changes),
-		shown: map[uint32][]*reconfig.Document{}, named: map[[32]byte]*config.Cluster{}}
+	l := &lineage{shown: map[uint32][]*reconfig.Document{}, named: map[[32]byte]*config.Cluster{}}
+	trusted, shown := evidenceOf(t.Changes, true), evidenceOf(r.Changes, false)
 	if r.Configuration != nil {
 		l.named[r.Configuration.Digest()] = r.Configuration
 	}
-	for _, d := range documents(r.Changes) {
+	for _, d := range shown.Changes {
 		l.shown[d.Change.Epoch] = append(l.shown[d.Change.Epoch], d)
 		l.named[d.Change.Next.Digest()] = &d.Change.Next
 	}
-	slices.SortFunc(l.changes, byEpoch)
-	newest := operators
-	for _, d := range l.changes {
+	l.add(succession.Trusted(succession.RosterOf(&t.Cluster)), Trusted)
+	known, newestOperators := []*config.Cluster{&t.Cluster}, operators
+	slices.SortFunc(trusted.Changes, func(a, b *reconfig.Document) int { return byEpoch(&a.Change.Next, &b.Change.Next) })
+	for _, d := range trusted.Changes {
 		c := &d.Change
 		if c.Cluster != t.Cluster.ID {
 			return nil, fmt.Errorf("the trusted change to epoch %d is of another cluster than the trusted configuration",
 				c.Epoch)
 		}
-		l.epochs = append(l.epochs, believed{&c.Next, Trusted})
+		l.add(succession.Trusted(succession.RosterAfter(d)), Trusted)
+		known = append(known, &c.Next)
 		if before := l.named[c.Before]; before != nil {
-			l.epochs = append(l.epochs, believed{before, Trusted})
+			l.add(succession.Trusted(succession.RosterOf(before)), Trusted)
+			known = append(known, before)
 		}
 		if c.Epoch > t.Cluster.Epoch && len(c.Operators.Keys) > 0 {
-			newest = &c.Operators
+			newestOperators = &c.Operators
 		}
 	}
-	slices.SortStableFunc(l.epochs, func(a, b believed) int { return cmp.Compare(a.Epoch, b.Epoch) })
-	l.backward(r.Epoch, operators)
-	l.forward(newest)
-	slices.SortFunc(l.changes, byEpoch)
+	for _, s := range trusted.Rosters {
+		if s.Cluster == t.Cluster.ID {
+			l.add(succession.Trusted(s.Roster), Trusted)
+		}
+	}
+	l.backward(slices.MinFunc(known, byEpoch), r.Epoch, operators)
+	l.forward(slices.MaxFunc(known, byEpoch), shown, newestOperators)
+	slices.SortStableFunc(l.epochs, func(a, b derived) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	return l, nil
 }
 
-func byEpoch(a, b *reconfig.Document) int { return cmp.Compare(a.Change.Epoch, b.Change.Epoch) }
+func byEpoch(a, b *config.Cluster) int { return cmp.Compare(a.Epoch, b.Epoch) }
 
-// step takes the first of the changes shown for an epoch that passes a check; otherwise it says why there is none.
-func (l *lineage) step(epoch uint32, check func(*reconfig.Document) error) (*reconfig.Document, error) {
-	why := errors.New("is missing")
-	for _, d := range l.shown[epoch] {
-		err := check(d)
-		if err == nil {
-			l.changes = append(l.changes, d)
-			return d, nil
-		}
-		why = fmt.Errorf("is not trusted: %s", line(err))
-	}
-	return nil, fmt.Errorf("the change to epoch %d %w", epoch, why)
-}
-
-// forward follows changes from the newest configuration, whose operators are given, as far as they go.
-func (l *lineage) forward(operators *reconfig.Operators) {
-	for {
-		at := l.epochs[len(l.epochs)-1].Cluster
-		d, err := l.step(at.Epoch+1, func(d *reconfig.Document) error { return follows(d, at, operators) })
-		if err != nil {
-			l.noLater = err
-			return
-		}
-		l.epochs = append(l.epochs, believed{&d.Change.Next, Forward})
-		if byOperators(d) { // a replica's signature under a renewal says nothing of who they are
-			operators = &d.Change.Operators
-		}
+func (l *lineage) add(c succession.Candidate, basis Basis) {
+	if l.epochs = append(l.epochs, derived{c, basis}); c.Standing == succession.Proven {
+		l.begun = append(l.begun, c.Roster)
 	}
 }
 
-// backward goes from the oldest configuration down to an epoch, as far as changes lead.
-func (l *lineage) backward(epoch uint32, operators *reconfig.Operators) {
-	slices.Reverse(l.epochs)
-	defer func() { slices.Reverse(l.epochs) }()
-	for at := l.epochs[len(l.epochs)-1].Cluster; at.Epoch > max(epoch, 1); {
-		d, err := l.step(at.Epoch, func(d *reconfig.Document) error { return l.began(d, at, operators) })
+func untrusted(epoch uint32, why error) error {
+	return fmt.Errorf("the change to epoch %d is not trusted: %s", epoch, line(why))
+}
+
+// forward adds the epochs after the newest trusted configuration, whose operators are given.
+func (l *lineage) forward(from *config.Cluster, shown succession.Evidence, operators *reconfig.Operators) {
+	later, stop := shown.Candidates(from, operators)
+	last := from.Epoch
+	for _, c := range later {
+		l.add(c, Forward)
+		last = c.Epoch
+	}
+	l.noLater = untrusted(last+1, stop)
+}
+
+// backward goes from the oldest trusted configuration down to an epoch, as far as changes lead.
+func (l *lineage) backward(at *config.Cluster, epoch uint32, operators *reconfig.Operators) {
+	// Unless its result names it, a rotation can claim to follow an abandoned forced change with the same members.
+	for exact := true; at.Epoch > max(epoch, 1); {
+		d, err := l.changeTo(at, operators)
 		if err != nil {
 			l.noEarlier = err
 			return
 		}
-		at = l.named[d.Change.Before]
-		l.epochs = append(l.epochs, believed{at, Backward})
+		if exact || d.Change.Reset != nil {
+			l.begun = append(l.begun, succession.RosterAfter(d))
+		} else {
+			l.doubtful = append(l.doubtful, succession.RosterAfter(d))
+		}
+		at, exact = l.named[d.Change.Before], d.Change.Renewal == nil || exact && d.Change.NamedByNext()
+		l.add(succession.Trusted(succession.RosterOf(at)), Backward)
 	}
 }
 
-var errNoOperators = errors.New("it must be signed by operators, and no operators are trusted: put the cluster's " +
-	reconfig.OperatorsFile + " beside the trusted " + config.ClusterFile)
-
-// byOperators reports whether a change is one that operators make.
-func byOperators(d *reconfig.Document) bool { return d.Change.Renewal == nil && d.Change.Reset == nil }
-
-// follows demands that a change is signed by those who may end an epoch. operators is nil if they are not known.
-func follows(d *reconfig.Document, running *config.Cluster, operators *reconfig.Operators) error {
-	switch {
-	case operators != nil:
-		return d.Check(*running, *operators)
-	case byOperators(d):
-		return errNoOperators
+// changeTo returns the first change shown that began the epoch of a configuration.
+func (l *lineage) changeTo(at *config.Cluster, operators *reconfig.Operators) (*reconfig.Document, error) {
+	why := fmt.Errorf("the change to epoch %d is missing", at.Epoch)
+	for _, d := range l.shown[at.Epoch] {
+		err := l.began(d, at, operators)
+		if err == nil {
+			return d, nil
+		}
+		why = untrusted(at.Epoch, err)
 	}
-	_, err := reconfig.FollowUnsigned(*running, []*reconfig.Document{d})
-	return err
+	return nil, why
 }
 
 // began demands that a change leads to a configuration, and that what it says was before can be believed. The digests
@@ -158,9 +158,9 @@ func (l *lineage) began(d *reconfig.Document, at *config.Cluster, operators *rec
 	case before == nil || before.ID != at.ID || before.Epoch+1 != at.Epoch:
 		return fmt.Errorf("the previous configuration is missing; the change to epoch %d contains it", at.Epoch-1)
 	case c.Renewal != nil: // it concerns the key of one replica, which has signed; the operators may be former ones
-		return follows(d, before, nil)
+		return succession.Permits(before, nil, d)
 	case c.Reset != nil || operators == nil:
-		return follows(d, before, operators)
+		return succession.Permits(before, operators, d)
 	}
 	signers, trusted := d.Signers(), 0
 	for _, key := range operators.Keys {
@@ -182,18 +182,19 @@ func (l *lineage) lacks(epoch uint32) error {
 		return l.noEarlier
 	case epoch > l.epochs[len(l.epochs)-1].Epoch:
 		return l.noLater
+	case !slices.ContainsFunc(l.epochs, func(c derived) bool { return c.Epoch == epoch }):
+		return fmt.Errorf("the roster and the change of epoch %d are missing", epoch)
 	}
 	return fmt.Errorf("the receipt's configuration of epoch %d differs from the one that follows from the trusted "+
 		"configuration", epoch)
 }
 
-// undone is the first change by which the cluster has given up the update of a receipt; nil if none is known.
-func (l *lineage) undone(r *Receipt) *reconfig.Change {
-	for _, d := range l.changes {
-		c := &d.Change
-		if c.Epoch > r.Epoch && (c.Reset != nil || c.Survivors != nil && c.Survivors.Ordinal < r.Ordinal) {
-			return c
+// firstUndoing returns the first epoch whose change discarded the update of a receipt; nil if there is none.
+func firstUndoing(epochs []succession.Roster, r *Receipt) (first *succession.Roster) {
+	for i := range epochs {
+		if e := &epochs[i]; e.Undoes(r.Epoch, r.Ordinal) && (first == nil || e.Epoch < first.Epoch) {
+			first = e
 		}
 	}
-	return nil
+	return first
 }

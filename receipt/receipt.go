@@ -2,8 +2,8 @@
 // after the cluster's members and keys have changed.
 //
 // A receipt proves that the update with a given client and sequence number was executed at a position in the order,
-// with a given result. It does not prove the payload, the time, or that the update is still in effect. It is
-// trustworthy only while the signing keys stay secret. See docs/develop/receipts.md.
+// with a given result. [Receipt.CheckPayload] adds the payload. A receipt does not prove the time, or that the update
+// is still in effect. It is trustworthy only while the signing keys stay secret. See docs/develop/receipts.md.
 //
 // To create a receipt, submit with client.Config.Receipts, pass the result to [Get], and store [Receipt.Encode]. To
 // verify one, call [Read], and [Receipt.Verify] with a [Trust] from an independent source.
@@ -11,11 +11,15 @@ package receipt
 
 import (
 	"errors"
+	"math"
+	"path/filepath"
 	"slices"
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/sys/vfs"
 )
 
 // Receipt is a result with its signatures. Do not trust any field until Verify succeeds.
@@ -34,6 +38,12 @@ type Receipt struct {
 	// may be omitted, and changes may be added in any order.
 	Configuration *config.Cluster // contains the signing keys; may be nil
 	Changes       []Change
+
+	// Update is the SHA-256 of the update's payload. It is zero unless the receipt is compact, and all its signers run
+	// release 1.6.0 or later.
+	Update [32]byte
+
+	compact bool
 }
 
 // New returns the receipt for a result, without Changes. It fails unless the client had Config.Receipts set.
@@ -48,7 +58,19 @@ func New(r client.Result) (*Receipt, error) {
 
 // Change is the signed reconfiguration document that started an epoch. Its JSON form is that of the files in a
 // replica's epochs directory. The zero Change is ignored.
-type Change struct{ d *reconfig.Document }
+//
+// The changes from this package's functions also refer to the signatures that prove that their epochs began. Only
+// [Receipt.Encode] stores those. A Change that has such proof and no document has the epoch 0.
+type Change struct {
+	d       *reconfig.Document
+	rosters *rosters // shared by all changes from one source; may be nil
+}
+
+// rosters are the signed rosters from one source.
+type rosters struct {
+	chain  succession.Chain
+	stored bool // they are from a replica's directory, so they can be part of a Trust
+}
 
 // Epoch returns the epoch that the change starts.
 func (c Change) Epoch() uint32 {
@@ -68,30 +90,70 @@ func (c Change) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON implements json.Unmarshaler. It checks no signature.
 func (c *Change) UnmarshalJSON(text []byte) (err error) {
+	c.rosters = nil
 	c.d, err = reconfig.ParseDocument(text)
 	return err
 }
 
 // ReadChanges reads the changes in the epochs directory below dir, oldest first. dir is a replica's data directory or a
 // copy. The result may be empty.
-func ReadChanges(dir string) ([]Change, error) {
+func ReadChanges(dir string) ([]Change, error) { return readChanges(dir, nil) }
+
+// readChanges takes the cluster's ID, which it needs to read rosters, from known or else from the directory.
+func readChanges(dir string, known *config.Cluster) ([]Change, error) {
 	chain, err := reconfig.OpenChain(dir)
 	if err != nil {
 		return nil, err
 	}
-	var all []Change
-	for _, d := range chain.After(0) {
-		all = append(all, Change{d})
+	e := succession.Evidence{Changes: chain.After(0)}
+	switch {
+	case known != nil:
+	case len(e.Changes) > 0:
+		known = &e.Changes[0].Change.Next
+	default: // a replica that has joined has only rosters
+		if has, err := vfs.Exists(filepath.Join(dir, succession.File)); !has {
+			return nil, err
+		}
+		c, err := config.LoadCluster(filepath.Join(dir, config.ClusterFile))
+		if err != nil {
+			return nil, err
+		}
+		known = &c
 	}
-	return all, nil
+	store, err := succession.OpenStore(dir, known.ID)
+	if err != nil {
+		return nil, err
+	}
+	e.Rosters = store.Range(1, math.MaxUint32)
+	return changesOf(e, true), nil
 }
 
-// documents are those of the changes that have one.
-func documents(changes []Change) (all []*reconfig.Document) {
-	for _, c := range changes {
-		if c.d != nil {
-			all = append(all, c.d)
-		}
+// changesOf returns the public form of evidence.
+func changesOf(e succession.Evidence, stored bool) (all []Change) {
+	var shared *rosters
+	if slices.ContainsFunc(e.Rosters, func(s succession.Signed) bool { return s.Kind != succession.Unknown }) {
+		shared = &rosters{e.Rosters, stored}
+	}
+	for _, d := range e.Changes {
+		all = append(all, Change{d, shared})
+	}
+	if all == nil && shared != nil {
+		return []Change{{rosters: shared}}
 	}
 	return all
+}
+
+// evidenceOf is the inverse of changesOf. For a Trust, it omits rosters that came with a receipt: a caller that has
+// inspected the receipt's documents has not seen them.
+func evidenceOf(changes []Change, trusted bool) (e succession.Evidence) {
+	seen := map[*rosters]bool{nil: true}
+	for _, c := range changes {
+		if c.d != nil {
+			e.Changes = append(e.Changes, c.d)
+		}
+		if !seen[c.rosters] && (c.rosters.stored || !trusted) {
+			seen[c.rosters], e.Rosters = true, append(e.Rosters, c.rosters.chain...)
+		}
+	}
+	return e
 }

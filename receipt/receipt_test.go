@@ -42,14 +42,20 @@ type history struct {
 	changes   []*reconfig.Document
 }
 
-func newHistory() *history {
+// newHistory has the last rules under which receipts need no rosters.
+func newHistory() *history { return historyAt(7) }
+
+func historyAt(rules int) *history {
 	replicas := must(config.Layout(group.MustNew(1, 0), config.BasePort, nil, ""))
 	for i := range replicas {
 		replicas[i].PublicKey = public(fmt.Sprint("r", i+1))
 	}
-	first := config.Cluster{Name: "test", ID: [32]byte{1}, Epoch: 1, Rules: config.NewestRules, F: 1,
+	first := config.Cluster{Name: "test", ID: [32]byte{1}, Epoch: 1, Rules: rules, F: 1,
 		Auth: config.AuthReplica, Verification: config.VerificationRule, Proof: config.ProofList,
 		Limits: config.DefaultLimits(), Replicas: replicas, Reset: config.ResetAutomatic}
+	if l := &first.Limits; rules < 7 {
+		l.OriginRate, l.ProposalRate, l.CheckpointInterval = 0, 0, 0
+	}
 	return &history{epochs: []config.Cluster{first}, operators: []string{"alice"}}
 }
 
@@ -245,14 +251,7 @@ func TestAfterChangeOfOperators(t *testing.T) {
 func TestMadeUpChanges(t *testing.T) {
 	t.Parallel()
 	for _, rules := range []int{6, config.NewestRules} {
-		madeUpChanges(t, func() *history {
-			h := newHistory()
-			if rules == 6 {
-				l := &h.epochs[0].Limits
-				h.epochs[0].Rules, l.OriginRate, l.ProposalRate, l.CheckpointInterval = rules, 0, 0, 0
-			}
-			return h
-		})
+		madeUpChanges(t, func() *history { return historyAt(rules) })
 	}
 }
 
@@ -293,7 +292,7 @@ func madeUpChanges(t *testing.T, newHistory func() *history) {
 	}
 }
 
-// TestSignedButNotDecided: from an earlier epoch nobody can tell, and the verdict says so. From a later one he can.
+// TestSignedButNotDecided: before rules 8, the added key of an abandoned change counts, but only for an earlier anchor.
 func TestSignedButNotDecided(t *testing.T) {
 	t.Parallel()
 	h, dropped := newHistory().replace(2, "n2", "alice"), newHistory().replace(2, "x2", "alice")
@@ -327,6 +326,9 @@ func TestGivenUp(t *testing.T) {
 		own.Changes = c.h.all()
 		for i, trust := range []receipt.Trust{c.h.trust(1), c.h.trust(2), own} {
 			r := c.h.receipt(c.epoch, int(c.epoch), "r1", "r2")
+			if i == 0 {
+				r = withEvidence(r, c.h.changes, c.h.roster(2, "r1", "r2"))
+			}
 			if trust.Changes != nil {
 				r.Changes = nil // whoever shows it would rather not mention them
 			}
@@ -348,7 +350,7 @@ func TestWhatIsNoReceipt(t *testing.T) {
 	for says, bad := range map[string]string{
 		"end of JSON":    text[:len(text)/2],
 		`lacks "format"`: "{}",
-		"newer version":  edit(`"version": 1,`, `"version": 2, "more": 1,`),
+		"newer version":  edit(`"version": 1,`, `"version": 3, "more": 1,`),
 		"payload":        edit(`"seq"`, `"payload": "pay me", "seq"`),
 		"64 hexadecimal": edit(`"client": "07`, `"client": "7`),
 		"changes[1]":     edit(`"changes": [`, `"changes": [null,`),

@@ -40,7 +40,7 @@ func LoadTrust(path string) (t Trust, err error) {
 		return Trust{}, err
 	}
 	t.Operators, t.Quorum = operators.Keys, operators.Quorum
-	if t.Changes, err = ReadChanges(dir); err != nil {
+	if t.Changes, err = readChanges(dir, &t.Cluster); err != nil {
 		return Trust{}, err
 	}
 	return t, nil

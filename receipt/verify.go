@@ -1,13 +1,17 @@
 package receipt
 
 import (
+	"crypto/ed25519"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
@@ -25,6 +29,9 @@ var (
 	ErrUndone = errors.New("the update was executed, but the cluster has since rolled it back")
 )
 
+// ErrPayload is the error of [Receipt.CheckPayload].
+var ErrPayload = errors.New("its signatures do not cover this payload")
+
 // Verdict states the assumptions of a verified receipt. The receipt is authentic unless more than F replica keys of
 // Epoch have ever been compromised. If Basis is not Trusted, it also depends on the keys that signed the changes.
 type Verdict struct {
@@ -32,7 +39,7 @@ type Verdict struct {
 	Epoch   uint32 // epoch of the signing keys: the receipt's or a later one
 	F       int    // f in that epoch
 	Basis   Basis  // how the signing keys were derived from the Trust
-	Undone  uint32 // epoch in which the update was rolled back; 0 if no known change did so
+	Undone  uint32 // epoch in which the update was rolled back; 0 if no change is proven to have done so
 }
 
 // Verify checks a receipt offline. It succeeds if f+1 replicas of one configuration have signed the receipt, and that
@@ -62,7 +69,7 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 		if c.Epoch < r.Epoch || v.Signers != nil && c.basis != Trusted {
 			continue
 		}
-		if signers, enough := s.by(c.Cluster); enough {
+		if signers, enough := s.by(&c.Candidate); enough {
 			if v = (Verdict{Signers: signers, Epoch: c.Epoch, F: c.F, Basis: c.basis}); v.Basis == Trusted {
 				break
 			}
@@ -71,16 +78,49 @@ func (r *Receipt) Verify(t Trust) (Verdict, error) {
 	if v.Signers == nil {
 		return Verdict{}, s.explain(l)
 	}
-	switch c := l.undone(r); {
+	switch c, doubt := firstUndoing(l.begun, r), firstUndoing(l.doubtful, r); {
+	case c == nil && doubt != nil:
+		return Verdict{}, fmt.Errorf("%w: a forced reconfiguration to epoch %d would have rolled the update back, but is "+
+			"not proven to have taken effect; trust a replica's data directory", ErrChain, doubt.Epoch)
 	case c == nil:
 		return v, nil
-	case c.Reset != nil:
+	case c.Kind == succession.Reset:
 		v.Undone, err = c.Epoch, fmt.Errorf("%w: the cluster was reset to an empty state in epoch %d", ErrUndone, c.Epoch)
 	default:
 		v.Undone, err = c.Epoch, fmt.Errorf("%w: a forced reconfiguration began epoch %d after ordinal %d",
-			ErrUndone, c.Epoch, c.Survivors.Ordinal)
+			ErrUndone, c.Epoch, c.Rollback)
 	}
 	return v, err
+}
+
+// CheckPayload returns nil if the receipt answers an update with this payload, and otherwise [ErrPayload]. That proves
+// nothing unless Verify succeeds too. The receipt need not be compact, but its signers must run release 1.6.0 or later.
+func (r *Receipt) CheckPayload(payload []byte) error {
+	switch digest := sha256.Sum256(payload); {
+	case r.names(digest):
+		return nil
+	case r.Update != [32]byte{}:
+		return fmt.Errorf("%w: the receipt names the SHA-256 %x, and the payload has %x", ErrPayload, r.Update, digest)
+	}
+	return fmt.Errorf("%w: it answers another update, or a signer's release is older than 1.6.0", ErrPayload)
+}
+
+// names reports whether all signatures cover the digest of a payload. Any one of them may be the only correct one.
+func (r *Receipt) names(update [32]byte) bool {
+	for _, s := range r.Signatures {
+		if !proofOf(s).Names(update) {
+			return false
+		}
+	}
+	return len(r.Signatures) > 0
+}
+
+func proofOf(s client.Signature) *clientwire.Proof {
+	proof := &clientwire.Proof{Count: s.Count, Index: s.Index, Sig: s.Signature}
+	for _, sibling := range s.Path {
+		proof.Path = append(proof.Path, sibling)
+	}
+	return proof
 }
 
 // signed finds who has signed a receipt.
@@ -106,47 +146,68 @@ func newSigned(r *Receipt) (*signed, error) {
 		}
 		seen = seen.With(group.ID(s.Replica))
 	}
+	if r.Update != [32]byte{} && !r.names(r.Update) {
+		return nil, fmt.Errorf("%w: they do not cover the update that it names: the receipt was modified", ErrSignatures)
+	}
 	content := clientwire.AppendContent(nil, &clientwire.Reply{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index,
 		Client: r.Client, Seq: r.Seq, Result: r.Result})
 	return &signed{r, content, map[signer]bool{}}, nil
 }
 
-// by is the replicas of a configuration that have signed, and whether one of them is correct.
-func (s *signed) by(c *config.Cluster) (signers []int, enough bool) {
-	for _, one := range s.r.Signatures {
-		member, ok := c.Replica(one.Replica)
-		if !ok {
-			continue
-		}
-		who := signer{one.Replica, string(member.PublicKey)}
-		if _, known := s.valid[who]; !known {
-			proof := clientwire.Proof{Count: one.Count, Index: one.Index, Sig: one.Signature}
-			for _, sibling := range one.Path {
-				proof.Path = append(proof.Path, sibling)
-			}
-			v := clientwire.Verifier{Cluster: s.r.Cluster, Replica: group.ID(one.Replica), Key: member.PublicKey}
-			s.valid[who] = v.Verify(s.content, &proof)
+// by returns the members of an epoch that have signed, ascending, and whether one of them is correct.
+func (s *signed) by(c *succession.Candidate) (signers []int, enough bool) {
+	enough = c.Accepts(func(id int, key ed25519.PublicKey) bool {
+		i := slices.IndexFunc(s.r.Signatures, func(one client.Signature) bool { return one.Replica == id })
+		who := signer{id, string(key)}
+		if _, known := s.valid[who]; !known && i >= 0 {
+			v := clientwire.Verifier{Cluster: s.r.Cluster, Replica: group.ID(id), Key: key}
+			s.valid[who] = v.Verify(s.content, proofOf(s.r.Signatures[i]))
 		}
 		if s.valid[who] {
-			signers = append(signers, one.Replica)
+			signers = append(signers, id)
 		}
-	}
-	slices.Sort(signers)
-	g, err := c.Group()
-	return signers, err == nil && len(signers) >= g.OneCorrect()
+		return s.valid[who]
+	})
+	return signers, enough
 }
 
-// explain says why no configuration that is believed has enough signers.
-func (s *signed) explain(l *lineage) error {
-	r, c := s.r, s.r.Configuration
-	if c == nil {
-		i := slices.IndexFunc(l.epochs, func(c believed) bool { return c.Epoch == r.Epoch })
-		if i < 0 {
-			return fmt.Errorf("%w: %w", ErrChain, l.lacks(r.Epoch))
-		}
-		c = l.epochs[i].Cluster
+// claimed returns the epoch whose keys the receipt appears to be signed with. It serves only to choose an error.
+func (s *signed) claimed(l *lineage) (claimed succession.Roster, ok bool) {
+	if c := s.r.Configuration; c != nil {
+		return succession.RosterOf(c), true
 	}
-	signers, enough := s.by(c)
+	for _, shown := range evidenceOf(s.r.Changes, false).Rosters {
+		if shown.Epoch >= s.r.Epoch && (!ok || shown.Epoch < claimed.Epoch) {
+			claimed, ok = shown.Roster, true
+		}
+	}
+	if ok && s.r.Epoch > 1 { // the first epoch has no signed roster
+		return claimed, true
+	}
+	if i := slices.IndexFunc(l.epochs, func(c derived) bool { return c.Epoch == s.r.Epoch }); i >= 0 {
+		return l.epochs[i].Roster, true
+	}
+	return claimed, false
+}
+
+// explain says why no derived epoch has enough signers.
+func (s *signed) explain(l *lineage) error {
+	r := s.r
+	for _, c := range l.epochs {
+		if c.Epoch < r.Epoch {
+			continue
+		}
+		if signers, _ := s.by(&c.Candidate); len(signers) > c.F {
+			return fmt.Errorf("%w: nothing proves that epoch %d began, and its signers would not suffice in the epochs "+
+				"before it; trust a newer %s", ErrChain, c.Epoch, config.ClusterFile)
+		}
+	}
+	roster, ok := s.claimed(l)
+	if !ok {
+		return fmt.Errorf("%w: %w", ErrChain, l.lacks(r.Epoch))
+	}
+	c := succession.Trusted(roster)
+	signers, enough := s.by(&c)
 	switch {
 	case !enough && len(signers) < len(r.Signatures):
 		return fmt.Errorf("%w: only %d of %d signatures are valid, %d required: the receipt was modified", ErrSignatures,

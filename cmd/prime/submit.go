@@ -32,6 +32,7 @@ type submitCmd struct {
 	Timeout time.Duration `default:"30s" help:"How long to wait for each result."`
 	Number  *updateNumber `placeholder:"N@rI" help:"Resubmit the update with this number at the same replica, without executing it twice. 0: a new update."`
 	Receipt string        `placeholder:"FILE" help:"Write a receipt, signed by f+1 replicas, to this new file. See prime verify."`
+	Compact bool          `help:"With --receipt, write a small receipt that names the update and omits the configurations."`
 	Key     string        `placeholder:"FILE" help:"Submit as the client with this private key. Required in a secure cluster."`
 
 	line int // of standard input, if Text came from there
@@ -92,6 +93,9 @@ func (c *submitCmd) Run(g *globals) error {
 	}
 	if c.repeated() != 0 && c.Text == "-" {
 		return usageError(errors.New("--number: applies to a single update; specify that update instead of -"))
+	}
+	if c.Compact && c.Receipt == "" {
+		return usageError(errors.New("--compact: applies to a receipt; specify its file with --receipt"))
 	}
 	if c.Receipt != "" || c.Key != "" {
 		return c.runAsClient(g)

@@ -100,13 +100,21 @@ func (c *submitCmd) submitOutside(ctx context.Context, cl *client.Client) (_ cli
 func (c *submitCmd) writeReceipt(g *globals, result client.Result) error {
 	ctx, cancel := context.WithTimeout(g.ctx, c.Timeout)
 	defer cancel()
-	r, err := receipt.Get(ctx, result)
+	get := receipt.Get
+	if c.Compact {
+		get = receipt.GetCompact
+	}
+	r, err := get(ctx, result)
 	if r == nil {
 		return err
 	}
 	if err != nil {
 		fmt.Fprintf(g.err, "prime: %s: %v; a verifier that trusts an earlier epoch needs prime verify --changes\n",
 			c.Receipt, err)
+	}
+	if c.Compact && r.Update == [32]byte{} {
+		fmt.Fprintf(g.err, "prime: %s does not name the update, because a signer's version is too old; upgrade the "+
+			"replicas\n", c.Receipt)
 	}
 	if err := fsutil.WriteNew(c.Receipt, r.Encode(), 0o644); err != nil {
 		return err
@@ -137,6 +145,9 @@ func (c *submitCmd) againOutside(seq uint64) string {
 	flags := []string{"--key", shell.Name(c.Key)}
 	if c.Receipt != "" {
 		flags = append(flags, "--receipt", shell.Name(c.Receipt))
+	}
+	if c.Compact {
+		flags = append(flags, "--compact")
 	}
 	return c.again(updateNumber{seq: seq}, []byte(c.Text), flags...)
 }

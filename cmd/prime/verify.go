@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -17,14 +18,15 @@ type verifyCmd struct {
 	File    string   `arg:"" help:"Receipt created by prime submit --receipt."`
 	Dir     string   `placeholder:"DIR" help:"Trusted configuration of any epoch: a cluster or replica directory, or your own copy of cluster.toml."`
 	Changes []string `sep:"none" placeholder:"PATH" help:"Untrusted source of further reconfigurations: a later receipt, or a replica directory."`
+	Payload *string  `placeholder:"TEXT" help:"Also verify that the receipt answers this update. - reads its exact bytes from standard input."`
 	JSON    bool     `name:"json" help:"Print JSON, with the application's result in base64."`
 }
 
 // Help is shown below the flags.
 func (*verifyCmd) Help() string {
 	return `Verifies, without contacting the cluster, that f+1 replicas signed the receipt. A receipt proves that a
-client's update was executed at a position in the order, with a given result. It does not prove the content of the
-update or when it was executed.
+client's update was executed at a position in the order, with a given result. With --payload, it also proves the
+content of the update. It does not prove when the update was executed.
 
 The signers' keys must be derivable from files that you trust: the cluster.toml in --dir and, if present, the
 operators.toml and the epochs directory next to it. Never take these files from the party that presents the receipt.
@@ -34,13 +36,14 @@ a file is missing.
 
 Example:
   prime verify --dir demo/r1 breaker-7.json
+  prime verify --dir demo/r1 --payload "open breaker 7" breaker-7.json
   prime verify --dir trusted/cluster.toml --changes newer.json --json breaker-7.json`
 }
 
 // verified is a verdict as scripts see it.
 type verified struct {
 	Holds  bool        `json:"holds"`
-	Reason string      `json:"reason,omitempty"` // why not: format, cluster, signatures, chain or undone
+	Reason string      `json:"reason,omitempty"` // why not: format, cluster, signatures, chain, payload or undone
 	Error  string      `json:"error,omitempty"`
 	Signed *signedView `json:"signed,omitempty"` // only if the signatures prove it
 }
@@ -49,6 +52,7 @@ type verified struct {
 type signedView struct {
 	Cluster string `json:"cluster"` // hex
 	submitted
+	Update    string        `json:"update,omitempty"` // SHA-256 of the payload, in hex
 	Signers   []int         `json:"signers"`
 	KeysEpoch uint32        `json:"keys_epoch"`
 	F         int           `json:"f"`
@@ -58,11 +62,17 @@ type signedView struct {
 	NotShown  string        `json:"not_shown"`
 }
 
-const notShown = "the content of the update, when it was executed, or whether it still has an effect"
+const (
+	notShown        = "the content of the update, when it was executed, or whether it still has an effect"
+	notShownIfNamed = "when the update was executed, or whether it still has an effect"
+	// maxPayload is the largest value of limits.update_bytes.
+	maxPayload = 1 << 20
+)
 
 // whyNot names for scripts why a receipt does not hold.
 var whyNot = map[error]string{receipt.ErrFormat: "format", receipt.ErrCluster: "cluster",
-	receipt.ErrSignatures: "signatures", receipt.ErrChain: "chain", receipt.ErrUndone: "undone"}
+	receipt.ErrSignatures: "signatures", receipt.ErrChain: "chain", receipt.ErrUndone: "undone",
+	receipt.ErrPayload: "payload"}
 
 // Run checks the receipt.
 func (c *verifyCmd) Run(g *globals) error {
@@ -78,11 +88,21 @@ func (c *verifyCmd) Run(g *globals) error {
 	if err != nil {
 		return usageError(fmt.Errorf("--changes: %w", err))
 	}
+	payload, err := c.readPayload(g)
+	if err != nil {
+		return usageError(fmt.Errorf("--payload: %w", err))
+	}
 	var verdict receipt.Verdict
 	r, err := readReceipt(c.File)
 	if err == nil {
 		r.Changes = append(r.Changes, more...)
 		verdict, err = r.Verify(trust)
+	}
+	if c.Payload != nil && verdict.Signers != nil {
+		if mismatch := r.CheckPayload(payload); mismatch != nil {
+			verdict, err = receipt.Verdict{}, mismatch
+		}
+		r.Update = sha256.Sum256(payload)
 	}
 	v := verified{Holds: err == nil}
 	for known, reason := range whyNot {
@@ -97,6 +117,21 @@ func (c *verifyCmd) Run(g *globals) error {
 		v.Signed = newSignedView(r, verdict)
 	}
 	return c.print(g, &v, trust.Cluster.Name)
+}
+
+// readPayload returns the update that --payload names.
+func (c *verifyCmd) readPayload(g *globals) ([]byte, error) {
+	if c.Payload == nil {
+		return nil, nil
+	}
+	if *c.Payload != "-" {
+		return []byte(*c.Payload), nil
+	}
+	payload, err := io.ReadAll(io.LimitReader(g.in, maxPayload+1))
+	if len(payload) > maxPayload {
+		err = errors.New("the input is larger than any update (1 MiB); pass only the submitted bytes")
+	}
+	return payload, err
 }
 
 // readReceipt reads a receipt's file.
@@ -147,6 +182,9 @@ func newSignedView(r *receipt.Receipt, v receipt.Verdict) *signedView {
 		Unless: fmt.Sprintf("more than %d of the replica keys of epoch %d were compromised, then or later",
 			v.F, v.Epoch),
 	}
+	if r.Update != [32]byte{} {
+		s.Update, s.NotShown = hex.EncodeToString(r.Update[:]), notShownIfNamed
+	}
 	if v.Basis != receipt.Trusted {
 		s.Unless += ", or keys that signed the changes"
 	}
@@ -155,9 +193,8 @@ func newSignedView(r *receipt.Receipt, v receipt.Verdict) *signedView {
 
 // basisText says to people why keys are believed.
 var basisText = map[receipt.Basis]string{
-	receipt.Trusted: "which you trust",
-	receipt.Forward: "derived from your trusted epoch by later signed changes, which are not proven to have " +
-		"been committed",
+	receipt.Trusted:  "which you trust",
+	receipt.Forward:  "derived from your trusted epoch by signed rosters or changes",
 	receipt.Backward: "from which signed changes lead to your trusted epoch",
 }
 
@@ -177,6 +214,9 @@ func (c *verifyCmd) print(g *globals, v *verified, cluster string) error {
 		result := fmt.Sprintf("%q", s.Result)
 		if len(s.Result) > mostShown {
 			result = fmt.Sprintf("%d bytes with SHA-256 %x; use --json to print them", len(s.Result), sha256.Sum256(s.Result))
+		}
+		if s.Update != "" {
+			result += "\n  update     SHA-256 " + s.Update
 		}
 		fmt.Fprintf(g.out, "cluster %s has executed update %d of client %s\n  place      %d.%d in epoch %d\n"+
 			"  result     %s\n  signed by  %s with the keys of epoch %d, %s\n  unless     %s\n  not shown  %s\n",

@@ -81,6 +81,7 @@ func TestReceiptUsage(t *testing.T) {
 		"--add-client":                 command("submit", "--dir", c.dir, "--receipt", file, "x"),
 		"that client's --key":          command("submit", "--dir", c.dir, "--receipt", file, "--number", "0", "x"),
 		"the key of r1":                command("submit", "--dir", c.dir, "--receipt", file, "--key", c.path("r1.key"), "x"),
+		"applies to a receipt":         command("submit", "--dir", c.dir, "--compact", "x"),
 		"its own keys":                 command("verify", file),
 		"no such file":                 command("verify", "--dir", c.dir, file),
 		"contains no reconfigurations": command("verify", "--dir", c.dir, "--changes", c.dir, file),

@@ -185,12 +185,14 @@ func TestForgedFiles(t *testing.T) {
 func TestTrust(t *testing.T) {
 	t.Parallel()
 	trusted := cluster("r")
+	trusted.Rules = 7 // its backups may have no rosters
 	later := trusted
 	later.Epoch++
 	if err := genuine(t, later, "r", "state").Trust(trusted, nil); err != nil {
 		t.Errorf("the same keys in another epoch: %v", err)
 	}
 	later = cluster("x")
+	later.Rules = trusted.Rules
 	later.Epoch++
 	change := func(signer string) json.RawMessage {
 		d := must(reconfig.NewDocument(reconfig.Change{Cluster: trusted.ID, Epoch: later.Epoch, Before: trusted.Digest(),

@@ -41,10 +41,8 @@ const (
 	prefixSize = len(magic) + 4 + 4
 	leafSize   = len(wire.Digest{})
 
-	// maxDescription is how many bytes a description may have: a configuration, and maxChanges.
+	// maxDescription is how many bytes a description may have: a configuration, and the result of evidence.Fetch.
 	maxDescription = 64 << 20
-	// maxChanges is how many bytes of changes a backup has at most. If there are more, it has none.
-	maxChanges = 48 << 20
 	// maxHead is how many bytes the engine's part of a checkpoint may have.
 	maxHead = 1 << 30
 )
@@ -65,7 +63,7 @@ var (
 
 // description is what a file says of its checkpoint.
 type description struct {
-	Cluster    string        `json:"cluster"`  // cluster.toml
+	Cluster    string        `json:"cluster"`  // cluster.toml, from succession.Evidence.Annotate
 	Manifest   []byte        `json:"manifest"` // merkle.Manifest
 	Form       reconfig.Form `json:"form"`
 	Signatures []signature   `json:"signatures"`
@@ -89,6 +87,7 @@ type File struct {
 
 	file    vfs.File
 	form    reconfig.Form
+	text    string // of Cluster
 	changes []json.RawMessage
 	state   *effect.State
 	leaves  []byte
@@ -171,7 +170,7 @@ func (f *File) read() error {
 	if f.Manifest, err = merkle.Decode(d.Manifest); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	f.form, f.changes, f.start = d.Form, d.Changes, end+int64(f.Manifest.Count()*leafSize)
+	f.text, f.form, f.changes, f.start = d.Cluster, d.Form, d.Changes, end+int64(f.Manifest.Count()*leafSize)
 	if info.Size() != f.Size() {
 		return fmt.Errorf("%w: it has %d bytes, and should have %d", ErrDamaged, info.Size(), f.Size())
 	}

@@ -1,12 +1,15 @@
 package backup
 
 import (
+	"crypto/ed25519"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 )
 
 // ErrUntrusted is a backup of which nothing shows that it is of the cluster that somebody trusts.
@@ -38,59 +41,62 @@ func (f *File) verify(all []signature) error {
 // Trust says why somebody who trusts a configuration, of any epoch, cannot believe the backup: anybody can make one of
 // a cluster of his own. operators are those of that epoch; nil if they are not known.
 //
-// It is believed if f+1 replicas of the trusted epoch have signed, or if the changes in it lead from there to those
-// that have.
+// The signers must suffice in the trusted epoch, or in a later one to which the file's rosters and changes lead. Their
+// signatures cover the file's configuration, so that one began.
 func (f *File) Trust(trusted config.Cluster, operators *reconfig.Operators) error {
-	g, err := trusted.Group()
-	if err != nil {
+	if _, err := trusted.Group(); err != nil {
 		return err
 	}
 	if trusted.ID != f.Cluster.ID {
 		return fmt.Errorf("%w: the backup is of cluster %x, and the configuration of cluster %x",
 			ErrUntrusted, f.Cluster.ID[:8], trusted.ID[:8])
 	}
-	known := 0
-	for _, id := range f.Signers {
-		signer, _ := f.Cluster.Replica(id)
-		if slices.ContainsFunc(trusted.Replicas, func(r config.Replica) bool { return r.PublicKey.Equal(signer.PublicKey) }) {
-			known++
-		}
-	}
-	if known >= g.OneCorrect() {
+	// The rosters usually suffice, and long client lists make the changes slow to parse.
+	if f.signedIn(succession.Trusted(succession.RosterOf(&trusted))) || f.follows(&trusted, operators, nil) == nil {
 		return nil
 	}
-	if err := f.follows(trusted, operators); err != nil {
-		return fmt.Errorf("%w: %d of its signing keys are in that configuration, %d are required, and %s; it may be "+
+	if err := f.follows(&trusted, operators, f.changes); err != nil {
+		return fmt.Errorf("%w: fewer than %d of its signing keys are in that configuration, and %s; it may be "+
 			"forged, or replicas have rotated their keys: in that case trust the %s with which it was taken, or that of "+
-			"epoch %d", ErrUntrusted, known, g.OneCorrect(), err.Error(), config.ClusterFile, f.Cluster.Epoch)
+			"epoch %d", ErrUntrusted, trusted.F+1, err.Error(), config.ClusterFile, f.Cluster.Epoch)
 	}
 	return nil
 }
 
-var errNoWay = errors.New("it contains no reconfigurations that lead from the trusted epoch to its own")
+// signedIn reports whether the file's signers suffice in an epoch, in which they may have other IDs.
+func (f *File) signedIn(c succession.Candidate) bool {
+	return c.Accepts(func(_ int, key ed25519.PublicKey) bool {
+		return slices.ContainsFunc(f.Cluster.Replicas, func(r config.Replica) bool {
+			return r.PublicKey.Equal(key) && slices.Contains(f.Signers, r.ID)
+		})
+	})
+}
 
-// follows demands that the changes in the file lead from a configuration to the file's.
-func (f *File) follows(from config.Cluster, operators *reconfig.Operators) error {
-	var chain []*reconfig.Document
-	for _, text := range f.changes {
+// follows checks that the file's rosters and some changes lead to an epoch in which its signers suffice.
+func (f *File) follows(from *config.Cluster, operators *reconfig.Operators, changes []json.RawMessage) error {
+	var e succession.Evidence
+	for _, text := range changes {
 		d, err := reconfig.ParseDocument(text)
 		if err != nil {
 			return fmt.Errorf("one of its reconfigurations cannot be read: %w", err)
 		}
-		if d.Change.Epoch > from.Epoch {
-			chain = append(chain, d)
+		e.Changes = append(e.Changes, d)
+	}
+	if err := e.ReadAnnotations(f.text); err != nil {
+		return fmt.Errorf("its %s has an %w", config.ClusterFile, err)
+	}
+	later, stop := e.Candidates(from, operators)
+	last := from.Epoch
+	for _, c := range later {
+		if last = c.Epoch; f.signedIn(c) {
+			return nil
 		}
 	}
-	if len(chain) == 0 || chain[0].Change.Before != from.Digest() || reconfig.Linked(chain, f.Cluster) != nil {
-		return errNoWay
+	switch {
+	case from.Epoch >= f.Cluster.Epoch:
+		return errors.New("it contains no reconfigurations that lead from the trusted epoch to its own")
+	case last < f.Cluster.Epoch:
+		return fmt.Errorf("the change to epoch %d is not trusted: %w", last+1, stop)
 	}
-	if operators != nil {
-		_, _, err := reconfig.Follow(from, *operators, chain)
-		return err
-	}
-	if _, err := reconfig.FollowUnsigned(from, chain); err != nil {
-		return fmt.Errorf("its reconfigurations cannot be verified without the %s next to the trusted configuration",
-			reconfig.OperatorsFile)
-	}
-	return nil
+	return errors.New("nothing proves that its epoch began")
 }

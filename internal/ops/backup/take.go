@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"crypto"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +14,8 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/feature"
+	"github.com/primebft/prime/internal/rpc/evidence"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/state/snapshot"
@@ -65,7 +66,7 @@ func Take(ctx context.Context, path string, o Options) error {
 	if err != nil {
 		return err
 	}
-	d.Changes = o.changes(ctx)
+	o.addHistory(ctx, d)
 	return keep(ctx, path, filepath.Join(work, "backup"), d, c)
 }
 
@@ -251,35 +252,29 @@ func prove(cluster config.Cluster, c *snapshot.Checkpoint, said []answer) *descr
 	return nil
 }
 
-// changes are those that have led from epoch Since to the one that runs; nil if no replica tells them. They prove
-// themselves, and a backup does without.
-func (o *Options) changes(ctx context.Context) []json.RawMessage {
-	if o.Cluster.Epoch <= o.Since {
-		return nil
-	}
+// addHistory adds the evidence for verifiers that trust an earlier epoch. A backup is valid without it.
+func (o *Options) addHistory(ctx context.Context, d *description) {
 	ctx, cancel := context.WithTimeout(ctx, chainTime)
 	defer cancel()
-	count := int(o.Cluster.Epoch - o.Since)
-	all, ok := operator.Agree(ctx, operator.Replicas(&o.Cluster), o.Cluster.F+1, o.Key,
-		func(ctx context.Context, c *operator.Conn) (string, bool) {
-			chain, err := c.Chain(ctx, o.Since)
-			if err != nil || len(chain) < count || reconfig.Linked(chain[:count], o.Cluster) != nil {
-				return "", false
-			}
-			texts := make([]json.RawMessage, count)
-			for i := range texts {
-				texts[i] = chain[i].Encode()
-			}
-			list, err := json.Marshal(texts)
-			return string(list), err == nil && len(list) <= maxChanges
-		})
-	var texts []json.RawMessage
-	if !ok || json.Unmarshal([]byte(all), &texts) != nil {
-		o.Log.Warn("the backup lacks the cluster's reconfiguration history: to verify it, trust a cluster.toml of the "+
-			"backup's own epoch", "since", o.Since, "epoch", o.Cluster.Epoch)
-		return nil
+	c, since := &o.Cluster, max(o.Since, 1)
+	after := since // releases that know no rosters need the changes
+	if feature.ProvenMembers.In(c.Rules) {
+		after = c.Epoch
 	}
-	return texts
+	e := evidence.Fetch(ctx, c, after, o.Key)
+	if e.RostersFrom > 1 && after > 1 { // changes may bridge the gap
+		if more := evidence.Fetch(ctx, c, 1, o.Key); more.ChangesFrom < e.ChangesFrom {
+			e.Changes, e.ChangesFrom = more.Changes, more.ChangesFrom
+		}
+	}
+	if from := min(e.RostersFrom, e.ChangesFrom); from > since {
+		o.Log.Warn("the backup lacks the cluster's reconfiguration history: to verify it, trust a cluster.toml of the "+
+			"backup's own epoch", "since", o.Since, "epoch", c.Epoch, "complete_from", from)
+	}
+	d.Cluster = e.Annotate(c)
+	for _, change := range e.Changes {
+		d.Changes = append(d.Changes, change.Encode())
+	}
 }
 
 // keep writes a backup to a file, and gives that its name when it is durable and has been read again.

@@ -109,6 +109,8 @@ const (
 	RebasedChanges Feature = 8
 	// SharedKeys: many processes can use one client key, and one key cannot fill the session table.
 	SharedKeys Feature = 8
+	// ProvenMembers: offline verifiers count the signature of an added replica only with proof that it became a member.
+	ProvenMembers Feature = 8
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

@@ -118,7 +118,18 @@ func (c *Conn) Chain(ctx context.Context, after uint32) ([]*reconfig.Document, e
 
 // ChainWithProgress is Chain, and calls received after each document.
 func (c *Conn) ChainWithProgress(ctx context.Context, after uint32, received func()) ([]*reconfig.Document, error) {
-	return c.readChain(ctx, after, maxChain, received)
+	return c.ChainWith(ctx, after, func(text []byte) (*reconfig.Document, error) {
+		defer received()
+		return reconfig.ParseDocument(text)
+	})
+}
+
+// Parser has the results of reconfig.ParseDocument, which it may take from a cache.
+type Parser func(text []byte) (*reconfig.Document, error)
+
+// ChainWith is Chain with the caller's parser.
+func (c *Conn) ChainWith(ctx context.Context, after uint32, parse Parser) ([]*reconfig.Document, error) {
+	return c.readChain(ctx, after, maxChain, parse)
 }
 
 // Next is like Chain, but returns at most the first reconfiguration.
@@ -128,10 +139,10 @@ func (c *Conn) Next(ctx context.Context, after uint32) ([]*reconfig.Document, er
 
 // chain is Chain for another limit than maxChain.
 func (c *Conn) chain(ctx context.Context, after uint32, most int) ([]*reconfig.Document, error) {
-	return c.readChain(ctx, after, most, func() {})
+	return c.readChain(ctx, after, most, reconfig.ParseDocument)
 }
 
-func (c *Conn) readChain(ctx context.Context, after uint32, most int, received func()) (chain []*reconfig.Document,
+func (c *Conn) readChain(ctx context.Context, after uint32, most int, parse Parser) (chain []*reconfig.Document,
 	err error) {
 	for size := 0; size < most; {
 		a, err := c.ask(ctx, &question{Ask: askChain, After: after, Original: true}, maxFrame)
@@ -141,7 +152,7 @@ func (c *Conn) readChain(ctx context.Context, after uint32, most int, received f
 		if len(a.Change) == 0 {
 			break
 		}
-		d, err := reconfig.ParseDocument(a.Change)
+		d, err := parse(a.Change)
 		if err != nil {
 			return nil, err
 		}
@@ -150,7 +161,6 @@ func (c *Conn) readChain(ctx context.Context, after uint32, most int, received f
 		}
 		after = d.Change.Epoch
 		size += len(a.Change)
-		received()
 		chain = append(chain, d.WithCompletion(a.Completion))
 	}
 	return chain, nil
