@@ -39,6 +39,7 @@ type Change struct {
 	Absent []int
 	// Out names a new file. The signed change is written to it for Sign and Submit, instead of being submitted.
 	// From rules 8 on, the file stays valid when replicas rotate their keys.
+	// With Survivors, the file contains a private key, and a copy without it is written to NAME.public.json.
 	Out string
 	// Valid is how long the signed change can be committed. The default is 15 minutes, or 72 hours with Out.
 	Valid time.Duration

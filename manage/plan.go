@@ -40,6 +40,10 @@ type plan struct {
 	emergency bool       // too few replicas are left to commit the change
 	survivors *Survivors // then: what may be lost
 	reset     bool       // the cluster discards its state
+
+	key       *reconfig.SubmissionKey // of a forced reconfiguration; nil if it has none, or the operator lacks it
+	overdue   bool                    // some survivors have accepted it, and the others can only follow its completion
+	completed bool                    // the survivors have its completion
 }
 
 // load reads the operator's copy of the configuration.
@@ -204,6 +208,9 @@ func (p *plan) stopped(at changeStage, err error) error {
 			err = errors.New("interrupted after the change was committed: the cluster applies it automatically; " +
 				"repeat the command to list the remaining steps and update your cluster.toml")
 		}
+		if at != notDecided && p.key != nil {
+			err = errors.New("interrupted: survivors may have accepted the change; to finish it, " + p.submitAgain())
+		}
 		err = errkind.Mark(err, interrupt)
 	}
 	return err
@@ -223,8 +230,7 @@ func (p *plan) pending(at changeStage, err error) (*Result, error) {
 func (p *plan) write(file string) (*Result, error) {
 	f, err := vfs.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, fs.ErrExist) {
-		return nil, errkind.Invalid(fmt.Errorf("--out: %s already exists and was not modified; choose another name", file),
-			fs.ErrExist)
+		return nil, errOutExists(file)
 	}
 	if err != nil {
 		return nil, err
@@ -233,11 +239,16 @@ func (p *plan) write(file string) (*Result, error) {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, errors.Join(err, vfs.Remove(file))
 	}
+	return p.written(file, file)
+}
+
+// written ends a call that has written a change file. public is the file for new machines.
+func (p *plan) written(file, public string) (*Result, error) {
 	var left []string
 	for _, r := range p.running.fresh(p.next) {
 		left = append(left, fmt.Sprintf(
 			"r%d is new: copy %s to its machine, and run prime join --running there, which prints the start command",
-			r.ID, file))
+			r.ID, public))
 	}
 	return p.result(OutcomeWritten, fmt.Sprintf("signed and written to %s, valid until %s; nothing has changed yet",
 		file, p.until()), append(left, p.nextStep(file))...)

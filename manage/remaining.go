@@ -27,9 +27,9 @@ func (p *plan) left(file string) []string {
 		}
 		switch {
 		case there:
-		case was > 0 && p.lacksWitnesses():
-			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch, and too few replicas can confirm the change "+
-				"to it; %s", m.ID, reconfig.CopyRemedy(next.Epoch)))
+		case was > 0 && p.survives() && !p.completed:
+			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; if it does not catch up when it returns, %s",
+				m.ID, p.submitAgain()))
 		case was > 0:
 			todo = append(todo, fmt.Sprintf("r%d has not reached the new epoch yet; it catches up automatically", m.ID))
 		case m.Err == nil && feature.RebasedChanges.In(next.Rules):
@@ -47,7 +47,7 @@ func (p *plan) left(file string) []string {
 		}
 	}
 	responding, absent := p.staying()
-	if p.survives() && responding <= p.running.F && responding+len(absent) < len(p.running.Members) {
+	if p.survives() && !p.completed && responding <= p.running.F && responding+len(absent) < len(p.running.Members) {
 		todo = append(todo, "too few replicas are left to tell the removed ones of this change: move their data "+
 			"directories away before they can start again, or they may resume the old epoch")
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/errkind"
-	"github.com/primebft/prime/internal/sys/fsutil"
 )
 
 // Sign adds the signatures of the keys to a change file from Change.Out or prime change --out. It is prime change sign.
@@ -52,7 +51,8 @@ func (c Cluster) Sign(ctx context.Context, file string, keys ...crypto.Signer) (
 // there in the meantime, such as during the confirmation.
 func saveSignatures(file string, d *reconfig.Document) error {
 	defer clusterdir.Lock(filepath.Dir(file))()
-	switch current, err := clusterdir.ReadChange(file); {
+	current, key, err := clusterdir.ReadChangeWithKey(file)
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return err
@@ -60,7 +60,7 @@ func saveSignatures(file string, d *reconfig.Document) error {
 		return errkind.Mark(fmt.Errorf("%s now contains another change and was not modified; review it and sign again",
 			file), ErrConflict)
 	}
-	return fsutil.Replace(file, d.Encode())
+	return replaceChange(file, d, key)
 }
 
 // Submit submits a change file that enough operators have signed, and waits until a quorum runs the next epoch. It is
@@ -72,10 +72,10 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 		if err != nil {
 			return nil, err
 		}
+		if p.survives() {
+			return p.submitForced(file)
+		}
 		if o := p.running.Operators; o != nil && results(&p.document.Change, &p.running.Cluster, o) {
-			if p.unconfirmed {
-				return p.alreadyForced()
-			}
 			return p.already(OutcomeRunning, fmt.Sprintf("epoch %d is already running", p.next.Epoch))
 		}
 		if r, err := p.checkFile(file); r != nil || err != nil {
@@ -87,28 +87,22 @@ func (c Cluster) Submit(ctx context.Context, file string) (*Result, error) {
 			}
 			return nil, err
 		}
-		if !p.survives() {
-			return p.commit(signedFile{}, "submit this change?")
-		}
-		if err := p.checkSubmission(); err != nil {
-			return nil, err
-		}
-		if err := p.confirm("submit this change?"); err != nil {
-			return nil, err
-		}
-		return p.submitSurvivors()
+		return p.commit(signedFile{}, "submit this change?")
 	})
 }
 
 // open reads a signed change and reports its differences from the running configuration.
 func (c *call) open(file string) (*plan, error) {
-	d, err := clusterdir.ReadChange(file)
+	d, key, err := clusterdir.ReadChangeWithKey(file)
 	if err != nil {
 		return nil, err
 	}
 	d = d.Original() // an operator must see the text that the signature covers, and not a result that the file claims
+	if key != nil {
+		mergePublicCopy(file, d)
+	}
 	p := &plan{call: c, document: d, next: d.Change.Next, then: &d.Change.Operators, absent: d.Change.Absent,
-		reset: d.Change.Reset != nil}
+		reset: d.Change.Reset != nil, key: key}
 	if s := d.Change.Survivors; s != nil {
 		if p.survivors = (&Survivors{Ordinal: s.Ordinal}); s.Newest > s.Ordinal {
 			p.survivors.GivenUpTo = s.Newest

@@ -3,6 +3,8 @@ package manage
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,6 +65,7 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 		return nil, errkind.Invalid(errors.New(
 			"--survivors: operators cannot be changed in a forced reconfiguration; change them afterwards"))
 	}
+	p.findRotated()
 	if err := p.checkCompeting(p.running.Epoch+1, c.givesUp); err != nil {
 		return nil, err
 	}
@@ -101,11 +104,13 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 	if err := p.confirm("sign this change and permanently remove the lost replicas?"); err != nil {
 		return nil, err
 	}
-	p.document, err = reconfig.NewDocument(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
+	var seed [ed25519.SeedSize]byte
+	_, _ = rand.Read(seed[:]) // never fails
+	p.document, p.key, err = reconfig.NewForced(reconfig.Change{Cluster: p.running.ID, Epoch: p.next.Epoch,
 		Before: p.running.Digest(), Next: p.next, Operators: *p.then,
 		Until: c.until(time.Now()), // replicas check this deadline against their clocks, not against ordered time
 		Survivors: &reconfig.Survivors{Ordinal: chosen.Ordinal, Digest: chosen.Digest,
-			Newest: max(chosen.Ordinal, p.survivors.GivenUpTo), Form: reconfig.FormOf(p.running.Cluster)}})
+			Newest: max(chosen.Ordinal, p.survivors.GivenUpTo), Form: reconfig.FormOf(p.running.Cluster)}}, seed)
 	if err != nil {
 		return nil, err
 	}
@@ -114,9 +119,9 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 		return nil, err
 	}
 	if c.Out != "" {
-		return p.write(c.Out)
+		return p.writeForced(c.Out)
 	}
-	return p.submitSurvivors()
+	return p.submitSurvivors(c.givesUp)
 }
 
 // givesUp reports whether the operator has named a replica for removal or replacement.

@@ -2,9 +2,11 @@ package manage
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -16,21 +18,16 @@ import (
 
 // A survivor cannot take back its acceptance of a forced reconfiguration, so these checks precede the submission.
 
-// checkReach applies the two thresholds of succession.Witnesses to the absent members of the next epoch. It refuses a
-// forced reconfiguration that too few members of that epoch would start, and warns if too few of them are survivors.
+// checkReach refuses a forced reconfiguration that too few members of the next epoch would start: the absent ones need
+// more than its f to confirm it.
 func (p *plan) checkReach() error {
-	responding, absent := p.staying()
+	responding, _ := p.staying()
 	if responding == 0 {
 		return unavailable("no surviving replica responds (see above); start the survivors, and repeat the command")
 	}
 	if reached := responding + len(p.running.fresh(p.next)); reached <= p.next.F {
 		return unavailable("only %d of the replicas of epoch %d would learn of the change, and the absent ones follow "+
 			"only if %d do; start more survivors, or replace or remove the absent ones", reached, p.next.Epoch, p.next.F+1)
-	}
-	if p.lacksWitnesses() {
-		p.warn("%s cannot catch up automatically while fewer than %d replicas of epoch %d have the change; for an "+
-			"absent replica, %s", strings.Join(figures.Replicas(absent), " "),
-			p.running.F+1, p.running.Epoch, reconfig.CopyRemedy(p.next.Epoch))
 	}
 	return nil
 }
@@ -49,39 +46,100 @@ func (p *plan) staying() (responding int, absent []int) {
 	return responding, absent
 }
 
-// lacksWitnesses reports whether the change keeps absent members, and at most f others that could confirm it to them.
-func (p *plan) lacksWitnesses() bool {
-	responding, absent := p.staying()
-	return len(absent) > 0 && responding <= p.running.F
-}
-
-// checkCompeting refuses a forced reconfiguration if a replica has accepted another one for the same epoch, unless the
-// operator treats that replica as lost. The replica must show the signed change: its word alone blocks nothing.
-func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error {
-	next := func(o *operator.Conn, ctx context.Context) ([]*reconfig.Document, error) { return o.Next(ctx, epoch-1) }
-	for _, m := range p.running.Members {
-		if m.State.Epoch == 0 || lost(m) { // findLeft sets Err for a replica in another epoch, although it responds
+// findRotated asks the members that seem lost again, under any key. One that has rotated its key since the running epoch
+// then has a State with its later epoch, and keeps its Err.
+func (p *plan) findRotated() {
+	ctx, cancel := context.WithTimeout(p.ctx, survey.Timeout)
+	defer cancel()
+	_, own, _ := ed25519.GenerateKey(nil) // never fails
+	var all sync.WaitGroup
+	for i := range p.running.Members {
+		m := &p.running.Members[i]
+		if m.State.Epoch != 0 {
 			continue
 		}
-		chain, err := survey.Ask(p.ctx, m.Replica, survey.Timeout, next)
-		switch {
-		case err == nil && len(chain) > 0 && p.competes(chain[0], epoch):
-			return competitionError(m.ID, &chain[0].Change, time.Now())
-		case m.State.Epoch >= epoch && m.State.Config != p.next.Digest():
-			p.warn("r%d reports epoch %d, so it may have a newer state; make sure that it cannot run, or cancel and "+
-				"use the cluster.toml from its directory", m.ID, m.State.Epoch)
+		all.Go(func() {
+			at := operator.PeerAddress(nil, "", m.ClientAddress, nil)
+			conn, err := at.Dial(ctx, own)
+			if err != nil {
+				return
+			}
+			defer conn.Close()
+			if state, err := conn.State(ctx); err == nil && state.Epoch > p.running.Epoch {
+				m.State = state
+			}
+		})
+	}
+	all.Wait()
+}
+
+// shownBy returns the change by which a replica says that an epoch has begun, or nil.
+func (p *plan) shownBy(m survey.Member, epoch uint32) *reconfig.Document {
+	if m.State.Epoch == 0 { // findLeft sets Err for a replica in another epoch, although it responds
+		return nil
+	}
+	next := func(o *operator.Conn, ctx context.Context) ([]*reconfig.Document, error) { return o.Next(ctx, epoch-1) }
+	if chain, err := survey.Ask(p.ctx, m.Replica, survey.Timeout, next); err == nil && len(chain) > 0 {
+		return chain[0]
+	}
+	return nil
+}
+
+// checkCompeting refuses a forced reconfiguration into an epoch that a replica has reached by another change, unless
+// the operator treats that replica as lost.
+func (p *plan) checkCompeting(epoch uint32, lost func(survey.Member) bool) error {
+	for _, m := range p.running.Members {
+		if lost(m) {
+			continue
+		}
+		switch d := p.shownBy(m, epoch); {
+		case d != nil && p.isOwn(d):
+		case d != nil && p.competes(d, epoch):
+			return competitionError(m.ID, &d.Change, time.Now())
+		case p.isLater(m):
+			return errkind.Mark(fmt.Errorf("r%d reports epoch %d, so this change may discard a newer state; copy "+
+				"cluster.toml from its directory and create the change again, or, if it is faulty, name r%d in "+
+				"--remove-replica or --replace-replica", m.ID, m.State.Epoch, m.ID), ErrConflict)
 		}
 	}
 	return p.stopped(notDecided, p.ctx.Err())
 }
 
+// isLater reports whether a replica is in a later epoch than the running one, other than the result of the change.
+func (p *plan) isLater(m survey.Member) bool {
+	return m.State.Epoch > p.running.Epoch && m.State.Config != p.next.Digest()
+}
+
+// checkNotBeyond refuses a replica that has executed more of the ending epoch than the change allows.
+func (p *plan) checkNotBeyond(m survey.Member) error {
+	if m.State.Config != p.document.Change.Before {
+		return nil
+	}
+	return p.document.CheckBegins(m.State.Executed, p.document.Change.Until)
+}
+
+// checkStalled refuses a change file if the cluster has continued since it was written. The survivors may not know
+// that, or be faulty, so the replicas that the change removes count too.
+func (p *plan) checkStalled() error {
+	var beyond []int
+	for _, m := range p.running.Members {
+		if p.checkNotBeyond(m) != nil {
+			beyond = append(beyond, m.ID)
+		}
+	}
+	if p.emergency || len(beyond) <= p.running.F {
+		return nil
+	}
+	return fmt.Errorf("the cluster has continued: %s executed updates after the change was created; destroy the file, or "+
+		"stop those replicas to discard the updates", strings.Join(figures.Replicas(beyond), " "))
+}
+
 // competitionError says that a replica has accepted another forced reconfiguration, and how to proceed.
 func competitionError(id int, accepted *reconfig.Change, now time.Time) error {
-	complete := fmt.Sprintf("submit the file epochs/%d.json from the directory of r%d with prime change submit before %s",
-		accepted.Epoch, id, accepted.Until.Local().Format(time.DateTime))
+	complete := fmt.Sprintf("submit the file epochs/%d.json from the directory of r%d with prime change submit",
+		accepted.Epoch, id)
 	if now.After(accepted.Until) {
-		complete = fmt.Sprintf("copy cluster.toml from the directory of r%d and start the new replicas (if another "+
-			"survivor does not follow, %s)", id, reconfig.CopyRemedy(accepted.Epoch))
+		complete = fmt.Sprintf("copy cluster.toml from the directory of r%d, %s, and start the new replicas", id, complete)
 	}
 	return errkind.Mark(fmt.Errorf("r%d has accepted another forced reconfiguration, so this one would split the "+
 		"cluster; to complete that one, %s; to abandon it, stop r%d and its new replicas permanently, and name r%d in "+
@@ -105,7 +163,32 @@ func (p *plan) isOwn(d *reconfig.Document) bool {
 }
 
 // checkSubmission checks a signed forced reconfiguration against the replicas' current state.
-func (p *plan) checkSubmission() error {
+func (p *plan) checkSubmission(file string) error {
+	if err := p.fits(file); err != nil && (!p.overdue || p.running.Operators == nil) {
+		return err
+	}
+	if err := p.document.Check(p.running.Cluster, *p.running.Operators); err != nil {
+		if p.document.CheckSigned(*p.running.Operators) != nil {
+			err = errkind.Mark(err, ErrSignatures)
+		}
+		return err
+	}
+	if p.key == nil && p.document.NeedsKey() {
+		p.completed = slices.ContainsFunc(p.running.Members, func(m survey.Member) bool {
+			d := p.shownBy(m, p.next.Epoch)
+			return d != nil && p.isOwn(d) && d.Completed()
+		})
+		if p.overdue = p.completed; !p.completed {
+			return errkind.Invalid(fmt.Errorf("%s lacks the key that submits this forced reconfiguration; submit the file "+
+				"that --out named, or use the --dir of the interrupted command", file))
+		}
+	}
+	p.findRotated()
+	for _, m := range p.running.Members {
+		if p.removes(m) && p.isLater(m) { // the file does not record whether the operator named it
+			p.warn("r%d, which the change removes, reports epoch %d, so it may have a newer state", m.ID, m.State.Epoch)
+		}
+	}
 	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
 		return err
 	}
@@ -114,28 +197,3 @@ func (p *plan) checkSubmission() error {
 
 // removes reports whether the change removes or replaces a replica.
 func (p *plan) removes(m survey.Member) bool { return !goesOn(m.Replica, p.next) }
-
-// alreadyForced ends the submission of a forced reconfiguration whose result the operator's copy of the configuration
-// has, but fewer than f+1 replicas confirm. It sends nothing, for the reason given at excluded.
-func (p *plan) alreadyForced() (*Result, error) {
-	epoch := p.next.Epoch
-	if d := following(p.ctx, &p.next, epoch-1); d != nil && !p.isOwn(d) {
-		return nil, errkind.Mark(p.excluded(), ErrConflict)
-	}
-	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
-		return nil, err
-	}
-	if !slices.ContainsFunc(p.running.Members, p.reached) {
-		return nil, unavailable("the local cluster.toml has this change, but no replica that responds does (see " +
-			"above); start the survivors that accepted it, and repeat the command")
-	}
-	var left []string
-	for _, m := range p.running.Members {
-		if m.State.Config == p.document.Change.Before {
-			left = append(left, fmt.Sprintf("r%d has missed the change; submit the change with its own cluster.toml, or %s",
-				m.ID, reconfig.CopyRemedy(epoch)))
-		}
-	}
-	p.updateNames()
-	return p.result(OutcomeRunning, p.begun(), left...)
-}

@@ -1,11 +1,14 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
@@ -45,60 +48,50 @@ func (p *plan) survives() bool {
 	return p.emergency || p.document != nil && p.document.Change.Survivors != nil
 }
 
-// submitSurvivors gives the signed change to all survivors, and waits until they have begun the next epoch.
-func (p *plan) submitSurvivors() (*Result, error) {
-	// A survivor may have accepted another change during the confirmation.
-	if err := p.checkCompeting(p.next.Epoch, p.removes); err != nil {
+// submitForced is Submit for a forced reconfiguration.
+func (p *plan) submitForced(file string) (*Result, error) {
+	resumed, err := p.loadPending()
+	if err != nil {
 		return nil, err
 	}
-	var (
-		mu       sync.Mutex
-		all      sync.WaitGroup
-		refusals []string
-		begins   []config.Replica // those that go on at once
-	)
-	ordinal := p.document.Change.Survivors.Ordinal
-	for _, m := range p.running.Members {
-		if m.Err != nil {
-			continue
-		}
-		all.Go(func() {
-			err := p.give(m)
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err != nil && p.removes(m):
-				p.warn("r%d, which the change removes, did not accept it: %v", m.ID, err)
-			case err != nil:
-				refusals = append(refusals, fmt.Sprintf("r%d: %v", m.ID, err))
-			case p.removes(m):
-			case m.State.Executed > ordinal && m.State.Epoch < p.next.Epoch:
-				p.say("r%d discarded the updates that it executed after ordinal %d: restart it", m.ID, ordinal)
-			default:
-				begins = append(begins, m.Replica)
-			}
-		})
+	if p.running.Epoch >= p.next.Epoch {
+		return p.repeatForced()
 	}
-	all.Wait()
-	if len(refusals) > 0 {
-		return p.pending(beingDecided,
-			fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refusals, "; ")))
+	// Only the operator's own record can excuse the deadline: a Byzantine replica may claim any change.
+	p.overdue = resumed && time.Now().After(p.document.Change.Until) && slices.ContainsFunc(p.running.Members, p.reached)
+	if err := p.checkSubmission(file); err != nil {
+		return nil, err
 	}
-	if len(begins) == 0 {
-		return p.pending(isDecided, fmt.Errorf("the survivors accepted the change, but start epoch %d only after a "+
-			"restart; restart them, and repeat the command", p.next.Epoch))
+	if err := p.confirm("submit this change?"); err != nil {
+		return nil, err
 	}
-	_, err := await(p.ctx, begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
-		if !p.reached(m) {
-			return false
-		}
-		p.say("r%d has started epoch %d", m.ID, m.State.Epoch)
-		return true
-	})
+	return p.submitSurvivors(p.removes)
+}
+
+// submitSurvivors offers the signed change to all survivors, has them accept it, and completes it once they have begun
+// the next epoch. lost is as for checkCompeting.
+func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
+	// A survivor may have accepted another change during the confirmation.
+	if err := p.checkCompeting(p.next.Epoch, lost); err != nil {
+		return nil, err
+	}
+	responding := slices.DeleteFunc(slices.Clone(p.running.Members), func(m survey.Member) bool { return m.Err != nil })
+	if err := cmp.Or(p.refusals(p.kept(responding), p.offer), p.checkStalled()); err != nil {
+		return p.pending(beingDecided, fmt.Errorf("%w; this command has not moved any replica to the next epoch", err))
+	}
+	if p.overdue { // the others follow the completion
+		responding = slices.DeleteFunc(responding, func(m survey.Member) bool { return !p.reached(m) })
+	}
+	p.savePending()
+	if err := p.refusals(responding, p.give); err != nil {
+		return p.pending(beingDecided, fmt.Errorf("%w; to finish the change, %s", err, p.submitAgain()))
+	}
+	started, err := p.awaitSurvivors(p.kept(responding))
+	if err == nil {
+		err = p.complete(started)
+	}
 	if err != nil {
-		return p.pending(isDecided,
-			fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w",
-				p.next.Epoch, err))
+		return p.pending(isDecided, err)
 	}
 	file, err := p.keep(p.next, p.then)
 	if err != nil {
@@ -106,6 +99,97 @@ func (p *plan) submitSurvivors() (*Result, error) {
 	}
 	p.updateNames()
 	return p.result(OutcomeRunning, p.begun(), p.left(file)...)
+}
+
+// kept returns the members that the change neither removes nor replaces.
+func (p *plan) kept(members []survey.Member) []survey.Member {
+	return slices.DeleteFunc(slices.Clone(members), p.removes)
+}
+
+// askEach runs a request for all members at once, and returns the errors in the same order.
+func askEach(members []survey.Member, ask func(survey.Member) error) []error {
+	errs := make([]error, len(members))
+	var all sync.WaitGroup
+	for i, m := range members {
+		all.Go(func() { errs[i] = ask(m) })
+	}
+	all.Wait()
+	return errs
+}
+
+// refusals is askEach with one error, to which replicas that the change removes do not contribute.
+func (p *plan) refusals(members []survey.Member, ask func(survey.Member) error) error {
+	var refused []string
+	for i, err := range askEach(members, ask) {
+		if m := members[i]; err != nil && p.removes(m) {
+			p.warn("r%d, which the change removes, did not accept it: %v", m.ID, err)
+		} else if err != nil {
+			refused = append(refused, fmt.Sprintf("r%d: %v", m.ID, err))
+		}
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	return fmt.Errorf("not all survivors accepted the change: %s", strings.Join(refused, "; "))
+}
+
+// awaitSurvivors waits until the survivors that need no restart have begun the next epoch, and returns those.
+func (p *plan) awaitSurvivors(accepted []survey.Member) ([]survey.Member, error) {
+	var begins []config.Replica
+	ordinal := p.document.Change.Survivors.Ordinal
+	for _, m := range accepted {
+		if m.State.Executed > ordinal && m.State.Epoch < p.next.Epoch {
+			p.say("r%d discarded the updates that it executed after ordinal %d: restart it", m.ID, ordinal)
+		} else {
+			begins = append(begins, m.Replica)
+		}
+	}
+	if len(begins) == 0 {
+		return nil, fmt.Errorf("the survivors accepted the change, but start epoch %d only after a restart; restart them, "+
+			"and %s", p.next.Epoch, p.submitAgain())
+	}
+	started, err := await(p.ctx, begins, len(begins), p.timeout(epochTimeout), func(m survey.Member) bool {
+		if !p.reached(m) {
+			return false
+		}
+		p.say("r%d has started epoch %d", m.ID, m.State.Epoch)
+		return true
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w; to finish the "+
+			"change, %s", p.next.Epoch, err, p.submitAgain())
+	}
+	return started, nil
+}
+
+// complete gives the completion to replicas that have begun the next epoch, and then removes the saved key. Replicas of
+// older releases cannot store a completion, so the key then stays until no member needs the change any more.
+func (p *plan) complete(started []survey.Member) error {
+	if p.key == nil {
+		return nil
+	}
+	change, completion := p.document.Digest(), p.key.Complete()
+	send := func(o *operator.Conn, ctx context.Context) error { return o.Complete(ctx, change, completion) }
+	older := false
+	for i, err := range askEach(started, func(m survey.Member) error { return p.request(m, send) }) {
+		if errors.Is(err, operator.ErrOlder) {
+			older = true
+		} else if err != nil {
+			return fmt.Errorf("the change is final and cannot be abandoned, but r%d has not stored its completion: %w; %s",
+				started[i].ID, err, p.submitAgain())
+		}
+	}
+	p.completed = !older
+	if _, absent := p.staying(); p.completed || len(absent) == 0 {
+		p.removePending()
+	}
+	return nil
+}
+
+// submitAgain tells the operator how to repeat the submission, with or without a file from Change.Out.
+func (p *plan) submitAgain() string {
+	return fmt.Sprintf("run prime change submit with the same --dir, and with the change file or a survivor's "+
+		"epochs/%d.json", p.next.Epoch)
 }
 
 // excluded is why survivors cannot begin an epoch by this change any more. It must not send the change: a replica that
@@ -120,12 +204,36 @@ func (p *plan) excluded() error {
 	return fmt.Errorf("epoch %d has already started", epoch)
 }
 
-// give gives the signed change to a survivor.
-func (p *plan) give(m survey.Member) error {
+// request sends a request to a survivor, and repeats it while that replays its log.
+func (p *plan) request(m survey.Member, send func(*operator.Conn, context.Context) error) error {
 	_, err := survey.Ask(p.ctx, m.Replica, voteTimeout, func(o *operator.Conn, ctx context.Context) (struct{}, error) {
-		return struct{}{}, o.Survive(ctx, p.document)
+		for {
+			if err := send(o, ctx); !errors.Is(err, operator.ErrLater) || pause(ctx, statePoll) != nil {
+				return struct{}{}, err
+			}
+		}
 	})
 	return err
+}
+
+// offer returns why a survivor would refuse the change. One of an older release is judged by its report.
+func (p *plan) offer(m survey.Member) error {
+	if p.overdue {
+		return p.checkNotBeyond(m)
+	}
+	return p.request(m, func(o *operator.Conn, ctx context.Context) error {
+		if _, err := o.Offer(ctx, p.document); !errors.Is(err, operator.ErrOlder) {
+			return err
+		}
+		return p.checkNotBeyond(m)
+	})
+}
+
+// give has a survivor accept the change.
+func (p *plan) give(m survey.Member) error {
+	return p.request(m, func(o *operator.Conn, ctx context.Context) error {
+		return o.Force(ctx, p.document, p.key, m.PublicKey)
+	})
 }
 
 // reached reports whether a replica runs the configuration that the change results in, or a later one.

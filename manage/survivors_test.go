@@ -74,9 +74,11 @@ func testRepeatedForcedChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, file))
-	if !strings.Contains(r.Summary, "needs 2 more") || len(r.Left) != 1 || !strings.HasPrefix(r.Left[0], "r2 has missed") {
+	if !strings.Contains(r.Summary, "more of its replicas") || len(r.Left) != 0 {
 		t.Errorf("%s; left: %q", r.Summary, r.Left)
 	}
+	wait.Until(t, "r2 is in epoch 2", func() bool { return epochOf(t, l, 2) == 2 })
+	replicas[1].CloseNow()
 	replicas[0].CloseNow()
 	fails(t, manage.ErrUnavailable)(c.Submit(ctx, file))
 }
@@ -95,7 +97,7 @@ func testCompetingForcedChanges(t *testing.T) {
 	second.Survivors, second.From, second.Absent = true, 2, []int{3, 4}
 	second.Out = filepath.Join(t.TempDir(), "second.json")
 	ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(ctx, second, key))
-	forceAtFirst(t, l, manage.Change{Absent: []int{3, 4}}, key)
+	first, _ := forceAtFirst(t, l, manage.Change{Absent: []int{3, 4}}, key)
 	fails(t, manage.ErrConflict)(c.Submit(ctx, second.Out))
 	// Without r1, which is in another epoch, this change would leave r2 as a cluster of one.
 	fails(t, manage.ErrConflict)(c.Reconfigure(ctx, manage.Change{Survivors: true, From: 2}, key))
@@ -104,7 +106,8 @@ func testCompetingForcedChanges(t *testing.T) {
 	}
 	alone := manage.Change{Edits: config.Edits{Remove: []int{1}}, Survivors: true, From: 2, DryRun: true}
 	ends(t, manage.OutcomePlanned, 2)(c.Reconfigure(ctx, alone, key))
-	ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, filepath.Join(l.Dir, "r1", "epochs", "2.json")))
+	fails(t, manage.ErrInvalid)(c.Submit(ctx, filepath.Join(l.Dir, "r1", "epochs", "2.json"))) // no call saved the key
+	ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, first))
 	if epoch := epochOf(t, l, 2); epoch != 2 {
 		t.Errorf("r2 is in epoch %d", epoch)
 	}
@@ -155,8 +158,11 @@ func forceAtFirst(t *testing.T, l *testcluster.Cluster, change manage.Change,
 	change.Survivors, change.From, change.Out = true, 1, filepath.Join(t.TempDir(), "change.json")
 	c := manage.Cluster{Dir: l.Dir, Confirm: accept}
 	next := ends(t, manage.OutcomeWritten, 2)(c.Reconfigure(t.Context(), change, key)).Next
-	d := must(clusterdir.ReadChange(change.Out))
-	give := func(o *operator.Conn, ctx context.Context) (int, error) { return 0, o.Survive(ctx, d) }
+	d, submission, err := clusterdir.ReadChangeWithKey(change.Out)
+	must(0, err)
+	give := func(o *operator.Conn, ctx context.Context) (int, error) {
+		return 0, o.Force(ctx, d, submission, next.Replicas[0].PublicKey)
+	}
 	if _, err := survey.Ask(t.Context(), next.Replicas[0], time.Minute, give); err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,7 @@ Examples:
 
 // Run joins.
 func (c *joinCmd) Run(g *globals) error {
-	c.readRunning()
+	c.readRunning(g)
 	operators, err := c.operators()
 	if err != nil {
 		return err
@@ -134,11 +134,15 @@ func (c *joinCmd) operators() (*reconfig.Operators, error) {
 }
 
 // readRunning finds out whether the running cluster is given by a change that will have this replica as a member.
-func (c *joinCmd) readRunning() {
+func (c *joinCmd) readRunning(g *globals) {
 	if c.Running == "" {
 		return
 	}
-	if d, err := clusterdir.ReadChange(c.Running); err == nil {
+	if d, key, err := clusterdir.ReadChangeWithKey(c.Running); err == nil {
+		if key != nil {
+			fmt.Fprintf(g.err, "warning: %s contains the key that submits this forced reconfiguration; do not leave it on a "+
+				"replica's machine, which needs only the copy that ends in .public.json\n", c.Running)
+		}
 		c.change = &d.Change
 	}
 }

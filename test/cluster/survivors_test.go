@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/primebft/prime"
@@ -25,6 +24,7 @@ import (
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/manage"
 )
 
 // durableReplicas is for clusters that can change.
@@ -187,7 +187,7 @@ func testSurvivors(t *testing.T) {
 }
 
 // TestSurvivorAlone: one of four replicas is left. It begins an epoch for which it needs another one, and those that
-// come back follow it, because operators have signed that. One that is not a member any more ends.
+// come back follow it, because operators have completed it. One that is not a member any more ends.
 func TestSurvivorAlone(t *testing.T) { vtime.Test(t, testSurvivorAlone) }
 
 func testSurvivorAlone(t *testing.T) {
@@ -195,19 +195,14 @@ func testSurvivorAlone(t *testing.T) {
 	p := newPlan(t, 1, 0, durableReplicas)
 	o := p.newOperators(t)
 	all := p.residents(t)
-	running := p.config(t, 1).Cluster
 	submitRounds(t, all[1], "before", 3)
 	lose(t, all[1])
 	submitRounds(t, all[0], "without r2", 3)
 	lose(t, all[2:]...)
 
-	from := o.seal(t, running, 1)
-	d := o.emergency(t, running, from, from.Ordinal, config.Edits{Settings: []string{"f=0", "k=1"}, Remove: []int{4}})
-	if err := o.survive(t, running, 1, d); err != nil {
-		t.Fatal(err)
-	}
-	// One witness is too few for r2, so the operator copies the change.
-	if err := os.CopyFS(filepath.Join(all[1].dir, "epochs"), fstest.MapFS{"2.json": {Data: d.Encode()}}); err != nil {
+	manager := manage.Cluster{Dir: all[0].dir, Confirm: func(string, manage.Plan) error { return nil }}
+	change := manage.Change{Survivors: true, From: 1, Absent: []int{2, 3}}
+	if _, err := manager.Reconfigure(within(t), change, o.key); err != nil {
 		t.Fatal(err)
 	}
 	all[1].open(t)

@@ -3,7 +3,6 @@ package succession
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -19,7 +18,7 @@ import (
 	"github.com/primebft/prime/primetest"
 )
 
-const remedy = "copy epochs/2.json"
+const remedy = "Too few witnesses"
 
 // remedyLog counts the log lines that contain the remedy.
 type remedyLog struct{ atomic.Int32 }
@@ -59,65 +58,22 @@ func (c cluster) copyFiles(id int, names ...string) {
 	c.Restart(id)
 }
 
-// force submits a forced change, and checks whether a warning and the remaining steps name the remedy.
-func (c cluster) force(change manage.Change, wantRemedy bool) {
+// force submits a forced change from the state of r1, and starts its new machines.
+func (c cluster) force(change manage.Change) {
 	c.t.Helper()
 	change.Survivors, change.From, change.Valid = true, 1, 30*time.Second
 	manager, d := c.sign(change)
-	warned := false
-	manager.Progress = func(p manage.Progress) {
-		warned = warned || p.Step == manage.StepWarning && strings.Contains(p.Text, remedy)
-	}
 	before := c.Config()
 	_, err := manager.Submit(c.t.Context(), changeFile)
 	c.must(err)
 	// An interrupted command is repeated with the previous cluster.toml.
 	c.must(vfs.WriteFile(filepath.Join(manager.Dir, config.ClusterFile), before.Encode(), 0o644))
 	r, err := manager.Submit(c.t.Context(), changeFile)
-	c.must(err)
-	left := strings.Join(r.Left, "\n")
-	listed, retired := strings.Contains(left, remedy), strings.Contains(left, "move their data directories")
-	if warned != wantRemedy || listed != wantRemedy || retired != wantRemedy {
-		c.t.Errorf("warned %v, want %v; remaining steps: %q", warned, wantRemedy, r.Left)
+	if c.must(err); strings.Contains(strings.Join(r.Left, "\n"), "prime change submit") {
+		c.t.Errorf("an absent replica needs an operator: %q", r.Left)
 	}
 	for _, spare := range change.Replace {
 		c.startSpare(spare.ID, d)
-	}
-}
-
-// A single survivor cannot convince the absent r2. The remedy works although the change has expired and the new epoch
-// has no quorum, and also if r2 must discard updates. Then r3 has two witnesses, and follows by itself.
-func TestRemedyAfterSingleSurvivor(t *testing.T) {
-	for _, ahead := range []int{0, 3} {
-		t.Run(fmt.Sprint(ahead, " updates ahead"), func(t *testing.T) {
-			var log remedyLog
-			run(t, func(t *testing.T, c cluster) {
-				conn := c.Client()
-				kept := c.add(conn, 5)
-				c.Checkpoint()
-				vtime.Elapse(5 * time.Second) // a crash can lose the most recent ordinal
-				c.Kill(1)
-				if c.add(conn, ahead); ahead > 0 {
-					c.Checkpoint()
-				}
-				for id := 2; id <= 4; id++ {
-					c.Kill(id)
-				}
-				c.Restart(1)
-				vtime.Elapse(5 * time.Second)
-				c.force(manage.Change{Absent: []int{2, 3}, Edits: config.Edits{Replace: []config.Replica{c.newSpare(4)}}}, true)
-				c.wantStuck(2, &log)
-				c.copyFiles(2, "epochs/2.json")
-				c.wantCount(c.Client(), kept)
-				c.waitCount(2, kept+1)
-				if ahead == 0 {
-					c.Restart(3)
-					vtime.Elapse(10 * time.Second)
-					c.wantCount(c.Client(), kept+1)
-					c.waitCount(3, kept+2)
-				}
-			}, log.option())
-		})
 	}
 }
 
@@ -129,7 +85,7 @@ func TestAbsentReplicaFollowsSurvivors(t *testing.T) {
 		c.WaitConverged()
 		c.Kill(3)
 		c.Kill(4)
-		c.force(manage.Change{Absent: []int{3, 4}}, false)
+		c.force(manage.Change{Absent: []int{3, 4}})
 		c.Restart(3)
 		if c.wantCount(c.Client(), kept); log.Load() != 0 {
 			t.Error("a replica has asked for an operator")
@@ -157,7 +113,7 @@ func TestRollbackInsideChain(t *testing.T) {
 		c.Restart(2)
 		vtime.Elapse(5 * time.Second)
 		spares := []config.Replica{c.newSpare(3), c.newSpare(5), c.newSpare(6)}
-		c.force(manage.Change{Absent: []int{4}, Edits: config.Edits{Replace: spares}}, false)
+		c.force(manage.Change{Absent: []int{4}, Edits: config.Edits{Replace: spares}})
 		c.wantCount(c.Client(), kept)
 		vtime.Elapse(10 * time.Second)
 		c.LoseDisk(2)

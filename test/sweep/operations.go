@@ -14,7 +14,6 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
@@ -265,30 +264,9 @@ func force(c *cluster) {
 		m.install(c.join(m, plan.Next))
 		m.hook()
 	}
-	left := c.commit()
-	for _, m := range c.members[:2] {
-		for _, step := range left {
-			if strings.HasPrefix(step, fmt.Sprint("r", m.id)) && strings.Contains(step, "copy epochs/") {
-				m.copyChange(plan.Next.Epoch)
-			}
-		}
-	}
+	c.commit()
 	startAll(added...)
 	c.load(2)
-}
-
-// copyChange applies the command's remedy for a survivor that was down during a forced reconfiguration.
-func (m *machine) copyChange(epoch uint32) {
-	text, err := vfs.ReadFile(changeFile)
-	m.cluster.must(err)
-	m.stop()
-	m.log.Info("SWEEP: the operator copies the change")
-	m.command = func() error {
-		dir := m.path("epochs")
-		return errors.Join(vfs.MkdirAll(dir, 0o755), fsutil.SyncFolder(m.dir),
-			fsutil.Replace(filepath.Join(dir, fmt.Sprint(epoch, ".json")), text))
-	}
-	m.start()
 }
 
 // restore starts a new cluster from a backup. m8 is not given the file, and fetches the state.
@@ -383,16 +361,12 @@ func (c *cluster) followAdvice(change *manage.Change, err error) {
 	}
 }
 
-// commit submits the prepared change, and returns the remaining steps.
-func (c *cluster) commit() (left []string) {
+// commit submits the prepared change.
+func (c *cluster) commit() {
 	c.operate("the reconfiguration", func(ctx context.Context) error {
-		result, err := c.manager.Submit(ctx, changeFile)
-		if err == nil {
-			left = result.Left
-		}
+		_, err := c.manager.Submit(ctx, changeFile)
 		return err
 	})
-	return left
 }
 
 func (c *cluster) operate(what string, command func(context.Context) error) {

@@ -121,10 +121,3 @@ func (c *Chain) readMarkers(entries []fs.DirEntry) {
 		c.begun = c.begun[:n-1]
 	}
 }
-
-// CopyRemedy tells an operator how to bring a replica into an epoch for which it has too few witnesses.
-func CopyRemedy(epoch uint32) string {
-	return fmt.Sprintf("stop it, copy %s/%s and the files of later epochs into its data directory from a replica that "+
-		"you trust, and only then start it or any other replica of the old epoch, which could otherwise resume (see "+
-		`"Too few witnesses" in docs/operate/disaster-recovery.md)`, chainFolder, begunFile(epoch))
-}

@@ -18,6 +18,8 @@ type Witnesses struct {
 	last     *reconfig.Document
 	provable bool // the last change by operators is an ordinary one
 	proven   bool // see Prove
+
+	completed *Witnesses // see afterCompletion
 }
 
 // witness is a member of an epoch in a chain.
@@ -29,7 +31,7 @@ type witness struct {
 // WitnessesOf traces the members of the anchor, which is the configuration that the caller trusts, through a chain
 // that reconfig.Follow has accepted.
 func WitnessesOf(anchor *config.Cluster, chain ...*reconfig.Document) *Witnesses {
-	w := &Witnesses{anchorF: anchor.F, anchor: anchor}
+	w := &Witnesses{anchorF: anchor.F, anchor: anchor, completed: afterCompletion(chain)}
 	for _, r := range anchor.Replicas {
 		w.members = append(w.members, witness{r, &r})
 	}
@@ -107,6 +109,9 @@ func (w *Witnesses) Prove(rosters Chain) bool {
 // More than the anchor's f of its own members must say so, because an abandoned change can have a smaller f, and its
 // new members repeat what a single peer tells them. The last epoch's threshold applies too, because f may have grown.
 func (w *Witnesses) Confirm(says func(config.Replica) bool) bool {
+	if w.completed != nil && w.completed.Confirm(says) {
+		return true
+	}
 	ofAnchor, ofLast := 0, 0
 	for i := range w.members {
 		m := &w.members[i]

@@ -39,6 +39,9 @@ type loneliness struct {
 // look notes for how long the replica has lacked others.
 func (m *Member) look() {
 	m.lookAt = m.now.Add(m.cfg.LookAround)
+	if m.looks++; m.looks%probeLooks == 0 {
+		clear(m.probed)
+	}
 	if m.lonely++; m.self.Connected >= m.group.Quorum() {
 		m.lonely = 0
 	}
@@ -120,7 +123,7 @@ func (m *Member) epochEnd(stranded bool) *reconfig.Document {
 	})
 	if ok {
 		for _, a := range shown[change] { // a liar may have left out signatures, which the digest does not have
-			if m.believes(a) {
+			if m.believes(a) && m.mayRollBack(a.Changes[0]) {
 				return a.Changes[0]
 			}
 		}
@@ -169,6 +172,10 @@ func (m *Member) trace() *reconfig.Document {
 		}
 		if !m.established(p, a) {
 			m.unwitnessed = m.unwitnessed || slices.ContainsFunc(a.Changes, (*reconfig.Document).ByOperators)
+			continue
+		}
+		if !m.mayRollBack(a.Changes...) {
+			m.unwitnessed = m.unwitnessed || !m.self.Replaying
 			continue
 		}
 		t := m.confirm(a)

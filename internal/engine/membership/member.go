@@ -36,7 +36,7 @@ type Changes interface {
 	After(epoch uint32) []*reconfig.Document
 	// Keep keeps a change that the cluster has decided.
 	Keep(*reconfig.Document) error
-	// Begin notes that the epoch of a change has begun.
+	// Begin notes that the epoch of a change has begun. A repeated call can add its completion.
 	Begin(*reconfig.Document) error
 	// Bridge supplies unconfirmed changes that lead to the next one that begins. They are never shown to others.
 	Bridge(unconfirmed []*reconfig.Document)
@@ -78,9 +78,9 @@ type Self struct {
 	Forgetful bool         // it has forgotten what it signed in this epoch, and signs nothing more
 	Stateless bool         // it lacks the state of the epoch
 
-	// These are needed only if Over.
+	Progress
 	Linked group.Set     // the peers among Connected
-	Grace  time.Duration // bound.Terms.LeaveGrace
+	Grace  time.Duration // bound.Terms.LeaveGrace; needed only if Over
 }
 
 // looksIntact reports whether the replica is in a BoundedCheck, and so will soon take part.
@@ -135,6 +135,7 @@ type Member struct {
 	histories map[Peer]*peerHistory // see admission
 
 	loneliness
+	probing
 	deadline clock.Instant // of the bounded check; 0 until that begins
 	overAt   clock.Instant // when Self.Grace began; Never until then
 	grace    time.Duration // the longest Self.Grace since overAt
@@ -152,6 +153,7 @@ func New(now clock.Instant, cfg Config) (*Member, error) {
 	}
 	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}, pledge: cfg.Pledge, overAt: clock.Never}
 	m.digest = cfg.Cluster.Digest()
+	m.probed = map[Question]bool{}
 	m.resign()
 	m.own = []string{string(cfg.Key)}
 	if cfg.IsMember == nil {
@@ -212,6 +214,7 @@ func (m *Member) decide() {
 	}
 	if m.cfg.Changes != nil && (m.cfg.Roll == nil || feature.Rejoining.In(m.cfg.Cluster.Rules)) {
 		m.learn()
+		m.fetchCompletion()
 		if m.out.Follow = m.admit(m.next()); m.out.Follow != nil {
 			return
 		}
@@ -249,7 +252,13 @@ func (m *Member) next() *reconfig.Document {
 	if d := m.admission(); d != nil {
 		return d
 	}
-	d := m.leftBehind()
+	d := m.missedForced()
+	if d == nil {
+		d = m.leftBehind()
+	}
+	if d != nil && m.endedByForce(d) {
+		return d
+	}
 	if d != nil && m.isReplaced(d) {
 		return d
 	}

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/group"
 )
@@ -38,6 +37,7 @@ func (m *Member) checksRollback() {
 	switch {
 	case heard >= m.group.OneCorrect():
 		m.out.Memory = host.Forgotten
+	case m.awaitsProbes(m.deadline.Add(-RollbackTime)):
 	case heard+missing < m.group.OneCorrect() && !m.superseded():
 		m.out.Memory = host.Complete
 	case m.now >= m.deadline:
@@ -133,27 +133,4 @@ func (m *Member) formerState() (Target, bool) {
 		ended := r.Config == before && r.Ending > 0 && r.Newest >= r.Ending // no later checkpoint is made there
 		return Target{r.Newest, r.Digest}, begun || ended
 	})
-}
-
-// origin is the change by which survivors have begun the epoch. Others show it to a replica that was not there.
-func (m *Member) origin() *reconfig.Document {
-	c := &m.cfg.Cluster
-	if m.cfg.Changes == nil {
-		return nil
-	}
-	all := m.cfg.Changes.After(c.Epoch - 1)
-	if len(all) > 0 && all[0].Change.Epoch == c.Epoch && all[0].Change.Survivors != nil {
-		return all[0]
-	}
-	operators, err := m.cfg.Operators()
-	if err != nil {
-		return nil
-	}
-	for _, p := range m.others {
-		a := m.ask(Question{Topic: AskNext, To: p, Epoch: c.Epoch - 1})
-		if d := a.first(c.Epoch); d != nil && d.Began(*c, operators) && m.cfg.Changes.Begin(d) == nil {
-			return d
-		}
-	}
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -109,4 +110,10 @@ func (n *Node) SaveRolledBack(after uint64) (some bool, err error) {
 	n.log.Warn("a forced reconfiguration rolled back updates that this replica had executed; they are saved in a file "+
 		"for resubmission", "after", after, "updates", len(updates), "complete", all, "file", datadir.GivenUpFile)
 	return true, nil
+}
+
+// Progress returns how far the replica has executed, without waiting for the loop.
+func (n *Node) Progress() membership.Progress {
+	replays := n.state.phase() == replaying // first, because the ordinals grow until the replay ends
+	return membership.Progress{Executed: max(n.records.Position().Ordinal, n.Replayed()), Replaying: replays}
 }

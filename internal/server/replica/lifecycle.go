@@ -52,7 +52,7 @@ func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *life
 	l.stateLost.Store(plan.Role != membership.Signs)
 	m := membership.Config{Cluster: cfg.Cluster, Former: o.dir.Former(cfg), Self: cfg.Node.ID,
 		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(r.app, cfg.Cluster.ApplicationVersion),
-		Changes: notifyingChain{r.changes, l.stored}, Rejoins: o.setup(cfg).Rejoins(),
+		Changes: notifyingChain{r.changes, l.stored, &r.epoch}, Rejoins: o.setup(cfg).Rejoins(),
 		IsMember: func(c *config.Cluster) bool {
 			next := cfg
 			next.Cluster = *c
@@ -70,6 +70,16 @@ func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *life
 type notifyingChain struct {
 	*reconfig.Chain
 	stored chan<- struct{}
+	epoch  *atomic.Pointer[epochRuntime] // the machine runs only while its epoch is the current one
+}
+
+// Begin implements membership.Changes. A restart after a later change is stored could not save what that rolls back.
+func (c notifyingChain) Begin(d *reconfig.Document) error {
+	t := c.epoch.Load()
+	if d.Change.Epoch <= t.cfg.Cluster.Epoch {
+		return c.Chain.Begin(d)
+	}
+	return t.storeChange(c.Chain, d)
 }
 
 // Keep implements membership.Changes. The machine fetches the change again after an error.
@@ -129,9 +139,10 @@ func (t *epochRuntime) describeSelf() membership.Self {
 		Connected: t.node.Connected(), Ending: t.node.Ending(), Over: over,
 		Newest: t.node.Checkpoints().Newest().Ordinal, HasLast: t.node.HasLast(), Memory: l.memory.Load(),
 		Forgetful: l.stateLost.Load(), Stateless: l.needsState.Load() && t.node.Restoring(),
+		Progress: t.node.Progress(), Linked: t.node.Linked(),
 	}
 	if over {
-		self.Linked, self.Grace = t.node.Linked(), t.node.LeaveGrace()
+		self.Grace = t.node.LeaveGrace()
 	}
 	return self
 }
@@ -197,9 +208,9 @@ func (r *Replica) warnUnwitnessed(t *epochRuntime) {
 	t.lifecycle.warned = true
 	c := &t.cfg.Cluster
 	r.opening.Log.Warn("a peer shows a reconfiguration that too few replicas confirm", "epoch", c.Epoch,
-		"remedy", "ask the operators. If they did not complete that change, the peer is faulty: copy nothing. "+
-			"If they did and this replica stays behind, "+reconfig.CopyRemedy(c.Epoch+1)+
-			". If it was restored from saved keys, restore it again with the current cluster.toml and operators.toml instead")
+		"remedy", "ask the operators. If they abandoned that change, the peer is faulty. If they forced it, start the "+
+			"other replicas of its epoch and submit it again. Otherwise restore this replica's keys with the current "+
+			`cluster.toml and operators.toml (see "Too few witnesses" in docs/operate/disaster-recovery.md)`)
 }
 
 // handleStateLoss begins a key rotation after the peers have shown that the replica has lost state.

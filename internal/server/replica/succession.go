@@ -22,7 +22,7 @@ import (
 //     also returns if the peers prove that a later epoch has begun, or if operators force a reconfiguration.
 //  3. leaveEpoch stops the node.
 //  4. commitChange stores the change. This is the commit point: every later start is in the new epoch. A replica
-//     that accepts a forced reconfiguration from operators has stored it already, in member.Survive.
+//     that accepts a forced reconfiguration from operators has stored it already, in member.Accept.
 //  5. openNextEpoch plans and opens the next node as Open does, but tries only once. That node loads the last
 //     checkpoint, or fetches it.
 //  6. retireEpoch closes and removes the old epoch's files in the background.

@@ -64,22 +64,61 @@ func (m member) survives() error {
 	return nil
 }
 
-// Survive implements operator.Survivor.
-func (m member) Survive(d *reconfig.Document) (follow func(), err error) {
+var _ operator.Acceptor = member{}
+
+// Offer implements operator.Acceptor.
+func (m member) Offer(d *reconfig.Document) error {
+	_, err := m.checkForced(d, func(at membership.Progress) error {
+		return m.lifecycle.Config().CheckOffer(d, at, time.Now())
+	})
+	return err
+}
+
+// checkForced applies a rule of package membership, and the local requirements, unless d is accepted already.
+func (m member) checkForced(d *reconfig.Document, rule func(membership.Progress) error) (accepted bool, err error) {
 	if err := m.survives(); err != nil {
-		return nil, err
+		return false, err
 	}
-	changes := m.replica.changes
-	if begun, err := changes.Begun(d); begun || err != nil {
-		return func() {}, err
+	if accepted, err := m.replica.changes.Begun(d); accepted || err != nil {
+		return accepted, err
 	}
 	if err := m.check(d); err != nil {
-		return nil, err
+		return false, err
 	}
-	if err := d.CheckBegins(m.node.Status().Executed, time.Now()); err != nil {
-		return nil, err
+	at := m.node.Progress()
+	at.Executed = m.node.Status().Executed
+	if err = rule(at); errors.Is(err, membership.ErrReplaying) {
+		err = errkind.Mark(err, operator.ErrLater)
 	}
-	if err := m.storeChange(changes, d); err != nil {
+	return false, err
+}
+
+// Complete implements operator.Acceptor.
+func (m member) Complete(change [32]byte, completion []byte) error {
+	changes := m.replica.changes
+	if d := changes.Find(change); d != nil {
+		d = d.WithCompletion(completion)
+		if accepted, _ := changes.Begun(d); accepted && d.Completed() {
+			return changes.Begin(d)
+		}
+	}
+	return errors.New("the completion is not that of a forced reconfiguration which this replica has accepted")
+}
+
+// Survive implements operator.Survivor.
+func (m member) Survive(d *reconfig.Document) (follow func(), err error) {
+	return m.Accept(d, reconfig.Response{})
+}
+
+// Accept implements operator.Acceptor.
+func (m member) Accept(d *reconfig.Document, r reconfig.Response) (follow func(), err error) {
+	accepted, err := m.checkForced(d, func(at membership.Progress) error {
+		return m.lifecycle.Config().CheckAcceptance(d, r, at, time.Now())
+	})
+	if accepted || err != nil {
+		return func() {}, err
+	}
+	if err := m.storeChange(m.replica.changes, d); err != nil {
 		return nil, err
 	}
 	return func() {

@@ -262,13 +262,17 @@ func (y *dynasty) draft(r *reign) (*reign, error) {
 // signed is an epoch that may follow another one, by a change that the operators sign.
 func (y *dynasty) signed(r *reign, change reconfig.Change) (*reign, error) {
 	d, err := reconfig.NewDocument(change)
+	var key *reconfig.SubmissionKey
+	if change.Survivors != nil {
+		d, key, err = reconfig.NewForced(change, [32]byte{1, byte(len(y.reigns)), byte(len(y.reigns) >> 8)})
+	}
 	if err != nil {
 		return nil, err
 	}
 	d.Sign(y.council.key)
 	next, err := y.newReign(d.Change.Next, d)
 	if err == nil {
-		next.before = r
+		next.before, next.key = r, key
 	}
 	return next, err
 }

@@ -171,6 +171,8 @@ type dynasty struct {
 	anew    *oblivion     // nil: replicas remember everything
 	report  Report
 	over    bool
+
+	replayer replayer
 }
 
 // mostSites is how many machines a dynasty may have.
@@ -192,6 +194,7 @@ func Run(o Options) Report {
 func newDynasty(o *Options, p *epochsPlan) *dynasty {
 	y := &dynasty{options: o, plan: p, rng: rand.New(rand.NewPCG(o.Seed, 22))}
 	y.report.Seed = o.Seed
+	y.replayer.rng = rand.New(rand.NewPCG(o.Seed, 64))
 	y.network = kernel.NewNetwork(&y.plan.net, mostSites, rand.New(rand.NewPCG(o.Seed, 23)))
 	y.court.init(y)
 	if o.Resets {
@@ -275,6 +278,7 @@ func (y *dynasty) schedule() {
 	}
 	y.drawBackups()
 	y.drawDisaster()
+	y.after(0, y.replay)
 	if y.anew == nil || feature.Rejoining.In(y.plan.first.Rules) {
 		y.after(kernel.Span(y.rng, 0, 4*y.plan.trouble), y.scheme)
 	}

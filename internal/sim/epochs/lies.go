@@ -28,7 +28,7 @@ func (s *site) lies(asks *term, r *membership.Request) (a membership.Answer, ok 
 	case membership.AskReport:
 		a.Report = y.falseReport(asks)
 	case membership.AskNext, membership.AskChain:
-		a.Changes = y.falseChain(asks.reign, r.Epoch)
+		a.Changes = y.falseChain(r.Epoch)
 		for i, d := range a.Changes {
 			a.Changes[i] = y.bare(d)
 		}
@@ -59,16 +59,6 @@ func (y *dynasty) bare(d *reconfig.Document) *reconfig.Document {
 		return d
 	}
 	return unsigned
-}
-
-// never is an epoch that somebody wanted after another one, and that did not begin; nil if there is none.
-func (y *dynasty) never(after *reign) *reign {
-	for _, r := range y.reigns {
-		if r.before == after && r != after.next {
-			return r
-		}
-	}
-	return nil
 }
 
 // falseReport is where liars say that they are: where a change would have led that was never decided, with a state that
@@ -119,24 +109,6 @@ func (y *dynasty) oldState(asks *term) vouched {
 type vouched struct {
 	ordinal uint64
 	digest  wire.Digest
-}
-
-// falseChain is the changes that liars show after an epoch: one that was never decided, or the true ones.
-func (y *dynasty) falseChain(of *reign, after uint32) (all []*reconfig.Document) {
-	for r := of; r != nil; r = r.before {
-		if r.Cluster.Epoch == after {
-			if next := y.never(r); next != nil && y.rng.IntN(4) > 0 {
-				return []*reconfig.Document{next.document}
-			}
-			break
-		}
-	}
-	for _, r := range y.reigns {
-		if r.document != nil && r.before.next == r && r.Cluster.Epoch > after {
-			all = append(all, r.document)
-		}
-	}
-	return all
 }
 
 // scheme has a liar want a new key, again and again until the storm is over: a good one, or one that somebody else has

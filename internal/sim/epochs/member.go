@@ -1,6 +1,7 @@
 package epochs
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"io/fs"
@@ -40,9 +41,10 @@ func (t *term) newMember() (err error) {
 
 // self is what a replica knows of itself.
 func (t *term) self() membership.Self {
-	self := membership.Self{Connected: t.connected(), Ending: t.Host.Ending(), Over: t.over}
+	self := membership.Self{Connected: t.connected(), Ending: t.Host.Ending(), Over: t.over,
+		Linked: t.linked(), Progress: t.progress()}
 	if t.over {
-		self.Linked, self.Grace = t.linked(), t.leaveGrace()
+		self.Grace = t.leaveGrace()
 	}
 	if c := t.newest(); c != nil {
 		self.Newest = c.Ordinal
@@ -92,8 +94,6 @@ func (t *term) live() {
 	switch {
 	case out.Follow != nil:
 		t.follow(out.Follow)
-	case out.Unwitnessed && t.needsOperator():
-		t.copyChanges()
 	case out.Reset:
 		y.anew.ends(t)
 	case t.check != membership.NoCheck && !t.forgot && out.Memory != host.Undecided:
@@ -142,6 +142,7 @@ func (t *term) follow(d *reconfig.Document) {
 		y.note("%s: %s learns that epoch %d has begun", t.site, t, next.Cluster.Epoch)
 		y.report.Followed++
 	}
+	t.site.noteCompletion(next, d)
 	t.leaveOrRestart(next)
 }
 
@@ -209,7 +210,7 @@ func (s *site) operators() (reconfig.Operators, error) {
 func (s *site) After(epoch uint32) (all []*reconfig.Document) {
 	for _, r := range s.begun {
 		if r.Cluster.Epoch > epoch {
-			all = append(all, r.document)
+			all = append(all, cmp.Or(s.completions[r], r.document))
 		}
 	}
 	return all
@@ -237,11 +238,15 @@ func (s *site) Begin(d *reconfig.Document) error {
 		return err
 	}
 	if slices.Contains(s.begun, next) {
+		if d.Completed() && s.completions[next] == nil && !s.world.writes(s, func() { s.noteCompletion(next, d) }) {
+			return errFallen
+		}
 		return nil
 	}
 	if last := len(s.begun) - 1; last >= 0 && s.begun[last].Cluster.Epoch >= next.Cluster.Epoch {
 		return errors.New("another change has begun the epoch")
 	}
+	s.noteCompletion(next, d)
 	if !s.world.writes(s, func() { s.extend(next) }) {
 		return errFallen
 	}
@@ -257,6 +262,7 @@ func (s *site) Bridge(unconfirmed []*reconfig.Document) {
 			s.world.fail("%s keeps an invalid reconfiguration: %v", s, err)
 			return
 		}
+		s.noteCompletion(r, d)
 		s.bridge = append(s.bridge, r)
 	}
 }
@@ -276,7 +282,7 @@ func (s *site) extend(next *reign) {
 // served is After without the unconfirmed changes.
 func (s *site) served(epoch uint32) []*reconfig.Document {
 	return slices.DeleteFunc(s.After(epoch), func(d *reconfig.Document) bool {
-		return slices.ContainsFunc(s.unserved, func(r *reign) bool { return r.document == d })
+		return slices.ContainsFunc(s.unserved, func(r *reign) bool { return r.document == d || s.completions[r] == d })
 	})
 }
 

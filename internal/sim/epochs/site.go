@@ -35,6 +35,8 @@ type reign struct {
 	next    *reign          // the epoch that follows
 	view    uint64          // the highest that a correct replica has installed
 	called  bool            // operators have had survivors begin it
+
+	key *reconfig.SubmissionKey // of a forced reconfiguration; only operators use it
 }
 
 // newReign is the epoch of a configuration.
@@ -119,12 +121,14 @@ type site struct {
 	pledges  map[*reign]reconfig.Pledge
 	pledged  [32]byte           // the change of its last pledge before the current process
 	newest   *driver.Checkpoint // the newest checkpoint that a quorum has
+
+	completions map[*reign]*reconfig.Document // of begun, the changes that it has stored with their completions
 }
 
 // build makes a machine.
 func (y *dynasty) build(lies bool) *site {
 	s := &site{world: y, number: group.FromIndex(len(y.sites)), node: y.drawNode(),
-		pledges: map[*reign]reconfig.Pledge{}}
+		pledges: map[*reign]reconfig.Pledge{}, completions: map[*reign]*reconfig.Document{}}
 	s.keys = []ed25519.PrivateKey{s.seeded(0)}
 	s.disk = fault.New(rand.New(rand.NewPCG(y.options.Seed, 500+uint64(s.number))))
 	if lies {

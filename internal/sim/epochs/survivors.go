@@ -31,15 +31,24 @@ func (y *dynasty) drawDisaster() {
 		func() { y.disaster(rng) })
 }
 
-// withdraws has operators sign a change for survivors, and think better of it.
+// withdraws has operators sign forced reconfigurations and abandon them: one for a correct survivor, and one that would
+// leave a Byzantine replica as the whole cluster.
 func (y *dynasty) withdraws() {
-	for _, s := range y.newest.sites {
-		if t := s.term; t != nil && !s.liar() && t.reign == y.newest && t.newest() != nil {
-			if _, err := y.emergency(y.newest, []*site{s}, t.newest(), t.newest().Ordinal); err == nil {
-				y.note("operators sign a forced reconfiguration after ordinal %d, and withdraw it", t.newest().Ordinal)
-			}
-			return
+	r := y.newest
+	for _, t := range y.correctTerms() {
+		if t.reign != r || t.newest() == nil {
+			continue
 		}
+		from, newest := t.newest(), uint64(len(y.court.ordinals))
+		y.note("operators sign a forced reconfiguration after ordinal %d, and withdraw it", from.Ordinal)
+		next, err := y.emergency(r, []*site{t.site}, r.Group.F(), from, newest)
+		if byzantine := r.liar(); err == nil && byzantine != nil {
+			y.interruptSubmission(next, byzantine)
+			if next, err = y.emergency(r, []*site{byzantine}, 0, from, newest); err == nil {
+				y.interruptSubmission(next, byzantine)
+			}
+		}
+		return
 	}
 }
 
@@ -129,7 +138,7 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 		again(r)
 		return
 	}
-	next, err := y.emergency(r, left, from, newest)
+	next, err := y.emergency(r, left, r.Group.F(), from, newest)
 	if err != nil {
 		y.fail("the forced reconfiguration fails: %v", err)
 		return
@@ -138,6 +147,11 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 	y.note("operators force %v to continue after ordinal %d in epoch %d", left, from.Ordinal, next.Cluster.Epoch)
 	y.court.forced = next
 	y.court.givesUp(from.Ordinal)
+	if fresh := len(next.sites) - len(left); fresh >= next.Group.F() && rng.IntN(2) == 0 {
+		i := slices.IndexFunc(left, func(s *site) bool { return s.states.Match(from.Ordinal, from.Digest) != nil })
+		left = left[i : i+1]
+		y.note("operators reach only %s", left[0])
+	}
 	y.call(next, left, rng)
 }
 
@@ -184,7 +198,8 @@ func (y *dynasty) sealed(left []*site) (from *driver.Checkpoint, newest uint64, 
 }
 
 // emergency is the epoch that survivors begin, with new machines in the place of others.
-func (y *dynasty) emergency(r *reign, left []*site, from *driver.Checkpoint, newest uint64) (*reign, error) {
+func (y *dynasty) emergency(r *reign, left []*site, leastF int, from *driver.Checkpoint,
+	newest uint64) (*reign, error) {
 	c := r.Cluster
 	c.Epoch++
 	c.Replicas = nil
@@ -193,7 +208,7 @@ func (y *dynasty) emergency(r *reign, left []*site, from *driver.Checkpoint, new
 		c.Replicas = append(c.Replicas, member)
 	}
 	g, err := group.ForSize(len(left))
-	for err != nil || g.F() < r.Group.F() { // new machines take the places of others
+	for err != nil || g.F() < leastF { // new machines take the places of others
 		if len(y.sites) >= mostSites {
 			return nil, errors.New("there are no more machines")
 		}
@@ -211,60 +226,9 @@ func (y *dynasty) emergency(r *reign, left []*site, from *driver.Checkpoint, new
 			Form: reconfig.FormOf(r.Cluster)}})
 }
 
-// call gives the change to every survivor until each has begun the epoch.
-func (y *dynasty) call(next *reign, left []*site, rng *rand.Rand) {
-	missing := false
-	for _, s := range left {
-		if s.gone || slices.Contains(s.begun, next) {
-			continue
-		}
-		missing = true
-		if t := s.term; t != nil && t.reign == next.before {
-			if rng.IntN(3) > 0 {
-				if err := t.survive(next); err != nil && !errors.Is(err, errFallen) && !t.mustFollow(next, left) {
-					y.fail("%s does not continue: %v", t, err)
-				}
-			}
-		}
-	}
-	for _, s := range next.sites {
-		if next.before.id(s) == 0 {
-			y.after(kernel.Span(rng, 0, 300*time.Millisecond), func() { y.join(s, next) })
-		}
-	}
-	if missing {
-		y.after(kernel.Span(rng, 0, 200*time.Millisecond), func() { y.call(next, left, rng) })
-	}
-}
-
-// mustFollow reports whether a survivor has executed an ordinal that was in flight when the operators signed, after
-// another survivor accepted their change. It has to refuse the change, and to follow witnesses or an operator later.
-func (t *term) mustFollow(next *reign, left []*site) bool {
-	executed, _, _ := t.Host.Core().Progress()
-	return executed > next.document.Change.Survivors.Newest &&
-		slices.ContainsFunc(left, func(s *site) bool { return slices.Contains(s.begun, next) })
-}
-
 // discards reports whether a forced reconfiguration, which the operators have submitted, discards an ordinal.
 func (c *court) discards(r *reign, ordinal uint64) bool {
 	return c.forced != nil && c.forced.before == r && ordinal > c.forced.document.Change.Survivors.Ordinal
-}
-
-// survive has a replica begin the next epoch by the operators' word: see package replica, Survive.
-func (t *term) survive(next *reign) error {
-	s, d := t.site, next.document
-	if err := t.member.Config().CheckChange(d); err != nil {
-		return err
-	}
-	executed, _, _ := t.Host.Core().Progress()
-	if err := d.CheckBegins(executed, time.Unix(0, s.calendar(t.world))); err != nil {
-		return err
-	}
-	if err := s.Begin(d); err != nil {
-		return err
-	}
-	t.leaveOrRestart(next)
-	return nil
 }
 
 // leaveOrRestart is leave, unless a forced reconfiguration discards ordinals that the replica has executed. Then its

@@ -8,13 +8,11 @@ import (
 	"github.com/primebft/prime/internal/sim/simtest"
 )
 
-// TestOperatorCopiesMissedChange gives a forced reconfiguration to only one of two survivors, which seeds rarely do.
-func TestOperatorCopiesMissedChange(t *testing.T) {
+// TestCompletionReplacesWitnesses gives a forced reconfiguration to only one of two survivors. The other must follow.
+func TestCompletionReplacesWitnesses(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
-	var trace strings.Builder
 	y := calmCluster(0, 0)
-	y.options.Trace = &trace
 	y.after(time.Second, func() { y.sites[0].own(y, []byte("update")) })
 	y.after(2*time.Second, func() {
 		for _, s := range y.sites[2:] {
@@ -28,7 +26,7 @@ func TestOperatorCopiesMissedChange(t *testing.T) {
 		if !ready {
 			t.Fatal("the survivors have no checkpoint")
 		}
-		next, err := y.emergency(y.newest, y.sites[:2], from, newest)
+		next, err := y.emergency(y.newest, y.sites[:2], 1, from, newest)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,9 +35,8 @@ func TestOperatorCopiesMissedChange(t *testing.T) {
 	})
 	y.after(5*time.Second, y.quieten)
 	y.run()
-	copies := strings.Count(trace.String(), "operators copy")
-	if r := y.result(); r.Violation != nil || r.Epochs != 1 || copies != 1 {
-		t.Errorf("%d epochs have ended, and operators copied %d times, want 1 and 1: %+v", r.Epochs, copies, r.Violation)
+	if r := y.result(); r.Violation != nil || r.Epochs != 1 || r.Followed != 1 {
+		t.Errorf("%d epochs have ended, and %d replicas followed, want 1 and 1: %+v", r.Epochs, r.Followed, r.Violation)
 	}
 }
 

@@ -1,0 +1,46 @@
+package succession
+
+import (
+	"slices"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+)
+
+// A forced reconfiguration may leave at most f witnesses. Its completion takes their place: it is the operators' own
+// statement that the epoch has begun (docs/adr/0091-submission-keys.md).
+
+// completionRules is the first protocol version whose replicas all store completions.
+const completionRules = 8
+
+// afterCompletion returns the witnesses of a valid chain whose anchor is the result of its last completed change, or nil
+// if it has no such change.
+func afterCompletion(chain []*reconfig.Document) *Witnesses {
+	for i, d := range slices.Backward(chain) {
+		if d.Completed() {
+			return WitnessesOf(&d.Change.Next, chain[i+1:]...)
+		}
+	}
+	return nil
+}
+
+// LacksCompletion reports whether d is a forced reconfiguration without a completion, although its survivors would
+// store one.
+func LacksCompletion(d *reconfig.Document) bool {
+	return d.NeedsKey() && !d.Completed() && d.Change.Survivors.Form.Rules >= completionRules
+}
+
+// MayDiscard reports whether a replica that has executed an ordinal may follow a confirmed chain. Witnesses prove only
+// that one correct survivor has accepted a forced reconfiguration, and the others may have continued. So ordinals that
+// the operators did not know of are discarded only if they completed that change, or based another on it.
+func MayDiscard(executed uint64, chain ...*reconfig.Document) bool {
+	for _, d := range slices.Backward(chain) {
+		switch {
+		case !d.ByOperators():
+		case !LacksCompletion(d):
+			return true
+		case executed > d.Change.Survivors.Newest:
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,36 @@
+package membership
+
+import (
+	"errors"
+	"time"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+)
+
+// ErrReplaying means that a survivor does not know yet which ordinals it has executed.
+var ErrReplaying = errors.New("it is still replaying its write-ahead log")
+
+// Progress is how far a replica has executed.
+type Progress struct {
+	Executed  uint64
+	Replaying bool // Executed may be lower than before the restart
+}
+
+// CheckOffer returns why the replica would refuse a forced reconfiguration from an operator. now is the calendar time.
+func (c *Config) CheckOffer(d *reconfig.Document, at Progress, now time.Time) error {
+	if err := c.CheckChange(d); err != nil {
+		return err
+	}
+	if at.Replaying {
+		return ErrReplaying
+	}
+	return d.CheckBegins(at.Executed, now)
+}
+
+// CheckAcceptance returns why the replica refuses a forced reconfiguration that comes with a response to its challenge.
+func (c *Config) CheckAcceptance(d *reconfig.Document, r reconfig.Response, at Progress, now time.Time) error {
+	if err := d.CheckResponse(r, c.Key); err != nil {
+		return err
+	}
+	return c.CheckOffer(d, at, now)
+}

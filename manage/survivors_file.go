@@ -1,0 +1,116 @@
+package manage
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/sys/errkind"
+	"github.com/primebft/prime/internal/sys/fsutil"
+	"github.com/primebft/prime/internal/sys/vfs"
+)
+
+// The files that contain the submission key of a forced reconfiguration, and the copy that does not.
+
+const keyFileMode = 0o600
+
+// publicCopy returns the name of the copy of a change file that lacks the submission key.
+func publicCopy(file string) string { return strings.TrimSuffix(file, ".json") + ".public.json" }
+
+// writeForced writes a forced reconfiguration to a new file, and its public copy beside it.
+func (p *plan) writeForced(file string) (*Result, error) {
+	err := fsutil.WriteNew(file, p.document.EncodeWithKey(p.key), keyFileMode)
+	if errors.Is(err, fs.ErrExist) {
+		return nil, errOutExists(file)
+	} else if err != nil {
+		return nil, err
+	}
+	public := publicCopy(file)
+	// The copy of an abandoned change is replaced, because the operator had to destroy only the file with the key.
+	if old, key, unread := clusterdir.ReadChangeWithKey(public); unread == nil && old.NeedsKey() && key == nil {
+		err = fsutil.Replace(public, p.document.Encode())
+	} else if err = fsutil.WriteNew(public, p.document.Encode(), 0o644); errors.Is(err, fs.ErrExist) {
+		err = errOutExists(public)
+	}
+	if err != nil {
+		return nil, errors.Join(err, vfs.Remove(file))
+	}
+	p.say("%s contains the key that submits this change: give it only to operators, and destroy every copy after the "+
+		"change, or to abandon it; %s lacks the key", file, public)
+	return p.written(file, public)
+}
+
+func errOutExists(file string) error {
+	return errkind.Invalid(fmt.Errorf("--out: %s already exists and was not modified; choose another name", file),
+		fs.ErrExist)
+}
+
+// mergePublicCopy adds the signatures in the public copy of a file to d, and reports whether there is such a copy.
+// Older releases can sign only that one.
+func mergePublicCopy(file string, d *reconfig.Document) bool {
+	public, key, err := clusterdir.ReadChangeWithKey(publicCopy(file))
+	return err == nil && key == nil && d.Merge(public)
+}
+
+// replaceChange rewrites a change file. key is the submission key that the file contains, or nil.
+func replaceChange(file string, d *reconfig.Document, key *reconfig.SubmissionKey) error {
+	if key == nil {
+		return fsutil.Replace(file, d.Encode())
+	}
+	if mergePublicCopy(file, d) {
+		if err := fsutil.Replace(publicCopy(file), d.Encode()); err != nil {
+			return err
+		}
+	}
+	next := file + ".new"
+	_ = vfs.Remove(next) // a crash may have left it; otherwise WriteNew reports the error
+	if err := fsutil.WriteNew(next, d.EncodeWithKey(key), keyFileMode); err != nil {
+		return err
+	}
+	if err := vfs.Rename(next, file); err != nil {
+		return errors.Join(err, vfs.Remove(next))
+	}
+	return fsutil.SyncFolder(filepath.Dir(file))
+}
+
+// pendingFile is where the operator's directory has the change and its key, from the first acceptance to completion.
+func (p *plan) pendingFile() string {
+	digest := p.document.Digest()
+	return filepath.Join(filepath.Dir(p.file), fmt.Sprintf("forced-%d-%x.json", p.next.Epoch, digest[:8]))
+}
+
+// savePending writes pendingFile. A read-only directory must not prevent a recovery.
+func (p *plan) savePending() {
+	if p.key == nil {
+		return
+	}
+	err := fsutil.WriteNew(p.pendingFile(), p.document.EncodeWithKey(p.key), keyFileMode)
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		p.warn("cannot save the submission key: %v; after an interruption, only a file from --out can finish the change", err)
+	}
+}
+
+// loadPending takes the key from pendingFile, and reports whether an earlier call has left that file.
+func (p *plan) loadPending() (bool, error) {
+	d, key, err := clusterdir.ReadChangeWithKey(p.pendingFile())
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, nil
+	case err != nil:
+		return false, err
+	case key == nil || d.Digest() != p.document.Digest():
+		return false, errkind.Invalid(fmt.Errorf("%s lacks the key of this change; remove it", p.pendingFile()))
+	}
+	p.key = key
+	return true, nil
+}
+
+func (p *plan) removePending() {
+	if err := vfs.Remove(p.pendingFile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		p.warn("cannot remove the submission key: %v; delete that file", err)
+	}
+}
