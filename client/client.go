@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
@@ -44,6 +45,7 @@ type Client struct {
 	numbers     clientwire.Sequence
 	gave        bool // a number to a new update
 	renumbering renumbering
+	following   following
 	throttle    throttle
 	router      router
 	reviewAt    time.Time // of the next review, while updates are pending
@@ -104,6 +106,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 
 		shedding: make(chan struct{}, maxShedding),
 	}
+	c.following.finished = make(chan struct{})
 	c.cfg.Store(&cfg)
 	c.mu.Lock()
 	c.link()
@@ -113,6 +116,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 		c.running.Go(func() { c.follow(life) })
 	}
 	if err := c.connected(ctx); err != nil {
+		c.stop() // so that Close does not wait for a search
 		c.Close()
 		return nil, err
 	}
@@ -201,6 +205,9 @@ func (c *Client) connected(ctx context.Context) error {
 			err = ErrNotAdmitted
 		} else {
 			err = fmt.Errorf("too many replicas rejected the client")
+		}
+		if stuck := c.followState().err; stuck != nil && !errors.Is(stuck, succession.ErrCurrent) {
+			why += "; " + stuck.Error()
 		}
 		return fmt.Errorf("client: connected to %d replicas, %d are needed: %w%s", up, c.enough(), err, why)
 	}
@@ -366,6 +373,7 @@ func (c *Client) end(p *Pending, r Result, err error) {
 }
 
 // Close closes all connections, fails pending updates with [ErrOutcomeUnknown], and waits for the client's goroutines.
+// If the replicas have reported a later epoch, it waits up to 2 s to save that in Config.ClusterFile.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -378,6 +386,7 @@ func (c *Client) Close() error {
 		c.room = nil
 	}
 	c.mu.Unlock()
+	c.finishSaving()
 	c.stop()
 	c.running.Wait()
 	return nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/choice"
@@ -47,7 +48,8 @@ type Config struct {
 	ClusterFile string
 	// OnChange, if not nil, is called with the new configuration after a reconfiguration, when ClusterFile has been
 	// written. It is also called, with the same epoch, when the original replaces a configuration that an older client
-	// has saved. It must not call Close.
+	// has saved. Epochs may be skipped. Settings of a later version are missing from the argument, but not from
+	// ClusterFile. It must not call Close.
 	OnChange func(config.Cluster)
 
 	Log *slog.Logger // receives connection events; nil disables logging
@@ -84,9 +86,10 @@ func (c *Config) enter(next config.Cluster) {
 }
 
 // Load calls FromCluster with a cluster.toml and a private key file (PEM, PKCS #8, mode 0600, as [CreateKey] and
-// openssl write it). The client keeps the cluster.toml current; see Config.ClusterFile.
+// openssl write it). The client keeps the cluster.toml current; see Config.ClusterFile. Unlike config.LoadCluster, Load
+// ignores later protocol versions, and settings that clients do not need.
 func Load(clusterFile, keyFile string) (Config, error) {
-	c, err := config.LoadCluster(clusterFile)
+	c, err := reconfig.LoadTolerant(clusterFile)
 	if err != nil {
 		return Config{}, err
 	}

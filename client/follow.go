@@ -1,90 +1,141 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
-// Operators can change a running cluster: its replicas, their addresses, f, limits (docs/spec/client-protocol.md). A
-// client
-// hears that from the replicas that it knows, asks them for the change, and believes what f+1 say alike. Until it has
-// that, it goes on with what it knows, as far as that fits.
+// A client notices a later epoch on its connections, and finds it with a succession.Search. Until then it continues
+// with the configuration that it has, as far as that fits (docs/spec/client-protocol.md).
 
-// mostPause is the longest pause between two times that the replicas are asked how the cluster has changed.
-const mostPause = 15 * time.Second
+// saveTimeout is how long Close waits for a later configuration to be saved.
+const saveTimeout = 2 * time.Second
 
-// follow goes from epoch to epoch with the cluster.
-func (c *Client) follow(life context.Context) {
-	first := c.config().BackoffMax / 4
-	for pause := first; life.Err() == nil; {
-		if !c.outdated() && !c.config().translated() {
-			select {
-			case <-c.news:
-			case <-life.Done():
-			}
-			continue
-		}
-		select { // all clients hear of a change at the same time
-		case <-time.After(pause/2 + rand.N(pause/2+1)):
-		case <-life.Done():
-			return
-		}
-		if pause = min(2*pause, mostPause); c.advance(life) {
-			pause = first
-		}
-	}
+// following is the state of the client's search, under Client.mu.
+type following struct {
+	unsaved  *succession.Found // entered, but not yet saved and passed to OnChange
+	err      error             // of the last attempt
+	finished chan struct{}     // closed and replaced after each attempt
 }
 
-// outdated reports whether f+1 replicas have said that they are in a later epoch, or do not know the client.
+// follow keeps the client in the cluster's current epoch.
+func (c *Client) follow(life context.Context) {
+	succession.Watch(life, c.news, c.behind, func(ctx context.Context) error {
+		err := c.advance(ctx)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		close(c.following.finished)
+		c.following.err, c.following.finished = err, make(chan struct{})
+		return err
+	}, c.config().Log)
+}
+
+func (c *Client) followState() following {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.following
+}
+
+// behind reports whether the client has an epoch to find or to save.
+func (c *Client) behind() bool { return c.outdated() || c.followState().unsaved != nil }
+
+// outdated reports whether f+1 replicas show signs of a later epoch. One suffices if too few others are left to serve
+// the client. So f Byzantine replicas cannot cause searches in a working cluster.
 func (c *Client) outdated() bool {
-	said, epoch := 0, c.config().Epoch
-	for _, l := range c.all() {
+	c.mu.Lock()
+	cfg, links, removed := c.config(), c.links, c.removed
+	c.mu.Unlock()
+	signs, usable := 0, 0
+	for _, l := range links {
 		l.mu.Lock()
-		if l.epoch > epoch || l.denied {
-			said++
+		if l.epoch > cfg.Epoch || l.otherKey || l.denied && !removed {
+			signs++
+		} else if l.why == "" || l.denied {
+			usable++
 		}
 		l.mu.Unlock()
 	}
-	return said >= c.enough()
+	return signs > cfg.F || signs > 0 && usable <= cfg.F || cfg.source != nil && reconfig.IsTranslation(cfg.source)
 }
 
-// translated reports whether the configuration is one that an older client has saved.
-func (c *Config) translated() bool { return c.source != nil && reconfig.IsTranslation(c.source) }
+// search starts from the exported fields, which the program may have set or changed.
+func (c *Config) search() succession.Search {
+	var source config.Cluster
+	if c.source != nil {
+		source = *c.source
+	}
+	anchor := source
+	anchor.ID, anchor.Epoch, anchor.F, anchor.Replicas = c.Cluster, c.Epoch, c.F, nil
+	for _, r := range c.Replicas {
+		member, _ := source.Replica(r.ID)
+		member.ID, member.ClientAddress, member.PublicKey = r.ID, r.Address, r.PublicKey
+		anchor.Replicas = append(anchor.Replicas, member)
+	}
+	return succession.Search{Dialer: operator.Dialer{Key: c.Key}, Anchor: anchor, DialTimeout: c.Dial}
+}
 
-// advance enters the next epoch, or replaces a translation of the running one with its original. It returns false
-// unless f+1 replicas return the same configuration.
-func (c *Client) advance(life context.Context) bool {
-	cfg := c.config()
-	ctx, cancel := context.WithTimeout(life, 4*cfg.Dial)
-	defer cancel()
-	var replicas []operator.Address
-	for _, r := range cfg.Replicas {
-		replicas = append(replicas, operator.Address{Clients: r.Address, PublicKey: r.PublicKey})
+// advance enters a later epoch if there are signs of one, and then saves it.
+func (c *Client) advance(ctx context.Context) error {
+	if !c.outdated() {
+		return c.save(ctx)
 	}
-	after := cfg.Epoch
-	if cfg.translated() && !c.outdated() {
-		after--
+	search := c.config().search()
+	found, err := search.Next(ctx)
+	if err == nil && c.config().Receipts { // a result carries the whole configuration
+		err = search.Complete(ctx, found)
 	}
-	d := operator.Following(ctx, replicas, c.enough(), cfg.Key, after)
-	if d == nil || d.Change.Cluster != cfg.Cluster {
-		return false
+	if err == nil {
+		err = c.enterEpoch(found)
 	}
-	next := d.Change.Next
-	if err := c.enterEpoch(next); err != nil {
-		cfg.Log.Warn("cannot switch to the cluster's new configuration", "epoch", next.Epoch, "why", err)
-		return false
+	return cmp.Or(err, c.save(ctx))
+}
+
+// save passes the entered epoch to ClusterFile and OnChange. Only these need its lists of clients and readers.
+func (c *Client) save(ctx context.Context) error {
+	cfg, found := c.config(), c.followState().unsaved
+	if found == nil {
+		return nil
 	}
-	reconfig.KeepCurrent(cfg.ClusterFile, next, cfg.Log)
-	if cfg.OnChange != nil {
-		cfg.OnChange(next)
+	if !found.Partial || cfg.OnChange != nil || reconfig.CanKeepCurrent(cfg.ClusterFile, cfg.Epoch, cfg.Log) {
+		if err := cfg.search().Complete(ctx, found); err != nil {
+			return err
+		}
+		found.KeepCurrent(cfg.ClusterFile, cfg.Log)
+		if cfg.OnChange != nil {
+			cfg.OnChange(found.Cluster)
+		}
 	}
-	return true
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.following.unsaved = nil
+	return nil
+}
+
+// finishSaving lets a short-lived program keep its file current. It gives up after one failed attempt.
+func (c *Client) finishSaving() {
+	if cfg := c.config(); cfg.Epoch == 0 || cfg.ClusterFile == "" && cfg.OnChange == nil {
+		return
+	}
+	limit := time.After(saveTimeout)
+	for state := c.followState(); c.behind(); {
+		select {
+		case <-state.finished:
+		case <-limit:
+			return
+		case <-c.life.Done():
+			return
+		}
+		if state = c.followState(); state.err != nil {
+			return
+		}
+	}
 }
 
 // after is the configuration in the next epoch of the cluster.
@@ -101,30 +152,18 @@ func (c *Config) after(next config.Cluster) (Config, error) {
 	return cfg, cfg.check()
 }
 
-// admits reports whether a cluster takes updates of this client.
-func (c *Client) admits(cluster config.Cluster) bool {
-	own := func(r config.Replica) bool { return string(r.PublicKey) == string(c.id[:]) }
-	if slices.ContainsFunc(cluster.Replicas, own) {
-		return !cluster.NoReplicaUpdates
-	}
-	return cluster.AnyClient || slices.Contains(cluster.Clients, [32]byte(c.id))
-}
-
 // enterEpoch goes on in another epoch: with its replicas, and with the updates that have no result.
-func (c *Client) enterEpoch(next config.Cluster) error {
-	before := c.config()
+func (c *Client) enterEpoch(found *succession.Found) error {
+	before, next := c.config(), found.Cluster
 	cfg, err := before.after(next)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
-		return ErrClosed
-	}
+	c.following.unsaved = found // also while Close waits for it
 	c.cfg.Store(&cfg)
 	c.link()
-	c.removed = !c.admits(next)
+	c.removed = !found.Submits(c.id)
 	again := c.reconsider(before, &cfg)
 	if c.renumbering.open() {
 		clear(c.renumbering.answers)

@@ -57,6 +57,7 @@ type link struct {
 	why        string
 	rejected   bool
 	denied     bool
+	otherKey   bool   // another key answers at its address
 	epoch      uint32 // that it runs, as it said last
 	connection connection
 }
@@ -147,6 +148,7 @@ func (l *link) failed(err error) {
 	news := l.why != why
 	l.why, l.rejected = why, errors.As(err, &r) && r.lasting()
 	l.denied = l.rejected && r.Code == clientwire.NotAdmitted
+	_, l.otherKey = errors.AsType[*clientwire.OtherKeyError](err)
 	l.mu.Unlock()
 	if news {
 		l.c.config().Log.Info("not connected", "replica", l.id, "address", l.replica.Address, "why", why)
@@ -211,6 +213,7 @@ func (l *link) welcomed(protocol string, kind clientwire.Kind, body []byte) erro
 		return fmt.Errorf("the replica uses protocol version %d for cluster %x", w.Version, w.Cluster[:8])
 	}
 	l.mu.Lock()
+	l.otherKey = false
 	l.epoch, l.connection, l.batches = w.Epoch, l.connection.next(protocol, &w), w.BatchLimits()
 	l.mu.Unlock()
 	signal(l.c.news)

@@ -69,7 +69,8 @@ type Config struct {
 	// OnJump, if not nil, is called by the goroutine that calls Deliver when the stream skips to a checkpoint.
 	OnJump func(ordinal uint64)
 	// OnChange, if not nil, is called with each new configuration, when ClusterFile has been written. The epoch stays
-	// the same when the original replaces a configuration that an older client has saved. It must not call Close.
+	// the same when the original replaces a configuration that an older client has saved. Epochs may be skipped.
+	// It must not call Close.
 	OnChange func(config.Cluster)
 	Log      *slog.Logger // nil disables logging
 }

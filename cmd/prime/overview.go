@@ -14,6 +14,7 @@ import (
 
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/ops/survey"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -37,6 +38,7 @@ type overview struct {
 	Replicas  []standing `json:"replicas"`
 
 	members int
+	config  config.Cluster // of the replicas that were asked
 }
 
 // What the state of a replica is called that does not say it.
@@ -66,7 +68,8 @@ type standing struct {
 
 	Health monitor.Condition `json:"health,omitempty"` // empty if it does not respond, or is of release 4 or earlier
 
-	notes []string // what else is wrong, for people
+	otherKey bool     // another key answers at its address
+	notes    []string // what else is wrong, for people
 }
 
 // place is where a replica can be asked.
@@ -85,21 +88,22 @@ func isCluster(dir string) bool {
 	return err == nil || len(clusterdir.Members(dir)) > 0
 }
 
-// places finds the newest configuration in a cluster's folder, and where each replica can be asked. The replicas' own
-// copies follow changes; the one beside them does not.
-func places(dir string) (newest config.Cluster, all []place, err error) {
+// newestCopy returns the newest configuration in a cluster directory. The replicas' own copies follow changes; the one
+// beside them does not.
+func newestCopy(dir string) (newest config.Cluster, err error) {
 	newest, err = config.LoadCluster(filepath.Join(dir, config.ClusterFile))
-	folders := clusterdir.Members(dir)
-	for _, folder := range folders {
+	for _, folder := range clusterdir.Members(dir) {
 		own, failed := config.LoadCluster(filepath.Join(folder, config.ClusterFile))
 		if failed == nil && (err != nil || own.ID == newest.ID && own.Epoch > newest.Epoch) {
 			newest, err = own, nil
 		}
 	}
-	if err != nil {
-		return newest, nil, err
-	}
-	for _, folder := range folders {
+	return newest, err
+}
+
+// places returns where each replica can be asked.
+func places(dir string, newest config.Cluster) (all []place) {
+	for _, folder := range clusterdir.Members(dir) {
 		p := place{dir: folder}
 		cfg, failed := config.Load(folder)
 		if p.fault = failed; failed == nil {
@@ -121,7 +125,7 @@ func places(dir string) (newest config.Cluster, all []place, err error) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b place) int { return a.order() - b.order() })
-	return newest, all, nil
+	return all
 }
 
 // folderNumber is N of a folder rN.
@@ -140,15 +144,43 @@ func (p *place) order() int {
 
 // look asks all replicas of a cluster's folder at once how they are, and waits so long for each.
 func look(ctx context.Context, dir string, limit time.Duration) (*overview, error) {
-	cluster, all, err := places(dir)
+	return new(overview).refresh(ctx, dir, limit)
+}
+
+// refresh is look, and starts from the configuration of o if that is newer than the directory's.
+func (o *overview) refresh(ctx context.Context, dir string, limit time.Duration) (*overview, error) {
+	cluster, err := newestCopy(dir)
 	if err != nil {
 		return nil, err
 	}
+	if o.config.ID == cluster.ID && o.config.Epoch > cluster.Epoch {
+		cluster = o.config
+	}
+	o, err = lookAt(ctx, dir, cluster, limit)
+	if err != nil || o.Epoch == cluster.Epoch && !slices.ContainsFunc(o.Replicas, standing.hasOtherKey) {
+		return o, err
+	}
+	search := succession.Search{Dialer: operator.Dialer{}, Anchor: cluster, DialTimeout: limit}
+	if own, operators, err := clusterdir.Load(clusterdir.File(dir)); err == nil && own.Epoch == cluster.Epoch {
+		search.Operators = operators
+	}
+	if current, _ := search.Find(ctx); current.Epoch > cluster.Epoch { // after a failure, the table has the remedy
+		return lookAt(ctx, dir, current, limit)
+	}
+	return o, nil
+}
+
+func (s standing) hasOtherKey() bool { return s.otherKey }
+
+// lookAt asks the replicas of one configuration.
+func lookAt(ctx context.Context, dir string, cluster config.Cluster, limit time.Duration) (*overview, error) {
+	all := places(dir, cluster)
 	sizes, err := cluster.Group()
 	if err != nil {
 		return nil, err
 	}
-	o := &overview{Cluster: cluster.Name, Epoch: cluster.Epoch, Quorum: sizes.Quorum(), members: sizes.N()}
+	o := &overview{Cluster: cluster.Name, Epoch: cluster.Epoch, Quorum: sizes.Quorum(), members: sizes.N(),
+		config: cluster}
 	names := make([]string, len(all))
 	for i, p := range all {
 		names[i] = p.dir + p.member.ClientAddress
@@ -217,6 +249,7 @@ func (p *place) ask(ctx context.Context, limit time.Duration) standing {
 	var other *clientwire.OtherKeyError
 	switch {
 	case errors.As(there, &other): // what is in the folder here must not run beside it
+		s.otherKey = true
 		s.Why = "a replica with a newer key is running at its address; copy cluster.toml from a running replica"
 	case errors.Is(here, control.ErrNotRunning):
 		s.State, s.Why = stateStopped, lastWords(p.dir)

@@ -164,7 +164,7 @@ func metricsOf(ctx context.Context, at string) ([]byte, error) {
 
 // hostsOf are the hosts of a cluster's replicas.
 func hostsOf(dir string) (hosts []string) {
-	cluster, _, err := places(dir)
+	cluster, err := newestCopy(dir)
 	if err != nil {
 		return nil
 	}

@@ -70,7 +70,7 @@ func printForgeryNote(w io.Writer, c config.Cluster) {
 
 // printForgeryNoteOf is printForgeryNote for the newest configuration in a directory, if it has one.
 func printForgeryNoteOf(w io.Writer, dir string) {
-	if newest, _, err := places(dir); err == nil {
+	if newest, err := newestCopy(dir); err == nil {
 		printForgeryNote(w, newest)
 	}
 }

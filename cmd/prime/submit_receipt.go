@@ -12,6 +12,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
@@ -33,7 +34,7 @@ func (c *submitCmd) outsider() (none client.Config, updateBytes int, err error) 
 		return none, 0, usageError(fmt.Errorf("--number: r%d assigned this number to an update of its built-in client, "+
 			"so it is not valid with --key; nothing was submitted", c.Number.replica))
 	}
-	cluster, err := config.LoadCluster(clusterdir.File(c.Dir))
+	cluster, err := reconfig.LoadTolerant(clusterdir.File(c.Dir))
 	if err != nil {
 		return none, 0, err
 	}

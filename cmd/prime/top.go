@@ -67,10 +67,10 @@ type seen struct {
 }
 
 // watch asks the replicas again and again.
-func (c *topCmd) watch(ctx context.Context, first *overview, news chan<- seen) {
+func (c *topCmd) watch(ctx context.Context, last *overview, news chan<- seen) {
 	tick := time.NewTicker(c.Every)
 	defer tick.Stop()
-	for s := (seen{time.Now(), first, nil}); ; {
+	for s := (seen{time.Now(), last, nil}); ; {
 		select {
 		case news <- s:
 		case <-ctx.Done():
@@ -81,7 +81,9 @@ func (c *topCmd) watch(ctx context.Context, first *overview, news chan<- seen) {
 		case <-ctx.Done():
 			return
 		}
-		s.all, s.err = look(ctx, c.Dir, max(c.Every, time.Second))
+		if s.all, s.err = last.refresh(ctx, c.Dir, max(c.Every, time.Second)); s.err == nil {
+			last = s.all
+		}
 		s.at = time.Now()
 	}
 }

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/manage"
@@ -50,7 +50,8 @@ func abandonChange(t *testing.T, forced bool) {
 		vtime.Elapse(10 * time.Second)
 		c.Heal()
 		c.wantFirstEpoch(1, 2, 4, 5, 6)
-		if operator.Trace(t.Context(), anchor, &d.Change.Operators, client.NewKey()) != nil {
+		search := succession.Search{Dialer: operator.Dialer{}, Anchor: anchor, Operators: &d.Change.Operators}
+		if found, _ := search.Next(t.Context()); found != nil {
 			t.Error("commands and overlay nodes follow the change")
 		}
 		vtime.Elapse(20 * time.Second)

@@ -64,6 +64,11 @@ func (s *State) Enter(change *reconfig.Change, g group.Group) bool {
 	case change.Survivors != nil:
 		kept = change.Survivors.Ordinal
 	}
+	return s.EnterKeeping(kept, g)
+}
+
+// EnterKeeping is Enter for an epoch in which the ordinals up to kept are still in effect.
+func (s *State) EnterKeeping(kept uint64, g group.Group) bool {
 	if kept < s.stream.taken && s.stream.presumed { // the owner has not relied on that position yet
 		s.Rewind()
 	}

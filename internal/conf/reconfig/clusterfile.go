@@ -17,7 +17,7 @@ import (
 const lockWait = 2 * time.Second
 
 // managers are the files that mark the cluster.toml beside them as managed by a replica, by operators, or by an overlay
-// node. These replace it together with other files, and only on the operators' signatures.
+// node. These replace it together with other files.
 var managers = []string{config.NodeFile, OperatorsFile, "topology.toml"}
 
 var errManaged = errors.New("load a copy in another directory to have it kept current")
@@ -25,27 +25,62 @@ var errManaged = errors.New("load a copy in another directory to have it kept cu
 // KeepCurrent saves a configuration that a client or follower has accepted in the file from which it was loaded, unless
 // file is empty. A failure is only logged, because the process can continue.
 func KeepCurrent(file string, next config.Cluster, log *slog.Logger) {
-	if file == "" {
-		return
-	}
-	if err := saveCluster(file, next, lockWait); err != nil {
-		log.Warn("cannot save the new cluster configuration; the next start may use the old one",
-			"file", file, "epoch", next.Epoch, "error", err)
+	(&Configuration{Cluster: next}).KeepCurrent(file, log)
+}
+
+// KeepCurrent is the function of that name for a configuration that may be from a later version.
+func (c *Configuration) KeepCurrent(file string, log *slog.Logger) {
+	if file != "" {
+		warnUnsaved(file, c.Cluster.Epoch, saveCluster(file, c.Cluster, c.Encode(), lockWait), log)
 	}
 }
 
-// saveCluster atomically replaces a file that has an earlier epoch of the same cluster or a translation of next, or
-// creates a missing one.
-func saveCluster(file string, next config.Cluster, wait time.Duration) error {
-	if err := managed(file); err != nil {
+// CanKeepCurrent reports whether it is worth fetching an epoch's configuration for KeepCurrent, and logs why not.
+func CanKeepCurrent(file string, epoch uint32, log *slog.Logger) bool {
+	if file == "" {
+		return false
+	}
+	target, err := saveTarget(file)
+	if err == nil {
+		err = probeDirectory(target)
+	}
+	warnUnsaved(file, epoch, err, log)
+	return err == nil
+}
+
+func probeDirectory(file string) error {
+	tmp, err := vfs.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".new-")
+	if err != nil {
 		return err
+	}
+	return errors.Join(tmp.Close(), vfs.Remove(tmp.Name()))
+}
+
+func warnUnsaved(file string, epoch uint32, err error, log *slog.Logger) {
+	if err != nil {
+		log.Warn("cannot save the new cluster configuration; the next start may use the old one",
+			"file", file, "epoch", epoch, "error", err)
+	}
+}
+
+// saveTarget follows symbolic links, and refuses a managed file.
+func saveTarget(file string) (string, error) {
+	if err := managed(file); err != nil {
+		return "", err
 	}
 	if target, err := vfs.EvalSymlinks(file); err == nil {
 		file = target
 	} else if _, missing := vfs.Lstat(file); missing == nil {
-		return err // a dangling link
+		return "", err // a dangling link
 	}
-	if err := managed(file); err != nil {
+	return file, managed(file)
+}
+
+// saveCluster atomically replaces a file that has an earlier epoch of the same cluster or a translation of next, or
+// creates a missing one.
+func saveCluster(file string, next config.Cluster, text []byte, wait time.Duration) error {
+	file, err := saveTarget(file)
+	if err != nil {
 		return err
 	}
 	unlock, err := LockDirectory(filepath.Dir(file), wait)
@@ -62,7 +97,7 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 	case !old.Mode().IsRegular():
 		return errors.New("it is not a regular file")
 	default:
-		saved, err := config.LoadCluster(file)
+		saved, err := LoadTolerant(file)
 		if err == nil && saved.ID != next.ID {
 			err = errors.New("it now describes another cluster, and was left unchanged")
 		}
@@ -76,7 +111,7 @@ func saveCluster(file string, next config.Cluster, wait time.Duration) error {
 			past = past.with(&saved, &next)
 		}
 	}
-	if err := replaceLike(file, past.appendTo(next.Encode()), old); err != nil {
+	if err := replaceLike(file, past.appendTo(text), old); err != nil {
 		return err
 	}
 	return fsutil.SyncFolder(filepath.Dir(file))

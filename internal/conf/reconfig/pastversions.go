@@ -18,6 +18,9 @@ type versionSpan struct {
 	version     int
 }
 
+// maxSpans bounds the comments. A follower asks the replicas about the epochs that they omit.
+const maxSpans = 64
+
 const spanFormat = "# Kept for followers: epochs %d to %d ran application version %d.\n"
 
 // ReadPastVersions returns the versions in a file, or nil unless it is a readable configuration of the cluster.
@@ -62,7 +65,7 @@ func (p PastVersions) with(old, next *config.Cluster) PastVersions {
 	case n > 0 && p[n-1].version == span.version && p[n-1].last+1 == span.first:
 		span.first, p = p[n-1].first, p[:n-1]
 	}
-	return append(p, span)
+	return append(p, span)[:min(len(p)+1, maxSpans)]
 }
 
 // appendTo adds the versions to the text of a configuration.

@@ -1,5 +1,5 @@
-// Package survey asks the replicas of a cluster for their state, and finds the configuration that is running. It
-// accepts only what f+1 replicas report, and verifies the reconfigurations since the operator's own copy.
+// Package survey asks the replicas of a cluster for their state. If the operator's copy of the configuration is
+// outdated, it first finds the running one with a succession.Search.
 package survey
 
 import (
@@ -15,6 +15,8 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/choice"
 	"github.com/primebft/prime/internal/sys/errkind"
@@ -23,6 +25,8 @@ import (
 const (
 	// Timeout is how long a replica has to report its state.
 	Timeout = 5 * time.Second
+	// settlePoll is the pause before replicas are asked again that have confirmed an epoch, but do not run it yet.
+	settlePoll = 50 * time.Millisecond
 	// historyTimeout is how long a replica has to send the reconfiguration history.
 	historyTimeout = time.Minute
 )
@@ -128,8 +132,7 @@ func FindWithin(ctx context.Context, known config.Cluster, operators *reconfig.O
 func find(ctx context.Context, known config.Cluster, operators *reconfig.Operators, limit time.Duration,
 	everyone bool) (*Running, error) {
 	ctx = choice.Remember(ctx)
-	known = original(ctx, known)
-	for {
+	for settled := time.Now(); ; {
 		sizes, err := known.Group()
 		if err != nil {
 			return nil, err
@@ -141,63 +144,47 @@ func find(ctx context.Context, known config.Cluster, operators *reconfig.Operato
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		epoch, digest, ok := newest(c.Members, sizes.OneCorrect())
-		if !ok {
-			if last := traced(ctx, known, operators); last != nil {
-				known, operators = last.Next, &last.Operators
-				continue
-			}
-			return c, errkind.Mark(fmt.Errorf("fewer than %d replicas agree on the current configuration (see above); "+
-				"if replicas were replaced, copy %s from a replica directory", sizes.OneCorrect(), config.ClusterFile),
-				ErrUnavailable)
-		}
 		c.Operators = vouched(c.Members, sizes.OneCorrect())
+		if !c.mayBeOutdated(sizes.Quorum()) {
+			if err := c.check(); err == nil || !time.Now().Before(settled) {
+				return c, err
+			}
+			<-time.After(settlePoll)
+			continue
+		}
+		next, err := succession.Search{Dialer: operator.Dialer{}, Anchor: known, Operators: operators}.Find(ctx)
 		switch {
-		case epoch == known.Epoch && digest == known.Digest():
-			return c, nil
-		case epoch <= known.Epoch:
-			return c, errkind.Invalid(fmt.Errorf("%s differs from the replicas' configuration in epoch %d (digest %x); "+
-				"copy the file from a replica directory", config.ClusterFile, epoch, digest[:8]))
-		}
-		then := cmp.Or(operators, c.Operators, &reconfig.Operators{})
-		if known, operators, err = c.follow(ctx, then, digest); err != nil {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case reconfig.LastOriginal(&next) > reconfig.LastOriginal(&known):
+			known, operators, settled = next, nil, time.Now().Add(limit)
+		case err != nil && !errors.Is(err, succession.ErrUnconfirmed):
 			return c, err
+		default:
+			return c, c.check()
 		}
 	}
 }
 
-// original returns the configuration of which known is a translation, if f+1 replicas agree on it, and otherwise known.
-func original(ctx context.Context, known config.Cluster) config.Cluster {
-	if !reconfig.IsTranslation(&known) {
-		return known
+// mayBeOutdated reports whether a replica shows signs of a later epoch, and no quorum runs this one.
+func (c *Running) mayBeOutdated(quorum int) bool {
+	moved := func(m Member) bool {
+		return m.State.Epoch > c.Epoch || errors.As(m.Err, new(*clientwire.OtherKeyError))
 	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
-	defer cancel()
-	_, own, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return known
-	}
-	d := operator.Following(ctx, operator.Replicas(&known), known.F+1, own, known.Epoch-1)
-	if d == nil || d.Change.Cluster != known.ID {
-		return known
-	}
-	return d.Change.Next
+	return len(c.with(c.Digest())) < quorum && (slices.ContainsFunc(c.Members, moved) || reconfig.IsTranslation(&c.Cluster))
 }
 
-// traced is the change that has begun the running epoch, if most replicas have other keys by now than those of a
-// configuration; nil if none can be proven.
-func traced(ctx context.Context, known config.Cluster, operators *reconfig.Operators) *reconfig.Change {
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
-	defer cancel()
-	_, own, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return nil
+// check returns an error unless f+1 replicas run the configuration.
+func (c *Running) check() error {
+	switch epoch, digest, ok := newest(c.Members, c.F+1); {
+	case !ok || epoch > c.Epoch:
+		return errkind.Mark(fmt.Errorf("fewer than %d replicas agree on the current configuration (see above); "+
+			"if replicas were replaced, copy %s from a replica directory", c.F+1, config.ClusterFile), ErrUnavailable)
+	case digest != c.Digest():
+		return errkind.Invalid(fmt.Errorf("%s differs from the replicas' configuration in epoch %d (digest %x); "+
+			"copy the file from a replica directory", config.ClusterFile, epoch, digest[:8]))
 	}
-	chain := operator.Trace(ctx, known, operators, own)
-	if len(chain) == 0 {
-		return nil
-	}
-	return &chain[len(chain)-1].Change
+	return nil
 }
 
 // Ending reports whether a change has been decided that ends the epoch.
@@ -243,54 +230,6 @@ func vouched(members []Member, least int) *reconfig.Operators {
 		}
 	}
 	return nil
-}
-
-// follow gets the changes since the epoch that is known from a replica, and checks them.
-func (c *Running) follow(ctx context.Context, operators *reconfig.Operators,
-	digest [32]byte) (next config.Cluster, then *reconfig.Operators, err error) {
-	found, err := First(ctx, c.with(digest), func(ctx context.Context, m Member) (*Running, error) {
-		chain, err := changes(ctx, m, c.Epoch)
-		if err != nil {
-			return nil, err
-		}
-		cluster, after, err := reconfig.Follow(c.Cluster, *operators, chain)
-		switch {
-		case err != nil:
-			return nil, err
-		case len(chain) == 0 || cluster.Digest() != digest:
-			return nil, errors.New("no replica returned the reconfiguration history")
-		case !c.confirms(ctx, chain[len(chain)-1]):
-			return nil, errors.New("too few replicas confirm the addresses of the last reconfiguration")
-		}
-		return &Running{Cluster: cluster, Operators: &after}, nil
-	})
-	if err == nil {
-		return found.Cluster, found.Operators, nil
-	}
-	return next, nil, fmt.Errorf("%s is from epoch %d, and no valid chain of reconfigurations leads from it to the "+
-		"current configuration (%w); copy it and %s from a replica directory",
-		config.ClusterFile, c.Epoch, err, reconfig.OperatorsFile)
-}
-
-// confirms reports whether the addresses can be trusted in a document that one replica has shown, and that leads to the
-// digest of the running configuration. No signature covers the addresses in a key rotation or a reset.
-func (c *Running) confirms(ctx context.Context, d *reconfig.Document) bool {
-	next := &d.Change.Next
-	same := func(a, b config.Replica) bool {
-		return a.PeerAddress == b.PeerAddress && a.ClientAddress == b.ClientAddress
-	}
-	if d.Change.NamedByNext() || d.Change.Renewal == nil && d.Change.Reset == nil ||
-		slices.EqualFunc(c.Replicas, next.Replicas, same) {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
-	defer cancel()
-	_, own, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return false
-	}
-	shown := operator.Following(ctx, operator.Replicas(next), next.F+1, own, next.Epoch-1)
-	return shown != nil && shown.Digest() == d.Digest()
 }
 
 // Behind is how many ordinals a replica has to catch up with; 0 if no more than those that are under way.

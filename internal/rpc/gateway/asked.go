@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/preauth"
 	"github.com/primebft/prime/internal/sys/throttle"
 )
@@ -16,10 +17,12 @@ const mostAsking = 64
 
 // Asked is the connections on which a replica answers questions (package operator) at one of its ports.
 type Asked struct {
-	log    *throttle.Log
-	conns  preauth.List
-	answer func(net.Conn)
-	begun  chan struct{} // closed when there is answer
+	log   *throttle.Log
+	conns preauth.List
+	// clients has the connections of keys with a client session. After a change, all of them ask at once.
+	clients preauth.List
+	answer  func(net.Conn)
+	begun   chan struct{} // closed when there is answer
 
 	mu      sync.Mutex // of closed, and of the first of serving
 	closed  bool
@@ -54,22 +57,22 @@ func (a *Asked) Take(conn *tls.Conn) {
 		conn.NetConn().Close()
 		return
 	}
-	a.serving.Go(func() { a.serve(conn.NetConn(), conn) })
+	a.serving.Go(func() { a.serve(conn.NetConn(), conn, &a.conns) })
 }
 
 // serve has the questions on a connection answered. If there are too many, the oldest of the address that has most is
 // closed.
-func (a *Asked) serve(raw net.Conn, conn *tls.Conn) {
+func (a *Asked) serve(raw net.Conn, conn *tls.Conn, conns *preauth.List) {
 	defer raw.Close()
-	h, evicted := a.conns.Add(raw)
-	defer a.conns.Remove(h)
+	h, evicted := conns.Add(raw)
+	defer conns.Remove(h)
 	if evicted {
 		a.log.Warn("too many connections for status and reconfiguration requests; closing the oldest",
-			slog.Int("limit", mostAsking))
+			slog.Int("limit", conns.Limit))
 	}
 	select {
 	case <-a.begun:
-		a.answer(&Stranger{conn, func() { a.conns.Remove(h) }, h.Gone})
+		a.answer(&Stranger{conn, func() { conns.Remove(h) }, h.Gone})
 	case <-h.Gone:
 	}
 }
@@ -80,5 +83,17 @@ func (a *Asked) Close() {
 	a.closed = true
 	a.mu.Unlock()
 	a.conns.Close()
+	a.clients.Close()
 	a.serving.Wait()
+}
+
+// placesFor returns the list in which an operator connection at the client port takes a place.
+func (g *Gateway) placesFor(conn *tls.Conn) *preauth.List {
+	key, err := clientwire.PeerKey(conn.ConnectionState())
+	g.clients.mu.Lock()
+	defer g.clients.mu.Unlock()
+	if err == nil && len(g.clients.byOwner[key]) > 0 {
+		return &g.asked.clients
+	}
+	return &g.asked.conns
 }

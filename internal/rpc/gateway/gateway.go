@@ -213,6 +213,7 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 		g.tls.NextProtos = append([]string{clientwire.BatchALPN}, g.tls.NextProtos...)
 	}
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
+	g.asked.clients.Limit = max(cfg.Conns, mostAsking)
 	if cfg.Operator != nil {
 		g.asked.Begin(cfg.Operator)
 		g.tls.NextProtos = append(g.tls.NextProtos, clientwire.OperatorALPN)
@@ -325,7 +326,7 @@ func (g *Gateway) serve(raw net.Conn) {
 		return
 	}
 	if s.operator() {
-		g.asked.serve(raw, s.conn)
+		g.asked.serve(raw, s.conn, g.placesFor(s.conn))
 		return
 	}
 	defer s.disconnected()

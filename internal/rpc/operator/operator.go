@@ -22,6 +22,7 @@ import (
 
 	"github.com/primebft/prime/internal/conf/peerinfo"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 )
 
 // version is that of the questions and answers. Every later version has it at the same place.
@@ -89,6 +90,7 @@ type question struct {
 	Decision []byte          `json:"decision,omitempty"` // decide
 	After    uint32          `json:"after,omitempty"`    // chain: the epoch
 	Original bool            `json:"original,omitempty"` // chain: never send a translation
+	Current  bool            `json:"current,omitempty"`  // chain: send a statement instead
 	Appeal   *appeal         `json:"appeal,omitempty"`   // seal
 	Digest   *Digest         `json:"digest,omitempty"`   // find: of the change
 	Proof    []byte          `json:"proof,omitempty"`    // renew
@@ -116,6 +118,9 @@ type answer struct {
 	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
 
 	Completion []byte `json:"completion,omitempty"` // of Change, if that is a completed forced reconfiguration
+
+	Current       *succession.Statement `json:"current,omitempty"`       // chain
+	Configuration string                `json:"configuration,omitempty"` // configuration
 
 	then func() // is called when the answer has left; nil: nothing is
 }

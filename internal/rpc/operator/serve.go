@@ -46,6 +46,8 @@ type Server struct {
 	configCost int
 	cluster    config.Cluster
 	programs   *Programs
+
+	descriptions descriptions
 }
 
 // NewServer returns the server of a replica in one epoch. The servers of all its epochs share programs.
@@ -222,7 +224,12 @@ func (c *conversation) answerTo(ctx context.Context, q *question) (a *answer, er
 	case askDecide:
 		a.Ordinal, err = c.member.Decide(ctx, q.Decision)
 	case askChain:
+		if q.Current && c.server.cluster.Epoch != 0 { // the function Serve has no configuration
+			return a, c.showCurrent(q.After, a)
+		}
 		err = c.showNext(q.After, c.supportedRules(q), a)
+	case askConfiguration:
+		err = c.showConfiguration(q.After, a)
 	case askRosters, askStoredRosters:
 		err = c.showRosters(q, a)
 	case askRead:

@@ -4,27 +4,23 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
-	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
 )
 
-// reportTime is how long a replica's report of a reconfiguration counts. Reports must not accumulate, because an
-// attacker may control different replicas at different times.
-const reportTime = 15 * time.Second
-
 // epoch is a reader in one configuration of its cluster.
 type epoch struct {
 	cluster config.Cluster
 	number  uint32 // unlike cluster, it can be read without the lock
-	after   uint32 // number, or one less if cluster is a translation; see reconfig.LastOriginal
 	digest  [32]byte
 	group   group.Group
 	links   []*link         // by replica; nil for the reader itself
@@ -33,14 +29,11 @@ type epoch struct {
 	end     context.CancelFunc
 	left    sync.WaitGroup // the agent has let go of the store
 
-	confirmed chan *reconfig.Change // receives the change that ends the epoch; has capacity 1
-	replaced  chan struct{}         // closed when the session has entered the next epoch
+	replaced chan struct{} // closed when the session has entered the next epoch
 
 	// Under the session's lock.
 	wanted  []follower.Checkpoint // that the agent was asked for, the newest last
 	fetched *snapshot.Checkpoint  // that has come, and the owner has not seen
-	later   time.Time             // when a replica first said that it runs a later epoch
-	told    bool                  // people know that the change of the cluster cannot be learned
 }
 
 // enter connects to the replicas of a valid configuration. The caller holds the lock.
@@ -48,8 +41,7 @@ func (s *Session) enter(cluster config.Cluster) {
 	g, _ := cluster.Group()
 	life, end := context.WithCancel(s.life)
 	e := &epoch{cluster: cluster, number: cluster.Epoch, digest: cluster.Digest(), group: g, links: make([]*link, g.N()),
-		life: life, end: end, confirmed: make(chan *reconfig.Change, 1), replaced: make(chan struct{}),
-		after: reconfig.LastOriginal(&cluster)}
+		life: life, end: end, replaced: make(chan struct{})}
 	var previous []*link // has no nil, because a Member's session has only one epoch
 	if s.epoch != nil {
 		previous = s.epoch.links
@@ -86,86 +78,110 @@ func (s *Session) enter(cluster config.Cluster) {
 	}
 }
 
-// heardOfLater notes that a replica claims to run a later epoch, and warns if that stays unconfirmed. The caller holds
-// the lock.
-func (s *Session) heardOfLater() {
-	switch e := s.epoch; {
-	case e.later.IsZero():
-		e.later = time.Now()
-	case !e.told && s.o.Member == nil && time.Since(e.later) >= reportTime:
-		e.told = true
-		s.o.Log.Warn("a replica reports a reconfiguration that f+1 replicas have not confirmed; if this persists, "+
-			"restart with the "+config.ClusterFile+" of the running cluster", "epoch", e.cluster.Epoch)
-	}
-}
-
-// report counts a replica's claim that d has ended the epoch of l. It returns when the session leaves that epoch, or
-// when the report expires.
-func (s *Session) report(l *link, d *reconfig.Document) {
-	e, digest, matching := l.epoch, d.Digest(), 0
-	s.mu.Lock()
-	l.reported = digest
-	for _, other := range e.links {
-		if other.reported == digest {
-			matching++
-		}
-	}
-	s.mu.Unlock()
-	if c := e.successor(d); matching >= e.group.OneCorrect() && c != nil && c.Next.ID == s.o.Cluster.ID {
-		select {
-		case e.confirmed <- c:
-		default:
-		}
-	}
-	select {
-	case <-e.life.Done():
-	case <-time.After(reportTime):
-	}
+// outdated reports whether f+1 replicas show signs of a later epoch, or one does and too few others are left.
+func (s *Session) outdated() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.reported = [32]byte{}
-}
-
-// successor returns the change by which d replaces this configuration, or nil if it does not.
-func (e *epoch) successor(d *reconfig.Document) *reconfig.Change {
-	switch c := &d.Change; {
-	case c.Epoch != e.after+1:
-	case c.Epoch == e.number: // the original of a translation; a rollback in it precedes this session
-		return &reconfig.Change{Epoch: c.Epoch, Next: c.Next}
-	case c.Before == e.digest:
-		return c
-	}
-	return nil
-}
-
-// followEpochs applies each reconfiguration that f+1 replicas have reported.
-func (s *Session) followEpochs() {
-	for s.life.Err() == nil {
-		select {
-		case c := <-s.epoch.confirmed:
-			s.change(c)
-		case <-s.life.Done():
+	e, signs, usable := s.epoch, 0, 0
+	for _, l := range e.links {
+		if l.moved {
+			signs++
+		} else if l.why == "" || l.why == Dialing {
+			usable++
 		}
 	}
+	return signs > e.group.F() || signs > 0 && usable <= e.group.F() || reconfig.IsTranslation(&e.cluster)
 }
 
-// change goes on in the next epoch, if the cluster has there what the reader has.
-func (s *Session) change(c *reconfig.Change) {
-	g, _ := c.Next.Group() // it was checked when it was read
-	reconfig.KeepCurrent(s.o.ClusterFile, c.Next, s.o.Log)
+// search starts from the session's epoch.
+func (s *Session) search() succession.Search {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return succession.Search{Dialer: operator.Dialer{Key: s.o.Key}, Anchor: s.epoch.cluster}
+}
+
+// followEpochs keeps the session in the cluster's current epoch.
+func (s *Session) followEpochs() {
+	succession.Watch(s.life, s.moved, s.outdated, func(ctx context.Context) error {
+		err := s.advance(ctx)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.searchErr = err
+		return err
+	}, s.o.Log)
+}
+
+// advance enters a later epoch. Unlike a client, a reader needs all of its settings.
+func (s *Session) advance(ctx context.Context) error {
+	search := s.search()
+	found, err := search.Next(ctx)
+	if err != nil {
+		return err
+	}
+	if found.Unsupported != nil {
+		return found.Unsupported
+	}
+	if err := search.Complete(ctx, found); err != nil {
+		return err
+	}
+	kept, since, err := search.Kept(ctx, found)
+	if err == nil {
+		s.change(found.Cluster, kept, since)
+	}
+	return err
+}
+
+// change continues in a later epoch, unless the reader has ordinals beyond those that the cluster has kept.
+func (s *Session) change(next config.Cluster, kept uint64, since []succession.Past) {
+	g, _ := next.Group() // it was checked when it was read
+	reconfig.KeepCurrent(s.o.ClusterFile, next, s.o.Log)
 	if s.o.OnChange != nil {
-		s.o.OnChange(c.Next)
+		s.o.OnChange(next)
 	}
 	s.epoch.end() // only this goroutine changes s.epoch
 	s.epoch.left.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.state.Enter(c, g) {
-		s.epoch.cluster = c.Next
-		s.end(fmt.Errorf("%w: epoch %d begins with an earlier state, or with none", ErrGivenUp, c.Epoch))
+	if !s.state.EnterKeeping(kept, g) {
+		s.epoch.cluster = next
+		err := fmt.Errorf("%w: epoch %d begins with an earlier state, or with none", ErrGivenUp, next.Epoch)
+		if slices.Contains(since, succession.Past{}) {
+			err = fmt.Errorf("%w, or may have: too few replicas remember all epochs from %d to %d; start a new follower",
+				ErrGivenUp, s.epoch.number, next.Epoch)
+		}
+		s.end(err)
 		return
 	}
-	s.o.Log.Info("switched to the cluster's new configuration", "epoch", c.Epoch)
-	s.enter(c.Next)
+	s.o.Log.Info("switched to the cluster's new configuration", "epoch", next.Epoch)
+	s.noteVersions(s.epoch.number+1, since)
+	s.enter(next)
 	s.step()
+}
+
+// noteVersions records the application versions of consecutive epochs. The caller holds the lock.
+func (s *Session) noteVersions(first uint32, history []succession.Past) {
+	for i, p := range history {
+		if p != (succession.Past{}) {
+			s.versions[first+uint32(i)] = p.ApplicationVersion
+		}
+	}
+}
+
+// fetchVersion asks the replicas for the application version of an epoch before the session's first.
+func (s *Session) fetchVersion(epoch uint32) (int, error) {
+	for ; s.Err() == nil; wait(s.life, mostPause) {
+		history, err := s.search().History(s.life, epoch, max(epoch, s.o.Cluster.Epoch-1))
+		if err != nil {
+			continue
+		}
+		if history[0] == (succession.Past{}) {
+			return 0, fmt.Errorf("the application version of epoch %d is unknown: start with the cluster.toml of that "+
+				"epoch, or add snapshots to the application", epoch)
+		}
+		s.mu.Lock()
+		s.noteVersions(epoch, history)
+		s.mu.Unlock()
+		return history[0].ApplicationVersion, nil
+	}
+	return 0, s.Err()
 }

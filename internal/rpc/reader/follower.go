@@ -246,13 +246,15 @@ func (f *Follower) next() (work func() error) {
 		version, known := f.versionAt(batch[0].Epoch)
 		sum := s.state.Progress().Sum
 		if f.o.Stateless {
-			version = 0
-		} else if !known {
-			return fail("the application version of epoch %d is unknown: start with the cluster.toml of that epoch, or add "+
-				"snapshots to the application", batch[0].Epoch)
+			version, known = 0, true
 		}
 		due := s.state.Due(batch)
-		return func() error {
+		return func() (err error) {
+			if !known {
+				if version, err = s.fetchVersion(batch[0].Epoch); err != nil {
+					return err
+				}
+			}
 			if !journalled && f.dir != nil && f.dir.journal != nil {
 				f.dir.journal.append(batch)
 			}

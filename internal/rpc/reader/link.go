@@ -34,7 +34,7 @@ type link struct {
 	// Under the session's lock.
 	why       string             // it is not connected, for people
 	admission operator.Admission // what the replica said last
-	reported  [32]byte           // digest of the reconfiguration that the replica reports; zero if there is none
+	moved     bool               // the replica may have left the epoch
 
 	mu    sync.Mutex
 	queue []byte

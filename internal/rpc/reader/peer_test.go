@@ -135,7 +135,7 @@ func TestReportsOfAReconfigurationExpire(t *testing.T) {
 			r.enter(forged.Change.Next, forged)
 			<-time.After(time.Minute)
 			r.enter(first)
-			<-time.After(reportTime + 10*roundTrip)
+			<-time.After(15*time.Second + 10*roundTrip)
 		}
 		if status := s.Status(); status.Cluster.Epoch != first.Epoch || status.Connected.Len() != 4 {
 			t.Errorf("the session is in epoch %d, and connected to %v", status.Cluster.Epoch, status.Connected)

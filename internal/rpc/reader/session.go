@@ -3,6 +3,7 @@ package reader
 import (
 	"context"
 	"crypto"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -13,9 +14,11 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/state/snapshot"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -65,6 +68,7 @@ type Session struct {
 	running sync.WaitGroup
 	none    *snapshot.Store // has no checkpoint
 	news    chan struct{}   // has a token when there may be records or a checkpoint for the owner
+	moved   chan struct{}   // has a token when a connection has failed
 
 	received atomic.Uint64 // see Status.Received
 
@@ -75,6 +79,8 @@ type Session struct {
 	waiting  []waiting      // by ticket
 	timer    *time.Timer
 	armed    clock.Instant
+
+	searchErr error // of the last search for a later epoch
 }
 
 // waiting is the reads that have one ticket.
@@ -105,7 +111,7 @@ func newSession(o Options, news chan struct{}) (*Session, error) {
 			"restart with the "+config.ClusterFile+" of the running cluster", "epoch", o.Cluster.Epoch)
 	}
 	s := &Session{o: o, clock: clock.NewReal(), state: follower.New(g, o.Wants), versions: map[uint32]int{},
-		news: news, armed: clock.Never}
+		news: news, moved: make(chan struct{}, 1), armed: clock.Never}
 	if s.none, err = snapshot.Open(snapshot.Options{Dir: "none", Disk: snapshot.NewMemory(0)}); err != nil {
 		return nil, err
 	}
@@ -224,6 +230,7 @@ func (s *Session) hear(l *link, a *follower.Answer) {
 func (s *Session) connected(l *link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	l.moved, s.searchErr = false, nil
 	if l.why, l.admission = "", (operator.Admission{}); l.epoch == s.epoch {
 		s.state.Connected(l.id, true)
 		s.step()
@@ -238,6 +245,10 @@ func (s *Session) failed(l *link, admission operator.Admission, err error) {
 	if l.epoch != e {
 		return
 	}
+	// A lost connection is a sign too, because replicas close their readers' connections at the end of an epoch.
+	_, otherKey := errors.AsType[*clientwire.OtherKeyError](err)
+	l.moved = otherKey || admission.Epoch > e.number || l.why == ""
+	signal(s.moved)
 	if why := err.Error(); why != l.why {
 		l.why = why
 		s.o.Log.Debug("a reader is not connected", "replica", l.id, "why", why)
@@ -245,9 +256,6 @@ func (s *Session) failed(l *link, admission operator.Admission, err error) {
 	l.admission = admission
 	s.state.Connected(l.id, false)
 	s.step()
-	if admission.Epoch > e.cluster.Epoch {
-		s.heardOfLater()
-	}
 	denied := 0
 	for _, other := range e.links {
 		if other != nil && other.admission.Denied {
@@ -296,6 +304,11 @@ func (s *Session) standing() string {
 		if why != "" {
 			fmt.Fprintf(&b, "; r%d: %s", i+1, why)
 		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.searchErr != nil && !errors.Is(s.searchErr, succession.ErrCurrent) {
+		fmt.Fprintf(&b, "; %v", s.searchErr)
 	}
 	return b.String()
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/net/topology"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/fsutil"
@@ -21,7 +23,6 @@ import (
 const (
 	askEvery = 30 * time.Second // and when somebody knocks whom it does not know,
 	askLeast = time.Second      // but not sooner than this after the last time, and twice that if knocks are in vain
-	askTime  = 5 * time.Second  // that they may take to answer
 )
 
 // cluster is the one whose replicas a node serves, as its folder has it.
@@ -32,6 +33,7 @@ type cluster struct {
 	folder  *topology.Folder // has the node's key, and the operators that it trusts
 	log     *slog.Logger
 	knocked chan struct{}
+	stuck   succession.Stuck
 }
 
 // openCluster reads the cluster.toml in the folder of a node.
@@ -42,7 +44,7 @@ func openCluster(f *topology.Folder, site []int, log *slog.Logger) (*cluster, er
 		return nil, missingCluster(c.file)
 	}
 	var err error
-	c.Cluster, err = config.LoadCluster(c.file)
+	c.Cluster, err = reconfig.LoadTolerant(c.file)
 	return c, err
 }
 
@@ -70,16 +72,15 @@ func (c *cluster) follow(ctx context.Context, admit func(map[int]ed25519.PublicK
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for rest := askLeast; ; {
-		knocked := false
 		select {
 		case <-tick.C:
 			rest = askLeast
 		case <-c.knocked:
-			rest, knocked = min(2*rest, askEvery), true
+			rest = min(2*rest, askEvery)
 		case <-ctx.Done():
 			return
 		}
-		for c.step(ctx) || knocked && c.trace(ctx) {
+		for c.advance(ctx) {
 			admit(c.replicas())
 			rest = askLeast
 		}
@@ -91,36 +92,28 @@ func (c *cluster) follow(ctx context.Context, admit func(map[int]ed25519.PublicK
 	}
 }
 
-// step learns whether the cluster has begun another epoch, of which f+1 replicas have to say the same: so a correct one
-// does.
-func (c *cluster) step(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
-	defer cancel()
-	d := operator.Following(ctx, operator.Replicas(&c.Cluster), c.F+1, c.folder.Key, c.Epoch)
-	if d == nil || d.Change.Cluster != c.ID || d.Change.Before != c.Digest() {
-		return false
+// advance reports whether it has found and entered a later epoch.
+func (c *cluster) advance(ctx context.Context) bool {
+	search := succession.Search{Dialer: operator.Dialer{Key: c.folder.Key}, Anchor: c.Cluster,
+		Operators: &c.folder.Operators}
+	found, err := search.Next(ctx)
+	if err == nil {
+		err = search.Complete(ctx, found)
 	}
-	c.enter(d.Change.Next)
-	return true
-}
-
-// trace finds the running epoch by the signed changes that lead to it. The node needs that when it knows the keys of
-// fewer than f+1 replicas, because it has missed their key rotations.
-func (c *cluster) trace(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
-	defer cancel()
-	chain := operator.Trace(ctx, c.Cluster, &c.folder.Operators, c.folder.Key)
-	if len(chain) > 0 {
-		c.enter(chain[len(chain)-1].Change.Next)
+	if ctx.Err() == nil {
+		c.stuck.Note(c.log, err)
 	}
-	return len(chain) > 0
+	if err == nil {
+		c.enter(found)
+	}
+	return err == nil
 }
 
 // enter continues in a later epoch, and stores its configuration.
-func (c *cluster) enter(next config.Cluster) {
-	c.Cluster = next
+func (c *cluster) enter(next *succession.Found) {
+	c.Cluster = next.Cluster
 	c.log.Info("the cluster has changed", slog.Uint64("epoch", uint64(c.Epoch)))
-	if err := fsutil.Replace(c.file, c.Encode()); err != nil {
+	if err := fsutil.Replace(c.file, next.Encode()); err != nil {
 		c.log.Error("cannot save the new cluster configuration: copy cluster.toml into the node's directory before its "+
 			"next start", slog.String("cause", err.Error()))
 	}

@@ -2,10 +2,10 @@ package verified
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,16 +14,12 @@ import (
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/store"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
 )
 
-// Limits of fetching one past reconfiguration.
-const (
-	changeAttempts = 3
-	changeTimeout  = 10 * time.Second
-	changePause    = 5 * time.Second // between attempts
-)
+// historyPause is the pause after too few replicas have answered a request for past epochs.
+const historyPause = 5 * time.Second
 
 // rollback is what a frontend knows about restores and forced reconfigurations. Both discard revisions that clients
 // may have seen, so the frontend raises the revision before it serves (docs/adr/0064-raised-revisions.md).
@@ -33,12 +29,58 @@ type rollback struct {
 	keep   atomic.Bool   // see KeepRevisions
 	served atomic.Bool   // a barrier has completed
 
-	searched chan struct{} // closed when forced also accounts for the epochs before the frontend's first
-	wake     chan struct{} // makes checkEpochs check the newest epoch
+	wake chan struct{} // makes checkEpochs check the newest epoch
+
+	mu   sync.Mutex
+	last uint32        // the epoch of the last configuration
+	gap  *gap          // the newest one
+	skip chan struct{} // has a token when there is a new gap
+}
+
+// gap stands for epochs that the frontend has not seen: those before its first, or those that it has skipped.
+type gap struct {
+	before   uint32
+	searched chan struct{} // closed when forced accounts for all earlier epochs, or a newer gap replaces this one
+}
+
+func (r *rollback) newestGap() *gap {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.gap
+}
+
+// noteGap makes requests wait for searchGaps, unless the epoch follows the last one.
+func (r *rollback) noteGap(epoch uint32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.gap == nil || epoch > r.last+1 {
+		r.gap.release()
+		r.gap = &gap{epoch, make(chan struct{})}
+		select {
+		case r.skip <- struct{}{}:
+		default:
+		}
+	}
+	r.last = epoch
+}
+
+// release closes searched once. The caller holds the lock.
+func (g *gap) release() {
+	if g == nil {
+		return
+	}
+	select {
+	case <-g.searched:
+	default:
+		close(g.searched)
+	}
 }
 
 // note is called with the frontend's first configuration, and with each later one.
 func (r *rollback) note(c config.Cluster) {
+	r.noteGap(c.Epoch)
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if c.ApplicationVersion == 0 { // which cannot raise the revision
 		r.forced.Store(0)
 		r.newest.Store(0)
@@ -59,21 +101,10 @@ func (r *rollback) signal() {
 	}
 }
 
-// checkEpochs searches the epochs before the frontend's first for a rollback. It then handles each new epoch at once,
-// because watchers take no barrier, and records the result in the store, so that later starts need not search.
+// checkEpochs handles each new epoch at once, because watchers take no barrier. It records the result in the store, so
+// that later starts need not search.
 func (s *Store) checkEpochs() {
 	r := &s.rollback
-	if s.follower.Barrier(s.life) != nil { // the copy has ended
-		return
-	}
-	if checked, known := s.store.CheckedEpoch(); known {
-		forced := lastForced(checked, s.cfg.Cluster.Epoch, s.fetchChange, s.cfg.Log)
-		r.forced.CompareAndSwap(0, forced) // any other value is a later epoch
-	}
-	if s.life.Err() != nil {
-		return
-	}
-	close(r.searched)
 	for {
 		select {
 		case <-r.wake:
@@ -91,107 +122,86 @@ func (s *Store) checkEpochs() {
 	}
 }
 
-// lastForced returns the newest epoch after checked and before first that began with a forced reconfiguration, or 0.
-// An epoch whose reconfiguration cannot be fetched counts as forced.
-func lastForced(checked, first uint32, fetch func(epoch uint32) (*reconfig.Document, error), log *slog.Logger) uint32 {
-	for epoch := max(first, 1) - 1; epoch > max(checked, 1); epoch-- {
-		switch d, err := fetch(epoch); {
-		case err != nil:
-			return epoch
-		case d == nil:
+// searchGaps searches the epochs that no frontend has checked for a rollback.
+func (s *Store) searchGaps() {
+	r := &s.rollback
+	for retry := (<-chan time.Time)(nil); ; {
+		select {
+		case <-r.skip:
+		case <-retry:
+		case <-s.life.Done():
+		}
+		g := r.newestGap()
+		if s.life.Err() != nil || s.follower.Barrier(s.life) != nil { // the copy has ended
+			return
+		}
+		forced, err := s.forcedBefore(g.before)
+		if err != nil {
+			if retry == nil && s.life.Err() == nil {
+				s.cfg.Log.Warn("cannot check past reconfigurations; retrying before serving", "error", err)
+			}
+			retry = time.After(historyPause)
+			continue
+		}
+		r.mu.Lock()
+		if retry = nil; r.newest.Load() != 0 {
+			r.forced.Store(max(r.forced.Load(), forced))
+		}
+		g.release()
+		r.mu.Unlock()
+	}
+}
+
+// forcedBefore returns the newest unchecked epoch before the given one that may have discarded writes, or 0.
+func (s *Store) forcedBefore(epoch uint32) (uint32, error) {
+	checked, known := s.store.CheckedEpoch()
+	if !known {
+		return 0, nil
+	}
+	first := max(checked, 1) + 1
+	search := succession.Search{Dialer: operator.Dialer{Key: s.cfg.Key}, Anchor: s.Status().Cluster}
+	history, err := search.History(s.life, first, epoch-1)
+	return lastForced(first, history, s.cfg.Log), err
+}
+
+// lastForced returns the newest of consecutive epochs that began with a forced reconfiguration, or 0. An epoch that the
+// replicas do not remember counts as forced.
+func lastForced(first uint32, history []succession.Past, log *slog.Logger) uint32 {
+	for i, past := range slices.Backward(history) {
+		switch epoch := first + uint32(i); past.Kind {
+		case succession.Unknown:
 			log.Warn("assuming that a reconfiguration has discarded writes: no frontend has seen it, and fewer than "+
 				"f+1 replicas provide it; watchers must list again", "epoch", epoch)
 			return epoch
-		case d.Change.Survivors != nil:
+		case succession.Forced:
 			return epoch
 		}
 	}
 	return 0
 }
 
-// fetchChange returns the reconfiguration that began an epoch, or nil if f+1 replicas do not attest to one although a
-// quorum answers. It fails only when the copy has ended.
-func (s *Store) fetchChange(epoch uint32) (*reconfig.Document, error) {
-	return retryChange(func() (*reconfig.Document, turnout) {
-		running := s.Status().Cluster
-		d, answers := askChange(s.life, &running, s.cfg.Key, epoch)
-		if d == nil && answers == tooFew && s.life.Err() == nil {
-			s.cfg.Log.Warn("cannot check a past reconfiguration: fewer than a quorum of replicas answer on new "+
-				"connections; retrying before serving", "epoch", epoch)
-		}
-		return d, answers
-	}, func() error {
+// awaitSearch returns when rollback.forced accounts for all epochs that the frontend has not seen.
+func (s *Store) awaitSearch(ctx context.Context) error {
+	for {
+		g := s.rollback.newestGap()
 		select {
-		case <-time.After(changePause):
-			return nil
+		case <-g.searched:
+			if g == s.rollback.newestGap() {
+				return nil
+			}
 		case <-s.life.Done():
-			return context.Cause(s.life)
-		}
-	})
-}
-
-// turnout is how many replicas have answered a request for a reconfiguration, with or without one.
-type turnout int
-
-const (
-	tooFew turnout = iota
-	aQuorum
-	allReplicas
-)
-
-// retryChange repeats ask until it returns a reconfiguration, or the answers show that too few replicas have one.
-// Giving up erases the store's history, so an attempt that too few replicas answer does not count.
-func retryChange(ask func() (*reconfig.Document, turnout), pause func() error) (*reconfig.Document, error) {
-	for attempts := 0; ; {
-		d, answers := ask()
-		if answers == aQuorum {
-			attempts++
-		}
-		if d != nil || answers == allReplicas || attempts == changeAttempts {
-			return d, nil
-		}
-		if err := pause(); err != nil {
-			return nil, err
+			return s.Err()
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
-}
-
-// askChange returns the reconfiguration that began an epoch if f+1 replicas attest to it, and otherwise how many
-// replicas have answered.
-func askChange(ctx context.Context, c *config.Cluster, key ed25519.PrivateKey,
-	epoch uint32) (*reconfig.Document, turnout) {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	answers, documents := 0, map[[32]byte]*reconfig.Document{}
-	agreed, ok := operator.Agree(ctx, operator.Replicas(c), c.F+1, key,
-		func(ctx context.Context, replica *operator.Conn) (digest [32]byte, has bool) {
-			chain, err := replica.Next(ctx, epoch-1)
-			if err != nil {
-				return digest, false
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if answers++; len(chain) == 0 || chain[0].Change.Epoch != epoch {
-				return digest, false
-			}
-			digest = chain[0].Digest()
-			documents[digest] = chain[0]
-			return digest, true
-		})
-	switch sizes, err := c.Group(); {
-	case ok:
-		return documents[agreed], tooFew
-	case answers == len(c.Replicas):
-		return nil, allReplicas
-	case err == nil && answers >= sizes.Quorum():
-		return nil, aQuorum
-	}
-	return nil, tooFew
 }
 
 // raiseIfRolledBack follows each barrier, and precedes each etcd request.
 func (s *Store) raiseIfRolledBack(ctx context.Context) error {
+	if err := s.awaitSearch(ctx); err != nil {
+		return err
+	}
 	for s.store.RolledBack(s.rollback.forced.Load()) {
 		mode := store.RaiseIfRolledBack
 		if s.rollback.keep.Load() {

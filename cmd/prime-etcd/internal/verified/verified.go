@@ -65,7 +65,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 	s := &Store{cfg: cfg, dir: dir, large: make(chan struct{}, store.PartsAtOnce/2)}
 	s.life, s.end = context.WithCancelCause(context.Background())
 	s.sender = newSender(s)
-	s.rollback.searched, s.rollback.wake = make(chan struct{}), make(chan struct{}, 1)
+	s.rollback.skip, s.rollback.wake = make(chan struct{}, 1), make(chan struct{}, 1)
 	s.rollback.note(cfg.Cluster)
 	s.admitted.Store(&cfg.Cluster.Clients)
 	s.store, err = store.Open(store.Options{Dir: dir, Log: cfg.Log, Cluster: cfg.Cluster.ID, Waiting: s.sender.waiting,
@@ -79,6 +79,7 @@ func start(cfg follow.Config, wall func() time.Time) (*Store, error) {
 		return nil, errors.Join(err, s.store.Close(), os.RemoveAll(dir))
 	}
 	s.running.Go(s.sender.run)
+	s.running.Go(s.searchGaps)
 	s.running.Go(s.checkEpochs)
 	s.running.Go(s.measureLeases)
 	s.running.Go(s.driveCompactions)
@@ -116,14 +117,7 @@ func (s *Store) Barrier(ctx context.Context) error {
 	if err := s.follower.Barrier(ctx); err != nil {
 		return err
 	}
-	select {
-	case <-s.rollback.searched:
-		return s.raiseIfRolledBack(ctx)
-	case <-s.life.Done():
-		return s.Err()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return s.raiseIfRolledBack(ctx)
 }
 
 // Status is where the follower is.
