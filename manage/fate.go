@@ -19,7 +19,7 @@ type fate int
 const (
 	undecided  fate = iota // no later epoch rules it out
 	inEffect               // the cluster has its configuration and operators, except for key rotations
-	committed              // it began an epoch, and operators have changed the cluster since
+	committed              // it began an epoch, and the configuration is no longer the same
 	superseded             // another change was committed first
 	untraced               // it is committed or superseded, and too few replicas have the history
 )
@@ -33,7 +33,7 @@ func (c *runningCluster) fateOf(ctx context.Context, d *reconfig.Document) fate 
 	case c.Operators != nil && leadsTo(change, &c.Cluster, c.Operators):
 		return inEffect
 	}
-	for epoch := change.Epoch; epoch < c.Epoch; epoch++ {
+	for epoch := change.Epoch; epoch <= c.Epoch; epoch++ {
 		switch began := following(ctx, &c.Cluster, epoch-1); {
 		case began == nil:
 			return untraced
@@ -68,7 +68,7 @@ func (p *plan) concluded(file string) (*Result, error) {
 		return nil, p.stopped(notDecided, unavailable("%s can no longer be committed, and too few replicas show whether "+
 			"it was; compare it with prime config show before you create another change", file))
 	case committed:
-		summary = fmt.Sprintf("the change was already committed; epoch %d is running, with later changes", p.running.Epoch)
+		summary = fmt.Sprintf("the change was already committed; epoch %d is running", p.running.Epoch)
 	}
 	p.next, p.then = p.running.Cluster, p.running.Operators
 	return p.already(OutcomeRunning, summary)

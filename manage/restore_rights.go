@@ -63,6 +63,10 @@ func (c *restorer) checkRevoked(next *config.Cluster, from *backup.File) error {
 				"sign the restore with this --trust and without --own-settings, or create the new cluster without that key", key))
 		}
 	}
+	if c.trustIsNewer(from) && publicRights(next)&^publicRights(&c.trusted) != 0 {
+		c.warn("the restored cluster admits any key as a client or reader, including those that were revoked; "+
+			"the trusted epoch %d does not", c.trusted.Epoch)
+	}
 	return nil
 }
 

@@ -74,6 +74,12 @@ func (p *plan) commit(s source, question string) (*Result, error) {
 func (p *plan) afterFailure(t *transition, failure error) (*runningCluster, error) {
 	lost := errors.Is(failure, errOvertaken)
 	now := p.findAgain()
+	// While further changes follow, the replicas may not agree on an epoch at first.
+	for start := time.Now(); lost && (now == nil || now.Epoch <= t.Epoch); now = p.findAgain() {
+		if time.Since(start) > survey.Timeout || pause(p.ctx, statePoll) != nil {
+			break
+		}
+	}
 	switch {
 	case now != nil && now.Epoch > t.Epoch:
 	case lost && p.document.Change.Series != [32]byte{}: // a key rotation would not have ended it

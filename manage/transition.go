@@ -140,8 +140,10 @@ func (c *transition) begin(limit time.Duration) error {
 			len(said), next.Epoch, sizes.Quorum(), err)
 	}
 	digest := next.Digest()
-	same := slices.DeleteFunc(said, func(m survey.Member) bool { return m.State.Config != digest })
-	if !ours && len(same) < sizes.OneCorrect() {
+	same := slices.DeleteFunc(said, func(m survey.Member) bool {
+		return m.State.Config != digest || !goesOn(m.Replica, c.Cluster) // a new replica reports what it was set up for
+	})
+	if !ours && len(same) <= c.F {
 		return unavailable("too few replicas show which change began epoch %d; run prime change --dry-run to see whether "+
 			"this one took effect", next.Epoch)
 	}
@@ -229,7 +231,10 @@ func (c *transition) outcome(ctx context.Context) (ours bool, lost error) {
 // errOvertaken if it has another. Both are zero if no f+1 replicas give the same answer.
 func (c *transition) compare(ctx context.Context) (ours bool, lost error) {
 	want := &c.document.Change
-	for _, cluster := range []*config.Cluster{&c.Cluster, &want.Next} {
+	// Replicas may have moved to the addresses in the change. Its f and its new members must not confirm it.
+	moved := config.Cluster{F: c.F, Replicas: slices.DeleteFunc(slices.Clone(want.Next.Replicas),
+		func(r config.Replica) bool { return !goesOn(r, c.Cluster) })}
+	for _, cluster := range []*config.Cluster{&c.Cluster, &moved} {
 		switch d := following(ctx, cluster, c.Epoch); {
 		case d == nil:
 		case results(want, &d.Change.Next, &d.Change.Operators):

@@ -23,6 +23,11 @@ func TestRenewals(t *testing.T) {
 		s.send(30)
 	}
 	must(t, "submit", "--dir", c.folder(3), "r3 takes part") // else it may have nothing to forget
+	change := []string{"change", "--dir", c.dir, "--operator-key", filepath.Join(c.dir, "operator.key"), "--yes"}
+	signed := filepath.Join(t.TempDir(), "change.json")
+	if r := prime(t, nil, append(change, "limits.sessions=20000", "--out", signed)...); r.code != 0 {
+		t.Fatalf("%+v", r)
+	}
 	c.kill(3)
 	for _, name := range memory {
 		if err := os.RemoveAll(filepath.Join(c.folder(3), name)); err != nil {
@@ -52,6 +57,10 @@ func TestRenewals(t *testing.T) {
 	}
 	once(t, text, "r2 is back")
 	once(t, text, "r3 is back")
+	if r := prime(t, nil, "change", "submit", "--dir", c.dir, "--yes", signed); r.code != 0 {
+		t.Fatalf("a change from before both rotations: %+v", r)
+	}
+	c.inEpoch(1, 4)
 }
 
 // inEpoch waits until a replica is in an epoch: it is ready as soon as it answers, and may join a moment later.

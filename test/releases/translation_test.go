@@ -71,10 +71,15 @@ func TestReleasedClientsFollowNewestRules(t *testing.T) {
 	c.renew()
 	c.waitForEpoch(2)
 	check()
+	signed := filepath.Join(t.TempDir(), "change.json")
+	c.changeSettings("limits.sessions=20000", "--out", signed)
 	for _, id := range slices.Repeat(c.all, 2) {
 		c.rotateKey(id)
 		check()
 	}
+	today.prime(t, "change", "submit", "--dir", c.folder(1), "--yes", signed) // rebased over all rotations
+	c.waitForEpoch(uint32(3 + 2*len(c.all)))
+	check()
 	for i, r := range releases {
 		for _, file := range []string{saved[i], c.export(c.folder(1), r)} {
 			c.useQuerier(spawn(t, programs[i], file, newClientKey(t)))

@@ -52,18 +52,18 @@ func secureUnder(t *testing.T, test func(*testing.T, cluster)) {
 func TestCommittedChangeIsNoConflictAfterRotation(t *testing.T) {
 	secureUnder(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 1)
-		manager, _ := c.sign(manage.Change{Edits: config.Edits{AddClients: keyList("x")}})
+		manager, d := c.sign(manage.Change{Edits: config.Edits{AddClients: keyList("x")}})
 		submit := func(epoch uint32) {
 			t.Helper()
 			if r, err := manager.Submit(t.Context(), changeFile); err != nil || r.Next.Epoch != epoch {
 				t.Fatalf("epoch %d: %v, %+v", epoch, err, r)
 			}
 		}
-		submit(2)
+		submit(d.Change.Epoch)
 		c.renewKeys(4)
-		submit(3)
+		submit(d.Change.Epoch + 1)
 		c.Reconfigure(config.Edits{RemoveClients: keyList("x")})
-		if submit(4); slices.Contains(c.Config().Clients, keyList("x")[0]) {
+		if submit(d.Change.Epoch + 2); slices.Contains(c.Config().Clients, keyList("x")[0]) {
 			t.Error("the file took effect twice")
 		}
 	})

@@ -56,9 +56,14 @@ func sameKeys(a, b config.Replica) bool {
 // EqualExceptRotations reports whether two configurations differ only in values that key rotations change. That does
 // not prove that only rotations lie between them, because one change can undo another.
 func EqualExceptRotations(a, b config.Cluster) bool {
+	return bytes.Equal(RotatedLike(a, &b).Encode(), b.Encode())
+}
+
+// RotatedLike returns a with those values of b that key rotations change.
+func RotatedLike(a config.Cluster, b *config.Cluster) config.Cluster {
 	a.Epoch, a.BegunBy, a.RotatedFrom, a.Survivors = b.Epoch, b.BegunBy, b.RotatedFrom, b.Survivors
-	a.Replicas = withKeysOf(a.Replicas, &b)
-	return bytes.Equal(a.Encode(), b.Encode())
+	a.Replicas = withKeysOf(a.Replicas, b)
+	return a
 }
 
 // signed returns the document whose statement the operators sign: the original of a rebased one, and otherwise d.

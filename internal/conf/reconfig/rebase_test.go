@@ -3,6 +3,7 @@ package reconfig_test
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -73,6 +74,17 @@ func TestOldFileReplacesARotatingReplica(t *testing.T) {
 			!r[1].PublicKey.Equal(public("new")) || len(r[0].DeviceKey)+len(r[1].DeviceKey)+len(r[1].Identity) > 0 {
 			t.Errorf("%v: %v, %+v", size, err, r)
 		}
+	}
+}
+
+// Parsing derives the text of a rebased document again, so that text must never change. Do not update the file.
+func TestStoredRebasedDocument(t *testing.T) {
+	text, err := os.ReadFile("testdata/rebased.json")
+	if err == nil {
+		_, err = reconfig.ParseSigned(text, operators(1, "alice"))
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

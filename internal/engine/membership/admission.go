@@ -3,19 +3,26 @@ package membership
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
 )
 
 // A new replica can be set up from a change file. If key rotations come before that change, the epoch of its
 // cluster.toml never begins: the rebased change begins a later one, in which its peers may all have other keys.
 
+// rereadAfter is how long a history may bring nothing new before it is read again. Its source is not authenticated, so
+// one false answer must not count forever.
+const rereadAfter = 5 * time.Minute
+
 // peerHistory is how far a new replica has read the reconfigurations of one peer.
 type peerHistory struct {
 	peer  config.Replica // with the last keys that its identity key has certified
 	epoch uint32         // begun by the last document that was read
+	at    clock.Instant  // when that was
 	// change is the first change by operators if that admits the replica in a later epoch, and otherwise nil.
 	change *reconfig.Document
 	digest [32]byte // of change
@@ -68,9 +75,12 @@ func (m *Member) mayAwaitAdmission() bool {
 func (m *Member) readHistory(p Peer) *peerHistory {
 	c, h := &m.cfg.Cluster, m.histories[p]
 	if h == nil {
-		h = &peerHistory{epoch: c.Epoch - 1}
+		h = &peerHistory{epoch: c.Epoch - 1, at: m.now}
 		h.peer, _ = c.Replica(p.ID)
 		m.histories[p] = h
+	}
+	if m.now.Sub(h.at) > rereadAfter {
+		*h = peerHistory{peer: h.peer, epoch: c.Epoch - 1, at: m.now}
 	}
 	for p.Key = ""; !h.ended; {
 		a := m.ask(Question{Topic: AskNext, To: p, Epoch: h.epoch})
@@ -81,7 +91,7 @@ func (m *Member) readHistory(p Peer) *peerHistory {
 		if d.Change.Epoch <= h.epoch || d.Change.Cluster != c.ID {
 			break
 		}
-		switch h.epoch, h.peer = d.Change.Epoch, d.RotatedKeys(h.peer); {
+		switch h.epoch, h.at, h.peer = d.Change.Epoch, m.now, d.RotatedKeys(h.peer); {
 		case !d.ByOperators() || h.change != nil:
 		case m.admitsLater(&d.Change):
 			h.change, h.digest = d, a.digest
@@ -93,10 +103,11 @@ func (m *Member) readHistory(p Peer) *peerHistory {
 }
 
 // admitsLater reports whether a change gives a later epoch the configuration and operators that the replica has.
+// Addresses may differ, because they can be edited locally.
 func (m *Member) admitsLater(c *reconfig.Change) bool {
 	operators, err := m.cfg.Operators()
 	return c.Epoch > m.cfg.Cluster.Epoch && c.Survivors == nil &&
-		reconfig.EqualExceptRotations(m.cfg.Cluster, c.Next) &&
+		reconfig.RotatedLike(m.cfg.Cluster, &c.Next).Digest() == c.Next.Digest() &&
 		(err != nil || bytes.Equal(operators.Encode(), c.Operators.Encode()))
 }
 

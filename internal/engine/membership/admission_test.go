@@ -36,7 +36,10 @@ func TestAdmissionByRebasedChange(t *testing.T) {
 		"another change":     {history{first, second, other}, both, nil},
 		"not committed":      {history{first, second}, both, nil},
 	} {
-		s := newSubject(t, file.Change.Next, nil)
+		own := file.Change.Next
+		own.Replicas = slices.Clone(own.Replicas)
+		own.Replicas[0].ClientAddress = "127.0.0.1:9" // edited locally
+		s := newSubject(t, own, nil)
 		s.answers = func(by string, r *membership.Request) *membership.Answer {
 			i := slices.IndexFunc(x.shown, func(d *reconfig.Document) bool { return d.Change.Epoch > r.Epoch })
 			if r.Topic != membership.AskNext || i < 0 || by != "" && !slices.Contains(x.keys, by) {
@@ -46,6 +49,10 @@ func TestAdmissionByRebasedChange(t *testing.T) {
 		}
 		if out := s.looks(3, membership.Self{Connected: 1, Stateless: true}); out.Follow != x.want {
 			t.Errorf("%s: follows a change: %v", name, out.Follow != nil)
+		}
+		x.shown, x.keys = history{first, second, rebased}, both
+		if out := s.looks(6*minute, membership.Self{Connected: 1, Stateless: true}); out.Follow != rebased {
+			t.Errorf("%s: does not follow the true history afterwards", name)
 		}
 	}
 }
