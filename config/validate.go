@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/primebft/prime/internal/proto/claim"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/address"
@@ -213,6 +214,10 @@ func checkAll[T any](v *T, settings []setting[T], prefix string) []*Problem {
 // Validate names every fault of a cluster's settings, joined.
 func (c Cluster) Validate() error {
 	problems := checkAll(&c, clusterSettings, "")
+	if size := c.Limits.UpdateBytes; feature.SharedKeys.In(c.Rules) && size > 0 && size < claim.Size {
+		problems = append(problems, fault("limits.update_bytes", "make it at least "+sizeText(claim.Size),
+			"%s is too small for the update with which a client reserves sequence numbers", sizeText(size)))
+	}
 	if c.Limits.RequestBytes < c.Limits.UpdateBytes {
 		problems = append(problems, fault("limits.request_bytes", "make it at least update_bytes",
 			"%s is less than update_bytes, %s", sizeText(c.Limits.RequestBytes), sizeText(c.Limits.UpdateBytes)))

@@ -96,6 +96,13 @@ func (l Limits) SessionLimits(n int) session.Limits {
 	return session.Limits{Replicas: n, Sessions: l.Sessions, Grace: l.SessionGrace}
 }
 
+// sessionLimits are SessionLimits with the rules for executing updates.
+func (c *Config) sessionLimits() session.Limits {
+	l := c.Limits.SessionLimits(c.Group.N())
+	l.PerKey = feature.SharedKeys.In(c.Rules)
+	return l
+}
+
 // Timing is how long this replica aggregates, and when it repeats itself. A message goes out at once if the
 // last of its kind is at least the interval ago.
 type Timing struct {

@@ -2,10 +2,13 @@ package core
 
 import (
 	"cmp"
+	"crypto/sha256"
 
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/core/order"
+	"github.com/primebft/prime/internal/proto/claim"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -217,6 +220,11 @@ func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.O
 			}
 			continue
 		}
+		claims := feature.SharedKeys.In(r.cfg.Rules) && claim.Is(u.Seq, u.Payload)
+		if claims && r.sessions.Obstructed(u.Client, u.Seq) {
+			d.Dropped = append(d.Dropped, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Unavailable})
+			continue
+		}
 		if why := r.sessions.Execute(request.Sender, u.Client, u.Seq, r.time); why != 0 {
 			refusal := effect.Refusal{Client: u.Client, Seq: u.Seq, Why: why}
 			if why != effect.Crowded {
@@ -224,6 +232,10 @@ func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.O
 			} else if request.Sender == r.cfg.Self {
 				out.Refused = append(out.Refused, refusal)
 			}
+			continue
+		}
+		if claims {
+			d.Claims = append(d.Claims, effect.Claim{Client: u.Client, Seq: u.Seq, Payload: sha256.Sum256(u.Payload)})
 			continue
 		}
 		d.Updates = append(d.Updates, *u)

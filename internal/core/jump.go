@@ -18,7 +18,7 @@ func (r *Replica) jump(now clock.Instant, state *effect.State, out *effect.Outpu
 	if state.Ordinal <= r.executed() {
 		return
 	}
-	sessions, err := session.Parse(state.Sessions, r.cfg.Limits.SessionLimits(r.cfg.Group.N()))
+	sessions, err := session.Parse(state.Sessions, r.cfg.sessionLimits())
 	if err != nil || !r.follows(state) {
 		out.Diverged = &effect.Divergence{Ordinal: state.Ordinal, Own: r.link, Others: state.Chain}
 		out.Emit(trace.Event{Kind: trace.Diverged, Ordinal: state.Ordinal})

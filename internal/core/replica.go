@@ -120,7 +120,7 @@ func New(cfg Config) (*Replica, error) {
 	r := &Replica{
 		cfg:      cfg,
 		recon:    newRecon(&cfg),
-		sessions: session.New(cfg.Limits.SessionLimits(n)),
+		sessions: session.New(cfg.sessionLimits()),
 		random:   rand.NewChaCha8(cfg.Seed),
 		vector:   make(wire.Vector, n),
 		suspect:  suspect.New(suspectConfig(&cfg)),

@@ -156,7 +156,7 @@ func (r *Replica) loadExecuted(from *section.Sections) error {
 		if err != nil {
 			return err
 		}
-		if r.sessions, err = session.Parse(state.Sessions, r.cfg.Limits.SessionLimits(r.cfg.Group.N())); err != nil {
+		if r.sessions, err = session.Parse(state.Sessions, r.cfg.sessionLimits()); err != nil {
 			return err
 		}
 		s.Check(state.Ordinal == r.executed())

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 )
 
@@ -114,6 +115,7 @@ type turn struct {
 	batch   []app.Record     // whole ordinals
 	shared  [][]app.Record   // the same ordinals in the stream's own memory, which is immutable
 	dropped []effect.Refusal // updates that take no effect in the same ordinals
+	claims  []reply.Reply    // of the same ordinals
 	due     *Due             // a checkpoint of the state after them is to be made
 	memory  []byte           // of the batch's payloads
 }
@@ -144,7 +146,7 @@ func (t *turn) detach() {
 func (r *Records) poll(t *turn) (_ Step, change <-chan struct{}) {
 	clear(t.batch)
 	clear(t.shared)
-	*t = turn{batch: t.batch[:0], shared: t.shared[:0], dropped: t.dropped[:0], memory: t.memory}
+	*t = turn{batch: t.batch[:0], shared: t.shared[:0], dropped: t.dropped[:0], claims: t.claims[:0], memory: t.memory}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b := &r.backlog
@@ -228,6 +230,7 @@ func (r *Records) give(t *turn, from, to uint64) {
 		t.batch = append(t.batch, span[i].records...)
 		t.shared = append(t.shared, span[i].records)
 		t.dropped = append(t.dropped, span[i].dropped...)
+		t.claims = append(t.claims, span[i].claims...)
 		t.due = span[i].due
 	}
 }

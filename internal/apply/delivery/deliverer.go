@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
 )
 
 // Options are what a Deliverer is given. None of the functions may wait.
@@ -93,10 +94,10 @@ type Deliverer struct {
 	// State of DeliverStep.
 	confirmed bool // see confirm
 	turn      turn
-	sums      []reply.Checksum // of the payloads of the batch in delivery
-	replies   []reply.Reply    // spare memory
-	recovery  *recovery        // nil unless the application waits for a checkpoint
-	change    <-chan struct{}  // after an idle step: closed when Records has changed
+	sums      []wire.Digest   // of the payloads of the batch in delivery
+	replies   []reply.Reply   // spare memory
+	recovery  *recovery       // nil unless the application waits for a checkpoint
+	change    <-chan struct{} // after an idle step: closed when Records has changed
 }
 
 // New returns the deliverer of an epoch. That of the previous epoch has ended. The caller checks Err, and runs Record
@@ -205,6 +206,8 @@ func (d *Deliverer) install(to jump) error {
 	a, call := d.adapter, d.beginCall("Restore")
 	defer d.call.Store(nil)
 	a.version, a.excluded, to.open = noVersion, 0, call.watch(to.open)
+	d.o.Replies.Skip(to.at.Ordinal)
+	defer d.o.Replies.Skip(to.at.Ordinal) // the records in the checkpoint may end earlier
 	to.prepare = d.sumPayloads
 	to.publish = func(batch []app.Record, results [][]byte) {
 		call.advance()
@@ -313,7 +316,7 @@ func (d *Deliverer) sayBehind() {
 	}
 }
 
-// sumPayloads records the checksums for the replies to a batch, before the application can modify the payloads.
+// sumPayloads records the digests for the replies to a batch, before the application can modify the payloads.
 func (d *Deliverer) sumPayloads(batch []app.Record) {
 	d.sums = d.sums[:0]
 	for i := range batch {
@@ -323,7 +326,7 @@ func (d *Deliverer) sumPayloads(batch []app.Record) {
 
 // reply publishes the results of a batch, and the updates that took no effect or whose result is unknown. Results
 // are copied to memory of their own: the application may use its buffers again, and a short result that is part of a
-// long payload does not keep that.
+// long payload does not keep that. replies has the claims of the same ordinals.
 func (d *Deliverer) reply(replies []reply.Reply, batch []app.Record, results [][]byte, dropped []effect.Refusal) []reply.Reply {
 	size := 0
 	for i := range batch {
@@ -331,18 +334,16 @@ func (d *Deliverer) reply(replies []reply.Reply, batch []app.Record, results [][
 		if !r.Update() || !d.o.Asks(r.Client) {
 			continue
 		}
+		p := reply.Reply{Key: reply.Key{Client: r.Client, Seq: r.Seq}, Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index}
 		if isUnknown(results[i]) {
-			dropped = append(dropped, effect.Refusal{Client: r.Client, Seq: r.Seq, Why: reply.Unknown})
-			continue
+			p.Refused = reply.Unknown
+		} else {
+			p.Result = results[i]
 		}
-		size += len(results[i])
-		replies = append(replies, reply.Reply{
-			Key: reply.Key{Client: r.Client, Seq: r.Seq}, Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index,
-			Result: results[i],
-		})
 		if i < len(d.sums) {
-			replies[len(replies)-1].Payload = d.sums[i]
+			p.Payload = d.sums[i]
 		}
+		replies, size = append(replies, p), size+len(p.Result)
 	}
 	block := make([]byte, 0, size)
 	for i := range replies {
@@ -350,11 +351,10 @@ func (d *Deliverer) reply(replies []reply.Reply, batch []app.Record, results [][
 		block = append(block, replies[i].Result...)
 		replies[i].Result = block[from:len(block):len(block)]
 	}
-	if len(replies) > 0 {
-		d.o.Replies.Put(replies)
-	}
-	if len(dropped) > 0 {
-		d.o.Replies.Refuse(dropped)
+	if len(batch) > 0 {
+		last := &batch[len(batch)-1]
+		d.o.Replies.Publish(reply.Span{From: batch[0].Ordinal, To: last.Ordinal, Time: last.Time, Replies: replies,
+			Dropped: dropped})
 	}
 	return replies
 }

@@ -2,7 +2,7 @@
 package reply
 
 import (
-	"hash/maphash"
+	"crypto/sha256"
 	"io"
 
 	"github.com/primebft/prime/internal/core/effect"
@@ -26,26 +26,22 @@ type Reply struct {
 	Index   uint32
 	Ordinal uint64
 	Result  []byte
-	Payload Checksum   // of the update that was executed
-	Refused effect.Why // 0: executed; the other fields but Key mean something only then
+	Payload wire.Digest // Sum of the update that was executed; zero if it is not known
+	Refused effect.Why  // 0: executed; the place and the result are valid only then
+	// Before is set in a refusal after which the number can never be executed. If it was, then at a lower ordinal than
+	// this. 0 means that the store cannot tell.
+	Before uint64
 }
 
-// Checksum tells apart the payloads of two updates that have the same Key. It is valid only within one process. The
-// zero value means that the payload is not known.
-type Checksum uint64
+// Claim reports whether r answers a claim, which has no place within its ordinal.
+func (r *Reply) Claim() bool { return r.Refused == 0 && r.Index == 0 }
 
-var seed = maphash.MakeSeed()
-
-// Sum returns the checksum of a payload, which is never zero.
-func Sum(payload []byte) Checksum { return Checksum(maphash.Bytes(seed, payload) | 1) }
+// Sum returns the digest by which a reply names a payload.
+func Sum(payload []byte) wire.Digest { return sha256.Sum256(payload) }
 
 // ReadSum is Sum for the next size bytes of r, which it does not hold in memory.
-func ReadSum(r io.Reader, size int) (Checksum, error) {
-	var h maphash.Hash
-	h.SetSeed(seed)
-	_, err := io.CopyN(&h, r, int64(size))
-	return Checksum(h.Sum64() | 1), err
+func ReadSum(r io.Reader, size int) (wire.Digest, error) {
+	h := sha256.New()
+	_, err := io.CopyN(h, r, int64(size))
+	return wire.Digest(h.Sum(nil)), err
 }
-
-// Excludes reports whether c is known, and differs from the checksum of a submitted payload.
-func (c Checksum) Excludes(submitted Checksum) bool { return c != 0 && c != submitted }

@@ -1,9 +1,11 @@
 package reply
 
 import (
+	"math"
 	"sync"
 
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/claim"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -24,6 +26,10 @@ type Store struct {
 	waiters   map[Key]*waiter
 	followers map[wire.ClientID][]*follower // slices are replaced, never changed: calls are made from them unlocked
 	calls     sync.Pool                     // *[]call
+
+	watchers map[topic][]*Subscription // the oldest first
+	progress Progress
+	horizon  uint64 // every update that was executed after this ordinal, up to progress.Ordinal, has its reply here
 }
 
 // waiter is one who waits for one reply. Those who wait for the same reply make a list.
@@ -49,37 +55,61 @@ func New(budget int) *Store {
 		ring:      make([]Reply, 64),
 		waiters:   map[Key]*waiter{},
 		followers: map[wire.ClientID][]*follower{},
+		watchers:  map[topic][]*Subscription{},
 		calls:     sync.Pool{New: func() any { return new([]call) }},
 	}
 }
 
-// Put remembers the results of executed updates, and tells those who wait for them. Batches come in the order of execution.
-// The store keeps the results, which must not change any more.
+// Put is Publish for results alone, without any statement about their ordinals.
 func (s *Store) Put(batch []Reply) {
 	calls := s.calls.Get().(*[]call)
 	s.mu.Lock()
-	for i := range batch {
-		s.hold(&batch[i])
-		s.resolve(&batch[i], calls)
-	}
+	s.put(batch, calls)
 	s.mu.Unlock()
 	s.run(calls)
 }
 
-// Refuse tells those who wait for these updates that they will have no result. A Duplicate or Unknown whose result is
-// remembered is skipped: its waiters have that result.
-func (s *Store) Refuse(batch []effect.Refusal) {
+func (s *Store) put(batch []Reply, calls *[]call) {
+	for i := range batch {
+		r := &batch[i]
+		if r.Refused == 0 {
+			s.hold(r)
+		} else if _, held := s.place[r.Key]; held {
+			continue
+		} else {
+			s.horizon, r.Before = max(s.horizon, r.Ordinal), r.Ordinal+1
+		}
+		if s.resolve(r, calls); r.Claim() {
+			s.progress.Claims++
+		}
+	}
+}
+
+// Refuse is RefuseAt for refusals whose ordinal is not known.
+func (s *Store) Refuse(batch []effect.Refusal) { s.RefuseAt(math.MaxUint64, batch) }
+
+// RefuseAt reports updates that the core refused when it had executed the given ordinal. The refusal of a used number
+// whose result is remembered is skipped: its waiters have that result.
+func (s *Store) RefuseAt(executed uint64, batch []effect.Refusal) {
 	calls := s.calls.Get().(*[]call)
 	s.mu.Lock()
+	s.refuse(executed, batch, calls)
+	s.mu.Unlock()
+	s.run(calls)
+}
+
+func (s *Store) refuse(executed uint64, batch []effect.Refusal, calls *[]call) {
 	for _, f := range batch {
 		r := Reply{Key: Key{Client: f.Client, Seq: f.Seq}, Refused: f.Why}
-		if _, held := s.place[r.Key]; held && (f.Why == effect.Duplicate || f.Why == Unknown) {
+		spent := f.Why == effect.Duplicate || f.Why == effect.Expired
+		if _, held := s.place[r.Key]; held && (spent || f.Why == Unknown) {
 			continue
+		}
+		if spent && executed <= s.progress.Ordinal {
+			r.Before = s.horizon + 1
 		}
 		s.resolve(&r, calls)
 	}
-	s.mu.Unlock()
-	s.run(calls)
 }
 
 // Get returns the result of an update if it is remembered.
@@ -139,6 +169,7 @@ func (s *Store) hold(r *Reply) {
 		s.used -= charge(old)
 		if s.place[old.Key] == s.first { // and not a newer reply of the same name
 			delete(s.place, old.Key)
+			s.horizon = max(s.horizon, old.Ordinal)
 		}
 		*old = Reply{}
 		s.first++
@@ -166,6 +197,9 @@ func (s *Store) resolve(r *Reply, calls *[]call) {
 		for ; w != nil; w = w.more {
 			*calls = append(*calls, call{w.fn, *r})
 		}
+	}
+	for _, w := range s.watchers[topic{r.Client, claim.TopicOf(r.Seq)}] {
+		*calls = append(*calls, call{w.fn, *r})
 	}
 	if len(s.followers) == 0 {
 		return

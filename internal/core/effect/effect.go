@@ -93,6 +93,7 @@ type Delivery struct {
 	Origins []group.ID
 	Packs   []Pack    // the requests that Updates came in, in the same order; empty: nobody says
 	Dropped []Refusal // updates that were ordered but do not take effect: duplicates and expired sessions
+	Claims  []Claim   // those that have won their blocks
 	State   *State    // set if a checkpoint is due after this ordinal, which is the last that its step executed
 	// Jump is set if nothing was executed: the replica went on after a checkpoint that it was given. Ordinal and Time
 	// are the checkpoint's, and those between the last delivery and Ordinal, Ordinal included, are never delivered
@@ -101,6 +102,13 @@ type Delivery struct {
 	// Quiet is set if nothing was executed since the last delivery, whose ordinal this is: only the State is wanted,
 	// for the replica itself.
 	Quiet bool
+}
+
+// Claim is an executed update of package claim. It has a reply, but no place in the stream.
+type Claim struct {
+	Client  wire.ClientID
+	Seq     uint64
+	Payload wire.Digest // SHA-256
 }
 
 // Told is an ordinal as others told it, with the contents of its requests.
@@ -138,6 +146,9 @@ const (
 	Crowded Why = 100
 	// Silent is an update that took effect for the replicas themselves, and has no place in the stream.
 	Silent Why = 101
+	// Unavailable is a number that was not accepted this time, but may still be executed: it is too far ahead of ordered
+	// time, or its claim has lost. For the former the core says Expired, which is part of the released protocol versions.
+	Unavailable Why = 102
 )
 
 // Job is work that takes too long for a step and needs nothing of the core's state: erasure coding, hashing, verifying.

@@ -26,6 +26,7 @@ func (t *Table) find(client wire.ClientID) place {
 				t.places[t.sessions[i].client] = place(i + 1)
 			}
 		}
+		t.indexHoldings()
 	}
 	return t.places[client]
 }
@@ -82,6 +83,9 @@ func (t *Table) remove(p place) {
 
 // use makes a run the last one used of its list.
 func (t *Table) use(p place) {
+	if t.at(p).after == 0 {
+		return
+	}
 	t.unlink(p)
 	t.pushBack(p)
 }
@@ -97,6 +101,7 @@ func (t *Table) pushBack(p place) {
 	}
 	l.last = p
 	l.count++
+	t.hold(p)
 }
 
 // unlink takes a run out of its list.
@@ -114,4 +119,5 @@ func (t *Table) unlink(p place) {
 		t.at(r.after).before = r.before
 	}
 	l.count--
+	t.release(p)
 }

@@ -15,6 +15,7 @@
 //     no floor reaches a client whose clock is right. If the run is not old enough, the update is refused instead.
 //   - Ceiling: no number may be more than Ahead beyond the ordered time. Numbers more than Grace beyond it have a
 //     smaller share of their own, because they cannot be forgotten for long.
+//   - Key: with Limits.PerKey, one client has only a part of each share. Beyond that it replaces its own runs.
 //   - Change: where operators make the shares smaller, what there is too much of stays until it is old. Until then the
 //     replica that it counts for gets no new runs.
 //
@@ -45,6 +46,7 @@ type Limits struct {
 	Replicas int
 	Sessions int           // a quarter of the runs that all replicas may have together
 	Grace    time.Duration // 0: Grace
+	PerKey   bool          // the rule Key applies
 }
 
 // Near is how many runs a replica may have that began at most Grace beyond the ordered time.
@@ -76,7 +78,8 @@ type Table struct {
 	freeRun     place
 	clients     int // that are remembered
 
-	places map[wire.ClientID]place `image:"-"` // what sessions says; nil until it is needed
+	places   map[wire.ClientID]place `image:"-"` // what sessions says; nil until it is needed
+	holdings map[holder]list         `image:"-"` // made together with places
 }
 
 // session is what is remembered of one client.
@@ -93,6 +96,7 @@ type run struct {
 	session       place
 	left, right   place // in its session's tree
 	before, after place // in its list; of a free place, after is the next free one
+	older, newer  place // in its holding
 	level         uint16
 	list          uint16
 }
@@ -174,6 +178,9 @@ func (t *Table) begin(origin group.ID, client wire.ClientID, s place, seq, clock
 	in, room, grace := 2*origin.Index(), t.limits.Near(), t.limits.grace()
 	if seq > clock+grace {
 		in, room = in+1, t.limits.Far()
+	}
+	if own := t.holdings[holder{s, uint16(in)}]; t.limits.PerKey && int(own.count) >= KeyShare(room) {
+		return t.replace(own.first, seq, clock)
 	}
 	if l := &t.lists[in]; int(l.count) >= room && !t.old(l.first, clock) {
 		return effect.Crowded

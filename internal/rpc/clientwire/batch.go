@@ -11,7 +11,9 @@ import (
 const BatchALPN = "prime-batch"
 
 // HasQueries reports whether a connection with the given protocol name carries queries.
-func HasQueries(protocol string) bool { return protocol == QueryALPN || protocol == BatchALPN }
+func HasQueries(protocol string) bool {
+	return protocol == QueryALPN || protocol == BatchALPN || protocol == OutcomeALPN
+}
 
 // BatchPrefix is the length of the first number and the count, with which the body of a Batch begins.
 const BatchPrefix = 8 + 2

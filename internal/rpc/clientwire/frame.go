@@ -29,7 +29,7 @@ const OperatorALPN = "prime-operator"
 // Kind is the type of a frame. The numbers are part of the format and are never reused.
 type Kind uint8
 
-// The kinds of frames: from a client Hello, Submit, Batch, Ping and Query; the others from a replica.
+// The kinds of frames: from a client Hello, Submit, Batch, Ping, Query and Watch; the others from a replica.
 const (
 	KindHello   Kind = 1
 	KindWelcome Kind = 2
@@ -42,6 +42,12 @@ const (
 	KindQuery   Kind = 9
 	KindAnswer  Kind = 10
 	KindBatch   Kind = 11
+
+	// Only with OutcomeALPN.
+	KindResult   Kind = 12
+	KindDenied   Kind = 13
+	KindProgress Kind = 14
+	KindWatch    Kind = 15
 )
 
 // Sizes of frames, in bytes.
@@ -58,7 +64,7 @@ const (
 	MaxResult    = 1 << 20                                         // result of any update that travels to a client
 	MaxHello     = HeaderSize + helloSize                          // what a replica reads before it knows the client
 	MaxSubmit    = HeaderSize + submitSize + 64 + MaxPayload       // largest frame from a client
-	MaxReply     = HeaderSize + contentSize + MaxResult + maxProof // largest frame from a replica
+	MaxReply     = HeaderSize + contentSize + MaxResult + maxProof // largest Reply frame
 	maxProof     = 2 + 2 + MaxPath*32 + 64                         // of a signed reply
 	submitSigned = 1                                               // flag of Submit: a signature follows
 	helloSigned  = 1                                               // flag of Hello: replies are to be signed
@@ -100,13 +106,14 @@ const (
 	BadSignature = Why(6)                 // the client's signature is missing, unwanted or wrong
 	ResultLost   = Why(7)                 // executed, but its result is larger than MaxResult
 	NotClient    = Why(8)                 // the key may only read; said only where QueryALPN was chosen
-	lastWhy      = NotClient
+	lastWhy      = NotClient              // of a Refused frame
+	Unavailable  = Why(9)                 // the number was not accepted, but may be later; only in a Denied frame
 )
 
 // String is the reason for people.
 func (w Why) String() string {
 	names := [...]string{"", "duplicate", "session expired", "overloaded", "oversized", "closing", "bad signature",
-		"result too large", "the key is not an admitted client"}
+		"result too large", "the key is not an admitted client", "number not available"}
 	if w == 0 || int(w) >= len(names) {
 		return "unknown reason"
 	}
@@ -150,7 +157,7 @@ type Welcome struct {
 	Window      uint32 // sequence numbers that a session remembers
 	UpdateBytes uint32 // largest payload
 
-	BatchUpdates uint16 // most updates of a Batch; 0, and not sent, unless the connection has BatchALPN
+	BatchUpdates uint16 // most updates of a Batch; 0, and not sent, unless the connection allows batches
 }
 
 // Reject ends a connection and says why.
@@ -178,12 +185,18 @@ type Reply struct {
 	Result  []byte
 	Signed  bool
 	Proof   Proof // if Signed
+
+	Payload wire.Digest // SHA-256 of the update's payload; only in a Result frame
 }
 
 // Refused says that an update got no result.
 type Refused struct {
 	Seq uint64
 	Why Why
+
+	// Only in a Denied frame, and zero if the replica cannot tell.
+	Before  uint64      // the number can no longer be executed; if it was, then at a lower ordinal than this
+	Payload wire.Digest // SHA-256 of the payload that was executed under the number
 }
 
 // begin appends a header whose length finish sets.
@@ -366,9 +379,9 @@ func AppendReply(b []byte, p *Reply) []byte {
 	return finish(b, from)
 }
 
-// ReplySize is the length of the frame of a Reply with a result of this length.
+// ReplySize is the greatest length of the frame of a Reply with a result of this length.
 func ReplySize(result int, signed bool) int {
-	n := HeaderSize + contentSize + result
+	n := HeaderSize + len(wire.Digest{}) + contentSize + result
 	if signed {
 		n += maxProof
 	}

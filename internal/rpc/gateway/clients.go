@@ -14,7 +14,7 @@ import (
 type clients struct {
 	mu      sync.Mutex
 	most    int // sessions in all
-	each    int // sessions of one client
+	each    int // sessions of one client that are not selective
 	count   int
 	closed  bool
 	byOwner map[wire.ClientID][]*session // the oldest first
@@ -31,7 +31,10 @@ func (c *clients) init(most, each int) {
 func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	own := c.byOwner[s.client]
+	var own []*session
+	if !s.selective() {
+		own = slices.DeleteFunc(slices.Clone(c.byOwner[s.client]), (*session).selective)
+	}
 	switch {
 	case c.closed:
 		return nil, &clientwire.Reject{Code: clientwire.Stopping, Version: clientwire.Version, Text: "the replica is stopping"}

@@ -78,9 +78,10 @@ type Config struct {
 	UpdateBytes  int // largest payload (64 KiB)
 	Window       int // sequence numbers that a session remembers (1024)
 	BatchUpdates int // most updates under one signature, with SignedUpdates (1)
+	KeyRuns      int // runs that one key may have in a share of the session table; 0 if the cluster executes no claims
 
 	Conns            int           // connections of clients, in all (1024)
-	ConnsPerClient   int           // connections of one client; when it opens more, its oldest gives way (8)
+	ConnsPerClient   int           // connections of one key that get all its replies; the oldest gives way (8)
 	Handshakes       int           // connections that have not proved a key yet; the oldest gives way (1024)
 	HandshakeTimeout time.Duration // from accept to Welcome (5 s)
 	IdleTimeout      time.Duration // without a frame from the client (60 s)
@@ -128,7 +129,7 @@ func (c *Config) fill() error {
 	span(&c.Patience, 500*time.Millisecond)
 	span(&c.Flush, time.Second)
 	c.ClientBytes = max(c.ClientBytes, 2*(c.UpdateBytes+updateCost))
-	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxReply)
+	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxResultFrame)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
@@ -152,6 +153,8 @@ func (c *Config) fill() error {
 	}
 	return nil
 }
+
+func (c *Config) batching() bool { return c.SignedUpdates && c.BatchUpdates > 1 }
 
 // Gateway serves clients on one listener.
 type Gateway struct {
@@ -209,16 +212,17 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 		return nil, nil // no other configuration
 	}
 	g.tls.NextProtos = []string{clientwire.QueryALPN, clientwire.ALPN} // the first that the client offers
-	if cfg.SignedUpdates && cfg.BatchUpdates > 1 {
+	if cfg.batching() {
 		g.tls.NextProtos = append([]string{clientwire.BatchALPN}, g.tls.NextProtos...)
 	}
+	g.tls.NextProtos = append([]string{clientwire.OutcomeALPN}, g.tls.NextProtos...)
 	g.waiting.Limit, g.asked = cfg.Handshakes, NewAsked(cfg.Log)
 	g.asked.clients.Limit = max(cfg.Conns, mostAsking)
 	if cfg.Operator != nil {
 		g.asked.Begin(cfg.Operator)
 		g.tls.NextProtos = append(g.tls.NextProtos, clientwire.OperatorALPN)
 	}
-	g.outboxes.limit = int64(max(cfg.AllQueueBytes, 2*clientwire.MaxReply))
+	g.outboxes.limit = int64(max(cfg.AllQueueBytes, 2*clientwire.MaxResultFrame))
 	g.clients.init(cfg.Conns, cfg.ConnsPerClient)
 	g.fair.init(&g.cfg)
 	g.signer.init()

@@ -13,7 +13,8 @@ func (s *session) admit() bool {
 	cfg := &s.g.cfg
 	protocol := s.conn.ConnectionState().NegotiatedProtocol
 	s.queries = clientwire.HasQueries(protocol)
-	if protocol == clientwire.BatchALPN {
+	s.outcomes = protocol == clientwire.OutcomeALPN
+	if protocol == clientwire.BatchALPN || s.outcomes && cfg.batching() {
 		s.batches = wire.BatchLimits{Updates: min(cfg.BatchUpdates, wire.MaxBatchUpdates), UpdateBytes: cfg.UpdateBytes}
 	}
 	s.writes = cfg.Admit == nil || cfg.Admit(s.client)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/apply/reply"
-	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/claim"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/preauth"
@@ -52,6 +52,10 @@ type session struct {
 	queries bool // the client knows them
 	writes  bool // its key may submit updates; otherwise it has no lane
 	reads   bool // its key may query
+
+	outcomes bool                // the connection has clientwire.OutcomeALPN
+	watched  *reply.Subscription // nil unless the session is selective, and may write
+	claims   uint64              // reply.Progress.Claims at its start, or at its last report of stale blocks
 
 	batches wire.BatchLimits // zero if the client may send none
 
@@ -97,6 +101,8 @@ func (g *Gateway) greet(raw net.Conn, h *preauth.Conn) (_ *session, err error) {
 	s.ended, s.cancel = context.WithCancel(context.Background())
 	s.out.init(s)
 	s.out.append(func(b []byte) []byte { return clientwire.AppendWelcome(b, s.welcome()) })
+	s.claims = g.replies.Progress().Claims
+	s.reportProgress()
 	gone, j := g.clients.add(s)
 	if j != nil {
 		s.out.forgo()
@@ -218,7 +224,7 @@ func (s *session) join() (leave func()) {
 		return func() {}
 	}
 	s.lane = s.g.fair.join(s.client)
-	cancel := s.g.replies.Follow(s.client, s.tell)
+	cancel := s.subscribe()
 	return func() {
 		cancel()
 		s.g.fair.leave(s.lane)
@@ -257,6 +263,8 @@ func (s *session) read() error {
 			err = s.submitBatch(size)
 		case kind == clientwire.KindPing && size == 8:
 			err = s.pong()
+		case kind == clientwire.KindWatch && size == 8 && s.selective():
+			err = s.readWatch()
 		case kind == clientwire.KindQuery && s.queries:
 			err = s.query(size)
 		default:
@@ -280,11 +288,14 @@ func (s *session) pong() error {
 	if number&clientwire.Differs != 0 {
 		s.differs(number &^ clientwire.Differs)
 	}
-	if number != clientwire.Numbers {
+	if s.reportProgress(); number != clientwire.Numbers {
 		s.pongs(number)
 	} else if s.asked.CompareAndSwap(false, true) { // one answer is enough for all who ask meanwhile
 		s.g.backend.Numbers(s.client, func(next uint64) {
 			s.asked.Store(false)
+			if s.g.cfg.KeyRuns > 0 && next != 0 { // the rest of the block may have an owner
+				next = claim.First(next) + claim.Block - 1
+			}
 			s.pongs(clientwire.Numbers | next)
 		})
 	}
@@ -310,54 +321,3 @@ func (s *session) differs(seq uint64) {
 // Differ is how many clients have said within the last hour that replicas return different results for one of their
 // updates, and the highest ordinal of these; 0 if none has.
 func (g *Gateway) Differ() (ordinal uint64, clients int) { return g.doubts.last(time.Now()) }
-
-// tell is deliver for what has just become known.
-func (s *session) tell(r reply.Reply) {
-	if !s.quiet || r.Refused != 0 {
-		s.deliver(r)
-	}
-}
-
-// deliver queues a reply or refusal for the client. It is called by the replica's deliverer and does not block.
-func (s *session) deliver(r reply.Reply) {
-	switch r.Refused {
-	case 0:
-	case effect.Crowded: // another replica may have room for the client
-		s.refuse(r.Seq, clientwire.Overloaded)
-		return
-	case reply.Unknown: // the client keeps waiting for other replicas
-		s.refuse(r.Seq, clientwire.Duplicate)
-		return
-	case effect.Silent: // it ended an epoch, and has no place in the stream
-		s.refuse(r.Seq, clientwire.ResultLost)
-		return
-	default:
-		s.refuse(r.Seq, clientwire.Why(r.Refused))
-		return
-	}
-	if len(r.Result) > clientwire.MaxResult {
-		s.refuse(r.Seq, clientwire.ResultLost)
-		return
-	}
-	s.g.stats.replies.Add(1)
-	if s.signed {
-		if size := clientwire.ReplySize(len(r.Result), true); s.out.reserve(size) {
-			s.g.signer.add(s, r, size)
-		}
-		return
-	}
-	p := answer(&r)
-	s.out.append(func(b []byte) []byte { return clientwire.AppendReply(b, &p) })
-}
-
-func answer(r *reply.Reply) clientwire.Reply {
-	return clientwire.Reply{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Client: r.Client, Seq: r.Seq, Result: r.Result}
-}
-
-func (s *session) refuse(seq uint64, why clientwire.Why) {
-	if why == clientwire.Closing && s.g.moving.Load() {
-		return
-	}
-	s.g.stats.turned.Add(1)
-	s.out.append(func(b []byte) []byte { return clientwire.AppendRefused(b, clientwire.Refused{Seq: seq, Why: why}) })
-}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
@@ -59,6 +60,7 @@ type batch struct {
 	arena     []byte
 	ends      []int
 	contents  [][]byte
+	payloads  []wire.Digest
 	statement []byte
 	proof     clientwire.Proof
 }
@@ -73,7 +75,7 @@ func (g *Gateway) signReplies() {
 		}
 		for rest := all; len(rest) > 0; {
 			n, size := 0, 0
-			for n < min(len(rest), clientwire.MaxBatch) && size < clientwire.MaxResult {
+			for n < min(len(rest), clientwire.MaxBatch/2) && size < clientwire.MaxResult {
 				size += rest[n].size
 				n++
 			}
@@ -85,19 +87,20 @@ func (g *Gateway) signReplies() {
 }
 
 func (g *Gateway) signBatch(b *batch, replies []unsigned) {
-	b.arena, b.ends, b.contents = b.arena[:0], b.ends[:0], b.contents[:0]
+	b.arena, b.ends, b.contents, b.payloads = b.arena[:0], b.ends[:0], b.contents[:0], b.payloads[:0]
 	for i := range replies {
 		p := answer(&replies[i].r)
 		b.arena = clientwire.AppendContent(b.arena, &p)
-		b.ends = append(b.ends, len(b.arena))
+		b.ends, b.payloads = append(b.ends, len(b.arena)), append(b.payloads, p.Payload)
 	}
 	from := 0
 	for _, end := range b.ends {
 		b.contents = append(b.contents, b.arena[from:end])
 		from = end
 	}
-	b.tree.Build(b.contents)
-	b.statement = clientwire.AppendStatement(b.statement[:0], g.cfg.Cluster, g.cfg.Replica, uint16(len(replies)), b.tree.Root())
+	b.tree.BuildNamed(b.contents, b.payloads)
+	leaves := uint16(2 * len(replies))
+	b.statement = clientwire.AppendStatement(b.statement[:0], g.cfg.Cluster, g.cfg.Replica, leaves, b.tree.Root())
 	sig, err := g.cfg.Key.Sign(rand.Reader, b.statement, crypto.Hash(0))
 	if err != nil || len(sig) != len(b.proof.Sig) {
 		g.log.Warn("cannot sign replies", cause(err))
@@ -109,9 +112,9 @@ func (g *Gateway) signBatch(b *batch, replies []unsigned) {
 	g.stats.signatures.Add(1)
 	copy(b.proof.Sig[:], sig)
 	for i := range replies {
-		b.tree.Prove(i, &b.proof)
+		b.tree.Prove(2*i, &b.proof)
 		p := answer(&replies[i].r)
 		p.Signed, p.Proof = true, b.proof
-		replies[i].to.out.fulfil(replies[i].size, func(buf []byte) []byte { return clientwire.AppendReply(buf, &p) })
+		replies[i].to.out.fulfil(replies[i].size, func(buf []byte) []byte { return replies[i].to.appendReply(buf, &p) })
 	}
 }

@@ -87,6 +87,7 @@ func (s *session) skip(size int, first uint64, count int, why clientwire.Why) er
 // skipOversized discards a payload of size bytes, and answers its update. The limit may have been higher when the
 // update was first submitted.
 func (s *session) skipOversized(size int, seq uint64) error {
+	s.watch(seq)
 	if r, known := s.g.replies.Get(reply.Key{Client: s.client, Seq: seq}); known {
 		sum, err := reply.ReadSum(s.in, size)
 		if err == nil {
@@ -113,6 +114,7 @@ func (s *session) take(batch wire.Batch) bool {
 		if i > 0 && !s.awaitQuota() {
 			return false
 		}
+		s.watch(batch[i].Seq)
 		if s.repeat(batch, i) {
 			known++
 		}
@@ -146,11 +148,11 @@ func (s *session) repeat(batch wire.Batch, i int) bool {
 	return known
 }
 
-// answerRepeat sends the stored result r for member i, whose payload has the checksum sum. If another payload has used
+// answerRepeat sends the stored result r for member i, whose payload has the digest sum. If another payload has used
 // the number, the member can never be executed. It is refused as expired, which makes clients choose new numbers.
-func (s *session) answerRepeat(batch wire.Batch, i int, sum reply.Checksum, r reply.Reply) {
-	if r.Payload.Excludes(sum) {
-		r = reply.Reply{Key: r.Key, Refused: effect.Expired}
+func (s *session) answerRepeat(batch wire.Batch, i int, sum wire.Digest, r reply.Reply) {
+	if r.Payload != sum {
+		r = reply.Reply{Key: r.Key, Refused: effect.Expired, Payload: r.Payload}
 	}
 	s.chargeRepeat(batch, i, &r)
 	s.deliver(r)

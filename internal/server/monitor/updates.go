@@ -106,6 +106,9 @@ func (u *UpdateStats) execute(self group.ID, all []effect.Delivery) {
 		for _, dropped := range d.Dropped {
 			delete(u.accepted, reply.Key{Client: dropped.Client, Seq: dropped.Seq})
 		}
+		for _, claim := range d.Claims {
+			delete(u.accepted, reply.Key{Client: claim.Client, Seq: claim.Seq})
+		}
 		for j, origin := range d.Origins {
 			if origin != self {
 				continue

@@ -2,10 +2,12 @@ package node
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/rules"
@@ -45,7 +47,7 @@ func (l *loop) flush() error {
 	l.jobs.Put(out.Jobs)
 	l.deliver(out.Deliver)
 	if len(out.Refused)+len(l.app.duplicates) > 0 {
-		l.app.refuse(out.Refused, l.executedOrdinal())
+		l.app.refuse(l.markTemporary(out.Refused), l.executedOrdinal())
 	}
 	l.checkpoints.Handle(l.host, out)
 	if out.Diverged != nil {
@@ -105,6 +107,20 @@ func (l *loop) deliver(executed []effect.Delivery) {
 	l.app.executed.Put(weight, executed...)
 }
 
+// markTemporary returns the refusals with Unavailable instead of Expired where the number can still be executed. The
+// core says that of an update in an offer, which the frozen cores do not have.
+func (l *loop) markTemporary(refused []effect.Refusal) []effect.Refusal {
+	if r, ok := l.host.Core().(*core.Replica); ok {
+		refused = slices.Clone(refused)
+		for i := range refused {
+			if f := &refused[i]; f.Why == effect.Expired && r.SessionRefusal(f.Client, f.Seq) == 0 {
+				f.Why = effect.Unavailable
+			}
+		}
+	}
+	return refused
+}
+
 // maxDuplicates is how many refusals can wait for the application. Further ones are reported at once.
 const maxDuplicates = 1 << 16
 
@@ -119,7 +135,7 @@ type appFeed struct {
 	duplicates []duplicate     // by ascending ordinal
 }
 
-// duplicate is the refusal of an update whose first copy was executed at or before ordinal.
+// duplicate is the refusal of an update whose number was used, or has expired, at or before ordinal.
 type duplicate struct {
 	refusal effect.Refusal
 	ordinal uint64
@@ -131,18 +147,20 @@ func (a *appFeed) congested() bool {
 }
 
 // refuse reports the core's refusals to the clients. A client takes Duplicate to mean that the result is lost, so that
-// refusal waits until the application has applied the first copy, or never will.
+// refusal waits until the application has applied the first copy, or never will. So does Expired, because the store of
+// replies can then tell whether the number was executed.
 func (a *appFeed) refuse(refused []effect.Refusal, executed uint64) {
 	var due []effect.Refusal
 	for _, r := range refused {
-		if r.Why == effect.Duplicate && len(a.duplicates) < maxDuplicates {
+		if (r.Why == effect.Duplicate || r.Why == effect.Expired) && len(a.duplicates) < maxDuplicates {
 			a.duplicates = append(a.duplicates, duplicate{r, executed})
 		} else {
 			due = append(due, r)
 		}
 	}
 	for s := a.deliver.Standing(); len(a.duplicates) > 0 && (a.duplicates[0].ordinal <= s.Ordinal || !s.Answers()); {
-		due, a.duplicates = append(due, a.duplicates[0].refusal), a.duplicates[1:]
+		a.replies.RefuseAt(a.duplicates[0].ordinal, []effect.Refusal{a.duplicates[0].refusal})
+		a.duplicates = a.duplicates[1:]
 	}
 	if len(due) > 0 {
 		a.replies.Refuse(due)

@@ -5,7 +5,9 @@ import (
 
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -120,6 +122,15 @@ func (n *Node) addsWork(batch wire.Batch) bool {
 
 // BatchLimits returns the limits of the batches that peers accept in this epoch.
 func (n *Node) BatchLimits() wire.BatchLimits { return n.shared.Wire().BatchLimits() }
+
+// KeyRuns returns how many runs of numbers one key may begin at this replica, or 0 without feature.SharedKeys.
+func (n *Node) KeyRuns() int {
+	c := &n.cfg.Cluster
+	if !feature.SharedKeys.In(c.Rules) {
+		return 0
+	}
+	return session.KeyShare(session.Limits{Replicas: len(c.Replicas), Sessions: c.Limits.Sessions}.Near())
+}
 
 // Silences reports whether a key is a replica's in a cluster whose replicas may not submit.
 func (n *Node) Silences(client wire.ClientID) bool { return n.shared.Silences(client) }

@@ -5,7 +5,6 @@ package ownclient
 import (
 	"context"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -64,6 +63,7 @@ type waiter struct {
 	again   bool    // it may have been handed in before
 	resumed bool    // the caller has chosen its number
 	payload []byte  // to be handed in again in the next epoch
+	born    uint64  // an ordinal that was executed before the call
 	queued  bool    // Submit has passed it to a node, or left it for Move; guarded by resubmitting
 }
 
@@ -116,6 +116,7 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 		payload = append([]byte(nil), payload...)
 	}
 	w := &waiter{done: done, again: q.Number != 0, resumed: q.Number != 0, payload: payload}
+	w.born = c.currentNode().Replies().Progress().Ordinal
 	seq, err := c.enter(ctx, q.Number, w)
 	if err != nil {
 		done(Result{}, err)
@@ -162,12 +163,12 @@ func (c *Client) refuseEndlessWait(ctx context.Context, q *Request) error {
 
 // Do is Submit that waits for the outcome. ctx alone bounds the wait.
 func (c *Client) Do(ctx context.Context, q Request) (Result, error) {
-	type outcome struct {
+	type ending struct {
 		result Result
 		err    error
 	}
-	ended := make(chan outcome, 1)
-	c.Submit(ctx, q, func(result Result, err error) { ended <- outcome{result, err} })
+	ended := make(chan ending, 1)
+	c.Submit(ctx, q, func(result Result, err error) { ended <- ending{result, err} })
 	o := <-ended
 	return o.result, o.err
 }
@@ -231,13 +232,17 @@ var ErrReserved = fmt.Errorf("%w: its payload is reserved for ending an epoch or
 
 // resolve is called by the store of replies with everything about this client.
 func (c *Client) resolve(r reply.Reply) {
+	if r.Refused != effect.Expired && c.failIfReused(r) {
+		return
+	}
 	switch r.Refused {
 	case 0:
-		if c.failIfReused(r) {
+		if r.Claim() {
+			c.finish(r.Seq, Result{}, ErrReserved)
 			return
 		}
 		c.finish(r.Seq, Result{r.Epoch, r.Ordinal, r.Index, r.Client, r.Seq, r.Result}, nil)
-	case effect.Expired:
+	case effect.Expired, effect.Unavailable: // no other replica can introduce an update of this key
 		c.expired(r.Seq)
 	case effect.Overloaded:
 		c.finish(r.Seq, Result{}, c.currentNode().NotIntroduced())
@@ -252,6 +257,8 @@ func (c *Client) resolve(r reply.Reply) {
 	case effect.Duplicate: // the application has applied the first copy, and its result is not held
 		if c.repeats(r.Seq) {
 			c.finish(r.Seq, Result{}, ErrResultLost)
+		} else if r.Before != 0 {
+			c.finish(r.Seq, Result{}, unknown(r.Seq, ErrSessionExpired))
 		}
 	}
 }
@@ -292,10 +299,7 @@ func (c *Client) finish(seq uint64, result Result, err error) {
 	if w == nil {
 		return
 	}
-	if w.again && errors.Is(err, node.ErrOversized) && !errors.Is(err, ErrOutcomeUnknown) {
-		err = &OutcomeUnknown{seq, err} // it may have been executed under a higher limit
-	}
-	w.done(result, err)
+	w.done(result, w.qualify(seq, err))
 }
 
 // advance moves oldest to the first number without an outcome, and lets those in who wait for that. The caller holds
@@ -349,7 +353,7 @@ func (c *Client) GiveUp(why error) {
 	}
 	c.mu.Unlock()
 	for _, seq := range seqs {
-		c.finish(seq, Result{}, &OutcomeUnknown{seq, why})
+		c.finish(seq, Result{}, unknown(seq, why))
 	}
 }
 

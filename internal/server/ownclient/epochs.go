@@ -84,7 +84,7 @@ func (c *Client) Move(n Node, scheme sign.Scheme, cfg config.Config) {
 		if r, known := n.Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
 			outcomes = append(outcomes, func() { c.resolve(r) })
 		} else if err := c.hand(c.update(seq, open[seq])); err != nil {
-			outcomes = append(outcomes, func() { c.finish(seq, Result{}, &OutcomeUnknown{seq, err}) })
+			outcomes = append(outcomes, func() { c.finish(seq, Result{}, unknown(seq, err)) })
 		}
 	}
 	c.resubmitting.Unlock()

@@ -38,7 +38,7 @@ func (c *Client) leave(l *leaver, why error) {
 	c.forget(l)
 	c.mu.Unlock()
 	for _, seq := range seqs {
-		c.finish(seq, Result{}, &OutcomeUnknown{seq, why})
+		c.finish(seq, Result{}, unknown(seq, why))
 	}
 }
 

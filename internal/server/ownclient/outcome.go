@@ -1,8 +1,11 @@
 package ownclient
 
 import (
+	"errors"
 	"fmt"
 
+	"github.com/primebft/prime/internal/rpc/outcome"
+	"github.com/primebft/prime/internal/server/node"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -37,3 +40,24 @@ func (e *OutcomeUnknown) Error() string {
 
 // Unwrap makes errors.Is find ErrOutcomeUnknown and the cause.
 func (e *OutcomeUnknown) Unwrap() []error { return []error{ErrOutcomeUnknown, e.Cause} }
+
+// unknown returns the error of an accepted update. Of a cause that tells programs to submit the update again, only the
+// text remains.
+func unknown(seq uint64, cause error) error {
+	for _, refusal := range []error{node.ErrExcluded, node.ErrApplication, node.ErrOverloaded, node.ErrReplicaUpdates,
+		node.ErrFalseDecision} {
+		if errors.Is(cause, refusal) {
+			cause = errors.New(cause.Error())
+		}
+	}
+	return &OutcomeUnknown{seq, cause}
+}
+
+// qualify turns the refusal of a second copy into an unknown outcome, because the first may have been executed.
+func (w *waiter) qualify(seq uint64, err error) error {
+	if !w.again || outcome.Of(err, false) != outcome.Never || errors.Is(err, ErrReserved) ||
+		w.resumed && !errors.Is(err, node.ErrOversized) { // errors of Resume refer only to the retry
+		return err
+	}
+	return unknown(seq, err)
+}

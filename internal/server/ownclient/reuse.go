@@ -4,21 +4,32 @@ import (
 	"fmt"
 
 	"github.com/primebft/prime/internal/apply/reply"
+	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
 // Numbers start at the clock, which may repeat after a restart. Until the node has reported the numbers in use, a new
 // update can therefore get the number of an earlier run's update. The replicas never execute it, so it must not get
 // that update's result. Submit does not wait for the report, because the replay may be waiting for Submit's caller.
 
-// failIfReused ends a waiting update if the result belongs to another update with the same number, and reports whether
-// it did. That update has another payload, or the replay has executed it although the waiting update is new.
+// failIfReused ends a waiting update if r is about another update with the same number, and reports whether it did.
+// That update has another payload, or was executed before the call or by the replay.
 func (c *Client) failIfReused(r reply.Reply) bool {
+	use := outcome.Use{Payload: r.Payload, Before: r.Before} // a running replica never reuses an ordinal
+	if r.Refused == 0 {
+		use.Before = r.Ordinal + 1
+	}
+	var born outcome.Position
 	c.mu.Lock()
 	w := c.waiting[r.Seq]
-	replayed := w != nil && !w.again && r.Ordinal <= c.currentNode().Replayed() // no other node has had the update
+	if w != nil && !w.resumed {
+		born.Ordinal = w.born
+	}
+	if w != nil && !w.again { // no other node has had the update
+		born.Ordinal = max(w.born, c.currentNode().Replayed())
+	}
 	c.mu.Unlock()
 	switch {
-	case w == nil, !replayed && !r.Payload.Excludes(reply.Sum(w.payload)):
+	case w == nil, !use.Excludes(outcome.Identity{Payload: reply.Sum(w.payload), Born: born}):
 		return false
 	case w.resumed:
 		c.finish(r.Seq, Result{}, fmt.Errorf("%w: update %d was executed with another payload; check that the number "+

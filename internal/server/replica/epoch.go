@@ -144,8 +144,8 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		},
 		BatchUpdates: t.node.BatchLimits().Updates,
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
-		RefuseOversized: t.node.RefuseOversized,
-		Conns:           conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
+		RefuseOversized: t.node.RefuseOversized, KeyRuns: t.node.KeyRuns(),
+		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}
 }

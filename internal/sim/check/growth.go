@@ -85,6 +85,7 @@ var growths = map[string]func(Sizes) int{
 	"sessions.lists":                    func(s Sizes) int { return 2 * s.Group.N() },
 	"sessions.runs":                     Sizes.runs,
 	"sessions.sessions":                 Sizes.runs,
+	"sessions.holdings":                 Sizes.runs,
 	"sessions.places":                   Sizes.runs,
 	"suspect.challenges":                func(Sizes) int { return suspect.MaxChallenges },
 	"suspect.short.since":               func(s Sizes) int { return 2 * s.view() },

@@ -84,7 +84,9 @@ func (w *world) build() error {
 		}
 		w.promises.remembers = window - window*time.Duration(p.drift())/kernel.Million - p.stretch(ping+ping/2)
 	}
-	w.history = newHistory(w.promises, kernel.FirstEpoch, newSessions(p.limits.SessionLimits(p.group.N())))
+	limits := p.limits.SessionLimits(p.group.N())
+	limits.PerKey = feature.SharedKeys.In(p.rules)
+	w.history = newHistory(w.promises, kernel.FirstEpoch, newSessions(limits))
 	if p.rules == 1 {
 		w.history.table = &sessions1{most: uint64(p.limits.Sessions), window: uint64(p.limits.SessionWindow)}
 	}

@@ -111,6 +111,10 @@ func (s *sessions) begin(r *numbers, clock, grace, floor uint64) effect.Why {
 	if r.far {
 		room = s.limits.Far()
 	}
+	own := slices.DeleteFunc(slices.Clone(share), func(other *numbers) bool { return other.client != r.client })
+	if s.limits.PerKey && len(own) == session.KeyShare(room) {
+		share, room = own, len(own)
+	}
 	if len(share) == room && share[0].to+grace >= clock {
 		return effect.Crowded
 	}

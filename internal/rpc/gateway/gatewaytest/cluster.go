@@ -181,6 +181,7 @@ func (c *Cluster) execute(by *Replica, u wire.Update) {
 	c.ordinal++
 	for _, r := range c.Replicas {
 		p := reply.Reply{Key: key, Epoch: 1, Ordinal: c.ordinal, Index: 1, Result: append([]byte("ok:"), u.Payload...)}
+		p.Payload = reply.Sum(u.Payload)
 		if r.OnReply == nil || r.OnReply(&p) {
 			r.store.Put([]reply.Reply{p})
 		}

@@ -1,0 +1,78 @@
+// Package outcome decides what a caller may be told about an update: that it was executed, that it never will be, or
+// that this is unknown. It does no I/O. Package client and a replica's own client both use it. See
+// docs/adr/0094-outcomes.md.
+package outcome
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sys/errkind"
+)
+
+// Verdict answers whether an update was executed.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Unknown  Verdict = iota // it may have been, or may be later
+	Executed                // exactly once
+	Never                   // neither so far nor later
+)
+
+// ErrResultsDiffer is client.ErrResultsDiffer.
+var ErrResultsDiffer = errors.New("the replicas' results differ")
+
+var (
+	errUnknown = errkind.OutcomeUnknown.New("outcome unknown")
+	errLost    = errkind.ResultLost.New("result lost")
+)
+
+// Of returns the verdict that the error of a call stands for, as the table in docs/develop/go.md does.
+func Of(err error, resumed bool) Verdict {
+	switch {
+	case err == nil, errors.Is(err, ErrResultsDiffer):
+		return Executed
+	case errors.Is(err, errUnknown):
+		return Unknown
+	case errors.Is(err, errLost):
+		return Executed
+	case resumed:
+		return Unknown
+	}
+	return Never
+}
+
+// Position is a point in the ordered stream.
+type Position struct {
+	Epoch   uint32
+	Ordinal uint64
+}
+
+// Compare orders positions in time.
+func (p Position) Compare(q Position) int {
+	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Ordinal, q.Ordinal))
+}
+
+// Identity tells an update apart from others with the same key and number.
+type Identity struct {
+	Payload wire.Digest // SHA-256
+	Born    Position    // executed before the update was first sent; zero if unknown, as for a resumed update
+}
+
+// Use is a replica's statement about a number that can no longer be executed. Zero fields state nothing.
+type Use struct {
+	Payload wire.Digest // of the update that was executed under the number
+	Epoch   uint32      // if one was, then in this epoch or an earlier one,
+	Before  uint64      // and at a lower ordinal than this
+}
+
+// Excludes reports whether the update is never executed, if the statement is true. Ordinals of a later epoch prove
+// nothing, because a reset or a forced reconfiguration reuses them.
+func (u Use) Excludes(id Identity) bool {
+	if u.Payload != (wire.Digest{}) && u.Payload != id.Payload {
+		return true
+	}
+	return u.Before != 0 && u.Before-1 <= id.Born.Ordinal && u.Epoch <= id.Born.Epoch && id.Born != Position{}
+}

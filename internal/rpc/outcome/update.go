@@ -1,0 +1,217 @@
+package outcome
+
+import (
+	"slices"
+
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// State is what a client knows about an update.
+type State uint8
+
+// The states. Those from Answered on are final.
+const (
+	Unsent   State = iota // this call has given it to no replica
+	InFlight              // a replica may introduce it
+	Refused               // all copies were refused for overload, so only a Byzantine replica can hold one
+	Settling              // its number is spent, and the remaining replicas have a limited time to say more
+
+	Answered // executed, and f+1 replicas agree on the result
+	Lost     // executed, but the result is not available
+	Disputed // executed, but correct replicas have different results
+	Excluded // never executed: another update has its number, or the number expired unused
+	Expired  // its number is refused, and it may have been executed
+	Rejected // refused for a reason that can end, after which a Byzantine replica could introduce it
+)
+
+// Final reports whether no further event changes the state.
+func (s State) Final() bool { return s >= Answered }
+
+// Group describes the replicas whose statements count.
+type Group struct {
+	N, F int
+	Old  int // how many have chosen a protocol whose replies do not name the update
+}
+
+// Update is the state machine of one update under one number. Its inputs are the copies that the client sends, and the
+// statements of replicas.
+type Update struct {
+	Identity
+	Owned bool // no other update can have its number
+
+	state    State
+	why      clientwire.Why // of Rejected
+	unsure   group.Set      // replicas that have not refused the last copy that they were sent
+	stray    bool           // a copy exists that no refusal can account for
+	voted    group.Set      // replicas whose reply was counted
+	named    group.Set      // those of them whose reply names the payload
+	excluded group.Set      // replicas whose statement excludes the update
+	votes    []vote
+	agreed   group.Set // the replicas that made it Answered
+	refusals [clientwire.Unavailable + 1]group.Set
+}
+
+// vote is one result. Only its digest is kept, so Byzantine replicas cannot make the client hold large results.
+type vote struct {
+	content wire.Digest
+	by      group.Set
+}
+
+// State returns the current state.
+func (u *Update) State() State { return u.state }
+
+// Resume declares that an earlier call may have sent the update, at an unknown time.
+func (u *Update) Resume() { u.stray, u.Born = true, Position{} }
+
+// Send records that a replica gets a copy.
+func (u *Update) Send(to group.ID) {
+	u.stray = u.stray || u.unsure.Has(to) // if it refuses this copy, it may still have the previous one
+	if u.unsure = u.unsure.With(to); u.state == Unsent || u.state == Refused {
+		u.state = InFlight
+	}
+}
+
+// Wants reports whether a reply of this replica would count.
+func (u *Update) Wants(from group.ID) bool {
+	return !u.state.Final() && !u.voted.Union(u.excluded).Has(from)
+}
+
+// Reply counts a replica's first reply, whose content has the given digest. If the state becomes Answered, r has the
+// result. Replies that do not name the payload count only if a correct replica sends such replies.
+func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire.Digest) {
+	if !u.Wants(from) {
+		return
+	}
+	defer u.decide(g)
+	if (Use{r.Payload, r.Epoch, r.Ordinal + 1}).Excludes(u.Identity) {
+		u.excluded = u.excluded.With(from)
+		return
+	}
+	if u.voted = u.voted.With(from); r.Payload == u.Payload {
+		u.named = u.named.With(from)
+	}
+	i := slices.IndexFunc(u.votes, func(v vote) bool { return v.content == content })
+	if i < 0 {
+		i, u.votes = len(u.votes), append(u.votes, vote{content: content})
+	}
+	by := u.votes[i].by.With(from)
+	u.votes[i].by = by
+	if named := by.Intersect(u.named); named.Len() > g.F {
+		u.state, u.agreed = Answered, named
+	} else if by.Len() > g.F && max(g.Old, u.voted.Minus(u.named).Len()) > g.F {
+		u.state, u.agreed = Answered, by
+	}
+}
+
+// Refuse counts the refusal of a replica that runs the given epoch, and reports whether it is new.
+func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refused) bool {
+	excludes := Use{f.Payload, epoch, f.Before}.Excludes(u.Identity) && !u.excluded.Has(from)
+	if u.state.Final() || u.refusals[f.Why].Has(from) && !excludes {
+		return false
+	}
+	if u.refusals[f.Why] = u.refusals[f.Why].With(from); excludes {
+		u.excluded = u.excluded.With(from)
+	}
+	switch f.Why {
+	case clientwire.Overloaded, clientwire.Closing:
+		u.unsure = u.unsure.Without(from)
+	case clientwire.Oversized, clientwire.BadSignature, clientwire.NotClient, clientwire.Unavailable:
+		if u.refusals[f.Why].Len() > g.F {
+			u.state, u.why = Rejected, f.Why
+		}
+	}
+	u.decide(g)
+	return true
+}
+
+// decide makes the transitions that follow from all statements together.
+func (u *Update) decide(g Group) {
+	expired := u.refusals[clientwire.Expired].Union(u.excluded)
+	switch {
+	case u.state.Final():
+	case u.excluded.Len() > g.F:
+		u.state = Excluded
+	case u.refusals[clientwire.ResultLost].Minus(u.excluded).Len() > g.F:
+		u.state = Lost
+	case u.most()+g.N-u.voted.Len() <= g.F: // whatever the others will say
+		u.state = Disputed
+	case expired.Len() > g.F && (u.excluded == 0 || expired.Len() == g.N):
+		u.state = Expired
+	case expired.Union(u.withoutResult()).Len() > g.F, u.Differ(g):
+		u.state = Settling
+	}
+}
+
+// Settle ends the state Settling, when its time is over.
+func (u *Update) Settle(g Group) {
+	switch {
+	case u.state != Settling:
+	case u.Differ(g):
+		u.state = Disputed
+	case u.voted.Union(u.withoutResult()).Len() > g.F && (u.Owned || u.excluded == 0):
+		u.state = Lost
+	default:
+		u.state = Expired
+	}
+}
+
+// Exhaust enters the state Refused, and reports that, if f+1 replicas and all reachable ones are busy, and every copy
+// was refused.
+func (u *Update) Exhaust(g Group, reachable group.Set) bool {
+	if u.state != InFlight || u.Busy().Len() <= g.F || u.unsure != 0 || u.stray || reachable.Minus(u.Busy()) != 0 {
+		return false
+	}
+	u.state = Refused
+	return true
+}
+
+// Retry forgets which replicas were busy.
+func (u *Update) Retry() { u.refusals[clientwire.Overloaded], u.refusals[clientwire.Closing] = 0, 0 }
+
+// Reconfigure forgets all statements, because other replicas may have their IDs now.
+func (u *Update) Reconfigure() {
+	if !u.state.Final() {
+		*u = Update{Identity: u.Identity, Owned: u.Owned, state: min(u.state, InFlight), stray: u.stray || u.unsure != 0}
+	}
+}
+
+// Agreed returns the replicas whose replies made the update Answered, and whether all of these name its payload.
+func (u *Update) Agreed() (replicas group.Set, named bool) {
+	return u.agreed, u.agreed.Minus(u.named) == 0
+}
+
+// Why returns the reason for the state Rejected.
+func (u *Update) Why() clientwire.Why { return u.why }
+
+// Differ reports whether two correct replicas have returned different results.
+func (u *Update) Differ(g Group) bool { return u.voted.Len()-u.most() > g.F }
+
+// Unsure returns the replicas that have not refused their last copy for overload.
+func (u *Update) Unsure() group.Set { return u.unsure }
+
+// Voted returns the replicas whose reply was counted.
+func (u *Update) Voted() group.Set { return u.voted }
+
+// Spent returns the replicas that have executed the number, or have excluded the update.
+func (u *Update) Spent() group.Set { return u.voted.Union(u.withoutResult()).Union(u.excluded) }
+
+// Overloaded returns the replicas that have refused the update for overload since the last Retry.
+func (u *Update) Overloaded() group.Set { return u.refusals[clientwire.Overloaded] }
+
+// Busy returns the replicas that are Overloaded or stopping.
+func (u *Update) Busy() group.Set { return u.Overloaded().Union(u.refusals[clientwire.Closing]) }
+
+// withoutResult returns the replicas that say that they have executed the update, and have not sent a result.
+func (u *Update) withoutResult() group.Set {
+	return u.refusals[clientwire.Duplicate].Union(u.refusals[clientwire.ResultLost]).Minus(u.voted).Minus(u.excluded)
+}
+
+// most returns the number of votes for the most frequent result.
+func (u *Update) most() (count int) {
+	for _, v := range u.votes {
+		count = max(count, v.by.Len())
+	}
+	return count
+}
