@@ -35,6 +35,7 @@ var (
 	ErrClosed = node.ErrClosed
 	// ErrOutcomeUnknown means that an update was accepted, but its result did not arrive in time. It may have been
 	// executed, or may be executed later, but never twice. The error also wraps the cause; see [OutcomeUnknownError].
+	// It never matches [ErrOverloaded], [ErrApplication] or [ErrExcluded].
 	ErrOutcomeUnknown = ownclient.ErrOutcomeUnknown
 	// ErrResultLost means that the update was executed earlier, and this replica no longer has its result.
 	ErrResultLost = ownclient.ErrResultLost

@@ -10,18 +10,19 @@ import (
 // errors that only their own Conn returns.
 var (
 	// ErrOutcomeUnknown means that an update has no result yet, but may have been executed or may be executed later.
-	// Use errors.As with [*OutcomeUnknownError] to get the number for Resume.
+	// Use errors.As with [*OutcomeUnknownError] to get the number for Resume. Test for this error first, because it
+	// also matches its cause.
 	ErrOutcomeUnknown = errkind.OutcomeUnknown.New("outcome unknown")
 	// ErrOverloaded means that this attempt was refused because a queue is full. Pause, and repeat the same call.
-	// A Byzantine replica can refuse the update of a client or follower and still introduce it later. If a duplicate
-	// would do harm, put an ID into the payload, or use client.Noted and Resume.
+	// If a client or follower has sent the update, the error also matches [ErrOutcomeUnknown], because a Byzantine
+	// replica can refuse it and still introduce it later.
 	ErrOverloaded = errkind.Overloaded.New("overloaded")
 	// ErrOversized means that the payload exceeds limits.update_bytes, which is 64 KiB in a new cluster.
 	ErrOversized = errkind.Oversized.New("payload is too large")
 	// ErrResultLost means that the update was executed, but its result is no longer available.
 	ErrResultLost = errkind.ResultLost.New("update executed, but its result is not available")
-	// ErrSessionExpired means that the replicas refuse the update's sequence number. The update can no longer be
-	// executed, but may have been executed earlier, in particular after Resume. The next Submit gets a valid number.
+	// ErrSessionExpired means that the replicas refuse the update's sequence number. The update is never executed,
+	// unless the error is from Resume or also matches [ErrOutcomeUnknown]. The next Submit gets a valid number.
 	ErrSessionExpired = errkind.SessionExpired.New("session expired")
 	// ErrNoQuery means that the application's Query method returned false for the payload, or panicked.
 	ErrNoQuery = errkind.NoQuery.New("the application does not accept the payload as a query: submit it as an update")

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
 // ask sends an update to the next replica, or an urgent one at first to f+1. If no replica can be asked now, one that
@@ -32,10 +32,8 @@ func (c *Client) sendTo(l *link, p *Pending) bool {
 	if !l.submit(p) {
 		return false
 	}
-	if p.unsure.Has(l.id) {
-		p.held = p.held.With(l.id)
-	}
-	p.asked, p.unsure, p.last = p.asked.With(l.id), p.unsure.With(l.id), l.id
+	p.update.Send(l.id)
+	p.asked, p.last = p.asked.With(l.id), l.id
 	return true
 }
 
@@ -43,8 +41,8 @@ func (c *Client) sendTo(l *link, p *Pending) bool {
 // the update, because asking more of them adds to their load. Busy replicas double it at most once, because an update
 // that waits holds up the session's window. Replicas that have executed the update do not count.
 func (c *Client) nextRetry(p *Pending) time.Time {
-	done := p.executedBy()
-	working := min(p.asked.Minus(done).Len(), p.unsure.Minus(done).Len()+1)
+	done := p.update.Spent()
+	working := min(p.asked.Minus(done).Len(), p.update.Unsure().Minus(done).Len()+1)
 	return time.Now().Add(c.config().Retry << min(max(0, working+1-max(1, c.spare())), 4))
 }
 
@@ -55,7 +53,7 @@ func (c *Client) nextLink(p *Pending) *link {
 	if from == 0 {
 		from = c.route(p)
 	}
-	for _, tried := range []group.Set{p.tried(), p.voted.Union(p.busy())} {
+	for _, tried := range []group.Set{p.tried(), p.update.Voted().Union(p.update.Busy())} {
 		for i := range c.links {
 			if l := c.links[(from+i)%len(c.links)]; !tried.Has(l.id) && l.ready() {
 				return l
@@ -65,72 +63,41 @@ func (c *Client) nextLink(p *Pending) *link {
 	return nil
 }
 
-// refused handles a replica's refusal: a verdict if f+1 say the same; otherwise somebody else is asked.
-func (c *Client) refused(by *link, f clientwire.Refused) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	p, from := c.open[f.Seq], by.id
-	if p == nil || by.gone || p.refusals[f.Why].Has(from) {
-		return
-	}
-	if err := p.refuse(from, f.Why, c.enough()); err != nil {
-		if f.Why == clientwire.Expired {
-			c.expired(p)
-			return
-		}
-		c.end(p, Result{}, err)
-		return
-	}
-	if f.Why == clientwire.Overloaded || f.Why == clientwire.Closing {
-		p.unsure = p.unsure.Without(from)
-		fails := c.overloaded(p)
-		if c.throttleRefusal(p, fails); fails {
-			c.end(p, Result{}, ErrOverloaded)
-			return
-		}
-	}
-	if c.settle(p) || !p.asked.Has(from) { // a faulty replica must not cause copies of updates that it never got
+// askInstead asks another replica after a refusal. The caller holds c.mu.
+func (c *Client) askInstead(by *link, p *Pending) {
+	if !p.asked.Has(by.id) { // a faulty replica must not cause copies of updates that it never got
 		return
 	}
 	if p.timing != untimed && c.links[p.attempt.Replica] == by {
 		p.miss()
 	}
 	// A second copy for a replica that has not answered yet would leave the outcome unknown, even if it refuses.
-	if l := c.nextLink(p); l != nil && (!p.asked.Has(l.id) || !p.unsure.Has(l.id)) {
+	if l := c.nextLink(p); l != nil && (!p.asked.Has(l.id) || !p.update.Unsure().Has(l.id)) {
 		c.ask(p)
 	}
 }
 
-// settle reports whether an update was executed and may never get f+1 equal results. It then asks all other replicas,
-// because one that has the result sends it only when asked, and sets a deadline that no replica can postpone.
-func (c *Client) settle(p *Pending) bool {
+// settle asks all other replicas about an update whose number is spent, because one that has the result sends it only
+// when asked. It sets a deadline that no replica can postpone.
+func (c *Client) settle(p *Pending) {
 	if p.verdictAt.IsZero() {
-		if p.withoutResult().Len() < c.enough() && !p.differ(c.config().F) {
-			return false
-		}
 		p.verdictAt = time.Now().Add(c.config().Retry)
 	}
 	for _, l := range c.links {
-		if p.frame != nil && !p.asked.Union(p.executedBy()).Has(l.id) {
+		if p.frame != nil && !p.asked.Union(p.update.Spent()).Has(l.id) {
 			c.sendTo(l, p)
 		}
 	}
-	return true
 }
 
-// overloaded reports whether every replica that can be asked has refused, and everybody who was asked each time: then no
-// correct replica has the update. That is never known of a resumed update, whose first copy may still be in flight.
-func (c *Client) overloaded(p *Pending) bool {
-	busy := p.busy()
-	if busy.Len() < c.enough() || p.unsure.Union(p.held) != 0 || p.before || p.again {
-		return false
-	}
+// reachable returns the replicas that can be asked now.
+func (c *Client) reachable() (all group.Set) {
 	for _, l := range c.links {
-		if !busy.Has(l.id) && l.ready() {
-			return false
+		if l.ready() {
+			all = all.With(l.id)
 		}
 	}
-	return true
+	return all
 }
 
 // linkUp asks a replica that has just connected for everything that nobody could be asked for.
@@ -140,7 +107,9 @@ func (c *Client) linkUp() {
 		c.askNumbers()
 	}
 	for p := c.queue.first; p != nil; p = p.next {
-		if !c.settle(p) && (p.asked == 0 || p.urgent && p.asked.Len() < c.enough()) {
+		if p.update.State() == outcome.Settling {
+			c.settle(p)
+		} else if p.asked == 0 || p.urgent && p.asked.Len() < c.enough() {
 			c.ask(p)
 		}
 	}
@@ -152,6 +121,8 @@ func (c *Client) linkUp() {
 // that counts no longer. When all replicas are lost, so may replies be: the first f+1 that are back are asked.
 func (c *Client) linkDown(lost *link) {
 	c.mu.Lock()
+	lost.report.current = false
+	c.summarize()
 	for p := c.queue.first; p != nil && !lost.gone; p = p.next {
 		p.asked = p.asked.Without(lost.id)
 		if p.last == lost.id {
@@ -198,7 +169,9 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 			}
 		}
 	}
-	c.reviewAt = next
+	if c.reviewAt = next; !c.throttle.until.IsZero() {
+		c.wake() // the limit rises with time
+	}
 	return next, c.queue.first != nil || c.renumbering.open()
 }
 
@@ -206,14 +179,14 @@ func (c *Client) review(now time.Time) (next time.Time, any bool) {
 func (c *Client) reviewUpdate(p *Pending, now time.Time) {
 	reached := func(t time.Time) bool { return !t.IsZero() && !now.Before(t) }
 	switch {
-	case reached(p.verdictAt) && p.differ(c.config().F):
-		c.disbelieve(p)
-	case reached(p.verdictAt):
-		c.end(p, Result{}, ErrResultLost)
+	case reached(p.verdictAt) && p.update.State() == outcome.Settling:
+		p.update.Settle(c.group())
+		c.conclude(p)
 	case reached(p.expires):
-		c.end(p, Result{}, &OutcomeUnknownError{p.seq, context.DeadlineExceeded})
+		c.giveUp(p, context.DeadlineExceeded)
+	case p.update.State() == outcome.Refused && reached(p.lastTry):
 	case reached(p.retry):
-		p.refusals[clientwire.Overloaded], p.refusals[clientwire.Closing] = 0, 0
+		p.update.Retry()
 		p.miss()
 		c.ask(p)
 	case reached(p.copyAt):

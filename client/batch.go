@@ -58,7 +58,7 @@ func (c *Client) batchable(p *Pending, payload []byte) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.open) == 1 || p.urgent || p.again {
+	if len(c.open) == 1 || p.urgent || c.repeats(p) || p.claims {
 		return false
 	}
 	willing := 0
@@ -117,7 +117,7 @@ func (c *Client) appendUpdates(b []byte, updates []outgoing, limits wire.BatchLi
 			b = clientwire.AppendBatch(b, batch)
 		} else {
 			for _, u := range updates[:len(batch)] { // another link may have sent them
-				c.resolve(u.p, &OutcomeUnknownError{u.p.seq, err})
+				c.resolve(u.p, err)
 			}
 		}
 		updates = updates[len(batch):]

@@ -6,6 +6,7 @@ import "slices"
 // made anew, because clients sign them now or do not any more, with their payloads. The caller holds c.mu.
 func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 	same := before.F == now.F && slices.EqualFunc(before.Replicas, now.Replicas, Replica.equal)
+	c.summarize()
 	again = map[*Pending][]byte{}
 	for p := c.queue.first; p != nil; {
 		at := p

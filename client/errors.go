@@ -4,22 +4,24 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
 // Errors of an update that has no result. Test for them with errors.Is, which also matches the errors of the same name
 // in the packages api, prime and follow.
 var (
-	// ErrOutcomeUnknown means that the update timed out, was cancelled, or the client was closed before f+1 replicas
-	// agreed on a result. It may have been executed, or may be executed later. To retry without a duplicate, call
-	// Resume with the number in [OutcomeUnknownError].
+	// ErrOutcomeUnknown means that the update may have been executed, or may be executed later. Test for it first,
+	// because the error also matches its cause. To retry without a duplicate, call Resume with the number in
+	// [OutcomeUnknownError].
 	ErrOutcomeUnknown = errkind.OutcomeUnknown.New("client: outcome unknown")
-	// ErrOverloaded means that every connected replica refused the update, or that they have just refused another and
-	// the client has not sent this one. No correct replica has introduced it.
+	// ErrOverloaded means that no correct replica has accepted the update, until the deadline or with [FailFast]. If it
+	// was sent, the error also matches [ErrOutcomeUnknown], because a Byzantine replica can still introduce it.
 	ErrOverloaded = errkind.Overloaded.New("client: every replica is overloaded")
 	// ErrSessionExpired means that the update's number is older than the session that the cluster remembers, or was
-	// used for another payload. The update can no longer be executed, but may have been executed earlier. The next
-	// update gets a valid number.
+	// used for another payload. The update is never executed, unless the error is from Resume or also matches
+	// [ErrOutcomeUnknown]. The next update gets a valid number.
 	ErrSessionExpired = errkind.SessionExpired.New("client: session expired")
 	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster.
 	ErrOversized = errkind.Oversized.New("client: update too large")
@@ -27,10 +29,10 @@ var (
 	ErrResultLost = errkind.ResultLost.New("client: update executed, but its result is not available")
 	// ErrResultsDiffer means that the update was executed, but correct replicas returned different results: the
 	// application is not deterministic, or differs between replicas. It is the Cause of an [OutcomeUnknownError].
-	ErrResultsDiffer = errors.New("the replicas' results differ")
+	ErrResultsDiffer = outcome.ErrResultsDiffer
 	// ErrBadSignature means that the replicas rejected the update's signature, because the client and the cluster
 	// disagree on the auth setting. It is also returned for a payload that looks like a reconfiguration certificate but
-	// lacks the votes.
+	// lacks the votes. It is the Cause of an [OutcomeUnknownError].
 	ErrBadSignature = errors.New("client: signature refused")
 	// ErrNotAdmitted means that the client's key is not admitted, was removed, or may only read. For an update in
 	// flight, it is the Cause of an [OutcomeUnknownError].
@@ -39,10 +41,24 @@ var (
 	ErrClosed = errkind.Closed.New("client: closed")
 )
 
+// Reasons why a call has waited until its deadline without sending anything.
+var (
+	errFull      = errkind.Overloaded.New("too many updates are in flight")
+	errNoNumbers = errkind.Overloaded.New("the cluster has granted no sequence numbers; check that it has a quorum")
+)
+
+// rejections are the causes of the state outcome.Rejected.
+var rejections = map[clientwire.Why]error{
+	clientwire.Oversized:    ErrOversized,
+	clientwire.BadSignature: ErrBadSignature,
+	clientwire.NotClient:    ErrNotAdmitted,
+	clientwire.Unavailable:  errors.New("its number is more than ten minutes ahead of ordered time; check the clocks"),
+}
+
 // OutcomeUnknownError adds to [ErrOutcomeUnknown] the number that [Client.Resume] needs.
 type OutcomeUnknownError struct {
 	Seq   uint64 // of the update
-	Cause error  // the context's error, ErrClosed, ErrNotAdmitted, ErrOversized or ErrResultsDiffer
+	Cause error  // such as the context's error, or another error of this package
 }
 
 // Error implements error.

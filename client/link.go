@@ -4,11 +4,9 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"runtime"
 	"sync"
@@ -46,6 +44,8 @@ type link struct {
 	wake     chan struct{} // a token when buf is not empty
 	stop     context.CancelFunc
 	gone     bool // the replica is no member any more, and what it says does not count; under Client.mu
+	report   report
+	greeting report // the first report of the newest connection; used only by run
 
 	concurrent atomic.Bool // the last update that it was given was not the only pending one
 
@@ -174,7 +174,7 @@ func (l *link) connect(life context.Context) (conn *tls.Conn, in *bufio.Reader, 
 	stop := context.AfterFunc(ctx, func() { address.GiveUp(ctx, raw) })
 	defer stop()
 	pinned := clientwire.ClientTLS(l.c.tls, l.replica.PublicKey)
-	pinned.NextProtos = []string{clientwire.BatchALPN, clientwire.QueryALPN, clientwire.ALPN}
+	pinned.NextProtos = []string{clientwire.OutcomeALPN, clientwire.BatchALPN, clientwire.QueryALPN, clientwire.ALPN}
 	conn = tls.Client(raw, pinned)
 	if err = conn.Handshake(); err != nil { // ctx closes the connection
 		return nil, nil, fmt.Errorf("TLS handshake: %w", cmp.Or(ctx.Err(), err))
@@ -190,10 +190,19 @@ func (l *link) connect(life context.Context) (conn *tls.Conn, in *bufio.Reader, 
 	if err != nil {
 		return nil, nil, fmt.Errorf("waiting for Welcome: %w", err)
 	}
+	protocol := conn.ConnectionState().NegotiatedProtocol
+	if err = l.welcomed(protocol, kind, body); err != nil {
+		return nil, nil, err
+	}
+	if l.greeting = (report{epoch: l.epoch, old: protocol != clientwire.OutcomeALPN}); !l.greeting.old {
+		if l.greeting.Progress, err = readProgress(in); err != nil {
+			return nil, nil, fmt.Errorf("waiting for Progress: %w", err)
+		}
+	}
 	if !stop() {
 		return nil, nil, ctx.Err()
 	}
-	return conn, in, l.welcomed(conn.ConnectionState().NegotiatedProtocol, kind, body)
+	return conn, in, nil
 }
 
 // welcomed checks that the replica is the one that is meant, and works as the client thinks.
@@ -255,27 +264,6 @@ func rejected(body []byte) error {
 	return rejection{j}
 }
 
-// readFrame reads one frame into buf, which it grows as needed.
-func readFrame(in *bufio.Reader, buf []byte, limit int) (clientwire.Kind, []byte, error) {
-	head, err := in.Peek(clientwire.HeaderSize)
-	if err != nil {
-		return 0, buf, err
-	}
-	kind, size, err := clientwire.ParseHeader(head, limit)
-	if err != nil {
-		return 0, buf, err
-	}
-	if _, err = in.Discard(len(head)); err != nil {
-		return 0, buf, err
-	}
-	if cap(buf) < size {
-		buf = make([]byte, size)
-	}
-	buf = buf[:size]
-	_, err = io.ReadFull(in, buf)
-	return kind, buf, err
-}
-
 // serve uses a connection until it fails.
 func (l *link) serve(life context.Context, conn *tls.Conn, in *bufio.Reader) error {
 	raw := conn.NetConn()
@@ -286,6 +274,7 @@ func (l *link) serve(life context.Context, conn *tls.Conn, in *bufio.Reader) err
 	l.mu.Lock()
 	l.up, l.why, l.rejected, l.denied, l.buf = true, "", false, false, l.buf[:0]
 	l.mu.Unlock()
+	l.c.reported(l, l.greeting)
 	l.c.linkUp()
 	l.c.readings.stir()
 	var writing sync.WaitGroup
@@ -352,66 +341,4 @@ func (l *link) write(ctx context.Context, conn *tls.Conn) error {
 			spare = nil
 		}
 	}
-}
-
-// read handles what the replica sends. A replica that breaks the protocol is disconnected like one that is gone.
-func (l *link) read(conn *tls.Conn, in *bufio.Reader) error {
-	var buf []byte
-	var moved time.Time
-	for {
-		if now := time.Now(); now.Sub(moved) > l.c.config().KeepAlive/2 {
-			moved = now
-			if err := conn.SetReadDeadline(now.Add(4 * l.c.config().KeepAlive)); err != nil {
-				return err
-			}
-		}
-		kind, body, err := readFrame(in, buf, clientwire.MaxReply)
-		if err != nil {
-			return err
-		}
-		if buf = body; cap(buf) > 256<<10 {
-			buf = nil
-		}
-		switch kind {
-		case clientwire.KindReply:
-			err = l.reply(body)
-		case clientwire.KindAnswer:
-			err = l.c.readings.answer(l, body)
-		case clientwire.KindRefused:
-			var f clientwire.Refused
-			if f, err = clientwire.ParseRefused(body); err == nil {
-				l.c.refused(l, f)
-			}
-		case clientwire.KindPong:
-			var number uint64
-			if number, err = clientwire.ParsePing(body); err == nil && number&clientwire.Numbers != 0 {
-				l.c.numbered(l, number&^clientwire.Numbers)
-			}
-		case clientwire.KindReject:
-			err = rejected(body)
-		default:
-			err = fmt.Errorf("unexpected frame of kind %d", kind)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-func (l *link) reply(body []byte) error {
-	r, content, err := clientwire.ParseReply(body)
-	if err != nil {
-		return err
-	}
-	if r.Client != l.c.id {
-		return errors.New("the replica sent another client's reply")
-	}
-	if !l.c.wants(l, r.Seq) {
-		return nil
-	}
-	if l.c.config().SignedReplies && (!r.Signed || !l.verifier.Verify(content, &r.Proof)) {
-		return errors.New("the replica sent a reply that it did not sign")
-	}
-	l.c.reply(l, &r, sha256.Sum256(content))
-	return nil
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,86 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/choice"
 )
+
+// numbering is where the numbers of new updates come from.
+type numbering uint8
+
+const (
+	byClock   numbering = iota // Client.numbers; f+1 replicas execute no claims
+	undecided                  // too few replicas have said whether they do
+	byBlocks                   // Client.blocks; this is final
+)
+
+// hasNumber reports whether takeNumber may be called, and otherwise asks for a block. The caller holds c.mu.
+func (c *Client) hasNumber() bool {
+	if c.numbering == byBlocks && c.blocks.left() == 0 {
+		signal(c.blocks.wanted)
+		return false
+	}
+	return c.numbering != undecided
+}
+
+// takeNumber returns the number of a new update. The caller holds c.mu.
+func (c *Client) takeNumber() uint64 {
+	if c.numbering == byBlocks {
+		return c.blocks.take()
+	}
+	for c.open[c.numbers.Give()] != nil { // the sequence has moved back
+	}
+	return c.numbers.Last()
+}
+
+// prepareNumbers waits for a limited time until the client has a number. The next update reports any failure.
+func (c *Client) prepareNumbers(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_ = c.await(ctx, c.hasNumber)
+}
+
+// Reserve returns a sequence number that no other call gets, in this process or in another with the same key. It
+// submits nothing: pass the number and a payload to [Client.Resume], in any such process and as often as needed. Use
+// it soon, because unused numbers expire like sessions. Before rules = 8, the error matches [errors.ErrUnsupported].
+func (c *Client) Reserve(ctx context.Context) (uint64, error) {
+	if expires := c.timeout(ctx); !expires.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, expires)
+		defer cancel()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch err := c.await(ctx, c.hasNumber); {
+	case errors.Is(err, context.DeadlineExceeded) && !c.hasNumber():
+		return 0, fmt.Errorf("%w: %w", err, errNoNumbers)
+	case err != nil:
+		return 0, err
+	case c.numbering != byBlocks:
+		return 0, fmt.Errorf("client: cannot reserve a number: %w; run prime change rules=8", errors.ErrUnsupported)
+	}
+	return c.takeNumber(), nil
+}
+
+// repeats reports whether p is a retry for certain. With blocks, Resume may also be the first use of a number.
+func (c *Client) repeats(p *Pending) bool { return p.again && c.numbering != byBlocks }
+
+// resumeNumber checks the number of a resumed update, and keeps new updates from getting it. The caller holds c.mu.
+func (c *Client) resumeNumber(seq uint64) error {
+	last := c.numbers.Last()
+	unused := seq > last && (c.gave || seq > last+clientwire.Ahead)
+	if c.numbering != byClock {
+		now, latest := c.reportedTimes()
+		unused = c.blocks.has(seq) || now != 0 && seq > max(latest, c.blocks.newest)+clientwire.Ahead
+	}
+	switch {
+	case c.open[seq] != nil:
+		return fmt.Errorf("client: update %d is already in flight", seq)
+	case unused:
+		return fmt.Errorf("client: update %d was not submitted before", seq)
+	}
+	c.numbers.Reach(seq) // of an earlier start, by a clock that was ahead of this one's
+	return nil
+}
 
 // renumbering is what happens when replicas refuse the number of a new update: this machine's clock is wrong, or was
 // when the client ran before. They are asked which numbers they take, so that the next update is not refused, too.
@@ -28,7 +109,30 @@ func (r *renumbering) open() bool { return r.done != nil }
 // Without it, the first update of a client whose clock is behind ordered time may fail with ErrSessionExpired. That
 // includes clients with correct clocks, for as long as ordered time is ahead because the replicas' clocks once were. A
 // program that submits one update and exits calls Renumber after Dial.
+//
+// With rules = 8, clocks do not matter. Renumber then claims new numbers unless the client has recent ones, and waits
+// for that at most five times Config.Retry.
 func (c *Client) Renumber(ctx context.Context) error {
+	c.mu.Lock()
+	claims := c.numbering == byBlocks
+	if now, _ := c.reportedTimes(); c.blocks.newest+recent < now {
+		c.blocks.drop()
+	}
+	c.mu.Unlock()
+	if !claims {
+		return c.awaitNumbers(ctx)
+	}
+	switch c.prepareNumbers(ctx, 5*c.config().Retry); {
+	case c.life.Err() != nil:
+		return ErrClosed
+	case ctx.Err() != nil:
+		return fmt.Errorf("client: asking for sequence numbers: %w", ctx.Err())
+	}
+	return nil
+}
+
+// awaitNumbers asks the replicas which numbers they accept, and waits for their answers.
+func (c *Client) awaitNumbers(ctx context.Context) error {
 	c.mu.Lock()
 	c.beginRenumbering()
 	done := c.renumbering.done
@@ -54,10 +158,12 @@ func (c *Client) beginRenumbering() {
 	c.askNumbers()
 }
 
-// expired ends an update whose number f+1 replicas refuse. The caller holds c.mu.
-func (c *Client) expired(p *Pending) {
-	if p.again {
-		c.end(p, Result{}, ErrSessionExpired)
+// replaceNumbers ends an update whose number the replicas refuse, so that the next one gets a valid number. The
+// caller holds c.mu.
+func (c *Client) replaceNumbers(p *Pending) {
+	if c.numbering == byBlocks {
+		c.blocks.dropWith(p.seq)
+		c.end(p, Result{}, c.failure(p))
 		return
 	}
 	p.frame = nil // nobody else is asked
@@ -112,14 +218,15 @@ func (c *Client) renumber() {
 	defer close(r.done)
 	known := r.known()
 	if len(known) <= 2*c.config().F {
-		c.numbers.Reach(uint64(max(0, time.Now().UnixMicro())))
+		c.numbers.Reach(uint64(max(0, c.clock().UnixMicro())))
 	} else if len(r.refused) == 0 {
 		c.numbers.Reach(known[c.config().F])
+		c.blocks.accepted = known[c.config().F]
 	}
 	for _, p := range r.refused {
 		if len(known) > 2*c.config().F {
 			c.numbers.Follow(p.seq, known[c.config().F])
 		}
-		c.end(p, Result{}, ErrSessionExpired)
+		c.end(p, Result{}, c.failure(p))
 	}
 }

@@ -49,7 +49,7 @@ func refuseAsOverloaded(c *Client, p *Pending, replicas ...group.ID) {
 func TestLateRefusalEndsInErrOverloaded(t *testing.T) {
 	t.Parallel()
 	c := unconnected(t, 8)
-	p, err := c.SubmitAsync(t.Context(), nil)
+	p, err := c.SubmitAsync(t.Context(), nil, FailFast())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestRefusalsDoNotPostponeTheRetry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := unconnected(t, 8)
-		p, err := c.SubmitAsync(t.Context(), nil)
+		p, err := c.SubmitAsync(t.Context(), nil, FailFast())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +88,7 @@ func TestWaitForTheWindowEnds(t *testing.T) {
 		entered, failed := make(chan *Pending, calls), make(chan error, calls)
 		for range calls {
 			go func() {
-				if p, err := c.SubmitAsync(t.Context(), nil); err != nil {
+				if p, err := c.SubmitAsync(t.Context(), nil, FailFast()); err != nil {
 					failed <- err
 				} else {
 					entered <- p
@@ -117,7 +117,7 @@ func TestWaitForTheWindowEnds(t *testing.T) {
 func TestResumeIsNeverOverloaded(t *testing.T) {
 	t.Parallel()
 	c := unconnected(t, 8)
-	first, err := c.SubmitAsync(t.Context(), nil) // r1 accepts it
+	first, err := c.SubmitAsync(t.Context(), nil, FailFast()) // r1 accepts it
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestSmallUpdateBehindLargeOne(t *testing.T) {
 		entered := make(chan *Pending, 4)
 		for _, size := range []int{5, 5, 10, 1} {
 			go func() {
-				p, _ := c.SubmitAsync(t.Context(), make([]byte, size))
+				p, _ := c.SubmitAsync(t.Context(), make([]byte, size), FailFast())
 				entered <- p
 			}()
 			synctest.Wait()
@@ -165,7 +165,7 @@ func succeed(c *Client, p *Pending) {
 func submitAll(t *testing.T, c *Client, count int) (accepted []*Pending) {
 	t.Helper()
 	for len(c.open) < count {
-		p, err := c.SubmitAsync(t.Context(), nil)
+		p, err := c.SubmitAsync(t.Context(), nil, FailFast())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -249,7 +249,7 @@ func TestThrottleBlocksAndSparesUrgentUpdates(t *testing.T) {
 		}
 		var last *Pending
 		for range maxShedding + 1 {
-			last, _ = c.SubmitAsync(t.Context(), nil)
+			last, _ = c.SubmitAsync(t.Context(), nil, FailFast())
 		}
 		waited := time.Since(began)
 		if _, err := last.Result(); !errors.Is(err, ErrOverloaded) || waited != c.config().Retry/shedShare {
@@ -267,7 +267,7 @@ func TestShedUpdateStopsWaiting(t *testing.T) {
 			c.life, c.stop = context.WithCancel(t.Context())
 			refuseAsOverloaded(c, submitAll(t, c, 2)[0], 1, 2, 3, 4)
 			for len(c.shedding) < maxShedding {
-				_, _ = c.SubmitAsync(t.Context(), nil)
+				_, _ = c.SubmitAsync(t.Context(), nil, FailFast())
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -279,7 +279,7 @@ func TestShedUpdateStopsWaiting(t *testing.T) {
 			default:
 				time.AfterFunc(time.Millisecond, func() { c.Close() })
 			}
-			if _, err := c.SubmitAsync(ctx, nil); !errors.Is(err, want) {
+			if _, err := c.SubmitAsync(ctx, nil, FailFast()); !errors.Is(err, want) {
 				t.Errorf("got %v, want %v", err, want)
 			}
 		})

@@ -1,11 +1,10 @@
 package client
 
 import (
-	"crypto/sha256"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
-	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/choice"
 )
 
@@ -22,33 +21,32 @@ type Result struct {
 
 // Pending is an update in flight.
 type Pending struct {
-	c      *Client
-	seq    uint64
-	size   int    // of the payload
-	frame  []byte // nil until it is made
-	again  bool   // it had its number before
-	urgent bool
-	via    int                       // the replica that is asked first; 0: the router chooses
-	note   func(number uint64) error // is told the number before anything is sent; may be nil
-	detach func() bool               // from the context
+	seq      uint64
+	size     int    // of the payload
+	frame    []byte // nil until it is made
+	again    bool   // it had its number before
+	urgent   bool
+	failFast bool
+	claims   bool                      // it is the client's own claim of a block
+	lastTry  time.Time                 // after this, it is not sent into an overload, because its result would come too late
+	via      int                       // the replica that is asked first; 0: the router chooses
+	note     func(number uint64) error // is told the number before anything is sent; may be nil
+	detach   func() bool               // from the context
 
 	deferred bool // frame lacks its signature: each link signs the update, in a batch
 
 	// Written under Client.mu.
-	asked    group.Set // replicas that were sent the frame
-	last     group.ID  // the last of them
-	unsure   group.Set // replicas that have not refused what they were sent last, and may have taken it
-	held     group.Set // replicas that were sent it again while unsure: even if they refuse that, they may have the first
-	before   bool      // … or somebody in an earlier epoch may have
-	early    bool      // a reply was not counted, because the client had not come to its epoch
-	voted    group.Set // replicas whose reply was counted
-	votes    []vote
-	refusals [clientwire.NotClient + 1]group.Set // by reason
-	retry    time.Time                           // when to ask another replica
-	began    time.Time                           // when it became pending
-	expires  time.Time                           // zero: the context says
-	prev     *Pending                            // by number
-	next     *Pending
+	asked      group.Set // replicas that were sent the frame
+	last       group.ID  // the last of them
+	update     outcome.Update
+	early      bool          // a reply was not counted, because the client had not come to its epoch
+	signatures []Signature   // of the counted replies, with Config.Receipts
+	backoff    time.Duration // the last pause after every replica refused it
+	retry      time.Time     // when to ask another replica
+	began      time.Time     // when it became pending
+	expires    time.Time     // zero: the context says
+	prev       *Pending      // by number
+	next       *Pending
 
 	// Also under Client.mu.
 	attempt   choice.Attempt // valid unless untimed
@@ -60,13 +58,6 @@ type Pending struct {
 	done   chan struct{}
 	result Result
 	err    error
-}
-
-// vote is one result and who says so. Only its digest is kept: liars cannot make the client hold large results.
-type vote struct {
-	digest     [sha256.Size]byte
-	count      int
-	signatures []Signature // with Config.Receipts
 }
 
 // Seq returns the update's sequence number, which identifies it among this client's updates.
@@ -82,86 +73,16 @@ func (p *Pending) Result() (Result, error) {
 	return p.result, p.err
 }
 
-// count adds a replica's reply, the first of each, and returns the vote for its result; nil if it was not the first.
-func (p *Pending) count(from group.ID, digest [sha256.Size]byte) *vote {
-	if p.voted.Has(from) {
-		return nil
-	}
-	p.voted = p.voted.With(from)
-	for i := range p.votes {
-		if v := &p.votes[i]; v.digest == digest {
-			v.count++
-			return v
-		}
-	}
-	p.votes = append(p.votes, vote{digest: digest, count: 1})
-	return &p.votes[len(p.votes)-1]
-}
-
 // anew forgets what replicas said and were asked, whose numbers others may have now.
 func (p *Pending) anew() {
-	p.before = p.before || p.unsure.Union(p.held) != 0
-	p.asked, p.last, p.unsure, p.held, p.voted, p.votes = 0, 0, 0, 0, 0, nil
+	p.update.Reconfigure()
+	p.asked, p.last, p.signatures = 0, 0, nil
 	p.early, p.timing, p.verdictAt = false, untimed, time.Time{}
-	clear(p.refusals[:])
 	p.urgent = true // who has the result says it to whoever asks
 }
 
-// most is how many replicas said what most of them did.
-func (p *Pending) most() (count int) {
-	for i := range p.votes {
-		count = max(count, p.votes[i].count)
-	}
-	return count
-}
-
-// differ reports whether two correct replicas, of a group in which f may lie, gave different results.
-func (p *Pending) differ(f int) bool { return p.voted.Len()-p.most() > f }
-
-// refuse notes a replica's refusal and says what the update failed with, if f+1 replicas say the same: one of them is
-// correct. Overloaded and Closing are no such verdict: another replica may take the update.
-func (p *Pending) refuse(from group.ID, why clientwire.Why, enough int) error {
-	p.refusals[why] = p.refusals[why].With(from)
-	if p.refusals[why].Len() < enough {
-		return nil
-	}
-	switch why {
-	case clientwire.Expired:
-		return ErrSessionExpired
-	case clientwire.Oversized:
-		if p.again || p.before { // it may have been executed under a higher limit
-			return &OutcomeUnknownError{p.seq, ErrOversized}
-		}
-		return ErrOversized
-	case clientwire.BadSignature:
-		return ErrBadSignature
-	case clientwire.ResultLost:
-		return ErrResultLost
-	case clientwire.NotClient:
-		if p.again || p.before || p.held.Union(p.unsure.Minus(p.refusals[why])) != 0 { // it was one, for all we know
-			return &OutcomeUnknownError{p.seq, ErrNotAdmitted}
-		}
-		return ErrNotAdmitted
-	default:
-		return nil
-	}
-}
-
-// withoutResult returns the replicas that say that they have executed the update, and have not sent a result.
-func (p *Pending) withoutResult() group.Set {
-	return p.refusals[clientwire.Duplicate].Union(p.refusals[clientwire.ResultLost]).Minus(p.voted)
-}
-
-// executedBy returns the replicas that say that they have executed the update.
-func (p *Pending) executedBy() group.Set { return p.voted.Union(p.withoutResult()) }
-
 // tried returns the replicas that were asked, or have answered without that.
-func (p *Pending) tried() group.Set { return p.asked.Union(p.executedBy()).Union(p.busy()) }
-
-// busy is the replicas that do not take the update at present.
-func (p *Pending) busy() group.Set {
-	return p.refusals[clientwire.Overloaded].Union(p.refusals[clientwire.Closing])
-}
+func (p *Pending) tried() group.Set { return p.asked.Union(p.update.Spent()).Union(p.update.Busy()) }
 
 // queue is the updates without an outcome, by number.
 type queue struct{ first, last *Pending }

@@ -72,7 +72,7 @@ func (c *Client) Query(ctx context.Context, payload []byte) (Answer, error) {
 		if !errors.Is(err, errUnequal) {
 			return a, err
 		}
-		switch r, err := c.Submit(ctx, payload); {
+		switch r, err := c.Submit(ctx, payload, FailFast()); {
 		case err == nil:
 			return Answer{Epoch: r.Epoch, Ordinal: r.Ordinal, Ordered: true, Value: r.Value}, nil
 		case errors.Is(err, ErrNotAdmitted):

@@ -64,7 +64,7 @@ func (c *Client) route(p *Pending) int {
 	r, now := &c.router, c.router.now()
 	p.attempt = r.Current(now, c.usable)
 	first := p.attempt.Replica
-	if p.urgent || p.again || !c.usable(first) {
+	if p.urgent || c.repeats(p) || !c.usable(first) {
 		return first
 	}
 	p.timing = timed
@@ -84,8 +84,8 @@ func (c *Client) spare() int { return max(c.config().F, (len(c.links)-c.config()
 
 // mayCopy reports whether an early copy is allowed and could help. Among f+k+1 replicas that hold an update, one works.
 func (c *Client) mayCopy(p *Pending) bool {
-	return c.config().adaptive && p.via == 0 && p.busy().Len() < c.enough() && !c.throttled() &&
-		p.asked.Intersect(p.unsure).Minus(p.executedBy()).Len() <= c.spare()
+	return c.config().adaptive && p.via == 0 && p.update.Busy().Len() < c.enough() && !c.throttled() &&
+		p.asked.Intersect(p.update.Unsure()).Minus(p.update.Spent()).Len() <= c.spare()
 }
 
 // scheduleCopy sets the time at which copyEarly looks at an update.
@@ -143,7 +143,7 @@ func (c *Client) learn(p *Pending, err error) {
 		r.debt = max(0, r.debt-1)
 	}
 	switch {
-	case p.timing == untimed, p.timing == trialWaits, p.busy().Len() >= c.enough():
+	case p.timing == untimed, p.timing == trialWaits, p.update.Busy().Len() >= c.enough():
 	case executed && p.timing == timed:
 		r.Done(p.attempt, r.now())
 	case executed, errors.Is(err, context.DeadlineExceeded):

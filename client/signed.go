@@ -1,6 +1,8 @@
 package client
 
 import (
+	"slices"
+
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -38,11 +40,23 @@ func (c *Config) ahead(r *clientwire.Reply) bool {
 	return c.Receipts && c.Epoch != 0 && r.Epoch > c.Epoch
 }
 
-// keep adds the signature of a replica that is counted for this result.
-func (v *vote) keep(from group.ID, p *clientwire.Proof) {
-	s := Signature{Replica: int(from), Count: p.Count, Index: p.Index, Signature: p.Sig}
-	for _, sibling := range p.Path {
+// keep adds the signature of a replica's reply.
+func (p *Pending) keep(from group.ID, proof *clientwire.Proof) {
+	s := Signature{Replica: int(from), Count: proof.Count, Index: proof.Index, Signature: proof.Sig}
+	for _, sibling := range proof.Path {
 		s.Path = append(s.Path, sibling)
 	}
-	v.signatures = append(v.signatures, s)
+	p.signatures = append(p.signatures, s)
+}
+
+// signed returns the signatures of f+1 replicas that agree on an update's result.
+func (c *Client) signed(p *Pending) *Signed {
+	cfg := c.config()
+	agreed, named := p.update.Agreed()
+	all := slices.DeleteFunc(p.signatures, func(s Signature) bool { return !agreed.Has(group.ID(s.Replica)) })
+	s := &Signed{Cluster: cfg.Cluster, Client: c.id, Signatures: all[:c.enough()], Configuration: cfg.source}
+	if named {
+		s.Update = p.update.Payload
+	}
+	return s
 }

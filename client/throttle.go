@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
 // shedShare is the fraction of Config.Retry after which an update over the limit fails. The delay keeps a program that
@@ -32,7 +30,7 @@ const maxShedding = 1024
 type throttle struct {
 	limit    int       // of pending updates
 	until    time.Time // end of the current period of Config.Retry; zero if there is no limit
-	exceeded bool      // an update was shed in this period
+	exceeded bool      // an update was shed or delayed in this period
 	quiet    int       // periods since the last congestion
 }
 
@@ -59,13 +57,13 @@ func (c *Client) throttled() bool {
 
 // congested reports whether two correct replicas, or all of a smaller cluster, have refused p as overloaded.
 func (c *Client) congested(p *Pending) bool {
-	return p.refusals[clientwire.Overloaded].Len() >= min(c.enough()+1, len(c.links))
+	return p.update.Overloaded().Len() >= min(c.enough()+1, len(c.links))
 }
 
-// throttleRefusal lowers and prolongs the limit after a refusal of p, or starts it if p fails with this refusal.
-func (c *Client) throttleRefusal(p *Pending, fails bool) {
+// throttleRefusal lowers and prolongs the limit after a refusal of p, or starts it if this was the last replica.
+func (c *Client) throttleRefusal(p *Pending, last bool) {
 	active := c.throttled()
-	if !c.congested(p) || !active && !fails {
+	if !c.congested(p) || !active && !last {
 		return
 	}
 	t := &c.throttle

@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
-	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/proto/claim"
 )
 
 // awaitCapacity waits until p fits, but not beyond its deadline. The caller holds c.mu, which is released meanwhile.
@@ -18,25 +20,39 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 		ctx, cancel = context.WithDeadline(ctx, p.expires)
 		defer cancel()
 	}
-	if p.seq == 0 && !c.windowOpen() {
+	admitted := func() bool { return c.windowOpen() && c.hasNumber() && !c.delayed(p) }
+	// An urgent update must not queue behind those that the throttle delays.
+	if p.seq == 0 && !admitted() && !p.urgent {
 		c.mu.Unlock()
 		select {
 		case c.turn <- struct{}{}:
 			c.mu.Lock()
-			_ = c.await(ctx, c.windowOpen) // the next call returns the same error
-			<-c.turn                       // a call that waits only for buffer space must not hold up smaller updates
+			_ = c.await(ctx, admitted) // the next call returns the same error
+			<-c.turn                   // a call that waits only for buffer space must not hold up smaller updates
 		case <-ctx.Done():
 			c.mu.Lock()
 		}
 	}
-	return c.await(ctx, func() bool { return c.fits(p) })
+	err := c.await(ctx, func() bool { return c.fits(p) })
+	switch {
+	case err == nil && p.seq == 0 && !p.urgent && c.throttled() && time.Now().After(p.lastTry):
+		return ErrOverloaded
+	case !errors.Is(err, context.DeadlineExceeded):
+		return err
+	case p.seq == 0 && !c.hasNumber():
+		return fmt.Errorf("%w: %w", err, errNoNumbers)
+	}
+	return fmt.Errorf("%w: %w", err, errFull)
 }
 
 // await waits until ready returns true, or no update can be submitted. It releases c.mu meanwhile.
 func (c *Client) await(ctx context.Context, ready func() bool) error {
-	for {
+	for failure := c.blocks.failure; ; {
 		if err := c.refusal(ctx); err != nil || ready() {
 			return err
+		}
+		if c.blocks.failure != failure {
+			return c.blocks.failure
 		}
 		if c.room == nil {
 			c.room = make(chan struct{})
@@ -56,7 +72,7 @@ func (c *Client) refusal(ctx context.Context) error {
 	switch {
 	case c.closed:
 		return ErrClosed
-	case c.removed:
+	case c.removed, c.reports.readOnly:
 		return ErrNotAdmitted
 	case ctx.Err() != nil:
 		return fmt.Errorf("client: not submitted: %w", ctx.Err())
@@ -64,24 +80,34 @@ func (c *Client) refusal(ctx context.Context) error {
 	return nil
 }
 
-// enter waits for capacity, numbers the update and adds it to the pending ones, unless it exceeds the throttle.
+// enter waits for capacity, numbers the update and adds it to the pending ones, unless it is to be shed.
 func (c *Client) enter(ctx context.Context, p *Pending) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.refusal(ctx); err != nil || c.exceedsThrottle(p) {
+	if err := c.refusal(ctx); err != nil || p.failFast && c.exceedsThrottle(p) {
 		return err
 	}
 	if err := c.awaitCapacity(ctx, p); err != nil {
 		return err
 	}
 	if p.seq == 0 {
-		p.seq, c.gave = c.numbers.Give(), true
-	} else if _, ok := c.open[p.seq]; ok {
-		return fmt.Errorf("client: update %d is already in flight", p.seq)
-	} else if last := c.numbers.Last(); p.seq > last && (c.gave || p.seq > last+clientwire.Ahead) {
-		return fmt.Errorf("client: update %d was not submitted before", p.seq)
-	} else {
-		c.numbers.Reach(p.seq) // of an earlier start, by a clock that was ahead of this one's
+		p.seq, c.gave = c.takeNumber(), true
+	} else if err := c.resumeNumber(p.seq); err != nil {
+		return err
+	}
+	c.add(p)
+	return nil
+}
+
+// add makes an update with a number pending, before that number is revealed. The caller holds c.mu.
+func (c *Client) add(p *Pending) {
+	p.update.Born, p.update.Owned = c.reports.position, p.again || c.numbering == byBlocks
+	if p.again {
+		p.update.Resume()
+	}
+	c.sharing.use(p.seq)
+	if p.again || !slices.Contains(c.watched, claim.TopicOf(p.seq)) {
+		c.watch(p.seq)
 	}
 	if len(c.open) == 0 {
 		signal(c.due)
@@ -89,7 +115,6 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 	c.open[p.seq], p.began = p, time.Now()
 	c.queue.insert(p)
 	c.bytes += p.size
-	return nil
 }
 
 // fits reports whether there is room for p: in memory, and for a new number in the session's window, so that no number falls
@@ -101,11 +126,25 @@ func (c *Client) fits(p *Pending) bool {
 	if p.seq != 0 {
 		return len(c.open) < 2*c.config().Window
 	}
-	return c.windowOpen()
+	return c.windowOpen() && c.hasNumber() && !c.delayed(p)
+}
+
+// delayed reports whether p has to wait for the throttle.
+func (c *Client) delayed(p *Pending) bool { return !p.failFast && c.exceedsThrottle(p) }
+
+// wake has the waiting calls check their conditions again. The caller holds c.mu.
+func (c *Client) wake() {
+	if c.room != nil {
+		close(c.room)
+		c.room = nil
+	}
 }
 
 // windowOpen reports whether the next number is within the session window of the oldest pending update.
 func (c *Client) windowOpen() bool {
+	if c.numbering == byBlocks { // blocks are far apart, and their rules need no limit on the distance
+		return len(c.open) < c.config().Window
+	}
 	next := c.numbers.Last() + 1
 	return c.queue.first == nil || next < c.queue.first.seq || next-c.queue.first.seq < uint64(c.config().Window)
 }

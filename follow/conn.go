@@ -61,7 +61,15 @@ func (f *Follower) Resume(ctx context.Context, number uint64, payload []byte,
 	if err != nil {
 		return result, err
 	}
-	return result, f.running.Reach(ctx, result.Epoch, result.Ordinal)
+	return result, f.applied(ctx, result)
+}
+
+// applied waits until the application has an executed update. A bare error would mean that it was not executed.
+func (f *Follower) applied(ctx context.Context, r client.Result) error {
+	if err := f.running.Reach(ctx, r.Epoch, r.Ordinal); err != nil {
+		return &client.OutcomeUnknownError{Seq: r.Seq, Cause: err}
+	}
+	return nil
 }
 
 // Wait waits until the application has applied an ordinal, such as that of another client's result. Unlike Barrier, it

@@ -132,7 +132,8 @@ func Start(cfg Config, a app.Application) (*Follower, error) {
 func (f *Follower) Barrier(ctx context.Context) error { return f.running.Barrier(ctx) }
 
 // Submit submits an update under the follower's key, as [client.Client.Submit] does, and also waits until the local
-// application has applied it. If it returns both a result and an error, only that wait failed.
+// application has applied it. If it returns both a result and an error, only that wait failed. The error is then an
+// [*client.OutcomeUnknownError], so that a program that ignores the result does not submit the update again.
 func (f *Follower) Submit(ctx context.Context, payload []byte, opts ...client.Option) (client.Result, error) {
 	c, err := f.dial(ctx)
 	if err != nil {
@@ -142,7 +143,7 @@ func (f *Follower) Submit(ctx context.Context, payload []byte, opts ...client.Op
 	if err != nil {
 		return result, err
 	}
-	return result, f.running.Reach(ctx, result.Epoch, result.Ordinal)
+	return result, f.applied(ctx, result)
 }
 
 // dial is the follower's client, which connects with the first update.

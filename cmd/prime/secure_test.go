@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -120,6 +121,14 @@ func TestSubmitWithKey(t *testing.T) {
 	again := decode[submitted](t, must(t, append(args, "--number", fmt.Sprint(first.Seq), "x")...))
 	if string(first.Result) != "ok:x" || again.Ordinal != first.Ordinal || c.ports.Executed() != 1 {
 		t.Errorf("%+v, then %+v; %d executed", first, again, c.ports.Executed())
+	}
+	text, err := os.ReadFile(c.path(config.ClusterFile))
+	if err == nil { // commands take turns only under rules without claims
+		text = regexp.MustCompile(`(?m)^rules = \d+`).ReplaceAll(text, []byte("rules = 7"))
+		err = os.WriteFile(c.path(config.ClusterFile), text, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 	lock, err := (&submitCmd{Key: c.path("client.key")}).lockKey(t.Context())
 	if err != nil {

@@ -9,16 +9,17 @@ import (
 	"syscall"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/control"
 )
 
 // runAsClient submits at the replicas' client ports. Each update waits for the previous one, to keep them in order.
 func (c *submitCmd) runAsClient(g *globals) error {
-	cfg, limit, err := c.outsider()
+	cfg, cluster, err := c.outsider()
 	if err != nil {
 		return err
 	}
-	if c.Key != "" {
+	if c.Key != "" && !feature.SharedKeys.In(cluster.Rules) {
 		lock, err := c.lockKey(g.ctx)
 		if err != nil {
 			return c.failedOutside(g, c.repeated(), err)
@@ -38,7 +39,7 @@ func (c *submitCmd) runAsClient(g *globals) error {
 	defer close(stop)
 	go func() {
 		defer close(lines)
-		readUpdates(g.in, limit, stop, func(s *submission) bool { return enqueue(lines, s, stop) })
+		readUpdates(g.in, cluster.Limits.UpdateBytes, stop, func(s *submission) bool { return enqueue(lines, s, stop) })
 	}()
 	for {
 		select {

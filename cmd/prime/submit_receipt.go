@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/ops/clusterdir"
+	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 	"github.com/primebft/prime/receipt"
@@ -23,20 +24,20 @@ import (
 // that is to have a receipt is submitted as any client's, at the ports of all replicas.
 
 // outsider checks the command line before anything is submitted, and is the client that it names.
-func (c *submitCmd) outsider() (none client.Config, updateBytes int, err error) {
+func (c *submitCmd) outsider() (none client.Config, cluster config.Cluster, err error) {
 	switch {
 	case c.Text == "-" && c.Receipt != "":
-		return none, 0, usageError(errors.New("--receipt: applies to a single update; specify that update instead of -"))
+		return none, cluster, usageError(errors.New("--receipt: applies to a single update; specify that update instead of -"))
 	case c.Number != nil && c.Key == "":
-		return none, 0, usageError(errors.New(
+		return none, cluster, usageError(errors.New(
 			"--number: with --receipt, a number belongs to a client; specify that client's --key"))
 	case c.repeated() != 0 && c.Number.replica != 0:
-		return none, 0, usageError(fmt.Errorf("--number: r%d assigned this number to an update of its built-in client, "+
-			"so it is not valid with --key; nothing was submitted", c.Number.replica))
+		return none, cluster, usageError(fmt.Errorf("--number: r%d assigned this number to an update of its built-in "+
+			"client, so it is not valid with --key; nothing was submitted", c.Number.replica))
 	}
-	cluster, err := reconfig.LoadTolerant(clusterdir.File(c.Dir))
+	cluster, err = reconfig.LoadTolerant(clusterdir.File(c.Dir))
 	if err != nil {
-		return none, 0, err
+		return none, cluster, err
 	}
 	var key ed25519.PrivateKey
 	switch {
@@ -50,11 +51,11 @@ func (c *submitCmd) outsider() (none client.Config, updateBytes int, err error) 
 			"prime change --add-client)"))
 	}
 	if err != nil {
-		return none, 0, err
+		return none, cluster, err
 	}
 	for _, r := range cluster.Replicas {
 		if public := key.Public().(ed25519.PublicKey); r.PublicKey.Equal(public) || string(r.Permanent()) == string(public) {
-			return none, 0, usageError(fmt.Errorf(
+			return none, cluster, usageError(fmt.Errorf(
 				"--key: this is the key of r%d, which other replicas do not accept as a client key; specify a client's key", r.ID))
 		}
 	}
@@ -63,7 +64,7 @@ func (c *submitCmd) outsider() (none client.Config, updateBytes int, err error) 
 	if cfg.Receipts {
 		err = c.checkReceiptFile()
 	}
-	return cfg, cluster.Limits.UpdateBytes, err
+	return cfg, cluster, err
 }
 
 // checkReceiptFile demands that the receipt's file can be made.
@@ -155,22 +156,22 @@ func (c *submitCmd) againOutside(seq uint64) string {
 
 // failedOutside says what became of an update without a receipt, as of any other without a result.
 func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
-	outcome, end := "refused", errReported
-	switch {
+	word, end := "refused", errReported
+	switch verdict := outcome.Of(err, c.repeated() != 0); {
 	case errors.As(err, new(*unreceipted)):
-		outcome = "executed"
-	case errors.Is(err, client.ErrResultLost), errors.Is(err, client.ErrResultsDiffer):
-		if outcome = "executed"; c.Receipt != "" {
+		word = "executed"
+	case verdict == outcome.Executed:
+		if word = "executed"; c.Receipt != "" {
 			err = &unreceipted{why: err}
 		}
 	case c.repeated() != 0 && errors.Is(err, client.ErrSessionExpired):
-		outcome = "expired"
-	case c.repeated() != 0 || errors.Is(err, client.ErrOutcomeUnknown):
+		word = "expired"
+	case verdict == outcome.Unknown:
 		why := err.Error()
 		if errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, context.DeadlineExceeded) {
 			why = fmt.Sprintf("no result within %s", c.Timeout)
 		}
-		outcome, err = "unknown", &unknownError{why: why, again: c.againOutside(seq)}
+		word, err = "unknown", &unknownError{why: why, again: c.againOutside(seq)}
 		if c.Number != nil {
 			end = errUnknown
 		}
@@ -182,6 +183,6 @@ func (c *submitCmd) failedOutside(g *globals, seq uint64, err error) error {
 	if !c.JSON || c.Number == nil {
 		return end
 	}
-	u := undecided{Outcome: outcome, Seq: seq, Number: updateNumber{seq: seq}.String(), Error: err.Error()}
+	u := undecided{Outcome: word, Seq: seq, Number: updateNumber{seq: seq}.String(), Error: err.Error()}
 	return errors.Join(json.NewEncoder(g.out).Encode(u), end)
 }

@@ -78,13 +78,14 @@ type inMemory struct{ testing.TB }
 func (inMemory) TempDir() string { return "/m" }
 
 // run runs a subtest with four replicas.
-func run(t *testing.T, name string, test func(*testing.T, *cluster)) {
+func run(t *testing.T, name string, test func(*testing.T, *cluster), options ...primetest.Option) {
 	t.Run(name, func(t *testing.T) {
 		n := &network{Network: memnet.New()}
 		n.Latency = linkDelay
 		defer vfs.Mount("/m", memfs.New("/m"))()
 		vtime.TestOn(t, n, func(t *testing.T) {
-			c := primetest.New(inMemory{t}, func(int, string) (*origins, error) { return new(origins), nil })
+			c := primetest.New(inMemory{t}, func(int, string) (*origins, error) { return new(origins), nil },
+				options...)
 			test(t, &cluster{c, t, n})
 		})
 	})

@@ -23,7 +23,7 @@ func TestResumeAfterTheLimitWasLowered(t *testing.T) {
 			t.Errorf("while the result is stored: %+v, %v", again, err)
 		}
 		// A faulty replica and one without state could also say this of an executed update.
-		_, err = conn.Resume(t.Context(), first.Seq-1, payload)
+		_, err = conn.Resume(t.Context(), first.Seq-2, payload)
 		if !errors.Is(err, client.ErrOversized) || !errors.Is(err, client.ErrOutcomeUnknown) {
 			t.Errorf("an update that was not executed: %v", err)
 		}

@@ -229,8 +229,9 @@ func (r *Records) give(t *turn, from, to uint64) {
 		b.out, b.open = b.out+span[i].bytes, b.open+uint64(len(span[i].records))
 		t.batch = append(t.batch, span[i].records...)
 		t.shared = append(t.shared, span[i].records)
-		t.dropped = append(t.dropped, span[i].dropped...)
-		t.claims = append(t.claims, span[i].claims...)
+		if o := span[i].omitted; o != nil {
+			t.dropped, t.claims = append(t.dropped, o.dropped...), append(t.claims, o.claims...)
+		}
 		t.due = span[i].due
 	}
 }

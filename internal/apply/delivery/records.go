@@ -13,7 +13,6 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
-	"github.com/primebft/prime/internal/core/session"
 	"github.com/primebft/prime/internal/sys/errkind"
 )
 
@@ -81,8 +80,7 @@ type Records struct {
 // entry is one ordinal. Entries and the records in them never change once appended.
 type entry struct {
 	records []app.Record
-	dropped []effect.Refusal
-	claims  []reply.Reply
+	omitted *omitted // nil in most entries
 	bytes   int
 	before  uint64          // records since ordinal 1 that precede it
 	queued  time.Duration   // when it was appended
@@ -157,13 +155,9 @@ func (r *Records) pause(d *effect.Delivery) {
 // newEntry makes the records of a delivery.
 func (r *Records) newEntry(d *effect.Delivery) entry {
 	n := max(1, len(d.Updates))
-	e := entry{records: make([]app.Record, n), dropped: refusals(d), queued: r.now}
+	e := entry{records: make([]app.Record, n), omitted: omittedOf(d, r.epoch), queued: r.now}
 	e.bytes = entryBytes + n*recordBytes + len(d.Dropped)*int(unsafe.Sizeof(effect.Refusal{}))
-	for _, c := range d.Claims {
-		e.claims = append(e.claims, reply.Reply{Key: reply.Key{Client: c.Client, Seq: c.Seq}, Epoch: r.epoch,
-			Ordinal: d.Ordinal, Payload: c.Payload})
-	}
-	e.bytes += cap(e.claims) * int(unsafe.Sizeof(reply.Reply{}))
+	e.bytes += len(d.Claims) * int(unsafe.Sizeof(reply.Reply{}))
 	if len(d.Updates) == 0 {
 		e.records[0] = app.Record{Epoch: r.epoch, Ordinal: d.Ordinal, Index: 1, Total: 1, Time: d.Time}
 		return e
@@ -183,17 +177,6 @@ func (r *Records) newEntry(d *effect.Delivery) entry {
 	}
 	e.bytes += settle(rest, 0)
 	return e
-}
-
-// refusals returns the dropped updates of a delivery, of which only those remain Expired that can never be executed.
-func refusals(d *effect.Delivery) []effect.Refusal {
-	all := slices.Clone(d.Dropped)
-	for i := range all {
-		if f := &all[i]; f.Why == effect.Expired && session.TooFarAhead(f.Seq, d.Time) {
-			f.Why = effect.Unavailable
-		}
-	}
-	return all
 }
 
 // settle decides where the payloads of one request are, and returns how many bytes that takes. They stay in a large

@@ -28,13 +28,11 @@ type Reply struct {
 	Result  []byte
 	Payload wire.Digest // Sum of the update that was executed; zero if it is not known
 	Refused effect.Why  // 0: executed; the place and the result are valid only then
+	Claim   bool        // the update is one of package claim, and has no Index
 	// Before is set in a refusal after which the number can never be executed. If it was, then at a lower ordinal than
 	// this. 0 means that the store cannot tell.
 	Before uint64
 }
-
-// Claim reports whether r answers a claim, which has no place within its ordinal.
-func (r *Reply) Claim() bool { return r.Refused == 0 && r.Index == 0 }
 
 // Sum returns the digest by which a reply names a payload.
 func Sum(payload []byte) wire.Digest { return sha256.Sum256(payload) }

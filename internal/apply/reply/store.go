@@ -79,7 +79,7 @@ func (s *Store) put(batch []Reply, calls *[]call) {
 		} else {
 			s.horizon, r.Before = max(s.horizon, r.Ordinal), r.Ordinal+1
 		}
-		if s.resolve(r, calls); r.Claim() {
+		if s.resolve(r, calls); r.Claim {
 			s.progress.Claims++
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // Limits of subscriptions. The oldest gives way, and its client gets the result when it retries.
 const (
 	maxTopics        = 64 // of one subscription
-	maxBlockWatchers = 8  // subscriptions to the results of one block
+	maxBlockWatchers = 16 // subscriptions to the results of one block
 	maxClaimWatchers = 64 // subscriptions to one claim
 )
 

@@ -109,7 +109,7 @@ func (s socketSubmitter) Close() error { return s.conn.Close() }
 type portSubmitter struct{ conn *client.Client }
 
 func (s portSubmitter) Submit(payload []byte) func() (Ack, error) {
-	pending, err := s.conn.SubmitAsync(context.Background(), payload)
+	pending, err := s.conn.SubmitAsync(context.Background(), payload, client.FailFast())
 	return func() (Ack, error) {
 		if err != nil {
 			return Ack{}, err

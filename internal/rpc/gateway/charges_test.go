@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
@@ -29,7 +30,10 @@ func testOnlyAmplificationIsCharged(t *testing.T) {
 	if work.Charged() != 0 {
 		t.Errorf("a correct client is charged %d", work.Charged())
 	}
-	p.submit(1, "")
+	c.Replicas[0].Replies().Put([]reply.Reply{{Key: reply.Key{Client: p.id, Seq: 99}, Result: []byte("ok:" + long),
+		Payload: reply.Sum(nil)}})
+	p.reply()
+	p.submit(99, "")
 	p.reply()
 	if got := work.Charged(); got != int64(len("ok:"+long)) {
 		t.Errorf("charged %d for a repeated result", got)

@@ -195,7 +195,7 @@ func testFramesOfAllKinds(t *testing.T) {
 	if r := p.reply(); r.Seq != 7 || r.Ordinal != 1 || r.Client != p.id || string(r.Result) != "ok:a" || r.Signed {
 		t.Fatalf("%+v", r)
 	}
-	p.submit(7, "b") // the number names the update
+	p.submit(7, "a") // a retry
 	if r := p.reply(); string(r.Result) != "ok:a" || c.Executed() != 1 {
 		t.Fatalf("%+v", r)
 	}

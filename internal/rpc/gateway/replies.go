@@ -62,7 +62,7 @@ func (s *session) reportProgress() {
 
 // tell is deliver for an outcome that has just become known. A quiet client cannot see claims in the stream.
 func (s *session) tell(r reply.Reply) {
-	if !s.quiet || r.Refused != 0 || r.Claim() {
+	if !s.quiet || r.Refused != 0 || r.Claim {
 		s.deliver(r)
 	}
 }
@@ -72,7 +72,7 @@ func (s *session) deliver(r reply.Reply) {
 	switch {
 	case r.Refused != 0:
 		s.deny(clientwire.Refused{Seq: r.Seq, Why: s.reason(r.Refused), Before: r.Before, Payload: r.Payload})
-	case r.Claim() && !s.outcomes: // the client would take it for the result of its own update
+	case r.Claim && !s.outcomes: // the client would take it for the result of its own update
 		s.refuse(r.Seq, clientwire.Expired)
 	case len(r.Result) > clientwire.MaxResult:
 		s.deny(clientwire.Refused{Seq: r.Seq, Why: clientwire.ResultLost, Before: r.Ordinal + 1, Payload: r.Payload})

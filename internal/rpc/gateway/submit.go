@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
 // submit reads one update, whose frame has size bytes after the header. A payload that will not be accepted is skipped,
@@ -151,7 +152,7 @@ func (s *session) repeat(batch wire.Batch, i int) bool {
 // answerRepeat sends the stored result r for member i, whose payload has the digest sum. If another payload has used
 // the number, the member can never be executed. It is refused as expired, which makes clients choose new numbers.
 func (s *session) answerRepeat(batch wire.Batch, i int, sum wire.Digest, r reply.Reply) {
-	if r.Payload != sum {
+	if (outcome.Use{Payload: r.Payload}).Excludes(outcome.Identity{Payload: sum}) {
 		r = reply.Reply{Key: r.Key, Refused: effect.Expired, Payload: r.Payload}
 	}
 	s.chargeRepeat(batch, i, &r)

@@ -19,7 +19,7 @@ const (
 	Settling              // its number is spent, and the remaining replicas have a limited time to say more
 
 	Answered // executed, and f+1 replicas agree on the result
-	Lost     // executed, but the result is not available
+	Lost     // its number was executed, but the result is not available; see Identified
 	Disputed // executed, but correct replicas have different results
 	Excluded // never executed: another update has its number, or the number expired unused
 	Expired  // its number is refused, and it may have been executed
@@ -46,8 +46,9 @@ type Update struct {
 	unsure   group.Set      // replicas that have not refused the last copy that they were sent
 	stray    bool           // a copy exists that no refusal can account for
 	voted    group.Set      // replicas whose reply was counted
-	named    group.Set      // those of them whose reply names the payload
+	named    group.Set      // replicas whose statement names the payload
 	excluded group.Set      // replicas whose statement excludes the update
+	taken    group.Set      // replicas that say that the number was executed
 	votes    []vote
 	agreed   group.Set // the replicas that made it Answered
 	refusals [clientwire.Unavailable + 1]group.Set
@@ -85,6 +86,7 @@ func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire
 		return
 	}
 	defer u.decide(g)
+	u.taken = u.taken.With(from)
 	if (Use{r.Payload, r.Epoch, r.Ordinal + 1}).Excludes(u.Identity) {
 		u.excluded = u.excluded.With(from)
 		return
@@ -113,6 +115,12 @@ func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refus
 	}
 	if u.refusals[f.Why] = u.refusals[f.Why].With(from); excludes {
 		u.excluded = u.excluded.With(from)
+	}
+	if f.Payload == u.Payload {
+		u.named = u.named.With(from)
+	}
+	if f.Why == clientwire.Duplicate || f.Payload != (wire.Digest{}) {
+		u.taken = u.taken.With(from)
 	}
 	switch f.Why {
 	case clientwire.Overloaded, clientwire.Closing:
@@ -181,6 +189,12 @@ func (u *Update) Reconfigure() {
 func (u *Update) Agreed() (replicas group.Set, named bool) {
 	return u.agreed, u.agreed.Minus(u.named) == 0
 }
+
+// Identified reports whether the update that was executed under the number is known to be this one.
+func (u *Update) Identified(g Group) bool { return u.Owned || u.named.Len() > g.F }
+
+// Taken reports whether f+1 replicas have said that the number was executed, with any payload.
+func (u *Update) Taken(f int) bool { return u.taken.Len() > f }
 
 // Why returns the reason for the state Rejected.
 func (u *Update) Why() clientwire.Why { return u.why }

@@ -237,7 +237,7 @@ func (c *Client) resolve(r reply.Reply) {
 	}
 	switch r.Refused {
 	case 0:
-		if r.Claim() {
+		if r.Claim {
 			c.finish(r.Seq, Result{}, ErrReserved)
 			return
 		}

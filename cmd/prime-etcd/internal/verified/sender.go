@@ -252,7 +252,7 @@ func (d *sender) order(ctx context.Context, items []store.Item, how ...client.Op
 	d.updates[items[0].ID] = end
 	d.mu.Unlock()
 	sent := time.Now()
-	_, err := d.client.Submit(ctx, store.EncodeUpdate(d.s.clock.stamp(), items), how...)
+	_, err := d.client.Submit(ctx, store.EncodeUpdate(d.s.clock.stamp(), items), append(how, client.FailFast())...)
 	d.mu.Lock()
 	delete(d.updates, items[0].ID)
 	d.mu.Unlock()
@@ -263,15 +263,14 @@ func (d *sender) order(ctx context.Context, items []store.Item, how ...client.Op
 	return err
 }
 
-// conclude tells those that have no outcome from the copy that they will get none. No update is ever submitted under
-// a second number: it might be executed twice.
+// conclude tells those that have no outcome from the copy that they will get none. Only an update that was never sent
+// is reported as denied, because a Byzantine replica can introduce any other once the key is admitted.
 func (d *sender) conclude(calls []*call, err error) {
 	outcome := store.Outcome{Err: etcderrors.ErrTimeout}
 	switch {
 	case len(calls) == 0, err == errSeen:
 		return
 	case errors.Is(err, client.ErrOutcomeUnknown):
-	case errors.Is(err, client.ErrOverloaded): // a liar may say so too, and have it ordered all the same
 	case errors.Is(err, client.ErrNotAdmitted):
 		outcome.Err = errNotAdmitted
 	case err == nil, errors.Is(err, client.ErrResultLost):

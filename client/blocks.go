@@ -1,0 +1,176 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	cryptorand "crypto/rand"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/claim"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+const (
+	// recent is the age, in microseconds, up to which a block cannot expire soon: half the session table's grace period.
+	recent = uint64(5 * time.Second / time.Microsecond)
+	// A claim picks one of firstSpread blocks after the present. Each loss widens the choice, up to maxSpread blocks,
+	// which end within the grace period. Beyond it the session table has less room.
+	firstSpread, maxSpread = 4, 2048
+	// After quickLosses, a client pauses before its next claim, for a time that grows up to maxClaimPause.
+	quickLosses, maxClaimPause = 3, 200 * time.Millisecond
+	// claimTimeout ends a claim, so that the next one is near the present again.
+	claimTimeout = 30 * time.Second
+	// maxWatched is how many topics the client assumes that a replica remembers for it. A replica has room for twice that.
+	maxWatched = 32
+)
+
+// blocks is the numbers that this process owns and has not used (package claim). It is guarded by Client.mu.
+type blocks struct {
+	next     []uint64      // the first unused number of each block, in order of use
+	epoch    uint32        // in which they were claimed
+	newest   uint64        // first number of the block that was claimed last
+	accepted uint64        // the replicas' last answer to awaitNumbers
+	failure  error         // of the last claim that another one would not cure; a new value each time
+	wanted   chan struct{} // a token when few numbers are left
+}
+
+func (b *blocks) left() (count uint64) {
+	for _, seq := range b.next {
+		count += claim.Block - seq%claim.Block
+	}
+	return count
+}
+
+func (b *blocks) low() bool { return b.left() < claim.Block/2 }
+
+func (b *blocks) take() uint64 {
+	seq := b.next[0]
+	if b.next[0]++; b.next[0]%claim.Block == 0 {
+		b.next = b.next[1:]
+	}
+	if b.low() {
+		signal(b.wanted)
+	}
+	return seq
+}
+
+// has reports whether take may still return seq.
+func (b *blocks) has(seq uint64) bool {
+	return slices.ContainsFunc(b.next, func(next uint64) bool { return claim.First(seq) < next && next <= seq })
+}
+
+func (b *blocks) drop() { b.next = nil }
+
+// dropWith drops all blocks if one of them contains seq.
+func (b *blocks) dropWith(seq uint64) {
+	if b.has(claim.First(seq) + claim.Block - 1) {
+		b.drop()
+	}
+}
+
+// enter drops the blocks of earlier epochs, because a reset or a forced reconfiguration may have undone their claims.
+func (b *blocks) enter(epoch uint32) {
+	if epoch > b.epoch {
+		b.next, b.epoch = nil, epoch
+	}
+}
+
+// choose returns the first number of the block to claim, after so many losses in a row. It prefers the block after the
+// current one, which needs no new run in the session table, and then rising numbers.
+func (b *blocks) choose(now uint64, losses int) uint64 {
+	if losses == 0 && b.newest < now+recent {
+		if len(b.next) > 0 {
+			return b.newest + claim.Block
+		}
+		now = max(now, b.newest)
+	}
+	spread := min(uint64(firstSpread)<<(4*min(losses, quickLosses)), maxSpread)
+	return claim.First(now) + (1+rand.N(spread))*claim.Block
+}
+
+// claimBlocks claims a block whenever one is wanted.
+func (c *Client) claimBlocks(life context.Context) {
+	for losses := 0; ; {
+		select {
+		case <-c.blocks.wanted:
+		case <-life.Done():
+			return
+		}
+		p := c.claimBlock(life, losses)
+		if p == nil || p.err == nil {
+			losses = 0
+			continue
+		}
+		if losses++; losses <= quickLosses {
+			continue
+		}
+		select {
+		case <-time.After(min(time.Duration(losses)*10*time.Millisecond, maxClaimPause)):
+		case <-life.Done():
+		}
+		if !p.update.Taken(c.config().F) { // the replicas' clocks may be far from the numbers that they accept
+			_ = c.awaitNumbers(life)
+		}
+	}
+}
+
+// claimBlock submits one claim, and returns it when it has ended; nil if none is needed or possible.
+func (c *Client) claimBlock(life context.Context, losses int) *Pending {
+	var nonce claim.Nonce
+	_, _ = cryptorand.Read(nonce[:]) // it never fails
+	b, payload := &c.blocks, claim.Payload(nonce)
+	p := &Pending{claims: true, expires: time.Now().Add(claimTimeout)}
+	c.prepare(life, p, payload)
+	c.mu.Lock()
+	now, _ := c.reportedTimes()
+	if c.refusal(life) != nil || !b.low() || now == 0 { // a report wakes the waiting calls, which ask again
+		c.mu.Unlock()
+		return nil
+	}
+	p.seq, p.urgent, b.accepted = b.choose(cmp.Or(b.accepted, now), losses), b.left() == 0, 0
+	for c.open[p.seq] != nil {
+		p.seq += claim.Block
+	}
+	epoch := b.epoch
+	c.add(p)
+	c.mu.Unlock()
+	failure := c.hand(p, payload)
+	if failure != nil {
+		c.resolve(p, failure)
+	}
+	<-p.done
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.wake()
+	if why := p.update.Why(); why != 0 && why != clientwire.Unavailable {
+		failure = rejections[why]
+	}
+	if _, named := p.update.Agreed(); p.err == nil && named && max(epoch, p.result.Epoch) >= b.epoch {
+		b.enter(p.result.Epoch)
+		b.next, b.newest = append(b.next, p.seq+1), p.seq
+		c.watch(p.seq + 1)
+	} else if failure != nil {
+		b.failure = fmt.Errorf("client: not submitted: cannot claim sequence numbers: %w", failure)
+	}
+	return p
+}
+
+// watch has all replicas send a number's stored result, and future ones of its topic. The caller holds c.mu.
+func (c *Client) watch(seq uint64) {
+	topic := claim.TopicOf(seq)
+	c.watched = slices.DeleteFunc(c.watched, func(other claim.Topic) bool { return other == topic })
+	c.watched = append(c.watched[max(0, len(c.watched)+1-maxWatched):], topic)
+	for _, l := range c.links {
+		l.watch(seq)
+	}
+}
+
+// watch subscribes to a number's topic, if the connection needs that. The caller holds c.mu.
+func (l *link) watch(seq uint64) {
+	if l.report.current && l.report.Claims {
+		l.send(clientwire.AppendWatch(nil, seq))
+	}
+}

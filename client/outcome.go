@@ -1,0 +1,179 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+// This file passes the replicas' statements to an update's state machine, and turns its states into results and errors.
+
+// group describes the replicas for the state machine. The caller holds c.mu.
+func (c *Client) group() outcome.Group {
+	return outcome.Group{N: len(c.links), F: c.config().F, Old: c.reports.old}
+}
+
+// wants reports whether a reply of this replica would count.
+func (c *Client) wants(from *link, seq uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.checkSharing(from, seq)
+	p := c.open[seq]
+	return p != nil && p.update.Wants(from.id)
+}
+
+// reply counts a replica's reply. The result is copied only if it is the one that makes f+1.
+func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p, cfg := c.open[r.Seq], c.config()
+	if p == nil || from.gone || !p.update.Wants(from.id) {
+		return
+	}
+	if cfg.ahead(r) && !p.claims {
+		p.early = true
+		return
+	}
+	if cfg.Receipts {
+		p.keep(from.id, &r.Proof)
+	}
+	if p.update.Reply(c.group(), from.id, r, digest); p.update.State() != outcome.Answered {
+		c.conclude(p)
+		return
+	}
+	c.reports.reach(outcome.Position{Epoch: r.Epoch, Ordinal: r.Ordinal})
+	result := Result{Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index, Seq: r.Seq, Value: bytes.Clone(r.Result)}
+	if cfg.Receipts {
+		result.Signed = c.signed(p)
+	}
+	c.end(p, result, nil)
+}
+
+// refused counts a replica's refusal, and asks another replica unless that decides the update.
+func (c *Client) refused(by *link, f clientwire.Refused) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.open[f.Seq]
+	if p == nil || by.gone || !p.update.Refuse(c.group(), by.id, by.report.epoch, f) {
+		return
+	}
+	if f.Why == clientwire.Overloaded || f.Why == clientwire.Closing {
+		exhausted := p.update.Exhaust(c.group(), c.reachable())
+		if c.throttleRefusal(p, exhausted); exhausted {
+			c.backOff(p)
+			return
+		}
+	}
+	if !c.conclude(p) {
+		c.askInstead(by, p)
+	}
+}
+
+// backOff postpones an update that every replica has refused. The caller holds c.mu.
+func (c *Client) backOff(p *Pending) {
+	if p.failFast {
+		c.fail(p, ErrOverloaded)
+		return
+	}
+	p.backoff = min(max(2*p.backoff, c.config().Retry/promptShare), c.config().Retry)
+	p.retry, p.timing = time.Now().Add(p.backoff), untimed
+}
+
+// conclude acts on a new state, and reports whether the update needs no further replica to introduce it. The caller
+// holds c.mu.
+func (c *Client) conclude(p *Pending) bool {
+	switch state := p.update.State(); {
+	case state < outcome.Settling:
+		return false
+	case p.claims: // without a result, a claim has lost
+		c.end(p, Result{}, c.failure(p))
+	case state == outcome.Settling:
+		c.settle(p)
+	case state == outcome.Disputed:
+		for _, l := range c.links {
+			if p.update.Voted().Has(l.id) {
+				l.send(clientwire.AppendPing(nil, clientwire.KindPing, clientwire.Differs|p.seq))
+			}
+		}
+		c.end(p, Result{}, c.failure(p))
+	case state == outcome.Expired && !c.repeats(p),
+		!p.again && (state == outcome.Excluded || p.update.Why() == clientwire.Unavailable):
+		c.replaceNumbers(p)
+	default:
+		c.end(p, Result{}, c.failure(p))
+	}
+	return true
+}
+
+// failure returns the error for a final state without a result.
+func (c *Client) failure(p *Pending) error {
+	cause, certain := ErrSessionExpired, false
+	switch p.update.State() {
+	case outcome.Excluded:
+		certain = true
+	case outcome.Expired:
+		certain = p.again // resuming it once more would not help
+	case outcome.Lost:
+		cause, certain = ErrResultLost, p.update.Identified(c.group())
+	case outcome.Disputed:
+		cause = ErrResultsDiffer
+	case outcome.Rejected:
+		cause = rejections[p.update.Why()]
+	}
+	if certain {
+		return cause
+	}
+	return &OutcomeUnknownError{p.seq, cause}
+}
+
+// giveUp ends an update with the error of its context. The caller holds c.mu.
+func (c *Client) giveUp(p *Pending, cause error) {
+	switch state := p.update.State(); {
+	case state == outcome.Excluded: // it was waiting for new numbers
+		c.end(p, Result{}, fmt.Errorf("%w (%w)", ErrSessionExpired, cause))
+		return
+	case p.update.Differ(c.group()):
+		cause = fmt.Errorf("%w (%w)", ErrResultsDiffer, cause)
+	case state == outcome.Refused && errors.Is(cause, context.DeadlineExceeded):
+		cause = fmt.Errorf("%w (%w)", ErrOverloaded, cause)
+	}
+	c.end(p, Result{}, &OutcomeUnknownError{p.seq, cause})
+}
+
+// resolve is fail for a caller that does not hold c.mu.
+func (c *Client) resolve(p *Pending, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.fail(p, err)
+}
+
+// fail ends an update for a local reason. A Byzantine replica can introduce any update that it was ever sent.
+func (c *Client) fail(p *Pending, err error) {
+	if p.update.State() != outcome.Unsent && !errors.Is(err, ErrOutcomeUnknown) {
+		err = &OutcomeUnknownError{p.seq, err}
+	}
+	c.end(p, Result{}, err)
+}
+
+// end gives an update its outcome, unless it has one.
+func (c *Client) end(p *Pending, r Result, err error) {
+	if c.open[p.seq] != p {
+		return
+	}
+	c.throttleEnd(p)
+	c.learn(p, err)
+	delete(c.open, p.seq)
+	c.queue.remove(p)
+	c.bytes -= p.size
+	p.result, p.err, p.frame = r, err, nil
+	if p.detach != nil {
+		p.detach()
+	}
+	close(p.done)
+	c.wake()
+}

@@ -1,0 +1,119 @@
+package client
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// readFrame reads one frame into buf, which it grows as needed.
+func readFrame(in *bufio.Reader, buf []byte, limit int) (clientwire.Kind, []byte, error) {
+	head, err := in.Peek(clientwire.HeaderSize)
+	if err != nil {
+		return 0, buf, err
+	}
+	kind, size, err := clientwire.ParseHeader(head, limit)
+	if err != nil {
+		return 0, buf, err
+	}
+	if _, err = in.Discard(len(head)); err != nil {
+		return 0, buf, err
+	}
+	if cap(buf) < size {
+		buf = make([]byte, size)
+	}
+	buf = buf[:size]
+	_, err = io.ReadFull(in, buf)
+	return kind, buf, err
+}
+
+// read handles what the replica sends. A replica that breaks the protocol is disconnected like one that is gone.
+func (l *link) read(conn *tls.Conn, in *bufio.Reader) error {
+	var buf []byte
+	var moved time.Time
+	for {
+		if now := time.Now(); now.Sub(moved) > l.c.config().KeepAlive/2 {
+			moved = now
+			if err := conn.SetReadDeadline(now.Add(4 * l.c.config().KeepAlive)); err != nil {
+				return err
+			}
+		}
+		kind, body, err := readFrame(in, buf, clientwire.MaxResultFrame)
+		if err != nil {
+			return err
+		}
+		if buf = body; cap(buf) > 256<<10 {
+			buf = nil
+		}
+		switch kind {
+		case clientwire.KindReply:
+			err = l.reply(clientwire.ParseReply(body))
+		case clientwire.KindResult:
+			err = l.reply(clientwire.ParseResult(body))
+		case clientwire.KindAnswer:
+			err = l.c.readings.answer(l, body)
+		case clientwire.KindRefused:
+			err = l.refusal(clientwire.ParseRefused(body))
+		case clientwire.KindDenied:
+			err = l.refusal(clientwire.ParseDenied(body))
+		case clientwire.KindProgress:
+			r := l.greeting
+			if r.Progress, err = clientwire.ParseProgress(body); err == nil {
+				l.c.reported(l, r)
+			}
+		case clientwire.KindPong:
+			var number uint64
+			if number, err = clientwire.ParsePing(body); err == nil && number&clientwire.Numbers != 0 {
+				l.c.numbered(l, number&^clientwire.Numbers)
+			}
+		case clientwire.KindReject:
+			err = rejected(body)
+		default:
+			err = fmt.Errorf("unexpected frame of kind %d", kind)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (l *link) reply(r clientwire.Reply, content []byte, err error) error {
+	if err != nil {
+		return err
+	}
+	if r.Client != l.c.id {
+		return errors.New("the replica sent another client's reply")
+	}
+	if !l.c.wants(l, r.Seq) {
+		return nil
+	}
+	if l.c.config().SignedReplies && (!r.Signed || !l.verifier.Verify(content, &r.Proof)) {
+		return errors.New("the replica sent a reply that it did not sign")
+	}
+	l.c.reply(l, &r, sha256.Sum256(content))
+	return nil
+}
+
+func (l *link) refusal(f clientwire.Refused, err error) error {
+	if err == nil {
+		l.c.refused(l, f)
+	}
+	return err
+}
+
+func readProgress(in *bufio.Reader) (clientwire.Progress, error) {
+	kind, body, err := readFrame(in, nil, 1<<10)
+	if err == nil && kind != clientwire.KindProgress {
+		err = fmt.Errorf("unexpected frame of kind %d", kind)
+	}
+	if err != nil {
+		return clientwire.Progress{}, err
+	}
+	return clientwire.ParseProgress(body)
+}

@@ -1,0 +1,109 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+// report is the last Progress of one replica. It is guarded by Client.mu.
+type report struct {
+	clientwire.Progress
+	epoch   uint32    // of its connection
+	at      time.Time // when it arrived; zero if the replica was never connected
+	old     bool      // the replica does not know clientwire.OutcomeALPN, and Progress is zero
+	current bool      // its connection is still up
+}
+
+// reports is what f+1 replicas report, so that a correct one is among them. It is guarded by Client.mu.
+type reports struct {
+	position outcome.Position // it has been executed
+	readOnly bool
+	old      int       // number of old replicas
+	stale    group.Set // replicas that have advised new blocks
+}
+
+func (r *reports) reach(at outcome.Position) {
+	if at.Compare(r.position) > 0 {
+		r.position = at
+	}
+}
+
+// reported takes the report of a replica. The first one of a connection renews the subscriptions.
+func (c *Client) reported(l *link, r report) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	first := !l.report.current
+	r.at, r.current = time.Now(), true
+	if l.report = r; l.gone {
+		return
+	}
+	if first {
+		for _, topic := range c.watched {
+			l.watch(uint64(topic))
+		}
+	}
+	if r.Stale {
+		c.reports.stale = c.reports.stale.With(l.id)
+	}
+	if c.reports.stale.Len() >= c.enough() {
+		c.reports.stale = 0
+		c.blocks.drop()
+	}
+	c.summarize()
+}
+
+// summarize derives c.reports and the kind of numbering from the links. The caller holds c.mu.
+func (c *Client) summarize() {
+	var positions []outcome.Position
+	var old, claims, readOnly int
+	for _, l := range c.links {
+		r := &l.report
+		if r.old {
+			old++
+		}
+		if !r.current {
+			continue
+		}
+		positions = append(positions, outcome.Position{Epoch: r.epoch, Ordinal: r.Ordinal})
+		if r.Claims {
+			claims++
+		}
+		if !r.old && !r.Writes {
+			readOnly++
+		}
+	}
+	c.reports.old, c.reports.readOnly = old, readOnly >= c.enough()
+	if slices.SortFunc(positions, outcome.Position.Compare); len(positions) >= c.enough() {
+		c.reports.reach(positions[len(positions)-c.enough()])
+		c.blocks.enter(c.reports.position.Epoch)
+	} else {
+		c.reports.position = outcome.Position{} // the cluster may come back with another history
+	}
+	if claims >= c.enough() {
+		c.numbering = byBlocks
+	} else if c.numbering == undecided && len(positions)-claims >= c.enough() {
+		c.numbering = byClock
+		// An update that is too far ahead would have an unknown outcome until ordered time reaches its number.
+		if now, latest := c.reportedTimes(); now != 0 && c.numbers.Last() > latest+clientwire.Ahead/2 {
+			c.numbers = clientwire.NewSequence(time.UnixMicro(int64(latest)))
+		}
+	}
+	c.wake()
+}
+
+// reportedTimes estimates the replicas' present times, in microseconds. A correct replica has reached now, which is 0
+// with fewer than f+1 reports. None is beyond latest. The caller holds c.mu.
+func (c *Client) reportedTimes() (now, latest uint64) {
+	times := make([]uint64, len(c.links))
+	for i, l := range c.links {
+		if r := &l.report; r.Time != 0 {
+			times[i] = r.Time + uint64(time.Since(r.at).Microseconds())
+		}
+	}
+	slices.Sort(times)
+	return times[len(times)-c.enough()], times[len(times)-1]
+}

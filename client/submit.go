@@ -1,0 +1,178 @@
+package client
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/claim"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+// Option modifies how one update is submitted.
+type Option func(*Pending)
+
+// Urgent sends the update to f+1 replicas at once, so that a correct replica receives it without a retry timeout.
+// The client sends an urgent update even while it sheds load.
+func Urgent() Option { return func(p *Pending) { p.urgent = true } }
+
+// Via sends the update to the given replica first, if it is connected, and to another only after Config.Retry.
+func Via(replica int) Option { return func(p *Pending) { p.via = replica } }
+
+// Noted is for a program that must avoid duplicates even if it crashes. The client calls note with the update's number
+// before it sends anything, so that the program can store it for Resume. If note fails, the update is not submitted.
+// Store the number and the update atomically: write a temporary file, sync it, and rename it.
+func Noted(note func(number uint64) error) Option { return func(p *Pending) { p.note = note } }
+
+// FailFast is for a program that sheds load. The update fails with [ErrOverloaded] as soon as every replica has refused
+// it, or has just refused others. Without this option, the client retries until the deadline.
+func FailFast() Option { return func(p *Pending) { p.failFast = true } }
+
+// Submit submits an update and waits for its result. If the update can never be executed under its number, Submit gives
+// it another one, unless the number was [Noted]. docs/develop/go.md says for each error whether it was executed.
+func (c *Client) Submit(ctx context.Context, payload []byte, opts ...Option) (Result, error) {
+	for expires := c.timeout(ctx); ; {
+		p, err := c.submit(ctx, &Pending{expires: expires}, payload, opts)
+		if err != nil {
+			return Result{}, err
+		}
+		r, err := p.Result()
+		if p.update.State() != outcome.Excluded || p.note != nil || !time.Now().Before(p.lastTry) {
+			return r, err
+		}
+	}
+}
+
+// SubmitAsync submits an update without waiting for its result. It blocks while the session window or the client's
+// buffer is full, while the cluster is overloaded, and while the client has no sequence number left. The context
+// applies to these waits and to the whole update; if it has no deadline, Config.Timeout does. An error means that
+// nothing was sent.
+func (c *Client) SubmitAsync(ctx context.Context, payload []byte, opts ...Option) (*Pending, error) {
+	return c.submit(ctx, &Pending{expires: c.timeout(ctx)}, payload, opts)
+}
+
+// Resume retries an update whose outcome is unknown. Pass the original number and payload. If the replicas store
+// the result of another payload under that number, the update fails with [ErrSessionExpired]. Any process with
+// the same key can resume an update.
+func (c *Client) Resume(ctx context.Context, number uint64, payload []byte, opts ...Option) (*Pending, error) {
+	if number == 0 {
+		return nil, fmt.Errorf("client: update 0 does not exist")
+	}
+	if claim.Is(number, payload) {
+		return nil, errors.New("client: the payload is reserved for claiming sequence numbers: submit another one")
+	}
+	c.mu.Lock()
+	far := c.numbering != byBlocks && !c.gave && number > c.numbers.Last()+clientwire.Ahead
+	c.mu.Unlock()
+	if far { // an earlier start may have numbered it by ordered time, which is ahead of the clock
+		if err := c.Renumber(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return c.submit(ctx, &Pending{seq: number, again: true, expires: c.timeout(ctx)}, payload, opts)
+}
+
+// timeout returns when Config.Timeout ends a call that begins now; zero if its context has a deadline.
+func (c *Client) timeout(ctx context.Context) time.Time {
+	if _, ok := ctx.Deadline(); ok {
+		return time.Time{}
+	}
+	return time.Now().Add(c.config().Timeout)
+}
+
+// prepare completes a Pending before it enters the window.
+func (c *Client) prepare(ctx context.Context, p *Pending, payload []byte) {
+	p.size, p.done, p.update.Payload = len(payload), make(chan struct{}), sha256.Sum256(payload)
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline = p.expires
+	}
+	p.lastTry = deadline.Add(-min(c.config().Retry, time.Until(deadline)/2))
+}
+
+func (c *Client) submit(ctx context.Context, p *Pending, payload []byte, opts []Option) (*Pending, error) {
+	// A resumed update may have been executed before the limit was lowered, which only the replicas know.
+	if len(payload) > c.config().UpdateBytes && (!p.again || len(payload) > clientwire.MaxPayload) {
+		return nil, fmt.Errorf("%w: %d bytes; the cluster's limit is %d", ErrOversized, len(payload),
+			c.config().UpdateBytes)
+	}
+	c.prepare(ctx, p, payload)
+	for _, o := range opts {
+		o(p)
+	}
+	if err := c.enter(ctx, p); err != nil {
+		return nil, err
+	}
+	if p.seq == 0 { // it exceeds the throttle
+		if err := c.shed(ctx, p); err != nil {
+			return nil, err
+		}
+		return p, nil
+	}
+	if p.note != nil {
+		if err := p.note(p.seq); err != nil {
+			err = fmt.Errorf("client: not submitted: cannot record the update's number: %w", err)
+			c.resolve(p, err)
+			return nil, err
+		}
+	}
+	if err := c.hand(p, payload); err != nil {
+		c.resolve(p, err)
+		return nil, err
+	}
+	if ctx.Done() != nil {
+		detach := context.AfterFunc(ctx, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.giveUp(p, ctx.Err())
+		})
+		c.mu.Lock()
+		p.detach = detach
+		over := c.open[p.seq] != p
+		c.mu.Unlock()
+		if over {
+			detach()
+		}
+	}
+	return p, nil
+}
+
+// hand submits an update that has a number, in the form that the cluster wants.
+func (c *Client) hand(p *Pending, payload []byte) error {
+	for {
+		signed := c.config().SignedUpdates
+		deferred := signed && c.batchable(p, payload)
+		frame, err := c.frame(p.seq, payload, signed && !deferred)
+		if err != nil {
+			return err
+		}
+		c.mu.Lock()
+		valid := signed == c.config().SignedUpdates
+		if valid && c.open[p.seq] == p { // and was not ended by Close
+			p.frame, p.deferred = frame, deferred
+			c.ask(p)
+		}
+		c.mu.Unlock()
+		if valid {
+			return nil
+		}
+	}
+}
+
+// frame makes the Submit of an update.
+func (c *Client) frame(seq uint64, payload []byte, signed bool) ([]byte, error) {
+	s := clientwire.Submit{Seq: seq, Payload: payload}
+	if signed {
+		alone := wire.Batch{{Client: c.id, Seq: seq, Payload: payload}}
+		if err := c.sign(alone); err != nil {
+			return nil, err
+		}
+		s.Signed, s.Sig = true, alone[0].Sig
+	}
+	size := clientwire.MaxSubmitPrefix + clientwire.HeaderSize + len(payload)
+	return clientwire.AppendSubmit(make([]byte, 0, size), &s), nil
+}
