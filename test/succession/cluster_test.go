@@ -125,7 +125,7 @@ func (c cluster) newSpare(id int) config.Replica {
 }
 
 // startSpare starts a new machine from a signed change.
-func (c cluster) startSpare(id int, d *reconfig.Document) {
+func (c cluster) startSpare(id int, d *reconfig.Document) *prime.Replica {
 	c.t.Helper()
 	cfg, err := prime.LoadConfig(c.Dir(id))
 	c.must(err)
@@ -136,6 +136,7 @@ func (c cluster) startSpare(id int, d *reconfig.Document) {
 		prime.WithLogger(slog.New(slog.DiscardHandler)))
 	c.must(err)
 	c.t.Cleanup(func() { _ = spare.CloseNow() })
+	return spare
 }
 
 // wantFirstEpoch checks that replicas still run in epoch 1.

@@ -129,10 +129,10 @@ func TestForcedChangeIsOfferedFirst(t *testing.T) {
 }
 
 // runSizes runs a test with 4, 6 and 7 replicas.
-func runSizes(t *testing.T, test func(*testing.T, cluster)) {
+func runSizes(t *testing.T, test func(*testing.T, cluster), options ...primetest.Option) {
 	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {
 		f, k := size[0], size[1]
-		t.Run(fmt.Sprint("n=", 3*f+2*k+1), func(t *testing.T) { run(t, test, primetest.WithSize(f, k)) })
+		t.Run(fmt.Sprint("n=", 3*f+2*k+1), func(t *testing.T) { run(t, test, append(options, primetest.WithSize(f, k))...) })
 	}
 }
 

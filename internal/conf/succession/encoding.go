@@ -27,6 +27,8 @@ func (r Roster) Encode() []byte { return r.appendTo(make([]byte, 0, r.size())) }
 
 func (r Roster) size() int { return fixedSize + len(r.Keys)*ed25519.PublicKeySize }
 
+func (s *Signed) signedSize() int { return s.size() + 1 + len(s.Signatures)*signatureSize }
+
 func (r Roster) statement() []byte { return r.appendTo([]byte(domain)) }
 
 func (r Roster) appendTo(b []byte) []byte {
@@ -86,7 +88,7 @@ func (c Chain) Encode() (b []byte) {
 // Prefix returns the longest prefix whose encoding has at most limit bytes.
 func (c Chain) Prefix(limit int) Chain {
 	for i := range c {
-		if limit -= c[i].size() + 1 + len(c[i].Signatures)*signatureSize; limit < 0 {
+		if limit -= c[i].signedSize(); limit < 0 {
 			return c[:i]
 		}
 	}

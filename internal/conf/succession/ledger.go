@@ -3,20 +3,19 @@ package succession
 import (
 	"cmp"
 	"crypto/ed25519"
+	"math"
 	"slices"
 	"sync"
-
-	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
-// Ledger holds the rosters that a replica knows, in memory. Each is of an epoch that began, and each signature is valid
-// and by a member of the preceding epoch. The zero value is an empty ledger. It is safe for concurrent use, and callers
-// must not modify the rosters that it returns.
+// Ledger holds the rosters that a replica knows, in memory. Each signature is valid, and by a member of the preceding
+// epoch. The zero value is an empty ledger. It is safe for concurrent use, and callers must not modify its results.
 type Ledger struct {
 	mu      sync.RWMutex
 	all     Chain           // epochs may be missing
 	unsaved map[uint32]bool // the epochs that have changed since Store.Save
+
+	deferred deferral
 }
 
 // find returns the position of an epoch in l.all.
@@ -82,11 +81,7 @@ func (l *Ledger) Enter(previous, next Roster, keys ...ed25519.PrivateKey) {
 	if known, _ := l.at(previous.Epoch); known.Config != previous.Config {
 		l.put(Signed{Roster: previous})
 	}
-	s, _ := l.at(next.Epoch)
-	if !s.Equal(next) {
-		s = Signed{Roster: next}
-		l.put(s)
-	}
+	s := l.adopt(next)
 	for _, key := range keys {
 		if public := key.Public().(ed25519.PublicKey); previous.ID(public) != 0 && !s.SignedBy(public) {
 			s.Signatures = slices.Concat(s.Signatures, next.Sign(key).Signatures)
@@ -95,37 +90,33 @@ func (l *Ledger) Enter(previous, next Roster, keys ...ed25519.PrivateKey) {
 	}
 }
 
-// Record calls Enter for the confirmed changes that a replica has followed, in ascending order. own are configurations
-// that the replica has held; nil ones are ignored. A change counts only if it continues one of those, or the preceding
-// change. That excludes the change with which the replica joined, which it may have from a single peer.
-func (l *Ledger) Record(followed []*reconfig.Document, own []*config.Cluster, keys ...ed25519.PrivateKey) {
-	var previous Roster
-	for _, d := range followed {
-		for _, c := range own {
-			if previous.Config != d.Change.Before && c != nil && c.Epoch+1 == d.Change.Epoch {
-				previous = RosterOf(c)
-			}
-		}
-		next := RosterAfter(d)
-		if previous.Config == d.Change.Before {
-			l.Enter(previous, next, keys...)
-		}
-		previous = next
+// adopt makes r the roster of its epoch, and returns it with its signatures.
+func (l *Ledger) adopt(r Roster) Signed {
+	s, _ := l.at(r.Epoch)
+	if !s.Equal(r) {
+		s = Signed{Roster: r}
+		l.put(s)
 	}
+	return s
 }
 
 // Shortest returns a chain that trusted.Follow accepts, and that ends as close to the epoch to as the signatures
 // allow. Each step skips as many epochs as it can, and has only the signatures that it needs.
-func (l *Ledger) Shortest(trusted Roster, to uint32) (chain Chain) {
+func (l *Ledger) Shortest(trusted Roster, to uint32) Chain {
+	return l.ShortestPart(trusted, to, math.MaxInt)
+}
+
+// ShortestPart is Shortest, but stops at the first roster with which the encoding exceeds limit bytes.
+func (l *Ledger) ShortestPart(trusted Roster, to uint32, limit int) (chain Chain) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	for trusted.Epoch < to {
+	for trusted.Epoch < to && limit >= 0 {
 		s, ok := l.farthest(trusted, to)
 		if !ok {
 			break
 		}
 		s.Signatures = trusted.ofMembers(s.Signatures)[:trusted.F+1]
-		chain, trusted = append(chain, s), s.Roster
+		chain, trusted, limit = append(chain, s), s.Roster, limit-s.signedSize()
 	}
 	return chain
 }

@@ -90,12 +90,18 @@ func (w *Witnesses) Contacts() (all []config.Replica) {
 // changed nothing, because all members are witnesses then. Nor can it after a forced reconfiguration, whose new members
 // may run although it was abandoned.
 func (w *Witnesses) ProofStart() (start Roster, useful bool) {
+	if w.completed != nil { // the rosters may have a gap before it
+		return w.completed.ProofStart()
+	}
 	return MembersOf(w.anchor), w.provable
 }
 
 // Prove reports whether signed rosters lead from ProofStart to the last change. If so, Confirm also counts the members
 // that joined after the anchor.
 func (w *Witnesses) Prove(rosters Chain) bool {
+	if w.completed != nil && w.completed.Prove(rosters) {
+		return true
+	}
 	if len(rosters) == 0 || !w.provable || !rosters[len(rosters)-1].Equal(RosterAfter(w.last)) {
 		return false
 	}

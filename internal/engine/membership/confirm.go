@@ -60,3 +60,12 @@ func (m *Member) established(source Peer, a *Answer) bool {
 	}
 	return m.confirmedBy(a.witnesses, last)
 }
+
+// entered reports whether a correct member runs the epoch that a decided change begins.
+func (m *Member) entered(next *config.Cluster) bool {
+	digest := Digest(next.Digest())
+	return m.attested(next, func(p Peer) bool {
+		r := m.report(p)
+		return r != nil && r.Config == digest && r.Newest > 0 // a new member has no checkpoint until then
+	})
+}

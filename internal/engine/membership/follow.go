@@ -311,7 +311,7 @@ func (m *Member) reportRemoval(d *reconfig.Document) {
 	}) {
 		return
 	}
-	if m.attested(&d.Change.Next, func(p Peer) bool { return m.arrived[p] }) {
+	if m.entered(&d.Change.Next) {
 		m.out.RemovedBy = d
 	}
 	var missing []string

@@ -96,7 +96,7 @@ type question struct {
 	Proof    []byte          `json:"proof,omitempty"`    // renew
 	Reset    *notice         `json:"reset,omitempty"`    // reset
 	Ordinal  uint64          `json:"ordinal,omitempty"`  // attest: of the checkpoint
-	Rosters  *rosterQuestion `json:"rosters,omitempty"`  // rosters, stored-rosters
+	Rosters  *rosterQuestion `json:"rosters,omitempty"`  // rosters, ledger
 }
 
 type answer struct {
@@ -114,7 +114,7 @@ type answer struct {
 	Challenge *Digest         `json:"challenge,omitempty"` // challenge
 	Reset     *notice         `json:"reset,omitempty"`     // reset
 	Admission *Admission      `json:"admission,omitempty"` // read
-	Rosters   []byte          `json:"rosters,omitempty"`   // rosters, stored-rosters: a succession.Chain
+	Rosters   []byte          `json:"rosters,omitempty"`   // rosters, ledger: a succession.Chain
 	More      bool            `json:"more,omitempty"`      // rosters: the chain continues
 
 	Completion []byte `json:"completion,omitempty"` // of Change, if that is a completed forced reconfiguration

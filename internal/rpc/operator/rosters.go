@@ -11,8 +11,8 @@ import (
 
 // The requests for signed rosters.
 const (
-	askRosters       = "rosters"        // the shortest chain from a trusted roster
-	askStoredRosters = "stored-rosters" // all rosters of some epochs, with all signatures
+	askRosters       = "rosters" // the shortest chain from a trusted roster
+	askStoredRosters = "ledger"  // all rosters of some epochs, with all signatures
 )
 
 const (
@@ -35,9 +35,9 @@ type RosterCollector interface {
 // rosterQuestion has the arguments of both requests.
 type rosterQuestion struct {
 	Trusted []byte `json:"trusted,omitempty"` // rosters: the roster at which the chain starts
-	From    uint32 `json:"from,omitempty"`    // stored-rosters: the first epoch
+	From    uint32 `json:"from,omitempty"`    // ledger: the first epoch
 	To      uint32 `json:"to,omitempty"`      // the last epoch; 0 is the replica's own
-	Offer   []byte `json:"offer,omitempty"`   // stored-rosters: at most one signed roster
+	Offer   []byte `json:"offer,omitempty"`   // ledger: at most one signed roster
 }
 
 // Rosters returns the replica's shortest chain from a trusted roster to an epoch, or to the replica's own if to is 0.
@@ -112,15 +112,15 @@ func (c *conversation) showRosters(q *question, a *answer) (err error) {
 }
 
 // reserveFor takes a slot if a chain needs a large frame. It holds no chain while it waits.
-func (c *conversation) reserveFor(build func() succession.Chain) (succession.Chain, error) {
+func (c *conversation) reserveFor(build func(limit int) succession.Chain) (succession.Chain, error) {
 	const small = smallFrame*3/4 - 256 // JSON has base64
-	if chain := build(); len(chain.Prefix(small)) == len(chain) {
+	if chain := build(small); len(chain.Prefix(small)) == len(chain) {
 		return chain, nil
 	}
 	if err := c.acquireSlot(rosterFrame); err != nil {
 		return nil, err
 	}
-	return build(), nil
+	return build(rosterPage), nil
 }
 
 func (c *conversation) shortestChain(l *succession.Ledger, encoded []byte, to uint32) (succession.Chain, error) {
@@ -129,15 +129,15 @@ func (c *conversation) shortestChain(l *succession.Ledger, encoded []byte, to ui
 		return nil, err
 	}
 	n := len(c.server.cluster.Replicas)
-	return c.reserveFor(func() succession.Chain {
+	return c.reserveFor(func(limit int) succession.Chain {
 		// The search compares the keys of each roster with those of a trusted one.
 		c.server.work.Charge(c.party, l.Count(trusted.Epoch, to)*n*max(n, len(trusted.Keys)))
-		return l.Shortest(trusted, to)
+		return l.ShortestPart(trusted, to, limit)
 	})
 }
 
 func (c *conversation) storedRosters(l *succession.Ledger, q *rosterQuestion, to uint32) (succession.Chain, error) {
-	offer, err := succession.ParseChain(q.Offer)
+	offer, err := succession.ParseChain(q.Offer[:min(len(q.Offer), smallFrame)]) // a longer one is invalid anyway
 	switch collector, collects := c.member.(RosterCollector); {
 	case err != nil:
 	case len(offer) > 1 || q.From > to || to-q.From >= succession.Window:
@@ -148,5 +148,5 @@ func (c *conversation) storedRosters(l *succession.Ledger, q *rosterQuestion, to
 	if err != nil {
 		return nil, err
 	}
-	return c.reserveFor(func() succession.Chain { return l.Range(q.From, to) })
+	return c.reserveFor(func(int) succession.Chain { return l.Range(q.From, to) })
 }

@@ -72,7 +72,7 @@ func (d *Dir) Adopt(cfg config.Config) (config.Config, error) {
 	if len(later) == 0 {
 		return cfg, nil
 	}
-	d.SignRosters(cfg, d.chain.Served(cfg.Cluster.Epoch)...)
+	d.SignRosters(cfg, d.chain.Served(cfg.Cluster.Epoch-1)...)
 	former, change := cfg.Cluster, &later[len(later)-1].Change
 	if len(later) > 1 {
 		former = later[len(later)-2].Change.Next

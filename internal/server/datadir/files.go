@@ -71,7 +71,7 @@ var Files = []File{
 		Remedy: "the replica fetches the state from its peers"},
 	{Names: []string{"history", "history-N"}, Content: "all records, for an embedded application without snapshots",
 		Repair: ByReplica, Remedy: "the replica rebuilds or fetches the records"},
-	{Names: []string{"epochs"}, Content: "past and proposed reconfigurations", Repair: ByOperator,
+	{Names: []string{"epochs"}, Content: "past and proposed reconfigurations, and signed rosters", Repair: ByOperator,
 		Remedy: "copy the file from another replica"},
 	{Names: []string{dirlock.MarkerFile}, Content: "the storage mode and the epoch of the last start", state: true,
 		Repair: ByReplica, Remedy: newKey},

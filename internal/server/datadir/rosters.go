@@ -50,8 +50,8 @@ func (d *Dir) sessionKeys(cfg config.Config) (keys []ed25519.PrivateKey) {
 // Rosters returns the replica's signed rosters. Resume must have succeeded.
 func (d *Dir) Rosters() *succession.Ledger { return &d.rosters.Ledger }
 
-// SignRosters signs the rosters of confirmed changes that have begun the epochs after that of cfg. It does nothing
-// before Resume.
+// SignRosters records the rosters of confirmed changes, and signs those of the epochs after that of cfg. It does
+// nothing before Resume.
 func (d *Dir) SignRosters(cfg config.Config, begun ...*reconfig.Document) {
 	if d.rosters != nil {
 		d.rosters.Record(begun, []*config.Cluster{&cfg.Cluster}, d.sessionKeys(cfg)...)

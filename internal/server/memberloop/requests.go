@@ -50,12 +50,15 @@ func (q *Requests) Ask(ctx context.Context, r *membership.Request) (a membership
 	return a
 }
 
+// chainTime limits the transfer of a whole chain. The 32 MiB that a replica keeps take under four minutes.
+const chainTime = 10 * time.Minute
+
 // askChain allows the request's patience for each document, because a peer sends only 50 a second.
 func (q *Requests) askChain(ctx context.Context, r *membership.Request) (a membership.Answer) {
 	dialing, cancel := context.WithTimeout(ctx, r.Patience)
 	defer cancel()
 	a.Err = q.with(dialing, &r.To, func(c *operator.Conn) (err error) {
-		ctx, cancel := context.WithCancel(ctx)
+		ctx, cancel := context.WithTimeout(ctx, chainTime)
 		defer cancel()
 		stalled := time.AfterFunc(r.Patience, cancel)
 		defer stalled.Stop()

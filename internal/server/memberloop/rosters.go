@@ -42,6 +42,12 @@ func (c *Collector) Finished(epoch uint32) bool { return epoch <= max(1, c.finis
 // Mixed reports whether, when last asked, more than f peers ran a release that signs no rosters.
 func (c *Collector) Mixed() bool { return c.mixed.Load() }
 
+// Restart makes the next call of Run ask again without delay. It must not overlap with Run.
+func (c *Collector) Restart() {
+	c.newest = 0
+	c.finished.Store(0)
+}
+
 // exchange is the work of a Collector in one epoch.
 type exchange struct {
 	*Collector

@@ -22,6 +22,7 @@ import (
 
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway/gatewaytest"
@@ -102,6 +103,7 @@ func TestRequestCosts(t *testing.T) {
 	}
 	c := &costs{fullMember: openFull(t), t: t, rows: budgets(t), measured: map[string]bool{}, buffer: make([]byte, 9<<20)}
 	c.operatorRequests()
+	c.rosterRequests()
 	c.readerRequests()
 	c.clientRequests()
 	for kind := range c.rows {
@@ -220,6 +222,27 @@ func (c *costs) operatorRequests() {
 	c.ask("renew", altered, "operators have to sign")
 	c.ask("other", c.field("new", strings.Repeat("x", 8<<20)), `"unknown":true`)
 	c.ask("other", `,"new":[`+strings.Repeat("{},", 2<<20)+"0]", "malformed request")
+}
+
+// rosterRequests measures a chain that skips no epoch, and fills an answer.
+func (c *costs) rosterRequests() {
+	const first, last = 100_000, 105_000
+	key := func(epoch uint32) ed25519.PrivateKey { return gatewaytest.Key(fmt.Sprint(epoch)) }
+	roster := func(epoch uint32) succession.Roster {
+		return succession.Roster{Cluster: c.cfg.Cluster.ID, Epoch: epoch, Kind: succession.Rotation, Config: [32]byte{1},
+			Keys: []ed25519.PublicKey{key(epoch).Public().(ed25519.PublicKey)}}
+	}
+	for epoch := uint32(first); epoch < last; epoch++ {
+		c.Rosters().Enter(roster(epoch), roster(epoch+1), key(epoch))
+	}
+	check(c.t, c.replica.opening.dir.SaveRosters())
+	c.ask("rosters", c.field("rosters", map[string]any{"trusted": roster(first).Encode(), "to": last}), `"rosters"`)
+	c.ask("rosters", c.field("rosters", map[string]any{"trusted": make([]byte, 6<<20)}), "invalid roster")
+	offer := c.Rosters().Range(last, last).Encode()
+	request := map[string]any{"from": last - succession.Window + 1, "to": last, "offer": offer}
+	c.ask("ledger", c.field("rosters", request), `"rosters"`)
+	request["offer"] = slices.Repeat(offer, 6<<20/len(offer))
+	c.ask("ledger", c.field("rosters", request), "invalid")
 }
 
 // counted counts the bytes that are read from a connection.

@@ -52,6 +52,23 @@ func (r *Replica) collectRosters(ctx context.Context, t *epochRuntime) {
 	}
 	requests := r.newRequests(t)
 	defer requests.Close()
+	// A new member may start days before its epoch, so it starts again when it has found the epoch's state.
+	waiting, cancel := context.WithCancel(ctx)
+	t.workers.Go(func() {
+		defer cancel()
+		select {
+		case <-t.lifecycle.found:
+		case <-ctx.Done():
+		}
+	})
+	r.rosters.Run(waiting, requests, &t.cfg.Cluster, t.cfg.Node.ID)
+	if <-waiting.Done(); ctx.Err() != nil {
+		return
+	}
+	if origin := reconfig.Origin(r.changes, t.cfg.Cluster.Epoch); origin != nil { // too few peers may have its roster
+		r.opening.dir.SignRosters(t.cfg, origin)
+	}
+	r.rosters.Restart()
 	r.rosters.Run(ctx, requests, &t.cfg.Cluster, t.cfg.Node.ID)
 }
 
@@ -61,6 +78,13 @@ func (r *Replica) handOverRoster(ctx context.Context, t *epochRuntime, removal *
 	requests := r.newRequests(t)
 	defer requests.Close()
 	r.rosters.HandOver(ctx, requests, &removal.Change.Next, t.cfg.Key.Public().(ed25519.PublicKey))
+}
+
+// signCompleted signs the rosters that have waited for the completion of a forced reconfiguration.
+func (r *Replica) signCompleted(t *epochRuntime) {
+	if d := reconfig.Origin(r.changes, r.rosters.Ledger.AwaitsCompletion()); d != nil && d.Completed() {
+		r.opening.dir.SignRosters(t.cfg, d)
+	}
 }
 
 // keepRosters saves the ledger and maintains the warnings about epochs, until the shutdown begins.
@@ -73,6 +97,7 @@ func (r *Replica) keepRosters() {
 	for settled, failing := since, false; ; {
 		select {
 		case <-save.C:
+			r.signCompleted(r.epoch.Load()) // the completion may have come from a peer
 			err := o.dir.SaveRosters()
 			if err != nil && !failing {
 				o.Log.Warn("cannot store the signed rosters; retrying", "error", err)
@@ -99,8 +124,9 @@ func (r *Replica) warnOfGap(epoch uint32) {
 		return
 	}
 	r.opening.lacks.Begin(health.RosterGap, fmt.Sprintf("too few replicas have signed that epoch %d began, so programs "+
-		"with an older cluster.toml may not find the cluster or verify its receipts: start and upgrade all replicas; if "+
-		"this warning stays, give those programs the current file", epoch))
+		"with an older cluster.toml may not find the cluster or verify its receipts: start and upgrade all replicas, "+
+		"and finish an interrupted forced change; if this warning stays, give those programs the current file",
+		epoch))
 }
 
 // warnIfNotAdmitted covers a replica that was set up from a change file. It cannot tell an abandoned change from one

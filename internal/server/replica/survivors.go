@@ -99,6 +99,7 @@ func (m member) Complete(change [32]byte, completion []byte) error {
 	if d := changes.Find(change); d != nil {
 		d = d.WithCompletion(completion)
 		if accepted, _ := changes.Begun(d); accepted && d.Completed() {
+			defer m.replica.signCompleted(m.epochRuntime)
 			return changes.Begin(d)
 		}
 	}

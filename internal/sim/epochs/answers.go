@@ -34,6 +34,8 @@ func (s *site) answers(asks *term, r *membership.Request) (a membership.Answer, 
 		if r.Topic == membership.AskNext {
 			a.Changes = a.Changes[:min(1, len(a.Changes))]
 		}
+	case membership.AskRosters:
+		a = s.showRosters(r, s.begun)
 	case membership.AskFind:
 		if d := s.Find(r.Change); d != nil {
 			a.Changes = []*reconfig.Document{d}

@@ -32,6 +32,8 @@ func (s *site) lies(asks *term, r *membership.Request) (a membership.Answer, ok 
 		for i, d := range a.Changes {
 			a.Changes[i] = y.bare(d)
 		}
+	case membership.AskRosters:
+		a = s.forgeRosters(r)
 	case membership.AskFind:
 		if next := y.reignWith(r.Change); next != nil && y.rng.IntN(2) == 0 {
 			a.Changes = append(a.Changes, y.bare(next.document))

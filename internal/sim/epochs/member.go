@@ -273,6 +273,7 @@ func (s *site) extend(next *reign) {
 		s.begun, s.unserved = append(s.begun, s.bridge...), append(s.unserved, s.bridge...)
 	}
 	s.begun, s.bridge = append(s.begun, next), nil
+	s.signRoster(next)
 	if o := s.world.anew; o != nil {
 		o.began(next)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
@@ -37,6 +38,8 @@ type reign struct {
 	called  bool            // operators have had survivors begin it
 
 	key *reconfig.SubmissionKey // of a forced reconfiguration; only operators use it
+
+	signers []ed25519.PrivateKey // the correct replicas that have signed its roster
 }
 
 // newReign is the epoch of a configuration.
@@ -123,6 +126,7 @@ type site struct {
 	newest   *driver.Checkpoint // the newest checkpoint that a quorum has
 
 	completions map[*reign]*reconfig.Document // of begun, the changes that it has stored with their completions
+	ledger      succession.Ledger             // a cache of showRosters
 }
 
 // build makes a machine.
