@@ -17,7 +17,7 @@ import (
 	"github.com/primebft/prime/internal/net/topology"
 )
 
-func inEpoch(t *testing.T, epoch uint32) config.Cluster {
+func inEpoch(t testing.TB, epoch uint32) config.Cluster {
 	c := cluster(t, 1, 0)
 	c.Epoch = epoch
 	return c

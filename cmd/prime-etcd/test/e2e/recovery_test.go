@@ -286,7 +286,12 @@ func (s *site) restoreTwice(web1 testcluster.Process, want map[string]string, se
 
 // TestForcedEpochThatNoFrontendSaw gives a stopped frontend the cluster.toml of a later epoch. It raises the revision
 // only if one of the epochs in between was forced, and only once.
-func TestForcedEpochThatNoFrontendSaw(t *testing.T) {
+func TestForcedEpochThatNoFrontendSaw(t *testing.T) { missForcedEpoch(t, true) }
+
+// TestForcedEpochThatAFrontendSkips is the same for a frontend that finds the later epoch itself.
+func TestForcedEpochThatAFrontendSkips(t *testing.T) { missForcedEpoch(t, false) }
+
+func missForcedEpoch(t *testing.T, renewFile bool) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
@@ -296,7 +301,9 @@ func TestForcedEpochThatNoFrontendSaw(t *testing.T) {
 	s.run("prime-etcd init --dir c --base-port %d", s.port)
 	s.startReplicas("c/")
 	write := func() int64 {
-		s.concatenate("c/front1/cluster.toml", "c/cluster.toml")
+		if renewFile {
+			s.concatenate("c/front1/cluster.toml", "c/cluster.toml")
+		}
 		defer s.serve("c/front1", 0).Stop()
 		client := s.client("", 0)
 		defer client.Close()
