@@ -24,7 +24,15 @@ import (
 // rosterKeeper is a replica that has rosters, and no documents.
 type rosterKeeper struct {
 	teller
-	ledger succession.Ledger
+	ledger  succession.Ledger
+	joining bool
+}
+
+func (k *rosterKeeper) State() (s operator.State) {
+	if !k.joining {
+		s.Newest = 1
+	}
+	return s
 }
 
 func (k *rosterKeeper) Rosters() *succession.Ledger { return &k.ledger }
@@ -156,5 +164,20 @@ func testSearchesDoNotEvictEachOther(t *testing.T) {
 	}
 	if _, _, err := conns[0].Current(t.Context(), 1); err != nil {
 		t.Errorf("the first connection was closed: %v", err)
+	}
+}
+
+// A new replica's cluster.toml may be from an abandoned change.
+func TestJoiningReplicasConfirmNothing(t *testing.T) {
+	vtime.Test(t, testJoiningReplicasConfirmNothing)
+}
+
+func testJoiningReplicasConfirmNothing(t *testing.T) {
+	c := newChanging(t)
+	abandoned := c.first()
+	abandoned.Epoch++
+	c.runEpoch(t, abandoned, &rosterKeeper{joining: true})
+	if found, _ := (succession.Search{Dialer: operator.Dialer{}, Anchor: c.first()}).Next(t.Context()); found != nil {
+		t.Error("the search has accepted an epoch that no replica has entered")
 	}
 }

@@ -160,7 +160,7 @@ func (o *overview) refresh(ctx context.Context, dir string, limit time.Duration)
 	if err != nil || o.Epoch == cluster.Epoch && !slices.ContainsFunc(o.Replicas, standing.hasOtherKey) {
 		return o, err
 	}
-	search := succession.Search{Dialer: operator.Dialer{}, Anchor: cluster, DialTimeout: limit}
+	search := succession.Search{Dialer: operator.Dialer{}, Anchor: cluster, DialTimeout: limit, Pending: true}
 	if own, operators, err := clusterdir.Load(clusterdir.File(dir)); err == nil && own.Epoch == cluster.Epoch {
 		search.Operators = operators
 	}

@@ -148,7 +148,7 @@ func TestFirstFilesOutlastTheirKeys(t *testing.T) {
 		}
 		c.Kill(3)
 		c.Kill(4)
-		c.force(manage.Change{Absent: []int{3, 4}}, false)
+		c.force(manage.Change{Absent: []int{3, 4}})
 		c.Restart(3)
 		c.Restart(4)
 		c.WaitConverged()
@@ -168,7 +168,7 @@ func TestFollowerNoticesSkippedReset(t *testing.T) {
 	run(t, func(t *testing.T, c cluster) {
 		c.add(c.Client(), 5)
 		f, resume := c.pausedFollower()
-		all := c.IDs() // replicas stop once more when a reset begins
+		all := c.IDs()                                        // replicas stop once more when a reset begins
 		for _, stopped := range [][]int{{1}, all, all, {2}} { // a rotation, a reset and a rotation
 			for _, id := range stopped {
 				c.Kill(id)

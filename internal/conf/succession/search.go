@@ -64,6 +64,8 @@ type Search struct {
 	Anchor      config.Cluster
 	Operators   *reconfig.Operators // of the anchor; nil if they are not known
 	DialTimeout time.Duration       // 0 is 5 s
+	// Pending also accepts a forced reconfiguration that has not been completed, for the operators who must complete it.
+	Pending bool
 }
 
 // Next returns a later epoch than the anchor. That is usually the current one, but lagging replicas can confirm an

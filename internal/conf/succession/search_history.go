@@ -13,9 +13,10 @@ import (
 
 const (
 	// An epoch counts as unknown after historyAttempts, because new replicas need a moment to copy the rosters. A
-	// replica that has not answered may know it, but may also be Byzantine, so it gets only patientAttempts.
-	historyAttempts, patientAttempts = 3, 10
-	historyPause                     = 2 * time.Second
+	// replica that has not answered may know it, but may also be Byzantine, so it gets only historyPatience.
+	historyAttempts = 3
+	historyPatience = 30 * time.Second
+	historyPause    = 2 * time.Second
 	// historyPage is how many epochs are requested on one connection.
 	historyPage = 4 * Window
 )
@@ -47,13 +48,14 @@ func (p Past) Kept() uint64 {
 func (s Search) History(ctx context.Context, first, last uint32) (all []Past, err error) {
 	for from := uint64(first); from <= uint64(last); from += historyPage {
 		page := make([]Past, min(historyPage, uint64(last)-from+1))
-		for attempt := 1; ; attempt++ {
+		for attempt, began := 1, time.Now(); ; attempt++ {
 			missing, answered := s.fillHistory(ctx, uint32(from), page)
 			if missing > 0 && (answered < s.quorum() || ctx.Err() != nil) {
 				return nil, fmt.Errorf("%w: %d replicas report on epochs %d to %d, %d are needed; check that the replicas "+
 					"are reachable", ErrUnconfirmed, answered, first, last, s.quorum())
 			}
-			if missing == 0 || attempt == patientAttempts || attempt >= historyAttempts && answered == len(s.Anchor.Replicas) {
+			final := answered == len(s.Anchor.Replicas) || time.Since(began) >= historyPatience
+			if missing == 0 || attempt >= historyAttempts && final {
 				break
 			}
 			sleep(ctx, historyPause)

@@ -3,6 +3,7 @@ package succession
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,6 +23,8 @@ const (
 	fallbackDelay = 250 * time.Millisecond
 	// Replicas change epochs at different moments, so each is asked again while the search waits for another.
 	firstRepeat, lastRepeat = 500 * time.Millisecond, 4 * time.Second
+	// maxTraces is how often one search reads the documents of a peer.
+	maxTraces = 3
 )
 
 // claim is what a peer says has begun: a statement, or the digest of a document. Zero means no later epoch.
@@ -49,6 +52,7 @@ type source struct {
 	config.Replica
 	known  bool // the address is from the anchor
 	stage  sourceStage
+	traces int
 	roster Roster // trusted: the anchor, or the end of the chain that this peer has shown
 	newest report
 	first  report // its first document after the anchor, for agreement with replicas that make no statements
@@ -144,7 +148,12 @@ func (p *poll) add(ctx context.Context, r config.Replica, known bool) {
 			began := time.Now()
 			answer, roster, err := p.ask(ctx, r.ClientAddress, trusted)
 			trusted = roster
-			p.send(ctx, func() { s.newest, s.roster, s.err, s.stage = answer, roster, err, max(s.stage, stageAnswered) })
+			p.send(ctx, func() {
+				s.newest, s.roster, s.err = answer, roster, err
+				if s.stage != stageTracing && s.traces < maxTraces {
+					s.stage = stageAnswered
+				}
+			})
 			if !sleep(ctx, max(pause, min(2*time.Since(began), reportTime/2))) {
 				return
 			}
@@ -168,8 +177,11 @@ func (p *poll) ask(ctx context.Context, address string, trusted Roster) (report,
 		return report{}, trusted, err
 	case d != nil:
 		answer.claim.document, answer.document = d.Digest(), d
+	case statement != nil && statement.Pending && !p.Pending:
+		return report{}, trusted, errors.New("waits for operators to complete a forced reconfiguration")
 	case statement != nil:
 		answer.claim.statement = *statement
+		answer.claim.statement.Pending = false
 		if p.roster.ID(c.Key()) == 0 && statement.Epoch > trusted.Epoch {
 			if chain, _ := c.Rosters(ctx, trusted, statement.Epoch); len(chain) > 0 { // another peer's chain may do
 				trusted = chain[len(chain)-1].Roster
@@ -217,6 +229,9 @@ func (p *poll) decide(ctx context.Context) (*Found, error) {
 				continue
 			}
 			found, err := p.read(&r)
+			if err == nil && trusted.Epoch > p.Anchor.Epoch && found.contradicts(trusted) {
+				continue
+			}
 			if all > trusted.F {
 				return found, err
 			}
@@ -273,13 +288,13 @@ func (p *poll) read(r *report) (found *Found, err error) {
 	return found, nil
 }
 
-// startTraces requests documents, once, from each of the anchor's addresses that has reported a later epoch.
+// startTraces requests documents from each of the anchor's addresses that has reported a later epoch.
 func (p *poll) startTraces(ctx context.Context) {
 	for _, s := range p.sources {
 		if !s.known || s.stage != stageAnswered || s.newest.epoch() <= p.after {
 			continue
 		}
-		s.stage = stageTracing
+		s.stage, s.traces = stageTracing, s.traces+1
 		p.running.Go(func() {
 			d := p.trace(ctx, s.ClientAddress, func(first report) { p.send(ctx, func() { s.first = first }) })
 			p.send(ctx, func() { s.stage, p.witnessed = stageTraced, d })

@@ -268,6 +268,22 @@ func TestSearchThresholds(t *testing.T) {
 		h.eachPeer(asOldRelease)
 		h.wantUnconfirmed()
 	})
+	onTimeline(t, "a statement that contradicts the roster", func(h *timeline) {
+		h.rotate(1)
+		h.current.AnyClient = true
+		h.serve(1, 2)
+		h.eachPeer(withoutDocuments)
+		h.wantUnconfirmed()
+	})
+	onTimeline(t, "a pending forced reconfiguration", func(h *timeline) {
+		h.change(moreSessions)
+		h.serve(1, 2).statement.Pending = true
+		h.eachPeer(withoutDocuments)
+		h.wantUnconfirmed()
+		operators := h.search()
+		operators.Pending = true
+		h.wantCurrent(operators)
+	})
 	onTimeline(t, "f has grown", func(h *timeline) {
 		h.change(func(c *reconfig.Change) { h.grow(&c.Next, 2) })
 		h.rotate(1, 2)
@@ -280,7 +296,9 @@ func TestSearchThresholds(t *testing.T) {
 }
 
 func TestKeptCoversSkippedEpochs(t *testing.T) {
-	forced := func(c *reconfig.Change) { c.Survivors = &reconfig.Survivors{Ordinal: 7, Newest: 7, Digest: [32]byte{1}} }
+	forced := func(c *reconfig.Change) {
+		c.Survivors = &reconfig.Survivors{Ordinal: 7, Newest: 7, Digest: [32]byte{1}}
+	}
 	forgetful := func(p *fakePeer) { p.documents, p.ledger = nil, new(succession.Ledger) }
 	for name, c := range map[string]struct {
 		skipped func(*reconfig.Change)

@@ -32,7 +32,7 @@ func (s Search) trace(ctx context.Context, address string, first func(report)) *
 		}
 		chain, from, size = append(chain, d), &d.Change.Next, size+d.Size()
 	}
-	if len(chain) == 0 {
+	if len(chain) == 0 || LacksCompletion(chain[len(chain)-1]) && !s.Pending {
 		return nil
 	}
 	w, last := WitnessesOf(&s.Anchor, chain...), chain[len(chain)-1]

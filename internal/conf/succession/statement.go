@@ -22,6 +22,8 @@ type Statement struct {
 	Kind     Kind   `json:"kind"`
 	Rollback uint64 `json:"rollback"`
 	Before   string `json:"before"` // digest of the preceding configuration, in hexadecimal; empty if Kind is Unknown
+	// Pending marks a forced reconfiguration that has neither a completion nor a quorum. Operators may still abandon it.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // StatementOf returns the statement about a configuration, without Submits, and the whole text. began is the change
@@ -72,6 +74,15 @@ func (s Statement) parse(anchor *config.Cluster) (*Found, error) {
 		f.Configuration, f.Partial = c, false
 	}
 	return f, nil
+}
+
+// contradicts reports whether a roster describes the same epoch differently, as far as the known settings show.
+func (f *Found) contradicts(r Roster) bool {
+	own := RosterOf(&f.Cluster)
+	if own.Kind, own.Rollback, own.Change = r.Kind, r.Rollback, r.Change; f.Partial || f.Unsupported != nil {
+		own.Config, own.ApplicationVersion = r.Config, r.ApplicationVersion
+	}
+	return own.Epoch == r.Epoch && !own.Equal(r)
 }
 
 // Submits reports whether the key with which the epoch was found may submit updates in it.

@@ -152,7 +152,8 @@ func find(ctx context.Context, known config.Cluster, operators *reconfig.Operato
 			<-time.After(settlePoll)
 			continue
 		}
-		next, err := succession.Search{Dialer: operator.Dialer{}, Anchor: known, Operators: operators}.Find(ctx)
+		search := succession.Search{Dialer: operator.Dialer{}, Anchor: known, Operators: operators, Pending: true}
+		next, err := search.Find(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
@@ -171,7 +172,8 @@ func (c *Running) mayBeOutdated(quorum int) bool {
 	moved := func(m Member) bool {
 		return m.State.Epoch > c.Epoch || errors.As(m.Err, new(*clientwire.OtherKeyError))
 	}
-	return len(c.with(c.Digest())) < quorum && (slices.ContainsFunc(c.Members, moved) || reconfig.IsTranslation(&c.Cluster))
+	return len(c.with(c.Digest())) < quorum &&
+		(slices.ContainsFunc(c.Members, moved) || reconfig.IsTranslation(&c.Cluster))
 }
 
 // check returns an error unless f+1 replicas run the configuration.

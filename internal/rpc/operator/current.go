@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/ed25519"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -121,7 +122,15 @@ func (c *conversation) showCurrent(after uint32, a *answer) error {
 	if d.cluster.Epoch <= after {
 		return nil
 	}
+	if began == nil && c.member.State().Newest == 0 {
+		return errors.New("the replica is waiting to join") // its cluster.toml may be from an abandoned change
+	}
 	statement := d.statement
+	if began != nil && succession.LacksCompletion(began) {
+		state := c.member.State()
+		g, _ := d.cluster.Group() // it was checked when it was read
+		statement.Pending = state.Epoch != statement.Epoch || len(state.Connected)+1 < g.Quorum()
+	}
 	statement.Submits = reconfig.MaySubmit(d.cluster, c.key())
 	a.Current = &statement
 	return c.acquireSlot(len(statement.Settings))

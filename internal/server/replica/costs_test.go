@@ -189,6 +189,9 @@ func (c *costs) operatorRequests() {
 	c.ask("chain", c.field("after", 0), `"change"`)
 	c.ask("chain", c.field("after", c.largest.Change.Epoch-1), `"change"`)
 	c.ask("chain", c.field("after", 1<<31), `{"version":1}`)
+	c.ask("chain", c.field("current", true), `"settings"`)
+	c.ask("configuration", c.field("after", c.largest.Change.Epoch-1), `"configuration"`)
+	c.ask("configuration", c.field("after", 1<<31), "lacks that configuration")
 	c.ask("find", c.field("digest", operator.Digest(c.largest.Digest())), `"change"`)
 	c.ask("find", c.field("digest", operator.Digest{}), `{"version":1}`)
 	forged := reconfig.Decision{Epoch: c.cfg.Cluster.Epoch + 1, Until: c.largest.Change.Until,
