@@ -2,7 +2,9 @@ package main
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -108,5 +110,24 @@ func TestNoReceipt(t *testing.T) {
 	}
 	if _, err := os.Stat(c.path("receipt.json")); err == nil {
 		t.Error("there is a file")
+	}
+}
+
+func TestCompactReceipt(t *testing.T) {
+	t.Parallel()
+	c := serveForReceipts(t)
+	if r := c.submitWithReceipt("receipt.json", "--compact", "x"); r.code != exitDone || r.err != "" {
+		t.Fatalf("%+v", r)
+	}
+	args := []string{"verify", "--dir", c.dir, "--json", c.path("receipt.json")}
+	if s := decode[verified](t, must(t, args...)).Signed; s.Update != fmt.Sprintf("%x", sha256.Sum256([]byte("x"))) {
+		t.Errorf("%+v", s)
+	}
+	must(t, append(args, "--payload", "x")...)
+	for _, other := range []string{"y", "", "-"} {
+		r := command(append(args, "--payload", other)...)
+		if v := decode[verified](t, r.out); r.code != exitFailed || v.Reason != "payload" || v.Signed != nil {
+			t.Errorf("%q: %+v", other, r)
+		}
 	}
 }
