@@ -6,6 +6,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/evidence"
 )
 
@@ -15,7 +16,7 @@ import (
 //
 // It returns when it has all changes, when all replicas have responded or failed, about two seconds after a quorum has
 // responded, or when ctx ends. Replicas drop their oldest changes, and lack those from before they joined. If early
-// changes are missing and no signed rosters replace them, it returns the later ones with an error.
+// changes are missing, it returns the later ones with an error, unless signed rosters replace them (from rules 8 on).
 func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
 	changes, _, err := fetch(ctx, &c, false)
 	return changes, err
@@ -35,7 +36,11 @@ func fetch(ctx context.Context, c *config.Cluster, compact bool) (changes []Chan
 		after = c.Epoch
 	}
 	e := evidence.Fetch(ctx, c, after, client.NewKey())
-	switch from := min(e.RostersFrom, e.ChangesFrom); {
+	from := e.ChangesFrom
+	if compact || feature.ProvenMembers.In(c.Rules) { // every verifier that can read the receipt knows rosters
+		from = min(from, e.RostersFrom)
+	}
+	switch {
 	case from <= 1:
 	case compact:
 		err = fmt.Errorf("signed rosters are missing up to epoch %d: too few replicas have signed or report them", from)
@@ -43,5 +48,5 @@ func fetch(ctx context.Context, c *config.Cluster, compact bool) (changes []Chan
 		err = fmt.Errorf("the changes up to epoch %d are missing: fewer than %d replicas report them, or there are too many",
 			from, g.OneCorrect())
 	}
-	return changesOf(e.Evidence, false), e.RostersFrom < c.Epoch && (compact || len(e.Changes) > 0), err
+	return changesOf(e.Evidence, false), e.RostersFrom < c.Epoch && (err == nil || compact || len(e.Changes) > 0), err
 }

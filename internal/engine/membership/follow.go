@@ -160,9 +160,14 @@ func (m *Member) follows(a *Answer) bool {
 // changes if no peer shows a better one.
 func (m *Member) trace() *reconfig.Document {
 	var best tracedChain
+	gaps := 0
 	for _, p := range m.others {
 		p.Key = ""
 		a := m.ask(Question{Topic: AskChain, To: p, Epoch: m.cfg.Cluster.Epoch})
+		if a != nil && (a.gap || len(a.Changes) > 0 && a.first(m.cfg.Cluster.Epoch+1) == nil) {
+			a.gap = true
+			gaps++
+		}
 		if a == nil || len(a.Changes) == 0 {
 			continue
 		}
@@ -188,6 +193,7 @@ func (m *Member) trace() *reconfig.Document {
 	}
 	if best.changes == nil {
 		m.out.Unwitnessed = m.unwitnessed && m.unwitnessedLooks >= witnessLooks
+		m.out.Outdated = gaps > m.group.F() && m.lonely > witnessLooks
 		return nil
 	}
 	if m.settleAt == 0 { // a faulty peer can always cause another question, by showing another chain

@@ -111,6 +111,9 @@ type Output struct {
 	// Unwitnessed says that a peer keeps showing an operators' change that too few witnesses confirm. Only an operator
 	// can tell whether the replica has missed that change, or the peer is faulty.
 	Unwitnessed bool
+	// Outdated says that more than f peers show only later changes than the next one. They have dropped that, or joined
+	// after it. The replica needs a newer cluster.toml, unless another peer still has the change.
+	Outdated bool
 	// Memory is whether a replica that doubted that has forgotten something. By shows it.
 	Memory host.Verdict
 	By     group.ID

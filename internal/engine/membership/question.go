@@ -75,6 +75,7 @@ type Answer struct {
 	digests map[[32]byte]bool // of all changes, if a replica has proved its key for AskChain; Changes is dropped then
 	next    *config.Cluster   // to which the changes lead; nil: they lead nowhere, or nobody has looked yet
 	hashed  [][32]byte        // see digestOf
+	gap     bool              // the first change is of a later epoch than the next one
 	judged  bool              // somebody has
 
 	witnesses *succession.Witnesses // of the changes; see established

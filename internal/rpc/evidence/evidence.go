@@ -100,7 +100,9 @@ func (f *fetch) askRosters(ctx context.Context, conn *operator.Conn, id int, to 
 	page, err := conn.StoredRosters(ctx, max(to, succession.Window)-succession.Window+1, to, nil)
 	f.update(func() {
 		if f.rounds[to] == nil {
-			f.rounds[to] = f.ledger.NewRound(f.running, to)
+			// Without the epoch and its digest, which differs if a client has ignored settings of a later release.
+			members := succession.Roster{Cluster: f.running.Cluster, F: f.running.F, Keys: f.running.Keys}
+			f.rounds[to] = f.ledger.NewRound(members, to)
 		}
 		f.rounds[to].Add(id, page)
 	})

@@ -116,18 +116,10 @@ func (c *Conn) Chain(ctx context.Context, after uint32) ([]*reconfig.Document, e
 	return c.chain(ctx, after, maxChain)
 }
 
-// ChainWithProgress is Chain, and calls received after each document.
-func (c *Conn) ChainWithProgress(ctx context.Context, after uint32, received func()) ([]*reconfig.Document, error) {
-	return c.ChainWith(ctx, after, func(text []byte) (*reconfig.Document, error) {
-		defer received()
-		return reconfig.ParseDocument(text)
-	})
-}
-
 // Parser has the results of reconfig.ParseDocument, which it may take from a cache.
 type Parser func(text []byte) (*reconfig.Document, error)
 
-// ChainWith is Chain with the caller's parser.
+// ChainWith is Chain with the caller's parser, whose error ends the transfer.
 func (c *Conn) ChainWith(ctx context.Context, after uint32, parse Parser) ([]*reconfig.Document, error) {
 	return c.readChain(ctx, after, maxChain, parse)
 }

@@ -1,6 +1,7 @@
 package memberloop
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ed25519"
@@ -53,6 +54,9 @@ func (q *Requests) Ask(ctx context.Context, r *membership.Request) (a membership
 // chainTime limits the transfer of a whole chain. The 32 MiB that a replica keeps take under four minutes.
 const chainTime = 10 * time.Minute
 
+// errGap ends the transfer of a chain that the replica wants to trace, but that starts too late for that.
+var errGap = errors.New("the peer lacks the next change")
+
 // askChain allows the request's patience for each document, because a peer sends only 50 a second.
 func (q *Requests) askChain(ctx context.Context, r *membership.Request) (a membership.Answer) {
 	dialing, cancel := context.WithTimeout(ctx, r.Patience)
@@ -62,7 +66,18 @@ func (q *Requests) askChain(ctx context.Context, r *membership.Request) (a membe
 		defer cancel()
 		stalled := time.AfterFunc(r.Patience, cancel)
 		defer stalled.Stop()
-		a.Changes, err = c.ChainWithProgress(ctx, r.Epoch, func() { stalled.Reset(r.Patience) })
+		var first *reconfig.Document
+		a.Changes, err = c.ChainWith(ctx, r.Epoch, func(text []byte) (*reconfig.Document, error) {
+			defer stalled.Reset(r.Patience)
+			d, err := reconfig.ParseDocument(text)
+			if first = cmp.Or(first, d); err == nil && r.To.Key == "" && first.Change.Epoch > r.Epoch+1 {
+				return nil, errGap
+			}
+			return d, err
+		})
+		if errors.Is(err, errGap) {
+			a.Changes, err = []*reconfig.Document{first}, nil
+		}
 		return err
 	})
 	return a

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,7 @@ type lifecycle struct {
 	rotating     atomic.Bool // proposeRotation is running
 	cannotRotate string      // why a replica that has lost state stays silent; owned by applyDecision
 	warned       bool        // warnUnwitnessed has logged; owned by applyDecision
+	outdated     sync.Once   // for warnOutdated
 	handingOver  bool        // handOverRoster has started; owned by applyDecision
 }
 
@@ -163,6 +165,9 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 		l.handingOver = true
 		t.workers.Go(func() { r.handOverRoster(ctx, t, removal) })
 	}
+	if out.Outdated {
+		l.outdated.Do(func() { r.warnOutdated(t) })
+	}
 	if out.Unwitnessed {
 		r.warnUnwitnessed(t)
 	}
@@ -198,6 +203,12 @@ func (r *Replica) applyDecision(ctx context.Context, t *epochRuntime, out *membe
 		t.workers.Go(func() { r.proposeRotation(ctx, t, operators) })
 	}
 	return nil
+}
+
+func (r *Replica) warnOutdated(t *epochRuntime) {
+	r.opening.Log.Warn("peers no longer have the reconfigurations that this replica missed", "epoch", t.cfg.Cluster.Epoch,
+		"remedy", "if it stays behind, restore it from its saved keys with the current cluster.toml and operators.toml "+
+			`(see "After a long absence" in docs/operate/disaster-recovery.md)`)
 }
 
 // warnUnwitnessed logs once per epoch, and nothing that the peer has sent, because a Byzantine peer can cause the call.
