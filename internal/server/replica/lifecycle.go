@@ -32,6 +32,7 @@ import (
 type lifecycle struct {
 	*memberloop.Driver
 	stored chan struct{} // has a token when the machine has stored a change
+	signed chan struct{} // has a token when signCompleted has signed rosters
 
 	memory  atomic.Pointer[host.Memory] // the question of checkState; nil if none is open
 	verdict chan bool                   // its answer
@@ -50,7 +51,8 @@ type lifecycle struct {
 
 func (r *Replica) newLifecycle(cfg config.Config, plan membership.Plan) (l *lifecycle, err error) {
 	o := r.opening
-	l = &lifecycle{stored: make(chan struct{}, 1), verdict: make(chan bool, 1), found: make(chan struct{})}
+	l = &lifecycle{stored: make(chan struct{}, 1), verdict: make(chan bool, 1), found: make(chan struct{}),
+		signed: make(chan struct{}, 1)}
 	l.stateLost.Store(plan.Role != membership.Signs)
 	m := membership.Config{Cluster: cfg.Cluster, Former: o.dir.Former(cfg), Self: cfg.Node.ID,
 		Key: cfg.Key.Public().(ed25519.PublicKey), Whole: !delivery.Outlives(r.app, cfg.Cluster.ApplicationVersion),

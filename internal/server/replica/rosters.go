@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/server/mailbox"
 	"github.com/primebft/prime/internal/server/memberloop"
 	"github.com/primebft/prime/internal/sys/health"
 )
@@ -52,24 +54,26 @@ func (r *Replica) collectRosters(ctx context.Context, t *epochRuntime) {
 	}
 	requests := r.newRequests(t)
 	defer requests.Close()
-	// A new member may start days before its epoch, so it starts again when it has found the epoch's state.
-	waiting, cancel := context.WithCancel(ctx)
-	t.workers.Go(func() {
-		defer cancel()
+	// The collector may have backed off for days, so it starts again when a new member has found the epoch's state, and
+	// when the replica has new signatures.
+	for found := t.lifecycle.found; ; r.rosters.Restart() {
+		var running sync.WaitGroup
+		attempt, cancel := context.WithCancel(ctx)
+		running.Go(func() { r.rosters.Run(attempt, requests, &t.cfg.Cluster, t.cfg.Node.ID) })
 		select {
-		case <-t.lifecycle.found:
+		case <-found:
+			found = nil
+			if origin := reconfig.Origin(r.changes, t.cfg.Cluster.Epoch); origin != nil { // few peers may have its roster
+				r.opening.dir.SignRosters(t.cfg, origin)
+			}
+		case <-t.lifecycle.signed:
 		case <-ctx.Done():
 		}
-	})
-	r.rosters.Run(waiting, requests, &t.cfg.Cluster, t.cfg.Node.ID)
-	if <-waiting.Done(); ctx.Err() != nil {
-		return
+		cancel()
+		if running.Wait(); ctx.Err() != nil {
+			return
+		}
 	}
-	if origin := reconfig.Origin(r.changes, t.cfg.Cluster.Epoch); origin != nil { // too few peers may have its roster
-		r.opening.dir.SignRosters(t.cfg, origin)
-	}
-	r.rosters.Restart()
-	r.rosters.Run(ctx, requests, &t.cfg.Cluster, t.cfg.Node.ID)
 }
 
 // handOverRoster signs the roster of a change that has removed the replica, and delivers the signature.
@@ -84,6 +88,7 @@ func (r *Replica) handOverRoster(ctx context.Context, t *epochRuntime, removal *
 func (r *Replica) signCompleted(t *epochRuntime) {
 	if d := reconfig.Origin(r.changes, r.rosters.Ledger.AwaitsCompletion()); d != nil && d.Completed() {
 		r.opening.dir.SignRosters(t.cfg, d)
+		mailbox.Wake(t.lifecycle.signed)
 	}
 }
 
