@@ -226,3 +226,30 @@ func TestSurvivorsSignRoster(t *testing.T) {
 		c.waitRosters(first, 1, 2)
 	})
 }
+
+// An intruder has replaced the signatures in the file of r2. They do not outlast its rejuvenation.
+func TestRecoveryDropsForgedRosters(t *testing.T) {
+	run(t, func(t *testing.T, c cluster) {
+		first := c.Config()
+		c.Reconfigure(config.Edits{Settings: []string{"limits.sessions=20000"}})
+		c.waitRosters(first, c.IDs()...)
+		c.Kill(2)
+		stored := func() succession.Chain {
+			store, err := succession.OpenStore(c.Dir(2), first.ID)
+			c.must(err)
+			return store.Range(2, 2)
+		}
+		forged := stored()
+		for i := range forged[0].Signatures {
+			forged[0].Signatures[i].Value[0]++
+		}
+		c.must(vfs.WriteFile(filepath.Join(c.Dir(2), succession.File), forged.Records(), 0o644))
+		cfg, err := prime.LoadConfig(c.Dir(2))
+		c.must(err)
+		c.must(prime.Forget(cfg, "rejuvenation"))
+		c.Restart(2)
+		vtime.Elapse(5 * time.Second)
+		_, err = succession.RosterOf(&first).Next(stored()[0])
+		c.must(err)
+	})
+}

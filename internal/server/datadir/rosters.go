@@ -2,11 +2,15 @@ package datadir
 
 import (
 	"crypto/ed25519"
+	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/vfs"
 )
 
@@ -67,4 +71,21 @@ func (d *Dir) SaveRosters() error {
 		return nil
 	}
 	return d.rosters.Save()
+}
+
+// DropRosters removes the stored rosters of a stopped replica, because an intruder may have forged them. The replica
+// copies them from its peers again.
+func (d *Dir) DropRosters() error {
+	if d.lock.Load() == nil {
+		return errNotLocked
+	}
+	path := d.join(succession.File)
+	err := vfs.Remove(path)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = fsutil.SyncFolder(filepath.Dir(path))
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cannot remove the signed rosters: %w; the data directory must be writable", err)
+	}
+	return nil
 }

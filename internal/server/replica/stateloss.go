@@ -31,6 +31,9 @@ func Forget(cfg config.Config, why string) error {
 			Remedy: "create a new cluster with prime init, and load a backup into it with prime restore"}
 	}
 	if err == nil {
+		err = dir.DropRosters()
+	}
+	if err == nil {
 		err = dir.RecordLoss(cfg, membership.Loss{}, why)
 	}
 	return errors.Join(err, dir.Close())
