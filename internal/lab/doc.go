@@ -3,5 +3,5 @@
 // Start at procs, which runs a cluster as processes on one machine. Package bench generates load and measures it,
 // scenario parses and evaluates the fault scripts of prime lab, and chart draws figures. See docs/internals/lab.md.
 // Tests build programs and run processes with proctest.
-// Package testcluster runs a cluster inside a test's process.
+// Package testcluster runs a cluster inside a test's process, and outcomecheck checks what its callers are told.
 package lab

@@ -144,7 +144,7 @@ func (d *database) lacksDiscardedRecords() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Microsecond)
 	defer cancel()
 	discarded := 0
-	for _, m := range d.process.machine.cluster.members[:4] {
+	for _, m := range d.process.machine.cluster.replicas() {
 		if s := m.up(); s != nil {
 			if _, err := s.replica.Records(ctx, d.ordinal+1); errors.Is(err, prime.ErrRecordsGone) {
 				discarded++

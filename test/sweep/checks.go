@@ -71,7 +71,7 @@ func (c *cluster) checkStatus(s, other *prime.Status) error {
 		return fmt.Errorf("is in epoch %d instead of %d", s.Epoch, max(c.epoch, other.Epoch))
 	case s.Epoch > 1 && s.Checkpoints.Stable == 0:
 		return errors.New("knows no stable checkpoint, although its epoch began with one")
-	case s.Connected < 4:
+	case s.Connected < len(c.replicas()):
 		return fmt.Errorf("is connected to %d replicas", s.Connected)
 	case s.Ordinal != other.Ordinal || s.StreamDigest != other.StreamDigest:
 		return fmt.Errorf("has another stream, up to ordinal %d instead of %d", s.Ordinal, other.Ordinal)
@@ -96,7 +96,7 @@ func (m *machine) whyDown() error {
 // checkService checks that every member recovers, accepts an update at the first attempt, and serves current reads.
 func (c *cluster) checkService(when string) {
 	c.settle(when)
-	for _, m := range c.members[:4] {
+	for _, m := range c.replicas() {
 		c.traffic.Go(func() {
 			if err := c.submitAt(m); err != nil {
 				c.fatalf("%s is ready %s, but an update fails: %v", m.name, when, err)
@@ -132,7 +132,7 @@ func (c *cluster) checkCheckpoints() {
 	c.retry("the next checkpoint", func(context.Context) error {
 		c.advance(8) // with the retries, about twice the input after which a replica takes a protocol snapshot
 		c.settle("at the next checkpoint")
-		for _, m := range c.members[:4] {
+		for _, m := range c.replicas() {
 			if s := m.up().replica.Status().Checkpoints; min(s.Stable, s.Last) <= before {
 				return fmt.Errorf("%s has none after ordinal %d: %+v", m.name, before, s)
 			}
@@ -200,7 +200,7 @@ func (c *cluster) checkReleased(p *Process) {
 
 // checkFiles checks that the directories are valid in the end, and have no leftovers.
 func (c *cluster) checkFiles() {
-	for _, m := range c.members[:4] {
+	for _, m := range c.replicas() {
 		if c.injector.damagedFile(m) != "" {
 			c.checkDamageDetected(m)
 			continue

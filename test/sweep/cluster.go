@@ -14,7 +14,9 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/lab/outcomecheck"
 	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/sim/memfs"
 	"github.com/primebft/prime/internal/sim/memnet"
 	"github.com/primebft/prime/internal/sys/vfs"
@@ -54,10 +56,13 @@ type cluster struct {
 	epoch       uint32 // that the operation leads to
 	client      *client.Client
 	clientKey   ed25519.PrivateKey
+	followerKey ed25519.PrivateKey
 	connecting  chan struct{} // held while a goroutine reads or creates client
 
 	shared     sync.Map // Process.Shared
 	history    history
+	outcomes   *outcomecheck.Checker
+	replayer   outcomecheck.Replayer
 	signatures *signatures
 	updates    atomic.Uint64 // the last one submitted
 	traffic    sync.WaitGroup
@@ -75,11 +80,13 @@ func (c *cluster) run() {
 	c.checkService("after the fault")
 	c.checkChains()
 	for _, m := range c.members {
-		if s := c.scenario; s.Scope == scopeAll || s.Fault == noFault || s.Point.Machine == m.name {
+		if s := c.scenario; (s.Scope == scopeAll || s.Fault == noFault) && !m.byzantine() || s.Point.Machine == m.name {
 			m.losePower(nil)
 		}
 	}
 	c.checkService("after a later power loss")
+	c.log.Info("SWEEP: " + c.outcomes.String())
+	c.must(c.outcomes.Check())
 	c.checkFiles()
 	c.closeClient()
 	stopAll(c.machines...)
@@ -90,18 +97,22 @@ func (c *cluster) run() {
 }
 
 func (c *cluster) setUp() {
+	var err error
+	c.outcomes, err = outcomecheck.New()
+	c.must(err)
+	n := c.operation.group().N()
 	c.network, c.injector = memnet.New(), newInjector(c)
 	c.cleanups = append(c.cleanups, vnet.Use(c.network), vfs.Mount(operatorRoot, memfs.New(operatorRoot)))
 	for i := range 8 {
-		c.addMachine(fmt.Sprint("m", i+1), i%4+1)
+		c.addMachine(fmt.Sprint("m", i+1), i%n+1)
 	}
 	c.addMachine(followerName, 0)
 	c.operatorKey, c.node = c.newKey(), config.Local()
-	c.clientKey, c.connecting = c.newKey(), make(chan struct{}, 1)
+	c.clientKey, c.followerKey, c.connecting = c.newKey(), c.newKey(), make(chan struct{}, 1)
 	if c.scenario.Variant == variantTLS {
 		c.node.Network.Datagrams = config.DatagramsOff
 	}
-	c.create(c.machines[:4])
+	c.create(c.machines[:n])
 }
 
 func (c *cluster) addMachine(name string, id int) {
@@ -131,9 +142,10 @@ func (c *cluster) machine(name string) *machine {
 
 // hasFollower reports whether a follower can take part. One without snapshots needs all records from ordinal 1, which
 // replicas serve only until they truncate their logs or restart in a later epoch. To save CPU time, only the default
-// variant has a follower that the fault does not hit.
+// variant has a follower that the fault does not hit, unless the follower is one of the callers.
 func (c *cluster) hasFollower() bool {
-	if s := c.scenario; s.Fault != noFault && s.Point.Machine != followerName && s.Variant != variantDatagrams {
+	if s := c.scenario; s.Fault != noFault && s.Point.Machine != followerName && s.Variant != variantDatagrams &&
+		!c.operation.replays {
 		return false
 	}
 	return c.application.Way == app.EnginesWay ||
@@ -147,15 +159,24 @@ func (c *cluster) shortHistory() bool {
 }
 
 // followers returns the members that are not replicas.
-func (c *cluster) followers() []*machine { return c.members[4:] }
+func (c *cluster) followers() []*machine { return c.members[len(c.replicas()):] }
 
-// create creates a new cluster, and installs it on four machines and the follower.
+func (c *cluster) replicas() []*machine { return c.members[:c.operation.group().N()] }
+
+// create creates a new cluster, and installs it on the replicas' machines and the follower.
 func (c *cluster) create(replicas []*machine) {
-	plan := config.Cluster{Name: "sweep", F: 1, Auth: config.AuthReplica, AnyClient: true, AnyReader: true,
-		Limits: config.PresetLocal.Limits(4)}
+	g := c.operation.group()
+	plan := config.Cluster{Name: "sweep", F: g.F(), K: g.K(), Auth: config.AuthReplica, AnyClient: true, AnyReader: true,
+		Limits: config.PresetLocal.Limits(g.N())}
 	// Under older rules, a log without snapshots is first truncated at several MiB.
 	if c.operation.rules != 0 && (c.application.Way != app.NoWay || c.scenario.Variant == variantTLS) {
 		plan.Rules, plan.Limits = c.operation.rules, config.DefaultLimits()
+	}
+	if c.operation.replays {
+		plan.Limits.UpdateBytes = firstUpdateBytes
+		if v := c.scenario.Variant; v == variantTLS || v == variantNames {
+			plan.Rules = feature.SharedKeys.Since() - 1
+		}
 	}
 	if c.operation.checkpoints {
 		plan.Limits.CheckpointOrdinals, plan.Limits.OrdinalWindow = 8, 4
@@ -173,7 +194,7 @@ func (c *cluster) create(replicas []*machine) {
 		plan.Replicas = append(plan.Replicas, m.replica())
 	}
 	dir := filepath.Join(operatorRoot, c.name(replicas[0].name))
-	files, err := testcluster.Create(nil, testcluster.Options{F: plan.F, Dir: dir,
+	files, err := testcluster.Create(nil, testcluster.Options{F: plan.F, K: plan.K, Dir: dir,
 		Configure: func(shared *config.Cluster, node *config.Node) { *shared, *node = plan, c.node }})
 	c.must(err)
 	created := files.Config
@@ -185,7 +206,9 @@ func (c *cluster) create(replicas []*machine) {
 	}
 	shared, err := host.NewShared(created)
 	c.must(err)
-	c.signatures, c.members = newSignatures(shared.Wire()), slices.Clone(replicas)
+	limits := shared.Wire()
+	limits.UpdateBytes = max(limits.UpdateBytes, 2*firstUpdateBytes) // see admitRefused
+	c.signatures, c.members = newSignatures(limits), slices.Clone(replicas)
 	c.manager = manage.Cluster{Dir: dir, Timeout: 5 * time.Second, Log: c.log.With("on", "operator")}
 	if c.hasFollower() {
 		c.members = append(c.members, c.machine(followerName))
@@ -202,7 +225,7 @@ func (c *cluster) distribute(cfg config.Cluster) {
 		c.must(vfs.MkdirAll(m.dir, 0o700))
 		c.must(vfs.WriteFile(m.path(followerClusterFile), cfg.Encode(), 0o644))
 		c.must(vfs.RemoveAll(m.path(followerKeyFile)))
-		c.must(config.WriteKey(m.path(followerKeyFile), c.newKey(), followerName))
+		c.must(config.WriteKey(m.path(followerKeyFile), c.followerKey, followerName))
 		m.fs.SyncAll()
 	}
 }

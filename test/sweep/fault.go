@@ -149,7 +149,7 @@ func (in *injector) before(m *machine, kind, file string) error {
 	s := in.cluster.scenario
 	same := func() bool { return kind == s.Point.Kind && m.pattern(file) == s.Point.File && site() == s.Point.Site }
 	switch target := m.name == s.Point.Machine; {
-	case !in.armed:
+	case !in.armed, m.byzantine():
 	case s.Fault == noFault:
 		in.record(m, kind, file)
 	case in.fired.IsZero():
@@ -236,7 +236,7 @@ func (in *injector) crash(target *machine, fault string) error {
 	}
 	for _, m := range in.cluster.machines {
 		switch {
-		case m != target && (s.Scope != scopeAll || len(m.fs.Files()) == 0):
+		case m != target && (s.Scope != scopeAll || len(m.fs.Files()) == 0), m.byzantine():
 		case fault == kill:
 			m.kill()
 		default:

@@ -18,7 +18,7 @@ type entry struct {
 }
 
 // Ledger is a state machine that lists the updates that it has executed. It fails the scenario as soon as it executes
-// an update twice, or differs from any other ledger. It is an app.Snapshotter, and is safe for concurrent use.
+// a record twice, or differs from any other ledger. It is an app.Snapshotter, and is safe for concurrent use.
 type Ledger struct {
 	process *Process
 	history *history
@@ -43,6 +43,7 @@ func (l *Ledger) Execute(r app.Record) []byte {
 		l.process.Fatalf("%v", err)
 	}
 	l.entries = append(l.entries, e)
+	l.process.machine.cluster.outcomes.Execute(r, e.result())
 	return e.result()
 }
 
@@ -97,9 +98,18 @@ func (l *Ledger) set(entries []entry) {
 	l.entries = slices.Clip(entries)
 }
 
+// Updates with these numbers are special. All others are submitted once.
+const (
+	repeatedUpdate  = 1 << 40
+	oversizedUpdate = 1 << 41 // exceeds firstUpdateBytes
+)
+
 // payload returns the content of an update. Every third one spans several sectors, so that its writes can be torn.
 func payload(update uint64) []byte {
 	b := binary.BigEndian.AppendUint64(nil, update)
+	if update == oversizedUpdate {
+		return bytes.Repeat(b, firstUpdateBytes/len(b)+1)
+	}
 	if update%3 == 0 {
 		return bytes.Repeat(b, 600)
 	}
@@ -116,7 +126,6 @@ func (e entry) result() []byte {
 type history struct {
 	mu      sync.Mutex
 	entries []entry
-	refused []uint64 // updates that must never be executed
 	fork    fork
 }
 
@@ -149,7 +158,7 @@ func (h *history) lastFork() fork {
 func (h *history) execute(epoch uint32, count int, e entry) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch at := h.find(e.Update); {
+	switch at := slices.Index(h.entries, e); {
 	case epoch < h.fork.epoch && e.Ordinal > h.fork.after: // a survivor that has not learned of the fork replays its log
 	case at >= 0 && at < count:
 		return fmt.Errorf("an update was executed twice: %+v and %+v", h.entries[at], e)
@@ -157,39 +166,10 @@ func (h *history) execute(epoch uint32, count int, e entry) error {
 		return fmt.Errorf("%+v was executed on a state that the cluster has discarded", e)
 	case count < len(h.entries) && h.entries[count] != e:
 		return fmt.Errorf("an update was lost or moved: %+v was executed in place of %+v", e, h.entries[count])
-	case slices.Contains(h.refused, e.Update):
-		return fmt.Errorf("a refused update was executed: %+v", e)
 	case count == len(h.entries):
 		h.entries = append(h.entries, e)
 	}
 	return nil
-}
-
-// acknowledge checks the outcome that a submitter received. Only e.Update is known if the result was lost.
-func (h *history) acknowledge(e entry, result []byte, lost bool) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	switch at := h.find(e.Update); {
-	case at < 0:
-		return fmt.Errorf("update %d was acknowledged, but not executed", e.Update)
-	case !lost && (h.entries[at] != e || !bytes.Equal(result, e.result())):
-		return fmt.Errorf("%+v was acknowledged as %+v, with the result %x", h.entries[at], e, result)
-	}
-	return nil
-}
-
-// refuse records that a submitter was told that its update was not accepted.
-func (h *history) refuse(update uint64) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.refused = append(h.refused, update); h.find(update) >= 0 {
-		return fmt.Errorf("update %d was executed, but reported as refused", update)
-	}
-	return nil
-}
-
-func (h *history) find(update uint64) int {
-	return slices.IndexFunc(h.entries, func(e entry) bool { return e.Update == update })
 }
 
 func (h *history) executed() []entry {

@@ -181,10 +181,10 @@ func (m *machine) runReplica(p *Process, a app.Application, log *slog.Logger) er
 		return err
 	}
 	signatures := m.cluster.signatures
-	r, err := prime.Open(cfg, a, prime.WithLogger(log),
+	r, err := prime.Open(cfg, a, append(m.attackOptions(cfg.Key), prime.WithLogger(log),
 		prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
 			return tap{t, p, signatures}, nil
-		}))
+		}))...)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
 )
@@ -33,6 +34,14 @@ type operation struct {
 	checkpoints   bool // every eight ordinals
 	padding       int  // see Ledger
 	rules         int  // 0: those of a new cluster
+	replays       bool // one replica is Byzantine, and replays updates
+	// size is the number of replicas, if it is not four. Such an operation runs only if Options.Operation names it.
+	size int
+}
+
+func (o *operation) group() group.Group {
+	g, _ := group.ForSize(max(o.size, 4)) // the sizes below are valid
+	return g
 }
 
 var (
@@ -56,6 +65,9 @@ var operations = []*operation{
 	{name: "missed-epochs", run: missedEpochs, targets: m4AndLeader[:1], down: "m3"},
 	{name: "lost-disk", run: lostDisk, targets: m4AndLeader[:1], down: "m3", losesState: true},
 	{name: "old-copy", run: oldCopy, targets: m4AndLeader[:1], down: "m3", losesState: true},
+	{name: "callers", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true},
+	{name: "callers-6", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true, size: 6},
+	{name: "callers-7", run: provokeOutcomes, targets: m4AndLeader, down: "m3", replays: true, size: 7},
 }
 
 func findOperation(name string) *operation {
@@ -105,7 +117,7 @@ func migrate(c *cluster) {
 		c.settle("in the second epoch")
 	}
 	stopAll(c.members...)
-	for _, m := range c.members[:4] {
+	for _, m := range c.replicas() {
 		m.boot(nil)
 		old := tree{}
 		for name, content := range c.readTree(m.dir) {
@@ -254,6 +266,7 @@ func force(c *cluster) {
 	c.injector.arm()
 	plan := c.prepare(manage.Change{Edits: edits, Survivors: true})
 	loss := plan.Survivors
+	c.outcomes.Rollback(plan.Next.Epoch, loss.Ordinal)
 	for _, e := range c.history.discard(plan.Next.Epoch, loss.Ordinal) {
 		if c.scenario.Fault == noFault || e.Ordinal > max(loss.GivenUpTo, loss.UnknownTo) && !loss.UnknownMore {
 			c.fatalf("the forced reconfiguration discards %+v without need or warning: %+v", e, loss)
@@ -317,12 +330,17 @@ func (c *cluster) absent() []int {
 	return nil
 }
 
-// change changes a setting. Like an operator, it repeats a command that fails.
+// change changes a setting.
 func (c *cluster) change(absent ...int) {
+	edits := config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 70001+c.epoch)}}
+	c.reconfigure(manage.Change{Edits: edits, Absent: absent})
+}
+
+// reconfigure makes a change. Like an operator, it repeats a command that fails.
+func (c *cluster) reconfigure(change manage.Change) {
 	c.epoch++
-	edits := config.Edits{Settings: []string{fmt.Sprint("limits.sessions=", 70000+c.epoch)}}
 	c.operate("the reconfiguration", func(ctx context.Context) error {
-		_, err := c.manager.Reconfigure(ctx, manage.Change{Edits: edits, Absent: absent}, c.operatorKey)
+		_, err := c.manager.Reconfigure(ctx, change, c.operatorKey)
 		return err
 	})
 }

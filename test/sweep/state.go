@@ -25,7 +25,7 @@ func (c *cluster) checkLoss(m *machine, path string) {
 func (c *cluster) checkChains() {
 	ctx, cancel := c.context()
 	defer cancel()
-	for _, m := range c.members[:4] {
+	for _, m := range c.replicas() {
 		isChange := func(path string) bool { return m.pattern(path) == "epochs/N.json" }
 		if c.injector.damagedFile(m) != "" || !slices.ContainsFunc(m.fs.Files(), isChange) {
 			continue

@@ -21,6 +21,12 @@ func TestSweep(t *testing.T) {
 	Run(t, o)
 }
 
+// TestCallers checks the outcomes of callers in each variant, without a fault of a disk.
+func TestCallers(t *testing.T) {
+	Run(t, Options{Applications: Applications(), Scenarios: len(variants), Workers: 1, Operation: "callers",
+		Application: "snapshots", Fault: noFault, Scope: scopeOne})
+}
+
 // TestSurvivorsCrashAfterSeal checks that survivors keep the state that they have offered for a forced reconfiguration.
 func TestSurvivorsCrashAfterSeal(t *testing.T) {
 	Run(t, Options{Applications: Applications(), Scenarios: 1, Workers: 1, Operation: "force",

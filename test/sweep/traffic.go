@@ -8,6 +8,7 @@ import (
 	"github.com/primebft/prime"
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/lab/outcomecheck"
 )
 
 func (c *cluster) context() (context.Context, context.CancelFunc) {
@@ -62,16 +63,13 @@ func (c *cluster) connect() {
 func (c *cluster) submit(options ...client.Option) {
 	c.connect()
 	c.retry("an update of the client", func(ctx context.Context) error {
-		update := c.updates.Add(1)
-		r, err := c.client.Submit(ctx, payload(update), options...)
+		u := c.outcomes.Submit(ctx, outcomecheck.Client("client", c.client, options...), payload(c.updates.Add(1)))
 		switch {
-		case errors.Is(err, client.ErrOverloaded) && !errors.Is(err, client.ErrOutcomeUnknown):
-			c.must(c.history.refuse(update))
-			return err
-		case err != nil && !errors.Is(err, client.ErrResultLost):
-			c.fatalf("an update of the client failed: %v; %v", err, c.converged())
+		case u.Verdict == outcomecheck.Never && errors.Is(u.Err, client.ErrOverloaded):
+			return u.Err
+		case u.Verdict != outcomecheck.Executed:
+			c.fatalf("an update of the client failed: %v; %v", u.Err, c.converged())
 		}
-		c.must(c.history.acknowledge(entry{update, r.Ordinal, r.Index}, r.Value, err != nil))
 		return nil
 	})
 }
@@ -92,31 +90,31 @@ func (c *cluster) submitAt(m *machine) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	update := c.updates.Add(1)
-	r, err := s.replica.Submit(ctx, payload(update))
-	switch {
+	u := c.outcomes.Submit(ctx, s.caller(), payload(c.updates.Add(1)))
+	switch secure := c.scenario.Variant == variantSecure; {
 	case isClosed(s.killed):
 		return errKilled
-	case c.scenario.Variant == variantSecure:
-		if c.must(c.history.refuse(update)); errors.Is(err, prime.ErrReplicaUpdates) {
-			c.submit(client.Via(m.id))
-			return nil
-		}
-	case err == nil, errors.Is(err, prime.ErrResultLost):
-		if err != nil { // a replica whose application skips the update can report it before any other has executed it
-			c.retry("the execution of an ordered update", func(context.Context) error {
-				return c.history.acknowledge(entry{Update: update}, nil, true)
-			})
-		}
-		c.must(c.history.acknowledge(entry{update, r.Ordinal, r.Index}, r.Result, err != nil))
+	case secure && u.Verdict != outcomecheck.Never:
+		s.Fatalf("a replica of a secure cluster has not refused an update: %v", u)
+	case secure && errors.Is(u.Err, prime.ErrReplicaUpdates):
+		c.submit(client.Via(m.id))
 		return nil
-	case !errors.Is(err, prime.ErrOutcomeUnknown) && !errors.Is(err, prime.ErrSessionExpired):
-		if wrong := c.history.refuse(update); wrong != nil {
-			s.Fatalf("%v: %v", wrong, err)
-		}
+	case u.Verdict == outcomecheck.Executed:
+		return nil
 	}
-	m.log.Info("SWEEP: Submit failed", "update", update, "error", err)
-	return err
+	m.log.Info("SWEEP: Submit failed", "update", u)
+	return u.Err
+}
+
+// caller returns the replica or follower for the checker of outcomes.
+func (s *service) caller() outcomecheck.Caller {
+	by := outcomecheck.Caller{Name: s.machine.name, Killed: s.killed}
+	if s.replica != nil {
+		by.Conn = s.replica.Conn()
+	} else {
+		by.Conn, by.Key = s.follower.Conn(), client.PublicKey(s.machine.cluster.followerKey)
+	}
+	return by
 }
 
 // retry repeats an action until it succeeds, and fails the scenario if that takes too long.
