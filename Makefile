@@ -227,6 +227,19 @@ years: ## Run a soak test of six real replicas with random faults (YEARS=1h SEED
 	@dir=$$(mktemp -d) && PRIME_YEARS=$(YEARS) PRIME_YEARS_SEED=$(SEED) PRIME_YEARS_DIR=$$dir \
 		$(GO) test -count=1 -v -timeout 0 -run TestYears ./test/years && rm -r $$dir
 
+# docs/internals/party-checks.md describes these three targets. The gate runs a small instance of each.
+.PHONY: year abandoned outcomes
+REPLICAS ?= 4
+PARTIES := CGO_ENABLED=0 GOMAXPROCS=1 GOGC=400 $(GO) test -C test/succession -vet=off -v -timeout 0 -run
+year: ## Run a year of a secure cluster in virtual time (SEED=1 REPLICAS=4)
+	$(PARTIES) '^TestYear$$' -days=365 -seed=$(SEED) -replicas=$(REPLICAS)
+
+abandoned: ## Show every signed and abandoned change to every party
+	$(PARTIES) '^TestNo.*AbandonedChange$$' -every-change
+
+outcomes: ## Compare the results and errors of callers with the stream, in 1,000 scenarios (SEED=1)
+	$(MAKE) sweep SWEEP='-operation=callers,callers-6,callers-7 -scenarios=1000 -seed=$(SEED)'
+
 # The tests of prime-etcd in their short forms, without the race detector, which would compile etcd once more. The
 # go command does not see that the programs which tests start have changed, so it must not remember results.
 etcd-test: ## Run the tests of prime-etcd, including the long ones
@@ -346,7 +359,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 nightly: nightly-tests bugs nightly-models fuzz nightly-sim ## Run all tests and the long checks
 nightly-tests: test test-all race packages upgrades cross oldest-go attacks leaks ## Part of nightly: all test suites
 nightly-models: sizes explore latency sweep ## Part of nightly: experiments, explorer, latency bound and fault sweep
-nightly-sim: ## Part of nightly: long simulations
+nightly-sim: year abandoned outcomes ## Part of nightly: long simulations
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m

@@ -1,0 +1,140 @@
+package succession
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	verifier "github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/operator"
+	"github.com/primebft/prime/internal/sys/quota"
+	"github.com/primebft/prime/internal/sys/vnet"
+)
+
+// falseClaim is the statement of some machines that an abandoned change began an epoch.
+type falseClaim struct {
+	verifier.Evidence
+	last        config.Cluster
+	by, correct []standIn
+}
+
+// add appends a change and its roster. Each machine signs twice, and the other members' signatures are invalid.
+func (c *falseClaim) add(before config.Cluster, d *reconfig.Document) {
+	var keys []ed25519.PrivateKey
+	for _, m := range c.by {
+		keys = append(keys, m.key, m.key)
+	}
+	signed := verifier.RosterAfter(d).Sign(keys...)
+	for _, r := range before.Replicas {
+		if !signed.SignedBy(r.PublicKey) {
+			forged := verifier.Signature{Key: [32]byte(r.PublicKey), Value: signed.Signatures[0].Value}
+			signed.Signatures = append(signed.Signatures, forged)
+		}
+	}
+	c.Changes, c.Rosters, c.last = append(c.Changes, d), append(c.Rosters, signed), d.Change.Next
+}
+
+// idOf returns the ID of a machine in the claimed epoch, or 0.
+func (c *falseClaim) idOf(m standIn) int {
+	return verifier.MembersOf(&c.last).ID(m.key.Public().(ed25519.PublicKey))
+}
+
+// serveClaim makes the claim at the machines' addresses, until stop is called.
+func (d *deployment) serveClaim(c *falseClaim) (stop func()) {
+	dir := d.install(d.newPath("rosters"), dirFiles{verifier.File: c.Rosters.Records()})
+	store, err := verifier.OpenStore(dir, c.last.ID)
+	if d.must(err); store.Count(0, c.last.Epoch) != len(c.Rosters) {
+		d.t.Fatal("the forged rosters cannot be served")
+	}
+	var machines []standIn
+	for _, m := range c.by {
+		m.cluster, m.changes, m.rosters = c.last, c.Changes, &store.Ledger
+		m.state.Replica, m.state.Epoch, m.state.Config = max(1, c.idOf(m)), c.last.Epoch, c.last.Digest()
+		machines = append(machines, m)
+	}
+	return d.serve(machines)
+}
+
+// standIn answers at a replica's client address with the replica's key, and says what the test chooses. Unlike a real
+// replica, it also claims an epoch of which it is no member. It orders nothing.
+type standIn struct {
+	listed  config.Replica
+	key     ed25519.PrivateKey
+	cluster config.Cluster
+	state   operator.State
+	changes []*reconfig.Document
+	rosters *verifier.Ledger
+}
+
+var errStandIn = errors.New("this machine only answers questions")
+
+func (m standIn) State() operator.State                        { return m.state }
+func (m standIn) Rosters() *verifier.Ledger                    { return cmp.Or(m.rosters, new(verifier.Ledger)) }
+func (standIn) Vote(*reconfig.Document) (reconfig.Vote, error) { return reconfig.Vote{}, errStandIn }
+func (standIn) Decide(context.Context, []byte) (uint64, error) { return 0, errStandIn }
+
+func (m standIn) Admit(net.Conn, [32]byte) (operator.Admission, func(*bufio.Reader)) {
+	return operator.Admission{Epoch: m.cluster.Epoch, Refused: errStandIn.Error()}, nil
+}
+
+func (m standIn) Chain(after uint32) []*reconfig.Document {
+	return slices.DeleteFunc(slices.Clone(m.changes), func(d *reconfig.Document) bool { return d.Change.Epoch <= after })
+}
+
+func (m standIn) Find(digest [32]byte) *reconfig.Document {
+	for _, d := range m.changes {
+		if d.Digest() == digest {
+			return d
+		}
+	}
+	return nil
+}
+
+// serve runs machines until stop is called.
+func (d *deployment) serve(machines []standIn) (stop func()) {
+	ctx, cancel := context.WithCancel(d.t.Context())
+	var accepting sync.WaitGroup
+	for _, m := range machines {
+		l, err := vnet.Listen("tcp", m.listed.ClientAddress)
+		d.must(err)
+		context.AfterFunc(ctx, func() { _ = l.Close() })
+		certificate, err := clientwire.Certificate(m.key)
+		d.must(err)
+		settings, server := clientwire.ServerTLS(certificate), operator.NewServer(m.cluster, new(operator.Programs))
+		settings.NextProtos = append(settings.NextProtos, clientwire.OperatorALPN)
+		accepting.Go(func() {
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				context.AfterFunc(ctx, func() { _ = conn.Close() })
+				go m.answer(ctx, tls.Server(conn, settings), server)
+			}
+		})
+	}
+	return func() { cancel(); accepting.Wait() }
+}
+
+func (m standIn) answer(ctx context.Context, conn *tls.Conn, server *operator.Server) {
+	defer conn.Close()
+	if conn.Handshake() != nil {
+		return
+	}
+	if conn.ConnectionState().NegotiatedProtocol == clientwire.OperatorALPN {
+		_ = server.Serve(conn, m, quota.Party{}, ctx.Done())
+		return
+	}
+	c := &m.cluster
+	_, _ = conn.Write(clientwire.AppendWelcome(nil, clientwire.Welcome{Version: clientwire.Version, Cluster: c.ID,
+		Epoch: c.Epoch, Replica: group.ID(m.state.Replica), Sizes: [2]uint8{uint8(c.F), uint8(c.K)},
+		Auth: clientwire.AuthClient, Window: uint32(c.Limits.SessionWindow), UpdateBytes: uint32(c.Limits.UpdateBytes)}))
+	_, _ = io.Copy(io.Discard, conn)
+}
