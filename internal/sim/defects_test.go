@@ -75,6 +75,9 @@ func expectFailure(t *testing.T, builds *builds, m mutant, pkg, name string) {
 	run := func(m mutant) (string, error) {
 		cmd := m.command(t.Context(), binary, "-test.run", exactly(name), "-test.timeout", "2m")
 		cmd.Dir = withTestdata(t, filepath.Join(builds.root, filepath.FromSlash(pkg)))
+		if err := os.Symlink(filepath.Join(builds.root, "docs"), filepath.Join(cmd.Dir, "docs")); err != nil {
+			t.Fatal(err) // the checker of outcomes reads the manual
+		}
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}

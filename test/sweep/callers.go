@@ -44,7 +44,7 @@ func provokeOutcomes(c *cluster) {
 
 	var updates [len(clients)][]*outcomecheck.Update
 	for i, by := range []outcomecheck.Caller{outcomecheck.Client("client 1", clients[0]),
-		outcomecheck.AsyncClient("client 2", clients[1])} {
+		outcomecheck.AsyncClient("client 2", clients[1], client.FailFast())} {
 		c.traffic.Go(func() { updates[i] = c.call(by, feature.SharedKeys.In(c.config.Rules)) })
 	}
 	for _, m := range append([]*machine{c.machine("m1"), c.machine("m4")}, c.followers()...) {

@@ -23,8 +23,12 @@ func TestSweep(t *testing.T) {
 
 // TestCallers checks the outcomes of callers in each variant, without a fault of a disk.
 func TestCallers(t *testing.T) {
-	Run(t, Options{Applications: Applications(), Scenarios: len(variants), Workers: 1, Operation: "callers",
-		Application: "snapshots", Fault: noFault, Scope: scopeOne})
+	o := Options{Applications: Applications(), Scenarios: len(variants), Workers: 1, Operation: "callers",
+		Application: "snapshots", Fault: noFault, Scope: scopeOne}
+	if testing.Short() {
+		o.Variant = variantTLS + "," + variantSecure
+	}
+	Run(t, o)
 }
 
 // TestSurvivorsCrashAfterSeal checks that survivors keep the state that they have offered for a forced reconfiguration.
