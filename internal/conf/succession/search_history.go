@@ -137,8 +137,8 @@ func (s Search) historyOf(ctx context.Context, r config.Replica, from uint32, co
 	return own, nil
 }
 
-// Kept returns the last ordinal of the anchor's epoch that is certainly still in effect in a found epoch, and the epochs
-// after the anchor. The ordinal is 0 if the found epoch descends from another configuration, as after a fork.
+// Kept returns the last ordinal of the anchor's epoch that is certainly still in effect in a found epoch, and the
+// epochs after the anchor. The ordinal is 0 if the found epoch descends from another configuration, as after a fork.
 func (s Search) Kept(ctx context.Context, f *Found) (ordinal uint64, since []Past, err error) {
 	anchor, ordinal := s.Anchor, uint64(math.MaxUint64)
 	since = []Past{{f.Cluster.Digest(), f.Cluster.ApplicationVersion, f.statement.Kind, f.statement.Rollback}}

@@ -18,14 +18,14 @@ type Stuck struct {
 	warned bool
 }
 
-// Note records the outcome of a search.
+// Note records the outcome of a search. log may be nil.
 func (s *Stuck) Note(log *slog.Logger, err error) {
 	switch {
 	case err == nil || errors.Is(err, ErrCurrent):
 		*s = Stuck{}
 	case s.since.IsZero():
 		s.since = time.Now()
-	case !s.warned && time.Since(s.since) >= stuckTime:
+	case log != nil && !s.warned && time.Since(s.since) >= stuckTime:
 		s.warned = true
 		log.Warn("cannot follow the cluster into its current epoch; retrying", "error", err)
 	}
