@@ -19,7 +19,7 @@ func (c *Client) reconsider(before, now *Config) (again map[*Pending][]byte) {
 			if at.anew(); at.frame != nil {
 				again[at], at.frame = at.frame[len(at.frame)-at.size:], nil
 			}
-		case !same || at.early:
+		case !same || at.early || at.update.Spent() != 0: // a reset may have undone what the replicas said
 			at.anew()
 			c.ask(at)
 		}

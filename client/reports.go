@@ -37,6 +37,7 @@ func (c *Client) reported(l *link, r report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	first := !l.report.current
+	r.Stale = r.Stale || first && !l.report.at.IsZero() // it may have missed that advice
 	r.at, r.current = time.Now(), true
 	if l.report = r; l.gone {
 		return
@@ -77,12 +78,7 @@ func (c *Client) summarize() {
 		}
 	}
 	c.reports.old, c.reports.readOnly = old, readOnly >= c.enough()
-	if slices.SortFunc(positions, outcome.Position.Compare); len(positions) >= c.enough() {
-		c.reports.reach(positions[len(positions)-c.enough()])
-		c.blocks.enter(c.reports.position.Epoch)
-	} else {
-		c.reports.position = outcome.Position{} // the cluster may come back with another history
-	}
+	c.locate(positions)
 	if claims >= c.enough() {
 		c.numbering = byBlocks
 	} else if c.numbering == undecided && len(positions)-claims >= c.enough() {
@@ -93,6 +89,22 @@ func (c *Client) summarize() {
 		}
 	}
 	c.wake()
+}
+
+// locate derives the cluster's position from those of the connected replicas. An ordinal counts only if f+1 replicas
+// of one epoch have reached it: a replica in a later epoch does not bound the ordinals of an earlier one.
+func (c *Client) locate(positions []outcome.Position) {
+	f := c.config().F
+	if len(positions) <= f {
+		c.reports.position = outcome.Position{} // the cluster may come back with another history
+		return
+	}
+	slices.SortFunc(positions, outcome.Position.Compare)
+	for i, at := range positions[:len(positions)-f] {
+		if c.blocks.enter(at.Epoch); at.Epoch == positions[i+f].Epoch {
+			c.reports.reach(at)
+		}
+	}
 }
 
 // reportedTimes estimates the replicas' present times, in microseconds. A correct replica has reached now, which is 0

@@ -52,8 +52,8 @@ A number is valid only at the replica that assigned it: r2 rejects 7@r1. If r1 i
 update in the stream (prime watch --from) before you submit it as a new update.
 
 With --key or --receipt, updates go to the replicas' client ports, one at a time, and a result counts when f+1
-replicas agree. A number then belongs to the key and is valid at all replicas. Commands with the same key file take
-turns; no other program may use the key meanwhile.
+replicas agree. A number then belongs to the key and is valid at all replicas. Before rules = 8, commands with the
+same key file take turns, and no other program may use the key meanwhile.
 
 Example:
   prime submit --dir demo --key demo/client.key "open breaker 7"

@@ -49,6 +49,7 @@ type Update struct {
 	named    group.Set      // replicas whose statement names the payload
 	excluded group.Set      // replicas whose statement excludes the update
 	taken    group.Set      // replicas that say that the number was executed
+	bounded  group.Set      // replicas whose refusal has an ordinal; others may know a lower one
 	votes    []vote
 	agreed   group.Set // the replicas that made it Answered
 	refusals [clientwire.Unavailable + 1]group.Set
@@ -116,6 +117,9 @@ func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refus
 	if u.refusals[f.Why] = u.refusals[f.Why].With(from); excludes {
 		u.excluded = u.excluded.With(from)
 	}
+	if f.Before != 0 {
+		u.bounded = u.bounded.With(from)
+	}
 	if f.Payload == u.Payload {
 		u.named = u.named.With(from)
 	}
@@ -145,7 +149,7 @@ func (u *Update) decide(g Group) {
 		u.state = Lost
 	case u.most()+g.N-u.voted.Len() <= g.F: // whatever the others will say
 		u.state = Disputed
-	case expired.Len() > g.F && (u.excluded == 0 || expired.Len() == g.N):
+	case expired.Len() > g.F && (u.excluded.Union(u.bounded) == 0 || expired.Len() == g.N):
 		u.state = Expired
 	case expired.Union(u.withoutResult()).Len() > g.F, u.Differ(g):
 		u.state = Settling

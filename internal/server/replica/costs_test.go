@@ -69,7 +69,8 @@ func TestEveryRequestHasACost(t *testing.T) {
 		kinds = append(kinds, "operator "+m[1])
 	}
 	for _, m := range matches(t, "../../rpc/clientwire/*.go", `\bKind(\w+) +Kind = `) {
-		if replies := []string{"Welcome", "Reject", "Reply", "Refused", "Pong", "Answer"}; !slices.Contains(replies, m[1]) {
+		replies := []string{"Welcome", "Reject", "Reply", "Refused", "Pong", "Answer", "Result", "Denied", "Progress"}
+		if !slices.Contains(replies, m[1]) {
 			kinds = append(kinds, "client "+m[1])
 		}
 	}
@@ -321,7 +322,7 @@ func (c *costs) clientRequests() {
 		check(c.t, err)
 		_, err = io.ReadFull(conn, c.buffer[:clientwire.HeaderSize])
 		check(c.t, err)
-		kind, size, err := clientwire.ParseHeader(c.buffer[:clientwire.HeaderSize], clientwire.MaxReply)
+		kind, size, err := clientwire.ParseHeader(c.buffer[:clientwire.HeaderSize], clientwire.MaxResultFrame)
 		check(c.t, err)
 		if _, err = io.ReadFull(conn, c.buffer[:size]); err != nil || kind != want {
 			c.t.Fatalf("a frame of kind %d, want %d: %.40q, error %v", kind, want, c.buffer[:size], err)
@@ -367,6 +368,10 @@ func (c *costs) clientRequests() {
 		query := clientwire.Query{AtLeast: atLeast, Payload: u.Payload}
 		send("Query", clientwire.AppendQuery(nil, &query), clientwire.KindAnswer)
 	}
+	conn, _ = c.dial(clientwire.OutcomeALPN)
+	exchange(clientwire.AppendHello(nil, hello), clientwire.KindWelcome)
+	exchange(nil, clientwire.KindProgress)
+	send("Watch", clientwire.AppendWatch(nil, u.Seq), clientwire.KindResult)
 }
 
 // batchRequests measures the batch with the most members: forged, new and repeated.

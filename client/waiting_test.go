@@ -1,0 +1,95 @@
+package client
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+// A refused update is sent again under its number, and a call that the throttle delays follows it.
+func TestCallsWaitOutAnOverload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		p, _ := c.SubmitAsync(t.Context(), nil)
+		refuseAsOverloaded(c, p, 1, 2, 3, 4)
+		delayed := make(chan error, 1)
+		go func() {
+			_, err := c.SubmitAsync(t.Context(), nil)
+			delayed <- err
+		}()
+		elapse(c, time.Second)
+		if got := copies(c, max(1, len(p.frame))); !slices.Equal(got, []int{2, 1, 1, 1}) || len(delayed) != 0 {
+			t.Fatalf("copies %v, outcome %v, %d calls returned", got, p.err, len(delayed))
+		}
+		succeed(c, p)
+		if err := errors.Join(p.err, <-delayed); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A Byzantine replica can keep an update that it refuses, so only one that was never sent is known not to be executed.
+func TestSentUpdateHasUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	for why, cause := range map[clientwire.Why]error{
+		clientwire.Overloaded: ErrOverloaded, clientwire.Oversized: ErrOversized, clientwire.NotClient: ErrNotAdmitted,
+		clientwire.BadSignature: ErrBadSignature, clientwire.Expired: ErrSessionExpired,
+		clientwire.ResultLost: ErrResultLost, // of a number that the client does not own
+	} {
+		for _, opts := range [][]Option{nil, {FailFast()}} {
+			c := unconnected(t, 8)
+			c.clock = time.Now
+			p, _ := c.SubmitAsync(t.Context(), nil, opts...)
+			for _, l := range c.links {
+				c.refused(l, clientwire.Refused{Seq: p.seq, Why: why})
+			}
+			if c.review(p.expires); !errors.Is(p.err, ErrOutcomeUnknown) || !errors.Is(p.err, cause) {
+				t.Errorf("%v: %v", why, p.err)
+			}
+		}
+	}
+}
+
+// One replica decides neither how updates are numbered, nor the time, nor that the key may not write.
+func TestReportsNeedACorrectReplica(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		c.numbering, c.blocks = undecided, blocks{next: []uint64{1}, epoch: 1}
+		correct := report{epoch: 1, Progress: clientwire.Progress{Ordinal: 5, Time: 7, Writes: true, Claims: true}}
+		c.reported(c.links[0], report{epoch: 9, Progress: clientwire.Progress{Ordinal: 99, Time: 99, Stale: true}})
+		c.reported(c.links[1], correct)
+		if now, _ := c.reportedTimes(); now != 7 || c.hasNumber() || c.reports.readOnly || c.reports.position.Ordinal != 0 {
+			t.Errorf("time %d, numbering %d, %+v", now, c.numbering, c.reports)
+		}
+		c.reported(c.links[2], correct)
+		if c.numbering != byBlocks || !c.hasNumber() || c.reports.position.Ordinal != 5 {
+			t.Errorf("numbering %d, %+v", c.numbering, c.blocks)
+		}
+		stale, later := correct, correct
+		stale.Stale, later.epoch = true, 2
+		for _, r := range []report{stale, later} {
+			c.blocks.next = []uint64{1}
+			if c.reported(c.links[1], r); c.hasNumber() {
+				t.Errorf("the block survives %+v", r)
+			}
+		}
+	})
+}
+
+// A correct replica has entered another epoch alone. That must not confirm a Byzantine replica's ordinal, which would
+// make every result look like that of an earlier update.
+func TestPositionNeedsOneEpoch(t *testing.T) {
+	t.Parallel()
+	c, want := unconnected(t, 8), outcome.Position{Epoch: 1, Ordinal: 5}
+	c.locate([]outcome.Position{{Epoch: 2, Ordinal: 5}, {Epoch: 1, Ordinal: 1 << 63}, want, want})
+	if c.reports.position != want {
+		t.Errorf("position %+v", c.reports.position)
+	}
+}
