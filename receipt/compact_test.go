@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -140,5 +141,15 @@ func TestCompactReceiptAfterManyEpochs(t *testing.T) {
 	compact.Seq++
 	if _, err := verify(compact, first); !errors.Is(err, receipt.ErrSignatures) {
 		t.Errorf("a modified receipt: %v", err)
+	}
+}
+
+// TestStoredCompactReceipt: a compact receipt from a real cluster stays valid. Its files never change.
+func TestStoredCompactReceipt(t *testing.T) {
+	t.Parallel()
+	r := must(receipt.Read(bytes.NewReader(must(os.ReadFile("testdata/version2/receipt.json")))))
+	v, err := r.Verify(must(receipt.LoadTrust("testdata/version2")))
+	if err != nil || v.Basis != receipt.Forward || r.Update != sha256.Sum256([]byte("x")) {
+		t.Errorf("%+v, %v", v, err)
 	}
 }
