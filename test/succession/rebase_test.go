@@ -123,8 +123,11 @@ func TestParallelClientChangesAllSucceed(t *testing.T) {
 		for i := range calls {
 			all.Go(func() {
 				change := manage.Change{Edits: config.Edits{AddClients: keyList(fmt.Sprint(i))}}
+				var steps []string
+				manager := manager
+				manager.Progress = func(p manage.Progress) { steps = append(steps, p.Text) }
 				if _, err := manager.Reconfigure(t.Context(), change, key); err != nil {
-					t.Errorf("call %d: %v", i, err)
+					t.Errorf("call %d: %v\n%s", i, err, strings.Join(steps, "\n"))
 				}
 			})
 		}

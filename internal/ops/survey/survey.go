@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"syscall"
 	"text/tabwriter"
 	"time"
 
@@ -101,9 +102,18 @@ func responded(m Member) bool { return m.Err == nil }
 
 func states(ctx context.Context, replicas []config.Replica, limit time.Duration, enough func([]Member) bool) []Member {
 	return choice.All(ctx, operator.Names(replicas), enough, func(ctx context.Context, i int) Member {
+		start := time.Now()
 		state, err := Ask(ctx, replicas[i], limit, (*operator.Conn).State)
+		if closedByPeer(err) { // a replica closes its connections when an epoch ends, and answers new ones in the next
+			state, err = Ask(ctx, replicas[i], (limit - time.Since(start)).Round(time.Millisecond), (*operator.Conn).State)
+		}
 		return Member{replicas[i], state, err}
 	})
+}
+
+func closedByPeer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) ||
+		errors.Is(err, syscall.EPIPE)
 }
 
 // First returns the first answer that one of the members gives without an error; see [choice.First].
