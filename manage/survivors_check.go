@@ -179,8 +179,8 @@ func (p *plan) checkSubmission(file string) error {
 			return d != nil && p.isOwn(d) && d.Completed()
 		})
 		if p.overdue = p.completed; !p.completed {
-			return errkind.Invalid(fmt.Errorf("%s lacks the key that submits this forced reconfiguration; submit the file "+
-				"that --out named, or use the --dir of the interrupted command", file))
+			return errkind.Invalid(fmt.Errorf("%s lacks the key that submits this forced reconfiguration; %s", file,
+				missingKeyRemedy))
 		}
 	}
 	p.findRotated()

@@ -33,6 +33,10 @@ func (p *plan) repeatForced() (*Result, error) {
 					`see "Too few witnesses" in docs/operate/disaster-recovery.md`, m.ID, err))
 			}
 		}
+		if p.key == nil && p.document.NeedsKey() && !p.completed {
+			p.warn("no replica has the completion of this change, and the file lacks the key; if replicas stay behind, %s",
+				missingKeyRemedy)
+		}
 		if err := p.complete(accepted); err != nil {
 			return p.pending(isDecided, err)
 		}
@@ -61,6 +65,9 @@ func (p *plan) checkInEffect() error {
 	if !own || p.unconfirmed {
 		if d := following(p.ctx, &p.running.Cluster, p.next.Epoch-1); d != nil {
 			own = p.isOwn(d)
+		} else if p.running.Epoch > p.next.Epoch {
+			return unavailable("the cluster is in epoch %d, and too few replicas show which change began epoch %d; start "+
+				"the survivors, and repeat the command", p.running.Epoch, p.next.Epoch)
 		}
 	}
 	switch {

@@ -84,7 +84,8 @@ func (p *plan) submitSurvivors(lost func(survey.Member) bool) (*Result, error) {
 	}
 	p.savePending()
 	if err := p.refusals(responding, p.give); err != nil {
-		return p.pending(beingDecided, fmt.Errorf("%w; to finish the change, %s", err, p.submitAgain()))
+		return p.pending(beingDecided, fmt.Errorf("%w; to finish the change, %s; if no survivor has accepted it, you can "+
+			"abandon it by destroying the change file and %s", err, p.submitAgain(), p.pendingFile()))
 	}
 	started, err := p.awaitSurvivors(p.kept(responding))
 	if err == nil {
@@ -157,7 +158,7 @@ func (p *plan) awaitSurvivors(accepted []survey.Member) ([]survey.Member, error)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("the survivors accepted the change, but not all have started epoch %d: %w; to finish the "+
-			"change, %s", p.next.Epoch, err, p.submitAgain())
+			"change, stop those not listed above, and %s", p.next.Epoch, err, p.submitAgain())
 	}
 	return started, nil
 }

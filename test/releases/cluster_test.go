@@ -37,7 +37,7 @@ func newCluster(t *testing.T, by *release, flags ...string) *replicas {
 	t.Helper()
 	c := &replicas{t: t, dir: filepath.Join(t.TempDir(), "c"), running: map[int]*proctest.Process{},
 		program: []string{"prime", "run", "--dir"}}
-	base, err := ports.Reserve(2 * 6)
+	base, err := ports.Reserve(2 * 7)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ func (k *SubmissionKey) Complete() []byte {
 
 // WithCompletion returns a copy of d that has the completion, or d itself if the completion is not valid.
 func (d *Document) WithCompletion(completion []byte) *Document {
-	if len(completion) == 0 || !d.signedByKey(completionStatement(d.Digest()), completion) {
+	if len(completion) == 0 || !d.NeedsKey() || !d.signedByKey(completionStatement(d.Digest()), completion) {
 		return d
 	}
 	completed := *d

@@ -219,10 +219,12 @@ func (c *costs) operatorRequests() {
 
 	replayed := `,"change":` + string(c.largest.Encode())
 	altered := strings.Replace(replayed, `"next": "`, `"next": "`+strings.Repeat("#", 4<<20), 1)
-	for _, kind := range []string{"vote", "survive"} {
+	for _, kind := range []string{"vote", "survive", "offer", "accept"} {
 		c.ask(kind, replayed, "the change begins epoch")
 		c.ask(kind, altered, "does not match this document")
 	}
+	c.ask("complete", c.field("digest", operator.Digest(c.largest.Digest()))+c.field("proof", make([]byte, 64)),
+		"the completion is not")
 	c.ask("renew", altered, "operators have to sign")
 	c.ask("other", c.field("new", strings.Repeat("x", 8<<20)), `"unknown":true`)
 	c.ask("other", `,"new":[`+strings.Repeat("{},", 2<<20)+"0]", "malformed request")

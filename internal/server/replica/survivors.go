@@ -96,7 +96,7 @@ func (m member) checkForced(d *reconfig.Document, rule func(membership.Progress)
 // Complete implements operator.Acceptor.
 func (m member) Complete(change [32]byte, completion []byte) error {
 	changes := m.replica.changes
-	if d := changes.Find(change); d != nil {
+	if d := changes.Find(change); d != nil && d.NeedsKey() {
 		d = d.WithCompletion(completion)
 		if accepted, _ := changes.Begun(d); accepted && d.Completed() {
 			defer m.replica.signCompleted(m.epochRuntime)

@@ -1,0 +1,131 @@
+package membership_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/engine/host"
+	"github.com/primebft/prime/internal/engine/membership"
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// forcedPair returns a forced reconfiguration after ordinal 7 that replaces r3 by r5, without and with its completion.
+func forcedPair(t *testing.T, running config.Cluster, signer string) (accepted, completed *reconfig.Document) {
+	t.Helper()
+	d, submission, err := reconfig.NewForced(change(t, running, "", func(c *reconfig.Change) {
+		c.Next.Replicas[2].PublicKey = public("r5")
+		c.Survivors = &reconfig.Survivors{Ordinal: 7, Digest: [32]byte{7}, Newest: 7, Form: reconfig.FormOf(running)}
+	}).Change, [32]byte{1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Sign(key(signer))
+	return d, d.WithCompletion(submission.Complete())
+}
+
+// presentedBy has r1 show a change to any request, and the given replicas confirm it under their keys.
+func presentedBy(d *reconfig.Document, confirming ...string) answering {
+	shown := changesBy{}
+	for _, by := range confirming {
+		shown[by] = d
+	}
+	return func(by string, r *membership.Request) *membership.Answer {
+		if by == "" && r.To.ID == 1 {
+			return &membership.Answer{Changes: []*reconfig.Document{d}}
+		}
+		return shows(shown)(by, r)
+	}
+}
+
+func TestFollowsCompletion(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	accepted, completed := forcedPair(t, running, "alice")
+	_, forged := forcedPair(t, running, "mallory")
+	beyond, replaying, quorum := alone, alone, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)}
+	beyond.Executed, replaying.Replaying = 8, true
+	for name, x := range map[string]struct {
+		self    membership.Self
+		answers answering
+		follows bool
+	}{
+		"one survivor":                 {alone, presentedBy(accepted, "r1", "r5"), false},
+		"one survivor, completed":      {alone, presentedBy(completed, "r1", "r5"), true},
+		"f members of the new epoch":   {alone, presentedBy(completed, "r1"), false},
+		"not signed by the operators":  {alone, presentedBy(forged, "r1", "r5"), false},
+		"two survivors":                {alone, presentedBy(accepted, "r1", "r2"), true},
+		"beyond the change":            {beyond, presentedBy(accepted, "r1", "r2"), false},
+		"beyond the change, completed": {beyond, presentedBy(completed, "r1", "r5"), true},
+		"during the replay":            {replaying, presentedBy(completed, "r1", "r2"), false},
+		"with a quorum":                {quorum, presentedBy(accepted, "r1", "r2"), false},
+		"with a quorum, completed":     {quorum, presentedBy(completed, "r1", "r5"), true},
+	} {
+		s := newSubject(t, running, nil)
+		s.answers = x.answers
+		if out := s.looks(6, x.self); (out.Follow != nil) != x.follows {
+			t.Errorf("%s: follows %v, want %v", name, out.Follow != nil, x.follows)
+		}
+	}
+}
+
+// A Byzantine peer without a link gets to send one document in 15 seconds.
+func TestProbesArePaced(t *testing.T) {
+	t.Parallel()
+	running, requests := cluster(t, 1, 0), 0
+	accepted, _ := forcedPair(t, running, "alice")
+	s := newSubject(t, running, nil)
+	s.answers = func(by string, r *membership.Request) *membership.Answer {
+		requests++
+		return presentedBy(accepted)(by, r)
+	}
+	if s.looks(minute, membership.Self{Connected: 3, Linked: group.SetOf(2, 3)}); requests != 5 {
+		t.Errorf("%d requests in a minute, want one at first and four more", requests)
+	}
+}
+
+// Only a genuine completion keeps a replica from starting in its epoch.
+func TestCompletionHoldsTheStart(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	accepted, completed := forcedPair(t, running, "alice")
+	_, forged := forcedPair(t, running, "mallory")
+	for i, d := range []*reconfig.Document{accepted, forged, completed} {
+		s := newSubject(t, running, nil)
+		s.answers = presentedBy(d)
+		out := s.looks(3, membership.Self{Connected: 3, Memory: &host.Memory{Self: 4, Intact: true}})
+		if (out.Memory == host.Undecided) != (d == completed) {
+			t.Errorf("document %d: verdict %v", i, out.Memory)
+		}
+	}
+}
+
+// A new member takes a forced reconfiguration from a single peer only with the completion, and otherwise adds it later.
+func TestNewMemberNeedsCompletion(t *testing.T) {
+	t.Parallel()
+	accepted, completed := forcedPair(t, cluster(t, 1, 0), "alice")
+	for i, shown := range []changesBy{{"r1": accepted}, {"r1": completed}, {"r1": accepted, "r2": accepted}} {
+		s := newSubject(t, accepted.Change.Next, nil)
+		s.answers = shows(shown)
+		joining := membership.Self{Connected: 4, Stateless: true}
+		if out := s.settle(joining); (out.Fetch.Ordinal == 7) != (i > 0) {
+			t.Errorf("case %d: it fetches ordinal %d", i, out.Fetch.Ordinal)
+		}
+		s.answers = shows(changesBy{"r2": completed})
+		if s.looks(6, joining); !s.changes.Served(1)[0].Completed() {
+			t.Errorf("case %d: it has not fetched the completion", i)
+		}
+	}
+}
+
+func TestNoOfferDuringReplay(t *testing.T) {
+	t.Parallel()
+	running := cluster(t, 1, 0)
+	d, _ := forcedPair(t, running, "alice")
+	err := newSubject(t, running, nil).Config().CheckOffer(d, membership.Progress{Replaying: true}, time.Time{})
+	if !errors.Is(err, membership.ErrReplaying) {
+		t.Errorf("%v, want ErrReplaying", err)
+	}
+}
