@@ -1,14 +1,18 @@
 package membership
 
 import (
-	"errors"
 	"time"
 
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
 // ErrReplaying means that a survivor does not know yet which ordinals it has executed.
-var ErrReplaying = errors.New("it is still replaying its write-ahead log")
+const ErrReplaying = constantError("it is still replaying its write-ahead log")
+
+type constantError string
+
+// Error implements error.
+func (e constantError) Error() string { return string(e) }
 
 // Progress is how far a replica has executed.
 type Progress struct {

@@ -39,9 +39,7 @@ type loneliness struct {
 // look notes for how long the replica has lacked others.
 func (m *Member) look() {
 	m.lookAt = m.now.Add(m.cfg.LookAround)
-	if m.looks++; m.looks%probeLooks == 0 {
-		clear(m.probed)
-	}
+	m.scheduleProbes()
 	if m.lonely++; m.self.Connected >= m.group.Quorum() {
 		m.lonely = 0
 	}

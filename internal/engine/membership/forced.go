@@ -20,6 +20,8 @@ type probing struct {
 	looks     int
 	probed    map[Question]bool // answered or failed in this period
 	overruled bool              // in this turn, a survivor shows a completed change that has ended the epoch
+
+	incomplete []*reconfig.Document // stored forced changes whose completions are being requested
 }
 
 // probe is ask for a question that is asked once per period, and repeated only while the answer is useful.
@@ -118,26 +120,34 @@ func (m *Member) endedByForce(d *reconfig.Document) bool {
 	return m.overruled || isForced(d) || slices.ContainsFunc(m.cfg.Changes.After(m.cfg.Cluster.Epoch), isForced)
 }
 
-// fetchCompletion stores the completion of the change that began the epoch, so that this replica can pass it on.
-func (m *Member) fetchCompletion() {
-	own := m.storedOrigin()
-	if own == nil && m.self.Memory != nil && m.cfg.Cluster.Survivors != [32]byte{} {
+// scheduleProbes is called at each look. A completion may never come, so the pauses between its requests double.
+func (m *Member) scheduleProbes() {
+	if m.looks++; m.looks%probeLooks == 0 {
+		clear(m.probed)
+	}
+	m.incomplete = nil
+	if period := m.looks / probeLooks; period&(period-1) == 0 && m.cfg.Changes != nil {
+		m.incomplete = slices.DeleteFunc(m.cfg.Changes.After(0), func(d *reconfig.Document) bool {
+			return !d.NeedsKey() || d.Completed()
+		})
+	}
+}
+
+// fetchCompletions stores the completions that the replica lacks, so that it can pass them on.
+func (m *Member) fetchCompletions() {
+	if m.self.Memory != nil && m.cfg.Cluster.Survivors != [32]byte{} && m.storedOrigin() == nil {
 		// A new member's check for lost state may need absent members, which in turn need its confirmation.
 		m.fetchOrigin((*reconfig.Document).Completed)
 	}
-	if own == nil || !own.NeedsKey() || own.Completed() || m.looks == 0 {
-		return
-	}
-	for _, p := range m.others {
-		a := m.probe(Question{Topic: AskNext, To: p, Epoch: own.Change.Epoch - 1}, func(a *Answer) bool {
-			d := a.first(own.Change.Epoch)
-			return d != nil && d.Completed() && a.digest == own.Digest()
+	m.incomplete = slices.DeleteFunc(m.incomplete, func(own *reconfig.Document) bool {
+		return slices.ContainsFunc(m.others, func(p Peer) bool {
+			a := m.probe(Question{Topic: AskNext, To: p, Epoch: own.Change.Epoch - 1}, func(a *Answer) bool {
+				d := a.first(own.Change.Epoch)
+				return d != nil && d.Completed() && a.digest == own.Digest()
+			})
+			return a != nil && m.cfg.Changes.Begin(a.Changes[0]) == nil
 		})
-		if a != nil {
-			_ = m.cfg.Changes.Begin(a.Changes[0]) // the next turn tries again
-			return
-		}
-	}
+	})
 }
 
 // storedOrigin returns the forced reconfiguration or restore that began the epoch, if the replica has stored it.

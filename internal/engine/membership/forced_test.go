@@ -129,3 +129,18 @@ func TestNoOfferDuringReplay(t *testing.T) {
 		t.Errorf("%v, want ErrReplaying", err)
 	}
 }
+
+// A Byzantine peer may have shown a chain without the completion of an earlier epoch.
+func TestFetchesEarlierCompletion(t *testing.T) {
+	t.Parallel()
+	accepted, completed := forcedPair(t, cluster(t, 1, 0), "alice")
+	rotation := renewal(t, accepted.Change.Next, 1, "r1 renewed")
+	s := newSubject(t, rotation.Change.Next, nil)
+	if err := errors.Join(s.changes.Begin(accepted), s.changes.Begin(rotation)); err != nil {
+		t.Fatal(err)
+	}
+	s.answers = shows(changesBy{"r2": completed})
+	if s.looks(1, membership.Self{Connected: 4}); !s.changes.Served(1)[0].Completed() {
+		t.Error("it has not fetched the completion")
+	}
+}

@@ -217,7 +217,7 @@ func (m *Member) decide() {
 	}
 	if m.cfg.Changes != nil && (m.cfg.Roll == nil || feature.Rejoining.In(m.cfg.Cluster.Rules)) {
 		m.learn()
-		m.fetchCompletion()
+		m.fetchCompletions()
 		if m.out.Follow = m.admit(m.next()); m.out.Follow != nil {
 			return
 		}
