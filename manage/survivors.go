@@ -99,6 +99,10 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 	if err != nil {
 		return nil, err
 	}
+	form, err := p.formOf(chosen, left)
+	if err != nil {
+		return nil, err
+	}
 	p.survivors = losses(p.running.Cluster, left, chosen)
 	p.say("%s", strings.Join(p.survivors.lines(), "\n"))
 	if err := p.confirm("sign this change and permanently remove the lost replicas?"); err != nil {
@@ -110,7 +114,7 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 		Before: p.running.Digest(), Next: p.next, Operators: *p.then,
 		Until: c.until(time.Now()), // replicas check this deadline against their clocks, not against ordered time
 		Survivors: &reconfig.Survivors{Ordinal: chosen.Ordinal, Digest: chosen.Digest,
-			Newest: max(chosen.Ordinal, p.survivors.GivenUpTo), Form: reconfig.FormOf(p.running.Cluster)}}, seed)
+			Newest: max(chosen.Ordinal, p.survivors.GivenUpTo), Form: form}}, seed)
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +126,21 @@ func (c *Change) surviveMake(p *plan, signers []reconfig.Signer) (*Result, error
 		return p.writeForced(c.Out)
 	}
 	return p.submitSurvivors(c.givesUp)
+}
+
+// formOf returns the form of the chosen checkpoint. If the running epoch was forced or restored, and has executed
+// nothing, that is the form in the change that began it.
+func (p *plan) formOf(chosen selection, left []*survivor) (reconfig.Form, error) {
+	if chosen.Digest != p.running.Survivors {
+		return reconfig.FormOf(p.running.Cluster), nil
+	}
+	for _, s := range left {
+		if d := p.shownBy(s.Member, p.running.Epoch); d != nil && d.Began(p.running.Cluster, *p.running.Operators) {
+			return d.Change.Survivors.Form, nil
+		}
+	}
+	return reconfig.Form{}, unavailable("no survivor shows the change that began epoch %d; repeat the command",
+		p.running.Epoch)
 }
 
 // givesUp reports whether the operator has named a replica for removal or replacement.

@@ -43,7 +43,7 @@ func testForcedChangeFiles(t *testing.T) {
 }
 
 // The key is lost after the only survivor has accepted the change. A second forced reconfiguration, from that survivor's
-// configuration, brings in the absent replica.
+// configuration, brings in the absent replica. It names the same checkpoint, which is still one of four replicas.
 func TestForcedChangeWithLostKey(t *testing.T) { vtime.Test(t, testForcedChangeWithLostKey) }
 
 func testForcedChangeWithLostKey(t *testing.T) {
@@ -59,4 +59,5 @@ func testForcedChangeWithLostKey(t *testing.T) {
 	ends(t, manage.OutcomeRunning, 3)(manage.Cluster{Dir: l.Dir, Confirm: accept}.Reconfigure(t.Context(), change, key))
 	returned := start(t, l, 2)
 	wait.Until(t, "r2 is in epoch 3", func() bool { return returned.Status().Epoch == 3 })
+	wantState(t, returned, "b", "ab")
 }

@@ -114,7 +114,8 @@ func (d *Document) checkSurvivors(running config.Cluster, operators Operators) e
 		return fault("survivors.backup", "pass it to prime restore",
 			"a backup can only start a new cluster, not end an epoch")
 	}
-	if is := FormOf(running); s.Form != is {
+	// The checkpoint with which a forced epoch began still has the form of an earlier one.
+	if is := FormOf(running); s.Form != is && s.Digest != running.Survivors {
 		return fault("survivors.form", "create the change again from the running "+config.ClusterFile,
 			"it is %+v, but that of the running epoch is %+v", s.Form, is)
 	}

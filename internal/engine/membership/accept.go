@@ -25,6 +25,9 @@ func (c *Config) CheckOffer(d *reconfig.Document, at Progress, now time.Time) er
 	if err := c.CheckChange(d); err != nil {
 		return err
 	}
+	if err := c.checkForm(d.Change.Survivors); err != nil {
+		return err
+	}
 	if at.Replaying {
 		return ErrReplaying
 	}
@@ -37,4 +40,14 @@ func (c *Config) CheckAcceptance(d *reconfig.Document, r reconfig.Response, at P
 		return err
 	}
 	return c.CheckOffer(d, at, now)
+}
+
+// checkForm refuses a change that names the checkpoint with which this epoch began, but with another form. No replica
+// could load it.
+func (c *Config) checkForm(s *reconfig.Survivors) error {
+	d := c.storedOrigin()
+	if d != nil && s != nil && s.Digest == c.Cluster.Survivors && s.Form != d.Change.Survivors.Form {
+		return constantError("the change gives its checkpoint the wrong form; create it again with Prime 1.6.0 or later")
+	}
+	return nil
 }

@@ -135,7 +135,7 @@ func (m *Member) scheduleProbes() {
 
 // fetchCompletions stores the completions that the replica lacks, so that it can pass them on.
 func (m *Member) fetchCompletions() {
-	if m.self.Memory != nil && m.cfg.Cluster.Survivors != [32]byte{} && m.storedOrigin() == nil {
+	if m.self.Memory != nil && m.cfg.Cluster.Survivors != [32]byte{} && m.cfg.storedOrigin() == nil {
 		// A new member's check for lost state may need absent members, which in turn need its confirmation.
 		m.fetchOrigin((*reconfig.Document).Completed)
 	}
@@ -151,12 +151,12 @@ func (m *Member) fetchCompletions() {
 }
 
 // storedOrigin returns the forced reconfiguration or restore that began the epoch, if the replica has stored it.
-func (m *Member) storedOrigin() *reconfig.Document {
-	c := &m.cfg.Cluster
-	if c.Survivors == [32]byte{} {
+func (c *Config) storedOrigin() *reconfig.Document {
+	if c.Cluster.Survivors == [32]byte{} || c.Changes == nil {
 		return nil
 	}
-	if all := m.cfg.Changes.After(c.Epoch - 1); len(all) > 0 && all[0].Change.Epoch == c.Epoch && isForced(all[0]) {
+	epoch := c.Cluster.Epoch
+	if all := c.Changes.After(epoch - 1); len(all) > 0 && all[0].Change.Epoch == epoch && isForced(all[0]) {
 		return all[0]
 	}
 	return nil
@@ -168,7 +168,7 @@ func (m *Member) origin() *reconfig.Document {
 	if m.cfg.Changes == nil {
 		return nil
 	}
-	if d := m.storedOrigin(); d != nil {
+	if d := m.cfg.storedOrigin(); d != nil {
 		return d
 	}
 	shown := 0

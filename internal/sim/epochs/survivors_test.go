@@ -46,7 +46,7 @@ func TestSurvivorWithEmptyLog(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	var trace strings.Builder
-	if r := Run(Options{Seed: 702914703, Mixed: true, Trace: &trace}); r.Violation != nil {
+	if r := Run(Options{Seed: 511, Mixed: true, Trace: &trace}); r.Violation != nil {
 		t.Fatal(r.Violation)
 	}
 	if !strings.Contains(trace.String(), "cannot finish its start") {
