@@ -115,6 +115,11 @@ func (y *dynasty) rescue(r *reign, left []*site, rng *rand.Rand) {
 		return // new members make up for those that are lost
 	}
 	for _, s := range left {
+		if t := s.term; t != nil && !t.waits && t.reign == r.before && t.Host.IsOver() { // asked for its state, as in sealed
+			t.member.Release()
+		}
+	}
+	for _, s := range left {
 		if t := s.term; t == nil || t.waits || t.reign != r {
 			if t != nil && t.reign.Cluster.Epoch > r.Cluster.Epoch {
 				r, y.rescued = t.reign, y.now // the others follow
