@@ -24,16 +24,23 @@ func (p *plan) findLeft(known config.Cluster, operators *reconfig.Operators) err
 	if c == nil || c.Digest() != known.Digest() {
 		return errors.New("the surviving replicas are in a later epoch; copy cluster.toml from the directory of one of them")
 	}
+	var reported []*reconfig.Operators
 	for i := range c.Members {
 		m := &c.Members[i]
 		switch {
 		case m.Err != nil:
 		case m.State.Config == known.Digest() || p.document != nil && m.State.Config == p.next.Digest():
-			if operators == nil {
-				operators = m.State.Operators
+			if operators == nil && m.State.Operators != nil {
+				reported = append(reported, m.State.Operators)
 			}
 		default:
 			m.Err = fmt.Errorf("it is in epoch %d, with a different configuration (%x)", m.State.Epoch, m.State.Config[:8])
+		}
+	}
+	for _, o := range reported { // too few are left to outvote a Byzantine replica
+		if operators = reported[0]; !sameOperators(o, operators) {
+			return fmt.Errorf("the surviving replicas report different operators; put the %s of a replica that you trust "+
+				"beside %s", reconfig.OperatorsFile, p.file)
 		}
 	}
 	p.unconfirmed = true

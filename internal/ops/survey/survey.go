@@ -154,7 +154,7 @@ func find(ctx context.Context, known config.Cluster, operators *reconfig.Operato
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		c.Operators = vouched(c.Members, sizes.OneCorrect())
+		c.Operators = c.agreedOperators()
 		if !c.mayBeOutdated(sizes.Quorum()) {
 			if err := c.check(); err == nil || !time.Now().Before(settled) {
 				return c, err
@@ -229,19 +229,20 @@ func newest(members []Member, least int) (epoch uint32, digest [32]byte, found b
 	return epoch, digest, found
 }
 
-// vouched is the operators that so many replicas say alike, nil if there are none.
-func vouched(members []Member, least int) *reconfig.Operators {
-	count := map[string]int{}
-	for _, m := range members {
-		if m.Err != nil || m.State.Operators == nil {
-			continue
-		}
-		text := string(m.State.Operators.Encode())
-		if count[text]++; count[text] >= least {
-			return m.State.Operators
+// agreedOperators returns the operators that f+1 replicas report for this configuration, or nil. Other replicas do not
+// count, because a correct one that lags still reports retired operators.
+func (c *Running) agreedOperators() *reconfig.Operators {
+	said, byText := map[int]string{}, map[string]*reconfig.Operators{}
+	for _, m := range c.with(c.Digest()) {
+		if o := m.State.Operators; o != nil {
+			text := string(o.Encode())
+			said[m.ID], byText[text] = text, o
 		}
 	}
-	return nil
+	text, _ := succession.Agreed(succession.MembersOf(&c.Cluster), func(id int) (string, bool) {
+		return said[id], said[id] != ""
+	})
+	return byText[text]
 }
 
 // Behind is how many ordinals a replica has to catch up with; 0 if no more than those that are under way.
