@@ -68,7 +68,7 @@ func (r *Round) Add(id int, answer Chain) {
 	copiedPrevious := false
 	for i := range r.To - r.From + 1 {
 		epoch := r.From + i
-		copied := r.copy(epoch, func(s Roster) Roster { return s }) || r.copy(epoch, Roster.withoutChange)
+		copied := r.copy(epoch, wholeRoster) || r.copy(epoch, reducedRoster)
 		for other := 1; other <= len(r.running.Keys); other++ {
 			if s, ok := r.shown[shownBy{other, epoch}]; ok && (other == id || copied || copiedPrevious) {
 				r.ledger.AddSignatures(s)
@@ -78,6 +78,11 @@ func (r *Round) Add(id int, answer Chain) {
 	}
 }
 
+// wholeRoster ignores reduced rosters, because agreement on one would hide agreement on the whole one.
+func wholeRoster(r Roster) (Roster, bool) { return r, r.Kind != Unknown }
+
+func reducedRoster(r Roster) (Roster, bool) { return r.withoutChange(), true }
+
 // withoutChange returns the roster as RosterOf derives it.
 func (r Roster) withoutChange() Roster {
 	r.Kind, r.Rollback, r.Change = Unknown, 0, [32]byte{}
@@ -85,10 +90,11 @@ func (r Roster) withoutChange() Roster {
 }
 
 // copy stores the part of an epoch's roster on which enough members agree, and reports whether that was new.
-func (r *Round) copy(epoch uint32, part func(Roster) Roster) bool {
+func (r *Round) copy(epoch uint32, part func(Roster) (Roster, bool)) bool {
 	encoded, ok := Agreed(r.running, func(id int) (string, bool) {
 		s, ok := r.shown[shownBy{id, epoch}]
-		return string(part(s.Roster).Encode()), ok
+		shown, counts := part(s.Roster)
+		return string(shown.Encode()), ok && counts
 	})
 	agreed, err := ParseRoster([]byte(encoded))
 	if !ok || err != nil || epoch == r.running.Epoch && agreed.Config != r.running.Config {

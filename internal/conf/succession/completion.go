@@ -3,6 +3,7 @@ package succession
 import (
 	"slices"
 
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 )
 
@@ -12,15 +13,17 @@ import (
 // completionRules is the first protocol version whose replicas all store completions.
 const completionRules = 8
 
-// afterCompletion returns the witnesses of a valid chain whose anchor is the result of its last completed change, or nil
-// if it has no such change.
-func afterCompletion(chain []*reconfig.Document) *Witnesses {
+// WitnessesUnder is WitnessesOf for a caller that knows the anchor's operators. The last completed change that they
+// have signed is a second anchor. Operators that only the chain names do not count: that change may be abandoned.
+func WitnessesUnder(anchor *config.Cluster, operators reconfig.Operators, chain ...*reconfig.Document) *Witnesses {
+	w := WitnessesOf(anchor, chain...)
 	for i, d := range slices.Backward(chain) {
-		if d.Completed() {
-			return WitnessesOf(&d.Change.Next, chain[i+1:]...)
+		if d.Completed() && d.CheckSigned(operators) == nil {
+			w.completed = WitnessesOf(&d.Change.Next, chain[i+1:]...)
+			break
 		}
 	}
-	return nil
+	return w
 }
 
 // LacksCompletion reports whether d is a forced reconfiguration without a completion, although its survivors would

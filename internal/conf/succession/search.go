@@ -93,7 +93,7 @@ func (s Search) Find(ctx context.Context) (config.Cluster, error) {
 		if err != nil {
 			return s.Anchor, err
 		}
-		s.Anchor, s.Operators = found.Cluster, nil
+		s.Anchor, s.Operators = found.Cluster, found.operators
 	}
 }
 

@@ -38,6 +38,7 @@ func (s Search) trace(ctx context.Context, address string, first func(report)) *
 	w, last := WitnessesOf(&s.Anchor, chain...), chain[len(chain)-1]
 	contacts, confirm := w.originalMembers()
 	if s.signedByOperators(chain) {
+		w = WitnessesUnder(&s.Anchor, *s.Operators, chain...)
 		if start, useful := w.ProofStart(); useful {
 			rosters, _ := c.Rosters(ctx, start, last.Change.Epoch) // older replicas have none
 			w.Prove(rosters)

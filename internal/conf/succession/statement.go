@@ -51,12 +51,17 @@ type Found struct {
 	Partial bool
 
 	statement Statement
+	operators *reconfig.Operators // nil unless a confirmed document names them
 }
 
 // foundBy returns the epoch that a confirmed document began.
 func foundBy(d *reconfig.Document) *Found {
 	s, _ := StatementOf(d.Change.Next, d)
-	return &Found{Configuration: reconfig.Configuration{Cluster: d.Change.Next}, statement: s}
+	f := &Found{Configuration: reconfig.Configuration{Cluster: d.Change.Next}, statement: s}
+	if len(d.Change.Operators.Keys) > 0 {
+		f.operators = &d.Change.Operators
+	}
+	return f
 }
 
 // parse returns the epoch that a confirmed statement describes. It takes the lists from the anchor if they are equal.

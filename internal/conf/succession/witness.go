@@ -19,7 +19,7 @@ type Witnesses struct {
 	provable bool // the last change by operators is an ordinary one
 	proven   bool // see Prove
 
-	completed *Witnesses // see afterCompletion
+	completed *Witnesses // see WitnessesUnder
 }
 
 // witness is a member of an epoch in a chain.
@@ -31,7 +31,7 @@ type witness struct {
 // WitnessesOf traces the members of the anchor, which is the configuration that the caller trusts, through a chain
 // that reconfig.Follow has accepted.
 func WitnessesOf(anchor *config.Cluster, chain ...*reconfig.Document) *Witnesses {
-	w := &Witnesses{anchorF: anchor.F, anchor: anchor, completed: afterCompletion(chain)}
+	w := &Witnesses{anchorF: anchor.F, anchor: anchor}
 	for _, r := range anchor.Replicas {
 		w.members = append(w.members, witness{r, &r})
 	}

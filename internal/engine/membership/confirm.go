@@ -30,7 +30,15 @@ func (m *Member) attested(trusted *config.Cluster, says func(Peer) bool) bool {
 
 // witnessed reports whether enough replicas confirm that a valid change has begun the next epoch.
 func (m *Member) witnessed(d *reconfig.Document) bool {
-	return m.confirmedBy(succession.WitnessesOf(&m.cfg.Cluster, d), d)
+	return m.confirmedBy(m.witnessesOf(d), d)
+}
+
+func (m *Member) witnessesOf(chain ...*reconfig.Document) *succession.Witnesses {
+	operators, err := m.cfg.Operators()
+	if err != nil {
+		return succession.WitnessesOf(&m.cfg.Cluster, chain...)
+	}
+	return succession.WitnessesUnder(&m.cfg.Cluster, operators, chain...)
 }
 
 func (m *Member) confirmedBy(witnesses *succession.Witnesses, last *reconfig.Document) bool {
@@ -49,7 +57,7 @@ func (m *Member) confirmedBy(witnesses *succession.Witnesses, last *reconfig.Doc
 func (m *Member) established(source Peer, a *Answer) bool {
 	last := a.Changes[len(a.Changes)-1]
 	if a.witnesses == nil {
-		a.witnesses = succession.WitnessesOf(&m.cfg.Cluster, a.Changes...)
+		a.witnesses = m.witnessesOf(a.Changes...)
 	}
 	if start, useful := a.witnesses.ProofStart(); useful {
 		proof := m.ask(Question{Topic: AskRosters, To: source, Epoch: last.Change.Epoch, Trusted: string(start.Encode())})
