@@ -58,7 +58,8 @@ func python(t *testing.T, c *gatewaytest.Cluster, change func(args []string) []s
 		t.Skipf("python3 has no TLS 1.3: %s", out)
 	}
 	certFile, keyFile := pemFiles(t, gatewaytest.Key("python"))
-	args := []string{"../examples/python/prime_client.py", "--cert", certFile, "--key", keyFile, "--cluster",
+	const program = "../test/releases/testdata/python/prime_client.py" // the example of release 5
+	args := []string{program, "--cert", certFile, "--key", keyFile, "--cluster",
 		hex.EncodeToString(c.ID[:]), "--f", fmt.Sprint(c.Group.F()), "--retry", "0.2"}
 	for _, r := range c.Replicas {
 		args = append(args, "--replica", fmt.Sprintf("%d=%s=%x", r.ID, r.Address, []byte(r.Key.Public().(ed25519.PublicKey))))

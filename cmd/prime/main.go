@@ -42,6 +42,7 @@ type cli struct {
 	Verify verifyCmd `cmd:"" group:"Client commands:" help:"Verify an update's receipt offline."`
 	Watch  watchCmd  `cmd:"" group:"Client commands:" help:"Print the ordered stream of a running replica."`
 	Follow followCmd `cmd:"" group:"Client commands:" help:"Follow a cluster without trusting any single replica."`
+	Proxy  proxyCmd  `cmd:"" group:"Client commands:" help:"Serve updates and queries over HTTP, for any language."`
 
 	Recover    recoverCmd    `cmd:"" group:"Recovery commands:" help:"Make a replica rotate its session key and fetch fresh state at its next start."`
 	Rejuvenate rejuvenateCmd `cmd:"" group:"Recovery commands:" help:"Rejuvenate replicas one at a time (proactive recovery)."`

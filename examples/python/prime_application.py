@@ -2,7 +2,7 @@
 """An application of a Prime replica in a process of its own: accounts in memory. Python's standard library only.
 
 An update is a line of JSON, {"to": "alice", "amount": 5}; its result is the new balance. {"of": "alice"} only
-reads the balance, and so may be a query, too (prime_client.py --query). Set kind = "socket" in [app] of the replica's
+reads the balance, and so may be a query, too (proxy_client.py query). Set kind = "socket" in [app] of the replica's
 node.toml, start the replica, and attach this program to it:
 
     ./prime_application.py demo/r1/app.sock

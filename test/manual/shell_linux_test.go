@@ -57,6 +57,7 @@ func TestShellBlocksRun(t *testing.T) {
 		{path: "README.md", blocks: 1},
 		{path: "docs/tutorial.md", blocks: 8},
 		{path: "docs/operate/install.md", sections: "(?i)(one|single).machine", blocks: 1, preinstalled: installed},
+		{path: "docs/develop/other-languages.md", blocks: 6, preinstalled: installed},
 	} {
 		t.Run(filepath.Base(page.path), func(t *testing.T) {
 			t.Parallel()

@@ -1,4 +1,4 @@
-package e2e
+package releases
 
 import (
 	"context"
@@ -9,13 +9,12 @@ import (
 	"time"
 )
 
-// TestPythonClient: the example in Python submits signed updates to a secure cluster of real processes, also after one
-// is gone. Package client tests its unsigned updates.
+// TestPythonClient: the Python client of release 5, which users have copied, submits signed updates to a secure
+// cluster, also after a replica has stopped. Package client tests its unsigned updates.
 func TestPythonClient(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	t.Parallel()
 	interpreter, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("python3 is not here")
@@ -23,8 +22,9 @@ func TestPythonClient(t *testing.T) {
 	if exec.Command(interpreter, "-c", "import cryptography, ssl, tomllib; assert ssl.HAS_TLSv1_3").Run() != nil {
 		t.Skip("python3 lacks TLS 1.3, tomllib or the package cryptography")
 	}
-	c := newCluster(t, filepath.Join(t.TempDir(), "c"), "--secure")
-	c.start(1, 2, 3, 4)
+	c := newCluster(t, today, "--secure")
+	c.application("echo")
+	c.start(today, c.all...)
 	cert, key := filepath.Join(c.dir, "client.crt"), filepath.Join(c.dir, "client.key")
 	certify := exec.Command("openssl", "req", "-x509", "-key", key, "-out", cert, "-days", "1", "-subj", "/CN=client")
 	if out, err := certify.CombinedOutput(); err != nil {
@@ -33,7 +33,7 @@ func TestPythonClient(t *testing.T) {
 	submit := func(texts ...string) string {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		args := append([]string{"../../examples/python/prime_client.py", "--config", filepath.Join(c.dir, "cluster.toml"),
+		args := append([]string{"testdata/python/prime_client.py", "--config", filepath.Join(c.dir, "cluster.toml"),
 			"--cert", cert, "--key", key}, texts...)
 		out, err := exec.CommandContext(ctx, interpreter, args...).CombinedOutput()
 		if err != nil {
@@ -44,7 +44,7 @@ func TestPythonClient(t *testing.T) {
 	if out := submit("hello", "world"); !strings.Contains(out, "hello") || !strings.Contains(out, "world") {
 		t.Errorf("the echo application's results are missing:\n%s", out)
 	}
-	c.run[4].Kill()
+	c.stop(4)
 	if out := submit("once more"); !strings.Contains(out, "once more") {
 		t.Errorf("the result is missing:\n%s", out)
 	}

@@ -1,0 +1,65 @@
+package proxy
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func writeFile(t *testing.T, text string, mode os.FileMode) string {
+	file := filepath.Join(t.TempDir(), "file")
+	check(t, os.WriteFile(file, []byte(text), mode))
+	check(t, os.Chmod(file, mode))
+	return file
+}
+
+func TestUnsafeEndpointsAreRefused(t *testing.T) {
+	const local = "127.0.0.1:0"
+	token := writeFile(t, testToken, 0o600)
+	for e, want := range map[Endpoint]string{
+		{}:                                 "either --socket or --listen",
+		{Socket: "s", Listen: local}:       "either --socket or --listen",
+		{Socket: token}:                    "--socket: ",
+		{Listen: local}:                    "needs --token-file",
+		{Listen: "7200", TokenFile: token}: "HOST:PORT",
+		{Listen: ":0", TokenFile: token}:   "--tls-cert",
+
+		{Listen: local, TokenFile: token + "x"}:                          "create one",
+		{Listen: local, TokenFile: writeFile(t, "\n", 0o600)}:            "16 to 1024",
+		{Listen: local, TokenFile: writeFile(t, testToken, 0o644)}:       "chmod",
+		{Listen: local, TokenFile: token, TLSCert: token}:                "both",
+		{Listen: local, TokenFile: token, TLSCert: token, TLSKey: token}: "PEM files",
+	} {
+		if _, _, err := e.Open(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, want %q", e, err, want)
+		}
+	}
+}
+
+// TestTLSEndpoint also uses files as a Windows editor saves them.
+func TestTLSEndpoint(t *testing.T) {
+	save := func(text []byte) string {
+		return writeFile(t, "\ufeff"+strings.ReplaceAll(string(text), "\n", "\r\n"), 0o600)
+	}
+	source := httptest.NewTLSServer(nil) // supplies a certificate, and a client that trusts it
+	defer source.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(source.TLS.Certificates[0].PrivateKey)
+	check(t, err)
+	l, token, err := Endpoint{Listen: "127.0.0.1:0", TokenFile: save([]byte(testToken + "\n")),
+		TLSCert: save(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw})),
+		TLSKey:  save(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))}.Open()
+	check(t, err)
+	server := &http.Server{Handler: http.NotFoundHandler()}
+	go func() { _ = server.Serve(l) }()
+	defer server.Close()
+	r, err := source.Client().Get("https://" + l.Addr().String())
+	check(t, err)
+	if r.Body.Close(); r.StatusCode != http.StatusNotFound || token != testToken {
+		t.Errorf("status %d, token %q", r.StatusCode, token)
+	}
+}

@@ -1,0 +1,116 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+// The proxy's own errors.
+var (
+	errBadRequest = errors.New("invalid request")
+	errToken      = errors.New(`the token is missing or wrong; send the header "Authorization: Bearer TOKEN"`)
+	errBrowser    = errors.New("requests from web pages are refused; omit the headers Origin and Sec-Fetch-Site")
+	errNotFound   = errors.New("no such path; use /v1/updates, /v1/tickets, /v1/queries, /readyz or /metrics")
+	errMethod     = errors.New("wrong method; use the one in the header Allow")
+	errBusy       = errors.New("the proxy has too many requests in progress; retry later")
+	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas; see its log")
+	errNoReceipt  = errors.New("the update was executed, but its receipt is not available; retry with the ticket")
+
+	errReceiptsOff = errors.New("this proxy does not collect receipts; start it with --receipts")
+	errWrongTicket = errors.New("the ticket belongs to another payload, client key or cluster; " +
+		"send the payload for which it was issued")
+)
+
+// resumable is an error after which the caller can repeat its update with a ticket.
+type resumable struct {
+	error
+	ticket string
+}
+
+func (r *resumable) Unwrap() error { return r.error }
+
+// execution says whether an update was executed.
+type execution string
+
+const (
+	executedYes     execution = "yes"
+	executedNo      execution = "no"      // and it never will be
+	executedUnknown execution = "unknown" // it may have been, or may be later
+)
+
+// errorKind gives the errors that match cause their status and code.
+type errorKind struct {
+	cause  error
+	status int
+	code   string
+}
+
+// errorKinds is searched in order. Callers repeat a request with a ticket after 429, 503 and 504, so only temporary
+// errors have those statuses.
+var errorKinds = []errorKind{
+	{errBadRequest, http.StatusBadRequest, "bad-request"},
+	{errToken, http.StatusUnauthorized, "unauthorized"},
+	{errBrowser, http.StatusForbidden, "browser"},
+	{errNotFound, http.StatusNotFound, "not-found"},
+	{errMethod, http.StatusMethodNotAllowed, "wrong-method"},
+	{errWrongTicket, http.StatusUnprocessableEntity, "wrong-ticket"},
+	{errBusy, http.StatusTooManyRequests, "busy"},
+	{errNoQuorum, http.StatusServiceUnavailable, "unavailable"},
+	{errNoReceipt, http.StatusServiceUnavailable, "no-receipt"},
+	{errReceiptsOff, http.StatusNotImplemented, "unsupported"},
+	{errors.ErrUnsupported, http.StatusNotImplemented, "unsupported"},
+	{client.ErrQueriesUnsupported, http.StatusNotImplemented, "unsupported"},
+	{client.ErrResultsDiffer, http.StatusBadGateway, "results-differ"},
+	{client.ErrAnswerTooLarge, http.StatusBadGateway, "answer-too-large"},
+	{client.ErrResultLost, http.StatusGone, "result-lost"},
+	{client.ErrSessionExpired, http.StatusGone, "expired"},
+	{client.ErrNotAdmitted, http.StatusForbidden, "not-admitted"},
+	{client.ErrNotReader, http.StatusForbidden, "not-a-reader"},
+	{client.ErrOversized, http.StatusRequestEntityTooLarge, "too-large"},
+	{client.ErrBadSignature, http.StatusUnprocessableEntity, "refused"},
+	{client.ErrNoQuery, http.StatusUnprocessableEntity, "not-a-query"},
+	{client.ErrOverloaded, http.StatusServiceUnavailable, "overloaded"},
+	{context.DeadlineExceeded, http.StatusGatewayTimeout, "timeout"},
+}
+
+// errorBody is the JSON of every error response.
+type errorBody struct {
+	Code     string    `json:"error"`
+	Executed execution `json:"executed"`
+	Message  string    `json:"message"`
+	Ticket   string    `json:"ticket,omitempty"`
+}
+
+// describe returns the response to a failed request.
+func describe(op operation, err error) (status int, body errorBody) {
+	status = http.StatusServiceUnavailable
+	body = errorBody{Code: "unavailable", Executed: executionAfter(op, err), Message: err.Error()}
+	if r, ok := errors.AsType[*resumable](err); ok {
+		body.Ticket = r.ticket
+	}
+	for _, kind := range errorKinds {
+		if errors.Is(err, kind.cause) {
+			status, body.Code = kind.status, kind.code
+			break
+		}
+	}
+	return status, body
+}
+
+// executionAfter says what became of the update of a failed request.
+func executionAfter(op operation, err error) execution {
+	if op != opUpdate && op != opTicketedUpdate {
+		return executedNo
+	}
+	switch verdict := outcome.Of(err, op == opTicketedUpdate); {
+	case verdict == outcome.Executed, errors.Is(err, errNoReceipt):
+		return executedYes
+	case verdict == outcome.Never:
+		return executedNo
+	}
+	return executedUnknown
+}

@@ -1,0 +1,167 @@
+// Package proxy serves the HTTP API of prime proxy on top of package client. docs/reference/proxy-openapi.json
+// describes the API.
+//
+// The proxy stores nothing about updates. A ticket holds an update's sequence number, and the cluster executes each
+// number at most once, so any proxy with the same key can continue the work of another.
+package proxy
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/receipt"
+)
+
+// Proxy is an http.Handler that acts with one client key. It refuses updates and queries until Connect has succeeded.
+type Proxy struct {
+	config  client.Config
+	token   string
+	tickets ticketKey
+	metrics *metrics
+
+	client   atomic.Pointer[client.Client]
+	faults   atomic.Int32 // f of the current epoch
+	load     load
+	resuming numberLocks
+}
+
+// New returns a proxy that requires the bearer token, unless that is empty. It offers receipts if cfg.Receipts is set.
+func New(cfg client.Config, token string) (*Proxy, error) {
+	key, ok := cfg.Key.(ed25519.PrivateKey)
+	if !ok {
+		return nil, errors.New("the proxy needs an Ed25519 private key")
+	}
+	tickets, err := newTicketKey(key, cfg.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	p := &Proxy{config: cfg, token: token, tickets: tickets}
+	p.faults.Store(int32(cfg.F))
+	p.config.OnChange = func(next config.Cluster) { p.faults.Store(int32(next.F)) }
+	p.metrics = newMetrics(p)
+	return p, nil
+}
+
+// Connect waits until f+1 replicas have admitted the key. The context applies only to that wait.
+func (p *Proxy) Connect(ctx context.Context) error {
+	c, err := client.Dial(ctx, p.config)
+	if err == nil {
+		p.client.Store(c)
+	}
+	return err
+}
+
+// Close disconnects from the replicas, which ends the requests that wait for them.
+func (p *Proxy) Close() error {
+	if c := p.client.Load(); c != nil {
+		return c.Close()
+	}
+	return nil
+}
+
+// connections returns the number of connected replicas, and whether they form a quorum.
+func (p *Proxy) connections() (connected int, quorum bool) {
+	c := p.client.Load()
+	if c == nil {
+		return 0, false
+	}
+	replicas, f := c.Replicas(), int(p.faults.Load())
+	for _, r := range replicas {
+		if r.Connected {
+			connected++
+		}
+	}
+	sizes, err := group.New(f, (len(replicas)-1-3*f)/2)
+	return connected, err == nil && connected >= sizes.Quorum()
+}
+
+// call is an admitted request for the cluster.
+type call struct {
+	client  *client.Client
+	payload []byte
+	ticket  string // from the path
+	receipt bool   // the caller wants a receipt instead of the bare result
+}
+
+func (p *Proxy) issueTicket(ctx context.Context, w http.ResponseWriter, c call) error {
+	number, err := c.client.Reserve(ctx)
+	if err == nil {
+		respond(w, http.StatusOK, typeText, []byte(p.tickets.issue(number, c.payload)))
+	}
+	return err
+}
+
+func (p *Proxy) submit(ctx context.Context, w http.ResponseWriter, c call) error {
+	result, err := c.client.Submit(ctx, c.payload)
+	if unknown, ok := errors.AsType[*client.OutcomeUnknownError](err); ok {
+		return &resumable{err, p.tickets.issue(unknown.Seq, c.payload)}
+	}
+	if err != nil {
+		return err
+	}
+	return p.respondWithResult(ctx, w, c, result)
+}
+
+func (p *Proxy) submitWithTicket(ctx context.Context, w http.ResponseWriter, c call) error {
+	number, ok := p.tickets.check(c.ticket, c.payload)
+	if !ok {
+		return errWrongTicket
+	}
+	result, err := p.resume(ctx, c, number)
+	if err != nil {
+		return err
+	}
+	return p.respondWithResult(ctx, w, c, result)
+}
+
+// resume waits for earlier requests with the same ticket, because a client has one pending update for each number.
+func (p *Proxy) resume(ctx context.Context, c call, number uint64) (client.Result, error) {
+	unlock, err := p.resuming.lock(ctx, number)
+	if err != nil {
+		return client.Result{}, err
+	}
+	defer unlock()
+	pending, err := c.client.Resume(ctx, number, c.payload)
+	if err != nil {
+		return client.Result{}, err
+	}
+	return pending.Result()
+}
+
+func (p *Proxy) respondWithResult(ctx context.Context, w http.ResponseWriter, c call, result client.Result) error {
+	contentType, body := typeBytes, result.Value
+	if c.receipt {
+		r, err := receipt.GetCompact(ctx, result)
+		if r == nil {
+			return &resumable{errors.Join(errNoReceipt, err), p.tickets.issue(result.Seq, c.payload)}
+		}
+		if err != nil {
+			w.Header().Set("Prime-Receipt", "partial")
+		}
+		contentType, body = typeJSON, r.Encode()
+	}
+	setPosition(w, result.Epoch, result.Ordinal)
+	respond(w, http.StatusOK, contentType, body)
+	return nil
+}
+
+func (p *Proxy) query(ctx context.Context, w http.ResponseWriter, c call) error {
+	answer, err := c.client.Query(ctx, c.payload)
+	if err == nil {
+		setPosition(w, answer.Epoch, answer.Ordinal)
+		respond(w, http.StatusOK, typeBytes, answer.Value)
+	}
+	return err
+}
+
+func setPosition(w http.ResponseWriter, epoch uint32, ordinal uint64) {
+	w.Header().Set("Prime-Epoch", strconv.FormatUint(uint64(epoch), 10))
+	w.Header().Set("Prime-Ordinal", strconv.FormatUint(ordinal, 10))
+}

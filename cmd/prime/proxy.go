@@ -1,0 +1,95 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/internal/running"
+	"github.com/primebft/prime/cmd/prime/internal/proxy"
+	"github.com/primebft/prime/internal/ops/clusterdir"
+)
+
+// proxyCmd is prime proxy.
+type proxyCmd struct {
+	Dir string `required:"" placeholder:"DIR" help:"Directory with a copy of the cluster's cluster.toml."`
+	Key string `required:"" placeholder:"FILE" help:"Private key of a client. For queries, it must also be a reader."`
+	proxy.Endpoint
+	Receipts bool `help:"Have the replicas sign all results, so that callers can ask for receipts."`
+}
+
+// Help is shown below the flags.
+func (*proxyCmd) Help() string {
+	return `Serves updates, queries and receipts over HTTP, and returns only results on which f+1 replicas agree. Every
+caller acts with the proxy's key, so run it beside the caller, and never on a replica's machine. It prints the line
+"ready" on standard error when it has connected. See docs/develop/other-languages.md.
+
+Example:
+  prime proxy --dir demo --key demo/client.key --socket proxy.sock &
+  curl --unix-socket proxy.sock --data-binary hello http://localhost/v1/updates`
+}
+
+// Run serves until a signal arrives, or the cluster refuses the key.
+func (c *proxyCmd) Run(on *commandline.Invocation) error {
+	cfg, err := client.Load(clusterdir.File(c.Dir), c.Key)
+	if err != nil {
+		return err
+	}
+	return running.Unattended(on, func(on *commandline.Invocation, _ func() []prime.Trouble) error {
+		listener, token, err := c.Open()
+		if err != nil {
+			return err
+		}
+		defer listener.Close()
+		cfg.Log, cfg.Receipts = on.Log, c.Receipts
+		p, err := proxy.New(cfg, token)
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		return serveProxy(globalsOf(on), p, listener)
+	})
+}
+
+// serveProxy answers requests at once, and connects to the replicas meanwhile.
+func serveProxy(g *globals, p *proxy.Proxy, listener net.Listener) error {
+	ctx, stop := context.WithCancel(g.ctx)
+	defer stop()
+	served := make(chan error, 1)
+	go func() {
+		served <- p.Serve(ctx, listener, g.log)
+		stop()
+	}()
+	g.log.Info("serving the HTTP API", "at", listener.Addr())
+	running.NewSupervisor(g.log).Tell("READY=1")
+	err := connectProxy(ctx, g, p)
+	if err != nil {
+		stop()
+	}
+	return cmp.Or(err, <-served)
+}
+
+// connectProxy tries until the replicas admit or reject the proxy, or the context ends.
+func connectProxy(ctx context.Context, g *globals, p *proxy.Proxy) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, time.Minute)
+		err := p.Connect(attempt)
+		timedOut := attempt.Err() != nil
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err == nil:
+			fmt.Fprintln(g.err, "ready")
+			return nil
+		case !timedOut:
+			return err
+		}
+		g.log.Warn("still waiting for the replicas", "error", err)
+	}
+}

@@ -1,0 +1,113 @@
+#!/usr/bin/env node
+// A client of prime proxy. It uses only the standard library; see docs/develop/other-languages.md.
+//
+//     proxy_client.js submit|query SOCKET...
+//
+// sends each line of its standard input, and prints the result or the error.
+"use strict";
+
+const http = require("node:http");
+const readline = require("node:readline");
+const { buffer } = require("node:stream/consumers");
+const { setTimeout: sleep } = require("node:timers/promises");
+
+const TEMPORARY = [429, 503, 504];
+
+/** A failed request. executed is "yes", "no" or "unknown"; after "unknown", submit again with ticket. */
+class PrimeError extends Error {
+  /** @param {{error: string, executed: string, message: string}} fields @param {string} ticket */
+  constructor({ error, executed, message }, ticket) {
+    super(`${error} (executed: ${executed}): ${message}`);
+    this.code = error;
+    this.executed = executed;
+    this.ticket = ticket;
+  }
+}
+
+/** Uses the Unix sockets of one or more proxies that have the same key. */
+class Client {
+  /** @param {string[]} sockets */
+  constructor(sockets, timeoutMs = 300_000) {
+    this.sockets = sockets;
+    this.timeoutMs = timeoutMs;
+  }
+
+  /**
+   * Returns a ticket. A caller that must survive its own crash stores it with the payload, before submit.
+   * @param {string | Buffer} payload
+   */
+  async ticket(payload) {
+    return String(await this.#repeat("POST", "/v1/tickets", payload));
+  }
+
+  /** Executes an update once, and returns its result. @param {string | Buffer} payload */
+  async submit(payload, ticket = "") {
+    ticket ||= await this.ticket(payload);
+    return this.#repeat("PUT", `/v1/updates/${ticket}`, payload, ticket);
+  }
+
+  /** Returns a linearizable answer. @param {string | Buffer} payload */
+  query(payload) {
+    return this.#repeat("POST", "/v1/queries", payload);
+  }
+
+  /**
+   * Tries the proxies in turn, until one gives a final response or the timeout has passed.
+   * @param {string} method @param {string} path @param {string | Buffer} payload
+   */
+  async #repeat(method, path, payload, ticket = "") {
+    const deadline = performance.now() + this.timeoutMs;
+    for (;;) {
+      let error;
+      for (const socketPath of this.sockets) {
+        let response;
+        try {
+          response = await exchange({ socketPath, method, path }, payload);
+        } catch (cause) {
+          const executed = ticket ? "unknown" : "no";
+          error = new PrimeError({ error: "no-response", executed, message: String(cause) }, ticket);
+          continue;
+        }
+        if (response.status === 200) return response.body;
+        error = new PrimeError(JSON.parse(String(response.body)), ticket);
+        if (!TEMPORARY.includes(response.status)) throw error;
+      }
+      if (performance.now() > deadline) throw error;
+      await sleep(200);
+    }
+  }
+}
+
+/**
+ * Sends one request.
+ * @param {http.RequestOptions} options @param {string | Buffer} payload
+ * @returns {Promise<{status: number, body: Buffer}>}
+ */
+async function exchange(options, payload) {
+  const signal = AbortSignal.timeout(40_000); // a working proxy responds within 30 seconds
+  const response = await new Promise((resolve, reject) => {
+    http.request({ ...options, signal }, resolve).on("error", reject).end(payload);
+  });
+  return { status: response.statusCode, body: await buffer(response) };
+}
+
+async function main() {
+  const [command, ...sockets] = process.argv.slice(2);
+  if (sockets.length === 0 || (command !== "submit" && command !== "query")) {
+    console.error("usage: proxy_client.js submit|query SOCKET... < PAYLOADS");
+    process.exit(1);
+  }
+  const client = new Client(sockets);
+  for await (const line of readline.createInterface({ input: process.stdin, crlfDelay: Infinity })) {
+    try {
+      console.log(String(await client[command](line)));
+    } catch (error) {
+      if (!(error instanceof PrimeError)) throw error;
+      console.error(error.message);
+      process.exitCode = 1;
+    }
+  }
+}
+
+module.exports = { Client, PrimeError };
+if (require.main === module) main();

@@ -1,0 +1,43 @@
+# A deployment whose pods each call the cluster through their own proxy, at /run/prime/proxy.sock. All use one key.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: web
+spec:
+  replicas: 3
+  selector:
+    matchLabels: {app: web}
+  template:
+    metadata:
+      labels: {app: web}
+    spec:
+      securityContext: # the socket admits only the proxy's user, so both containers run as that user
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        - name: proxy
+          restartPolicy: Always # a sidecar starts before the caller and stops after it (Kubernetes 1.29 or later)
+          image: prime:1.6.0
+          command: [/usr/bin/prime]
+          args: [proxy, --dir=/settings, --key=/settings/client.key, --socket=/run/prime/proxy.sock]
+          resources:
+            requests: {cpu: 100m, memory: 100Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: settings, mountPath: /settings, readOnly: true}
+            - {name: socket, mountPath: /run/prime}
+      containers:
+        - name: web
+          image: web # your program
+          volumeMounts:
+            - {name: socket, mountPath: /run/prime}
+      volumes:
+        - {name: socket, emptyDir: {}}
+        - name: settings
+          secret: {secretName: prime-client, defaultMode: 0440}

@@ -1,0 +1,96 @@
+#!/usr/bin/env python3
+"""A client of prime proxy. It uses only the standard library; see docs/develop/other-languages.md.
+
+    proxy_client.py submit|query SOCKET...
+
+sends each line of its standard input, and prints the result or the error.
+"""
+
+import http.client
+import json
+import socket
+import sys
+import time
+
+TEMPORARY = (429, 503, 504)
+
+
+class PrimeError(Exception):
+    """A failed request. executed is "yes", "no" or "unknown"; after "unknown", submit again with ticket."""
+
+    def __init__(self, code: str, executed: str, message: str, ticket: str = "") -> None:
+        super().__init__(f"{code} (executed: {executed}): {message}")
+        self.code, self.executed, self.ticket = code, executed, ticket
+
+
+class Client:
+    """Uses the Unix sockets of one or more proxies that have the same key. Threads can share it."""
+
+    def __init__(self, sockets: list[str], timeout: float = 300) -> None:
+        self.sockets, self.timeout = sockets, timeout
+
+    def ticket(self, payload: bytes) -> str:
+        """Returns a ticket. A caller that must survive its own crash stores it with the payload, before submit."""
+        return self._repeat("POST", "/v1/tickets", payload).decode()
+
+    def submit(self, payload: bytes, ticket: str = "") -> bytes:
+        """Executes an update once, and returns its result."""
+        ticket = ticket or self.ticket(payload)
+        return self._repeat("PUT", f"/v1/updates/{ticket}", payload, ticket)
+
+    def query(self, payload: bytes) -> bytes:
+        """Returns a linearizable answer."""
+        return self._repeat("POST", "/v1/queries", payload)
+
+    def _repeat(self, method: str, path: str, payload: bytes, ticket: str = "") -> bytes:
+        """Tries the proxies in turn, until one gives a final response or the timeout has passed."""
+        deadline = time.monotonic() + self.timeout
+        while True:
+            for address in self.sockets:
+                try:
+                    status, body = exchange(address, method, path, payload)
+                except (OSError, http.client.HTTPException) as cause:
+                    error = PrimeError("no-response", "unknown" if ticket else "no", f"{address}: {cause}", ticket)
+                    continue
+                if status == 200:
+                    return body
+                fields = json.loads(body)
+                error = PrimeError(fields["error"], fields["executed"], fields["message"], ticket)
+                if status not in TEMPORARY:
+                    raise error
+            if time.monotonic() > deadline:
+                raise error
+            time.sleep(0.2)
+
+
+def exchange(address: str, method: str, path: str, payload: bytes) -> tuple[int, bytes]:
+    """Sends one request, and returns the status and the body of the response."""
+    with socket.socket(socket.AF_UNIX) as unix:
+        unix.settimeout(40)  # a working proxy responds within 30 seconds
+        unix.connect(address)
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = unix
+        try:
+            connection.request(method, path, payload)
+        except BrokenPipeError:
+            pass  # the proxy may have refused the request before it read the body
+        with connection.getresponse() as response:
+            return response.status, response.read()
+
+
+def main() -> int:
+    if len(sys.argv) < 3 or sys.argv[1] not in ("submit", "query"):
+        sys.exit("usage: proxy_client.py submit|query SOCKET... < PAYLOADS")
+    client, exit_code = Client(sys.argv[2:]), 0
+    send = client.submit if sys.argv[1] == "submit" else client.query
+    for line in sys.stdin.buffer:
+        try:
+            print(send(line.rstrip(b"\r\n")).decode(errors="replace"), flush=True)
+        except PrimeError as error:
+            print(error, file=sys.stderr, flush=True)
+            exit_code = 1
+    return exit_code
+
+
+if __name__ == "__main__":
+    sys.exit(main())
