@@ -230,7 +230,8 @@ years: ## Run a soak test of six real replicas with random faults (YEARS=1h SEED
 # docs/internals/party-checks.md describes these three targets. The gate runs a small instance of each.
 .PHONY: year abandoned outcomes
 REPLICAS ?= 4
-PARTIES := CGO_ENABLED=0 GOMAXPROCS=1 GOGC=400 $(GO) test -C test/succession -vet=off -v -timeout 0 -run
+PARTIES := CGO_ENABLED=0 GOMAXPROCS=1 GOGC=400 GODEBUG=gcshrinkstackoff=1,madvdontneed=0 \
+	$(GO) test -C test/succession -vet=off -v -timeout 0 -run
 year: ## Run a year of a secure cluster in virtual time (SEED=1 REPLICAS=4)
 	$(PARTIES) '^TestYear$$' -days=365 -seed=$(SEED) -replicas=$(REPLICAS)
 

@@ -153,7 +153,7 @@ func (y *secureYear) visit(file string, key ed25519.PrivateKey) {
 	begun := time.Now()
 	conn := y.dial(file, key)
 	defer conn.Close()
-	y.wantExecuted(y.outcomes.Submit(y.context(), outcomecheck.Client("short-lived client with "+file, conn), y.payload()))
+	y.wantExecuted(y.outcomes.Submit(y.context(), outcomecheck.Client("visitor with "+file, conn), y.payload()))
 	if file == y.readOnlyFile {
 		y.wantFresh(conn.Conn(), 1)
 	}

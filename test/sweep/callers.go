@@ -40,7 +40,9 @@ func provokeOutcomes(c *cluster) {
 	c.injector.arm()
 	ctx, cancel := context.WithTimeout(context.Background(), 100*orderingTime)
 	defer cancel()
-	c.outcomes.Submit(ctx, outcomecheck.Client("oversized", clients[1], client.Urgent()), payload(oversizedUpdate))
+	for _, conn := range clients { // both, so that numbers from their clock stay equal
+		c.outcomes.Submit(ctx, outcomecheck.Client("oversized", conn, client.Urgent()), payload(oversizedUpdate))
+	}
 
 	var updates [len(clients)][]*outcomecheck.Update
 	for i, by := range []outcomecheck.Caller{outcomecheck.Client("client 1", clients[0]),
