@@ -50,18 +50,9 @@ func (c Cluster) Digest() [32]byte {
 		str("rules")
 		u64(c.Rules)
 	}
-	if c.Survivors != [32]byte{} {
-		str("survivors")
-		b = append(b, c.Survivors[:]...)
-	}
-	if c.BegunBy != [32]byte{} {
-		str("begun_by")
-		b = append(b, c.BegunBy[:]...)
-	}
-	if c.RotatedFrom != [32]byte{} {
-		str("rotated_from")
-		b = append(b, c.RotatedFrom[:]...)
-	}
+	b = appendDigest(b, "survivors", c.Survivors)
+	b = appendDigest(b, "begun_by", c.BegunBy)
+	b = appendDigest(b, "rotated_from", c.RotatedFrom)
 	if c.ApplicationVersion != 0 {
 		str("application_version")
 		u64(c.ApplicationVersion)
@@ -85,6 +76,15 @@ func (c Cluster) Digest() [32]byte {
 	b = appendKeys(b, "identities", replicas, func(r Replica) []byte { return r.Identity })
 	b = appendKeys(b, "device_keys", replicas, func(r Replica) []byte { return r.DeviceKey })
 	return sha256.Sum256(b)
+}
+
+// appendDigest appends a setting that is a digest, unless it is zero.
+func appendDigest(b []byte, name string, digest [32]byte) []byte {
+	if digest == [32]byte{} {
+		return b
+	}
+	b = append(binary.LittleEndian.AppendUint64(b, uint64(len(name))), name...)
+	return append(b, digest[:]...)
 }
 
 // appendRates appends the rates if any is set, so that configurations of earlier rules keep their digests.
