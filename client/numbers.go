@@ -60,6 +60,7 @@ func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.dropOldBlocks() // Resume cannot replace an expired number, as Submit does
 	switch err := c.await(ctx, c.hasNumber); {
 	case errors.Is(err, context.DeadlineExceeded) && !c.hasNumber():
 		return 0, fmt.Errorf("%w: %w", err, errNoNumbers)
@@ -69,6 +70,13 @@ func (c *Client) Reserve(ctx context.Context) (uint64, error) {
 		return 0, fmt.Errorf("client: cannot reserve a number: %w; run prime change rules=8", errors.ErrUnsupported)
 	}
 	return c.takeNumber(), nil
+}
+
+// dropOldBlocks drops the numbers that other processes with the key may have made expire. The caller holds c.mu.
+func (c *Client) dropOldBlocks() {
+	if now, _ := c.reportedTimes(); c.blocks.newest+recent < now {
+		c.blocks.drop()
+	}
 }
 
 // repeats reports whether p is a retry for certain. With blocks, Resume may also be the first use of a number.
@@ -115,9 +123,7 @@ func (r *renumbering) open() bool { return r.done != nil }
 func (c *Client) Renumber(ctx context.Context) error {
 	c.mu.Lock()
 	claims := c.numbering == byBlocks
-	if now, _ := c.reportedTimes(); c.blocks.newest+recent < now {
-		c.blocks.drop()
-	}
+	c.dropOldBlocks()
 	c.mu.Unlock()
 	if !claims {
 		return c.awaitNumbers(ctx)

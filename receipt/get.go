@@ -9,6 +9,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sys/keylock"
 )
 
 const (
@@ -28,21 +29,38 @@ type fetched struct {
 
 // historyCache saves a program that creates many receipts from connecting to all replicas for each.
 type historyCache struct {
-	compact bool
-	last    atomic.Pointer[fetched]
+	compact  bool
+	last     atomic.Pointer[fetched]
+	fetching keylock.Locks[[32]byte] // so that concurrent calls share one fetch
 }
 
 var fullHistory, compactHistory = historyCache{}, historyCache{compact: true}
 
-func (h *historyCache) get(ctx context.Context, c *config.Cluster) ([]Change, error) {
-	digest, last := c.Digest(), h.last.Load()
+func (h *historyCache) cached(digest [32]byte) *fetched {
+	last := h.last.Load()
 	if last != nil && last.digest == digest && (last.expires.IsZero() || time.Now().Before(last.expires)) {
+		return last
+	}
+	return nil
+}
+
+func (h *historyCache) get(ctx context.Context, c *config.Cluster) ([]Change, error) {
+	digest := c.Digest()
+	if last := h.cached(digest); last != nil {
 		return slices.Clone(last.changes), last.err
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTime)
 	defer cancel()
+	unlock, err := h.fetching.Lock(ctx, digest)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if last := h.cached(digest); last != nil {
+		return slices.Clone(last.changes), last.err
+	}
 	changes, current, err := fetch(ctx, c, h.compact)
-	last = &fetched{digest: digest, changes: changes, err: err}
+	last := &fetched{digest: digest, changes: changes, err: err}
 	if !current || err != nil {
 		last.expires = time.Now().Add(reuseTime)
 	}

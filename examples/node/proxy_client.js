@@ -68,7 +68,10 @@ class Client {
           error = new PrimeError({ error: "no-response", executed, message: String(cause) }, ticket);
           continue;
         }
-        if (response.status === 200) return response.body;
+        if (response.status === 200) {
+          this.sockets = [socketPath, ...this.sockets.filter((other) => other !== socketPath)];
+          return response.body;
+        }
         error = new PrimeError(JSON.parse(String(response.body)), ticket);
         if (!TEMPORARY.includes(response.status)) throw error;
       }
@@ -103,7 +106,7 @@ async function main() {
       console.log(String(await client[command](line)));
     } catch (error) {
       if (!(error instanceof PrimeError)) throw error;
-      console.error(error.message);
+      console.error(error.message, error.ticket);
       process.exitCode = 1;
     }
   }

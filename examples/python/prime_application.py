@@ -41,10 +41,10 @@ class Accounts:
     def query(self, payload):
         """Returns the answer, or None if the payload is no query. It changes nothing."""
         try:
-            name = str(json.loads(payload if len(payload) <= LONGEST else b"")["of"])
+            name = json.loads(payload if len(payload) <= LONGEST else b"")["of"]
         except (ValueError, KeyError, TypeError):
             return None
-        return str(self.balances.get(name, 0)).encode()
+        return str(self.balances.get(name, 0)).encode() if isinstance(name, str) else None
 
     def apply(self, payload):
         answer = self.query(payload)
@@ -52,9 +52,11 @@ class Accounts:
             return answer  # a query that was ordered has the same result
         try:
             update = json.loads(payload if len(payload) <= LONGEST else b"")
-            to, amount = str(update["to"]), int(update["amount"])
+            to, amount = update["to"], update["amount"]
+            if not isinstance(to, str) or type(amount) is not int:
+                raise TypeError  # conversions would differ between versions of Python
             to.encode()  # rejects surrogates, which a JSON snapshot would join into another name
-        except (ValueError, KeyError, TypeError, OverflowError):
+        except (ValueError, KeyError, TypeError):
             return b"not an update of this application"  # never fail: every replica gets it
         self.balances[to] = self.balances.get(to, 0) + amount
         return str(self.balances[to]).encode()

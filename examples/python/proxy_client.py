@@ -53,6 +53,7 @@ class Client:
                     error = PrimeError("no-response", "unknown" if ticket else "no", f"{address}: {cause}", ticket)
                     continue
                 if status == 200:
+                    self.sockets = [address] + [other for other in self.sockets if other != address]
                     return body
                 fields = json.loads(body)
                 error = PrimeError(fields["error"], fields["executed"], fields["message"], ticket)
@@ -87,7 +88,7 @@ def main() -> int:
         try:
             print(send(line.rstrip(b"\r\n")).decode(errors="replace"), flush=True)
         except PrimeError as error:
-            print(error, file=sys.stderr, flush=True)
+            print(error, error.ticket, file=sys.stderr, flush=True)
             exit_code = 1
     return exit_code
 

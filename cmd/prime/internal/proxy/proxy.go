@@ -9,6 +9,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/sys/keylock"
 	"github.com/primebft/prime/receipt"
 )
 
@@ -27,10 +29,13 @@ type Proxy struct {
 	metrics *metrics
 
 	client   atomic.Pointer[client.Client]
-	faults   atomic.Int32 // f of the current epoch
+	current  atomic.Pointer[epochSettings]
 	load     load
-	resuming numberLocks
+	resuming keylock.Locks[uint64] // by sequence number
 }
+
+// epochSettings are the cluster's settings that the proxy itself needs.
+type epochSettings struct{ f, updateBytes int }
 
 // New returns a proxy that requires the bearer token, unless that is empty. It offers receipts if cfg.Receipts is set.
 func New(cfg client.Config, token string) (*Proxy, error) {
@@ -43,8 +48,8 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 		return nil, err
 	}
 	p := &Proxy{config: cfg, token: token, tickets: tickets}
-	p.faults.Store(int32(cfg.F))
-	p.config.OnChange = func(next config.Cluster) { p.faults.Store(int32(next.F)) }
+	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
+	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
 	p.metrics = newMetrics(p)
 	return p, nil
 }
@@ -72,7 +77,7 @@ func (p *Proxy) connections() (connected int, quorum bool) {
 	if c == nil {
 		return 0, false
 	}
-	replicas, f := c.Replicas(), int(p.faults.Load())
+	replicas, f := c.Replicas(), p.current.Load().f
 	for _, r := range replicas {
 		if r.Connected {
 			connected++
@@ -91,6 +96,9 @@ type call struct {
 }
 
 func (p *Proxy) issueTicket(ctx context.Context, w http.ResponseWriter, c call) error {
+	if limit := p.current.Load().updateBytes; len(c.payload) > limit {
+		return fmt.Errorf("%w: %d bytes; the cluster's limit is %d", client.ErrOversized, len(c.payload), limit)
+	}
 	number, err := c.client.Reserve(ctx)
 	if err == nil {
 		respond(w, http.StatusOK, typeText, []byte(p.tickets.issue(number, c.payload)))
@@ -123,7 +131,7 @@ func (p *Proxy) submitWithTicket(ctx context.Context, w http.ResponseWriter, c c
 
 // resume waits for earlier requests with the same ticket, because a client has one pending update for each number.
 func (p *Proxy) resume(ctx context.Context, c call, number uint64) (client.Result, error) {
-	unlock, err := p.resuming.lock(ctx, number)
+	unlock, err := p.resuming.Lock(ctx, number)
 	if err != nil {
 		return client.Result{}, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/receipt"
 )
@@ -55,6 +56,39 @@ func TestTicketExecutesOnceAtAnyProxy(t *testing.T) {
 		proxies[0].want("2", "POST /v1/updates", "add")
 		f.start().want("1", request, "add")
 		proxies[0].fails("422 wrong-ticket unknown", request, "another payload")
+	})
+}
+
+// TestQuietProxyIssuesFreshTickets: other users of the key can make old numbers expire, so a ticket needs a recent one.
+func TestQuietProxyIssuesFreshTickets(t *testing.T) {
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		c := f.start()
+		vtime.Elapse(20 * time.Second)
+		number, _ := c.proxy.tickets.check(c.ok("POST /v1/tickets", "add"), []byte("add"))
+		if age := time.Since(time.UnixMicro(int64(number))); age > 10*time.Second {
+			t.Errorf("the ticket's number is %v old", age)
+		}
+	})
+}
+
+func TestConcurrentReceiptsAfterChange(t *testing.T) {
+	run(t, config.NewestRules, func(t *testing.T, f *fixture) {
+		f.config.Receipts = true
+		first, c := f.Config(), f.start()
+		f.Replace(4)
+		var callers sync.WaitGroup
+		for range 100 {
+			callers.Go(func() {
+				r, err := receipt.Read(strings.NewReader(c.ok("POST /v1/updates?receipt=true", "add")))
+				if err == nil {
+					_, err = r.Verify(receipt.Trust{Cluster: first})
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		callers.Wait()
 	})
 }
 
@@ -122,6 +156,8 @@ func TestRefusalsExecuteNothing(t *testing.T) {
 		c.fails("403 browser no", update, "add", "Origin", "null")
 		c.fails("403 browser no", "GET /readyz", "", "Sec-Fetch-Site", "same-origin")
 		c.fails("404 not-found no", "POST //v1/../v1/updates", "add")
+		c.fails("404 not-found unknown", "PUT //v1/updates/1-0", "add")
+		c.fails("413 too-large no", "POST /v1/tickets", strings.Repeat("x", f.config.UpdateBytes+1))
 		c.fails("405 wrong-method no", "GET /v1/updates", "add")
 		for _, query := range strings.Fields("timeout=0 timeout=61 timeout=NaN timeout=1&timeout=2 receipt=x ticket=1") {
 			c.fails("400 bad-request no", update+"?"+query, "add")

@@ -81,6 +81,9 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begun, to, code := time.Now(), findRoute(r.URL.Path), "ok"
 	if err := p.serve(w, r, to); err != nil {
 		status, body := describe(to.operation, err)
+		if r.Method == http.MethodPut && body.Executed == executedNo { // a ticket, sent to a wrong path
+			body.Executed = executedUnknown
+		}
 		text, _ := json.Marshal(body) // it has only strings
 		if r.ContentLength != 0 {
 			w.Header().Set("Connection", "close") // otherwise net/http waits for the rest of the body before it responds

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/hmac"
@@ -10,7 +9,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 )
 
 // ticketKey authenticates tickets. It depends only on the client key and the cluster, so all proxies that share them
@@ -34,27 +32,4 @@ func (k ticketKey) check(ticket string, payload []byte) (number uint64, ok bool)
 	digits, _, _ := strings.Cut(ticket, "-")
 	number, err := strconv.ParseUint(digits, 10, 64)
 	return number, err == nil && hmac.Equal([]byte(ticket), []byte(k.issue(number, payload)))
-}
-
-// numberLocks has one lock for each sequence number that is in use.
-type numberLocks struct {
-	held sync.Map // from a number to a channel, which is closed when the lock is released
-}
-
-func (l *numberLocks) lock(ctx context.Context, number uint64) (unlock func(), err error) {
-	released := make(chan struct{})
-	for {
-		other, taken := l.held.LoadOrStore(number, released)
-		if !taken {
-			return func() {
-				l.held.Delete(number)
-				close(released)
-			}, nil
-		}
-		select {
-		case <-other.(chan struct{}):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
 }
