@@ -8,8 +8,10 @@
 // docs/spec/application-socket.md describes the protocol.
 "use strict";
 
+const { once } = require("node:events");
 const fs = require("node:fs");
 const net = require("node:net");
+const { setTimeout: sleep } = require("node:timers/promises");
 
 const [ATTACH, RESULTS, DATA, RESTORED, ANSWER] = [1, 2, 3, 4, 7];
 const [RECORDS, REFUSED, SNAPSHOT, MORE, ENOUGH, RESTORE, RESTORE_DATA, QUERY] = [66, 67, 68, 69, 70, 71, 72, 77];
@@ -67,6 +69,21 @@ function uint32(value) {
   return bytes;
 }
 
+/** Waits until the replica listens. @param {string} path */
+async function connect(path) {
+  for (;;) {
+    try {
+      const socket = net.connect(fs.realpathSync(path));
+      await once(socket, "connect");
+      return socket;
+    } catch (error) {
+      if (error.code !== "ENOENT" && error.code !== "ECONNREFUSED") throw error;
+      console.error(`waiting for the replica at ${path}`);
+      await sleep(1000);
+    }
+  }
+}
+
 /** Yields the frames that the replica sends. @param {net.Socket} socket */
 async function* frames(socket) {
   let pending = EMPTY;
@@ -96,7 +113,7 @@ function deliver(state, body) {
 
 /** Serves the replica until the connection ends. @param {string} path @param {Accounts} state */
 async function serve(path, state) {
-  const socket = net.connect(fs.realpathSync(path));
+  const socket = await connect(path);
   /** @param {number} kind @param {Buffer[]} parts */
   const send = (kind, ...parts) => {
     const frame = Buffer.concat([Buffer.of(kind), ...parts]);

@@ -6,6 +6,7 @@
 // sends each line of its standard input, and prints the result or the error.
 "use strict";
 
+const fs = require("node:fs");
 const http = require("node:http");
 const readline = require("node:readline");
 const { buffer } = require("node:stream/consumers");
@@ -100,6 +101,7 @@ async function main() {
     console.error("usage: proxy_client.js submit|query SOCKET... < PAYLOADS");
     process.exit(1);
   }
+  if (!sockets.some(fs.existsSync)) console.error(`waiting for a proxy at ${sockets[0]}`);
   const client = new Client(sockets);
   for await (const line of readline.createInterface({ input: process.stdin, crlfDelay: Infinity })) {
     try {

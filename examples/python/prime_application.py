@@ -17,6 +17,7 @@ import os
 import socket
 import struct
 import sys
+import time
 
 VERSION = 2
 ATTACH, RESULTS, DATA, RESTORED = range(1, 5)
@@ -27,8 +28,8 @@ RECORD = struct.Struct("<IQIIB32sQqI")  # epoch, position, total, origin, client
 PIECE = 1 << 20                         # bytes of a snapshot that are sent at once
 LONGEST = 500                           # bytes of an update: Python fails at numbers and nesting that are far larger
 NEW = b"\1" + POSITION.pack(0, 0)       # the application has no record yet
-ENGINES_WAY = b"\1"                     # the replicas keep and transfer its state
-NO_VERSIONS = bytes(4)                  # of itself
+SNAPSHOTS = b"\1"                       # the replicas keep and transfer its state
+NO_VERSIONS = bytes(4)                  # it has no application versions
 QUERIES = b"\1"                         # it answers them
 
 
@@ -39,7 +40,7 @@ class Accounts:
         self.balances = {}
 
     def query(self, payload):
-        """Returns the answer, or None if the payload is no query. It changes nothing."""
+        """Returns the answer, or None if the payload is not a query. It changes nothing."""
         try:
             name = json.loads(payload if len(payload) <= LONGEST else b"")["of"]
         except (ValueError, KeyError, TypeError):
@@ -47,6 +48,7 @@ class Accounts:
         return str(self.balances.get(name, 0)).encode() if isinstance(name, str) else None
 
     def apply(self, payload):
+        """Executes an update, and returns its result."""
         answer = self.query(payload)
         if answer is not None:
             return answer  # a query that was ordered has the same result
@@ -68,12 +70,24 @@ class Accounts:
         self.balances = json.loads(snapshot)
 
 
+def connect(path: str) -> socket.socket:
+    """Waits until the replica listens."""
+    while True:
+        connection = socket.socket(socket.AF_UNIX)
+        try:
+            connection.connect(os.readlink(path) if os.path.islink(path) else path)
+            return connection
+        except (FileNotFoundError, ConnectionRefusedError):
+            connection.close()
+            print(f"waiting for the replica at {path}", file=sys.stderr)
+            time.sleep(1)
+
+
 class Replica:
     """The connection to the replica."""
 
     def __init__(self, path):
-        self.socket = socket.socket(socket.AF_UNIX)
-        self.socket.connect(os.readlink(path) if os.path.islink(path) else path)
+        self.socket = connect(path)
         self.file = self.socket.makefile("rb")
 
     def send(self, kind, body):
@@ -107,12 +121,12 @@ def deliver(accounts, body):
 
 
 def serve(path):
-    """Is the replica's application until that ends the conversation."""
+    """Serves the replica until the connection ends."""
     accounts, snapshot, at, parts = Accounts(), b"", b"", []
     replica = Replica(path)
     any_cluster = bytes(32 + 4)
     greeting = b"prime-app" + struct.pack("<H", VERSION)
-    replica.send(ATTACH, greeting + any_cluster + NEW + ENGINES_WAY + NO_VERSIONS + QUERIES)
+    replica.send(ATTACH, greeting + any_cluster + NEW + SNAPSHOTS + NO_VERSIONS + QUERIES)
     while True:
         kind, body = replica.receive()
         if kind == RECORDS:

@@ -8,6 +8,7 @@ sends each line of its standard input, and prints the result or the error.
 
 import http.client
 import json
+import os
 import socket
 import sys
 import time
@@ -82,6 +83,8 @@ def exchange(address: str, method: str, path: str, payload: bytes) -> tuple[int,
 def main() -> int:
     if len(sys.argv) < 3 or sys.argv[1] not in ("submit", "query"):
         sys.exit("usage: proxy_client.py submit|query SOCKET... < PAYLOADS")
+    if not any(map(os.path.exists, sys.argv[2:])):
+        print(f"waiting for a proxy at {sys.argv[2]}", file=sys.stderr)
     client, exit_code = Client(sys.argv[2:]), 0
     send = client.submit if sys.argv[1] == "submit" else client.query
     for line in sys.stdin.buffer:

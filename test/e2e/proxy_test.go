@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/primebft/prime/internal/lab/proctest"
-	"github.com/primebft/prime/internal/lab/wait"
 )
 
 // language describes the examples in one language.
@@ -101,14 +100,8 @@ func (s *proxyService) script(args ...string) *proctest.Process {
 // startReplicas also starts their applications, which exit when their replicas stop.
 func (s *proxyService) startReplicas(ids ...int) {
 	for _, id := range ids {
-		socket := filepath.Join(s.folder(id), "app.sock")
-		_ = os.Remove(socket) // a killed replica leaves it
 		s.run[id] = spawn(s.t, "prime", "run", "--dir", s.folder(id))
-		wait.Until(s.t, "the application socket", func() bool {
-			info, err := os.Stat(socket)
-			return err == nil && info.Mode().Perm() == 0o600
-		})
-		s.script(s.folder(id)+s.extension, socket)
+		s.script(s.folder(id)+s.extension, filepath.Join(s.folder(id), "app.sock"))
 	}
 	proctest.WaitReady(s.run[1:]...)
 }

@@ -15,14 +15,14 @@ var (
 	errToken      = errors.New(`the token is missing or wrong; send the header "Authorization: Bearer TOKEN"`)
 	errBrowser    = errors.New("requests from web pages are refused; omit the headers Origin and Sec-Fetch-Site")
 	errNotFound   = errors.New("no such path; use /v1/updates, /v1/tickets, /v1/queries, /readyz or /metrics")
-	errMethod     = errors.New("wrong method; use the one in the header Allow")
+	errMethod     = errors.New("wrong method")
 	errBusy       = errors.New("the proxy has too many requests in progress; retry later")
 	errNoQuorum   = errors.New("the proxy is not connected to a quorum of replicas; see its log")
 	errNoReceipt  = errors.New("the update was executed, but its receipt is not available; retry with the ticket")
 
 	errReceiptsOff = errors.New("this proxy does not collect receipts; start it with --receipts")
-	errWrongTicket = errors.New("the ticket belongs to another payload, client key or cluster; " +
-		"send the payload for which it was issued")
+	errWrongTicket = errors.New("the ticket is malformed, or belongs to another payload, client key or cluster; " +
+		"send a ticket from /v1/tickets with the same payload")
 )
 
 // resumable is an error after which the caller can repeat its update with a ticket.
@@ -89,6 +89,9 @@ type errorBody struct {
 func describe(op operation, err error) (status int, body errorBody) {
 	status = http.StatusServiceUnavailable
 	body = errorBody{Code: "unavailable", Executed: executionAfter(op, err), Message: err.Error()}
+	if errors.Is(err, context.DeadlineExceeded) {
+		body.Message += "; prime status --dir DIR shows whether the replicas and their applications run"
+	}
 	if r, ok := errors.AsType[*resumable](err); ok {
 		body.Ticket = r.ticket
 	}

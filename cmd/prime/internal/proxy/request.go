@@ -106,7 +106,7 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request, to route) error {
 		return errNotFound
 	case r.Method != to.method:
 		w.Header().Set("Allow", to.method)
-		return errMethod
+		return fmt.Errorf("%w; use %s", errMethod, to.method)
 	case to.operation == opMetrics:
 		p.metrics.handler.ServeHTTP(w, r)
 		return nil
