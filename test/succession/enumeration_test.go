@@ -63,8 +63,8 @@ func TestNoLivePartyFollowsAbandonedChange(t *testing.T) {
 // TestNoVerifierAcceptsAbandonedChange is the same enumeration for forged receipts and backups.
 func TestNoVerifierAcceptsAbandonedChange(t *testing.T) {
 	enumerate(t, (*enumeration).showToVerifiers, func(s changeShape, _, f int) bool {
-return s.faulty == f && s.correct <= 2 && !s.rotated && s.kind != keylessChange
-})
+		return s.faulty == f && s.correct <= 2 && !s.rotated && s.kind != keylessChange
+	})
 }
 
 // enumerate calls show, which reports for each party whether it has accepted a claim.
