@@ -46,8 +46,8 @@ func (p *plan) staying() (responding int, absent []int) {
 	return responding, absent
 }
 
-// findRotated asks the members that seem lost again, under any key. One that has rotated its key since the running epoch
-// then has a State with its later epoch, and keeps its Err.
+// findRotated asks the members that seem lost again, under any key. One that has rotated its key since the running
+// epoch then has a State with its later epoch, and keeps its Err.
 func (p *plan) findRotated() {
 	ctx, cancel := context.WithTimeout(p.ctx, survey.Timeout)
 	defer cancel()

@@ -42,7 +42,7 @@ func testForcedChangeFiles(t *testing.T) {
 	ends(t, manage.OutcomeRunning, 2)(c.Submit(ctx, file))
 }
 
-// The key is lost after the only survivor has accepted the change. A second forced reconfiguration, from that survivor's
+// The key is lost after the only survivor has accepted the change. A second forced reconfiguration, from its
 // configuration, brings in the absent replica. It names the same checkpoint, which is still one of four replicas.
 func TestForcedChangeWithLostKey(t *testing.T) { vtime.Test(t, testForcedChangeWithLostKey) }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // TestForcedChangeAcrossReleases forces a reconfiguration with one survivor, and brings back an absent replica of this
-// version. If the file or the survivor is of release 5, there is no completion, and the operator submits the file again.
+// version. If the file or the survivor is of release 5, there is no completion, and the operator submits twice.
 func TestForcedChangeAcrossReleases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")

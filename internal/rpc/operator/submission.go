@@ -79,8 +79,8 @@ func (c *Conn) Accept(ctx context.Context, d *reconfig.Document, response []byte
 	return err
 }
 
-// Force has a survivor of any release accept a forced reconfiguration. survivor is the key with which the connection was
-// dialed. key is nil if the caller has none.
+// Force has a survivor of any release accept a forced reconfiguration. survivor is the key with which the connection
+// was dialed. key is nil if the caller has none.
 func (c *Conn) Force(ctx context.Context, d *reconfig.Document, key *reconfig.SubmissionKey,
 	survivor ed25519.PublicKey) error {
 	if key == nil {

@@ -94,7 +94,9 @@ func (y *dynasty) interruptSubmission(next *reign, byzantine *site) {
 // never returns an epoch that was signed to follow another one and has not begun, or nil. All Byzantine replicas show
 // the same one at a time.
 func (y *dynasty) never(after *reign) *reign {
-	signed := slices.DeleteFunc(slices.Clone(y.reigns), func(r *reign) bool { return r.before != after || r == after.next })
+	signed := slices.DeleteFunc(slices.Clone(y.reigns), func(r *reign) bool {
+		return r.before != after || r == after.next
+	})
 	if len(signed) == 0 {
 		return nil
 	}
