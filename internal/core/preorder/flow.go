@@ -106,6 +106,7 @@ func (s *State) Window() int { return s.flow.window() / signatureWork }
 // and took d shows that a quorum handles at least k/d of this origin's work per unit of time.
 func (s *State) adaptWindow(now clock.Instant) {
 	f, done := &s.flow, s.lanes[s.cfg.Self.Index()].preordered
+	s.endInitialOutage(now)
 	for ; len(f.flights) > 0 && f.flights[0].seq <= done; f.flights = f.flights[1:] {
 		one := f.flights[0]
 		f.inFlight -= one.work
@@ -119,6 +120,24 @@ func (s *State) adaptWindow(now clock.Instant) {
 		}
 		f.limit = limit
 	}
+}
+
+// endInitialOutage handles a start without a quorum, as after a forced reconfiguration. The first requests were then
+// slow because they were lost, and not because of queues. So they are not timed, and the rest are repeated promptly.
+func (s *State) endInitialOutage(now clock.Instant) {
+	f, own := &s.flow, &s.lanes[s.cfg.Self.Index()]
+	if f.least > 0 || len(f.flights) == 0 || f.flights[0].seq > own.preordered || f.inFlight > leastWindow {
+		return
+	}
+	if now.Sub(f.flights[0].sent) <= 2*s.cfg.Retransmit {
+		return
+	}
+	for _, one := range f.flights {
+		if at := own.slots.At(one.seq); at != nil {
+			at.resend = backoff{}
+		}
+	}
+	f.flights, f.inFlight = nil, 0
 }
 
 // patience returns how long an own request waits for an acknowledgement before it is first repeated. That is half the
