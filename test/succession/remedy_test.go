@@ -34,16 +34,6 @@ func (l *remedyLog) option() primetest.Option {
 	return primetest.WithReplicaOptions(prime.WithLogger(slog.New(slog.NewTextHandler(l, nil))))
 }
 
-// wantStuck restarts a replica, and checks that it stays in epoch 1 and logs the remedy once.
-func (c cluster) wantStuck(id int, log *remedyLog) {
-	c.t.Helper()
-	c.Restart(id)
-	vtime.Elapse(30 * time.Second)
-	if c.wantFirstEpoch(id); log.Load() != 1 {
-		c.t.Fatalf("the remedy was logged %d times, want once", log.Load())
-	}
-}
-
 // copyFiles stops a replica, gives it files of r1, and starts it.
 func (c cluster) copyFiles(id int, names ...string) {
 	c.t.Helper()

@@ -15,7 +15,6 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/lab/outcomecheck"
 	"github.com/primebft/prime/internal/lab/wait"
 	"github.com/primebft/prime/internal/ops/clusterdir"
@@ -48,9 +47,6 @@ type secureYear struct {
 // TestYear runs the events of a year in a secure cluster, seconds apart. The only help is renewArchives.
 // `make year` runs 365 days; a shorter instance still has every kind of event.
 func TestYear(t *testing.T) {
-	if *yearDays > 30 { // each start would parse all earlier changes again
-		defer reconfig.CacheStored()()
-	}
 	y := &secureYear{rng: rand.New(rand.NewPCG(*yearSeed, 0)), rules: feature.SharedKeys.Since() - 1}
 	deploy(t, *yearReplicas, func(c *config.Cluster) {
 		if c.Rules = y.rules; *yearSeed%2 == 0 {

@@ -22,7 +22,7 @@ func (d *Document) encodeStored() []byte {
 
 // parseStored reads the result of encodeStored.
 func parseStored(text []byte) (*Document, error) {
-	d, err := parseCached(text)
+	d, err := ParseDocument(text)
 	if err == nil && d.Change.Survivors != nil && !d.signatures.Fit(d.statement()) {
 		return nil, errors.New("the file is damaged: its signatures do not match; restore it from a backup")
 	}
