@@ -36,11 +36,12 @@ const (
 
 // flow is an origin's flow control. The zero value is ready.
 type flow struct {
-	flights  []flight      // own requests that are not preordered, except offers, oldest first
-	inFlight int           // work of flights
-	limit    int           // of inFlight; 0: firstWindow
-	least    time.Duration // lowest latency of a request so far; 0: none was measured
-	last     time.Duration // latency of the newest preordered request; 0 under light load
+	flights   []flight      // own requests that are not preordered, except offers, oldest first
+	inFlight  int           // work of flights
+	limit     int           // of inFlight; 0: firstWindow
+	least     time.Duration // lowest latency of a request so far; 0: none was measured
+	last      time.Duration // latency of the newest preordered request; 0 under light load
+	restarted bool          // endInitialOutage has discarded the first flights; later ones are timed, however slow
 }
 
 // flight is one own request in the window.
@@ -126,10 +127,10 @@ func (s *State) adaptWindow(now clock.Instant) {
 // slow because they were lost, and not because of queues. So they are not timed, and the rest are repeated promptly.
 func (s *State) endInitialOutage(now clock.Instant) {
 	f, own := &s.flow, &s.lanes[s.cfg.Self.Index()]
-	if f.least > 0 || len(f.flights) == 0 || f.flights[0].seq > own.preordered || f.inFlight > leastWindow {
+	if f.least > 0 || f.restarted || len(f.flights) == 0 || f.inFlight > leastWindow {
 		return
 	}
-	if now.Sub(f.flights[0].sent) <= 2*s.cfg.Retransmit {
+	if f.flights[0].seq > own.preordered || now.Sub(f.flights[0].sent) <= 2*s.cfg.Retransmit {
 		return
 	}
 	for _, one := range f.flights {
@@ -137,7 +138,7 @@ func (s *State) endInitialOutage(now clock.Instant) {
 			at.resend = backoff{}
 		}
 	}
-	f.flights, f.inFlight = nil, 0
+	f.flights, f.inFlight, f.restarted = nil, 0, true
 }
 
 // patience returns how long an own request waits for an acknowledgement before it is first repeated. That is half the
