@@ -200,7 +200,7 @@ func TestSeveralOperators(t *testing.T) {
 		{append(sign, bob), exitDone, "\nsigned; nothing has changed yet\nnext: prime change submit "},
 		{submit, exitDone, "rules: 1 → 2\nvalid until: "},
 		{submit, exitDone, "epoch 2 is already running\n"},
-		{append(sign, bob), exitUsage, "create the change again"},
+		{append(sign, bob), exitDone, "epoch 2 is already running\n"},
 		{append(c.words(), "rules=1", "--out", late, "--valid", "1ns"), exitDone, "nothing has changed yet"},
 		{[]string{"change", "submit", "--dir", c.dir, "--yes", late}, exitUsage, "with a longer --valid"},
 	} {
