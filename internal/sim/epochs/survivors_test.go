@@ -53,3 +53,25 @@ func TestSurvivorWithEmptyLog(t *testing.T) {
 		t.Errorf("the seed no longer has such a survivor:\n%s", &trace)
 	}
 }
+
+// TestAbandonedChangeWithoutQuorum lets a Byzantine replica show abandoned forced reconfigurations while the others
+// lack a quorum, and so look for a later epoch. Seeds rarely have such an outage before the next epoch begins.
+func TestAbandonedChangeWithoutQuorum(t *testing.T) {
+	simtest.NotUnderRace(t)
+	t.Parallel()
+	y := calmCluster(1, 0)
+	for i := range 20 { // enough for a checkpoint
+		y.after(time.Duration(i)*100*time.Millisecond, func() { y.sites[1].own(y, []byte("update")) })
+	}
+	y.after(3*time.Second, func() {
+		y.withdraws()
+		for _, s := range y.sites[3:] {
+			y.away(s, 30*time.Second)
+		}
+	})
+	y.after(40*time.Second, y.quieten)
+	y.run()
+	if r := y.result(); r.Violation != nil || r.Epochs != 0 || len(y.reigns) != 3 {
+		t.Errorf("%d of %d signed epochs have begun, want 0 of 2: %+v", r.Epochs, len(y.reigns)-1, r.Violation)
+	}
+}
