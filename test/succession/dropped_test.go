@@ -23,7 +23,8 @@ func (l *outdatedLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// TestReplicaBehindDroppedChanges: the replica logs the remedy once, and the remedy works.
+// TestReplicaBehindDroppedChanges: a replica that cannot skip, because it knows no operators, logs the remedy once,
+// and the remedy works.
 func TestReplicaBehindDroppedChanges(t *testing.T) {
 	var log outdatedLog
 	run(t, func(t *testing.T, c cluster) {
@@ -36,6 +37,7 @@ func TestReplicaBehindDroppedChanges(t *testing.T) {
 			c.must(vfs.WriteFile(c.Dir(id)+"/epochs/removed.json", []byte(`{"before":3,"first":1}`), 0o644))
 			c.Restart(id)
 		}
+		c.must(vfs.Remove(c.Dir(4) + "/" + reconfig.OperatorsFile))
 		c.Restart(4)
 		if vtime.Elapse(30 * time.Second); log.Load() != 1 {
 			t.Errorf("the remedy was logged %d times, want once", log.Load())

@@ -1,14 +1,12 @@
 package succession
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"errors"
 	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -44,7 +42,7 @@ type secureYear struct {
 	yearParties
 }
 
-// TestYear runs the events of a year in a secure cluster, seconds apart. The only help is renewArchives.
+// TestYear runs the events of a year in a secure cluster, seconds apart. No party gets a new file, or any other help.
 // `make year` runs 365 days; a shorter instance still has every kind of event.
 func TestYear(t *testing.T) {
 	y := &secureYear{rng: rand.New(rand.NewPCG(*yearSeed, 0)), rules: feature.SharedKeys.Since() - 1}
@@ -175,26 +173,9 @@ func (y *secureYear) replace() {
 		vtime.Elapse(eventPause)
 	}
 	y.commit(file, plan, s)
-	y.renewArchives(false)
 }
 
-// renewArchives updates the cluster.toml among the replicas' saved keys when the threat model demands that: after a
-// forced change, and if at most 2f+k of its replicas remain. New members lack the documents of earlier epochs.
-func (y *secureYear) renewArchives(forced bool) {
-	running := y.load(y.servers[1]).Cluster
-	for _, s := range y.servers {
-		saved, err := config.ParseCluster("archive", s.archive[config.ClusterFile])
-		y.must(err)
-		remaining := slices.DeleteFunc(saved.Replicas, func(r config.Replica) bool {
-			return !bytes.Equal(r.Permanent(), running.Replicas[r.ID-1].Permanent())
-		})
-		if forced || len(remaining) <= 2*saved.F+saved.K {
-			s.archive[config.ClusterFile] = running.Encode()
-		}
-	}
-}
-
-// loseDisk restarts a replica from its saved keys.
+// loseDisk restarts a replica from the files that were saved at its installation.
 func (y *secureYear) loseDisk() {
 	s := y.servers[y.rng.IntN(len(y.servers))]
 	s.stop()
@@ -220,7 +201,6 @@ func (y *secureYear) force() {
 	y.startCalls()
 	file, plan := y.sign(change)
 	y.commit(file, plan, added...)
-	y.renewArchives(true)
 }
 
 // abandon signs a change that is never submitted. The Byzantine replica claims that it began an epoch, also after

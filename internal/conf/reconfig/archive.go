@@ -104,6 +104,7 @@ func (a *Archived) Read() ([]byte, error) {
 func (c *Chain) FormerConfigurations(epoch uint32) (digests [][32]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	digests = c.gone.formerDigests()
 	for i := range c.begun {
 		if e := &c.begun[i]; e.epoch <= epoch {
 			digests = append(digests, e.before)

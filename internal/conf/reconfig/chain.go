@@ -53,6 +53,7 @@ type Chain struct {
 	room     int        // keptBytes, but in tests
 
 	bridge      []*Document     // see Bridge
+	skip        *skip           // see Skip
 	unconfirmed map[uint32]bool // the epochs of begun whose documents are not served
 }
 
@@ -316,7 +317,7 @@ func (c *Chain) Begin(d *Document) error {
 	} else if begun {
 		return c.addCompletion(d)
 	}
-	if err := c.extend(d); err != nil {
+	if err := c.add(d); err != nil {
 		return err
 	}
 	c.dropAll(func(other *Document) bool { return other.Change.Epoch <= d.Change.Epoch })

@@ -13,8 +13,7 @@ import (
 )
 
 // A chain would grow for ever: a compromised replica can have itself renewed every ten minutes. So the oldest changes
-// go. A replica that was away for longer needs a newer cluster.toml from its operator: see
-// docs/operate/disaster-recovery.md.
+// go. A replica that was away for longer skips their epochs: see Chain.Skip.
 const (
 	// keptBytes is how much the changes may take that have begun epochs: some 6,000 of a cluster of four replicas.
 	keptBytes = 32 << 20
@@ -34,6 +33,9 @@ type gone struct {
 	Reset  uint32 `json:"reset,omitempty"` // the last epoch of them that a reset began; 0: none did
 
 	Restored *Restored `json:"restored,omitempty"` // the backup that the first of them named; nil: it named none
+
+	Former  []string `json:"former,omitempty"`  // digests of the replica's configurations before its last skip
+	Pending *gone    `json:"pending,omitempty"` // replaces this record when a skip takes effect
 }
 
 func begunFile(epoch uint32) string { return strconv.FormatUint(uint64(epoch), 10) + ".json" }
@@ -50,7 +52,15 @@ func (c *Chain) readGone() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w; copy the directory %s from another replica", path, err, chainFolder)
 	}
-	return nil
+	return c.applyPending()
+}
+
+func (c *Chain) writeGone(g gone) error {
+	text, err := json.Marshal(g)
+	if err != nil {
+		return err
+	}
+	return c.write(goneFile, append(text, '\n'))
 }
 
 // shorten removes the oldest changes that have begun epochs, if all take too much. What cannot be done now, the next
@@ -77,21 +87,24 @@ func (c *Chain) shorten() {
 			g.Reset = d.epoch
 		}
 	}
-	text, err := json.Marshal(g)
-	if err != nil || c.write(goneFile, append(text, '\n')) != nil {
+	if c.writeGone(g) != nil {
 		return
 	}
-	for _, d := range old {
-		_ = vfs.Remove(filepath.Join(c.dir, begunFile(d.epoch))) // the next start tries again
-		_ = vfs.Remove(filepath.Join(c.dir, markerFile(d.epoch)))
-		_ = vfs.Remove(filepath.Join(c.dir, completionFile(d.epoch)))
-	}
+	c.removeFiles(old)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, d := range old {
 		delete(c.unconfirmed, d.epoch)
 	}
 	c.gone, c.begun = g, slices.Clone(c.begun[len(old):])
+}
+
+func (c *Chain) removeFiles(old []entry) {
+	for _, d := range old {
+		_ = vfs.Remove(filepath.Join(c.dir, begunFile(d.epoch))) // the next start tries again
+		_ = vfs.Remove(filepath.Join(c.dir, markerFile(d.epoch)))
+		_ = vfs.Remove(filepath.Join(c.dir, completionFile(d.epoch)))
+	}
 }
 
 // first is the epoch before the first change that was ever kept here; false if there was none.

@@ -41,6 +41,7 @@ func (c *Chain) Served(epoch uint32) []*Document {
 // that d begins; nil if there is none. It may be called before or after Begin(d).
 func (c *Chain) Rollback(epoch uint32, d *Document) (earliest *Survivors) {
 	defer c.lockWrites()()
+	earliest = c.skip.rollback(d)
 	for _, step := range slices.Concat(c.After(epoch), c.bridged(d)) {
 		if s := step.Change.Survivors; s != nil && (earliest == nil || s.Ordinal < earliest.Ordinal) {
 			earliest = s
@@ -75,14 +76,11 @@ func (c *Chain) extend(d *Document) error {
 				return err
 			}
 		}
-		if err := c.writeCompletion(next); err != nil {
+		e, err := c.writeBegun(next)
+		if err != nil {
 			return err
 		}
-		text := next.encodeStored()
-		if err := c.write(begunFile(next.Change.Epoch), text); err != nil {
-			return err
-		}
-		entries = append(entries, newEntry(next, text))
+		entries = append(entries, e)
 	}
 	if err := c.removeMarker(d); err != nil {
 		return err
@@ -95,6 +93,15 @@ func (c *Chain) extend(d *Document) error {
 	}
 	c.bridge = nil
 	return nil
+}
+
+// writeBegun writes the files of a change that has begun an epoch.
+func (c *Chain) writeBegun(d *Document) (entry, error) {
+	if err := c.writeCompletion(d); err != nil {
+		return entry{}, err
+	}
+	text := d.encodeStored()
+	return newEntry(d, text), c.write(begunFile(d.Change.Epoch), text)
 }
 
 // removeMarker durably removes the marker that an interrupted call of extend may have left for the epoch of d.

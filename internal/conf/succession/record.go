@@ -64,6 +64,15 @@ func (l *Ledger) Record(followed []*reconfig.Document, own []*config.Cluster, ke
 	w.waiting = waiting
 }
 
+// Settle ends the wait for completions up to an epoch that the replica has left by a skip, which removes the documents.
+// A correct replica has signed a later roster, so operators can no longer abandon those changes.
+func (l *Ledger) Settle(epoch uint32) {
+	w := &l.deferred
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.settled = max(w.settled, epoch)
+}
+
 // AwaitsCompletion returns the last epoch whose change Record has seen without its completion, and must see again with
 // it; 0 if there is none.
 func (l *Ledger) AwaitsCompletion() uint32 {

@@ -154,8 +154,8 @@ func (m *Member) follows(a *Answer) bool {
 //
 // Anybody may tell them: each is signed by those whom the one before names. Whether the cluster has decided them nobody
 // can tell from that. So witnesses have to confirm that the last one has begun their epoch. The earlier ones
-// need confirmation too, but members that joined later do not have them. So the replica takes a chain with unconfirmed
-// changes if no peer shows a better one.
+// need confirmation too, but too few members may have them or their rosters. So the replica takes a chain with
+// unconfirmed changes if no peer shows a better one.
 func (m *Member) trace() *reconfig.Document {
 	var best tracedChain
 	gaps := 0
@@ -181,7 +181,7 @@ func (m *Member) trace() *reconfig.Document {
 			m.unwitnessed = m.unwitnessed || !m.self.Replaying
 			continue
 		}
-		t := m.confirm(a)
+		t := m.confirm(p, a)
 		if t.unconfirmed == 0 {
 			return m.store(t)
 		}
@@ -190,6 +190,9 @@ func (m *Member) trace() *reconfig.Document {
 		}
 	}
 	if best.changes == nil {
+		if d := m.skip(); d != nil {
+			return d
+		}
 		m.out.Unwitnessed = m.unwitnessed && m.unwitnessedLooks >= witnessLooks
 		m.out.Outdated = gaps > m.group.F() && m.lonely > witnessLooks
 		return nil
@@ -197,7 +200,7 @@ func (m *Member) trace() *reconfig.Document {
 	if m.settleAt == 0 { // a faulty peer can always cause another question, by showing another chain
 		m.settleAt = m.now.Add(AnswerTime)
 	}
-	if m.now < m.settleAt && m.awaits(AskChain) {
+	if m.now < m.settleAt && (m.awaits(AskChain) || m.awaits(AskLedger)) {
 		return nil
 	}
 	return m.store(best)
@@ -210,10 +213,13 @@ type tracedChain struct {
 	unconfirmed int    // how many are not
 }
 
-// confirm compares a chain with those of the replicas of the epoch that it leads to.
-func (m *Member) confirm(a *Answer) tracedChain {
+// confirm compares a chain with the rosters and chains of the replicas of the epoch that it leads to.
+func (m *Member) confirm(source Peer, a *Answer) tracedChain {
 	t := tracedChain{changes: a.Changes}
 	t.confirmed = reconfig.Confirmed(a.Changes, func(i int) bool {
+		if m.inLineage(source, a, i) {
+			return true
+		}
 		shows := func(p Peer) bool {
 			shown := m.ask(Question{Topic: AskChain, To: p, Epoch: m.cfg.Cluster.Epoch})
 			return shown != nil && shown.digests[a.digestOf(i)]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/feature"
@@ -40,6 +41,8 @@ type Changes interface {
 	Begin(*reconfig.Document) error
 	// Bridge supplies unconfirmed changes that lead to the next one that begins. They are never shown to others.
 	Bridge(unconfirmed []*reconfig.Document)
+	// Skip lets a change begin without those before it. Ordinals after kept may have been rolled back in between.
+	Skip(running *config.Cluster, to *reconfig.Document, kept uint64)
 }
 
 // Config is what does not change about a replica in one epoch.
@@ -112,7 +115,7 @@ type Output struct {
 	// can tell whether the replica has missed that change, or the peer is faulty.
 	Unwitnessed bool
 	// Outdated says that more than f peers show only later changes than the next one. They have dropped that, or joined
-	// after it. The replica needs a newer cluster.toml, unless another peer still has the change.
+	// after it. The replica needs a newer cluster.toml, unless it can still fetch or skip the missing changes.
 	Outdated bool
 	// Memory is whether a replica that doubted that has forgotten something. By shows it.
 	Memory host.Verdict
@@ -135,7 +138,8 @@ type Member struct {
 	self Self
 	out  Output
 
-	histories map[Peer]*peerHistory // see admission
+	histories map[Peer]*peerHistory        // see admission
+	lineages  map[Peer]*succession.Lineage // see lineage
 
 	loneliness
 	probing
@@ -156,7 +160,7 @@ func New(now clock.Instant, cfg Config) (*Member, error) {
 	}
 	m := &Member{cfg: cfg, group: g, arrived: map[Peer]bool{}, pledge: cfg.Pledge, overAt: clock.Never}
 	m.digest = cfg.Cluster.Digest()
-	m.probed = map[Question]bool{}
+	m.probed, m.lineages = map[Question]bool{}, map[Peer]*succession.Lineage{}
 	m.resign()
 	m.own = []string{string(cfg.Key)}
 	if cfg.IsMember == nil {

@@ -41,7 +41,8 @@ const (
 	AskVote                      // its vote for the renewal Question.Change, which Request.Renewal is
 	AskDecision                  // that it submits Request.Decision, which decides Question.Change
 	AskReset                     // what it knows of the end of Question.Epoch by a reset; it is told Request.Notice
-	AskRosters                   // signed rosters that lead from Question.Trusted to Question.Epoch
+	AskRosters                   // signed rosters that lead from Question.Trusted to Question.Epoch; 0: to its own
+	AskLedger                    // its stored rosters of the succession.Window that ends with Question.Epoch
 )
 
 // Question is one that a replica asks another one.
@@ -69,7 +70,7 @@ type Answer struct {
 	Changes []*reconfig.Document // to AskNext, AskChain and AskFind; there may be none
 	Vote    reconfig.Vote        // to AskVote
 	Notice  reconfig.Notice      // to AskReset
-	Rosters succession.Chain     // to AskRosters
+	Rosters succession.Chain     // to AskRosters and AskLedger
 
 	digest  [32]byte          // of the first change
 	digests map[[32]byte]bool // of all changes, if a replica has proved its key for AskChain; Changes is dropped then
@@ -80,6 +81,11 @@ type Answer struct {
 
 	witnesses *succession.Witnesses // of the changes; see established
 	proof     *Answer               // the rosters that were last verified for them
+	skip      *succession.Skip      // to which the rosters lead; see skipOffered
+
+	named     []bool             // by change; see inLineage
+	last      succession.Roster  // of the last change
+	operators reconfig.Operators // the replica's own
 }
 
 // first is the change that began an epoch, if the answer says so.

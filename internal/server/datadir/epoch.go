@@ -72,6 +72,9 @@ func (d *Dir) Adopt(cfg config.Config) (config.Config, error) {
 	if len(later) == 0 {
 		return cfg, nil
 	}
+	if d.rosters != nil && d.chain.Skipped(later[0]) {
+		d.rosters.Settle(cfg.Cluster.Epoch)
+	}
 	d.SignRosters(cfg, d.chain.Served(cfg.Cluster.Epoch-1)...)
 	former, change := cfg.Cluster, &later[len(later)-1].Change
 	if len(later) > 1 {

@@ -168,6 +168,8 @@ func request(ctx context.Context, c *operator.Conn, r *membership.Request, sign 
 		if trusted, a.Err = succession.ParseRoster([]byte(r.Trusted)); a.Err == nil {
 			a.Rosters, a.Err = c.Rosters(ctx, trusted, r.Epoch)
 		}
+	case membership.AskLedger:
+		a.Rosters, a.Err = c.StoredRosters(ctx, max(r.Epoch, succession.Window)-succession.Window+1, r.Epoch, nil)
 	case membership.AskFind:
 		var d *reconfig.Document
 		if d, a.Err = c.Find(ctx, r.Change); d != nil {

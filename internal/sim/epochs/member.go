@@ -267,6 +267,11 @@ func (s *site) Bridge(unconfirmed []*reconfig.Document) {
 	}
 }
 
+// Skip implements membership.Changes. Simulated replicas show no ledgers, so nothing can confirm a skip.
+func (s *site) Skip(_ *config.Cluster, to *reconfig.Document, _ uint64) {
+	s.world.fail("%s skips to epoch %d without confirmation", s, to.Change.Epoch)
+}
+
 // extend stores a confirmed change, after the unconfirmed ones that lead to it.
 func (s *site) extend(next *reign) {
 	if n := len(s.bridge); n > 0 && s.bridge[n-1].Cluster.Epoch+1 == next.Cluster.Epoch {
