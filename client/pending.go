@@ -28,7 +28,7 @@ type Pending struct {
 	urgent   bool
 	failFast bool
 	claims   bool                      // it is the client's own claim of a block
-	lastTry  time.Time                 // after this, it is not sent into an overload, because its result would come too late
+	lastTry  time.Time                 // after this, it is not sent into an overload, as no time is left
 	via      int                       // the replica that is asked first; 0: the router chooses
 	note     func(number uint64) error // is told the number before anything is sent; may be nil
 	detach   func() bool               // from the context

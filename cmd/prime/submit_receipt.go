@@ -27,7 +27,8 @@ import (
 func (c *submitCmd) outsider() (none client.Config, cluster config.Cluster, err error) {
 	switch {
 	case c.Text == "-" && c.Receipt != "":
-		return none, cluster, usageError(errors.New("--receipt: applies to a single update; specify that update instead of -"))
+		return none, cluster, usageError(errors.New(
+			"--receipt: applies to a single update; specify that update instead of -"))
 	case c.Number != nil && c.Key == "":
 		return none, cluster, usageError(errors.New(
 			"--number: with --receipt, a number belongs to a client; specify that client's --key"))
