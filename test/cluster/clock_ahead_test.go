@@ -86,7 +86,11 @@ func moveTimeAhead(t *testing.T, all []*resident, running config.Cluster) {
 	stated.Store(time.Now().AddDate(10, 0, 0).UnixNano())
 	restart(func(_ node.WrapContext, m core.Machine) core.Machine { return statesTime{m, &stated} })
 	for ctx := within(t); ; stated.Add(int64(time.Minute)) {
-		_, err := dialAsNewClient(t, running).Submit(ctx, []byte("by the clock"), client.Urgent())
+		// Submit would replace an expired number without an error.
+		pending, err := dialAsNewClient(t, running).SubmitAsync(ctx, []byte("by the clock"), client.Urgent())
+		if err == nil {
+			_, err = pending.Result()
+		}
 		if errors.Is(err, client.ErrSessionExpired) {
 			break
 		} else if err != nil {

@@ -14,11 +14,12 @@ func TestUpgradeFromRelease5(t *testing.T) {
 	client := c.client(release5, 4, 100)
 	client.more(50)
 	c.roll(client, c.all...)
-	c.renew()
+	c.changeSettings("limits.sessions=20000")
+	c.waitForEpoch(2)
 	client.more(20)
 	c.check(client.updates())
 
-	// Both releases have the same protocol version, so a downgrade is still possible after a reconfiguration.
+	// The cluster still has the protocol version of release 5, so a downgrade is possible.
 	c.stop(2)
 	c.start(release5, 2)
 	c.reach(2, c.status(1).Ordinal)
