@@ -37,18 +37,22 @@ func TestSigningClients(t *testing.T) {
 	c.check(append(acknowledged, batching.end()...))
 }
 
-// TestSigningClientAcrossUpgrade: today's client signs for replicas of release 4, for a mixture of both, and then under
-// the rules that have batches.
+// TestSigningClientAcrossUpgrade: today's client signs for replicas of an earlier release, for a mixture of both, and
+// then under the newest rules.
 func TestSigningClientAcrossUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	c := newCluster(t, release4, "--auth", "client")
-	c.start(release4, c.all...)
-	client := c.client(today, 8, 100)
-	client.more(100)
-	c.roll(client, c.all...)
-	c.finishUpgrade(client)
+	for _, r := range []*release{release4, release5} {
+		t.Run(r.name, func(t *testing.T) {
+			c := newCluster(t, r, "--auth", "client")
+			c.start(r, c.all...)
+			client := c.client(today, 8, 100)
+			client.more(100)
+			c.roll(client, c.all...)
+			c.finishUpgrade(client)
+		})
+	}
 }
 
 var costPairs = flag.Int("cost-pairs", 0, "number of pairs of runs in TestSignedCost")
