@@ -124,18 +124,13 @@ func (l *Ledger) ShortestPart(trusted Roster, to uint32, limit int) (chain Chain
 // farthest returns the last roster up to an epoch that trusted.Next accepts.
 func (l *Ledger) farthest(trusted Roster, to uint32) (last Signed, ok bool) {
 	for _, s := range l.between(trusted.Epoch+1, to) {
-		signers, remaining := 0, 0
+		remaining := 0
 		for _, key := range trusted.Keys {
 			if s.ID(key) != 0 {
 				remaining++
 			}
 		}
-		for i := range s.Signatures {
-			if trusted.ID(s.Signatures[i].Key[:]) != 0 {
-				signers++
-			}
-		}
-		if signers > trusted.F && s.Cluster == trusted.Cluster {
+		if len(trusted.ofMembers(s.Signatures)) > trusted.F && s.Cluster == trusted.Cluster {
 			last, ok = s, true
 		}
 		if remaining <= trusted.F { // too few of its members can have signed a later roster

@@ -35,6 +35,15 @@ func TestShortest(t *testing.T) {
 	}
 }
 
+// TestShortestCountsASignerOnce uses a roster that only an edited file can contain.
+func TestShortestCountsASignerOnce(t *testing.T) {
+	l, first := new(Ledger), firstRoster(1, 0)
+	l.put(first.rotate(0).Sign(first.private[1], first.private[1]))
+	if chain := l.Shortest(first.Roster, 2); chain != nil {
+		t.Errorf("one member's signatures make a chain of %d rosters", len(chain))
+	}
+}
+
 func TestGap(t *testing.T) {
 	l, first := new(Ledger), firstRoster(1, 0)
 	second := first.rotate(0)
