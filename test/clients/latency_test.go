@@ -105,6 +105,21 @@ func TestClientLeavesAUselessHomeReplica(t *testing.T) {
 	}
 }
 
+// TestClientReturnsHomeFromTheLeader checks the return from the fastest replica, against which home needs a second
+// update to win its trial.
+func TestClientReturnsHomeFromTheLeader(t *testing.T) {
+	run(t, "r4", func(t *testing.T, c *cluster) {
+		conn := c.dial(4, 0)
+		holds(500*time.Millisecond, 1)(c, 4)
+		_, away := c.submit(conn, 3)
+		c.breakPort(4, portFault{})
+		<-time.After(time.Second)
+		if _, by := c.submit(conn, 50); int(away[2]) != c.Leader() || bytes.Count(by[40:], []byte{4}) != 10 {
+			t.Errorf("the origins are %v while r4 is slow, and %v afterwards", away, by)
+		}
+	})
+}
+
 func TestExplicitSettings(t *testing.T) {
 	run(t, "Home", func(t *testing.T, c *cluster) {
 		conn := c.dial(3, 0)

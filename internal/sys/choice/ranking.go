@@ -167,6 +167,10 @@ func (r *Ranking) judge(i int, took, now time.Duration) {
 	switch x.took, x.due = took, r.round; {
 	case home && i == 0 && 2*took <= 3*r.usual:
 		x.score = winningScore
+	case home && i == 0 && took <= 2*r.usual && x.score == 0:
+		// A leader briefly waits for the origin that it served last, which delays the first request through another
+		// one. Home therefore also gets the next request.
+		x.score, x.due, r.nextTrial = -1, -1, r.round
 	case home && 5*took < 4*r.usual, 2*took < r.usual:
 		x.score, x.due = x.score+clearWin, -1
 	case home || took > 2*r.usual:
