@@ -233,6 +233,7 @@ func (p *Pool) run() {
 		c, from := p.claim()
 		if from == 0 {
 			p.work.Wait()
+			p.awaitCPU()
 			work = 0
 			continue
 		}
@@ -242,6 +243,7 @@ func (p *Pool) run() {
 			p.mu.Unlock()
 			runtime.Gosched()
 			p.mu.Lock()
+			p.awaitCPU()
 			work = 0
 		}
 	}

@@ -102,6 +102,7 @@ type Options struct {
 	// These are for tests and attacks, and may be zero.
 	Check   bool // verify costly invariants
 	Wrap    Wrap
+	Scheme  sign.Simulated                   // replaces the cluster's signature scheme
 	Observe func(clock.Instant, trace.Event) // sees every event of the core, on the loop
 	timing  func(*core.Timing)               // may set timers outside their safe ranges
 }

@@ -77,6 +77,9 @@ func (n *Node) openParts(a app.Application, o *Options) (err error) {
 	if err != nil {
 		return err
 	}
+	if o.Scheme != nil {
+		keys.scheme = o.Scheme
+	}
 	n.keyring, n.verifier = keys.ring, n.shared.Verifier(keys.ring, keys.scheme, n.cfg.Node.Crypto.Cache)
 	signer, err := keys.signer(n.cfg)
 	if err != nil {

@@ -65,7 +65,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		Plan: plan, Log: o.Log, Newest: t.lifecycle.findCheckpoint,
 		Dir: o.dir, Changes: r.changes, Adapter: r.adapter, Records: r.records, Replies: r.replies, Memory: r.memory,
 		Updates: r.updates, Troubles: o.lacks, Files: o.files,
-		Threshold: o.Threshold, Disk: o.Disk, Check: o.Check, Wrap: o.Machine,
+		Threshold: o.Threshold, Disk: o.Disk, Check: o.Check, Wrap: o.Machine, Scheme: o.Scheme,
 	}
 	if previous != nil {
 		options.Ended = host.Ended{Epoch: previous.cfg.Cluster.Epoch, Ending: previous.node.Ending()}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/server/datadir"
@@ -33,6 +34,7 @@ type Options struct {
 	Threshold threshold.Scheme
 	Check     bool
 	Machine   node.Wrap
+	Scheme    sign.Simulated // only for tests: no public option sets it
 	Disk      file.Disk
 	Control   Control
 	Version   string                  // of this program, for operators

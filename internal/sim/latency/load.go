@@ -56,6 +56,6 @@ func (s *replica) submit(count int, payload []byte) {
 	for i := range updates {
 		updates[i] = wire.Update{Client: kernel.ClientID(s.id.Index()), Seq: s.run.judge.accept(s.id), Payload: payload}
 	}
-	s.charge(time.Duration(count) * s.frameCost(len(payload)))
+	s.charge(time.Duration(count) * s.run.costs.OfFrame(len(payload)))
 	s.Give(core.Input{Submit: updates})
 }

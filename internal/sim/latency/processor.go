@@ -78,10 +78,6 @@ func newProcessor(s *replica, meter *experiment.Meter, filter *sign.Judge) *proc
 
 func (p *processor) charge(cost time.Duration) { p.debt += cost }
 
-func (s *replica) frameCost(bytes int) time.Duration {
-	return s.run.costs.Frame + s.run.costs.Hash*time.Duration(bytes)/1024
-}
-
 // Step queues an input for the next round.
 func (s *replica) Step(input func(now clock.Instant)) {
 	s.inputs = append(s.inputs, input)
@@ -105,13 +101,7 @@ func (s *replica) receive(from group.ID, p packet) {
 
 // labour queues a job of the core.
 func (s *replica) labour(j *effect.Job, done func()) {
-	var bytes int
-	if j.Request != nil {
-		bytes = len(j.Request.Raw)
-	} else {
-		bytes = int(j.Parts[0].Msg.(*wire.Parts).Find(j.ID).Length)
-	}
-	s.jobs = append(s.jobs, job{s.run.costs.Code * time.Duration(bytes) / 1024, done})
+	s.jobs = append(s.jobs, job{s.run.costs.OfJob(j), done})
 }
 
 // beginRound starts a round if the CPU is idle and there is work.
@@ -153,7 +143,7 @@ func (s *replica) verify(l *lane, from group.ID, quantum time.Duration) {
 		case why != sign.Superseded && !s.run.plan.byzantine.Has(from):
 			s.Fail("%s refused a %s from %s: %v", s.id, env.Kind, from, why)
 		}
-		cost := s.frameCost(len(env.Raw)) + s.meter.Take(&s.run.costs) + s.run.costs.Step
+		cost := s.run.costs.OfFrame(len(env.Raw)) + s.meter.Take(&s.run.costs) + s.run.costs.Step
 		l.credit -= cost
 		s.charge(cost)
 	}
@@ -209,7 +199,7 @@ func (s *replica) Send(sends []effect.Send, signed []*wire.Envelope) {
 		if sends[i].Msg != nil {
 			s.Setup.Verifier.Remember(env)
 		}
-		s.charge(s.frameCost(len(env.Raw)) + s.run.costs.Frame*time.Duration(sends[i].To.Without(s.id).Len()-1))
+		s.charge(s.run.costs.OfFrame(len(env.Raw)) + s.run.costs.Frame*time.Duration(sends[i].To.Without(s.id).Len()-1))
 		s.outbox = append(s.outbox, outgoing{sends[i], env})
 	}
 }

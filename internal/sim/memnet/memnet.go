@@ -1,7 +1,8 @@
 // Package memnet is a vnet.Network in memory, with TCP, UDP, Unix sockets and host names. It has no goroutines and
 // blocks only on channels and timers, so it works in a testing/synctest bubble.
 //
-// A socket belongs to the Host with its local address. Sockets that name no local address get 127.0.0.1.
+// A socket belongs to the Host with its local address. Sockets that name no local address get 127.0.0.1. A host has
+// one interface, whose speed SetUplink limits.
 package memnet
 
 import (
@@ -19,7 +20,7 @@ import (
 )
 
 const (
-	bufferBytes = 256 << 10        // unread in one direction of a stream; then the writer blocks
+	bufferBytes = 256 << 10        // unsent or unread in one direction of a stream; then the writer blocks
 	maxPackets  = 4096             // unread at a UDP socket; more are dropped
 	keepAlive   = 30 * time.Second // until a connection to a host without power fails
 	firstPort   = 32768            // of the ephemeral range
@@ -63,8 +64,9 @@ const (
 
 // Host is a machine with one IP address.
 type Host struct {
-	net   *Network
-	state hostState
+	net    *Network
+	state  hostState
+	uplink uplink
 }
 
 // Host returns the host with an IP address. The Unix sockets below dirs belong to it, too.

@@ -108,12 +108,21 @@ func (s *stream) Write(b []byte) (int, error) {
 			if len(to.inbox) == 0 {
 				to.readable.notify()
 			}
-			to.inbox = append(to.inbox, packet{data: bytes.Clone(b), arrives: now.Add(s.latency)})
+			to.inbox = append(to.inbox, packet{data: bytes.Clone(b), arrives: s.transmit(len(b), now).Add(s.latency)})
 			to.unread += len(b)
 			return len(b), nil
 		}
 		s.writable.wait(mu, now, s.writeDeadline, s.fails)
 	}
+}
+
+// transmit returns when bytes that are written now have left the host.
+func (s *stream) transmit(bytes int, now time.Time) time.Time {
+	if s.host == s.peer.host || s.local.Network() == "unix" {
+		return now
+	}
+	segments := (bytes + segmentBytes - 1) / segmentBytes
+	return s.host.uplink.transmit(bytes+segments*tcpHeaderBytes, now)
 }
 
 // update changes an open stream under the lock.

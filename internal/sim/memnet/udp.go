@@ -19,13 +19,15 @@ type packetConn struct {
 	inbox    []packet
 	closed   bool
 	readable signal
+	writable signal
+	unsent   sendBuffer
 }
 
 // ListenUDP implements vnet.Network. Of the sockets that share an address, the oldest receives.
 func (n *Network) ListenUDP(at netip.AddrPort) (vnet.PacketConn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c := &packetConn{net: n, at: n.withPort(specific(at.Addr()), at.Port())}
+	c := &packetConn{net: n, at: n.withPort(specific(at.Addr()), at.Port()), unsent: sendBuffer{limit: sendBufferBytes}}
 	if n.host(c.at.Addr()).state != running {
 		return nil, opError("listen", c.LocalAddr(), syscall.ENETDOWN)
 	}
@@ -56,24 +58,50 @@ func (c *packetConn) WriteMsgUDPAddrPort(b, _ []byte, to netip.AddrPort) (n, con
 	return n, 0, err
 }
 
+// SetWriteBuffer is that of net.UDPConn on Linux, which caps the request at net.core.wmem_max and then doubles it.
+func (c *packetConn) SetWriteBuffer(bytes int) error {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	c.unsent.limit = 2 * min(max(1, bytes), sendBufferBytes)
+	c.writable.notify()
+	return nil
+}
+
+// WriteToUDPAddrPort blocks while the send buffer is full. All destinations share it.
 func (c *packetConn) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+	now := time.Now()
+	for ; !c.closed && c.unsent.full(now); now = time.Now() {
+		c.writable.wait(&c.net.mu, now, c.unsent.queue[0].leaves)
+	}
 	if c.closed {
 		return 0, opError("write", c.LocalAddr(), net.ErrClosed)
 	}
-	if bound := c.net.udp[netip.AddrPortFrom(to.Addr().Unmap(), to.Port())]; len(bound) > 0 {
-		bound[0].receive(packet{bytes.Clone(b), time.Now().Add(c.net.Latency), c.at})
+	leaves, ip := now, to.Addr().Unmap()
+	if ip != c.at.Addr() {
+		leaves = c.net.host(c.at.Addr()).uplink.transmit(len(b)+udpHeaderBytes, now)
+	}
+	if leaves.After(now) {
+		c.unsent.add(len(b), leaves)
+	}
+	if bound := c.net.udp[netip.AddrPortFrom(ip, to.Port())]; len(bound) > 0 {
+		bound[0].receive(packet{bytes.Clone(b), leaves.Add(c.net.Latency), c.at})
 	}
 	return len(b), nil
 }
 
+// receive keeps the inbox in the order of arrival, so that a slow sender delays no other.
 func (c *packetConn) receive(p packet) {
-	if len(c.inbox) == 0 {
-		c.readable.notify()
+	at := len(c.inbox)
+	if at >= maxPackets {
+		return
 	}
-	if len(c.inbox) < maxPackets {
-		c.inbox = append(c.inbox, p)
+	for at > 0 && c.inbox[at-1].arrives.After(p.arrives) {
+		at--
+	}
+	if c.inbox = slices.Insert(c.inbox, at, p); at == 0 {
+		c.readable.notify()
 	}
 }
 
@@ -94,4 +122,5 @@ func (c *packetConn) release() {
 		delete(c.net.udp, c.at)
 	}
 	c.readable.notify()
+	c.writable.notify()
 }
