@@ -131,7 +131,7 @@ func (j judge) problem(id int, s Answer, faulty bool) string {
 // not postpone the rejuvenation of the replica that causes it.
 var healthProblems = map[monitor.Condition]string{
 	monitor.Unhealthy:   "it reports a local fault, such as a hung disk or application",
-	monitor.Unavailable: "it is catching up",
+	monitor.Unavailable: "it is catching up, or its application is not ready",
 	monitor.Stalled:     "it cannot get updates ordered",
 }
 

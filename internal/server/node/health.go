@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/server/monitor"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // Assess is the one rule for a replica's health. The status, the probes, the watchdog, events, metrics and the report
@@ -33,6 +34,11 @@ func Assess(s *Status) monitor.Health {
 	if s.Application.BacklogBytes > s.Ages.DeliverBytes {
 		h.Add(monitor.Busy, "the application is behind by %d bytes of records, and updates are refused above %d",
 			s.Application.BacklogBytes, s.Ages.DeliverBytes)
+	}
+	for _, t := range s.Troubles {
+		if t.Name == health.ClassicState {
+			h.Add(monitor.Unavailable, "%s", t.Text)
+		}
 	}
 	h.MayFail = mayFail(s, h.Condition)
 	return h

@@ -13,15 +13,22 @@ import (
 // Status is prime.Replica.Status.
 func (r *Replica) Status() node.Status {
 	t := r.epoch.Load()
-	s := t.node.Status()
-	if own := r.opening.Troubles; own != nil {
-		s.Troubles = append(s.Troubles, own()...)
-	}
+	s := r.nodeStatus(t.node)
 	if t.gateway != nil {
 		s.Application.DifferAt, s.Application.DifferClients = t.gateway.Differ()
 	}
 	s.UnavailablePeers = t.comparison.Load().unavailablePeers()
 	s.Health = node.Assess(&s)
+	return s
+}
+
+// nodeStatus adds the program's own health warnings to a node's status.
+func (r *Replica) nodeStatus(n *node.Node) node.Status {
+	s := n.Status()
+	if own := r.opening.Troubles; own != nil {
+		s.Troubles = append(s.Troubles, own()...)
+		s.Health = node.Assess(&s)
+	}
 	return s
 }
 

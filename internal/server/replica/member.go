@@ -28,7 +28,7 @@ type member struct {
 
 // State implements operator.Member.
 func (m member) State() operator.State {
-	status := m.node.Status()
+	status := m.replica.nodeStatus(m.node)
 	s := operator.State{
 		Replica: m.cfg.Node.ID, Epoch: m.cfg.Cluster.Epoch, Config: m.ports.digest,
 		Version: m.replica.opening.Version, Rules: config.NewestRules, Executed: status.Executed, Proposed: status.Proposed,

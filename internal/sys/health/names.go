@@ -24,4 +24,7 @@ const (
 	NoVotes         = "no-votes"          // the replica will refuse to vote for reconfigurations and key rotations
 	RosterGap       = "roster-gap"        // too few replicas have signed the roster of an epoch
 	NotAdmitted     = "not-admitted"      // the change that adds the replica has not taken effect
+
+	// ClassicState says that the application of prime-classic cannot serve. It makes the replica unavailable.
+	ClassicState = "classic-state"
 )
