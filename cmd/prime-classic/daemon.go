@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/cmd/internal/classic"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/running"
 	"github.com/primebft/prime/cmd/prime-classic/internal/bridge"
@@ -57,9 +58,16 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	if first.Epoch == 1 {
 		_, _ = applyAddresses(io.Discard, clusterDir, hosts) // the operator's copy exists on at most one machine
 	}
+	warnInsecure(on.Err, first)
 	explainSpines(on.Err)
 	check := func(cfg config.Config) error { return checkConfig(cfg, first, c.ID) }
 	return running.Replica(on, flags, running.Program{Check: check, Open: c.open})
+}
+
+func warnInsecure(to io.Writer, c config.Cluster) {
+	if warning := classic.Warning(c.ApplicationVersion); warning != "" {
+		fmt.Fprintln(to, "warning:", warning)
+	}
 }
 
 // checkConfig refuses a configuration, or a reconfiguration of first, that the bridge or the applications cannot run.
@@ -113,7 +121,8 @@ func (c *daemonCmd) open(cfg config.Config, log *slog.Logger) (running.Applicati
 	}
 	application := ipc.ApplicationPath(c.Sockets, *c.GlobalID)
 	b := bridge.New(bridge.Config{Self: c.ID, Group: g, Layout: c.layout(), Keys: keys, Log: log,
-		Dial: func() (ipc.Sender, error) { return ipc.Dial(application) }})
+		Activity: func() ipc.Activity { return ipc.WatchActivity(ipc.MasterPath(c.Sockets, *c.GlobalID)) },
+		Dial:     func() (ipc.Sender, error) { return ipc.Dial(application) }})
 	serve := func(r *prime.Replica) error {
 		in, err := ipc.Listen(ipc.DaemonPath(c.Sockets, *c.GlobalID))
 		if err == nil {

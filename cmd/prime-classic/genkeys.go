@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/primebft/prime/cmd/internal/classic"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
@@ -24,6 +25,7 @@ type genKeysCmd struct {
 	F      *int   `short:"f" help:"Byzantine replicas to tolerate. Default: NUM_F of def.h."`
 	K      *int   `short:"k" help:"Additional unavailable replicas to tolerate. Default: NUM_K of def.h."`
 	Def    string `placeholder:"FILE" help:"The C implementation's def.h. Default: def.h or ../src/def.h, if present."`
+	Secure bool   `help:"Let a server's key sign only state transfer requests, not updates. Recommended."`
 	Preset string `enum:"local,lan,wan" default:"lan" help:"Network type: local, lan or wan."`
 }
 
@@ -33,7 +35,7 @@ func (*genKeysCmd) Help() string {
 def.h, f and k follow from the number of servers, unless there are several choices.
 
 Example:
-  ./gen_keys --f 1 --k 0`
+  ./gen_keys --secure --f 1 --k 0`
 }
 
 // Run creates the files that are missing.
@@ -67,6 +69,7 @@ func (c *genKeysCmd) Run(on *commandline.Invocation) error {
 	}
 	fmt.Fprintf(on.Out, "  client 1: %s, and so on\n", ipc.Client(ipc.ClientOffset+1).PrivateFile(keysDir))
 	fmt.Fprintln(on.Out, "cluster/operator.key authorizes prime change: do not store it on the servers")
+	warnInsecure(on.Err, cluster)
 	newcluster.Warn(on.Err, cluster, false)
 	explainSpines(on.Err)
 	return nil
@@ -89,6 +92,10 @@ func (c *genKeysCmd) cluster(on *commandline.Invocation, hosts []config.Host) (c
 		}
 		if f != nil && *f != cluster.F || k != nil && *k != cluster.K {
 			return cluster, usagef("%s has f=%d, k=%d, unlike %s; %s", file, cluster.F, cluster.K, source, startOver)
+		}
+		if c.Secure && cluster.ApplicationVersion < classic.Secure {
+			return cluster, usagef("--secure: %s exists without it; run prime change application_version=%d, or %s", file,
+				classic.Secure, startOver)
 		}
 		fmt.Fprintf(on.Out, "cluster: kept %d servers (f=%d, k=%d)\n", len(cluster.Replicas), cluster.F, cluster.K)
 		return applyAddresses(on.Err, clusterDir, hosts)
@@ -122,8 +129,12 @@ func (c *genKeysCmd) create(g group.Group, hosts []config.Host) (config.Cluster,
 	node.App.Kind, node.Storage.Mode = config.AppClassic, config.StorageDurable
 	limits := preset.Limits(g.N())
 	limits.UpdateRate = updateRate / max(1, g.F())
+	version := classic.ResetFilter
+	if c.Secure {
+		version = classic.Secure
+	}
 	cluster, err := config.Create(clusterDir, config.Cluster{Name: config.DefaultName, F: g.F(), K: g.K(),
-		Auth: config.AuthReplica, Limits: limits, Replicas: replicas}, node)
+		Auth: config.AuthReplica, Limits: limits, Replicas: replicas, ApplicationVersion: version}, node)
 	if err == nil {
 		_, err = newcluster.FirstOperator(clusterDir, cluster)
 	}

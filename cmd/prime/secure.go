@@ -11,8 +11,10 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/cmd/internal/classic"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/ops/clusterdir"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/shell"
 )
@@ -70,8 +72,14 @@ func printForgeryNote(w io.Writer, c config.Cluster) {
 
 // printForgeryNoteOf is printForgeryNote for the newest configuration in a directory, if it has one.
 func printForgeryNoteOf(w io.Writer, dir string) {
-	if newest, err := newestCopy(dir); err == nil {
+	newest, err := newestCopy(dir)
+	if err != nil {
+		return
+	}
+	if !clusterdir.IsClassic(dir) {
 		printForgeryNote(w, newest)
+	} else if warning := classic.Warning(newest.ApplicationVersion); warning != "" {
+		fmt.Fprintln(w, "note:", warning)
 	}
 }
 

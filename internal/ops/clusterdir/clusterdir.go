@@ -86,6 +86,16 @@ func Members(dir string) (all []string) {
 	return all
 }
 
+// IsClassic reports whether a replica's or cluster's directory belongs to prime-classic.
+func IsClassic(dir string) bool {
+	for _, replica := range append(Members(dir), dir) {
+		if settings(replica).App.Kind == config.AppClassic {
+			return true
+		}
+	}
+	return false
+}
+
 // RunCommand is the command that starts the replica of a directory.
 func RunCommand(dir string) string { return CommandFor(dir, settings(dir)) }
 

@@ -9,7 +9,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -27,18 +26,16 @@ import (
 
 // Config describes a bridge. All fields are required.
 type Config struct {
-	Self   int
-	Group  group.Group // at most ipc.MaxServers replicas
-	Layout ipc.Layout
-	Keys   ipc.Keys
-	Dial   func() (ipc.Sender, error) // connects to the application
-	Log    *slog.Logger
+	Self     int
+	Group    group.Group // at most ipc.MaxServers replicas
+	Layout   ipc.Layout
+	Keys     ipc.Keys
+	Dial     func() (ipc.Sender, error) // connects to the application
+	Activity func() ipc.Activity        // observes the socket at ipc.MasterPath
+	Log      *slog.Logger
 }
 
-// debt is a confirmation that is due when the application has read an item.
-type debt struct{ nonce, item uint64 }
-
-// Bridge is an app.Snapshotter. Call Serve when its replica is open.
+// Bridge is an app.Snapshotter and app.Versioned. Call Serve when its replica is open.
 type Bridge struct {
 	Config
 	metrics
@@ -53,21 +50,29 @@ type Bridge struct {
 	// replay is the nonce of the hello before which records are old and yield no events; 0 once it has been ordered.
 	replay atomic.Uint64
 
-	mu      sync.Mutex // never held while waiting
-	state   state
-	out     *outlet   // nil without an application
-	request note      // this replica's request, until it is accepted
-	retryAt time.Time // when to submit it again
-	debts   [ipc.MaxServers + 1]debt
-	refresh refresh
+	mu       sync.Mutex // never held while waiting
+	state    state
+	version  int
+	history  *history          // nil in version 0
+	floors   map[uint32]uint64 // cache of floor
+	cutoff   time.Time         // updates that were received earlier precede the last system reset
+	out      *outlet           // nil without an application
+	request  note              // this replica's request, until it is accepted
+	retryAt  time.Time         // when to submit it again
+	debts    [ipc.MaxServers + 1]debt
+	transfer transfer
+	refresh  refresh
+	turn     int64 // the last one in which this replica probed
 }
 
 // New returns a bridge in its initial state.
 func New(c Config) *Bridge {
 	b := &Bridge{Config: c, metrics: newMetrics(), fingerprint: c.Keys.Fingerprint(c.Layout), started: time.Now(),
-		limited: throttle.New(c.Log), troubles: health.New(c.Log), state: state{Version: stateVersion}}
+		limited: throttle.New(c.Log), troubles: health.New(c.Log), state: state{Version: stateVersion},
+		floors: map[uint32]uint64{}}
 	b.ctx, b.stop = context.WithCancel(context.Background())
 	b.replay.Store(nonce())
+	b.report()
 	return b
 }
 
@@ -90,7 +95,9 @@ func (b *Bridge) Deliver(batch []app.Record) [][]byte {
 	if b.replay.Load() == 0 {
 		b.connect() // an application that has just started expects the response to its first update
 	}
-	for _, r := range batch {
+	results := make([][]byte, len(batch))
+	for i, r := range batch {
+		b.applyVersion()
 		if o := b.out; b.forwarding() && o.full() {
 			b.mu.Unlock()
 			room := o.awaitRoom()
@@ -98,36 +105,44 @@ func (b *Bridge) Deliver(batch []app.Record) [][]byte {
 			o.stalled = o.stalled || !room
 		}
 		b.state.advance(r)
-		if n, ok := parseNote(r.Payload); ok && b.state.apply(n, r.Origin, r.Time, b.Group.F()) {
-			b.noted(n, r.Origin)
-		} else if admitted := b.state.admit(r, b.Group.N()); b.forwarding() {
-			b.send(b.event(r, admitted), false)
+		switch n, isNote := parseNote(r.Payload); {
+		case isNote && b.state.apply(n, r.Origin, r.Time, b.Group.F()):
+			b.noted(n, r.Origin, r.Time)
+		case !isNote && r.Update():
+			results[i] = b.deliverUpdate(r)
+		case b.forwarding():
+			b.send(ipc.NoOp.From(b.Self), false)
 		}
-		if r.Index == r.Total && b.state.resetIfLost(b.Group.Quorum()) && b.replay.Load() == 0 {
-			b.Log.Warn("system reset: a quorum of applications has no state", "ordinal", r.Ordinal)
-			b.resets.Inc()
-			b.request, b.refresh = note{}, refresh{}
-			b.sendReset(resetPause)
+		if starting := b.waiting() || b.request.Kind == need; r.Index == r.Total && b.state.resetIfLost(b.Group.Quorum()) {
+			b.systemReset(r, starting)
 		}
 	}
-	return make([][]byte, len(batch))
+	return results
 }
 
-// event returns the update in a record, or a no-op. It checks the signature again, because the origin may be faulty.
-func (b *Bridge) event(r app.Record, admitted bool) ipc.Event {
-	if admitted {
-		if e, err := b.Layout.ParseUpdate(r.Payload, b.Keys); err == nil && e.Signal() == 0 {
-			return e
-		}
+// systemReset follows the reset after record r. starting says that this replica's application had no state.
+func (b *Bridge) systemReset(r app.Record, starting bool) {
+	if b.history != nil {
+		b.history.reset(r.Time)
+		clear(b.floors)
 	}
-	if _, isNote := parseNote(r.Payload); r.Update() && !isNote {
-		b.drop(droppedOrdered, fmt.Errorf("r%d introduced an invalid update, or too many old ones", r.Origin))
+	if b.replay.Load() != 0 {
+		return
 	}
-	return ipc.NoOp.From(b.Self)
+	b.Log.Warn("system reset: a quorum of applications has no state", "ordinal", r.Ordinal)
+	b.resets.Inc()
+	if starting {
+		b.expireUpdates(startGrace)
+	} else {
+		b.expireUpdates(0)
+	}
+	b.request = note{}
+	b.sendReset(resetPause)
 }
 
 // noted reacts to an accepted note, and sends its event.
-func (b *Bridge) noted(n note, origin int) {
+func (b *Bridge) noted(n note, origin int, now int64) {
+	b.expireRefresh()
 	own := origin == b.Self
 	current := own && n == b.request // otherwise, an own request was made for an earlier run of the application
 	switch {
@@ -135,6 +150,9 @@ func (b *Bridge) noted(n note, origin int) {
 		b.request = note{}
 	case own && n.Kind == hello && n.Nonce == b.replay.Load():
 		b.connect()
+		if b.history != nil {
+			b.expireUpdates(time.Duration(now-b.history.resetTime) + startGrace)
+		}
 		b.replay.Store(0)
 	case own && n.Kind == confirm && b.debts[n.Value].nonce == n.Nonce:
 		b.debts[n.Value] = debt{}
@@ -142,26 +160,27 @@ func (b *Bridge) noted(n note, origin int) {
 	if !b.forwarding() {
 		return
 	}
+	switch {
+	case current && n.Kind == probe:
+		b.refresh.probe.nonce = n.Nonce
+	case current:
+		b.beginTransfer(n)
+	case n.Kind == confirm && int(n.Value) == b.Self:
+		b.confirmed(n, origin)
+	}
 	e := ipc.NoOp.From(b.Self)
 	if (n.Kind == need || n.Kind == ask) && (current || !own) {
 		e = ipc.Transfer.From(origin)
 		b.transfers.Inc()
 	}
-	owed := (n.Kind == need || n.Kind == probe) && !own && b.request.Kind != need
-	b.send(e, owed)
-	if owed {
-		b.debts[origin] = debt{n.Nonce, b.out.pushed}
+	owed := n.Kind != hello && n.Kind != confirm && !own && b.out.transferAt != notOrdered
+	if item := b.send(e, owed); owed {
+		b.owe(n, origin, item)
 	}
-	b.followProbe(n, origin, current)
 }
 
 // forwarding reports whether records reach an application.
 func (b *Bridge) forwarding() bool { return b.out != nil && !b.out.stalled && b.replay.Load() == 0 }
-
-// hasState reports whether the application has the state, as far as a daemon can know.
-func (b *Bridge) hasState() bool {
-	return b.forwarding() && b.request.Kind != need && b.state.Members[b.Self].Waiting == 0
-}
 
 func (b *Bridge) datagram(e ipc.Event, at ipc.Position) []byte {
 	d := ipc.Delivery{Daemon: uint32(b.Self), Started: uint32(b.started.Unix()), Position: at, Event: e}
@@ -171,13 +190,15 @@ func (b *Bridge) datagram(e ipc.Event, at ipc.Position) []byte {
 	return b.Layout.EncodeDelivery(d)
 }
 
-func (b *Bridge) send(e ipc.Event, tracked bool) {
-	b.out.push(item{datagram: b.datagram(e, b.state.Position), tracked: tracked})
+func (b *Bridge) send(e ipc.Event, tracked bool) (number uint64) {
+	return b.out.send(item{datagram: b.datagram(e, b.state.Position), tracked: tracked})
 }
 
 // sendReset makes the application forget its state and any transfer that it waits for.
 func (b *Bridge) sendReset(after time.Duration) {
 	clear(b.debts[:])
+	b.endRefresh()
+	b.transfer = transfer{}
 	if b.out == nil || b.out.stalled {
 		return
 	}
@@ -185,15 +206,9 @@ func (b *Bridge) sendReset(after time.Duration) {
 	if b.out.pushed == 0 { // only the daemon's previous run can have sent events
 		before -= time.Since(b.started)
 	}
-	b.out.push(item{b.datagram(ipc.Reset.From(b.Self), ipc.Position{Index: 1, Total: 1}), before, after, true})
-	b.out.resetAt = b.out.pushed
-}
-
-// discard resets the application and requests its peers' state. Every recovery takes this path.
-func (b *Bridge) discard() {
-	b.sendReset(0)
-	b.refresh.nonce = 0
-	b.request, b.retryAt = note{Kind: need, Nonce: nonce()}, time.Time{}
+	reset := b.datagram(ipc.Reset.From(b.Self), ipc.Position{Index: 1, Total: 1})
+	b.out.push(item{datagram: reset, before: before, after: after, tracked: true})
+	b.out.resetAt, b.out.transferAt = b.out.pushed, 0
 }
 
 // connect notices that the application has ended, started or resumed reading.
@@ -209,14 +224,14 @@ func (b *Bridge) connect() {
 	if b.out == nil {
 		if conn, err := b.Dial(); err == nil {
 			b.Log.Info("the application has connected")
-			b.out = newOutlet(b.ctx, conn)
-			b.discard()
+			b.out = newOutlet(b.ctx, conn, b.Activity())
+			b.discard(need)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			b.limited.Warn("refused the application's socket", slog.Any("why", err))
 		}
 	} else if b.out.stalled && len(b.out.queue) == 0 {
 		b.out.stalled = false
-		b.discard()
+		b.discard(need)
 	}
 }
 
@@ -225,25 +240,34 @@ func (b *Bridge) Snapshot() (app.Snapshot, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	data, err := binary.Append(nil, binary.LittleEndian, &b.state)
+	if b.history != nil {
+		data = b.history.appendTo(data)
+	}
 	return app.Bytes(data), err
 }
 
 // Restore implements app.Snapshotter. The application has missed events, so it needs a transfer.
 func (b *Bridge) Restore(from io.Reader) error {
 	var s state
-	data, err := io.ReadAll(io.LimitReader(from, int64(binary.Size(s))+1))
+	data, err := io.ReadAll(io.LimitReader(from, int64(binary.Size(s))+maxHistorySize+1))
 	if err != nil {
 		return err
 	}
-	if n, err := binary.Decode(data, binary.LittleEndian, &s); err != nil || n != len(data) || s.Version != stateVersion {
+	n, err := binary.Decode(data, binary.LittleEndian, &s)
+	h, ok := parseHistory(data[n:])
+	if err != nil || !ok || s.Version != stateVersion {
 		return errors.New("the checkpoint was not written by this version of prime-classic; " +
 			"run the same program as the other replicas")
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.state = s
+	if s.Resets != b.state.Resets && b.replay.Load() == 0 {
+		b.expireUpdates(0)
+	}
+	b.state, b.history = s, h
+	clear(b.floors)
 	if b.replay.Swap(nonce()) == 0 { // otherwise, the application has had no event since its last reset
-		b.discard()
+		b.discard(need)
 	}
 	return nil
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/cmd/internal/classic"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/primetest"
 )
 
@@ -93,7 +95,7 @@ func TestPartition(t *testing.T) {
 				}
 				w.locked(func() { w.cut = 0 })
 				w.step(3, w.all...)
-				pass(probeInterval)
+				pass(minRound)
 				w.step(4, w.all...)
 				if w.master(4).mute || len(w.daemons[4].Troubles()) > 0 {
 					w.t.Errorf("the master does not answer clients: %v", w.daemons[4].Troubles())
@@ -101,28 +103,6 @@ func TestPartition(t *testing.T) {
 			})
 		})
 	}
-}
-
-// TestRefreshKeepsTheState: all replicas want a refresh at once, first while too few masters could serve it.
-func TestRefreshKeepsTheState(t *testing.T) {
-	simulate(t, 1, 1, func(w *world) {
-		before := w.master(1).resets
-		w.locked(func() { w.masters[4], w.masters[5] = nil, nil })
-		for _, d := range w.daemons {
-			d.mu.Lock()
-			d.refresh.due = time.Now()
-			d.mu.Unlock()
-		}
-		if pass(2 * time.Minute); w.master(1).resets != before {
-			w.t.Error("discarded the state although only three other masters have it")
-		}
-		w.restartMaster(4)
-		w.restartMaster(5)
-		pass(3 * time.Minute)
-		if w.step(2, w.all...); w.master(1).resets != before+1 {
-			w.t.Errorf("%d refreshes, want 1", w.master(1).resets-before)
-		}
-	})
 }
 
 func TestByzantineNotesAreLimited(t *testing.T) {
@@ -139,7 +119,8 @@ func TestByzantineNotesAreLimited(t *testing.T) {
 			w.step(w.seq+1, 1, 2, 3)
 		}
 		const forRestarts = 3 * 2
-		most := requestBurst + int(time.Since(start)/requestInterval) + forRestarts
+		refreshes := 3 * (1 + int(time.Since(start)/minRound))
+		most := requestBurst + int(time.Since(start)/requestInterval) + forRestarts + refreshes
 		if m := w.master(1); m.resets != before.resets || m.transfers-before.transfers > most {
 			w.t.Errorf("%d resets and %d transfers", m.resets-before.resets, m.transfers-before.transfers)
 		}
@@ -150,7 +131,7 @@ func TestByzantineNotesAreLimited(t *testing.T) {
 }
 
 func TestByzantineUpdatesAreLimited(t *testing.T) {
-	simulate(t, 1, 0, func(w *world) {
+	simulateVersion(t, 1, 0, classic.ResetFilter, func(w *world) {
 		before := w.master(1)
 		forged := signed(ipc.Event{Sender: client, Incarnation: 9, Seq: 99})
 		forged[0]++
@@ -258,7 +239,8 @@ func TestRealReplicas(t *testing.T) {
 	}
 	t.Parallel()
 	s := newSite(t, 1, 0)
-	c := primetest.New(t, func(id int, _ string) (*Bridge, error) { return s.newBridge(id, io.Discard), nil })
+	c := primetest.New(t, func(id int, _ string) (*Bridge, error) { return s.newBridge(id, io.Discard), nil },
+		primetest.WithConfig(func(c *config.Cluster, _ *config.Node) { c.ApplicationVersion = classic.Secure }))
 	ready := func(ids ...int) {
 		t.Helper()
 		c.Wait("the masters to have the state", func() bool {

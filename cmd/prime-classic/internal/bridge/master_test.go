@@ -62,7 +62,9 @@ type master struct {
 	lastEvent         time.Time     // zero before the first
 	stopped           chan struct{} // while not nil, the master does not read
 	resets, transfers int
-	updates           int // including duplicates
+	updates           int  // including duplicates
+	active            bool // its main thread has received something
+	unread            bool // a datagram waits while it is stopped
 }
 
 // site holds the masters, and the sockets of their daemons.
@@ -73,7 +75,9 @@ type site struct {
 	mu      sync.Mutex
 	masters map[int]*master
 	inputs  map[int]chan []byte
-	cut     int // the replica in a partition
+	cut     int  // the machine that is cut off from both networks
+	offline set  // the masters whose own network has failed
+	noatime bool // activity is invisible
 	seq     uint32
 }
 
@@ -111,6 +115,7 @@ func (s *site) newBridge(id int, log io.Writer) *Bridge {
 		keys[sender+1] = &key().PublicKey
 	}
 	return New(Config{Self: id, Group: s.g, Layout: ipc.V4, Keys: keys, Log: slog.New(slog.NewTextHandler(log, nil)),
+		Activity: func() ipc.Activity { return activity{s, id} },
 		Dial: func() (ipc.Sender, error) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -156,12 +161,16 @@ func (s *site) receive(m *master, d ipc.Delivery) {
 		}
 		m.memory = memory{copies: map[copyOf]int{}}
 		m.resets++
+		m.active = true
 		return
 	}
 	if m.lastEvent.IsZero() && !follows(m.at, d.Position) {
 		s.inputs[m.id] <- signed(ipc.Transfer.From(m.id))
 	}
 	m.lastEvent = time.Now()
+	if d.Signal() == ipc.NoOp && d.Ordinal == 0 {
+		return
+	}
 	if d.Signal() == ipc.Transfer {
 		m.transfers++
 	} else if d.Signal() == 0 {
@@ -183,16 +192,63 @@ func (s *site) process(m *master, d ipc.Delivery) {
 		}
 	default:
 		m.at = d.Position
-		if to := s.masters[int(d.Sender)]; transfer && to != nil && to != m && s.cut != m.id && s.cut != to.id {
+		m.active = m.active || transfer && int(d.Sender) != m.id
+		if to := s.masters[int(d.Sender)]; transfer && to != nil && to != m && s.online(m.id) && s.online(to.id) {
 			to.copies[copyOf{m.at, m.plant}]++
 			s.install(to)
 		} else if d.Sender == client && d.Seq > m.seq {
 			m.plant = plant{d.Seq, m.applied + 1}
-			if isolated := s.masters[s.cut]; isolated != nil {
-				isolated.mute = true
-			}
+			m.active = true
+			s.loseShares()
 		}
 	}
+}
+
+func (s *site) online(id int) bool { return s.cut != id && s.offline&(1<<id) == 0 }
+
+// setOffline makes the masters' network fail at exactly these machines. The replicas stay connected.
+func (s *site) setOffline(ids ...int) {
+	s.locked(func() {
+		s.offline = 0
+		for _, id := range ids {
+			s.offline.add(id)
+		}
+	})
+}
+
+// loseShares mutes the masters that do not get f+1 signature shares for an update.
+func (s *site) loseShares() {
+	shares := 0
+	for id, m := range s.masters {
+		if m != nil && s.online(id) {
+			shares++
+		}
+	}
+	for id, m := range s.masters {
+		if m != nil && (!s.online(id) || shares <= s.g.F()) {
+			m.mute = true
+		}
+	}
+}
+
+// activity is the socket of a master's main thread.
+type activity struct {
+	*site
+	id int
+}
+
+func (a activity) Clear() (bound bool) {
+	a.locked(func() {
+		if bound = a.masters[a.id] != nil; bound {
+			a.masters[a.id].active = false
+		}
+	})
+	return bound
+}
+
+func (a activity) Seen() (seen bool) {
+	a.locked(func() { seen = !a.noatime && a.masters[a.id] != nil && a.masters[a.id].active })
+	return seen
 }
 
 // install completes a transfer if f+1 equal states have arrived.
@@ -200,7 +256,7 @@ func (s *site) install(m *master) {
 	for c, count := range m.copies {
 		if m.waiting && c.at == m.at && count > s.g.F() {
 			buffered := m.buffered
-			m.plant, m.waiting, m.buffered, m.mute = c.plant, false, nil, false
+			m.plant, m.waiting, m.buffered, m.mute, m.active = c.plant, false, nil, false, true
 			for _, d := range buffered {
 				s.process(m, d)
 			}
@@ -218,7 +274,7 @@ type pipe struct {
 
 func (p *pipe) Write(b []byte) (int, error) {
 	var stopped chan struct{}
-	if p.locked(func() { stopped = p.m.stopped }); stopped != nil {
+	if p.locked(func() { stopped, p.m.unread = p.m.stopped, true }); stopped != nil {
 		select {
 		case <-stopped:
 		case <-p.closed:
@@ -226,6 +282,7 @@ func (p *pipe) Write(b []byte) (int, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.m.unread = false
 	d, err := ipc.V4.ParseDelivery(b)
 	if err != nil || p.masters[p.m.id] != p.m {
 		return 0, net.ErrClosed
@@ -239,7 +296,15 @@ func (p *pipe) Replaced() (replaced bool) {
 	return replaced
 }
 
-func (p *pipe) Unread() bool { return false }
+func (p *pipe) Ended() (ended bool) {
+	p.locked(func() { ended = p.masters[p.m.id] != p.m })
+	return ended
+}
+
+func (p *pipe) Unread() (unread bool) {
+	p.locked(func() { unread = p.m.unread })
+	return unread
+}
 
 func (p *pipe) Close() error {
 	close(p.closed)

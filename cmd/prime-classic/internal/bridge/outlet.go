@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,11 @@ const (
 	// resetPause separates a reset from other events. Spire's master aborts if it is still working on earlier ones,
 	// and forgets the messages of peers that have already started on later ones.
 	resetPause = time.Second
+	// hangTime is how long an application may leave its events unread before it counts as unavailable.
+	hangTime = 5 * time.Second
+
+	// notOrdered is outlet.transferAt between a reset and the transfer signal.
+	notOrdered = math.MaxUint64
 )
 
 // item is a datagram for the application.
@@ -23,26 +29,40 @@ type item struct {
 	datagram      []byte
 	before, after time.Duration // pauses, during which the application has nothing to read
 	tracked       bool          // update outlet.read when the application has read it
+	// A barrier is an event that a master ignores. When it has read one, its activity no longer stems from earlier
+	// events. Other applications do not get it.
+	barrier bool
 }
 
 // outlet is the queue of events for one run of the application.
 type outlet struct {
-	conn  ipc.Sender
-	ctx   context.Context // ends with the connection
-	close context.CancelFunc
-	queue chan item
-	taken chan struct{} // signals room in the queue
-	read  atomic.Uint64 // number of the last tracked item that the application has read
+	conn    ipc.Sender
+	ctx     context.Context // ends with the connection
+	close   context.CancelFunc
+	queue   chan item
+	taken   chan struct{} // signals room in the queue
+	read    atomic.Uint64 // number of the last tracked item that the application has read
+	written atomic.Uint64 // number of the last item in the socket
+
+	activity ipc.Activity
+	master   atomic.Bool   // the application has the socket of Spire's master
+	active   atomic.Uint64 // number of the last barrier, or 1, after which that socket has shown activity
 
 	// These are guarded by Bridge.mu.
-	pushed  uint64 // number of the last item
-	resetAt uint64 // number of the last reset
-	stalled bool   // events are dropped until the queue is empty
+	pushed     uint64 // number of the last item
+	resetAt    uint64 // number of the last reset
+	stalled    bool   // events are dropped until the queue is empty
+	transferAt uint64 // number of the barrier before the application's last transfer; 0 after a system reset
+	holding    bool   // the newest event is held back, so that a refresh can omit it
+	held       *item
+	checked    uint64    // written at the last call of hung
+	readAt     time.Time // when hung last saw progress
 }
 
-func newOutlet(ctx context.Context, conn ipc.Sender) *outlet {
+func newOutlet(ctx context.Context, conn ipc.Sender, activity ipc.Activity) *outlet {
 	const forResets = 8
-	o := &outlet{conn: conn, queue: make(chan item, queueLength+forResets), taken: make(chan struct{}, 1)}
+	o := &outlet{conn: conn, queue: make(chan item, queueLength+forResets), taken: make(chan struct{}, 1),
+		activity: activity, readAt: time.Now()}
 	o.ctx, o.close = context.WithCancel(ctx)
 	context.AfterFunc(o.ctx, func() { _ = conn.Close() })
 	go o.run()
@@ -57,6 +77,40 @@ func (o *outlet) push(i item) {
 	default:
 		o.stalled = true
 	}
+}
+
+// send queues or holds an event, and returns its number.
+func (o *outlet) send(i item) uint64 {
+	if !o.holding {
+		o.push(i)
+		return o.pushed
+	}
+	o.release()
+	o.held = &item{datagram: i.datagram, tracked: i.tracked}
+	return o.pushed + 1
+}
+
+func (o *outlet) release() {
+	if o.held != nil {
+		o.push(*o.held)
+		o.held = nil
+	}
+}
+
+// observed reports whether the application shows when it has received a state.
+func (o *outlet) observed() bool { return o.active.Load() != 0 }
+
+// transferred reports whether the application has reached its last transfer and, if it is observed, completed it.
+func (o *outlet) transferred() bool {
+	return o.read.Load() >= o.transferAt && (!o.observed() || o.active.Load() >= o.transferAt)
+}
+
+// hung reports whether events have stayed unread for hangTime. It must be called periodically.
+func (o *outlet) hung() bool {
+	if written := o.written.Load(); written != o.checked || !o.conn.Unread() {
+		o.checked, o.readAt = written, time.Now()
+	}
+	return time.Since(o.readAt) >= hangTime
 }
 
 func (o *outlet) full() bool { return len(o.queue) >= queueLength }
@@ -77,10 +131,20 @@ func (o *outlet) awaitRoom() bool {
 
 func (o *outlet) run() {
 	defer o.close()
-	for number := uint64(1); ; number++ {
+	o.master.Store(o.activity.Clear())
+	cleared := uint64(1) // the first item is a reset, which a master always passes on
+	observe := func() {
+		if o.active.Load() < cleared && o.activity.Seen() {
+			o.active.Store(cleared)
+		}
+	}
+	for poll := time.Tick(tick); ; {
 		var i item
 		select {
 		case i = <-o.queue:
+		case <-poll:
+			observe()
+			continue
 		case <-o.ctx.Done():
 			return
 		}
@@ -91,10 +155,16 @@ func (o *outlet) run() {
 		if i.before > 0 && !o.drain(i.before) {
 			return
 		}
-		if _, err := o.conn.Write(i.datagram); err != nil {
-			return
+		if !i.barrier || o.master.Load() {
+			if _, err := o.conn.Write(i.datagram); err != nil {
+				return
+			}
 		}
-		if i.tracked && o.drain(i.after) {
+		if number := o.written.Add(1); i.tracked && o.drain(i.after) {
+			if observe(); i.barrier {
+				o.activity.Clear()
+				cleared = number
+			}
 			o.read.Store(number)
 		}
 	}

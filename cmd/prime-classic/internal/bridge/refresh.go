@@ -2,54 +2,98 @@ package bridge
 
 import "time"
 
-// A partition also separates the applications. Afterwards, Spire's master catches up, but waits forever for signature
-// shares that it has missed, and answers no client. Only a state transfer ends that. A transfer discards the local
-// state, so the bridge first probes that enough other applications have it.
+// A master that has missed signature shares answers no client until its next state transfer. No daemon can see that,
+// so all applications get a transfer in turn. A lost transfer leaves an application without state, so its bridge first
+// probes that enough others have it. See docs/adr/0098-c-applications-recover.md.
 
 const (
-	// partitionTime is how long a replica must lack a quorum before its application is refreshed.
-	partitionTime = time.Second
-	// probeInterval is the time between probes. Before the first, it lets the applications' own network recover.
-	probeInterval = requestInterval + 5*time.Second
+	// Each replica has one turn per round. A refresh takes two requests, and a round leaves a third for restarts.
+	minTurn  = 5 * time.Second
+	minRound = 3 * requestInterval
+	// refreshTime is how long the confirmations of a probe may be used.
+	refreshTime = 10 * time.Second
+
+	// The minimum number of turns between refreshes that carry a risk.
+	degradedSpacing   = 12 // only 2f+k others have confirmed
+	unobservedSpacing = 48 // the application's state may not arrive, and the bridge would not notice
 )
 
-// refresh tracks the transfer that is due after a partition.
-type refresh struct {
-	cutSince  time.Time // zero while a quorum is connected
-	due       time.Time // of the next probe; zero if none is needed
-	nonce     uint64    // of the ordered probe, unless it was abandoned
+// tally counts the confirmations of one of this replica's requests.
+type tally struct {
+	nonce     uint64 // zero until the request is ordered
 	confirmed set
+	count     int
 }
 
-// watchLinks requests a probe if one is due. connected counts this replica too.
-func (b *Bridge) watchLinks(connected int) {
-	r, now := &b.refresh, time.Now()
-	switch {
-	case connected >= b.Group.Quorum() || !b.forwarding():
-		r.cutSince = time.Time{}
-		if !r.due.IsZero() && now.After(r.due) && b.forwarding() && b.request.Kind == 0 {
-			b.request, r.due = note{Kind: probe, Nonce: nonce()}, now.Add(probeInterval)
-		}
-	case r.cutSince.IsZero():
-		r.cutSince = now
-	case now.Sub(r.cutSince) >= partitionTime:
-		r.due = now.Add(probeInterval)
+func (t *tally) add(n note, origin int) {
+	if n.Nonce == t.nonce {
+		t.count = t.confirmed.add(origin)
 	}
 }
 
-// followProbe discards the state when a quorum of others has confirmed the probe. Then f+k+1 correct applications
-// have it, and the rest are too few for a system reset. Another replica's probe or need cancels the probe, so two
-// replicas never rely on each other.
-func (b *Bridge) followProbe(n note, origin int, current bool) {
-	switch r := &b.refresh; {
-	case n.Kind == probe && current:
-		r.nonce, r.confirmed = n.Nonce, 0
-	case n.Kind == probe || n.Kind == need:
-		r.nonce = 0
-	case n.Kind == confirm && int(n.Value) == b.Self && n.Nonce == r.nonce &&
-		r.confirmed.add(origin) >= b.Group.Quorum():
-		b.Log.Info("refreshing the application's state after a partition")
-		*r = refresh{}
-		b.discard()
+// refresh is an attempt to refresh the application. It is zero if there is none.
+type refresh struct {
+	probe    tally
+	needed   int // confirmations
+	deadline time.Time
+}
+
+// takeTurn requests a probe once in each of this replica's turns. Overlapping turns are safe; see Bridge.owe.
+func (b *Bridge) takeTurn() {
+	b.expireRefresh()
+	n := int64(b.Group.N())
+	turn := time.Now().UnixNano() / max(int64(minTurn), int64(minRound)/n)
+	if n == 1 || turn%n != int64(b.Self-1) || turn == b.turn || !b.forwarding() || !b.out.transferred() ||
+		b.request.Kind != 0 {
+		return
+	}
+	// A step of 1 modulo n reaches every replica.
+	spaced := func(turns int64) bool { return turn%((turns+n-1)/n*n+1) == 0 }
+	needed := b.Group.Quorum()
+	switch {
+	case !b.hasState(), b.out.observed() && spaced(degradedSpacing), spaced(unobservedSpacing):
+		needed-- // with this replica, they are a quorum
+	case !b.out.observed():
+		return
+	}
+	b.turn, b.refresh = turn, refresh{needed: needed, deadline: time.Now().Add(refreshTime)}
+	b.requestNow(probe)
+}
+
+// expireRefresh abandons a refresh whose confirmations would be too old.
+func (b *Bridge) expireRefresh() {
+	if b.refresh.needed == 0 || time.Now().Before(b.refresh.deadline) {
+		return
+	}
+	if b.request.Kind == probe || b.out != nil && b.out.holding {
+		b.request = note{}
+	}
+	b.endRefresh()
+}
+
+func (b *Bridge) endRefresh() {
+	if b.refresh = (refresh{}); b.out != nil {
+		b.out.release()
+		b.out.holding = false
+	}
+}
+
+// confirmed counts a confirmation for this replica, and requests the transfer when the probe has enough.
+func (b *Bridge) confirmed(n note, origin int) {
+	b.transfer.add(n, origin)
+	r := &b.refresh
+	if r.probe.add(n, origin); r.needed == 0 || r.probe.count < r.needed || b.out.holding {
+		return
+	}
+	b.Log.Debug("refreshing the application's state")
+	request := ask // unlike a need, it cannot contribute to a system reset
+	if b.waiting() {
+		request = need // only a confirmed need ends that
+	}
+	if b.out.observed() {
+		b.out.holding = true
+		b.requestNow(request)
+	} else {
+		b.discard(request) // it may be waiting for a lost transfer, which only a reset ends
 	}
 }

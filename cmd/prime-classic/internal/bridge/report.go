@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // Reasons for dropping a datagram, which are metric labels.
@@ -21,7 +23,8 @@ const (
 
 // Names of health warnings.
 const (
-	troubleState = "classic-state"
+	troubleState = health.ClassicState
+	troubleAtime = "classic-atime"
 	troubleKeys  = "classic-keys"
 )
 
@@ -61,25 +64,35 @@ func (b *Bridge) drop(reason string, why error) {
 	b.limited.Warn("dropped a datagram: "+reason, slog.Any("why", why))
 }
 
-// report updates the health warnings and the gauge.
-func (b *Bridge) report() {
-	ready := 0.0
+// problem returns why the application is unavailable, or "".
+func (b *Bridge) problem() string {
 	switch {
 	case b.out == nil:
-		b.troubles.End(troubleState)
-	case b.out.stalled:
-		b.troubles.Begin(troubleState, "the application does not read its socket and misses events; resume or restart it")
-	case !b.hasState():
-		b.troubles.Begin(troubleState, "the application waits for a state transfer; if it has state and this lasts, "+
-			"start the other replicas' applications, and then restart this one")
-	case !b.refresh.due.IsZero():
-		b.troubles.Begin(troubleState, "the application may have missed its peers' messages in a partition; "+
-			"it gets a state transfer when 2f+k+1 other applications are ready")
-	default:
-		b.troubles.End(troubleState)
-		ready = 1
+		return "no application is connected; start it"
+	case b.out.hung() || b.out.stalled:
+		return "the application does not read its socket; resume or restart it"
+	case b.hasState(), b.transfer.routine && time.Since(b.transfer.since) < refreshGrace:
+		return ""
 	}
-	b.ready.Set(ready)
+	return "the application waits for a state transfer; if this lasts, check the other replicas' applications " +
+		"and the network between the applications"
+}
+
+// report updates the health warnings and the gauge.
+func (b *Bridge) report() {
+	if problem := b.problem(); problem != "" {
+		b.troubles.Begin(troubleState, problem)
+		b.ready.Set(0)
+	} else {
+		b.troubles.End(troubleState)
+		b.ready.Set(1)
+	}
+	if o := b.out; o != nil && o.master.Load() && o.read.Load() > 1 && !o.observed() {
+		b.troubles.Begin(troubleAtime, "the daemon cannot see whether the master receives its state; "+
+			"mount the sockets' directory without noatime, and run both as the same user")
+	} else {
+		b.troubles.End(troubleAtime)
+	}
 
 	var others []string
 	for id, m := range b.state.Members {

@@ -18,28 +18,40 @@ const (
 	tick = 100 * time.Millisecond
 	// maxInFlight is the number of unordered updates at which the daemon stops reading, so that the application blocks.
 	maxInFlight = 512
+	// backlogTime is how long it may take to read the datagrams that have waited in the socket and in the application.
+	backlogTime = time.Second
 )
 
 // Replica is the part of *prime.Replica that a bridge uses.
 type Replica interface {
 	Submit(ctx context.Context, payload []byte) (prime.Result, error)
 	SubmitAsync(ctx context.Context, payload []byte, done func(prime.Result, error))
-	Status() prime.Status
+}
+
+// update is a valid update from the application.
+type update struct {
+	datagram []byte
+	sender   uint32
+	number   uint64
+	received time.Time
 }
 
 // Serve starts to submit notes, and the datagrams that it reads from in. Close closes in.
 func (b *Bridge) Serve(r Replica, in io.ReadCloser) {
-	updates := make(chan []byte)
+	updates := make(chan *update)
 	b.workers.Go(func() { b.receive(in, updates) })
 	b.workers.Go(func() { b.submitUpdates(r, updates) })
 	b.workers.Go(func() { b.submitNotes(r) })
 	b.workers.Go(func() {
 		defer in.Close()
 		for sleep(b.ctx, 2*tick) {
-			connected := r.Status().Connected
 			b.mu.Lock()
+			if b.out != nil && b.out.conn.Ended() {
+				b.out.close()
+			}
 			b.connect()
-			b.watchLinks(connected)
+			b.retryTransfer()
+			b.takeTurn()
 			b.report()
 			b.mu.Unlock()
 		}
@@ -47,10 +59,11 @@ func (b *Bridge) Serve(r Replica, in io.ReadCloser) {
 }
 
 // receive validates the application's datagrams, and passes on its updates.
-func (b *Bridge) receive(in io.Reader, updates chan<- []byte) {
+func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 	newest := map[uint32]uint64{} // by sender with a key
 	// This pace stays within the replicated limit, even if the updates in flight are ordered at once.
 	own := rate.NewLimiter(rate.Every(2*ownInterval), (ownBurst-maxInFlight)/2)
+	var received, backlogEnd time.Time
 	for {
 		datagram := make([]byte, ipc.MaxDatagram)
 		n, err := in.Read(datagram)
@@ -79,12 +92,19 @@ func (b *Bridge) receive(in io.Reader, updates chan<- []byte) {
 			b.drop(droppedOld, fmt.Errorf("sender %d has already sent a higher incarnation or sequence number", e.Sender))
 		default:
 			newest[e.Sender] = number
+			now := time.Now()
+			if now.After(backlogEnd) { // otherwise, the update may be as old as the one that it waited behind
+				received = now
+			}
 			if int(e.Sender) <= b.Group.N() {
 				_ = own.Wait(b.ctx) // fails only when the bridge stops
 			}
 			select {
-			case updates <- datagram[:n]:
+			case updates <- &update{datagram[:n], e.Sender, number, received}:
 			case <-b.ctx.Done():
+			}
+			if time.Since(now) > tick {
+				backlogEnd = time.Now().Add(backlogTime)
 			}
 		}
 	}
@@ -100,21 +120,21 @@ func (b *Bridge) asked() {
 }
 
 // submitUpdates retries refused updates before it takes new ones, because C clients never retry.
-func (b *Bridge) submitUpdates(r Replica, updates <-chan []byte) {
-	outcomes := make(chan []byte, maxInFlight) // the update if it was refused, otherwise nil
+func (b *Bridge) submitUpdates(r Replica, updates <-chan *update) {
+	outcomes := make(chan *update, maxInFlight) // the update if it was refused, otherwise nil
 	for inFlight := 0; ; {
 		next := updates
 		if inFlight == maxInFlight || len(outcomes) > 0 {
 			next = nil
 		}
-		var update []byte
+		var u *update
 		select {
 		case <-b.ctx.Done():
 			return
-		case update = <-next:
+		case u = <-next:
 			inFlight++
-		case update = <-outcomes:
-			if update == nil {
+		case u = <-outcomes:
+			if u == nil {
 				inFlight--
 				continue
 			}
@@ -123,14 +143,22 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan []byte) {
 		for b.replay.Load() != 0 && b.ctx.Err() == nil { // the update would be ordered, but not delivered here
 			sleep(b.ctx, tick/10)
 		}
-		r.SubmitAsync(b.ctx, update, func(_ prime.Result, err error) {
+		payload := b.payload(u)
+		if payload == nil {
+			inFlight--
+			continue
+		}
+		r.SubmitAsync(b.ctx, payload, func(result prime.Result, err error) {
+			if len(result.Result) > 0 { // a system reset came first; payload decides whether the update precedes it
+				err = errBeforeReset
+			}
 			if err == nil || b.ctx.Err() != nil || errors.Is(err, prime.ErrOutcomeUnknown) ||
 				errors.Is(err, prime.ErrResultLost) || errors.Is(err, prime.ErrFalseDecision) {
 				outcomes <- nil
 				return
 			}
 			b.limited.Warn("the replica refused an update; retrying", slog.Any("why", err))
-			outcomes <- update
+			outcomes <- u
 		})
 	}
 }
@@ -139,6 +167,10 @@ func (b *Bridge) submitUpdates(r Replica, updates <-chan []byte) {
 func (b *Bridge) submitNotes(r Replica) {
 	for ok := true; ok; ok = sleep(b.ctx, tick) {
 		for _, n := range b.dueNotes() {
+			if n.Kind == filler { // without waiting, so that no update is ordered between it and the request
+				r.SubmitAsync(b.ctx, n.encode(), func(prime.Result, error) {})
+				continue
+			}
 			ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
 			if _, err := r.Submit(ctx, n.encode()); err != nil {
 				b.Log.Debug("failed to order a note; retrying", "why", err)
@@ -155,12 +187,15 @@ func (b *Bridge) dueNotes() (notes []note) {
 		return []note{{hello, nonce, b.fingerprint}}
 	}
 	for id, d := range b.debts {
-		if d.nonce != 0 && b.hasState() && b.out.read.Load() >= d.item {
+		if b.due(d) {
 			notes = append(notes, note{confirm, d.nonce, uint64(id)})
 		}
 	}
 	// The application must read its reset first, which would otherwise erase the states that its peers send.
 	if b.request.Kind != 0 && time.Now().After(b.retryAt) && b.forwarding() && b.out.read.Load() >= b.out.resetAt {
+		if b.out.holding {
+			notes = append(notes, note{Kind: filler, Nonce: nonce()})
+		}
 		b.request.Value = b.state.Resets
 		notes, b.retryAt = append(notes, b.request), time.Now().Add(time.Second)
 	}

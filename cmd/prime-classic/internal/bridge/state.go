@@ -32,11 +32,12 @@ const (
 type kind uint8
 
 const (
-	hello   kind = iota + 1 // ends the origin's replay; Value is the fingerprint of its keys
-	need                    // the origin's application has no state; in all requests, Value is state.Resets
-	ask                     // the origin's application has asked for a transfer
-	probe                   // the origin wants to know which applications have the state
-	confirm                 // the origin's application has the state, and has read the need or probe of replica Value
+	filler  kind = iota // is never accepted, and so yields a no-op
+	hello               // ends the origin's replay; Value is the fingerprint of its keys
+	need                // the origin's application has no state; in all requests, Value is state.Resets
+	ask                 // the origin's application wants a transfer, but does not count towards a reset
+	probe               // the origin wants to know which applications have the state
+	confirm             // the origin's application has the state, and has read the request of replica Value
 )
 
 // note is a message between daemons, which is ordered like an update. Its author is the record's origin, because the

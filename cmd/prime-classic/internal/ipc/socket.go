@@ -27,6 +27,8 @@ type Sender interface {
 	Unread() bool
 	// Replaced reports whether another socket of a trusted user has taken the path.
 	Replaced() bool
+	// Ended reports whether the receiver has closed its socket.
+	Ended() bool
 	// Close also interrupts Write.
 	Close() error
 }

@@ -14,3 +14,11 @@ func Listen(string) (io.ReadCloser, error) { return nil, errSystem }
 
 // Dial fails like Listen.
 func Dial(string) (Sender, error) { return nil, errSystem }
+
+type noActivity struct{}
+
+// WatchActivity observes nothing on this system, where Listen fails.
+func WatchActivity(string) Activity { return noActivity{} }
+
+func (noActivity) Clear() bool { return false }
+func (noActivity) Seen() bool  { return false }

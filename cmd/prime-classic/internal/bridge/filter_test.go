@@ -1,0 +1,134 @@
+package bridge
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/cmd/internal/classic"
+	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+)
+
+func command(seq uint32) []byte { return signed(ipc.Event{Sender: client, Incarnation: 1, Seq: seq}) }
+
+// resetSystem restarts three of four masters.
+func (w *world) resetSystem() {
+	for id := 1; id <= 3; id++ {
+		w.restartMaster(id)
+	}
+	pass(minRound)
+}
+
+// delivers checks how many updates reach master 1 because of an action.
+func (w *world) delivers(want int, what string, action func()) {
+	w.t.Helper()
+	before := w.master(1).updates
+	action()
+	pass(20 * time.Second)
+	if w.settle(); w.master(1).updates-before != want {
+		w.t.Errorf("%s: %d updates were delivered, want %d", what, w.master(1).updates-before, want)
+	}
+}
+
+func (w *world) installCheckpoint(to, from int) {
+	if err := w.daemons[to].Restore(w.daemons[from].snapshot()); err != nil {
+		w.t.Fatal(err)
+	}
+	w.daemons[to].next.Store(w.daemons[from].next.Load())
+}
+
+func TestWaitingUpdatesDoNotSurviveAReset(t *testing.T) {
+	for _, path := range []string{"catch-up", "checkpoint", "restart"} {
+		t.Run(path, func(t *testing.T) {
+			simulate(t, 1, 0, func(w *world) {
+				if w.locked(func() { w.cut = 4 }); path == "restart" {
+					w.restartDaemon(4, io.Discard)
+				}
+				for range 10 { // most of them wait in the socket
+					w.submit(4)
+				}
+				pass(2 * startGrace)
+				if w.resetSystem(); path == "checkpoint" {
+					w.installCheckpoint(4, 1)
+				}
+				w.delivers(0, "old updates", func() { w.locked(func() { w.cut = 0 }) })
+				w.delivers(1, "a new update", func() { w.submit(4) })
+			})
+		})
+	}
+}
+
+func TestOrderedUpdatesDoNotSurviveAReset(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.step(2, 2)
+		forged := command(1000)
+		forged[0]++
+		w.order(4, forged)
+		for resets := range uint64(2) {
+			w.resetSystem()
+			w.installCheckpoint(1, 2)
+			pass(minRound)
+			w.delivers(0, "from a log", func() { w.orderExactly(4, stamp(resets+1, command(3)), command(3)) })
+			w.delivers(0, "with a new stamp", func() { w.order(4, command(1), command(2)) })
+		}
+		w.step(1, w.all...)
+	})
+}
+
+func TestFirstUpdateSurvivesTheResetThatItsApplicationCauses(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		pass(minRound / 2)
+		w.daemons[1].refusals.Store(100) // one second
+		w.submit(1)
+		w.resetSystem()
+		w.step(2, w.all...)
+	})
+}
+
+func TestFiltersBeginAtTheirVersion(t *testing.T) {
+	simulateVersion(t, 1, 0, 0, func(w *world) {
+		w.resetSystem()
+		w.delivers(1, "old update in version 0", func() { w.order(4, command(1), stamp(2, command(2))) })
+		for i, version := range []int{0, classic.ResetFilter, classic.Secure, 0} {
+			w.locked(func() { w.version = version })
+			w.seq++
+			w.delivers(1, "update in flight", func() { w.orderExactly(2, command(w.seq)) })
+			want, own := 2, signed(ipc.Event{Sender: 4, Seq: uint32(i + 1)})
+			if version == classic.Secure {
+				want = 0
+			}
+			w.restartDaemon(3, io.Discard)
+			w.delivers(want, fmt.Sprint("server key in version ", version), func() {
+				w.order(4, own)
+				w.inputs[4] <- own
+			})
+			got := w.daemons[3].snapshot().String()
+			if got != w.daemons[1].snapshot().String() || (len(got) == binary.Size(state{})) != (version == 0) {
+				w.t.Errorf("version %d: the checkpoint of %d bytes differs, or has the wrong format", version, len(got))
+			}
+		}
+	})
+}
+
+func FuzzHistory(f *testing.F) {
+	h := &history{began: 1}
+	h.add(1, command(1))
+	h.reset(2)
+	h.add(ipc.MaxServers, command(2))
+	f.Add(h.appendTo(nil))
+	f.Add(stamp(1, command(3)))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		h, ok := parseHistory(data)
+		if !ok || h == nil {
+			h = new(history)
+		}
+		_, datagram := h.unstamp(data)
+		h.add(1, datagram)
+		if again, ok := parseHistory(h.appendTo(nil)); !ok || !bytes.Equal(again.appendTo(nil), h.appendTo(nil)) {
+			t.Error("a history does not survive a checkpoint")
+		}
+	})
+}

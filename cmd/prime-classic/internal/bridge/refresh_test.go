@@ -1,0 +1,203 @@
+package bridge
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// warning returns the text of a daemon's health warning, or "".
+func (w *world) warning(id int, name string) string {
+	for _, t := range w.daemons[id].Troubles() {
+		if t.Name == name {
+			return t.Text
+		}
+	}
+	return ""
+}
+
+// answering checks that the masters have applied every update, answer clients, and are reported as ready.
+func (w *world) answering(ids ...int) {
+	w.t.Helper()
+	w.step(w.seq+1, ids...)
+	for _, id := range ids {
+		if text := w.warning(id, troubleState); text != "" || w.master(id).mute {
+			w.t.Fatalf("master %d: mute: %v, warning: %q", id, w.master(id).mute, text)
+		}
+	}
+}
+
+func (w *world) unavailable() (ids []int) {
+	return slices.DeleteFunc(slices.Clone(w.all), func(id int) bool { return w.warning(id, troubleState) == "" })
+}
+
+func TestMastersNetworkFailsInTurn(t *testing.T) {
+	simulate(t, 1, 1, func(w *world) {
+		for _, id := range w.all {
+			w.setOffline(id)
+			w.submit(w.all...)
+			pass(7 * time.Second)
+			w.setOffline()
+			pass(minRound)
+			w.answering(w.all...)
+		}
+	})
+}
+
+func TestStateSurvivesAnOutageOfTheMastersNetwork(t *testing.T) {
+	for k := range 2 {
+		t.Run(fmt.Sprint("k=", k), func(t *testing.T) {
+			simulate(t, 1, k, func(w *world) {
+				w.setOffline(w.all...)
+				w.submit(w.all...)
+				if pass(15 * time.Minute); len(w.unavailable()) != 2+k {
+					w.t.Errorf("unavailable: %v; want f+k+1", w.unavailable())
+				}
+				w.setOffline()
+				pass(2 * minRound)
+				w.answering(w.all...)
+			})
+		})
+	}
+}
+
+// r6 confirms every probe, and claims that it has no state.
+func TestFaultyReplicaCannotTurnAnOutageIntoAReset(t *testing.T) {
+	simulate(t, 1, 1, func(w *world) {
+		_ = w.daemons[6].Close()
+		w.setOffline(w.all...)
+		seen := int(w.order(6))
+		for end := time.Now().Add(8 * time.Minute); time.Now().Before(end); pass(tick) {
+			w.locked(func() {
+				for ; seen < len(w.records); seen++ {
+					r := w.records[seen]
+					if n, _ := parseNote(r.Payload); r.Origin != 6 && n.Kind == need {
+						w.t.Fatalf("r%d counts towards a system reset", r.Origin)
+					} else if r.Origin != 6 && n.Kind == probe {
+						w.appendOrdinal(6, note{confirm, n.Nonce, uint64(r.Origin)}.encode(), note{need, nonce(), 1}.encode())
+					}
+				}
+			})
+		}
+		w.setOffline()
+		pass(minRound)
+		w.answering(1, 2, 3, 4, 5)
+	})
+}
+
+func TestRefreshWithOnlyAQuorum(t *testing.T) {
+	for _, size := range [][2]int{{1, 0}, {1, 1}, {2, 0}} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			simulate(t, size[0], size[1], func(w *world) {
+				for _, id := range w.all[w.g.Quorum():] {
+					_ = w.daemons[id].Close()
+				}
+				w.locked(func() { w.masters[1].mute, w.masters[2].mute = true, true })
+				pass(9 * time.Minute)
+				w.answering(w.all[:w.g.Quorum()]...)
+			})
+		})
+	}
+}
+
+// TestRefreshKeepsTheState: wrong clocks give all replicas their turn at once, while every transfer is lost.
+func TestRefreshKeepsTheState(t *testing.T) {
+	simulate(t, 1, 1, func(w *world) {
+		w.setOffline(w.all...)
+		for _, d := range w.daemons {
+			d.mu.Lock()
+			d.refresh = refresh{needed: w.g.Quorum(), deadline: time.Now().Add(refreshTime)}
+			d.requestNow(probe)
+			d.mu.Unlock()
+		}
+		if pass(3 * time.Second); len(w.unavailable()) != 2 {
+			w.t.Errorf("unavailable: %v; want f+k", w.unavailable())
+		}
+		w.setOffline()
+		pass(minRound)
+		w.answering(w.all...)
+	})
+}
+
+func TestRefreshDisturbsNothing(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		before := w.master(1)
+		for end := time.Now().Add(minRound); time.Now().Before(end); pass(73*time.Millisecond + 1) {
+			if w.submit(2); len(w.unavailable()) > 0 {
+				w.t.Fatalf("unavailable: %v", w.unavailable())
+			}
+		}
+		pass(time.Second)
+		if m := w.master(1); m.resets != before.resets || m.updates-before.updates != int(w.seq-1) ||
+			m.transfers-before.transfers < 4 {
+			w.t.Errorf("after %d updates: %+v; before: %+v", w.seq-1, m, before)
+		}
+	})
+}
+
+func TestMasterStartsBeforeItsNetwork(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.setOffline(4)
+		w.restartMaster(4)
+		w.restartDaemon(4, io.Discard)
+		for range 300 {
+			if !slices.Equal(w.unavailable(), []int{4}) {
+				w.t.Fatalf("unavailable: %v", w.unavailable())
+			}
+			pass(2 * tick)
+		}
+		w.setOffline()
+		pass(transferTime + 2*resetPause)
+		w.answering(w.all...)
+	})
+}
+
+func TestLostTransfersCountTowardsAReset(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.setOffline(w.all...)
+		for id := 1; id <= 3; id++ {
+			w.restartMaster(id)
+			pass(3 * time.Second)
+		}
+		w.setOffline()
+		pass(2 * minRound)
+		w.step(1, w.all...)
+	})
+}
+
+func TestUnobservedMasterRecovers(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.locked(func() { w.noatime = true })
+		for _, id := range w.all {
+			if id == 4 {
+				w.setOffline(4)
+			}
+			w.restartMaster(id)
+			pass(time.Second)
+		}
+		if w.setOffline(); !w.master(4).waiting || w.warning(4, troubleAtime) == "" {
+			w.t.Fatalf("waiting: %v; warnings: %v", w.master(4).waiting, w.daemons[4].Troubles())
+		}
+		pass(25 * time.Minute)
+		w.answering(w.all...)
+	})
+}
+
+func TestDeadAndFrozenApplicationsAreUnavailable(t *testing.T) {
+	simulate(t, 1, 1, func(w *world) {
+		stopped := make(chan struct{})
+		w.locked(func() { w.masters[5], w.masters[6].stopped = nil, stopped })
+		if pass(3 * tick); !strings.Contains(w.warning(5, troubleState), "no application") {
+			w.t.Errorf("dead: %v", w.daemons[5].Troubles())
+		}
+		if pass(2*minTurn + hangTime); !strings.Contains(w.warning(6, troubleState), "does not read") {
+			w.t.Errorf("frozen: %v", w.daemons[6].Troubles())
+		}
+		close(stopped)
+		w.restartMaster(5)
+		w.answering(w.all...)
+	})
+}

@@ -1,0 +1,92 @@
+package bridge
+
+import (
+	"time"
+
+	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+)
+
+const (
+	// transferTime is how long an observed application may wait for its state before it asks again.
+	transferTime = requestInterval
+	// refreshGrace is how long the transfer of a refresh may take before the application counts as unavailable.
+	refreshGrace = 2 * time.Second
+)
+
+// transfer is the last state transfer that the bridge has requested for its application.
+type transfer struct {
+	tally
+	since   time.Time // when it was ordered
+	routine bool      // the application had the state until then
+}
+
+// debt is a confirmation that is due when the application has read an item.
+type debt struct {
+	nonce, item uint64
+	after       uint64 // if not zero, the nonce of an own probe that must end first
+}
+
+// waiting reports whether this replica counts towards a system reset.
+func (b *Bridge) waiting() bool { return b.state.Members[b.Self].Waiting != 0 }
+
+// hasState reports whether the application has the state. If it is not observed, its peers' confirmations decide.
+func (b *Bridge) hasState() bool {
+	return b.forwarding() && b.out.transferred() && (b.out.observed() || !b.waiting())
+}
+
+func (b *Bridge) requestNow(k kind) {
+	b.request, b.retryAt = note{Kind: k, Nonce: nonce()}, time.Time{}
+}
+
+// discard resets the application and requests its peers' state.
+func (b *Bridge) discard(request kind) {
+	b.sendReset(0)
+	if b.out != nil {
+		b.out.transferAt = notOrdered
+	}
+	b.requestNow(request)
+}
+
+// beginTransfer prepares the application for the signal of its own transfer, which it obeys only after a gap.
+func (b *Bridge) beginTransfer(n note) {
+	o := b.out
+	if !o.holding && o.transferAt != notOrdered {
+		return // the application has asked by itself, and has no gap
+	}
+	b.transfer = transfer{tally{nonce: n.Nonce}, time.Now(), o.holding}
+	o.held = nil
+	b.endRefresh()
+	o.push(item{datagram: b.datagram(ipc.NoOp.From(b.Self), ipc.Position{}), tracked: true, barrier: true})
+	o.transferAt = o.pushed
+}
+
+// retryTransfer repeats a transfer whose states have not arrived.
+func (b *Bridge) retryTransfer() {
+	if !b.forwarding() || b.out.read.Load() < b.out.transferAt || b.out.transferred() ||
+		time.Since(b.transfer.since) < transferTime {
+		return
+	}
+	b.limited.Warn("the application has not received its state; requesting it again")
+	if b.transfer.count >= b.Group.OneCorrect() {
+		b.discard(ask) // the state exists, so a failure of the applications' network must not cause a system reset
+	} else {
+		b.discard(need)
+	}
+}
+
+// owe notes that a peer's request, whose event has the given number, must be confirmed.
+func (b *Bridge) owe(n note, origin int, item uint64) {
+	d := &b.debts[origin]
+	if d.nonce != 0 && d.nonce == b.state.Members[origin].Waiting {
+		return // its need comes first
+	}
+	*d = debt{nonce: n.Nonce, item: item}
+	if n.Kind == probe {
+		d.after = b.refresh.probe.nonce // two replicas must not rely on each other
+	}
+}
+
+func (b *Bridge) due(d debt) bool {
+	return d.nonce != 0 && b.hasState() && b.out.read.Load() >= d.item &&
+		(d.after == 0 || d.after != b.refresh.probe.nonce)
+}
