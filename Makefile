@@ -77,7 +77,7 @@ tags: ## Create the git tags of a release, also for the nested modules; pushes n
 
 # Packages whose tests run clusters, clients and gateways in virtual time.
 VIRTUAL := ./test/cluster ./primetest ./internal/server/node ./manage ./client ./internal/rpc/gateway \
-	./test/clients ./test/health ./test/leaks ./test/oldclients ./test/succession
+	./test/clients ./test/health ./test/leaks ./test/oldclients ./test/overload ./test/succession
 
 # Packages whose long tests run clusters in real time, mostly as processes.
 REALTIME := ./cmd/... ./internal/lab/bench/bulk $(addprefix ./test/,e2e hosts manual matrix reads releases years)
@@ -336,6 +336,18 @@ latency: build ## Check the latency bound under the default limits, and search f
 	bin/prime sim --bound --seeds 1-100
 	bin/prime sim --bound --search --seeds 1-12
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -v -timeout 40m ./internal/sim -run 'TestPlantedBugs/^search_'
+
+# docs/internals/overload.md lists the cells and flags. CELLS is a regular expression.
+.PHONY: overload overload-baseline
+CELLS ?= .
+overload overload-baseline: export CGO_ENABLED := 0
+overload overload-baseline: export GOGC := 400
+overload: ## Overload each resource of a cluster in virtual time (CELLS=n4-wan OVERLOAD='-load=10 -slow=1')
+	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -run './($(CELLS))' -matrix $(OVERLOAD)
+
+overload-baseline: ## Measure release 5 for make overload; needs the git history (CELLS=n4-wan)
+	GO='$(GO)' test/overload/testdata/release5.sh -v -cpu 1 -timeout 0 -run '^TestBaseline$$/($(CELLS))' \
+		-record '$(CURDIR)/test/overload/testdata/release5.txt'
 
 # Everything must build for the systems that we promise, without cgo.
 cross: ## Check that prime and prime-etcd build for every supported platform

@@ -1,0 +1,143 @@
+package overload_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime"
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/core"
+	"github.com/primebft/prime/internal/lab/testcluster"
+	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sim/experiment"
+	"github.com/primebft/prime/internal/sim/memfs"
+	"github.com/primebft/prime/internal/sim/memnet"
+	"github.com/primebft/prime/internal/sim/vtime"
+	"github.com/primebft/prime/internal/sys/vfs"
+	"github.com/primebft/prime/transport"
+)
+
+var timeline = flag.Duration("timeline", 0, "print the replicas' warnings, and their queues at this interval")
+
+// cluster is a running cell with its clients.
+type cluster struct {
+	cell
+	t        *testing.T
+	files    *testcluster.Cluster
+	replicas []*prime.Replica
+	counts   orderCounts
+	appDelay atomic.Int64 // see application.delay
+
+	heavy, light callers
+	ctx          context.Context // ends with the test
+	running      sync.WaitGroup
+}
+
+// run starts a cell in virtual time. If slow is not 0, all replicas except that one have twice the speed.
+func run(t *testing.T, of cell, slow int, test func(*cluster)) {
+	network, disks := memnet.New(), memfs.New("/virtual")
+	network.Latency, disks.SegmentBytes = of.delay(), 0
+	defer vfs.Mount("/virtual", disks)()
+	vtime.TestOn(t, network, func(t *testing.T) {
+		c := &cluster{cell: of, t: t, ctx: t.Context()}
+		c.files = testcluster.New(t, testcluster.Options{F: (c.n - 1) / 3, Dir: "/virtual/c", Configure: c.configure})
+		c.replicas = testcluster.Start(c.files, func(cfg config.Config) (*prime.Replica, error) {
+			r := c.resources(1)
+			if slow != 0 && slow != cfg.Node.ID {
+				r = c.resources(2)
+			}
+			network.Host(hostOf(cfg.Node.ID)).SetUplink(r.uplinkBits)
+			return c.open(cfg, r)
+		})
+		c.heavy.payload, c.light.payload = make([]byte, c.resources(1).payloadBytes), []byte("light")
+		for i := range 2 * c.n {
+			c.heavy.clients = append(c.heavy.clients, c.dial(i%c.n+1))
+		}
+		c.light.clients = []*client.Client{c.dial(2)}
+		t.Cleanup(c.running.Wait)
+		if *timeline > 0 {
+			c.running.Go(c.printTimeline)
+		}
+		test(c)
+	})
+}
+
+func hostOf(id int) string { return fmt.Sprint("127.0.1.", id) }
+
+func (c cell) configure(shared *config.Cluster, local *config.Node) {
+	shared.Auth, shared.Limits = c.auth, c.preset.Limits(c.n)
+	for i := range shared.Replicas {
+		r := &shared.Replicas[i]
+		r.PeerAddress, r.ClientAddress = hostOf(r.ID)+":7100", hostOf(r.ID)+":7101"
+	}
+	*local, _ = c.preset.NodeFor(c.n)
+	local.Crypto.Workers = 1 // the model has one core
+}
+
+func (c *cluster) open(cfg config.Config, r resources) (*prime.Replica, error) {
+	p := &cpu{costs: experiment.DefaultCosts(), factor: r.cpuFactor}
+	peers, clients := c.files.Listeners(cfg.Node.ID)
+	var log *slog.Logger
+	if *timeline > 0 {
+		log = slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	}
+	return prime.Open(cfg, application{r, p, &c.appDelay}, prime.WithLogger(log), prime.WithoutControlSocket(),
+		withScheme(scheme{cpu: p, replicas: cfg.Cluster.Replicas}), prime.WithDisk(disk{bytesPerSecond: r.diskBytes}),
+		prime.WithListeners(peers, chargedPort{clients.(deadlineListener), p}),
+		prime.WithWrappedTransport(func(t transport.Transport) (transport.Transport, error) {
+			return &chargedLinks{Transport: t, cpu: p}, nil
+		}),
+		//lint:ignore SA1019 the option exists for the tests of this module
+		prime.WithMachine(func(_ node.WrapContext, m core.Machine) core.Machine { return observedCore{m, p, &c.counts} }))
+}
+
+func (c *cluster) dial(home int) *client.Client {
+	cfg := client.FromCluster(c.files.Config, client.NewKey())
+	cfg.Home = home
+	conn, err := client.Dial(c.ctx, cfg)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// view returns the highest view of any replica.
+func (c *cluster) view() (view uint64) {
+	for _, r := range c.replicas {
+		view = max(view, r.Status().View)
+	}
+	return view
+}
+
+func (c *cluster) printTimeline() {
+	for {
+		from := time.Now()
+		select {
+		case <-c.ctx.Done():
+			return
+		case <-time.After(*timeline):
+		}
+		last := since(from)
+		heavy, light := c.heavy.endedIn(last), c.light.endedIn(last)
+		line := fmt.Sprintf("%s %.0f/s, %d failed, median %v, light %v, view %d, %d duplicates; "+
+			"ordinal, KiB to submit/verify/send, application's backlog:", last.to.Format("04:05"), heavy.rate(last),
+			len(heavy.errors()), heavy.median(), light.median(), c.view(), c.counts.dropped.Load()/int64(c.n))
+		for _, r := range c.replicas {
+			s, unsent := r.Status(), 0
+			for _, p := range s.Peers {
+				unsent += p.Queued
+			}
+			line += fmt.Sprintf(" | %d %d/%d/%d %.1fs", s.Executed, s.Queues.SubmitBytes>>10, s.Queues.IngressBytes>>10,
+				unsent>>10, s.Work.BacklogS)
+		}
+		fmt.Fprintln(c.t.Output(), line)
+	}
+}

@@ -1,0 +1,19 @@
+#!/bin/sh
+# Runs today's overload check on the source of release 5. The arguments are those of `go test`.
+# release5.patch adds only the hook of the CPU model.
+set -eu
+commit=c437ab510f83e8c4d1d5f69c5eb0ab74777a60a9
+cd "$(dirname "$0")/../../.."
+if ! git cat-file -e $commit; then
+	echo "release 5 is not in this copy of the repository: run git fetch --unshallow" >&2
+	exit 2
+fi
+copy=$(mktemp -d)
+trap 'rm -rf "$copy"' EXIT
+git archive $commit | tar -x -C "$copy"
+tar -cf - test/overload internal/lab/testcluster internal/lab/wait internal/sim/memnet internal/sim/vtime \
+	internal/sim/experiment/work.go internal/crypto/sign/simulated.go | tar -x -C "$copy"
+cd "$copy"
+git init -q
+git apply test/overload/testdata/release5.patch
+"${GO:-go}" test -C test/overload -trimpath -vet=off "$@"
