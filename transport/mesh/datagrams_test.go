@@ -198,11 +198,11 @@ func tap(r *Mesh) func() [][]byte {
 	var seen [][]byte
 	write := r.put
 	r.apart.Store(true)
-	r.put = func(c transport.Class, o outgoing) {
+	r.put = func(l *lane, o outgoing) {
 		mu.Lock()
 		seen = append(seen, slices.Clone(o.packet))
 		mu.Unlock()
-		write(c, o)
+		write(l, o)
 	}
 	return func() [][]byte {
 		mu.Lock()
@@ -296,7 +296,7 @@ func TestProvenLiar(t *testing.T) {
 		packet := s.sealer.Seal(r1.clock.Now(), nil, lie)
 		p.mu.Unlock()
 		before := r2.peer(1).Refused
-		r1.put(transport.Bounded, outgoing{packet, s.to, false, s.from, false})
+		r1.put(s.lane, outgoing{packet, s.to, false, s.from, false})
 		transporttest.Eventually(t, name+" to be noticed", func() bool { return r2.peer(1).Refused == before+1 && !r2.peer(1).Datagrams })
 		exchange(t, r1, r2)
 		r2.log.says(t, "only a faulty replica would send", "peer=1")

@@ -57,6 +57,7 @@ func (l *link) fail() (first bool) {
 type lane struct {
 	peer    *peer
 	class   transport.Class
+	socket  *socket       // nil without datagrams
 	wake    chan struct{} // tells the pump, or the writer if there is none, to look again
 	drain   chan struct{} // tells the writer to look again, if there is a pump
 	demand  chan struct{} // closed when the link is wanted; BULK only, others are always wanted

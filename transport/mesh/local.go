@@ -7,7 +7,6 @@ import (
 	"golang.org/x/net/ipv6"
 
 	"github.com/primebft/prime/internal/sys/address"
-	"github.com/primebft/prime/transport"
 )
 
 // A machine may have several addresses. Peers know this replica by one of them, and take connections and datagrams
@@ -25,7 +24,7 @@ func (m *Mesh) from() *address.Source {
 // bound to it.
 func (m *Mesh) source(conn net.Conn) []byte {
 	at := addrPort(conn.LocalAddr()).Addr()
-	bound := m.sockets.all[0].LocalAddr().(*net.UDPAddr).AddrPort().Addr()
+	bound := m.sockets.all[0].conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
 	switch {
 	case !at.IsValid() || at == bound.Unmap():
 		return nil
@@ -35,12 +34,13 @@ func (m *Mesh) source(conn net.Conn) []byte {
 	return (&ipv6.ControlMessage{Src: at.AsSlice()}).Marshal()
 }
 
-// write gives a datagram to the system. If that cannot let it leave from a certain address, it chooses one.
-func (m *Mesh) write(c transport.Class, o outgoing) {
-	if writeDirectly(m.sockets.raw[c-1], o.packet, o.from, o.to) {
+// write gives a datagram to the system. If that cannot let it leave from a certain address, it chooses one. It waits
+// while the lane's send buffer is full.
+func (l *lane) write(o outgoing) {
+	if writeDirectly(l.socket.raw, o.packet, o.from, o.to) {
 		return
 	}
-	conn := m.sockets.class[c-1]
+	conn := l.socket.conn
 	if o.from != nil {
 		if _, _, err := conn.WriteMsgUDPAddrPort(o.packet, o.from, o.to); err == nil {
 			return

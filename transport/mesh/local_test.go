@@ -123,7 +123,7 @@ func TestDatagramsStayWhole(t *testing.T) {
 		t.Skip("nobody has tried how this system is told")
 	}
 	for _, at := range []string{"127.0.0.1:0", "[::1]:0", "[::]:0"} {
-		s, err := bindSockets(netip.MustParseAddrPort(at))
+		s, err := bindSockets(netip.MustParseAddrPort(at), 0)
 		if err != nil {
 			t.Logf("this machine has no %s: %v", at, err)
 			continue

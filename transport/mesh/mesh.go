@@ -56,14 +56,15 @@ type Mesh struct {
 	strangers atomic.Uint64
 	looked    atomic.Int64 // when this process last saw that it runs; see passed
 
-	path     transport.Path                  // nil: the network
-	watchful bool                            // idle links are probed often; see Watch
-	pumped   bool                            // lanes have pumps
-	sockets  sockets                         // none if datagrams are off or cannot be used
-	put      func(transport.Class, outgoing) // gives a datagram to the system
-	apart    atomic.Bool                     // datagrams leave one by one
-	noUDP    error                           // why not
+	path     transport.Path        // nil: the network
+	watchful bool                  // idle links are probed often; see Watch
+	pumped   bool                  // lanes have pumps
+	sockets  sockets               // none if datagrams are off or cannot be used
+	put      func(*lane, outgoing) // gives a datagram to the system
+	apart    atomic.Bool           // datagrams leave one by one
+	noUDP    error                 // why not
 	sessions sessions
+	steering sync.Mutex // keeps an older steering program from replacing a newer one
 	discards discards
 	narrow   narrow
 }
@@ -90,7 +91,7 @@ func New(o Options) (*Mesh, error) {
 
 		lookup: vnet.LookupNetIP,
 	}
-	m.put = m.write
+	m.put = (*lane).write
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	sources := o.Self
 	for _, p := range o.Peers {
@@ -143,8 +144,8 @@ func (m *Mesh) Start(h transport.Handler) error {
 	m.pumped = m.path != nil || len(m.sockets.all) > 0 || m.paced()
 	m.looked.Store(int64(m.passed()))
 	m.watchAddresses()
-	for _, conn := range m.sockets.all {
-		m.wg.Go(func() { m.receiveLoop(conn) })
+	for _, s := range m.sockets.all {
+		m.wg.Go(func() { m.receiveLoop(s.conn) })
 	}
 	for _, p := range m.peers {
 		if p != nil {

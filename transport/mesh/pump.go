@@ -319,7 +319,7 @@ func (w *pump) send() {
 // carry puts a datagram on the path to the network.
 func (m *Mesh) carry(l *lane, o outgoing) {
 	m.path.Carry(transport.Parcel{To: l.peer.ID, Class: l.class, Yields: o.yields, Size: len(o.packet),
-		Leave: func() { m.put(l.class, o) }})
+		Leave: func() { m.put(l, o) }})
 }
 
 // sleep waits until there may be something to send.

@@ -36,7 +36,7 @@ func (w *pump) leave(out []outgoing) {
 		}
 		if n == 1 || !w.join(out[:n]) {
 			for i := range out[:n] {
-				m.put(w.lane.class, out[i])
+				m.put(w.lane, out[i])
 			}
 		}
 		out = out[n:]
@@ -52,10 +52,10 @@ func (w *pump) join(run []outgoing) bool {
 		size += len(run[i].packet)
 	}
 	joined, control := run[0].packet[:size], appendLength(run[0].from, len(run[0].packet))
-	if writeDirectly(m.sockets.raw[w.lane.class-1], joined, control, run[0].to) {
+	if writeDirectly(w.lane.socket.raw, joined, control, run[0].to) {
 		return true
 	}
-	_, _, err := m.sockets.class[w.lane.class-1].WriteMsgUDPAddrPort(joined, control, run[0].to)
+	_, _, err := w.lane.socket.conn.WriteMsgUDPAddrPort(joined, control, run[0].to)
 	if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EINVAL) {
 		m.apart.Store(true) // this way has a device that cannot do it
 	}

@@ -132,6 +132,7 @@ func (l *lane) begin(conn *link) {
 	if err == nil && s.tail != nil && !m.sessions.add(s.tail) {
 		s.tail = nil // does without
 	}
+	m.steerSessions()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {

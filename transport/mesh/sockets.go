@@ -12,15 +12,22 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/net/datagram"
-	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sys/throttle"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/transport"
 	"github.com/primebft/prime/transport/internal/seal"
 )
 
-// socketBuffer is what the kernel is asked to keep of a class until it is read; it may keep less.
-const socketBuffer = 4 << 20
+// Buffer sizes that are requested from the kernel. Linux caps a request, and then doubles it to allow for its overhead.
+const (
+	// socketBuffer is the receive buffer of each socket.
+	socketBuffer = 4 << 20
+	// classSendBuffer, Linux's default for one socket, is divided among the lanes of a class. More would only lengthen
+	// the queue at a slow interface, in which TIMELY datagrams wait too.
+	classSendBuffer = 104 << 10
+	// minSendBuffer is the smallest share of a lane.
+	minSendBuffer = 16 << 10
+)
 
 // datagramClasses are the classes that go over datagrams. BULK is state transfer: it has no deadline, and TCP is good at it.
 var datagramClasses = [...]transport.Class{transport.Timely, transport.Bounded, transport.Recon}
@@ -41,14 +48,27 @@ func (d *discards) load() Discards {
 	return Discards{d.strangers.Load(), d.malformed.Load(), d.unknown.Load(), d.forged.Load(), d.replayed.Load()}
 }
 
-// sockets are where datagrams come in and go out: one for each class where the system can tell them apart on one port, so that
-// neither queues nor marks are shared; otherwise one for all.
+// socket is one of the UDP sockets on the mesh's port.
+type socket struct {
+	conn  vnet.PacketConn
+	raw   syscall.RawConn // for direct system calls; nil if it has no descriptor
+	index int             // in sockets.all, which is also the kernel's order
+}
+
+// sockets send and receive datagrams. Where several can share a port, each lane has its own, so that peers and classes
+// share no kernel buffer: a datagram occupies the send buffer until it has left the machine, however slow its path is.
+// The first sockets, one per class, then receive only datagrams of unknown sessions. Every socket is read, and accepts
+// the datagrams of any session. On other systems, one socket serves all lanes.
 type sockets struct {
-	class [wire.Classes]vnet.PacketConn // nil for classes that do not use datagrams
-	raw   [wire.Classes]syscall.RawConn // the same, for writeDirectly
-	all   []vnet.PacketConn             // each once
-	whole bool                          // the system cuts none up, so that it can be found out how large they may be
-	joins bool                          // the system takes and gives several datagrams in one call
+	all   []*socket
+	whole bool // the system cuts none up, so that it can be found out how large they may be
+	joins bool // the system takes and gives several datagrams in one call
+}
+
+// route directs the datagrams of a session to a socket.
+type route struct {
+	session uint32
+	socket  int
 }
 
 // sessions are those of all peers, by what packets say of theirs.
@@ -84,38 +104,73 @@ func (t *sessions) find(h seal.Header) *session {
 	return t.all[h]
 }
 
+func (t *sessions) routes() []route {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	routes := make([]route, 0, len(t.all))
+	for h, s := range t.all {
+		routes = append(routes, route{h.Session, s.lane.socket.index})
+	}
+	return routes
+}
+
+// steerSessions makes the kernel deliver the datagrams of each current session to its lane's socket. Unlike an address,
+// a session number is unknown to the other peers, and survives address translation.
+func (m *Mesh) steerSessions() {
+	m.steering.Lock()
+	defer m.steering.Unlock()
+	m.sockets.steer(m.sessions.routes())
+}
+
 // openSockets opens the sockets at the address at which connections are taken.
 func (m *Mesh) openSockets() error {
 	at, ok := m.listener.Addr().(*net.TCPAddr)
 	if !ok {
 		return fmt.Errorf("%s is not a TCP address", m.listener.Addr())
 	}
-	s, err := bindSockets(at.AddrPort())
+	peers := m.names()
+	s, err := bindSockets(at.AddrPort(), len(peers))
 	if err != nil {
 		return err
 	}
-	for _, c := range datagramClasses {
-		raw, err := s.class[c-1].SyscallConn()
-		if err != nil {
-			continue
-		}
-		if s.raw[c-1] = raw; m.o.Network.DSCP && len(s.all) > 1 {
-			_ = raw.Control(func(fd uintptr) { markPackets(int(fd), trafficClass(c)) })
-		}
-	}
+	s.steer(nil)
 	s.joins = true
-	for _, conn := range s.all {
-		_ = conn.SetReadBuffer(socketBuffer)
-		s.joins = joins(conn) && s.joins
+	for _, one := range s.all {
+		_ = one.conn.SetReadBuffer(socketBuffer)
+		s.joins = joins(one.conn) && s.joins
+	}
+	for i, id := range peers {
+		for j, c := range datagramClasses {
+			l := m.peers[id].lane(c)
+			if l.socket = s.all[0]; len(s.all) > 1 {
+				l.socket = s.all[(1+i)*len(datagramClasses)+j]
+				l.tuneSocket(max(minSendBuffer, classSendBuffer/len(peers)))
+			}
+		}
 	}
 	m.sockets = s
 	return nil
 }
 
+// tuneSocket sets the send buffer and the code point of a socket that only this lane uses.
+func (l *lane) tuneSocket(sendBuffer int) {
+	if conn, ok := l.socket.conn.(interface{ SetWriteBuffer(int) error }); ok {
+		_ = conn.SetWriteBuffer(sendBuffer)
+	}
+	if raw := l.socket.raw; raw != nil && l.peer.mesh.o.Network.DSCP {
+		_ = raw.Control(func(fd uintptr) { markPackets(int(fd), trafficClass(l.class)) })
+	}
+}
+
+func (s *sockets) add(conn vnet.PacketConn) {
+	raw, _ := conn.SyscallConn()
+	s.all = append(s.all, &socket{conn, raw, len(s.all)})
+}
+
 // closeAll closes every socket.
 func (s *sockets) closeAll() {
-	for _, conn := range s.all {
-		_ = conn.Close()
+	for _, one := range s.all {
+		_ = one.conn.Close()
 	}
 }
 

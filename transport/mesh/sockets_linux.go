@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"math/bits"
 	"net/netip"
 	"syscall"
 
@@ -9,9 +10,8 @@ import (
 	"github.com/primebft/prime/internal/sys/vnet"
 )
 
-// bindSockets opens a socket for each class, all on one port. The kernel gives each the datagrams of its class: a program of
-// four instructions reads the class from the header. If the system does not allow that, every socket gets some of all.
-func bindSockets(at netip.AddrPort) (sockets, error) {
+// bindSockets opens a socket for each class, and then one for each peer and class, all on one port.
+func bindSockets(at netip.AddrPort, peers int) (sockets, error) {
 	s := sockets{whole: true}
 	control := func(_, _ string, c syscall.RawConn) error {
 		var err error
@@ -26,30 +26,39 @@ func bindSockets(at netip.AddrPort) (sockets, error) {
 		}
 		return err
 	}
-	for _, c := range datagramClasses {
+	for range (1 + peers) * len(datagramClasses) {
 		udp, err := vnet.ListenUDP(at, control)
 		if err != nil {
 			s.closeAll()
 			return sockets{}, err
 		}
-		s.class[c-1] = udp
-		s.all = append(s.all, udp)
-	}
-	if raw, err := s.all[0].SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { steer(int(fd)) })
+		s.add(udp)
 	}
 	return s, nil
 }
 
-// steer makes the kernel choose the socket by the class, less one, in bits 3 and 4 of a datagram (package seal): the first is that of
-// TIMELY.
-func steer(fd int) {
-	program := []unix.SockFilter{
+// steer gives the kernel a program that chooses a datagram's socket from its header (package seal): by its session, or
+// else by its class. If the kernel refuses the program, datagrams still arrive, but share receive buffers.
+func (s *sockets) steer(routes []route) {
+	raw := s.all[0].raw
+	if raw == nil {
+		return
+	}
+	program := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 1}} // loads it as big-endian
+	for _, r := range routes {
+		program = append(program,
+			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: bits.ReverseBytes32(r.session), Jf: 1},
+			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: uint32(r.socket)})
+	}
+	program = append(program, []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: 0},
 		{Code: unix.BPF_ALU | unix.BPF_RSH | unix.BPF_K, K: 3},
 		{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: 3},
+		{Code: unix.BPF_ALU | unix.BPF_MOD | unix.BPF_K, K: uint32(len(datagramClasses))}, // BULK has no socket
 		{Code: unix.BPF_RET | unix.BPF_A},
-	}
-	_ = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF,
-		&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
+	}...)
+	_ = raw.Control(func(fd uintptr) {
+		_ = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF,
+			&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
+	})
 }

@@ -8,15 +8,16 @@ import (
 	"github.com/primebft/prime/internal/sys/vnet"
 )
 
-// bindSockets opens one socket for all classes: this system has no way to tell them apart on one port.
-func bindSockets(at netip.AddrPort) (sockets, error) {
+// bindSockets opens one socket for all lanes: this system has no way to tell them apart on one port.
+func bindSockets(at netip.AddrPort, _ int) (sockets, error) {
 	conn, err := vnet.ListenUDP(at, nil)
 	if err != nil {
 		return sockets{}, err
 	}
-	s := sockets{all: []vnet.PacketConn{conn}, whole: keepWhole(conn)}
-	for _, c := range datagramClasses {
-		s.class[c-1] = conn
-	}
+	s := sockets{whole: keepWhole(conn)}
+	s.add(conn)
 	return s, nil
 }
+
+// steer does nothing, because there is only one socket.
+func (*sockets) steer([]route) {}

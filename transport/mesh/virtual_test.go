@@ -57,7 +57,8 @@ func inVirtualTime(t *testing.T, bits int64, delay time.Duration, test func(*tes
 		}
 		for i, m := range v.meshes {
 			p, other := m.peers[2-i], v.meshes[1-i]
-			m.put = func(c transport.Class, o outgoing) {
+			m.put = func(l *lane, o outgoing) {
+				c := l.class
 				v.mu.Lock()
 				if v.left != nil {
 					v.left(i+1, c, len(o.packet))
