@@ -59,7 +59,7 @@ func Open(ctx context.Context, c *procs.Cluster, clients Clients, d *stall.Detec
 		s.streams = append(s.streams, stream)
 	}
 	for i := range clients.Count {
-		client, home, err := connect(ctx, c, clients, i)
+		client, home, err := s.connect(ctx, clients, i)
 		if err != nil {
 			s.Close()
 			return nil, fmt.Errorf("client %d: %w", i+1, err)

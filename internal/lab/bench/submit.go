@@ -52,7 +52,8 @@ func ThroughFor(auth config.Auth) Through {
 }
 
 // connect makes client number i (from 0). home is the replica of the client.
-func connect(ctx context.Context, c *procs.Cluster, clients Clients, i int) (s Submitter, home int, err error) {
+func (s *Session) connect(ctx context.Context, clients Clients, i int) (_ Submitter, home int, err error) {
+	c := s.Cluster
 	key, listed := client.NewKey(), i < len(c.ClientKeys)
 	if listed {
 		key = c.ClientKeys[i]
@@ -73,6 +74,9 @@ func connect(ctx context.Context, c *procs.Cluster, clients Clients, i int) (s S
 	}
 	at := running[i%len(running)]
 	if clients.Through == Socket {
+		if shared := s.sharedSocket(at.ID); shared != nil {
+			return shared, at.ID, nil
+		}
 		conn, err := control.Dial(ctx, at.Folder)
 		if err != nil {
 			return nil, 0, fmt.Errorf("r%d: %w", at.ID, err)
@@ -89,6 +93,25 @@ func connect(ctx context.Context, c *procs.Cluster, clients Clients, i int) (s S
 		return nil, 0, err
 	}
 	return portSubmitter{conn}, at.ID, nil
+}
+
+// maxSockets is how many connections the clients open to one control socket. The rest remain for the audit, for status
+// requests and for operators.
+const maxSockets = control.MaxClients * 3 / 4
+
+// sharedSocket returns the connection that the next client of a replica shares, or nil if it may open its own. All
+// connections submit as the replica's own client, so sharing does not change the updates.
+func (s *Session) sharedSocket(home int) Submitter {
+	var earlier []Submitter
+	for i, c := range s.clients {
+		if s.homes[i] == home {
+			earlier = append(earlier, c)
+		}
+	}
+	if len(earlier) < maxSockets {
+		return nil
+	}
+	return earlier[len(earlier)%maxSockets]
 }
 
 type socketSubmitter struct{ conn *control.Client }
