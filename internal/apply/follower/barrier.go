@@ -91,6 +91,21 @@ func (s *State) Passed(applied uint64) Ticket {
 	return b.passed
 }
 
+// LastQuestion returns the number of the last question, for QuorumAnswered.
+func (s *State) LastQuestion() uint64 { return s.number }
+
+// QuorumAnswered reports whether a quorum has sent marks in answer to questions after the given one. It explains why a
+// read waits, and must not let one pass.
+func (s *State) QuorumAnswered(after uint64) bool {
+	count := 0
+	for _, number := range s.answered {
+		if number > after {
+			count++
+		}
+	}
+	return count >= s.group.Quorum()
+}
+
 // askMarks asks for the reads that have come, and again for those that wait.
 func (s *State) askMarks(now clock.Instant) (due clock.Instant) {
 	b := &s.barriers

@@ -29,6 +29,7 @@ type State struct {
 	connected group.Set
 	number    uint64     // of the last question
 	questions []Question // that Advance returns
+	answered  []uint64   // by replica: the last question that it has answered with a mark in this epoch
 
 	barriers    barriers
 	stream      stream
@@ -48,6 +49,7 @@ func New(g group.Group, wants Wants) *State {
 // begin forgets what replicas have said.
 func (s *State) begin(g group.Group) {
 	s.group, s.connected = g, 0
+	s.answered = make([]uint64, g.N())
 	s.barriers.begin()
 	s.stream.begin(g)
 	s.schedule.begin()
@@ -92,6 +94,7 @@ func (s *State) Connected(id group.ID, is bool) {
 func (s *State) Hear(now clock.Instant, from group.ID, a *Answer) {
 	switch a.Topic {
 	case Marks:
+		s.answered[from.Index()] = min(a.Number, s.number)
 		s.barriers.hear(now, s.group, from, a)
 	case Digests:
 		s.hearFlags(from, a)

@@ -35,6 +35,9 @@ var (
 	ErrGivenUp = errkind.GivenUp.New("the cluster has rolled back updates that the follower has applied")
 )
 
+// ErrBehind accompanies the context's error if a barrier waited for the application, and not for a quorum.
+var ErrBehind = errors.New("a quorum has responded, but the local state has not caught up")
+
 // Options are what a Session is made with.
 type Options struct {
 	Cluster config.Cluster
@@ -142,7 +145,7 @@ func (s *Session) Err() error { return context.Cause(s.life) }
 // Barrier returns when the application has everything that any correct replica had executed when it was called.
 func (s *Session) Barrier(ctx context.Context) error {
 	s.mu.Lock()
-	ticket := s.state.Join()
+	ticket, question := s.state.Join(), s.state.LastQuestion()
 	var passed chan struct{}
 	if n := len(s.waiting); n > 0 && s.waiting[n-1].ticket == ticket { // the machine knows of these reads
 		passed = s.waiting[n-1].passed
@@ -158,8 +161,14 @@ func (s *Session) Barrier(ctx context.Context) error {
 	case <-s.life.Done():
 		return s.Err()
 	case <-ctx.Done():
-		return fmt.Errorf("%s: %w", s.standing(), ctx.Err())
 	}
+	s.mu.Lock()
+	behind := s.state.QuorumAnswered(question)
+	s.mu.Unlock()
+	if behind {
+		return fmt.Errorf("%s: %w: %w", s.standing(), ErrBehind, ctx.Err())
+	}
+	return fmt.Errorf("%s: %w", s.standing(), ctx.Err())
 }
 
 // Step does what is due.

@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/primebft/prime/follow"
+	"github.com/primebft/prime/internal/rpc/reader"
 )
 
 // statusAge is how old the follower's status may be when a call uses it. Asking takes the follower's lock.
@@ -127,6 +129,7 @@ func (s *Server) probeQuorum() {
 }
 
 // probeOnce takes a barrier. A new epoch restarts its time limit, because it proves that the cluster has made progress.
+// As in etcd, a store that is slow to apply a request, such as a large delete, still has a leader.
 func (s *Server) probeOnce() error {
 	for {
 		before, limit := s.standing.now(), s.limits.quorum
@@ -135,7 +138,10 @@ func (s *Server) probeOnce() error {
 		}
 		ctx, cancel := context.WithTimeout(s.life, limit)
 		err := s.store.Barrier(ctx)
-		if cancel(); err == nil || s.standing.now().Cluster.Epoch == before.Cluster.Epoch {
+		if cancel(); errors.Is(err, reader.ErrBehind) {
+			return nil
+		}
+		if err == nil || s.standing.now().Cluster.Epoch == before.Cluster.Epoch {
 			return err
 		}
 	}
