@@ -26,11 +26,13 @@ type Replica interface {
 
 // Handler serves everything about a replica, and about the process that it is in. Whoever can reach it learns the
 // cluster's addresses. If r has a method Metrics() []prometheus.Collector, those metrics are served too.
-func Handler(r Replica) http.Handler {
-	if own, ok := r.(interface{ Metrics() []prometheus.Collector }); ok {
-		return newHandler(newSource(r), own.Metrics()...)
+func Handler(r Replica) http.Handler { return newSource(r).handler() }
+
+func (s *source) handler() http.Handler {
+	if own, ok := s.replica.(interface{ Metrics() []prometheus.Collector }); ok {
+		return newHandler(s, own.Metrics()...)
 	}
-	return newHandler(newSource(r))
+	return newHandler(s)
 }
 
 // metricsMux serves the metrics of the collectors and of the process.

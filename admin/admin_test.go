@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/primebft/prime"
@@ -179,40 +178,5 @@ func TestMetricsFollowConventions(t *testing.T) {
 	check.Stdin = strings.NewReader("# TYPE updates counter\nupdates 1\n")
 	if _, err := check.CombinedOutput(); !errors.As(err, new(*exec.ExitError)) {
 		t.Errorf("promtool lets everything pass: %v", err)
-	}
-}
-
-// TestMemoryLimit: the machine's memory, or less if the process, or a group around it, may have less.
-func TestMemoryLimit(t *testing.T) {
-	t.Parallel()
-	const meminfo = "MemFree:  100 kB\nMemTotal:     2000 kB\nSwapTotal: 5 kB\n"
-	for name, test := range map[string]struct {
-		files map[string]string
-		want  uint64
-	}{
-		"another system": {nil, 0},
-		"unknown":        {map[string]string{"proc/meminfo": "MemFree: 100 kB\n"}, 0},
-		"whole machine":  {map[string]string{"proc/meminfo": meminfo}, 2000 << 10},
-		"container": {map[string]string{"proc/meminfo": meminfo, "proc/self/cgroup": "0::/\n",
-			"sys/fs/cgroup/memory.max": "4096\n"}, 4096},
-		"outside a group": {map[string]string{"proc/meminfo": meminfo, "proc/self/cgroup": "0::/../x\n"}, 2000 << 10},
-		"service": {map[string]string{"proc/meminfo": meminfo,
-			"proc/self/cgroup": "1:cpu:/\n0::/system.slice/prime.service\n",
-			"sys/fs/cgroup/system.slice/prime.service/memory.max": "max\n",
-			"sys/fs/cgroup/system.slice/memory.max":               "8192\n"}, 8192},
-		"old container": {map[string]string{"proc/meminfo": meminfo,
-			"proc/self/cgroup":                           "5:cpu,memory:/docker/c0ffee\n0::/\n",
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": "16384\n"}, 16384},
-		"old service": {map[string]string{"proc/meminfo": meminfo, "proc/self/cgroup": "5:memory:/system.slice\n",
-			"sys/fs/cgroup/memory/memory.limit_in_bytes":              "9223372036854771712\n",
-			"sys/fs/cgroup/memory/system.slice/memory.limit_in_bytes": "12288\n"}, 12288},
-	} {
-		root := fstest.MapFS{}
-		for path, text := range test.files {
-			root[path] = &fstest.MapFile{Data: []byte(text)}
-		}
-		if got := memoryLimit(root); got != test.want {
-			t.Errorf("%s: %d bytes, want %d", name, got, test.want)
-		}
 	}
 }

@@ -43,6 +43,10 @@ var frontendFaults = []frontendFault{
 	{"store grows", "PrimeEtcdQuotaHigh", map[string]string{"prime_etcd_stored_bytes": "70+1x30"}},
 	{"alarm", "PrimeEtcdAlarm", map[string]string{`etcd_debugging_server_alarms{alarm_type="NOSPACE"}`: "_ 1x29"}},
 	{"false records", "PrimeEtcdByzantineReplica", map[string]string{`prime_etcd_liar{replica="3"}`: "_ 1x29"}},
+	{"many clients", "PrimeConnectionsHigh", map[string]string{"prime_etcd_connections": "81x30",
+		"prime_etcd_connections_limit": "100x30"}},
+	{"memory runs out", "PrimeMemoryHigh", map[string]string{"prime_memory_used_bytes": "81x30",
+		"prime_memory_limit_bytes": "100x30"}},
 	{"old certificate", "PrimeEtcdCertificateExpiring", map[string]string{expiry: "1200000x30"}},
 }
 

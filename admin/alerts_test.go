@@ -132,6 +132,12 @@ var ageings = []ageing{
 		s.Ages.Clocks = []node.ClockLead{{Peer: 3, LeadS: -float64(minute) / 10}}
 	}},
 	{name: "memory runs out", alerts: []string{"PrimeMemoryHigh"}, memory: "4096"},
+	{name: "mapped files fill the memory", memory: "5100"},
+	{name: "connections run out", alerts: []string{"PrimeConnectionsHigh"},
+		age: changed(func(s *prime.Status) { s.Connections[0].Open = s.Connections[0].Limit * 9 / 10 })},
+	{name: "connections are refused", alerts: []string{"PrimeConnectionsHigh"},
+		age: func(minute int, s *prime.Status) { s.Connections[0].Refused = uint64(minute) }},
+	{name: "one burst of connections", age: changed(func(s *prime.Status) { s.Connections[0].Refused = 50 })},
 	{name: "the application is slow", alerts: []string{"PrimeApplicationBehind"}, age: func(minute int, s *prime.Status) {
 		s.Application.BacklogBytes = s.Ages.DeliverBytes / 40 * minute
 	}},
@@ -257,7 +263,8 @@ func (a *ageing) scrape(t *testing.T, minute int, s prime.Status, seen map[strin
 	if memory == "" {
 		memory = "1000000000"
 	}
-	source.machine = fstest.MapFS{"proc/meminfo": {Data: []byte("MemTotal: " + memory + " kB\n")}}
+	source.machine = fstest.MapFS{"proc/meminfo": {Data: []byte("MemTotal: " + memory + " kB\n")},
+		"proc/self/status": {Data: []byte("RssAnon: 4000 kB\nRssFile: 1000 kB\n")}}
 	if a.mute && minute > 0 {
 		source.asked = &question{done: make(chan struct{})}
 		source.patience = time.Nanosecond

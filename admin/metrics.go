@@ -7,6 +7,8 @@ import (
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/health"
+	"github.com/primebft/prime/internal/sys/memlimit"
 )
 
 // metrics are all metrics of a replica: the only list of them. Peers are r1..rn.
@@ -132,10 +134,21 @@ var metrics = []metric{
 		s.put(float64(s.Queues.ReplyBytes), "reply")
 	}},
 	{"prime_memory_limit_bytes", "Memory available to the process; absent if unknown.", gauge, nil, func(s *sample) {
-		if limit := memoryLimit(s.machine); limit > 0 {
+		if limit := memlimit.Available(s.machine); limit > 0 {
 			s.put(float64(limit))
 		}
 	}},
+	{"prime_memory_used_bytes", "Resident memory without mapped files; absent if unknown.", gauge, nil, func(s *sample) {
+		if used := memlimit.Used(s.machine); used > 0 {
+			s.put(float64(used))
+		}
+	}},
+	{"prime_connections", "Open connections that count against each limit.", gauge, kindLabel,
+		eachLimit(func(c health.Connections) float64 { return float64(c.Open) })},
+	{"prime_connections_limit", "Maximum number of connections.", gauge, kindLabel,
+		eachLimit(func(c health.Connections) float64 { return float64(c.Limit) })},
+	{"prime_connections_refused_total", "Connections refused at a limit, or closed to admit another.", counter, kindLabel,
+		eachLimit(func(c health.Connections) float64 { return float64(c.Refused) })},
 
 	{"prime_trouble", "1 for each active health warning.", gauge, []string{"trouble"}, func(s *sample) {
 		for _, t := range s.Troubles {
@@ -192,7 +205,16 @@ var metrics = []metric{
 		func(s *sample) { s.putDrops(s.Counters.Ignored) }},
 }
 
-var peerLabel = []string{"peer"}
+var peerLabel, kindLabel = []string{"peer"}, []string{"kind"}
+
+// eachLimit reads a metric of every connection limit.
+func eachLimit(read func(health.Connections) float64) func(*sample) {
+	return func(s *sample) {
+		for _, c := range s.Connections {
+			s.put(read(c), c.Kind)
+		}
+	}
+}
 
 // peerName is a replica as people know it.
 func peerName(id int) string { return group.ID(id).String() }

@@ -29,10 +29,12 @@ type Server struct {
 // Serve begins to answer at a listener, which it closes in the end.
 func Serve(l net.Listener, r Replica, log *slog.Logger) *Server {
 	callers := &listener{Listener: l, callers: preauth.List{Limit: mostConns}}
+	source := newSource(r)
+	source.callers = &callers.callers
 	s := &Server{served: make(chan struct{}), listener: callers, http: http.Server{
 		ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime, MaxHeaderBytes: mostHeader,
 		ErrorLog:  slog.NewLogLogger(log.Handler(), slog.LevelDebug), // it tells of what strangers do wrong
-		Handler:   newTurns().limit(Handler(r)),
+		Handler:   newTurns().limit(source.handler()),
 		ConnState: noteState,
 	}}
 	go func() {

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/primebft/prime"
+	"github.com/primebft/prime/internal/sys/preauth"
 )
 
 const (
@@ -20,7 +22,8 @@ const (
 // source asks a replica how it is, once for all who want to know at the same time.
 type source struct {
 	replica Replica
-	machine fs.FS // root folder of the machine, where limits are read
+	machine fs.FS         // root folder of the machine, where limits are read
+	callers *preauth.List // the connections of Serve; nil in another server
 	// patience is how long the replica may take to answer.
 	patience time.Duration
 
@@ -63,6 +66,9 @@ func (s *source) ask() *question {
 	s.asked, s.answered = q, time.Time{}
 	go func() {
 		q.status = s.replica.Status()
+		if s.callers != nil {
+			q.status.Connections = append(slices.Clip(q.status.Connections), s.callers.Usage("admin"))
+		}
 		s.mu.Lock()
 		s.answered = time.Now()
 		s.mu.Unlock()

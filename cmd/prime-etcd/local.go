@@ -42,6 +42,7 @@ func (c *localCmd) Run(on *commandline.Invocation) error {
 		return err
 	}
 	running.HandleHangup(on.Err, on.Log)
+	running.LimitMemory(on.Err, on.Log)
 	made, err := c.cluster(on)
 	if err != nil {
 		return err

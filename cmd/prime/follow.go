@@ -72,6 +72,7 @@ func (c *followCmd) Run(g *globals) error {
 	}
 	if !c.Once {
 		running.HandleHangup(g.err, g.log)
+		running.LimitMemory(g.err, g.log)
 	}
 	defer notifyBrokenPipe()()
 	cfg.Dir, cfg.DataDir, cfg.Log, cfg.Stateless = c.Dir, c.DataDir, g.log, c.App == "none"

@@ -63,6 +63,7 @@ func (c *rejuvenateCmd) Run(g *globals) error {
 	}
 	defer memory.Close()
 	running.HandleHangup(g.err, g.log)
+	running.LimitMemory(g.err, g.log)
 	w.memory = memory
 	if err := w.remember(); err != nil {
 		return err

@@ -276,6 +276,7 @@ func printStatus(out io.Writer, s *prime.Status) error {
 		bytesText(s.Queues.ReplyBytes))
 	printPaced(row, s)
 	row("sessions", "%d", s.Sessions)
+	printConnections(row, s)
 	if len(s.Blacklist) > 0 {
 		row("proven faulty", "%s", strings.Join(figures.Replicas(s.Blacklist), " "))
 	}
@@ -285,6 +286,17 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	}
 	fmt.Fprintln(out)
 	return printOrigins(out, s)
+}
+
+// printConnections shows the connection limits that are in use or have been reached.
+func printConnections(row func(name, format string, args ...any), s *prime.Status) {
+	name := "connections"
+	for _, c := range s.Connections {
+		if c.Open > 0 || c.Refused > 0 {
+			row(name, "%s: %d of %d, %d refused", c.Kind, c.Open, c.Limit, c.Refused)
+			name = ""
+		}
+	}
 }
 
 // printOrigins prints the link to each replica and the progress of its requests.

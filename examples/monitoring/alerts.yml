@@ -139,12 +139,24 @@ groups:
             the clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}
           runbook: docs/operate/monitoring.md#primeclocksdiffer
       - alert: PrimeMemoryHigh
-        expr: process_resident_memory_bytes / prime_memory_limit_bytes > 0.8
+        # Releases up to 1.5 export only the resident memory, which includes mapped files.
+        expr: (prime_memory_used_bytes or process_resident_memory_bytes) / prime_memory_limit_bytes > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
           runbook: docs/operate/monitoring.md#primememoryhigh
+      - alert: PrimeConnectionsHigh
+        expr: >-
+          prime_connections / prime_connections_limit > 0.8
+          or increase(prime_connections_refused_total[3m]) > 0
+          or prime_etcd_connections / prime_etcd_connections_limit > 0.8
+          or prime_proxy_connections / prime_proxy_connections_limit > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is at or near its connection limit {{ $labels.kind }}"
+          runbook: docs/operate/monitoring.md#primeconnectionshigh
 
       - alert: PrimeApplicationBehind
         expr: prime_application_backlog_bytes / prime_application_backlog_limit_bytes > 0.5

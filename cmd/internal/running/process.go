@@ -34,6 +34,7 @@ func Unattended(on *commandline.Invocation,
 	defer func() { _ = queue.Close() }() // nobody is left to be told
 	return on.ErrorsTo(queue, func(on *commandline.Invocation) error {
 		HandleHangup(errOut, on.Log)
+		LimitMemory(errOut, on.Log)
 		lacks := health.New(on.Log)
 		queue.Tell(lacks)
 		return serve(on, lacks.All)

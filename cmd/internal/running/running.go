@@ -118,7 +118,7 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 	if err := enoughMemory(); err != nil {
 		return err
 	}
-	hugepages.Advise(heapAtFullLoad)
+	hugepages.Advise(hugeHeap())
 	if c.ownProcess {
 		shareCPUs(cfg, on.Log)
 	}

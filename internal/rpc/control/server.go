@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/unixsock"
 	"github.com/primebft/prime/internal/sys/vnet"
 )
@@ -57,9 +58,10 @@ type Server struct {
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
 
-	mu    sync.Mutex
-	conns map[*conn]struct{}
-	done  bool
+	mu      sync.Mutex
+	conns   map[*conn]struct{}
+	refused uint64
+	done    bool
 }
 
 // Serve opens the control socket in folder and serves it until Close.
@@ -97,6 +99,13 @@ func (s *Server) Close() error {
 	return err
 }
 
+// Connections says how full the limit of clients is.
+func (s *Server) Connections() health.Connections {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return health.Connections{Kind: "control", Open: len(s.conns), Limit: MaxClients, Refused: s.refused}
+}
+
 func (s *Server) accept() {
 	for pause := time.Duration(0); ; {
 		sock, err := s.listener.Accept()
@@ -123,7 +132,9 @@ func (s *Server) admit(sock vnet.Stream) {
 	c := newConn(s, sock)
 	s.mu.Lock()
 	full, done := len(s.conns) >= MaxClients, s.done
-	if !full && !done {
+	if full {
+		s.refused++
+	} else if !done {
 		s.conns[c] = struct{}{}
 	}
 	s.mu.Unlock()

@@ -16,6 +16,7 @@ type clients struct {
 	most    int // sessions in all
 	each    int // sessions of one client that are not selective
 	count   int
+	refused uint64 // sessions rejected or displaced at a limit
 	closed  bool
 	byOwner map[wire.ClientID][]*session // the oldest first
 }
@@ -40,7 +41,9 @@ func (c *clients) add(s *session) (gone *session, j *clientwire.Reject) {
 		return nil, &clientwire.Reject{Code: clientwire.Stopping, Version: clientwire.Version, Text: "the replica is stopping"}
 	case len(own) >= c.each:
 		gone = own[0]
+		c.refused++
 	case c.count >= c.most:
+		c.refused++
 		if s.writes {
 			gone = c.reader()
 		}

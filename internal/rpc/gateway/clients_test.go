@@ -27,4 +27,7 @@ func TestFreeKeysLockNoClientOut(t *testing.T) {
 	if gone, refused := c.add(from(1, 5)); refused == nil {
 		t.Errorf("the full address displaces key %d", gone.client[0])
 	}
+	if got := c.usage(); got.Open != 4 || got.Limit != 4 || got.Refused != 2 {
+		t.Errorf("after a displaced client and a refused one: %+v", got)
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/primebft/prime/internal/apply/follower"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/state/snapshot"
+	"github.com/primebft/prime/internal/sys/health"
 	"github.com/primebft/prime/internal/sys/quota"
 )
 
@@ -44,6 +45,7 @@ type Server struct {
 
 	mu      sync.Mutex
 	conns   []*served // the oldest first
+	refused uint64    // connections refused or displaced at a limit
 	closed  bool
 	serving sync.WaitGroup
 }
@@ -93,6 +95,9 @@ func (s *Server) add(c *served) (refused string) {
 		return "the replica is leaving its epoch"
 	}
 	victim, ok := s.victim(c)
+	if !ok || victim != nil {
+		s.refused++
+	}
 	if !ok {
 		return fmt.Sprintf("all %d reader connections of this replica are in use", mostConns)
 	}
@@ -137,6 +142,19 @@ func (s *Server) remove(c *served) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.conns = slices.DeleteFunc(s.conns, func(other *served) bool { return other == c })
+}
+
+// Connections says how full the limit of readers is. Replicas do not count against it.
+func (s *Server) Connections() health.Connections {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	usage := health.Connections{Kind: "readers", Limit: mostConns, Refused: s.refused}
+	for _, c := range s.conns {
+		if !c.member {
+			usage.Open++
+		}
+	}
+	return usage
 }
 
 // Close ends all connections, and admits nobody any more. When it returns, nothing more is told.

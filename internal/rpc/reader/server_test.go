@@ -97,6 +97,9 @@ func TestPlacesOfReaders(t *testing.T) {
 	if connect(s, [32]byte{mostConns}) != nil || !answers(greedy[mostPerKey]) || !answers(connect(s, memberKey)) {
 		t.Error("when all places are taken, a reader gets one or loses its last, or a replica gets none")
 	}
+	if got := s.Connections(); got.Open != mostConns || got.Limit != mostConns || got.Refused != mostPerKey+1 {
+		t.Errorf("after %d displaced readers and a refused one: %+v", mostPerKey, got)
+	}
 	if a, serve := s.Admit(nil, nil, memberKey, [32]byte{1}); serve != nil || a.Denied || a.Epoch != 1 {
 		t.Errorf("a reader with another configuration: %+v", a)
 	}

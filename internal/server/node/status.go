@@ -37,6 +37,8 @@ type Status struct {
 	UptimeS      float64 `json:"uptime_s"`
 	// Troubles are non-fatal problems of the host, such as low disk space.
 	Troubles []health.Trouble `json:"troubles"`
+	// Connections says how full each connection limit is.
+	Connections []health.Connections `json:"connections"`
 	// Restored is the backup with which the cluster began; nil if there was none, or the replica has joined later.
 	Restored *reconfig.Restored `json:"restored,omitempty"`
 
@@ -103,7 +105,7 @@ func (n *Node) Status() Status {
 		ViewChanges: n.monitor.ViewChanges(),
 		Judgement:   monitor.JudgementOf(c.Judgement), Repair: monitor.RepairOf(&c, p.Count),
 	}
-	s.Restored = n.changes.Restored()
+	s.Restored, s.Connections = n.changes.Restored(), []health.Connections{}
 	s.CatchUp, s.Ages = monitor.CatchUpOf(&c), n.monitor.Ages()
 	s.Updates = n.monitor.Updates(&s.Judgement)
 	s.Checkpoints, s.Transfer = n.checkpoints.Stats()

@@ -50,7 +50,7 @@ func (r *Replica) serveControl() error {
 		o.Log.Warn("prime status, submit and watch cannot reach this replica", "error", err)
 		return nil
 	}
-	r.control = server
+	r.control.Store(server)
 	return nil
 }
 

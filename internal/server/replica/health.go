@@ -16,6 +16,11 @@ func (r *Replica) Status() node.Status {
 	s := r.nodeStatus(t.node)
 	if t.gateway != nil {
 		s.Application.DifferAt, s.Application.DifferClients = t.gateway.Differ()
+		s.Connections = t.gateway.Connections()
+	}
+	s.Connections = append(s.Connections, t.asked.Usage("peer-lookups"), t.readers.Connections())
+	if control := r.control.Load(); control != nil {
+		s.Connections = append(s.Connections, control.Connections())
 	}
 	s.UnavailablePeers = t.comparison.Load().unavailablePeers()
 	s.Health = node.Assess(&s)

@@ -51,7 +51,7 @@ type Replica struct {
 
 	own      *ownclient.Client
 	events   *events.Feed
-	control  *control.Server // nil if the replica serves no control socket
+	control  atomic.Pointer[control.Server] // nil if the replica serves no control socket
 	renewals renewals
 	programs operator.Programs
 

@@ -108,8 +108,8 @@ func (r *Replica) release(t *epochRuntime) error {
 	if err := o.last.End(r.Err()); err != nil {
 		o.Log.Warn("cannot record this run; prime status will not show why the replica stopped", "error", err)
 	}
-	if r.control != nil {
-		_ = r.control.Close() // the next start replaces a socket that is left
+	if control := r.control.Load(); control != nil {
+		_ = control.Close() // the next start replaces a socket that is left
 	}
 	if !isClosed(t.node.AppDone()) {
 		err = errors.Join(err, errAppAbandoned)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // List is such connections, Limit at most. When there are too many, one gives way: of those that have not spoken, or if
@@ -16,9 +18,10 @@ import (
 type List struct {
 	Limit int
 
-	mu     sync.Mutex
-	closed bool
-	conns  []*Conn // the oldest first
+	mu      sync.Mutex
+	closed  bool
+	conns   []*Conn // the oldest first
+	evicted uint64
 }
 
 // Conn is a connection in a List.
@@ -50,6 +53,7 @@ func (p *List) Add(conn net.Conn) (h *Conn, evicted bool) {
 		p.conns[i].end()
 		p.conns = slices.Delete(p.conns, i, i+1)
 		evicted = true
+		p.evicted++
 	}
 	p.conns = append(p.conns, h)
 	return h, evicted
@@ -89,6 +93,13 @@ func (p *List) Len() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.conns)
+}
+
+// Usage says how full the list is, under the name kind.
+func (p *List) Usage(kind string) health.Connections {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return health.Connections{Kind: kind, Open: len(p.conns), Limit: p.Limit, Refused: p.evicted}
 }
 
 // Close closes all connections, and those that come later.

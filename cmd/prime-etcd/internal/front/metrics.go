@@ -3,6 +3,7 @@ package front
 import (
 	"context"
 	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,6 +19,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/primebft/prime/internal/sys/memlimit"
 )
 
 // borrowed begin the names of those metrics in the process's registry that mean something at a front. etcd's packages
@@ -226,4 +229,12 @@ func (c standingCollector) Collect(to chan<- prometheus.Metric) {
 		prometheus.GaugeValue, s.store.OrderedLead().Seconds())
 	gauge("prime_etcd_connections", "Open client connections.", int64(s.port.Open()))
 	gauge("prime_etcd_calls", "Calls and streams that are being served.", s.calls.Load())
+	gauge("prime_etcd_connections_limit", "Maximum number of client connections.", int64(s.limits.connections))
+	machine := os.DirFS("/")
+	if limit := memlimit.Available(machine); limit > 0 {
+		gauge("prime_memory_limit_bytes", "Memory available to the process; absent if unknown.", int64(limit))
+	}
+	if used := memlimit.Used(machine); used > 0 {
+		gauge("prime_memory_used_bytes", "Resident memory without mapped files; absent if unknown.", int64(used))
+	}
 }

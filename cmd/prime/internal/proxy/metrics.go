@@ -32,6 +32,10 @@ func newMetrics(p *Proxy) *metrics {
 	registry.MustRegister(m.requests, m.durations, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		gauge("prime_proxy_requests_in_progress", "Admitted requests that have not finished.",
 			func() float64 { return float64(p.load.inProgress()) }),
+		gauge("prime_proxy_connections", "Open connections of callers.",
+			func() float64 { return float64(p.open.list.Len()) }),
+		gauge("prime_proxy_connections_limit", "Maximum number of connections.",
+			func() float64 { return maxConnections }),
 		gauge("prime_proxy_replicas_connected", "Replicas to which the proxy is connected.", func() float64 {
 			connected, _ := p.connections()
 			return float64(connected)

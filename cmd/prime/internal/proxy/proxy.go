@@ -27,6 +27,7 @@ type Proxy struct {
 	token   string
 	tickets ticketKey
 	metrics *metrics
+	open    connections
 
 	client   atomic.Pointer[client.Client]
 	current  atomic.Pointer[epochSettings]
@@ -50,6 +51,7 @@ func New(cfg client.Config, token string) (*Proxy, error) {
 	p := &Proxy{config: cfg, token: token, tickets: tickets}
 	p.current.Store(&epochSettings{cfg.F, cfg.UpdateBytes})
 	p.config.OnChange = func(next config.Cluster) { p.current.Store(&epochSettings{next.F, next.Limits.UpdateBytes}) }
+	p.open.list.Limit = maxConnections
 	p.metrics = newMetrics(p)
 	return p, nil
 }

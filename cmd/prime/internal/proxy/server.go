@@ -26,8 +26,7 @@ const (
 // Serve answers requests until the context ends, and then closes the listener and the proxy. A request that does not
 // finish in time is still told what became of its update.
 func (p *Proxy) Serve(ctx context.Context, l net.Listener, log *slog.Logger) error {
-	open := &connections{list: preauth.List{Limit: maxConnections}}
-	server := &http.Server{Handler: p, ConnContext: open.add, ConnState: open.removeClosed,
+	server := &http.Server{Handler: p, ConnContext: p.open.add, ConnState: p.open.removeClosed,
 		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		DisableGeneralOptionsHandler: true, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
 	defer server.Close()
