@@ -58,10 +58,9 @@ func inVirtualTime(t *testing.T, bits int64, delay time.Duration, test func(*tes
 		for i, m := range v.meshes {
 			p, other := m.peers[2-i], v.meshes[1-i]
 			m.put = func(l *lane, o outgoing) {
-				c := l.class
 				v.mu.Lock()
 				if v.left != nil {
-					v.left(i+1, c, len(o.packet))
+					v.left(i+1, l.class, len(o.packet))
 				}
 				v.mu.Unlock()
 				if v.blocked.Load() {
@@ -69,7 +68,7 @@ func inVirtualTime(t *testing.T, bits int64, delay time.Duration, test func(*tes
 				}
 				packet := append([]byte(nil), o.packet...)
 				time.AfterFunc(delay, func() {
-					_ = other.peers[i+1].lane(c).sessions[0].receive(packet, make([]byte, 0, datagram.Payload))
+					_ = other.peers[i+1].lane(l.class).sessions[0].receive(packet, make([]byte, 0, datagram.Payload))
 				})
 			}
 			for _, c := range datagramClasses {

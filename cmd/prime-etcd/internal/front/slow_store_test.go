@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/pkg/v3/traceutil"
+	"go.etcd.io/etcd/server/v3/lease"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
 	"github.com/primebft/prime/internal/lab/wait"
@@ -16,10 +18,16 @@ func TestSlowStoreHasALeader(t *testing.T) {
 	t.Parallel()
 	stores, ctx := verifiedtest.Start(t, 2), patient(t)
 	slow := serve(t, Options{Store: stores[0]}, func(l *limits) { l.quorum = 200 * time.Millisecond })
+	view, release := stores[0].View(), make(chan struct{})
+	defer close(release)
+	view.Lessor().SetRangeDeleter(func() lease.TxnDelete {
+		<-release
+		return view.KV.Write(traceutil.Get(ctx))
+	})
+	id := must(slow.client(t).Grant(ctx, 3600)).ID
 	other := serve(t, Options{Store: stores[1]}).client(t)
-	must(other.Put(ctx, "k", ""))
-	defer stores[0].View().KV.Write(traceutil.Get(ctx)).End() // blocks the state machine's next write
-	must(other.Delete(ctx, "k"))
+	must(other.Put(ctx, "k", "", clientv3.WithLease(id)))
+	must(other.Revoke(ctx, id))
 	wait.For(t, slow.probeOnce)
 	short, cancel := context.WithTimeout(ctx, slow.limits.quorum)
 	defer cancel()
