@@ -18,3 +18,6 @@ func (r *release) classic(built string) []file {
 		{"prime", "classic/gen_keys", os.ModeSymlink | 0o777},
 	}
 }
+
+// classicUnit is only in the packages that have the program.
+const classicUnit = "prime-classic@.service"

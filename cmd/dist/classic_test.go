@@ -21,6 +21,10 @@ func TestClassic(t *testing.T) {
 			if text := read(t, root+c.dir+"/address.config"); !strings.HasPrefix(text, "1 127.0.0.1\n") {
 				t.Errorf("address.config is\n%s", text)
 			}
+			if c.tools != "tar" &&
+				!strings.Contains(read(t, root+"/usr/lib/systemd/system/"+classicUnit), "\nExecStart="+c.dir+"/prime ") {
+				t.Errorf("%s does not start the packaged program", classicUnit)
+			}
 			if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 				return
 			}

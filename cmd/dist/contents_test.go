@@ -157,7 +157,7 @@ func TestImages(t *testing.T) {
 // TestUnit: the service sees little of its machine, as systemd itself judges.
 func TestUnit(t *testing.T) {
 	tool(t, "systemd-analyze")
-	for _, unit := range units {
+	for _, unit := range append([]string{classicUnit}, units...) {
 		text := must(t, "systemd-analyze", "security", "--offline=yes", "--no-pager", "files/"+unit)
 		level := regexp.MustCompile(`Overall exposure level for \S+ (\d+\.\d+)`).FindStringSubmatch(text)
 		if level == nil {

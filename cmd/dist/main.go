@@ -42,10 +42,11 @@ type file struct {
 // variant is the full or the minimal build. Both install the same paths, so they share the units. Their packages
 // conflict, and neither replaces or provides the other, so an upgrade never switches between them.
 type variant struct {
-	name, conflicts string // package names
-	note            string // ends the package's description
-	programs        []file // for the PATH
-	libraries       []file // for libraryDir; images do not have them
+	name, conflicts string   // package names
+	note            string   // ends the package's description
+	programs        []file   // for the PATH
+	libraries       []file   // for libraryDir; images do not have them
+	units           []string // in addition to those of every package
 }
 
 func main() {
@@ -113,7 +114,7 @@ func (r *release) forSystem(dir, system, arch string) ([]string, error) {
 	}
 	var names []string
 	for _, v := range []variant{
-		{name: "prime", conflicts: "prime-minimal", programs: full, libraries: r.classic(dir)},
+		{name: "prime", conflicts: "prime-minimal", programs: full, libraries: r.classic(dir), units: []string{classicUnit}},
 		{name: "prime-minimal", conflicts: "prime", programs: minimal,
 			note: "\nThis build omits the simulator, benchmarks, fault injection and old protocols."},
 	} {

@@ -101,7 +101,7 @@ func (r *release) contents(v variant, format string) (files.Contents, error) {
 	for _, p := range v.programs {
 		list = append(list, file{p.from, "/usr/bin/" + p.to, p.mode})
 	}
-	for _, unit := range units {
+	for _, unit := range append(v.units, units...) {
 		list = append(list, file{r.own(unit), "/usr/lib/systemd/system/" + unit, 0o644})
 	}
 	for _, f := range r.shared {

@@ -234,3 +234,25 @@ groups:
         annotations:
           summary: "the TLS certificate of frontend {{ $labels.instance }} has less than 14 days left"
           runbook: docs/operate/monitoring.md#primeetcdcertificateexpiring
+  - name: prime-classic
+    rules:
+      - alert: PrimeClassicApplicationDown
+        expr: prime_classic_application_ready == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "the application at {{ $labels.instance }} is not running, or has no state"
+          runbook: docs/operate/monitoring.md#primeclassicapplicationdown
+      - alert: PrimeClassicSystemReset
+        expr: increase(prime_classic_resets_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports that all applications were reset"
+          runbook: docs/operate/monitoring.md#primeclassicsystemreset
+      - alert: PrimeClassicUpdatesDropped
+        expr: rate(prime_classic_dropped_total{reason!~"old|ordered"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps dropping updates: {{ $labels.reason }}"
+          runbook: docs/operate/monitoring.md#primeclassicupdatesdropped

@@ -60,3 +60,24 @@ func TestVariant(t *testing.T) {
 		t.Errorf("it left something behind: %v %v", left, err)
 	}
 }
+
+// TestClassicVariant: a variant of prime-classic has another layout than the plain build, and shows its seed.
+func TestClassicVariant(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	t.Parallel()
+	out := filepath.Join(t.TempDir(), "prime")
+	r := prime(t, nil, "variant", "--classic", "--source", filepath.Join("..", ".."), "--out", out, "--seed=77", "--json")
+	var made struct {
+		Functions int
+		SamePlace int `json:"same_place"`
+	}
+	if err := json.Unmarshal([]byte(r.out), &made); err != nil || r.code != 0 || made.SamePlace*50 >= made.Functions {
+		t.Fatalf("exit %d: %v\n%s%s", r.code, err, r.out, r.err)
+	}
+	text, err := exec.CommandContext(t.Context(), out, "--version").Output()
+	if err != nil || !strings.HasPrefix(string(text), "prime-classic ") || !strings.Contains(string(text), "seed 77\n") {
+		t.Errorf("--version: %s, %v", text, err)
+	}
+}

@@ -11,7 +11,8 @@ for user in prime prime-etcd; do
 done
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
-running=$(systemctl list-units --plain --no-legend --state=active 'prime@*' 'prime-etcd-*@*' | cut -d ' ' -f 1)
+running=$(systemctl list-units --plain --no-legend --state=active 'prime@*' 'prime-etcd-*@*' 'prime-classic@*' |
+	cut -d ' ' -f 1)
 if [ -n "$running" ]; then
 	echo "Prime is installed. These services run the previous version until you restart them."
 	echo "Restart one replica of the cluster at a time, and the next one when prime status says that it is running:"

@@ -19,6 +19,7 @@ import (
 type Command struct {
 	Source  string  `placeholder:"DIR" help:"Directory with Prime's source code. It may have local changes."`
 	Out     string  `placeholder:"FILE" help:"Binary to create. Only its owner can read and run it."`
+	Classic bool    `help:"Build prime-classic instead of prime."`
 	Seed    *uint64 `placeholder:"N" help:"Rebuild the variant with this seed. Default: a new random seed."`
 	Compare string  `placeholder:"FILE" help:"Compare with this binary instead of an unseeded build."`
 	Program string  `arg:"" optional:"" help:"With --compare and without --source: the second binary."`
@@ -88,7 +89,7 @@ func (c *Command) Run(on *commandline.Invocation) error {
 // check judges the flags.
 func (c *Command) check() error {
 	switch {
-	case c.Source == "" && (c.Out != "" || c.Seed != nil):
+	case c.Source == "" && (c.Out != "" || c.Seed != nil || c.Classic):
 		return errors.New("--source is missing; specify the directory with Prime's source code")
 	case c.Source == "" && (c.Compare == "" || c.Program == ""):
 		return errors.New(
@@ -123,7 +124,11 @@ func replaceable(path string) error {
 // build makes the variant, and unless there is something else to compare it with, the same program without a seed.
 func (c *Command) build(on *commandline.Invocation, other variant.Layout) error {
 	say := func(line string) { fmt.Fprintln(on.Err, line) }
-	tree, err := variant.Open(on.Context, c.Source, filepath.Join("cmd", "prime"), say)
+	program := "prime"
+	if c.Classic {
+		program = "prime-classic"
+	}
+	tree, err := variant.Open(on.Context, c.Source, filepath.Join("cmd", program), say)
 	if err != nil {
 		return commandline.Cause(on.Context, err)
 	}
