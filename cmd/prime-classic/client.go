@@ -49,6 +49,9 @@ func (c *clientCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
+	d := readDefs("")
+	warnAll(on.Err, d.Problems)
+	c.locate(on.Err, d, c.Server)
 	ctx, cancel := context.WithCancelCause(on.Context)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(c.Timeout, func() {
@@ -77,12 +80,12 @@ func (c *clientCmd) Run(on *commandline.Invocation) error {
 
 // connect waits for the daemon. Both sockets are closed when ctx ends.
 func (c *clientCmd) connect(ctx context.Context, messages io.Writer) (io.Reader, io.Writer, error) {
-	in, err := ipc.Listen(ipc.ApplicationPath(c.Sockets, c.Server))
+	in, err := ipc.Listen(c.applicationPath)
 	if err != nil {
 		return nil, nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = in.Close() })
-	path := ipc.DaemonPath(c.Sockets, c.Server)
+	path := c.daemonPath
 	for first := true; ; first = false {
 		out, err := ipc.Dial(path)
 		if err == nil {

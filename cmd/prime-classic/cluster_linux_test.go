@@ -15,34 +15,49 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
 
-// TestClassicCluster: four real daemons answer a client, continue when one is killed, and stop at SIGTERM.
-//
-//make:test-programs
-func TestClassicCluster(t *testing.T) {
+// installation is a directory with an address.config of four servers.
+type installation struct {
+	*testing.T
+	program, dir string
+	admin        int // server i has its admin endpoint at this port plus i
+}
+
+func newInstallation(t *testing.T) installation {
 	if testing.Short() {
 		t.Skip("long test: make test-all runs it")
 	}
-	program, dir := proctest.Build(t, proctest.Program{Package: "."}), t.TempDir()
-	start := func(format string, args ...any) *proctest.Process {
-		cmd := exec.Command(program, strings.Fields(fmt.Sprintf(format, args...))...)
-		cmd.Dir = dir
-		return proctest.Start(t, cmd)
-	}
-	succeeds := func(p *proctest.Process, text string) {
-		t.Helper()
-		if code := p.WaitExit(); code != 0 || !strings.Contains(p.Output(), text) {
-			t.Fatalf("%s: exit code %d, want 0 and %q", p, code, text)
-		}
-	}
-	base, err := ports.Reserve(2 * 4)
+	base, err := ports.Reserve(3 * 4)
 	if err != nil {
 		t.Fatal(err)
 	}
+	in := installation{t, proctest.Build(t, proctest.Program{Package: "."}), t.TempDir(), base + 7}
 	var addresses strings.Builder
 	for i := range 4 {
 		fmt.Fprintf(&addresses, "%d 127.0.0.1:%d\n", i+1, base+2*i)
 	}
-	write(t, filepath.Join(dir, addressFile), addresses.String())
+	write(t, filepath.Join(in.dir, addressFile), addresses.String())
+	return in
+}
+
+func (in installation) start(format string, args ...any) *proctest.Process {
+	cmd := exec.Command(in.program, strings.Fields(fmt.Sprintf(format, args...))...)
+	cmd.Dir = in.dir
+	return proctest.Start(in.T, cmd)
+}
+
+func (in installation) succeeds(p *proctest.Process, text string) {
+	in.Helper()
+	if code := p.WaitExit(); code != 0 || !strings.Contains(p.Output(), text) {
+		in.Fatalf("%s: exit code %d, want 0 and %q", p, code, text)
+	}
+}
+
+// TestClassicCluster: four real daemons answer a client, continue when one is killed, and stop at SIGTERM.
+//
+//make:test-programs
+func TestClassicCluster(t *testing.T) {
+	in := newInstallation(t)
+	start, succeeds := in.start, in.succeeds
 	succeeds(start("gen_keys"), "f=1, k=0")
 
 	var daemons []*proctest.Process

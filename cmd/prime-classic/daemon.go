@@ -25,12 +25,14 @@ type daemonCmd struct {
 	GlobalID *int   `short:"g" placeholder:"ID" help:"Number in the names of the sockets. Default: the server ID."`
 	Admin    string `placeholder:"HOST:PORT" help:"Address for metrics and health checks, or \"off\"."`
 	ipcFlags
+	attackFlags
 }
 
 // Help is shown below the flags.
 func (*daemonCmd) Help() string {
 	return `Reads address.config and keys/public_*.key, and stores its data in cluster/rID. It receives updates at
 /tmp/prime_replicaID, and delivers events to /tmp/prime_clientID. Run the application as the same user.
+Socket paths and attack settings come from def.h or ../src/def.h, if present.
 
 Example:
   ./prime -i 1`
@@ -46,6 +48,9 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 	if err := cmp.Or(inRange("-i", c.ID, len(hosts)), inRange("-g", *c.GlobalID, ipc.MaxServers)); err != nil {
 		return err
 	}
+	if err := inRange("-a", c.Inconsistent.number, 3); err != nil && c.Inconsistent.period > 0 {
+		return err
+	}
 	flags := running.Flags{Dir: replicaDir(c.ID)}
 	flags.Admin = c.Admin
 	if _, err := os.Stat(flags.Dir); errors.Is(err, fs.ErrNotExist) {
@@ -59,9 +64,13 @@ func (c *daemonCmd) Run(on *commandline.Invocation) error {
 		_, _ = applyAddresses(io.Discard, clusterDir, hosts) // the operator's copy exists on at most one machine
 	}
 	warnInsecure(on.Err, first)
+	d := readDefs("")
+	explainDefs(on.Err, d, first)
+	c.locate(on.Err, d, *c.GlobalID)
+	attack := c.attack(on.Err, d, c.ID, first.F)
 	explainSpines(on.Err)
 	check := func(cfg config.Config) error { return checkConfig(cfg, first, c.ID) }
-	return running.Replica(on, flags, running.Program{Check: check, Open: c.open})
+	return running.Replica(on, flags, running.Program{Check: check, Open: c.open, Attack: attack})
 }
 
 func warnInsecure(to io.Writer, c config.Cluster) {
@@ -119,12 +128,11 @@ func (c *daemonCmd) open(cfg config.Config, log *slog.Logger) (running.Applicati
 	if err != nil {
 		return running.Application{}, err
 	}
-	application := ipc.ApplicationPath(c.Sockets, *c.GlobalID)
 	b := bridge.New(bridge.Config{Self: c.ID, Group: g, Layout: c.layout(), Keys: keys, Log: log,
-		Activity: func() ipc.Activity { return ipc.WatchActivity(ipc.MasterPath(c.Sockets, *c.GlobalID)) },
-		Dial:     func() (ipc.Sender, error) { return ipc.Dial(application) }})
+		Activity: func() ipc.Activity { return ipc.WatchActivity(c.masterPath) },
+		Dial:     func() (ipc.Sender, error) { return ipc.Dial(c.applicationPath) }})
 	serve := func(r *prime.Replica) error {
-		in, err := ipc.Listen(ipc.DaemonPath(c.Sockets, *c.GlobalID))
+		in, err := ipc.Listen(c.daemonPath)
 		if err == nil {
 			b.Serve(r, in)
 		}

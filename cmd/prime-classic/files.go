@@ -7,13 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
+	"github.com/primebft/prime/cmd/prime-classic/internal/defs"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/sys/fsutil"
 	"github.com/primebft/prime/internal/sys/textfile"
@@ -24,50 +23,37 @@ const basePort = 7200
 
 const startOver = "for a new cluster, stop all servers, move the directory " + clusterDir + " away, and run gen_keys"
 
-var (
-	cComment = regexp.MustCompile(`(?s:/\*.*?\*/)|//.*`)
-	cDefine  = regexp.MustCompile(`(?m)^[ \t]*#[ \t]*define[ \t]+(\w+)[ \t]+(.*)`)
-)
-
-// fixedDefs are the parameters of def.h that change the local protocol, with their only supported values.
-var fixedDefs = map[string]int{"UPDATE_SIZE": ipc.ContentSize, "NUM_CLIENTS": ipc.MaxSender, "CONFIDENTIAL": 0,
-	"USE_IPC_CLIENT": 1, "CLIENTS_SIGN_UPDATES": 1}
-
-// readDefs reads f and k from def.h, and returns that file's name. Without a name it tries the usual places, and
-// returns zero values if there is no such file.
-func readDefs(file string) (f, k *int, source string, err error) {
+// readDefs reads def.h. Without a name it tries the usual places, and returns the zero value if there is no such file.
+func readDefs(file string) defs.File {
 	if file == "" {
 		for _, file := range []string{"def.h", "../src/def.h"} {
 			if _, err := os.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
 				return readDefs(file)
 			}
 		}
-		return nil, nil, "", nil
+		return defs.File{}
 	}
 	text, err := fsutil.Read(file)
 	if err != nil {
-		return nil, nil, "", usagef("%s cannot be read: %s; correct --def", file, fsutil.Reason(err))
+		return defs.File{Problems: []string{
+			fmt.Sprintf("%s cannot be read: %s; make it readable, or correct --def of gen_keys", file, fsutil.Reason(err))}}
 	}
-	values := map[string]*int{}
-	for _, m := range cDefine.FindAllStringSubmatch(cComment.ReplaceAllString(string(textfile.Text(text)), " "), -1) {
-		name := m[1]
-		want, fixed := fixedDefs[name]
-		if !fixed && name != "NUM_F" && name != "NUM_K" {
-			continue
-		}
-		value, err := strconv.Atoi(strings.Trim(m[2], "() \t\r"))
-		if err != nil || values[name] != nil && *values[name] != value {
-			return nil, nil, "", usagef("%s: cannot evaluate %s; define it once, as a decimal number", file, name)
-		}
-		if fixed && value != want {
-			return nil, nil, "", usagef("%s: %s %d is not supported; build the applications with %d", file, name, value, want)
-		}
-		values[name] = &value
+	return defs.Parse(file, string(textfile.Text(text)))
+}
+
+func warnAll(to io.Writer, lists ...[]string) {
+	for _, text := range slices.Concat(lists...) {
+		fmt.Fprintln(to, "warning:", text)
 	}
-	if values["NUM_F"] == nil {
-		return nil, nil, "", usagef("%s does not define NUM_F; name Prime's def.h with --def", file)
+}
+
+// explainDefs names the settings of def.h that have no effect on the cluster.
+func explainDefs(to io.Writer, d defs.File, c config.Cluster) {
+	warnAll(to, d.Problems, d.Warnings)
+	if d.F != nil && *d.F != c.F || d.K != nil && *d.K != c.K {
+		fmt.Fprintf(to, "warning: %s: NUM_F and NUM_K are not applied: the cluster has f=%d, k=%d; %s\n", d.Name, c.F,
+			c.K, startOver)
 	}
-	return values["NUM_F"], values["NUM_K"], file, nil
 }
 
 // applyAddresses writes the addresses of address.config into the cluster.toml in dir, because the C manual edits them
@@ -122,7 +108,8 @@ func explainSpines(to io.Writer) {
 	}
 	if len(found) > 0 {
 		fmt.Fprintf(to, "note: not using %s: servers connect directly to the addresses of %s, without Spines; "+
-			"prime topology import converts a Spines network (docs/operate/overlay.md)\n",
+			"prime topology import converts a Spines network (docs/operate/overlay.md), "+
+			"and several sites need gen_keys --preset wan\n",
 			strings.Join(found, ", "), addressFile)
 	}
 }

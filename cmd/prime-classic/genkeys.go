@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/classic"
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/cmd/internal/newcluster"
+	"github.com/primebft/prime/cmd/prime-classic/internal/defs"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/proto/group"
@@ -44,7 +45,11 @@ func (c *genKeysCmd) Run(on *commandline.Invocation) error {
 	if err != nil {
 		return err
 	}
-	cluster, err := c.cluster(on, hosts)
+	d := readDefs(c.Def)
+	if len(d.Problems) > 0 {
+		return usagef("%s", d.Problems[0])
+	}
+	cluster, err := c.cluster(on, hosts, d)
 	if err != nil {
 		return err
 	}
@@ -71,16 +76,19 @@ func (c *genKeysCmd) Run(on *commandline.Invocation) error {
 	fmt.Fprintln(on.Out, "cluster/operator.key authorizes prime change: do not store it on the servers")
 	warnInsecure(on.Err, cluster)
 	newcluster.Warn(on.Err, cluster, false)
+	if len(d.Applied) > 0 {
+		fmt.Fprintf(on.Err, "note: the daemons apply %s when they start; copy %s to every machine, "+
+			"as def.h or ../src/def.h\n", strings.Join(d.Applied, ", "), d.Name)
+	}
+	warnAll(on.Err, d.Variants)
+	explainDefs(on.Err, d, cluster)
 	explainSpines(on.Err)
 	return nil
 }
 
 // cluster creates the cluster directory, or checks the existing one and updates its addresses.
-func (c *genKeysCmd) cluster(on *commandline.Invocation, hosts []config.Host) (config.Cluster, error) {
-	f, k, source, err := readDefs(c.Def)
-	if err != nil {
-		return config.Cluster{}, err
-	}
+func (c *genKeysCmd) cluster(on *commandline.Invocation, hosts []config.Host, d defs.File) (config.Cluster, error) {
+	f, k, source := d.F, d.K, d.Name
 	if c.F != nil || c.K != nil {
 		f, k, source = c.F, c.K, "the flags"
 	}

@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/primebft/prime/cmd/internal/commandline"
+	"github.com/primebft/prime/cmd/prime-classic/internal/defs"
 	"github.com/primebft/prime/cmd/prime-classic/internal/ipc"
 	"github.com/primebft/prime/internal/sys/build"
 )
@@ -37,18 +39,45 @@ type cli struct {
 	Client  clientCmd  `cmd:"" help:"Submit updates through a local replica, and show their latency."`
 }
 
+// seed is set by prime variant. It is secret, so it must not appear in a log or on the network.
+var seed string
+
 type versionFlag bool
 
 // BeforeReset is called by the parser before it checks for required flags.
 func (versionFlag) BeforeReset(on *commandline.Invocation) error {
 	fmt.Fprintln(on.Out, on.Program.Name, build.Known())
+	if seed != "" {
+		fmt.Fprintln(on.Out, "variant with seed", seed)
+	}
 	return commandline.ErrShown
 }
 
 // ipcFlags must be equal for a daemon and its application.
 type ipcFlags struct {
 	Protocol string `enum:"3.1,3.2,3.3,4,4.0,4.1" default:"4" help:"Version of the C implementation: ${enum}."`
-	Sockets  string `default:"/tmp" placeholder:"DIR" help:"Directory of the two sockets. Default: /tmp."`
+	Sockets  string `placeholder:"DIR" help:"Directory of the two sockets. Default: the paths in def.h, or /tmp."`
+
+	daemonPath, applicationPath, masterPath string // set by locate
+}
+
+// locate chooses the sockets of a server.
+func (f *ipcFlags) locate(warnings io.Writer, d defs.File, id int) {
+	path := func(setting, prefix, standard string) string {
+		if prefix == "" {
+			return standard
+		}
+		defined := fmt.Sprint(prefix, id)
+		if f.Sockets == "" || defined == standard {
+			return defined
+		}
+		fmt.Fprintf(warnings, "warning: %s: %s is not applied: --sockets selects %s\n", d.Name, setting, standard)
+		return standard
+	}
+	dir := cmp.Or(f.Sockets, "/tmp")
+	f.masterPath = ipc.MasterPath(dir, id) // Prime's def.h does not move it
+	f.daemonPath = path("REPLICA_IPC_PATH", d.ReplicaPath, ipc.DaemonPath(dir, id))
+	f.applicationPath = path("CLIENT_IPC_PATH", d.ClientPath, ipc.ApplicationPath(dir, id))
 }
 
 func (f ipcFlags) layout() ipc.Layout {

@@ -27,8 +27,12 @@ func (f Flags) newInjector(on *commandline.Invocation, cfg config.Config) inject
 	return i
 }
 
-func (i injector) options(cfg config.Config) ([]prime.Option, error) {
-	return i.links.Options(cfg, i.replica)
+func (i injector) options(cfg config.Config, attack Attack) ([]prime.Option, error) {
+	options, err := i.links.Options(cfg, i.replica)
+	if attack != (Attack{}) {
+		options = append(options, inject.Timed(attack).Option(cfg.Cluster.F))
+	}
+	return options, err
 }
 
 // obey executes the commands of prime lab, and ends the invocation's context when there are no more.

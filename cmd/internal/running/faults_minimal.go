@@ -13,12 +13,12 @@ type wanFlag struct {
 	WAN string `name:"wan" hidden:""`
 }
 
-// injector does nothing: Replica has refused --wan and --puppet.
+// injector does nothing: Replica has refused --wan, --puppet and attacks.
 type injector struct{}
 
 func (Flags) newInjector(*commandline.Invocation, config.Config) injector { return injector{} }
 
-func (injector) options(config.Config) ([]prime.Option, error) { return nil, nil }
+func (injector) options(config.Config, Attack) ([]prime.Option, error) { return nil, nil }
 
 func (injector) obey(*commandline.Invocation) {}
 

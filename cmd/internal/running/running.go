@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/primebft/prime/cmd/internal/commandline"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/server/node"
+	"github.com/primebft/prime/internal/sys/build"
 	"github.com/primebft/prime/internal/sys/hugepages"
 	"github.com/primebft/prime/threshold/bls"
 )
@@ -38,6 +40,17 @@ type Program struct {
 	Check func(config.Config) error
 	// Open makes the application, for each start of the replica.
 	Open func(config.Config, *slog.Logger) (Application, error)
+	// Attack makes the replica faulty, unless it is zero.
+	Attack Attack
+}
+
+// Attack has the fields of attack.Timed, which the minimal build does not link.
+type Attack struct {
+	Delay             bool
+	Hold, Step, Every time.Duration
+	Inconsistent      int
+	After             time.Duration
+	Reconciliation    bool
 }
 
 // Application is what runs on top of a replica.
@@ -75,6 +88,9 @@ type runner struct {
 func Replica(on *commandline.Invocation, f Flags, p Program) error {
 	if err := commandline.CheckFaultFlags(f.WAN, f.Puppet); err != nil {
 		return err
+	}
+	if build.Minimal && p.Attack != (Attack{}) {
+		return commandline.UsageError(build.Missing("fault injection"))
 	}
 	c := &runner{Flags: f, program: p, ownProcess: ownProcess(on)}
 	return Unattended(on, func(on *commandline.Invocation, known func() []prime.Trouble) error {
@@ -151,7 +167,7 @@ func (c *runner) run(on *commandline.Invocation, cfg config.Config) error {
 
 // replica runs the replica until it ends. prime.ErrReset: it has to start again.
 func (c *runner) replica(on *commandline.Invocation, cfg config.Config, faults injector) error {
-	options, err := faults.options(cfg)
+	options, err := faults.options(cfg, c.program.Attack)
 	if err != nil {
 		return err
 	}

@@ -26,6 +26,7 @@ type hoarder struct {
 	host    *Host
 	share   time.Duration                                           // of the limit, in thousandths
 	dare    func(now clock.Instant, j core.Judgement) time.Duration // instead of share
+	fixed   func() time.Duration                                    // instead of both, whatever the limit is
 	scratch effect.Output
 	held    []heldSend
 }
@@ -61,6 +62,9 @@ func (d *hoarder) Step(now clock.Instant, in core.Input, out *effect.Output) {
 
 // pause is how long it dares to wait: a part of its limit less the way there and back, which the acceptable time contains.
 func (d *hoarder) pause(now clock.Instant) time.Duration {
+	if d.fixed != nil {
+		return d.fixed()
+	}
 	s, ok := d.Machine.(interface{ Status() core.Status })
 	if !ok {
 		return d.host.Pause

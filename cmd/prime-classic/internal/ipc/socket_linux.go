@@ -83,7 +83,7 @@ type listener struct {
 // ErrOtherUser. Close leaves the file, so that another user cannot take its name.
 func Listen(path string) (io.ReadCloser, error) {
 	if len(path) >= len(unix.RawSockaddrUnix{}.Path) {
-		return nil, fmt.Errorf("%s is too long for a socket; choose a shorter --sockets", path)
+		return nil, fmt.Errorf("%s is too long for a socket; choose a shorter one in def.h or with --sockets", path)
 	}
 	if old, err := Dial(path); err == nil {
 		return nil, errors.Join(fmt.Errorf("%s is in use; stop the process that has bound it", path), old.Close())
