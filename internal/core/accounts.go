@@ -81,6 +81,8 @@ type accounts struct {
 	fetch, recall, resend account
 	help                  clock.Budget // for answers to STATUS
 	passed                clock.Bucket // of proposals that are passed on free of charge
+
+	summaries, matrices, elections, checkpoints clock.Budget // of the log; see logBudget
 }
 
 // freeRecalls records which peers have been sent a message free of charge in the current view.

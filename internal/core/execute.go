@@ -179,6 +179,14 @@ type progress struct{ ordinals, bytes int }
 // update and the time of its ordinal, and is the same at all replicas.
 func (r *Replica) EndBy(decides func(u *wire.Update, ordered int64) bool) { r.decides = decides }
 
+// Certificates says which updates are reconfiguration certificates, valid or not, for the end of this epoch.
+func (r *Replica) Certificates(claims func(payload []byte) bool) { r.claims = claims }
+
+// isCertificate reports whether an update is such a certificate, under rules that count only the first of a request.
+func (r *Replica) isCertificate(payload []byte) bool {
+	return feature.ChargedWork.In(r.cfg.Rules) && r.claims != nil && r.claims(payload)
+}
+
 // ends reports whether the epoch ends by an update of an ordinal.
 func (r *Replica) ends(d *effect.Delivery) bool {
 	for k := range d.Updates {
@@ -205,9 +213,12 @@ func (r *Replica) checkpoint(d *effect.Delivery) *effect.State {
 // An update that only its origin has no room for is refused by the origin alone. Others may still introduce it, and a
 // client that heard a refusal from all would believe that it will never be executed.
 func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.Output) {
-	m := request.Msg.(*wire.PreorderRequest)
+	m, certificates := request.Msg.(*wire.PreorderRequest), 0
 	for k := range m.Updates {
 		u := &m.Updates[k]
+		if r.isCertificate(u.Payload) {
+			certificates++
+		}
 		if m.Offered() && r.needsFreshTime(u, r.time) {
 			if request.Sender == r.cfg.Self { // its clock is wrong, too
 				out.Refused = append(out.Refused, effect.Refusal{Client: u.Client, Seq: u.Seq, Why: effect.Expired})
@@ -240,6 +251,9 @@ func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.O
 		}
 		d.Updates = append(d.Updates, *u)
 		d.Origins = append(d.Origins, request.Sender)
+		if certificates > 1 { // only the first is verified
+			d.Updates[len(d.Updates)-1].Verdict = wire.InvalidVotes
+		}
 	}
 }
 

@@ -89,10 +89,13 @@ type Replica struct {
 	now        clock.Instant      // of the last step
 	due        clock.Instant      // deadline after the last step
 
+	load, rationed clock.Load // of the application: the latest, and the one that the rations follow
+
 	past *past // of the step of an earlier life that the replica is being reminded of; nil while it lives
 
 	decides  func(u *wire.Update, ordered int64) bool `image:"-"` // see EndBy; nil: nothing ends the epoch
 	meant    func(payload []byte) bool                `image:"-"` // see Meant
+	claims   func(payload []byte) bool                `image:"-"` // see Certificates
 	requests func(u *wire.Update) bool                `image:"-"` // see CheckpointOn; nil: no update does
 }
 
@@ -158,7 +161,7 @@ func (r *Replica) preorderConfig() preorder.Config {
 		Ahead: LaneWindow(*l), PendingBytes: l.PendingBytes, Parts: l.Recon,
 		Request: t.Request, Ack: t.Ack, Summary: t.Summary, Propose: t.Propose, Fetch: t.Fetch, Wall: c.Wall,
 		Coalescing: c.Pacing.Coalescing, Eager: c.Pacing.Eager, OfferBytes: c.ownNamedBytes() / 2,
-		Retransmit: t.Retransmit, Unfit: r.needsFreshTime,
+		Retransmit: t.Retransmit, Unfit: r.needsFreshTime, Certificate: r.isCertificate,
 		Rates: l.originRates(), Horizon: preorder.AckHorizon(l.ProposalRate),
 	}
 }
@@ -171,8 +174,9 @@ func (r *Replica) orderConfig() order.Config {
 		InFlight: c.Limits.InFlight, NamedBytes: c.namedBytes(), OwnNamedBytes: c.ownNamedBytes(),
 		FloodBytes: c.Pacing.Flood, Early: feature.EarlyVotes.In(c.Rules), LateVotes: feature.LateVotes.In(c.Rules),
 		Spacing: clock.Interval(c.Limits.ProposalRate), Rates: c.Limits.originRates(),
-		Horizon: preorder.AckHorizon(c.Limits.ProposalRate),
-		Needed:  func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
+		CountChecks: feature.ChargedWork.In(c.Rules),
+		Horizon:     preorder.AckHorizon(c.Limits.ProposalRate),
+		Needed:      func(proposal wire.Digest) bool { return r.change.Needs(proposal) },
 	}
 }
 

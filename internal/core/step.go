@@ -16,7 +16,8 @@ func (r *Replica) Step(now clock.Instant, in Input, out *effect.Output) {
 	proofs := len(out.Evidence)
 	r.notice(now, out)
 	r.keepTime(now)
-	out.Known, out.Took = false, nil
+	r.ration(now)
+	out.Known, out.Took, out.Tallied = in.Message != nil || in.Done != nil, nil, out.Tallied[:0]
 	switch {
 	case len(in.Submit) > 0:
 		r.submit(in.Submit, out)
@@ -28,7 +29,7 @@ func (r *Replica) Step(now clock.Instant, in Input, out *effect.Output) {
 	r.advance(now, out)
 	r.convict(proofs, out)
 	if len(out.Evidence) > proofs {
-		out.Known = false // whom a message convicts has to be remembered, although it is of no other use
+		out.Changed() // whom a message convicts has to be remembered, although it is of no other use
 	}
 	r.due = r.deadline()
 }
@@ -37,7 +38,7 @@ func (r *Replica) Step(now clock.Instant, in Input, out *effect.Output) {
 func (r *Replica) handle(now clock.Instant, in Input, out *effect.Output) {
 	switch {
 	case in.Message != nil:
-		r.receive(now, in.Message, out)
+		r.receiveWithinBudget(now, in.Message, out)
 		out.Known = out.Known || passing(in.Message.Kind)
 	case in.Done != nil:
 		r.finish(now, in.Done, out)
@@ -112,7 +113,6 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.PreorderAck:
 		r.preorder.OnAck(now, env, out)
 	case *wire.Summary:
-		out.Known = feature.Offers.In(r.cfg.Rules) && r.preorder.HasRow(env)
 		r.preorder.OnSummary(env, out)
 	case *wire.Fetch:
 		r.onFetch(now, env, out)
@@ -132,6 +132,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 		r.order.OnCommit(now, env, out)
 	case *wire.Certificate:
 		if r.order.OnCertificate(now, env, out) {
+			out.Changed()
 			r.adopt(m.PrePrepare.Msg.(*wire.PrePrepare).Rows, out)
 		}
 
@@ -177,15 +178,15 @@ func (r *Replica) receiveView(now clock.Instant, env *wire.Envelope, out *effect
 	case *wire.Pong:
 		r.suspect.OnPong(now, env, out)
 	case *wire.RoundTrip:
-		out.Known = !r.suspect.OnRoundTrip(env)
+		r.suspect.OnRoundTrip(env)
 	case *wire.Bound:
-		out.Known = !r.suspect.OnBound(env)
+		r.suspect.OnBound(env)
 	case *wire.Turnaround:
 		r.suspect.OnTurnaround(env)
 
 	// Leader election (A.2).
 	case *wire.NewLeader:
-		r.elect(now, r.election.OnVote(env), out)
+		r.elect(now, r.election.OnVote(env, out), out)
 	case *wire.NewLeaderProof:
 		r.elect(now, r.election.OnProof(env), out)
 
@@ -211,7 +212,7 @@ func (r *Replica) receiveView(now clock.Instant, env *wire.Envelope, out *effect
 	case *wire.ReplayPrepare:
 		r.change.OnReplayPrepare(env, out)
 	case *wire.ReplayCommit:
-		r.change.OnReplayCommit(env)
+		r.change.OnReplayCommit(env, out)
 	}
 }
 
@@ -219,7 +220,6 @@ func (r *Replica) receiveView(now clock.Instant, env *wire.Envelope, out *effect
 func (r *Replica) permits(env *wire.Envelope, out *effect.Output) bool {
 	if !r.cfg.Group.Has(env.Sender) || env.Epoch != r.cfg.Epoch || env.Incarnation != r.cfg.Incarnations[env.Sender.Index()] {
 		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "another epoch or incarnation"})
-		out.Known = true
 		return false
 	}
 	return true
@@ -229,6 +229,7 @@ func (r *Replica) permits(env *wire.Envelope, out *effect.Output) bool {
 func (r *Replica) onProposal(now clock.Instant, env *wire.Envelope, m *wire.PrePrepare, out *effect.Output) {
 	needed := m.View < r.order.View() && slices.Contains(r.change.Missing(), env.Digest)
 	if needed && r.order.Keep(now, env, out) || r.order.OnPrePrepare(now, env, out) {
+		out.Changed()
 		if own := m.Rows[r.cfg.Self.Index()]; own != nil {
 			r.preorder.Proposed(own.Msg.(*wire.Summary))
 		}

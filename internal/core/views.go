@@ -121,7 +121,9 @@ func (r *Replica) onWindow(now clock.Instant, env *wire.Envelope, m *wire.Window
 		r.install(now, m, out)
 		return
 	}
-	r.order.Bind(now, m)
+	if r.order.Bind(now, m) {
+		out.Changed()
+	}
 }
 
 // delivered hands a report on that reliable broadcast has delivered.
@@ -138,9 +140,6 @@ func (r *Replica) delivered(report *wire.Envelope, out *effect.Output) {
 // What there is no room for is not remembered, so a replica that is reminded of earlier lives has room for all.
 func (r *Replica) keepEarly(env *wire.Envelope, out *effect.Output) bool {
 	view := viewOf(env.Msg)
-	if view > r.order.View()+maxAhead {
-		out.Known = true // it is of no use to anybody here
-	}
 	if view <= r.order.View() || view > r.order.View()+maxAhead {
 		return false
 	}
@@ -150,9 +149,9 @@ func (r *Replica) keepEarly(env *wire.Envelope, out *effect.Output) bool {
 		return true
 	}
 	if !out.Past && (len(r.early[i]) >= MaxEarly || r.earlyBytes[i] >= maxEarlyBytes) {
-		out.Known = true
 		return true
 	}
+	out.Changed()
 	r.early[i] = append(r.early[i], env)
 	r.earlyBytes[i] += len(env.Raw)
 	return true
@@ -162,7 +161,7 @@ func (r *Replica) keepEarly(env *wire.Envelope, out *effect.Output) bool {
 // stay.
 func (r *Replica) takeEarly(now clock.Instant, view uint64, out *effect.Output) {
 	early := r.early
-	defer func() { out.Known = false }() // whatever brought us here was new
+	out.Changed() // the view has
 	r.early, r.earlyBytes = make([][]*wire.Envelope, r.cfg.Group.N()), make([]int, r.cfg.Group.N())
 	for i, env := range r.earlyPings {
 		if env != nil && viewOf(env.Msg) <= view {

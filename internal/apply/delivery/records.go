@@ -73,6 +73,7 @@ type Records struct {
 	changed chan struct{}
 	closed  bool
 	backlog backlog
+	speed   speed
 
 	followed followed
 }

@@ -145,6 +145,7 @@ func (d *Deliverer) take(t *turn) Step {
 		d.report()
 		d.measure()
 		d.o.Records.noteWork(len(t.batch), began, d.o.Clock.Now())
+		d.o.Records.noteSpeed(t.batch, d.o.Clock.Now()-began)
 		if d.requesters.Load() != 0 && d.adapter.kind.condition() != awaitingTransfer {
 			d.requesters.Store(0)
 		}

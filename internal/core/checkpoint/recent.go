@@ -50,9 +50,10 @@ func (s *State) newestRecent() (newest effect.Stable) {
 
 // keepProof keeps f+1 votes for a checkpoint of this replica, so that a Byzantine signer cannot withdraw its vote by
 // displacing it with later ones.
-func (s *State) keepProof(own wire.Checkpoint) {
+func (s *State) keepProof(own wire.Checkpoint, out *effect.Output) {
 	if own.Ordinal > s.offered.Ordinal && s.voters(&own).Len() >= s.cfg.Group.OneCorrect() {
 		proof := &wire.CheckpointProof{Checkpoint: own, Votes: s.votesFor(&own, s.cfg.Group.N())}
+		out.Changed()
 		s.offered = effect.Stable{Ordinal: own.Ordinal, Digest: own.Digest, Proof: proof}
 	}
 }

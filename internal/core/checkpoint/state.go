@@ -129,7 +129,7 @@ func (s *State) OnVote(now clock.Instant, env *wire.Envelope, out *effect.Output
 	for _, own := range s.made {
 		if own.Ordinal == m.Ordinal {
 			s.compare(own, out)
-			s.keepProof(own)
+			s.keepProof(own, out)
 		}
 	}
 }
@@ -167,6 +167,7 @@ func (s *State) enter(env *wire.Envelope, out *effect.Output) bool {
 		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Ordinal: m.Ordinal, Reason: "older than the checkpoints that are kept"})
 		return false
 	}
+	out.Changed()
 	list := slices.Insert(s.votes[i], at, env)
 	s.votes[i] = list[max(0, len(list)-Kept):]
 	return true
@@ -211,11 +212,11 @@ func (s *State) OnProof(env *wire.Envelope, out *effect.Output) {
 	}
 	switch {
 	case m.Ordinal <= s.stable.Ordinal:
-		out.Known = true
 	case len(m.Votes) >= s.cfg.Group.Quorum():
 		s.rise(m, out)
 	default:
 		if m.Ordinal > s.offered.Ordinal {
+			out.Changed()
 			s.offered = effect.Stable{Ordinal: m.Ordinal, Digest: m.Digest, Proof: m}
 		}
 		s.settle(&m.Checkpoint, out)
@@ -240,6 +241,7 @@ func (s *State) rise(proof *wire.CheckpointProof, out *effect.Output) {
 		s.offered = effect.Stable{}
 	}
 	s.made = slices.DeleteFunc(s.made, func(own wire.Checkpoint) bool { return own.Ordinal <= proof.Ordinal })
+	out.Changed()
 	stable := s.stable
 	out.Stable = &stable
 	out.Emit(trace.Event{Kind: trace.Stable, Ordinal: proof.Ordinal})
@@ -278,6 +280,7 @@ func (s *State) alarm(own wire.Checkpoint, others wire.Digest, out *effect.Outpu
 	if own.Ordinal <= s.alarmed {
 		return
 	}
+	out.Changed()
 	s.alarmed = own.Ordinal
 	out.Diverged = &effect.Divergence{Ordinal: own.Ordinal, Own: own.Digest, Others: others}
 	out.Emit(trace.Event{Kind: trace.Diverged, Ordinal: own.Ordinal})

@@ -171,7 +171,7 @@ func TestProofsOnlyRise(t *testing.T) {
 	if out.Stable == nil || out.Stable.Ordinal != 10 {
 		t.Fatal("not stable by a proof")
 	}
-	out = new(effect.Output)
+	out = &effect.Output{Known: true}
 	s.OnProof(proof(3, 5, digest(1), 2, 3, 4), out)
 	s.OnProof(proof(3, 10, digest(1), 2, 3, 4), out)
 	if out.Stable != nil || !out.Known || s.Stable().Ordinal != 10 {
@@ -335,7 +335,7 @@ func TestProofIsKept(t *testing.T) {
 // A proof whose votes are all here says something new all the same: that a checkpoint is a correct one.
 func TestProofOfKnownVotesIsNew(t *testing.T) {
 	t.Parallel()
-	s, out := first(), new(effect.Output)
+	s, out := first(), &effect.Output{Known: true}
 	hears(s, 0, vote(3, 10, digest(1)), vote(4, 10, digest(1)))
 	if s.OnProof(proof(4, 10, digest(1), 3, 4), out); out.Known || s.Proven() != 10 {
 		t.Errorf("known: %v, proven to %d", out.Known, s.Proven())

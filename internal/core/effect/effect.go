@@ -24,9 +24,12 @@ type Output struct {
 	// is correct.
 	Lacks *Stable
 
-	// Known says that the message of the last step changed nothing at all in the core, neither then nor later, so that
-	// it need not be remembered: a Tick at the same instant leaves the same core.
+	// Known says that the message of the last step changed nothing that the core saves, so that it is not logged. That
+	// holds for every message unless its handler calls Changed.
 	Known bool
+
+	// Tallied is the acknowledgements that were new in the last step.
+	Tallied []wire.AckPart
 
 	// Took is the updates that the core has taken of those that it was given in the last step. It may be what it was
 	// given.
@@ -58,7 +61,11 @@ func (o *Output) Reset() {
 	o.Jobs, o.Evidence, o.Events = o.Jobs[:0], o.Evidence[:0], o.Events[:0]
 	o.Stable, o.Lacks, o.Diverged, o.Took, o.Told = nil, nil, nil, nil, nil
 	o.Met, o.Past, o.Certified = 0, false, o.Certified[:0]
+	o.Tallied = o.Tallied[:0]
 }
+
+// Changed says that the message of this step has changed state that the core saves, and must be logged.
+func (o *Output) Changed() { o.Known = false }
 
 // Emit records an event.
 func (o *Output) Emit(e trace.Event) { o.Events = append(o.Events, e) }

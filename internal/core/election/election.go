@@ -54,12 +54,13 @@ func (s *State) VoteSent(m *wire.NewLeader) bool {
 }
 
 // OnVote handles a NEW-LEADER. It returns the proof of a newer view if a quorum of votes for it is now known.
-func (s *State) OnVote(env *wire.Envelope) *wire.NewLeaderProof {
+func (s *State) OnVote(env *wire.Envelope, out *effect.Output) *wire.NewLeaderProof {
 	m := env.Msg.(*wire.NewLeader)
 	old := s.votes[env.Sender.Index()]
 	if m.View <= s.view || (old != nil && old.Msg.(*wire.NewLeader).View >= m.View) {
 		return nil
 	}
+	out.Changed()
 	s.votes[env.Sender.Index()] = env
 	proof := &wire.NewLeaderProof{View: m.View}
 	for _, v := range s.votes {

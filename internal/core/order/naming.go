@@ -152,13 +152,13 @@ func (s *State) name(m *wire.PrePrepare) {
 // hasRoom reports whether the offers of the next proposal may be accepted now. Others may need them from this replica,
 // and all later ordinals wait for that: so a leader can have only so much under way.
 func (s *State) hasRoom(m *wire.PrePrepare) bool {
-	bytes := m.NamedBytes()
-	for o := s.executed + 1; bytes > 0 && o <= s.accepted; o++ {
+	all := loadOf(m.Offers...)
+	for o := s.executed + 1; all.bytes > 0 && o <= s.accepted; o++ {
 		if at := s.slots.At(o); !at.ordered && at.round.proposal != nil {
-			bytes += at.round.proposal.Msg.(*wire.PrePrepare).NamedBytes()
+			all = all.with(loadOf(at.round.proposal.Msg.(*wire.PrePrepare).Offers...))
 		}
 	}
-	return bytes <= 2*s.cfg.NamedBytes
+	return all.bytes <= 2*s.cfg.NamedBytes && (!s.cfg.CountChecks || all.checks <= 2*wire.MostChecks)
 }
 
 // wideFloodBytes is how many bytes of offers a flooded proposal may have between sites. There, a fetch after a lost

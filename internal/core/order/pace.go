@@ -59,6 +59,7 @@ type turns struct {
 	last    uint64 // accepted proposals up to this ordinal have had their turn
 	bucket  clock.Bucket
 	origins []clock.Bucket // of inlined requests, which need no acknowledgement
+	rations []clock.Ration // likewise, of the application's time; they outlast a view
 }
 
 // startTurns gives the leader of a new view its full bursts. A correct leader uses less, and leaves the rest for
@@ -72,10 +73,17 @@ func (s *State) startTurns() {
 	s.turns.origins = slices.Repeat([]clock.Bucket{{Burst: offers}}, s.cfg.Group.N())
 }
 
+// Ration sets the share of the application's time for the inlined requests of each origin.
+func (s *State) Ration(now clock.Instant, share clock.Share) {
+	for i := range s.turns.rations {
+		s.turns.rations[i].Set(now, share)
+	}
+}
+
 // withinRate returns the origins whose offers the leader may inline now. The others fall back to preordering.
 func (s *State) withinRate(now clock.Instant) (origins group.Set) {
 	for i := range s.turns.origins {
-		if now >= s.turns.origins[i].Next() {
+		if now >= s.turns.origins[i].Next() && s.turns.rations[i].Ample(now) {
 			origins = origins.With(group.FromIndex(i))
 		}
 	}
@@ -86,16 +94,29 @@ func (s *State) withinRate(now clock.Instant) (origins group.Set) {
 func (s *State) chargeOffers(now clock.Instant, offers []*wire.Envelope) {
 	for origin := range originsOf(offers).All() {
 		var cost time.Duration
+		updates := 0
 		for _, e := range offers {
 			if e.Sender == origin {
-				cost += offerWeight * s.cfg.Rates.Cost(e.Msg.(*wire.PreorderRequest))
+				m := e.Msg.(*wire.PreorderRequest)
+				cost, updates = cost+offerWeight*s.costOf(m), updates+len(m.Updates)
 			}
 		}
 		if !s.leads() {
 			cost = clock.Tolerant(cost)
+		} else {
+			updates *= 2 // the applications of its peers may be slower
 		}
+		s.turns.rations[origin.Index()].Take(now, updates)
 		s.turns.origins[origin.Index()].Take(now, cost)
 	}
+}
+
+// costOf returns the time that an inlined request takes at the rates of its origin.
+func (s *State) costOf(m *wire.PreorderRequest) time.Duration {
+	if s.cfg.CountChecks {
+		return s.cfg.Rates.InlinedCost(m)
+	}
+	return s.cfg.Rates.Cost(m)
 }
 
 // offers returns the inlined requests of an accepted ordinal.
@@ -120,6 +141,7 @@ func (s *State) turnAt() clock.Instant {
 	due := s.turns.bucket.Next()
 	for _, e := range at.offers() {
 		due = max(due, s.turns.origins[e.Sender.Index()].Next())
+		due = max(due, s.turns.rations[e.Sender.Index()].Next())
 	}
 	return due
 }

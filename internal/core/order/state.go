@@ -32,6 +32,7 @@ type Config struct {
 	FloodBytes    int              // of the offers in a proposal that is passed on unasked; 0: see floods
 	Early         bool             // the rules let proposals and PREPAREs leave before they are durable
 	LateVotes     bool             // the rules allow a vote that is justified by a commit certificate
+	CountChecks   bool             // the rules limit the client signatures in inlined requests
 	// Needed reports whether a change of views, this one or the next, counts on a proposal being here.
 	Needed func(wire.Digest) bool
 }
@@ -120,6 +121,7 @@ func New(view uint64, cfg Config) *State {
 		proposed: make(wire.Vector, n), shown: make(wire.Vector, n),
 		propose: cfg.proposals(), showAt: clock.Never,
 		byRows: make(wire.Vector, n), naming: naming{clocks: make([]*wire.Envelope, n)},
+		turns: turns{rations: make([]clock.Ration, n)},
 	}
 	s.startTurns()
 	return s

@@ -57,8 +57,8 @@ func (s *State) Prepared(after uint64) (list []wire.Prepared) {
 }
 
 // Bind orders the window of a view, wherever it is not executed yet: what Q replicas committed to in a view change is
-// so, now and later (addendum A10).
-func (s *State) Bind(now clock.Instant, w *wire.Window) {
+// so, now and later (addendum A10). It reports whether the window was new in any respect.
+func (s *State) Bind(now clock.Instant, w *wire.Window) (changed bool) {
 	first := w.Resolution.Base + 1
 	for k, digest := range w.Bindings {
 		o := first + uint64(k)
@@ -75,8 +75,11 @@ func (s *State) Bind(now clock.Instant, w *wire.Window) {
 		s.retreat(o)
 		at.ordered, at.bound, at.binding, at.proposal = true, true, digest, at.find(digest)
 		s.high, s.known = max(s.high, o), max(s.known, o)
+		changed = true
 	}
+	before := slices.Clone(s.windows)
 	s.keep(w)
+	return changed || !slices.Equal(before, s.windows)
 }
 
 // Await says that the view will probably bind ordinals in this way: proposals that are not here are asked for already.

@@ -52,11 +52,11 @@ func (s *State) vote(now clock.Instant, env *wire.Envelope, m *wire.Vote, place 
 		return nil
 	}
 	if at.round.votes[place] != nil {
-		out.Known = true
 		return nil
 	}
 	r := &at.round
 	r.votes[place] = env
+	out.Changed()
 	if r.proposal == nil || r.proposal.Digest != m.Proposal {
 		s.ask(at, env, out)
 		return at
@@ -87,7 +87,6 @@ func (s *State) OnCertificate(now clock.Instant, env *wire.Envelope, out *effect
 		}
 	}
 	if at := s.slots.At(m.Ordinal); at != nil && at.ordered {
-		out.Known = true
 		return false
 	}
 	at := s.reach(now, env, m.Ordinal, out)

@@ -86,6 +86,10 @@ func (s *State) tally(now clock.Instant, i int, p *wire.AckPart, from group.ID, 
 	if group.FromIndex(i) == s.cfg.Self && !t.ackers.Has(from) {
 		s.peers[from.Index()].acked = max(now, 1)
 	}
+	if !t.ackers.Has(from) || p.Certified && !t.certified.Has(from) {
+		out.Changed()
+		out.Tallied = append(out.Tallied, *p)
+	}
 	t.ackers = t.ackers.With(from)
 	if p.Certified {
 		t.certified = t.certified.With(from)

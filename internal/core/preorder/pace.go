@@ -29,6 +29,7 @@ const limitedFor = 2 * time.Second
 // pace is the pacing of one lane: of its requests at the origin, and of its acknowledgements at other replicas.
 type pace struct {
 	bucket  clock.Bucket
+	ration  clock.Ration  // of the application's time
 	charges []charge      // acknowledged requests that count against the window, oldest first
 	bytes   int           // sum of charges
 	cost    time.Duration // likewise
@@ -59,6 +60,13 @@ func (s *State) startPacing() {
 }
 
 func (s *State) ownPace() *pace { return &s.lanes[s.cfg.Self.Index()].pace }
+
+// Ration sets the share of the application's time for the acknowledged requests of each origin.
+func (s *State) Ration(now clock.Instant, share clock.Share) {
+	for i := range s.lanes {
+		s.lanes[i].pace.ration.Set(now, share)
+	}
+}
 
 // hasRates reports whether the cluster has the rates of rules 7.
 func (s *State) hasRates() bool { return s.cfg.Rates.Bytes > 0 }
@@ -113,7 +121,7 @@ func (s *State) ackTurn(i int) clock.Instant {
 	case s.hasRates() && s.windowFull(&l.pace):
 		return clock.Never
 	default:
-		return l.pace.bucket.Next()
+		return max(l.pace.bucket.Next(), l.pace.ration.Next())
 	}
 }
 
@@ -138,6 +146,7 @@ func (s *State) chargeAck(now clock.Instant, i int, seq uint64) {
 		} else {
 			p.bucket.Take(now, at.stockCost)
 		}
+		p.ration.Take(now, len(at.request.Msg.(*wire.PreorderRequest).Updates))
 		p.charges = append(p.charges, charge{seq, bytes, cost})
 		p.bytes, p.cost = p.bytes+bytes, p.cost+cost
 		s.openWindow(i)

@@ -121,7 +121,14 @@ func (s *State) cut(large bool) (count, bytes, checks int) {
 		most = s.cfg.EagerBytes
 	}
 	allowed := min(s.flow.batch(), s.flow.free())
+	updates, certificate := s.ownPace().ration.Portion(), false
 	for _, batch := range wire.Batches(s.pending) {
+		// Only the first reconfiguration certificate of a request counts.
+		another := slices.ContainsFunc(batch, s.isCertificate)
+		if another && certificate || count > 0 && count+len(batch) > updates {
+			break
+		}
+		certificate = certificate || another
 		payload += batch.PayloadBytes()
 		if count+len(batch) > s.cfg.RequestUpdates || work(checks, bytes) >= allowed || count > 0 && payload > most {
 			break
@@ -131,13 +138,16 @@ func (s *State) cut(large bool) (count, bytes, checks int) {
 	return count, bytes, checks
 }
 
+func (s *State) isCertificate(u wire.Update) bool {
+	return s.cfg.Certificate != nil && s.cfg.Certificate(u.Payload)
+}
+
 // OnRequest handles a PO-REQUEST: the first for its number is kept, and acknowledged by a later Advance.
 func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Output) {
 	m, i := env.Msg.(*wire.PreorderRequest), env.Sender.Index()
 	l := &s.lanes[i]
 	switch {
 	case m.Seq <= l.slots.Base():
-		out.Known = true
 		drop(out, env.Sender, "request already collected")
 		return
 	case m.Seq > s.horizon(l):
@@ -155,13 +165,14 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 			return
 		}
 		at.request = env
+		out.Changed()
 		l.noteArrival(now, m.Seq, at)
 		s.noteLag(now, l, at)
 	case at.request.Digest == env.Digest && !at.proven():
 		at.request = env // from now on it can be passed on
+		out.Changed()
 		return
 	case at.request.Digest == env.Digest:
-		out.Known = true
 		return
 	case !at.proven():
 		drop(out, env.Sender, "request is not the one that was executed")
@@ -170,6 +181,7 @@ func (s *State) OnRequest(now clock.Instant, env *wire.Envelope, out *effect.Out
 		out.Evidence = append(out.Evidence, wire.Evidence{First: at.request, Second: env})
 		if at.bound && at.digest == env.Digest {
 			at.request = env
+			out.Changed()
 			out.Emit(trace.Event{Kind: trace.Healed, Origin: env.Sender, Seq: m.Seq})
 			if m.Seq <= l.acked && !out.Past { // a holder gets no fragments, so its certificate may need this ack
 				s.finalAcks = append(s.finalAcks, s.part(i, m.Seq))

@@ -46,6 +46,8 @@ type Config struct {
 	Horizon        time.Duration    // see AckHorizon
 	// Unfit reports whether an update must not be in an offer with a time.
 	Unfit func(u *wire.Update, notBefore int64) bool
+	// Certificate reports whether an update is a reconfiguration certificate, where a request may have only one.
+	Certificate func(payload []byte) bool
 }
 
 // State is the state of preordering at one replica.

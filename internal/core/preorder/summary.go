@@ -54,11 +54,9 @@ func (s *State) OnSummary(env *wire.Envelope, out *effect.Output) {
 		return
 	}
 	m := env.Msg.(*wire.Summary)
-	for c, p := range m.Vector {
-		if p.Seq != 0 && p.Incarnation != s.cfg.Incarnations[c] {
-			drop(out, env.Sender, "summary of another incarnation")
-			return
-		}
+	if !s.current(m) {
+		drop(out, env.Sender, "summary of another incarnation")
+		return
 	}
 	if old != nil {
 		om := old.Msg.(*wire.Summary)
@@ -72,6 +70,17 @@ func (s *State) OnSummary(env *wire.Envelope, out *effect.Output) {
 	}
 	s.rows[i] = env
 	s.version++
+	out.Changed()
+}
+
+// current reports whether a summary names only the current incarnations.
+func (s *State) current(m *wire.Summary) bool {
+	for c, p := range m.Vector {
+		if p.Seq != 0 && p.Incarnation != s.cfg.Incarnations[c] {
+			return false
+		}
+	}
+	return true
 }
 
 // Inconsistent reports whether no correct replica would sign both of two different summaries of one incarnation: numbers are
@@ -87,8 +96,23 @@ func Inconsistent(a, b *wire.Summary) bool {
 	}
 }
 
-// HasRow reports whether a summary is the row of its sender already.
-func (s *State) HasRow(env *wire.Envelope) bool {
+// Advances reports whether a summary, which may be nil, raises an entry of its sender's row that is within the window of
+// its lane, or proves its sender faulty. A replica can do the former once for each request, and the latter once.
+func (s *State) Advances(env *wire.Envelope) bool {
+	if env == nil || !s.current(env.Msg.(*wire.Summary)) {
+		return false
+	}
 	row := s.rows[env.Sender.Index()]
-	return row != nil && row.Digest == env.Digest
+	if row == nil {
+		return true
+	}
+	if Inconsistent(env.Msg.(*wire.Summary), row.Msg.(*wire.Summary)) {
+		return env.Digest != row.Digest && !s.blacklist.Has(env.Sender)
+	}
+	for i, old := range row.Msg.(*wire.Summary).Vector {
+		if old.Seq < min(env.Msg.(*wire.Summary).Vector[i].Seq, s.horizon(&s.lanes[i])) {
+			return true
+		}
+	}
+	return false
 }

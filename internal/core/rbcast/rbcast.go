@@ -73,7 +73,6 @@ func (s *State) OnReport(env *wire.Envelope, out *effect.Output) *wire.Envelope 
 	i := &s.instances[env.Sender.Index()]
 	for _, h := range i.held {
 		if h.Digest == env.Digest {
-			out.Known = true
 			return nil
 		}
 	}
@@ -85,6 +84,7 @@ func (s *State) OnReport(env *wire.Envelope, out *effect.Output) *wire.Envelope 
 	if len(i.held) >= 2 && !wanted {
 		return nil
 	}
+	out.Changed()
 	i.held = append(i.held, env)
 	s.echo(i, env.Sender, out)
 	return s.deliver(i)
@@ -105,6 +105,7 @@ func (s *State) OnEcho(env *wire.Envelope, out *effect.Output) *wire.Envelope {
 	if m.View != s.view || i.echoed.Has(env.Sender) {
 		return nil
 	}
+	out.Changed()
 	i.echoed = i.echoed.With(env.Sender)
 	t := i.tally(m.Report)
 	t.echo = t.echo.With(env.Sender)
@@ -118,6 +119,7 @@ func (s *State) OnReady(env *wire.Envelope, out *effect.Output) *wire.Envelope {
 	if m.View != s.view || i.readied.Has(env.Sender) {
 		return nil
 	}
+	out.Changed()
 	i.readied = i.readied.With(env.Sender)
 	t := i.tally(m.Report)
 	t.ready = t.ready.With(env.Sender)

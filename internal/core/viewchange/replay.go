@@ -28,6 +28,7 @@ func (s *State) OnShare(env *wire.Envelope, out *effect.Output) bool {
 	if t.signers.Has(env.Sender) {
 		return false
 	}
+	out.Changed()
 	s.shared[i]++
 	t.signers, t.list[i] = t.signers.With(env.Sender), env
 	if s.proof = s.proven(); s.proof == nil {
@@ -93,10 +94,14 @@ func (s *State) OnProof(env *wire.Envelope, out *effect.Output) {
 		return
 	}
 	if m.Sig != nil {
+		if s.offered[env.Sender.Index()].digest != m.Resolution.Digest() {
+			out.Changed()
+		}
 		s.offered[env.Sender.Index()] = offer{m.Resolution, m.Resolution.Digest(), m.Sig}
 		s.believe(out)
 		return
 	}
+	out.Changed()
 	s.proof = m
 	s.choose(out)
 }
@@ -110,6 +115,7 @@ func (s *State) OnProof(env *wire.Envelope, out *effect.Output) {
 func (s *State) believe(out *effect.Output) {
 	for k := range s.offered {
 		if o := &s.offered[k]; o.sig != nil && s.backed(o.digest) {
+			out.Changed()
 			s.proof = &wire.StateProof{Resolution: o.resolution, Sig: o.sig}
 			s.choose(out)
 			return
@@ -169,6 +175,7 @@ func (s *State) OnReplay(env *wire.Envelope, out *effect.Output) bool {
 	if !s.active {
 		return false
 	}
+	out.Changed()
 	s.replay, s.chosen = env, digest
 	if s.cfg.Self != env.Sender {
 		to := s.cfg.Group.Others(s.cfg.Self).Without(env.Sender)
@@ -250,15 +257,17 @@ func (v votes) forReplay(replay wire.Digest, quorum int) (list []*wire.Envelope)
 func (s *State) OnReplayPrepare(env *wire.Envelope, out *effect.Output) {
 	m := env.Msg.(*wire.ReplayPrepare)
 	if i := env.Sender.Index(); s.active && m.View == s.view && s.prepares[i] == nil {
+		out.Changed()
 		s.prepares[i] = env
 		s.answer(out)
 	}
 }
 
 // OnReplayCommit handles a REPLAY-COMMIT: the first of each replica counts.
-func (s *State) OnReplayCommit(env *wire.Envelope) {
+func (s *State) OnReplayCommit(env *wire.Envelope, out *effect.Output) {
 	m := env.Msg.(*wire.ReplayCommit)
 	if i := env.Sender.Index(); s.active && m.View == s.view && s.commits[i] == nil {
+		out.Changed()
 		s.commits[i] = env
 	}
 }

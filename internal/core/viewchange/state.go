@@ -209,6 +209,7 @@ func (s *State) OnList(env *wire.Envelope, out *effect.Output) {
 	if !s.active || m.View != s.view || s.listed.Has(env.Sender) || m.Members.Len() < s.cfg.Group.Quorum() {
 		return
 	}
+	out.Changed()
 	s.listed = s.listed.With(env.Sender)
 	for _, l := range s.lists {
 		if l == m.Members {

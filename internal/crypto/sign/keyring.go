@@ -20,12 +20,14 @@ type Membership struct {
 	Replicas     []ed25519.PublicKey // by group.ID.Index
 	// Permanent are the permanent keys of replicas that have others now, empty for the rest; nil: all have
 	// their first ones. A replica goes on as the client that it was, and signs with the key that it has.
-	Permanent  [][]byte
-	Clients    []wire.ClientID // admitted as clients; replicas' own keys always are
-	AnyClient  bool            // any other key is admitted too
-	Plain      bool            // private messages have no proof: see wire.Kind.Private
-	ClientAuth bool            // every update is signed by its client; otherwise none is
-	Threshold  threshold.Group // verifies what challenges a new leader; nil: that is a list of signatures
+	Permanent [][]byte
+	Clients   []wire.ClientID // admitted as clients; replicas' own keys always are
+	AnyClient bool            // any other key is admitted too
+	Plain     bool            // private messages have no proof: see wire.Kind.Private
+
+	OneCertificate bool            // see wire.Limits
+	ClientAuth     bool            // every update is signed by its client; otherwise none is
+	Threshold      threshold.Group // verifies what challenges a new leader; nil: that is a list of signatures
 }
 
 // Keyring knows who may sign what in one configuration of a cluster. It is immutable.

@@ -27,7 +27,7 @@ func (c *cluster) naming(offers ...*wire.Envelope) *wire.PrePrepare {
 }
 
 // TestWhatProposalsBringIsVerified: a leader can make up no offer, no CLOCK and no update of a client, wherever its
-// proposal travels.
+// proposal travels. Only in a commit certificate are client signatures skipped: correct voters have verified them.
 func TestWhatProposalsBringIsVerified(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 0, Ed25519{}, func(m *Membership) { m.ClientAuth = true })
@@ -59,9 +59,13 @@ func TestWhatProposalsBringIsVerified(t *testing.T) {
 		for by := group.ID(2); by <= 4; by++ {
 			proof.Commits = append(proof.Commits, c.one(by, c.commit(p)))
 		}
+		committed := x.want
+		if committed == badClient {
+			committed = nil
+		}
 		c.checkVerdicts(t, map[string]verdict{
 			name:                       {p, x.want},
-			name + " in a CERTIFICATE": {c.one(4, proof), x.want},
+			name + " in a CERTIFICATE": {c.one(4, proof), committed},
 			name + " in EVIDENCE":      {c.one(4, &wire.Evidence{First: other, Second: p}), x.want},
 		})
 	}

@@ -181,15 +181,14 @@ func (i *inspection) parts(e *wire.Envelope, at, limit int) (int, Reason) {
 	return whole, 0
 }
 
-// requestsIn appends the PO-REQUESTs that e is or has.
+// requestsIn appends the PO-REQUESTs that e is or has. It leaves out those of a commit certificate: a correct replica
+// has verified their updates, and a replica that lags must be able to skip that work.
 func requestsIn(list []*wire.Envelope, e *wire.Envelope) []*wire.Envelope {
 	switch m := e.Msg.(type) {
 	case *wire.PreorderRequest:
 		return append(list, e)
 	case *wire.PrePrepare:
 		return append(list, m.Offers...)
-	case *wire.Certificate:
-		return requestsIn(list, m.PrePrepare)
 	case *wire.Evidence:
 		return requestsIn(requestsIn(list, m.First), m.Second)
 	}
@@ -293,8 +292,12 @@ func (i *inspection) introduced(introducer group.ID, updates []wire.Update, k in
 // examine has the verdict of update k of a request set. A reconfiguration certificate in an offer is never executed, so
 // it needs none: a leader cannot make the replicas that relay its proposals pay for invalid ones.
 func (i *inspection) examine(m *wire.PreorderRequest, k int) {
-	if i.v.examine != nil && !m.Offered() {
+	switch {
+	case i.v.examine == nil || m.Offered():
+	case !i.v.keyring.m.OneCertificate:
 		i.cost += i.v.examine(&m.Updates[k])
+	case k == 0:
+		i.cost += m.Examine(i.v.examine, true)
 	}
 }
 

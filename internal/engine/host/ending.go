@@ -26,6 +26,8 @@ type Succession interface {
 	Ends(u *wire.Update, ordered int64) (change [32]byte, ok bool)
 	// Examine does the verification that Ends needs ahead of time, and keeps the verdict in the update.
 	Examine(u *wire.Update) (verified int)
+	// Claims reports whether an update is a certificate, valid or not, for the end of this epoch.
+	Claims(payload []byte) bool
 	// Meant reports whether an update was meant to decide, whether it does or not, in this epoch or an earlier one.
 	Meant(payload []byte) bool
 	// Carry makes of the core's state after the cut the one with which the next epoch begins. It fails while the change is

@@ -21,6 +21,8 @@ func (*succession) Ends(u *wire.Update, _ int64) (change [32]byte, ok bool) {
 
 func (*succession) Examine(*wire.Update) int { return 0 }
 
+func (*succession) Claims([]byte) bool { return false }
+
 func (*succession) Meant(payload []byte) bool { return string(payload) == "decided" }
 
 func (s *succession) Carry(state *effect.State, change [32]byte) (*effect.State, error) {

@@ -75,6 +75,12 @@ func (h *Host) fill(s *wal.Step, b before) (bytes int) {
 	case m == nil:
 	case s.Own == nil && s.Known:
 		in.Message = nil // only its instant is remembered
+	case s.Own == nil && mostlyKnown(m, len(out.Tallied)):
+		ack := &wire.PreorderAck{Incarnations: wire.HashIncarnations(m.Epoch, h.cfg.Core.Incarnations)}
+		ack.Parts = slices.Clone(out.Tallied)
+		in.Message = wire.NewEnvelope(m.Header, ack)
+		in.Message.Finish(wire.Proof{})
+		bytes += len(in.Message.Raw)
 	default:
 		bytes += len(m.Raw)
 	}
@@ -106,4 +112,13 @@ func (h *Host) fill(s *wal.Step, b before) (bytes int) {
 		}
 	}
 	return bytes
+}
+
+// mostlyKnown reports whether a message is logged as a PO-ACK of only its new acknowledgements, which replays to the
+// same state. Otherwise a peer could make each acknowledgement cost a message of the largest size.
+func mostlyKnown(env *wire.Envelope, tallied int) bool {
+	if m, ok := env.Msg.(*wire.PreorderAck); ok {
+		return tallied > 0 && 2*tallied < len(m.Parts)
+	}
+	return tallied > 0 && env.Kind == wire.KindPart
 }

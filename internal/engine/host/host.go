@@ -115,6 +115,7 @@ func (h *Host) use(c rules.Core) {
 	case *core.Replica:
 		c.Meant(func(payload []byte) bool { return !h.legacy && h.cfg.Next.Meant(payload) })
 		c.EndBy(ends)
+		c.Certificates(func(payload []byte) bool { return h.cfg.Next.Claims(payload) })
 		c.CheckpointOn(h.cfg.Requesters.requests)
 	case interface {
 		EndBy(func([]byte, int64) bool)
@@ -271,6 +272,13 @@ func (h *Host) Flush(now clock.Instant) *Output {
 	}
 	h.flushed = true
 	return &h.out
+}
+
+// SetLoad tells the core how busy the application is. The frozen cores do not ration its time.
+func (h *Host) SetLoad(load clock.Load) {
+	if c, ok := h.core.(*core.Replica); ok {
+		c.SetLoad(load)
+	}
 }
 
 // Held is how many messages wait for the disk before they may leave.

@@ -118,6 +118,8 @@ func (s *Shared) Wire() wire.Limits {
 		Window: core.ViewWindow(l), Recalls: core.MaxRecalls, Enough: s.group.OneCorrect(), Lane: core.LaneWindow(l),
 		Links: catchup.MaxLinks, SegmentBytes: catchup.SegmentBytes, NamedBytes: core.NamedBytes(s.rules.Number, n, l),
 		Batches: c.Auth == config.AuthClient && feature.SignedBatches.In(s.rules.Number),
+
+		OneCertificate: feature.ChargedWork.In(s.rules.Number),
 	}
 }
 
@@ -140,6 +142,7 @@ func (s *Shared) Keyring(shares threshold.Group) (*sign.Keyring, error) {
 		Cluster: c.ID, Config: c.Digest(), Group: s.group, Epoch: c.Epoch, Incarnations: s.incarnations,
 		Replicas: make([]ed25519.PublicKey, n), Permanent: make([][]byte, n), AnyClient: c.AnyClient,
 		ClientAuth: c.Auth == config.AuthClient, Threshold: shares, Plain: rules.Plain(s.rules.Number),
+		OneCertificate: s.Wire().OneCertificate,
 	}
 	for _, r := range c.Replicas {
 		m.Replicas[r.ID-1], m.Permanent[r.ID-1] = r.PublicKey, r.Identity

@@ -6,7 +6,7 @@ import (
 )
 
 // shares is who has made the log as long as it is, by who brought the messages in it, so that no f replicas can fill
-// it: whatever a peer makes up that is well-formed has to be remembered.
+// it: the rates limit how fast a peer can change the state, but not for how long.
 //
 // Once the log is half full, a peer that has brought more than its share since the beginning of what is still needed is
 // not listened to, until the log is shortened. f shares are less than the half that such a peer could fill before.

@@ -111,6 +111,9 @@ const (
 	SharedKeys Feature = 8
 	// ProvenMembers: offline verifiers count the signature of an added replica only with proof that it became a member.
 	ProvenMembers Feature = 8
+	// ChargedWork: only the first reconfiguration certificate of a request counts, client signatures in inlined requests
+	// count against the rates, and origins share the application's time (docs/adr/0097-charged-work.md).
+	ChargedWork Feature = 8
 )
 
 // In reports whether a protocol version has the feature. Version 0 means 1 in the files of release 1, and has none.

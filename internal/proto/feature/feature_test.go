@@ -22,7 +22,7 @@ func TestVersions(t *testing.T) {
 			feature.RequestedCheckpoints, feature.LateVotes},
 		7: {feature.Rates, feature.CheckpointSchedule, feature.PredecessorDigests, feature.PromptTruncation,
 			feature.Rejoining, feature.SignedBatches},
-		8: {feature.RebasedChanges, feature.SharedKeys, feature.ProvenMembers},
+		8: {feature.RebasedChanges, feature.SharedKeys, feature.ProvenMembers, feature.ChargedWork},
 	} {
 		for i, f := range features {
 			if f.Since() != since || f.In(0) || f.In(since-1) || !f.In(since) || !f.In(feature.Newest) {

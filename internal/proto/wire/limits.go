@@ -21,8 +21,9 @@ type Limits struct {
 	Plain          bool // private messages may have no proof
 	SignedUpdates  bool // every update carries its client's signature; otherwise none does
 	Batches        bool // one such signature may cover several updates
+	OneCertificate bool // only the first reconfiguration certificate of a request counts
 
-	// Examine, if set, is called with every update that is decoded. It is for stored data, which passes no verifier.
+	// Examine, if set, sets the verdicts of each decoded request. It is for stored data, which passes no verifier.
 	Examine func(*Update) int
 
 	work Work // of one call; the exported methods work on a copy of the limits

@@ -190,12 +190,13 @@ func (l *Limits) preorderRequest(r *Reader) *PreorderRequest {
 			r.Check(u.bare(), "transfer point with more than its client")
 			continue
 		}
-		if clients = true; l.Examine != nil {
-			l.Examine(u)
-		}
+		clients = true
 		r.Check(!signed || member || u.Signed(), "client signature is zero")
 	}
 	r.Check(signed == (clients && l.SignedUpdates), "client signatures missing or not wanted")
+	if l.Examine != nil {
+		m.Examine(l.Examine, l.OneCertificate)
+	}
 	return m
 }
 

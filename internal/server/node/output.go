@@ -49,6 +49,7 @@ func (l *loop) flush() error {
 	if len(out.Refused)+len(l.app.duplicates) > 0 {
 		l.app.refuse(l.markTemporary(out.Refused), l.executedOrdinal())
 	}
+	l.host.SetLoad(l.app.deliver.Load())
 	l.checkpoints.Handle(l.host, out)
 	if out.Diverged != nil {
 		l.offload(func() { l.app.failDiverged(l.state, out.Diverged) })

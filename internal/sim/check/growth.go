@@ -69,6 +69,7 @@ var growths = map[string]func(Sizes) int{
 	"preorder.peers[].answers.list":     func(Sizes) int { return preorder.MaxAnswers },
 	"preorder.lanes[].pace.charges":     Sizes.lane,
 	"order.turns.origins":               perReplica,
+	"order.turns.rations":               perReplica,
 	"preorder.finalAcks":                func(Sizes) int { return 0 }, // emptied in every step
 	"preorder.flow.flights":             func(s Sizes) int { return s.InFlight },
 	"preorder.offers.open":              func(s Sizes) int { return s.InFlight },

@@ -1,0 +1,106 @@
+package delivery
+
+import (
+	"time"
+
+	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/clock"
+)
+
+// A sample of the application's speed is complete with this many updates, or this much time.
+const (
+	sampleUpdates = 64
+	sampleTime    = 100 * time.Millisecond
+)
+
+// sample is one or more calls of Deliver.
+type sample struct {
+	calls, updates int
+	spent          time.Duration
+}
+
+// perUpdate returns the time of one update without the fixed time of the calls. That is an estimate, and so never
+// accounts for everything.
+func (s sample) perUpdate(perCall time.Duration) time.Duration {
+	return max(s.spent-time.Duration(s.calls)*perCall, s.spent/4) / time.Duration(max(1, s.updates))
+}
+
+// speed estimates the time of a call as a fixed part and a part for each update. An application that waits 300 ms in
+// every call is not saturated, and giving it fewer updates would only make each seem more expensive.
+type speed struct {
+	open, last, before sample // the incomplete sample, and the two latest complete ones
+	reference          sample // one call, with which the next of a different size is compared
+	perCall            time.Duration
+}
+
+// note records a call.
+func (s *speed) note(updates int, took time.Duration) {
+	if updates == 0 {
+		return
+	}
+	call := sample{1, updates, took}
+	small, large := s.reference, call
+	if small.updates > large.updates {
+		small, large = large, small
+	}
+	switch {
+	case small.spent > 2*large.spent: // an outlier, or the application has changed
+		s.reference = call
+	case 2*large.updates >= 3*small.updates:
+		slope := max(0, large.spent-small.spent) / time.Duration(large.updates-small.updates)
+		// Between calls of similar size, noise could make a whole call seem fixed.
+		fixed := max(0, small.spent-slope*time.Duration(small.updates))
+		if s.perCall = min(s.perCall, fixed); large.updates >= 3*small.updates {
+			s.perCall, s.reference = fixed, call
+		}
+	case took > 2*s.reference.spent || took < s.reference.spent/2: // the application has changed
+		s.reference = call
+	}
+	s.perCall = min(s.perCall, took)
+	s.open = sample{s.open.calls + 1, s.open.updates + updates, s.open.spent + took}
+	if s.open.updates >= sampleUpdates || s.open.spent >= sampleTime || s.before.calls == 0 {
+		s.open, s.last, s.before = sample{}, s.open, s.last
+	}
+}
+
+// perUpdate returns the lower of the two latest estimates, so that one long call has no effect.
+func (s *speed) perUpdate() time.Duration {
+	if s.before.calls == 0 {
+		return s.last.perUpdate(s.perCall)
+	}
+	return min(s.last.perUpdate(s.perCall), s.before.perUpdate(s.perCall))
+}
+
+// noteSpeed records the duration of a call. No-ops do not count, because any origin can cause them at no cost.
+func (r *Records) noteSpeed(batch []app.Record, took time.Duration) {
+	updates := 0
+	for i := range batch {
+		if batch[i].Update() {
+			updates++
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.speed.note(updates, took)
+}
+
+// Load returns the application's speed and backlog. Any goroutine may call it.
+func (d *Deliverer) Load() clock.Load {
+	r := d.o.Records
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b := &r.backlog
+	load := clock.Load{PerUpdate: r.speed.perUpdate(), PerCall: r.speed.perCall}
+	if b.state != Following || b.next != nil || b.jumping || b.early {
+		return load
+	}
+	load.Waiting = int(b.open)
+	if next := max(b.taken, b.given) + 1; next <= r.last {
+		load.Waiting += int(r.count - r.entries[r.head+int(next-r.oldest())].before)
+	}
+	// The first call of an epoch takes at least as long as it has been running.
+	if c := d.call.Load(); c != nil && r.speed.last.calls == 0 && b.open >= sampleUpdates {
+		load.PerUpdate = (d.o.Clock.Now() - time.Duration(c.advanced.Load())) / time.Duration(b.open)
+	}
+	return load
+}

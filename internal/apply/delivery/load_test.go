@@ -1,0 +1,29 @@
+package delivery
+
+import (
+	"testing"
+	"time"
+)
+
+func TestSpeedOfTheApplication(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		calls              [][2]int // updates and milliseconds
+		perUpdate, perCall time.Duration
+	}{
+		"each update":   {[][2]int{{1, 2}, {100, 200}, {400, 800}}, 2 * ms, 0},
+		"both":          {[][2]int{{1, 52}, {100, 250}, {400, 850}}, 2 * ms, 50 * ms},
+		"a new delay":   {[][2]int{{1, 0}, {1, 0}, {1, 300}, {150, 300}, {150, 300}}, ms / 2, 300 * ms},
+		"one long call": {[][2]int{{100, 200}, {100, 200}, {1, 60000}}, 2 * ms, 0},
+		"no-ops":        {[][2]int{{100, 200}, {0, 0}, {0, 0}}, 2 * ms, 0},
+	} {
+		var s speed
+		for _, call := range c.calls {
+			s.note(call[0], time.Duration(call[1])*ms)
+		}
+		if s.perUpdate() != c.perUpdate || s.perCall != c.perCall {
+			t.Errorf("%s: %v for each update and %v for each call", name, s.perUpdate(), s.perCall)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package latency
+
+import (
+	"crypto/ed25519"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/core/effect"
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/sim/attack/shape"
+	"github.com/primebft/prime/internal/sim/driver"
+	"github.com/primebft/prime/internal/sim/kernel"
+)
+
+// A Byzantine replica repeats an offer that is beyond the window and full of false reconfiguration certificates. Its
+// peer verifies none of them and drops the offer. That must not make the peer's next start much slower.
+func TestDroppedOffersDoNotSlowTheReplay(t *testing.T) {
+	const total = 8 << 20
+	cpu := func() time.Duration {
+		var u syscall.Rusage
+		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+		return time.Duration(u.Utime.Nano())
+	}
+	replay := func(certificates bool) (took time.Duration) {
+		r, err := newRun(Options{Seed: 13, Length: 4 * time.Second, Strategy: shape.Strategy{}}) // wan, n = 4, a restart
+		if err != nil {
+			t.Fatal(err)
+		}
+		// The simulator's keys need not be points of the curve, and a verification would then end early.
+		cluster, keys := driver.NewCluster(r.plan.group, config.NewestRules, r.setup.Cluster.Limits, true)
+		if r.setup, err = driver.NewSetup(cluster, r.setup.Scale, kernel.Checksum{}, nil); err != nil {
+			t.Fatal(err)
+		}
+		r.keys = keys
+		o := &r.plan.outage
+		o.from, o.until = r.now.Add(2*time.Second), r.now.Add(3*time.Second)
+		r.judge = newJudge(r)
+		payload := reconfig.Decision{Epoch: cluster.Epoch + 1, Until: reconfig.Forever, Votes: []reconfig.Vote{
+			{Replica: 1, Signature: [64]byte(ed25519.Sign(keys[3], nil))}, {Replica: 2}, {Replica: 3}}}.Payload()
+		if !certificates {
+			payload[0]++
+		}
+		r.at(1, func() {
+			bad := r.replicas[3]
+			junk := bad.Sign([]effect.Send{{Msg: &wire.PreorderRequest{Seq: 1 << 30, NotBefore: 1,
+				Updates: slices.Repeat([]wire.Update{{Client: wire.ClientID{0xff}, Seq: 1, Payload: payload}}, 200)}}})[0]
+			if _, err := r.setup.Wire.Decode(junk.Raw); err != nil {
+				return
+			}
+			for range total / len(junk.Raw) {
+				bad.offer(o.replica, true, len(junk.Raw), packet{env: junk, class: wire.Bounded})
+			}
+		})
+		r.at(o.until-1, func() { took = cpu() })
+		r.at(o.until+1, func() { took = cpu() - took })
+		if r.simulate(t.Context()); r.report.Violation != "" {
+			t.Error(r.report.Violation)
+		}
+		return took
+	}
+	plain, forged := replay(false), replay(true)
+	t.Logf("CPU time of a start after %d MiB: %v with ordinary payloads, %v with false certificates", total>>20, plain, forged)
+	if forged > 3*plain+200*time.Millisecond {
+		t.Error("the start verifies signatures in messages that the replica has dropped")
+	}
+}
