@@ -43,7 +43,11 @@ func (c *Client) sendTo(l *link, p *Pending) bool {
 func (c *Client) nextRetry(p *Pending) time.Time {
 	done := p.update.Spent()
 	working := min(p.asked.Minus(done).Len(), p.update.Unsure().Minus(done).Len()+1)
-	return time.Now().Add(c.config().Retry << min(max(0, working+1-max(1, c.spare())), 4))
+	doublings := max(0, working+1-max(1, c.spare()))
+	if c.pressed() {
+		doublings = max(doublings, 1)
+	}
+	return time.Now().Add(c.config().Retry << min(doublings, 4))
 }
 
 // nextLink returns the first link that is up, in turn after the last one asked, so that no replica can attract the

@@ -51,6 +51,7 @@ type Client struct {
 	renumbering renumbering
 	following   following
 	throttle    throttle
+	pressure    pressure
 	router      router
 	reviewAt    time.Time // of the next review, while updates are pending
 	open        map[uint64]*Pending

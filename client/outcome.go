@@ -51,6 +51,7 @@ func (c *Client) reply(from *link, r *clientwire.Reply, digest [32]byte) {
 	if cfg.Receipts {
 		result.Signed = c.signed(p)
 	}
+	c.noteResult(p)
 	c.end(p, result, nil)
 }
 
@@ -63,8 +64,11 @@ func (c *Client) refused(by *link, f clientwire.Refused) {
 		return
 	}
 	if f.Why == clientwire.Overloaded || f.Why == clientwire.Closing {
-		exhausted := p.update.Exhaust(c.group(), c.reachable())
-		if c.throttleRefusal(p, exhausted); exhausted {
+		if f.Why == clientwire.Overloaded {
+			c.noteOverloaded(by.id)
+		}
+		reachable := c.reachable()
+		if c.throttleRefusal(p, p.update.AllBusy(c.group(), reachable)); p.update.Exhaust(c.group(), reachable) {
 			c.backOff(p)
 			return
 		}
@@ -141,6 +145,8 @@ func (c *Client) giveUp(p *Pending, cause error) {
 		cause = fmt.Errorf("%w (%w)", ErrResultsDiffer, cause)
 	case state == outcome.Refused && errors.Is(cause, context.DeadlineExceeded):
 		cause = fmt.Errorf("%w (%w)", ErrOverloaded, cause)
+	case p.congested && errors.Is(cause, context.DeadlineExceeded):
+		cause = fmt.Errorf("%w (%w)", outcome.ErrCongested, cause)
 	}
 	c.end(p, Result{}, &OutcomeUnknownError{p.seq, cause})
 }

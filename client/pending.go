@@ -27,7 +27,9 @@ type Pending struct {
 	again    bool   // it had its number before
 	urgent   bool
 	failFast bool
-	claims   bool                      // it is the client's own claim of a block
+	claims   bool // it is the client's own claim of a block
+	called   time.Time
+	deadline time.Time
 	lastTry  time.Time                 // after this, it is not sent into an overload, as no time is left
 	via      int                       // the replica that is asked first; 0: the router chooses
 	note     func(number uint64) error // is told the number before anything is sent; may be nil
@@ -41,6 +43,7 @@ type Pending struct {
 	update     outcome.Update
 	early      bool          // a reply was not counted, because the client had not come to its epoch
 	signatures []Signature   // of the counted replies, with Config.Receipts
+	congested  bool          // see Client.congested; it stays set
 	backoff    time.Duration // the last pause after every replica refused it
 	retry      time.Time     // when to ask another replica
 	began      time.Time     // when it became pending

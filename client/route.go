@@ -85,7 +85,7 @@ func (c *Client) spare() int { return max(c.config().F, (len(c.links)-c.config()
 // mayCopy reports whether an early copy is allowed and could help. Among f+k+1 replicas that hold an update, one works.
 func (c *Client) mayCopy(p *Pending) bool {
 	return c.config().adaptive && p.via == 0 && p.update.Busy().Len() < c.enough() && !c.throttled() &&
-		p.asked.Intersect(p.update.Unsure()).Minus(p.update.Spent()).Len() <= c.spare()
+		!c.pressed() && p.asked.Intersect(p.update.Unsure()).Minus(p.update.Spent()).Len() <= c.spare()
 }
 
 // scheduleCopy sets the time at which copyEarly looks at an update.

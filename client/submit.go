@@ -91,7 +91,8 @@ func (c *Client) prepare(ctx context.Context, p *Pending, payload []byte) {
 	if !ok {
 		deadline = p.expires
 	}
-	p.lastTry = deadline.Add(-min(c.config().Retry, time.Until(deadline)/2))
+	p.called, p.deadline = time.Now(), deadline
+	p.lastTry = deadline.Add(-min(c.config().Retry, deadline.Sub(p.called)/2))
 }
 
 func (c *Client) submit(ctx context.Context, p *Pending, payload []byte, opts []Option) (*Pending, error) {

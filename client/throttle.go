@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
 // shedShare is the fraction of Config.Retry after which an update over the limit fails. The delay keeps a program that
@@ -13,6 +15,9 @@ const shedShare = 20
 // promptShare is the fraction of Config.Retry within which an update must end to raise the limit. By default that is as
 // long as an overloaded replica keeps an update in its queue.
 const promptShare = 4
+
+// slowRise is how many slower updates that no replica has refused raise the limit by one, in a period with congestion.
+const slowRise = 4
 
 // cautiousPeriods is the number of periods without congestion in which the limit rises by a quarter. After that it
 // doubles, so that a client recovers even if a slow replica or network keeps its updates from completing promptly.
@@ -32,6 +37,7 @@ type throttle struct {
 	until    time.Time // end of the current period of Config.Retry; zero if there is no limit
 	exceeded bool      // an update was shed or delayed in this period
 	quiet    int       // periods since the last congestion
+	admitted int       // slow updates that no replica has refused
 }
 
 // throttled reports whether there is a limit. After a period without congestion, the limit ends if the program kept
@@ -60,7 +66,8 @@ func (c *Client) congested(p *Pending) bool {
 	return p.update.Overloaded().Len() >= min(c.enough()+1, len(c.links))
 }
 
-// throttleRefusal lowers and prolongs the limit after a refusal of p, or starts it if this was the last replica.
+// throttleRefusal prolongs the limit after a refusal of p, or starts it if this was the last replica. Each update
+// lowers it once, so that it does not fall below the number of updates that replicas have admitted.
 func (c *Client) throttleRefusal(p *Pending, last bool) {
 	active := c.throttled()
 	if !c.congested(p) || !active && !last {
@@ -70,20 +77,34 @@ func (c *Client) throttleRefusal(p *Pending, last bool) {
 	if !active {
 		t.limit = len(c.open)
 	}
-	t.limit, t.until, t.quiet = max(1, min(t.limit, c.config().Window)-1), time.Now().Add(c.config().Retry), 0
+	if !p.congested {
+		t.limit, p.congested = max(1, min(t.limit, c.config().Window)-1), true
+	}
+	t.until, t.quiet = time.Now().Add(c.config().Retry), 0
 }
 
-// throttleEnd raises the limit if p ends promptly and without a sign of overload.
+// throttleEnd raises the limit if p ends without a sign of overload.
 func (c *Client) throttleEnd(p *Pending) {
-	if c.throttled() && !c.congested(p) && time.Since(p.began) < c.config().Retry/promptShare {
-		c.throttle.limit++
+	switch t := &c.throttle; {
+	case !c.throttled() || p.congested || c.congested(p) || p.update.State() == outcome.Unsent:
+	case time.Since(p.began) < c.config().Retry/promptShare:
+		t.limit++
+	case p.update.Overloaded() == 0 && time.Now().Before(p.deadline):
+		if t.admitted++; t.quiet > 0 || t.admitted%slowRise == 0 {
+			t.limit++
+		}
 	}
 }
 
-// exceedsThrottle reports whether p is a new update that must not be sent, and notes that. Urgent updates, such as the
-// lease renewals of prime-etcd, are always sent.
+// throttles reports whether p is subject to a limit. Urgent updates, such as the lease renewals of prime-etcd, are
+// always sent. So are resumed ones that new updates could push out of the session window.
+func (c *Client) throttles(p *Pending) bool {
+	return !p.claims && !p.urgent && !c.repeats(p) && c.throttled()
+}
+
+// exceedsThrottle reports whether p must not be sent, and notes that.
 func (c *Client) exceedsThrottle(p *Pending) bool {
-	if p.seq != 0 || p.urgent || !c.throttled() || len(c.open) < c.throttle.limit {
+	if !c.throttles(p) || len(c.open) < c.throttle.limit {
 		return false
 	}
 	c.throttle.exceeded = true

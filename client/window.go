@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/proto/claim"
+	"github.com/primebft/prime/internal/rpc/outcome"
 )
 
 // awaitCapacity waits until p fits, but not beyond its deadline. The caller holds c.mu, which is released meanwhile.
@@ -20,9 +21,9 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 		ctx, cancel = context.WithDeadline(ctx, p.expires)
 		defer cancel()
 	}
-	admitted := func() bool { return c.windowOpen() && c.hasNumber() && !c.delayed(p) }
+	admitted := func() bool { return (p.again || c.windowOpen() && c.hasNumber()) && !c.delayed(p) }
 	// An urgent update must not queue behind those that the throttle delays.
-	if p.seq == 0 && !admitted() && !p.urgent {
+	if (p.seq == 0 || p.again) && !admitted() && !p.urgent {
 		c.mu.Unlock()
 		select {
 		case c.turn <- struct{}{}:
@@ -35,8 +36,10 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 	}
 	err := c.await(ctx, func() bool { return c.fits(p) })
 	switch {
-	case err == nil && p.seq == 0 && !p.urgent && c.throttled() && time.Now().After(p.lastTry):
+	case err == nil && p.seq == 0 && !p.urgent && c.tooLate(p):
 		return ErrOverloaded
+	case p.again && c.throttles(p) && (err == nil && c.tooLate(p) || errors.Is(err, context.DeadlineExceeded)):
+		return &OutcomeUnknownError{p.seq, fmt.Errorf("%w (%w)", outcome.ErrCongested, context.DeadlineExceeded)}
 	case !errors.Is(err, context.DeadlineExceeded):
 		return err
 	case p.seq == 0 && !c.hasNumber():
@@ -84,7 +87,7 @@ func (c *Client) refusal(ctx context.Context) error {
 func (c *Client) enter(ctx context.Context, p *Pending) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.refusal(ctx); err != nil || p.failFast && c.exceedsThrottle(p) {
+	if err := c.refusal(ctx); err != nil || p.failFast && !p.again && c.exceedsThrottle(p) {
 		return err
 	}
 	if err := c.awaitCapacity(ctx, p); err != nil {
@@ -124,13 +127,13 @@ func (c *Client) fits(p *Pending) bool {
 		return false
 	}
 	if p.seq != 0 {
-		return len(c.open) < 2*c.config().Window
+		return len(c.open) < 2*c.config().Window && !c.delayed(p)
 	}
 	return c.windowOpen() && c.hasNumber() && !c.delayed(p)
 }
 
 // delayed reports whether p has to wait for the throttle.
-func (c *Client) delayed(p *Pending) bool { return !p.failFast && c.exceedsThrottle(p) }
+func (c *Client) delayed(p *Pending) bool { return (!p.failFast || p.again) && c.exceedsThrottle(p) }
 
 // wake has the waiting calls check their conditions again. The caller holds c.mu.
 func (c *Client) wake() {

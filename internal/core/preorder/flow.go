@@ -100,8 +100,10 @@ func (f *flow) sent(now clock.Instant, m *wire.PreorderRequest, bytes int) {
 	}
 }
 
-// Window returns the number of small signed updates that fit the window.
-func (s *State) Window() int { return s.flow.window() / signatureWork }
+// OwnRequests is core.Replica.OwnRequests.
+func (s *State) OwnRequests() (sent, executed uint64) {
+	return s.sent, s.lanes[s.cfg.Self.Index()].executed
+}
 
 // adaptWindow removes preordered requests from the window and resizes it. A request that left with work k in flight
 // and took d shows that a quorum handles at least k/d of this origin's work per unit of time.

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net"
 	"runtime"
 	"sync"
@@ -23,6 +22,7 @@ import (
 	"github.com/primebft/prime/internal/crypto/edtable"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/sys/nonblock"
 	"github.com/primebft/prime/internal/sys/preauth"
@@ -43,6 +43,8 @@ type Backend interface {
 	// Submit queues a whole batch to be introduced and never blocks. nil means queued, and that Replies will hear of each
 	// member. Otherwise the error is one of this package's.
 	Submit(batch wire.Batch) error
+	// Admission is where updates wait until Submit is called for them.
+	Admission() *admission.Queue
 	// Replies is where results are found.
 	Replies() *reply.Store
 	// Numbers calls then, from another goroutine that it must not block, with the number above which updates of a client
@@ -68,9 +70,9 @@ type Config struct {
 	Votes         func(payload []byte) bool // whether an update has to have signatures of replicas in it; nil: none has
 	Verify        func(wire.Batch) bool     // whether all are valid; nil: the client's, by the standard library's rule
 
-	// Capacity returns how many more signed updates the backend should be given now. Others wait without being verified.
-	// It is called on the goroutine that calls Backend.Submit. nil: any number.
-	Capacity func() int
+	// Keeps reports whether this is the one replica at which a client's updates wait beyond Patience. It applies to
+	// clients without clientwire.OutcomeALPN, which give up when all replicas refuse. nil: it never is.
+	Keeps func(wire.ClientID) bool
 	// RefuseOversized has the backend refuse an update through Replies, as a duplicate if it was executed under a higher
 	// limit. It returns false if the backend is overloaded. nil: the gateway refuses the update itself.
 	RefuseOversized func(client wire.ClientID, seq uint64) bool
@@ -90,7 +92,7 @@ type Config struct {
 	QueueBytes       int           // replies that one connection has not taken (4 MiB)
 	AllClientBytes   int           // updates of all clients that wait, shared equally; each may have two at least (64 MiB)
 	AllQueueBytes    int           // replies that all connections together have not taken; the slowest gives way (256 MiB)
-	Patience         time.Duration // an update waits so long for an overloaded backend before it is refused (500 ms)
+	Patience         time.Duration // an update waits so long for admission before it is refused (500 ms)
 	Flush            time.Duration // Close waits so long for replies to be written (1 s)
 
 	// Operator serves a connection whose TLS handshake chose clientwire.OperatorALPN, until it ends. The gateway closes it
@@ -128,16 +130,13 @@ func (c *Config) fill() error {
 	span(&c.WriteTimeout, 10*time.Second)
 	span(&c.Patience, 500*time.Millisecond)
 	span(&c.Flush, time.Second)
-	c.ClientBytes = max(c.ClientBytes, 2*(c.UpdateBytes+updateCost))
+	c.ClientBytes = max(c.ClientBytes, 2*laneCost(1, c.UpdateBytes))
 	c.QueueBytes = max(c.QueueBytes, 2*clientwire.MaxResultFrame)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	if c.Connected == nil {
 		c.Connected = func([32]byte, []string) func() { return func() {} }
-	}
-	if c.Capacity == nil {
-		c.Capacity = func() int { return math.MaxInt }
 	}
 	if c.Verify == nil {
 		cluster, keys := c.Cluster, new(edtable.Cache)
@@ -170,7 +169,7 @@ type Gateway struct {
 	waiting  preauth.List
 	asked    *Asked // connections that Operator serves
 	clients  clients
-	fair     fairQueue
+	lanes    lanes
 	signer   signer
 	outboxes outboxes
 	work     *quota.Limiter
@@ -183,7 +182,7 @@ type Gateway struct {
 	closing   sync.Once
 	accepting sync.WaitGroup // the accept loop
 	serving   sync.WaitGroup // every connection
-	workers   sync.WaitGroup // dispatcher and signer
+	workers   sync.WaitGroup // the signer
 }
 
 // Start serves clients on ln until Close, which closes ln.
@@ -224,9 +223,8 @@ func Start(ln net.Listener, cfg Config, backend Backend) (*Gateway, error) {
 	}
 	g.outboxes.limit = int64(max(cfg.AllQueueBytes, 2*clientwire.MaxResultFrame))
 	g.clients.init(cfg.Conns, cfg.ConnsPerClient)
-	g.fair.init(&g.cfg)
+	g.lanes.init(&g.cfg)
 	g.signer.init()
-	g.workers.Go(g.dispatch)
 	g.workers.Go(g.signReplies)
 	g.accepting.Go(g.accept)
 	return g, nil
@@ -251,7 +249,8 @@ func (g *Gateway) rest() (err error) {
 	g.closing.Do(func() {
 		close(g.done)
 		err = g.ln.Close()
-		g.fair.close()
+		g.lanes.close()
+		g.withdraw()
 		g.signer.close()
 		g.workers.Wait()
 		for _, s := range g.clients.close() {

@@ -1,7 +1,6 @@
 package gateway_test
 
 import (
-	"math"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -31,67 +30,59 @@ func TestBacklogOfVerificationIsRefused(t *testing.T) {
 }
 
 func testBacklogOfVerificationIsRefused(t *testing.T) {
-	batch := uint64(16 * runtime.GOMAXPROCS(0))
-	sent, resume := 3*batch, make(chan struct{})
+	sent := uint64(1000)
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
-		cfg.SignedUpdates, cfg.Patience = true, time.Nanosecond
-		cfg.Capacity = func() int { <-resume; return math.MaxInt }
-		cfg.Verify = func(wire.Batch) bool { return true }
+		cfg.SignedUpdates = true
+		cfg.Verify = func(wire.Batch) bool {
+			<-time.After(time.Duration(runtime.GOMAXPROCS(0)) * 5 * time.Millisecond) // 200 per second
+			return true
+		}
 	})
 	p := enter(t, c, "alice", false)
-	p.send(clientwire.AppendPing(signedFrames(1, sent), clientwire.KindPing, 1))
-	kind, _ := p.frame() // all updates are queued when the PING is answered
-	close(resume)
-	if kind != clientwire.KindPong {
-		t.Fatalf("the first frame is of kind %d", kind)
-	}
-	var refused uint64
+	p.send(signedFrames(1, sent))
 	for range sent {
-		if kind, body := p.frame(); kind == clientwire.KindRefused {
-			if f, _ := clientwire.ParseRefused(body); f.Why == clientwire.Overloaded && f.Seq > batch {
-				refused++
-			}
-		}
+		p.frame()
 	}
-	if refused != sent-batch {
-		t.Errorf("%d of %d updates are refused as overloaded, want all but the first %d", refused, sent, batch)
+	if s := c.Replicas[0].Stats(); s.Submitted == 0 || s.Turned < sent/2 {
+		t.Errorf("%d updates are submitted, and %d refused", s.Submitted, s.Turned)
 	}
 }
 
-// TestExcessIsRefusedUnverified: of 300 signed updates the backend has capacity for 100. These are verified once and
-// submitted in order, except for those with a wrong signature. The others are refused as overloaded, and not verified.
-func TestExcessIsRefusedUnverified(t *testing.T) { vtime.Test(t, testExcessIsRefusedUnverified) }
+// TestExcessIsRefusedUnverified: the updates that fit the window are verified once and submitted in order. The others
+// are refused as overloaded, and not verified. The replica that keeps an older client's updates refuses them later.
+func TestExcessIsRefusedUnverified(t *testing.T) {
+	for keeps, want := range map[bool]time.Duration{false: 500 * time.Millisecond, true: 15 * time.Second} {
+		vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { testExcessIsRefusedUnverified(t, keeps, want) })
+	}
+}
 
-func testExcessIsRefusedUnverified(t *testing.T) {
-	const capacity, sent = 100, 300
-	var verified atomic.Int64
+func testExcessIsRefusedUnverified(t *testing.T, keeps bool, want time.Duration) {
+	const sent, forged = 300, 10
+	var verified atomic.Uint64
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
-		cfg.SignedUpdates, cfg.Patience = true, time.Millisecond
-		cfg.Capacity = func() int { return capacity - int(verified.Load()) }
+		cfg.SignedUpdates, cfg.Keeps = true, func(wire.ClientID) bool { return keeps }
 		cfg.Verify = func(b wire.Batch) bool {
 			verified.Add(1)
-			return b[0].Seq%10 != 0
+			return b[0].Seq != forged
 		}
 	})
-	p := enter(t, c, "alice", false)
+	c.Replicas[0].Unfinished.Store(true)
+	window := c.Replicas[0].Admission().Status().Window
+	p, began := enter(t, c, "alice", false), time.Now()
+	p.send(signedFrames(1, sent))
 	var executed []uint64
-	for done := range uint64(sent) {
-		if done%10 == 0 { // less than a batch at a time, so that only the capacity causes refusals
-			p.send(signedFrames(done+1, 10))
-		}
-		kind, body := p.frame()
-		if kind == clientwire.KindReply {
+	for range sent {
+		if kind, body := p.frame(); kind == clientwire.KindReply {
 			r, _, _ := clientwire.ParseReply(body)
 			executed = append(executed, r.Seq)
-			continue
-		}
-		f, _ := clientwire.ParseRefused(body)
-		if f.Seq > capacity && f.Why != clientwire.Overloaded ||
-			f.Seq <= capacity && (f.Seq%10 != 0 || f.Why != clientwire.BadSignature) {
+		} else if f, _ := clientwire.ParseRefused(body); (f.Why == clientwire.Overloaded) == (f.Seq == forged) {
 			t.Errorf("%+v", f)
 		}
 	}
-	if verified.Load() != capacity || len(executed) != capacity*9/10 || !slices.IsSorted(executed) {
+	if int(verified.Load()) != window+1 || len(executed) != window || !slices.IsSorted(executed) {
 		t.Errorf("%d updates are verified, and these executed: %v", verified.Load(), executed)
+	}
+	if took := time.Since(began); took < want || took > want+100*time.Millisecond {
+		t.Errorf("the refusals came after %v, want %v", took, want)
 	}
 }

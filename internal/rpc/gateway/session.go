@@ -43,6 +43,7 @@ type session struct {
 	out    outbox
 	idle   time.Time   // when the read deadline was last moved
 	asked  atomic.Bool // how to number updates, and has not been answered
+	left   atomic.Bool // the connection has ended
 
 	party   quota.Party
 	settled atomic.Bool     // it has waited for the party's debt since its last charge
@@ -223,11 +224,12 @@ func (s *session) join() (leave func()) {
 	if !s.writes {
 		return func() {}
 	}
-	s.lane = s.g.fair.join(s.client)
+	s.lane = s.g.lanes.join(s.client)
 	cancel := s.subscribe()
 	return func() {
 		cancel()
-		s.g.fair.leave(s.lane)
+		s.left.Store(true)
+		s.g.lanes.leave(s.lane)
 	}
 }
 

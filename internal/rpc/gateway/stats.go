@@ -32,6 +32,6 @@ func (g *Gateway) Stats() Stats {
 		Replies: c.replies.Load(), Signatures: c.signatures.Load(), HalfOpen: g.waiting.Len(),
 	}
 	s.Connections, s.Clients = g.clients.len()
-	s.QueuedBytes = g.fair.queued()
+	s.QueuedBytes = g.lanes.queued()
 	return s
 }

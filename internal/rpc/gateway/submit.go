@@ -33,14 +33,15 @@ func (s *session) submit(size int) error {
 		return s.skipOversized(size-n, sub.Seq)
 	case sub.Signed != s.g.cfg.SignedUpdates:
 		return s.skip(size, sub.Seq, 1, clientwire.BadSignature)
-	case !s.lane.reserve(cost):
-		return s.skip(size, sub.Seq, 1, clientwire.Closing)
+	}
+	if why := s.lane.reserve(cost, s.outcomes); why != 0 {
+		return s.skip(size, sub.Seq, 1, why)
 	}
 	_, _ = s.in.Discard(n) // Peek has buffered them
 	payload := make([]byte, size-n)
 	if _, err = io.ReadFull(s.in, payload); err != nil ||
 		!s.take(wire.Batch{{Client: s.client, Seq: sub.Seq, Payload: payload, Sig: sub.Sig}}) {
-		s.lane.release(cost)
+		s.lane.release(cost, false)
 	}
 	return err
 }
@@ -62,8 +63,10 @@ func (s *session) submitBatch(size int) error {
 	case !s.writes:
 		s.charge(head.Count * memberCost)
 		return s.skip(size, head.First, head.Count, clientwire.NotClient)
-	case !s.lane.reserve(cost):
-		return s.skip(size, head.First, head.Count, clientwire.Closing)
+	}
+	if why := s.lane.reserve(cost, s.outcomes); why != 0 {
+		s.charge(head.Count * memberCost)
+		return s.skip(size, head.First, head.Count, why)
 	}
 	var batch wire.Batch
 	body := make([]byte, size)
@@ -71,7 +74,7 @@ func (s *session) submitBatch(size int) error {
 		batch, err = clientwire.ParseBatch(body, s.client, s.batches)
 	}
 	if err != nil || !s.take(batch) {
-		s.lane.release(cost)
+		s.lane.release(cost, false)
 	}
 	return err
 }
@@ -133,7 +136,7 @@ func (s *session) take(batch wire.Batch) bool {
 			return false
 		}
 	}
-	queued := s.lane.push(batch, s)
+	queued := s.enqueue(batch)
 	if !queued {
 		s.refuseBatch(batch, clientwire.Closing)
 	}

@@ -24,6 +24,10 @@ const (
 // ErrResultsDiffer is client.ErrResultsDiffer.
 var ErrResultsDiffer = errors.New("the replicas' results differ")
 
+// ErrCongested is the cause of an unknown outcome if replicas were overloaded, but a correct one may hold the update.
+// It does not match ErrOverloaded, after which older programs submit an update again.
+var ErrCongested = errors.New("the replicas are overloaded")
+
 var (
 	errUnknown = errkind.OutcomeUnknown.New("outcome unknown")
 	errLost    = errkind.ResultLost.New("result lost")

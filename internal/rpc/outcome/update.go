@@ -169,10 +169,14 @@ func (u *Update) Settle(g Group) {
 	}
 }
 
-// Exhaust enters the state Refused, and reports that, if f+1 replicas and all reachable ones are busy, and every copy
-// was refused.
+// AllBusy reports whether f+1 replicas and all reachable ones are busy.
+func (u *Update) AllBusy(g Group, reachable group.Set) bool {
+	return u.Busy().Len() > g.F && reachable.Minus(u.Busy()) == 0
+}
+
+// Exhaust enters the state Refused, and reports that, if AllBusy holds and every copy was refused.
 func (u *Update) Exhaust(g Group, reachable group.Set) bool {
-	if u.state != InFlight || u.Busy().Len() <= g.F || u.unsure != 0 || u.stray || reachable.Minus(u.Busy()) != 0 {
+	if u.state != InFlight || !u.AllBusy(g, reachable) || u.unsure != 0 || u.stray {
 		return false
 	}
 	u.state = Refused

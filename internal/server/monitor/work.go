@@ -37,6 +37,7 @@ type Work struct {
 
 	BacklogS     float64 `json:"backlog_s"`      // the oldest record that the application has not finished
 	BacklogWorkS float64 `json:"backlog_work_s"` // estimated time to finish all such records
+	QueuedWorkS  float64 `json:"queued_work_s"`  // the part of it that follows the current call
 
 	UpdatesS  float64 `json:"updates_s"`  // accepted updates have waited, and none of them was executed
 	OrderingS float64 `json:"ordering_s"` // accepted updates have waited, and nothing at all was executed
@@ -51,6 +52,7 @@ func (m *Monitor) Work(a *delivery.Standing) Work {
 		w.Stranded = a.Why
 	}
 	w.BacklogS, w.BacklogWorkS = a.BacklogAge.Seconds(), a.BacklogWork.Seconds()
+	w.QueuedWorkS = (a.BacklogWork - a.CallWork).Seconds()
 	w.UpdatesS, w.OrderingS = float64(m.ages.updates.seconds.Load()), float64(m.ages.ordering.seconds.Load())
 	return w
 }
@@ -77,7 +79,7 @@ func (w *Work) Assess() Health {
 		h.Add(Unavailable, "the application is restoring its state, and has read nothing for %.0f s", w.CallS)
 	case w.Restoring:
 		h.Add(Unavailable, "the application is restoring its state")
-	case w.CallS >= hungAfter+w.BacklogWorkS: // a large batch, which any origin can cause, is no fault
+	case w.CallS >= hungAfter+w.BacklogWorkS-w.QueuedWorkS: // a large batch, which any origin can cause, is no fault
 		h.Add(Unhealthy, "the application has not returned from %s for %.0f s; check the application", w.Call, w.CallS)
 	case w.backlogged() || w.CallS >= hungAfter:
 		h.Add(Busy, "the application is %.0f s behind, so new updates wait; reduce the load", w.backlog())

@@ -9,6 +9,9 @@ import (
 	"github.com/primebft/prime/internal/sys/health"
 )
 
+// overloadedAfter is the length of an overload, in seconds, from which it is reported.
+const overloadedAfter = 5
+
 // Assess is the one rule for a replica's health. The status, the probes, the watchdog, events, metrics and the report
 // to operators all use its result. It does not read s.Health.
 func Assess(s *Status) monitor.Health {
@@ -39,6 +42,9 @@ func Assess(s *Status) monitor.Health {
 		if t.Name == health.ClassicState {
 			h.Add(monitor.Unavailable, "%s", t.Text)
 		}
+	}
+	if a := &s.Admission; a.WaitS >= overloadedAfter && a.Bottleneck == bottleneckApplication {
+		h.Add(monitor.Busy, "an update has waited %.0f s for the application; reduce the load", a.WaitS)
 	}
 	h.MayFail = mayFail(s, h.Condition)
 	return h

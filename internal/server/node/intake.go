@@ -10,12 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/clock"
-	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/server/mailbox"
 )
@@ -42,7 +39,7 @@ type intake struct {
 
 	// The loop writes these.
 	coreUpdates, coreBytes atomic.Int64  // wait inside the core to be introduced
-	window                 atomic.Int64  // see core.Replica.Window; 0 without flow control
+	linked                 atomic.Uint64 // the group.Set of connected peers at the last tick
 	firstOrdinal           atomic.Uint64 // was executed when phase running began; the largest ordinal until then
 }
 
@@ -57,9 +54,6 @@ func (in *intake) observeCore(c rules.Core) {
 	updates, bytes := c.Pending()
 	in.coreUpdates.Store(int64(updates))
 	in.coreBytes.Store(int64(bytes))
-	if c, ok := c.(*core.Replica); ok {
-		in.window.Store(int64(c.Window()))
-	}
 }
 
 // exclusion returns why the peers order none of this replica's updates; empty if it knows no such reason.
@@ -127,47 +121,4 @@ func (q *numberQueries) answer(h *host.Host, window int, tick bool) {
 			then(number)
 		}
 	}
-}
-
-// leastAdmitted is how many updates from the client port may wait to be introduced, however small the flow-control
-// window is. Four replicas together then accept everything that one client can have outstanding by default.
-const leastAdmitted = 256
-
-// Admission limits how many signed updates from the client port wait to be introduced: about one flow-control window
-// (docs/adr/0056-overload.md). A client whose update waited longer would submit it to a second replica, and the cluster
-// would order both copies. The replica's own program does not do that, so its updates are not counted.
-//
-// An Admission is used by one goroutine.
-type Admission struct {
-	intake  *intake
-	limited bool    // false if clients do not sign, or the core has no flow control
-	places  []int64 // of each admitted update that may still wait, among all that the node has accepted
-}
-
-// Admission returns a new Admission for the node's client port.
-func (n *Node) Admission() *Admission {
-	c := &n.cfg.Cluster
-	return &Admission{intake: n.intake, limited: c.Auth == config.AuthClient && feature.FlowControl.In(c.Rules)}
-}
-
-// Count counts an update that Node.Submit has just accepted.
-func (a *Admission) Count() {
-	if a.limited {
-		a.places = append(a.places, int64(a.intake.submitted.Load()))
-	}
-}
-
-// Capacity returns how many more updates may be submitted now; 0 or less if the replica is overloaded.
-func (a *Admission) Capacity() int {
-	if !a.limited {
-		return math.MaxInt
-	}
-	// Updates leave in the order in which they were accepted, whether they are introduced or refused.
-	gone := int64(a.intake.submitted.Load())
-	queued, _ := a.intake.queue.Load()
-	gone -= int64(queued) + a.intake.coreUpdates.Load()
-	for len(a.places) > 0 && a.places[0] <= gone {
-		a.places = a.places[1:]
-	}
-	return max(int(a.intake.window.Load()), leastAdmitted) - len(a.places)
 }

@@ -52,6 +52,7 @@ type loop struct {
 	pool        *sign.Pool
 	verifier    *sign.Verifier
 	intake      *intake
+	pipeline    *pipeline
 	inputs      *inputQueue
 	egress      *egress.Egress
 	jobs        *jobqueue.Queue
@@ -178,6 +179,7 @@ func (l *loop) stepRound() (busy, congested bool) {
 		busy = l.stepMessages(wire.Bounded, monitor.InputBounded) || busy
 		busy = l.stepMessages(wire.Recon, monitor.InputRecon) || busy
 		if l.updates, _ = l.intake.queue.Take(l.updates); len(l.updates) > 0 {
+			l.pipeline.taken += int64(len(l.updates))
 			l.step(core.Input{Submit: l.updates}, monitor.InputSubmit)
 			busy = true
 		}
@@ -197,6 +199,7 @@ func (l *loop) stepRound() (busy, congested bool) {
 
 func (l *loop) completeWrite(r logwriter.Result) {
 	l.writing = false
+	l.pipeline.observeWrite()
 	l.host.Written(l.now, r.Extent, r.Err)
 }
 
@@ -247,6 +250,8 @@ func (l *loop) tick(now clock.Instant) {
 		l.checkpoints.Tick(l.host, now, l.app.deliver.Standing().Ordinal)
 	}
 	l.intake.numbers.answer(l.host, l.cfg.Cluster.Limits.SessionWindow, true)
+	l.intake.linked.Store(uint64(linked(l.faults.net.Peers())))
+	l.pipeline.observeApplication()
 	l.faults.sendEvidence(now)
 	l.faults.detectRollback(l.host, l.hasOwnMessages(), l.cfg.Node.Timing.Request)
 	if e := l.host.Ending(); e.Decided != 0 && e.Cut == 0 { // the last filler may have been refused

@@ -5,7 +5,7 @@
 // goroutine, the loop, owns the host. The other parts have goroutines of their own:
 //
 //	transport → sign.Pool → ┌──────┐ ⇄ egress → transport
-//	      Submit → intake → │ loop │ ⇄ logwriter, jobqueue, checkpoints
+//	   admission → intake → │ loop │ ⇄ logwriter, jobqueue, checkpoints
 //	             requests → └──────┘ → delivery → application → reply.Store
 //
 // No part waits for the loop to take its result, so the cycles cannot deadlock. Their queues are bounded by
@@ -143,6 +143,7 @@ type Node struct {
 
 	state       *runState
 	intake      *intake
+	pipeline    *pipeline
 	inputs      *inputQueue
 	loop        *loop
 	net         transport.Transport
@@ -171,6 +172,7 @@ func (n *Node) Start(hooks Hooks) {
 	var workers sync.WaitGroup
 	workers.Go(n.loop.run)
 	workers.Go(n.checkpoints.Run)
+	workers.Go(func() { n.Admission().Run(stop) })
 	workers.Go(func() { n.egress.Run(stop) })
 	workers.Go(func() { n.jobs.Run(stop) })
 	workers.Go(func() { n.deliver.Record(n.state.stopped) }) // after the loop's last delivery
@@ -200,6 +202,7 @@ func (n *Node) disconnect() error {
 // Drain refuses new updates, and waits until the application has returned the results of the accepted ones.
 func (n *Node) Drain(ctx context.Context) error {
 	n.state.raiseIntent(draining)
+	n.Admission().Close(isLocal)
 	n.intake.queue.Close()
 	drained := make(chan struct{})
 	n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })

@@ -19,6 +19,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/egress"
 	"github.com/primebft/prime/internal/server/jobqueue"
@@ -90,6 +91,7 @@ func (n *Node) openParts(a app.Application, o *Options) (err error) {
 		return err
 	}
 	n.jobs, n.intake = jobqueue.New(worker.Do), newIntake(n.log, local.PendingBytes)
+	n.pipeline = &pipeline{queue: admission.New(admission.Target(n.cfg.Node.Timing.Retransmit))}
 	n.egress = egress.New(n.keyring.Header(n.self), cachingSigner{signer, n.verifier}, n.net, n.inputs.notifyProgress)
 	n.monitor = monitor.New(monitor.Options{Config: n.cfg, Shared: n.shared, Log: n.log, Warnings: n.troubles,
 		Updates: n.updates, Disk: o.Files, Observe: o.Observe})
@@ -182,6 +184,11 @@ func (n *Node) openDelivery(adapter *delivery.Adapter, start *startup) error {
 		return err
 	}
 	self, keyring, executed, state, links := n.self, n.keyring, n.executed, n.state, n.net
+	pipeline, inputs := n.pipeline, n.inputs
+	progress := func() {
+		pipeline.observeApplication()
+		inputs.notifyProgress()
+	}
 	n.deliver = delivery.New(adapter, delivery.Options{
 		Group: n.shared.Group(), Cluster: c.ID, Self: self, Epoch: start.firstEpoch, Running: c.Epoch,
 		Version: c.ApplicationVersion, Rules: c.Rules,
@@ -189,7 +196,7 @@ func (n *Node) openDelivery(adapter *delivery.Adapter, start *startup) error {
 		Later: from > 0 || c.Epoch > start.firstEpoch && n.plan.Role != membership.Silent,
 		Wrong: n.trust.Wrong(from), LostState: n.plan.Blank || !n.durable(),
 		LostLog: loss != nil && loss.OnlyLog && !n.plan.Blank,
-		Admits:  n.usage.admits, Uses: n.usage.uses, Progress: n.inputs.notifyProgress, Request: n.inputs.requestTransfer,
+		Admits:  n.usage.admits, Uses: n.usage.uses, Progress: progress, Request: n.inputs.requestTransfer,
 		Missed: n.intake.abortSkipped, Failed: n.intake.abortFailed, Broke: state.failStorage, Crash: state.failApplication,
 		Ready: executed.Ready(),
 		Take: func(spare []effect.Delivery) []effect.Delivery {
@@ -200,6 +207,7 @@ func (n *Node) openDelivery(adapter *delivery.Adapter, start *startup) error {
 		Connected: func() int { return connected(links.Peers()) },
 		Replaying: func() bool { return state.phase() != running },
 	})
+	pipeline.deliver = n.deliver
 	return n.deliver.Err()
 }
 
@@ -210,6 +218,7 @@ func (n *Node) createLoop(h *host.Host, realTime *clock.Real, start *startup, en
 		host: h, clock: realTime, cfg: &cfg, shared: n.shared, log: n.log, dir: n.dir, start: start, state: n.state,
 		pool: n.pool, verifier: n.verifier, intake: n.intake, inputs: n.inputs, egress: n.egress, jobs: n.jobs,
 		writer: n.writer, checkpoints: n.checkpoints, monitor: n.monitor, requests: make(chan func(*loop)),
+		pipeline: n.pipeline,
 		app: appFeed{executed: n.executed, records: n.records, replies: n.replies, deliver: n.deliver, trust: n.trust,
 			limit: cfg.Node.Queues.DeliverBytes},
 		faults: faultWatch{self: n.self, log: n.log, net: n.net, egress: n.egress, intake: n.intake},

@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/apply/delivery"
@@ -32,7 +33,7 @@ func (l *loop) flush() error {
 		return err
 	}
 	if out.Write != nil {
-		l.writing = true
+		l.writing, l.pipeline.writeBegan = true, time.Now()
 		l.writer.Start(out.Write)
 	}
 	if image, inputs := out.Encode, l.inputs; image != nil {
@@ -60,6 +61,7 @@ func (l *loop) flush() error {
 		l.verifier.Certified(out.Certified[i].ID, out.Certified[i].Digest)
 	}
 	l.intake.observeCore(l.host.Core())
+	l.pipeline.observeCore(l.host.Core(), l.self())
 	return nil
 }
 

@@ -119,54 +119,6 @@ func (c *cluster) signedUpdate(id int, key ed25519.PrivateKey) wire.Update {
 	return u
 }
 
-// TestAdmissionFollowsTheWindow: a replica without a quorum admits one window of signed updates beyond those in flight,
-// whatever its own program has submitted, and has capacity again when they are executed.
-func TestAdmissionFollowsTheWindow(t *testing.T) { vtime.Test(t, testAdmissionFollowsTheWindow) }
-
-func testAdmissionFollowsTheWindow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test: make test-all runs it")
-	}
-	c := newCluster(t, 1, 0, func(c *config.Cluster, _ *config.Node) { c.Auth = config.AuthClient })
-	n, key := c.open(1, echo, Options{}), c.config(1).Key
-	a := n.Admission()
-	capacity := func(waiting int64, want int) {
-		t.Helper()
-		wait.For(t, func() error {
-			if queued, _ := n.intake.queue.Load(); queued > 0 || n.intake.coreUpdates.Load() < waiting {
-				return fmt.Errorf("%d updates wait in the core, want %d", n.intake.coreUpdates.Load(), waiting)
-			}
-			return nil
-		})
-		if got := a.Capacity(); got != want {
-			t.Fatalf("the capacity is %d, want %d", got, want)
-		}
-	}
-	const window = 512
-	// The first updates may leave as offers, which do not count against the window. How many do depends on scheduling.
-	const mostOffered = wire.MostChecks / 4
-	for range mostOffered + window + 100 {
-		if err := n.Submit(c.signedUpdate(1, key)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	capacity(100, window)
-	for range window {
-		if err := n.Submit(c.signedUpdate(1, key)); err != nil {
-			t.Fatal(err)
-		}
-		a.Count()
-	}
-	capacity(100+window, 0)
-	c.openAll()
-	wait.For(t, func() error {
-		if got := a.Capacity(); len(a.places) > 0 || got < leastAdmitted {
-			return fmt.Errorf("the capacity is %d", got)
-		}
-		return nil
-	})
-}
-
 // TestCertifiedRequestReachesTheVerifier: r1 gets a quorum of acknowledgements before their request, and then accepts
 // the request without verifying its updates. Only a test that holds three keys can show that with a forged update.
 func TestCertifiedRequestReachesTheVerifier(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/group"
+	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/monitor"
 	"github.com/primebft/prime/internal/state/transfer"
@@ -60,6 +61,7 @@ type Status struct {
 	Counters    Counters          `json:"counters"`
 	Ages        Ages              `json:"ages"`
 	Updates     Updates           `json:"updates"`
+	Admission   admission.Status  `json:"admission"`
 
 	Work monitor.Work `json:"work"`
 	// UnavailablePeers are the peers whose last report said that they are unavailable or unhealthy.
@@ -121,6 +123,9 @@ func (n *Node) Status() Status {
 		s.Blacklist = append(s.Blacklist, int(id))
 	}
 	s.Work, s.UnavailablePeers = n.Work(), []int{}
+	s.Admission = n.pipeline.status(&s, c.Paced.Has(n.self))
+	s.Queues.SubmitUpdates += s.Admission.Waiting
+	s.Counters.Overloaded += s.Admission.Refused
 	s.Health = Assess(&s)
 	return s
 }
@@ -139,8 +144,10 @@ func (n *Node) Peers() []transport.Peer {
 func (n *Node) Connected() int { return connected(n.net.Peers()) }
 
 // Linked returns the connected peers.
-func (n *Node) Linked() (linked group.Set) {
-	for _, p := range n.net.Peers() {
+func (n *Node) Linked() group.Set { return linked(n.net.Peers()) }
+
+func linked(peers []transport.Peer) (linked group.Set) {
+	for _, p := range peers {
 		if p.Connected {
 			linked = linked.With(group.ID(p.ID))
 		}

@@ -19,7 +19,7 @@ func (n *Node) Remove(why string) {
 	}
 }
 
-// Submit queues an update of one of this replica's clients to be introduced. The caller has checked that its client is
+// Submit queues an update that has passed Admission, to be introduced. The caller has checked that its client is
 // admitted and, in a cluster where clients sign, its signature. The outcome goes to Replies. Errors: ErrOverloaded,
 // ErrReplicaUpdates, ErrOversized, ErrFalseDecision, ErrApplication, ErrExcluded, ErrClosed; the update has then not
 // been accepted.

@@ -21,7 +21,7 @@ import (
 
 // Node is the part of an epoch's node that a Client uses. No method blocks.
 type Node interface {
-	Submit(wire.Update) error
+	Enqueue(node.Local) error
 	RefuseIfHung(wire.Update) error
 	Replies() *reply.Store
 	Numbers(client wire.ClientID, then func(number uint64))
@@ -65,6 +65,23 @@ type waiter struct {
 	payload []byte  // to be handed in again in the next epoch
 	born    uint64  // an ordinal that was executed before the call
 	queued  bool    // Submit has passed it to a node, or left it for Move; guarded by resubmitting
+
+	client   *Client
+	seq      uint64
+	source   any  // see Request
+	internal bool // likewise
+	deadline time.Time
+	ended    atomic.Bool // done has been called
+}
+
+// Ended implements node.Call.
+func (w *waiter) Ended() bool { return w.ended.Load() }
+
+// Fail implements node.Call.
+func (w *waiter) Fail(err error) {
+	if !w.Ended() { // or a resumed call may have its number
+		w.client.finish(w.seq, Result{}, err)
+	}
 }
 
 // Request is an update to be handed in.
@@ -74,6 +91,9 @@ type Request struct {
 	Number  uint64             // 0: the next one
 	Note    func(uint64) error // is told the number before the update can take effect, and may prevent it; may be nil
 	Timed   bool               // the caller has a timeout that the context does not show
+
+	Source   any  // callers with different sources get equal shares under overload; comparable
+	Internal bool // the cluster needs the update, so it waits for no window
 }
 
 // New is the client of a replica whose node takes updates. scheme is what clients sign with; nil if they do not.
@@ -115,7 +135,9 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 	if !q.Given {
 		payload = append([]byte(nil), payload...)
 	}
-	w := &waiter{done: done, again: q.Number != 0, resumed: q.Number != 0, payload: payload}
+	w := &waiter{done: done, again: q.Number != 0, resumed: q.Number != 0, payload: payload, client: c,
+		source: q.Source, internal: q.Internal}
+	w.deadline, _ = ctx.Deadline()
 	w.born = c.currentNode().Replies().Progress().Ordinal
 	seq, err := c.enter(ctx, q.Number, w)
 	if err != nil {
@@ -136,7 +158,7 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 		}
 		return
 	}
-	if err := c.queue(seq, w); err != nil {
+	if err := c.queue(w); err != nil {
 		c.finish(seq, Result{}, err)
 		return
 	}
@@ -184,7 +206,7 @@ func (c *Client) enter(ctx context.Context, number uint64, w *waiter) (uint64, e
 	if number != 0 {
 		return number, c.enterAgain(number, w)
 	}
-	for c.ended == nil && c.numbers.Last()+1 >= c.oldest+c.window.Load() {
+	for c.ended == nil && !w.internal && c.numbers.Last()+1 >= c.oldest+c.window.Load() {
 		if c.room == nil {
 			c.room = make(chan struct{})
 		}
@@ -204,7 +226,7 @@ func (c *Client) enter(ctx context.Context, number uint64, w *waiter) (uint64, e
 		return 0, c.ended
 	}
 	seq := c.numbers.Give()
-	c.waiting[seq] = w
+	c.waiting[seq], w.seq = w, seq
 	return seq, nil
 }
 
@@ -219,7 +241,7 @@ func (c *Client) enterAgain(number uint64, w *waiter) error {
 	case c.waiting[number] != nil:
 		return fmt.Errorf("update %d is already in flight", number)
 	}
-	c.waiting[number] = w
+	c.waiting[number], w.seq = w, number
 	c.numbers.Reach(number)
 	c.oldest = min(c.oldest, number)
 	return nil
@@ -299,6 +321,7 @@ func (c *Client) finish(seq uint64, result Result, err error) {
 	if w == nil {
 		return
 	}
+	w.ended.Store(true)
 	w.done(result, w.qualify(seq, err))
 }
 

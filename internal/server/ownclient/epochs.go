@@ -26,10 +26,12 @@ func (c *Client) update(seq uint64, payload []byte) wire.Update {
 }
 
 // hand hands an update in. Between two epochs it waits, and Move does it.
-func (c *Client) hand(u wire.Update) error {
+func (c *Client) hand(w *waiter) error {
+	u := node.Local{Update: c.update(w.seq, w.payload), Call: w, Source: w.source, Deadline: w.deadline,
+		Internal: w.internal}
 	for {
 		n := c.currentNode()
-		err := n.Submit(u)
+		err := n.Enqueue(u)
 		if !errors.Is(err, node.ErrClosed) {
 			return err
 		}
@@ -56,14 +58,15 @@ func (c *Client) post(payload string) {
 	c.mu.Lock()
 	seq := c.numbers.Give()
 	c.mu.Unlock()
-	_ = c.hand(c.update(seq, []byte(payload))) // another one follows if it is refused
+	w := &waiter{client: c, seq: seq, payload: []byte(payload), internal: true}
+	_ = c.hand(w) // another one follows if it is refused
 }
 
 // queue submits an update for the first time. Once it has succeeded, Move is responsible for the update.
-func (c *Client) queue(seq uint64, w *waiter) error {
+func (c *Client) queue(w *waiter) error {
 	c.resubmitting.RLock()
 	defer c.resubmitting.RUnlock()
-	err := c.hand(c.update(seq, w.payload))
+	err := c.hand(w)
 	w.queued = err == nil
 	return err
 }
@@ -83,7 +86,7 @@ func (c *Client) Move(n Node, scheme sign.Scheme, cfg config.Config) {
 	for _, seq := range slices.Sorted(maps.Keys(open)) {
 		if r, known := n.Replies().Get(reply.Key{Client: c.id, Seq: seq}); known {
 			outcomes = append(outcomes, func() { c.resolve(r) })
-		} else if err := c.hand(c.update(seq, open[seq])); err != nil {
+		} else if err := c.hand(open[seq]); err != nil {
 			outcomes = append(outcomes, func() { c.finish(seq, Result{}, unknown(seq, err)) })
 		}
 	}
@@ -93,8 +96,8 @@ func (c *Client) Move(n Node, scheme sign.Scheme, cfg config.Config) {
 	}
 }
 
-// switchNode adopts the next epoch's node and settings, and returns the payloads to resubmit, by sequence number.
-func (c *Client) switchNode(n Node, scheme sign.Scheme, cfg config.Config) map[uint64][]byte {
+// switchNode adopts the next epoch's node and settings, and returns the updates to resubmit, by sequence number.
+func (c *Client) switchNode(n Node, scheme sign.Scheme, cfg config.Config) map[uint64]*waiter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.node.Store(&n)
@@ -102,11 +105,11 @@ func (c *Client) switchNode(n Node, scheme sign.Scheme, cfg config.Config) map[u
 	c.scheme.Store(&scheme)
 	c.key.Store(&cfg.Key)
 	c.moving = false
-	open := map[uint64][]byte{}
+	open := map[uint64]*waiter{}
 	for seq, w := range c.waiting {
 		if w.queued {
 			w.again = true // the ended epoch may have executed it
-			open[seq] = w.payload
+			open[seq] = w
 		}
 	}
 	c.letIn()

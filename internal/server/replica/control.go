@@ -66,6 +66,7 @@ func (c controlBackend) Info() control.Info {
 // Submit implements control.Replica.
 func (c controlBackend) Submit(ctx context.Context, u control.Update, done func(control.Result, error)) {
 	q := ownclient.Request{Payload: u.Payload, Given: true, Number: u.Seq, Note: u.Note, Timed: true}
+	q.Source = ctx // of the connection
 	c.replica.own.Submit(ctx, q, func(r ownclient.Result, err error) {
 		if err != nil {
 			done(control.Result{}, c.failure(err, u.Seq != 0))

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/engine/membership"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	updates "github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/rpc/reader"
 	"github.com/primebft/prime/internal/server/node"
@@ -100,9 +101,7 @@ func (r *Replica) startEpoch(t *epochRuntime) error {
 	if err != nil {
 		return err
 	}
-	cfg, admission := t.gatewayConfig(r), t.node.Admission()
-	cfg.Capacity = admission.Capacity
-	t.gateway, err = gateway.Start(l, cfg, backend{t.node, admission})
+	t.gateway, err = gateway.Start(l, t.gatewayConfig(r), backend{t.node})
 	return err
 }
 
@@ -144,24 +143,20 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		},
 		BatchUpdates: t.node.BatchLimits().Updates,
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
-		RefuseOversized: t.node.RefuseOversized, KeyRuns: t.node.KeyRuns(),
+		RefuseOversized: t.node.RefuseOversized, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}
 }
 
 // backend adapts the node to the client port.
-type backend struct {
-	node      *node.Node
-	admission *node.Admission
-}
+type backend struct{ node *node.Node }
+
+func (b backend) Admission() *updates.Queue { return b.node.Admission() }
 
 func (b backend) Submit(batch wire.Batch) error {
 	switch err := b.node.SubmitBatch(batch); {
 	case err == nil:
-		for range batch {
-			b.admission.Count()
-		}
 		return nil
 	case errors.Is(err, node.ErrOversized):
 		return gateway.ErrOversized

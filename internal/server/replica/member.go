@@ -224,7 +224,7 @@ func (m member) Decide(ctx context.Context, decision []byte) (ordinal uint64, er
 	if !ok {
 		return 0, errors.New("not a valid reconfiguration certificate for this epoch")
 	}
-	_, err = m.replica.own.Do(ctx, ownclient.Request{Payload: decision})
+	_, err = m.replica.own.Do(ctx, ownclient.Request{Payload: decision, Internal: true})
 	if err != nil && !errors.Is(err, ownclient.ErrReserved) { // a decision is never part of the stream
 		return 0, err
 	}

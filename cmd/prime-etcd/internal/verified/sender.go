@@ -252,7 +252,7 @@ func (d *sender) order(ctx context.Context, items []store.Item, how ...client.Op
 	d.updates[items[0].ID] = end
 	d.mu.Unlock()
 	sent := time.Now()
-	_, err := d.client.Submit(ctx, store.EncodeUpdate(d.s.clock.stamp(), items), append(how, client.FailFast())...)
+	_, err := d.client.Submit(ctx, store.EncodeUpdate(d.s.clock.stamp(), items), how...)
 	d.mu.Lock()
 	delete(d.updates, items[0].ID)
 	d.mu.Unlock()

@@ -74,6 +74,7 @@ var errorKinds = []errorKind{
 	{client.ErrBadSignature, http.StatusUnprocessableEntity, "refused"},
 	{client.ErrNoQuery, http.StatusUnprocessableEntity, "not-a-query"},
 	{client.ErrOverloaded, http.StatusServiceUnavailable, "overloaded"},
+	{outcome.ErrCongested, http.StatusServiceUnavailable, "overloaded"},
 	{context.DeadlineExceeded, http.StatusGatewayTimeout, "timeout"},
 }
 

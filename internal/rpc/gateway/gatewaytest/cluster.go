@@ -8,14 +8,17 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/apply/reply"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/rpc/gateway"
 	"github.com/primebft/prime/internal/sys/ports"
@@ -42,6 +45,8 @@ type Replica struct {
 
 	// OnSubmit may refuse an update, or with ErrSwallow lose it.
 	OnSubmit func(u wire.Update) error
+	// Unfinished keeps executed updates in the admission window.
+	Unfinished atomic.Bool
 	// OnReply changes what the replica says of an executed update; false: it says nothing.
 	OnReply func(r *reply.Reply) bool
 	// Number is above which number it says that it takes updates; 0: it does not know.
@@ -54,6 +59,7 @@ type Replica struct {
 	cluster *Cluster
 	config  gateway.Config
 	store   *reply.Store
+	queue   *admission.Queue
 }
 
 // ErrSwallow makes a replica take an update and do nothing with it.
@@ -72,8 +78,13 @@ func Key(name string) ed25519.PrivateKey {
 // configuration of each gateway.
 func New(t testing.TB, g group.Group, change func(id group.ID, cfg *gateway.Config)) *Cluster {
 	c := &Cluster{Group: g, ID: sha256.Sum256([]byte(t.Name())), executed: map[reply.Key]int{}}
+	var queues sync.WaitGroup
+	stop := make(chan struct{})
+	t.Cleanup(func() { close(stop); queues.Wait() })
 	for id := range g.All().All() {
 		r := &Replica{ID: id, Key: Key(id.String()), cluster: c, store: reply.New(64 << 20)}
+		r.queue = admission.New(time.Minute)
+		queues.Go(func() { r.queue.Run(stop) })
 		r.config = gateway.Config{Cluster: c.ID, Epoch: 1, Replica: id, Group: g, Key: r.Key}
 		if change != nil {
 			change(id, &r.config)
@@ -116,6 +127,9 @@ func (r *Replica) Again(t testing.TB, change func(*gateway.Config)) {
 	change(&r.config)
 	r.Start(t)
 }
+
+// Admission implements gateway.Backend.
+func (r *Replica) Admission() *admission.Queue { return r.queue }
 
 // Replies implements gateway.Backend.
 func (r *Replica) Replies() *reply.Store { return r.store }
@@ -165,6 +179,9 @@ func (r *Replica) Submit(batch wire.Batch) error {
 	}
 	for _, u := range taken {
 		r.cluster.execute(r, u)
+	}
+	if !r.Unfinished.Load() {
+		r.queue.Finish(math.MaxUint64, 0)
 	}
 	return nil
 }

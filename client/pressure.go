@@ -1,0 +1,53 @@
+package client
+
+import (
+	"time"
+
+	"github.com/primebft/prime/internal/proto/group"
+)
+
+// pressurePeriods is for how many periods of Config.Retry a sign of overload counts.
+const pressurePeriods = 3
+
+// pressure is what a client has recently seen of an overload. It is guarded by Client.mu.
+type pressure struct {
+	refusing group.Set // replicas that have refused an update as overloaded
+	since    time.Time // the first of those refusals
+	until    time.Time // see pressed
+
+	latency time.Duration // moving average, from sending an update to its result
+	sampled time.Time
+}
+
+// pressed reports whether f+1 replicas have recently been overloaded. A late update is then probably waiting at a
+// correct replica, and a copy would only add to the load.
+func (c *Client) pressed() bool {
+	return !c.pressure.until.IsZero() && time.Now().Before(c.pressure.until)
+}
+
+func (c *Client) noteOverloaded(replica group.ID) {
+	s, now, span := &c.pressure, time.Now(), pressurePeriods*c.config().Retry
+	if now.Sub(s.since) > span {
+		s.refusing, s.since = 0, now
+	}
+	if s.refusing = s.refusing.With(replica); s.refusing.Len() >= c.enough() {
+		s.until = now.Add(span)
+	}
+}
+
+func (c *Client) noteResult(p *Pending) {
+	s := &c.pressure
+	s.sampled = time.Now()
+	s.latency += (s.sampled.Sub(p.began) - s.latency) / 16
+}
+
+// tooLate reports whether an update that has waited in the client would probably miss its deadline. Calls wait in
+// order, so a lasting overload would otherwise send only updates whose callers are about to give up.
+func (c *Client) tooLate(p *Pending) bool {
+	s, now := &c.pressure, time.Now()
+	if c.throttled() && now.After(p.lastTry) {
+		return true
+	}
+	left := p.deadline.Sub(now)
+	return now.Sub(s.sampled) < c.config().Retry && left < min(2*s.latency, now.Sub(p.called))
+}

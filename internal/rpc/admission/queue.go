@@ -1,0 +1,259 @@
+// Package admission lets a replica take on only the updates that will finish in time (docs/adr/0095-admission.md).
+//
+// All entry points share one Queue. Its window limits the work between admission and the application's result, by this
+// replica's own measurements. Everything else waits in a fair queue, where it can still be refused or dropped.
+package admission
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// Verdict is the replica's answer to an admitted batch.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Accepted Verdict = iota // it counts towards Queue.Finish
+	Rejected                // the entry point has dealt with the error
+	Later                   // a limit behind the window is reached, so the entry keeps waiting
+)
+
+// Reason says why an entry leaves the queue without having been accepted.
+type Reason uint8
+
+// The reasons.
+const (
+	TooLate Reason = iota // its caller does not wait any longer, or would not get the result before its deadline
+	Closing               // the queue or the entry point is closing
+)
+
+// Caller is the entry point's side of an Entry. No method may wait for the queue.
+type Caller interface {
+	// Waits reports whether the batch should stay after it has waited so long. The queue is locked during the call.
+	Waits(waited time.Duration) bool
+	// Check is called once when it is the batch's turn. If it returns false, it has answered the batch.
+	Check(wire.Batch) bool
+	// Submit passes the batch to the replica.
+	Submit(wire.Batch) Verdict
+	// Refuse answers a batch that will not be submitted.
+	Refuse(wire.Batch, Reason)
+}
+
+// Entry is a batch that waits for admission.
+type Entry struct {
+	Batch    wire.Batch
+	Caller   Caller
+	Source   any       // separates the lanes of callers that share a key; comparable, and may be nil
+	Deadline time.Time // of the caller; zero if it is not known
+	Signed   bool      // Check is slow, and should run in parallel with others
+
+	load     load
+	since    time.Time
+	lane     *lane
+	reserved bool // it uses the reserve instead of the window
+	check    check
+}
+
+// check is the result of Caller.Check.
+type check uint8
+
+const (
+	unchecked check = iota
+	passed
+	failed
+)
+
+// reserve is the work that light callers together may have in flight beyond a full window. A window opens in bursts,
+// and an equal share of one replica can be less than a light caller needs.
+var reserve = load{8, 8 << 10}
+
+// flight is an admitted batch without results.
+type flight struct {
+	end      uint64 // its last update's position among all accepted ones
+	load     load
+	inFlight load // at its admission, including load
+	admitted time.Time
+	lane     *lane // may be nil
+	reserved bool
+}
+
+// Queue is the admission control of one replica in one epoch. It is safe for concurrent use.
+type Queue struct {
+	wake chan struct{}
+	// turn is held while entries are checked and submitted, so that they keep their order. It is taken before mu.
+	turn sync.Mutex
+
+	mu       sync.Mutex
+	closed   bool
+	window   window
+	fair     fairQueue
+	ready    []*Entry // need no place in the window, or have had the verdict Later
+	flights  []flight // the oldest first
+	accepted uint64   // updates
+	inFlight load     // of the window
+	reserved load     // of the reserve, by flights and by entries in ready
+	swept    time.Time
+	meter    meter
+}
+
+// New returns a queue with the given Target. The caller must call Run.
+func New(target time.Duration) *Queue {
+	return &Queue{wake: make(chan struct{}, 1), window: window{base: target, limit: firstWindow},
+		fair: fairQueue{lanes: map[laneKey]*lane{}}}
+}
+
+func (q *Queue) signal() {
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (q *Queue) empty() bool { return len(q.ready)+len(q.fair.turns) == 0 }
+
+// open reports whether the window has space beyond the given work. The last batch may exceed it. An overdue batch
+// closes the window, whose size may date from much faster times.
+func (q *Queue) open(taken load, now time.Time) bool {
+	return q.inFlight.plus(taken).below(q.window.limit) &&
+		(len(q.flights) == 0 || now.Sub(q.flights[0].admitted) < 2*q.window.target())
+}
+
+func loadOf(b wire.Batch) load { return load{len(b), b.PayloadBytes()} }
+
+// Push adds an entry, and never blocks. It returns false if the queue is closed.
+func (q *Queue) Push(e *Entry) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.enter(e) {
+		return false
+	}
+	l, waits := e.lane, !q.open(load{}, e.since)
+	light := len(l.entries) == 0 && l.inFlight.plus(e.load).within(reserve) && !e.since.Before(l.heavyUntil)
+	if !waits || light || q.empty() {
+		q.signal()
+	}
+	if e.reserved = waits && light && q.reserved.plus(e.load).within(reserve); e.reserved {
+		q.reserved, q.ready = q.reserved.plus(e.load), append(q.ready, e)
+	} else {
+		q.fair.push(e)
+	}
+	return true
+}
+
+func (q *Queue) enter(e *Entry) bool {
+	if !q.closed {
+		e.load, e.since = loadOf(e.Batch), time.Now()
+		q.fair.join(e)
+	}
+	return !q.closed
+}
+
+// Expedite is Push for an update that the cluster itself needs, and that therefore ignores the window. It overtakes
+// only those updates of its key that stay within the session window.
+func (q *Queue) Expedite(e *Entry, sessionWindow uint64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.enter(e) {
+		return false
+	}
+	u := &e.Batch[0]
+	q.promote(func(o *Entry) bool { return o.Batch[0].Client == u.Client && o.Batch[0].Seq+sessionWindow <= u.Seq })
+	e.lane = new(lane) // it does not wait behind an entry with the verdict Later
+	q.ready = append(q.ready, e)
+	q.signal()
+	return true
+}
+
+// promote exempts waiting entries from the window.
+func (q *Queue) promote(chosen func(*Entry) bool) {
+	q.fair.remove(func(e *Entry) bool {
+		is := chosen(e)
+		if is {
+			q.ready = append(q.ready, e)
+		}
+		return is
+	})
+}
+
+// TrySubmit calls submit if a batch need not wait, and returns its verdict. Otherwise it returns Later.
+func (q *Queue) TrySubmit(batch wire.Batch, submit func(wire.Batch) Verdict) Verdict {
+	if !q.turn.TryLock() {
+		return Later
+	}
+	defer q.turn.Unlock()
+	e := Entry{Batch: batch, load: loadOf(batch), since: time.Now()}
+	q.mu.Lock()
+	free := !q.closed && q.empty() && q.open(load{}, e.since)
+	q.mu.Unlock()
+	if !free {
+		return Later
+	}
+	return q.submit(&e, submit)
+}
+
+// submit passes an entry to the replica. It is in flight before that, because it may finish at once. The caller holds
+// turn.
+func (q *Queue) submit(e *Entry, submit func(wire.Batch) Verdict) Verdict {
+	q.mu.Lock()
+	if q.accepted += uint64(e.load.updates); !e.reserved {
+		q.inFlight = q.inFlight.plus(e.load)
+	}
+	if e.lane != nil {
+		e.lane.inFlight = e.lane.inFlight.plus(e.load)
+	}
+	f := flight{q.accepted, e.load, q.inFlight, time.Now(), e.lane, e.reserved}
+	q.flights, e.reserved = append(q.flights, f), false
+	q.mu.Unlock()
+
+	verdict := submit(e.Batch)
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if verdict == Accepted {
+		q.meter.waited += f.admitted.Sub(e.since).Seconds() * float64(e.load.updates)
+	} else if q.accepted -= uint64(e.load.updates); len(q.flights) > 0 {
+		q.flights = q.flights[:len(q.flights)-1]
+		q.release(&f)
+	}
+	return verdict
+}
+
+func (q *Queue) release(f *flight) {
+	if f.reserved {
+		q.reserved = q.reserved.minus(f.load)
+	} else {
+		q.inFlight = q.inFlight.minus(f.load)
+	}
+	if f.lane != nil {
+		f.lane.inFlight = f.lane.inFlight.minus(f.load)
+	}
+}
+
+// unreserve is called for an entry that leaves without having been submitted.
+func (q *Queue) unreserve(e *Entry) {
+	if e.reserved {
+		q.reserved, e.reserved = q.reserved.minus(e.load), false
+	}
+}
+
+// Finish reports that the first count accepted updates cause no more work at this replica. perCall is the time that a
+// call of the application takes regardless of its records.
+func (q *Queue) Finish(count uint64, perCall time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.window.perCall = perCall
+	done := 0
+	for now := time.Now(); done < len(q.flights) && q.flights[done].end <= count; done++ {
+		f := &q.flights[done]
+		if q.release(f); !f.reserved {
+			q.window.finish(f.inFlight, f.admitted, now)
+		}
+	}
+	if q.flights = slices.Delete(q.flights, 0, done); !q.empty() {
+		q.signal()
+	}
+}

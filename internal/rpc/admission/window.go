@@ -1,0 +1,115 @@
+package admission
+
+import (
+	"slices"
+	"time"
+)
+
+// load is an amount of work. Updates or bytes of payload can be the bottleneck, so each has a limit.
+type load struct{ updates, bytes int }
+
+func (a load) plus(b load) load   { return load{a.updates + b.updates, a.bytes + b.bytes} }
+func (a load) minus(b load) load  { return load{a.updates - b.updates, a.bytes - b.bytes} }
+func (a load) max(b load) load    { return load{max(a.updates, b.updates), max(a.bytes, b.bytes)} }
+func (a load) below(b load) bool  { return a.updates < b.updates && a.bytes < b.bytes }
+func (a load) within(b load) bool { return a.updates <= b.updates && a.bytes <= b.bytes }
+
+func (a load) times(factor float64) load {
+	const most = 1 << 29 // sums fit 32 bits
+	return load{int(min(float64(a.updates)*factor, most)), int(min(float64(a.bytes)*factor, most))}
+}
+
+var (
+	// firstWindow applies until something has been measured.
+	firstWindow = load{64, 256 << 10}
+	// leastWindow guarantees progress. It is also added to a growing window, so that competing replicas converge.
+	leastWindow = load{2, 4 << 10}
+)
+
+const (
+	// maxGrowth is the factor by which the window may exceed the work that has been seen to finish in time.
+	maxGrowth = 4
+	// probeGrowth is the least factor after two rounds in time. A fixed delay may be just below the target.
+	probeGrowth = 1.25
+	// callsPerTarget lets an application spend three quarters of its time on records, however slow its calls are. An
+	// update waits for two calls.
+	callsPerTarget = 8
+	// A delay is fixed if steadyRounds late rounds have almost the same latency, or after maxLateRounds of any latency.
+	steadyRounds, maxLateRounds = 5, 12
+	// fixedFactor is the target as a multiple of a fixed delay.
+	fixedFactor = 3
+	// maxTarget is a third of the default timeout of clients.
+	maxTarget = 10 * time.Second
+)
+
+// Target returns the time within which admitted updates should have their results, for a value of timing.retransmit.
+// With the presets, it exceeds what a Byzantine leader was found to achieve, and ends before clients retry.
+func Target(retransmit time.Duration) time.Duration { return 250*time.Millisecond + retransmit/2 }
+
+// window decides how much work may be in flight. It is deterministic, and not safe for concurrent use.
+//
+// Every replica that shares a queue closes its window while that queue is too long, so the latency soon falls. A
+// latency that does not fall has another cause, such as a slower disk or a Byzantine replica, and raises the target.
+type window struct {
+	limit   load
+	base    time.Duration // see Target
+	perCall time.Duration // what a call of the application takes without any record
+	raised  time.Duration // the target for a fixed delay
+
+	// A round ends when a batch that was admitted in it finishes.
+	began     time.Time
+	sum       time.Duration // of its latencies
+	count     int
+	latencies [steadyRounds]time.Duration // the means of the last rounds, the newest first
+	streak    int                         // consecutive rounds that were late if positive, or in time if negative
+	before    load                        // the largest work in flight since the last round in time
+}
+
+func (w *window) target() time.Duration {
+	return max(w.base, min(max(w.base/2+callsPerTarget*w.perCall, w.raised), maxTarget))
+}
+
+// finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
+// finishes at least k/d per unit of time.
+func (w *window) finish(inFlight load, admitted, now time.Time) {
+	took := max(now.Sub(admitted), time.Microsecond)
+	factor := min(float64(w.target())/float64(took), maxGrowth)
+	switch {
+	case factor >= 1:
+		if w.streak <= -2 {
+			factor = max(factor, probeGrowth)
+		}
+		w.limit = w.limit.max(inFlight.times(factor).plus(leastWindow)) // little may have been submitted
+	case w.streak >= 2:
+		w.limit = inFlight.times(factor / 2).max(leastWindow)
+	default:
+		w.limit = inFlight.times(factor).max(leastWindow)
+	}
+	if w.sum, w.count, w.before = w.sum+took, w.count+1, w.before.max(inFlight); !admitted.Before(w.began) {
+		w.endRound(w.sum / time.Duration(w.count))
+		w.began, w.sum, w.count = now, 0, 0
+	}
+}
+
+func (w *window) endRound(latency time.Duration) {
+	copy(w.latencies[1:], w.latencies[:])
+	if w.latencies[0] = latency; latency > w.target() {
+		w.streak = max(w.streak, 0) + 1
+	} else {
+		w.streak, w.before = max(min(w.streak, 0)-1, -2), load{}
+	}
+	least, most := slices.Min(w.latencies[:]), slices.Max(w.latencies[:])
+	switch {
+	case w.streak >= steadyRounds && most < least*5/4, w.streak >= maxLateRounds:
+		w.raised, w.streak = min(fixedFactor*least, maxTarget), 0
+		if least < maxTarget {
+			w.limit = w.limit.max(w.before)
+		}
+		w.before = load{}
+	case latency > w.raised*3/4:
+		// A queue has filled the raised target. If it stayed, the other replicas would take it for a fixed delay.
+		w.raised -= w.raised / 8
+	default:
+		w.raised = min(w.raised, fixedFactor*most)
+	}
+}

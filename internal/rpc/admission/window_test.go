@@ -1,0 +1,157 @@
+package admission
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+const ms = time.Millisecond
+
+// model is a cluster whose replicas share one bottleneck behind a delay. It advances in steps of 2 ms.
+type model struct {
+	capacity float64       // updates per second
+	delay    time.Duration // before the bottleneck
+	jitter   time.Duration // added to it at random
+	batches  bool          // the bottleneck finishes everything that has waited at once, as an application does
+	perCall  time.Duration // of such a batch
+
+	now, busy time.Time
+	origins   []origin
+	queue     []modelUpdate
+	serving   int // at the front of queue
+	extra     time.Duration
+	rng       *rand.Rand
+}
+
+type origin struct {
+	window
+	waiting  float64
+	inFlight load
+	finished int
+}
+
+type modelUpdate struct {
+	from              *origin
+	inFlight          load
+	admitted, arrives time.Time
+}
+
+var modelLoad = load{1, 100}
+
+func newModel(replicas int, capacity float64, batches bool) *model {
+	m := &model{capacity: capacity, batches: batches, delay: 30 * ms, rng: rand.New(rand.NewPCG(1, 2))}
+	m.origins = slices.Repeat([]origin{{window: window{base: Target(500 * ms), limit: firstWindow}}}, replicas)
+	return m
+}
+
+// run offers a multiple of the capacity, and returns the finished multiple and the median latency.
+// Updates that have waited for a second are refused.
+func (m *model) run(offered float64, seconds int) (finished float64, median time.Duration) {
+	const step = 2 * ms
+	latencies := []time.Duration{0}
+	each := offered * m.capacity / float64(len(m.origins))
+	for i := range seconds * int(time.Second/step) {
+		if m.now = m.now.Add(step); i%100 == 0 {
+			m.extra = time.Duration(m.rng.Int64N(int64(m.jitter + 1)))
+		}
+		for j := range m.origins {
+			o := &m.origins[j]
+			for o.waiting = min(o.waiting+each*step.Seconds(), each); o.waiting >= 1 && o.inFlight.below(o.limit); {
+				o.waiting, o.inFlight = o.waiting-1, o.inFlight.plus(modelLoad)
+				m.queue = append(m.queue, modelUpdate{o, o.inFlight, m.now, m.now.Add(m.delay + m.extra)})
+			}
+		}
+		latencies = m.serve(latencies)
+	}
+	slices.Sort(latencies)
+	return float64(len(latencies)) / float64(seconds) / m.capacity, latencies[len(latencies)/2]
+}
+
+func (m *model) serve(latencies []time.Duration) []time.Duration {
+	for !m.busy.After(m.now) {
+		for _, u := range m.queue[:m.serving] {
+			o := u.from
+			o.inFlight, o.perCall, o.finished = o.inFlight.minus(modelLoad), m.perCall, o.finished+1
+			o.finish(u.inFlight, u.admitted, m.now)
+			latencies = append(latencies, m.now.Sub(u.admitted))
+		}
+		m.queue, m.serving = m.queue[m.serving:], 0
+		for m.serving < len(m.queue) && !m.queue[m.serving].arrives.After(m.now) && (m.batches || m.serving == 0) {
+			m.serving++
+		}
+		if m.serving == 0 {
+			m.busy = m.now
+			break
+		}
+		m.busy = m.busy.Add(m.perCall + time.Duration(float64(m.serving)/m.capacity*1e9))
+	}
+	return latencies
+}
+
+func eachModel(t *testing.T, test func(*testing.T, *model)) {
+	for _, replicas := range []int{1, 4, 7} {
+		for _, capacity := range []float64{100, 1000} {
+			for _, batches := range []bool{false, true} {
+				t.Run(fmt.Sprint(replicas, capacity, batches), func(t *testing.T) {
+					m := newModel(replicas, capacity, batches)
+					m.run(0.5, 5)
+					test(t, m)
+				})
+			}
+		}
+	}
+}
+
+func (m *model) want(t *testing.T, what string, offered float64, seconds int, least float64, most time.Duration) {
+	t.Helper()
+	if finished, median := m.run(offered, seconds); finished < least || median > most {
+		t.Errorf("%s: %.2f of the capacity in %v, want %.2f in %v", what, finished, median, least, most)
+	}
+}
+
+func TestWindowHoldsTheTarget(t *testing.T) {
+	eachModel(t, func(t *testing.T, m *model) {
+		m.want(t, "overload", 3, 60, 0.9, 650*ms)
+		for i, o := range m.origins {
+			if share := float64(o.finished*len(m.origins)) / m.capacity / 60; share < 0.5 {
+				t.Errorf("replica %d has had %.2f of its share", i, share)
+			}
+		}
+		m.run(0.5, 5)
+		m.want(t, "afterwards", 0.5, 5, 0.49, 110*ms)
+	})
+}
+
+// The delays may also be those of a Byzantine leader, or of a queue that a Byzantine origin keeps up.
+func TestFixedDelayIsNoQueue(t *testing.T) {
+	for _, delay := range []time.Duration{300 * ms, 480 * ms, 520 * ms, 800 * ms, 1500 * ms} {
+		for _, jitter := range []time.Duration{0, delay / 3} {
+			eachModel(t, func(t *testing.T, m *model) {
+				m.delay, m.jitter = delay, jitter
+				m.run(0.5, max(10, int(16*delay.Seconds())))
+				m.want(t, fmt.Sprint(delay, jitter), 0.5, 30, 0.475, 2*delay)
+			})
+		}
+	}
+}
+
+func TestSlowCallsAreNoQueue(t *testing.T) {
+	eachModel(t, func(t *testing.T, m *model) {
+		m.batches, m.perCall = true, 300*ms
+		m.run(0.7, 10)
+		m.want(t, "slow calls", 0.7, 60, 0.665, 3*time.Second)
+	})
+}
+
+// One replica has wrongly raised its target, and keeps a long queue. The others must not outbid it for ever.
+func TestRaisedTargetsDoNotEscalate(t *testing.T) {
+	eachModel(t, func(t *testing.T, m *model) {
+		m.run(3, 10)
+		m.origins[0].raised = 2 * time.Second
+		m.run(3, 40)
+		m.want(t, "later", 3, 30, 0.9, 650*ms)
+	})
+}

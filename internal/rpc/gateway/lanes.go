@@ -1,0 +1,119 @@
+package gateway
+
+import (
+	"sync"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
+	"github.com/primebft/prime/internal/rpc/clientwire"
+)
+
+// lanes limits the memory of the updates that wait for admission, by client. A client whose lane is full is not read.
+type lanes struct {
+	mu       sync.Mutex
+	most     int // bytes of one lane
+	least    int // bytes that each lane may have, however many there are
+	share    int // bytes that all lanes share, beyond that
+	patience time.Duration
+	bytes    int
+	closed   bool
+	byClient map[wire.ClientID]*lane
+}
+
+// lane is one client's account. It lives as long as the client is connected or has updates.
+type lane struct {
+	q      *lanes
+	client wire.ClientID
+	users  int       // sessions
+	bytes  int       // reserved
+	full   time.Time // when it filled up; zero once admission has emptied half of it
+	room   sync.Cond // bytes or closed has changed
+}
+
+// laneCost is what count updates, with so many bytes of payload in all, take of a lane.
+func laneCost(count, payloads int) int { return payloads + count*admission.UpdateCost }
+
+func (q *lanes) init(cfg *Config) {
+	q.most, q.least, q.share = cfg.ClientBytes, 2*laneCost(1, cfg.UpdateBytes), cfg.AllClientBytes
+	q.byClient, q.patience = map[wire.ClientID]*lane{}, cfg.Patience
+}
+
+// join returns the client's lane for one more session.
+func (q *lanes) join(client wire.ClientID) *lane {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	l := q.byClient[client]
+	if l == nil {
+		l = &lane{q: q, client: client}
+		l.room.L = &q.mu
+		q.byClient[client] = l
+	}
+	l.users++
+	return l
+}
+
+// leave takes a session from a lane.
+func (q *lanes) leave(l *lane) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	l.users--
+	q.prune(l)
+}
+
+func (q *lanes) prune(l *lane) {
+	if l.users == 0 && l.bytes == 0 {
+		delete(q.byClient, l.client)
+	}
+}
+
+// reserve waits for space for a batch of this laneCost. It returns 0, or why the batch is refused. A client that
+// retries is refused if its lane has been full for long: it would take the wait in its connection for censorship.
+func (l *lane) reserve(cost int, retries bool) clientwire.Why {
+	q := l.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for !q.closed && l.bytes+cost > q.bound() {
+		if l.full.IsZero() {
+			l.full = time.Now()
+		} else if retries && time.Since(l.full) >= q.patience {
+			return clientwire.Overloaded
+		}
+		l.room.Wait()
+	}
+	if q.closed {
+		return clientwire.Closing
+	}
+	l.bytes, q.bytes = l.bytes+cost, q.bytes+cost
+	return 0
+}
+
+// bound is how many bytes a lane may have. The shares are equal, so that no client can take all the memory.
+func (q *lanes) bound() int { return max(q.least, min(q.most, q.share/max(1, len(q.byClient)))) }
+
+// release returns what was reserved for a batch.
+func (l *lane) release(cost int, admitted bool) {
+	q := l.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if l.bytes, q.bytes = l.bytes-cost, q.bytes-cost; admitted && l.bytes <= q.bound()/2 {
+		l.full = time.Time{}
+	}
+	l.room.Broadcast()
+	q.prune(l)
+}
+
+func (q *lanes) queued() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes
+}
+
+func (q *lanes) close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed = true
+	for _, l := range q.byClient {
+		l.room.Broadcast()
+	}
+}
