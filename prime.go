@@ -121,6 +121,7 @@ func Open(cfg Config, a app.Application, options ...Option) (*Replica, error) {
 
 // Submit submits an update under this replica's own key, and waits for its result. Only ctx limits the wait.
 // If ctx has no deadline, a replica whose disk or application hangs refuses the update with [ErrOverloaded].
+// Under overload the update waits for admission, and is dropped if ctx ends first or its deadline is too near.
 //
 // If the update was not accepted, the error is [ErrOverloaded], [ErrOversized], [ErrReplicaUpdates], [ErrApplication],
 // [ErrExcluded], [ErrClosed] or the error of ctx. If ctx ends after it was accepted, the error is an

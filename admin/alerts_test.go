@@ -138,6 +138,9 @@ var ageings = []ageing{
 	{name: "connections are refused", alerts: []string{"PrimeConnectionsHigh"},
 		age: func(minute int, s *prime.Status) { s.Connections[0].Refused = uint64(minute) }},
 	{name: "one burst of connections", age: changed(func(s *prime.Status) { s.Connections[0].Refused = 50 })},
+	{name: "the load does not fit", alerts: []string{"PrimeOverloaded"}, age: changed(func(s *prime.Status) {
+		s.Admission.Bottleneck = "disk"
+	})},
 	{name: "the application is slow", alerts: []string{"PrimeApplicationBehind"}, age: func(minute int, s *prime.Status) {
 		s.Application.BacklogBytes = s.Ages.DeliverBytes / 40 * minute
 	}},

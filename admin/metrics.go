@@ -123,6 +123,16 @@ var metrics = []metric{
 	{"prime_state_transfers_total", "Checkpoints installed from peers.", counter, nil,
 		func(s *sample) { s.put(float64(s.Checkpoints.Jumps)) }},
 
+	{"prime_admission_wait_seconds", "Wait of the oldest update that has not been admitted.", gauge, nil,
+		func(s *sample) { s.put(s.Admission.WaitS) }},
+	{"prime_admission_waited_seconds_total", "Time that admitted updates have waited.", counter, nil,
+		func(s *sample) { s.put(s.Admission.WaitedS) }},
+	{"prime_admission_bottleneck", "1 for the bottleneck of an overload; absent without one.", gauge,
+		[]string{"bottleneck"}, func(s *sample) {
+			if s.Admission.Bottleneck != "" {
+				s.put(1, s.Admission.Bottleneck)
+			}
+		}},
 	{"prime_application_backlog_bytes", "Size of records waiting for the application.", gauge, nil,
 		func(s *sample) { s.put(float64(s.Application.BacklogBytes)) }},
 	{"prime_application_backlog_limit_bytes", "Backlog above which local clients' updates are refused.", gauge, nil,

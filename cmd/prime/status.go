@@ -272,6 +272,10 @@ func printStatus(out io.Writer, s *prime.Status) error {
 	row("catching up", "%s", catchUpText(s))
 	row("updates", "%d waiting (%s), %d accepted, %d rejected due to overload",
 		s.Queues.SubmitUpdates, bytesText(s.Queues.SubmitBytes), s.Counters.Submitted, s.Counters.Overloaded)
+	if a := &s.Admission; a.OverloadedS > 0 {
+		row("overloaded", "for %.0f s, bottleneck: %s; %d updates wait for admission, the oldest for %.1f s",
+			a.OverloadedS, a.Bottleneck, a.Waiting, a.WaitS)
+	}
 	row("queues", "ingress %s, egress %d messages, replies %s", bytesText(s.Queues.IngressBytes), s.Queues.EgressMessages,
 		bytesText(s.Queues.ReplyBytes))
 	printPaced(row, s)

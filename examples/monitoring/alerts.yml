@@ -58,7 +58,7 @@ groups:
           summary: "{{ $labels.instance }} is not ready; /readyz lists the reasons"
           runbook: docs/operate/monitoring.md#primenotready
       - alert: PrimeTrouble
-        expr: prime_trouble > 0
+        expr: prime_trouble{trouble!="overloaded"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -158,6 +158,13 @@ groups:
           summary: "{{ $labels.instance }} is at or near its connection limit {{ $labels.kind }}"
           runbook: docs/operate/monitoring.md#primeconnectionshigh
 
+      - alert: PrimeOverloaded
+        expr: max without (bottleneck) (prime_admission_bottleneck) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "updates keep waiting for admission at {{ $labels.instance }}"
+          runbook: docs/operate/monitoring.md#primeoverloaded
       - alert: PrimeApplicationBehind
         expr: prime_application_backlog_bytes / prime_application_backlog_limit_bytes > 0.5
         for: 5m

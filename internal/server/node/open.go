@@ -91,7 +91,7 @@ func (n *Node) openParts(a app.Application, o *Options) (err error) {
 		return err
 	}
 	n.jobs, n.intake = jobqueue.New(worker.Do), newIntake(n.log, local.PendingBytes)
-	n.pipeline = &pipeline{queue: admission.New(admission.Target(n.cfg.Node.Timing.Retransmit))}
+	n.pipeline = &pipeline{queue: admission.New(admission.Target(n.cfg.Node.Timing.Retransmit)), warnings: n.troubles}
 	n.egress = egress.New(n.keyring.Header(n.self), cachingSigner{signer, n.verifier}, n.net, n.inputs.notifyProgress)
 	n.monitor = monitor.New(monitor.Options{Config: n.cfg, Shared: n.shared, Log: n.log, Warnings: n.troubles,
 		Updates: n.updates, Disk: o.Files, Observe: o.Observe})

@@ -11,14 +11,16 @@ import (
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/admission"
+	"github.com/primebft/prime/internal/sys/health"
 )
 
 // pipeline tells the admission queue how many accepted updates are finished. It compares positions and counts no
 // results, so an update that is refused, skipped or executed through another origin leaves the window neither too early
 // nor never.
 type pipeline struct {
-	queue   *admission.Queue
-	deliver *delivery.Deliverer
+	queue    *admission.Queue
+	deliver  *delivery.Deliverer
+	warnings *health.List
 
 	// Only the loop uses these.
 	taken      int64       // updates that the core has been given
@@ -94,6 +96,16 @@ func (p *pipeline) observeApplication() {
 	}
 }
 
+// tick is called once a second. An overload is only a warning: it affects all replicas, which must stay ready.
+func (p *pipeline) tick() {
+	if p.observeApplication(); p.queue.Status().OverloadedS < overloadedAfter {
+		p.warnings.End(health.Overloaded)
+		return
+	}
+	p.warnings.Begin(health.Overloaded, "more updates arrive than finish in time, so they wait for admission; reduce "+
+		"the load, or relieve the bottleneck that prime status shows")
+}
+
 func (p *pipeline) observeWrite() {
 	p.writeTime.Add((int64(time.Since(p.writeBegan)) - p.writeTime.Load()) / 8)
 }
@@ -115,11 +127,11 @@ func (p *pipeline) status(s *Status, paced bool) admission.Status {
 	p.mu.Lock()
 	applying := max(p.applyTime.Seconds(), s.Work.BacklogS)
 	p.mu.Unlock()
-	switch half := max(a.LatencyS, a.TargetS) / 2; {
+	switch much := a.TargetS / 3; {
 	case a.OverloadedS == 0:
-	case applying > half:
+	case applying > much:
 		a.Bottleneck = bottleneckApplication
-	case writesPerUpdate*max(time.Duration(p.writeTime.Load()).Seconds(), s.Work.LogS) > half:
+	case writesPerUpdate*max(time.Duration(p.writeTime.Load()).Seconds(), s.Work.LogS) > much:
 		a.Bottleneck = bottleneckDisk
 	case paced:
 		a.Bottleneck = bottleneckRate

@@ -15,6 +15,8 @@ const (
 	Settings    = "settings"     // node.toml has unsafe values, which the replica has replaced
 	Clock       = "clock"        // the machine's clock disagrees with ordered time
 	Behind      = "behind"       // the replica stays behind its peers, and counts as unavailable
+	// Overloaded means that updates keep waiting for admission.
+	Overloaded = "overloaded"
 
 	PeerAddresses   = "peer-addresses"    // a peer has other addresses in its cluster.toml
 	PeerOperators   = "peer-operators"    // a peer has another operators.toml

@@ -1,7 +1,9 @@
 package proxy
 
 import (
+	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/rpc/outcome"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vnet"
 	"github.com/primebft/prime/receipt"
@@ -178,6 +181,8 @@ func TestExecutedAfterClientErrors(t *testing.T) {
 		client.ErrNotAdmitted:    "403 no, 403 unknown",
 		client.ErrOverloaded:     "503 no, 503 unknown",
 
+		&client.OutcomeUnknownError{Cause: errors.Join(outcome.ErrCongested,
+			context.DeadlineExceeded)}: "503 unknown, 503 unknown",
 		&client.OutcomeUnknownError{Cause: client.ErrOverloaded}:  "503 unknown, 503 unknown",
 		&client.OutcomeUnknownError{Cause: client.ErrNotAdmitted}: "403 unknown, 403 unknown",
 	} {

@@ -1,0 +1,51 @@
+package client
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/internal/rpc/outcome"
+)
+
+func TestOverloadPostponesCopies(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		c.config().adaptive = true
+		submit := func(when string, periods time.Duration) *Pending {
+			p, _ := c.SubmitAsync(t.Context(), nil)
+			if wait := time.Until(p.retry); wait != periods*c.config().Retry || c.mayCopy(p) != (periods == 1) {
+				t.Errorf("%s: retry after %v, early copy %v", when, wait, c.mayCopy(p))
+			}
+			return p
+		}
+		refuseAsOverloaded(c, submit("at first", 1), 1)
+		refuseAsOverloaded(c, submit("after a refusal by one replica", 1), 2)
+		submit("after refusals by f+1", 2)
+		<-time.After(pressurePeriods * c.config().Retry)
+		submit("later", 1)
+	})
+}
+
+// Both the refused and the delayed call name the overload, for which the proxy answers 503.
+func TestResumeIsThrottled(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		c.numbering, c.config().Timeout = byBlocks, time.Second
+		refused, err := c.Resume(t.Context(), 5, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		refuseAsOverloaded(c, refused, 1, 2, 3, 4)
+		_, delayed := c.Resume(t.Context(), 6, nil)
+		c.review(refused.expires)
+		for _, err := range []error{refused.err, delayed} {
+			if !errors.Is(err, outcome.ErrCongested) || !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrOverloaded) {
+				t.Error(err)
+			}
+		}
+	})
+}

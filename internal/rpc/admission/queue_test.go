@@ -1,0 +1,182 @@
+package admission
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/primebft/prime/internal/proto/wire"
+)
+
+// rig is a running queue, and the Caller of all its entries.
+type rig struct {
+	*Queue
+	t *testing.T
+
+	lock               sync.Mutex
+	verdict            func() Verdict
+	submitted, refused []uint64
+}
+
+func (r *rig) Waits(waited time.Duration) bool { return waited < 5*time.Second }
+func (r *rig) Check(b wire.Batch) bool         { return true }
+
+func (r *rig) Submit(b wire.Batch) Verdict {
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	verdict := r.verdict()
+	if verdict == Accepted {
+		r.submitted = append(r.submitted, b[0].Seq)
+	}
+	return verdict
+}
+
+func (r *rig) Refuse(b wire.Batch, _ Reason) {
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	r.refused = append(r.refused, b[0].Seq)
+}
+
+func (r *rig) entry(client byte, seq uint64, size int) *Entry {
+	return &Entry{Batch: wire.Batch{{Client: wire.ClientID{client}, Seq: seq, Payload: make([]byte, size)}}, Caller: r}
+}
+
+// want checks which numbers were submitted since the last call.
+func (r *rig) want(submitted ...uint64) {
+	r.t.Helper()
+	synctest.Wait()
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	if !slices.Equal(r.submitted, submitted) {
+		r.t.Errorf("submitted %v, want %v", r.submitted, submitted)
+	}
+	r.submitted = nil
+}
+
+// withFullWindow runs a test on a queue whose window client 0 has filled.
+func withFullWindow(t *testing.T, test func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{Queue: New(time.Second), t: t, verdict: func() Verdict { return Accepted }}
+		go r.Run(t.Context().Done())
+		r.Push(r.entry(0, 0, firstWindow.bytes))
+		r.want(0)
+		test(r)
+	})
+}
+
+func TestLightCallersShareTheReserve(t *testing.T) {
+	withFullWindow(t, func(r *rig) {
+		for i := range 10 {
+			r.Push(r.entry(byte(i), uint64(i), 1))
+		}
+		r.want(1, 2, 3, 4, 5, 6, 7, 8)
+	})
+}
+
+func TestInternalUpdateIgnoresTheWindow(t *testing.T) {
+	withFullWindow(t, func(r *rig) {
+		for seq := range uint64(4) {
+			r.Push(r.entry(0, seq+1, 1))
+		}
+		r.Expedite(r.entry(0, 5, 1), 4)
+		r.want(1, 5)
+		r.Close(func(e *Entry) bool { return e.Batch[0].Seq < 4 })
+		if r.want(2, 3); !slices.Equal(r.refused, []uint64{4}) || r.Push(r.entry(0, 6, 1)) {
+			r.t.Errorf("a closed queue has refused only %v", r.refused)
+		}
+	})
+}
+
+func TestEntryNearItsDeadlineGivesWay(t *testing.T) {
+	withFullWindow(t, func(r *rig) {
+		for seq, timeout := range []time.Duration{1100 * ms, time.Minute, 1100 * ms} {
+			e := r.entry(0, uint64(seq), 1)
+			e.Deadline = time.Now().Add(timeout)
+			r.Push(e)
+		}
+		<-time.After(time.Second)
+		r.Finish(1, 0)
+		r.want(1, 2) // no other entry needs the place of the last
+	})
+}
+
+func TestOverdueBatchClosesTheWindow(t *testing.T) {
+	withFullWindow(t, func(r *rig) {
+		r.Finish(1, 0)
+		for seq := range uint64(3) {
+			r.TrySubmit(r.entry(0, seq, 1).Batch, r.Submit)
+			<-time.After(time.Second)
+		}
+		r.want(0, 1)
+	})
+}
+
+// With random arrivals and verdicts, each lane keeps its order, each entry has one outcome, and nothing is left over.
+func TestQueueAgainstCount(t *testing.T) {
+	withFullWindow(t, func(r *rig) {
+		const count, clients = 3000, 5
+		rng, verdicts := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
+		r.verdict = func() Verdict { return Later * Verdict(verdicts.IntN(10)/9) }
+		for seq := range uint64(count + 1000) {
+			if client := seq % clients; seq < count {
+				r.Push(r.entry(byte(client), seq, rng.IntN(1+int(client)*5000)))
+			}
+			<-time.After(10 * ms)
+			if synctest.Wait(); rng.IntN(150) == 0 {
+				r.Finish(math.MaxUint64, 0)
+			}
+		}
+		r.Finish(math.MaxUint64, 0)
+		<-time.After(time.Minute)
+		r.signal()
+		synctest.Wait()
+		var last [clients]uint64
+		for _, seq := range r.submitted {
+			if seq < last[seq%clients] {
+				r.t.Fatalf("update %d follows %d", seq, last[seq%clients])
+			}
+			last[seq%clients] = seq
+		}
+		s := r.Status()
+		if len(r.submitted)+len(r.refused) != count || int(s.Admitted+s.Refused) != count+1 || len(r.fair.lanes) != 0 ||
+			r.inFlight != (load{}) || r.reserved != (load{}) || s.OverloadedS != 0 {
+			r.t.Errorf("%d submitted, %d refused, %d lanes, %+v", len(r.submitted), len(r.refused), len(r.fair.lanes), s)
+		}
+	})
+}
+
+func fill(q *Queue, client byte, count, size int) {
+	for range count {
+		q.Push(new(rig).entry(client, 0, size))
+	}
+}
+
+func TestFairInBytes(t *testing.T) {
+	q, sizes := New(time.Second), []int{0, 100, 5000, 60_000}
+	for i, size := range sizes {
+		fill(q, byte(i), 2_000_000/(size+UpdateCost), size)
+	}
+	got := make([]int64, len(sizes))
+	for range 8000 {
+		e := q.fair.pop()
+		if got[e.Batch[0].Client[0]] += e.cost(); slices.Max(got)-slices.Min(got) > 61_000 {
+			t.Fatalf("bytes by client: %v", got)
+		}
+	}
+}
+
+func TestNewcomerIsNext(t *testing.T) {
+	q := New(time.Second)
+	fill(q, 1, 100, 10)
+	for range 50 {
+		q.fair.pop()
+	}
+	fill(q, 2, 1, 60_000)
+	if q.fair.pop().Batch[0].Client[0] != 2 && q.fair.pop().Batch[0].Client[0] != 2 {
+		t.Error("the newcomer waits for more than one update")
+	}
+}
