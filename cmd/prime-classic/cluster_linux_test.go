@@ -58,13 +58,14 @@ func (in installation) succeeds(p *proctest.Process, text string) {
 func TestClassicCluster(t *testing.T) {
 	in := newInstallation(t)
 	start, succeeds := in.start, in.succeeds
-	succeeds(start("gen_keys"), "f=1, k=0")
+	succeeds(start("gen_keys --secure"), "f=1, k=0")
 
 	var daemons []*proctest.Process
 	for id := 1; id <= 4; id++ {
 		daemons = append(daemons, start("prime -i %d --sockets . --admin off", id))
 	}
 	proctest.WaitReady(daemons...)
+	checkApplicationHealth(t, in.dir)
 	succeeds(start("client -i 1 -s 1 -c 100 --outstanding 10 --sockets ."), "100 updates answered")
 	daemons[0].Kill()
 	succeeds(start("client -i 2 -s 2 -c 20 --sockets ."), "20 updates answered")

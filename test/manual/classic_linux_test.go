@@ -34,6 +34,10 @@ start 1
 refused 'check --protocol' ./client -i 1 -s 12
 until metrics >scraped && grep -qx 'prime_classic_dropped_total{reason="malformed"} 1' scraped; do sleep 0.1; done
 refused 'admit no clients' ../prime change --dir cluster clients=any --operator-key cluster/operator.key --yes
+../prime status --dir cluster/r2 >shown
+grep -q 'application_version=2' shown
+../prime change --dir cluster application_version=2 --operator-key cluster/operator.key --yes
+./client -i 3 -s 12 -c 20 --protocol 3.3
 kill ${pid[@]}
 for p in ${pid[@]}; do wait $p; done
 `
@@ -51,7 +55,7 @@ func TestMigrationFromC(t *testing.T) {
 	runGo(t, root, "list", "-deps", "./cmd/prime", "./cmd/prime-classic") // downloads modules; the script has no network
 	blocks := readBlocks(t, page)
 	script, _ := makeScript(blocks)
-	for _, command := range []string{"\n./gen_keys\n", "./prime -i ", "./client -l 127.0.0.1 -i 1 -s 1"} {
+	for _, command := range []string{"\n./gen_keys --secure\n", "./prime -i ", "./client -l 127.0.0.1 -i 1 -s 1"} {
 		if !strings.Contains(script, command) {
 			t.Errorf("%s does not run %q", page, command)
 		}

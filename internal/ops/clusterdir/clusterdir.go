@@ -93,7 +93,9 @@ func IsClassic(dir string) bool {
 			return true
 		}
 	}
-	return false
+	// The operator's copy may have no replicas. gen_keys creates it under this name, beside address.config.
+	_, err := vfs.Stat(filepath.Join(dir, "..", "address.config"))
+	return err == nil && filepath.Base(dir) == "cluster" && len(Members(dir)) == 0
 }
 
 // RunCommand is the command that starts the replica of a directory.

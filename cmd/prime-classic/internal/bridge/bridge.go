@@ -63,6 +63,8 @@ type Bridge struct {
 	transfer transfer
 	refresh  refresh
 	turn     int64 // the last one in which this replica probed
+
+	disconnected time.Time // when the previous run of the application ended
 }
 
 // New returns a bridge in its initial state.
@@ -131,11 +133,7 @@ func (b *Bridge) systemReset(r app.Record, starting bool) {
 	}
 	b.Log.Warn("system reset: a quorum of applications has no state", "ordinal", r.Ordinal)
 	b.resets.Inc()
-	if starting {
-		b.expireUpdates(startGrace)
-	} else {
-		b.expireUpdates(0)
-	}
+	b.expireUpdates(time.Now(), starting)
 	b.request = note{}
 	b.sendReset(resetPause)
 }
@@ -151,7 +149,7 @@ func (b *Bridge) noted(n note, origin int, now int64) {
 	case own && n.Kind == hello && n.Nonce == b.replay.Load():
 		b.connect()
 		if b.history != nil {
-			b.expireUpdates(time.Duration(now-b.history.resetTime) + startGrace)
+			b.expireUpdates(time.Now().Add(time.Duration(b.history.resetTime-now)), true)
 		}
 		b.replay.Store(0)
 	case own && n.Kind == confirm && b.debts[n.Value].nonce == n.Nonce:
@@ -166,7 +164,7 @@ func (b *Bridge) noted(n note, origin int, now int64) {
 	case current:
 		b.beginTransfer(n)
 	case n.Kind == confirm && int(n.Value) == b.Self:
-		b.confirmed(n, origin)
+		b.confirmed(n, origin, now)
 	}
 	e := ipc.NoOp.From(b.Self)
 	if (n.Kind == need || n.Kind == ask) && (current || !own) {
@@ -219,7 +217,7 @@ func (b *Bridge) connect() {
 	if b.out != nil && (b.out.ctx.Err() != nil || b.out.conn.Replaced()) {
 		b.Log.Info("the application has disconnected")
 		b.out.close()
-		b.out = nil
+		b.out, b.disconnected = nil, time.Now()
 	}
 	if b.out == nil {
 		if conn, err := b.Dial(); err == nil {
@@ -262,7 +260,7 @@ func (b *Bridge) Restore(from io.Reader) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if s.Resets != b.state.Resets && b.replay.Load() == 0 {
-		b.expireUpdates(0)
+		b.expireUpdates(time.Now(), false)
 	}
 	b.state, b.history = s, h
 	clear(b.floors)

@@ -111,10 +111,14 @@ func (b *Bridge) floor(sender uint32) uint64 {
 	return floor
 }
 
-// expireUpdates drops the application's unordered updates that are older than age.
-func (b *Bridge) expireUpdates(age time.Duration) {
-	if cutoff := time.Now().Add(-age); cutoff.After(b.cutoff) {
-		b.cutoff = cutoff
+// expireUpdates drops the unordered updates from before a system reset. If starting is set, the application had no
+// state then, and its current run gets startGrace.
+func (b *Bridge) expireUpdates(reset time.Time, starting bool) {
+	if starting {
+		reset = reset.Add(-max(0, min(startGrace, reset.Sub(b.disconnected))))
+	}
+	if reset.After(b.cutoff) {
+		b.cutoff = reset
 	}
 }
 

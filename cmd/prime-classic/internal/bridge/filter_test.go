@@ -80,10 +80,13 @@ func TestOrderedUpdatesDoNotSurviveAReset(t *testing.T) {
 
 func TestFirstUpdateSurvivesTheResetThatItsApplicationCauses(t *testing.T) {
 	simulate(t, 1, 0, func(w *world) {
-		pass(minRound / 2)
-		w.daemons[1].refusals.Store(100) // one second
-		w.submit(1)
-		w.resetSystem()
+		w.daemons[1].refusals.Store(200) // two seconds
+		w.submit(1)                      // by the previous run
+		pass(tick)
+		for id := 1; id <= 3; id++ {
+			w.restartMaster(id)
+		}
+		w.delivers(1, "updates of two runs", func() { w.submit(1) })
 		w.step(2, w.all...)
 	})
 }

@@ -77,6 +77,7 @@ type site struct {
 	inputs  map[int]chan []byte
 	cut     int  // the machine that is cut off from both networks
 	offline set  // the masters whose own network has failed
+	others  bool // the applications are not Spire's: they lack its socket, and never ask for a transfer
 	noatime bool // activity is invisible
 	seq     uint32
 }
@@ -164,7 +165,7 @@ func (s *site) receive(m *master, d ipc.Delivery) {
 		m.active = true
 		return
 	}
-	if m.lastEvent.IsZero() && !follows(m.at, d.Position) {
+	if !s.others && m.lastEvent.IsZero() && !follows(m.at, d.Position) {
 		s.inputs[m.id] <- signed(ipc.Transfer.From(m.id))
 	}
 	m.lastEvent = time.Now()
@@ -220,7 +221,7 @@ func (s *site) setOffline(ids ...int) {
 func (s *site) loseShares() {
 	shares := 0
 	for id, m := range s.masters {
-		if m != nil && s.online(id) {
+		if m != nil && !m.waiting && s.online(id) {
 			shares++
 		}
 	}
@@ -239,7 +240,7 @@ type activity struct {
 
 func (a activity) Clear() (bound bool) {
 	a.locked(func() {
-		if bound = a.masters[a.id] != nil; bound {
+		if bound = !a.others && a.masters[a.id] != nil; bound {
 			a.masters[a.id].active = false
 		}
 	})
@@ -247,7 +248,7 @@ func (a activity) Clear() (bound bool) {
 }
 
 func (a activity) Seen() (seen bool) {
-	a.locked(func() { seen = !a.noatime && a.masters[a.id] != nil && a.masters[a.id].active })
+	a.locked(func() { seen = !a.noatime && !a.others && a.masters[a.id] != nil && a.masters[a.id].active })
 	return seen
 }
 

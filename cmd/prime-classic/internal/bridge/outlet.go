@@ -53,6 +53,7 @@ type outlet struct {
 	resetAt    uint64 // number of the last reset
 	stalled    bool   // events are dropped until the queue is empty
 	transferAt uint64 // number of the barrier before the application's last transfer; 0 after a system reset
+	asked      bool   // the application has requested a transfer
 	holding    bool   // the newest event is held back, so that a refresh can omit it
 	held       *item
 	checked    uint64    // written at the last call of hung
@@ -99,6 +100,9 @@ func (o *outlet) release() {
 
 // observed reports whether the application shows when it has received a state.
 func (o *outlet) observed() bool { return o.active.Load() != 0 }
+
+// usesTransfers reports whether the application is known to fetch state. A reset could cost any other its state.
+func (o *outlet) usesTransfers() bool { return o.master.Load() || o.asked }
 
 // transferred reports whether the application has reached its last transfer and, if it is observed, completed it.
 func (o *outlet) transferred() bool {

@@ -3,7 +3,7 @@ package bridge
 import "time"
 
 // A master that has missed signature shares answers no client until its next state transfer. No daemon can see that,
-// so all applications get a transfer in turn. A lost transfer leaves an application without state, so its bridge first
+// so all masters get a transfer in turn. A lost transfer leaves an application without state, so its bridge first
 // probes that enough others have it. See docs/adr/0098-c-applications-recover.md.
 
 const (
@@ -51,7 +51,8 @@ func (b *Bridge) takeTurn() {
 	spaced := func(turns int64) bool { return turn%((turns+n-1)/n*n+1) == 0 }
 	needed := b.Group.Quorum()
 	switch {
-	case !b.hasState(), b.out.observed() && spaced(degradedSpacing), spaced(unobservedSpacing):
+	case !b.hasState(), b.out.observed() && spaced(degradedSpacing),
+		b.out.usesTransfers() && spaced(unobservedSpacing):
 		needed-- // with this replica, they are a quorum
 	case !b.out.observed():
 		return
@@ -79,10 +80,14 @@ func (b *Bridge) endRefresh() {
 }
 
 // confirmed counts a confirmation for this replica, and requests the transfer when the probe has enough.
-func (b *Bridge) confirmed(n note, origin int) {
+func (b *Bridge) confirmed(n note, origin int, now int64) {
 	b.transfer.add(n, origin)
 	r := &b.refresh
 	if r.probe.add(n, origin); r.needed == 0 || r.probe.count < r.needed || b.out.holding {
+		return
+	}
+	if budget := b.state.Members[b.Self].Requests; !budget.take(now, requestBurst, requestInterval) {
+		b.endRefresh() // the request would be refused, and the application would wait meanwhile
 		return
 	}
 	b.Log.Debug("refreshing the application's state")

@@ -53,7 +53,7 @@ func TestStateSurvivesAnOutageOfTheMastersNetwork(t *testing.T) {
 			simulate(t, 1, k, func(w *world) {
 				w.setOffline(w.all...)
 				w.submit(w.all...)
-				if pass(15 * time.Minute); len(w.unavailable()) != 2+k {
+				if pass(8 * time.Minute); len(w.unavailable()) != 2+k {
 					w.t.Errorf("unavailable: %v; want f+k+1", w.unavailable())
 				}
 				w.setOffline()
@@ -183,6 +183,20 @@ func TestUnobservedMasterRecovers(t *testing.T) {
 		}
 		pass(25 * time.Minute)
 		w.answering(w.all...)
+	})
+}
+
+func TestOtherApplicationsAreNotRefreshed(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		w.locked(func() { w.others = true })
+		for _, id := range w.all {
+			w.restartMaster(id)
+			pass(3 * time.Second)
+		}
+		before := w.order(1)
+		if pass(25 * time.Minute); w.order(1) != before || len(w.daemons[1].Troubles()) > 0 {
+			w.t.Errorf("%d records in an idle cluster; warnings: %v", w.order(1)-before, w.daemons[1].Troubles())
+		}
 	})
 }
 

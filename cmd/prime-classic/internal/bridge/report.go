@@ -87,9 +87,10 @@ func (b *Bridge) report() {
 		b.troubles.End(troubleState)
 		b.ready.Set(1)
 	}
-	if o := b.out; o != nil && o.master.Load() && o.read.Load() > 1 && !o.observed() {
-		b.troubles.Begin(troubleAtime, "the daemon cannot see whether the master receives its state; "+
-			"mount the sockets' directory without noatime, and run both as the same user")
+	if o := b.out; o != nil && o.usesTransfers() && o.read.Load() > 1 && !o.observed() {
+		b.troubles.Begin(troubleAtime, "the daemon cannot see whether the master receives its state, which a long "+
+			"failure of Spines can therefore destroy; keep the master's sm_ipc_main socket in the directory of --sockets, "+
+			"mount that without noatime, and run both as the same user")
 	} else {
 		b.troubles.End(troubleAtime)
 	}

@@ -92,6 +92,9 @@ func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 			b.drop(droppedOld, fmt.Errorf("sender %d has already sent a higher incarnation or sequence number", e.Sender))
 		default:
 			newest[e.Sender] = number
+			b.mu.Lock()
+			b.connect() // a previous run of the application must have ended before this update
+			b.mu.Unlock()
 			now := time.Now()
 			if now.After(backlogEnd) { // otherwise, the update may be as old as the one that it waited behind
 				received = now
@@ -114,6 +117,9 @@ func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 func (b *Bridge) asked() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.out != nil {
+		b.out.asked = true
+	}
 	if b.request.Kind != need && b.request.Kind != ask {
 		b.request = note{Kind: ask, Nonce: nonce()}
 	}

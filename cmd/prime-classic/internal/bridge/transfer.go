@@ -17,6 +17,7 @@ const (
 type transfer struct {
 	tally
 	since   time.Time // when it was ordered
+	reached time.Time // when the application had read up to it
 	routine bool      // the application had the state until then
 }
 
@@ -53,8 +54,13 @@ func (b *Bridge) beginTransfer(n note) {
 	if !o.holding && o.transferAt != notOrdered {
 		return // the application has asked by itself, and has no gap
 	}
-	b.transfer = transfer{tally{nonce: n.Nonce}, time.Now(), o.holding}
+	b.transfer = transfer{tally: tally{nonce: n.Nonce}, since: time.Now(), routine: o.holding}
 	o.held = nil
+	for id, d := range b.debts {
+		if d.item > o.pushed { // for the omitted event
+			b.debts[id] = debt{}
+		}
+	}
 	b.endRefresh()
 	o.push(item{datagram: b.datagram(ipc.NoOp.From(b.Self), ipc.Position{}), tracked: true, barrier: true})
 	o.transferAt = o.pushed
@@ -62,8 +68,13 @@ func (b *Bridge) beginTransfer(n note) {
 
 // retryTransfer repeats a transfer whose states have not arrived.
 func (b *Bridge) retryTransfer() {
-	if !b.forwarding() || b.out.read.Load() < b.out.transferAt || b.out.transferred() ||
-		time.Since(b.transfer.since) < transferTime {
+	if !b.forwarding() || b.out.read.Load() < b.out.transferAt || b.out.transferred() {
+		return
+	}
+	if b.transfer.reached.IsZero() {
+		b.transfer.reached = time.Now()
+	}
+	if time.Since(b.transfer.reached) < transferTime {
 		return
 	}
 	b.limited.Warn("the application has not received its state; requesting it again")
