@@ -42,6 +42,7 @@ type limits struct {
 	request   time.Duration // for a barrier or a write
 	quorum    time.Duration // for a barrier, before the front says that it has no leader
 	reconnect time.Duration // the same, if too few replicas are connected
+	apply     time.Duration // the same, while a quorum responds and the store works on one ordinal
 	probe     time.Duration // between barriers that ask only that
 }
 
@@ -58,6 +59,7 @@ func usualLimits() limits {
 		request:   7 * time.Second, // etcd's, with its usual election timeout
 		quorum:    4 * time.Second,
 		reconnect: 3 * time.Second, // etcd ends streams after three election timeouts
+		apply:     time.Minute,
 		probe:     time.Second,
 	}
 }

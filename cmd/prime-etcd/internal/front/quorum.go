@@ -22,8 +22,9 @@ const statusAge = 100 * time.Millisecond
 type standing struct {
 	ask     func() follow.Status
 	last    atomic.Pointer[sample]
-	passed  atomic.Bool // a barrier has, since the last probe
-	stalled atomic.Bool // the last probe's barrier has not, nor any since
+	behind  atomic.Pointer[sample] // the first with the current applied ordinal at which a probe waited for the store
+	passed  atomic.Bool            // a barrier has, since the last probe
+	stalled atomic.Bool            // the last probe's barrier has not, nor any since
 
 	mu      sync.Mutex
 	streams map[context.Context]context.CancelCauseFunc // that are to end without a leader
@@ -138,13 +139,28 @@ func (s *Server) probeOnce() error {
 		}
 		ctx, cancel := context.WithTimeout(s.life, limit)
 		err := s.store.Barrier(ctx)
-		if cancel(); errors.Is(err, reader.ErrBehind) {
+		if cancel(); errors.Is(err, reader.ErrBehind) && s.standing.applying(before, s.limits.apply) {
 			return nil
 		}
 		if err == nil || s.standing.now().Cluster.Epoch == before.Cluster.Epoch {
 			return err
 		}
 	}
+}
+
+// applying reports whether the store has had attested ordinals to apply since the sample before, and has been at its
+// ordinal for less than limit. Otherwise the cluster or the store is stuck, and clients should try another frontend.
+func (st *standing) applying(before *sample, limit time.Duration) bool {
+	now := st.now()
+	if now.Known <= now.Applied {
+		return now.Applied > before.Applied
+	}
+	first := st.behind.Load()
+	if first == nil || first.Applied != now.Applied {
+		first = now
+		st.behind.Store(now)
+	}
+	return now.at.Sub(first.at) < limit
 }
 
 // barrier returns when the store has all that any client was told before.

@@ -3,6 +3,7 @@ package front
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -10,6 +11,7 @@ import (
 	"go.etcd.io/etcd/server/v3/lease"
 
 	"github.com/primebft/prime/cmd/prime-etcd/internal/verified/verifiedtest"
+	"github.com/primebft/prime/follow"
 	"github.com/primebft/prime/internal/lab/wait"
 )
 
@@ -32,4 +34,28 @@ func TestSlowStoreHasALeader(t *testing.T) {
 	short, cancel := context.WithTimeout(ctx, slow.limits.quorum)
 	defer cancel()
 	is(t, stores[0].Barrier(short), context.DeadlineExceeded)
+}
+
+func TestStuckStoreHasNoLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var status follow.Status
+		var st standing
+		st.init(func() follow.Status { return status })
+		for i, step := range []struct {
+			after          time.Duration
+			applied, known uint64
+			want           bool
+		}{
+			{time.Second, 0, 0, false}, // the replicas respond, but execute nothing
+			{time.Second, 0, 2, true}, {59 * time.Second, 0, 3, true}, {time.Second, 0, 4, false},
+			{time.Second, 1, 4, true}, {time.Second, 4, 4, true}, {time.Hour, 4, 5, true},
+		} {
+			before := st.now()
+			<-time.After(step.after)
+			status.Applied, status.Known = step.applied, step.known
+			if got := st.applying(before, usualLimits().apply); got != step.want {
+				t.Errorf("step %d: got %t", i, got)
+			}
+		}
+	})
 }
