@@ -155,7 +155,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is at or near its connection limit {{ $labels.kind }}"
+          summary: "{{ $labels.instance }} refuses connections, or is near its limit {{ $labels.kind }}"
           runbook: docs/operate/monitoring.md#primeconnectionshigh
 
       - alert: PrimeOverloaded

@@ -119,7 +119,10 @@ func (t *sessions) routes() []route {
 func (m *Mesh) steerSessions() {
 	m.steering.Lock()
 	defer m.steering.Unlock()
-	m.sockets.steer(m.sessions.routes())
+	if err := m.sockets.steer(m.sessions.routes()); err != nil {
+		m.warn(0, "cannot give each peer its own receive buffer; if the cause is memory, raise net.core.optmem_max",
+			slog.String("cause", err.Error()))
+	}
 }
 
 // openSockets opens the sockets at the address at which connections are taken.
@@ -133,7 +136,7 @@ func (m *Mesh) openSockets() error {
 	if err != nil {
 		return err
 	}
-	s.steer(nil)
+	_ = s.steer(nil) // the first session reports a failure
 	s.joins = true
 	for _, one := range s.all {
 		_ = one.conn.SetReadBuffer(socketBuffer)

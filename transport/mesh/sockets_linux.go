@@ -39,10 +39,10 @@ func bindSockets(at netip.AddrPort, peers int) (sockets, error) {
 
 // steer gives the kernel a program that chooses a datagram's socket from its header (package seal): by its session, or
 // else by its class. If the kernel refuses the program, datagrams still arrive, but share receive buffers.
-func (s *sockets) steer(routes []route) {
+func (s *sockets) steer(routes []route) (err error) {
 	raw := s.all[0].raw
 	if raw == nil {
-		return
+		return nil
 	}
 	program := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 1}} // loads it as big-endian
 	for _, r := range routes {
@@ -58,7 +58,8 @@ func (s *sockets) steer(routes []route) {
 		{Code: unix.BPF_RET | unix.BPF_A},
 	}...)
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF,
+		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF,
 			&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
 	})
+	return err
 }

@@ -20,4 +20,4 @@ func bindSockets(at netip.AddrPort, _ int) (sockets, error) {
 }
 
 // steer does nothing, because there is only one socket.
-func (*sockets) steer([]route) {}
+func (*sockets) steer([]route) error { return nil }

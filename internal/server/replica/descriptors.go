@@ -22,6 +22,8 @@ const (
 	ownDescriptors = 96
 	// peerDescriptors is how many it keeps more for each other replica that connects to it.
 	peerDescriptors = 16
+	// udpDescriptors of those are UDP sockets, which each epoch opens again. No connection may take them.
+	udpDescriptors = 3
 )
 
 // admission refuses connections for which there are no descriptors. The system gives each the lowest number that is
@@ -81,8 +83,8 @@ func descriptorLimit() int {
 
 // room is how many descriptors there are for clients, and for everybody who connects.
 func room(limit int, c config.Cluster) (clients, all int) {
-	all = max(1, limit-ownDescriptors)
-	return max(1, all-peerDescriptors*len(c.Replicas)), all
+	free, n := limit-ownDescriptors, len(c.Replicas)
+	return max(1, free-peerDescriptors*n), max(1, free-udpDescriptors*n)
 }
 
 // reserve keeps descriptors for the replica itself, in an epoch that begins.
