@@ -36,7 +36,11 @@ func (e *enumeration) showToLiveParties(c *falseClaim) map[string]bool {
 	stop := e.serve(e.members)
 	parties := map[string]liveParty{"running replica": e.replicaIn(last.dir, "running")}
 	stop()
-	stopCorrect := e.serve(c.correct)
+	correct, isControl := c.correct, len(c.correct) < len(e.members)-e.anchor.F
+	if isControl { // a search ends as soon as a quorum reports no later epoch, so the others must be fewer
+		correct = correct[e.anchor.K:]
+	}
+	stopCorrect := e.serve(correct)
 	defer stopCorrect()
 	defer e.serveClaim(c)()
 
@@ -49,7 +53,7 @@ func (e *enumeration) showToLiveParties(c *falseClaim) map[string]bool {
 		"client":            e.client(), "follower": e.follower(), "manage": e.command(), "overlay node": e.overlayNode(),
 	})
 	duration := claimTime
-	if isControl := len(c.correct) < len(e.members)-e.anchor.F; !isControl {
+	if !isControl {
 		parties["machine of another change"] = e.replicaIn(e.install(e.newPath("waiting"), e.waiting), "")
 		duration += claimTime
 	}
