@@ -333,8 +333,9 @@ sim: build ## Run simulations with Byzantine faults (SIMSEEDS=1-2000 SIMTIME=300
 
 # See docs/internals/latency-simulation.md; `make test-all` runs a small instance.
 latency: build ## Check the latency bound under the default limits, and search for attacks on it
-	bin/prime sim --bound --seeds 1-100
+	bin/prime sim --bound --seeds 1-192
 	bin/prime sim --bound --search --seeds 1-12
+	bin/prime sim --bound --search --seeds 61-84 --steps 24
 	PRIME_EVERY_BUG=1 $(GO) test -count=1 -v -timeout 40m ./internal/sim -run 'TestPlantedBugs/^search_'
 
 # docs/internals/overload.md lists the cells and flags. CELLS is a regular expression.

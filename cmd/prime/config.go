@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -23,6 +24,7 @@ type configCmd struct {
 type configCheckCmd struct {
 	Dir  string `required:"" placeholder:"DIR" help:"Cluster, replica or prime-etcd frontend directory."`
 	JSON bool   `name:"json" help:"Print the problems as a JSON list."`
+	uplinkFlag
 }
 
 // Help is shown below the flags.
@@ -32,6 +34,9 @@ is a problem, and with 0 otherwise. A value outside its safe range is also repor
 the replica uses instead. Reads the files that a start reads, except the write-ahead log, checkpoints and the
 application's data. The replica may be running.
 
+Also prints the load at which the latency bound holds under attack, and the links that this needs. With
+--uplink-mbit, rate limits that are too high for those links are a problem, whose remedy gives suitable ones.
+
 Example:
   prime config check --dir demo
   prime config check --dir demo/r1 --json`
@@ -39,10 +44,18 @@ Example:
 
 // Run checks.
 func (c *configCheckCmd) Run(g *globals) error {
-	err := checkDirectory(c.Dir)
+	uplink, err := c.uplink()
+	if err != nil {
+		return err
+	}
+	cluster, unread := newestCopy(c.Dir)
+	if err = checkDirectory(c.Dir); err == nil && uplink != 0 {
+		err = cmp.Or(unread, checkUplink(c.Dir, cluster, uplink))
+	}
 	if !c.JSON {
 		if err == nil {
 			printForgeryNoteOf(g.out, c.Dir)
+			printCapacity(g.out, cluster, uplink)
 			_, err = fmt.Fprintf(g.out, "%s: no fault\n", c.Dir)
 		}
 		return err

@@ -28,6 +28,8 @@ type clusterFlags struct {
 	NoReplicasSubmit bool `help:"Reject updates submitted under the replicas' own keys (replicas_submit = false)."`
 
 	Rules *int `placeholder:"N" help:"Protocol version, such as 7 for programs of 1.5.0. Default: the newest."`
+
+	uplinkFlag
 }
 
 // checkRulesFlag refuses a value of --rules that is not a protocol version.
@@ -68,7 +70,7 @@ func (f clusterFlags) apply(c *config.Cluster, preset config.Preset) error {
 	if f.Secure {
 		c.Secure()
 	}
-	return cmp.Or(errs[0], errs[1])
+	return cmp.Or(errs[0], errs[1], f.fitLimits(c))
 }
 
 // whoMay reads the flag that says who is a client, or a reader.

@@ -47,7 +47,8 @@ writes this replica's key share to DIR/share.key.
 
 Use --operator to allow later reconfiguration (prime operators keygen creates operator keys), and --clients to allow
 clients to submit updates. Without --clients, no external client is allowed, whatever the preset.
-If the replicas are at several sites, use --limits wan as well as --preset wan.
+If the replicas are at several sites, use --limits wan as well as --preset wan. Use --uplink-mbit to adapt the
+rate limits to the slowest replica's link.
 
 For prime-etcd, use --app etcd, and concatenate the frontends' front.pub files for --clients. Every key in that
 file gets full access to the store.
@@ -59,6 +60,10 @@ Examples:
 
 // Run joins.
 func (c *joinCmd) Run(g *globals) error {
+	if c.Running != "" && c.UplinkMbit != nil {
+		return usageError(errors.New("--uplink-mbit: a running cluster already has its rate limits; " +
+			"omit it here, and pass it to prime config check"))
+	}
 	c.readRunning(g)
 	operators, err := c.operators()
 	if err != nil {

@@ -119,18 +119,18 @@ func TestViewChangeTerm(t *testing.T) {
 	}
 }
 
-// TestPlans: 48 seeds cover all combinations, and every recovery time ends while there is still load to judge.
+// TestPlans: 144 seeds cover all combinations, and every recovery time ends while there is still load to judge.
 func TestPlans(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
-	for seed := range uint64(100) {
+	for seed := range uint64(192) {
 		r := prepare(t, seed+1, 0, "none")
 		if seen[r.plan.String()] = true; r.judge.recovered >= clock.Instant(r.plan.length) {
 			t.Errorf("seed %d: recovery ends at %v of %v", seed+1, rounded(r.judge.recovered), r.plan.length)
 		}
 	}
-	if len(seen) != 48 {
-		t.Errorf("%d combinations, want 48", len(seen))
+	if len(seen) != 144 {
+		t.Errorf("%d combinations, want 144", len(seen))
 	}
 }
 

@@ -30,7 +30,7 @@ func newLimits(p *plan, s *driver.Setup) limits {
 // backlog describes the work of the replica that returns from the outage. It has missed the clients' load and all that
 // Byzantine origins may send, and fetches that at the rate of one peer's link.
 func (p *plan) backlog(s *driver.Setup) bound.Outage {
-	load := int64(smallBytes*time.Second/p.small + time.Duration(p.burst*s.Wire.UpdateBytes)*time.Second/p.large)
+	load := int64(time.Duration(p.payload)*time.Second/p.small) + int64(p.burstRate(s.Wire.UpdateBytes))
 	byzantine, history := int64(p.group.F()*s.Cluster.Rates().Origin), int64(p.node.Queues.HistoryBytes)
 	missed := (load + byzantine) * p.outage.until.Sub(p.outage.from).Milliseconds() / 1000
 	return bound.Outage{MissedBytes: min(missed, history), Checkpoint: p.exhausts() || missed > history,

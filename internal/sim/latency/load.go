@@ -4,14 +4,34 @@ import (
 	"slices"
 	"time"
 
+	"github.com/primebft/prime/internal/conf/capacity"
 	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
 	"github.com/primebft/prime/internal/sim/kernel"
 )
 
-// smallBytes is the payload of most updates, as in the paper's experiments.
+// smallBytes is the payload of most updates at a light load, as in the paper's experiments.
 const smallBytes = 512
+
+// leastPayload is the payload for which prime config check reports a number of updates.
+const leastPayload = 300
+
+// burstRate returns the bytes per second of the bursts.
+func (p *plan) burstRate(updateBytes int) int {
+	return int(time.Duration(p.burst*updateBytes) * time.Second / p.large)
+}
+
+// charge returns what an update counts against limits.origin_rate.
+func (p *plan) charge(payload int) int { return wire.UpdateCharge(payload, p.secure) }
+
+// setLoad chooses the small updates so that, with the bursts, each correct replica has the load on average.
+func (p *plan) setLoad(l capacity.Load, updateBytes int) {
+	origins := p.correct().Len()
+	bytes := origins*l.Bytes - p.burstRate(updateBytes)
+	p.payload = max(leastPayload, bytes/(origins*l.Updates)-p.charge(0))
+	p.small = time.Duration(p.charge(p.payload)) * time.Second / time.Duration(bytes)
+}
 
 // startLoad schedules the clients. They do not wait for results, so a stall does not reduce the number of its samples.
 func (r *run) startLoad() {
@@ -19,7 +39,7 @@ func (r *run) startLoad() {
 	correct, end := slices.Collect(p.correct().All()), clock.Instant(p.length)
 	payload := make([]byte, r.setup.Wire.UpdateBytes)
 	r.repeat(0, end, func() time.Duration {
-		r.replicas[kernel.Choose(rng, correct...).Index()].submit(1, payload[:smallBytes])
+		r.replicas[kernel.Choose(rng, correct...).Index()].submit(1, payload[:p.payload])
 		return kernel.Span(rng, 0, 2*p.small)
 	})
 	r.repeat(clock.Instant(p.large/4), end, func() time.Duration {
@@ -55,6 +75,10 @@ func (s *replica) submit(count int, payload []byte) {
 	updates := make([]wire.Update, count)
 	for i := range updates {
 		updates[i] = wire.Update{Client: kernel.ClientID(s.id.Index()), Seq: s.run.judge.accept(s.id), Payload: payload}
+		s.run.signUpdate(&updates[i])
+	}
+	if s.run.plan.secure { // the client port verifies the signatures
+		s.charge(time.Duration(count) * s.run.costs.Verify)
 	}
 	s.charge(time.Duration(count) * s.run.costs.OfFrame(len(payload)))
 	s.Give(core.Input{Submit: updates})

@@ -25,9 +25,12 @@ type plan struct {
 	commit    time.Duration // longest WAL commit
 	snapshot  time.Duration // longest time to write a checkpoint
 	outage    outage
+	load      loadKind
+	payload   int  // of the small updates
+	secure    bool // the cluster has the settings of prime init --secure
 }
 
-// site is a preset, its network, and a load that fits that network.
+// site is a preset, its network, and a light load.
 type site struct {
 	node       config.Node
 	links      wan.Profile
@@ -84,8 +87,9 @@ const (
 
 func stream(seed uint64, which int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(which))) }
 
-// newPlan counts through the adversary's roles, the presets, the sizes and the outages, so that any 48 consecutive
-// seeds cover all combinations. A length of 0 selects the default.
+// newPlan counts through the adversary's roles, the presets and the sizes in every 12 seeds. The first 48 seeds combine
+// these with each outage at a light load. The next 48 combine them with each published load, and the 48 after those add
+// an outage to that. A length of 0 selects the default.
 func newPlan(seed uint64, length time.Duration) *plan {
 	i, rng := seed-1, stream(seed, planStream)
 	p := &plan{site: [...]func() site{wanSite, lanSite}[i/2%2](),
@@ -97,7 +101,13 @@ func newPlan(seed uint64, length time.Duration) *plan {
 	p.slow = kernel.Choose(rng, 0, kernel.Choose(rng, correct...))
 	p.commit = kernel.Choose(rng, 200*time.Microsecond, time.Millisecond, 4*time.Millisecond)
 	p.snapshot = kernel.Choose(rng, 10*time.Millisecond, 100*time.Millisecond, 500*time.Millisecond)
-	if p.outage.kind = outageKind(i / 12 % uint64(outageKinds)); p.outage.kind == noOutage {
+	p.load, p.payload, p.outage.kind = lightLoad, smallBytes, outageKind(i/12%uint64(outageKinds))
+	if part := i / 48 % 3; part > 0 {
+		p.load, p.secure = [...]loadKind{defaultRates, fittedRates}[i/12%2], i/24%2 == 1
+		p.outage.kind = [...]outageKind{noOutage, kernel.Choose(rng, restart, powerLoss)}[part-1]
+		p.length, p.trial = p.length*3/10, p.trial/2 // a second of this load costs as much as many of the light one
+	}
+	if p.outage.kind == noOutage {
 		p.length = cmp.Or(length, p.length)
 		return p
 	}
@@ -130,7 +140,11 @@ func (p *plan) String() string {
 	if p.leads() {
 		role = "leader"
 	}
-	return fmt.Sprintf("%s, n = %d, Byzantine %s, %s", p.node.Preset, p.group.N(), role, p.outage.kind)
+	text := fmt.Sprintf("%s, n = %d, Byzantine %s, %s, %s", p.node.Preset, p.group.N(), role, p.outage.kind, p.load)
+	if p.secure {
+		text += ", secure"
+	}
+	return text
 }
 
 func (p *plan) space(seed uint64, limits wire.Limits) *shape.Space {

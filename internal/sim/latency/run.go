@@ -106,9 +106,10 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	return r.report, ctx.Err()
 }
 
-func newRun(o Options) (r *run, err error) {
-	p := newPlan(o.Seed, o.Length)
-	cluster, keys := driver.NewCluster(p.group, config.NewestRules, p.node.Preset.Limits(p.group.N()), false)
+func newRun(o Options) (*run, error) { return newPlan(o.Seed, o.Length).newRun(o) }
+
+func (p *plan) newRun(o Options) (r *run, err error) {
+	cluster, keys := p.newCluster()
 	r = &run{options: o, plan: p, keys: keys, costs: experiment.DefaultCosts(), tasks: stream(o.Seed, taskStream)}
 	shared, err := host.NewShared(cluster)
 	if err != nil {

@@ -19,6 +19,8 @@ type Seat struct {
 	Correct group.Set     // rules apply only to messages to and from these replicas
 	Rand    *rand.Rand
 	Sign    func(wire.Message) *wire.Envelope
+
+	SignUpdate func(*wire.Update) // signs as Client; may be nil if clients do not sign
 }
 
 // Adversary is a core.Machine that applies a strategy to the messages of a correct core.

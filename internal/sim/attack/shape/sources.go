@@ -7,6 +7,7 @@ import (
 	"github.com/primebft/prime/internal/core/order"
 	"github.com/primebft/prime/internal/core/preorder"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
 )
 
@@ -66,12 +67,18 @@ func (a *Adversary) request(r *Rule) {
 	}
 }
 
+// Client returns the client of the updates that a Byzantine replica creates.
+func Client(id group.ID) wire.ClientID { return wire.ClientID{0xff, byte(id)} }
+
 // nextRequest fills a request with copies of one update. They cost the protocol as much as distinct ones.
 func (a *Adversary) nextRequest(r *Rule) *wire.PreorderRequest {
 	c := &a.seat.Config
 	size := min(r.Size, c.Limits.RequestBytes)
 	count := min(max(1, r.Updates, (size+c.Limits.UpdateBytes-1)/c.Limits.UpdateBytes), c.Limits.RequestUpdates)
-	u := wire.Update{Client: wire.ClientID{0xff, byte(c.Self)}, Seq: 1, Payload: make([]byte, size/count)}
+	u := wire.Update{Client: Client(c.Self), Seq: 1, Payload: make([]byte, size/count)}
+	if a.seat.SignUpdate != nil {
+		a.seat.SignUpdate(&u)
+	}
 	a.seq++
 	m := &wire.PreorderRequest{Seq: a.seq, Updates: slices.Repeat([]wire.Update{u}, count)}
 	if r.Action == Offer {

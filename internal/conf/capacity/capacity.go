@@ -1,0 +1,96 @@
+// Package capacity relates a cluster's rate limits to the speed of its links. It computes the load at which the latency
+// bound holds under attack, and the limits that leave room for an attack on given links.
+//
+// The shares in this package are not derived from the protocol: `prime sim --bound` checks them. See
+// docs/operate/capacity.md.
+package capacity
+
+import (
+	"cmp"
+
+	"github.com/primebft/prime/config"
+)
+
+// Uplink is the number of bytes per second that a replica can send to all of its peers together.
+type Uplink int64
+
+// Speeds of uplinks.
+const (
+	Mbit    Uplink = 1_000_000 / 8
+	Slowest        = 10 * Mbit // that the preset wan supports
+)
+
+// Mbits returns the speed in Mbit/s, rounded up.
+func (u Uplink) Mbits() int { return int((u + Mbit - 1) / Mbit) }
+
+const kib = 1 << 10
+
+// Shares in percent.
+const (
+	fittedRate  = 40 // limits.origin_rate, of the uplink's share for one peer
+	fittedLoad  = 72 // the load, of such a rate
+	defaultLoad = 5  // the load, of a rate that can fill the uplink
+)
+
+// The updates per second in the whole cluster that one CPU core per replica handles beside an attack.
+const (
+	unsignedUpdates = 10_000
+	signedUpdates   = 4_000
+)
+
+const (
+	// proposalBytes is how much of the uplink each proposal needs, so that its copies and votes remain a small share.
+	proposalBytes = 64 * kib
+	// slowRate is the origin rate below which the time to reconcile one full request matters to the latency bound.
+	slowRate = 4 << 20
+	// leastRate is the lowest valid limits.origin_rate.
+	leastRate = 16 * kib
+)
+
+// Load is what the clients of each replica submit per second. Bytes counts as limits.origin_rate does.
+type Load struct {
+	Bytes, Updates int
+}
+
+func peers(c config.Cluster) int { return max(1, 3*c.F+2*c.K) }
+
+// Required returns the slowest uplink for a cluster's rate limits, which an origin or a leader at its full rate fills.
+func Required(c config.Cluster) Uplink {
+	r := c.Rates()
+	return max(Slowest, Uplink(r.Origin)*Uplink(peers(c)), Uplink(r.Proposals)*proposalBytes)
+}
+
+// Ample returns the slowest uplink on which a cluster's rate limits leave room for an attack.
+func Ample(c config.Cluster) Uplink {
+	return max(Required(c), Uplink(c.Rates().Origin)*Uplink(peers(c))*100/fittedRate)
+}
+
+// UnderAttack returns the load at which the latency bound holds whatever f replicas do. It is zero if the cluster has
+// no rate limits, or if the uplink is slower than Required.
+func UnderAttack(c config.Cluster, u Uplink) Load {
+	if u < Required(c) {
+		return Load{}
+	}
+	rates, share, updates := c.Rates(), defaultLoad, unsignedUpdates
+	if u >= Ample(c) {
+		share = fittedLoad
+	}
+	if c.Auth == config.AuthClient {
+		updates = signedUpdates
+	}
+	return Load{Bytes: rates.Origin / 100 * share, Updates: min(rates.Updates/2, updates/(peers(c)+1))}
+}
+
+// Fit returns the limits of a cluster with rate limits, changed so that the uplink is ample.
+func Fit(c config.Cluster, u Uplink) config.Limits {
+	l, link := c.Limits, int(u/Uplink(peers(c)))
+	l.OriginRate = max(leastRate, link/100*fittedRate/kib*kib)
+	if proposals := int(u / proposalBytes); proposals < c.Rates().Proposals {
+		inlined := max(config.WANNamedBytes, link/333/kib*kib) // 3 ms of the link, like the default on 1 Gbit/s
+		l.ProposalRate, l.NamedBytes = proposals, min(inlined, cmp.Or(l.NamedBytes, 128*kib))
+	}
+	if l.OriginRate < slowRate {
+		l.RequestBytes = min(l.RequestBytes, 2*l.UpdateBytes)
+	}
+	return l
+}
