@@ -42,6 +42,10 @@ func (f uplinkFlag) fitLimits(c *config.Cluster) error {
 	if created.Rules = cmp.Or(c.Rules, config.NewestRules); created.Rates() == (config.Rates{}) {
 		return usageError(fmt.Errorf("--uplink-mbit: rules %d has no rate limits; omit it or --rules", c.Rules))
 	}
+	if u < capacity.SlowestLAN && c.Limits.NamedBytes != config.WANNamedBytes {
+		return usageError(fmt.Errorf("--uplink-mbit: links below %d Mbit/s need longer timers; add --preset wan, and "+
+			"for prime join also --limits wan", capacity.SlowestLAN.Mbits()))
+	}
 	c.Limits = capacity.Fit(created, u)
 	return nil
 }

@@ -16,8 +16,9 @@ type Uplink int64
 
 // Speeds of uplinks.
 const (
-	Mbit    Uplink = 1_000_000 / 8
-	Slowest        = 10 * Mbit // that the preset wan supports
+	Mbit       Uplink = 1_000_000 / 8
+	Slowest           = 10 * Mbit  // that the preset wan supports
+	SlowestLAN        = 100 * Mbit // that the timers of the other presets support
 )
 
 // Mbits returns the speed in Mbit/s, rounded up.
@@ -54,6 +55,15 @@ type Load struct {
 
 func peers(c config.Cluster) int { return max(1, 3*c.F+2*c.K) }
 
+// highestRate returns the origin rate beyond which faster links do not help. One CPU core carries the default rate of
+// the preset lan, and an origin's window of requests lasts for several proposals.
+func highestRate(c config.Cluster) int {
+	const bytesPerProposal = 96 * kib
+	c.Limits.OriginRate = 0
+	r := c.Rates()
+	return int(min(int64(r.Origin), int64(r.Proposals)*bytesPerProposal))
+}
+
 // Required returns the slowest uplink for a cluster's rate limits, which an origin or a leader at its full rate fills.
 func Required(c config.Cluster) Uplink {
 	r := c.Rates()
@@ -78,13 +88,13 @@ func UnderAttack(c config.Cluster, u Uplink) Load {
 	if c.Auth == config.AuthClient {
 		updates = signedUpdates
 	}
-	return Load{Bytes: rates.Origin / 100 * share, Updates: min(rates.Updates/2, updates/(peers(c)+1))}
+	return Load{Bytes: min(rates.Origin, highestRate(c)) / 100 * share, Updates: min(rates.Updates/2, updates/(peers(c)+1))}
 }
 
 // Fit returns the limits of a cluster with rate limits, changed so that the uplink is ample.
 func Fit(c config.Cluster, u Uplink) config.Limits {
-	l, link := c.Limits, int(u/Uplink(peers(c)))
-	l.OriginRate = max(leastRate, link/100*fittedRate/kib*kib)
+	l, link := c.Limits, int(min(u/Uplink(peers(c)), 1<<30))
+	l.OriginRate = max(leastRate, min(link/100*fittedRate, highestRate(c))/kib*kib)
 	if proposals := int(u / proposalBytes); proposals < c.Rates().Proposals {
 		inlined := max(config.WANNamedBytes, link/333/kib*kib) // 3 ms of the link, like the default on 1 Gbit/s
 		l.ProposalRate, l.NamedBytes = proposals, min(inlined, cmp.Or(l.NamedBytes, 128*kib))

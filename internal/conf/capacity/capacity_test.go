@@ -12,15 +12,23 @@ func cluster(p config.Preset, f, k int) config.Cluster {
 
 // TestFittedLoad checks that the correct replicas alone may submit a fifth of what the links carry without faults.
 func TestFittedLoad(t *testing.T) {
-	for _, preset := range []config.Preset{config.PresetLAN, config.PresetWAN} {
+	for preset, slowest := range map[config.Preset]Uplink{config.PresetLAN: SlowestLAN, config.PresetWAN: Slowest} {
 		for _, c := range []config.Cluster{cluster(preset, 1, 0), cluster(preset, 1, 1), cluster(preset, 2, 0)} {
-			for _, u := range []Uplink{Slowest, 100 * Mbit, 1000 * Mbit} {
+			for _, u := range []Uplink{slowest, 10 * slowest} {
 				c, n := c, peers(c)+1
 				c.Limits = Fit(c, u)
 				if load, links := (n-c.F)*UnderAttack(c, u).Bytes, n*int(u)/(n-1); 5*load < links || Ample(c) > u {
 					t.Errorf("%s, n = %d, %d Mbit/s: %d of %d bytes per second", preset, n, u.Mbits(), load, links)
 				}
 			}
+		}
+	}
+}
+
+func TestFastLinksDoNotRaiseTheRateWithoutLimit(t *testing.T) {
+	for preset, want := range map[config.Preset]int{config.PresetLAN: 64 << 20, config.PresetWAN: 1632 * kib} {
+		if got := Fit(cluster(preset, 1, 0), 1_000_000*Mbit).OriginRate; got != want {
+			t.Errorf("%s: got %d bytes per second, want %d", preset, got, want)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func TestSmallInstance(t *testing.T) {
 	}
 }
 
-// TestFoundStrategies replays strategies with which the search has exceeded the bound.
+// TestFoundStrategies replays strategies with which the search has exceeded the bound, and variants of them.
 func TestFoundStrategies(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
@@ -62,6 +62,7 @@ func TestFoundStrategies(t *testing.T) {
 		{"repeated_recalls", 1, 16 * time.Second,
 			"ignore,kinds=PRE-PREPARE,from=5s repeat,kinds=RECALL,time=200us,count=100000"},
 		{"tiny_updates", 3, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
+		{"tiny_signed_updates", 87, 2 * time.Second, "request,time=700us,count=128,size=1024,updates=1024"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := prepare(t, c.seed, c.length, c.strategy)

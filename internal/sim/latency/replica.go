@@ -119,7 +119,10 @@ func (s *replica) corrupt() error {
 	}
 	s.Corrupt(driver.Adversary{})
 	seat := shape.Seat{Core: s.core(), Config: r.setup.Shared.CoreConfig(s.Settings), Correct: r.plan.correct(),
-		Rand: stream(r.options.Seed, replicaStream+int(s.id)), SignUpdate: r.signUpdate}
+		Rand: stream(r.options.Seed, replicaStream+int(s.id))}
+	if r.plan.secure {
+		seat.SignUpdate = r.signUpdate
+	}
 	seat.Sign = func(m wire.Message) *wire.Envelope { return s.Sign([]effect.Send{{Msg: m}})[0] }
 	s.Host.Wrap(func(core.Machine) core.Machine { return shape.New(seat, r.options.Strategy) })
 	return nil

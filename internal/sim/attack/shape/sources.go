@@ -70,17 +70,19 @@ func (a *Adversary) request(r *Rule) {
 // Client returns the client of the updates that a Byzantine replica creates.
 func Client(id group.ID) wire.ClientID { return wire.ClientID{0xff, byte(id)} }
 
-// nextRequest fills a request with copies of one update. They cost the protocol as much as distinct ones.
+// nextRequest fills a request with copies of one update. They cost the protocol as much as distinct ones, unless
+// clients sign: each then gets its own number and signature.
 func (a *Adversary) nextRequest(r *Rule) *wire.PreorderRequest {
 	c := &a.seat.Config
 	size := min(r.Size, c.Limits.RequestBytes)
 	count := min(max(1, r.Updates, (size+c.Limits.UpdateBytes-1)/c.Limits.UpdateBytes), c.Limits.RequestUpdates)
 	u := wire.Update{Client: Client(c.Self), Seq: 1, Payload: make([]byte, size/count)}
-	if a.seat.SignUpdate != nil {
-		a.seat.SignUpdate(&u)
-	}
 	a.seq++
 	m := &wire.PreorderRequest{Seq: a.seq, Updates: slices.Repeat([]wire.Update{u}, count)}
+	for i := 0; a.seat.SignUpdate != nil && i < count; i++ {
+		m.Updates[i].Seq = 2 * (a.seq*uint64(c.Limits.RequestUpdates) + uint64(i)) // no two form a batch
+		a.seat.SignUpdate(&m.Updates[i])
+	}
 	if r.Action == Offer {
 		m.NotBefore = c.Wall + int64(a.now) - int64(preorder.TimeLag)
 	}
