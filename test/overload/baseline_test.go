@@ -96,6 +96,10 @@ func (c *cluster) addCallers(count int) float64 {
 	vtime.Elapse(3 * time.Second)
 	from := time.Now()
 	vtime.Elapse(8 * time.Second)
+	// All callers may get their results at once, so a period with few calls of each would give a random figure.
+	for len(c.heavy.endedIn(since(from))) < 4*c.heavy.outstanding() && time.Since(from) < time.Minute {
+		vtime.Elapse(time.Second)
+	}
 	rate, failed := c.heavy.throughput(since(from)), len(c.heavy.endedIn(since(start)).errors())
 	c.t.Logf("%d more callers: %.1f/s, %d failed, view %d", count, rate, failed, c.view())
 	if failed > 0 {

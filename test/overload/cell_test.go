@@ -73,7 +73,7 @@ func (c cell) resources(speed int) resources {
 	case cpuBound:
 		r.cpuFactor, r.compute = 20/divisor, 4*time.Millisecond/divisor
 	case diskBound:
-		r.payloadBytes, r.diskBytes = 4<<10, 800e3*speed
+		r.payloadBytes, r.diskBytes = 4<<10, 1.2e6*speed
 	case applicationBound:
 		r.execute = 9 * time.Millisecond / divisor
 	}

@@ -77,6 +77,8 @@ func (g *callers) pending(p period) bool {
 	return len(g.where(func(c call) bool { return c.to.IsZero() && p.has(c.from) })) > 0
 }
 
+func (g *callers) outstanding() int { return len(g.where(func(c call) bool { return c.to.IsZero() })) }
+
 // throughput returns the successes per second in a short period. Results arrive in batches, so a plain count would
 // depend on whether the last batch is just inside the period. The weights of a Hann window avoid that.
 func (g *callers) throughput(p period) (rate float64) {
