@@ -73,7 +73,10 @@ func (c *Client) askInstead(by *link, p *Pending) {
 		return
 	}
 	if p.timing != untimed && c.links[p.attempt.Replica] == by {
-		p.miss()
+		// If clients fled from prompt refusals while others refuse too, they would all end up at one replica.
+		if p.miss(); c.pressed() && time.Since(p.began) < c.config().Retry/2 {
+			p.timing = untimed
+		}
 	}
 	// A second copy for a replica that has not answered yet would leave the outcome unknown, even if it refuses.
 	if l := c.nextLink(p); l != nil && (!p.asked.Has(l.id) || !p.update.Unsure().Has(l.id)) {

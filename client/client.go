@@ -65,6 +65,7 @@ type Client struct {
 	// turn is held by the first of the calls that wait for the window. The others queue for it, so that the end of an
 	// update wakes one goroutine, however many are waiting.
 	turn chan struct{}
+	line line
 	// shedding has a token for each update that the throttle is about to fail.
 	shedding chan struct{}
 

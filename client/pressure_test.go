@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -48,4 +49,30 @@ func TestResumeIsThrottled(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestNewestCallGoesFirstOnlyAfterATimeout(t *testing.T) {
+	t.Parallel()
+	for wait, want := range map[time.Duration]int{0: 2, time.Second: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			c, entered := unconnected(t, 1), make(chan *Pending, 5)
+			c.config().UpdateBytes = 10
+			for size, timeout := range []time.Duration{time.Hour, time.Hour, time.Hour, time.Hour, time.Millisecond} {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				go func() {
+					if p, err := c.SubmitAsync(ctx, make([]byte, size)); err == nil {
+						entered <- p
+					}
+				}()
+				synctest.Wait()
+			}
+			<-time.After(wait)
+			succeed(c, <-entered)
+			succeed(c, <-entered) // it has had the turn all along
+			if p := <-entered; p.size != want {
+				t.Errorf("after %v, call %d is next, want %d", wait, p.size, want)
+			}
+		})
+	}
 }

@@ -23,22 +23,19 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 	}
 	admitted := func() bool { return (p.again || c.windowOpen() && c.hasNumber()) && !c.delayed(p) }
 	// An urgent update must not queue behind those that the throttle delays.
-	if (p.seq == 0 || p.again) && !admitted() && !p.urgent {
-		c.mu.Unlock()
-		select {
-		case c.turn <- struct{}{}:
-			c.mu.Lock()
-			_ = c.await(ctx, admitted) // the next call returns the same error
-			<-c.turn                   // a call that waits only for buffer space must not hold up smaller updates
-		case <-ctx.Done():
-			c.mu.Lock()
-		}
+	if (p.seq == 0 || p.again) && !admitted() && !p.urgent && c.takeTurn(ctx) {
+		_ = c.await(ctx, admitted) // the next call returns the same error
+		c.passTurn()               // a call that waits only for buffer space must not hold up smaller updates
 	}
 	err := c.await(ctx, func() bool { return c.fits(p) })
+	late := err == nil && c.tooLate(p) || errors.Is(err, context.DeadlineExceeded)
+	if late {
+		c.line.missed = time.Now()
+	}
 	switch {
-	case err == nil && p.seq == 0 && !p.urgent && c.tooLate(p):
+	case late && err == nil && p.seq == 0 && !p.urgent:
 		return ErrOverloaded
-	case p.again && c.throttles(p) && (err == nil && c.tooLate(p) || errors.Is(err, context.DeadlineExceeded)):
+	case late && p.again && c.throttles(p):
 		return &OutcomeUnknownError{p.seq, fmt.Errorf("%w (%w)", outcome.ErrCongested, context.DeadlineExceeded)}
 	case !errors.Is(err, context.DeadlineExceeded):
 		return err

@@ -13,8 +13,8 @@ const (
 	roundPerCPU = 16
 	// sweepInterval is how often waiting entries are asked whether they still wait, and the verdict Later is retried.
 	sweepInterval = 50 * time.Millisecond
-	// memory is for how many targets a lane is remembered.
-	memory = 4
+	// memory is for how many targets a lane is remembered. A refused client first tries all other replicas.
+	memory = 10
 )
 
 // Run submits entries as the window allows, until stop is closed. It then refuses the rest.
@@ -83,7 +83,9 @@ func (q *Queue) sweep() []*Entry {
 		if waited < sweepInterval || e.Caller.Waits(waited) {
 			return false
 		}
-		e.lane.heavyUntil = now.Add(remembered)
+		if len(e.lane.entries) > 1 {
+			e.lane.heavyUntil = now.Add(remembered / 2)
+		}
 		q.meter.refused += uint64(e.load.updates)
 		return true
 	})

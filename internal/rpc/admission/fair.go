@@ -32,9 +32,10 @@ type laneKey struct {
 type lane struct {
 	entries    []*Entry
 	tag        int64     // virtual time at which the first entry leaves, or until which the last one has paid
+	owed       bool      // it has waited for that turn, and keeps it if its entries are refused
 	inFlight   load      // of its admitted entries
 	used       time.Time // of its last entry
-	heavyUntil time.Time // it has had an entry refused, and may not use the reserve
+	heavyUntil time.Time // it has had one of several entries refused, and may not use the reserve
 }
 
 // turns is a heap, with the lowest tag first.
@@ -65,7 +66,9 @@ func (f *fairQueue) join(e *Entry) {
 func (f *fairQueue) push(e *Entry) {
 	l := e.lane
 	if l.entries = append(l.entries, e); len(l.entries) == 1 {
-		l.tag = max(l.tag, f.virtual+min(e.cost(), prepaid))
+		if !l.owed {
+			l.tag, l.owed = max(l.tag, f.virtual+min(e.cost(), prepaid)), true
+		}
 		heap.Push(&f.turns, l)
 	}
 }
@@ -74,7 +77,8 @@ func (f *fairQueue) push(e *Entry) {
 func (f *fairQueue) pop() *Entry {
 	l := f.turns[0]
 	e := l.entries[0]
-	f.virtual, l.tag, l.entries[0] = l.tag, l.tag+e.cost(), nil
+	f.virtual = max(f.virtual, l.tag)
+	l.tag, l.owed, l.entries[0] = f.virtual+e.cost(), len(l.entries) > 1, nil
 	if len(l.entries) == 1 {
 		l.entries = l.entries[:0]
 		heap.Pop(&f.turns)

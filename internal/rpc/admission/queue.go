@@ -106,6 +106,14 @@ func New(target time.Duration) *Queue {
 		fair: fairQueue{lanes: map[laneKey]*lane{}}}
 }
 
+// Inherit continues with the window of the previous epoch. It must precede any other call.
+func (q *Queue) Inherit(previous *Queue) {
+	previous.mu.Lock()
+	defer previous.mu.Unlock()
+	w := &previous.window
+	q.window.limit, q.window.fixed, q.window.raised = w.limit, w.fixed, w.raised
+}
+
 func (q *Queue) signal() {
 	select {
 	case q.wake <- struct{}{}:
@@ -240,17 +248,16 @@ func (q *Queue) unreserve(e *Entry) {
 	}
 }
 
-// Finish reports that the first count accepted updates cause no more work at this replica. perCall is the time that a
-// call of the application takes regardless of its records.
-func (q *Queue) Finish(count uint64, perCall time.Duration) {
+// Finish reports that the first count accepted updates cause no more work at this replica.
+func (q *Queue) Finish(count uint64, c Cluster) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.window.perCall = perCall
+	q.window.cluster = c
 	done := 0
 	for now := time.Now(); done < len(q.flights) && q.flights[done].end <= count; done++ {
 		f := &q.flights[done]
 		if q.release(f); !f.reserved {
-			q.window.finish(f.inFlight, f.admitted, now)
+			q.window.finish(f.load.updates, f.inFlight, f.admitted, now)
 		}
 	}
 	if q.flights = slices.Delete(q.flights, 0, done); !q.empty() {

@@ -99,14 +99,14 @@ func TestEntryNearItsDeadlineGivesWay(t *testing.T) {
 			r.Push(e)
 		}
 		<-time.After(time.Second)
-		r.Finish(1, 0)
+		r.Finish(1, Cluster{})
 		r.want(1, 2) // no other entry needs the place of the last
 	})
 }
 
 func TestOverdueBatchClosesTheWindow(t *testing.T) {
 	withFullWindow(t, func(r *rig) {
-		r.Finish(1, 0)
+		r.Finish(1, Cluster{})
 		for seq := range uint64(3) {
 			r.TrySubmit(r.entry(0, seq, 1).Batch, r.Submit)
 			<-time.After(time.Second)
@@ -127,10 +127,10 @@ func TestQueueAgainstCount(t *testing.T) {
 			}
 			<-time.After(10 * ms)
 			if synctest.Wait(); rng.IntN(150) == 0 {
-				r.Finish(math.MaxUint64, 0)
+				r.Finish(math.MaxUint64, Cluster{})
 			}
 		}
-		r.Finish(math.MaxUint64, 0)
+		r.Finish(math.MaxUint64, Cluster{})
 		<-time.After(time.Minute)
 		r.signal()
 		synctest.Wait()
@@ -179,4 +179,22 @@ func TestNewcomerIsNext(t *testing.T) {
 	if q.fair.pop().Batch[0].Client[0] != 2 && q.fair.pop().Batch[0].Client[0] != 2 {
 		t.Error("the newcomer waits for more than one update")
 	}
+}
+
+// A round of many busy lanes can take longer than a client's update may wait.
+func TestRefusedLaneKeepsItsTurn(t *testing.T) {
+	q := New(time.Second)
+	for client := range byte(32) {
+		fill(q, client+1, 100, 0)
+	}
+	for range 10 {
+		fill(q, 0, 1, 16<<10)
+		for range 10 {
+			if q.fair.pop().Batch[0].Client[0] == 0 {
+				return
+			}
+		}
+		q.remove(func(e *Entry) bool { return e.Batch[0].Client[0] == 0 })
+	}
+	t.Error("the client never gets its turn")
 }

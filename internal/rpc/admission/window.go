@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"math"
 	"slices"
 	"time"
 )
@@ -22,7 +23,7 @@ func (a load) times(factor float64) load {
 var (
 	// firstWindow applies until something has been measured.
 	firstWindow = load{64, 256 << 10}
-	// leastWindow guarantees progress. It is also added to a growing window, so that competing replicas converge.
+	// leastWindow guarantees progress.
 	leastWindow = load{2, 4 << 10}
 )
 
@@ -34,7 +35,8 @@ const (
 	// callsPerTarget lets an application spend three quarters of its time on records, however slow its calls are. An
 	// update waits for two calls.
 	callsPerTarget = 8
-	// A delay is fixed if steadyRounds late rounds have almost the same latency, or after maxLateRounds of any latency.
+	// A delay is fixed if steadyRounds late rounds have almost the same latency, and the other replicas have closed their
+	// windows too. After maxLateRounds, the replica follows any latency of ordering.
 	steadyRounds, maxLateRounds = 5, 12
 	// fixedFactor is the target as a multiple of a fixed delay.
 	fixedFactor = 3
@@ -44,7 +46,14 @@ const (
 
 // Target returns the time within which admitted updates should have their results, for a value of timing.retransmit.
 // With the presets, it exceeds what a Byzantine leader was found to achieve, and ends before clients retry.
-func Target(retransmit time.Duration) time.Duration { return 250*time.Millisecond + retransmit/2 }
+func Target(retransmit time.Duration) time.Duration { return 400*time.Millisecond + retransmit*3/5 }
+
+// Cluster is what a replica observes of the work of all origins.
+type Cluster struct {
+	Share    float64       // updates that have been executed so far, divided by the number of replicas
+	PerCall  time.Duration // the time that a call of the application takes regardless of its records
+	Applying time.Duration // the recent time from the execution of an ordinal to its results
+}
 
 // window decides how much work may be in flight. It is deterministic, and not safe for concurrent use.
 //
@@ -53,25 +62,29 @@ func Target(retransmit time.Duration) time.Duration { return 250*time.Millisecon
 type window struct {
 	limit   load
 	base    time.Duration // see Target
-	perCall time.Duration // what a call of the application takes without any record
-	raised  time.Duration // the target for a fixed delay
+	cluster Cluster
+	fixed   time.Duration // the last delay that was found to be fixed
+	raised  time.Duration // the target for it
 
 	// A round ends when a batch that was admitted in it finishes.
 	began     time.Time
 	sum       time.Duration // of its latencies
 	count     int
+	updates   int                         // of this window that have finished in it
+	share     float64                     // cluster.Share at its start
+	closed    int                         // late rounds in which a shrunken window still had half of an equal share
 	latencies [steadyRounds]time.Duration // the means of the last rounds, the newest first
 	streak    int                         // consecutive rounds that were late if positive, or in time if negative
 	before    load                        // the largest work in flight since the last round in time
 }
 
 func (w *window) target() time.Duration {
-	return max(w.base, min(max(w.base/2+callsPerTarget*w.perCall, w.raised), maxTarget))
+	return max(w.base, min(max(w.base/2+callsPerTarget*w.cluster.PerCall, w.raised), maxTarget))
 }
 
 // finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
 // finishes at least k/d per unit of time.
-func (w *window) finish(inFlight load, admitted, now time.Time) {
+func (w *window) finish(updates int, inFlight load, admitted, now time.Time) {
 	took := max(now.Sub(admitted), time.Microsecond)
 	factor := min(float64(w.target())/float64(took), maxGrowth)
 	switch {
@@ -79,15 +92,17 @@ func (w *window) finish(inFlight load, admitted, now time.Time) {
 		if w.streak <= -2 {
 			factor = max(factor, probeGrowth)
 		}
-		w.limit = w.limit.max(inFlight.times(factor).plus(leastWindow)) // little may have been submitted
+		factor += 0.5 / math.Sqrt(float64(inFlight.updates)) // small windows catch up with large ones
+		w.limit = w.limit.max(inFlight.times(factor).plus(load{1, leastWindow.bytes})) // little may have been submitted
 	case w.streak >= 2:
 		w.limit = inFlight.times(factor / 2).max(leastWindow)
 	default:
 		w.limit = inFlight.times(factor).max(leastWindow)
 	}
+	w.updates += updates
 	if w.sum, w.count, w.before = w.sum+took, w.count+1, w.before.max(inFlight); !admitted.Before(w.began) {
 		w.endRound(w.sum / time.Duration(w.count))
-		w.began, w.sum, w.count = now, 0, 0
+		w.began, w.sum, w.count, w.updates, w.share = now, 0, 0, 0, w.cluster.Share
 	}
 }
 
@@ -98,18 +113,29 @@ func (w *window) endRound(latency time.Duration) {
 	} else {
 		w.streak, w.before = max(min(w.streak, 0)-1, -2), load{}
 	}
+	if w.streak <= 2 {
+		w.closed = 0
+	} else if float64(2*w.updates) >= w.cluster.Share-w.share {
+		w.closed++
+	}
 	least, most := slices.Min(w.latencies[:]), slices.Max(w.latencies[:])
 	switch {
-	case w.streak >= steadyRounds && most < least*5/4, w.streak >= maxLateRounds:
-		w.raised, w.streak = min(fixedFactor*least, maxTarget), 0
-		if least < maxTarget {
-			w.limit = w.limit.max(w.before)
-		}
-		w.before = load{}
-	case latency > w.raised*3/4:
+	case w.closed >= 3 && (most < least*5/4 || w.streak >= maxLateRounds):
+		w.raise(least, fixedFactor*least)
+	case w.streak >= maxLateRounds && 2*w.cluster.Applying < least:
+		w.raise(least, least*3/2) // no more, because it may be another replica's queue
+	case latency > min(w.fixed*3/2, w.raised):
 		// A queue has filled the raised target. If it stayed, the other replicas would take it for a fixed delay.
 		w.raised -= w.raised / 8
 	default:
 		w.raised = min(w.raised, fixedFactor*most)
 	}
+}
+
+// raise accepts a delay as fixed, and reopens the window.
+func (w *window) raise(delay, target time.Duration) {
+	if delay < maxTarget {
+		w.limit = w.limit.max(w.before)
+	}
+	w.fixed, w.raised, w.streak, w.before = delay, min(target, maxTarget), 0, load{}
 }

@@ -21,7 +21,8 @@ type model struct {
 	now, busy time.Time
 	origins   []origin
 	queue     []modelUpdate
-	serving   int // at the front of queue
+	serving   int     // at the front of queue
+	share     float64 // see Cluster
 	extra     time.Duration
 	rng       *rand.Rand
 }
@@ -74,8 +75,10 @@ func (m *model) serve(latencies []time.Duration) []time.Duration {
 	for !m.busy.After(m.now) {
 		for _, u := range m.queue[:m.serving] {
 			o := u.from
-			o.inFlight, o.perCall, o.finished = o.inFlight.minus(modelLoad), m.perCall, o.finished+1
-			o.finish(u.inFlight, u.admitted, m.now)
+			m.share += 1 / float64(len(m.origins))
+			o.cluster = Cluster{Share: m.share, PerCall: m.perCall}
+			o.inFlight, o.finished = o.inFlight.minus(modelLoad), o.finished+1
+			o.finish(1, u.inFlight, u.admitted, m.now)
 			latencies = append(latencies, m.now.Sub(u.admitted))
 		}
 		m.queue, m.serving = m.queue[m.serving:], 0
@@ -114,7 +117,7 @@ func (m *model) want(t *testing.T, what string, offered float64, seconds int, le
 
 func TestWindowHoldsTheTarget(t *testing.T) {
 	eachModel(t, func(t *testing.T, m *model) {
-		m.want(t, "overload", 3, 60, 0.9, 650*ms)
+		m.want(t, "overload", 3, 60, 0.9, 900*ms)
 		for i, o := range m.origins {
 			if share := float64(o.finished*len(m.origins)) / m.capacity / 60; share < 0.5 {
 				t.Errorf("replica %d has had %.2f of its share", i, share)
@@ -127,7 +130,7 @@ func TestWindowHoldsTheTarget(t *testing.T) {
 
 // The delays may also be those of a Byzantine leader, or of a queue that a Byzantine origin keeps up.
 func TestFixedDelayIsNoQueue(t *testing.T) {
-	for _, delay := range []time.Duration{300 * ms, 480 * ms, 520 * ms, 800 * ms, 1500 * ms} {
+	for _, delay := range []time.Duration{300 * ms, 680 * ms, 720 * ms, 1500 * ms} {
 		for _, jitter := range []time.Duration{0, delay / 3} {
 			eachModel(t, func(t *testing.T, m *model) {
 				m.delay, m.jitter = delay, jitter
@@ -150,8 +153,8 @@ func TestSlowCallsAreNoQueue(t *testing.T) {
 func TestRaisedTargetsDoNotEscalate(t *testing.T) {
 	eachModel(t, func(t *testing.T, m *model) {
 		m.run(3, 10)
-		m.origins[0].raised = 2 * time.Second
+		m.origins[0].raise(800*ms, 2400*ms)
 		m.run(3, 40)
-		m.want(t, "later", 3, 30, 0.9, 650*ms)
+		m.want(t, "later", 3, 30, 0.9, 900*ms)
 	})
 }

@@ -26,9 +26,9 @@ func (n *Node) Keeps(client wire.ClientID) bool {
 	}
 }
 
-// Call is the caller of an update under the replica's own key. Its methods must not block.
+// Call is the caller of an update under the replica's own key.
 type Call interface {
-	// Ended reports whether the caller has its outcome, or has given up.
+	// Ended reports whether the caller has its outcome, or has given up. It must not block.
 	Ended() bool
 	// Fail reports that the update was not accepted.
 	Fail(error)
@@ -95,13 +95,13 @@ func (c localCaller) Check(wire.Batch) bool { return true }
 func (c localCaller) Submit(batch wire.Batch) admission.Verdict {
 	err := c.node.SubmitBatch(batch)
 	if verdictOf(err) == admission.Rejected && (!errors.Is(err, ErrClosed) || errors.Is(err, ErrRemoved)) {
-		c.call.Fail(err)
+		go c.call.Fail(err) // the program may submit again from there, and wait
 	}
 	return verdictOf(err)
 }
 
 func (c localCaller) Refuse(_ wire.Batch, why admission.Reason) {
-	if why == admission.TooLate {
-		c.call.Fail(errTooLate)
+	if why == admission.TooLate && !c.call.Ended() {
+		go c.call.Fail(errTooLate)
 	}
 }

@@ -26,6 +26,7 @@ type pipeline struct {
 	taken      int64       // updates that the core has been given
 	introduced int64       // those that have left its queue
 	ordering   []milestone // until own requests are executed
+	share      float64     // see admission.Cluster
 	writeBegan time.Time
 
 	writeTime atomic.Int64 // moving average of the writes to the write-ahead log, in nanoseconds
@@ -40,6 +41,7 @@ type milestone struct {
 	count    int64
 	position uint64
 	since    time.Time
+	share    float64 // of the pipeline at that time
 }
 
 // pass removes the milestones up to a position, and returns the last of them.
@@ -73,7 +75,7 @@ func (p *pipeline) observeCore(c rules.Core, self group.ID) {
 	if m, ok := pass(&p.ordering, executed); ok {
 		ordinal, _, _ := c.Progress()
 		p.mu.Lock()
-		p.applying = append(p.applying, milestone{m.count, ordinal, time.Now()})
+		p.applying = append(p.applying, milestone{m.count, ordinal, time.Now(), p.share})
 		p.mu.Unlock()
 		p.observeApplication()
 	}
@@ -92,7 +94,8 @@ func (p *pipeline) observeApplication() {
 	}
 	if m, ok := pass(&p.applying, a.Ordinal); ok {
 		p.applyTime += (time.Since(oldest) - p.applyTime) / 4
-		p.queue.Finish(uint64(m.count), 0)
+		p.queue.Finish(uint64(m.count), admission.Cluster{Share: m.share, PerCall: p.deliver.Load().PerCall,
+			Applying: p.applyTime})
 	}
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/primebft/prime/internal/apply/delivery"
 	"github.com/primebft/prime/internal/core/effect"
@@ -9,6 +10,7 @@ import (
 	"github.com/primebft/prime/internal/engine/host"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
 )
 
 // Remove makes the replica refuse updates, and ends those in flight: the next epoch has begun without it.
@@ -16,6 +18,7 @@ func (n *Node) Remove(why string) {
 	if !n.intake.removed.Swap(true) {
 		n.log.Warn("this replica accepts no more updates: " + why)
 		n.intake.abortUpdates(errRemoved)
+		n.Admission().Finish(math.MaxUint64, admission.Cluster{}) // so that waiting updates are refused at once
 	}
 }
 

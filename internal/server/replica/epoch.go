@@ -84,6 +84,9 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		t.asked.Close()
 		return nil, err
 	}
+	if previous != nil {
+		t.node.Admission().Inherit(previous.node.Admission())
+	}
 	r.changes.Archive(cfg.Cluster.Epoch)
 	t.readers = reader.NewServer(cfg.Cluster, t.node)
 	return t, nil

@@ -1,0 +1,53 @@
+package client
+
+import (
+	"container/list"
+	"context"
+	"time"
+)
+
+// line is the calls that wait for Client.turn. It is guarded by Client.mu.
+//
+// The oldest call goes first, unless calls are missing their deadlines. Not all can be served then, and the newest goes
+// first: otherwise every call would wait for almost its whole timeout, until long after the overload.
+type line struct {
+	calls  list.List // of chan struct{}, which is closed when the call has the turn
+	missed time.Time // when a call last ran out of time without being sent
+}
+
+// takeTurn waits for the turn; false if ctx ends first. The caller holds c.mu, which is released meanwhile.
+func (c *Client) takeTurn(ctx context.Context) bool {
+	select {
+	case c.turn <- struct{}{}:
+		return true
+	default:
+	}
+	granted := make(chan struct{})
+	place := c.line.calls.PushBack(granted)
+	c.mu.Unlock()
+	select {
+	case <-granted:
+	case <-ctx.Done():
+	}
+	c.mu.Lock()
+	select {
+	case <-granted:
+		return true
+	default:
+		c.line.calls.Remove(place)
+		return false
+	}
+}
+
+// passTurn gives the turn to the next call. The caller holds c.mu.
+func (c *Client) passTurn() {
+	next := c.line.calls.Front()
+	if next == nil {
+		<-c.turn
+		return
+	}
+	if time.Since(c.line.missed) < c.config().Retry {
+		next = c.line.calls.Back()
+	}
+	close(c.line.calls.Remove(next).(chan struct{}))
+}

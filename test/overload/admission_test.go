@@ -1,0 +1,78 @@
+package overload_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
+)
+
+// runFour runs a long test on four replicas with unsigned updates. Those of the heavy clients have the given size.
+func runFour(t *testing.T, preset config.Preset, b bottleneck, size int, test func(*cluster)) {
+	if testing.Short() {
+		t.Skip("long test: make test-all runs it")
+	}
+	run(t, cell{4, preset, config.AuthReplica, b}, 0, func(c *cluster) {
+		c.heavy.payload = make([]byte, size)
+		test(c)
+	})
+}
+
+// The links carry about 80 updates per second.
+func TestClusterRecoversFromABurst(t *testing.T) {
+	runFour(t, config.PresetWAN, linkBound, 16<<10, func(c *cluster) {
+		c.offerUntilEnded(40, c.offer(200, 15*time.Second))
+		c.offer(40, 15*time.Second)
+		late := c.offer(40, 5*time.Second)
+		c.offerUntilEnded(40, late)
+		if all := c.heavy.begunIn(late); len(all.errors()) > 0 || all.median() > 2*time.Second {
+			c.t.Errorf("%d of %d later updates failed, and the median is %v", len(all.errors()), len(all), all.median())
+		}
+	})
+}
+
+// checkLightClient checks that 70 % of the light client's calls are prompt during an overload, and that none fails.
+func (c *cluster) checkLightClient(rate float64) {
+	c.offer(rate, 8*time.Second)
+	c.probe(10 * time.Second)
+	p := c.offer(rate, 10*time.Second)
+	for c.light.pending(p) {
+		vtime.Elapse(100 * time.Millisecond)
+	}
+	all := c.light.begunIn(p)
+	late := slices.DeleteFunc(slices.Clone(all), func(one call) bool { return one.length() < c.lightLimit() })
+	if len(all.errors()) > 0 || len(late) > len(all)*3/10 {
+		c.t.Errorf("of the light client's %d updates, %d failed and %d were late", len(all), len(all.errors()), len(late))
+	}
+}
+
+func TestOneBusyClientDoesNotStarveAnother(t *testing.T) {
+	runFour(t, config.PresetWAN, linkBound, 16<<10, func(c *cluster) {
+		c.heavy.clients = c.heavy.clients[:1]
+		c.checkLightClient(200)
+	})
+}
+
+func TestLightClientBesideASaturatedApplication(t *testing.T) {
+	runFour(t, config.PresetLAN, applicationBound, 100, func(c *cluster) { c.checkLightClient(333) })
+}
+
+// An import of 12.5 MiB waits only for limits.origin_rate.
+func TestGreedyClientDoesNotDelayOthersUnderPacing(t *testing.T) {
+	runFour(t, config.PresetWAN, applicationBound, 64<<10, func(c *cluster) {
+		from := time.Now()
+		c.begin(&c.heavy, 200)
+		c.probe(15 * time.Second)
+		vtime.Elapse(45 * time.Second)
+		if errs := c.heavy.begunIn(since(from)).errors(); len(errs) > 0 {
+			c.t.Errorf("%d updates of the import failed, the first with: %v", len(errs), errs[0])
+		}
+		for _, one := range c.light.begunIn(since(from)) {
+			if one.err != nil || one.length() > 5*time.Second {
+				c.t.Fatalf("a small update ended after %v: %v", one.length(), one.err)
+			}
+		}
+	})
+}
