@@ -30,4 +30,6 @@ func TestClassicAlerts(t *testing.T) {
 	for alert, series := range classicFaults {
 		firesExactly(t, tool, rules, series, 30, strings.Fields(alert))
 	}
+	firesExactly(t, tool, rules, []map[string]string{{"series": "prime_classic_resets_total", "values": "1x30"},
+		{"series": "process_start_time_seconds", "values": "-9000x10 650x19"}}, 30, []string{"PrimeClassicSystemReset"})
 }

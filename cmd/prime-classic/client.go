@@ -50,7 +50,7 @@ func (c *clientCmd) Run(on *commandline.Invocation) error {
 		return err
 	}
 	d := readDefs("")
-	warnAll(on.Err, d.Problems)
+	warnAll(on.Err, d.Problems, d.Warnings)
 	c.locate(on.Err, d, c.Server)
 	ctx, cancel := context.WithCancelCause(on.Context)
 	defer cancel(nil)

@@ -251,7 +251,10 @@ groups:
           summary: "the application at {{ $labels.instance }} is not running, or has no state"
           runbook: docs/operate/monitoring.md#primeclassicapplicationdown
       - alert: PrimeClassicSystemReset
-        expr: increase(prime_classic_resets_total[10m]) > 0
+        # After a restart of everything, the counter can be back at its old value before the next scrape.
+        expr: >-
+          increase(prime_classic_resets_total[10m]) > 0
+          or (prime_classic_resets_total > 0 and time() - process_start_time_seconds < 600)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reports that all applications were reset"

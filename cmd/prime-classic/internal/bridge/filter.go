@@ -17,6 +17,7 @@ const startGrace = 5 * time.Second
 var (
 	errInvalid     = errors.New("it is invalid, or its origin has repeated too many old ones")
 	errBeforeReset = errors.New("it was received before the last system reset")
+	errShort       = errors.New("its content is shorter than 300 bytes; pad it, or raise application_version")
 	errServerKey   = errors.New("a server's key may sign only transfer requests; use a client's key")
 	errOldNumber   = errors.New("its sender had reached that number before the last system reset; " +
 		"if the client's clock was set back, replace its key")
@@ -81,10 +82,15 @@ func (b *Bridge) deliverUpdate(r app.Record) (result []byte) {
 // verify repeats the checks of an update's origin, which may be faulty.
 func (b *Bridge) verify(datagram []byte) (ipc.Event, error) {
 	e, err := b.Layout.ParseUpdate(datagram, b.Keys)
-	if err != nil || e.Signal() != 0 {
+	if err != nil || e.Signal() != 0 || b.refusesShort(datagram) {
 		return e, errInvalid
 	}
 	return e, b.checkSender(e.Sender, e.Number())
+}
+
+// refusesShort reports whether an update is short while release 1.5.0, which delivers a no-op for it, may still run.
+func (b *Bridge) refusesShort(datagram []byte) bool {
+	return b.history == nil && b.Layout.Short(datagram)
 }
 
 func (b *Bridge) checkSender(sender uint32, number uint64) error {
@@ -131,6 +137,8 @@ func (b *Bridge) payload(u *update) []byte {
 		b.drop(droppedSignature, err)
 	case err != nil:
 		b.drop(droppedOld, err)
+	case b.refusesShort(u.datagram):
+		b.drop(droppedMalformed, errShort)
 	case b.history == nil:
 		return u.datagram
 	case u.received.Before(b.cutoff):

@@ -78,7 +78,8 @@ func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 			sleep(b.ctx, tick)
 			continue
 		}
-		e, err := b.Layout.ParseUpdate(datagram[:n], b.Keys)
+		datagram = b.Layout.Pad(datagram[:n])
+		e, err := b.Layout.ParseUpdate(datagram, b.Keys)
 		switch number := e.Number(); {
 		case errors.Is(err, ipc.ErrSignature):
 			b.drop(droppedSignature, err)
@@ -103,7 +104,7 @@ func (b *Bridge) receive(in io.Reader, updates chan<- *update) {
 				_ = own.Wait(b.ctx) // fails only when the bridge stops
 			}
 			select {
-			case updates <- &update{datagram[:n], e.Sender, number, received}:
+			case updates <- &update{datagram, e.Sender, number, received}:
 			case <-b.ctx.Done():
 			}
 			if time.Since(now) > tick {

@@ -131,7 +131,11 @@ func (f *File) define(name string, values []string) {
 	case s.handling == refused:
 		f.add(&f.Problems, "%s %.60s is not supported; build the applications with %s", name, value, s.defaults[0])
 	case len(values) > 1 || !f.apply(name, value):
-		f.add(&f.Problems, "cannot evaluate %s; define it once, outside any #if, as %s", name, s.advice)
+		list := &f.Warnings
+		if len(s.defaults) == 0 { // no value can take its place
+			list = &f.Problems
+		}
+		f.add(list, "cannot evaluate %s; define it once, outside any #if, as %s", name, s.advice)
 	case len(s.defaults) > 0:
 		f.Applied = append(f.Applied, name)
 	}

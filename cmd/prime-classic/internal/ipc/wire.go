@@ -3,6 +3,7 @@
 package ipc
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/rsa"
 	"crypto/sha1"
@@ -153,9 +154,33 @@ func (l Layout) update(b []byte) Event {
 		Seq: native.Uint32(b[l+updateFields-4:]), Content: [ContentSize]byte(b[l+updateFields:])}
 }
 
-// ParseUpdate checks the form and the signature of an update.
-func (l Layout) ParseUpdate(b []byte, keys Keys) (Event, error) {
-	if err := l.check(b, typeUpdate, updateFields+ContentSize); err != nil {
+// Short reports whether an update's header announces less than ContentSize bytes of content.
+func (l Layout) Short(b []byte) bool {
+	if len(b) < int(l) {
+		return false
+	}
+	length := native.Uint32(b[lengthAt:])
+	return length >= updateFields && length < updateFields+ContentSize
+}
+
+// Pad extends a short update with zeros to the usual size. It returns any other datagram unchanged.
+func (l Layout) Pad(b []byte) []byte {
+	if !l.Short(b) || len(b) != int(l)+int(native.Uint32(b[lengthAt:])) {
+		return b
+	}
+	return append(b, make([]byte, int(l)+updateFields+ContentSize-len(b))...)
+}
+
+// ParseUpdate checks the form and the signature of an update. A short one must have been padded.
+func (l Layout) ParseUpdate(padded []byte, keys Keys) (Event, error) {
+	b, length := padded, updateFields+ContentSize
+	if l.Short(b) && len(b) == int(l)+length {
+		length = int(native.Uint32(b[lengthAt:]))
+		if b = b[:int(l)+length]; len(bytes.TrimRight(padded, "\x00")) > len(b) {
+			return Event{}, errors.New("the update has unsigned bytes beyond the length in its header")
+		}
+	}
+	if err := l.check(b, typeUpdate, length); err != nil {
 		return Event{}, err
 	}
 	sender := native.Uint32(b[senderAt:])
@@ -163,7 +188,7 @@ func (l Layout) ParseUpdate(b []byte, keys Keys) (Event, error) {
 	if key == nil || rsa.VerifyPKCS1v15(key, crypto.SHA1, sum[:], b[:signatureSize]) != nil {
 		return Event{}, fmt.Errorf("%w of sender %d; give all machines the same public keys", ErrSignature, sender)
 	}
-	return l.update(b), nil
+	return l.update(padded), nil
 }
 
 // EncodeDelivery returns the datagram of a delivery. Deliveries are not signed.

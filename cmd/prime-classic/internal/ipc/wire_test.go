@@ -108,7 +108,7 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("accepted sender %d", sender)
 		}
 		for _, l := range []Layout{V3, V4} {
-			if _, err := l.ParseUpdate(b, keys); err == nil && !bytes.Equal(b, signed) {
+			if _, err := l.ParseUpdate(l.Pad(bytes.Clone(b)), keys); err == nil && !bytes.Equal(b, signed) {
 				t.Error("accepted an update that the client never signed")
 			}
 			if d, err := l.ParseDelivery(b); err == nil {
