@@ -4,6 +4,7 @@ package transport
 
 import (
 	"errors"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -85,4 +86,8 @@ type Peer struct {
 	Repaired  uint64  `json:"repaired_packets"`  // datagrams sent again for it
 	Doubled   uint64  `json:"doubled_packets"`   // TIMELY datagrams sent twice from the beginning, because the link loses some
 	Expired   uint64  `json:"expired_frames"`    // frames given up because they were lost and too old to repair; dropped, too
+
+	// QueueAge is how long the oldest frame of each class, from TIMELY to BULK, has waited to be sent; 0 if none waits,
+	// or if the transport cannot tell. A replica retransmits nothing into a queue whose frames are old.
+	QueueAge [wire.Classes]time.Duration `json:"-"`
 }

@@ -81,6 +81,7 @@ type accounts struct {
 	fetch, recall, resend account
 	help                  clock.Budget // for answers to STATUS
 	passed                clock.Bucket // of proposals that are passed on free of charge
+	queues                peerQueues
 
 	summaries, matrices, elections, checkpoints clock.Budget // of the log; see logBudget
 }
@@ -148,6 +149,9 @@ func (r *Replica) onFetch(now clock.Instant, env *wire.Envelope, out *effect.Out
 		return
 	}
 	credit := min(r.credit(now, &a.budget, divisor), max(answerBytes, 4*r.cfg.Limits.RequestBytes)-a.bytes)
+	if r.queues.far.Has(env.Sender) && r.occupied(now).Has(env.Sender) {
+		credit = 0 // catch-up is bringing it the same requests
+	}
 	bytes := r.preorder.OnFetch(now, env, credit, out)
 	a.bytes += bytes
 	r.spend(now, env.Sender, &a.budget, divisor, bytes)

@@ -21,21 +21,25 @@ func (r *Replica) advance(now clock.Instant, out *effect.Output) {
 	r.introduceTransfer(now)
 	r.followLeader(now, out)
 	r.beat(now, out)
+	sent := len(out.Sends)
 	r.preorder.Advance(now, out)
+	r.withholdRequests(now, out.Sends[sent:])
 	if r.preorder.ShareRows(now) {
 		m := &wire.SummaryMatrix{View: r.order.View(), Rows: slices.Clone(r.preorder.Rows())}
 		out.Sends = append(out.Sends, effect.Send{To: r.cfg.Group.Others(r.cfg.Self), Class: wire.Timely, Msg: m})
 	}
 	r.judge(now, out)
 	r.recall(now, out)
+	r.order.AskDeferred(now, out)
 	if r.rests && !r.suspect.Idle() {
 		r.rests, r.repeatAt = false, min(r.repeatAt, r.jittered(now))
 	}
 	if now >= r.repeatAt {
 		r.repeatAt = r.jittered(now)
 		before := now - clock.Instant(r.cfg.Timing.Retransmit/2)
-		r.preorder.Repeat(now, r.cfg.Timing.Retransmit, out)
-		r.order.Repeat(before, r.preorder.Rows(), out)
+		congested := r.skipRetransmission(now)
+		r.preorder.Repeat(now, r.cfg.Timing.Retransmit, congested, r.occupied(now), out)
+		r.order.Repeat(now, before, r.preorder.Rows(), congested, out)
 		r.repeatView(now, out)
 		r.checkpoints.Repeat(out)
 		r.sendStatus(now, out)
@@ -75,6 +79,7 @@ func (r *Replica) proceed(now clock.Instant, out *effect.Output) {
 	}
 	if r.execute(now, out) {
 		r.suspect.Busy(now)
+		r.queues.progressed = now
 		r.change.Executed(r.executed(), out)
 		r.advanceOrder(now, out)
 	}

@@ -57,6 +57,9 @@ func (r *Replica) watchProgress(now clock.Instant, out *effect.Output) {
 		r.await(now)
 	case now >= r.behindAt:
 		r.await(now)
+		if r.reading(now) {
+			return
+		}
 		if !r.votesQueued(now, executed+1) { // or else peers withhold their help, and it is not asked for in vain
 			r.waits = min(r.waits+1, cmp.Or(r.cfg.Pacing.Urgent, urgentWaits))
 		}
@@ -85,7 +88,9 @@ func (r *Replica) catchUp(now clock.Instant, out *effect.Output) {
 func (r *Replica) sendStatus(now clock.Instant, out *effect.Output) {
 	r.statusAt = now.Add(cmp.Or(r.cfg.Pacing.Status, statusEvery))
 	others := r.cfg.Group.Others(r.cfg.Self)
-	r.tellStatus(others, out)
+	if r.tellStatus(others, out); r.wantsHelp(now) {
+		r.queues.askedHelp = now
+	}
 	if ordinal := r.order.Abstains(); ordinal != 0 {
 		m := &wire.Abstain{View: r.order.View(), Ordinal: ordinal}
 		out.Sends = append(out.Sends, effect.Send{To: others, Class: wire.Bounded, Msg: m})
@@ -96,7 +101,7 @@ func (r *Replica) sendStatus(now clock.Instant, out *effect.Output) {
 func (r *Replica) tellStatus(to group.Set, out *effect.Output) {
 	first, _ := historyServer{r}.Held()
 	m := &wire.Status{View: r.order.View(), Installed: r.order.View(), Executed: r.executed(), Oldest: first,
-		Stable: r.checkpoints.Stable().Ordinal, Help: !r.catchup.Suffices()}
+		Stable: r.checkpoints.Stable().Ordinal, Help: r.wantsHelp(r.now)}
 	if !r.order.Installed() {
 		m.Installed--
 	}
@@ -114,6 +119,8 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 		return
 	}
 	r.catchup.OnStatus(env.Sender, m)
+	far := m.Executed+uint64(ViewWindow(r.cfg.Limits)/4) < r.executed()
+	r.notePosition(now, env.Sender, far, m.Help)
 	changing := m.Installed < m.View && m.View == r.order.View() && r.changePhase() > r.helped[i]
 	if now < r.helpAt[i] && !changing {
 		return
@@ -124,7 +131,6 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 	if r.asked[i] = 0; m.Help {
 		r.asked[i] = m.Executed + 1
 	}
-	far := m.Executed+uint64(ViewWindow(r.cfg.Limits)/4) < r.executed()
 	if m.Help && far {
 		r.tellStatus(group.SetOf(env.Sender), out) // it catches up when it knows how far others are
 	}
@@ -149,6 +155,11 @@ func (r *Replica) onStatus(now clock.Instant, env *wire.Envelope, m *wire.Status
 	if leftToCatchUp := !m.Help || far && !stuck; leftToCatchUp && !changing {
 		return
 	}
+	q := &r.accounts[i].queues
+	if !changing && now < q.answered.Add(q.unsent) {
+		return // the previous answer may not have left yet
+	}
+	q.answered = now
 	r.preorder.Help(env.Sender, m.Preorders, out)
 	// A peer that lags because it is busy has the earlier answers in its queues, and more copies would slow it further.
 	var interval time.Duration

@@ -38,6 +38,7 @@ func (r *Replica) reconcile(now clock.Instant, out *effect.Output) {
 		}
 		r.recon.Plan(now, rows, before, after, r.preorder)
 	}
+	r.recon.Skip(r.leftToCatchUp(now))
 	r.recon.Advance(now, r.preorder, out)
 }
 

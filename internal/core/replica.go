@@ -59,6 +59,7 @@ type Replica struct {
 	catchup      *catchup.State
 	dropped      dropped
 	accounts     []accounts // by peer
+	queues       queues
 
 	floor      clock.Ordered // lower bound of the time that this replica states; see keepTime
 	floorSeq   uint64        // last own request that was executed when floor was checked
@@ -257,7 +258,8 @@ func (r *Replica) deadline() clock.Instant {
 	if r.unsliced {
 		return r.now
 	}
-	first := clock.Min(r.preorder.Deadline(), r.order.Deadline(), r.catchup.Deadline(), r.repeatAt, r.statusAt, r.behindAt, r.recallAt,
+	first := clock.Min(r.preorder.Deadline(), r.order.Deadline(), r.order.DeferredAt(), r.catchup.Deadline(),
+		r.repeatAt, r.statusAt, r.behindAt, r.recallAt,
 		r.checkpoints.Deadline(), r.transfers.deadline(), r.beatAt, r.clockDeadline(), r.fillDeadline())
 	if r.recon != nil {
 		first = min(first, r.recon.Deadline())

@@ -148,7 +148,7 @@ func (r *Replica) receive(now clock.Instant, env *wire.Envelope, out *effect.Out
 	case *wire.SegmentAsk:
 		r.onSegmentAsk(now, env, m, out)
 	case *wire.Segment:
-		r.catchup.OnSegment(now, env, out)
+		r.catchup.OnSegment(now, env, r.preorder, out)
 
 	// Helping others on, and telling on them.
 	case *wire.Checkpoint:

@@ -19,6 +19,7 @@ const (
 	cpuBound         bottleneck = "cpu"
 	diskBound        bottleneck = "disk"
 	applicationBound bottleneck = "application"
+	votesBound       bottleneck = "votes" // not in the matrix; a slow replica has two thirds of its peers' CPU
 )
 
 // cell is one cluster of the matrix.
@@ -72,6 +73,8 @@ func (c cell) resources(speed int) resources {
 		}
 	case cpuBound:
 		r.cpuFactor, r.compute = 20/divisor, 4*time.Millisecond/divisor
+	case votesBound:
+		r.payloadBytes, r.cpuFactor = 300, 48/(1+divisor)
 	case diskBound:
 		r.payloadBytes, r.diskBytes = 4<<10, 1.2e6*speed
 	case applicationBound:

@@ -197,6 +197,9 @@ func (t *Transport) Peers() []transport.Peer {
 			continue
 		}
 		p.Queued += t.port.Waiting(p.ID)
+		for class, age := range t.port.QueueAge(now, p.ID) {
+			p.QueueAge[class] = max(p.QueueAge[class], age)
+		}
 		if !t.through { // else it is datagrams, which are repaired, and frames are counted where they are given up
 			p.Dropped += t.port.Counters(p.ID).Overflow
 		}

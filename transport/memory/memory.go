@@ -171,6 +171,7 @@ func (e *Endpoint) state(peer int) transport.Peer {
 	defer out.mu.Unlock()
 	s.SentBytes, s.SentCount = out.bytes, out.count
 	s.Queued, s.Dropped, s.Demoted = out.queue.Queued(), out.dropped, out.demoted
+	s.QueueAge = out.queue.Ages(e.network.clock.Now())
 	switch {
 	case out.cut:
 		s.Why = "the link is cut"

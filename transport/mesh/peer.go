@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/internal/net/datagram"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -239,6 +240,7 @@ func (p *peer) state() transport.Peer {
 	s.Queued = p.queue.Queued()
 	now := p.mesh.clock.Now()
 	p.describe(now, &s)
+	s.QueueAge = p.queueAges(now)
 	for _, l := range p.lanes {
 		if l.class != transport.Bulk && !l.connected(now) {
 			s.Connected = false
@@ -257,4 +259,22 @@ func (p *peer) state() transport.Peer {
 		s.RecvCount += l.recvCount.Load()
 	}
 	return s
+}
+
+// queueAges includes the time that datagrams are in flight beyond a TIMELY round trip. The caller holds mu.
+func (p *peer) queueAges(now clock.Instant) [wire.Classes]time.Duration {
+	ages, roundTrip := p.queue.Ages(now), time.Duration(0)
+	if s := p.lane(transport.Timely).active(now); s != nil {
+		roundTrip = s.link.RTT()
+	}
+	for i, l := range p.lanes {
+		var inFlight time.Duration
+		for s := range l.all {
+			if s.works(now) {
+				inFlight = max(inFlight, s.link.Age(now)-roundTrip)
+			}
+		}
+		ages[i] += inFlight
+	}
+	return ages
 }

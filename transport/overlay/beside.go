@@ -145,7 +145,7 @@ func (b *Beside) Peers() []transport.Peer {
 		}
 		o := over[at]
 		if b.ways[p.ID].over.Load() {
-			p.Connected, p.Why, p.Address = o.Connected, o.Why, o.Address
+			p.Connected, p.Why, p.Address, p.QueueAge = o.Connected, o.Why, o.Address, o.QueueAge
 		}
 		for c := range p.SentByClass {
 			p.SentByClass[c] += o.SentByClass[c]

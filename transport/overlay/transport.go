@@ -259,6 +259,7 @@ func (t *Transport) state(now clock.Instant, p *partner) transport.Peer {
 	s := transport.Peer{
 		ID: int(p.id), Address: "overlay", Connected: p.connected(now) && !t.closed,
 		Queued: p.queue.Queued(), Refused: p.refused, Demoted: p.demoted, Dropped: p.dropped + p.lost,
+		QueueAge: p.queue.Ages(now),
 	}
 	for i := range p.out {
 		o, f := &p.out[i], &p.in[i]

@@ -281,7 +281,7 @@ func TestNothingUnasked(t *testing.T) {
 		for k := range uint64(6) {
 			m, _ := told(&wire.SegmentAsk{From: k * 32, To: k*32 + 32}, p, SegmentBytes)
 			m.Ordinals[0].Time++
-			r.r4.OnSegment(r.now, say(1, m), &out)
+			r.r4.OnSegment(r.now, say(1, m), r.held, &out)
 			r.r4.OnOutline(r.now, say(1, outline(k, 150, p)), &out)
 		}
 		for _, e := range out.Events {
@@ -463,7 +463,7 @@ func TestWhatIsHereIsExecuted(t *testing.T) {
 	asked := out.Sends[len(out.Sends)-1]
 	m, _ := told(asked.Msg.(*wire.SegmentAsk), p, SegmentBytes)
 	for id := range asked.To.All() {
-		s.OnSegment(0, say(id, m), &out)
+		s.OnSegment(0, say(id, m), heldRequests{}, &out)
 	}
 	for id := group.ID(1); id <= 2; id++ {
 		s.OnStatus(id, &wire.Status{Executed: 200, Oldest: 100})

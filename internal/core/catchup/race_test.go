@@ -22,6 +22,7 @@ type race struct {
 	mail     []letter
 	asked    map[group.ID]int // questions about segments
 	most     int              // bytes that waited at most
+	held     heldRequests
 	frames   int
 	bytes    int
 }
@@ -148,7 +149,7 @@ func (r *race) deliver(l letter) {
 		r.r4.OnOutline(r.now, e, &out)
 	case *wire.Segment:
 		r.frames, r.bytes = r.frames+1, r.bytes+len(e.Raw)
-		r.r4.OnSegment(r.now, e, &out)
+		r.r4.OnSegment(r.now, e, r.held, &out)
 	}
 	r.carry(l.to, &out)
 }

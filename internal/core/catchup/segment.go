@@ -226,7 +226,7 @@ func (s *State) expire(now clock.Instant, g *segment) {
 	for i := range g.asked {
 		a := &g.asked[i]
 		p := &s.peers[a.peer.Index()]
-		if !a.open || now < a.at.Add(p.wait) {
+		if !a.open || now < a.at.Add(p.wait+s.unread) {
 			continue
 		}
 		a.open, p.slow = false, true
@@ -259,7 +259,7 @@ func (s *State) overtaken(now clock.Instant, g *segment, gained int) {
 	}
 }
 
-// expires is when the next question about a segment is late. That which execution waits for is asked for a second time after a quarter.
+// expires is when the next question about a segment is late. The lowest segment is asked of a second peer earlier.
 func (s *State) expires(g *segment, lowest bool) clock.Instant {
 	first := clock.Never
 	for i := range g.asked {
@@ -269,15 +269,15 @@ func (s *State) expires(g *segment, lowest bool) clock.Instant {
 		}
 		wait := s.peers[a.peer.Index()].wait
 		if lowest && !a.doubled {
-			wait = min(wait, s.firstWait()/4)
+			wait = min(wait, s.secondWait(a.peer))
 		}
-		first = min(first, a.at.Add(wait))
+		first = min(first, a.at.Add(wait+s.unread))
 	}
 	return first
 }
 
 // OnSegment handles a SEGMENT that was asked for: it must lead to the link that is known.
-func (s *State) OnSegment(now clock.Instant, env *wire.Envelope, out *effect.Output) {
+func (s *State) OnSegment(now clock.Instant, env *wire.Envelope, held Requests, out *effect.Output) {
 	m := env.Msg.(*wire.Segment)
 	g, a := s.question(env.Sender, m)
 	if a == nil {
@@ -290,6 +290,9 @@ func (s *State) OnSegment(now clock.Instant, env *wire.Envelope, out *effect.Out
 		a.open = false
 		p.open--
 		p.speed.waited += took
+	}
+	if len(env.Content) >= s.segmentBytes()/2 {
+		p.speed.full = max(took, 1)
 	}
 	link, into := g.place(m)
 	switch {
@@ -309,6 +312,7 @@ func (s *State) OnSegment(now clock.Instant, env *wire.Envelope, out *effect.Out
 				s.overtaken(now, g, gained)
 			}
 			s.close(g)
+			g.reuse(held)
 		}
 		s.buffered += bytes
 		s.counters.Segments++

@@ -39,6 +39,8 @@ type asker struct {
 	refillAt clock.Instant // when credit is full again
 	budget   clock.Budget  // of Config.Rate
 	asks     []question    // the oldest first, at most MaxAsks
+	unsent   time.Duration // see SetUnsent
+	answered clock.Instant // when the last segment was sent
 }
 
 // question is an OUTLINE-ASK or a SEGMENT-ASK.
@@ -100,6 +102,10 @@ func (s *State) answer(now clock.Instant, to group.ID, h History, out *effect.Ou
 			return
 		}
 		q := a.asks[0]
+		if !q.outline && now < a.answered.Add(a.unsent) {
+			a.credit = 0 // until the next Fetch interval
+			return
+		}
 		if a.asks = a.asks[1:]; len(a.asks) == 0 {
 			a.asks = nil
 		}
@@ -109,17 +115,23 @@ func (s *State) answer(now clock.Instant, to group.ID, h History, out *effect.Ou
 		send := effect.Send{To: group.SetOf(to), Class: wire.Recon}
 		if q.outline {
 			m := outline(q.From, q.To, h)
-			send.Msg = m
+			if send.Msg = m; a.unsent > 0 {
+				send.Class = wire.Bounded // or it would arrive after the peer has begun another round
+			}
 			a.credit -= max(leastCharge, len(m.Links)*len(wire.Digest{}))
 		} else {
 			m, bytes := told(&q.SegmentAsk, h, s.segmentBytes())
-			send.Msg = m
+			send.Msg, a.answered = m, now
 			a.credit -= max(leastCharge, bytes)
 		}
 		s.Spend(now, to, wire.FrameSize(send.Msg))
 		out.Sends = append(out.Sends, send)
 	}
 }
+
+// SetUnsent reports the age of the queue in which answers to a peer wait; 0 unless it stands. A segment then waits
+// until the previous one has left, so that a question that is repeated meanwhile is answered only once.
+func (s *State) SetUnsent(peer group.ID, age time.Duration) { s.askers[peer.Index()].unsent = age }
 
 // Spend charges an answer of any kind to a peer's budget. Catch-up uses only the rate that other answers leave.
 func (s *State) Spend(now clock.Instant, peer group.ID, bytes int) {

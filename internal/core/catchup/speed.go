@@ -15,6 +15,7 @@ const (
 type speed struct {
 	gained int64 // verified bytes that were new
 	waited time.Duration
+	full   time.Duration // that its last full answer took; 0 if it has given none
 }
 
 // rate returns bytes per second.
@@ -33,4 +34,20 @@ func (s *State) outpaced(id group.ID) bool {
 		}
 	}
 	return false
+}
+
+// secondWait returns how long execution waits for a peer's answer before another is asked for the same. On a slow
+// link all answers take long, and each would be sent twice. Only the other peers' answers count, and of these the
+// fastest, so a Byzantine peer gains no time.
+func (s *State) secondWait(asked group.ID) time.Duration {
+	var fastest time.Duration
+	for other := range s.givers.Minus(s.liars).Without(asked).All() {
+		switch p := &s.peers[other.Index()]; {
+		case p.speed.full == 0 && !p.slow:
+			return s.firstWait() / 4 // it may be fast
+		case p.speed.full > 0 && (fastest == 0 || p.speed.full < fastest):
+			fastest = p.speed.full
+		}
+	}
+	return max(s.firstWait()/4, 2*fastest)
 }

@@ -48,6 +48,7 @@ type State struct {
 	executed uint64 // here, as far as is known
 	proven   uint64 // ordinal of a checkpoint that f+1 have signed, 0 if none is known
 	counters Counters
+	unread   time.Duration // see SetUnread
 
 	// The round. from and to are fixed when it begins.
 	from, to uint64
@@ -222,18 +223,19 @@ func (s *State) Advance(now clock.Instant, executed uint64, urgent bool, out *ef
 	switch s.phase {
 	case idle:
 		target := s.Target()
+		urgent = urgent || s.unread == longUnread
 		if behind := target > executed; behind && (urgent || s.again || target-executed > s.cfg.Threshold) {
 			s.alive = 0
 			s.begin(now, executed, target, out)
 		}
 		s.again = s.again && s.phase != idle
 	case outlining:
-		if now >= s.askAt {
+		if now >= s.askAt.Add(s.unread) {
 			s.failing()
 			s.restart(now, out)
 		}
 	case fetching:
-		if now >= s.askAt || s.forgotten(now) {
+		if now >= s.askAt.Add(s.unread) || s.forgotten(now) {
 			s.restart(now, out)
 			return
 		}
@@ -309,6 +311,14 @@ func (s *State) begin(now clock.Instant, from, to uint64, out *effect.Output) {
 	out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.Others(s.cfg.Self), Class: wire.Bounded, Msg: m})
 }
 
+// longUnread is the age of a backlog from which catching up is cheaper than reading it. Answers bypass such a backlog,
+// so they are not expected to wait longer.
+const longUnread = time.Second
+
+// SetUnread reports how long the messages of a stable peer have waited unread; 0 without a standing queue. Answers
+// wait too, so it extends every timeout.
+func (s *State) SetUnread(age time.Duration) { s.unread = min(age, longUnread) }
+
 // firstWait is how long an answer is waited for of whom nothing is known.
 func (s *State) firstWait() time.Duration {
 	return max(leastOf, fetches*s.cfg.Fetch, s.cfg.Rate.Time(s.cfg.RequestBytes))
@@ -367,7 +377,7 @@ func (s *State) Deadline() clock.Instant {
 	if s.phase == idle {
 		return first
 	}
-	first = min(first, s.askAt)
+	first = min(first, s.askAt.Add(s.unread))
 	for k := range s.active {
 		first = min(first, s.expires(&s.active[k], k == 0))
 	}

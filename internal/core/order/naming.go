@@ -177,10 +177,13 @@ func (s *State) floods(m *wire.PrePrepare) bool {
 
 // ask asks a voter for the proposal that it has voted for, which is not the one that is here. Of f+k+1 voters one
 // answers. If there are two proposals, that convicts the leader.
-func (s *State) ask(at *slot, vote *wire.Envelope, out *effect.Output) {
+func (s *State) ask(now clock.Instant, at *slot, vote *wire.Envelope, out *effect.Output) {
 	r := &at.round
 	if s.cfg.NamedBytes == 0 || out.Past || at.ordered || vote.Sender == s.cfg.Self || r.asked.Has(vote.Sender) ||
 		r.asked.Len() == s.cfg.Group.Rank() {
+		return
+	}
+	if s.backlog.defers(now, at) {
 		return
 	}
 	r.asked = r.asked.With(vote.Sender)
@@ -189,18 +192,23 @@ func (s *State) ask(at *slot, vote *wire.Envelope, out *effect.Output) {
 }
 
 // askAgain asks for proposals of ordinals that were known of before an instant: question or answer may be lost.
-func (s *State) askAgain(before clock.Instant, out *effect.Output) {
+func (s *State) askAgain(now, before clock.Instant, out *effect.Output) {
 	for o := s.executed + 1; s.cfg.NamedBytes > 0 && o <= s.farthest(); o++ {
 		at := s.slots.At(o)
 		if at == nil || at.seen > before {
 			continue
 		}
-		r := &at.round
-		r.asked = 0
-		for _, vote := range r.votes {
-			if vote != nil && (r.proposal == nil || proposalOf(vote) != r.proposal.Digest) {
-				s.ask(at, vote, out)
-			}
+		at.round.asked = 0
+		s.askVoters(now, at, out)
+	}
+}
+
+// askVoters asks for the proposals of an ordinal that have votes and are not here.
+func (s *State) askVoters(now clock.Instant, at *slot, out *effect.Output) {
+	r := &at.round
+	for _, vote := range r.votes {
+		if vote != nil && (r.proposal == nil || proposalOf(vote) != r.proposal.Digest) {
+			s.ask(now, at, vote, out)
 		}
 	}
 }

@@ -39,6 +39,7 @@ type Config struct {
 
 // State is the state of ordering at one replica.
 type State struct {
+	backlog   backlog
 	cfg       Config
 	view      uint64
 	installed bool              // the view is; otherwise nothing new is proposed, prepared or committed

@@ -58,7 +58,7 @@ func (s *State) vote(now clock.Instant, env *wire.Envelope, m *wire.Vote, place 
 	r.votes[place] = env
 	out.Changed()
 	if r.proposal == nil || r.proposal.Digest != m.Proposal {
-		s.ask(at, env, out)
+		s.ask(now, at, env, out)
 		return at
 	}
 	if place < s.cfg.Group.N() {
@@ -115,10 +115,11 @@ func (s *State) retreat(ordinal uint64) {
 }
 
 // Repeat sends again what is at least age old and not executed: the leader its proposals, all their votes; and the matrix, if
-// what it shows has not been proposed.
-func (s *State) Repeat(before clock.Instant, rows wire.Rows, out *effect.Output) {
-	others, n, self := s.cfg.Group.Others(s.cfg.Self), s.cfg.Group.N(), s.cfg.Self.Index()
-	for o := s.executed + 1; o <= s.high; o++ {
+// what it shows has not been proposed. Congested peers are sent no proposals and votes.
+func (s *State) Repeat(now, before clock.Instant, rows wire.Rows, congested group.Set, out *effect.Output) {
+	before = before.Add(-s.backlog.unread)
+	others, n, self := s.cfg.Group.Others(s.cfg.Self).Minus(congested), s.cfg.Group.N(), s.cfg.Self.Index()
+	for o := s.executed + 1; others != 0 && o <= s.high; o++ {
 		at := s.slots.At(o)
 		if at == nil || at.round.votes == nil || at.seen > before {
 			continue
@@ -133,7 +134,7 @@ func (s *State) Repeat(before clock.Instant, rows wire.Rows, out *effect.Output)
 			}
 		}
 	}
-	s.askAgain(before, out)
+	s.askAgain(now, before, out)
 	if !s.leads() && s.installed && !s.chain.Covers(s.eligible) {
 		s.sendMatrix(rows, out)
 	}

@@ -37,7 +37,7 @@ func TestRetransmittedAckIsResentWhenPreordered(t *testing.T) {
 		var out effect.Output
 		s.lanes[1].want(3)
 		s.sendAcks(0, &out)
-		s.Repeat(now, interval, &out)
+		s.Repeat(now, interval, 0, 0, &out)
 
 		var acks, want []wire.AckPart
 		for seq := uint64(1); seq <= 3; seq++ {
@@ -67,7 +67,7 @@ func TestFinalAcksShareOneMessage(t *testing.T) {
 	var out effect.Output
 	s.lanes[1].want(3)
 	s.sendAcks(0, &out)
-	s.Repeat(now, time.Second, &out)
+	s.Repeat(now, time.Second, 0, 0, &out)
 	sent := certify(s, now, []wire.AckPart{s.part(1, 1), s.part(1, 2), s.part(1, 3)})
 	if len(sent) != 1 || len(sent[0].Msg.(*wire.PreorderAck).Parts) != 3 {
 		t.Errorf("sent %v, want one PO-ACK for three requests", sent)

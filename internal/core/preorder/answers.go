@@ -52,7 +52,7 @@ func (s *State) settle(now clock.Instant, j int) {
 		switch {
 		case s.arrived(j, one.origin, one.seq):
 			arrived, a.bytes = true, a.bytes-one.bytes
-		case one.lost <= now:
+		case one.lost.Add(s.peers[j].queues.Answers) <= now:
 			lost, a.bytes = true, a.bytes-one.bytes
 		default:
 			kept = append(kept, one)
@@ -108,6 +108,9 @@ func (s *State) OnFetch(now clock.Instant, env *wire.Envelope, credit int, out *
 		if a.holds(i, w.ID.Seq) {
 			repeated = true
 			continue
+		}
+		if queued := s.peers[j].queues.Requests; queued > 0 && now < at.seen.Add(queued) {
+			continue // on a path this slow, the origin's copy has not arrived yet
 		}
 		size := len(at.request.Raw)
 		full := len(a.list) > 0 && a.bytes+size > max(a.window, leastAnswers) || len(a.list) == MaxAnswers

@@ -222,7 +222,7 @@ func TestSlowRequestIsRepeatedLater(t *testing.T) {
 	var repeated []int
 	for intervals := range 14 {
 		out.Reset()
-		s.Repeat(now.Add(time.Duration(intervals)*retransmit), retransmit, &out)
+		s.Repeat(now.Add(time.Duration(intervals)*retransmit), retransmit, 0, 0, &out)
 		if slices.ContainsFunc(out.Sends, func(s effect.Send) bool { return s.Signed != nil }) {
 			repeated = append(repeated, intervals)
 		}

@@ -19,6 +19,14 @@ func (s *State) Preordered(origin group.ID, seq uint64) *wire.Envelope {
 	return nil
 }
 
+// Held returns the request that is stored for a position, whether or not it is preordered; nil if there is none.
+func (s *State) Held(origin group.ID, seq uint64) *wire.Envelope {
+	if at := s.lanes[origin.Index()].slots.At(seq); at != nil {
+		return at.request
+	}
+	return nil
+}
+
 // Has reports whether the request with this digest is here, or was executed.
 func (s *State) Has(origin group.ID, seq uint64, digest wire.Digest) bool {
 	l := &s.lanes[origin.Index()]

@@ -14,11 +14,13 @@ import (
 // acknowledged them and have acknowledged none of ours for as long; acks of what is not preordered here; our newest summary.
 // Acknowledgements are contiguous, so whoever makes progress has lost nothing so far: what it lacks is still on its way, through
 // queues that more copies would only lengthen. Repetitions of one request back off for the same reason (the original repeats
-// everything every 2 s).
-func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Output) {
+// everything every 2 s). Congested peers are sent nothing, and occupied peers no requests.
+func (s *State) Repeat(now clock.Instant, interval time.Duration, congested, occupied group.Set,
+	out *effect.Output) {
 	self := s.cfg.Self.Index()
 	s.releaseOld(now.Add(-interval/2), out)
-	patience := s.flow.patience(interval)
+	patience := s.flow.patience(interval) + s.backlog.unread // acknowledgements may be waiting here
+	others := s.cfg.Group.Others(s.cfg.Self).Minus(congested)
 	var moving group.Set
 	for j := range s.peers {
 		if p := &s.peers[j]; p.acked > 0 && now < p.acked.Add(patience) {
@@ -30,7 +32,7 @@ func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Ou
 		if at == nil || !at.proven() || s.offers.withholds(seq) || now < at.seen.Add(patience) {
 			continue
 		}
-		to := s.cfg.Group.Others(s.cfg.Self).Minus(at.voted).Minus(s.covering(self, seq)).Minus(moving)
+		to := others.Minus(occupied).Minus(at.voted).Minus(s.covering(self, seq)).Minus(moving)
 		if to != 0 && at.resend.due(now, at.seen, interval) {
 			out.Sends = append(out.Sends, effect.Send{To: to, Class: wire.Bounded, Signed: at.request})
 		}
@@ -39,14 +41,14 @@ func (s *State) Repeat(now clock.Instant, interval time.Duration, out *effect.Ou
 	for i := range s.lanes {
 		l := &s.lanes[i]
 		for seq := l.preordered + 1; seq <= l.acked; seq++ {
-			if at := l.slots.At(seq); at.reack.due(now, at.seen, interval) {
+			if at := l.slots.At(seq); at.reack.due(now, at.seen.Add(s.backlog.unread), interval) {
 				parts = append(parts, s.part(i, seq))
 			}
 		}
 	}
-	s.emitAcks(s.cfg.Group.All(), parts, out)
-	if own := s.rows[self]; own != nil && (s.cfg.OfferBytes == 0 || !s.Settled()) {
-		out.Sends = append(out.Sends, effect.Send{To: s.cfg.Group.Others(s.cfg.Self), Class: wire.Bounded, Signed: own})
+	s.emitAcks(others.With(s.cfg.Self), parts, out)
+	if own := s.rows[self]; own != nil && others != 0 && (s.cfg.OfferBytes == 0 || !s.Settled()) {
+		out.Sends = append(out.Sends, effect.Send{To: others, Class: wire.Bounded, Signed: own})
 	}
 }
 
@@ -115,6 +117,10 @@ func (s *State) fetchMissing(now clock.Instant, out *effect.Output) {
 			}
 			digest, missing := s.missing(l, seq, at)
 			if !missing {
+				continue
+			}
+			if at.askAt <= now && now < at.askAt.Add(s.unreadFor(i, seq)) {
+				s.fetchAt = min(s.fetchAt, now.Add(s.cfg.Fetch))
 				continue
 			}
 			if at.askAt <= now && (s.comes(now, l, seq, at) || s.unverified(now, l, seq, at)) {

@@ -1,7 +1,6 @@
 package preorder
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/primebft/prime/internal/core/effect"
@@ -69,7 +68,7 @@ const Eager = 16
 
 // crowded reports whether a request that is not full has to wait until one of those on their way is executed.
 func (s *State) crowded() bool {
-	return s.sent-s.lanes[s.cfg.Self.Index()].executed >= uint64(cmp.Or(s.cfg.Eager, Eager))
+	return s.sent-s.lanes[s.cfg.Self.Index()].executed >= s.eager()
 }
 
 // mostSpare is for how many updates memory is kept while none waits.

@@ -74,6 +74,7 @@ type State struct {
 	restateAt  clock.Instant // when a summary may be sent that adds only what was executed by name
 
 	sharing sharing
+	backlog backlog
 
 	request, ack clock.Pacer
 	summary      clock.Answered // by a proposal with it
@@ -140,6 +141,7 @@ type tally struct {
 type peer struct {
 	answers answers       // to its fetches
 	acked   clock.Instant // when it last acknowledged a request of ours that it had not acknowledged before; 0: never
+	queues  PeerQueues
 }
 
 // New returns the state of a replica that has seen nothing.

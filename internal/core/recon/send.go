@@ -58,12 +58,15 @@ func (s *State) plan(now clock.Instant, i int, seq uint64, known Requests) {
 	s.queue = append(s.queue, planned{due: now.Add(s.cfg.Wait), request: request})
 }
 
+// Skip names the peers that are sent no fragments from now on.
+func (s *State) Skip(peers group.Set) { s.skipped = peers }
+
 // Advance has the parts cut whose time has come, if somebody still lacks the request.
 func (s *State) Advance(now clock.Instant, known Requests, out *effect.Output) {
 	if now < s.Deadline() {
 		return
 	}
-	next, behind := batch{number: s.batched + 1}, known.Behind()
+	next, behind := batch{number: s.batched + 1}, known.Behind().Union(s.skipped)
 	for len(s.queue) > 0 && s.queue[0].due <= now {
 		request := s.queue[0].request
 		if s.queue = s.queue[1:]; len(s.queue) == 0 {

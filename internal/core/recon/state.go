@@ -42,6 +42,7 @@ type State struct {
 	batched   uint64    // the last batch
 	pinned    []int     // bytes of the RECONs whose parts are kept, one for each part, by sender
 	blacklist group.Set
+	skipped   group.Set // see Skip
 	counters  Counters
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -13,7 +14,7 @@ import (
 func (c *cluster) idlePool(v *Verifier) *Pool {
 	p := NewPool(v, c.limits, c.n(), 1, 1<<30)
 	p.Close()
-	p.closed = false
+	p.closed, p.oldAfter = false, time.Hour // see backdate
 	return p
 }
 

@@ -2,6 +2,7 @@ package sign
 
 import (
 	"sync"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/wire"
 )
@@ -13,6 +14,7 @@ type item struct {
 	at      int            // while its parts are being checked: the next one
 	size    int            // what it takes of the lane's budget
 	checked bool           // wholly
+	arrived time.Time
 }
 
 // lane is the queue of one peer and class. Items are in the order of arrival from head to tail; those from head to next are
@@ -24,6 +26,7 @@ type lane struct {
 	paused           []uint64 // positions of items that are partly checked and on which no worker is, the oldest first
 	bytes            int      // sizes of all items
 	credit           int      // what may be spent on this lane's messages in this round; see Pool.claim
+	dropped          int      // units that are not charged yet; see dropCost
 	space            sync.Cond
 	recent           [recentDigests]accepted
 }
@@ -51,7 +54,7 @@ func (l *lane) push(raw []byte) {
 			*l.at(p) = old[p&uint64(len(old)-1)]
 		}
 	}
-	*l.at(l.tail) = item{raw: raw, size: len(raw) + itemOverhead}
+	*l.at(l.tail) = item{raw: raw, size: len(raw) + itemOverhead, arrived: time.Now()}
 	l.bytes += len(raw) + itemOverhead
 	l.tail++
 }
@@ -117,4 +120,12 @@ func (l *lane) dropRefused() {
 // ready reports whether the item at the head can be taken.
 func (l *lane) ready() bool {
 	return l.head != l.next && l.at(l.head).checked && l.at(l.head).env != nil
+}
+
+// age returns how long the oldest item has waited to be verified and taken.
+func (l *lane) age() time.Duration {
+	if l.head == l.tail {
+		return 0
+	}
+	return time.Since(l.at(l.head).arrived)
 }

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -26,6 +27,7 @@ type Pool struct {
 	verifier *Verifier
 	limits   wire.Limits
 	budget   int
+	oldAfter time.Duration // oldBacklog, except in tests
 	done     sync.WaitGroup
 	token    chan struct{}
 
@@ -104,8 +106,9 @@ func (s *PeerStats) count(why Reason) {
 // message that is larger is let in when its lane is empty.
 func NewPool(v *Verifier, limits wire.Limits, n, workers, budgetBytes int) *Pool {
 	p := &Pool{verifier: v, limits: limits, budget: budgetBytes, token: make(chan struct{}, 1),
-		counts: make([]PeerStats, n),
-		told:   make([]atomic.Uint64, n)}
+		oldAfter: oldBacklog,
+		counts:   make([]PeerStats, n),
+		told:     make([]atomic.Uint64, n)}
 	p.work.L = &p.mu
 	for c := range p.class {
 		p.class[c].lanes = make([]lane, n)
@@ -265,10 +268,14 @@ func (p *Pool) serve(i *inspection, c *classLanes, from group.ID) int {
 		l.finish(position, env)
 		p.counts[from.Index()].count(why)
 	}
-	p.spend(c, from, max(0, i.charge()-1))
+	cost := max(1, i.charge())
+	if why == Superseded && p.old(&what) {
+		cost = l.dropCost(i.units)
+	}
+	p.spend(c, from, cost-1)
 	p.settle(c, from)
 	p.notify()
-	return max(1, i.charge())
+	return cost
 }
 
 // claim chooses the lane whose next message is checked next; 0 if none waits.
@@ -306,11 +313,13 @@ func (p *Pool) nextRound() {
 	}
 }
 
-// spend charges a lane for work.
+// spend charges a lane for work. A negative cost is a refund.
 func (p *Pool) spend(c *classLanes, from group.ID, cost int) {
 	l := &c.lanes[from.Index()]
 	if l.credit -= cost; l.credit <= 0 {
 		c.funded = c.funded.Without(from)
+	} else {
+		c.funded = c.funded.With(from)
 	}
 }
 
@@ -319,7 +328,7 @@ func (p *Pool) check(i *inspection, l *lane, from group.ID, position uint64, wha
 	e *wire.Envelope, at int, why Reason) {
 	i.cost, i.units = 0, 0
 	if e = what.env; e == nil {
-		if e, why = p.open(i, l, from, position, what.raw); why != 0 {
+		if e, why = p.open(i, l, from, position, what); why != 0 {
 			return nil, 0, why
 		}
 	}
@@ -330,7 +339,8 @@ func (p *Pool) check(i *inspection, l *lane, from group.ID, position uint64, wha
 }
 
 // open decodes a message and checks everything but its parts.
-func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, raw []byte) (*wire.Envelope, Reason) {
+func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, what *item) (*wire.Envelope, Reason) {
+	raw := what.raw
 	e, work, err := p.limits.DecodeCounted(raw)
 	i.units += decodingUnits(len(raw), work)
 	if err != nil {
@@ -344,6 +354,9 @@ func (p *Pool) open(i *inspection, l *lane, from group.ID, at uint64, raw []byte
 	p.mu.Unlock()
 	if again {
 		return nil, Duplicate
+	}
+	if p.old(what) && p.overtaken(e) {
+		return nil, Superseded
 	}
 	var why Reason
 	e.WindowEnd, why = p.worthwhile(from, e, i.proofs)

@@ -76,6 +76,7 @@ func (g *gate) position(t *testing.T, key ed25519.PublicKey) int {
 
 func (c *cluster) pool(tb testing.TB, workers, budget int) *Pool {
 	p := NewPool(c.verifier(), c.limits, c.n(), workers, budget)
+	p.oldAfter = time.Hour // a stalled machine must not change what is dropped
 	tb.Cleanup(p.Close)
 	return p
 }

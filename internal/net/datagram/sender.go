@@ -451,3 +451,12 @@ func (l *Link) adapt() {
 	}
 	s.round = round{end: s.next - 1}
 }
+
+// Age returns how long the oldest unacknowledged segment has been in flight. A window can hold many seconds of a slow
+// link, which wait in the network's queues or for their retransmission.
+func (l *Link) Age(now clock.Instant) time.Duration {
+	if s := &l.out; s.base < s.next {
+		return now.Sub(s.at(s.base).first)
+	}
+	return 0
+}

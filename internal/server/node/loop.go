@@ -61,6 +61,7 @@ type loop struct {
 	monitor     *monitor.Monitor
 	app         appFeed
 	faults      faultWatch
+	queues      queueWatch
 
 	now     clock.Instant // after the last step or wait
 	tickAt  clock.Instant
@@ -155,6 +156,7 @@ func (l *loop) congested() bool {
 //
 // Congestion holds back only new work. Results of earlier work and timers are always taken, so congestion ends.
 func (l *loop) stepRound() (busy, congested bool) {
+	l.reportQueues()
 	if l.writing {
 		select {
 		case result := <-l.writer.Results():

@@ -221,6 +221,7 @@ func (n *Node) createLoop(h *host.Host, realTime *clock.Real, start *startup, en
 		pipeline: n.pipeline,
 		app: appFeed{executed: n.executed, records: n.records, replies: n.replies, deliver: n.deliver, trust: n.trust,
 			limit: cfg.Node.Queues.DeliverBytes},
+		queues: queueWatch{net: n.net},
 		faults: faultWatch{self: n.self, log: n.log, net: n.net, egress: n.egress, intake: n.intake},
 	}
 	n.state.transition(start.chooseFirstPhase())

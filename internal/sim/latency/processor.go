@@ -3,6 +3,7 @@ package latency
 import (
 	"time"
 
+	"github.com/primebft/prime/internal/core"
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/clock"
@@ -19,6 +20,8 @@ type processor struct {
 	resume func() // continues after the current phase
 	phase  phase
 	debt   time.Duration // CPU time that the next phase takes in addition
+
+	reportAt clock.Instant // when the core is next told the ages of the queues
 
 	lanes   [len(quanta)][]lane // by kind of lane and peer
 	waiting int                 // messages in lanes
@@ -38,9 +41,26 @@ const (
 
 // lane is the unverified messages of one peer and class, as in sign.Pool.
 type lane struct {
-	queue  []*wire.Envelope
+	queue  []arrival
 	bytes  int
 	credit time.Duration
+}
+
+type arrival struct {
+	env *wire.Envelope
+	at  clock.Instant
+}
+
+// queueAges is what the loop of a real replica measures for a peer.
+func (s *replica) queueAges(peer group.ID) core.QueueAges {
+	age := func(kind wire.Class) time.Duration {
+		if queue := s.lanes[kind][peer.Index()].queue; len(queue) > 0 {
+			return s.run.now.Sub(queue[0].at)
+		}
+		return 0
+	}
+	return core.QueueAges{Votes: max(age(wire.Timely-1), age(wire.Bounded-1)),
+		Data: max(age(wire.Recon-1), age(wire.Class(wire.Classes))), Unsent: s.port.QueueAge(s.run.now, int(peer))}
 }
 
 // quanta is the CPU time of a lane in one round, in signature verifications: for each class, and then for BOUNDED
@@ -94,7 +114,7 @@ func (s *replica) receive(from group.ID, p packet) {
 	if s.Ended || l.bytes > node.Queues.IngressBytes+node.Network.BudgetBytes {
 		return
 	}
-	l.queue, l.bytes = append(l.queue, p.env), l.bytes+len(p.env.Raw)
+	l.queue, l.bytes = append(l.queue, arrival{p.env, s.run.now}), l.bytes+len(p.env.Raw)
 	s.waiting++
 	s.beginRound()
 }
@@ -131,8 +151,8 @@ func (s *replica) beginRound() {
 // verify passes the share of a lane through the filters of package sign.
 func (s *replica) verify(l *lane, from group.ID, quantum time.Duration) {
 	for l.credit = min(0, l.credit) + quantum; l.credit > 0 && len(l.queue) > 0; s.waiting-- {
-		env := l.queue[0]
-		if l.queue[0], l.bytes = nil, l.bytes-len(env.Raw); len(l.queue) == 1 {
+		env := l.queue[0].env
+		if l.queue[0].env, l.bytes = nil, l.bytes-len(env.Raw); len(l.queue) == 1 {
 			l.queue = l.queue[:0]
 		} else {
 			l.queue = l.queue[1:]
@@ -181,6 +201,10 @@ func (s *replica) advance() {
 }
 
 func (s *replica) stepHost(now clock.Instant) {
+	if now >= s.reportAt {
+		s.reportAt = now.Add(s.run.plan.node.Timing.Fetch / 4)
+		s.core().SetQueues(s.queueAges)
+	}
 	for _, input := range s.inputs {
 		input(now)
 	}

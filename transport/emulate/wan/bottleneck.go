@@ -43,6 +43,7 @@ type frame[P any] struct {
 	left  int   // bytes that the bottleneck has yet to transmit
 	rate  Rate  // of that bottleneck, when the frame was offered
 	link  *Link // as it was when the frame was offered
+	since clock.Instant
 	what  P
 }
 

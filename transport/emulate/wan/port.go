@@ -105,7 +105,7 @@ func (p *Port[P]) offer(now clock.Instant, to, size int, f frame[P]) {
 		return
 	}
 	l.held += size
-	f.to, f.size, f.link = to, size, link
+	f.to, f.size, f.link, f.since = to, size, link, now
 	if p.uplink.Bits == 0 && p.shared.idle() {
 		p.enter(now, f)
 	} else if p.shared.offer(now, f, p.uplink) {
@@ -281,3 +281,17 @@ func (p *Port[P]) Counters(to int) Counters { return p.lines[to-1].counters }
 
 // Waiting is how many bytes for a replica wait for a bottleneck.
 func (p *Port[P]) Waiting(to int) int { return p.lines[to-1].waiting }
+
+// QueueAge returns, by class, how long the oldest packet has waited in the bottlenecks on the path to a replica.
+func (p *Port[P]) QueueAge(now clock.Instant, to int) (ages [wire.Classes]time.Duration) {
+	for _, b := range [...]*bottleneck[P]{&p.shared, &p.lines[to-1].queue} {
+		for i := range ages {
+			for _, yields := range [...]bool{false, true} {
+				if q := &b.queues[laneOf(wire.Class(i+1), yields)]; !q.empty() {
+					ages[i] = max(ages[i], now.Sub(q.head().since))
+				}
+			}
+		}
+	}
+	return ages
+}

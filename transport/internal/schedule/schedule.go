@@ -10,6 +10,8 @@
 package schedule
 
 import (
+	"time"
+
 	"github.com/primebft/prime/internal/net/fairqueue"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
@@ -283,3 +285,18 @@ func (s *Scheduler) Queued() int {
 
 // Pending is how many frames of a class wait.
 func (s *Scheduler) Pending(c transport.Class) int { return s.queues[index(c)].frames }
+
+// Ages returns how long the oldest frame of each class has waited.
+func (s *Scheduler) Ages(now clock.Instant) (ages [wire.Classes]time.Duration) {
+	for class := range s.queues {
+		q := &s.queues[class]
+		for i := 0; q.frames > 0 && i < len(q.sources); i++ {
+			for _, c := range q.sources[i].chains {
+				if c.head != none {
+					ages[class] = max(ages[class], now.Sub(q.slots[c.head].since))
+				}
+			}
+		}
+	}
+	return ages
+}
