@@ -50,9 +50,13 @@ type Renewals struct {
 	at    map[string]clock.Instant
 }
 
-// Note notes a change that has begun an epoch.
+// Note notes a change that has begun an epoch. An operators' change ends all pauses, so that operators can readmit a
+// replica that has lost its state twice. A reset does not, because it may need no operator.
 func (r *Renewals) Note(now clock.Instant, d *reconfig.Document) {
 	if d.Change.Renewal == nil {
+		if d.Change.Reset == nil {
+			clear(r.at)
+		}
 		return
 	}
 	if r.at == nil {
@@ -72,7 +76,8 @@ func (r *Renewals) Check(now clock.Instant, c *Config, d *reconfig.Document) err
 		pause = RenewalPause
 	}
 	if left := pause - now.Sub(at); ok && left > 0 {
-		return fmt.Errorf("r%d rotated its session key recently, and can do so again in %s", m.ID, left.Round(time.Second))
+		return fmt.Errorf("r%d rotated its session key recently, and can do so again in %s, or after any prime change",
+			m.ID, left.Round(time.Second))
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func TestReadyToGoOn(t *testing.T) {
 }
 
 // TestPauseBetweenRenewals: each new key costs everybody a change of epochs, so a replica gets one every ten
-// minutes, also if it has another id by then.
+// minutes, unless operators change the cluster.
 func TestPauseBetweenRenewals(t *testing.T) {
 	t.Parallel()
 	running := cluster(t, 1, 0)
@@ -89,5 +89,14 @@ func TestPauseBetweenRenewals(t *testing.T) {
 		if err := r.Check(begun.Add(x.after), &c, x.d); (err == nil) != x.may {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+	r.Note(begun, another)
+	r.Note(begun, &reconfig.Document{Change: reconfig.Change{Reset: &reconfig.Reset{}}})
+	if r.Check(begun, &c, again) == nil {
+		t.Error("an epoch that needs no operator has ended the pause")
+	}
+	r.Note(begun, change(t, running, "alice", nil))
+	if err := r.Check(begun, &c, again); err != nil {
+		t.Errorf("after an operator's change: %v", err)
 	}
 }
