@@ -156,6 +156,13 @@ func (o *outlet) run() {
 		case o.taken <- struct{}{}:
 		default:
 		}
+		// Events wait here during a transfer, because a master can deadlock on those that it has buffered itself.
+		if o.observed() && cleared > 1 && o.written.Load() == cleared+1 {
+			end := time.Now().Add(refreshGrace)
+			for observe(); o.active.Load() < cleared && time.Now().Before(end) && sleep(o.ctx, tick/20); {
+				observe()
+			}
+		}
 		if i.before > 0 && !o.drain(i.before) {
 			return
 		}

@@ -155,6 +155,23 @@ func TestMasterStartsBeforeItsNetwork(t *testing.T) {
 	})
 }
 
+func TestMasterBuffersNothingDuringATransfer(t *testing.T) {
+	simulate(t, 1, 0, func(w *world) {
+		stopped := make(chan struct{})
+		w.locked(func() { w.masters[2].stopped, w.masters[3].stopped = stopped, stopped })
+		w.restartMaster(4)
+		for range 30 {
+			w.submit(1)
+			pass(tick / 2)
+		}
+		if m := w.master(4); !m.waiting || len(m.buffered) > 0 {
+			w.t.Errorf("waiting: %v, with %d events", m.waiting, len(m.buffered))
+		}
+		close(stopped)
+		w.answering(w.all...)
+	})
+}
+
 func TestLostTransfersCountTowardsAReset(t *testing.T) {
 	simulate(t, 1, 0, func(w *world) {
 		w.setOffline(w.all...)
