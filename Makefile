@@ -344,7 +344,8 @@ CELLS ?= .
 overload overload-baseline: export CGO_ENABLED := 0
 overload overload-baseline: export GOGC := 400
 overload: ## Overload each resource of a cluster in virtual time (CELLS=n4-wan OVERLOAD='-load=10 -slow=1')
-	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -run './($(CELLS))' -matrix $(OVERLOAD)
+	$(GO) test -C test/overload -vet=off -cpu 1 -timeout 0 -run '^Test(Overload|LoadsThatFit)$$/($(CELLS))' \
+		-matrix $(OVERLOAD)
 
 overload-baseline: ## Measure release 5 for make overload; needs the git history (CELLS=n4-wan)
 	GO='$(GO)' test/overload/testdata/release5.sh -v -cpu 1 -timeout 0 -run '^TestBaseline$$/($(CELLS))' \

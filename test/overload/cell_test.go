@@ -1,7 +1,7 @@
 // Package overload_test overloads whole replicas with real clients, in virtual time. See docs/internals/overload.md.
 //
-// testdata/release5.sh compiles this package with the source of release 5, so it may use only names that exist there
-// or that the script copies.
+// testdata/release5.sh compiles the files that it lists with the source of release 5, so they may use only names that
+// exist there or that the script copies.
 package overload_test
 
 import (

@@ -26,8 +26,8 @@ func forCells(t *testing.T, header string, check func(*cluster, baseline) string
 	cells := []cell{gateCell}
 	if *everyCell {
 		cells = matrix()
-	} else {
-		t.Skip("only in make overload")
+	} else if testing.Short() {
+		t.Skip("long test: make test-virtual runs one cell, and make overload all")
 	}
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	defer table.Flush()

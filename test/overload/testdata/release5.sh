@@ -11,7 +11,9 @@ fi
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 git archive $commit | tar -x -C "$copy"
-tar -cf - test/overload internal/lab/testcluster internal/lab/wait internal/sim/memnet internal/sim/vtime \
+check=$(printf 'test/overload/%s_test.go ' baseline cell cluster cpu load machine overload)
+tar -cf - $check test/overload/testdata \
+	internal/lab/testcluster internal/lab/wait internal/sim/memnet internal/sim/vtime \
 	internal/sim/experiment/work.go internal/crypto/sign/simulated.go | tar -x -C "$copy"
 cd "$copy"
 git init -q
