@@ -39,14 +39,14 @@ const (
 	// windows too. After maxLateRounds, the replica follows any latency of ordering.
 	steadyRounds, maxLateRounds = 5, 12
 	// fixedFactor is the target as a multiple of a fixed delay.
-	fixedFactor = 3
+	fixedFactor = 2
 	// maxTarget is a third of the default timeout of clients.
 	maxTarget = 10 * time.Second
 )
 
 // Target returns the time within which admitted updates should have their results, for a value of timing.retransmit.
 // With the presets, it exceeds what a Byzantine leader was found to achieve, and ends before clients retry.
-func Target(retransmit time.Duration) time.Duration { return 400*time.Millisecond + retransmit*3/5 }
+func Target(retransmit time.Duration) time.Duration { return 500*time.Millisecond + retransmit*2/5 }
 
 // Cluster is what a replica observes of the work of all origins.
 type Cluster struct {
@@ -87,17 +87,19 @@ func (w *window) target() time.Duration {
 func (w *window) finish(updates int, inFlight load, admitted, now time.Time) {
 	took := max(now.Sub(admitted), time.Microsecond)
 	factor := min(float64(w.target())/float64(took), maxGrowth)
+	bonus := 0.5 / math.Sqrt(float64(inFlight.updates)) // small windows catch up with large ones
 	switch {
-	case factor >= 1:
+	case factor >= 1: // the window does not shrink, because little may have been submitted
+		// One quick batch among slow ones must not cause a burst.
+		factor = max(1, min(factor, float64(w.target())/float64(max(took, w.latencies[0]))))
 		if w.streak <= -2 {
 			factor = max(factor, probeGrowth)
 		}
-		factor += 0.5 / math.Sqrt(float64(inFlight.updates)) // small windows catch up with large ones
-		w.limit = w.limit.max(inFlight.times(factor).plus(load{1, leastWindow.bytes})) // little may have been submitted
+		w.limit = w.limit.max(inFlight.times(factor + bonus).plus(load{1, leastWindow.bytes}))
 	case w.streak >= 2:
 		w.limit = inFlight.times(factor / 2).max(leastWindow)
 	default:
-		w.limit = inFlight.times(factor).max(leastWindow)
+		w.limit = inFlight.times(min(factor+bonus, 1)).max(leastWindow)
 	}
 	w.updates += updates
 	if w.sum, w.count, w.before = w.sum+took, w.count+1, w.before.max(inFlight); !admitted.Before(w.began) {

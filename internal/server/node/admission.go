@@ -59,7 +59,8 @@ func (n *Node) Enqueue(u Local) error {
 	if err := n.checkBatch(batch, &a); err != nil {
 		return err
 	}
-	e := &admission.Entry{Batch: batch, Caller: localCaller{n, u.Call}, Source: u.Source, Deadline: u.Deadline}
+	caller := localCaller{n.SubmitBatch, u.Call}
+	e := &admission.Entry{Batch: batch, Caller: caller, Source: u.Source, Deadline: u.Deadline}
 	if u.Internal && queue.Expedite(e, uint64(n.cfg.Cluster.Limits.SessionWindow)) || !u.Internal && queue.Push(e) {
 		return nil
 	}
@@ -78,8 +79,8 @@ func verdictOf(err error) admission.Verdict {
 
 // localCaller implements admission.Caller for a Local.
 type localCaller struct {
-	node *Node
-	call Call
+	submit func(wire.Batch) error
+	call   Call
 }
 
 func isLocal(e *admission.Entry) bool {
@@ -93,7 +94,7 @@ func (c localCaller) Waits(time.Duration) bool { return !c.call.Ended() }
 func (c localCaller) Check(wire.Batch) bool { return true }
 
 func (c localCaller) Submit(batch wire.Batch) admission.Verdict {
-	err := c.node.SubmitBatch(batch)
+	err := c.submit(batch)
 	if verdictOf(err) == admission.Rejected && (!errors.Is(err, ErrClosed) || errors.Is(err, ErrRemoved)) {
 		go c.call.Fail(err) // the program may submit again from there, and wait
 	}
