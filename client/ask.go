@@ -74,7 +74,7 @@ func (c *Client) askInstead(by *link, p *Pending) {
 	}
 	if p.timing != untimed && c.links[p.attempt.Replica] == by {
 		// If clients fled from prompt refusals while others refuse too, they would all end up at one replica.
-		if p.miss(); c.pressed() && time.Since(p.began) < c.config().Retry/2 {
+		if p.miss(); c.pressed() && time.Since(p.began) < c.config().Retry {
 			p.timing = untimed
 		}
 	}

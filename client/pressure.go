@@ -31,7 +31,18 @@ func (c *Client) noteOverloaded(replica group.ID) {
 		s.refusing, s.since = 0, now
 	}
 	if s.refusing = s.refusing.With(replica); s.refusing.Len() >= c.enough() {
+		if !c.pressed() {
+			c.returnHome()
+		}
 		s.until = now.Add(span)
+	}
+}
+
+// returnHome undoes the moves that the first refusals of an overload have caused. Homes spread clients evenly.
+func (c *Client) returnHome() {
+	c.router.Ranking = newRouter(c.config()).Ranking
+	for p := c.queue.first; p != nil; p = p.next {
+		p.timing = untimed
 	}
 }
 

@@ -17,7 +17,7 @@ func (a load) within(b load) bool { return a.updates <= b.updates && a.bytes <= 
 
 func (a load) times(factor float64) load {
 	const most = 1 << 29 // sums fit 32 bits
-	return load{int(min(float64(a.updates)*factor, most)), int(min(float64(a.bytes)*factor, most))}
+	return load{int(min(float64(a.updates)*factor+0.5, most)), int(min(float64(a.bytes)*factor, most))}
 }
 
 var (
@@ -39,7 +39,7 @@ const (
 	// windows too. After maxLateRounds, the replica follows any latency of ordering.
 	steadyRounds, maxLateRounds = 5, 12
 	// fixedFactor is the target as a multiple of a fixed delay.
-	fixedFactor = 2
+	fixedFactor = 3
 	// maxTarget is a third of the default timeout of clients.
 	maxTarget = 10 * time.Second
 )
@@ -87,7 +87,6 @@ func (w *window) target() time.Duration {
 func (w *window) finish(updates int, inFlight load, admitted, now time.Time) {
 	took := max(now.Sub(admitted), time.Microsecond)
 	factor := min(float64(w.target())/float64(took), maxGrowth)
-	bonus := 0.5 / math.Sqrt(float64(inFlight.updates)) // small windows catch up with large ones
 	switch {
 	case factor >= 1: // the window does not shrink, because little may have been submitted
 		// One quick batch among slow ones must not cause a burst.
@@ -95,20 +94,23 @@ func (w *window) finish(updates int, inFlight load, admitted, now time.Time) {
 		if w.streak <= -2 {
 			factor = max(factor, probeGrowth)
 		}
-		w.limit = w.limit.max(inFlight.times(factor + bonus).plus(load{1, leastWindow.bytes}))
-	case w.streak >= 2:
+		factor += 0.5 / math.Sqrt(float64(inFlight.updates)) // small windows catch up with large ones
+		w.limit = w.limit.max(inFlight.times(factor).plus(load{1, leastWindow.bytes}))
+	case w.streak == 2:
+		w.limit = inFlight.times(factor * 3 / 4).max(leastWindow)
+	case w.streak > 2:
 		w.limit = inFlight.times(factor / 2).max(leastWindow)
 	default:
-		w.limit = inFlight.times(min(factor+bonus, 1)).max(leastWindow)
+		w.limit = inFlight.times(factor).max(leastWindow)
 	}
 	w.updates += updates
 	if w.sum, w.count, w.before = w.sum+took, w.count+1, w.before.max(inFlight); !admitted.Before(w.began) {
-		w.endRound(w.sum / time.Duration(w.count))
+		w.endRound(w.sum/time.Duration(w.count), inFlight.updates-updates < max(w.before.updates/4, leastWindow.updates))
 		w.began, w.sum, w.count, w.updates, w.share = now, 0, 0, 0, w.cluster.Share
 	}
 }
 
-func (w *window) endRound(latency time.Duration) {
+func (w *window) endRound(latency time.Duration, shrunken bool) {
 	copy(w.latencies[1:], w.latencies[:])
 	if w.latencies[0] = latency; latency > w.target() {
 		w.streak = max(w.streak, 0) + 1
@@ -117,12 +119,12 @@ func (w *window) endRound(latency time.Duration) {
 	}
 	if w.streak <= 2 {
 		w.closed = 0
-	} else if float64(2*w.updates) >= w.cluster.Share-w.share {
+	} else if shrunken && float64(2*w.updates) >= w.cluster.Share-w.share {
 		w.closed++
 	}
 	least, most := slices.Min(w.latencies[:]), slices.Max(w.latencies[:])
 	switch {
-	case w.closed >= 3 && (most < least*5/4 || w.streak >= maxLateRounds):
+	case w.closed >= 2 && w.streak >= steadyRounds && (most < least*5/4 || w.streak >= maxLateRounds):
 		w.raise(least, fixedFactor*least)
 	case w.streak >= maxLateRounds && 2*w.cluster.Applying < least:
 		w.raise(least, least*3/2) // no more, because it may be another replica's queue

@@ -1,7 +1,7 @@
 // Command client is a program as somebody wrote it for release 1, with nothing that release 1 does not have. It submits
 // updates until its standard input ends, and prints each that was acknowledged as a line of JSON.
 //
-//	client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH
+//	client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH [no-retry]
 package main
 
 import (
@@ -32,7 +32,7 @@ type acknowledged struct {
 }
 
 func main() {
-	if len(os.Args) != 4 {
+	if len(os.Args) < 4 {
 		log.Fatal("usage: client CLUSTER.toml UPDATES-AT-ONCE BYTES-OF-EACH")
 	}
 	cluster, err := config.LoadCluster(os.Args[1])
@@ -98,7 +98,7 @@ func submit(c *client.Client, payload string) client.Result {
 		if err == nil {
 			return r
 		}
-		if !errors.Is(err, client.ErrOverloaded) {
+		if !errors.Is(err, client.ErrOverloaded) || len(os.Args) > 4 {
 			log.Fatal(err)
 		}
 	}
