@@ -36,6 +36,7 @@ type outgoing struct {
 type gathering struct {
 	updates []outgoing
 	bytes   int
+	limit   int       // see Client.batchLimit
 	due     time.Time // when they are to be written; zero: at once
 }
 
@@ -90,6 +91,7 @@ func (l *link) submit(p *Pending) bool {
 		return true
 	}
 	g.updates, g.bytes = append(g.updates, outgoing{p, p.frame, p.deferred}), g.bytes+len(p.frame)
+	g.limit = l.c.batchLimit()
 	count, retry := len(g.updates), p.asked != 0
 	switch {
 	case !p.deferred || retry || count*batchShare >= len(l.c.open) || !l.batches.Allow(count+1, g.bytes+p.size):

@@ -320,6 +320,7 @@ func (l *link) write(ctx context.Context, conn *tls.Conn) error {
 		}
 		l.mu.Lock()
 		frames, limits := l.buf, l.batches
+		limits.Updates = min(limits.Updates, l.gathering.limit)
 		l.buf = spare[:0]
 		updates, wait = l.gathering.take(updates)
 		l.mu.Unlock()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"math"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/group"
@@ -17,6 +18,7 @@ type pressure struct {
 
 	latency time.Duration // moving average, from sending an update to its result
 	sampled time.Time
+	rate    float64 // results per second at that time, a moving average over one second
 }
 
 // pressed reports whether f+1 replicas have recently been overloaded. A late update is then probably waiting at a
@@ -48,8 +50,20 @@ func (c *Client) returnHome() {
 
 func (c *Client) noteResult(p *Pending) {
 	s := &c.pressure
-	s.sampled = time.Now()
+	s.sampled, s.rate = time.Now(), s.resultRate()+1
 	s.latency += (s.sampled.Sub(p.began) - s.latency) / 16
+}
+
+func (s *pressure) resultRate() float64 { return s.rate * math.Exp(-time.Since(s.sampled).Seconds()) }
+
+// batchLimit returns how many updates may share a signature. A replica admits a batch whole, so under overload it must
+// not be more than a moment's work.
+func (c *Client) batchLimit() int {
+	const least, perSecond = 4, 16
+	if !c.pressed() {
+		return math.MaxInt
+	}
+	return max(least, int(c.pressure.resultRate()/perSecond))
 }
 
 // tooLate reports whether an update that has waited in the client would probably miss its deadline. Calls wait in

@@ -76,3 +76,20 @@ func TestNewestCallGoesFirstOnlyAfterATimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestOverloadLimitsBatches(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := unconnected(t, 8)
+		c.noteOverloaded(1)
+		free := c.batchLimit()
+		c.noteOverloaded(2)
+		slow := c.batchLimit()
+		for range 1600 {
+			c.noteResult(&Pending{began: time.Now()})
+		}
+		if fast := c.batchLimit(); free < 1000 || slow != 4 || fast != 100 {
+			t.Errorf("the limits are %d, %d and %d", free, slow, fast)
+		}
+	})
+}

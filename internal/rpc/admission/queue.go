@@ -49,6 +49,7 @@ type Entry struct {
 	Caller   Caller
 	Source   any       // separates the lanes of callers that share a key; comparable, and may be nil
 	Deadline time.Time // of the caller; zero if it is not known
+	Local    bool      // its caller takes it as accepted, so a replica that drains still submits it
 	Signed   bool      // Check is slow, and should run in parallel with others
 
 	load     load

@@ -32,6 +32,7 @@ import (
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/proto/trace"
+	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/checkpoints"
 	"github.com/primebft/prime/internal/server/datadir"
 	"github.com/primebft/prime/internal/server/egress"
@@ -202,7 +203,7 @@ func (n *Node) disconnect() error {
 // Drain refuses new updates, and waits until the application has returned the results of the accepted ones.
 func (n *Node) Drain(ctx context.Context) error {
 	n.state.raiseIntent(draining)
-	n.Admission().Close(isLocal)
+	n.Admission().Close(func(e *admission.Entry) bool { return e.Local })
 	n.intake.queue.Close()
 	drained := make(chan struct{})
 	n.loop.call(ctx, func(l *loop) { l.addDrain(drained) })

@@ -15,13 +15,16 @@ import (
 	"github.com/primebft/prime/internal/core/effect"
 	"github.com/primebft/prime/internal/crypto/sign"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/rpc/clientwire"
 	"github.com/primebft/prime/internal/server/node"
 )
 
 // Node is the part of an epoch's node that a Client uses. No method blocks.
 type Node interface {
-	Enqueue(node.Local) error
+	Admission() *admission.Queue
+	CheckBatch(wire.Batch) error
+	SubmitBatch(wire.Batch) error
 	RefuseIfHung(wire.Update) error
 	Replies() *reply.Store
 	Numbers(client wire.ClientID, then func(number uint64))
@@ -66,22 +69,11 @@ type waiter struct {
 	born    uint64  // an ordinal that was executed before the call
 	queued  bool    // Submit has passed it to a node, or left it for Move; guarded by resubmitting
 
-	client   *Client
 	seq      uint64
 	source   any  // see Request
 	internal bool // likewise
 	deadline time.Time
 	ended    atomic.Bool // done has been called
-}
-
-// Ended implements node.Call.
-func (w *waiter) Ended() bool { return w.ended.Load() }
-
-// Fail implements node.Call.
-func (w *waiter) Fail(err error) {
-	if !w.Ended() { // or a resumed call may have its number
-		w.client.finish(w.seq, Result{}, err)
-	}
 }
 
 // Request is an update to be handed in.
@@ -135,7 +127,7 @@ func (c *Client) Submit(ctx context.Context, q Request, done func(Result, error)
 	if !q.Given {
 		payload = append([]byte(nil), payload...)
 	}
-	w := &waiter{done: done, again: q.Number != 0, resumed: q.Number != 0, payload: payload, client: c,
+	w := &waiter{done: done, again: q.Number != 0, resumed: q.Number != 0, payload: payload,
 		source: q.Source, internal: q.Internal}
 	w.deadline, _ = ctx.Deadline()
 	w.born = c.currentNode().Replies().Progress().Ordinal

@@ -27,11 +27,10 @@ func (c *Client) update(seq uint64, payload []byte) wire.Update {
 
 // hand hands an update in. Between two epochs it waits, and Move does it.
 func (c *Client) hand(w *waiter) error {
-	u := node.Local{Update: c.update(w.seq, w.payload), Call: w, Source: w.source, Deadline: w.deadline,
-		Internal: w.internal}
+	u := c.update(w.seq, w.payload)
 	for {
 		n := c.currentNode()
-		err := n.Enqueue(u)
+		err := c.enqueue(n, w, u)
 		if !errors.Is(err, node.ErrClosed) {
 			return err
 		}
@@ -58,7 +57,7 @@ func (c *Client) post(payload string) {
 	c.mu.Lock()
 	seq := c.numbers.Give()
 	c.mu.Unlock()
-	w := &waiter{client: c, seq: seq, payload: []byte(payload), internal: true}
+	w := &waiter{seq: seq, payload: []byte(payload), internal: true}
 	_ = c.hand(w) // another one follows if it is refused
 }
 
