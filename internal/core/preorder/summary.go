@@ -96,7 +96,7 @@ func Inconsistent(a, b *wire.Summary) bool {
 	}
 }
 
-// Advances reports whether a summary, which may be nil, raises an entry of its sender's row that is within the window of
+// Advances reports whether a summary, which may be nil, raises an entry of its sender's row within the window of
 // its lane, or proves its sender faulty. A replica can do the former once for each request, and the latter once.
 func (s *State) Advances(env *wire.Envelope) bool {
 	if env == nil || !s.current(env.Msg.(*wire.Summary)) {

@@ -63,7 +63,8 @@ func TestDroppedOffersDoNotSlowTheReplay(t *testing.T) {
 		return took
 	}
 	plain, forged := replay(false), replay(true)
-	t.Logf("CPU time of a start after %d MiB: %v with ordinary payloads, %v with false certificates", total>>20, plain, forged)
+	t.Logf("CPU time of a start after %d MiB: %v with ordinary payloads, %v with false certificates",
+		total>>20, plain, forged)
 	if forged > 3*plain+200*time.Millisecond {
 		t.Error("the start verifies signatures in messages that the replica has dropped")
 	}
