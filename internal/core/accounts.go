@@ -83,7 +83,7 @@ type accounts struct {
 	passed                clock.Bucket // of proposals that are passed on free of charge
 	queues                peerQueues
 
-	summaries, matrices, elections, checkpoints clock.Budget // of the log; see logBudget
+	summaries, matrices, elections, proofs, checkpoints clock.Budget // of the log; see logBudget
 }
 
 // freeRecalls records which peers have been sent a message free of charge in the current view.

@@ -216,7 +216,8 @@ func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.O
 	m, certificates := request.Msg.(*wire.PreorderRequest), 0
 	for k := range m.Updates {
 		u := &m.Updates[k]
-		if r.isCertificate(u.Payload) {
+		certificate := r.isCertificate(u.Payload)
+		if certificate {
 			certificates++
 		}
 		if m.Offered() && r.needsFreshTime(u, r.time) {
@@ -251,7 +252,7 @@ func (r *Replica) take(request *wire.Envelope, d *effect.Delivery, out *effect.O
 		}
 		d.Updates = append(d.Updates, *u)
 		d.Origins = append(d.Origins, request.Sender)
-		if certificates > 1 { // only the first is verified
+		if certificate && certificates > 1 { // only the first is verified
 			d.Updates[len(d.Updates)-1].Verdict = wire.InvalidVotes
 		}
 	}

@@ -30,7 +30,7 @@ func (r *Replica) receiveWithinBudget(now clock.Instant, env *wire.Envelope, out
 	if budget == nil {
 		r.receive(now, env, out)
 	} else if now < budget.Next(rate) {
-		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "exceeds its budget of the log"})
+		out.Emit(trace.Event{Kind: trace.Dropped, Peer: env.Sender, Reason: "exceeds its log budget"})
 	} else if r.receive(now, env, out); !out.Known {
 		budget.Spend(now, rate, len(env.Raw))
 	}
@@ -52,6 +52,8 @@ func (r *Replica) logBudget(env *wire.Envelope) *clock.Budget {
 		if m.View > r.order.View()+maxAhead {
 			return &a.elections
 		}
+	case *wire.StateProof: // one with a threshold signature replaces its predecessor, too
+		return &a.proofs
 	case *wire.Checkpoint:
 		if m.Ordinal > r.executed()+uint64(ViewWindow(r.cfg.Limits)) {
 			return &a.checkpoints

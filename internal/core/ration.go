@@ -19,6 +19,10 @@ const (
 	leastBurst    = 64 // updates
 )
 
+// leastHorizon exceeds the backlog that admission control allows at one site. A shorter horizon would move the queue of
+// a correct origin behind its fair queue, where light clients cannot overtake.
+const leastHorizon = time.Second
+
 // SetLoad says how busy the application is. It takes effect with the next step.
 func (r *Replica) SetLoad(load clock.Load) { r.load = load }
 
@@ -28,23 +32,25 @@ func (r *Replica) ration(now clock.Instant) {
 		return
 	}
 	r.rationed = r.load
-	share := r.share(r.load)
-	r.preorder.Ration(now, share)
-	r.order.Ration(now, share)
+	r.preorder.Ration(now, r.share(r.load, 2*r.cfg.Group.N()))
+	// Inlined requests keep more, because a correct leader does not know the backlogs of its peers.
+	r.order.Ration(now, r.share(r.load, 2*max(1, r.cfg.Group.F())))
 }
 
 // share returns the limit of each origin: twice the application's speed without a backlog, its speed at a backlog of
-// one horizon, and then less with the square of the backlog, down to 1/2n. It never reaches zero, so an application
-// that hangs does not stop the votes.
-func (r *Replica) share(load clock.Load) clock.Share {
+// one horizon, and then less with the backlog's fourth power, down to 1/divisor. It never reaches zero, so an
+// application that hangs does not stop the votes.
+func (r *Replica) share(load clock.Load, divisor int) clock.Share {
 	if load.PerUpdate <= 0 {
 		return clock.Share{}
 	}
 	const one = 64 // fixed-point unit
 	g, each := r.cfg.Group, min(load.PerUpdate, slowestUpdate)
-	horizon := max(r.cfg.Timing.Retransmit+4*load.PerCall, one)
+	horizon := max(r.cfg.Timing.Retransmit, leastHorizon) + 4*load.PerCall
 	backlog := min(load.PerUpdate*time.Duration(load.Waiting)/(horizon/one), one*one)
-	factor := min(max(backlog*backlog/one, one/2), time.Duration(2*g.N())*one)
+	square := backlog * backlog / one
+	factor := min(max(square*square/one, one/2), time.Duration(divisor)*one)
 	burst := max(int(min(horizon/each, 1<<30)), leastBurst)
-	return clock.Share{Interval: each * factor / one, Burst: burst, Batch: wire.MaxBatchUpdates, Surcharge: 4 * g.F()}
+	return clock.Share{Interval: min(each*factor/one, slowestUpdate), Burst: burst,
+		Batch: wire.MaxBatchUpdates, Surcharge: 4 * g.F()}
 }

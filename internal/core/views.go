@@ -161,7 +161,7 @@ func (r *Replica) keepEarly(env *wire.Envelope, out *effect.Output) bool {
 // stay.
 func (r *Replica) takeEarly(now clock.Instant, view uint64, out *effect.Output) {
 	early := r.early
-	out.Changed() // the view has
+	out.Changed() // the view is new
 	r.early, r.earlyBytes = make([][]*wire.Envelope, r.cfg.Group.N()), make([]int, r.cfg.Group.N())
 	for i, env := range r.earlyPings {
 		if env != nil && viewOf(env.Msg) <= view {

@@ -1,10 +1,12 @@
 package delivery
 
 import (
+	"slices"
 	"time"
 
 	"github.com/primebft/prime/app"
 	"github.com/primebft/prime/internal/proto/clock"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 // A sample of the application's speed is complete with this many updates, or this much time.
@@ -82,6 +84,7 @@ func (r *Records) noteSpeed(batch []app.Record, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.speed.note(updates, took)
+	r.usage.note(batch, updates, took)
 }
 
 // Load returns the application's speed and backlog. Any goroutine may call it.
@@ -101,6 +104,43 @@ func (d *Deliverer) Load() clock.Load {
 	// The first call of an epoch takes at least as long as it has been running.
 	if c := d.call.Load(); c != nil && r.speed.last.calls == 0 && b.open >= sampleUpdates {
 		load.PerUpdate = (d.o.Clock.Now() - time.Duration(c.advanced.Load())) / time.Duration(b.open)
+		load.PerUpdate = min(load.PerUpdate, time.Millisecond) // it may hang instead
 	}
 	return load
+}
+
+// usageMemory is the time constant of usage. It spans many calls, because each may have the updates of only one origin.
+const usageMemory = 8 * time.Second
+
+// usage is the application's recent time, in seconds, for each origin. Index 0 has the total.
+type usage [group.MaxReplicas + 1]float64
+
+// note divides the time of a call among its updates.
+func (u *usage) note(batch []app.Record, updates int, took time.Duration) {
+	keep, each := float64(usageMemory)/float64(usageMemory+took), took.Seconds()/float64(max(1, updates))
+	for i := range u {
+		if u[i] *= keep; u[i] < 1e-12 { // subnormal numbers are slow
+			u[i] = 0
+		}
+	}
+	u[0] += took.Seconds()
+	for i := range batch {
+		if batch[i].Update() {
+			u[min(int(batch[i].Origin), group.MaxReplicas)] += each
+		}
+	}
+}
+
+// FairShare returns how many updates this replica may have in flight although the application is behind. If another
+// origin has had much more of its time, that is three quarters of that origin's part of the backlog, up to what takes
+// the target time. Otherwise, or if the backlog takes less than half of the target, it is 0.
+func (d *Deliverer) FairShare(target time.Duration) int {
+	load, r := d.Load(), d.o.Records
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	most := slices.Max(r.usage[1:])
+	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= 2*r.usage[d.o.Self] {
+		return 0
+	}
+	return min(int(0.75*most/r.usage[0]*float64(load.Waiting)), int(target/load.PerUpdate))
 }

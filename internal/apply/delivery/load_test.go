@@ -1,8 +1,11 @@
 package delivery
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/primebft/prime/app"
 )
 
 func TestSpeedOfTheApplication(t *testing.T) {
@@ -24,6 +27,23 @@ func TestSpeedOfTheApplication(t *testing.T) {
 		}
 		if s.perUpdate() != c.perUpdate || s.perCall != c.perCall {
 			t.Errorf("%s: %v for each update and %v for each call", name, s.perUpdate(), s.perCall)
+		}
+	}
+}
+
+// TestFairShare gives r1 a backlog of 400 records of 2 ms each, after a call with updates of r1 and r4.
+func TestFairShare(t *testing.T) {
+	t.Parallel()
+	for own, want := range map[int]int{0: 300, 32: 225, 64: 0, 128: 0} {
+		r := &Records{backlog: backlog{state: Following, open: 400}}
+		batch := slices.Repeat([]app.Record{{Origin: 4, Client: [32]byte{1}}}, 128)
+		for i := range own {
+			batch[i].Origin = 1
+		}
+		r.noteSpeed(batch, 250*time.Millisecond)
+		d := &Deliverer{o: Options{Self: 1, Records: r}}
+		if got, inTime := d.FairShare(time.Second), d.FairShare(2*time.Second); got != want || inTime != 0 {
+			t.Errorf("with %d of 128 updates, the share is %d, want %d; %d if the backlog is short", own, got, want, inTime)
 		}
 	}
 }

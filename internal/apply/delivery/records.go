@@ -74,6 +74,7 @@ type Records struct {
 	closed  bool
 	backlog backlog
 	speed   speed
+	usage   usage
 
 	followed followed
 }

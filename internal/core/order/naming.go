@@ -83,6 +83,7 @@ func (s *State) choose(now clock.Instant, rows wire.Rows, offers Offers) {
 		all = all.with(p.load)
 	}
 	base, latest := s.base(), clockOf(g, c.clocks, clockOf(g, rows, noTime))
+	var updates [group.MaxReplicas]int
 	for turn, open := uint64(1), s.withinRate(now); open != 0; turn++ {
 		for k := range base {
 			i := (k + int(s.next%uint64(len(base)))) % len(base)
@@ -97,6 +98,9 @@ func (s *State) choose(now clock.Instant, rows wire.Rows, offers Offers) {
 				continue
 			}
 			c.offers, all = append(c.offers, e), all.with(loadOf(e))
+			if updates[i] += len(e.Msg.(*wire.PreorderRequest).Updates); updates[i] >= s.turns.rations[i].Portion()/2 {
+				open = open.Without(origin) // the application takes an ordinal in one call
+			}
 		}
 	}
 	c.company.missing = len(c.offers) > 0 && c.company.origins.Minus(originsOf(c.offers)) != 0

@@ -76,6 +76,9 @@ func (q *Queue) sweep() []*Entry {
 		return nil
 	}
 	q.swept = now
+	if q.Floor != nil {
+		q.floor = load{q.Floor(q.window.base), firstWindow.bytes}
+	}
 	q.fair.forget(now.Add(-remembered))
 	q.meter.observe(q.longestWait(now), now)
 	return q.remove(func(e *Entry) bool {

@@ -84,6 +84,10 @@ type flight struct {
 
 // Queue is the admission control of one replica in one epoch. It is safe for concurrent use.
 type Queue struct {
+	// Floor, if it is set before Run, returns how many updates may be in flight however late they are. Without it, a
+	// replica would yield all of the application to an origin that ignores its own window. The queue is locked meanwhile.
+	Floor func(target time.Duration) int
+
 	wake chan struct{}
 	// turn is held while entries are checked and submitted, so that they keep their order. It is taken before mu.
 	turn sync.Mutex
@@ -98,6 +102,7 @@ type Queue struct {
 	inFlight load     // of the window
 	reserved load     // of the reserve, by flights and by entries in ready
 	swept    time.Time
+	floor    load // as of swept
 	meter    meter
 }
 
@@ -127,6 +132,9 @@ func (q *Queue) empty() bool { return len(q.ready)+len(q.fair.turns) == 0 }
 // open reports whether the window has space beyond the given work. The last batch may exceed it. An overdue batch
 // closes the window, whose size may date from much faster times.
 func (q *Queue) open(taken load, now time.Time) bool {
+	if q.inFlight.plus(taken).below(q.floor) && now.Sub(q.swept) < 2*sweepInterval {
+		return true
+	}
 	return q.inFlight.plus(taken).below(q.window.limit) &&
 		(len(q.flights) == 0 || now.Sub(q.flights[0].admitted) < 2*q.window.target())
 }

@@ -207,7 +207,7 @@ func (n *Node) openDelivery(adapter *delivery.Adapter, start *startup) error {
 		Connected: func() int { return connected(links.Peers()) },
 		Replaying: func() bool { return state.phase() != running },
 	})
-	pipeline.deliver = n.deliver
+	pipeline.deliver, pipeline.queue.Floor = n.deliver, n.deliver.FairShare
 	return n.deliver.Err()
 }
 

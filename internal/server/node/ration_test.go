@@ -35,9 +35,9 @@ func TestOriginsShareTheApplication(t *testing.T) {
 	}
 	const ms = time.Millisecond
 	for name, x := range map[string]sharing{
-		"small requests": {perUpdate: 2 * ms, size: 160, requests: 200, rate: 200, lag: 1500 * ms},
-		"full requests":  {perUpdate: 2 * ms, size: 1024, requests: 200, rate: 200, lag: 3000 * ms},
-		"offers":         {perUpdate: 2 * ms, size: 160, requests: 200, offers: 1, rate: 200, lag: 1500 * ms},
+		"small requests": {perUpdate: 2 * ms, size: 160, requests: 200, rate: 200, lag: 2500 * ms},
+		"full requests":  {perUpdate: 2 * ms, size: 1024, requests: 200, rate: 200, lag: 4000 * ms},
+		"offers":         {perUpdate: 2 * ms, size: 160, requests: 200, offers: 1, rate: 200, lag: 2500 * ms},
 		"a short burst":  {perUpdate: 2 * ms, size: 160, requests: 3, rate: 450, lag: 300 * ms},
 		"a fixed delay":  {perCall: 1000 * ms, rate: 500, lag: 2100 * ms},
 	} {
