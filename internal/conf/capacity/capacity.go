@@ -88,7 +88,8 @@ func UnderAttack(c config.Cluster, u Uplink) Load {
 	if c.Auth == config.AuthClient {
 		updates = signedUpdates
 	}
-	return Load{Bytes: min(rates.Origin, highestRate(c)) / 100 * share, Updates: min(rates.Updates/2, updates/(peers(c)+1))}
+	bytes := min(rates.Origin, highestRate(c)) / 100 * share
+	return Load{Bytes: bytes, Updates: min(rates.Updates/2, updates/(peers(c)+1))}
 }
 
 // Fit returns the limits of a cluster with rate limits, changed so that the uplink is ample.
