@@ -10,8 +10,8 @@ import (
 	"github.com/primebft/prime/internal/rpc/clientwire"
 )
 
-// keepFor is how long the update of an older client waits at the replica that keeps it; see Config.Keeps. Within this
-// time the client sends that replica a second copy, after which it takes no refusal as final.
+// keepFor is how long the update of an older client waits at the replica that keeps it; see Config.Keeps. It is then
+// dropped without a refusal, which could be the last one and end the call. A client that still waits sends it again.
 const keepFor = 15 * time.Second
 
 // caller is a session as the admission queue sees it.
@@ -32,9 +32,11 @@ func (g *Gateway) withdraw() {
 
 // Waits implements admission.Caller. A client that retries does its waiting itself, because it knows its deadline.
 func (c caller) Waits(waited time.Duration) bool {
-	cfg := &c.g.cfg
-	return waited < cfg.Patience ||
-		!c.outcomes && waited < keepFor && !c.left.Load() && cfg.Keeps != nil && cfg.Keeps(c.client)
+	return waited < c.g.cfg.Patience || waited < keepFor && c.kept()
+}
+
+func (c caller) kept() bool {
+	return !c.outcomes && !c.left.Load() && c.g.cfg.Keeps != nil && c.g.cfg.Keeps(c.client)
 }
 
 // Check implements admission.Caller. A batch that another replica has introduced meanwhile is only answered.
@@ -69,9 +71,12 @@ func (c caller) Submit(batch wire.Batch) admission.Verdict {
 
 // Refuse implements admission.Caller.
 func (c caller) Refuse(batch wire.Batch, why admission.Reason) {
-	if why == admission.Closing {
+	switch {
+	case why == admission.Closing:
 		c.reject(batch, ErrClosed)
-	} else {
+	case c.kept():
+		c.release(batch, false)
+	default:
 		c.reject(batch, ErrOverloaded)
 	}
 }

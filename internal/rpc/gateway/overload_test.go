@@ -49,18 +49,14 @@ func testBacklogOfVerificationIsRefused(t *testing.T) {
 }
 
 // TestExcessIsRefusedUnverified: the updates that fit the window are verified once and submitted in order. The others
-// are refused as overloaded, and not verified. The replica that keeps an older client's updates refuses them later.
-func TestExcessIsRefusedUnverified(t *testing.T) {
-	for keeps, want := range map[bool]time.Duration{false: 500 * time.Millisecond, true: 15 * time.Second} {
-		vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) { testExcessIsRefusedUnverified(t, keeps, want) })
-	}
-}
+// are refused as overloaded, and not verified.
+func TestExcessIsRefusedUnverified(t *testing.T) { vtime.Test(t, testExcessIsRefusedUnverified) }
 
-func testExcessIsRefusedUnverified(t *testing.T, keeps bool, want time.Duration) {
+func testExcessIsRefusedUnverified(t *testing.T) {
 	const sent, forged = 300, 10
 	var verified atomic.Uint64
 	c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
-		cfg.SignedUpdates, cfg.Keeps = true, func(wire.ClientID) bool { return keeps }
+		cfg.SignedUpdates = true
 		cfg.Verify = func(b wire.Batch) bool {
 			verified.Add(1)
 			return b[0].Seq != forged
@@ -68,7 +64,7 @@ func testExcessIsRefusedUnverified(t *testing.T, keeps bool, want time.Duration)
 	})
 	c.Replicas[0].Unfinished.Store(true)
 	window := c.Replicas[0].Admission().Status().Window
-	p, began := enter(t, c, "alice", false), time.Now()
+	p := enter(t, c, "alice", false)
 	p.send(signedFrames(1, sent))
 	var executed []uint64
 	for range sent {
@@ -82,7 +78,20 @@ func testExcessIsRefusedUnverified(t *testing.T, keeps bool, want time.Duration)
 	if int(verified.Load()) != window+1 || len(executed) != window || !slices.IsSorted(executed) {
 		t.Errorf("%d updates are verified, and these executed: %v", verified.Load(), executed)
 	}
-	if took := time.Since(began); took < want || took > want+100*time.Millisecond {
-		t.Errorf("the refusals came after %v, want %v", took, want)
-	}
+}
+
+func TestKeptUpdateIsNeverRefused(t *testing.T) {
+	vtime.TestOn(t, vtime.NewNetwork(), func(t *testing.T) {
+		c := gatewaytest.New(t, one(), func(_ group.ID, cfg *gateway.Config) {
+			cfg.Keeps = func(wire.ClientID) bool { return true }
+		})
+		c.Replicas[0].OnSubmit = func(wire.Update) error { return gateway.ErrOverloaded }
+		enter(t, c, "alice", false).submit(1, "x")
+		for _, queued := range []bool{true, false} {
+			vtime.Elapse(14 * time.Second)
+			if s := c.Replicas[0].Stats(); s.Turned != 0 || (s.QueuedBytes > 0) != queued {
+				t.Errorf("%+v, want queued: %v", s, queued)
+			}
+		}
+	})
 }
