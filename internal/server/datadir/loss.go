@@ -104,9 +104,23 @@ func (d *Dir) RecordLoss(cfg config.Config, extent membership.Loss, why string) 
 	return d.replaceLoss(cfg, extent, why)
 }
 
-// replaceLoss records a loss with a new key. The record commits the change, and the key completes it: a start that
-// finds the record without its key repeats this function.
+// replaceLoss records a loss with a new key, and reads both back. It writes them once more if the disk has damaged
+// either, because the replica could otherwise not rotate its key until its next start.
 func (d *Dir) replaceLoss(cfg config.Config, extent membership.Loss, why string) error {
+	for range 2 {
+		if err := d.writeLoss(cfg, extent, why); err != nil {
+			return err
+		}
+		if _, err := d.NewKey(cfg); err == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: the new session key cannot be read back from %s; check the disk", ErrStorage, d.path)
+}
+
+// writeLoss writes the record of a loss and its key. The record commits the change, and the key completes it: a start
+// that finds the record without its key repeats this function.
+func (d *Dir) writeLoss(cfg config.Config, extent membership.Loss, why string) error {
 	public, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return err
