@@ -21,6 +21,7 @@ type report struct {
 // reports is what f+1 replicas report, so that a correct one is among them. It is guarded by Client.mu.
 type reports struct {
 	position outcome.Position // it has been executed
+	last     outcome.Position // the last position that was not zero
 	readOnly bool
 	old      int       // number of old replicas
 	stale    group.Set // replicas that have advised new blocks
@@ -28,7 +29,7 @@ type reports struct {
 
 func (r *reports) reach(at outcome.Position) {
 	if at.Compare(r.position) > 0 {
-		r.position = at
+		r.position, r.last = at, at
 	}
 }
 

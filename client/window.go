@@ -102,6 +102,7 @@ func (c *Client) enter(ctx context.Context, p *Pending) error {
 // add makes an update with a number pending, before that number is revealed. The caller holds c.mu.
 func (c *Client) add(p *Pending) {
 	p.update.Born, p.update.Owned = c.reports.position, p.again || c.numbering == byBlocks
+	p.update.Earlier = c.reports.last
 	if p.again {
 		p.update.Resume()
 	}

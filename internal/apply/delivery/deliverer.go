@@ -329,9 +329,13 @@ func (d *Deliverer) sumPayloads(batch []app.Record) {
 // long payload does not keep that. replies has the claims of the same ordinals.
 func (d *Deliverer) reply(replies []reply.Reply, batch []app.Record, results [][]byte, dropped []effect.Refusal) []reply.Reply {
 	size := 0
+	var revoked []wire.ClientID
 	for i := range batch {
 		r := &batch[i]
 		if !r.Update() || !d.o.Asks(r.Client) {
+			if r.Update() && r.Epoch < d.o.Running { // a later epoch may admit the key again
+				revoked = append(revoked, r.Client)
+			}
 			continue
 		}
 		p := reply.Reply{Key: reply.Key{Client: r.Client, Seq: r.Seq}, Epoch: r.Epoch, Ordinal: r.Ordinal, Index: r.Index}
@@ -354,7 +358,7 @@ func (d *Deliverer) reply(replies []reply.Reply, batch []app.Record, results [][
 	if len(batch) > 0 {
 		last := &batch[len(batch)-1]
 		d.o.Replies.Publish(reply.Span{From: batch[0].Ordinal, To: last.Ordinal, Time: last.Time, Replies: replies,
-			Dropped: dropped})
+			Dropped: dropped, Revoked: revoked})
 	}
 	return replies
 }

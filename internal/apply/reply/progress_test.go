@@ -34,8 +34,16 @@ func TestHorizon(t *testing.T) {
 	check("after an unknown result", 8, 9)
 	s.Publish(Span{From: 9, To: 9, Dropped: []effect.Refusal{{Why: effect.Silent}}})
 	check("after a silent update", 9, 10)
+	s.Publish(Span{From: 10, To: 10, Revoked: []wire.ClientID{{}}})
+	check("after a revocation", 10, 11)
 	s.Skip(20)
 	check("after a checkpoint", 20, 21)
+	for i := range uint64(maxSilent + 1) {
+		check("after silent updates of other keys", 20+i, 21)
+		other := wire.ClientID{1, byte(i), byte(i >> 8)}
+		s.Publish(Span{From: 21 + i, To: 21 + i, Dropped: []effect.Refusal{{Client: other, Why: effect.Silent}}})
+	}
+	check("after those of too many keys", 21, 22)
 }
 
 func TestSubscriptionLimits(t *testing.T) {

@@ -29,7 +29,8 @@ type Store struct {
 
 	watchers map[topic][]*Subscription // the oldest first
 	progress Progress
-	horizon  uint64 // every update that was executed after this ordinal, up to progress.Ordinal, has its reply here
+	horizon  uint64       // every update in the stream after this ordinal, up to progress.Ordinal, has its reply here
+	silent   []keyHorizon // the oldest first
 }
 
 // waiter is one who waits for one reply. Those who wait for the same reply make a list.
@@ -106,7 +107,7 @@ func (s *Store) refuse(executed uint64, batch []effect.Refusal, calls *[]call) {
 			continue
 		}
 		if spent && executed <= s.progress.Ordinal {
-			r.Before = s.horizon + 1
+			r.Before = s.horizonOf(f.Client) + 1
 		}
 		s.resolve(&r, calls)
 	}

@@ -197,6 +197,7 @@ type Refused struct {
 	// Only in a Denied frame, and zero if the replica cannot tell.
 	Before  uint64      // the number can no longer be executed; if it was, then at a lower ordinal than this
 	Payload wire.Digest // SHA-256 of the payload that was executed under the number
+	Since   uint32      // no reset or forced reconfiguration has followed the beginning of this epoch
 }
 
 // begin appends a header whose length finish sets.

@@ -39,13 +39,14 @@ func ParseResult(body []byte) (p Reply, content []byte, err error) {
 func AppendDenied(b []byte, f Refused) []byte {
 	from := len(b)
 	b = append(binary.LittleEndian.AppendUint64(begin(b, KindDenied), f.Seq), byte(f.Why))
-	return finish(append(binary.LittleEndian.AppendUint64(b, f.Before), f.Payload[:]...), from)
+	b = append(binary.LittleEndian.AppendUint64(b, f.Before), f.Payload[:]...)
+	return finish(binary.LittleEndian.AppendUint32(b, f.Since), from)
 }
 
 // ParseDenied reads the body of a Denied.
 func ParseDenied(body []byte) (f Refused, err error) {
 	r := wire.NewReader(body)
-	f.Seq, f.Why, f.Before, f.Payload = r.U64(), Why(r.U8()), r.U64(), r.Digest()
+	f.Seq, f.Why, f.Before, f.Payload, f.Since = r.U64(), Why(r.U8()), r.U64(), r.Digest(), r.U32()
 	r.Check(f.Why >= Duplicate && f.Why <= Unavailable, badWhy)
 	return f, r.Done()
 }

@@ -10,7 +10,7 @@ import (
 // FuzzOutcomeFrames: an accepted body is the only encoding of its frame.
 func FuzzOutcomeFrames(f *testing.F) {
 	f.Add(AppendResult(nil, &Reply{Payload: wire.Digest{1}, Result: []byte("done")})[HeaderSize:])
-	f.Add(AppendDenied(nil, Refused{Seq: 7, Why: Unavailable, Before: 3})[HeaderSize:])
+	f.Add(AppendDenied(nil, Refused{Seq: 7, Why: Unavailable, Before: 3, Since: 2})[HeaderSize:])
 	f.Add(AppendProgress(nil, Progress{Ordinal: 1, Time: 2, Claims: true})[HeaderSize:])
 	f.Fuzz(func(t *testing.T, body []byte) {
 		check := func(frame []byte, err error) {

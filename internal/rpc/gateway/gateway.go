@@ -59,6 +59,7 @@ type Backend interface {
 type Config struct {
 	Cluster [32]byte
 	Epoch   uint32
+	Since   uint32 // see clientwire.Refused
 	Replica group.ID
 	Group   group.Group
 	Key     crypto.Signer // the replica's Ed25519 key: TLS, and the signatures of replies

@@ -127,6 +127,7 @@ func (s *session) deny(f clientwire.Refused) {
 		return
 	}
 	s.g.stats.turned.Add(1)
+	f.Since = s.g.cfg.Since
 	s.out.append(func(b []byte) []byte {
 		if s.outcomes {
 			return clientwire.AppendDenied(b, f)

@@ -68,12 +68,12 @@ type Identity struct {
 // Use is a replica's statement about a number that can no longer be executed. Zero fields state nothing.
 type Use struct {
 	Payload wire.Digest // of the update that was executed under the number
-	Epoch   uint32      // if one was, then in this epoch or an earlier one,
-	Before  uint64      // and at a lower ordinal than this
+	Epoch   uint32      // no ordinal of this epoch or a later one was reused before the statement
+	Before  uint64      // if an update was executed, then at a lower ordinal than this
 }
 
-// Excludes reports whether the update is never executed, if the statement is true. Ordinals of a later epoch prove
-// nothing, because a reset or a forced reconfiguration reuses them.
+// Excludes reports whether the update is never executed, if the statement is true. Ordinals prove nothing if a reset
+// or a forced reconfiguration may have reused them since the update was born.
 func (u Use) Excludes(id Identity) bool {
 	if u.Payload != (wire.Digest{}) && u.Payload != id.Payload {
 		return true

@@ -1,6 +1,7 @@
 package outcome
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/primebft/prime/internal/proto/group"
@@ -40,6 +41,9 @@ type Group struct {
 type Update struct {
 	Identity
 	Owned bool // no other update can have its number
+	// Earlier is the position that the client had before it lost its connections, as it does when an epoch ends. It
+	// replaces a zero Born for the refusals of later epochs.
+	Earlier Position
 
 	state    State
 	why      clientwire.Why // of Rejected
@@ -65,7 +69,7 @@ type vote struct {
 func (u *Update) State() State { return u.state }
 
 // Resume declares that an earlier call may have sent the update, at an unknown time.
-func (u *Update) Resume() { u.stray, u.Born = true, Position{} }
+func (u *Update) Resume() { u.stray, u.Born, u.Earlier = true, Position{}, Position{} }
 
 // Send records that a replica gets a copy.
 func (u *Update) Send(to group.ID) {
@@ -110,7 +114,11 @@ func (u *Update) Reply(g Group, from group.ID, r *clientwire.Reply, content wire
 
 // Refuse counts the refusal of a replica that runs the given epoch, and reports whether it is new.
 func (u *Update) Refuse(g Group, from group.ID, epoch uint32, f clientwire.Refused) bool {
-	excludes := Use{f.Payload, epoch, f.Before}.Excludes(u.Identity) && !u.excluded.Has(from)
+	id := u.Identity
+	if epoch > u.Earlier.Epoch {
+		id.Born = cmp.Or(id.Born, u.Earlier)
+	}
+	excludes := Use{f.Payload, cmp.Or(f.Since, epoch), f.Before}.Excludes(id) && !u.excluded.Has(from)
 	if u.state.Final() || u.refusals[f.Why].Has(from) && !excludes {
 		return false
 	}
@@ -189,7 +197,8 @@ func (u *Update) Retry() { u.refusals[clientwire.Overloaded], u.refusals[clientw
 // Reconfigure forgets all statements, because other replicas may have their IDs now.
 func (u *Update) Reconfigure() {
 	if !u.state.Final() {
-		*u = Update{Identity: u.Identity, Owned: u.Owned, state: min(u.state, InFlight), stray: u.stray || u.unsure != 0}
+		*u = Update{Identity: u.Identity, Owned: u.Owned, Earlier: u.Earlier, state: min(u.state, InFlight),
+			stray: u.stray || u.unsure != 0}
 	}
 }
 

@@ -28,6 +28,7 @@ type epochRuntime struct {
 	group  group.Group
 	scheme sign.Scheme // with which clients sign; nil if they do not
 	node   *node.Node
+	since  uint32 // this run has been in every epoch from that one on, with only ordinary changes between them
 
 	gateway  *gateway.Gateway // nil if the replica serves no clients
 	asked    *gateway.Asked   // serves requests at the peer port
@@ -52,7 +53,7 @@ func (r *Replica) openEpoch(cfg config.Config, plan membership.Plan, previous *e
 		return nil, fmt.Errorf("r%d cannot run epoch %d: %w", cfg.Node.ID, cfg.Cluster.Epoch, err)
 	}
 	t := &epochRuntime{cfg: cfg, plan: plan, asked: gateway.NewAsked(o.Log), ports: newPorts(cfg.Cluster, &r.programs),
-		aborted: make(chan error, 1)}
+		since: cfg.Cluster.Epoch, aborted: make(chan error, 1)}
 	if t.group, err = cfg.Cluster.Group(); err == nil && cfg.Cluster.Auth == config.AuthClient {
 		t.scheme, err = sign.ForRule(cfg.Cluster.Verification)
 	}
@@ -146,7 +147,7 @@ func (t *epochRuntime) gatewayConfig(r *Replica) gateway.Config {
 		},
 		BatchUpdates: t.node.BatchLimits().Updates,
 		UpdateBytes:  t.cfg.Cluster.Limits.UpdateBytes, Window: t.cfg.Cluster.Limits.SessionWindow,
-		RefuseOversized: t.node.RefuseOversized, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
+		RefuseOversized: t.node.RefuseOversized, Since: t.since, KeyRuns: t.node.KeyRuns(), Keeps: t.node.Keeps,
 		Conns: conns, Handshakes: handshakes, HandshakeTimeout: network.Handshake,
 		Log: r.opening.Log, Operator: member{t, r}.serveClientPort, Connected: t.ports.operators.ClientConnected,
 	}

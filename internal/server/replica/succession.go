@@ -208,6 +208,9 @@ func (r *Replica) openNextEpoch(cfg config.Config, previous *epochRuntime, chang
 	if err != nil {
 		return errors.Join(err, <-saved)
 	}
+	if keepsOrdinals(&change.Change, previous.cfg.Cluster.Epoch, cfg.Cluster.Epoch) {
+		t.since = previous.since
+	}
 	o.finishStart(cfg, plan, try)
 	r.renewals.note(t.lifecycle, change)
 	if err = r.startEpoch(t); err == nil {
@@ -217,6 +220,11 @@ func (r *Replica) openNextEpoch(cfg config.Config, previous *epochRuntime, chang
 	r.epoch.Store(t)                // also after an error, so that release closes t
 	r.retireEpoch(previous, t)
 	return err
+}
+
+// keepsOrdinals reports whether c alone leads from one epoch to the other, and undoes nothing that was executed.
+func keepsOrdinals(c *reconfig.Change, from, to uint32) bool {
+	return c.Epoch == to && to == from+1 && c.Survivors == nil && c.Reset == nil
 }
 
 // retireEpoch frees an ended epoch. Once these goroutines have returned, nothing refers to it.

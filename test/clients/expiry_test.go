@@ -1,0 +1,60 @@
+package clients
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/primebft/prime/client"
+	"github.com/primebft/prime/config"
+	"github.com/primebft/prime/internal/sim/vtime"
+)
+
+// Clients whose unused numbers have expired submit updates at all stages of an epoch change.
+func TestExpiredNumberAcrossEpochChange(t *testing.T) {
+	const clients, sessions = 7, 16
+	runBoth(t, "idle", func(t *testing.T, c *cluster) {
+		change := func() {
+			c.Reconfigure(config.Edits{Settings: []string{fmt.Sprint("limits.update_bytes=", 4096+c.Config().Epoch)}})
+		}
+		key, check, began := client.NewKey(), c.count(), time.Now()
+		change()
+		step := time.Since(began) / clients
+		var idle []*client.Client
+		for range clients {
+			cfg := client.FromCluster(c.Config(), key)
+			cfg.KeepAlive = 55 * time.Second // so it learns too late that its block is old
+			conn, err := client.Dial(t.Context(), cfg)
+			c.must(err)
+			defer conn.Close()
+			idle = append(idle, conn)
+		}
+		// Another process leaves more gaps than the table has room for, which raises the key's floor.
+		const gaps = 2 * sessions
+		other, number := c.dialAt(key, time.Now()), uint64(time.Now().Add(time.Second).UnixMicro())
+		vtime.Elapse(12 * time.Second)
+		for i := range uint64(gaps) {
+			p, err := other.Resume(t.Context(), number+2*i, nil, client.Via(1))
+			c.must(err)
+			_, err = p.Result()
+			c.must(err)
+		}
+		var all sync.WaitGroup
+		for i, conn := range idle[1:] {
+			all.Go(func() {
+				vtime.Elapse(time.Duration(i+2) * step)
+				if _, err := conn.Submit(t.Context(), []byte{byte(i)}); err != nil {
+					t.Errorf("after %d steps of %v: %v", i+2, step, err)
+				}
+			})
+		}
+		_, err := idle[0].Submit(t.Context(), nil, client.Noted(func(uint64) error { change(); return nil }))
+		if !errors.Is(err, client.ErrSessionExpired) || errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("numbered before the change and sent after it: %v", err)
+		}
+		all.Wait()
+		check(gaps + clients - 1)
+	}, configure(func(c *config.Cluster) { c.Limits.Sessions = sessions }))
+}
