@@ -176,7 +176,7 @@ func TestNewcomerIsNext(t *testing.T) {
 		q.fair.pop()
 	}
 	fill(q, 2, 1, 60_000)
-	if q.fair.pop().Batch[0].Client[0] != 2 && q.fair.pop().Batch[0].Client[0] != 2 {
+	if first, second := q.fair.pop(), q.fair.pop(); first.Batch[0].Client[0] != 2 && second.Batch[0].Client[0] != 2 {
 		t.Error("the newcomer waits for more than one update")
 	}
 }

@@ -123,10 +123,12 @@ func (w *window) endRound(latency time.Duration, shrunken bool) {
 		w.closed++
 	}
 	least, most := slices.Min(w.latencies[:]), slices.Max(w.latencies[:])
+	// All replicas together keep the application's queue steady at about the target. Its fixed delay is in PerCall.
+	inOrdering := 2*w.cluster.Applying < least
 	switch {
-	case w.closed >= 2 && w.streak >= steadyRounds && (most < least*5/4 || w.streak >= maxLateRounds):
+	case w.closed >= 2 && w.streak >= steadyRounds && (most < least*5/4 && inOrdering || w.streak >= maxLateRounds):
 		w.raise(least, fixedFactor*least)
-	case w.streak >= maxLateRounds && 2*w.cluster.Applying < least:
+	case w.streak >= maxLateRounds && inOrdering:
 		w.raise(least, least*3/2) // no more, because it may be another replica's queue
 	case latency > min(w.fixed*3/2, w.raised):
 		// A queue has filled the raised target. If it stayed, the other replicas would take it for a fixed delay.

@@ -158,3 +158,17 @@ func TestRaisedTargetsDoNotEscalate(t *testing.T) {
 		m.want(t, "later", 3, 30, 0.9, 900*ms)
 	})
 }
+
+// TestSteadyApplicationQueueKeepsTheTarget checks that only a steady latency of ordering soon raises the target.
+func TestSteadyApplicationQueueKeepsTheTarget(t *testing.T) {
+	const latency = 1100 * time.Millisecond
+	for applying, want := range map[time.Duration]time.Duration{0: fixedFactor * latency, time.Second: time.Second} {
+		w := window{base: time.Second, cluster: Cluster{Applying: applying}}
+		for range steadyRounds {
+			w.endRound(latency, true)
+		}
+		if got := w.target(); got != want {
+			t.Errorf("with %v in the application, the target is %v, want %v", applying, got, want)
+		}
+	}
+}
