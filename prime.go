@@ -81,6 +81,8 @@ type Result struct {
 //	Checkpoints // checkpoint progress
 //	Transfer    // progress of a state transfer
 //	Queues      // sizes of internal queues
+//	Admission   // the wait of updates for admission, and the bottleneck
+//	Connections // the use of each connection limit
 //	Counters    // counts since the start, including each Drop
 //	Ages        // time since recent events
 //	Updates     // statistics of submitted updates

@@ -112,13 +112,6 @@ func testInvalidDecisionsDoNotStallReplicas(t *testing.T) {
 	}
 }
 
-// signedUpdate is the next update of a replica's own client in a cluster whose clients sign.
-func (c *cluster) signedUpdate(id int, key ed25519.PrivateKey) wire.Update {
-	u := c.update(id, nil)
-	sign.SignUpdate(sign.Ed25519{}, key, c.nodes[id-1].keyring.Cluster(), &u)
-	return u
-}
-
 // TestCertifiedRequestReachesTheVerifier: r1 gets a quorum of acknowledgements before their request, and then accepts
 // the request without verifying its updates. Only a test that holds three keys can show that with a forged update.
 func TestCertifiedRequestReachesTheVerifier(t *testing.T) {

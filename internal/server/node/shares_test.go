@@ -1,7 +1,6 @@
 package node
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"testing"
@@ -26,23 +25,24 @@ func smallLogs(t *testing.T, bytes int) *cluster {
 	})
 }
 
-// wordy says in every step something large that nobody needs and that no two times is the same.
+// wordy votes for ever later checkpoints. Each vote replaces an earlier one, so its peers must log it.
 type wordy struct {
 	core.Machine
 	said uint64
+	next clock.Instant
 }
 
 func (m *wordy) Step(now clock.Instant, in core.Input, out *effect.Output) {
 	m.Machine.Step(now, in, out)
-	var updates []wire.Update
-	for range 4 {
-		m.said++
-		payload := make([]byte, 60_000)
-		binary.LittleEndian.PutUint64(payload, m.said)
-		updates = append(updates, wire.Update{Client: wire.ClientID{1}, Seq: m.said, Payload: payload})
+	if now < m.next {
+		return
 	}
-	out.Sends = append(out.Sends, effect.Send{To: group.SetOf(1, 2, 3), Class: wire.Bounded,
-		Msg: &wire.PreorderRequest{Seq: 1<<40 + m.said, Updates: updates}})
+	m.next = now.Add(20 * time.Millisecond)
+	for range 1024 {
+		m.said++
+		out.Sends = append(out.Sends, effect.Send{To: group.SetOf(1, 2, 3), Class: wire.Bounded,
+			Msg: &wire.Checkpoint{Ordinal: 1<<40 + m.said, Digest: wire.Digest{1}}})
+	}
 }
 
 // TestFloodersShareOfTheLog: a replica that sends what has to be remembered, while nothing is ordered that would

@@ -31,14 +31,14 @@ func TestTimedDelayGrowsWithinAView(t *testing.T) {
 	m := Timed{Delay: true, Hold: 20 * time.Millisecond, Step: time.Millisecond, Every: 5 * time.Second}.
 		Wrap(&Host{Self: 1, Group: g, Rand: rand.New(rand.NewPCG(1, 1))}, leader)
 	for _, c := range []struct {
-		view           uint64
-		second, holdMS time.Duration
+		view         uint64
+		second, hold time.Duration // in seconds and milliseconds
 	}{{1, 100, 20}, {1, 104, 20}, {1, 105, 21}, {1, 131, 26}, {5, 140, 20}} {
 		leader.view = c.view
 		now := clock.Instant(0).Add(c.second * time.Second)
 		m.Step(now, core.Input{}, new(effect.Output))
-		if got := m.Deadline().Sub(now); got != c.holdMS*time.Millisecond {
-			t.Errorf("second %d: held for %v, want %d ms", c.second, got, c.holdMS)
+		if got := m.Deadline().Sub(now); got != c.hold*time.Millisecond {
+			t.Errorf("second %d: held for %v, want %d ms", c.second, got, c.hold)
 		}
 	}
 }
