@@ -243,3 +243,17 @@ func TestEarlyAckDoesNotInflateLag(t *testing.T) {
 		t.Errorf("the lag is %v", s.lanes[1].lag)
 	}
 }
+
+// TestInitialOutageIsNotLoad checks that a long wait for the first quorum does not delay later retransmissions.
+func TestInitialOutageIsNotLoad(t *testing.T) {
+	t.Parallel()
+	s, now := origin(0, wire.Signature{}), clock.Instant(1)
+	for round, want := range []time.Duration{retransmit / 2, 4 * retransmit} { // the second wait counts
+		s.Take([]wire.Update{{Client: wire.ClientID{1}}})
+		introduced(s, now)
+		now, s.lanes[0].preordered = now.Add(time.Minute), s.sent
+		if introduced(s, now); s.flow.patience(retransmit) != want {
+			t.Errorf("after wait %d, requests are repeated after %v, want %v", round+1, s.flow.patience(retransmit), want)
+		}
+	}
+}
