@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"go/token"
 	"os"
@@ -74,10 +75,7 @@ func expectFailure(t *testing.T, builds *builds, m mutant, pkg, name string) {
 	binary := builds.program(t, m, pkg)
 	run := func(m mutant) (string, error) {
 		cmd := m.command(t.Context(), binary, "-test.run", exactly(name), "-test.timeout", "2m")
-		cmd.Dir = withTestdata(t, filepath.Join(builds.root, filepath.FromSlash(pkg)))
-		if err := os.Symlink(filepath.Join(builds.root, "docs"), filepath.Join(cmd.Dir, "docs")); err != nil {
-			t.Fatal(err) // the checker of outcomes reads the manual
-		}
+		cmd.Dir = withTestdata(t, builds.root, filepath.FromSlash(pkg))
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
@@ -99,9 +97,15 @@ func expectFailure(t *testing.T, builds *builds, m mutant, pkg, name string) {
 }
 
 // withTestdata is a folder with a copy of a package's test data: tests that fail may leave something there.
-func withTestdata(t *testing.T, pkg string) string {
+// The manual, which some tests read, is at its usual relative path.
+func withTestdata(t *testing.T, root, pkg string) string {
 	t.Helper()
-	dir, data := t.TempDir(), filepath.Join(pkg, "testdata")
+	top := t.TempDir()
+	dir, data := filepath.Join(top, pkg), filepath.Join(root, pkg, "testdata")
+	err := errors.Join(os.MkdirAll(dir, 0o700), os.Symlink(filepath.Join(root, "docs"), filepath.Join(top, "docs")))
+	if err != nil {
+		t.Fatal(err)
+	}
 	if _, err := os.Stat(data); err != nil {
 		return dir
 	}
