@@ -6,7 +6,6 @@ import (
 
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
-	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/evidence"
 )
 
@@ -16,7 +15,8 @@ import (
 //
 // It returns when it has all changes, when all replicas have responded or failed, about two seconds after a quorum has
 // responded, or when ctx ends. Replicas drop their oldest changes, and lack those from before they joined. If early
-// changes are missing, it returns the later ones with an error, unless signed rosters replace them (from rules 8 on).
+// changes are missing, it returns the later ones with an error. If signed rosters replace them, the error says that
+// only verifiers before release 1.6.0 are affected, and from rules 8 on there is no error.
 func Fetch(ctx context.Context, c config.Cluster) ([]Change, error) {
 	changes, _, err := fetch(ctx, &c, false)
 	return changes, err
@@ -36,17 +36,15 @@ func fetch(ctx context.Context, c *config.Cluster, compact bool) (changes []Chan
 		after = c.Epoch
 	}
 	e := evidence.Fetch(ctx, c, after, client.NewKey())
-	from := e.ChangesFrom
-	if compact || feature.ProvenMembers.In(c.Rules) { // every verifier that can read the receipt knows rosters
-		from = min(from, e.RostersFrom)
-	}
-	switch {
+	switch from := e.From(); {
+	case from <= 1 && !compact && e.FailsOldVerifiers(c, 1):
+		err = fmt.Errorf("the changes up to epoch %d are missing: %w", e.ChangesFrom, evidence.ErrOldVerifiers)
 	case from <= 1:
 	case compact:
 		err = fmt.Errorf("signed rosters are missing up to epoch %d: too few replicas have signed or report them", from)
 	default:
 		err = fmt.Errorf("the changes up to epoch %d are missing: fewer than %d replicas report them, or there are too many",
-			from, g.OneCorrect())
+			e.ChangesFrom, g.OneCorrect())
 	}
 	return changesOf(e.Evidence, false), e.RostersFrom < c.Epoch && (err == nil || compact || len(e.Changes) > 0), err
 }

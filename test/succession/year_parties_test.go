@@ -21,6 +21,7 @@ import (
 	"github.com/primebft/prime/internal/lab/outcomecheck"
 	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/clientwire"
+	"github.com/primebft/prime/internal/rpc/evidence"
 	"github.com/primebft/prime/internal/sim/vtime"
 	"github.com/primebft/prime/internal/sys/vfs"
 	"github.com/primebft/prime/manage"
@@ -208,7 +209,9 @@ func (y *secureYear) audit() {
 func (y *secureYear) collectReceipts() {
 	result := y.signedResult(y.readOnlyFile)
 	full, err := receipt.Get(y.context(), result)
-	y.must(err)
+	if feature.ProvenMembers.In(y.rules) || !errors.Is(err, evidence.ErrOldVerifiers) { // see TestOfflineWithoutDocuments
+		y.must(err)
+	}
 	compact, err := receipt.GetCompact(y.context(), result)
 	y.must(err)
 	y.receipts = append(y.receipts, full.Encode(), compact.Encode())

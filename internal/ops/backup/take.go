@@ -267,9 +267,12 @@ func (o *Options) addHistory(ctx context.Context, d *description) {
 			e.Changes, e.ChangesFrom = more.Changes, more.ChangesFrom
 		}
 	}
-	if from := min(e.RostersFrom, e.ChangesFrom); from > since {
+	if from := e.From(); from > since {
 		o.Log.Warn("the backup lacks the cluster's reconfiguration history: to verify it, trust a cluster.toml of the "+
 			"backup's own epoch", "since", o.Since, "epoch", c.Epoch, "complete_from", from)
+	} else if e.FailsOldVerifiers(c, since) {
+		o.Log.Warn("the backup lacks early reconfigurations: "+evidence.ErrOldVerifiers.Error(),
+			"since", o.Since, "epoch", c.Epoch, "complete_from", e.ChangesFrom)
 	}
 	d.Cluster = e.Annotate(c)
 	for _, change := range e.Changes {

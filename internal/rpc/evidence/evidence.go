@@ -12,6 +12,7 @@ import (
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
 	"github.com/primebft/prime/internal/conf/succession"
+	"github.com/primebft/prime/internal/proto/feature"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sys/choice"
 )
@@ -28,6 +29,18 @@ type Result struct {
 	succession.Evidence
 	// RostersFrom and ChangesFrom are the first epochs from which the rosters and the changes continue without a gap.
 	RostersFrom, ChangesFrom uint32
+}
+
+// ErrOldVerifiers is the warning for a history that is complete only for verifiers that know rosters.
+var ErrOldVerifiers = errors.New("signed rosters replace them, so a verifier that trusts an earlier epoch needs " +
+	"release 1.6.0 or later")
+
+// From returns the first epoch from which the rosters or the changes continue without a gap.
+func (r Result) From() uint32 { return min(r.RostersFrom, r.ChangesFrom) }
+
+// FailsOldVerifiers reports whether releases that know no rosters can read c, but cannot reach it from an epoch.
+func (r Result) FailsOldVerifiers(c *config.Cluster, since uint32) bool {
+	return r.ChangesFrom > since && !feature.ProvenMembers.In(c.Rules)
 }
 
 // fetch is the state of one call of Fetch.
