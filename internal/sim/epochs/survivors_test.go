@@ -1,6 +1,7 @@
 package epochs
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,17 +41,30 @@ func TestCompletionReplacesWitnesses(t *testing.T) {
 	}
 }
 
-// TestSurvivorWithEmptyLog runs a seed in which a survivor restarts with an empty log, after most of its peers are
-// lost. The operators must remove it, and the others must continue.
+// TestSurvivorWithEmptyLog restarts a survivor with an empty log, after most of its peers are lost.
+// The operators must remove it, and the others must continue.
 func TestSurvivorWithEmptyLog(t *testing.T) {
 	simtest.NotUnderRace(t)
 	t.Parallel()
 	var trace strings.Builder
-	if r := Run(Options{Seed: 511, Mixed: true, Trace: &trace}); r.Violation != nil {
-		t.Fatal(r.Violation)
+	y := calmCluster(0, 0)
+	y.options.Trace = &trace
+	y.after(0, func() { y.away(y.sites[2], 2100*time.Millisecond) })
+	y.after(time.Second, func() { y.sites[0].own(y, []byte("update")) })
+	y.after(2*time.Second, func() {
+		for _, s := range y.sites[3:] {
+			y.end(s)
+			s.gone = true
+		}
+		y.rescue(y.newest, slices.Clone(y.sites[:3]), y.rng)
+	})
+	y.after(6*time.Second, y.quieten)
+	y.run()
+	if r := y.result(); r.Violation != nil || r.Epochs != 1 {
+		t.Fatalf("%d epochs have ended, want 1: %+v", r.Epochs, r.Violation)
 	}
 	if !strings.Contains(trace.String(), "cannot finish its start") {
-		t.Errorf("the seed no longer has such a survivor:\n%s", &trace)
+		t.Errorf("the operators did not remove the survivor:\n%s", &trace)
 	}
 }
 
