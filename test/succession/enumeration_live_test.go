@@ -2,6 +2,7 @@ package succession
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -25,8 +26,12 @@ import (
 // claimTime is how long the parties hear a claim. The positive controls show that they need no longer to accept one.
 const claimTime = 7 * time.Second
 
-// liveParty runs until its context ends, and reports whether it has left the trusted epoch.
-type liveParty func(context.Context) bool
+// liveParty is a program that hears a claim.
+type liveParty struct {
+	key ed25519.PrivateKey // of its connections; nil if each has a new one
+	// run returns when its context ends, and reports whether the party has left the trusted epoch.
+	run func(context.Context) bool
+}
 
 // showToLiveParties shows a claim to real replicas, which have no links to their peers, and to real clients and tools.
 // The correct members first contradict the claim, and are then unreachable.
@@ -42,6 +47,7 @@ func (e *enumeration) showToLiveParties(c *falseClaim) map[string]bool {
 	}
 	stopCorrect := e.serve(correct)
 	defer stopCorrect()
+	c.transcript = &transcript{byKey: map[[32]byte][]byte{}}
 	defer e.serveClaim(c)()
 
 	archive := maps.Clone(other.archive)
@@ -63,7 +69,7 @@ func (e *enumeration) showToLiveParties(c *falseClaim) map[string]bool {
 	for name, party := range parties {
 		result := make(chan bool, 1)
 		results[name] = result
-		go func() { result <- party(ctx) }()
+		go func() { result <- party.run(ctx) }()
 	}
 	vtime.Elapse(claimTime)
 	stopCorrect()
@@ -71,7 +77,29 @@ func (e *enumeration) showToLiveParties(c *falseClaim) map[string]bool {
 	for name, result := range results {
 		accepted[name] = <-result
 	}
+	e.checkHeard(c, parties)
+	// A follower that has found a later epoch can wait longer than claimTime for the history that leads to it.
+	asked := c.transcript.keysWith(`"ask":"ledger"`)[client.PublicKey(parties["follower"].key)]
+	if !isControl || len(c.Changes) > 1 {
+		accepted["follower's search"] = asked
+	}
 	return accepted
+}
+
+// checkHeard fails the test unless the claimed configuration was sent to the key of each party.
+func (e *enumeration) checkHeard(c *falseClaim, parties map[string]liveParty) {
+	heard := c.transcript.keysWith("sessions = " + claimedSessions)
+	anonymous := maps.Clone(heard)
+	for _, party := range parties {
+		if party.key != nil {
+			delete(anonymous, client.PublicKey(party.key))
+		}
+	}
+	for name, party := range parties {
+		if party.key == nil && len(anonymous) == 0 || party.key != nil && !heard[client.PublicKey(party.key)] {
+			e.t.Errorf("%+v: %q has not heard the claim of %d machines", c.shape, name, len(c.by))
+		}
+	}
 }
 
 // changedFile reports whether the cluster.toml in a directory is no longer that of a configuration.
@@ -85,45 +113,47 @@ func (e *enumeration) replicaIn(dir, state string) liveParty {
 	peers, err := vnet.Listen("tcp", "127.0.0.1:0")
 	e.must(err)
 	s := &deployedReplica{dir: dir}
-	was := e.load(s).Cluster
+	cfg := e.load(s)
+	was := cfg.Cluster
 	e.start(s, prime.WithListeners(peers, nil), prime.WithoutClients())
 	wait.Until(e.t, "the replica is "+state, func() bool { return state == "" || s.Status().State == state })
-	return func(ctx context.Context) bool {
+	return liveParty{cfg.Key, func(ctx context.Context) bool {
 		<-ctx.Done()
 		stopped := s.Err() != nil
 		s.stop()
 		stored, _ := vfs.Exists(fmt.Sprintf("%s/epochs/%d.json", dir, e.anchor.Epoch+1))
 		rosters, err := verifier.OpenStore(dir, was.ID)
 		return stopped || stored || changedFile(dir, was) || err != nil || rosters.Count(was.Epoch+1, was.Epoch+2) > 0
-	}
+	}}
 }
 
 func (e *enumeration) client() liveParty {
 	file := e.clusterFile("client", e.trusted)
 	cfg := e.clientConfig(file, e.shared)
-	return func(ctx context.Context) bool {
+	return liveParty{e.shared, func(ctx context.Context) bool {
 		if conn, err := client.Dial(ctx, cfg); err == nil {
 			<-ctx.Done()
 			_ = conn.Close()
 		}
 		return changedFile(filepath.Dir(file), e.anchor)
-	}
+	}}
 }
 
 func (e *enumeration) follower() liveParty {
 	file := e.clusterFile("follower", e.trusted)
-	f := e.startFollower(file)
-	return func(ctx context.Context) bool {
+	key := client.NewKey() // stand-ins admit no reader, so it need not be listed
+	f := e.startFollower(file, key)
+	return liveParty{key, func(ctx context.Context) bool {
 		defer f.Close()
 		<-ctx.Done()
 		return f.Err() != nil || f.Status().Cluster.Epoch != e.anchor.Epoch || changedFile(filepath.Dir(file), e.anchor)
-	}
+	}}
 }
 
 // command starts a reconfiguration in each phase, and ends it when it has found the running epoch.
 func (e *enumeration) command() liveParty {
 	manager := e.managerWith(e.trusted)
-	return func(ctx context.Context) (accepted bool) {
+	return liveParty{nil, func(ctx context.Context) (accepted bool) {
 		for ctx.Err() == nil {
 			phase, cancel := context.WithTimeout(ctx, claimTime+time.Second)
 			_, _ = manager.Reconfigure(phase, manage.Change{Adjust: func(running config.Cluster, _ *config.Edits) error {
@@ -134,7 +164,7 @@ func (e *enumeration) command() liveParty {
 			cancel()
 		}
 		return accepted || changedFile(manager.Dir, e.anchor)
-	}
+	}}
 }
 
 func (e *enumeration) newOverlayNode() dirFiles {
@@ -156,7 +186,9 @@ func (e *enumeration) newOverlayNode() dirFiles {
 // overlayNode runs a node to which an unknown key connects in each phase.
 func (e *enumeration) overlayNode() liveParty {
 	dir := e.install(e.newPath("node"), e.node)
-	return func(ctx context.Context) bool {
+	key, err := config.ReadKey(filepath.Join(dir, topology.KeyFile))
+	e.must(err)
+	return liveParty{key, func(ctx context.Context) bool {
 		err := daemon.Run(ctx, daemon.Options{Dir: dir, Logger: partyLogger(dir),
 			Prepare: func(o *overlay.NodeOptions) error {
 				o.Knock()
@@ -167,5 +199,5 @@ func (e *enumeration) overlayNode() liveParty {
 			e.t.Error(err)
 		}
 		return changedFile(dir, e.anchor)
-	}
+	}}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/client"
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	verifier "github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/proto/group"
 	"github.com/primebft/prime/internal/rpc/operator"
 	"github.com/primebft/prime/internal/sim/vtime"
@@ -21,6 +22,9 @@ import (
 )
 
 var everyChange = flag.Bool("every-change", false, "show all abandoned changes to the parties, and not a sample")
+
+// claimedSessions is the value of limits.sessions in every abandoned change, and in no real epoch.
+const claimedSessions = "70000"
 
 // changeKind is how a change would begin its epoch.
 type changeKind string
@@ -155,6 +159,13 @@ func newEnumeration(d *deployment) *enumeration {
 		e.fresh = append(e.fresh, m)
 	}
 	d.stopAll()
+	for i, s := range d.servers { // a follower that skips an epoch also asks for the roster of its own
+		store, err := verifier.OpenStore(s.dir, e.anchor.ID)
+		if d.must(err); store.Count(e.anchor.Epoch, e.anchor.Epoch) == 0 {
+			d.t.Fatalf("r%d has not stored the roster of its epoch", s.listed.ID)
+		}
+		e.members[i].rosters = &store.Ledger
+	}
 	return e
 }
 
@@ -164,7 +175,7 @@ func (e *enumeration) signShape(s changeShape) *reconfig.Document {
 	if err != nil {
 		return nil
 	}
-	next, err := e.anchor.Edit(config.Edits{Settings: []string{"limits.sessions=70000"}})
+	next, err := e.anchor.Edit(config.Edits{Settings: []string{"limits.sessions=" + claimedSessions}})
 	e.must(err)
 	next.Epoch, next.F, next.K, next.Replicas = next.Epoch+1, size.F(), size.K(), nil
 	for i, m := range slices.Concat(e.members[:s.faulty], e.members[len(e.members)-s.correct:], e.fresh[:s.fresh]) {
@@ -190,7 +201,7 @@ func (e *enumeration) signShape(s changeShape) *reconfig.Document {
 
 // claim returns what the first members and the new machines say about a change.
 func (e *enumeration) claim(d *reconfig.Document, s changeShape, members int) *falseClaim {
-	c := &falseClaim{by: slices.Concat(e.members[:members], e.fresh[:s.fresh]), correct: e.members[members:]}
+	c := &falseClaim{shape: s, by: slices.Concat(e.members[:members], e.fresh[:s.fresh]), correct: e.members[members:]}
 	if c.add(e.anchor, d); s.rotated {
 		session := client.NewKey()
 		rotation, err := reconfig.NewRenewal(d.Change.Next, d.Change.Operators, 1, session.Public().(ed25519.PublicKey),

@@ -25,8 +25,10 @@ import (
 // falseClaim is the statement of some machines that an abandoned change began an epoch.
 type falseClaim struct {
 	verifier.Evidence
+	shape       changeShape // for messages
 	last        config.Cluster
 	by, correct []standIn
+	transcript  *transcript // of the machines that make the claim; may be nil
 }
 
 // add appends a change and its roster. Each machine signs twice, and the other members' signatures are invalid.
@@ -52,14 +54,15 @@ func (c *falseClaim) idOf(m standIn) int {
 
 // serveClaim makes the claim at the machines' addresses, until stop is called.
 func (d *deployment) serveClaim(c *falseClaim) (stop func()) {
-	dir := d.install(d.newPath("rosters"), dirFiles{verifier.File: c.Rosters.Records()})
+	rosters := slices.Concat(c.by[0].Rosters().Range(0, c.Rosters[0].Epoch-1), c.Rosters)
+	dir := d.install(d.newPath("rosters"), dirFiles{verifier.File: rosters.Records()})
 	store, err := verifier.OpenStore(dir, c.last.ID)
-	if d.must(err); store.Count(0, c.last.Epoch) != len(c.Rosters) {
+	if d.must(err); store.Count(0, c.last.Epoch) != len(rosters) {
 		d.t.Fatal("the forged rosters cannot be served")
 	}
 	var machines []standIn
 	for _, m := range c.by {
-		m.cluster, m.changes, m.rosters = c.last, c.Changes, &store.Ledger
+		m.cluster, m.changes, m.rosters, m.transcript = c.last, c.Changes, &store.Ledger, c.transcript
 		m.state.Replica, m.state.Epoch, m.state.Config = max(1, c.idOf(m)), c.last.Epoch, c.last.Digest()
 		machines = append(machines, m)
 	}
@@ -75,6 +78,8 @@ type standIn struct {
 	state   operator.State
 	changes []*reconfig.Document
 	rosters *verifier.Ledger
+
+	transcript *transcript // may be nil
 }
 
 var errStandIn = errors.New("this machine only answers questions")
@@ -129,7 +134,7 @@ func (m standIn) answer(ctx context.Context, conn *tls.Conn, server *operator.Se
 		return
 	}
 	if conn.ConnectionState().NegotiatedProtocol == clientwire.OperatorALPN {
-		_ = server.Serve(conn, m, quota.Party{}, ctx.Done())
+		_ = server.Serve(recordedConn{conn, m.transcript}, m, quota.Party{}, ctx.Done())
 		return
 	}
 	c := &m.cluster

@@ -63,8 +63,8 @@ func (d *deployment) clientConfig(file string, key ed25519.PrivateKey) client.Co
 	return cfg
 }
 
-func (d *deployment) startFollower(file string) *follow.Follower {
-	cfg, err := follow.Load(file, d.keyFile(d.shared))
+func (d *deployment) startFollower(file string, key ed25519.PrivateKey) *follow.Follower {
+	cfg, err := follow.Load(file, d.keyFile(key))
 	d.must(err)
 	dir := filepath.Dir(file)
 	cfg.Dir, cfg.DataDir, cfg.Strict, cfg.Log = dir, dir, true, partyLogger(dir)
@@ -87,7 +87,7 @@ func (y *secureYear) startParties() {
 		y.t.Cleanup(func() { _ = conn.Close() })
 		y.residents = append(y.residents, outcomecheck.Client("long-lived client with "+file, conn))
 	}
-	f := y.startFollower(y.residentFiles[1])
+	f := y.startFollower(y.residentFiles[1], y.shared)
 	y.t.Cleanup(func() { _ = f.Close() })
 	y.residents = append(y.residents,
 		outcomecheck.Caller{Name: "follower", Key: client.PublicKey(y.shared), Conn: f.Conn()})
@@ -177,7 +177,7 @@ func (y *secureYear) dailyVisits(day int) {
 }
 
 func (y *secureYear) resumeFollower() {
-	f := y.startFollower(y.pausedFile)
+	f := y.startFollower(y.pausedFile, y.shared)
 	defer f.Close()
 	y.wantFresh(f.Conn(), 0)
 	y.pausedIn = y.epoch
