@@ -115,8 +115,10 @@ func (m *Monitor) Hang(a *delivery.Standing) string {
 	return ""
 }
 
-// Refusal returns why a new update would not be answered promptly; empty if there is no such reason. Replicas do not
-// use it, but programs can reach it through prime.Status.
+// Refusal returns why a new update would not be answered promptly; empty if there is no such reason.
+//
+// Deprecated: Updates now wait for admission instead of being refused for these reasons. Use the fields Admission and
+// Health of prime.Status.
 func (w *Work) Refusal() string {
 	switch {
 	case w.LogS >= hungAfter:
