@@ -56,6 +56,7 @@ type Client struct {
 	waiting map[uint64]*waiter
 	leavers map[<-chan struct{}]*leaver // by the context's Done
 	room    chan struct{}               // closed when oldest rises; nil if nobody waits for that
+	claims  []any                       // the sources that get the next free numbers; see awaitNumber
 	ended   error                       // no more results will come
 }
 
@@ -198,20 +199,9 @@ func (c *Client) enter(ctx context.Context, number uint64, w *waiter) (uint64, e
 	if number != 0 {
 		return number, c.enterAgain(number, w)
 	}
-	for c.ended == nil && !w.internal && c.numbers.Last()+1 >= c.oldest+c.window.Load() {
-		if c.room == nil {
-			c.room = make(chan struct{})
-		}
-		room := c.room
-		c.mu.Unlock()
-		select {
-		case <-room:
-		case <-ctx.Done():
-		}
-		c.mu.Lock()
-		if ctx.Err() != nil {
-			return 0, fmt.Errorf("the update has not been accepted: %d updates are in flight, which is the limit of a "+
-				"session: %w", c.window.Load(), ctx.Err())
+	if !w.internal {
+		if err := c.awaitNumber(ctx, w.source); err != nil {
+			return 0, err
 		}
 	}
 	if c.ended != nil {
