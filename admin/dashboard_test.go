@@ -45,7 +45,8 @@ func TestDashboard(t *testing.T) {
 		for _, target := range p.Targets {
 			for _, name := range named.FindAllString(target.Expr, -1) {
 				if !strings.Contains(has, "\n"+name+"{") && !strings.Contains(has, "\n"+name+" ") &&
-					name != clockLeadName && name != troubleName && !strings.HasPrefix(name, frontendPrefix) {
+					name != clockLeadName && name != troubleName && name != bottleneckName &&
+					!strings.HasPrefix(name, frontendPrefix) {
 					t.Errorf("panel %q asks for %s, which no replica has", p.Title, name)
 				}
 			}
@@ -72,8 +73,9 @@ func TestDashboard(t *testing.T) {
 
 // Metrics that a cluster has only after a while, or when something is wrong.
 const (
-	clockLeadName = "prime_peer_clock_lead_seconds"
-	troubleName   = "prime_trouble"
+	clockLeadName  = "prime_peer_clock_lead_seconds"
+	bottleneckName = "prime_admission_bottleneck"
+	troubleName    = "prime_trouble"
 )
 
 // frontendPrefix begins the metrics of etcd frontends. TestComposeEtcd in cmd/dist checks that a frontend has them.

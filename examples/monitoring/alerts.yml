@@ -164,6 +164,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "updates keep waiting for admission at {{ $labels.instance }}"
+          # The bottleneck is no label of the alert, because each change would restart its five minutes.
+          description: >-
+            {{ range printf "prime_admission_wait_seconds{instance=%q}" $labels.instance | query -}}
+            The oldest has waited {{ .Value | humanizeDuration }}.{{ end }}
+            {{ range printf "prime_admission_bottleneck{instance=%q}" $labels.instance | query -}}
+            Bottleneck: {{ .Labels.bottleneck }}.{{ end }}
           runbook: docs/operate/monitoring.md#primeoverloaded
       - alert: PrimeApplicationBehind
         expr: prime_application_backlog_bytes / prime_application_backlog_limit_bytes > 0.5
