@@ -36,9 +36,11 @@ func TestRateLimitsAreVisible(t *testing.T) {
 	submit := command(t, "submit", "--dir", c.folder(2), "-")
 	submit.Stdin = updates
 	proctest.Start(t, submit)
+	r2 := c.control(2)
 	wait.For(t, func() error {
 		out := must(t, "status", "--dir", c.folder(2))
-		if strings.Contains(out, "requests of r2; see limits.origin_rate") {
+		if strings.Contains(out, "requests of r2; see limits.origin_rate") &&
+			fullStatus(t, r2).Admission.Bottleneck == "rate" {
 			return nil
 		}
 		return fmt.Errorf("the status does not show that r2 is rate limited:\n%s", out)

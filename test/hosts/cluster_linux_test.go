@@ -23,6 +23,7 @@ type links string
 
 const (
 	direct  links = "direct links"
+	overTLS links = "direct links without datagrams"
 	beside  links = "direct links and an overlay" // which is used where a direct link is not good
 	overlay links = "an overlay"
 )
@@ -47,7 +48,9 @@ func (n *internet) start(t *testing.T, l links) *cluster {
 	}
 	c.write("hosts", addresses.String())
 	c.prime("init", "--dir", c.file("c"), "--preset", "wan", "--hosts", c.file("hosts"))
-	if l != direct {
+	if l == overTLS {
+		c.setNetwork("datagrams = \"off\"\n")
+	} else if l != direct {
 		c.addOverlay(n, l)
 	}
 	for i, h := range n.hosts {
@@ -85,17 +88,23 @@ func (c *cluster) addOverlay(n *internet, l links) {
 	for i, h := range nodes {
 		c.run(h, "overlay", "--dir", c.file("net", fmt.Sprintf("n%d", i+1)))
 	}
-	uses := "[network]\noverlay = \"../../net/topology.toml\"\n"
+	uses := "overlay = \"../../net/topology.toml\"\n"
 	if l == overlay {
 		uses += "direct = false\n"
 	}
+	c.setNetwork(uses)
+}
+
+// setNetwork adds lines to the network settings of every replica.
+func (c *cluster) setNetwork(lines string) {
+	c.t.Helper()
 	for i := range machines {
 		settings := filepath.Join("c", fmt.Sprintf("r%d", i+1), "node.toml")
 		text, err := os.ReadFile(c.file(settings))
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		c.write(settings, strings.Replace(string(text), "[network]\n", uses, 1))
+		c.write(settings, strings.Replace(string(text), "[network]\n", "[network]\n"+lines, 1))
 	}
 }
 
