@@ -42,8 +42,9 @@ type Config struct {
 // State is the state of catching up at one replica, and of helping others to.
 type State struct {
 	cfg      Config
-	peers    []peer  // by group.ID.Index
-	askers   []asker // likewise
+	peers    []peer                               // by group.ID.Index
+	attested struct{ executed, installed uint64 } // by f+1 peers; cached, because every step reads it
+	askers   []asker                              // likewise
 	phase    phase
 	executed uint64 // here, as far as is known
 	proven   uint64 // ordinal of a checkpoint that f+1 have signed, 0 if none is known
@@ -137,6 +138,7 @@ func (s *State) OnStatus(from group.ID, m *wire.Status) {
 	p := &s.peers[from.Index()]
 	p.told = true
 	p.executed, p.oldest, p.stable, p.installed = m.Executed, m.Oldest, m.Stable, m.Installed
+	s.rankPeers()
 	if s.phase != idle && m.Executed >= s.to {
 		s.alive, s.heard = s.alive.With(from), true
 	}
@@ -144,21 +146,25 @@ func (s *State) OnStatus(from group.ID, m *wire.Status) {
 
 // OnVote notes that a peer takes part in ordering an ordinal, so that it has executed all but so many before it.
 func (s *State) OnVote(from group.ID, ordinal, ahead uint64) {
-	if p := &s.peers[from.Index()]; ordinal > ahead {
-		p.executed = max(p.executed, ordinal-ahead)
+	if p := &s.peers[from.Index()]; ordinal > ahead && ordinal-ahead > p.executed {
+		p.executed = ordinal - ahead
+		s.rankPeers()
 	}
 }
 
 // Target is what a correct replica has executed: the (f+1)-th highest ordinal that others say they have, or a checkpoint beyond it.
-func (s *State) Target() uint64 {
-	return max(s.proven, s.ranked(func(p *peer) uint64 { return p.executed }))
-}
+func (s *State) Target() uint64 { return max(s.proven, s.attested.executed) }
 
 // Proven says that the checkpoint of an ordinal is known, by f+1 signatures at least.
 func (s *State) Proven(ordinal uint64) { s.proven = max(s.proven, ordinal) }
 
 // Installed is a view that a correct replica has installed, or a later one.
-func (s *State) Installed() uint64 { return s.ranked(func(p *peer) uint64 { return p.installed }) }
+func (s *State) Installed() uint64 { return s.attested.installed }
+
+func (s *State) rankPeers() {
+	s.attested.executed = s.ranked(func(p *peer) uint64 { return p.executed })
+	s.attested.installed = s.ranked(func(p *peer) uint64 { return p.installed })
+}
 
 func (s *State) ranked(value func(*peer) uint64) uint64 {
 	var values [group.MaxReplicas]uint64

@@ -324,7 +324,10 @@ func (s *State) Advance(now clock.Instant, out *effect.Output) {
 	if quiet && !s.wanted {
 		return
 	}
-	if alpha := s.rank(s.trips, true); alpha != unknown && (s.sentBound == unknown || now >= s.boundAt.Add(s.cfg.Ping)) {
+	if s.sentBound != unknown && now < s.boundAt.Add(s.cfg.Ping) {
+		return
+	}
+	if alpha := s.rank(s.trips, true); alpha != unknown {
 		s.sentBound, s.boundAt, s.wanted = alpha, now, false
 		s.broadcast(out, wire.Bounded, &wire.Bound{View: s.view, Nanos: uint64(alpha)})
 	}
