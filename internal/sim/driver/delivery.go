@@ -26,6 +26,7 @@ type Application struct {
 	clock     delivery.ManualClock
 	executed  []effect.Delivery // that the deliverer has not taken yet
 	Slow      bool              // it takes its records in a task of its own, and so several ordinals at once
+	NoReplies bool              // no client asks for results, so Replies does not store them
 	busy      bool              // that task is scheduled
 	awaits    bool              // it waits for a checkpoint
 	jumped    bool              // the stream has skipped records
@@ -50,7 +51,7 @@ func (r *Driver) Attach(a *Application) {
 			all, a.executed = a.executed, nil
 			return all
 		},
-		Asks: func([32]byte) bool { return true }, Progress: func() {}, Missed: func(uint64) {},
+		Asks: func([32]byte) bool { return !a.NoReplies }, Progress: func() {}, Missed: func(uint64) {},
 		Request:   func() { r.later(Task{Kind: kernel.Requested}, func() { r.Give(core.Input{Transfer: true}) }) },
 		Replaying: func() bool { return r.replaying },
 		Broke:     func(err error) { r.env.Fail("the stream of %s cannot continue: %v", r.ID, err) },

@@ -80,6 +80,7 @@ type Driver struct {
 	Signer   *sign.Signer
 	filter   *sign.Judge
 	worker   *jobs.Worker
+	spare    *host.Output // memory for Apply
 
 	Crystal kernel.Crystal // the machine's clock
 	Offset  clock.Instant  // by which the replica's clock is behind that: it pauses while the replica is down
@@ -156,12 +157,17 @@ func (r *Driver) Hear(now clock.Instant, env *wire.Envelope, from group.ID) {
 // Apply gives the host an input and carries out what follows.
 func (r *Driver) Apply(input func(now clock.Instant)) {
 	input(r.Local())
-	out := *r.Host.Flush(r.Local())
+	out := r.spare
+	if r.spare = nil; out == nil { // calls can nest
+		out = new(host.Output)
+	}
+	defer func() { r.spare = out }()
+	*out = *r.Host.Flush(r.Local())
 	if out.ImageFailed != nil {
 		r.env.Fail("cannot take a protocol snapshot of %s: %v", r.ID, out.ImageFailed)
 		return
 	}
-	if !r.env.Observe(&out) {
+	if !r.env.Observe(out) {
 		return
 	}
 	r.deliver(out.Deliver)
@@ -176,7 +182,7 @@ func (r *Driver) Apply(input func(now clock.Instant)) {
 	if out.Write != nil {
 		r.write(out.Write)
 	}
-	r.runKeeper(&out)
+	r.runKeeper(out)
 }
 
 // Sign returns the envelope of each message. New messages are signed as one batch.

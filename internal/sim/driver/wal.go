@@ -81,6 +81,7 @@ func (r *Driver) write(w *host.Write) {
 }
 
 func (r *Driver) prepare(w *host.Write) {
+	r.writer.Reuse(r.records)
 	r.Writing, r.records = w, w.Records(&r.writer, r.Log.Extent().Next)
 }
 

@@ -1,6 +1,8 @@
 package latency
 
 import (
+	"encoding/binary"
+	"hash/crc32"
 	"time"
 
 	"github.com/primebft/prime/internal/core"
@@ -85,6 +87,7 @@ func (s *replica) open() (err error) {
 	}
 	s.processor, s.state = newProcessor(s, meter, sign.NewJudge(setup.Verifier, setup.Group.N())), &driver.HashApp{}
 	s.Attach(driver.NewApplication(s.state, node.Queues))
+	s.App.NoReplies = true
 	if s.byzantine {
 		return s.corrupt()
 	}
@@ -151,7 +154,26 @@ func (s *replica) Calendar() int64 { return kernel.Calendar + int64(s.run.now) }
 
 func (s *replica) Fail(format string, args ...any) { s.run.abort(format, args...) }
 
-func (s *replica) Replayed(*wal.Entry, *effect.Output) error { return nil }
+func (s *replica) Replayed(_ *wal.Entry, out *effect.Output) error {
+	abridge(out.Deliver)
+	return nil
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// abridge replaces the larger payloads of executed updates with their checksums. The judge still detects replicas that
+// disagree, and the delivery logic need not copy and hash each payload several times.
+func abridge(executed []effect.Delivery) {
+	for _, d := range executed {
+		sums := make([]byte, crc32.Size*len(d.Updates))
+		for i := range d.Updates {
+			if u, sum := &d.Updates[i], sums[i*crc32.Size:][:crc32.Size]; len(u.Payload) >= leastPayload {
+				binary.LittleEndian.PutUint32(sum, crc32.Checksum(u.Payload, castagnoli))
+				u.Payload = sum
+			}
+		}
+	}
+}
 
 func (s *replica) Committed(_ *host.Write, _ error, input func(now clock.Instant)) { s.Step(input) }
 
@@ -207,6 +229,7 @@ func (s *replica) Source(lacks *effect.Stable) (c *driver.Checkpoint, retry bool
 }
 
 func (s *replica) Observe(out *host.Output) bool {
+	abridge(out.Deliver)
 	for _, c := range out.Certified {
 		s.Setup.Verifier.Certified(c.ID, c.Digest)
 	}
