@@ -172,7 +172,7 @@ func TestDamage(t *testing.T) {
 				storagetest.Check(t, l, 1, 40)
 				continue
 			}
-			if !errors.Is(err, storage.ErrDamaged) && !errors.Is(err, storage.ErrVersion) {
+			if !errors.Is(err, storage.ErrDamaged) {
 				t.Fatalf("byte %d of %s changed: %v", offset, name, err)
 			}
 			if !strings.Contains(err.Error(), path) {
@@ -234,6 +234,7 @@ func TestOwnerAndFormat(t *testing.T) {
 	before, _ := os.ReadFile(path)
 	newer := bytes.Clone(before)
 	binary.LittleEndian.PutUint32(newer[8:], file.Salted+1)
+	copy(newer[12:], "another layout")
 	if err := os.WriteFile(path, newer, 0o600); err != nil {
 		t.Fatal(err)
 	}

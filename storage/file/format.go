@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"slices"
 
 	"github.com/primebft/prime/storage"
 )
@@ -71,17 +72,19 @@ func (h *head) encode() []byte {
 // errTorn says that bytes are not what they should be, for whatever reason.
 var errTorn = errors.New("torn or corrupt data")
 
-// parseHead reads the beginning of a segment. The format is known before anything else is believed.
+// parseHead reads the beginning of a segment. Of a header in an unknown format it returns only the format number.
 func parseHead(b []byte) (*head, error) {
 	if len(b) < len(magic)+4 || string(b[:len(magic)]) != magic {
 		return nil, errTorn
 	}
 	h := &head{format: binary.LittleEndian.Uint32(b[len(magic):])}
 	if h.format != Format && h.format != Salted && h.format != 0 {
+		if writtenAs(b, Format) || writtenAs(b, Salted) {
+			return nil, errTorn
+		}
 		return h, nil
 	}
-	n := h.size() - 4
-	if len(b) < n+4 || crc32.Checksum(b[:n], castagnoli) != binary.LittleEndian.Uint32(b[n:]) {
+	if !writtenAs(b, h.format) {
 		return nil, errTorn
 	}
 	copy(h.owner[:], b[len(magic)+4:])
@@ -90,6 +93,17 @@ func parseHead(b []byte) (*head, error) {
 		h.salt = binary.LittleEndian.Uint32(b[len(magic)+44:])
 	}
 	return h, nil
+}
+
+// writtenAs reports whether the checksum of a header is valid with the given format number in place of the stored one.
+func writtenAs(b []byte, format uint32) bool {
+	n := (&head{format: format}).size() - 4
+	if len(b) < n+4 {
+		return false
+	}
+	covered := slices.Clone(b[:n])
+	binary.LittleEndian.PutUint32(covered[len(magic):], format)
+	return crc32.Checksum(covered, castagnoli) == binary.LittleEndian.Uint32(b[n:])
 }
 
 // appendRecord appends a record's encoding.

@@ -183,6 +183,25 @@ func (f *File) read() error {
 	return f.readHead()
 }
 
+// readChecksummed returns the prefix, the description and their checksum. It verifies them with this binary's format
+// number in place of the stored one, which distinguishes a damaged number from a later format.
+func readChecksummed(r io.ReaderAt, prefix []byte, size int64) ([]byte, error) {
+	length := int64(binary.LittleEndian.Uint32(prefix[len(magic)+4:]))
+	end := int64(prefixSize) + length + sha256.Size
+	if length > maxDescription || end > size {
+		return nil, fmt.Errorf("%w: its description has %d bytes, of %d in all", ErrDamaged, length, size)
+	}
+	b := make([]byte, end)
+	if _, err := r.ReadAt(b, 0); err != nil {
+		return nil, err
+	}
+	binary.LittleEndian.PutUint32(b[len(magic):], format)
+	if sha256.Sum256(b[:end-sha256.Size]) != [sha256.Size]byte(b[end-sha256.Size:]) {
+		return nil, fmt.Errorf("%w: checksum mismatch in its description", ErrDamaged)
+	}
+	return b, nil
+}
+
 // readDescription reads the beginning of a file of a size, and says where that ends.
 func readDescription(r io.ReaderAt, size int64) (d description, end int64, err error) {
 	prefix := make([]byte, min(size, int64(prefixSize)))
@@ -192,21 +211,18 @@ func readDescription(r io.ReaderAt, size int64) (d description, end int64, err e
 	if len(prefix) < prefixSize || string(prefix[:len(magic)]) != magic {
 		return d, 0, fmt.Errorf("%w: pass the file that prime backup wrote", ErrOther)
 	}
+	b, err := readChecksummed(r, prefix, size)
 	if is := binary.LittleEndian.Uint32(prefix[len(magic):]); is != format {
+		if err == nil {
+			return d, 0, fmt.Errorf("%w: its format number is %d, but was written as %d", ErrDamaged, is, format)
+		}
 		return d, 0, fmt.Errorf("%w: it has format %d, but this binary supports format %d: use a newer version of Prime",
 			ErrOther, is, format)
 	}
-	length := int64(binary.LittleEndian.Uint32(prefix[len(magic)+4:]))
-	if end = int64(prefixSize) + length + sha256.Size; length > maxDescription || end > size {
-		return d, 0, fmt.Errorf("%w: its description has %d bytes, of %d in all", ErrDamaged, length, size)
-	}
-	b := make([]byte, end)
-	if _, err := r.ReadAt(b, 0); err != nil {
+	if err != nil {
 		return d, 0, err
 	}
-	if sha256.Sum256(b[:end-sha256.Size]) != [sha256.Size]byte(b[end-sha256.Size:]) {
-		return d, 0, fmt.Errorf("%w: checksum mismatch in its description", ErrDamaged)
-	}
+	end = int64(len(b))
 	if err := textfile.JSON(b[prefixSize:end-sha256.Size], &d); err != nil {
 		return d, 0, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

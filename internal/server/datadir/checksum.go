@@ -58,6 +58,18 @@ func lacksChecksum(text []byte) bool {
 	return err == nil && stored == nil
 }
 
+// writtenWith reports whether the checksum of a file shows that a member had the given value when it was written.
+func writtenWith(text []byte, member string, value int) bool {
+	var members map[string]json.RawMessage
+	if json.Unmarshal(text, &members) != nil || members == nil {
+		return false
+	}
+	members[member] = fmt.Append(nil, value)
+	repaired, _ := json.Marshal(members) // each member is valid JSON
+	stored, computed, err := checksums(repaired)
+	return err == nil && bytes.Equal(stored, computed)
+}
+
 // addChecksum inserts the checksum into an object that has none.
 func addChecksum(text []byte) ([]byte, error) {
 	_, sum, err := checksums(text)

@@ -34,7 +34,9 @@ func (d *Dir) marker() (m marker, kind membership.Marker) {
 	case !exists:
 		return m, membership.NoMarker
 	case err != nil || m.Started.IsZero():
-		if !errors.Is(err, errChecksum) || m.Format == 0 {
+		// A mismatch alone does not exclude a later format, which may compute its checksum differently.
+		text, _ := d.text(dirlock.MarkerFile)
+		if !errors.Is(err, errChecksum) || m.Format == 0 || writtenWith(text, "format", markerFormat) {
 			m = marker{} // it is not a later format, either
 		}
 		return m, membership.DamagedMarker
