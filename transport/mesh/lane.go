@@ -88,6 +88,9 @@ type lane struct {
 	partingAt int               // how far it has gone
 	stream    []piece           // what the writer has not taken
 	flowing   int               // bytes of stream
+
+	sendBuffer   int // the full size for its own socket; 0 if it shares one
+	backpressure backpressure
 }
 
 func newLane(p *peer, c transport.Class) *lane {

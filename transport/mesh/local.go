@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"net"
+	"time"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
@@ -40,6 +41,7 @@ func (l *lane) write(o outgoing) {
 	if writeDirectly(l.socket.raw, o.packet, o.from, o.to) {
 		return
 	}
+	defer l.timeWrite(time.Now())
 	conn := l.socket.conn
 	if o.from != nil {
 		if _, _, err := conn.WriteMsgUDPAddrPort(o.packet, o.from, o.to); err == nil {

@@ -53,6 +53,7 @@ type departing struct {
 func (l *lane) pumpLoop() {
 	w := &pump{lane: l, body: make([]byte, 0, datagram.BodySize)}
 	defer l.timer.Stop()
+	l.backpressure.limit = pumpBatch
 	for l.peer.mesh.ctx.Err() == nil {
 		more := w.fill()
 		w.send()
@@ -72,7 +73,7 @@ func (w *pump) fill() (more bool) {
 	now := p.mesh.clock.Now()
 	l.tidy(now)
 	p.tellApart()
-	for w.n < pumpBatch && len(w.frames) == 0 {
+	for w.n < l.backpressure.limit && len(w.frames) == 0 {
 		until := w.step(now)
 		if until > now && w.n > 0 && l.news() {
 			return true // a link has gone down in this very call
@@ -298,6 +299,7 @@ func (w *pump) send() {
 	l, m := w.lane, w.lane.peer.mesh
 	if m.path == nil {
 		w.leave(w.out[:w.n])
+		l.adaptToInterface(w.n)
 	} else {
 		for i := range w.n {
 			m.carry(l, w.out[i])

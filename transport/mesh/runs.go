@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"syscall"
+	"time"
 )
 
 // A large frame is many datagrams, and each call of the system costs more than a datagram's way through it. So those
@@ -55,6 +56,7 @@ func (w *pump) join(run []outgoing) bool {
 	if writeDirectly(w.lane.socket.raw, joined, control, run[0].to) {
 		return true
 	}
+	defer w.lane.timeWrite(time.Now())
 	_, _, err := w.lane.socket.conn.WriteMsgUDPAddrPort(joined, control, run[0].to)
 	if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EINVAL) {
 		m.apart.Store(true) // this way has a device that cannot do it

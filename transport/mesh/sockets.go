@@ -157,9 +157,8 @@ func (m *Mesh) openSockets() error {
 
 // tuneSocket sets the send buffer and the code point of a socket that only this lane uses.
 func (l *lane) tuneSocket(sendBuffer int) {
-	if conn, ok := l.socket.conn.(interface{ SetWriteBuffer(int) error }); ok {
-		_ = conn.SetWriteBuffer(sendBuffer)
-	}
+	l.sendBuffer = sendBuffer
+	l.setSendBuffer(sendBuffer)
 	if raw := l.socket.raw; raw != nil && l.peer.mesh.o.Network.DSCP {
 		_ = raw.Control(func(fd uintptr) { markPackets(int(fd), trafficClass(l.class)) })
 	}
