@@ -38,6 +38,7 @@ type stream struct {
 	failure error     // of writes from fails on, and of reads once inbox is empty
 	fails   time.Time
 	closed  bool
+	queued  sendBuffer // at the uplink
 
 	readDeadline, writeDeadline time.Time
 	readable, writable          signal
@@ -86,13 +87,27 @@ func (s *stream) take(b []byte, now time.Time) (n int) {
 	return n
 }
 
-// Write queues all of b as soon as the buffer is not full, so concurrent writes do not interleave.
-func (s *stream) Write(b []byte) (int, error) {
-	mu := &s.host.net.mu
-	mu.Lock()
-	defer mu.Unlock()
+// Write queues all of b as soon as the buffer is not full, so concurrent writes do not interleave. Over a limited
+// uplink it queues b in pieces, and they may.
+func (s *stream) Write(b []byte) (written int, err error) {
+	s.host.net.mu.Lock()
+	defer s.host.net.mu.Unlock()
+	piece := len(b)
+	if s.host.uplink.bitsPerSecond > 0 {
+		piece = tcpQueueBytes / 2
+	}
+	for {
+		n, err := s.writePiece(b[written:min(len(b), written+piece)])
+		if written += n; err != nil || written == len(b) {
+			return written, err
+		}
+	}
+}
+
+func (s *stream) writePiece(b []byte) (int, error) {
+	s.queued.limit = tcpQueueBytes
 	for to := s.peer; ; {
-		now := time.Now()
+		now, drains := time.Now(), time.Time{}
 		switch {
 		case s.closed:
 			return 0, opError("write", to.local, net.ErrClosed)
@@ -104,6 +119,8 @@ func (s *stream) Write(b []byte) (int, error) {
 			return 0, opError("write", to.local, syscall.EPIPE)
 		case len(b) == 0:
 			return 0, nil
+		case s.queued.full(now):
+			drains = s.queued.queue[0].leaves
 		case to.unread < bufferBytes || s.host.net.Unbounded:
 			if len(to.inbox) == 0 {
 				to.readable.notify()
@@ -112,7 +129,7 @@ func (s *stream) Write(b []byte) (int, error) {
 			to.unread += len(b)
 			return len(b), nil
 		}
-		s.writable.wait(mu, now, s.writeDeadline, s.fails)
+		s.writable.wait(&s.host.net.mu, now, s.writeDeadline, s.fails, drains)
 	}
 }
 
@@ -122,7 +139,11 @@ func (s *stream) transmit(bytes int, now time.Time) time.Time {
 		return now
 	}
 	segments := (bytes + segmentBytes - 1) / segmentBytes
-	return s.host.uplink.transmit(bytes+segments*tcpHeaderBytes, now)
+	leaves := s.host.uplink.transmit(bytes+segments*tcpHeaderBytes, now)
+	if leaves.After(now) {
+		s.queued.add(bytes, leaves)
+	}
+	return leaves
 }
 
 // update changes an open stream under the lock.

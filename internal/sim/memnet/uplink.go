@@ -7,6 +7,9 @@ const (
 	segmentBytes    = 1448      // payload of a TCP segment
 	tcpHeaderBytes  = 66        // with those of IP and Ethernet
 	udpHeaderBytes  = 42        // the same
+
+	// tcpQueueBytes is what Linux lets one connection queue at a slow interface ("TCP small queues").
+	tcpQueueBytes = 4 * segmentBytes
 )
 
 // SetUplink limits the speed at which the host sends to other hosts; 0 removes the limit. All its TCP and UDP sockets
@@ -35,7 +38,7 @@ func (u *uplink) transmit(bytes int, now time.Time) time.Time {
 	return u.idleAt
 }
 
-// sendBuffer accounts for the datagrams of one socket that wait for the uplink.
+// sendBuffer accounts for the packets of one socket that wait for the uplink.
 type sendBuffer struct {
 	limit, bytes int
 	queue        []departure

@@ -54,3 +54,19 @@ func TestFullSendBufferBlocks(t *testing.T) {
 		}
 	})
 }
+
+func TestDatagramOvertakesALargeWrite(t *testing.T) {
+	connected(t, func(t *testing.T, n *memnet.Network, dialed, accepted net.Conn) {
+		n.Host(server).SetUplink(8e6)
+		in := must(n.ListenUDP(receiver))
+		go accepted.Write(make([]byte, 100_000))
+		must(io.ReadFull(dialed, make([]byte, 1)))
+		began := time.Now()
+		must(bind(n, server).WriteToUDPAddrPort([]byte{1}, receiver))
+		_, _, _, _, err := in.ReadMsgUDPAddrPort(make([]byte, 1), nil)
+		if waited := time.Since(began) - n.Latency; err != nil || waited > 7*time.Millisecond {
+			t.Errorf("the datagram waited for %v, want at most four segments: %v", waited, err)
+		}
+		must(io.ReadFull(dialed, make([]byte, 100_000-1)))
+	})
+}
