@@ -23,6 +23,7 @@ var (
 	ErrResultLost = errkind.ResultLost.New("update executed, but its result is not available")
 	// ErrSessionExpired means that the replicas refuse the update's sequence number. The update is never executed,
 	// unless the error is from Resume or also matches [ErrOutcomeUnknown]. The next Submit gets a valid number.
+	// A reset or a forced reconfiguration can undo this outcome, like any other.
 	ErrSessionExpired = errkind.SessionExpired.New("session expired")
 	// ErrNoQuery means that the application's Query method returned false for the payload, or panicked.
 	ErrNoQuery = errkind.NoQuery.New("the application does not accept the payload as a query: submit it as an update")

@@ -74,8 +74,14 @@ func (c *Client) askInstead(by *link, p *Pending) {
 	}
 	if p.timing != untimed && c.links[p.attempt.Replica] == by {
 		// If clients fled from prompt refusals while others refuse too, they would all end up at one replica.
-		if p.miss(); c.pressed() && time.Since(p.began) < c.config().Retry {
+		switch waited, retry := time.Since(p.began), c.config().Retry; {
+		case c.pressed() && waited < retry:
 			p.timing = untimed
+		case !p.attempt.Trial && waited >= retry/promptShare && waited < c.router.Usual():
+			// The replica's queue has overflowed. Moving the whole load would overflow the next one, so the update
+			// only counts with its latency, and trials decide.
+		default:
+			p.miss()
 		}
 	}
 	// A second copy for a replica that has not answered yet would leave the outcome unknown, even if it refuses.

@@ -99,6 +99,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 
 		shedding: make(chan struct{}, maxShedding),
 	}
+	began := time.Now()
 	c.following.finished = make(chan struct{})
 	c.cfg.Store(&cfg)
 	c.mu.Lock()
@@ -114,6 +115,9 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 		c.Close()
 		return nil, err
 	}
+	c.mu.Lock()
+	c.router.expect(time.Since(began)) // connecting takes about as many round trips as an update
+	c.mu.Unlock()
 	c.prepareNumbers(ctx, min(cfg.Retry, choice.MaxDelay))
 	return c, nil
 }
@@ -144,7 +148,9 @@ func (c *Client) link() {
 		c.running.Go(func() { l.run(life) })
 	}
 	if !slices.EqualFunc(old, c.links, func(a, b *link) bool { return a.replica.Address == b.replica.Address }) {
+		expected := c.router.expected
 		c.router = newRouter(cfg)
+		c.router.expect(expected)
 	}
 	for _, l := range old {
 		if !slices.Contains(c.links, l) {

@@ -21,7 +21,8 @@ var (
 	ErrOverloaded = errkind.Overloaded.New("client: every replica is overloaded")
 	// ErrSessionExpired means that the update's number is older than the session that the cluster remembers, or was
 	// used for another payload. The update is never executed, unless the error is from Resume or also matches
-	// [ErrOutcomeUnknown]. The next update gets a valid number.
+	// [ErrOutcomeUnknown]. The next update gets a valid number. A reset or a forced reconfiguration can undo this
+	// outcome, like any other.
 	ErrSessionExpired = errkind.SessionExpired.New("client: session expired")
 	// ErrOversized means that the update exceeds limits.update_bytes, which is 64 KiB in a new cluster.
 	ErrOversized = errkind.Oversized.New("client: update too large")

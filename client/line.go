@@ -9,21 +9,27 @@ import (
 // line is the calls that wait for Client.turn. It is guarded by Client.mu.
 //
 // The oldest call goes first, unless calls are missing their deadlines. Not all can be served then, and the newest goes
-// first: otherwise every call would wait for almost its whole timeout, until long after the overload.
+// first: otherwise every call would wait for almost its whole timeout, until long after the overload. A call that
+// has waited for longer than the newest would still goes first, so that impatient calls cannot starve a patient one.
 type line struct {
-	calls  list.List // of chan struct{}, which is closed when the call has the turn
+	calls  list.List // of waitingCall
 	missed time.Time // when a call last ran out of time without being sent
 }
 
+type waitingCall struct {
+	*Pending
+	granted chan struct{} // closed when the call has the turn
+}
+
 // takeTurn waits for the turn; false if ctx ends first. The caller holds c.mu, which is released meanwhile.
-func (c *Client) takeTurn(ctx context.Context) bool {
+func (c *Client) takeTurn(ctx context.Context, p *Pending) bool {
 	select {
 	case c.turn <- struct{}{}:
 		return true
 	default:
 	}
 	granted := make(chan struct{})
-	place := c.line.calls.PushBack(granted)
+	place := c.line.calls.PushBack(waitingCall{p, granted})
 	c.mu.Unlock()
 	select {
 	case <-granted:
@@ -46,8 +52,9 @@ func (c *Client) passTurn() {
 		<-c.turn
 		return
 	}
-	if time.Since(c.line.missed) < c.config().Retry {
+	oldest, newest := next.Value.(waitingCall), c.line.calls.Back().Value.(waitingCall)
+	if time.Since(c.line.missed) < c.config().Retry && time.Since(oldest.called) <= newest.deadline.Sub(newest.called) {
 		next = c.line.calls.Back()
 	}
-	close(c.line.calls.Remove(next).(chan struct{}))
+	close(c.line.calls.Remove(next).(waitingCall).granted)
 }

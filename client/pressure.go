@@ -43,6 +43,7 @@ func (c *Client) noteOverloaded(replica group.ID) {
 // returnHome undoes the moves that the first refusals of an overload have caused. Homes spread clients evenly.
 func (c *Client) returnHome() {
 	c.router.Ranking = newRouter(c.config()).Ranking
+	c.router.Expect(c.router.expected)
 	for p := c.queue.first; p != nil; p = p.next {
 		p.timing = untimed
 	}
@@ -57,10 +58,10 @@ func (c *Client) noteResult(p *Pending) {
 func (s *pressure) resultRate() float64 { return s.rate * math.Exp(-time.Since(s.sampled).Seconds()) }
 
 // batchLimit returns how many updates may share a signature. A replica admits a batch whole, so under overload it must
-// not be more than a moment's work.
+// not be more than a moment's work. The limit outlasts the refusals, because the throttle ends those before the overload.
 func (c *Client) batchLimit() int {
 	const least, perSecond = 4, 16
-	if !c.pressed() {
+	if until := c.pressure.until; until.IsZero() || !c.throttled() && time.Since(until) > c.config().Timeout {
 		return math.MaxInt
 	}
 	return max(least, int(c.pressure.resultRate()/perSecond))

@@ -93,3 +93,18 @@ func TestOverloadLimitsBatches(t *testing.T) {
 		}
 	})
 }
+
+func TestImpatientCallsDoNotStarveAPatientOne(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, now := unconnected(t, 1), time.Now()
+		patient := &Pending{called: now.Add(-2 * time.Second), deadline: now.Add(time.Hour)}
+		impatient := &Pending{called: now, deadline: now.Add(time.Second)}
+		c.line.calls.PushBack(waitingCall{patient, make(chan struct{})})
+		c.line.calls.PushBack(waitingCall{impatient, make(chan struct{})})
+		c.line.missed = now
+		if c.passTurn(); c.line.calls.Front().Value.(waitingCall).Pending == patient {
+			t.Error("the patient call still waits")
+		}
+	})
+}

@@ -22,9 +22,10 @@ const (
 // router chooses the replica that introduces an update. Its indexes are those of Client.links.
 type router struct {
 	*choice.Ranking
-	policy choice.Policy
-	start  time.Time
-	debt   int // results owed for early copies
+	policy   choice.Policy
+	start    time.Time
+	debt     int           // results owed for early copies
+	expected time.Duration // see choice.Ranking.Expect
 }
 
 func newRouter(cfg *Config) router {
@@ -33,6 +34,11 @@ func newRouter(cfg *Config) router {
 		policy = choice.Fastest
 	}
 	return router{Ranking: choice.NewRanking(len(cfg.Replicas), policy), policy: policy, start: time.Now()}
+}
+
+func (r *router) expect(latency time.Duration) {
+	r.expected = latency
+	r.Expect(latency)
 }
 
 func (r *router) now() time.Duration { return time.Since(r.start) }

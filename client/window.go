@@ -23,7 +23,7 @@ func (c *Client) awaitCapacity(ctx context.Context, p *Pending) error {
 	}
 	admitted := func() bool { return (p.again || c.windowOpen() && c.hasNumber()) && !c.delayed(p) }
 	// An urgent update must not queue behind those that the throttle delays.
-	if (p.seq == 0 || p.again) && !admitted() && !p.urgent && c.takeTurn(ctx) {
+	if (p.seq == 0 || p.again) && !admitted() && !p.urgent && c.takeTurn(ctx, p) {
 		_ = c.await(ctx, admitted) // the next call returns the same error
 		c.passTurn()               // a call that waits only for buffer space must not hold up smaller updates
 	}

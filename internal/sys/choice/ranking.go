@@ -53,6 +53,7 @@ type Ranking struct {
 	standIn  bool          // the current replica replaces a disconnected home
 
 	usual, last time.Duration // latency: the moving average of rounds, and the last round
+	expected    time.Duration // see Expect
 	round       int
 	began, sum  time.Duration // start of this round, and its latencies
 	count       int
@@ -81,13 +82,17 @@ func NewRanking(n int, policy Policy) *Ranking {
 	return &Ranking{policy: policy, replicas: make([]record, n), nextTrial: restRounds}
 }
 
+// Expect gives an estimate of the latency, which applies until the first measurement. Without one, all distant callers
+// would take their first request for late, and leave their homes.
+func (r *Ranking) Expect(latency time.Duration) { r.expected = latency }
+
 // Usual returns the average latency, or 0 if it is unknown.
 func (r *Ranking) Usual() time.Duration { return r.usual }
 
 // Delay returns the time after which a request is late.
 func (r *Ranking) Delay() time.Duration {
 	if r.round == 0 && r.usual == 0 {
-		return firstDelay
+		return max(firstDelay, lateAfter(r.expected))
 	}
 	return lateAfter(r.usual)
 }
