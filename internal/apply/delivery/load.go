@@ -15,6 +15,9 @@ const (
 	sampleTime    = 100 * time.Millisecond
 )
 
+// contention is the factor by which other work on the same CPU may slow a call. Only more than that shows a fixed time.
+const contention = 4
+
 // sample is one or more calls of Deliver.
 type sample struct {
 	calls, updates int
@@ -33,6 +36,7 @@ type speed struct {
 	open, last, before sample // the incomplete sample, and the two latest complete ones
 	reference          sample // one call, with which the next of a different size is compared
 	perCall            time.Duration
+	cheapest           time.Duration // the least time per update of any call
 }
 
 // note records a call.
@@ -41,6 +45,9 @@ func (s *speed) note(updates int, took time.Duration) {
 		return
 	}
 	call := sample{1, updates, took}
+	if each := took / time.Duration(updates); s.last.calls == 0 || each < s.cheapest {
+		s.cheapest = each
+	}
 	small, large := s.reference, call
 	if small.updates > large.updates {
 		small, large = large, small
@@ -52,6 +59,9 @@ func (s *speed) note(updates int, took time.Duration) {
 		slope := max(0, large.spent-small.spent) / time.Duration(large.updates-small.updates)
 		// Between calls of similar size, noise could make a whole call seem fixed.
 		fixed := max(0, small.spent-slope*time.Duration(small.updates))
+		if small.spent < contention*s.cheapest*time.Duration(small.updates) {
+			fixed = min(fixed, s.perCall)
+		}
 		if s.perCall = min(s.perCall, fixed); large.updates >= 3*small.updates {
 			s.perCall, s.reference = fixed, call
 		}
@@ -109,6 +119,16 @@ func (d *Deliverer) Load() clock.Load {
 	return load
 }
 
+// BusyFor estimates how long the application needs for its backlog.
+func (d *Deliverer) BusyFor() time.Duration {
+	load := d.Load()
+	work := load.PerUpdate * time.Duration(load.Waiting)
+	if c := d.call.Load(); c != nil && work > 0 {
+		work -= d.o.Clock.Now() - time.Duration(c.advanced.Load())
+	}
+	return max(0, work)
+}
+
 // usageMemory is the time constant of usage. It spans many calls, because each may have the updates of only one origin.
 const usageMemory = 8 * time.Second
 
@@ -132,15 +152,24 @@ func (u *usage) note(batch []app.Record, updates int, took time.Duration) {
 }
 
 // FairShare returns how many updates this replica may have in flight although the application is behind. If another
-// origin has had much more of its time, that is three quarters of that origin's part of the backlog, up to what takes
-// the target time. Otherwise, or if the backlog takes less than half of the target, it is 0.
+// origin has had more than twice an equal share of its time, and twice this replica's, that is three quarters of that
+// origin's part of the backlog, up to what takes the target time.
+// Otherwise, or if the backlog takes less than half of the target, it is 0.
 func (d *Deliverer) FairShare(target time.Duration) int {
 	load, r := d.Load(), d.o.Records
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	most := slices.Max(r.usage[1:])
-	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= 2*r.usage[d.o.Self] {
+	equal := r.usage[0] / float64(d.o.Group.N())
+	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= 2*max(equal, r.usage[d.o.Self]) {
 		return 0
 	}
-	return min(int(0.75*most/r.usage[0]*float64(load.Waiting)), int(target/load.PerUpdate))
+	// With more than an equal part each, correct replicas would together lengthen the backlog without end.
+	active := 0.0
+	for id := 1; id < len(r.usage); id++ {
+		if id == int(d.o.Self) || r.usage[id] > r.usage[0]/1000 {
+			active++
+		}
+	}
+	return min(int(min(0.75*most/r.usage[0], 1/active)*float64(load.Waiting)), int(target/load.PerUpdate))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/app"
+	"github.com/primebft/prime/internal/proto/group"
 )
 
 func TestSpeedOfTheApplication(t *testing.T) {
@@ -19,6 +20,7 @@ func TestSpeedOfTheApplication(t *testing.T) {
 		"both":          {[][2]int{{1, 52}, {100, 250}, {400, 850}}, 2 * ms, 50 * ms},
 		"a new delay":   {[][2]int{{1, 0}, {1, 0}, {1, 300}, {150, 300}, {150, 300}}, ms / 2, 300 * ms},
 		"one long call": {[][2]int{{100, 200}, {100, 200}, {1, 60000}}, 2 * ms, 0},
+		"a busy CPU":    {[][2]int{{100, 200}, {100, 200}, {30, 180}}, 2 * ms, 0},
 		"no-ops":        {[][2]int{{100, 200}, {0, 0}, {0, 0}}, 2 * ms, 0},
 	} {
 		var s speed
@@ -34,14 +36,14 @@ func TestSpeedOfTheApplication(t *testing.T) {
 // TestFairShare gives r1 a backlog of 400 records of 2 ms each, after a call with updates of r1 and r4.
 func TestFairShare(t *testing.T) {
 	t.Parallel()
-	for own, want := range map[int]int{0: 300, 32: 225, 64: 0, 128: 0} {
+	for own, want := range map[int]int{0: 200, 32: 200, 64: 0, 128: 0} {
 		r := &Records{backlog: backlog{state: Following, open: 400}}
 		batch := slices.Repeat([]app.Record{{Origin: 4, Client: [32]byte{1}}}, 128)
 		for i := range own {
 			batch[i].Origin = 1
 		}
 		r.noteSpeed(batch, 250*time.Millisecond)
-		d := &Deliverer{o: Options{Self: 1, Records: r}}
+		d := &Deliverer{o: Options{Group: group.MustNew(1, 0), Self: 1, Records: r}}
 		if got, inTime := d.FairShare(time.Second), d.FairShare(2*time.Second); got != want || inTime != 0 {
 			t.Errorf("with %d of 128 updates, the share is %d, want %d; %d if the backlog is short", own, got, want, inTime)
 		}

@@ -32,6 +32,11 @@ func (q *Queue) Run(stop <-chan struct{}) {
 		}
 		q.turn.Lock()
 		refuse(q.sweep(), TooLate)
+		if wait := q.pause(); wait > 0 {
+			timer.Reset(min(wait, sweepInterval))
+			q.turn.Unlock()
+			continue
+		}
 		var late []*Entry
 		round, late = q.nextRound(round[:0])
 		refuse(late, TooLate)
@@ -77,7 +82,7 @@ func (q *Queue) sweep() []*Entry {
 	}
 	q.swept = now
 	if q.Floor != nil {
-		q.floor = load{q.Floor(q.window.base), firstWindow.bytes}
+		q.floor = load{q.Floor(q.window.base - tickAllowance), firstWindow.bytes}
 	}
 	q.fair.forget(now.Add(-remembered))
 	q.meter.observe(q.longestWait(now), now)
@@ -85,9 +90,6 @@ func (q *Queue) sweep() []*Entry {
 		waited := now.Sub(e.since)
 		if waited < sweepInterval || e.Caller.Waits(waited) {
 			return false
-		}
-		if len(e.lane.entries) > 1 {
-			e.lane.heavyUntil = now.Add(remembered / 2)
 		}
 		q.meter.refused += uint64(e.load.updates)
 		return true
@@ -174,8 +176,10 @@ func (q *Queue) submitAll(round []*Entry) bool {
 	}
 	if len(later) > 0 {
 		q.ready = append(later, q.ready...)
-	} else if !q.empty() && q.open(load{}, time.Now()) {
+	} else if q.due(time.Now()) {
 		q.signal()
+	} else {
+		q.tick = time.Time{}
 	}
 	return !q.empty()
 }

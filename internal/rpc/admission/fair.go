@@ -15,8 +15,19 @@ const UpdateCost = 256
 // Otherwise a large update could be refused again and again before its turn.
 const prepaid = 2 * UpdateCost
 
+const (
+	// maxDebt limits the charge for service at other replicas, as a multiple of lane.usualCost.
+	maxDebt = 16
+	// heavyFor is for how long after another replica has served its key a lane may use the reserve only if it has had
+	// less than its share.
+	heavyFor = time.Second
+)
+
 // fairQueue gives each lane the same number of bytes, by self-clocked fair queueing (Golestani 1994). The first entry
 // of an idle lane waits for at most two entries of every other lane.
+//
+// A lane also pays for the updates that other replicas have introduced for its key (Wang and Merchant 2007). A heavy
+// client's refused updates visit all replicas, so it would otherwise have n times the share of a client that uses one.
 type fairQueue struct {
 	lanes   map[laneKey]*lane
 	turns   turns // the lanes that have entries
@@ -35,7 +46,11 @@ type lane struct {
 	owed       bool      // it has waited for that turn, and keeps it if its entries are refused
 	inFlight   load      // of its admitted entries
 	used       time.Time // of its last entry
-	heavyUntil time.Time // it has had one of several entries refused, and may not use the reserve
+	heavyUntil time.Time // see heavyFor
+	admitted   int64     // updates that were admitted here, and that no Entry.Executed has counted yet
+	unpaid     int64     // cost of updates through other replicas or the reserve, which the tag does not include yet
+	lastCost   int64     // of its last entry
+	usualCost  int64     // of the smaller of its last two
 }
 
 // turns is a heap, with the lowest tag first.
@@ -51,22 +66,49 @@ func (t *turns) Pop() any {
 	return nil
 }
 
-func (e *Entry) cost() int64 { return int64(e.load.bytes + e.load.updates*UpdateCost) }
+func (a load) cost() int64   { return int64(a.bytes + a.updates*UpdateCost) }
+func (e *Entry) cost() int64 { return e.load.cost() }
 
 // join sets the lane of an entry.
 func (f *fairQueue) join(e *Entry) {
 	key := laneKey{e.Batch[0].Client, e.Source}
 	if e.lane = f.lanes[key]; e.lane == nil {
-		e.lane = new(lane)
+		e.lane = &lane{tag: f.virtual}
 		f.lanes[key] = e.lane
 	}
-	e.lane.used = e.since
+	e.lane.note(e)
+}
+
+// note records an entry, and the updates that other replicas have introduced since the previous one. Their size is not
+// known, and is assumed to be that of the smaller of the two entries.
+func (l *lane) note(e *Entry) {
+	l.usualCost, l.lastCost, l.used = min(l.lastCost, e.cost()), e.cost(), e.since
+	elsewhere := int64(e.Executed) - l.admitted
+	if l.admitted = max(0, -elsewhere); elsewhere > 0 && l.usualCost > 0 {
+		l.unpaid += elsewhere * l.usualCost / int64(e.load.updates)
+		l.heavyUntil = e.since.Add(heavyFor)
+	}
+}
+
+// chargeUnpaid delays the next turn of a lane.
+func (f *fairQueue) chargeUnpaid(l *lane) {
+	l.tag, l.unpaid = max(l.tag, min(l.tag+l.unpaid, f.virtual+maxDebt*l.usualCost)), 0
+}
+
+// takeAll removes the entries of a lane.
+func (f *fairQueue) takeAll(l *lane) (entries []*Entry) {
+	if len(l.entries) > 0 {
+		heap.Remove(&f.turns, slices.Index(f.turns, l))
+	}
+	entries, l.entries = l.entries, nil
+	return entries
 }
 
 func (f *fairQueue) push(e *Entry) {
 	l := e.lane
 	if l.entries = append(l.entries, e); len(l.entries) == 1 {
 		if !l.owed {
+			f.chargeUnpaid(l)
 			l.tag, l.owed = max(l.tag, f.virtual+min(e.cost(), prepaid)), true
 		}
 		heap.Push(&f.turns, l)
@@ -79,7 +121,7 @@ func (f *fairQueue) pop() *Entry {
 	e := l.entries[0]
 	f.virtual = max(f.virtual, l.tag)
 	l.tag, l.owed, l.entries[0] = f.virtual+e.cost(), len(l.entries) > 1, nil
-	if len(l.entries) == 1 {
+	if f.chargeUnpaid(l); len(l.entries) == 1 {
 		l.entries = l.entries[:0]
 		heap.Pop(&f.turns)
 	} else {

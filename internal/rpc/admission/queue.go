@@ -7,6 +7,7 @@ package admission
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/wire"
@@ -51,6 +52,7 @@ type Entry struct {
 	Deadline time.Time // of the caller; zero if it is not known
 	Local    bool      // its caller takes it as accepted, so a replica that drains still submits it
 	Signed   bool      // Check is slow, and should run in parallel with others
+	Executed int       // updates of its key that were executed since its previous entry, through any replica
 
 	load     load
 	since    time.Time
@@ -88,7 +90,8 @@ type Queue struct {
 	// replica would yield all of the application to an origin that ignores its own window. The queue is locked meanwhile.
 	Floor func(target time.Duration) int
 
-	wake chan struct{}
+	wake  chan struct{}
+	slack atomic.Int64 // see SetSlack
 	// turn is held while entries are checked and submitted, so that they keep their order. It is taken before mu.
 	turn sync.Mutex
 
@@ -102,7 +105,8 @@ type Queue struct {
 	inFlight load     // of the window
 	reserved load     // of the reserve, by flights and by entries in ready
 	swept    time.Time
-	floor    load // as of swept
+	tick     time.Time // when the entries that are due leave; zero if none is
+	floor    load      // as of swept
 	meter    meter
 }
 
@@ -135,7 +139,11 @@ func (q *Queue) open(taken load, now time.Time) bool {
 	if q.inFlight.plus(taken).below(q.floor) && now.Sub(q.swept) < 2*sweepInterval {
 		return true
 	}
-	return q.inFlight.plus(taken).below(q.window.limit) &&
+	limit := q.window.limit
+	if time.Duration(q.slack.Load()) > q.window.target() { // results would show this only seconds later
+		limit = leastWindow
+	}
+	return q.inFlight.plus(taken).below(limit) &&
 		(len(q.flights) == 0 || now.Sub(q.flights[0].admitted) < 2*q.window.target())
 }
 
@@ -148,16 +156,32 @@ func (q *Queue) Push(e *Entry) bool {
 	if !q.enter(e) {
 		return false
 	}
-	l, waits := e.lane, !q.open(load{}, e.since)
-	light := len(l.entries) == 0 && l.inFlight.plus(e.load).within(reserve) && !e.since.Before(l.heavyUntil)
-	if !waits || light || q.empty() {
-		q.signal()
-	}
-	if e.reserved = waits && light && q.reserved.plus(e.load).within(reserve); e.reserved {
-		q.reserved, q.ready = q.reserved.plus(e.load), append(q.ready, e)
-	} else {
+	first, waits := q.empty(), !q.open(load{}, e.since) || e.since.Before(q.tick)
+	if !waits || !q.useReserve(e) {
 		q.fair.push(e)
 	}
+	if first || !waits || e.reserved {
+		q.signal()
+	}
+	return true
+}
+
+// useReserve exempts a new entry and the rest of its lane from the window, if all of that lane's work fits the reserve.
+func (q *Queue) useReserve(e *Entry) bool {
+	l, waiting := e.lane, e.load
+	if len(l.entries) >= reserve.updates || e.since.Before(l.heavyUntil) && l.tag+l.unpaid > q.fair.virtual {
+		return false
+	}
+	for _, earlier := range l.entries {
+		waiting = waiting.plus(earlier.load)
+	}
+	if !l.inFlight.plus(waiting).within(reserve) || !q.reserved.plus(waiting).within(reserve) {
+		return false
+	}
+	for _, exempt := range append(q.fair.takeAll(l), e) {
+		exempt.reserved, q.ready = true, append(q.ready, exempt)
+	}
+	q.reserved, l.unpaid = q.reserved.plus(waiting), l.unpaid+waiting.cost()
 	return true
 }
 
@@ -180,7 +204,7 @@ func (q *Queue) Expedite(e *Entry, sessionWindow uint64) bool {
 	u := &e.Batch[0]
 	q.promote(func(o *Entry) bool { return o.Batch[0].Client == u.Client && o.Batch[0].Seq+sessionWindow <= u.Seq })
 	e.lane = new(lane) // it does not wait behind an entry with the verdict Later
-	q.ready = append(q.ready, e)
+	q.ready, q.tick = append(q.ready, e), e.since
 	q.signal()
 	return true
 }
@@ -204,7 +228,7 @@ func (q *Queue) TrySubmit(batch wire.Batch, submit func(wire.Batch) Verdict) Ver
 	defer q.turn.Unlock()
 	e := Entry{Batch: batch, load: loadOf(batch), since: time.Now()}
 	q.mu.Lock()
-	free := !q.closed && q.empty() && q.open(load{}, e.since)
+	free := !q.closed && q.empty() && q.open(load{}, e.since) && q.slack.Load() < int64(shortestTick)
 	q.mu.Unlock()
 	if !free {
 		return Later
@@ -221,6 +245,7 @@ func (q *Queue) submit(e *Entry, submit func(wire.Batch) Verdict) Verdict {
 	}
 	if e.lane != nil {
 		e.lane.inFlight = e.lane.inFlight.plus(e.load)
+		e.lane.admitted += int64(e.load.updates)
 	}
 	f := flight{q.accepted, e.load, q.inFlight, time.Now(), e.lane, e.reserved}
 	q.flights, e.reserved = append(q.flights, f), false
@@ -234,7 +259,9 @@ func (q *Queue) submit(e *Entry, submit func(wire.Batch) Verdict) Verdict {
 		q.meter.waited += f.admitted.Sub(e.since).Seconds() * float64(e.load.updates)
 	} else if q.accepted -= uint64(e.load.updates); len(q.flights) > 0 {
 		q.flights = q.flights[:len(q.flights)-1]
-		q.release(&f)
+		if q.release(&f); e.lane != nil {
+			e.lane.admitted = max(0, e.lane.admitted-int64(e.load.updates))
+		}
 	}
 	return verdict
 }
@@ -266,7 +293,7 @@ func (q *Queue) Finish(count uint64, c Cluster) {
 	for now := time.Now(); done < len(q.flights) && q.flights[done].end <= count; done++ {
 		f := &q.flights[done]
 		if q.release(f); !f.reserved {
-			q.window.finish(f.load.updates, f.inFlight, f.admitted, now)
+			q.window.finish(f.load, f.inFlight, f.admitted, now)
 		}
 	}
 	if q.flights = slices.Delete(q.flights, 0, done); !q.empty() {

@@ -198,3 +198,37 @@ func TestRefusedLaneKeepsItsTurn(t *testing.T) {
 	}
 	t.Error("the client never gets its turn")
 }
+
+// For each update of client 1 here, other replicas introduce three. Client 2 uses only this replica.
+func TestServiceElsewhereIsCharged(t *testing.T) {
+	q := New(time.Second)
+	fill(q, 1, 10, 0)
+	fill(q, 2, 100, 0)
+	served := 0
+	for range 100 {
+		if q.fair.pop().Batch[0].Client[0] == 1 {
+			e := new(rig).entry(1, 0, 0)
+			e.Executed, served = 3, served+1
+			q.Push(e)
+		}
+	}
+	if served < 19 || served > 22 {
+		t.Errorf("client 1 has had %d of 100 turns, want a fifth", served)
+	}
+}
+
+func TestLargeUpdateDoesNotRepriceEarlierOnes(t *testing.T) {
+	q := New(time.Second)
+	fill(q, 1, 1, 0)
+	q.fair.pop()
+	fill(q, 2, 100, 0)
+	large := new(rig).entry(1, 0, 64<<10)
+	large.Executed = 1000
+	q.Push(large)
+	for range maxDebt + 1 {
+		if q.fair.pop() == large {
+			return
+		}
+	}
+	t.Errorf("the update waits for more than %d others", maxDebt)
+}

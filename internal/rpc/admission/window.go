@@ -35,9 +35,13 @@ const (
 	// callsPerTarget lets an application spend three quarters of its time on records, however slow its calls are. An
 	// update waits for two calls.
 	callsPerTarget = 8
-	// A delay is fixed if steadyRounds late rounds have almost the same latency, and the other replicas have closed their
-	// windows too. After maxLateRounds, the replica follows any latency of ordering.
+	// A delay is fixed if steadyRounds rounds have a similar latency, although the cluster's throughput has fallen.
+	// After maxLateRounds, the replica follows any latency of ordering.
 	steadyRounds, maxLateRounds = 5, 12
+	// leastShare is how many updates a replica admits in a round with the smallest window and its reserve.
+	leastShare = 10
+	// saturated is the utilization of the application from which a longer target would only lengthen its queue.
+	saturated = 0.6
 	// fixedFactor is the target as a multiple of a fixed delay.
 	fixedFactor = 3
 	// maxTarget is a third of the default timeout of clients.
@@ -46,45 +50,65 @@ const (
 
 // Target returns the time within which admitted updates should have their results, for a value of timing.retransmit.
 // With the presets, it exceeds what a Byzantine leader was found to achieve, and ends before clients retry.
-func Target(retransmit time.Duration) time.Duration { return 500*time.Millisecond + retransmit*2/5 }
+func Target(retransmit time.Duration) time.Duration { return 550*time.Millisecond + retransmit/2 }
 
 // Cluster is what a replica observes of the work of all origins.
 type Cluster struct {
 	Share    float64       // updates that have been executed so far, divided by the number of replicas
 	PerCall  time.Duration // the time that a call of the application takes regardless of its records
+	PerShare time.Duration // the application's other time, for one update of each replica
 	Applying time.Duration // the recent time from the execution of an ordinal to its results
 }
 
 // window decides how much work may be in flight. It is deterministic, and not safe for concurrent use.
 //
-// Every replica that shares a queue closes its window while that queue is too long, so the latency soon falls. A
-// latency that does not fall has another cause, such as a slower disk or a Byzantine replica, and raises the target.
+// Every replica that shares a queue closes its window while that queue is too long. The latency then falls, and the
+// throughput stays. If the throughput falls instead, the latency has another cause, such as a slower disk or a
+// Byzantine leader, and raises the target.
 type window struct {
-	limit   load
-	base    time.Duration // see Target
-	cluster Cluster
-	fixed   time.Duration // the last delay that was found to be fixed
-	raised  time.Duration // the target for it
+	limit     load
+	halfShare int           // half of the updates that the average replica finishes within the target
+	base      time.Duration // see Target
+	cluster   Cluster
+	fixed     time.Duration // the last delay that was found to be fixed
+	raised    time.Duration // the target for it
 
 	// A round ends when a batch that was admitted in it finishes.
 	began     time.Time
 	sum       time.Duration // of its latencies
 	count     int
-	updates   int                         // of this window that have finished in it
+	finished  int64                       // the cost of its batches
 	share     float64                     // cluster.Share at its start
-	closed    int                         // late rounds in which a shrunken window still had half of an equal share
 	latencies [steadyRounds]time.Duration // the means of the last rounds, the newest first
 	streak    int                         // consecutive rounds that were late if positive, or in time if negative
-	before    load                        // the largest work in flight since the last round in time
+	busy      busyPeriod
 }
 
+// busyPeriod describes the rounds since the latency was last well below the target.
+type busyPeriod struct {
+	inFlight load       // the largest
+	cluster  throughput // of the average replica, in updates
+	own      throughput // in bytes, because other origins can change the number of updates at will
+}
+
+// throughput is a moving average per second, and its maximum, which decays.
+type throughput struct{ recent, peak float64 }
+
+func (t *throughput) add(amount float64, length, memory time.Duration) {
+	t.recent += (amount - t.recent*length.Seconds()) / (length + memory).Seconds()
+	t.peak = max(t.recent, t.peak*0.99)
+}
+
+func (t *throughput) fallen() bool { return t.recent < 0.6*t.peak }
+
 func (w *window) target() time.Duration {
-	return max(w.base, min(max(w.base/2+callsPerTarget*w.cluster.PerCall, w.raised), maxTarget))
+	base := w.base - min(w.cluster.Applying, tickAllowance)
+	return max(base, min(max(base/2+callsPerTarget*w.cluster.PerCall, w.raised), maxTarget))
 }
 
 // finish records a batch that has its results. If work k was in flight with it, and it took d, then this replica
 // finishes at least k/d per unit of time.
-func (w *window) finish(updates int, inFlight load, admitted, now time.Time) {
+func (w *window) finish(batch, inFlight load, admitted, now time.Time) {
 	took := max(now.Sub(admitted), time.Microsecond)
 	factor := min(float64(w.target())/float64(took), maxGrowth)
 	switch {
@@ -103,34 +127,47 @@ func (w *window) finish(updates int, inFlight load, admitted, now time.Time) {
 	default:
 		w.limit = inFlight.times(factor).max(leastWindow)
 	}
-	w.updates += updates
-	if w.sum, w.count, w.before = w.sum+took, w.count+1, w.before.max(inFlight); !admitted.Before(w.began) {
-		w.endRound(w.sum/time.Duration(w.count), inFlight.updates-updates < max(w.before.updates/4, leastWindow.updates))
-		w.began, w.sum, w.count, w.updates, w.share = now, 0, 0, 0, w.cluster.Share
+	// The replica whose results come a little later than the others' would otherwise yield its whole share to them.
+	w.limit.updates = max(w.limit.updates, w.halfShare)
+	w.sum, w.count, w.busy.inFlight = w.sum+took, w.count+1, w.busy.inFlight.max(inFlight)
+	if w.finished += batch.cost(); !admitted.Before(w.began) {
+		w.endRound(w.sum/time.Duration(w.count), now.Sub(w.began), w.cluster.Share-w.share)
+		w.began, w.sum, w.count, w.finished, w.share = now, 0, 0, 0, w.cluster.Share
 	}
 }
 
-func (w *window) endRound(latency time.Duration, shrunken bool) {
+// endRound records a round of some length, in which the average replica has finished share updates.
+func (w *window) endRound(latency, length time.Duration, share float64) {
 	copy(w.latencies[1:], w.latencies[:])
 	if w.latencies[0] = latency; latency > w.target() {
 		w.streak = max(w.streak, 0) + 1
 	} else {
-		w.streak, w.before = max(min(w.streak, 0)-1, -2), load{}
+		w.streak = max(min(w.streak, 0)-1, -2)
 	}
-	if w.streak <= 2 {
-		w.closed = 0
-	} else if shrunken && float64(2*w.updates) >= w.cluster.Share-w.share {
-		w.closed++
+	span := min(w.base, w.target())
+	w.halfShare = int(share * float64(span) / float64(max(length, span)) / 2)
+	if b := &w.busy; latency < w.target()*3/4 {
+		*b = busyPeriod{}
+	} else {
+		b.cluster.add(share, length, latency)
+		b.own.add(float64(w.finished), length, latency)
 	}
+	w.adaptTarget(share)
+}
+
+func (w *window) adaptTarget(share float64) {
 	least, most := slices.Min(w.latencies[:]), slices.Max(w.latencies[:])
-	// All replicas together keep the application's queue steady at about the target. Its fixed delay is in PerCall.
+	// The application's fixed delay is in PerCall.
 	inOrdering := 2*w.cluster.Applying < least
+	b := &w.busy
+	throttled := b.cluster.fallen() && b.own.fallen() && b.cluster.recent*w.cluster.PerShare.Seconds() < saturated
 	switch {
-	case w.closed >= 2 && w.streak >= steadyRounds && (most < least*5/4 && inOrdering || w.streak >= maxLateRounds):
+	case w.streak > 0 && most < least*3/2 && inOrdering && throttled,
+		w.streak >= maxLateRounds && share <= leastShare:
 		w.raise(least, fixedFactor*least)
 	case w.streak >= maxLateRounds && inOrdering:
 		w.raise(least, least*3/2) // no more, because it may be another replica's queue
-	case latency > min(w.fixed*3/2, w.raised):
+	case w.latencies[0] > min(w.fixed*3/2, w.raised):
 		// A queue has filled the raised target. If it stayed, the other replicas would take it for a fixed delay.
 		w.raised -= w.raised / 8
 	default:
@@ -141,7 +178,7 @@ func (w *window) endRound(latency time.Duration, shrunken bool) {
 // raise accepts a delay as fixed, and reopens the window.
 func (w *window) raise(delay, target time.Duration) {
 	if delay < maxTarget {
-		w.limit = w.limit.max(w.before)
+		w.limit = w.limit.max(w.busy.inFlight)
 	}
-	w.fixed, w.raised, w.streak, w.before = delay, min(target, maxTarget), 0, load{}
+	w.fixed, w.raised, w.streak, w.busy = delay, min(target, maxTarget), 0, busyPeriod{}
 }

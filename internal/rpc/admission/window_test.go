@@ -77,8 +77,12 @@ func (m *model) serve(latencies []time.Duration) []time.Duration {
 			o := u.from
 			m.share += 1 / float64(len(m.origins))
 			o.cluster = Cluster{Share: m.share, PerCall: m.perCall}
+			if m.batches {
+				o.cluster.Applying = m.now.Sub(u.arrives)
+				o.cluster.PerShare = time.Duration(float64(len(m.origins)) / m.capacity * 1e9)
+			}
 			o.inFlight, o.finished = o.inFlight.minus(modelLoad), o.finished+1
-			o.finish(1, u.inFlight, u.admitted, m.now)
+			o.finish(modelLoad, u.inFlight, u.admitted, m.now)
 			latencies = append(latencies, m.now.Sub(u.admitted))
 		}
 		m.queue, m.serving = m.queue[m.serving:], 0
@@ -130,7 +134,7 @@ func TestWindowHoldsTheTarget(t *testing.T) {
 
 // The delays may also be those of a Byzantine leader, or of a queue that a Byzantine origin keeps up.
 func TestFixedDelayIsNoQueue(t *testing.T) {
-	for _, delay := range []time.Duration{300 * ms, 680 * ms, 720 * ms, 1500 * ms} {
+	for _, delay := range []time.Duration{300 * ms, 780 * ms, 820 * ms, 1500 * ms} {
 		for _, jitter := range []time.Duration{0, delay / 3} {
 			eachModel(t, func(t *testing.T, m *model) {
 				m.delay, m.jitter = delay, jitter
@@ -138,6 +142,17 @@ func TestFixedDelayIsNoQueue(t *testing.T) {
 				m.want(t, fmt.Sprint(delay, jitter), 0.5, 30, 0.475, 2*delay)
 			})
 		}
+	}
+}
+
+// Rounds are late and in time at random, and the window must not drift to its minimum.
+func TestDelayAroundTheTarget(t *testing.T) {
+	for _, delay := range []time.Duration{600 * ms, 640 * ms, 680 * ms, 720 * ms} {
+		eachModel(t, func(t *testing.T, m *model) {
+			m.delay, m.jitter = delay, delay/3
+			m.run(0.5, 10)
+			m.want(t, delay.String(), 0.5, 30, 0.25, 2*delay)
+		})
 	}
 }
 
@@ -162,10 +177,12 @@ func TestRaisedTargetsDoNotEscalate(t *testing.T) {
 // TestSteadyApplicationQueueKeepsTheTarget checks that only a steady latency of ordering soon raises the target.
 func TestSteadyApplicationQueueKeepsTheTarget(t *testing.T) {
 	const latency = 1100 * time.Millisecond
-	for applying, want := range map[time.Duration]time.Duration{0: fixedFactor * latency, time.Second: time.Second} {
+	for applying, want := range map[time.Duration]time.Duration{0: fixedFactor * latency,
+		time.Second: time.Second - tickAllowance} {
 		w := window{base: time.Second, cluster: Cluster{Applying: applying}}
-		for range steadyRounds {
-			w.endRound(latency, true)
+		for round := range steadyRounds {
+			w.finished = 1000 >> round
+			w.endRound(latency, latency, float64(w.finished))
 		}
 		if got := w.target(); got != want {
 			t.Errorf("with %v in the application, the target is %v, want %v", applying, got, want)

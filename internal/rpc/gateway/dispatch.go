@@ -19,7 +19,8 @@ type caller struct{ *session }
 
 // enqueue passes a batch, for which the lane has space, to the admission queue; false if that is closed.
 func (s *session) enqueue(batch wire.Batch) bool {
-	return s.g.backend.Admission().Push(&admission.Entry{Batch: batch, Caller: caller{s}, Signed: s.g.cfg.SignedUpdates})
+	return s.g.backend.Admission().Push(&admission.Entry{Batch: batch, Caller: caller{s}, Signed: s.g.cfg.SignedUpdates,
+		Executed: int(s.lane.executed.Swap(0))})
 }
 
 // withdraw refuses this gateway's waiting batches.

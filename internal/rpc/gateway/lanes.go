@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/primebft/prime/internal/proto/wire"
@@ -29,6 +30,16 @@ type lane struct {
 	bytes  int       // reserved
 	full   time.Time // when it filled up; zero once admission has emptied half of it
 	room   sync.Cond // bytes or closed has changed
+
+	executed atomic.Int64  // see admission.Entry.Executed
+	newest   atomic.Uint64 // the number of the last update in that count
+}
+
+// countExecuted counts an update once, although several sessions may be told of it in turn.
+func (l *lane) countExecuted(seq uint64) {
+	if l.newest.Swap(seq) != seq {
+		l.executed.Add(1)
+	}
 }
 
 // laneCost is what count updates, with so many bytes of payload in all, take of a lane.

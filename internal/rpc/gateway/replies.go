@@ -62,6 +62,9 @@ func (s *session) reportProgress() {
 
 // tell is deliver for an outcome that has just become known. A quiet client cannot see claims in the stream.
 func (s *session) tell(r reply.Reply) {
+	if r.Refused == 0 && s.lane != nil {
+		s.lane.countExecuted(r.Seq)
+	}
 	if !s.quiet || r.Refused != 0 || r.Claim {
 		s.deliver(r)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/primebft/prime/internal/engine/rules"
 	"github.com/primebft/prime/internal/proto/clock"
 	"github.com/primebft/prime/internal/proto/wire"
+	"github.com/primebft/prime/internal/rpc/admission"
 	"github.com/primebft/prime/internal/server/mailbox"
 )
 
@@ -29,6 +30,7 @@ type intake struct {
 	log          *slog.Logger
 	abortUpdates func(cause error) // see Hooks
 	queue        *mailbox.Mailbox[wire.Update]
+	admission    *admission.Queue
 	limit        int // of the bytes in queue plus coreBytes
 	numbers      numberQueries
 	oversized    atomic.Int32 // see maxOversized
@@ -63,6 +65,7 @@ func (in *intake) exclude(why string) {
 	in.excluded.Store(&why)
 	in.log.Error("this replica is excluded and cannot serve its clients: " + why)
 	in.abortUpdates(fmt.Errorf("%w: %s", ErrExcluded, why))
+	in.admission.Finish(math.MaxUint64, admission.Cluster{}) // so that waiting updates are refused at once
 }
 
 // abortSkipped aborts the updates in flight if they may be among the records that the application skips. None of this

@@ -92,6 +92,7 @@ func (n *Node) openParts(a app.Application, o *Options) (err error) {
 	}
 	n.jobs, n.intake = jobqueue.New(worker.Do), newIntake(n.log, local.PendingBytes)
 	n.pipeline = &pipeline{queue: admission.New(admission.Target(n.cfg.Node.Timing.Retransmit)), warnings: n.troubles}
+	n.intake.admission = n.pipeline.queue
 	n.egress = egress.New(n.keyring.Header(n.self), cachingSigner{signer, n.verifier}, n.net, n.inputs.notifyProgress)
 	n.monitor = monitor.New(monitor.Options{Config: n.cfg, Shared: n.shared, Log: n.log, Warnings: n.troubles,
 		Updates: n.updates, Disk: o.Files, Observe: o.Observe})
@@ -207,7 +208,7 @@ func (n *Node) openDelivery(adapter *delivery.Adapter, start *startup) error {
 		Connected: func() int { return connected(links.Peers()) },
 		Replaying: func() bool { return state.phase() != running },
 	})
-	pipeline.deliver, pipeline.queue.Floor = n.deliver, n.deliver.FairShare
+	pipeline.deliver, pipeline.replicas, pipeline.queue.Floor = n.deliver, len(c.Replicas), n.deliver.FairShare
 	return n.deliver.Err()
 }
 

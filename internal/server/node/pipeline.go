@@ -21,6 +21,7 @@ type pipeline struct {
 	queue    *admission.Queue
 	deliver  *delivery.Deliverer
 	warnings *health.List
+	replicas int
 
 	// Only the loop uses these.
 	taken      int64       // updates that the core has been given
@@ -30,6 +31,7 @@ type pipeline struct {
 	writeBegan time.Time
 
 	writeTime atomic.Int64 // moving average of the writes to the write-ahead log, in nanoseconds
+	orderTime atomic.Int64 // the same of the time from sending a request to its execution
 
 	mu        sync.Mutex
 	applying  []milestone   // until the application has finished ordinals
@@ -64,15 +66,16 @@ func ownRequests(c rules.Core, self group.ID) (sent, executed uint64) {
 
 // observeCore is called by the loop after each flush.
 func (p *pipeline) observeCore(c rules.Core, self group.ID) {
-	if p.introduced == p.taken && len(p.ordering) == 0 {
+	if p.reportSlack(); p.introduced == p.taken && len(p.ordering) == 0 {
 		return
 	}
 	sent, executed := ownRequests(c, self)
 	if pending, _ := c.Pending(); p.taken-int64(pending) > p.introduced {
 		p.introduced = p.taken - int64(pending)
-		p.ordering = append(p.ordering, milestone{count: p.introduced, position: sent})
+		p.ordering = append(p.ordering, milestone{count: p.introduced, position: sent, since: time.Now()})
 	}
 	if m, ok := pass(&p.ordering, executed); ok {
+		p.orderTime.Add((int64(time.Since(m.since)) - p.orderTime.Load()) / 4)
 		ordinal, _, _ := c.Progress()
 		p.mu.Lock()
 		p.applying = append(p.applying, milestone{m.count, ordinal, time.Now(), p.share})
@@ -85,7 +88,7 @@ func (p *pipeline) observeCore(c rules.Core, self group.ID) {
 func (p *pipeline) observeApplication() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.applying) == 0 {
+	if p.reportSlack(); len(p.applying) == 0 {
 		return
 	}
 	a, oldest := p.deliver.Standing(), p.applying[0].since
@@ -94,9 +97,14 @@ func (p *pipeline) observeApplication() {
 	}
 	if m, ok := pass(&p.applying, a.Ordinal); ok {
 		p.applyTime += (time.Since(oldest) - p.applyTime) / 4
-		p.queue.Finish(uint64(m.count), admission.Cluster{Share: m.share, PerCall: p.deliver.Load().PerCall,
-			Applying: p.applyTime})
+		load := p.deliver.Load()
+		p.queue.Finish(uint64(m.count), admission.Cluster{Share: m.share, PerCall: load.PerCall,
+			PerShare: load.PerUpdate * time.Duration(p.replicas), Applying: p.applyTime})
 	}
+}
+
+func (p *pipeline) reportSlack() {
+	p.queue.SetSlack(p.deliver.BusyFor() - time.Duration(p.orderTime.Load()))
 }
 
 // tick is called once a second. An overload is only a warning: it affects all replicas, which must stay ready.
@@ -121,8 +129,9 @@ const (
 	bottleneckOrdering    = "ordering" // links, CPUs or other replicas
 )
 
-// writesPerUpdate is the least number of consecutive log writes that an update waits for under load.
-const writesPerUpdate = 4
+// writesPerUpdate is about how many log writes an update waits for under load: at each of four steps, for the one in
+// progress and for its own.
+const writesPerUpdate = 8
 
 // status returns Status.Admission. paced says that the cluster's rates hold back this replica's requests.
 func (p *pipeline) status(s *Status, paced bool) admission.Status {
