@@ -72,7 +72,7 @@ func (c cell) resources(speed int) resources {
 			r.payloadBytes, r.uplinkBits = 8<<10, 10e6*int64(speed)
 		}
 	case cpuBound:
-		r.cpuFactor, r.compute = 20/divisor, 4*time.Millisecond/divisor
+		r.cpuFactor, r.compute = 10/divisor, 4*time.Millisecond/divisor
 	case votesBound:
 		r.payloadBytes, r.cpuFactor = 300, 48/(1+divisor)
 	case diskBound:

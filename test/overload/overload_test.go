@@ -1,9 +1,12 @@
 package overload_test
 
 import (
+	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"text/tabwriter"
@@ -59,7 +62,7 @@ func TestOverload(t *testing.T) {
 	if !(*load >= 0.5 && *load <= 10) {
 		t.Fatalf("-load=%v is out of range: use 0.5 to 10", *load)
 	}
-	forCells(t, "succeeded\tcopies\tlight failed\tlight median\tmedian before\tafter", checkOverload)
+	forCells(t, "succeeded\tcopies\tlight failed\tlight median\tmedian before\tafter\tbottleneck", checkOverload)
 }
 
 func checkOverload(c *cluster, b baseline) string {
@@ -72,7 +75,7 @@ func checkOverload(c *cluster, b baseline) string {
 	c.counts.dropped.Store(0)
 	c.probe(time.Minute)
 	overload := c.offer(*load*b.capacity, time.Minute)
-	copies := c.copies()
+	copies, reported := c.copies(), c.reportedBottleneck()
 	c.offerUntilEnded(half, overload)
 	copies = max(copies, c.copies()) // copies may be ordered long after they were sent
 
@@ -94,14 +97,41 @@ func checkOverload(c *cluster, b baseline) string {
 	if light.median() >= c.lightLimit() {
 		c.t.Errorf("the light client's median is %v, want less than %v", light.median(), c.lightLimit())
 	}
+	if want := reportedAs[c.bottleneck]; *load >= 3 && *slow == 0 && !slices.Contains(want, reported) {
+		c.t.Errorf("the replicas report the bottleneck %q, want one of %q", reported, want)
+	}
 	if before == never {
 		c.t.Error("most calls failed before the overload")
 	}
 	if after > before*3/2 {
 		c.t.Errorf("the median is %v after the overload, want at most 1.5 times the earlier %v", after, before)
 	}
-	return fmt.Sprintf("%.0f%%\t%.2f\t%d\t%v\t%v\t%v", 100*rate/b.capacity, copies, len(light.errors()), light.median(),
-		before, after)
+	return fmt.Sprintf("%.0f%%\t%.2f\t%d\t%v\t%v\t%v\t%s", 100*rate/b.capacity, copies, len(light.errors()),
+		light.median(), before, after, reported)
+}
+
+// reportedAs lists the correct values of Status.Admission.Bottleneck. The rate limits of wan are those of its links,
+// and the application uses most of a CPU.
+var reportedAs = map[bottleneck][]string{
+	linkBound: {"ordering", "rate"}, cpuBound: {"application"}, diskBound: {"disk"}, applicationBound: {"application"},
+}
+
+// reportedBottleneck returns the bottleneck that most replicas report. It reads JSON, because release 5 lacks the field.
+func (c *cluster) reportedBottleneck() (most string) {
+	counts := map[string]int{}
+	for _, r := range c.replicas {
+		var s struct{ Admission struct{ Bottleneck string } }
+		text, err := json.Marshal(r.Status())
+		if err := errors.Join(err, json.Unmarshal(text, &s)); err != nil {
+			c.t.Fatal(err)
+		}
+		if name := s.Admission.Bottleneck; name != "" {
+			if counts[name]++; counts[name] > counts[most] {
+				most = name
+			}
+		}
+	}
+	return most
 }
 
 // copies returns how often the average update was ordered.
