@@ -77,7 +77,8 @@ func (c *Client) askInstead(by *link, p *Pending) {
 		switch waited, retry := time.Since(p.began), c.config().Retry; {
 		case c.pressed() && waited < retry:
 			p.timing = untimed
-		case !p.attempt.Trial && waited >= retry/promptShare && waited < c.router.Usual():
+		case c.config().adaptive && !p.attempt.Trial && p.update.Overloaded().Has(by.id) &&
+			waited >= retry/promptShare && waited < c.router.Usual():
 			// The replica's queue has overflowed. Moving the whole load would overflow the next one, so the update
 			// only counts with its latency, and trials decide.
 		default:

@@ -9,8 +9,8 @@ import (
 // line is the calls that wait for Client.turn. It is guarded by Client.mu.
 //
 // The oldest call goes first, unless calls are missing their deadlines. Not all can be served then, and the newest goes
-// first: otherwise every call would wait for almost its whole timeout, until long after the overload. A call that
-// has waited for longer than the newest would still goes first, so that impatient calls cannot starve a patient one.
+// first: otherwise every call would wait for almost its whole timeout, until long after the overload. The oldest
+// call still goes first if it has waited longer than the newest call's timeout, or impatient calls could starve it.
 type line struct {
 	calls  list.List // of waitingCall
 	missed time.Time // when a call last ran out of time without being sent

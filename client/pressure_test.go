@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/primebft/prime/internal/rpc/outcome"
+	"github.com/primebft/prime/internal/sys/choice"
 )
 
 func TestOverloadPostponesCopies(t *testing.T) {
@@ -107,4 +108,24 @@ func TestImpatientCallsDoNotStarveAPatientOne(t *testing.T) {
 			t.Error("the patient call still waits")
 		}
 	})
+}
+
+func TestOverflowOfAQueueDoesNotMoveTheClient(t *testing.T) {
+	t.Parallel()
+	for _, s := range []struct {
+		trials bool
+		share  time.Duration // the refusal arrives after this fraction of Config.Retry
+		want   timing
+	}{{true, 3, timed}, {false, 3, missed}, {true, 100, missed}, {true, 1, missed}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := unconnected(t, 8)
+			c.config().adaptive = s.trials
+			c.router.Done(choice.Attempt{}, c.config().Retry/2)
+			p, _ := c.SubmitAsync(t.Context(), nil)
+			<-time.After(c.config().Retry / s.share)
+			if refuseAsOverloaded(c, p, 1); p.timing != s.want {
+				t.Errorf("%+v: the timing is %d", s, p.timing)
+			}
+		})
+	}
 }

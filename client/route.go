@@ -100,7 +100,7 @@ func (c *Client) scheduleCopy(p *Pending, now time.Time) {
 		return
 	}
 	if p.timing == trialWaits {
-		p.copyAt = now.Add(c.router.Usual() / headStart)
+		p.copyAt = c.router.start.Add(p.attempt.Began + c.router.Usual()/headStart) // a refusal must not postpone it
 	} else {
 		p.copyAt = c.router.start.Add((now.Sub(c.router.start) + c.router.Delay()).Truncate(copyTick))
 	}

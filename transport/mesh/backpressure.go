@@ -21,6 +21,8 @@ const (
 	// An interface is slow if two consecutive samples allow at most slowBatch datagrams. A blocked write also waits
 	// for a CPU, which a smaller batch would not shorten.
 	slowBatch = 12
+	// mostUnblocked is how many datagrams may leave without a wait between the blocked writes of those samples.
+	mostUnblocked = 16 * pumpBatch
 	// forgetAfter is the time without a blocked write after which the limit ends.
 	forgetAfter = 5 * time.Second
 )
@@ -30,7 +32,8 @@ type backpressure struct {
 	blocked atomic.Int64 // nanoseconds that writes have waited since the last batch
 
 	// Only the pump uses these.
-	limit       int // datagrams
+	limit       int   // datagrams
+	unblocked   int64 // datagrams since the last blocked write, while there is no limit
 	lastBlock   clock.Instant
 	slowSamples int           // consecutive ones
 	sent        int           // datagrams in the current sample
@@ -40,10 +43,10 @@ type backpressure struct {
 // observe records a batch, and reports whether the limit has changed.
 func (b *backpressure) observe(now clock.Instant, datagrams int) bool {
 	before, blocked := b.limit, time.Duration(b.blocked.Swap(0))
-	if now.Sub(b.lastBlock)-blocked >= forgetAfter {
+	if now.Sub(b.lastBlock)-blocked >= forgetAfter || b.unblocked > mostUnblocked {
 		b.limit, b.sent, b.waited, b.slowSamples = pumpBatch, 0, 0, 0
 	}
-	if blocked > 0 {
+	if b.unblocked = 0; blocked > 0 {
 		b.sent, b.waited, b.lastBlock = b.sent+datagrams, b.waited+blocked, now
 	}
 	if b.sent >= pumpBatch {
@@ -68,7 +71,11 @@ func (l *lane) timeWrite(began time.Time) {
 // adaptToInterface is called by the pump after each batch.
 func (l *lane) adaptToInterface(datagrams int) {
 	b := &l.backpressure
-	if b.limit == pumpBatch && b.blocked.Load() == 0 || !b.observe(l.peer.mesh.clock.Now(), datagrams) {
+	if b.limit == pumpBatch && b.blocked.Load() == 0 {
+		b.unblocked += int64(datagrams)
+		return
+	}
+	if !b.observe(l.peer.mesh.clock.Now(), datagrams) {
 		return
 	}
 	if b.limit == pumpBatch {

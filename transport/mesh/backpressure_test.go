@@ -32,3 +32,14 @@ func TestBatchFollowsTheInterface(t *testing.T) {
 		}
 	}
 }
+
+func TestSeparateStallsKeepTheBatch(t *testing.T) {
+	b := backpressure{limit: pumpBatch}
+	for i := range 5 {
+		b.unblocked = 10_000
+		b.blocked.Add(int64(100 * time.Millisecond))
+		if b.observe(clock.Instant(0).Add(time.Duration(i)*time.Second), pumpBatch) {
+			t.Fatalf("stall %d has limited the batch to %d", i, b.limit)
+		}
+	}
+}

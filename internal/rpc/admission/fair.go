@@ -49,7 +49,7 @@ type lane struct {
 	heavyUntil time.Time // see heavyFor
 	admitted   int64     // updates that were admitted here, and that no Entry.Executed has counted yet
 	unpaid     int64     // cost of updates through other replicas or the reserve, which the tag does not include yet
-	lastCost   int64     // of its last entry
+	last       load      // of its last entry
 	usualCost  int64     // of the smaller of its last two
 }
 
@@ -80,12 +80,13 @@ func (f *fairQueue) join(e *Entry) {
 }
 
 // note records an entry, and the updates that other replicas have introduced since the previous one. Their size is not
-// known, and is assumed to be that of the smaller of the two entries.
+// known, and is assumed to be that of the smaller updates in the two entries.
 func (l *lane) note(e *Entry) {
-	l.usualCost, l.lastCost, l.used = min(l.lastCost, e.cost()), e.cost(), e.since
+	each := min(l.last.cost()/int64(max(1, l.last.updates)), e.cost()/int64(e.load.updates))
+	l.usualCost, l.last, l.used = min(l.last.cost(), e.cost()), e.load, e.since
 	elsewhere := int64(e.Executed) - l.admitted
-	if l.admitted = max(0, -elsewhere); elsewhere > 0 && l.usualCost > 0 {
-		l.unpaid += elsewhere * l.usualCost / int64(e.load.updates)
+	if l.admitted = max(0, -elsewhere); elsewhere > 0 && each > 0 {
+		l.unpaid += elsewhere * each
 		l.heavyUntil = e.since.Add(heavyFor)
 	}
 }

@@ -4,7 +4,7 @@ import "time"
 
 // Every request costs each replica rounds of votes, which take CPU time from an application on the same machine. While
 // the application has a backlog, ordering an update earlier does not bring its result earlier. Entries then leave at
-// round times of the wall clock, so that the requests of all replicas share ordinals. If the clocks differ, only that
+// wall-clock multiples of a tick, so that the requests of all replicas share ordinals. If the clocks differ, only that
 // saving is lost.
 const (
 	longestTick  = 240 * time.Millisecond // less than longWait
@@ -20,7 +20,7 @@ func (q *Queue) SetSlack(slack time.Duration) {
 	}
 }
 
-// untilTick returns the wait for the roundest time within the slack.
+// untilTick returns the wait for the longest tick that has a multiple within the slack.
 func untilTick(now time.Time, slack time.Duration) time.Duration {
 	for tick := longestTick; tick >= shortestTick && slack >= shortestTick; tick /= 2 {
 		if wait := tick - time.Duration(uint64(now.UnixNano())%uint64(tick)); wait <= slack {
