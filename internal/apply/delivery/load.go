@@ -152,8 +152,8 @@ func (u *usage) note(batch []app.Record, updates int, took time.Duration) {
 }
 
 // FairShare returns how many updates this replica may have in flight although the application is behind. If another
-// origin has had more than twice an equal share of its time, and twice this replica's, that is three quarters of that
-// origin's part of the backlog, up to what takes the target time.
+// origin has had more than twice an equal share of its time, and a third more than this replica, that is three
+// quarters of that origin's part of the backlog, up to what takes the target time.
 // Otherwise, or if the backlog takes less than half of the target, it is 0.
 func (d *Deliverer) FairShare(target time.Duration) int {
 	load, r := d.Load(), d.o.Records
@@ -161,7 +161,7 @@ func (d *Deliverer) FairShare(target time.Duration) int {
 	defer r.mu.Unlock()
 	most := slices.Max(r.usage[1:])
 	equal := r.usage[0] / float64(d.o.Group.N())
-	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= 2*max(equal, r.usage[d.o.Self]) {
+	if load.PerUpdate*time.Duration(load.Waiting) <= target/2 || most <= max(2*equal, r.usage[d.o.Self]/0.75) {
 		return 0
 	}
 	// With more than an equal part each, correct replicas would together lengthen the backlog without end.

@@ -36,7 +36,7 @@ func (q *Queue) pause() time.Duration {
 	defer q.mu.Unlock()
 	now := time.Now()
 	switch {
-	case !q.due(now):
+	case !q.due(now), q.floor.updates > 0: // an origin that ignores its window would overtake waiting entries
 		q.tick = time.Time{}
 	case q.tick.IsZero() || q.slack.Load() <= 0: // the application may have been faster than estimated
 		q.tick = now.Add(untilTick(now, time.Duration(q.slack.Load())))
