@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -91,4 +92,20 @@ func TestUnconfirmedChanges(t *testing.T) {
 	c.Bridge(all[:2]) // does not lead to the next document
 	expect(c.Begin(all[0]), 1, 1)
 	expect(c.Begin(all[1]), 2, 2)
+}
+
+func TestFollowNeedsTheOperatorsSignatures(t *testing.T) {
+	t.Parallel()
+	running, _ := renewable(t)
+	next, alice := running, operators(1, "alice")
+	next.Epoch, next.Limits.Sessions = running.Epoch+1, running.Limits.Sessions+1
+	d, err := reconfig.NewDocument(reconfig.Change{Cluster: running.ID, Epoch: next.Epoch, Before: running.Digest(),
+		Next: next, Until: until, Operators: alice})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _, err = reconfig.Follow(running, alice, []*reconfig.Document{d})
+	if err == nil || !strings.Contains(err.Error(), "signatures: ") {
+		t.Errorf("an unsigned change is not refused for its signatures: %v", err)
+	}
 }
