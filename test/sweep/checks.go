@@ -146,7 +146,7 @@ func (c *cluster) checkCheckpoints() {
 }
 
 // remedy matches an error that tells the operator what to do.
-var remedy = regexp.MustCompile(`(?i)[;:.,(]\s*(or )?(restore|write|run|replace|copy|remove|correct|fix|use|save) `)
+var remedy = regexp.MustCompile(`(?i)[;:.,(]\s*(or )?(restore|write|run|replace|copy|remove|correct|fix|use|save|add) `)
 
 // checkExit checks the error with which a process has ended by itself.
 func (c *cluster) checkExit(p *Process, err error) {
