@@ -18,9 +18,9 @@ const prepaid = 2 * UpdateCost
 const (
 	// maxDebt limits the charge for service at other replicas, as a multiple of lane.usualCost.
 	maxDebt = 16
-	// heavyFor is for how long after another replica has served its key a lane may use the reserve only if it has had
-	// less than its share.
-	heavyFor = time.Second
+	// lightRate is the highest demand, in updates per second, at which a lane may use the reserve. The lane's tag does
+	// not show this, because a heavy client is often owed a turn at a replica that it rarely uses.
+	lightRate = 8
 )
 
 // fairQueue gives each lane the same number of bytes, by self-clocked fair queueing (Golestani 1994). The first entry
@@ -41,16 +41,16 @@ type laneKey struct {
 
 // lane is the entries of one caller, the oldest first.
 type lane struct {
-	entries    []*Entry
-	tag        int64     // virtual time at which the first entry leaves, or until which the last one has paid
-	owed       bool      // it has waited for that turn, and keeps it if its entries are refused
-	inFlight   load      // of its admitted entries
-	used       time.Time // of its last entry
-	heavyUntil time.Time // see heavyFor
-	admitted   int64     // updates that were admitted here, and that no Entry.Executed has counted yet
-	unpaid     int64     // cost of updates through other replicas or the reserve, which the tag does not include yet
-	last       load      // of its last entry
-	usualCost  int64     // of the smaller of its last two
+	entries   []*Entry
+	tag       int64      // virtual time at which the first entry leaves, or until which the last one has paid
+	owed      bool       // it has waited for that turn, and keeps it if its entries are refused
+	inFlight  load       // of its admitted entries
+	used      time.Time  // of its last entry
+	demand    throughput // updates that arrived here, or that other replicas introduced
+	admitted  int64      // updates that were admitted here, and that no Entry.Executed has counted yet
+	unpaid    int64      // cost of updates through other replicas or the reserve, which the tag does not include yet
+	last      load       // of its last entry
+	usualCost int64      // of the smaller of its last two
 }
 
 // turns is a heap, with the lowest tag first.
@@ -73,7 +73,7 @@ func (e *Entry) cost() int64 { return e.load.cost() }
 func (f *fairQueue) join(e *Entry) {
 	key := laneKey{e.Batch[0].Client, e.Source}
 	if e.lane = f.lanes[key]; e.lane == nil {
-		e.lane = &lane{tag: f.virtual}
+		e.lane = &lane{tag: f.virtual, used: e.since}
 		f.lanes[key] = e.lane
 	}
 	e.lane.note(e)
@@ -83,12 +83,13 @@ func (f *fairQueue) join(e *Entry) {
 // known, and is assumed to be that of the smaller updates in the two entries.
 func (l *lane) note(e *Entry) {
 	each := min(l.last.cost()/int64(max(1, l.last.updates)), e.cost()/int64(e.load.updates))
-	l.usualCost, l.last, l.used = min(l.last.cost(), e.cost()), e.load, e.since
-	elsewhere := int64(e.Executed) - l.admitted
+	updates, elsewhere := int64(e.load.updates), int64(e.Executed)-l.admitted
 	if l.admitted = max(0, -elsewhere); elsewhere > 0 && each > 0 {
 		l.unpaid += elsewhere * each
-		l.heavyUntil = e.since.Add(heavyFor)
+		updates += elsewhere
 	}
+	l.demand.add(float64(updates), e.since.Sub(l.used), time.Second)
+	l.usualCost, l.last, l.used = min(l.last.cost(), e.cost()), e.load, e.since
 }
 
 // chargeUnpaid delays the next turn of a lane.

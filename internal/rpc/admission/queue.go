@@ -169,7 +169,7 @@ func (q *Queue) Push(e *Entry) bool {
 // useReserve exempts a new entry and the rest of its lane from the window, if all of that lane's work fits the reserve.
 func (q *Queue) useReserve(e *Entry) bool {
 	l, waiting := e.lane, e.load
-	if len(l.entries) >= reserve.updates || e.since.Before(l.heavyUntil) && l.tag+l.unpaid > q.fair.virtual {
+	if len(l.entries) >= reserve.updates || l.demand.recent > lightRate {
 		return false
 	}
 	for _, earlier := range l.entries {

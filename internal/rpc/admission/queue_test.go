@@ -77,6 +77,38 @@ func TestLightCallersShareTheReserve(t *testing.T) {
 	})
 }
 
+// The client has nothing in flight here, and is owed a turn. Only its rate through all replicas decides.
+func TestReserveDependsOnDemand(t *testing.T) {
+	for _, c := range []struct {
+		refused, elsewhere int // updates
+		within             time.Duration
+		light              bool
+	}{
+		{0, 5, time.Second, true},
+		{0, 30, time.Second, false},
+		{0, 30, 6 * time.Second, true},
+		{30, 0, time.Second, false},
+		{30, 0, 6 * time.Second, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			q := New(time.Second)
+			fill(q, 1, 1+c.refused, 0)
+			q.remove(func(*Entry) bool { return true })
+			fill(q, 2, 100, 0)
+			for range 100 {
+				q.fair.pop()
+			}
+			q.inFlight = firstWindow
+			<-time.After(c.within)
+			e := new(rig).entry(1, 0, 0)
+			e.Executed = c.elsewhere
+			if q.Push(e); e.reserved != c.light {
+				t.Errorf("%+v: uses the reserve: %v", c, e.reserved)
+			}
+		})
+	}
+}
+
 func TestInternalUpdateIgnoresTheWindow(t *testing.T) {
 	withFullWindow(t, func(r *rig) {
 		for seq := range uint64(4) {
