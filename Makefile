@@ -380,7 +380,7 @@ lint: vet ## Run vet, and staticcheck on all modules and on the minimal build
 nightly: nightly-tests bugs nightly-models fuzz nightly-sim ## Run all tests and the long checks
 nightly-tests: test test-all race packages upgrades cross oldest-go attacks leaks ## Part of nightly: all test suites
 nightly-models: sizes explore latency sweep ## Part of nightly: experiments, explorer, latency bound and fault sweep
-nightly-sim: year abandoned outcomes ## Part of nightly: long simulations
+nightly-sim: year abandoned outcomes overload overload-variants ## Part of nightly: long simulations
 	$(MAKE) sim SIMSEEDS=1-20000 SIMTIME=3600
 	$(GO) run ./cmd/prime sim --generated --seeds 1-3000
 	$(GO) run ./cmd/prime sim --life --seeds 1-10 --seed-timeout 20m
