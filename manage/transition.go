@@ -254,7 +254,7 @@ func following(ctx context.Context, cluster *config.Cluster, epoch uint32) *reco
 	}
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeout)
 	defer cancel()
-	return operator.Following(ctx, operator.Replicas(cluster), cluster.F+1, key, epoch)
+	return operator.Following(ctx, cluster, key, epoch)
 }
 
 // results reports whether a change results in exactly this configuration and these operators. The configuration's

@@ -80,7 +80,7 @@ func traceAlteredRotation(t *testing.T, rules int) {
 
 	r4 := p.open(t, 4, &savedHeadcount{})
 	wait.Until(t, "r4 is in epoch 3", func() bool { return r4.Status().Epoch == 3 })
-	d := operator.Following(within(t), operator.Replicas(&first), first.F+1, o.key, first.Epoch) // as a client does
+	d := operator.Following(within(t), &first, o.key, first.Epoch) // as a client does
 	if d != nil && d.Digest() != second.Digest() {
 		t.Errorf("f+1 replicas confirm a change that was never decided: it moves r2 from %s to %s",
 			first.Replicas[1].ClientAddress, d.Change.Next.Replicas[1].ClientAddress)

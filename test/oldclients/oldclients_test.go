@@ -180,7 +180,7 @@ func TestKeySharedWithOldClient(t *testing.T) {
 
 		f.connect(release4)
 		running := f.Config()
-		d := operator.Following(f.t.Context(), operator.Replicas(&running)[:1], 1, f.key, running.Epoch-1)
+		d := operator.Following(f.t.Context(), &config.Cluster{Replicas: running.Replicas[:1]}, f.key, running.Epoch-1)
 		if d == nil || d.Change.Next.Digest() != running.Digest() {
 			f.t.Error("a current program did not get the original")
 		}

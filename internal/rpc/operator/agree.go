@@ -8,6 +8,7 @@ import (
 
 	"github.com/primebft/prime/config"
 	"github.com/primebft/prime/internal/conf/reconfig"
+	"github.com/primebft/prime/internal/conf/succession"
 	"github.com/primebft/prime/internal/sys/address"
 )
 
@@ -37,14 +38,6 @@ func PeerAddress(who *Asker, links, clients string, key ed25519.PublicKey) Addre
 	return a
 }
 
-// Replicas are those of a cluster, by id, as everybody can ask them.
-func Replicas(c *config.Cluster) (all []Address) {
-	for _, r := range c.Replicas {
-		all = append(all, Address{Clients: r.ClientAddress, PublicKey: r.PublicKey})
-	}
-	return all
-}
-
 // Names returns the names by which package choice remembers replicas.
 func Names(replicas []config.Replica) (names []string) {
 	for _, r := range replicas {
@@ -53,59 +46,43 @@ func Names(replicas []config.Replica) (names []string) {
 	return names
 }
 
-// Agree asks replicas at once, and returns what so many of them say alike; false if they do not until ctx ends. own
-// proves who asks.
-func Agree[A comparable](ctx context.Context, replicas []Address, enough int, own crypto.Signer,
-	ask func(context.Context, *Conn) (A, bool)) (agreed A, ok bool) {
+// Following returns the change that ended an epoch, as more than f replicas of a trusted configuration show it, or nil
+// if they do not before ctx ends. The configuration may list only some of its replicas. own authenticates the caller.
+func Following(ctx context.Context, trusted *config.Cluster, own crypto.Signer,
+	epoch uint32) (agreed *reconfig.Document) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var (
 		mu      sync.Mutex
 		asking  sync.WaitGroup
-		answers = map[A]int{}
+		members = succession.MembersOf(trusted)
+		shown   = map[int][32]byte{} // by the ID in members, which differs from the replica's in a partial list
 	)
-	for _, r := range replicas {
+	says := func(id int) ([32]byte, bool) {
+		digest, ok := shown[id]
+		return digest, ok
+	}
+	for _, r := range trusted.Replicas {
 		asking.Go(func() {
-			c, err := r.Dial(ctx, own)
+			at := Address{Clients: r.ClientAddress, PublicKey: r.PublicKey}
+			c, err := at.Dial(ctx, own)
 			if err != nil {
 				return
 			}
 			defer c.Close()
-			a, known := ask(ctx, c)
-			if !known {
+			chain, err := c.chain(ctx, epoch, 1)
+			if err != nil || len(chain) == 0 || chain[0].Change.Epoch != epoch+1 {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if answers[a]++; answers[a] == enough {
-				agreed, ok = a, true
+			shown[members.ID(r.PublicKey)] = chain[0].Digest()
+			if _, ok := succession.Agreed(members, says); ok && agreed == nil { // this answer completed the agreement
+				agreed = chain[0]
 				cancel()
 			}
 		})
 	}
 	asking.Wait()
-	return agreed, ok
-}
-
-// Following is the change with which the epoch after this one has begun, as so many replicas say alike; nil if they do
-// not. It takes one change of each of them.
-func Following(ctx context.Context, replicas []Address, enough int, own crypto.Signer,
-	epoch uint32) *reconfig.Document {
-	var mu sync.Mutex
-	documents := map[[32]byte]*reconfig.Document{}
-	digest, ok := Agree(ctx, replicas, enough, own, func(ctx context.Context, c *Conn) ([32]byte, bool) {
-		chain, err := c.chain(ctx, epoch, 1)
-		if err != nil || len(chain) == 0 || chain[0].Change.Epoch != epoch+1 {
-			return [32]byte{}, false
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		digest := chain[0].Digest()
-		documents[digest] = chain[0]
-		return digest, true
-	})
-	if !ok {
-		return nil
-	}
-	return documents[digest]
+	return agreed
 }
